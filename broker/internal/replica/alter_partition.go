@@ -120,9 +120,9 @@ func (m *Manager) shrinkISRs() {
 	for _, r := range m.All() {
 		r.mu.Lock()
 		m.isr.add(r, r.core.Pending())
-		m.isr.add(r, r.core.ProposeShrink(r.log.LogEndOffset(), r.limits(), now))
+		m.isr.add(r, r.core.ProposeShrink(r.Log().LogEndOffset(), r.limits(), now))
 		m.isr.add(r, r.core.ProposeRecovered())
-		sole, start := r.core.Sole(), r.log.LogStartOffset()
+		sole, start := r.core.Sole(), r.Log().LogStartOffset()
 		moved := start != r.toldStart
 		r.toldStart = start
 		r.mu.Unlock()

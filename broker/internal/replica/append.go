@@ -75,27 +75,29 @@ func (a *Appends) Done() {
 func (r *Replica) append(
 	batch record.Batch, epoch kafka.LeaderEpoch, acks Acks, as producerstate.Append, appends *Appends,
 ) (Appended, error) {
-	size, before := len(batch), r.log.HighWatermark()
+	size, before := len(batch), r.Log().HighWatermark()
 	epoch, err := r.checkAppend(epoch, acks)
 	if err != nil {
 		return Appended{}, err
 	}
-	info, err := r.log.AppendAsLeader(batch, epoch, as)
+	r.writing.RLock()
+	info, err := r.Log().AppendAsLeader(batch, epoch, as)
+	r.writing.RUnlock()
 	if err != nil {
 		r.refused()
 		return Appended{AppendInfo: info}, err
 	}
 	if !info.Duplicate {
 		r.stats.appended(size, info.FirstOffset, info.LastOffset)
-	} else if written, ok := r.log.EpochForOffset(info.LastOffset); ok {
+	} else if written, ok := r.Log().EpochForOffset(info.LastOffset); ok {
 		epoch = written
 	}
 	// Another request that has moved the high watermark meanwhile may tell of it much later.
-	if _, sole := r.moveHighWatermark(); !sole || r.log.HighWatermark() != before {
+	if _, sole := r.moveHighWatermark(); !sole || r.Log().HighWatermark() != before {
 		appends.wakeFetches(r)
 	}
 	a := Appended{AppendInfo: info, replica: r, acks: acks, epoch: epoch}
-	if acks != AcksAll && r.log.DurableEnd() > info.LastOffset {
+	if acks != AcksAll && r.Log().DurableEnd() > info.LastOffset {
 		a.Discard()
 	}
 	return a, nil
@@ -115,7 +117,7 @@ func (r *Replica) checkAppend(epoch kafka.LeaderEpoch, acks Acks) (kafka.LeaderE
 		return epoch, kerr.NotLeaderForPartition
 	}
 	if acks == AcksAll {
-		return current, r.core.CheckEnoughReplicas(r.log.Config().MinInSyncReplicas)
+		return current, r.core.CheckEnoughReplicas(r.Log().Config().MinInSyncReplicas)
 	}
 	return current, nil
 }
@@ -139,18 +141,18 @@ func (a *Appended) Acknowledged() (bool, error) {
 	case a.epoch != r.core.LeaderEpoch() && !a.kept():
 		return true, kerr.NotLeaderForPartition
 	case err != nil || a.acks != AcksAll:
-		return r.reached(r.log.DurableEnd(), a.LastOffset)
+		return r.reached(r.Log().DurableEnd(), a.LastOffset)
 	}
-	if ok, err := r.reached(r.log.HighWatermark(), a.LastOffset); !ok || err != nil {
+	if ok, err := r.reached(r.Log().HighWatermark(), a.LastOffset); !ok || err != nil {
 		return ok, err
 	}
-	return true, r.core.CheckCommittedEnough(r.log.Config().MinInSyncReplicas)
+	return true, r.core.CheckCommittedEnough(r.Log().Config().MinInSyncReplicas)
 }
 
 // kept tells whether the log still has the records: a leader that has followed another
 // one meanwhile may have others at their offsets.
 func (a *Appended) kept() bool {
-	epoch, ok := a.replica.log.EpochForOffset(a.LastOffset)
+	epoch, ok := a.replica.Log().EpochForOffset(a.LastOffset)
 	return ok && epoch == a.epoch
 }
 
@@ -159,7 +161,7 @@ func (r *Replica) reached(end, offset kafka.Offset) (bool, error) {
 	if end > offset {
 		return true, nil
 	}
-	err := r.log.Offline()
+	err := r.Log().Offline()
 	return err != nil, err
 }
 

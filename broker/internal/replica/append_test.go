@@ -25,12 +25,12 @@ func TestProduceWaitsForAllInSyncReplicas(t *testing.T) {
 		w.follow(2, 0)
 		w.follow(3, 0)
 		w.follow(2, 3)
-		if p := answer(); p.answered || r.log.HighWatermark() != 0 {
-			t.Fatalf("%+v at high watermark %d, while replica 3 has nothing", p, r.log.HighWatermark())
+		if p := answer(); p.answered || r.Log().HighWatermark() != 0 {
+			t.Fatalf("%+v at high watermark %d, while replica 3 has nothing", p, r.Log().HighWatermark())
 		}
 		w.follow(3, 3)
-		if p := answer(); !p.acknowledged || p.err != nil || p.expired || r.log.HighWatermark() != 3 {
-			t.Fatalf("%+v at high watermark %d", p, r.log.HighWatermark())
+		if p := answer(); !p.acknowledged || p.err != nil || p.expired || r.Log().HighWatermark() != 3 {
+			t.Fatalf("%+v at high watermark %d", p, r.Log().HighWatermark())
 		}
 		if p := w.await(w.append(r, 1, AcksLeader), time.Minute)(); !p.acknowledged {
 			t.Fatalf("acks=1: %+v", p)
@@ -62,7 +62,7 @@ func TestProduceNeedsEnoughReplicas(t *testing.T) {
 		w.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
 		w.follow(2, 2)
 		w.follow(3, 2)
-		if p := answer(); p.answered || r.log.HighWatermark() != 0 {
+		if p := answer(); p.answered || r.Log().HighWatermark() != 0 {
 			t.Fatalf("%+v: committed with too few in-sync replicas", p)
 		}
 		if _, err := produce(r, batch(1), AcksAll); !errors.Is(err, kerr.NotEnoughReplicas) {
@@ -84,8 +84,8 @@ func TestProduceNeedsEnoughReplicas(t *testing.T) {
 		}
 		// An administrator who asks for less lets everything go on.
 		w.configure(events.Topic, func(c *config.Topic) { c.MinInSyncReplicas = 1 })
-		if r.log.HighWatermark() != 3 {
-			t.Fatalf("high watermark %d", r.log.HighWatermark())
+		if r.Log().HighWatermark() != 3 {
+			t.Fatalf("high watermark %d", r.Log().HighWatermark())
 		}
 	})
 }
@@ -145,12 +145,12 @@ func TestNothingIsCommittedBeforeItIsOnDisk(t *testing.T) {
 		release := w.holdSyncs()
 		defer release()
 		all, leader := w.await(w.append(r, 2, AcksAll), time.Minute), w.await(w.append(r, 1, AcksLeader), time.Minute)
-		if all().answered || leader().answered || r.log.HighWatermark() != 0 {
-			t.Fatalf("%+v %+v at high watermark %d", all(), leader(), r.log.HighWatermark())
+		if all().answered || leader().answered || r.Log().HighWatermark() != 0 {
+			t.Fatalf("%+v %+v at high watermark %d", all(), leader(), r.Log().HighWatermark())
 		}
 		release()
-		if !all().acknowledged || !leader().acknowledged || r.log.HighWatermark() != 3 {
-			t.Fatalf("%+v %+v at high watermark %d", all(), leader(), r.log.HighWatermark())
+		if !all().acknowledged || !leader().acknowledged || r.Log().HighWatermark() != 3 {
+			t.Fatalf("%+v %+v at high watermark %d", all(), leader(), r.Log().HighWatermark())
 		}
 	})
 }
@@ -249,8 +249,8 @@ func TestFailedSyncIsNeverAcknowledged(t *testing.T) {
 		if _, err := produce(r, batch(1), AcksAll); !errors.Is(err, kerr.KafkaStorageError) {
 			t.Fatal(err)
 		}
-		if r.advance(); r.log.HighWatermark() != 0 {
-			t.Fatalf("high watermark %d passed records that were never synced", r.log.HighWatermark())
+		if r.advance(); r.Log().HighWatermark() != 0 {
+			t.Fatalf("high watermark %d passed records that were never synced", r.Log().HighWatermark())
 		}
 	})
 }
@@ -272,7 +272,7 @@ func TestTruncationConcernsOnlyItsWaiters(t *testing.T) {
 			}
 		}
 		truncated := make(chan error, 1)
-		go func() { truncated <- r.log.TruncateTo(0) }()
+		go func() { truncated <- r.Log().TruncateTo(0) }()
 		synctest.Wait()
 		release()
 		if err := <-truncated; err != nil {
@@ -281,8 +281,8 @@ func TestTruncationConcernsOnlyItsWaiters(t *testing.T) {
 		synctest.Wait()
 		w.change(metadata.PartitionChangeRecord{Leader: 1, ISR: []kafka.NodeID{1}})
 		again := w.await(w.append(r, 1, AcksAll), time.Minute)
-		if p := again(); !p.acknowledged || p.err != nil || r.log.HighWatermark() != 1 {
-			t.Fatalf("%+v at high watermark %d", p, r.log.HighWatermark())
+		if p := again(); !p.acknowledged || p.err != nil || r.Log().HighWatermark() != 1 {
+			t.Fatalf("%+v at high watermark %d", p, r.Log().HighWatermark())
 		}
 	})
 }
@@ -310,7 +310,7 @@ func TestABatchSentAgainIsAcknowledged(t *testing.T) {
 		w.fetchAs(2, Wanted{TopicPartition: events, Offset: 1, CurrentLeaderEpoch: 7, LastFetchedEpoch: -1})
 		deletion := []Deletion{{TopicPartition: events, Offset: 1}}
 		w.m.DeleteRecords(t.Context(), 0, deletion)
-		if r.log.LogStartOffset() != 1 {
+		if r.Log().LogStartOffset() != 1 {
 			t.Fatal(deletion[0].Err)
 		}
 		for name, answer := range map[string]func() produced{"first": first, "again": again, "deleted": send()} {

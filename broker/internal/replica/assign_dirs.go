@@ -49,7 +49,7 @@ func (a *dirAssignments) find() (left bool) {
 	var found []*Replica
 	a.mu.Lock()
 	for r := range a.lost {
-		if !r.log.Full() || r.isRetired() {
+		if !r.Log().Full() || r.isRetired() {
 			delete(a.lost, r)
 			found = append(found, r)
 		}
@@ -69,7 +69,7 @@ func (a *dirAssignments) directory(r *Replica) kafka.UUID {
 	if _, lost := a.lost[r]; lost {
 		return kafka.LostDirectory
 	}
-	return r.log.DirectoryID()
+	return r.Log().DirectoryID()
 }
 
 func (a *dirAssignments) add(replicas ...*Replica) {
@@ -182,7 +182,7 @@ func (m *Manager) assignRequest(replicas []*Replica) *kmsg.AssignReplicasToDirsR
 // refused takes note that the log has refused an append. If that is for want of space, and there
 // are others in sync, they go on without this replica.
 func (r *Replica) refused() {
-	if !r.log.Full() {
+	if !r.Log().Full() {
 		return
 	}
 	r.mu.RLock()

@@ -48,13 +48,13 @@ func (c CoordinatorLog) Read(ctx context.Context, tp kafka.TopicPartition, fn fu
 	if err != nil {
 		return kafka.UnknownOffset, err
 	}
-	next, end := r.log.LogStartOffset(), r.log.LogEndOffset()
+	next, end := r.Log().LogStartOffset(), r.Log().LogEndOffset()
 	var buf []byte
 	for next < end {
 		if err := ctx.Err(); err != nil {
 			return kafka.UnknownOffset, err
 		}
-		slice, err := r.log.Read(next, coordinatorReadBytes, end, true)
+		slice, err := r.Log().Read(next, coordinatorReadBytes, end, true)
 		if err != nil {
 			return kafka.UnknownOffset, err
 		}
@@ -98,7 +98,7 @@ func (c CoordinatorLog) HighWatermark(tp kafka.TopicPartition) kafka.Offset {
 	if err != nil {
 		return 0
 	}
-	return r.log.HighWatermark()
+	return r.Log().HighWatermark()
 }
 
 // OnHighWatermark calls fn with each new high watermark until cancel is called.
@@ -116,7 +116,7 @@ func (c CoordinatorLog) MaxBatchSize(tp kafka.TopicPartition) int {
 	if err != nil {
 		return 0
 	}
-	topic := r.log.Config()
+	topic := r.Log().Config()
 	return min(topic.MaxMessageBytes, topic.SegmentBytes)
 }
 

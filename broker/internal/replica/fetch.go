@@ -265,20 +265,20 @@ func (m *Manager) readOne(params FetchParams, w *Wanted, r **Replica, left int, 
 }
 
 func (r *Replica) read(params FetchParams, w *Wanted, left int, minOne bool) (Fetched, error) {
-	if err := r.log.Offline(); err != nil {
+	if err := r.Log().Offline(); err != nil {
 		return Fetched{}, err
 	}
 	f, end, err := r.readable(params, w)
 	if err != nil || f.Diverging || f.Redirected {
 		return f, err
 	}
-	slice, err := r.log.Read(w.Offset, min(left, w.MaxBytes), end, minOne)
+	slice, err := r.Log().Read(w.Offset, min(left, w.MaxBytes), end, minOne)
 	if err != nil {
 		return Fetched{}, err
 	}
 	f.Records = slice
 	if params.Isolation == ReadCommitted && slice.Size > 0 {
-		if f.Aborted, err = r.log.CollectAborted(w.Offset, slice.UpperBound); err != nil {
+		if f.Aborted, err = r.Log().CollectAborted(w.Offset, slice.UpperBound); err != nil {
 			f.Records.Release()
 			return Fetched{}, err // Without them aborted records would show.
 		}
@@ -295,8 +295,8 @@ func (r *Replica) readable(params FetchParams, w *Wanted) (f Fetched, end kafka.
 		return Fetched{}, 0, err
 	}
 	f = Fetched{
-		HighWatermark: r.log.HighWatermark(), LastStableOffset: r.log.LastStableOffset(), LogStartOffset: r.log.LogStartOffset(),
-		leaderEnd: r.log.LogEndOffset(), leaderEpoch: r.core.LeaderEpoch(), stats: r.stats,
+		HighWatermark: r.Log().HighWatermark(), LastStableOffset: r.Log().LastStableOffset(), LogStartOffset: r.Log().LogStartOffset(),
+		leaderEnd: r.Log().LogEndOffset(), leaderEpoch: r.core.LeaderEpoch(), stats: r.stats,
 		settled: !params.fromFollower() || r.core.Settled(params.Replica),
 	}
 	if w.LastFetchedEpoch >= 0 {
@@ -345,23 +345,23 @@ func (p *FetchParams) fromFollower() bool { return p.Replica >= 0 }
 func (r *Replica) readEnd(isolation Isolation) kafka.Offset {
 	switch isolation {
 	case ReadCommitted:
-		return r.log.LastStableOffset()
+		return r.Log().LastStableOffset()
 	case ReadLogEnd:
-		return r.log.LogEndOffset()
+		return r.Log().LogEndOffset()
 	default:
-		return r.log.HighWatermark()
+		return r.Log().HighWatermark()
 	}
 }
 
 // checkDivergence notices that the fetcher's last epoch ended earlier in our log: it
 // has records that were never committed and must truncate (KIP-595).
 func (r *Replica) checkDivergence(w *Wanted, f *Fetched) error {
-	epoch, end := r.log.EndOffsetForEpoch(w.LastFetchedEpoch)
+	epoch, end := r.Log().EndOffsetForEpoch(w.LastFetchedEpoch)
 	if epoch == kafka.NoLeaderEpoch || end == kafka.UnknownOffset {
 		return kafka.Errorf(kerr.OffsetOutOfRange,
 			"the epoch %d last fetched from %v is not known here", w.LastFetchedEpoch, w.TopicPartition)
 	}
-	if start := r.log.LogStartOffset(); w.Offset < start {
+	if start := r.Log().LogStartOffset(); w.Offset < start {
 		return kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is below %d, the start of %v", w.Offset, start, w.TopicPartition)
 	}
 	if epoch < w.LastFetchedEpoch || end < w.Offset {
@@ -409,7 +409,7 @@ func (r *Replica) followerFetched(params FetchParams, w *Wanted, got *Fetched, n
 		Replica: params.Replica, BrokerEpoch: params.ReplicaEpoch, LeaderEpoch: got.leaderEpoch,
 		Offset: w.Offset, LogStartOffset: w.LogStartOffset, Rests: got.rests,
 	}, got.leaderEnd, now)
-	r.manager.isr.add(r, r.core.ProposeExpand(params.Replica, r.log.HighWatermark(), r.limits()))
+	r.manager.isr.add(r, r.core.ProposeExpand(params.Replica, r.Log().HighWatermark(), r.limits()))
 	r.mu.Unlock()
 	r.advance()
 	r.manager.deletes.Check(r)
@@ -446,23 +446,23 @@ func (f *Fetch) ready() bool {
 // available gives the bytes that could be read, at most about enough of them.
 // tell says that there is an error to answer instead.
 func (r *Replica) available(params FetchParams, w *Wanted, enough int) (size int, tell bool) {
-	if r.log.Offline() != nil {
+	if r.Log().Offline() != nil {
 		return 0, true
 	}
 	r.mu.RLock()
 	err, end := r.checkFetch(params, w), r.readEnd(params.Isolation)
 	r.mu.RUnlock()
 	switch {
-	case err != nil, params.hasNews(w, r.log.HighWatermark(), r.log.LogStartOffset()):
+	case err != nil, params.hasNews(w, r.Log().HighWatermark(), r.Log().LogStartOffset()):
 		return 0, true
-	case w.Offset < r.log.LogStartOffset() || w.Offset > r.log.LogEndOffset():
+	case w.Offset < r.Log().LogStartOffset() || w.Offset > r.Log().LogEndOffset():
 		return 0, true
 	case end <= w.Offset:
 		return 0, false
 	case enough <= 1:
 		return 1, false
 	}
-	slice, err := r.log.Read(w.Offset, min(w.MaxBytes, enough), end, true)
+	slice, err := r.Log().Read(w.Offset, min(w.MaxBytes, enough), end, true)
 	if err != nil {
 		return 0, true
 	}

@@ -213,12 +213,12 @@ func TestDivergingFollowerIsNotInSync(t *testing.T) {
 		if !f.Diverging || f.DivergingEpoch != 5 || f.DivergingEnd != 4 || f.Records.Size != 0 {
 			t.Fatalf("%+v", f)
 		}
-		if r.log.HighWatermark() != 0 {
-			t.Fatalf("high watermark %d by records that the follower does not have", r.log.HighWatermark())
+		if r.Log().HighWatermark() != 0 {
+			t.Fatalf("high watermark %d by records that the follower does not have", r.Log().HighWatermark())
 		}
 		w.fetchAs(2, Wanted{TopicPartition: events, Offset: 4, CurrentLeaderEpoch: 6, LastFetchedEpoch: 5})
-		if r.log.HighWatermark() != 4 {
-			t.Fatalf("high watermark %d", r.log.HighWatermark())
+		if r.Log().HighWatermark() != 4 {
+			t.Fatalf("high watermark %d", r.Log().HighWatermark())
 		}
 	})
 }
@@ -237,7 +237,7 @@ func TestStrangersDoNotReplicate(t *testing.T) {
 		if f := w.follow(2, 1); !errors.Is(f.Err, kerr.NotLeaderForPartition) {
 			t.Fatalf("a fetch of a broker that has restarted since: %v", f.Err)
 		}
-		if hw := w.replica(events).log.HighWatermark(); hw != 0 {
+		if hw := w.replica(events).Log().HighWatermark(); hw != 0 {
 			t.Fatalf("high watermark %d", hw)
 		}
 	})
@@ -253,7 +253,7 @@ func TestBusyLeaderKeepsItsFollowers(t *testing.T) {
 		w.fs.SetHook(func(op faultfs.Op) {
 			if busy && op.Kind == faultfs.Read {
 				busy = false // Once per fetch.
-				if _, err := r.log.AppendAsLeader(batch(1), 5, producerstate.Append{}); err != nil {
+				if _, err := r.Log().AppendAsLeader(batch(1), 5, producerstate.Append{}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -284,14 +284,14 @@ func TestWaitingFollowerCountsOnce(t *testing.T) {
 		waiting := w.poll(t.Context(), params, Wanted{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
 		w.append(r, 1, AcksLeader)
 		w.follow(2, 1) // By another connection.
-		if r.log.HighWatermark() != 1 || !waiting.waiting() {
-			t.Fatalf("high watermark %d", r.log.HighWatermark())
+		if r.Log().HighWatermark() != 1 || !waiting.waiting() {
+			t.Fatalf("high watermark %d", r.Log().HighWatermark())
 		}
 		w.append(r, 10, AcksLeader)
 		<-waiting.done
 		w.follow(2, 11)
-		if r.log.HighWatermark() != 11 {
-			t.Fatalf("high watermark %d", r.log.HighWatermark())
+		if r.Log().HighWatermark() != 11 {
+			t.Fatalf("high watermark %d", r.Log().HighWatermark())
 		}
 	})
 }

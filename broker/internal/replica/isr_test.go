@@ -47,8 +47,8 @@ func TestLateFollowerLeavesAndComesBack(t *testing.T) {
 			asked[0].BrokerID != 1 || asked[0].BrokerEpoch != 101 || asked[0].Topics[0].TopicID != w.ids[events.Topic] {
 			t.Fatalf("%+v", asked[0])
 		}
-		if got := answer(); !got.acknowledged || r.log.HighWatermark() != 5 {
-			t.Fatalf("%+v at high watermark %d", got, r.log.HighWatermark())
+		if got := answer(); !got.acknowledged || r.Log().HighWatermark() != 5 {
+			t.Fatalf("%+v at high watermark %d", got, r.Log().HighWatermark())
 		}
 		w.follow(3, 4)
 		if n := len(w.controller.asked()); n != 1 {
@@ -95,7 +95,7 @@ func TestISRChangesAreRepeatedUntilTheControllerAnswers(t *testing.T) {
 		w.apply(w.topicRecord(other.Topic), w.partitionRecord(other, 1, 2))
 		r := w.replica(other)
 		r.mu.Lock()
-		r.manager.isr.add(r, r.core.ProposeShrink(r.log.LogEndOffset(), r.limits(), r.manager.now().Add(time.Hour)))
+		r.manager.isr.add(r, r.core.ProposeShrink(r.Log().LogEndOffset(), r.limits(), r.manager.now().Add(time.Hour)))
 		r.mu.Unlock()
 		time.Sleep(time.Second)
 		asked := w.controller.asked()
@@ -234,8 +234,8 @@ func TestDeleteRecordsWaitsForLiveReplicas(t *testing.T) {
 		if waits(done) || !errors.Is(d[0].Err, kerr.NotLeaderForPartition) || d[0].LowWatermark != -1 {
 			t.Fatalf("%+v", d)
 		}
-		if r.log.LogStartOffset() != 20 {
-			t.Fatalf("log start offset %d", r.log.LogStartOffset())
+		if r.Log().LogStartOffset() != 20 {
+			t.Fatalf("log start offset %d", r.Log().LogStartOffset())
 		}
 	})
 }
@@ -262,8 +262,8 @@ func TestDeleteRecordsRefuses(t *testing.T) {
 				t.Errorf("%d: %v at %d, want %v", i, d.Err, d.LowWatermark, want[i])
 			}
 		}
-		if r.log.LogStartOffset() != 4 {
-			t.Errorf("log start offset %d", r.log.LogStartOffset())
+		if r.Log().LogStartOffset() != 4 {
+			t.Errorf("log start offset %d", r.Log().LogStartOffset())
 		}
 	})
 }

@@ -107,7 +107,7 @@ func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 	m.mu.RUnlock()
 	switch {
 	case ok:
-		if err := r.log.Offline(); err != nil {
+		if err := r.Log().Offline(); err != nil {
 			return nil, err
 		}
 		return r, nil
@@ -240,7 +240,8 @@ func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.
 	if err != nil {
 		return nil, err
 	}
-	r = &Replica{manager: m, topicID: topicID, log: log, core: partition.New(m.options.NodeID)}
+	r = &Replica{manager: m, topicID: topicID, core: partition.New(m.options.NodeID)}
+	r.log.Store(log)
 	r.eligible = r.isEligible
 	log.OnDurableEnd(r.reconsider)
 	m.mu.Lock()
@@ -304,9 +305,11 @@ func (m *Manager) Waiting() map[string]int {
 // configuration now in force.
 func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *config.Topic) {
 	for _, r := range m.All() {
-		topic := r.log.TopicPartition().Topic
+		topic := r.Log().TopicPartition().Topic
 		if topics == nil || slices.Contains(topics, topic) {
-			r.log.UpdateConfig(configFor(topic))
+			r.writing.RLock()
+			r.Log().UpdateConfig(configFor(topic))
+			r.writing.RUnlock()
 			r.reconsider()
 		}
 	}

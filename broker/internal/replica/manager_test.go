@@ -25,8 +25,8 @@ func TestTopicDeletedAndCreatedInOneChange(t *testing.T) {
 		gone := &metadata.RemoveTopicRecord{TopicID: w.ids[events.Topic]}
 		w.apply(gone, w.topicRecord(events.Topic), w.partitionRecord(events, 1))
 		r := w.replica(events)
-		if r == old || r.TopicID() != w.ids[events.Topic] || r.log.LogEndOffset() != 0 {
-			t.Fatalf("topic id %v, end %d", r.TopicID(), r.log.LogEndOffset())
+		if r == old || r.TopicID() != w.ids[events.Topic] || r.Log().LogEndOffset() != 0 {
+			t.Fatalf("topic id %v, end %d", r.TopicID(), r.Log().LogEndOffset())
 		}
 		if _, err := produce(old, batch(1), AcksAll); !errors.Is(err, kerr.NotLeaderForPartition) {
 			t.Fatalf("append to the deleted topic: %v", err)

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -82,7 +83,7 @@ func (r *Replica) latest(q OffsetQuery) (latest OffsetAnswer, unavailable, err e
 	if err := r.checkReadable(q.CurrentLeaderEpoch, q.Replica != debuggingReplica); err != nil {
 		return noOffset, nil, err
 	}
-	end := r.log.LogEndOffset()
+	end := r.Log().LogEndOffset()
 	if q.Replica == kafka.NoNode {
 		end, unavailable = r.readEnd(q.Isolation), r.offsetNotAvailable()
 	}
@@ -92,9 +93,9 @@ func (r *Replica) latest(q OffsetQuery) (latest OffsetAnswer, unavailable, err e
 // earliest is the log start offset; its epoch is only told when the epoch
 // history reaches back that far.
 func (r *Replica) earliest() OffsetAnswer {
-	start := r.log.LogStartOffset()
+	start := r.Log().LogStartOffset()
 	answer := OffsetAnswer{Offset: start, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
-	if epoch, ok := r.log.EpochForOffset(start); ok {
+	if epoch, ok := r.Log().EpochForOffset(start); ok {
 		answer.LeaderEpoch = epoch
 	}
 	return answer
@@ -102,10 +103,10 @@ func (r *Replica) earliest() OffsetAnswer {
 
 func (r *Replica) search(timestamp int64) (OffsetAnswer, error) {
 	if timestamp == MaxTimestamp {
-		found, err := r.log.MaxTimestampOffset()
+		found, err := r.Log().MaxTimestampOffset()
 		return OffsetAnswer{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
 	}
-	found, err := r.log.OffsetForTimestamp(timestamp)
+	found, err := r.Log().OffsetForTimestamp(timestamp)
 	return OffsetAnswer{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
 }
 
@@ -121,7 +122,7 @@ func (m *Manager) EpochEnd(tp kafka.TopicPartition, current, asked kafka.LeaderE
 	if err := r.checkReadable(current, true); err != nil {
 		return kafka.NoLeaderEpoch, kafka.UnknownOffset, err
 	}
-	epoch, end := r.log.EndOffsetForEpoch(asked)
+	epoch, end := r.Log().EndOffsetForEpoch(asked)
 	return epoch, end, nil
 }
 
@@ -134,7 +135,7 @@ func (m *Manager) ActiveProducers(tp kafka.TopicPartition) ([]producerstate.Entr
 	if err := r.checkLeader(); err != nil {
 		return nil, err
 	}
-	return r.log.ActiveProducers(), nil
+	return r.Log().ActiveProducers(), nil
 }
 
 // Deletion is one partition's part of a DeleteRecords request.
@@ -163,7 +164,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 		d := &deletions[i]
 		if d.Err == nil {
 			d.replica.wakeFetches() // Who waits below the new start must be told.
-			d.Err = d.replica.log.SyncLogStart()
+			d.Err = d.replica.Log().SyncLogStart()
 		}
 		if d.Err != nil {
 			d.LowWatermark, d.replica = kafka.UnknownOffset, nil
@@ -194,17 +195,17 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 	if err := r.checkLeader(); err != nil {
 		return err
 	}
-	if policy := r.log.Config().Cleanup; policy.Compact && !policy.Delete {
+	if policy := r.Log().Config().Cleanup; policy.Compact && !policy.Delete {
 		return kafka.Errorf(kerr.PolicyViolation, "records of %v cannot be deleted: its cleanup.policy is %v", d.TopicPartition, policy)
 	}
 	if d.Offset == highWatermarkAsOffset {
-		d.Offset = r.log.HighWatermark()
+		d.Offset = r.Log().HighWatermark()
 	}
-	if d.Offset < 0 || d.Offset > r.log.HighWatermark() {
+	if d.Offset < 0 || d.Offset > r.Log().HighWatermark() {
 		return kafka.Errorf(kerr.OffsetOutOfRange, "cannot delete the records of %v below %d: the high watermark is %d",
-			d.TopicPartition, d.Offset, r.log.HighWatermark())
+			d.TopicPartition, d.Offset, r.Log().HighWatermark())
 	}
-	if err := r.log.IncrementLogStartOffset(d.Offset); err != nil {
+	if err := r.write(func(l *storage.Log) error { return l.IncrementLogStartOffset(d.Offset) }); err != nil {
 		return err
 	}
 	d.replica, d.LowWatermark = r, kafka.UnknownOffset
@@ -224,6 +225,6 @@ func (d *Deletion) pending() bool {
 		d.LowWatermark = kafka.UnknownOffset
 		return false
 	}
-	d.LowWatermark = r.core.LowWatermark(r.log.LogStartOffset(), r.manager.alive)
+	d.LowWatermark = r.core.LowWatermark(r.Log().LogStartOffset(), r.manager.alive)
 	return d.LowWatermark < d.Offset
 }

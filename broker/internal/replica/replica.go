@@ -18,8 +18,9 @@ import (
 type Replica struct {
 	manager *Manager
 	topicID kafka.UUID
-	log     *storage.Log
-	stats   *TopicStats
+	// log is replaced, under writing and mu, when the replica has moved to another log directory.
+	log   atomic.Pointer[storage.Log]
+	stats *TopicStats
 	// eligible is isEligible, bound once.
 	eligible func(kafka.NodeID, kafka.BrokerEpoch) bool
 	// fetcher is what fetches from the leader, nil if nothing does; guarded by Manager.applying.
@@ -28,6 +29,9 @@ type Replica struct {
 	lag atomic.Int64
 	// sessions are those of fetchers that look here again when something has changed.
 	sessions fetchsession.Watchers
+
+	// writing is shared by all who change the log, and theirs alone who replace it; above mu.
+	writing sync.RWMutex
 
 	// mu guards the fields below. It is held for work in memory only: under it nobody
 	// reads or writes a file, nor waits for the lock of the log, whose holder may write.
@@ -41,7 +45,7 @@ type Replica struct {
 }
 
 // TopicPartition names the partition.
-func (r *Replica) TopicPartition() kafka.TopicPartition { return r.log.TopicPartition() }
+func (r *Replica) TopicPartition() kafka.TopicPartition { return r.Log().TopicPartition() }
 
 // TopicID gives the topic's id.
 func (r *Replica) TopicID() kafka.UUID { return r.topicID }
@@ -50,7 +54,21 @@ func (r *Replica) TopicID() kafka.UUID { return r.topicID }
 func (r *Replica) Stats() *TopicStats { return r.stats }
 
 // Log gives the replica's log, for reading its offsets and sizes.
-func (r *Replica) Log() *storage.Log { return r.log }
+func (r *Replica) Log() *storage.Log { return r.log.Load() }
+
+// write is how the log is changed, but for its high watermark: it is not replaced meanwhile.
+func (r *Replica) write(change func(*storage.Log) error) error {
+	r.writing.RLock()
+	defer r.writing.RUnlock()
+	return change(r.Log())
+}
+
+// fence has the log turn away what comes for leader epochs before that one.
+func (r *Replica) fence(epoch kafka.LeaderEpoch) {
+	r.writing.RLock()
+	defer r.writing.RUnlock()
+	r.Log().Follow(epoch)
+}
 
 // Leadership gives the leader and leader epoch in force, and whether this node leads.
 func (r *Replica) Leadership() (leader kafka.NodeID, epoch kafka.LeaderEpoch, isLeader bool) {
@@ -86,10 +104,10 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	// Held throughout: a leader that has become a follower and truncates its log
 	// must not move its high watermark by what it knew before.
 	r.mu.RLock()
-	before := r.log.HighWatermark()
+	before := r.Log().HighWatermark()
 	highWatermark := before
-	if next, ok := r.core.HighWatermark(r.log.LogEndOffset(), r.limits(), now); ok {
-		highWatermark = r.log.SetHighWatermark(min(next, r.log.DurableEnd()))
+	if next, ok := r.core.HighWatermark(r.Log().LogEndOffset(), r.limits(), now); ok {
+		highWatermark = r.Log().SetHighWatermark(min(next, r.Log().DurableEnd()))
 	}
 	listeners, sole := r.listeners, r.core.Sole()
 	r.mu.RUnlock()
@@ -109,14 +127,14 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 func (r *Replica) reconsider() {
 	r.advance()
 	r.manager.produces.Check(r) // Some wait for the disk alone, or for nothing any more.
-	if r.log.Offline() != nil {
+	if r.Log().Offline() != nil {
 		r.wakeFetches()
 	}
 }
 
 func (r *Replica) limits() partition.Limits {
 	return partition.Limits{
-		MinInSyncReplicas: r.log.Config().MinInSyncReplicas,
+		MinInSyncReplicas: r.Log().Config().MinInSyncReplicas,
 		ReplicaLagTimeMax: r.manager.options.ReplicaLagTimeMax,
 		Eligible:          r.eligible,
 	}
@@ -147,11 +165,13 @@ func (r *Replica) beginEpoch(registration partition.Registration) (end kafka.Off
 	r.mu.RUnlock()
 	switch {
 	case begins && registration.Leader == r.manager.options.NodeID:
-		return r.log.Lead(registration.LeaderEpoch)
+		r.writing.RLock()
+		defer r.writing.RUnlock()
+		return r.Log().Lead(registration.LeaderEpoch)
 	case begins:
-		r.log.Follow(registration.LeaderEpoch)
+		r.fence(registration.LeaderEpoch)
 	}
-	return r.log.LogEndOffset(), nil
+	return r.Log().LogEndOffset(), nil
 }
 
 // retire ends the life of the replica and answers everybody who waits for it.
@@ -160,7 +180,7 @@ func (r *Replica) retire() {
 		r.fetcher.unfollow(r)
 	}
 	_, epoch, _ := r.Leadership()
-	r.log.Follow(epoch + 1)
+	r.fence(epoch + 1)
 	r.mu.Lock()
 	r.core.Retire()
 	r.mu.Unlock()
@@ -201,10 +221,10 @@ func (r *Replica) checkReadable(epoch kafka.LeaderEpoch, leaderOnly bool) error 
 // offsetNotAvailable is non-nil while a new leader cannot tell how far records
 // are committed (KIP-207).
 func (r *Replica) offsetNotAvailable() error {
-	if r.core.IsLeader() && r.core.EpochStart() > r.log.HighWatermark() {
+	if r.core.IsLeader() && r.core.EpochStart() > r.Log().HighWatermark() {
 		return kafka.Errorf(kerr.OffsetNotAvailable,
 			"the high watermark %d of %v lags behind the start offset %d of leader epoch %d",
-			r.log.HighWatermark(), r.TopicPartition(), r.core.EpochStart(), r.core.LeaderEpoch())
+			r.Log().HighWatermark(), r.TopicPartition(), r.core.EpochStart(), r.core.LeaderEpoch())
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (f *replicaFetcher) follow(r *Replica, epoch kafka.LeaderEpoch) {
 // followDurable has the replica be fetched, as soon as all of its log may be reported.
 func (f *replicaFetcher) followDurable(r *Replica, epoch kafka.LeaderEpoch) {
 	if !r.isDurable() {
-		r.log.OnFlushed(func(err error) {
+		r.Log().OnFlushed(func(err error) {
 			if err == nil { // Else the log is not used any more.
 				f.followDurable(r, epoch)
 				f.fetch()
@@ -277,7 +277,7 @@ func (f *replicaFetcher) report(done []outcome) {
 			f.manager.options.Logger.Warn("Replicating a partition failed, trying again",
 				"partition", o.replica.TopicPartition().String(), "leader", int32(f.leader), "error", o.err)
 		}
-		offline, durable := o.replica.log.Offline() != nil, o.replica.isDurable()
+		offline, durable := o.replica.Log().Offline() != nil, o.replica.isDurable()
 		f.mu.Lock()
 		switch {
 		case offline, !durable:
@@ -300,7 +300,7 @@ func (f *replicaFetcher) report(done []outcome) {
 func (f *replicaFetcher) awaitDisk(done []outcome) {
 	var ctx context.Context
 	for _, o := range done {
-		log := o.replica.log
+		log := o.replica.Log()
 		if o.err != nil || o.replica.isDurable() {
 			continue
 		}

@@ -112,7 +112,7 @@ func TestManyAtOnce(t *testing.T) {
 					answered := make(chan bool, 1)
 					w.m.Await([]Appended{a}, time.Minute, func(expired bool) { answered <- expired })
 					if expired := <-answered; err != nil || expired {
-						t.Errorf("offset %d: %v, or nobody has told of the high watermark %d", a.LastOffset, err, r.log.HighWatermark())
+						t.Errorf("offset %d: %v, or nobody has told of the high watermark %d", a.LastOffset, err, r.Log().HighWatermark())
 					}
 				}
 			})
@@ -212,7 +212,7 @@ func (s *sim) step() {
 func (s *sim) fatalf(format string, args ...any) {
 	s.t.Helper()
 	s.t.Fatalf("%s\n%v, on disk below %d, flush.messages %d, after %v",
-		fmt.Sprintf(format, args...), s.r.log, s.r.log.RecoveryPoint(), s.flushMessages, s.trace)
+		fmt.Sprintf(format, args...), s.r.Log(), s.r.Log().RecoveryPoint(), s.flushMessages, s.trace)
 }
 
 func (s *sim) records() int { return 1 + s.random.IntN(3) }
@@ -249,7 +249,7 @@ func (s *sim) acknowledged(end kafka.Offset) {
 		return
 	}
 	s.committed, s.atRisk = end, s.flushMessages-1
-	if lost := int64(end - s.r.log.RecoveryPoint()); lost > s.atRisk {
+	if lost := int64(end - s.r.Log().RecoveryPoint()); lost > s.atRisk {
 		s.fatalf("acknowledged below %d, of which %d records are not on disk", end, lost)
 	}
 }
@@ -375,18 +375,18 @@ func (s *sim) replicate() {
 	from, _ := slices.BinarySearch(s.ends, s.highWatermark)
 	if from < len(s.ends) {
 		s.ends = s.ends[:from+1+s.random.IntN(len(s.ends)-from)]
-		if err := s.r.log.TruncateTo(s.ends[len(s.ends)-1]); err != nil {
+		if err := s.r.Log().TruncateTo(s.ends[len(s.ends)-1]); err != nil {
 			s.t.Fatal(err)
 		}
 		for _, p := range s.later {
-			p.lost = p.lost || p.last >= s.r.log.LogEndOffset()
+			p.lost = p.lost || p.last >= s.r.Log().LogEndOffset()
 		}
 	}
 	_, epoch, _ := s.r.Leadership()
 	b := batch(s.records())
-	b.SetBaseOffset(s.r.log.LogEndOffset())
+	b.SetBaseOffset(s.r.Log().LogEndOffset())
 	b.SetLeaderEpoch(epoch)
-	if _, err := s.r.log.AppendAsFollower(b, epoch); err != nil {
+	if _, err := s.r.Log().AppendAsFollower(b, epoch); err != nil {
 		s.t.Fatal(err)
 	}
 	s.ends = append(s.ends, b.NextOffset())
@@ -402,10 +402,10 @@ func (s *sim) settle() {
 	}
 	s.hold(false)
 	for id := range s.followers {
-		s.followFrom(id, s.r.log.LogEndOffset())
+		s.followFrom(id, s.r.Log().LogEndOffset())
 	}
 	s.check()
-	if s.r.log.HighWatermark() != s.r.log.LogEndOffset() || len(s.produces) > 0 {
+	if s.r.Log().HighWatermark() != s.r.Log().LogEndOffset() || len(s.produces) > 0 {
 		s.fatalf("all is quiet, and %d produces wait", len(s.produces))
 	}
 	s.hold(true)
@@ -413,10 +413,10 @@ func (s *sim) settle() {
 
 // durable is how far records may be acknowledged without the followers.
 func (s *sim) durable() kafka.Offset {
-	if end := s.r.log.LogEndOffset(); int64(end-s.r.log.RecoveryPoint()) < s.flushMessages {
+	if end := s.r.Log().LogEndOffset(); int64(end-s.r.Log().RecoveryPoint()) < s.flushMessages {
 		return end
 	}
-	return s.r.log.RecoveryPoint()
+	return s.r.Log().RecoveryPoint()
 }
 
 // bounds gives how far the high watermark must be and may be: where all replicas are, and
@@ -444,7 +444,7 @@ func (s *sim) bounds() (lowest, highest kafka.Offset) {
 
 func (s *sim) check() {
 	synctest.Wait()
-	got := s.r.log.HighWatermark()
+	got := s.r.Log().HighWatermark()
 	if lowest, highest := s.bounds(); got < lowest || got > highest {
 		s.fatalf("high watermark %d, not within %d and %d", got, lowest, highest)
 	}
@@ -453,7 +453,7 @@ func (s *sim) check() {
 	s.checkProduces()
 	s.checkFetcher("consumer", &s.consumer, s.highWatermark)
 	for id, f := range s.followers {
-		s.checkFetcher(fmt.Sprintf("follower %d", id), f, s.r.log.LogEndOffset())
+		s.checkFetcher(fmt.Sprintf("follower %d", id), f, s.r.Log().LogEndOffset())
 	}
 }
 

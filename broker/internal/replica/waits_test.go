@@ -22,8 +22,8 @@ func others(t *testing.T, w *world, r *Replica) {
 	t.Helper()
 	w.follow(2, 1)
 	w.follow(3, 1)
-	if r.log.HighWatermark() != 1 {
-		t.Fatalf("high watermark %d, and every replica has the record", r.log.HighWatermark())
+	if r.Log().HighWatermark() != 1 {
+		t.Fatalf("high watermark %d, and every replica has the record", r.Log().HighWatermark())
 	}
 	got := w.fetch(t.Context(), consumerParams(0, 1), []Wanted{consume(events, 0)})
 	if got[0].Err != nil || got[0].Records.Size == 0 {
@@ -85,8 +85,8 @@ func TestFollowersAndReadersDoNotWaitForTheDisk(t *testing.T) {
 		append.Go(func() { w.append(r, 1, AcksLeader) })
 		<-writing
 		others(t, w, r)
-		if r.log.LastStableOffset() != 0 {
-			t.Errorf("last stable offset %d, and a transaction is open from 0", r.log.LastStableOffset())
+		if r.Log().LastStableOffset() != 0 {
+			t.Errorf("last stable offset %d, and a transaction is open from 0", r.Log().LastStableOffset())
 		}
 		w.fs.SetHook(nil)
 		close(written)
@@ -110,8 +110,8 @@ func TestABatchComesTooLateForItsLeader(t *testing.T) {
 				for _, change := range changes {
 					w.change(change)
 				}
-				if _, err := late.finish(); !errors.Is(err, kerr.NotLeaderForPartition) || r.log.LogEndOffset() != 0 {
-					t.Fatalf("%v, %v", err, r.log)
+				if _, err := late.finish(); !errors.Is(err, kerr.NotLeaderForPartition) || r.Log().LogEndOffset() != 0 {
+					t.Fatalf("%v, %v", err, r.Log())
 				}
 			})
 		})
