@@ -24,7 +24,7 @@ type RaftMessagesRequest struct {
 }
 
 // RaftMessage is one message. Its fields are raft's, except for its entries: each is a record
-// batch, whose term is the batch's leader epoch, and whose indexes follow Index.
+// batch, whose term is the batch's leader epoch, and whose offsets are their indexes.
 type RaftMessage struct {
 	Type       int8
 	From, To   uint64

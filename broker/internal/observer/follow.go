@@ -303,12 +303,8 @@ func (x *Observer) commit(highWatermark kafka.Offset) error {
 
 // describe notes what a snapshot has to say of a committed batch beside its records.
 func (x *Observer) describe(b record.Batch) error {
-	first := x.applied.Offset == 0
 	x.applied.ID = snapshot.ID{Offset: b.NextOffset(), Epoch: b.LeaderEpoch()}
 	x.applied.Timestamp = b.MaxTimestamp()
-	if first || x.applied.Index > 0 { // Else nobody knows how many batches were before.
-		x.applied.Index++
-	}
 	if !b.IsControl() {
 		return nil
 	}

@@ -82,7 +82,7 @@ func TestGoesOnFromItsOwnFiles(t *testing.T) {
 			} else {
 				x.expect("a", "b", "c", "c2", "d", "d2")
 			}
-			if newest := x.Snapshots.Newest(); newest.ID != w.snapshot || newest.Index != 77 {
+			if newest := x.Snapshots.Newest(); newest.ID != w.snapshot {
 				t.Errorf("it goes on from the snapshot %+v", newest)
 			}
 			x.stop()
@@ -125,7 +125,7 @@ func TestOwnSnapshots(t *testing.T) {
 		newest := x.Snapshots.Newest()
 		x.stop()
 		// The first batch is the control batch, and one record is in each of the others.
-		if newest.Offset < 8 || newest.Index != uint64(newest.Offset)-2 || len(newest.Voters) != 3 {
+		if newest.Offset < 8 || len(newest.Voters) != 3 {
 			t.Fatalf("the newest snapshot is %+v", newest)
 		}
 		for id := range kafka.NodeID(3) {

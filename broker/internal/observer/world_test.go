@@ -167,7 +167,7 @@ func (w *world) compact() {
 			image = delta.Apply(b.LastOffset(), b.LeaderEpoch())
 		}
 		fsys := memfs.New()
-		h := snapshot.Header{ID: end, Index: 77, KRaftVersion: 1}
+		h := snapshot.Header{ID: end, KRaftVersion: 1}
 		if err := snapshot.Write(fsys, "/", h, image.Records(), time.Now()); err != nil {
 			w.t.Error(err)
 		}

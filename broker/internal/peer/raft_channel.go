@@ -299,7 +299,7 @@ func raftMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 		m.Index, m.LogTerm = nil, nil
 	}
 	epoch := kafka.LeaderEpoch(w.LogTerm)
-	for i, data := range w.Batches {
+	for _, data := range w.Batches {
 		b := record.Batch(slices.Clone(data))
 		if err := b.Check(); err != nil {
 			return nil, err
@@ -308,7 +308,7 @@ func raftMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 			return nil, fmt.Errorf("a batch of epoch %d after epoch %d in epoch %d", b.LeaderEpoch(), epoch, w.Term)
 		}
 		epoch = b.LeaderEpoch()
-		m.Entries = append(m.Entries, &raftpb.Entry{Index: new(w.Index + 1 + uint64(i)), Term: new(uint64(epoch)), Data: b})
+		m.Entries = append(m.Entries, &raftpb.Entry{Data: b})
 	}
 	return m, nil
 }

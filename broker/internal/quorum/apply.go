@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"moldau.dev/moldau/broker/internal/snapshot"
-	"moldau.dev/moldau/internal/invariant"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // apply takes in committed batches: they are in the Image before anybody hears that
@@ -16,13 +16,15 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	first, last := entries[0].GetIndex(), entries[len(entries)-1].GetIndex()
-	invariant.Assert(first == q.applied.index+1, "committed entry %d after %d", first, q.applied.index)
-	for q.applied.index < last {
+	for end := kafka.Offset(entries[len(entries)-1].GetIndex()); q.applied.offset < end; {
 		// Raft may hold its own form of an entry; the log has the batch.
-		batches, err := q.log.read(q.applied.index+1, last+1, maxApplyBytes)
+		batches, err := q.log.read(q.applied.offset, end, maxApplyBytes)
 		if err != nil {
 			return err
+		}
+		if last := batches[len(batches)-1]; last.NextOffset() > end { // It waits for its last entry.
+			end = last.BaseOffset()
+			continue
 		}
 		if err := q.Metadata.Commit(batches); err != nil {
 			return err
@@ -31,7 +33,7 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 		for _, b := range batches {
 			size += int64(len(b))
 		}
-		q.applied = logPosition{index: q.applied.index + uint64(len(batches)), offset: b.NextOffset(), epoch: b.LeaderEpoch()}
+		q.applied = logPosition{offset: b.NextOffset(), epoch: b.LeaderEpoch()}
 		q.log.records.SetHighWatermark(q.applied.offset)
 		q.gauges.highWatermark.Store(int64(q.applied.offset))
 		q.noteApplied(b.MaxTimestamp())
@@ -44,7 +46,7 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 // snapshotHeader describes a snapshot of what is applied.
 func (q *Quorum) snapshotHeader(timestamp int64) snapshot.Header {
 	voters := q.log.voters.before(q.applied.offset)
-	h := snapshot.Header{ID: q.applied.id(), Index: q.applied.index, Timestamp: timestamp, KRaftVersion: voters.kraftVersion}
+	h := snapshot.Header{ID: q.applied.id(), Timestamp: timestamp, KRaftVersion: voters.kraftVersion}
 	if voters.kraftVersion > 0 {
 		h.Voters = voters.voters
 	}
@@ -65,11 +67,14 @@ func (q *Quorum) complete() {
 // activate makes an elected node the active controller as soon as the beginning of
 // its own epoch is committed: then everything before is, too, and is in the Image.
 func (q *Quorum) activate() error {
-	if !q.elected || q.active || q.applied.index < q.activateAt || q.node.BasicStatus().RaftState != raft.StateLeader {
+	if !q.elected || q.active || q.applied.index() < q.activateAt || q.node.BasicStatus().RaftState != raft.StateLeader {
 		return nil // It may have lost the election while its disk was full.
 	}
 	q.core().Load(q.Metadata.Image())
 	q.tail = q.log.end.offset
+	if err := q.announceVoters(); err != nil {
+		return err
+	}
 	q.core().SetNextOffset(q.tail)
 	now := q.o.Now()
 	q.active, q.idleSince, q.nextTick = true, now, now.Add(maxCoreTick)

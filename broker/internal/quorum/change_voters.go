@@ -96,7 +96,7 @@ func (q *Quorum) addVoter(op *operation, voter Voter) {
 		op.finish(nil, err)
 		return
 	}
-	q.joining = &join{voter: voter, op: op, target: q.log.end.index}
+	q.joining = &join{voter: voter, op: op, target: q.log.end.index()}
 	q.applyChange(raftpb.ConfChangeAddLearnerNode, raftIDOf(voter))
 }
 
@@ -173,6 +173,26 @@ func (q *Quorum) proposeVoters(op *operation, voters []Voter) error {
 	op.until = q.tail
 	q.parked = append(q.parked, op)
 	return nil
+}
+
+// announceVoters has a new leader bring the voters into the log if only the bootstrap snapshot
+// named them, or if its own listeners have changed.
+//
+// Differs from Kafka: there these records are in the batch of the LeaderChange.
+func (q *Quorum) announceVoters() error {
+	updated := slices.Clone(q.conf.voters)
+	for i := range updated {
+		if raftIDOf(updated[i]) == q.id && len(q.o.Listeners) > 0 {
+			updated[i].Endpoints = q.o.Listeners
+		}
+	}
+	if q.conf.kraftVersion == 0 || q.conf.offset >= 0 && slices.EqualFunc(updated, q.conf.voters, equalVoters) {
+		return nil
+	}
+	b := record.NewControlBatch(q.tail, q.leadership.epoch, q.o.Now().UnixMilli(),
+		record.ControlRecord{Type: record.ControlKRaftVersion, Value: record.KRaftVersion{Level: q.conf.kraftVersion}.Value()},
+		record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: updated}).Value()})
+	return q.proposeBatch(b)
 }
 
 // followJoin gives the vote to a learner that keeps up with the log, and forgets

@@ -10,10 +10,9 @@
 // time into a snapshot (package snapshot). A node that is only a broker feeds those two
 // from Fetch and has no Quorum.
 //
-// The log is a storage.Log, Kafka's files: one raft entry is one record batch, the raft term
-// is the batch's leader epoch. What raft appends by itself becomes a control batch
-// (LeaderChange). Offsets count records and raft indexes count batches; the
-// snapshots anchor one to the other (snapshot.Header.Index).
+// The log is a storage.Log, Kafka's files: a raft index is an offset, the raft term
+// is the leader epoch. What raft appends by itself becomes a control batch (LeaderChange).
+// So the files say all that raft has to know, also if Apache Kafka wrote them.
 //
 // The voters are what the last Voters record in the log says, committed or not. A
 // leader changes one at a time. A controller that joins is sent the log as a learner

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/metadatalog"
@@ -166,20 +167,29 @@ func TestOpensKafkasFolder(t *testing.T) {
 	}
 }
 
-// TestLeaderChangeBatchIsKafkas builds the first batch of a fresh log.
-func TestLeaderChangeBatchIsKafkas(t *testing.T) {
-	for kind, set := range map[string]voterSet{
-		"dynamic": newVoterSet(1, []Voter{kafkaVoter(t)}, -1),
-		"static":  newVoterSet(0, []Voter{{ID: 1}}, -1),
-	} {
-		want, _, err := record.Read(golden(t, kind, "00000000000000000000.log"))
-		if err != nil {
+// TestLogBeginsAsKafkas compares the control records of a fresh log.
+func TestLogBeginsAsKafkas(t *testing.T) {
+	for kind, voters := range map[string][]Voter{"dynamic": {kafkaVoter(t)}, "static": nil} {
+		control := func(q *stepped) (records []record.ControlRecord) {
+			err := q.log.records.Scan(0, q.log.end.offset, func(b record.Batch) {
+				if some, err := b.ControlRecords(); b.IsControl() && err == nil {
+					records = append(records, some...)
+				}
+			})
+			if err = errors.Join(err, q.Close()); err != nil {
+				t.Fatal(err)
+			}
+			return records
+		}
+		want := control(open(t, kafkaOptions(t, kind, kafkaFolder(t, kind))))
+		fsys := formatted(t)
+		format(t, fsys, voters...)
+		ours := open(t, kafkaOptions(t, kind, fsys))
+		if err := ours.lead(); err != nil {
 			t.Fatal(err)
 		}
-		q := &Quorum{o: Options{NodeID: 1}, conf: set}
-		q.id = raftIDOf(set.voters[0])
-		if got := q.leaderChangeBatch(0, 1, want.BaseTimestamp()); !bytes.Equal(got, want) {
-			t.Errorf("%s: got\n%x\nwant\n%x", kind, []byte(got), []byte(want))
+		if got := control(ours); len(want) == 0 || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got\n%x\nwant\n%x", kind, got, want)
 		}
 	}
 }

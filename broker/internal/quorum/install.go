@@ -36,7 +36,7 @@ func (q *Quorum) receive(ctx context.Context) error {
 
 func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 	id, err := decodeSnapshotID(m.GetSnapshot().GetData())
-	if err != nil || q.o.Transport == nil {
+	if err != nil || uint64(id.Offset) != m.GetSnapshot().GetMetadata().GetIndex() || q.o.Transport == nil {
 		return
 	}
 	if id.Offset <= q.HighWatermark() { // Meanwhile it has been installed, or the log has caught up.
@@ -76,11 +76,6 @@ func (q *Quorum) readOffer(ctx context.Context, id snapshot.ID, m *raftpb.Messag
 	if err != nil {
 		return nil, err
 	}
-	index := m.GetSnapshot().GetMetadata().GetIndex()
-	if s.Index != 0 && s.Index != index {
-		return nil, fmt.Errorf("it is of raft index %d, not %d", s.Index, index)
-	}
-	s.Index = index
 	image, err := s.Image()
 	return &offer{at: endOf(s.Header), header: s.Header, image: image}, err
 }
@@ -88,7 +83,7 @@ func (q *Quorum) readOffer(ctx context.Context, id snapshot.ID, m *raftpb.Messag
 // install replaces log and metadata by a snapshot that raft has accepted.
 func (q *Quorum) install(accepted *raftpb.Snapshot) error {
 	o := q.offer
-	invariant.Assert(o != nil && o.at.index == accepted.GetMetadata().GetIndex(), "raft accepted a snapshot that it was not offered")
+	invariant.Assert(o != nil && o.at.index() == accepted.GetMetadata().GetIndex(), "raft accepted a snapshot that it was not offered")
 	voters := q.votersOf(o.header)
 	err := q.Snapshots.Install(o.header, func(snapshot.ID) error { return q.log.restart(o.at, voters) })
 	if err != nil {

@@ -35,9 +35,9 @@ func TestInterruptedInstallation(t *testing.T) {
 			}
 		}
 		before := q.log.end
-		at := logPosition{index: before.index + 5, offset: before.offset + 50, epoch: before.epoch}
+		at := logPosition{offset: before.offset + 50, epoch: before.epoch}
 		h := q.snapshotHeader(1)
-		h.ID, h.Index = at.id(), at.index
+		h.ID = at.id()
 		leader := memfs.New()
 		if err := snapshot.Write(leader, "/", h, q.Metadata.Image().Records(), time.UnixMilli(1)); err != nil {
 			t.Fatal(err)
@@ -60,7 +60,7 @@ func TestInterruptedInstallation(t *testing.T) {
 		q.offer = &offer{at: at, header: received.Header, image: image}
 
 		injected := fsys.FailNth(n, failure)
-		err = q.install(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(at.index)}})
+		err = q.install(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(at.index())}})
 		injected.Remove()
 		again := open(t, testOptions(t, inner.CrashClone(memfs.CrashOptions{Seed: uint64(n), KeepPercent: 50})))
 		switch again.log.end {

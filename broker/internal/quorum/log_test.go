@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"moldau.dev/moldau/internal/kafka"
@@ -39,10 +40,12 @@ func TestLogFindsBatchesByIndex(t *testing.T) {
 			if err := l.append(t.Context(), batches); err != nil {
 				t.Fatal(err)
 			}
-			model = append(model, batches...)
+			for _, b := range batches {
+				model = append(model, slices.Repeat([]record.Batch{b}, int(b.Count()))...)
+			}
 		case p < 70:
-			if l.end.index > l.floor.index {
-				from := l.end.index - uint64(random.IntN(int(min(l.end.index-l.floor.index, 20))))
+			if l.end.index() > l.floor.index() {
+				from := model[l.end.index()-uint64(random.IntN(int(min(l.end.index()-l.floor.index(), 50))))].BaseOffset()
 				if err := l.records.Checkpoint(); err != nil {
 					t.Fatal(err)
 				}
@@ -51,16 +54,14 @@ func TestLogFindsBatchesByIndex(t *testing.T) {
 					t.Fatal(err)
 				}
 				fsys.SetCapacity(1 << 40)
-				model = model[:from]
+				model = model[:from+1]
 			}
 			epoch++
 		case p < 75:
 			l.recent = recentBatches{}
-		case p < 80:
-			at, err := l.positionOf(l.floor.index + uint64(random.IntN(int(l.end.index-l.floor.index)+1)))
-			if err != nil {
-				t.Fatal(err)
-			}
+		case p < 80 && l.end != l.floor:
+			b := model[l.end.index()-uint64(random.IntN(int(l.end.index()-l.floor.index())))]
+			at := logPosition{offset: b.NextOffset(), epoch: b.LeaderEpoch()}
 			l.raiseFloor(at)
 			l.records.SetHighWatermark(at.offset)
 			if err := l.records.DeleteBefore(at.offset); err != nil {
@@ -76,26 +77,30 @@ func TestLogFindsBatchesByIndex(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if l.end.index != uint64(len(model)-1) {
-			t.Fatalf("step %d: the log ends at index %d, want %d", step, l.end.index, len(model)-1)
+		if l.end.index() != uint64(len(model)-1) {
+			t.Fatalf("step %d: the log ends at index %d, want %d", step, l.end.index(), len(model)-1)
 		}
-		if l.end.index == l.floor.index {
+		if l.end.index() == l.floor.index() {
 			continue
 		}
-		from := l.floor.index + 1 + uint64(random.IntN(int(l.end.index-l.floor.index)))
-		to := from + 1 + uint64(random.IntN(int(l.end.index+1-from)))
-		got, err := l.read(from, to, uint64(random.IntN(2000)))
+		from := l.floor.index() + 1 + uint64(random.IntN(int(l.end.index()-l.floor.index())))
+		to := from + 1 + uint64(random.IntN(int(l.end.index()+1-from)))
+		got, err := (&raftStorage{log: l}).Entries(from, to, uint64(random.IntN(2000)))
 		if err != nil {
 			t.Fatalf("step %d: %v", step, err)
 		}
-		for i, b := range got {
-			want := model[from+uint64(i)]
-			if epoch, ok := l.epochOf(from + uint64(i)); !bytes.Equal(b, want) || !ok || epoch != want.LeaderEpoch() {
-				t.Fatalf("step %d: index %d has offset %d of epoch %d, want %d of %d", step, from+uint64(i), b.BaseOffset(), epoch, want.BaseOffset(), want.LeaderEpoch())
+		for i, e := range got {
+			index := from + uint64(i)
+			want := model[index]
+			if epoch, ok := l.epochOf(index); e.GetIndex() != index || !ok || epoch != want.LeaderEpoch() || e.GetTerm() != uint64(epoch) {
+				t.Fatalf("step %d: index %d of epoch %d, want %d of %d", step, e.GetIndex(), epoch, index, want.LeaderEpoch())
+			}
+			if first := index == uint64(want.BaseOffset())+1; first == isFiller(e) || first && !bytes.Equal(e.GetData(), want) {
+				t.Fatalf("step %d: index %d has %x, and is in %v", step, index, e.GetData(), want)
 			}
 		}
 		if len(got) == 0 || uint64(len(got)) > to-from {
-			t.Fatalf("step %d: read of [%d, %d) gave %d batches", step, from, to, len(got))
+			t.Fatalf("step %d: read of [%d, %d) gave %d entries", step, from, to, len(got))
 		}
 	}
 }

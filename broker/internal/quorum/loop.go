@@ -165,7 +165,7 @@ func (q *Quorum) tick() error {
 	if q.joining != nil {
 		q.followJoin()
 		if q.joining != nil {
-			q.joining.target = q.log.end.index
+			q.joining.target = q.log.end.index()
 		}
 	}
 	if status := q.node.BasicStatus(); q.handing != nil && status.RaftState == raft.StateLeader && status.LeadTransferee == raft.None {
@@ -274,13 +274,13 @@ func (q *Quorum) step(m *raftpb.Message) {
 	case m.GetType() == raftpb.MsgUnreachable:
 		q.node.ReportUnreachable(from)
 		return
-	case m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > q.log.end.index && m.GetTerm() >= q.node.BasicStatus().HardState.GetTerm():
+	case m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > q.log.end.index() && m.GetTerm() >= q.node.BasicStatus().HardState.GetTerm():
 		q.confessLoss(m)
 		return
 	case m.GetType() == raftpb.MsgTransferLeader:
 		q.hearLoss(from)
 		return
-	case m.GetType() == raftpb.MsgSnap && m.GetSnapshot().GetMetadata().GetIndex() > q.applied.index:
+	case m.GetType() == raftpb.MsgSnap && m.GetSnapshot().GetMetadata().GetIndex() > q.applied.index():
 		select {
 		case q.offered <- m:
 		default: // The leader sends it again.
@@ -292,6 +292,7 @@ func (q *Quorum) step(m *raftpb.Message) {
 	if q.elected {
 		q.heard[from] = q.o.Now()
 	}
+	q.unpack(m)
 	if err := q.node.Step(m); err != nil {
 		q.logger.Debug("Raft ignored a message", "type", m.GetType().String(), "from", nodeOf(from), "err", err)
 	}

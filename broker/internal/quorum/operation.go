@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -158,7 +159,7 @@ func (q *Quorum) propose(result controller.Result) error {
 
 // proposeBatch hands a batch to raft, which takes it from a leader that stays one.
 func (q *Quorum) proposeBatch(b record.Batch) error {
-	if err := q.node.Propose(b); err != nil {
+	if err := q.node.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(q.id), Entries: appendEntries(nil, b)}); err != nil {
 		return fmt.Errorf("propose the batch at offset %d: %w", b.BaseOffset(), err)
 	}
 	q.tail = b.NextOffset()

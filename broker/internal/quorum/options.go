@@ -59,6 +59,9 @@ type Options struct {
 	// ElectionTimeout is controller.quorum.election.timeout.ms. Raft waits one
 	// to two of them for a sign of the leader.
 	ElectionTimeout time.Duration
+
+	// entryBytes lets tests have raft cut its runs of entries short, within batches.
+	entryBytes uint64
 }
 
 // Defaults of Kafka's configs.

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,9 +145,7 @@ func (q *Quorum) open() error {
 	if end := q.log.end; q.state.epoch > 0 && end.epoch > q.state.epoch {
 		return q.log.records.Corrupt(end.offset, fmt.Errorf("the last record is of leader epoch %d, and %s has seen none after %d", end.epoch, quorumStateFile, q.state.epoch))
 	}
-	newest.Index = q.log.floor.index
 	q.Snapshots = snapshots
-	q.Snapshots.Anchor(newest.Header)
 	if image.Offset() >= 0 {
 		q.Metadata.Load(image)
 	}
@@ -175,14 +174,14 @@ func (q *Quorum) openRaft() error {
 	hard := &raftpb.HardState{
 		Term:   new(uint64(max(q.state.epoch, end.epoch))),
 		Vote:   new(q.votedRaftID(end.epoch)),
-		Commit: new(floor.index),
+		Commit: new(floor.index()),
 	}
 	q.storage = &raftStorage{log: q.log, snapshots: q.Snapshots, hard: hard, conf: q.conf.confState()}
 	var err error
 	q.node, err = raft.NewRawNode(&raft.Config{
 		ID: q.id, ElectionTick: raftTicksPerElection, HeartbeatTick: raftTicksPerHeartbeat,
-		Storage: q.storage, Applied: floor.index,
-		MaxSizePerMsg: maxRaftMessageBytes, MaxCommittedSizePerReady: maxApplyBytes,
+		Storage: q.storage, Applied: floor.index(),
+		MaxSizePerMsg: cmp.Or(q.o.entryBytes, maxRaftMessageBytes), MaxCommittedSizePerReady: cmp.Or(q.o.entryBytes, maxApplyBytes),
 		MaxInflightMsgs: 256, MaxInflightBytes: maxInflightBytes, CheckQuorum: true, PreVote: true, StepDownOnRemoval: true,
 		DisableProposalForwarding: true, // The core decides on the leader, so a follower has nothing to propose.
 		Logger:                    raftLogger{q.logger},

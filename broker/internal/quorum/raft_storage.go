@@ -4,16 +4,17 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"moldau.dev/moldau/broker/internal/snapshot"
 	"moldau.dev/moldau/internal/invariant"
+	"moldau.dev/moldau/internal/kafka"
 )
 
-// raftStorage is raft's view of the metadata log: a batch is an entry whose data
-// is the whole batch. It belongs to the quorum loop.
+// raftStorage is raft's view of the metadata log. It belongs to the quorum loop.
 type raftStorage struct {
 	log       *metadataLog
 	snapshots *snapshot.Store
@@ -34,22 +35,23 @@ func (s *raftStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, erro
 func (s *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	floor, end := s.log.floor, s.log.end
 	switch {
-	case lo <= floor.index:
+	case lo <= floor.index():
 		return nil, raft.ErrCompacted
-	case hi > end.index+1:
+	case hi > end.index()+1:
 		return nil, raft.ErrUnavailable
 	case lo >= hi:
 		return nil, nil
 	}
-	batches, err := s.log.read(lo, hi, maxSize)
+	batches, err := s.log.read(kafka.Offset(lo-1), kafka.Offset(hi-1), maxSize)
 	if err != nil {
 		return nil, err
 	}
-	entries := make([]*raftpb.Entry, len(batches))
-	for i, b := range batches {
-		entries[i] = &raftpb.Entry{Index: new(lo + uint64(i)), Term: new(uint64(b.LeaderEpoch())), Data: b}
+	var entries []*raftpb.Entry
+	for _, b := range batches {
+		entries = appendEntries(entries, b)
 	}
-	return entries, nil
+	first := entries[0].GetIndex()
+	return slices.Clip(entries[lo-first : min(hi-first, uint64(len(entries)))]), nil
 }
 
 // Term implements raft.Storage.
@@ -58,7 +60,7 @@ func (s *raftStorage) Term(index uint64) (uint64, error) {
 	if ok {
 		return uint64(epoch), nil
 	}
-	if floor := s.log.floor; index < floor.index {
+	if floor := s.log.floor; index < floor.index() {
 		return 0, raft.ErrCompacted
 	}
 	return 0, raft.ErrUnavailable
@@ -67,26 +69,26 @@ func (s *raftStorage) Term(index uint64) (uint64, error) {
 // FirstIndex implements raft.Storage.
 func (s *raftStorage) FirstIndex() (uint64, error) {
 	floor := s.log.floor
-	return floor.index + 1, nil
+	return floor.index() + 1, nil
 }
 
 // LastIndex implements raft.Storage.
 func (s *raftStorage) LastIndex() (uint64, error) {
 	end := s.log.end
-	return end.index, nil
+	return end.index(), nil
 }
 
 // Snapshot implements raft.Storage. Its data names the file; the receiver fetches
 // that before raft sees the message, and finds the voters in it.
 func (s *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	newest := s.snapshots.Newest()
-	if newest.Index == 0 {
+	if newest.ID == snapshot.Bootstrap {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return &raftpb.Snapshot{
 		Data: encodeSnapshotID(newest.ID),
 		Metadata: &raftpb.SnapshotMetadata{
-			Index: new(newest.Index), Term: new(uint64(newest.Epoch)), ConfState: &raftpb.ConfState{},
+			Index: new(endOf(newest).index()), Term: new(uint64(newest.Epoch)), ConfState: &raftpb.ConfState{},
 		},
 	}, nil
 }

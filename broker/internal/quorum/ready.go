@@ -103,17 +103,20 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 		return nil
 	}
 	end := q.log.end
-	if first := entries[0].GetIndex(); first <= end.index {
+	if first := entries[0].GetIndex(); first <= end.index() {
 		if err := q.truncate(first); err != nil {
 			return fmt.Errorf("truncate to index %d: %w", first, err)
 		}
 		end = q.log.end
 	}
-	batches := make([]record.Batch, 0, len(entries))
+	var batches []record.Batch
 	offset, size := end.offset, int64(0)
-	for i, e := range entries {
-		if e.GetIndex() != end.index+1+uint64(i) {
-			return fmt.Errorf("raft entry %d does not follow the log, which ends at %d", e.GetIndex(), end.index+uint64(i))
+	for _, e := range entries {
+		if isFiller(e) {
+			continue
+		}
+		if e.GetIndex() != uint64(offset)+1 {
+			return fmt.Errorf("raft entry %d does not follow the log, which ends at %d", e.GetIndex(), offset)
 		}
 		b, err := q.batchOf(e, offset)
 		if err != nil {
@@ -139,7 +142,7 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 
 // truncate drops a tail that a new leader overwrites.
 func (q *Quorum) truncate(first uint64) error {
-	if err := q.log.truncate(first); err != nil {
+	if err := q.log.truncate(kafka.Offset(first - 1)); err != nil {
 		return err
 	}
 	q.tail = q.log.end.offset
@@ -167,9 +170,7 @@ func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, er
 	return b, nil
 }
 
-// leaderChangeBatch is the first batch of a leader. As in Apache Kafka it also
-// brings the voters into the log if only the bootstrap snapshot named them, or if
-// the leader's own listeners have changed.
+// leaderChangeBatch is the first batch of a leader.
 func (q *Quorum) leaderChangeBatch(offset kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64) record.Batch {
 	voters := make([]kafka.NodeID, 0, len(q.conf.voters))
 	for _, v := range q.conf.voters {
@@ -177,40 +178,17 @@ func (q *Quorum) leaderChangeBatch(offset kafka.Offset, epoch kafka.LeaderEpoch,
 	}
 	granted := slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(q.granted), q.o.NodeID))))
 	change := record.LeaderChange{LeaderID: q.o.NodeID, Voters: voters, GrantingVoters: granted}
-	records := []record.ControlRecord{{Type: record.ControlLeaderChange, Value: change.Value()}}
-	if q.conf.kraftVersion > 0 {
-		updated := slices.Clone(q.conf.voters)
-		for i := range updated {
-			if raftIDOf(updated[i]) == q.id && len(q.o.Listeners) > 0 {
-				updated[i].Endpoints = q.o.Listeners
-			}
-		}
-		if q.conf.offset < 0 || !slices.EqualFunc(updated, q.conf.voters, equalVoters) {
-			records = append(records,
-				record.ControlRecord{Type: record.ControlKRaftVersion, Value: record.KRaftVersion{Level: q.conf.kraftVersion}.Value()},
-				record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: updated}).Value()})
-		}
-	}
-	return record.NewControlBatch(offset, epoch, nowMs, records...)
+	return record.NewControlBatch(offset, epoch, nowMs, record.ControlRecord{Type: record.ControlLeaderChange, Value: change.Value()})
 }
 
-// send hands raft's messages to the transport. Entries that raft made itself are
-// replaced by the batches they became, so that every voter stores the same bytes.
+// send hands raft's messages to the transport.
 func (q *Quorum) send(messages []*raftpb.Message) {
 	for _, m := range messages {
 		if q.o.Transport == nil {
 			continue
 		}
 		to := q.voterOf(m.GetTo())
-		for i, e := range m.GetEntries() {
-			if len(e.GetData()) > 0 {
-				continue
-			}
-			if stored, err := q.storage.Entries(e.GetIndex(), e.GetIndex()+1, math.MaxUint64); err == nil {
-				m.Entries = slices.Clone(m.GetEntries())
-				m.Entries[i] = stored[0]
-			}
-		}
+		q.pack(m)
 		if m.GetType() == raftpb.MsgSnap {
 			q.snapshotsSent[m.GetTo()] = q.o.Now() // Only a leader sends them.
 		}

@@ -2,8 +2,9 @@ package quorum
 
 import (
 	"slices"
+	"sort"
 
-	"moldau.dev/moldau/internal/invariant"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 )
 
@@ -12,16 +13,11 @@ const recentBytes = 4 << 20
 
 // recentBatches is the tail of the log in memory, bounded by recentBytes.
 type recentBatches struct {
-	first   uint64 // Index of batches[0].
 	batches []record.Batch
 	size    int
 }
 
-func (r *recentBatches) push(index uint64, b record.Batch) {
-	if len(r.batches) == 0 {
-		r.first = index
-	}
-	invariant.Assert(index == r.first+uint64(len(r.batches)), "index %d after %d batches from %d", index, len(r.batches), r.first)
+func (r *recentBatches) push(b record.Batch) {
 	r.batches = append(r.batches, b)
 	r.size += len(b)
 	drop := 0
@@ -29,28 +25,20 @@ func (r *recentBatches) push(index uint64, b record.Batch) {
 		r.size -= len(r.batches[drop])
 		drop++
 	}
-	if drop > 0 {
-		r.batches = slices.Delete(r.batches, 0, drop)
-		r.first += uint64(drop)
-	}
+	r.batches = slices.Delete(r.batches, 0, drop)
 }
 
-func (r *recentBatches) get(from, to, maxBytes uint64) ([]record.Batch, bool) {
-	if len(r.batches) == 0 || from < r.first || to > r.first+uint64(len(r.batches)) {
-		return nil, false
+// from gives the batch that has the offset and those after it, until the next change; none if it
+// is not here.
+func (r *recentBatches) from(offset kafka.Offset) []record.Batch {
+	if len(r.batches) == 0 || offset < r.batches[0].BaseOffset() {
+		return nil
 	}
-	run := r.batches[from-r.first : to-r.first]
-	var size uint64
-	for i, b := range run {
-		if size += uint64(len(b)); i > 0 && size > maxBytes {
-			return slices.Clone(run[:i]), true
-		}
-	}
-	return slices.Clone(run), true
+	return r.batches[sort.Search(len(r.batches), func(i int) bool { return r.batches[i].NextOffset() > offset }):]
 }
 
-func (r *recentBatches) truncate(from uint64) {
-	for n := len(r.batches); n > 0 && r.first+uint64(n) > from; n-- {
+func (r *recentBatches) truncate(end kafka.Offset) {
+	for n := len(r.batches); n > 0 && r.batches[n-1].NextOffset() > end; n-- {
 		r.size -= len(r.batches[n-1])
 		r.batches = r.batches[:n-1]
 	}

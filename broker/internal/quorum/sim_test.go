@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/snapshot"
 	"moldau.dev/moldau/internal/kafka"
@@ -168,6 +169,7 @@ func (s *simulation) open(n *simNode) {
 		Core: testCore(s.t, n.id), Bootstrap: metadata.BootstrapRecords(metadata.NewestMetadataVersion),
 		Transport: simTransport{s, n.id}, Logger: logger, Now: func() time.Time { return s.now },
 		SegmentBytes: 2_000, SnapshotBytes: 4_000, RetentionBytes: 6_000, MaxIdleInterval: 500 * time.Millisecond,
+		entryBytes: []uint64{0, 1, 300}[s.random.IntN(3)],
 	})
 	if err != nil {
 		s.t.Fatalf("open node %d: %v", n.id, err)
@@ -236,11 +238,10 @@ func finished(op *operation) bool {
 func (s *simulation) checkCommitted(n *simNode) {
 	s.t.Helper()
 	floor := n.q.log.floor
-	first := floor.index + 1
-	if n.q.applied.index < first || n.applied == n.q.applied.offset {
+	if n.q.applied == floor || n.applied == n.q.applied.offset {
 		return
 	}
-	batches, err := n.q.log.read(first, n.q.applied.index+1, 1<<30)
+	batches, err := n.q.log.read(floor.offset, n.q.applied.offset, 1<<30)
 	if err != nil {
 		s.t.Fatalf("node %d: %v", n.id, err)
 	}
@@ -330,11 +331,20 @@ func (s *simulation) propose(n *simNode) {
 	for range 1 + s.random.IntN(3) {
 		name := fmt.Sprintf("k%d", s.next)
 		s.next++
-		op := &operation{decide: setConfig(name, "v"), done: make(chan struct{})}
+		op := &operation{decide: repeated(setConfig(name, "v"), 1+s.random.IntN(4)), done: make(chan struct{})}
 		s.pending[op] = simOperation{n, name}
 		if err := n.q.admit(op); err != nil {
 			s.t.Fatal(err)
 		}
+	}
+}
+
+// repeated has an operation write its records so many times, in one batch.
+func repeated(op Operation, times int) Operation {
+	return func(c *controller.Core, now time.Time) controller.Result {
+		result := op(c, now)
+		result.Records = slices.Repeat(result.Records, times)
+		return result
 	}
 }
 

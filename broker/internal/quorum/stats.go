@@ -88,7 +88,7 @@ func (q *Quorum) noteAppended(records int64, began time.Time) {
 	}
 	s.appended.Add(records)
 	if len(s.pending) < maxPending {
-		s.pending = append(s.pending, pendingCommit{q.log.end.index, began})
+		s.pending = append(s.pending, pendingCommit{q.log.end.index(), began})
 	}
 }
 
@@ -97,7 +97,7 @@ func (q *Quorum) noteApplied(timestampMs int64) {
 	s := &q.stats
 	s.lastApplied.Store(timestampMs)
 	n := 0
-	for n < len(s.pending) && s.pending[n].index <= q.applied.index {
+	for n < len(s.pending) && s.pending[n].index <= q.applied.index() {
 		s.commits.note(q.o.Now().Sub(s.pending[n].began))
 		n++
 	}

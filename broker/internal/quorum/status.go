@@ -69,22 +69,9 @@ func (q *Quorum) status() Status {
 				voter.LastFetch, voter.LastCaughtUp = now, now
 			}
 		case known:
-			if at, err := q.offsetOf(index); err == nil {
-				voter.LogEndOffset = at
-			}
+			voter.LogEndOffset = kafka.Offset(index)
 		}
 		s.Voters = append(s.Voters, voter)
 	}
 	return s
-}
-
-// offsetOf gives the end offset of the batch with that index, or of the oldest
-// one known.
-func (q *Quorum) offsetOf(index uint64) (kafka.Offset, error) {
-	floor := q.log.floor
-	if index <= floor.index {
-		return floor.offset, nil
-	}
-	at, err := q.log.positionOf(index)
-	return at.offset, err
 }

@@ -15,7 +15,7 @@ import (
 type Transport interface {
 	// Send hands over a message that everything it rests on is durable for. It
 	// must not block; a message it cannot deliver it may drop, and must then
-	// report with Quorum.ReportUnreachable. Entries carry whole record batches.
+	// report with Quorum.ReportUnreachable. Of an entry only the data counts, a whole record batch.
 	Send(to Voter, m *raftpb.Message)
 	// FetchSnapshot copies a snapshot's file of another voter, which serves it with
 	// Quorum.Snapshots.

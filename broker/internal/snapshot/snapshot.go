@@ -2,13 +2,10 @@ package snapshot
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"path/filepath"
 	"strconv"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kbin"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
@@ -61,9 +58,6 @@ func (id ID) compare(o ID) int {
 // Header is what a snapshot says besides the metadata.
 type Header struct {
 	ID
-	// Index is raft's index of the last batch in the snapshot; 0 if it is not known,
-	// since Apache Kafka wrote the file.
-	Index uint64
 	// Timestamp is of the last record in it, in ms.
 	Timestamp int64
 	// KRaftVersion is 1 if the log names the voters, who are then Voters.
@@ -92,40 +86,6 @@ func (s *Snapshot) Image() (*metadata.Image, error) {
 	return d.Apply(s.Offset-1, s.Epoch), nil
 }
 
-// indexTag is the tag of Header.Index, a field of our own in Kafka's header record,
-// which Apache Kafka reads over. It is far above the tags that Kafka hands out, which
-// grow from 0. So the index travels with the snapshot to other nodes.
-const indexTag = 10_000
-
-// headerFields is the size of a header record's value up to its tagged fields:
-// version and timestamp.
-const headerFields = 2 + 8
-
-// headerValue encodes the header record.
-func (h *Header) headerValue() []byte {
-	b := record.SnapshotHeader{LastContainedLogTimestamp: h.Timestamp}.Value()
-	if h.Index == 0 {
-		return b
-	}
-	b = kbin.AppendUvarint(b[:headerFields], 1)
-	b = kbin.AppendUvarint(b, indexTag)
-	b = kbin.AppendUvarint(b, 8)
-	return binary.BigEndian.AppendUint64(b, h.Index)
-}
-
-// readIndex finds the index in the value of a header record that has been parsed.
-func readIndex(value []byte) uint64 {
-	r := kbin.Reader{Src: value[min(headerFields, len(value)):]}
-	for n := r.Uvarint(); n > 0 && r.Ok(); n-- {
-		tag := r.Uvarint()
-		field := r.Span(int(r.Uvarint()))
-		if tag == indexTag && len(field) == 8 {
-			return binary.BigEndian.Uint64(field)
-		}
-	}
-	return 0
-}
-
 // take reads the records of a control batch into the header, and gives the type of the
 // last one.
 func (h *Header) take(b record.Batch) (last record.ControlType, err error) {
@@ -141,7 +101,7 @@ func (h *Header) take(b record.Batch) (last record.ControlType, err error) {
 			if err != nil {
 				return 0, err
 			}
-			h.Timestamp, h.Index = v.LastContainedLogTimestamp, readIndex(r.Value)
+			h.Timestamp = v.LastContainedLogTimestamp
 		case record.ControlKRaftVersion:
 			v, err := record.ParseKRaftVersion(r.Value)
 			if err != nil {

@@ -63,10 +63,10 @@ func TestRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if theirs.Index != 0 || theirs.KRaftVersion != 1 || len(theirs.Voters) != 1 {
+	if theirs.KRaftVersion != 1 || len(theirs.Voters) != 1 {
 		t.Fatalf("Kafka's header: %+v", theirs.Header)
 	}
-	h := Header{ID: ID{Offset: 36, Epoch: 4}, Index: 77, Timestamp: 5, KRaftVersion: 1, Voters: theirs.Voters}
+	h := Header{ID: ID{Offset: 36, Epoch: 4}, Timestamp: 5, KRaftVersion: 1, Voters: theirs.Voters}
 	if err := Write(fsys, testDir, h, image.Records(), time.UnixMilli(9)); err != nil {
 		t.Fatal(err)
 	}
@@ -165,12 +165,12 @@ func TestStoreKeepsWhatTheRetentionSays(t *testing.T) {
 	}
 	l := &log{}
 	for i := range kafka.Offset(6) {
-		h := Header{ID: ID{Offset: 40 + i, Epoch: 2}, Index: uint64(i) + 1}
+		h := Header{ID: ID{Offset: 40 + i, Epoch: 2}}
 		s.Committed(h, image.At(h.Offset-1, h.Epoch), 60) // Every second time there is enough.
 		s.Maintain(t.Context(), l)
 	}
 	s.Maintain(t.Context(), l)
-	if got := s.Newest(); got.Offset != 45 || got.Index != 6 {
+	if got := s.Newest(); got.Offset != 45 {
 		t.Errorf("the newest is %+v", got)
 	}
 	var offsets []kafka.Offset

@@ -183,7 +183,9 @@ func (s *Store) Install(h Header, replace func(ID) error) error {
 	if err := s.add(h.ID); err != nil {
 		return err
 	}
-	s.Anchor(h)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.newest, s.size, s.since = h, 0, s.o.Now()
 	s.notify()
 	return nil
 }
@@ -194,13 +196,6 @@ func (s *Store) finishInstall(id ID, replace func(ID) error) error {
 	}
 	path := id.path(s.o.Dir)
 	return rename(s.o.FS, path+installingSuffix, path)
-}
-
-// Anchor says from which snapshot the metadata goes on, with its index.
-func (s *Store) Anchor(h Header) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.newest, s.size, s.since = h, 0, s.o.Now()
 }
 
 func (s *Store) notify() {

@@ -64,7 +64,7 @@ type writer struct {
 }
 
 func (w *writer) write(h Header, records iter.Seq[metadata.Record]) error {
-	header := []record.ControlRecord{{Type: record.ControlSnapshotHeader, Value: h.headerValue()}}
+	header := []record.ControlRecord{{Type: record.ControlSnapshotHeader, Value: record.SnapshotHeader{LastContainedLogTimestamp: h.Timestamp}.Value()}}
 	if h.KRaftVersion > 0 {
 		header = append(header, record.ControlRecord{Type: record.ControlKRaftVersion, Value: record.KRaftVersion{Level: h.KRaftVersion}.Value()})
 		if len(h.Voters) > 0 {
