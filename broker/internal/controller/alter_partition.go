@@ -27,20 +27,22 @@ func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Resu
 		return Result{Err: err}
 	}
 	var records []metadata.Record
+	next := c
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		topic := c.image.TopicByID(t.TopicID)
+		topic := next.image.TopicByID(t.TopicID)
 		if topic == nil && req.Version < 2 {
-			topic = c.image.Topic(t.Topic)
+			topic = next.image.Topic(t.Topic)
 		}
 		rt := kmsg.NewAlterPartitionResponseTopic()
 		rt.Topic, rt.TopidID = t.Topic, t.TopicID
 		for j := range t.Partitions {
 			p := kmsg.NewAlterPartitionResponseTopicPartition()
 			p.Partition = t.Partitions[j].Partition
-			record, err := c.alterPartition(broker.ID, topic, &t.Partitions[j], &p)
+			record, err := next.alterPartition(broker.ID, topic, &t.Partitions[j], &p)
 			if record != nil {
-				records = append(records, record)
+				records, next = append(records, record), next.after(record)
+				topic = next.image.TopicByID(topic.ID)
 			}
 			p.ErrorCode = protocol.Code(err)
 			rt.Partitions = append(rt.Partitions, p)
@@ -170,6 +172,7 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 	resp := kmsg.NewPtrAssignReplicasToDirsResponse()
 	resp.Version = req.Version
 	var records []metadata.Record
+	next := c
 	offline := map[*metadata.Partition]bool{}
 	for _, d := range req.Directories {
 		rd := kmsg.NewAssignReplicasToDirsResponseDirectory()
@@ -180,12 +183,12 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 			for _, p := range t.Partitions {
 				rp := kmsg.NewAssignReplicasToDirsResponseDirectoryTopicPartition()
 				rp.Partition = p.Partition
-				partition, record, err := c.assignDirectory(broker, t.TopicID, p.Partition, d.ID)
+				record, err := next.assignDirectory(broker, t.TopicID, p.Partition, d.ID)
 				if record != nil {
-					records = append(records, record)
+					records, next = append(records, record), next.after(record)
 				}
 				if err == nil && !broker.HasOnlineDirectory(d.ID) {
-					offline[partition] = true
+					offline[next.image.TopicByID(t.TopicID).Partition(p.Partition)] = true
 				}
 				rp.ErrorCode = protocol.Code(err)
 				rt.Partitions = append(rt.Partitions, rp)
@@ -195,7 +198,7 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 		resp.Directories = append(resp.Directories, rd)
 	}
 	if len(offline) > 0 {
-		records = append(records, c.partitionChanges(
+		records = append(records, next.partitionChanges(
 			leadershipChange{remove: broker.ID, add: kafka.NoNode, unclean: kafka.NoNode},
 			func(p *metadata.Partition) bool { return offline[p] },
 		)...)
@@ -203,22 +206,22 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 	return Result{Records: records, Response: resp}
 }
 
-func (c *Core) assignDirectory(b *metadata.Broker, topicID kafka.UUID, id int32, dir kafka.UUID) (*metadata.Partition, metadata.Record, error) {
+func (c *Core) assignDirectory(b *metadata.Broker, topicID kafka.UUID, id int32, dir kafka.UUID) (metadata.Record, error) {
 	topic := c.image.TopicByID(topicID)
 	if topic == nil {
-		return nil, nil, kerr.UnknownTopicID
+		return nil, kerr.UnknownTopicID
 	}
 	partition := topic.Partition(id)
 	switch {
 	case partition == nil:
-		return nil, nil, kerr.UnknownTopicOrPartition
+		return nil, kerr.UnknownTopicOrPartition
 	case !partition.HasReplica(b.ID):
-		return nil, nil, kerr.NotLeaderForPartition
+		return nil, kerr.NotLeaderForPartition
 	}
 	p := c.newPartitionChange(topic, id, partition)
 	p.directories[b.ID] = dir
 	if record := p.record(); record != nil {
-		return partition, record, nil
+		return record, nil
 	}
-	return partition, nil, nil
+	return nil, nil
 }

@@ -84,12 +84,21 @@ func (c *Core) beginControlledShutdown(b *metadata.Broker) []metadata.Record {
 }
 
 // removeIncarnation takes the previous incarnation of a broker that registers
-// again out of the partitions.
-func (c *Core) removeIncarnation(id kafka.NodeID, clean bool) []metadata.Record {
-	if c.image.ELREnabled() && !clean {
-		return c.partitionChanges(leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: id}, inISROrELR(id))
+// again, with those log directories, out of the partitions.
+//
+// Differs from Kafka: a clean shutdown does not keep replicas eligible to lead whose log directory
+// the broker has come back without. They begin empty.
+func (c *Core) removeIncarnation(id kafka.NodeID, clean bool, directories []kafka.UUID) []metadata.Record {
+	back := metadata.Broker{Directories: directories}
+	doubted := func(p *metadata.Partition) bool {
+		dir, _ := p.Directory(id)
+		return c.image.ELREnabled() && (!clean || !back.HasOnlineDirectory(dir))
 	}
-	return c.partitionChanges(leadershipChange{remove: id, add: kafka.NoNode, unclean: kafka.NoNode}, inISR(id))
+	return slices.Concat(
+		c.partitionChanges(leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: id},
+			func(p *metadata.Partition) bool { return inISROrELR(id)(p) && doubted(p) }),
+		c.partitionChanges(leadershipChange{remove: id, add: kafka.NoNode, unclean: kafka.NoNode},
+			func(p *metadata.Partition) bool { return inISR(id)(p) && !doubted(p) }))
 }
 
 // offlineDirectories handles log directories that the broker has lost: their

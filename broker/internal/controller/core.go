@@ -140,6 +140,22 @@ func (c *Core) Replay(records ...metadata.Record) error {
 	return nil
 }
 
+// after gives a Core that decides as if the records were replayed. An operation that may change
+// a partition twice goes on with it: a change names only what differs from the state before, and
+// two that were made from the same one do not fit together.
+func (c *Core) after(records ...metadata.Record) *Core {
+	if len(records) == 0 {
+		return c
+	}
+	d := metadata.NewDelta(c.image)
+	for _, record := range records {
+		_ = d.Replay(record) // Core.Replay will tell.
+	}
+	next := *c
+	next.image = d.Apply(c.image.Offset(), c.image.Epoch())
+	return &next
+}
+
 // Image gives the metadata as the Core sees it, with records that are not
 // committed yet. The Image itself never changes.
 func (c *Core) Image() *metadata.Image { return c.image }

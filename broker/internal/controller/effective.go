@@ -2,6 +2,7 @@ package controller
 
 import (
 	"strconv"
+	"strings"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
@@ -30,7 +31,7 @@ func (c *Core) dynamicTopicConfig(topic, name string) (string, bool) {
 		{Type: metadata.ResourceTopic, Name: topic}, brokerResource(c.options.NodeID), clusterResource,
 	} {
 		if value, ok := c.image.Config(resource)[name]; ok {
-			return value, true
+			return strings.TrimSpace(value), true
 		}
 	}
 	return "", false
@@ -59,7 +60,7 @@ func (c *Core) effectiveMinISR(topic *metadata.Topic) int {
 // having no leader.
 func (c *Core) uncleanElectionEnabled(topic string) bool {
 	if value, ok := c.dynamicTopicConfig(topic, uncleanLeaderElectionEnable); ok {
-		return value == "true"
+		return strings.EqualFold(value, "true")
 	}
 	return c.options.Config.Broker.TopicDefaults.UncleanLeaderElectionEnable
 }

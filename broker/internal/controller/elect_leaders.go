@@ -35,16 +35,17 @@ func (c *Core) ElectLeaders(_ time.Time, req *kmsg.ElectLeadersRequest) Result {
 		topics = c.allPartitions()
 	}
 	var records []metadata.Record
+	next := c
 	for _, t := range topics {
 		rt := kmsg.NewElectLeadersResponseTopic()
 		rt.Topic = t.Topic
 		for _, id := range t.Partitions {
-			record, err := c.electLeader(t.Topic, id, req.ElectionType)
+			record, err := next.electLeader(t.Topic, id, req.ElectionType)
 			if req.Topics == nil && errors.Is(err, kerr.ElectionNotNeeded) {
 				continue
 			}
 			if record != nil {
-				records = append(records, record)
+				records, next = append(records, record), next.after(record)
 			}
 			p := kmsg.NewElectLeadersResponseTopicPartition()
 			p.Partition, p.ErrorCode, p.ErrorMessage = id, protocol.Code(err), protocol.Message(err)

@@ -106,7 +106,9 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 			records = c.beginControlledShutdown(b)
 		}
 	}
-	records = append(records, c.offlineDirectories(b, req.OfflineLogDirs)...)
+	if len(req.OfflineLogDirs) > 0 {
+		records = append(records, c.after(records...).offlineDirectories(b, req.OfflineLogDirs)...)
+	}
 	records = append(records, c.cordonDirectories(b, req.CordonedLogDirs)...)
 
 	fenced := next == stateFenced || next == stateShutdownNow
@@ -183,7 +185,7 @@ func (c *Core) lowestActiveOffset() kafka.Offset {
 // time, so that the next decision sees the effect of this one.
 func (c *Core) expireSession(now time.Time) []metadata.Record {
 	for b := range c.image.Brokers() {
-		if c.brokerState(b).lastContact.IsZero() || c.hasSession(b, now) {
+		if c.hasSession(b, now) {
 			continue
 		}
 		if records := c.endSession(b, "its session has timed out"); records != nil {

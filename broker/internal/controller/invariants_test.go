@@ -136,12 +136,14 @@ func (c *cluster) reassign() {
 	req.Version, req.AllowReplicationFactorChange = 1, rapid.Bool().Draw(c.rt, "allow")
 	rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 	rt.Topic = topic.Name
-	p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-	p.Partition = id
-	if rapid.IntRange(0, 2).Draw(c.rt, "cancel") > 0 {
-		p.Replicas = c.brokers("replicas")
+	for range rapid.IntRange(1, 2).Draw(c.rt, "mentions") {
+		p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
+		p.Partition = id
+		if rapid.IntRange(0, 2).Draw(c.rt, "cancel") > 0 {
+			p.Replicas = c.brokers("replicas")
+		}
+		rt.Partitions = append(rt.Partitions, p)
 	}
-	rt.Partitions = append(rt.Partitions, p)
 	req.Topics = append(req.Topics, rt)
 	c.do(func() Result { return c.core.AlterPartitionReassignments(c.now, req) })
 }

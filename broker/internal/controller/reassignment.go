@@ -26,13 +26,14 @@ func (c *Core) AlterPartitionReassignments(_ time.Time, req *kmsg.AlterPartition
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	allowChange := req.AllowReplicationFactorChange || req.Version < 1
 	var records []metadata.Record
+	next := c
 	for _, t := range req.Topics {
 		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		rt.Topic = t.Topic
 		for i := range t.Partitions {
-			record, err := c.reassign(t.Topic, &t.Partitions[i], allowChange)
+			record, err := next.reassign(t.Topic, &t.Partitions[i], allowChange)
 			if record != nil {
-				records = append(records, record)
+				records, next = append(records, record), next.after(record)
 			}
 			p := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			p.Partition, p.ErrorCode, p.ErrorMessage = t.Partitions[i].Partition, protocol.Code(err), protocol.Message(err)

@@ -56,7 +56,7 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 		// From version 3 on the broker says which epoch it had when it last
 		// shut down cleanly.
 		clean := req.Version >= 3 && existing != nil && int64(existing.Epoch) == req.PreviousBrokerEpoch
-		records = c.removeIncarnation(kafka.NodeID(req.BrokerID), clean)
+		records = c.removeIncarnation(kafka.NodeID(req.BrokerID), clean, record.LogDirs)
 		record.BrokerEpoch = kafka.BrokerEpoch(c.nextOffset)
 	}
 	// The registration comes last: if the log ends before it, the broker
@@ -186,7 +186,7 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 	if b == nil {
 		return refuse(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
 	}
-	records := c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode}, inISROrELR(b.ID))
+	records := c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID}, inISROrELR(b.ID))
 	records = append(records, &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch})
 	delete(c.brokers, b.ID)
 	resp := kmsg.NewPtrUnregisterBrokerResponse()

@@ -1,0 +1,88 @@
+package controller
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// withPartition gives three brokers and one partition on those replicas.
+func withPartition(t *testing.T, replicas, configs string) (*bench, func() *metadata.Partition) {
+	t.Helper()
+	b := newBench(t, "min.insync.replicas=2")
+	b.start(3)
+	b.operations()["create-topics"](`{"Topics": [{"Topic": "t", "NumPartitions": -1, "ReplicationFactor": -1,
+		"ReplicaAssignment": [{"Replicas": ` + replicas + `}], "Configs": [` + configs + `]}]}`)
+	return b, func() *metadata.Partition { return b.image.Topic("t").Partition(0) }
+}
+
+func (b *bench) kill(id kafka.NodeID) {
+	b.do(func() Result { return b.core.EndSession(id, b.image.Broker(id).Epoch) })
+}
+
+var otherDirectory = [16]byte{0: 9, 1: 'D', 15: 255}
+
+func TestBrokerIsNotElectedInADirectoryThatItsHeartbeatReports(t *testing.T) {
+	b, partition := withPartition(t, "[1]", "")
+	b.kill(1)
+	b.register(1, 2, func(req *kmsg.BrokerRegistrationRequest) { req.LogDirs = append(req.LogDirs, otherDirectory) })
+	b.heartbeat(1, func(req *kmsg.BrokerHeartbeatRequest) { req.OfflineLogDirs = registration(1, 1).LogDirs })
+	if p := partition(); p.Leader != kafka.NoNode {
+		t.Error(show(p))
+	}
+}
+
+func TestCleanShutdownDoesNotVouchForADirectoryThatIsGone(t *testing.T) {
+	b, partition := withPartition(t, "[1, 2]", "")
+	b.kill(2)
+	b.register(2, 2, func(req *kmsg.BrokerRegistrationRequest) {
+		req.PreviousBrokerEpoch, req.LogDirs = int64(b.image.Broker(2).Epoch), [][16]byte{otherDirectory}
+	})
+	if p := partition(); len(p.ELR) > 0 {
+		t.Error(show(p))
+	}
+}
+
+func TestNobodyWaitsForAnUnregisteredBroker(t *testing.T) {
+	b, partition := withPartition(t, "[1, 2]", "")
+	b.kill(2)
+	b.kill(1)
+	b.register(1, 2, nil)
+	b.heartbeat(1, nil)
+	b.operations()["unregister"](`{"BrokerID": 2}`)
+	if p := partition(); p.Leader != 1 {
+		t.Error(show(p))
+	}
+}
+
+func TestFencingThatWasNotWrittenIsDecidedAgain(t *testing.T) {
+	b := newBench(t)
+	b.start(1)
+	for i := range 2 {
+		if result, _ := b.core.Tick(b.now.Add(time.Minute)); len(result.Records) == 0 {
+			t.Errorf("tick %d fences nobody", i)
+		}
+	}
+}
+
+// A leader that commits alone must not leave others eligible.
+func TestConfigsAreReadAsBrokersReadThem(t *testing.T) {
+	b, partition := withPartition(t, "[1, 2]", `{"Name": "min.insync.replicas", "Value": " 1"}, {"Name": "unclean.leader.election.enable", "Value": "TRUE "}`)
+	b.kill(2)
+	if p, unclean := partition(), b.core.uncleanElectionEnabled("t"); len(p.ELR) > 0 || !unclean {
+		t.Errorf("%s, unclean elections: %v", show(p), unclean)
+	}
+}
+
+func TestPartitionThatIsReassignedTwiceInOneRequest(t *testing.T) {
+	b, partition := withPartition(t, "[1, 2]", "")
+	b.operations()["reassign"](`{"Topics": [{"Topic": "t", "Partitions": [{"Replicas": [2]}, {"Replicas": [1, 2, 3]}]}]}`)
+	if p := partition(); !slices.Equal(p.AddingReplicas, []kafka.NodeID{1, 3}) {
+		t.Error(show(p))
+	}
+}
