@@ -97,7 +97,7 @@ func (q *Quorum) addVoter(op *operation, voter Voter) {
 		return
 	}
 	q.joining = &join{voter: voter, op: op, target: q.log.end.index()}
-	q.applyChange(raftpb.ConfChangeAddLearnerNode, raftIDOf(voter))
+	q.addLearner(raftIDOf(voter))
 }
 
 func (q *Quorum) removeVoter(op *operation, id kafka.NodeID, directory kafka.UUID) {
@@ -215,15 +215,13 @@ func (q *Quorum) followJoin() {
 	}
 	q.joining = nil
 	if err := q.proposeVoters(j.op, append(slices.Clone(q.conf.voters), j.voter)); err != nil {
-		q.applyChange(raftpb.ConfChangeRemoveNode, raftIDOf(j.voter))
 		j.op.finish(nil, err)
 	}
 }
 
-// endJoin stops sending the log to a controller that has not become a voter.
+// endJoin gives up on a controller that has not become a voter.
 func (q *Quorum) endJoin() {
 	if q.joining != nil {
-		q.applyChange(raftpb.ConfChangeRemoveNode, raftIDOf(q.joining.voter))
 		q.joining.op.finish(nil, errNotController(q.leadership.leader))
 		q.joining = nil
 	}

@@ -16,7 +16,8 @@
 //
 // The voters are what the last Voters record in the log says, committed or not. A
 // leader changes one at a time. A controller that joins is sent the log as a learner
-// of raft, of which only the leader knows, and gets its vote when it keeps up. A
+// of raft, of which only the leader knows, and gets its vote when it keeps up; one that
+// has lost its vote goes on as such a learner. A
 // leader that is to go hands over first. When the process of a leader is known to be gone
 // (NoteGone), the others elect at once instead of after their election timeouts.
 //

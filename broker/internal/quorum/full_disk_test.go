@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -113,4 +114,22 @@ func refusedEventually(t *testing.T, q *stepped) {
 		}
 	}
 	t.Fatal("a full disk took everything")
+}
+
+// A leader that cannot write would keep the whole cluster from changing, and from fencing the dead.
+func TestLeaderWithAFullDiskHandsOver(t *testing.T) {
+	s := newSimulation(t, 1, 3, 3)
+	s.converge()
+	full := s.leader()
+	fill(t, full.fs)
+	op := &operation{decide: func(c *controller.Core, now time.Time) controller.Result {
+		return controller.Result{Records: slices.Repeat(setConfig("large", string(make([]byte, 30_000)))(c, now).Records, 40)}
+	}, done: make(chan struct{})}
+	if err := full.q.admit(op); err != nil || !errors.Is(op.err, kerr.KafkaStorageError) {
+		t.Fatal(err, op.err)
+	}
+	s.converge()
+	if s.leader() == full {
+		t.Error("it still leads")
+	}
 }

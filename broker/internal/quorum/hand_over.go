@@ -32,6 +32,20 @@ func (q *Quorum) Shutdown(ctx context.Context) {
 	}
 }
 
+// resignInterval is how often a leader resigns at most: the others may be no better off.
+const resignInterval = time.Minute
+
+// resign hands over because another leader would do better.
+func (q *Quorum) resign(reason string) {
+	now := q.o.Now()
+	if !q.deciding() || q.alone() || now.Before(q.resignAgain) {
+		return
+	}
+	q.logger.Warn("Handing over the metadata quorum", "reason", reason)
+	q.resignAgain = now.Add(resignInterval)
+	q.handOver(func() {})
+}
+
 // handOver asks the other voters to lead, one after the other, and calls done when
 // one does, or none. A voter that died a moment ago looks like the others; raft gives
 // each an election timeout. It runs on the loop.

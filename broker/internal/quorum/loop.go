@@ -46,7 +46,8 @@ type leadership struct {
 	nextTick        time.Time // Of the core.
 	idleSince       time.Time
 	handing         *handOver // nil unless this node wants another one to lead.
-	resignAgain     time.Time // Not before will it hand over for a voter that has lost its log.
+	resignAgain     time.Time // Not before will it hand over of its own accord.
+	askAgain        time.Time // Not before will it ask for the log, if it has no vote.
 	joining         *join     // nil unless a controller is to become a voter.
 	succession      succession
 	// heard is when the others were last heard of, snapshotsSent when they were sent
@@ -118,7 +119,7 @@ func (q *Quorum) next(ctx context.Context, ticker *raftTicker, timer *alarm) err
 	case f := <-q.calls:
 		f()
 		return nil
-	case <-ticker.ticks(!q.alone() || !q.elected || q.joining != nil || q.unwritable != nil):
+	case <-ticker.ticks(!q.alone() || !q.elected || q.unwritable != nil || len(q.learners()) > 0):
 		return q.tick()
 	case <-timer.C:
 		timer.at = time.Time{}
@@ -156,6 +157,8 @@ func (t *raftTicker) stop() {
 // and the voter may have lost the message or may still be fetching the file.
 func (q *Quorum) tick() error {
 	q.node.Tick()
+	q.askForLog()
+	q.forgetLearners()
 	for id, sent := range q.snapshotsSent {
 		if q.o.Now().Sub(sent) >= q.o.ElectionTimeout {
 			delete(q.snapshotsSent, id)
@@ -216,7 +219,10 @@ func (q *Quorum) due() error {
 	if result.Err != nil {
 		q.stats.errors.Add(1)
 		q.logger.Error("The controller's periodic work failed", "err", result.Err)
-	} else if err := q.propose(result); err != nil && !errors.Is(err, kerr.KafkaStorageError) {
+	} else if err := q.propose(result); errors.Is(err, kerr.KafkaStorageError) {
+		q.nextTick, q.idleSince = now.Add(maxCoreTick), now // The same is due again at once.
+		return nil
+	} else if err != nil {
 		return err
 	}
 	if q.writesNoOps() && now.Sub(q.idleSince) >= q.o.MaxIdleInterval {
@@ -268,6 +274,11 @@ func (q *Quorum) admit(op *operation) error {
 // step hands a message of another voter to raft.
 func (q *Quorum) step(m *raftpb.Message) {
 	from := m.GetFrom()
+	if err := q.checkMessage(m); err != nil {
+		q.logger.Warn("Dropping a message of raft that cannot be true", "type", m.GetType().String(), "from", int32(nodeOf(from)), "error", err,
+			"cure", "let only the nodes of this cluster reach the controllers' listener")
+		return
+	}
 	switch {
 	case m.GetTo() != q.id:
 		return // It is for the voter that this node was before its disk was replaced.
@@ -286,10 +297,14 @@ func (q *Quorum) step(m *raftpb.Message) {
 		default: // The leader sends it again.
 		}
 		return
+	case m.GetType() == raftpb.MsgPreVote:
+		q.teach(from)
+	case m.GetType() == raftpb.MsgHeartbeat, m.GetType() == raftpb.MsgApp:
+		q.askAgain = q.o.Now().Add(q.o.ElectionTimeout)
 	case m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && m.GetTerm() == q.node.BasicStatus().HardState.GetTerm():
 		q.granted = append(q.granted, nodeOf(from))
 	}
-	if q.elected {
+	if _, votes := q.conf.byRaftID(from); q.elected && (votes || slices.Contains(q.learners(), from)) {
 		q.heard[from] = q.o.Now()
 	}
 	q.unpack(m)

@@ -1,7 +1,7 @@
 package quorum
 
 import (
-	"time"
+	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -9,9 +9,6 @@ import (
 // A voter of controller.quorum.voters is known by its id alone, so it is the same one after its
 // disk was replaced. The leader remembers what it had, and would never send that again; raft
 // itself ends a process that is told of it. Only a new leader asks each voter what it has.
-
-// resignInterval is how often a leader hands over for such a voter at most.
-const resignInterval = time.Minute
 
 // confessLoss answers a leader that counts on records which are not here.
 func (q *Quorum) confessLoss(m *raftpb.Message) {
@@ -27,12 +24,8 @@ func (q *Quorum) confessLoss(m *raftpb.Message) {
 // hearLoss lets another voter lead, but not the one that has lost its log. Without a majority
 // beside it this leader will lose its place in any case.
 func (q *Quorum) hearLoss(voter uint64) {
-	now := q.o.Now()
-	if _, known := q.conf.byRaftID(voter); !known || !q.deciding() || now.Before(q.resignAgain) {
-		return
+	if _, known := q.conf.byRaftID(voter); known {
+		delete(q.heard, voter)
+		q.resign(fmt.Sprintf("voter %d has lost its log, and only a new leader sends it again", nodeOf(voter)))
 	}
-	q.logger.Warn("Handing over the metadata quorum, since a voter has lost its log and only a new leader sends it again", "voter", int32(nodeOf(voter)))
-	q.resignAgain = now.Add(resignInterval)
-	delete(q.heard, voter)
-	q.handOver(func() {})
 }

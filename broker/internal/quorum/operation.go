@@ -144,6 +144,7 @@ func (q *Quorum) propose(result controller.Result) error {
 		size += int64(len(b))
 	}
 	if err := q.log.records.Room(size, growing(result)); err != nil {
+		q.resign("the disk of its metadata log is full")
 		return err
 	}
 	if err := q.core().Replay(result.Records...); err != nil {

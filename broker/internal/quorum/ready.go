@@ -223,6 +223,7 @@ func (q *Quorum) noteLeader(s raft.SoftState) {
 		q.deactivate(q.leadership.leader)
 		q.elected, q.activateAt = false, 0
 		q.endJoin()
+		q.forgetLearners()
 		q.endHandOver()
 	}
 	if leader := q.leadership.leader; leader != kafka.NoNode && !elected {
