@@ -217,10 +217,25 @@ func (d *logDirs) previousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	previous := checkpoint.NoBrokerEpoch
 	for i, path := range paths {
 		epoch, clean, err := checkpoint.ReadCleanShutdown(d.fs, path)
-		if err != nil || !clean || i > 0 && epoch != previous {
+		if err != nil || !clean || i > 0 && epoch != previous || !d.complete(path) {
 			return checkpoint.NoBrokerEpoch
 		}
 		previous = epoch
 	}
 	return previous
+}
+
+// complete tells whether a log directory still has the folders that had records when it was shut
+// down. If not, its replicas must not stay eligible to lead (KIP-966).
+func (d *logDirs) complete(path string) bool {
+	points, err := checkpoint.ReadOffsets(d.fs, filepath.Join(path, checkpoint.RecoveryPointFile))
+	for tp, point := range points {
+		if point == 0 {
+			continue
+		}
+		if there, _ := vfs.Exists(d.fs, filepath.Join(path, tp.String())); !there {
+			return false
+		}
+	}
+	return err == nil
 }

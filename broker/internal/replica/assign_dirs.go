@@ -43,13 +43,13 @@ func (a *dirAssignments) lose(r *Replica) {
 	}
 }
 
-// find takes back what lose said of replicas that can be written to again. It tells whether any
-// are left.
+// find takes back what lose said of replicas that can be written to again, and of those that nobody
+// leads instead: all disks may be full at once. It tells whether any are left.
 func (a *dirAssignments) find() (left bool) {
 	var found []*Replica
 	a.mu.Lock()
 	for r := range a.lost {
-		if !r.Log().Full() || r.isRetired() {
+		if p := r.manager.Image().Partition(r.TopicPartition()); !r.Log().Full() || r.isRetired() || p == nil || p.Leader == kafka.NoNode {
 			delete(a.lost, r)
 			found = append(found, r)
 		}

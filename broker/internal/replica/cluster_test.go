@@ -193,9 +193,11 @@ func (all *brokers) live() []*broker {
 	return live
 }
 
-func newDisk(t testing.TB, id kafka.NodeID) *memfs.FS {
+func newDisk(t testing.TB, id kafka.NodeID) *memfs.FS { return nthDisk(t, id, 1) }
+
+func nthDisk(t testing.TB, id kafka.NodeID, n byte) *memfs.FS {
 	disk := memfs.New()
-	meta := checkpoint.MetaProperties{Version: 1, ClusterID: clusterID, NodeID: id, DirectoryID: kafka.UUID{byte(id), 1}}
+	meta := checkpoint.MetaProperties{Version: 1, ClusterID: clusterID, NodeID: id, DirectoryID: kafka.UUID{byte(id), n}}
 	if err := errors.Join(disk.MkdirAll("/data", 0o755), disk.SyncDir("/"), checkpoint.WriteMetaProperties(disk, "/data", meta, time.Now())); err != nil {
 		t.Fatal(err)
 	}
@@ -354,7 +356,12 @@ func (b *broker) addressOf(id kafka.NodeID) (string, bool) {
 func (b *broker) register() bool {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version, req.BrokerID, req.ClusterID, req.PreviousBrokerEpoch = 4, int32(b.id), clusterID, -1
-	req.IncarnationID, req.LogDirs = kafka.NewUUID(), [][16]byte{{byte(b.id), 1}}
+	meta, err := checkpoint.ReadMetaProperties(b.disk, "/data")
+	if err != nil {
+		b.all.t.Error(err)
+		return false
+	}
+	req.IncarnationID, req.LogDirs = kafka.NewUUID(), [][16]byte{meta.DirectoryID}
 	l := kmsg.NewBrokerRegistrationRequestListener()
 	l.Name, l.Host, l.Port = "PLAINTEXT", b.host.Name(), 9092
 	req.Listeners = append(req.Listeners, l)

@@ -92,10 +92,16 @@ func eachBatch(buf []byte, fn func(record.Batch) error) (next kafka.Offset, err 
 	return next, nil
 }
 
-// HighWatermark is how far the partition is committed; 0 if it is not here.
+// HighWatermark is how far the partition is committed; 0 if it is not here, or if another leader
+// may have committed other records than the coordinator's.
 func (c CoordinatorLog) HighWatermark(tp kafka.TopicPartition) kafka.Offset {
 	r, err := c.Replica(tp)
 	if err != nil {
+		return 0
+	}
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if !r.core.IsLeader() && !r.core.Alone() {
 		return 0
 	}
 	return r.Log().HighWatermark()

@@ -213,6 +213,9 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 	if err == nil {
 		err = r.update(registrationOf(p), m.now())
 	}
+	if dir, _ := p.Directory(m.options.NodeID); err == nil && dir == kafka.LostDirectory {
+		m.assignments.add(r) // It may have been disowned just before it could be opened.
+	}
 	m.noteOffline(tp, isNew, err)
 }
 
@@ -231,12 +234,7 @@ func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.
 	if ok {
 		return r, nil
 	}
-	dir, _ := p.Directory(m.options.NodeID)
-	open := m.options.Logs.Resume
-	if isNew {
-		open = m.options.Logs.Create
-	}
-	log, err := open(tp, topicID, dir)
+	log, err := m.openLog(tp, topicID, p, isNew)
 	if err != nil {
 		return nil, err
 	}
@@ -248,7 +246,7 @@ func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.
 	r.stats = m.topics.hold(tp.Topic)
 	m.replicas[tp] = r
 	m.mu.Unlock()
-	if dir != log.DirectoryID() {
+	if dir, _ := p.Directory(m.options.NodeID); dir != log.DirectoryID() {
 		m.assignments.add(r)
 	}
 	return r, nil
@@ -256,6 +254,7 @@ func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.
 
 // remove stops hosting a partition and deletes its log.
 func (m *Manager) remove(tp kafka.TopicPartition, topicID kafka.UUID) {
+	m.offline.set(tp, false, false)
 	m.mu.Lock()
 	r, ok := m.replicas[tp]
 	if ok && r.topicID == topicID {

@@ -91,6 +91,7 @@ func (m *Manager) runOffline(ctx context.Context) error {
 			return nil
 		}
 		m.retryOffline()
+		m.disownOffline(ctx)
 	}
 }
 
@@ -101,8 +102,6 @@ func (m *Manager) retryOffline() {
 	for tp, isNew := range m.offline.all() {
 		if topic := image.Topic(tp.Topic); topic != nil && topic.Partition(tp.Partition) != nil {
 			m.applyPartition(topic, tp.Partition, isNew)
-		} else {
-			m.offline.set(tp, isNew, false) // Deleted meanwhile.
 		}
 	}
 	m.fetchers.fetch(image)

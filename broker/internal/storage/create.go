@@ -54,6 +54,25 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	return m.create(tp, topicID, dirID)
 }
 
+// Lost tells whether a log that was in the directory with that id is known to be gone: that
+// directory is none of this node's any more, or the folder was removed after a clean shutdown.
+func (m *Manager) Lost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool {
+	m.creating.Lock()
+	defer m.creating.Unlock()
+	_, here := m.Log(tp)
+	if _, aside := m.strayOf(tp, topicID); here || aside || m.hiding(dirID) != nil {
+		return false
+	}
+	known := isReserved(dirID) && dirID != kafka.LostDirectory
+	for _, d := range m.dirs {
+		if d.clean && d.gone[tp] > 0 {
+			return true
+		}
+		known = known || d.id == dirID
+	}
+	return !known
+}
+
 // hiding gives a directory that is offline and may have the logs of the one with that id.
 func (m *Manager) hiding(dirID kafka.UUID) (offline *logDir) {
 	for _, d := range m.dirs {

@@ -1,0 +1,58 @@
+package replica
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// openLog gives the log of a replica. One that this node has lost, with its disk or its folder,
+// begins empty and is copied from the leader.
+//
+// Differs from Kafka: a replica that has lost its log stays offline until another one leads. There
+// it may be elected as the last known leader, and all others then cut their logs to its empty one.
+func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool) (*storage.Log, error) {
+	logs, self := m.options.Logs, m.options.NodeID
+	dir, _ := p.Directory(self)
+	elsewhere := slices.ContainsFunc(p.Replicas, func(id kafka.NodeID) bool {
+		theirs, _ := p.Directory(id)
+		return id != self && theirs != kafka.LostDirectory
+	})
+	switch {
+	case isNew:
+		return logs.Create(tp, topicID, dir)
+	case !elsewhere || !logs.Lost(tp, topicID, dir):
+		return logs.Resume(tp, topicID, dir)
+	case p.Leader == self || p.Leader == kafka.NoNode:
+		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is in none of log.dirs any more, and no other replica leads that it could be copied from: "+
+			"bring back its disk or folder; or start the other replicas and, if none is elected, run moldau partitions elect --unclean", tp)
+	}
+	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
+}
+
+// disownOffline has other replicas lead, and commit, without those of this node that have no usable
+// log: the controller is told that they are in a lost directory. It is called as long as there are any.
+func (m *Manager) disownOffline(ctx context.Context) {
+	image, self := m.image.Load(), m.options.NodeID
+	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
+	for tp := range m.offline.all() {
+		p := image.Partition(tp)
+		if p == nil || len(p.Replicas) == 1 || !slices.Contains(p.ISR, self) || p.Leader == kafka.NoNode || len(lost.Topics) == maxAssignments {
+			continue
+		}
+		lost.Topics = append(lost.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{
+			TopicID: image.Topic(tp.Topic).ID, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: tp.Partition}},
+		})
+	}
+	if len(lost.Topics) > 0 {
+		req := m.assignRequest(nil)
+		req.Directories = append(req.Directories, lost)
+		_, _ = m.options.Controller.AssignReplicasToDirs(ctx, req) // The metadata tell whether to say it again.
+	}
+}
