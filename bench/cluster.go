@@ -62,7 +62,7 @@ func (s *suite) clusterOf(ctx context.Context, kind string, round int) (err erro
 			return err
 		}
 	}
-	for _, step := range []func(context.Context, func(string, float64)) error{c.killLeader, c.killController, c.stopLeader} {
+	for _, step := range []func(context.Context, func(string, float64)) error{c.killLeader, c.killController, c.stopLeader, c.pauseLeader} {
 		if err := c.settle(ctx); err != nil {
 			return fmt.Errorf("wait until all replicas are in sync: %w", err)
 		}
@@ -106,19 +106,17 @@ func (i *installation) newCluster(ctx context.Context, kind string) (*nodes, err
 
 // start starts the nodes and creates the topic.
 func (c *nodes) start(ctx context.Context) error {
-	var seeds []string
 	for _, b := range c.nodes {
 		if err := b.start(anywhere); err != nil {
 			return err
 		}
-		seeds = append(seeds, b.addr)
 	}
 	for _, b := range c.nodes {
 		if err := b.await(ctx); err != nil {
 			return err
 		}
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(awaitPause))
+	client, err := c.connect(kgo.MetadataMinAge(awaitPause))
 	if err != nil {
 		return err
 	}
@@ -144,6 +142,17 @@ func (c *nodes) start(ctx context.Context) error {
 		err = fmt.Errorf("create the topic: %v", resp.Topics[0].ErrorMessage)
 	}
 	return err
+}
+
+// connect gives a client of the nodes that run. Its records name their partitions.
+func (c *nodes) connect(options ...kgo.Opt) (*kgo.Client, error) {
+	var seeds []string
+	for _, b := range c.nodes {
+		if b.running() {
+			seeds = append(seeds, b.addr)
+		}
+	}
+	return kgo.NewClient(append(options, kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
 
 // settle starts what is down, and waits until every replica is in sync and every node leads its
@@ -219,9 +228,22 @@ func (c *nodes) killLeader(ctx context.Context, note func(string, float64)) erro
 	if err != nil {
 		return err
 	}
-	took, err := c.kill(ctx, (active+1)%clusterSize)
+	took, err := c.outage(ctx, (active+1)%clusterSize, (*broker).kill)
 	if err == nil {
 		note("cluster-leader-killed", ms(took))
+	}
+	return err
+}
+
+// pauseLeader pauses a leader that is not the active controller, for good.
+func (c *nodes) pauseLeader(ctx context.Context, note func(string, float64)) error {
+	active, err := c.controller(ctx)
+	if err != nil {
+		return err
+	}
+	took, err := c.outage(ctx, (active+1)%clusterSize, (*broker).pause)
+	if err == nil {
+		note("cluster-leader-paused", ms(took))
 	}
 	return err
 }
@@ -234,12 +256,15 @@ func (c *nodes) killController(ctx context.Context, note func(string, float64)) 
 	}
 	changed := make(chan error, 1)
 	var changeTook time.Duration
-	took, err := c.kill(ctx, active, func(killed time.Time) {
+	took, err := c.outage(ctx, active, (*broker).kill, func(killed time.Time) {
 		_, err := c.admin.CreateTopic(ctx, 1, 1, nil, fmt.Sprint("after-", killed.UnixNano()))
 		changeTook = time.Since(killed)
 		changed <- err
 	})
-	if err = errors.Join(err, <-changed); err == nil {
+	if err != nil {
+		return err
+	}
+	if err = <-changed; err == nil {
 		note("cluster-controller-killed", ms(took))
 		note("cluster-metadata", ms(changeTook))
 	}
@@ -248,22 +273,23 @@ func (c *nodes) killController(ctx context.Context, note func(string, float64)) 
 
 func ms(d time.Duration) float64 { return d.Seconds() * 1e3 }
 
-// kill kills a node, and gives how long it took until a record that was sent to its partition
+// outage lets a node fail, and gives how long it took until a record that was sent to its partition
 // after that was acknowledged. Meanwhile others run.
-func (c *nodes) kill(ctx context.Context, place int, meanwhile ...func(killed time.Time)) (time.Duration, error) {
+func (c *nodes) outage(ctx context.Context, place int, fail func(*broker) error, meanwhile ...func(killed time.Time)) (time.Duration, error) {
 	p, err := c.produce(ctx, place)
 	if err != nil {
 		return 0, err
 	}
 	defer p.end()
 	killed := time.Now()
-	if err := c.nodes[place].kill(); err != nil {
+	if err := fail(c.nodes[place]); err != nil {
 		return 0, err
 	}
+	gone := time.Now().Add(clusterPause) // A signal takes a moment, in which the node may still answer.
 	for _, run := range meanwhile {
 		go run(killed)
 	}
-	acked, err := p.next(ctx, killed)
+	acked, err := p.next(ctx, gone)
 	return acked.Sub(killed), err
 }
 
@@ -315,11 +341,7 @@ type ack struct{ sent, acked time.Time }
 
 // produce begins to write to the partition that a node leads, and returns when that runs.
 func (c *nodes) produce(ctx context.Context, place int) (*producer, error) {
-	var seeds []string
-	for _, b := range c.nodes {
-		seeds = append(seeds, b.addr)
-	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	client, err := c.connect()
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -27,33 +28,55 @@ const (
 // partitions measures a node with ten thousand partitions.
 func (s *suite) partitions(ctx context.Context) error { return s.onNewNodes(ctx, s.partitionsOf) }
 
-// onNewNodes measures in rounds, each on a new node. Apache Kafka takes some minutes for
-// one, and gets fewer. All folders stay until the last round is over, or one has
-// failed: what a round deletes, the next would pay for (dropCaches says how).
-func (s *suite) onNewNodes(ctx context.Context, measure func(ctx context.Context, b *broker, round int) error) (err error) {
-	var brokers []*broker
-	defer func() { err = errors.Join(err, remove(brokers)) }()
-	for round := range max(s.options.rounds, s.options.kafkaSlow) {
-		for _, kind := range order(round, s.kinds()) {
-			rounds := s.options.rounds
-			if kind == kafka {
-				rounds = s.options.kafkaSlow
-			}
-			if round >= rounds {
-				continue
-			}
-			s.tell("partitions, round %d of %d: %s", round+1, rounds, kind)
-			b, err := s.installation.newBroker(ctx, kind)
-			if err == nil {
-				brokers = append(brokers, b)
-				err = errors.Join(measure(ctx, b, round), b.kill())
-			}
-			if err != nil {
-				return fmt.Errorf("%s: %w", kind, err)
+// slowRounds gives the rounds and their brokers where Apache Kafka takes some minutes for one,
+// and gets fewer.
+func (s *suite) slowRounds(group string) iter.Seq2[int, string] {
+	return func(yield func(int, string) bool) {
+		rounds := map[string]int{moldau: s.options.rounds, kafka: s.options.kafkaSlow}
+		for round := range max(rounds[moldau], rounds[kafka]) {
+			for _, kind := range order(round, s.kinds()) {
+				if round >= rounds[kind] {
+					continue
+				}
+				s.tell("%s, round %d of %d: %s", group, round+1, rounds[kind], kind)
+				if !yield(round, kind) {
+					return
+				}
 			}
 		}
 	}
+}
+
+// onNewNodes measures in slow rounds, each on a new node. All folders stay until the last round
+// is over, or one has failed: what a round deletes, the next would pay for (dropCaches says how).
+func (s *suite) onNewNodes(ctx context.Context, measure func(ctx context.Context, b *broker, round int) error) (err error) {
+	var brokers []*broker
+	defer func() { err = errors.Join(err, remove(brokers)) }()
+	for round, kind := range s.slowRounds(groupPartitions) {
+		b, err := s.installation.newBroker(ctx, kind)
+		if err == nil {
+			brokers = append(brokers, b)
+			err = errors.Join(measure(ctx, b, round), b.kill())
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", kind, err)
+		}
+	}
 	return nil
+}
+
+// stopwatch gives what measures the seconds of one step, and tells whether that came to its end in time.
+func (s *suite) stopwatch(ctx context.Context, kind string, round int) func(metric string, work func() error) (bool, error) {
+	return func(metric string, work func() error) (bool, error) {
+		begin := time.Now()
+		err := work()
+		expired := errors.Is(err, context.DeadlineExceeded)
+		if err != nil && !expired {
+			return false, fmt.Errorf("%s: %w", metric, err)
+		}
+		s.note(measurement{Metric: metric, Broker: kind, Round: round, Value: time.Since(begin).Seconds(), AtLeast: expired})
+		return !expired, ctx.Err()
+	}
 }
 
 func (s *suite) partitionsOf(ctx context.Context, b *broker, round int) error {
@@ -67,17 +90,7 @@ func (s *suite) partitionsOf(ctx context.Context, b *broker, round int) error {
 	if err := b.await(ctx); err != nil {
 		return err
 	}
-	// timed measures one step and tells whether it came to its end in time.
-	timed := func(metric string, work func() error) (bool, error) {
-		begin := time.Now()
-		err := work()
-		expired := errors.Is(err, context.DeadlineExceeded)
-		if err != nil && !expired {
-			return false, fmt.Errorf("%s: %w", metric, err)
-		}
-		s.note(measurement{Metric: metric, Broker: b.kind, Round: round, Value: time.Since(begin).Seconds(), AtLeast: expired})
-		return !expired, ctx.Err()
-	}
+	timed := s.stopwatch(ctx, b.kind, round)
 	restart := func() error {
 		if err := b.start(anywhere); err != nil {
 			return err
@@ -119,7 +132,7 @@ func fillMany(ctx context.Context, b *broker) error {
 	}
 	var topics []kmsg.ProduceRequestTopic
 	for first := 0; first < manyTopics; first += createEach {
-		created, err := createMany(conn, first)
+		created, err := createMany(conn, first, 1)
 		if err != nil {
 			return late(ctx, err)
 		}
@@ -155,13 +168,13 @@ func manyName(i int) string { return fmt.Sprintf("many-%04d", i) }
 
 // createMany creates some of the topics, and gives for each a record for every
 // partition.
-func createMany(conn *bench.Conn, first int) ([]kmsg.ProduceRequestTopic, error) {
+func createMany(conn *bench.Conn, first int, replicas int16) ([]kmsg.ProduceRequestTopic, error) {
 	req, resp := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewPtrCreateTopicsResponse()
 	req.SetVersion(conn.Version(req))
 	req.TimeoutMillis = int32(manyTimeout.Milliseconds())
 	for i := range createEach {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = manyName(first+i), topicsEach, 1
+		t.Topic, t.NumPartitions, t.ReplicationFactor = manyName(first+i), topicsEach, replicas
 		req.Topics = append(req.Topics, t)
 	}
 	if err := conn.Do(req, resp); err != nil {

@@ -14,6 +14,8 @@ const (
 	groupPartitions = "partitions"
 	groupMembers    = "groups"
 	groupCluster    = "cluster"
+	groupReplicated = "replicated"
+	groupFailover   = "failover"
 )
 
 // row is one line of the table.
@@ -63,10 +65,15 @@ var rows = []row{
 	{groupMembers, "groups-restart", "100 classic groups of 5 members: all stable after a restart of the broker", "s", target{times: 2}},
 	{groupCluster, "cluster-leader-killed", "three nodes, a leader killed with kill -9: until the next record is acknowledged", "ms", target{most: 500}},
 	{groupCluster, "cluster-controller-killed", "the same, and it was the active controller", "ms", target{most: 1000}},
+	{groupCluster, "cluster-leader-paused", "a leader paused with SIGSTOP: until the next record is acknowledged", "ms", target{times: 1}},
 	{groupCluster, "cluster-metadata", "active controller killed: until a topic is created", "ms", target{most: 1000}},
 	{groupCluster, "cluster-stop-gap", "a leader stopped in order: the longest that a record waits for its acknowledgement", "ms", target{most: 50}},
 	{groupCluster, "cluster-idle-rss", "idle: resident memory of a node", "MiB", target{most: 40}},
 	{groupCluster, "cluster-idle-cpu", "idle: CPU of a node", "% of a core", target{most: 0.5}},
+	{groupReplicated, "replicated-produce", "three replicas, acks=all: CPU of all brokers per GB produced", "s/GB", target{times: 2.5}},
+	{groupReplicated, "replicated-e2e-p99", "three replicas, acks=all, end to end at 5,000 records/s of 1 KiB: p99", "ms", target{times: 4}},
+	{groupFailover, "failover-led", "10,000 partitions with three replicas, a node killed: until all answer again", "s", target{most: 2}},
+	{groupFailover, "failover-in-sync", "it starts again: until all replicas are in sync", "s", target{times: 10}},
 }
 
 // groupNames are the names of all groups.

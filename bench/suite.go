@@ -67,6 +67,7 @@ func (s *suite) run(ctx context.Context) error {
 		run  func(context.Context) error
 	}{
 		{groupStart, s.start}, {groupIdle, s.idle}, {groupPartitions, s.partitions}, {groupMembers, s.members}, {groupCluster, s.cluster},
+		{groupReplicated, s.replicated}, {groupFailover, s.failover},
 	} {
 		if !s.wanted(g.name) || ctx.Err() != nil {
 			continue
@@ -226,13 +227,22 @@ func remove(brokers []*broker) error {
 
 // load runs `moldau bench` on the load's processor. Round -1 is not kept.
 func (s *suite) load(ctx context.Context, b *broker, name string, round int, args ...string) (*bench.Result, error) {
-	args = append([]string{"bench", args[0], "-b", b.addr, "--pid", fmt.Sprint(b.pid()), "-o", "json"}, args[1:]...)
+	return s.loadOn(ctx, []*broker{b}, s.options.loadCore, name, round, args...)
+}
+
+// loadOn is load for the brokers of one cluster, on that processor or anywhere.
+func (s *suite) loadOn(ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string) (*bench.Result, error) {
+	b := brokers[0]
+	args = append([]string{"bench", args[0], "-b", b.addr, "-o", "json"}, args[1:]...)
+	for _, each := range brokers {
+		args = append(args, "--pid", fmt.Sprint(each.pid()))
+	}
 	cmd := exec.CommandContext(ctx, s.options.moldau, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := touchMemory(written)
 	if err == nil {
-		err = startPinned(cmd, s.options.loadCore)
+		err = startPinned(cmd, pin)
 	}
 	if err == nil {
 		err = cmd.Wait()
