@@ -77,6 +77,9 @@ func Open(fsys vfs.FS, path string) (*Cache, error) {
 // news. Entries that contradict it (a later or equal start, a higher epoch) go:
 // they stem from leaders whose records are no longer in the log. An epoch below
 // zero, which batches of unknown leaders carry, is not noted. It does no I/O.
+//
+// Differs from Kafka: an epoch that goes on where a later one had begun, without records, keeps its
+// start. There it begins anew, and its earlier records count for the epoch before, or for none.
 func (c *Cache) Assign(epoch kafka.LeaderEpoch, startOffset kafka.Offset) bool {
 	if epoch < 0 || startOffset < 0 {
 		return false
@@ -93,14 +96,16 @@ func (c *Cache) assign(entry Entry) bool {
 			return false
 		}
 	}
-	for n > 0 && (c.entries[n-1].Epoch >= entry.Epoch || c.entries[n-1].StartOffset >= entry.StartOffset) {
+	for n > 0 && (c.entries[n-1].Epoch > entry.Epoch || c.entries[n-1].StartOffset >= entry.StartOffset) {
 		n--
 	}
 	c.markDirty(entry.StartOffset)
 	if n < len(c.entries) {
 		c.markDirty(c.entries[n].StartOffset)
 	}
-	c.entries = append(c.entries[:n], entry)
+	if c.entries = c.entries[:n]; n == 0 || c.entries[n-1].Epoch < entry.Epoch {
+		c.entries = append(c.entries, entry)
+	}
 	return true
 }
 

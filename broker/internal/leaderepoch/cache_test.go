@@ -94,6 +94,13 @@ func TestOpen(t *testing.T) {
 	wantEntries(t, c)
 }
 
+// A leader that has appended nothing follows one that has more records of the epoch before.
+func TestEpochThatGoesOnKeepsItsStart(t *testing.T) {
+	c := cacheOf([2]int64{0, 0}, [2]int64{1, 5}, [2]int64{3, 23})
+	c.Assign(1, 23)
+	wantEntries(t, c, [2]int64{0, 0}, [2]int64{1, 5})
+}
+
 func TestAssign(t *testing.T) {
 	c := cacheOf()
 	for _, step := range []struct {
