@@ -203,16 +203,26 @@ func (m *Manager) createIn(d *logDir, tp kafka.TopicPartition, topicID kafka.UUI
 	}
 	if !topicID.IsZero() {
 		if err := checkpoint.WritePartitionMetadataUnsynced(m.env.fs, path, checkpoint.PartitionMetadata{TopicID: topicID}); err != nil {
+			d.removeUnborn(path)
 			return nil, err
 		}
 	}
 	l := newLog(d, tp, path, m.opts.ConfigFor(tp.Topic))
 	first, err := segment.Create(l.path, 0, l.limitsLocked(), m.env.nowMs())
 	if err != nil {
+		d.removeUnborn(path)
 		return nil, err
 	}
 	l.begin(first, topicID)
 	return l, nil
+}
+
+// removeUnborn takes back the folder of a log that could not be created, as far as the disk lets it.
+// Nobody else would: the topic may be deleted before the next try, or that may choose another directory.
+func (d *logDir) removeUnborn(path string) {
+	_ = d.disk.Remove(filepath.Join(path, checkpoint.PartitionMetadataFile))
+	_ = d.disk.Remove(path)
+	d.names.Changed(d.disk)
 }
 
 // Delete removes a partition's log: its folder is renamed at once, so that the
