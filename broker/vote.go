@@ -40,7 +40,11 @@ func (n *Node) keepVote(ctx context.Context, static *config.Static) error {
 	for n.quorum.KRaftVersion() > 0 {
 		req, settled := n.wantedVote(static)
 		if req != nil {
-			if err := n.askLeader(ctx, client, b, req); err != nil && ctx.Err() == nil {
+			_, err := n.askLeader(ctx, client, b, req)
+			if errors.Is(err, kerr.DuplicateVoter) {
+				err = n.removePredecessor(ctx, client, b)
+			}
+			if err != nil && ctx.Err() == nil {
 				n.logger.Info("The voters of the quorum are not changed yet", "request", kmsg.NameForKey(req.Key()), "error", err)
 			}
 		} else if settled && !b.ControllerQuorumAutoJoinEnable {
@@ -60,7 +64,7 @@ func (n *Node) keepVote(ctx context.Context, static *config.Static) error {
 func (n *Node) wantedVote(static *config.Static) (req kmsg.Request, settled bool) {
 	b, directory, endpoints := static.Broker, n.dirs.metadata.meta.DirectoryID, n.controllerEndpoints(static)
 	voters := n.quorum.Voters()
-	i := slices.IndexFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID })
+	i := slices.IndexFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID && v.DirectoryID == directory })
 	switch {
 	case i < 0 && b.ControllerQuorumAutoJoinEnable:
 		add := kmsg.NewPtrAddRaftVoterRequest()
@@ -71,12 +75,6 @@ func (n *Node) wantedVote(static *config.Static) (req kmsg.Request, settled bool
 		}
 		return add, false
 	case i < 0:
-		return nil, false
-	case voters[i].DirectoryID != directory && b.ControllerQuorumAutoJoinEnable: // It was this node, with another disk.
-		remove := kmsg.NewPtrRemoveRaftVoterRequest()
-		remove.ClusterID, remove.VoterID, remove.VoterDirectoryID = &n.dirs.clusterID, int32(b.NodeID), voters[i].DirectoryID
-		return remove, false
-	case voters[i].DirectoryID != directory:
 		return nil, false
 	case slices.Equal(voters[i].Endpoints, endpoints):
 		return nil, true
@@ -95,8 +93,27 @@ func (n *Node) wantedVote(static *config.Static) (req kmsg.Request, settled bool
 	return update, false
 }
 
+// removePredecessor takes the vote from what was this node with another disk. Only the leader can
+// tell which: a node with a new disk has no log.
+func (n *Node) removePredecessor(ctx context.Context, client *peer.Client, b *config.Broker) error {
+	describe := kmsg.NewPtrDescribeQuorumRequest()
+	describe.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	resp, err := n.askLeader(ctx, client, b, describe)
+	if err != nil {
+		return err
+	}
+	for _, v := range resp.(*kmsg.DescribeQuorumResponse).Topics[0].Partitions[0].CurrentVoters {
+		if v.ReplicaID == int32(b.NodeID) && v.ReplicaDirectoryID != n.dirs.metadata.meta.DirectoryID {
+			remove := kmsg.NewPtrRemoveRaftVoterRequest()
+			remove.ClusterID, remove.VoterID, remove.VoterDirectoryID = &n.dirs.clusterID, v.ReplicaID, v.ReplicaDirectoryID
+			_, err = n.askLeader(ctx, client, b, remove)
+		}
+	}
+	return err
+}
+
 // askLeader finds the leader, if need be through every bootstrap server.
-func (n *Node) askLeader(ctx context.Context, client *peer.Client, b *config.Broker, req kmsg.Request) error {
+func (n *Node) askLeader(ctx context.Context, client *peer.Client, b *config.Broker, req kmsg.Request) (kmsg.Response, error) {
 	var whom []kafka.NodeID
 	if leader, _ := n.quorum.Leader(); leader != kafka.NoNode {
 		whom = append(whom, leader)
@@ -120,10 +137,14 @@ func (n *Node) askLeader(ctx context.Context, client *peer.Client, b *config.Bro
 			code = resp.ErrorCode
 		case *kmsg.UpdateRaftVoterResponse:
 			code = resp.ErrorCode
+		case *kmsg.DescribeQuorumResponse:
+			if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+				code = kerr.NotController.Code
+			}
 		}
 		if err = kerr.ErrorForCode(code); !errors.Is(err, kerr.NotController) {
-			return err
+			return resp, err
 		}
 	}
-	return err
+	return nil, err
 }
