@@ -72,6 +72,7 @@ func (n *Node) serveControllers(static *config.Static, raft *peer.RaftChannel) {
 		Quorum: n.quorum, Local: peer.NewLocal(n.quorum), Raft: raft, Endpoint: n.controllerEndpoint,
 		FetchMaxBytes: static.Broker.ControllerQuorumFetchMaxBytes, SnapshotMaxBytes: static.Broker.ControllerQuorumFetchSnapshotMaxBytes,
 	}
+	own.Local.HungUp = n.watcher.HungUp
 	handlers := n.handlers(own.Forward, n.metadata.Image)
 	handlers.Controllers = own
 	n.startServer(api.Controller, handlers)

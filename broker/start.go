@@ -144,7 +144,7 @@ func (n *Node) openControllerChannel(b *config.Broker, local *peer.Local, addres
 	peers := n.peers(b)
 	peers.Address = address
 	channel := peer.NewControllerChannel(peer.ChannelOptions{
-		NodeID: b.NodeID, Local: local, Leader: n.raft.Leader, Peers: peers,
+		NodeID: b.NodeID, Local: local, Leader: n.raft.Leader, Peers: peers, SessionTimeout: b.BrokerSessionTimeout,
 	})
 	n.controller = channel
 	n.metadata.Subscribe(func(*metadata.Delta, *metadata.Image) { channel.FollowLeader() })

@@ -110,6 +110,14 @@ func (f *Fetcher) Unfollow(key Key) {
 	}
 }
 
+// Suspend is Unfollow after a step for an answer: it changes nothing if the partition is followed
+// under a newer leader epoch by now.
+func (f *Fetcher) Suspend(asked Partition) {
+	if p := f.partitions[asked.Key]; p != nil && p.wanted.LeaderEpoch == asked.LeaderEpoch {
+		f.Unfollow(asked.Key)
+	}
+}
+
 func (f *Fetcher) change(p *partition) {
 	if !p.changed {
 		p.changed = true

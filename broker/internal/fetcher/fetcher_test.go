@@ -225,3 +225,14 @@ func BenchmarkNextIdle(b *testing.B) {
 		f.Answered(1)
 	}
 }
+
+// Else the partition would be fetched, and refused, under the old epoch for ever.
+func TestLateSuspensionLeavesANewerEpochAlone(t *testing.T) {
+	f := New(time.Second)
+	f.Follow(Key{}, 2, State{})
+	f.Suspend(Partition{LeaderEpoch: 1})
+	f.Follow(Key{}, 1, State{})
+	if r, ok := f.Next(time.Time{}); !ok || r.Partitions[0].LeaderEpoch != 2 {
+		t.Errorf("%+v", r)
+	}
+}

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,9 @@ type ChannelOptions struct {
 	Leader func() (kafka.NodeID, kafka.LeaderEpoch)
 	// Peers says how other controllers are reached.
 	Peers Options
+	// SessionTimeout is broker.session.timeout.ms. A connection that swallows a heartbeat is given
+	// up in time for another one.
+	SessionTimeout time.Duration
 }
 
 // ControllerChannel is the way to the active controller, wherever that is. What this
@@ -49,7 +53,9 @@ var _ Controller = (*ControllerChannel)(nil)
 
 // NewControllerChannel returns a channel that has no connection yet.
 func NewControllerChannel(o ChannelOptions) *ControllerChannel {
-	return &ControllerChannel{o: o, heartbeats: New(o.Peers), replicas: New(o.Peers), clients: New(o.Peers)}
+	hasty := o.Peers
+	hasty.RequestTimeout = cmp.Or(o.SessionTimeout/2, hasty.RequestTimeout)
+	return &ControllerChannel{o: o, heartbeats: New(hasty), replicas: New(o.Peers), clients: New(o.Peers)}
 }
 
 // FollowLeader ends what still waits for a controller that leads no more; the next one

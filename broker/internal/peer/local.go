@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,6 +18,8 @@ import (
 // Local reaches the controller of this very process.
 type Local struct {
 	quorum *quorum.Quorum
+	// HungUp, if set before the first request, is Watcher.HungUp.
+	HungUp func(Process) bool
 }
 
 var _ Controller = (*Local)(nil)
@@ -116,8 +119,13 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, late bool) {
 	return time.Duration(t.Timeout()) * time.Millisecond, t.Timeout() <= 0
 }
 
-// RegisterOther registers the broker of another process.
+// RegisterOther registers the broker of another process. If the one with its id has just hung up,
+// and had its log directory, that one is gone: its partitions need not wait for the end of its session.
 func (l *Local) RegisterOther(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.HungUp != nil && l.HungUp(Process{old.ID, old.Epoch}) &&
+		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 && slices.Contains(old.Directories, req.LogDirs[0]) {
+		_ = l.EndSession(ctx, Process{old.ID, old.Epoch}) // The registration fails for the same reason.
+	}
 	return do[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterBroker, req))
 }
 

@@ -63,13 +63,7 @@ func newLocal(t *testing.T) *Local {
 
 func unfenceBroker(t *testing.T, l Controller) {
 	t.Helper()
-	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.Version = req.MaxVersion()
-	req.BrokerID, req.ClusterID, req.IncarnationID, req.LogDirs = 1, "cluster", kafka.NewUUID(), [][16]byte{directory}
-	for _, f := range metadata.SupportedFeatures() {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
-	}
-	registered, err := l.RegisterBroker(t.Context(), req)
+	registered, err := l.RegisterBroker(t.Context(), registration(directory))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,6 +73,16 @@ func unfenceBroker(t *testing.T, l Controller) {
 	if err != nil || answer.IsFenced {
 		t.Fatalf("heartbeat: %+v, %v", answer, err)
 	}
+}
+
+func registration(directory kafka.UUID) *kmsg.BrokerRegistrationRequest {
+	req := kmsg.NewPtrBrokerRegistrationRequest()
+	req.Version = req.MaxVersion()
+	req.BrokerID, req.ClusterID, req.IncarnationID, req.LogDirs = 1, "cluster", kafka.NewUUID(), [][16]byte{directory}
+	for _, f := range metadata.SupportedFeatures() {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+	}
+	return req
 }
 
 func createTopics(timeoutMs int32, names ...string) *kmsg.CreateTopicsRequest {

@@ -24,6 +24,8 @@ const (
 	watchSetupTimeout = 2 * time.Second
 	// maxDoubt is how long clients wait for leaders that do not come.
 	maxDoubt = 3 * time.Second
+	// restartTime is how long the next process may take to register, an election included.
+	restartTime = 5 * time.Second
 	// steadyConnection is how long a connection has to last for its end to be news.
 	steadyConnection = time.Second
 )
@@ -64,6 +66,7 @@ type Watcher struct {
 type watch struct {
 	address string
 	cancel  context.CancelFunc
+	ended   time.Time // When its connection last did.
 }
 
 // NewWatcher returns a Watcher that follows nobody yet. Dial is that of net.Dialer if it is nil.
@@ -130,10 +133,22 @@ func (w *Watcher) Settle(ctx context.Context) {
 	}
 }
 
+// HungUp tells whether the connection to a process has ended a moment ago. Whoever takes
+// connections there now may be the next one, started too soon for anybody to be refused.
+func (w *Watcher) HungUp(p Process) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return time.Since(w.watched[p].ended) < restartTime
+}
+
 // doubt notes that the connection of a process has ended.
 func (w *Watcher) doubt(ctx context.Context, p Process) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if watched, ok := w.watched[p]; ok && ctx.Err() == nil {
+		watched.ended = time.Now()
+		w.watched[p] = watched
+	}
 	if _, doubted := w.doubted[p]; !doubted && ctx.Err() == nil && p.BrokerEpoch != NoBrokerEpoch {
 		w.doubted[p] = time.Now()
 	}

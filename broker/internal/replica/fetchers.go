@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -61,6 +62,7 @@ func (f *fetchers) of(leader kafka.NodeID, tp kafka.TopicPartition) *replicaFetc
 	if f.all[id] == nil {
 		for len(f.clients) <= id.number {
 			options.ClientID = fmt.Sprintf("broker-%d-fetcher-%d", f.manager.options.NodeID, len(f.clients))
+			options.MaxResponseBytes = math.MaxInt32 // The first batch comes whole, however large max.message.bytes is.
 			f.clients = append(f.clients, peer.New(options))
 		}
 		f.all[id] = newReplicaFetcher(f.manager, leader, f.clients[id.number])

@@ -281,7 +281,7 @@ func (f *replicaFetcher) report(done []outcome) {
 		f.mu.Lock()
 		switch {
 		case offline, !durable:
-			f.core.Unfollow(o.asked.Key)
+			f.core.Suspend(o.asked)
 		case o.err != nil:
 			f.core.Failed(o.asked, state, now)
 		default:
