@@ -70,10 +70,14 @@ func TestLastLeaderDoesNotLeadWithoutItsLog(t *testing.T) {
 		all.start(2, were[1].disk)
 		all.start(3, lose(were[2]))
 		time.Sleep(time.Minute)
-		elect := kmsg.NewPtrElectLeadersRequest()
-		elect.ElectionType = 1 // Unclean.
-		_, _ = all.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.ElectLeaders(now, elect) })
+		all.electUnclean()
 	})
+}
+
+func (all *brokers) electUnclean() {
+	elect := kmsg.NewPtrElectLeadersRequest()
+	elect.ElectionType = 1 // Unclean.
+	_, _ = all.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.ElectLeaders(now, elect) })
 }
 
 func TestOthersLeadWhatABrokerCannotOpen(t *testing.T) {
@@ -151,5 +155,24 @@ func TestCoordinatorIsNotToldTheHighWatermarkOfAnotherLeader(t *testing.T) {
 				t.Errorf("broker %d: %d", b.id, got)
 			}
 		}
+	})
+}
+
+func TestOnlyReplicaThatIsLostBeginsElsewhereWhenAsked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newBrokers(t, topicConfig())
+		all.replicated = 1
+		all.startAll(2)
+		all.create()
+		all.live()[0].leave()
+		all.start(1, nthDisk(t, 1, 2))
+		all.reassign([]int32{2})
+		time.Sleep(time.Minute)
+		if all.leader() != nil {
+			all.fatalf("an empty log leads unasked")
+		}
+		all.electUnclean()
+		all.await("the replica to be at rest", all.atRest)
+		all.produce(1)
 	})
 }
