@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -81,7 +82,7 @@ func (n *Node) serve(context.Context, *config.Static) error {
 		Groups: n.groups, Image: n.replicas.Image,
 		CoordinatorTopics: map[int8]string{groups.GroupKey: kafka.ConsumerOffsetsTopic},
 		CreateInternalTopic: func(ctx context.Context, topic string) error {
-			return n.creator.Create(ctx, request.Anonymous, topic)
+			return n.creator.Create(ctx, peer.Caller{Principal: request.Anonymous}, topic)
 		},
 		Logger: n.logger,
 	}

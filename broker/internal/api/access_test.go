@@ -17,7 +17,7 @@ import (
 // noController refuses everything.
 type noController struct{ peer.Controller }
 
-func (noController) Forward(context.Context, string, kmsg.Request) (kmsg.Response, error) {
+func (noController) Forward(context.Context, peer.Caller, kmsg.Request) (kmsg.Response, error) {
 	return nil, kafka.Errorf(kerr.PolicyViolation, "no")
 }
 

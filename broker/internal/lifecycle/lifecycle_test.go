@@ -90,7 +90,7 @@ func createTopic(t *testing.T, c peer.Controller, name string) {
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 2, 1
 	req.Topics = append(req.Topics, topic)
-	resp, err := c.Forward(context.Background(), "User:ANONYMOUS", req)
+	resp, err := c.Forward(context.Background(), peer.Caller{}, req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -405,7 +405,7 @@ func TestALostRegistrationIsToldOnce(t *testing.T) {
 		"unregistered": func(t *testing.T, n *node) {
 			req := kmsg.NewPtrUnregisterBrokerRequest()
 			req.BrokerID = 1
-			if _, err := n.controller.Forward(t.Context(), "User:ANONYMOUS", req); err != nil {
+			if _, err := n.controller.Forward(t.Context(), peer.Caller{}, req); err != nil {
 				t.Fatal(err)
 			}
 		},

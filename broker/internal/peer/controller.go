@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"net/netip"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -16,7 +17,7 @@ type Controller interface {
 	// request's. Requests the controller does not know are UNSUPPORTED_VERSION.
 	// When it returns without error and this node is the active controller, the node has
 	// seen what was changed.
-	Forward(ctx context.Context, principal string, req kmsg.Request) (kmsg.Response, error)
+	Forward(ctx context.Context, caller Caller, req kmsg.Request) (kmsg.Response, error)
 
 	RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error)
 	BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error)
@@ -24,4 +25,10 @@ type Controller interface {
 	AllocateProducerIDs(ctx context.Context, req *kmsg.AllocateProducerIDsRequest) (*kmsg.AllocateProducerIDsResponse, error)
 	AlterPartition(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error)
 	AssignReplicasToDirs(ctx context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error)
+}
+
+// Caller is the client for which a request is forwarded: the controller's ACLs and quotas go by it.
+type Caller struct {
+	Principal, ClientID string
+	Addr                netip.Addr // Zero if the broker asks for itself.
 }

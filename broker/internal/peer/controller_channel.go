@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -163,16 +164,16 @@ func patiently[Resp any](ctx context.Context, timeout time.Duration, ask func() 
 
 // Forward implements Controller. While the active controller is being replaced it waits
 // for the next one, as long as the client does. What the old one was at may be done twice.
-func (c *ControllerChannel) Forward(ctx context.Context, principal string, req kmsg.Request) (kmsg.Response, error) {
+func (c *ControllerChannel) Forward(ctx context.Context, caller Caller, req kmsg.Request) (kmsg.Response, error) {
 	timeout, _ := timeoutOf(req)
 	if timeout <= 0 {
 		timeout = forwardTimeout
 	}
 	return patiently(ctx, timeout, func() (kmsg.Response, error) {
 		return ask(c,
-			func(l *Local) (kmsg.Response, error) { return l.Forward(ctx, principal, req) },
+			func(l *Local) (kmsg.Response, error) { return l.Forward(ctx, caller, req) },
 			func(leader kafka.NodeID) (kmsg.Response, error) {
-				answer, err := remote[*kmsg.EnvelopeResponse](ctx, c.clients, leader, envelope(principal, req))
+				answer, err := remote[*kmsg.EnvelopeResponse](ctx, c.clients, leader, envelope(caller, req))
 				if err != nil {
 					return nil, err
 				}
@@ -215,15 +216,13 @@ func (c *ControllerChannel) AssignReplicasToDirs(ctx context.Context, req *kmsg.
 	return askAPI(ctx, c, c.replicas, req, (*Local).AssignReplicasToDirs)
 }
 
-// envelope wraps a request of a client as it would come from the client itself. Where
-// that is, the broker has heeded when it checked what the client may do; the controller
-// is told no address.
-func envelope(principal string, req kmsg.Request) *kmsg.EnvelopeRequest {
+// envelope wraps a request of a client as it would come from the client itself.
+func envelope(caller Caller, req kmsg.Request) *kmsg.EnvelopeRequest {
 	var who kmsg.DefaultPrincipalData
-	who.Type, who.Name, _ = strings.Cut(principal, ":")
+	who.Type, who.Name, _ = strings.Cut(caller.Principal, ":")
 	wrapped := kmsg.NewPtrEnvelopeRequest()
-	wrapped.RequestData = kmsg.NewRequestFormatter().AppendRequest(nil, req, 0)[4:]
+	wrapped.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(caller.ClientID)).AppendRequest(nil, req, 0)[4:]
 	wrapped.RequestPrincipal = who.AppendTo(nil)
-	wrapped.ClientHostAddress = make([]byte, 4)
+	wrapped.ClientHostAddress = cmp.Or(caller.Addr, netip.IPv4Unspecified()).AsSlice()
 	return wrapped
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"reflect"
 	"sync"
 	"sync/atomic"
@@ -76,7 +77,7 @@ func serveLocally(l *Local, req kmsg.Request) (kmsg.Response, error) {
 		if err := who.ReadFrom(req.RequestPrincipal); err != nil {
 			return nil, err
 		}
-		answer, err := l.Forward(ctx, who.Type+":"+who.Name, wrapped)
+		answer, err := l.Forward(ctx, Caller{Principal: who.Type + ":" + who.Name}, wrapped)
 		if err != nil {
 			return nil, err
 		}
@@ -123,7 +124,7 @@ func TestControllerHereAndElsewhere(t *testing.T) {
 func useController(t *testing.T, c Controller, local *Local) {
 	unfenceBroker(t, c)
 	epoch := int64(imageOf(local).Broker(1).Epoch)
-	resp, err := c.Forward(t.Context(), principal, createTopics(5000, "a"))
+	resp, err := c.Forward(t.Context(), caller, createTopics(5000, "a"))
 	if err != nil || resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode != 0 {
 		t.Fatalf("CreateTopics: %+v, %v", resp, err)
 	}
@@ -183,12 +184,12 @@ func TestActiveControllerMoves(t *testing.T) {
 					t.Errorf("heartbeat: %v", err)
 				}
 				began := time.Now()
-				if _, err := c.Forward(t.Context(), principal, createTopics(3000, "early")); !errors.Is(err, kerr.RequestTimedOut) || time.Since(began) < 3*time.Second {
+				if _, err := c.Forward(t.Context(), caller, createTopics(3000, "early")); !errors.Is(err, kerr.RequestTimedOut) || time.Since(began) < 3*time.Second {
 					t.Errorf("the client's time is over: %v after %v", err, time.Since(began))
 				}
 				began = time.Now()
 				time.AfterFunc(2*time.Second, func() { c.leader.Store(1) })
-				if _, err := c.Forward(t.Context(), principal, createTopics(30000, "a")); err != nil || time.Since(began) > 4*time.Second {
+				if _, err := c.Forward(t.Context(), caller, createTopics(30000, "a")); err != nil || time.Since(began) > 4*time.Second {
 					t.Errorf("%v after %v", err, time.Since(began))
 				}
 			})
@@ -215,7 +216,10 @@ func TestNextControllerIsAskedAtOnce(t *testing.T) {
 func TestEnvelopeIsKafkas(t *testing.T) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version = 1
-	wrapped := envelope("User:ANONYMOUS", req)
+	wrapped := envelope(Caller{Principal: "User:ANONYMOUS", ClientID: "cli", Addr: netip.MustParseAddr("10.0.0.7")}, req)
+	if h, _, err := protocol.ParseHeader(wrapped.RequestData); err != nil || h.ClientID != "cli" || hex.EncodeToString(wrapped.ClientHostAddress) != "0a000007" {
+		t.Errorf("client %q at %v, %v", h.ClientID, wrapped.ClientHostAddress, err)
+	}
 	if got := hex.EncodeToString(wrapped.RequestPrincipal); got != "000005557365720a414e4f4e594d4f55530000" {
 		t.Errorf("principal %s", got)
 	}
@@ -301,7 +305,7 @@ func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 	}
 	for client := range 3 {
 		every(time.Second, func(i int) error {
-			resp, err := c.Forward(t.Context(), principal, createTopics(30_000, fmt.Sprintf("%d-%d", client, i)))
+			resp, err := c.Forward(t.Context(), caller, createTopics(30_000, fmt.Sprintf("%d-%d", client, i)))
 			if err != nil {
 				return err
 			}

@@ -28,7 +28,7 @@ var _ Controller = (*Local)(nil)
 func NewLocal(q *quorum.Quorum) *Local { return &Local{quorum: q} }
 
 // Forward implements Controller.
-func (l *Local) Forward(ctx context.Context, _ string, req kmsg.Request) (kmsg.Response, error) {
+func (l *Local) Forward(ctx context.Context, _ Caller, req kmsg.Request) (kmsg.Response, error) {
 	switch req := req.(type) {
 	case *kmsg.DescribeQuorumRequest:
 		return l.describeQuorum(ctx, req)

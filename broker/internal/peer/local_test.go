@@ -20,7 +20,7 @@ import (
 
 var directory = kafka.UUID{0: 9, 15: 200}
 
-const principal = "User:ANONYMOUS"
+var caller = Caller{Principal: "User:ANONYMOUS"}
 
 // newLocal gives the channel to a running controller with one unfenced broker.
 func newLocal(t *testing.T) *Local {
@@ -98,7 +98,7 @@ func createTopics(timeoutMs int32, names ...string) *kmsg.CreateTopicsRequest {
 
 func TestForwardShowsWhatItChanged(t *testing.T) {
 	l := newLocal(t)
-	resp, err := l.Forward(t.Context(), principal, createTopics(5000, "a", "b"))
+	resp, err := l.Forward(t.Context(), caller, createTopics(5000, "a", "b"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestForwardShowsWhatItChanged(t *testing.T) {
 	if topic := l.quorum.Metadata.Image().Topic("b"); topic == nil || topic.ID != kafka.UUID(created.Topics[1].TopicID) {
 		t.Fatalf("topic b in the image: %+v", topic)
 	}
-	again, err := l.Forward(t.Context(), principal, createTopics(5000, "a"))
+	again, err := l.Forward(t.Context(), caller, createTopics(5000, "a"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestTimeoutOfZeroHasRunOut(t *testing.T) {
 	l := newLocal(t)
 	for i := range 100 { // Never, and not only mostly, is it done all the same.
 		name := fmt.Sprint("late-", i)
-		if _, err := l.Forward(t.Context(), principal, createTopics(int32(-i), name)); !errors.Is(err, kerr.RequestTimedOut) || l.quorum.Metadata.Image().Topic(name) != nil {
+		if _, err := l.Forward(t.Context(), caller, createTopics(int32(-i), name)); !errors.Is(err, kerr.RequestTimedOut) || l.quorum.Metadata.Image().Topic(name) != nil {
 			t.Fatalf("a timeout of %d: err %v, topic %v; want REQUEST_TIMED_OUT", -i, err, l.quorum.Metadata.Image().Topic(name))
 		}
 	}
@@ -131,7 +131,7 @@ func TestTimeoutOfZeroHasRunOut(t *testing.T) {
 	features.Version, features.ValidateOnly = features.MaxVersion(), true
 	list.TimeoutMillis, features.TimeoutMillis = 0, 0
 	for _, req := range []kmsg.Request{list, features} {
-		if _, err := l.Forward(t.Context(), principal, req); err != nil {
+		if _, err := l.Forward(t.Context(), caller, req); err != nil {
 			t.Errorf("%s, whose timeout is not heeded: %v", kmsg.NameForKey(req.Key()), err)
 		}
 	}
@@ -139,7 +139,7 @@ func TestTimeoutOfZeroHasRunOut(t *testing.T) {
 
 func TestUnknownRequestIsRefused(t *testing.T) {
 	l := newLocal(t)
-	if _, err := l.Forward(t.Context(), principal, kmsg.NewPtrProduceRequest()); !errors.Is(err, kerr.UnsupportedVersion) {
+	if _, err := l.Forward(t.Context(), caller, kmsg.NewPtrProduceRequest()); !errors.Is(err, kerr.UnsupportedVersion) {
 		t.Fatalf("err %v, want UNSUPPORTED_VERSION", err)
 	}
 }
@@ -155,7 +155,7 @@ func TestDescribeQuorum(t *testing.T) {
 			topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 			req.Topics = append(req.Topics, topic)
 		}
-		answer, err := l.Forward(t.Context(), principal, req)
+		answer, err := l.Forward(t.Context(), caller, req)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -142,7 +142,7 @@ func activeOf(t *testing.T, voters ...*voter) *voter {
 
 func createTopicOn(t *testing.T, v *voter, name string) {
 	t.Helper()
-	if _, err := NewLocal(v.Quorum).Forward(t.Context(), principal, createTopics(30_000, name)); err != nil {
+	if _, err := NewLocal(v.Quorum).Forward(t.Context(), caller, createTopics(30_000, name)); err != nil {
 		t.Fatalf("%s on node %d: %v", name, v.id, err)
 	}
 }

@@ -48,7 +48,7 @@ func (n *node) do(result controller.Result) (any, error) {
 }
 
 // Forward implements peer.Controller.
-func (n *node) Forward(_ context.Context, _ string, req kmsg.Request) (kmsg.Response, error) {
+func (n *node) Forward(_ context.Context, _ peer.Caller, req kmsg.Request) (kmsg.Response, error) {
 	now := time.Now()
 	var result controller.Result
 	switch req := req.(type) {
@@ -146,7 +146,7 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 		switch line.Op {
 		case "create-topics":
 			serve(t, kmsg.NewPtrCreateTopicsRequest(), line.Req, func(ctx context.Context, _ *request.Context, req *kmsg.CreateTopicsRequest) (kmsg.Response, error) {
-				return n.Forward(ctx, "", req)
+				return n.Forward(ctx, peer.Caller{}, req)
 			})
 		case "incremental":
 			got = serve(t, kmsg.NewPtrIncrementalAlterConfigsRequest(), line.Req, h.IncrementalAlterConfigs)

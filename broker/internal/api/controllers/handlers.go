@@ -83,7 +83,7 @@ func (h *Handlers) Forward(ctx context.Context, rc *request.Context, req kmsg.Re
 	}
 	if err == nil {
 		var resp kmsg.Response
-		if resp, err = h.Local.Forward(ctx, rc.Principal, req); err == nil {
+		if resp, err = h.Local.Forward(ctx, rc.Caller(), req); err == nil {
 			return resp
 		}
 	}

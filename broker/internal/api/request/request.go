@@ -24,6 +24,8 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"net/netip"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -126,10 +128,16 @@ func Answer[Req kmsg.Request, Resp kmsg.Response](
 // client has asked. When it gives an answer, this node has seen the change.
 func Forward(controller peer.Controller) Handler {
 	return func(ctx context.Context, rc *Context, req kmsg.Request) kmsg.Response {
-		resp, err := controller.Forward(ctx, rc.Principal, req)
+		resp, err := controller.Forward(ctx, rc.Caller(), req)
 		if err != nil {
 			return rc.Refuse(req, err)
 		}
 		return resp
 	}
+}
+
+// Caller gives the client as a controller is to see it.
+func (rc *Context) Caller() peer.Caller {
+	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/")) // Not every network has addresses.
+	return peer.Caller{Principal: rc.Principal, ClientID: rc.ClientID, Addr: addr}
 }

@@ -36,8 +36,8 @@ type Creator struct {
 
 // wish are the topics that one request lacked.
 type wish struct {
-	principal string
-	names     []string
+	caller peer.Caller
+	names  []string
 }
 
 // NewCreator returns a Creator. Request needs Run to have an effect.
@@ -51,7 +51,7 @@ func NewCreator(controller peer.Controller, static *config.Static, logger *slog.
 // Create creates the topics and returns when this node knows of them. Topics
 // that exist are fine. The error is that of the first topic that could not be
 // created; all are tried.
-func (c *Creator) Create(ctx context.Context, principal string, names ...string) error {
+func (c *Creator) Create(ctx context.Context, caller peer.Caller, names ...string) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (c *Creator) Create(ctx context.Context, principal string, names ...string)
 	for _, name := range names {
 		req.Topics = append(req.Topics, Describe(c.config, name))
 	}
-	resp, err := c.controller.Forward(ctx, principal, req)
+	resp, err := c.controller.Forward(ctx, caller, req)
 	if err != nil {
 		return fmt.Errorf("create topics %v: %w", names, err)
 	}
@@ -84,13 +84,13 @@ func (c *Creator) Create(ctx context.Context, principal string, names ...string)
 	return first
 }
 
-// Request has the topics created in the background for that principal, each once however
+// Request has the topics created in the background for that caller, each once however
 // often it is asked for meanwhile. It never blocks; what goes beyond maxCreating topics is
 // left out, since whoever needs them asks again.
-func (c *Creator) Request(principal string, names ...string) {
+func (c *Creator) Request(caller peer.Caller, names ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	w := wish{principal: principal}
+	w := wish{caller: caller}
 	for _, name := range names {
 		if _, ok := c.waiting[name]; !ok && len(c.waiting) < maxCreating {
 			c.waiting[name] = struct{}{}
@@ -109,7 +109,7 @@ func (c *Creator) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case w := <-c.queue:
-			if err := c.Create(ctx, w.principal, w.names...); err != nil && ctx.Err() == nil {
+			if err := c.Create(ctx, w.caller, w.names...); err != nil && ctx.Err() == nil {
 				attrs := []any{"topics", loglimit.Source(strings.Join(w.names, ",")), "error", err}
 				if errors.Is(err, kerr.InvalidReplicationFactor) {
 					attrs = append(attrs, "cure", "start more brokers, or lower default.replication.factor")

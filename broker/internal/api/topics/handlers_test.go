@@ -243,7 +243,7 @@ type fakeController struct {
 	answer  func(req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error)
 }
 
-func (f *fakeController) Forward(_ context.Context, _ string, req kmsg.Request) (kmsg.Response, error) {
+func (f *fakeController) Forward(_ context.Context, _ peer.Caller, req kmsg.Request) (kmsg.Response, error) {
 	create := req.(*kmsg.CreateTopicsRequest)
 	for i := range create.Topics {
 		f.created = append(f.created, fmt.Sprintf("%s/%d/%d/%d", create.Topics[i].Topic, create.Topics[i].NumPartitions, create.Topics[i].ReplicationFactor, len(create.Topics[i].Configs)))
@@ -323,7 +323,7 @@ func TestCreateTellsTheFirstFailure(t *testing.T) {
 		}
 		return resp, nil
 	}}
-	err := creator(t, f).Create(t.Context(), "", "a", "b", "c")
+	err := creator(t, f).Create(t.Context(), peer.Caller{}, "a", "b", "c")
 	if !errors.Is(err, kerr.InvalidReplicationFactor) || !strings.Contains(err.Error(), `"c"`) {
 		t.Errorf("got %v", err)
 	}
@@ -334,10 +334,10 @@ func TestTopicsAreCreatedInTheBackgroundOnce(t *testing.T) {
 		f := &fakeController{}
 		c := creator(t, f)
 		for range 3 {
-			c.Request("", "x")
+			c.Request(peer.Caller{}, "x")
 		}
 		for i := range maxCreating {
-			c.Request("", fmt.Sprint(i), fmt.Sprint("more", i))
+			c.Request(peer.Caller{}, fmt.Sprint(i), fmt.Sprint("more", i))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { _ = c.Run(ctx) }()
@@ -345,7 +345,7 @@ func TestTopicsAreCreatedInTheBackgroundOnce(t *testing.T) {
 		if len(f.created) != maxCreating || f.created[0] != "x/-1/-1/0" {
 			t.Errorf("created %d, first %v", len(f.created), f.created[:1])
 		}
-		c.Request("", "x")
+		c.Request(peer.Caller{}, "x")
 		synctest.Wait()
 		if len(f.created) != maxCreating+1 {
 			t.Error("a topic cannot be requested again")

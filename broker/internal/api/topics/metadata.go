@@ -77,7 +77,7 @@ func (h *Handlers) createMissing(rc *request.Context, req *kmsg.MetadataRequest)
 			return rc.Authorize(kmsg.ACLOperationCreate, request.Topic(*name)) == nil
 		})
 	}
-	h.Creator.Request(rc.Principal, missing...)
+	h.Creator.Request(rc.Caller(), missing...)
 	return forbidden
 }
 
