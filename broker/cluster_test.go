@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -236,5 +238,18 @@ func TestFormatAsksWhatItHasToKnow(t *testing.T) {
 	}
 	if again, err := Format(t.Context(), dynamic, FormatOptions{Standalone: true, IgnoreFormatted: true}); err != nil || !again.Already || again.DirectoryID != id {
 		t.Errorf("a second time, ignored: %+v, %v", again, err)
+	}
+}
+
+// The controller knows the quorum's kraft.version: it does not say yes to an upgrade and do nothing.
+func TestStaticQuorumIsNotSaidToBecomeDynamic(t *testing.T) {
+	c := newTestCluster(t, 1, staticVoters)
+	c.start(0)
+	for level, want := range []int16{0, kerr.InvalidUpdateVersion.Code} {
+		req := kmsg.NewPtrUpdateFeaturesRequest()
+		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "kraft.version", MaxVersionLevel: int16(level), UpgradeType: 1}}
+		if resp, err := req.RequestWith(t.Context(), c.client()); err != nil || resp.ErrorCode != want {
+			t.Errorf("to level %d: %+v, %v", level, resp, err)
+		}
 	}
 }

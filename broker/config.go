@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"strings"
 
+	"moldau.dev/moldau/broker/internal/checkpoint"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs"
 )
 
@@ -62,9 +65,13 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) load() (*config.Static, error) {
-	static, warnings, err := config.Load(config.Sources{
-		File: c.File, Properties: c.Properties, Environ: c.Environ, Overrides: c.Overrides,
-	})
+	sources := config.Sources{File: c.File, Properties: c.Properties, Environ: c.Environ, Overrides: c.Overrides}
+	static, warnings, err := config.Load(sources)
+	if err == nil && static.Joins && static.Origin("node.id") == "" && static.Origin("broker.id") == "" {
+		sources.Defaults = config.Defaults()
+		sources.Defaults["node.id"] = fmt.Sprint(c.joiningID(static.Broker))
+		static, warnings, err = config.Load(sources)
+	}
 	for _, w := range warnings {
 		c.Logger.Warn(string(w)) //nolint:sloglint // The warning is the message.
 	}
@@ -72,6 +79,17 @@ func (c Config) load() (*config.Static, error) {
 		return nil, err
 	}
 	return static, errors.Join(err, checkSupported(static))
+}
+
+// joiningID gives an id to a node that joins a cluster without one: the one it had, or one of
+// seven digits by chance. The next free one would be the same for nodes that start together.
+func (c Config) joiningID(b *config.Broker) kafka.NodeID {
+	for _, dir := range append([]string{b.MetadataDir}, b.LogDirs...) {
+		if meta, err := checkpoint.ReadMetaProperties(c.FS, dir); err == nil && meta.NodeID != kafka.NoNode {
+			return meta.NodeID
+		}
+	}
+	return 1_000_000 + rand.N[kafka.NodeID](9_000_000) //nolint:gosec // No secret.
 }
 
 // checkSupported refuses settings that ask for what this node cannot do, beside those

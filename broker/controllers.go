@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"time"
 
@@ -127,17 +126,4 @@ func (n *Node) whileControlled(ctx context.Context) (context.Context, context.Ca
 // severalControllers tells whether a configuration names more controllers than this node.
 func severalControllers(b *config.Broker) bool {
 	return len(b.Voters) > 1 || len(b.BootstrapServers) > 1
-}
-
-// voterIDs gives the ids of controller.quorum.voters, nil if this node is the only one.
-func voterIDs(b *config.Broker) []kafka.NodeID {
-	if len(b.Voters) < 2 {
-		return nil
-	}
-	ids := make([]kafka.NodeID, 0, len(b.Voters))
-	for _, v := range b.Voters {
-		ids = append(ids, v.ID)
-	}
-	slices.Sort(ids)
-	return ids
 }

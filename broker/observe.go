@@ -8,18 +8,19 @@ import (
 	"moldau.dev/moldau/internal/config"
 )
 
-// formatLogDirs formats the log directories that are new. Those of a broker are of the
+// formatLogDirs formats the log directories that are new. Those of a node that joins are of the
 // cluster that its controllers have: unless CLUSTER_ID names it, they are asked.
 func (n *Node) formatLogDirs(ctx context.Context, static *config.Static) error {
 	b := static.Broker
 	if err := n.dirs.checkStart(b, n.cfg); err != nil {
 		return err
 	}
-	if n.dirs.clusterID == "" && b.IsController && severalControllers(b) {
+	joins := !b.IsController || static.Joins
+	if n.dirs.clusterID == "" && !joins && severalControllers(b) {
 		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have the same cluster id: "+
 			"run moldau format with the same --cluster-id for each node, or set CLUSTER_ID in the environment of all", b.MetadataDir)
 	}
-	if n.dirs.clusterID == "" && !b.IsController {
+	if n.dirs.clusterID == "" && joins {
 		ctx, cancel := context.WithTimeout(ctx, b.InitialBrokerRegistrationTimeout)
 		defer cancel()
 		search := observer.NewSearch(n.observerOptions(b))

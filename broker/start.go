@@ -48,13 +48,16 @@ func (n *Node) steps(b *config.Broker) []startStep {
 			startStep{"waiting for a majority of the controllers", n.awaitController},
 			startStep{"waiting for a majority of the controllers", n.registerController})
 	} else {
-		steps = append(steps, startStep{"following the metadata of the controllers", n.startObserver})
+		steps = append(steps,
+			startStep{"following the metadata of the controllers", n.startObserver},
+			startStep{"following the metadata of the controllers", n.checkACLs})
 	}
 	if !b.IsBroker {
 		return steps
 	}
 	return append(steps, []startStep{
 		{"waiting for the active controller to register this broker", n.startLifecycle},
+		{"recovering logs", n.checkACLs}, // Only now has a node with a vote all of the metadata.
 		{"recovering logs", n.startReplicas},
 		{"recovering logs", n.checkOpenFiles},
 		{"taking up partitions and groups", n.startGroups},
@@ -69,20 +72,11 @@ func (n *Node) steps(b *config.Broker) []startStep {
 func (n *Node) startQuorum(ctx context.Context, static *config.Static) error {
 	b := static.Broker
 	dir := n.dirs.metadata
-	formatted, err := quorum.IsFormatted(n.cfg.FS, dir.path)
+	err := n.beginMetadata(static)
 	if err != nil {
 		return err
 	}
-	if !formatted {
-		if len(b.Voters) == 0 && severalControllers(b) {
-			return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names several controllers: "+
-				"run moldau format, which says who the first voters are, with the same cluster id on each node", dir.path)
-		}
-		if err := n.dirs.formatMetadata(b, n.controllerEndpoints(static)); err != nil {
-			return err
-		}
-	}
-	core := controller.New(controller.Options{ClusterID: n.dirs.clusterID, NodeID: b.NodeID, Config: static, Voters: voterIDs(b), Logger: n.logger})
+	core := controller.New(controller.Options{ClusterID: n.dirs.clusterID, NodeID: b.NodeID, Config: static, Logger: n.logger})
 	raft := n.newRaftChannel(static)
 	n.onStop("channel to the other controllers", func(context.Context) error {
 		raft.Close()
@@ -112,6 +106,21 @@ func (n *Node) startQuorum(ctx context.Context, static *config.Static) error {
 		return nil
 	})
 	return n.checkVoter(ctx)
+}
+
+// beginMetadata gives a controller that has no metadata log the beginning of one.
+func (n *Node) beginMetadata(static *config.Static) error {
+	b, dir := static.Broker, n.dirs.metadata.path
+	switch formatted, err := quorum.IsFormatted(n.cfg.FS, dir); {
+	case formatted || err != nil:
+		return err
+	case static.Joins:
+		return quorum.Format(n.cfg.FS, dir, quorum.FormatOptions{NoInitialVoters: true}, time.Now())
+	case len(b.Voters) == 0 && severalControllers(b):
+		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names several controllers: "+
+			"run moldau format, which says who the first voters are, with the same cluster id on each node", dir)
+	}
+	return n.dirs.formatMetadata(b, n.controllerEndpoints(static))
 }
 
 // followMetadata has the parts of the node follow the metadata, which must not have begun to

@@ -3,7 +3,10 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,31 +21,18 @@ import (
 // voteInterval is how often a controller looks whether the voters are what it wants them to be.
 const voteInterval = 2 * time.Second
 
-// firstBootstrap is by which id the first of controller.quorum.bootstrap.servers is asked, whose
-// own id is not known; the others follow below.
-const firstBootstrap kafka.NodeID = -2
-
 // keepVote has the log of a quorum whose voters may change say where this controller listens,
 // and with controller.quorum.auto.join.enable that it is a voter (KIP-853).
 func (n *Node) keepVote(ctx context.Context, static *config.Static) error {
 	b := static.Broker
-	peers := n.peers(b)
-	peers.Address = func(id kafka.NodeID) (string, bool) {
-		if i := int(firstBootstrap - id); i >= 0 {
-			return b.BootstrapServers[i], true
-		}
-		return n.controllerAddress(id)
-	}
-	client := peer.New(peers)
-	defer client.Close()
 	ticker := time.NewTicker(voteInterval)
 	defer ticker.Stop()
 	for n.quorum.KRaftVersion() > 0 {
 		req, settled := n.wantedVote(static)
 		if req != nil {
-			_, err := n.askLeader(ctx, client, b, req)
+			_, err := n.askLeader(ctx, b, req)
 			if errors.Is(err, kerr.DuplicateVoter) {
-				err = n.removePredecessor(ctx, client, b)
+				err = n.removePredecessor(ctx, b)
 			}
 			if err != nil && ctx.Err() == nil {
 				n.logger.Info("The voters of the quorum are not changed yet", "request", kmsg.NameForKey(req.Key()), "error", err)
@@ -79,12 +69,10 @@ func (n *Node) wantedVote(static *config.Static) (req kmsg.Request, settled bool
 	case slices.Equal(voters[i].Endpoints, endpoints):
 		return nil, true
 	}
-	leader, epoch := n.quorum.Leader()
-	if leader == b.NodeID {
+	if leader, _ := n.quorum.Leader(); leader == b.NodeID {
 		return nil, false // It corrects the record itself.
 	}
 	update := kmsg.NewPtrUpdateRaftVoterRequest()
-	update.CurrentLeaderEpoch = int32(epoch)
 	update.ClusterID, update.VoterID, update.VoterDirectoryID = &n.dirs.clusterID, int32(b.NodeID), directory
 	update.KRaftVersionFeature.MinSupportedVersion, update.KRaftVersionFeature.MaxSupportedVersion = voters[i].MinKRaftVersion, voters[i].MaxKRaftVersion
 	for _, e := range endpoints {
@@ -95,10 +83,10 @@ func (n *Node) wantedVote(static *config.Static) (req kmsg.Request, settled bool
 
 // removePredecessor takes the vote from what was this node with another disk. Only the leader can
 // tell which: a node with a new disk has no log.
-func (n *Node) removePredecessor(ctx context.Context, client *peer.Client, b *config.Broker) error {
+func (n *Node) removePredecessor(ctx context.Context, b *config.Broker) error {
 	describe := kmsg.NewPtrDescribeQuorumRequest()
 	describe.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	resp, err := n.askLeader(ctx, client, b, describe)
+	resp, err := n.askLeader(ctx, b, describe)
 	if err != nil {
 		return err
 	}
@@ -106,45 +94,73 @@ func (n *Node) removePredecessor(ctx context.Context, client *peer.Client, b *co
 		if v.ReplicaID == int32(b.NodeID) && v.ReplicaDirectoryID != n.dirs.metadata.meta.DirectoryID {
 			remove := kmsg.NewPtrRemoveRaftVoterRequest()
 			remove.ClusterID, remove.VoterID, remove.VoterDirectoryID = &n.dirs.clusterID, v.ReplicaID, v.ReplicaDirectoryID
-			_, err = n.askLeader(ctx, client, b, remove)
+			_, err = n.askLeader(ctx, b, remove)
 		}
 	}
 	return err
 }
 
-// askLeader finds the leader, if need be through every bootstrap server.
-func (n *Node) askLeader(ctx context.Context, client *peer.Client, b *config.Broker, req kmsg.Request) (kmsg.Response, error) {
-	var whom []kafka.NodeID
-	if leader, _ := n.quorum.Leader(); leader != kafka.NoNode {
-		whom = append(whom, leader)
-	} else {
-		for i := range b.BootstrapServers {
-			whom = append(whom, firstBootstrap-kafka.NodeID(i))
+// askLeader finds the leader and asks it.
+func (n *Node) askLeader(ctx context.Context, b *config.Broker, req kmsg.Request) (kmsg.Response, error) {
+	address, epoch, err := n.findLeader(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	if update, ok := req.(*kmsg.UpdateRaftVoterRequest); ok {
+		update.CurrentLeaderEpoch = int32(epoch)
+	}
+	resp, err := askAt(ctx, n.peers(b), address, req)
+	if err != nil {
+		return nil, err
+	}
+	var code int16
+	switch resp := resp.(type) {
+	case *kmsg.AddRaftVoterResponse:
+		code = resp.ErrorCode
+	case *kmsg.RemoveRaftVoterResponse:
+		code = resp.ErrorCode
+	case *kmsg.UpdateRaftVoterResponse:
+		code = resp.ErrorCode
+	case *kmsg.DescribeQuorumResponse:
+		if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+			code = kerr.NotController.Code
 		}
 	}
-	err := error(kerr.NotController)
-	for _, id := range whom {
-		req.SetVersion(req.MaxVersion())
-		var resp kmsg.Response
-		if resp, err = client.Do(ctx, id, req); err != nil {
+	return resp, kerr.ErrorForCode(code)
+}
+
+// findLeader asks bootstrap servers and voters: no leader speaks to a controller that is new, or has
+// moved. Each of them refuses an UpdateRaftVoter without an epoch, and says who leads, and where.
+func (n *Node) findLeader(ctx context.Context, b *config.Broker) (address string, epoch kafka.LeaderEpoch, err error) {
+	whom := slices.Clone(b.BootstrapServers)
+	for _, v := range n.quorum.Voters() {
+		if at, ok := n.controllerAddress(v.ID); ok && !slices.Contains(whom, at) {
+			whom = append(whom, at)
+		}
+	}
+	peers := n.peers(b)
+	peers.RequestTimeout = b.ControllerQuorumRequestTimeout
+	for _, at := range whom {
+		resp, err := askAt(ctx, peers, at, &kmsg.UpdateRaftVoterRequest{ClusterID: &n.dirs.clusterID, CurrentLeaderEpoch: int32(kafka.NoLeaderEpoch)})
+		if err != nil {
 			continue
 		}
-		var code int16
-		switch resp := resp.(type) {
-		case *kmsg.AddRaftVoterResponse:
-			code = resp.ErrorCode
-		case *kmsg.RemoveRaftVoterResponse:
-			code = resp.ErrorCode
-		case *kmsg.UpdateRaftVoterResponse:
-			code = resp.ErrorCode
-		case *kmsg.DescribeQuorumResponse:
-			if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
-				code = kerr.NotController.Code
-			}
-		}
-		if err = kerr.ErrorForCode(code); !errors.Is(err, kerr.NotController) {
-			return resp, err
+		if told := resp.(*kmsg.UpdateRaftVoterResponse).CurrentLeader; told.Host != "" && kafka.LeaderEpoch(told.LeaderEpoch) > epoch {
+			address, epoch = net.JoinHostPort(told.Host, strconv.Itoa(int(told.Port))), kafka.LeaderEpoch(told.LeaderEpoch)
 		}
 	}
-	return nil, err
+	if address == "" {
+		return "", 0, fmt.Errorf("none of %v names a leader: start a majority of the controllers, or correct controller.quorum.bootstrap.servers", whom)
+	}
+	return address, epoch, nil
+}
+
+// askAt asks whoever listens at an address, once.
+func askAt(ctx context.Context, o peer.Options, address string, req kmsg.Request) (kmsg.Response, error) {
+	const whoever kafka.NodeID = -2
+	o.Address = func(kafka.NodeID) (string, bool) { return address, true }
+	client := peer.New(o)
+	defer client.Close()
+	req.SetVersion(req.MaxVersion())
+	return client.Do(ctx, whoever, req)
 }

@@ -86,6 +86,7 @@ type loader struct {
 	explicit  map[string]string
 	origins   map[string]string
 	clusterID string
+	joins     bool
 	warnings  []Warning
 	errs      []error
 	// wrong are the keys that have been complained about: what follows from them is not worth a
@@ -169,49 +170,42 @@ func (l *loader) configuredByEnvironment() bool {
 
 // adaptDefaults makes the defaults follow what was set beside them.
 func (l *loader) adaptDefaults() {
-	given := func(name string) bool { return l.origins[name] != "" }
 	drop := func(name string) {
-		if !given(name) {
+		if !l.given(name) {
 			delete(l.explicit, name)
 			delete(l.origins, name)
 		}
 	}
-	if given("log.dir") {
+	if l.given("log.dir") {
 		drop("log.dirs")
 	}
-	if given("controller.quorum.voters") {
+	if l.given("controller.quorum.voters") {
 		drop("controller.quorum.bootstrap.servers")
 	}
-	controllers := splitList(javaTrim(l.explicit["controller.listener.names"]))
-	switch roles := splitList(javaTrim(l.explicit["process.roles"])); {
+	l.adaptToJoin()
+	switch roles := l.list("process.roles"); {
 	case !slices.Contains(roles, "controller"):
-		if !given("listeners") {
+		if !l.given("listeners") && !l.joins {
 			l.explicit["listeners"] = "PLAINTEXT://localhost:9092"
 		}
 		return
-	case !slices.Contains(roles, "broker") && !given("listeners"):
+	case !slices.Contains(roles, "broker") && !l.given("listeners"):
 		l.explicit["listeners"] = "CONTROLLER://localhost:9093"
 	}
-	l.addControllerListener(controllers)
-	if !given("listeners") || given("controller.quorum.bootstrap.servers") {
-		return
-	}
+	l.addControllerListener(l.list("controller.listener.names"))
 	// A node on its own finds itself at its own controller listener.
-	for _, entry := range splitList(javaTrim(l.explicit["listeners"])) {
-		m := listenerURI.FindStringSubmatch(entry)
-		if m == nil || len(controllers) == 0 || !strings.EqualFold(m[1], controllers[0]) {
-			continue
-		}
-		own := Listener{Host: m[2]}
+	if own, ok := l.controllerListener(); ok && l.given("listeners") && !l.given("controller.quorum.bootstrap.servers") {
 		if own.wildcard() {
 			own.Host = "localhost"
 		}
-		if port, err := strconv.Atoi(m[3]); err == nil {
-			own.Port = port
-			l.explicit["controller.quorum.bootstrap.servers"] = own.Address()
-		}
+		l.explicit["controller.quorum.bootstrap.servers"] = own.Address()
 	}
 }
+
+// given tells whether a key was set by somebody, not by the defaults.
+func (l *loader) given(name string) bool { return l.origins[name] != "" }
+
+func (l *loader) list(name string) []string { return splitList(javaTrim(l.explicit[name])) }
 
 // addControllerListener has a node on its own that was given listeners for clients only
 // listen for controllers on the port after the first of them.
@@ -253,7 +247,7 @@ func (l *loader) build() *Static {
 		l.oddities(b)
 	}
 	return &Static{
-		Broker: b, ClusterID: l.clusterID, File: l.src.File,
+		Broker: b, ClusterID: l.clusterID, File: l.src.File, Joins: l.joins,
 		values: v, explicit: l.explicit, origins: l.origins, hostname: l.src.Hostname,
 	}
 }

@@ -16,6 +16,9 @@ type Static struct {
 	ClusterID string
 	// File is the properties file that was read; empty is none.
 	File string
+	// Joins says that the node has no file and is told of controllers that it is none of: it
+	// never begins a cluster.
+	Joins bool
 
 	values   values
 	explicit map[string]string

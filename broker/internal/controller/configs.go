@@ -182,7 +182,7 @@ func (c *Core) checkResourceExists(resource metadata.ConfigResource) error {
 			return kafka.Errorf(kerr.InvalidRequest, "Invalid broker name %s", resource.Name)
 		}
 		node := kafka.NodeID(id)
-		if c.image.Broker(node) == nil && c.image.Controller(node) == nil && !slices.Contains(c.voters(), node) {
+		if c.image.Broker(node) == nil && c.image.Controller(node) == nil && !slices.Contains(c.voters, node) {
 			return kafka.Errorf(kerr.BrokerIDNotRegistered, "No node with id %d found.", id)
 		}
 	case metadata.ResourceTopic:
@@ -191,14 +191,6 @@ func (c *Core) checkResourceExists(resource metadata.ConfigResource) error {
 		}
 	}
 	return nil
-}
-
-// voters gives the ids of the quorum's controllers.
-func (c *Core) voters() []kafka.NodeID {
-	if c.options.Voters == nil {
-		return []kafka.NodeID{c.options.NodeID}
-	}
-	return c.options.Voters
 }
 
 // knownResource tells whether the protocol has the type at all.

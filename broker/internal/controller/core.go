@@ -22,9 +22,6 @@ type Options struct {
 	// Config is the node's static configuration: defaults of new topics, the
 	// session timeout of brokers, and the static layer below dynamic configs.
 	Config *config.Static
-	// Voters gives the ids of the controllers of the quorum, which all have to
-	// support a feature level before it is finalized. Nil means this node alone.
-	Voters []kafka.NodeID
 	// NewUUID makes topic ids; nil means kafka.NewUUID.
 	NewUUID func() kafka.UUID
 	// Rand places replicas; nil means a random seed.
@@ -69,6 +66,9 @@ type Core struct {
 	log        *slog.Logger
 	image      *metadata.Image
 	nextOffset kafka.Offset
+	// kraftVersion and voters are as SetQuorum has said.
+	kraftVersion int16
+	voters       []kafka.NodeID
 
 	// collisions holds the names of topics by the form that some metrics give
 	// them, in which '.' and '_' are the same; only names that have one of them.
@@ -95,7 +95,7 @@ func New(options Options) *Core {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
-	c := &Core{options: options, log: options.Logger}
+	c := &Core{options: options, log: options.Logger, kraftVersion: 1, voters: []kafka.NodeID{options.NodeID}}
 	c.Load(metadata.EmptyImage())
 	return c
 }
@@ -164,6 +164,12 @@ func (c *Core) Image() *metadata.Image { return c.image }
 // get. The caller calls it before each operation: a broker's epoch is an
 // offset of the metadata log.
 func (c *Core) SetNextOffset(offset kafka.Offset) { c.nextOffset = offset }
+
+// SetQuorum says what is in the control records of the log, not in the metadata: kraft.version, and
+// the voters, who all have to support a feature level before it is finalized. Until then this node is alone.
+func (c *Core) SetQuorum(kraftVersion int16, voters []kafka.NodeID) {
+	c.kraftVersion, c.voters = kraftVersion, voters
+}
 
 // Activate makes the Core the active controller's. It must have replayed all
 // of the log. The records are what a new leader has to write first: the end of

@@ -103,7 +103,10 @@ func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, pr
 		return nil, refuse("Can't downgrade to a newer version.")
 	case update.Feature == metadata.FeatureMetadataVersion:
 		return c.updateMetadataVersion(metadata.MetadataVersion(level), update.UpgradeType == unsafeDowngrade)
-	case update.Feature == metadata.FeatureKRaftVersion && level != current:
+	case update.Feature == metadata.FeatureKRaftVersion && level > current:
+		// Differs from Kafka: a quorum of controller.quorum.voters cannot be upgraded to kraft.version 1.
+		return nil, refuse("These controllers cannot make a static quorum dynamic yet. Those of Apache Kafka can, on the same folders: see docs/ops/migrate.md.")
+	case update.Feature == metadata.FeatureKRaftVersion && level < current:
 		return nil, refuse("Can't downgrade the version of this feature.")
 	case update.Feature == metadata.FeatureKRaftVersion:
 		return nil, nil
@@ -119,15 +122,11 @@ func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, pr
 	return &metadata.FeatureLevelRecord{Name: update.Feature, Level: level}, nil
 }
 
-// kraftVersion is the level of kraft.version this software works at: voters can
-// be changed (KIP-853).
-const kraftVersion = 1
-
 // finalized gives the level of now. That of kraft.version is in the control
 // records of the log and cannot be changed.
 func (c *Core) finalized(feature string) int16 {
 	if feature == metadata.FeatureKRaftVersion {
-		return kraftVersion
+		return c.kraftVersion
 	}
 	return c.image.Feature(feature)
 }
@@ -155,7 +154,7 @@ func (c *Core) unsupported(feature string, level int16) string {
 			return reason
 		}
 	}
-	for _, id := range c.voters() {
+	for _, id := range c.voters {
 		if id != c.options.NodeID && c.image.Controller(id) == nil {
 			return "controller " + strconv.Itoa(int(id)) + " has not registered, and may not support this feature"
 		}

@@ -109,7 +109,7 @@ func (codec) Decode(key, value []byte) (Record, error) {
 	case groupMetadataType:
 		return decodeGroup(key, value)
 	default:
-		return nil, fmt.Errorf("type %d: %w", t, coordinator.ErrUnknownRecord)
+		return nil, fmt.Errorf("type %d, as of the consumer (KIP-848), share and streams groups that only brokers of Apache Kafka serve: %w", t, coordinator.ErrUnknownRecord)
 	}
 }
 

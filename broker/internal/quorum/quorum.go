@@ -198,7 +198,7 @@ func (q *Quorum) openRaft() error {
 // ownRaftID gives this node's id in raft: with its directory if the quorum knows
 // voters by theirs.
 func (q *Quorum) ownRaftID() uint64 {
-	if q.conf.kraftVersion == 0 {
+	if q.conf.kraftVersion == 0 && len(q.conf.voters) > 0 { // Apache Kafka formats one that joins with neither.
 		return raftID(q.o.NodeID, kafka.UUID{})
 	}
 	return raftID(q.o.NodeID, q.o.DirectoryID)
@@ -298,6 +298,7 @@ func (q *Quorum) Voters() []Voter { return q.gauges.voters.Load().voters }
 
 func (q *Quorum) setConf(voters voterSet) {
 	q.conf = voters
+	q.core().SetQuorum(voters.kraftVersion, voters.nodes())
 	q.gauges.voters.Store(&voters)
 }
 

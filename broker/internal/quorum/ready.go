@@ -172,12 +172,8 @@ func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, er
 
 // leaderChangeBatch is the first batch of a leader.
 func (q *Quorum) leaderChangeBatch(offset kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64) record.Batch {
-	voters := make([]kafka.NodeID, 0, len(q.conf.voters))
-	for _, v := range q.conf.voters {
-		voters = append(voters, v.ID)
-	}
 	granted := slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(q.granted), q.o.NodeID))))
-	change := record.LeaderChange{LeaderID: q.o.NodeID, Voters: voters, GrantingVoters: granted}
+	change := record.LeaderChange{LeaderID: q.o.NodeID, Voters: q.conf.nodes(), GrantingVoters: granted}
 	return record.NewControlBatch(offset, epoch, nowMs, record.ControlRecord{Type: record.ControlLeaderChange, Value: change.Value()})
 }
 

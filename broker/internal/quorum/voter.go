@@ -64,6 +64,14 @@ func newVoterSet(kraftVersion int16, voters []Voter, offset kafka.Offset) voterS
 	return voterSet{kraftVersion: kraftVersion, voters: voters, offset: offset}
 }
 
+func (s voterSet) nodes() []kafka.NodeID {
+	nodes := make([]kafka.NodeID, len(s.voters))
+	for i, v := range s.voters {
+		nodes[i] = v.ID
+	}
+	return nodes
+}
+
 func (s voterSet) confState() *raftpb.ConfState {
 	cs := &raftpb.ConfState{}
 	for _, v := range s.voters {
