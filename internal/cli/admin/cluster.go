@@ -32,6 +32,7 @@ has, and its log directories.`,
 	t := newNoun(env, cmd)
 	cmd.AddCommand(
 		t.newClusterStatus(), t.newClusterHealth(), t.newClusterDescribe(), t.newClusterNodes(), t.newClusterFeatures(), t.newClusterAPIVersions(), t.newClusterLogDirs(),
+		t.newClusterUnregister(), t.newClusterCheckMigration(),
 	)
 	return cmd
 }

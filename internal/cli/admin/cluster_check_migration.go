@@ -1,0 +1,154 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+)
+
+func (t *tool) newClusterCheckMigration() *cobra.Command {
+	return &cobra.Command{
+		Use:   "check-migration",
+		Short: "List what an Apache Kafka cluster uses that Moldau does not have yet",
+		Long: `List what a cluster of Apache Kafka uses that Moldau does not have yet, and what would
+become of it. The exit code is 1 if there is anything, or if the cluster does not tell.
+It changes nothing. Run it before the first node of Moldau joins.`,
+		Example: `  moldau cluster check-migration -b kafka1:9092`,
+		Args:    cmdline.Args(0, 0),
+		RunE:    t.run(checkMigration),
+	}
+}
+
+// obstacle is something that does not move over to Moldau, in JSON.
+type obstacle struct {
+	What   string   `json:"what"`
+	UsedBy []string `json:"usedBy"`
+	Effect string   `json:"effect"`
+}
+
+func checkMigration(ctx context.Context, s *session, _ []string) error {
+	acls := kmsg.NewPtrDescribeACLsRequest()
+	acls.ResourceType, acls.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	acls.Operation, acls.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	found := []obstacle{}
+	var failed failures
+	for _, look := range []struct {
+		what, effect string
+		users        func(context.Context) ([]string, error)
+	}{
+		{"transactions", "producers fail, and open transactions never end", s.listedBy(kmsg.NewPtrListTransactionsRequest())},
+		{"consumer (KIP-848), share or streams groups", "members fail; committed offsets stay", s.listedBy(kmsg.NewPtrListGroupsRequest())},
+		{"ACLs", "everybody may do everything", s.listedBy(acls)},
+		{"SCRAM", "nobody can log in", s.listedBy(kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())},
+		{"client quotas", "nobody is throttled", s.listedBy(kmsg.NewPtrDescribeClientQuotasRequest())},
+		{"tiered storage", "what is only there cannot be read", s.topicsWith("remote.storage.enable", "true")},
+		{"compaction", "topics keep every record, and grow", s.topicsWith("cleanup.policy", "compact")},
+	} {
+		users, err := look.users(ctx)
+		failed.add(err, "look for %s", look.what)
+		if slices.Sort(users); len(users) > 0 {
+			found = append(found, obstacle{look.what, slices.Compact(users), look.effect})
+		}
+	}
+	if len(found) > 0 {
+		failed = append(failed, cmdline.WithHint(errors.New("the cluster uses what Moldau does not have yet"), "do without it, or stay with Apache Kafka; docs/ops/migrate.md says more"))
+	}
+	return s.finish(s.out.Write(found, func() error {
+		if len(failed) == 0 {
+			return s.env.Printf("Nothing was found that Moldau does not have")
+		}
+		table := cmdline.NewTable(s.env, "WHAT", "USED BY", "WITH MOLDAU")
+		for _, o := range found {
+			table.Row(o.What, some(o.UsedBy), o.Effect)
+		}
+		return table.Write()
+	}), failed)
+}
+
+// listedBy asks every broker that knows the request: each has groups and transactions of its own.
+func (s *session) listedBy(req kmsg.Request) func(context.Context) ([]string, error) {
+	return func(ctx context.Context) (all []string, err error) {
+		brokers, err := s.admin.ApiVersions(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range brokers.Sorted() {
+			if _, knows := b.KeyMaxVersion(req.Key()); !knows && b.Err == nil {
+				continue
+			}
+			resp, err := s.client.Broker(int(b.NodeID)).RetriableRequest(ctx, req)
+			if err == nil {
+				names, code := foreignUsers(resp)
+				all, err = append(all, names...), kerr.ErrorForCode(code)
+			}
+			if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+				return all, fmt.Errorf("broker %d: %w", b.NodeID, err)
+			}
+		}
+		return all, nil
+	}
+}
+
+// foreignUsers gives those of a listing whom Moldau would not serve as Apache Kafka does.
+func foreignUsers(resp kmsg.Response) (names []string, errorCode int16) {
+	switch resp := resp.(type) {
+	case *kmsg.ListTransactionsResponse:
+		for _, t := range resp.TransactionStates {
+			names = append(names, t.TransactionalID)
+		}
+		return names, resp.ErrorCode
+	case *kmsg.ListGroupsResponse:
+		for _, g := range resp.Groups {
+			if g.GroupType != "" && !strings.EqualFold(g.GroupType, "classic") {
+				names = append(names, g.Group)
+			}
+		}
+		return names, resp.ErrorCode
+	case *kmsg.DescribeACLsResponse:
+		for _, r := range resp.Resources {
+			names = append(names, r.ResourceName)
+		}
+		return names, resp.ErrorCode
+	case *kmsg.DescribeUserSCRAMCredentialsResponse:
+		for _, r := range resp.Results {
+			names = append(names, r.User)
+		}
+		return names, resp.ErrorCode
+	case *kmsg.DescribeClientQuotasResponse:
+		for _, entry := range resp.Entries {
+			for _, e := range entry.Entity {
+				names = append(names, e.Type+"="+pointee(e.Name))
+			}
+		}
+		return names, resp.ErrorCode
+	}
+	return nil, kerr.UnsupportedVersion.Code
+}
+
+// topicsWith finds the topics, but for the cluster's own, that have a value among those of a key.
+func (s *session) topicsWith(key, value string) func(context.Context) ([]string, error) {
+	return func(ctx context.Context) (names []string, err error) {
+		topics, err := s.admin.ListTopics(ctx)
+		if err != nil {
+			return nil, err
+		}
+		described, err := s.admin.DescribeTopicConfigs(ctx, topics.Names()...)
+		for _, topic := range described {
+			err = errors.Join(err, topic.Err)
+			for _, c := range topic.Configs {
+				if c.Key == key && strings.Contains(c.MaybeValue(), value) {
+					names = append(names, topic.Name)
+				}
+			}
+		}
+		return names, err
+	}
+}

@@ -1,0 +1,81 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+)
+
+func (t *tool) newClusterUnregister() *cobra.Command {
+	var controller bool
+	cmd := &cobra.Command{
+		Use:   "unregister NODE",
+		Short: "Have the cluster forget a node that is gone for good",
+		Long: `Have the cluster forget a broker that is stopped and has no replicas, or a controller that
+has no vote. Until then a broker counts as fenced and may be given new partitions, and
+both hold back the features that they do not support.`,
+		Example: `  moldau cluster unregister 3
+  moldau cluster unregister --controller 3`,
+		Args: cmdline.Args(1, 1),
+	}
+	cmd.Flags().BoolVar(&controller, "controller", false, "forget the controller of that id, not the broker")
+	cmd.RunE = t.run(func(ctx context.Context, s *session, args []string) error {
+		id, err := nodeArgument(args[0])
+		if err != nil {
+			return err
+		}
+		o, err := s.readOverview(ctx)
+		if err != nil {
+			return err
+		}
+		n := node{NodeID: id}
+		if i := slices.IndexFunc(o.Nodes, func(other node) bool { return other.NodeID == n.NodeID }); i >= 0 {
+			n = o.Nodes[i]
+		}
+		role, unregister := "broker", s.unregisterBroker
+		if controller {
+			role, unregister = "controller", s.unregisterController
+		}
+		if err := unregister(ctx, &n); err != nil {
+			return fmt.Errorf("unregister %s %d: %w", role, id, err)
+		}
+		return s.out.Write(map[string]int32{"nodeId": id}, func() error { return s.env.Printf("Unregistered %s %d", role, id) })
+	})
+	return cmd
+}
+
+func (s *session) unregisterBroker(ctx context.Context, n *node) error {
+	switch {
+	case n.Replicas > 0:
+		return cmdline.WithHint(fmt.Errorf("it has %s", cmdline.Count(n.Replicas, "replica")), "'moldau partitions move --from %d' takes them away", n.NodeID)
+	case n.Broker && !n.Fenced:
+		return cmdline.WithHint(fmt.Errorf("it serves at %s", n.address()), "stop it first")
+	}
+	req := kmsg.NewPtrUnregisterBrokerRequest()
+	req.BrokerID = n.NodeID
+	resp, err := req.RequestWith(ctx, s.client)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
+}
+
+func (s *session) unregisterController(ctx context.Context, n *node) error {
+	if n.Controller {
+		return cmdline.WithHint(errors.New("it is a voter"), "'moldau quorum remove %d' takes its vote", n.NodeID)
+	}
+	req := kmsg.NewPtrUnregisterControllerRequest()
+	req.ControllerID = n.NodeID
+	resp, err := req.RequestWith(ctx, s.client)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
+}
