@@ -15,6 +15,6 @@
 // forgets records, the Ledger may forget them too: a forgetful topic costs memory
 // only for what has not been read yet.
 //
-// It starts no goroutine and speaks to no broker. Nothing in Apache Kafka compares:
+// It starts no goroutine, and only Produce and ReadAll speak to brokers. Nothing in Apache Kafka compares:
 // its system tests have a verifiable producer and consumer.
 package history
