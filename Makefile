@@ -9,7 +9,7 @@ FUZZTIME  ?= 10000x
 JARS      := bin/kafka/complete
 WITHJARS  := KAFKA_LIBS=$(or $(KAFKA_LIBS),$(CURDIR)/$(dir $(JARS)))
 
-.PHONY: help build test race lint fmt generate man cross fuzz exchange compat mixed crash hostile soak bench-micro clients clean
+.PHONY: help build test race lint fmt generate man cross fuzz exchange compat mixed crash cluster hostile soak bench-micro clients clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-12s %s\n", $$1, $$2}'
@@ -70,6 +70,12 @@ bench: build $(if $(KAFKA_LIBS),,$(JARS)) ## Moldau beside Apache Kafka, into do
 
 crash: build $(if $(KAFKA_LIBS),,$(JARS)) ## ROUNDS kills and power failures under load, into docs/reliability/crash.md (needs the same)
 	$(WITHJARS) $(GO) test -count 1 -timeout 2h ./test/crash -binary $(CURDIR)/bin/moldau -rounds $(or $(ROUNDS),50) -report $(CURDIR)/docs/reliability/crash.md
+
+cluster: build ## ROUNDS of every fault for three and five nodes, into docs/reliability/cluster.md (root on Linux; see CONTRIBUTING.md)
+	test/clients/run install java
+	test/clients/run install python
+	$(GO) test -count 1 -timeout 2h -parallel 3 ./test/cluster -binary $(CURDIR)/bin/moldau -clients $(CURDIR)/bin/clients \
+	  -rounds $(or $(ROUNDS),3) -report $(CURDIR)/docs/reliability/cluster.md $(CLUSTER)
 
 hostile: build ## hostile clients for DURATION, into docs/reliability/hostile.md
 	$(GO) test -count 1 -timeout 2h ./test/hostile -binary $(CURDIR)/bin/moldau -duration $(or $(DURATION),5m) -report $(CURDIR)/docs/reliability/hostile.md

@@ -19,6 +19,8 @@ import (
 type Options struct {
 	// Binary is the path of moldau.
 	Binary string
+	// Wrapper is a command that executes its arguments in its own place, as nsenter does; nil for none.
+	Wrapper []string
 	// Dir is the data folder (log.dirs).
 	Dir string
 	// Overrides are settings as key=value. Unless they say otherwise the process
@@ -52,14 +54,14 @@ var readyLine = regexp.MustCompile(`msg="Node is ready".*?://([^ \]]+)`)
 
 // Launch starts a process and returns at once.
 func Launch(o Options) (*Process, error) {
-	args := []string{"start"}
+	args := append(slices.Clone(o.Wrapper), o.Binary, "start")
 	for _, override := range append([]string{
 		"log.dirs=" + o.Dir, "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "moldau.http.listener=",
 		"controller.quorum.bootstrap.servers=127.0.0.1:0",
 	}, o.Overrides...) {
 		args = append(args, "--override", override)
 	}
-	cmd := exec.CommandContext(context.Background(), o.Binary, args...)
+	cmd := exec.CommandContext(context.Background(), args[0], args[1:]...)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }), o.Environ...) // They would be settings.
 	return Run(cmd, o.Log)
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/test/moldau"
 )
@@ -145,13 +144,9 @@ func TestClusterSurvivesItsActiveControllersDeath(t *testing.T) {
 // activeController gives the node that leads the quorum.
 func activeController(ctx context.Context, t *testing.T, cl *kgo.Client) int32 {
 	t.Helper()
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	topic := kmsg.NewDescribeQuorumRequestTopic()
-	topic.Topic, topic.Partitions = "__cluster_metadata", []kmsg.DescribeQuorumRequestTopicPartition{kmsg.NewDescribeQuorumRequestTopicPartition()}
-	req.Topics = append(req.Topics, topic)
-	resp, err := cl.Request(ctx, req)
+	id, err := moldau.ActiveController(ctx, cl)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp.(*kmsg.DescribeQuorumResponse).Topics[0].Partitions[0].LeaderID
+	return id
 }

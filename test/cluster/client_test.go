@@ -1,0 +1,178 @@
+package cluster
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// requestTimeout is how long clients wait for a node that is silent.
+const requestTimeout = 3 * time.Second
+
+// client is an idempotent producer with acks=all that never gives up, and a consumer of all
+// topics in a group of its own. It tells its witness of all that it is told.
+type client interface {
+	produce(ticket int64, r *kgo.Record)
+	close()
+}
+
+var libraries = []struct {
+	name  string
+	start func(*cluster, *witness) client
+}{
+	{"franz-go", func(c *cluster, w *witness) client {
+		return consume(c.connect(
+			kgo.WithLogger(kgo.BasicLogger(newLog(c.t, w.name), kgo.LogLevelInfo, func() string { return time.Now().Format("15:04:05.000 ") })),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), kgo.StopProducerOnDataLossDetected(),
+			kgo.ConsumerGroup(w.name), kgo.ConsumeTopics(topicNames()...), kgo.HeartbeatInterval(time.Second),
+			kgo.SessionTimeout(2*requestTimeout), kgo.RebalanceTimeout(2*requestTimeout),
+		), w)
+	}},
+	{"librdkafka", func(c *cluster, w *witness) client {
+		return startProgram(c, w, filepath.Join(*clients, "python/bin/python"), "testdata/client.py")
+	}},
+	{"Java", func(c *cluster, w *witness) client {
+		return startProgram(c, w, "java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
+			"-cp", filepath.Join(*clients, "java/*"), "testdata/Client.java")
+	}},
+}
+
+func topicNames() []string { return slices.Sorted(maps.Keys(topics)) }
+
+func (c *cluster) connect(opts ...kgo.Opt) *kgo.Client {
+	cl, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(c.bootstrap()...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(100 * time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }), kgo.FetchMaxWait(500 * time.Millisecond),
+		kgo.DialTimeout(requestTimeout / 2), kgo.RequestTimeoutOverhead(requestTimeout / 2), kgo.ProduceRequestTimeout(requestTimeout / 2),
+	}, opts...)...)
+	must(c.t, err)
+	c.t.Cleanup(cl.Close)
+	return cl
+}
+
+// franz is a client in this process.
+type franz struct {
+	cl      *kgo.Client
+	w       *witness
+	polling sync.WaitGroup
+}
+
+func consume(cl *kgo.Client, w *witness) *franz {
+	f := &franz{cl: cl, w: w}
+	f.polling.Go(func() {
+		for {
+			fetches := cl.PollFetches(context.Background())
+			if fetches.IsClientClosed() {
+				return
+			}
+			fetches.EachError(func(_ string, _ int32, err error) {
+				if loss, ok := errors.AsType[*kgo.ErrDataLoss](err); ok {
+					w.check(loss)
+				}
+			})
+			fetches.EachRecord(w.delivered)
+		}
+	})
+	return f
+}
+
+func (f *franz) produce(ticket int64, r *kgo.Record) {
+	f.cl.Produce(context.Background(), r, func(r *kgo.Record, err error) {
+		if err == nil {
+			f.w.acknowledged(ticket, r.Offset)
+		} else if !errors.Is(err, kgo.ErrClientClosed) {
+			f.w.check(err)
+		}
+	})
+}
+
+func (f *franz) close() {
+	f.cl.Close()
+	f.polling.Wait()
+}
+
+// program is a client in another language. Its arguments are the bootstrap servers, requestTimeout in
+// milliseconds and the topics. It reads the first of these lines and writes the others; any other is an error.
+//
+//	TICKET RECORD
+//	acked TICKET OFFSET
+//	read OFFSET RECORD
+//
+// A RECORD is TOPIC PARTITION KEY NAME=HEADER VALUE, with "-" for no key or no header. Only VALUE has spaces.
+type program struct {
+	input     io.Writer
+	kill      context.CancelFunc
+	listening sync.WaitGroup
+}
+
+func startProgram(c *cluster, w *witness, name string, args ...string) *program {
+	ctx, kill := context.WithCancel(c.t.Context())
+	args = slices.Concat(args, []string{strings.Join(c.bootstrap(), ","), fmt.Sprint(requestTimeout.Milliseconds())}, topicNames())
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Stderr = newLog(c.t, w.name)
+	input, err := cmd.StdinPipe()
+	must(c.t, err)
+	output, err := cmd.StdoutPipe()
+	must(c.t, err)
+	must(c.t, cmd.Start())
+	p := &program{input: input, kill: kill}
+	p.listening.Go(func() {
+		for lines := bufio.NewScanner(output); lines.Scan() && ctx.Err() == nil; {
+			w.check(tell(w, lines.Text()))
+		}
+		if _ = cmd.Wait(); ctx.Err() == nil {
+			w.check(fmt.Errorf("the client has ended: %v", cmd.ProcessState))
+		}
+	})
+	return p
+}
+
+func (p *program) produce(ticket int64, r *kgo.Record) {
+	key, header := "-", "-"
+	if r.Key != nil {
+		key = string(r.Key)
+	}
+	for _, h := range r.Headers {
+		header = h.Key + "=" + string(h.Value)
+	}
+	fmt.Fprintln(p.input, ticket, r.Topic, r.Partition, key, header, string(r.Value))
+}
+
+func (p *program) close() {
+	p.kill()
+	p.listening.Wait()
+}
+
+// tell passes a line of a program on.
+func tell(w *witness, line string) error {
+	var ticket, offset int64
+	if _, err := fmt.Sscanf(line, "acked %d %d", &ticket, &offset); err == nil {
+		w.acknowledged(ticket, offset)
+		return nil
+	}
+	var r kgo.Record
+	var key, header string
+	if _, err := fmt.Sscanf(line, "read %d %s %d %s %s", &r.Offset, &r.Topic, &r.Partition, &key, &header); err != nil {
+		return errors.New(line)
+	}
+	if key != "-" {
+		r.Key = []byte(key)
+	}
+	if name, value, ok := strings.Cut(header, "="); ok {
+		r.Headers = []kgo.RecordHeader{{Key: name, Value: []byte(value)}}
+	}
+	r.Value = []byte(strings.SplitN(line, " ", 7)[6])
+	w.delivered(&r)
+	return nil
+}

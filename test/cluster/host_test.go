@@ -1,0 +1,108 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// scratch is covered by a file system in memory that only the test sees. It is where ip keeps
+// the names of network namespaces.
+const scratch = "/run"
+
+// host is the machine of a node. Nothing of it is ever removed: it goes with the test's namespaces.
+type host struct {
+	t              *testing.T
+	name, ip, disk string
+}
+
+// newHosts makes a network, which the test itself and the clients are on, too.
+func newHosts(t *testing.T, network, count int) []*host {
+	bridge := fmt.Sprint("bridge", network)
+	run(t, "ip", "link", "add", "name", bridge, "up", "type", "bridge")
+	run(t, "ip", "address", "add", fmt.Sprintf("10.0.%d.254/24", network), "dev", bridge)
+	var hosts []*host
+	for i := 1; i <= count; i++ {
+		name := fmt.Sprintf("host%d-%d", network, i)
+		h := &host{t: t, name: name, ip: fmt.Sprintf("10.0.%d.%d", network, i), disk: filepath.Join(scratch, name)}
+		run(t, "ip", "netns", "add", name)
+		run(t, "ip", "link", "add", "name", name, "up", "master", bridge, "type", "veth", "peer", "name", "eth0", "netns", name)
+		run(t, "ip", "-n", name, "address", "add", h.ip+"/24", "dev", "eth0")
+		run(t, "ip", "-n", name, "link", "set", "eth0", "up")
+		run(t, "ip", "-n", name, "link", "set", "lo", "up")
+		h.nft("add table ip faults; add chain ip faults in { type filter hook input priority 0; }")
+		run(t, "mkfs.ext4", "-q", "-m", "0", h.disk+".image", "2G")
+		run(t, "mount", "-o", "loop,X-mount.mkdir", h.disk+".image", h.disk)
+		hosts = append(hosts, h)
+	}
+	return hosts
+}
+
+// inside gives what runs a command in the host's network.
+func (h *host) inside(command ...string) []string {
+	return append([]string{"nsenter", "--net=" + filepath.Join(scratch, "netns", h.name)}, command...)
+}
+
+func (h *host) nft(commands string) { run(h.t, h.inside("nft", commands)...) }
+
+// drop loses the packets from other hosts that match. It does so where they arrive: a sender would be told.
+func (h *host) drop(match string) { h.nft("add rule ip faults in iifname eth0 " + match + " drop") }
+
+func (h *host) dropNothing() { h.nft("flush chain ip faults in") }
+
+// fill takes all the room that there is on the disk.
+func (h *host) fill() (free func()) {
+	path := filepath.Join(h.disk, "ballast")
+	var disk syscall.Statfs_t
+	must(h.t, syscall.Statfs(h.disk, &disk))
+	const written = 8 << 20 // The node takes room meanwhile, so the last of it cannot be asked for by its size.
+	run(h.t, "fallocate", "--length", fmt.Sprint(disk.Bavail*uint64(disk.Bsize)-written), path)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	must(h.t, err)
+	defer f.Close()
+	for block := make([]byte, disk.Bsize); err == nil; {
+		_, err = f.Write(block)
+	}
+	if !errors.Is(err, syscall.ENOSPC) {
+		h.t.Fatal(err)
+	}
+	return func() { must(h.t, os.Remove(path)) }
+}
+
+// delayDisk holds each of these system calls of a node up, from before it returns. A frozen file system
+// or a control group would do, but they would outlive a test that is killed.
+func (c *cluster) delayDisk(n *node, calls string, delay time.Duration) (end func()) {
+	c.logf("%s of %v take %v", calls, n, delay)
+	trace := n.disk + ".trace"
+	must(c.t, os.WriteFile(trace, nil, 0o600))
+	cmd := exec.CommandContext(c.t.Context(), "strace", "-qq", "-f", "-o", trace, "-p", fmt.Sprint(n.process.PID()),
+		"-e", "trace="+calls, "-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds()))
+	cmd.Stderr = c.t.Output()
+	must(c.t, cmd.Start())
+	c.eventually("strace", func(context.Context) error {
+		traced, err := os.ReadFile(trace)
+		if err == nil && !bytes.Contains(traced, []byte("(")) {
+			return fmt.Errorf("%v has called none of %s", n, calls)
+		}
+		return err
+	})
+	return func() {
+		must(c.t, cmd.Process.Kill())
+		_ = cmd.Wait()
+	}
+}
+
+func run(t *testing.T, command ...string) {
+	t.Helper()
+	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%q: %v (CONTRIBUTING.md says what has to be installed)\n%s", command, err, out)
+	}
+}
