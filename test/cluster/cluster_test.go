@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -18,7 +18,7 @@ var (
 	binary  = flag.String("binary", "", "the `path` of moldau; without it nothing is run")
 	clients = flag.String("clients", "", "the `folder` that test/clients/run has installed into")
 	rounds  = flag.Int("rounds", 1, "how often each fault strikes each cluster")
-	only    = flag.String("fault", "", "only the faults whose name has this `text`")
+	only    = flag.String("faults", "", "only the faults whose name matches this `regexp`")
 	seed    = flag.Uint64("seed", 0, "chooses the order of faults and their victims; 0 for any")
 	report  = flag.String("report", "", "the `file` to write the results to; empty for none")
 )
@@ -87,7 +87,7 @@ func endure(c *cluster, r *result) {
 	c.load.awaitProgress()
 	c.rest()
 	r.survived = map[string]int{}
-	chosen := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !strings.Contains(f.name, *only) })
+	chosen := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
 	for range *rounds {
 		for _, i := range c.random.Perm(len(chosen)) {
 			c.load.resume()
