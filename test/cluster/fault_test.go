@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -87,16 +88,18 @@ var faults = []fault{
 			end()
 		}
 	}},
-	{"full disk", "No block is left on a node's disk. Every other time it is killed and has to start like that.", func(c *cluster) {
+	{"full disk", "No block is left on a node's disk. Half the time it is then killed, and started like that." + goesOn, func(c *cluster) {
 		n := c.victim()
 		c.logf("the disk of %v is full", n)
 		free := n.fill()
-		time.Sleep(aWhile / 2)
+		time.Sleep(sessionTimeout) // The last blocks of its files fill up.
+		c.load.awaitProgress()
 		if c.random.IntN(2) == 0 {
 			c.kill(n)
 			c.launch(n)
+			time.Sleep(sessionTimeout)
+			c.load.awaitProgress()
 		}
-		time.Sleep(aWhile / 2)
 		free()
 	}},
 	{"lost disk", "A node is killed and comes back empty." + goesOn, func(c *cluster) {
@@ -127,10 +130,12 @@ func storm(c *cluster) {
 // cut loses the packets from some nodes to others that match.
 func (c *cluster) cut(from, to []*node, match string) {
 	c.logf("cut from %v to %v %s", from, to, match)
-	for _, receiver := range to {
-		for _, sender := range from {
-			receiver.drop("ip saddr " + sender.ip + " " + match)
-		}
+	var senders []string
+	for _, n := range from {
+		senders = append(senders, n.ip)
+	}
+	for _, n := range to {
+		n.drop("ip saddr { " + strings.Join(senders, ", ") + " } " + match)
 	}
 }
 
