@@ -137,7 +137,11 @@ func (l *Lifecycle) Register(ctx context.Context) error {
 		case !retriable(err):
 			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
 		}
-		switch duplicate := errors.Is(err, kerr.DuplicateBrokerRegistration); {
+		duplicate := errors.Is(err, kerr.DuplicateBrokerRegistration)
+		if duplicate {
+			l.retirePredecessor(ctx)
+		}
+		switch {
 		case !duplicate:
 			l.o.Logger.Warn("Registering the broker failed, trying again", "err", err)
 		case !again:
