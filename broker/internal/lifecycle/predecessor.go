@@ -10,9 +10,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// retirePredecessor sends the last heartbeat for an incarnation that has died unnoticed, as one does
-// that is restarted at once: its port never refuses for long. The heartbeat names its broker epoch, so
-// however late it arrives, it cannot hit a later incarnation, as a registration that ends sessions could.
+// retirePredecessor sends the last heartbeat for an incarnation that has died unnoticed: with its
+// machine, together with the controllers, or under Apache Kafka's. The heartbeat names its broker epoch, so
+// however late it arrives, it cannot hit a later incarnation.
 //
 // Differs from Kafka: there the partitions of a broker that is killed and restarted have no leader
 // until broker.session.timeout.ms has passed.

@@ -22,6 +22,7 @@ package request
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -89,12 +90,12 @@ func (rc *Context) Endpoint(b *metadata.Broker) (endpoint metadata.Endpoint, ok 
 }
 
 // Refuse gives the response to a request that has failed as a whole. An error that tells the
-// client nothing is for the log.
+// client nothing is for the log, unless it only says that the client has gone.
 func (rc *Context) Refuse(req kmsg.Request, err error) kmsg.Response {
 	rc.Refused = err
 	if rc.Node.Logger != nil {
 		level := slog.LevelDebug
-		if protocol.Code(err) == kerr.UnknownServerError.Code {
+		if protocol.Code(err) == kerr.UnknownServerError.Code && !errors.Is(err, context.Canceled) {
 			level = slog.LevelError
 		}
 		rc.Node.Logger.Log(context.Background(), level, "Request failed", "api", protocol.KeyName(req.Key()), "client", rc.ClientID, "error", err)

@@ -76,6 +76,7 @@ func TestFailuresAreLogged(t *testing.T) {
 		log  string
 	}{
 		"ours":         {errors.New("disk on fire"), kerr.UnknownServerError.Code, "ERROR"},
+		"nobody waits": {context.Canceled, kerr.UnknownServerError.Code, "DEBUG"},
 		"the client's": {kafka.Errorf(kerr.InvalidRequest, "no"), kerr.InvalidRequest.Code, "DEBUG"},
 	} {
 		var log bytes.Buffer
