@@ -78,6 +78,8 @@ type nodes struct {
 	nodes  []*broker
 	client *kgo.Client
 	admin  *kadm.Client
+	// producing is where producers differ from the defaults.
+	producing []kgo.Opt
 }
 
 // newCluster makes the nodes with empty folders.
@@ -241,7 +243,13 @@ func (c *nodes) pauseLeader(ctx context.Context, note func(string, float64)) err
 	if err != nil {
 		return err
 	}
-	took, err := c.outage(ctx, (active+1)%clusterSize, (*broker).pause)
+	// By default the producer waits 20 s for a broker that is silent, which is all that would be measured.
+	impatient := *c
+	impatient.producing = []kgo.Opt{
+		kgo.ProduceRequestTimeout(awaitPause), kgo.RequestTimeoutOverhead(2 * awaitPause), kgo.MetadataMinAge(awaitPause),
+		kgo.DialTimeout(2 * awaitPause), kgo.RetryBackoffFn(func(int) time.Duration { return clusterPause }),
+	}
+	took, err := impatient.outage(ctx, (active+1)%clusterSize, (*broker).pause)
 	if err == nil {
 		note("cluster-leader-paused", ms(took))
 	}
@@ -341,7 +349,7 @@ type ack struct{ sent, acked time.Time }
 
 // produce begins to write to the partition that a node leads, and returns when that runs.
 func (c *nodes) produce(ctx context.Context, place int) (*producer, error) {
-	client, err := c.connect()
+	client, err := c.connect(c.producing...)
 	if err != nil {
 		return nil, err
 	}

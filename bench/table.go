@@ -283,7 +283,7 @@ const pageFoot = `
   whenever it makes a file, which can take longer than all that the brokers do.
 - **Fewer rounds**: with ten thousand partitions Apache Kafka takes minutes, and is measured once; idle nodes and groups three times.
 - **Three nodes** are brokers and controllers at once, with default time-outs, and share both processors with their clients. Outages are those that a
-  franz-go producer with its default settings sees, its own pauses and time-outs included. Under load a cluster is warmed up and has all its rounds before the
+  franz-go producer with its default settings sees, its own pauses included; only that of a paused leader has time-outs of 0.3 s. Under load a cluster is warmed up and has all its rounds before the
   other one starts: a cluster that is paused falls apart.
 - "All answer" is ListOffsets without error, with the right offset, for every partition. "Stable" is a heartbeat answered to each of 500 members that connect
   again, and every group described as stable with its five members.
