@@ -50,7 +50,7 @@ func (e *envelopes) Envelope(ctx context.Context, rc *request.Context, req *kmsg
 	}
 	client := *rc
 	client.Key, client.Version, client.ClientID = header.Key, header.Version, header.ClientID
-	client.Principal, client.ClientHost = principal, network.ClientHost(host)
+	client.Principal, client.ClientHost, client.Forwarded = principal, network.ClientHost(host), true
 	answer := api.answer(ctx, &client, wrapped)
 	if errors.Is(client.Refused, kerr.NotController) {
 		return nil, client.Refused

@@ -145,6 +145,9 @@ func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, val
 		}
 		switch a.resource.Type {
 		case metadata.ResourceBroker:
+			if rc.Forwarded {
+				continue // The broker has judged them, by its own settings.
+			}
 			if err := h.checkBroker(image, a); err != nil {
 				a.finish(err)
 			}

@@ -57,6 +57,8 @@ type Context struct {
 	Listener string
 	// FromController tells that the listener is the controller's, not the broker's.
 	FromController bool
+	// Forwarded tells that the client has sent the request to a broker, which has handed it on (KIP-590).
+	Forwarded bool
 	// Conn is the connection the request came by.
 	Conn *network.Conn
 	// Node is the one that serves the request.
