@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -27,6 +28,9 @@ type settings struct {
 type layers struct {
 	image  *metadata.Image
 	broker *config.Broker
+	// topics remembers what follows from them, by name: each partition asks, and a list of
+	// throttled replicas is as long as there are partitions.
+	topics sync.Map
 }
 
 func newSettings(static *config.Static, logger *slog.Logger) *settings {
@@ -62,10 +66,8 @@ func (s *settings) follow(delta *metadata.Delta, image *metadata.Image) (topics 
 			s.logger.Warn("Dynamic configurations in the metadata cannot be used while the node runs, and count as not set", "names", ignored)
 		}
 		for _, set := range []map[string]string{cluster, broker} {
-			for _, keys := range []*config.Def{config.BrokerKeys(), config.DynamicQuotaKeys()} {
-				if what := keys.Ineffective(set); what != "" {
-					s.logger.Warn("Dynamic configurations have no effect here", "configs", what)
-				}
+			if what := config.BrokerKeys().Ineffective(set); what != "" {
+				s.logger.Warn("Dynamic configurations have no effect here", "configs", what)
 			}
 		}
 	}
@@ -94,7 +96,11 @@ func (s *settings) topic(name string) *config.Topic {
 	if len(own) == 0 {
 		return now.broker.TopicDefaults
 	}
-	return now.broker.ResolveTopic(own)
+	resolved, ok := now.topics.Load(name)
+	if !ok {
+		resolved, _ = now.topics.LoadOrStore(name, now.broker.ResolveTopic(own))
+	}
+	return resolved.(*config.Topic)
 }
 
 // limits gives the network's limits.

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -30,14 +31,28 @@ func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 	n.createTopic("profiles", 1, map[string]*string{"cleanup.policy": kadm.StringPtr("compact")})
 	n.stop()
 	for _, want := range []string{
-		`"Dynamic configurations have no effect here" configs="num.network.threads (`, `configs="leader.replication.throttled.rate (`,
+		`"Dynamic configurations have no effect here" configs="num.network.threads (`,
 		`"Configurations of topics have no effect here" configs="cleanup.policy=compact (nothing is compacted yet, and topics keep every record that only compaction would remove)" topics=[profiles] count=1`,
 	} {
 		if strings.Count(log.String(), want) != 1 {
 			t.Errorf("there is not one line with %s", want)
 		}
 	}
-	if strings.Contains(log.String(), "plain") || strings.Contains(log.String(), "__consumer_offsets") || t.Failed() {
+	if strings.Contains(log.String(), "plain") || strings.Contains(log.String(), "throttled") || strings.Contains(log.String(), "__consumer_offsets") || t.Failed() {
 		t.Errorf("the log is\n%s", &log)
+	}
+}
+
+// Two of the three hand the request on to a controller with another node.id.
+func TestEachBrokerOfAClusterHasItsOwnConfigs(t *testing.T) {
+	c := newTestCluster(t, 3, staticVoters)
+	c.start(0, 1, 2)
+	for _, n := range c.nodes {
+		id := int32(n.nodeID())
+		altered, err := n.admin().AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "leader.replication.throttled.rate", Value: new(fmt.Sprint(id))}}, id)
+		if err != nil || altered[0].Err != nil {
+			t.Fatal(err, altered)
+		}
+		await(t, func() bool { return n.settings.broker().LeaderReplicationThrottledRate == int64(id) })
 	}
 }

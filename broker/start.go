@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/config"
@@ -267,6 +269,9 @@ func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 	n.replicas = replica.New(replica.Options{
 		NodeID: b.NodeID, Logs: logs, Logger: n.logger, ReplicaLagTimeMax: b.ReplicaLagTimeMax,
 		Controller: n.controller, BrokerEpoch: n.lifecycle.BrokerEpoch,
+		ReplicationWindows:  quota.Windows{Number: b.ReplicationQuotaWindowNum, Size: b.ReplicationQuotaWindowSize},
+		AlterLogDirsWindows: quota.Windows{Number: b.AlterLogDirsReplicationQuotaWindowNum, Size: b.AlterLogDirsReplicationQuotaWindowSize},
+		AlterLogDirsThreads: cmp.Or(b.NumReplicaAlterLogDirsThreads, len(b.LogDirs)),
 		Fetch: replica.FetchOptions{
 			Leaders: peer.Options{
 				ClusterID: n.dirs.clusterID, Address: n.brokerAddress, Dial: n.cfg.Dial, RequestTimeout: b.ReplicaSocketTimeout, MaxIdle: b.ConnectionsMaxIdle,

@@ -53,6 +53,7 @@ type Broker struct {
 	KRaftSettings
 	NetworkSettings
 	ReplicationSettings
+	QuotaSettings
 	LogSettings
 	CleanerSettings
 	GroupCoordinatorSettings
@@ -110,6 +111,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		KRaftSettings:            kraftSettings(v),
 		NetworkSettings:          networkSettings(v),
 		ReplicationSettings:      replicationSettings(v),
+		QuotaSettings:            quotaSettings(v),
 		LogSettings:              logSettings(v),
 		CleanerSettings:          cleanerSettings(v),
 		GroupCoordinatorSettings: groupCoordinatorSettings(v),

@@ -2,6 +2,7 @@ package config
 
 import (
 	"math"
+	"time"
 )
 
 // quotaKeys are the keys of the windows over which quotas are measured.
@@ -58,4 +59,27 @@ var dynamicQuotaKeys = []Key{
 		Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "How many bytes per second moves between this broker's log directories copy at most.",
 	},
+}
+
+// QuotaSettings are the values of these keys as Broker has them; each field is named for its key.
+type QuotaSettings struct {
+	ReplicationQuotaWindowNum              int           // replication.quota.window.num
+	ReplicationQuotaWindowSize             time.Duration // replication.quota.window.size.seconds
+	AlterLogDirsReplicationQuotaWindowNum  int           // alter.log.dirs.replication.quota.window.num
+	AlterLogDirsReplicationQuotaWindowSize time.Duration // alter.log.dirs.replication.quota.window.size.seconds
+	LeaderReplicationThrottledRate         int64         // leader.replication.throttled.rate
+	FollowerReplicationThrottledRate       int64         // follower.replication.throttled.rate
+	ReplicaAlterLogDirsIOMaxBytesPerSecond int64         // replica.alter.log.dirs.io.max.bytes.per.second
+}
+
+func quotaSettings(v values) QuotaSettings {
+	return QuotaSettings{
+		ReplicationQuotaWindowNum:              v.int("replication.quota.window.num"),
+		ReplicationQuotaWindowSize:             v.duration("replication.quota.window.size.seconds", time.Second),
+		AlterLogDirsReplicationQuotaWindowNum:  v.int("alter.log.dirs.replication.quota.window.num"),
+		AlterLogDirsReplicationQuotaWindowSize: v.duration("alter.log.dirs.replication.quota.window.size.seconds", time.Second),
+		LeaderReplicationThrottledRate:         v.int64("leader.replication.throttled.rate"),
+		FollowerReplicationThrottledRate:       v.int64("follower.replication.throttled.rate"),
+		ReplicaAlterLogDirsIOMaxBytesPerSecond: v.int64("replica.alter.log.dirs.io.max.bytes.per.second"),
+	}
 }

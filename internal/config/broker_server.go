@@ -107,6 +107,7 @@ var serverKeys = []Key{
 // ServerSettings are the values of these keys as Broker has them; each field is
 // named for its key. Times keep negative values as they are given.
 type ServerSettings struct {
+	NumReplicaAlterLogDirsThreads        int           // num.replica.alter.log.dirs.threads; 0 is not set.
 	RequestTimeout                       time.Duration // request.timeout.ms
 	SocketConnectionSetupTimeout         time.Duration // socket.connection.setup.timeout.ms
 	SocketConnectionSetupTimeoutMax      time.Duration // socket.connection.setup.timeout.max.ms
@@ -119,6 +120,7 @@ type ServerSettings struct {
 
 func serverSettings(v values) ServerSettings {
 	return ServerSettings{
+		NumReplicaAlterLogDirsThreads:        v.int("num.replica.alter.log.dirs.threads"),
 		RequestTimeout:                       v.duration("request.timeout.ms", time.Millisecond),
 		SocketConnectionSetupTimeout:         v.duration("socket.connection.setup.timeout.ms", time.Millisecond),
 		SocketConnectionSetupTimeoutMax:      v.duration("socket.connection.setup.timeout.max.ms", time.Millisecond),

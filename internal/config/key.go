@@ -116,7 +116,7 @@ var (
 	).without(func(l *lack) []string { return l.broker })
 	ownDef = newDef(ownKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
-	dynamicQuotaDef  = newDef(dynamicQuotaKeys).without(func(l *lack) []string { return l.broker })
+	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
 	topicDef         = newDef(topicKeys).without(func(l *lack) []string { return l.topic })
 	groupDef         = newDef(groupKeys).without(func(l *lack) []string { return l.group })
 	clientMetricsDef = newDef(clientMetricsKeys).without(func(l *lack) []string { return l.clientMetrics })

@@ -58,12 +58,8 @@ var lacks = []lack{
 		},
 	},
 	{
-		why: "there are no quotas but those on connections yet",
-		broker: []string{
-			"client.quota.callback.class", "quota.window.*", "controller.quota.window.*", "replication.quota.window.*", "alter.log.dirs.replication.quota.window.*",
-			"leader.replication.throttled.rate", "follower.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second",
-		},
-		topic: []string{"leader.replication.throttled.replicas", "follower.replication.throttled.replicas"},
+		why:    "there are no quotas of clients yet",
+		broker: []string{"client.quota.callback.class", "quota.window.*", "controller.quota.window.*"},
 	},
 	{
 		why: "there are no transactions yet",
@@ -96,10 +92,6 @@ var lacks = []lack{
 			"controller.quorum.retry.backoff.ms", "controller.socket.timeout.ms", "replica.socket.receive.buffer.bytes",
 			"log.dir.failure.timeout.ms",
 		},
-	},
-	{
-		why:    "replicas are not moved between log directories yet",
-		broker: []string{"num.replica.alter.log.dirs.threads"},
 	},
 	{
 		why:    "metrics are served for Prometheus, at /metrics of moldau.http.listener, and not by classes of Java",

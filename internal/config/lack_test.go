@@ -24,7 +24,7 @@ func TestLacks(t *testing.T) {
 						t.Errorf("%s is refused at the start, and can be altered later", k.Name)
 					}
 				}
-				if _, throttle := dynamicQuotaDef.Lookup(name); found == 0 && !throttle {
+				if found == 0 {
 					t.Errorf("%s: there is no such key", name)
 				}
 			}
@@ -40,7 +40,7 @@ func TestIneffective(t *testing.T) {
 		{map[string]string{"cleanup.policy": "delete", "retention.ms": "1", "nonsense": "1"}, ""},
 		{map[string]string{"min.compaction.lag.ms": "0"}, ""},
 		{map[string]string{"cleanup.policy": "delete,compact", "min.compaction.lag.ms": "5"}, "cleanup.policy=compact, min.compaction.lag.ms (nothing is compacted"},
-		{map[string]string{"leader.replication.throttled.replicas": "*", "cleanup.policy": "compact"}, "cleanup.policy=compact (nothing is compacted yet, and topics keep every record that only compaction would remove); leader."},
+		{map[string]string{"errors.deadletterqueue.group.enable": "true", "cleanup.policy": "compact"}, "cleanup.policy=compact (nothing is compacted yet, and topics keep every record that only compaction would remove); errors."},
 	} {
 		if got := topicDef.Ineffective(c.set); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%v: %q, want %q", c.set, got, c.want)

@@ -41,6 +41,9 @@ type Topic struct {
 
 	MinInSyncReplicas           int  // min.insync.replicas
 	UncleanLeaderElectionEnable bool // unclean.leader.election.enable
+
+	LeaderThrottledReplicas   ThrottledReplicas // leader.replication.throttled.replicas
+	FollowerThrottledReplicas ThrottledReplicas // follower.replication.throttled.replicas
 }
 
 // Cleanup says what happens to old records. Neither keeps them forever.
@@ -144,6 +147,8 @@ func newTopic(v values) *Topic {
 		TimestampAfterMaxMs:         v.int64("message.timestamp.after.max.ms"),
 		MinInSyncReplicas:           v.int("min.insync.replicas"),
 		UncleanLeaderElectionEnable: v.bool("unclean.leader.election.enable"),
+		LeaderThrottledReplicas:     parseThrottledReplicas(v.list("leader.replication.throttled.replicas")),
+		FollowerThrottledReplicas:   parseThrottledReplicas(v.list("follower.replication.throttled.replicas")),
 	}
 	if v.text("message.timestamp.type") == LogAppendTime.String() {
 		t.TimestampType = LogAppendTime

@@ -11,7 +11,7 @@
 //   - a request names only what the leader's session does not know yet (KIP-227): a
 //     partition in which nothing happens costs nothing, neither bytes nor work;
 //   - a partition that fails pauses, longer each time, and is out of the session
-//     meanwhile, so that it holds up no other;
+//     meanwhile, so that it holds up no other; so is one that is throttled;
 //   - an answer that was asked for under a leader epoch which is over changes nothing;
 //   - after a lost request the leader's session counts as unknown: all is named again.
 //

@@ -118,6 +118,13 @@ func (f *Fetcher) Suspend(asked Partition) {
 	}
 }
 
+// Throttle leaves a partition out of the requests for a while, unless it pauses anyway.
+func (f *Fetcher) Throttle(key Key, now time.Time, wait time.Duration) {
+	if p := f.partitions[key]; p != nil && p.followed && !p.resumes.After(now) {
+		f.pauseUntil(p, now.Add(wait))
+	}
+}
+
 func (f *Fetcher) change(p *partition) {
 	if !p.changed {
 		p.changed = true
@@ -319,7 +326,10 @@ func (f *Fetcher) move(p *partition, state State) {
 
 func (f *Fetcher) pause(p *partition, now time.Time) {
 	p.failures++
-	until := now.Add(f.pauseAfter(p.failures))
+	f.pauseUntil(p, now.Add(f.pauseAfter(p.failures)))
+}
+
+func (f *Fetcher) pauseUntil(p *partition, until time.Time) {
 	p.resumes = until
 	i, _ := slices.BinarySearchFunc(f.paused, until, func(q pause, until time.Time) int {
 		if q.until.After(until) {

@@ -51,6 +51,10 @@ func (x *Exporter) writeReplicas(e *exposition, replicas *replica.Manager, logs 
 	}
 	e.begin(maxLag)
 	e.sample(float64(replicas.MaxLag()), "Replica")
+	leader, follower, alterLogDirs := replicas.ThrottledRates()
+	e.single(leaderReplicationRate, leader)
+	e.single(followerReplicationRate, follower)
+	e.single(alterLogDirsRate, alterLogDirs)
 	e.begin(purgatorySize)
 	waiting := replicas.Waiting()
 	for _, name := range []string{"Produce", "Fetch", "DeleteRecords"} {

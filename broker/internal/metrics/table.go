@@ -57,6 +57,9 @@ const (
 	isrExpands
 	maxLag
 	consumerLag
+	leaderReplicationRate
+	followerReplicationRate
+	alterLogDirsRate
 	producerIDCount
 	purgatorySize
 	fetchSessions
@@ -222,6 +225,18 @@ var metrics = [numMetrics]metric{
 	maxLag: {
 		"kafka.server:type=ReplicaFetcherManager,name=MaxLag,clientId=*", nil, gauge,
 		"Committed records that the replica which lacks most has not got from its leader yet.",
+	},
+	leaderReplicationRate: {
+		"kafka.server:type=LeaderReplication#byte-rate", nil, gauge,
+		"Bytes a second that count against leader.replication.throttled.rate.",
+	},
+	followerReplicationRate: {
+		"kafka.server:type=FollowerReplication#byte-rate", nil, gauge,
+		"Bytes a second that count against follower.replication.throttled.rate.",
+	},
+	alterLogDirsRate: {
+		"kafka.server:type=AlterLogDirsReplication#byte-rate", nil, gauge,
+		"Bytes a second that are copied between log directories.",
 	},
 	consumerLag: {
 		"kafka.server:type=FetcherLagMetrics,name=ConsumerLag,clientId=*,topic=*,partition=*", nil, gauge,

@@ -41,6 +41,12 @@ func (p *Partition) HighWatermark(logEndOffset kafka.Offset, limits Limits, now 
 	return offset, true
 }
 
+// WaitsFor tells whether nothing is committed before that follower has it.
+func (p *Partition) WaitsFor(id kafka.NodeID, logEndOffset kafka.Offset, limits Limits, now time.Time) bool {
+	f := p.follower(id)
+	return f != nil && p.holdsBack(f, logEndOffset, limits, now)
+}
+
 // holdsBack tells whether the high watermark waits for the follower: those of
 // the maximal ISR, and those that are caught up and may join. Without the
 // latter a follower could never catch up with a leader that is always written to.

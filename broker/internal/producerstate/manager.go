@@ -264,6 +264,22 @@ func (m *Manager) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.Produce
 	return p != nil && p.inTxn() && p.epoch == epoch
 }
 
+// CopyFrom takes over the state of another log that ends with the same record. That one may know
+// more than the records tell: producers of records that were deleted, and verifications.
+func (m *Manager) CopyFrom(other *Manager) {
+	m.producers, m.verifications, m.lastGuard = cloneEach(other.producers), cloneEach(other.verifications), other.lastGuard
+	m.ongoing, m.unreplicated, m.unstable = slices.Clone(other.ongoing), slices.Clone(other.unreplicated), nil
+	m.snapEnd = 0 // No snapshot has all of it.
+}
+
+func cloneEach[T any](all map[kafka.ProducerID]*T) map[kafka.ProducerID]*T {
+	all = maps.Clone(all)
+	for id, v := range all {
+		all[id] = new(*v)
+	}
+	return all
+}
+
 // clear forgets all producers and transactions.
 func (m *Manager) clear() {
 	m.producers, m.ongoing, m.unreplicated, m.unstable = nil, nil, nil, nil

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -25,11 +26,16 @@ type dirAssignments struct {
 	waiting map[*Replica]struct{}
 	// lost are the replicas that the controller is to take for lost.
 	lost map[*Replica]struct{}
-	wake chan struct{} // Capacity 1: something waits.
+	// arriving are the logs that are about to replace those of replicas.
+	arriving map[*Replica]*storage.Future
+	wake     chan struct{} // Capacity 1: something waits.
 }
 
 func newDirAssignments() *dirAssignments {
-	return &dirAssignments{waiting: map[*Replica]struct{}{}, lost: map[*Replica]struct{}{}, wake: make(chan struct{}, 1)}
+	return &dirAssignments{
+		waiting: map[*Replica]struct{}{}, lost: map[*Replica]struct{}{}, arriving: map[*Replica]*storage.Future{},
+		wake: make(chan struct{}, 1),
+	}
 }
 
 // lose has others lead the replica's partition, and commit without it.
@@ -62,10 +68,34 @@ func (a *dirAssignments) find() (left bool) {
 	return left
 }
 
+// announce has the controller told that a replica is where it is about to be.
+func (a *dirAssignments) announce(mv move) {
+	a.mu.Lock()
+	a.arriving[mv.replica] = mv.future
+	a.mu.Unlock()
+	a.add(mv.replica)
+}
+
+// withdraw has the controller told where the replica is after announce, arrived or not.
+func (a *dirAssignments) withdraw(mv move) {
+	a.mu.Lock()
+	if a.arriving[mv.replica] == mv.future {
+		delete(a.arriving, mv.replica)
+	}
+	if !mv.replica.Log().Full() {
+		delete(a.lost, mv.replica)
+	}
+	a.mu.Unlock()
+	a.add(mv.replica)
+}
+
 // directory is where the controller is told that the replica is.
 func (a *dirAssignments) directory(r *Replica) kafka.UUID {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if future := a.arriving[r]; future != nil {
+		return future.Log().DirectoryID()
+	}
 	if _, lost := a.lost[r]; lost {
 		return kafka.LostDirectory
 	}

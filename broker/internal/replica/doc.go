@@ -11,6 +11,9 @@
 // fetcher decides. Whatever comes late, from a leader that has been followed by another
 // one, the log turns away by its epoch, so that fetchers need not be waited for.
 //
+// Replicas that are behind, and that their topic names, wait for a throttle, at the leader and at
+// the follower. A replica that moves to another log directory gets another log: see move.
+//
 // What always holds:
 //   - a record is acknowledged with acks=all only when the high watermark has
 //     passed it;
@@ -41,11 +44,11 @@
 // A follower's fetch that has a session is also answered when there is a new high watermark
 // or log start offset to tell.
 //
-// Lock order: Manager.mu, then Replica.mu; replicaFetcher.mu is held only for work in
+// Lock order: Manager.mu or Replica.writing, then Replica.mu; replicaFetcher.mu is held only for work in
 // memory, and no lock of the others is taken under it. No lock is held when a purgatory or a
 // listener is called.
 //
 // In Apache Kafka: kafka.server.ReplicaManager, the I/O half of
 // kafka.cluster.Partition, DelayedProduce, DelayedFetch, DelayedDeleteRecords,
-// ReplicaFetcherManager, ReplicaFetcherThread.
+// ReplicaFetcherManager, ReplicaFetcherThread, ReplicaAlterLogDirsThread.
 package replica

@@ -92,6 +92,8 @@ type Fetched struct {
 	settled, rests bool
 	// stats are the topic's; nil after an error.
 	stats *TopicStats
+	// throttle is what the records count against when they are sent; mostly nil.
+	throttle *throttle
 }
 
 func failed(err error) Fetched {
@@ -296,7 +298,7 @@ func (r *Replica) readable(params FetchParams, w *Wanted) (f Fetched, end kafka.
 	}
 	f = Fetched{
 		HighWatermark: r.Log().HighWatermark(), LastStableOffset: r.Log().LastStableOffset(), LogStartOffset: r.Log().LogStartOffset(),
-		leaderEnd: r.Log().LogEndOffset(), leaderEpoch: r.core.LeaderEpoch(), stats: r.stats,
+		leaderEnd: r.Log().LogEndOffset(), leaderEpoch: r.core.LeaderEpoch(), stats: r.stats, throttle: r.leaderThrottle(params),
 		settled: !params.fromFollower() || r.core.Settled(params.Replica),
 	}
 	if w.LastFetchedEpoch >= 0 {
@@ -305,7 +307,7 @@ func (r *Replica) readable(params FetchParams, w *Wanted) (f Fetched, end kafka.
 	if params.Rack != "" && r.core.IsLeader() {
 		f.ReadReplica, f.Redirected = r.nearby(params.Rack, w.Offset)
 	}
-	return f, r.readEnd(params.Isolation), err
+	return f, r.fetchEndLocked(params, w), err
 }
 
 // nearby gives a replica in the rack that has the record; none if this node is there itself.
@@ -450,7 +452,7 @@ func (r *Replica) available(params FetchParams, w *Wanted, enough int) (size int
 		return 0, true
 	}
 	r.mu.RLock()
-	err, end := r.checkFetch(params, w), r.readEnd(params.Isolation)
+	err, end := r.checkFetch(params, w), r.fetchEndLocked(params, w)
 	r.mu.RUnlock()
 	switch {
 	case err != nil, params.hasNews(w, r.Log().HighWatermark(), r.Log().LogStartOffset()):

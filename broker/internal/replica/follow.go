@@ -69,6 +69,9 @@ func (r *Replica) appendFetched(asked fetcher.Partition, p *kmsg.FetchResponseTo
 			return err
 		}
 		r.stats.ReplicationBytesIn.Add(int64(len(p.RecordBatches)))
+		if r.isThrottledFollower() {
+			r.manager.throttles.follower.record(len(p.RecordBatches))
+		}
 	}
 	r.lag.Store(max(p.HighWatermark-int64(r.Log().LogEndOffset()), 0))
 	r.followHighWatermark(asked.LeaderEpoch, kafka.Offset(p.HighWatermark))

@@ -26,7 +26,7 @@ func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metada
 	})
 	switch {
 	case isNew:
-		return logs.Create(tp, topicID, dir)
+		return logs.Create(tp, topicID, m.dirOfNew(tp, dir))
 	case !elsewhere || !logs.Lost(tp, topicID, dir):
 		return logs.Resume(tp, topicID, dir)
 	case p.Leader == self || p.Leader == kafka.NoNode:

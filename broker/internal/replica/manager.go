@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/partition"
 	"moldau.dev/moldau/broker/internal/purgatory"
+	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
@@ -32,6 +33,10 @@ type Options struct {
 	BrokerEpoch func() kafka.BrokerEpoch
 	// Fetch is how the partitions are fetched that this node follows.
 	Fetch FetchOptions
+	// ReplicationWindows and AlterLogDirsWindows are those of the quotas.
+	ReplicationWindows, AlterLogDirsWindows quota.Windows
+	// AlterLogDirsThreads is how many logs are copied between log directories at a time, one at least.
+	AlterLogDirsThreads int
 }
 
 // Manager hosts the replicas of this node. It is safe for concurrent use.
@@ -56,6 +61,8 @@ type Manager struct {
 	assignments *dirAssignments
 	offline     *offlinePartitions
 	fetchers    *fetchers
+	throttles   throttles
+	moves       *moves
 }
 
 // New returns a Manager that hosts nothing yet.
@@ -71,6 +78,10 @@ func New(options Options) *Manager {
 
 		assignments: newDirAssignments(),
 		offline:     newOfflinePartitions(),
+		moves:       newMoves(),
+		throttles: throttles{
+			leader: newThrottle(options.ReplicationWindows), follower: newThrottle(options.ReplicationWindows), alterLogDirs: newThrottle(options.AlterLogDirsWindows),
+		},
 	}
 	m.image.Store(metadata.EmptyImage())
 	m.fetchers = newFetchers(m)
@@ -87,6 +98,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	group.Go(func() error { return m.runISR(ctx) })
 	group.Go(func() error { return m.runAssignments(ctx) })
 	group.Go(func() error { return m.runOffline(ctx) })
+	group.Go(func() error { return m.runMoves(ctx) })
 	err := group.Wait()
 	m.fetchers.close()
 	return err
@@ -249,6 +261,9 @@ func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.
 	if dir, _ := p.Directory(m.options.NodeID); dir != log.DirectoryID() {
 		m.assignments.add(r)
 	}
+	if future := m.options.Logs.Future(tp); future != nil {
+		m.moves.add(move{r, future})
+	}
 	return r, nil
 }
 
@@ -279,7 +294,7 @@ func (m *Manager) remove(tp kafka.TopicPartition, topicID kafka.UUID) {
 // for they may be the only copies in a cluster that has lost its metadata. One that cannot be
 // moved stays, and is not taken for that of another topic.
 func (m *Manager) RemoveStrays(image *metadata.Image, left map[metadata.Replica]struct{}) {
-	for _, log := range m.options.Logs.Logs() {
+	for _, log := range append(m.options.Logs.Logs(), m.options.Logs.AbandonedFutures()...) {
 		tp := log.TopicPartition()
 		topic := image.Topic(tp.Topic)
 		if topic != nil && topic.Partition(tp.Partition) != nil && topic.Partition(tp.Partition).HasReplica(m.options.NodeID) && log.IsOf(topic.ID) {

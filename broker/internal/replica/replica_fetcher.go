@@ -27,6 +27,8 @@ type replicaFetcher struct {
 	mu       sync.Mutex
 	core     *fetcher.Fetcher
 	replicas map[fetcher.Key]*Replica
+	// throttled are those of them that may have to wait for the quota.
+	throttled map[fetcher.Key]struct{}
 	// asking says that a request is on its way, or its answer being appended.
 	asking bool
 	closed bool
@@ -41,6 +43,7 @@ type replicaFetcher struct {
 func newReplicaFetcher(m *Manager, leader kafka.NodeID, client *peer.Client) *replicaFetcher {
 	return &replicaFetcher{
 		manager: m, leader: leader, client: client, core: fetcher.New(m.options.Fetch.Backoff), replicas: map[fetcher.Key]*Replica{},
+		throttled: map[fetcher.Key]struct{}{},
 	}
 }
 
@@ -111,6 +114,7 @@ func (f *replicaFetcher) fetch() {
 		return
 	}
 	now := f.manager.now()
+	f.throttleLocked(now)
 	next, ok := f.core.Next(now)
 	resumes, pausing := f.core.Resumes()
 	if ok {
@@ -279,6 +283,9 @@ func (f *replicaFetcher) report(done []outcome) {
 		}
 		offline, durable := o.replica.Log().Offline() != nil, o.replica.isDurable()
 		f.mu.Lock()
+		if o.replica.mayWait() {
+			f.throttled[o.asked.Key] = struct{}{}
+		}
 		switch {
 		case offline, !durable:
 			f.core.Suspend(o.asked)

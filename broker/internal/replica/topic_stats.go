@@ -104,6 +104,9 @@ func (f *Fetched) Count(follower bool) {
 	case f.Records.Size == 0:
 	case follower:
 		f.stats.ReplicationBytesOut.Add(int64(f.Records.Size))
+		if f.throttle != nil {
+			f.throttle.record(f.Records.Size)
+		}
 	default:
 		f.stats.BytesOut.Add(int64(f.Records.Size))
 	}

@@ -34,6 +34,9 @@ func (m *Manager) Create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 // Resume is Create for a partition that this node may have had before. While its records may
 // be in a log directory that is offline, it gives KAFKA_STORAGE_ERROR and no other log.
 func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*Log, error) {
+	if err := m.resumeMove(tp, topicID, dirID); err != nil {
+		return nil, err
+	}
 	m.creating.Lock()
 	defer m.creating.Unlock()
 	if _, ok := m.Log(tp); !ok {
@@ -125,7 +128,7 @@ func (m *Manager) create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	if err != nil {
 		return nil, err
 	}
-	l, err := m.createIn(d, tp, topicID)
+	l, err := m.createIn(d, tp.String(), tp, topicID)
 	if err != nil {
 		return nil, d.trouble(fmt.Errorf("create %v: %w", tp, err))
 	}
@@ -190,14 +193,14 @@ func (m *Manager) noDir(id kafka.UUID) error {
 // createIn makes the folder with partition.metadata and an empty first segment.
 // Neither is synced before the first sync of the log itself: until there are
 // records that must survive, the metadata log knows all of it.
-func (m *Manager) createIn(d *logDir, tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
+func (m *Manager) createIn(d *logDir, folder string, tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
 	if err := d.forgetDeleted(tp); err != nil {
 		return nil, err
 	}
 	if err := m.makeWay(d, tp); err != nil {
 		return nil, err
 	}
-	path := filepath.Join(d.path, tp.String())
+	path := filepath.Join(d.path, folder)
 	if err := m.env.fs.MkdirAll(path, dirPerm); err != nil {
 		return nil, err
 	}
@@ -230,7 +233,17 @@ func (d *logDir) removeUnborn(path string) {
 // being read or waited for ends with KAFKA_STORAGE_ERROR. A partition that is not
 // here is no error.
 func (m *Manager) Delete(tp kafka.TopicPartition) error {
-	l, path, err := m.retire(tp, deleteSuffix)
+	for _, f := range m.futuresOf(tp) {
+		f.cancel()
+	}
+	m.creating.Lock()
+	defer m.creating.Unlock()
+	return m.delete(m.delist(tp))
+}
+
+// delete is Delete for a log that is in no list any more; nil is none. The caller holds creating.
+func (m *Manager) delete(l *Log) error {
+	l, path, err := m.retire(l, deleteSuffix)
 	if err != nil || l == nil {
 		return err
 	}
@@ -252,7 +265,23 @@ func (m *Manager) SetAside(tp kafka.TopicPartition) error {
 			return err
 		}
 	}
-	l, path, err := m.retire(tp, straySuffix)
+	_, copied := m.Log(tp)
+	var all error
+	for _, f := range m.futuresOf(tp) {
+		if copied {
+			f.cancel()
+		} else {
+			all = errors.Join(all, f.remove(m.setAside))
+		}
+	}
+	m.creating.Lock()
+	defer m.creating.Unlock()
+	return errors.Join(all, m.setAside(m.delist(tp)))
+}
+
+// setAside is SetAside for a log that is in no list any more; nil is none. The caller holds creating.
+func (m *Manager) setAside(l *Log) error {
+	l, path, err := m.retire(l, straySuffix)
 	if err != nil || l == nil {
 		return err
 	}
@@ -260,28 +289,37 @@ func (m *Manager) SetAside(tp kafka.TopicPartition) error {
 	return nil
 }
 
-// retire takes a log out of service and renames its folder. l is nil if there is
-// no such log.
-func (m *Manager) retire(tp kafka.TopicPartition, suffix string) (l *Log, path string, err error) {
-	m.creating.Lock()
-	defer m.creating.Unlock()
+// delist takes a partition's log out of the list and gives it, nil if there is none.
+func (m *Manager) delist(tp kafka.TopicPartition) *Log {
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	l, ok := m.logs[tp]
 	if ok {
 		delete(m.logs, tp)
 		l.dir.count--
 	}
-	m.mu.Unlock()
-	if !ok {
-		return nil, "", nil
-	}
+	return l
+}
+
+// leaveDir has the checkpoints forget a log that is in no list any more. The caller holds creating.
+func (l *Log) leaveDir() {
 	d := l.dir
-	d.outdated[tp] = true
+	d.outdated[l.tp] = true
 	l.deleted.Store(true)
-	l.close()
 	d.recoveryPointsChanged.Store(true)
 	d.startOffsetsChanged.Store(true)
 	d.highWatermarksChanged.Store(true)
+}
+
+// retire takes a log out of service and renames its folder. It gives nil if there is nothing left
+// of it to take care of.
+func (m *Manager) retire(l *Log, suffix string) (_ *Log, path string, err error) {
+	if l == nil {
+		return nil, "", nil
+	}
+	d, tp := l.dir, l.tp
+	l.leaveDir()
+	l.close()
 	if err := d.offline(); err != nil {
 		return nil, "", nil //nolint:nilerr // The files of an offline directory are out of reach: the log is gone with them.
 	}

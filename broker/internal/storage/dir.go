@@ -113,6 +113,11 @@ func (d *logDir) logs() []*Log {
 	return d.manager.logsIn(d)
 }
 
+// syncNames makes the names of the partitions' folders durable.
+func (d *logDir) syncNames() error {
+	return d.names.Sync(d.disk, func() error { return d.disk.SyncDir(d.path) })
+}
+
 type dirFailure struct{ err error }
 
 // err gives why the directory is offline, nil while it is not.

@@ -17,6 +17,8 @@
 // A log that the metadata does not know here is set aside, and comes back when the metadata
 // knows the topic's id again: see stray.
 //
+// A log moves to another log directory as a copy that takes its place: see Future.
+//
 // What always holds of a Log:
 //
 //	logStartOffset <= highWatermark <= logEndOffset
@@ -57,5 +59,5 @@
 // mapped index.
 //
 // Kafka's classes: UnifiedLog, LocalLog, LogLoader, LogManager; LogDirFailureChannel.
-// KIPs: 101, 107, 112, 279, 516, 858, 966.
+// KIPs: 101, 107, 112, 113, 279, 516, 858, 966.
 package storage

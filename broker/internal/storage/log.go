@@ -45,8 +45,8 @@ type Log struct {
 	// truncations counts the beginnings and ends of truncations: odd while one is not
 	// finished, also after an error.
 	truncations atomic.Uint32
-	// finishing is held while a truncation is finished, and while files leave that it could
-	// create again; above mu.
+	// finishing is held while a truncation is finished, while files leave that it could
+	// create again, and while the folder of a log in use is renamed; above mu.
 	finishing sync.Mutex
 	// truncated are segments that a truncation has taken out of the list, and whose files are
 	// still there; guarded by mu before truncations is odd, and by finishing then.
@@ -56,6 +56,8 @@ type Log struct {
 	leaving []*segment.Segment
 	// closed is set when the log is closed or deleted, deleted with the latter.
 	closed, deleted atomic.Bool
+	// future says that the log is that of a Future: it starts where the one does that it copies.
+	future atomic.Bool
 
 	mu        sync.Mutex // Guards what follows and all changes; below Manager.mu.
 	producers *producerstate.Manager

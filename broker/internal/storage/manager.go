@@ -104,7 +104,10 @@ type Manager struct {
 	mu     sync.RWMutex // Guards the fields below; above Log.mu.
 	logs   map[kafka.TopicPartition]*Log
 	strays []stray
-	closed bool
+	// futures has one for each log that moves. After a start there may be more, and some without a
+	// log, until their partitions are resumed.
+	futures map[kafka.TopicPartition][]*Future
+	closed  bool
 }
 
 // LockedError says that another process uses a log directory.
@@ -121,7 +124,7 @@ func (e *LockedError) Error() string {
 func Open(ctx context.Context, opts Options) (*Manager, error) {
 	opts = opts.withDefaults()
 	m := &Manager{
-		opts: opts, logs: make(map[kafka.TopicPartition]*Log),
+		opts: opts, logs: make(map[kafka.TopicPartition]*Log), futures: make(map[kafka.TopicPartition][]*Future),
 		env: &env{
 			fs: opts.FS, handles: segment.NewHandles(opts.MaxOpenFiles), logger: opts.Logger,
 			now: opts.Now, producerConfig: opts.Producers,
@@ -277,6 +280,10 @@ func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
 		if ctx.Err() != nil || !vfs.IsDir(m.env.fs, d.path, entry) {
 			continue
 		}
+		if tp, ok := parseTransit(entry.Name(), futureSuffix); ok {
+			g.Go(func() error { return m.loadFuture(d, tp, filepath.Join(d.path, entry.Name()), known.of(tp)) })
+			continue
+		}
 		tp, ok := m.classify(d, entry.Name())
 		if !ok {
 			continue
@@ -333,10 +340,6 @@ func (m *Manager) classify(d *logDir, name string) (kafka.TopicPartition, bool) 
 		m.addStray(d, path)
 		return kafka.TopicPartition{}, false
 	}
-	if _, ok := parseTransit(name, futureSuffix); ok {
-		m.env.logger.Warn("Ignoring the unfinished copy of a partition that was being moved between log directories", "dir", path)
-		return kafka.TopicPartition{}, false
-	}
 	tp, ok := parseFolder(name)
 	if !ok {
 		m.env.logger.Warn("Ignoring a folder that is not named topic-partition", "dir", path)
@@ -390,6 +393,9 @@ func (m *Manager) dropLogs(d *logDir) {
 			delete(m.logs, tp)
 		}
 	}
+	for tp := range m.futures {
+		m.forgetFuturesLocked(tp, func(f *Future) bool { return f.log.dir == d })
+	}
 }
 
 // Log gives the log of a partition that this node holds.
@@ -418,10 +424,18 @@ func (m *Manager) Damaged() []*Log {
 	return damaged
 }
 
+// logsIn gives the logs of a directory, future ones first: in checkpoints the last one counts.
 func (m *Manager) logsIn(d *logDir) []*Log {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	logs := make([]*Log, 0, len(m.logs))
+	for _, futures := range m.futures {
+		for _, f := range futures {
+			if f.log.dir == d {
+				logs = append(logs, f.log)
+			}
+		}
+	}
 	for _, l := range m.logs {
 		if l.dir == d {
 			logs = append(logs, l)

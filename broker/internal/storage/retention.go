@@ -100,7 +100,9 @@ func (l *Log) expire(now time.Time) (expired, error) {
 	if err == nil && old.segments == len(l.list())-1 && l.active().Size() == 0 {
 		// The name of the empty segment alone will tell where the offsets go on.
 		l.mu.Unlock()
+		l.finishing.Lock()
 		err = l.syncNames()
+		l.finishing.Unlock()
 		l.mu.Lock()
 		if err == nil {
 			err = l.readyLocked()
@@ -125,8 +127,8 @@ func (l *Log) expire(now time.Time) (expired, error) {
 func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 	list, c := l.list(), l.settings.Load().config
 	start, high := l.LogStartOffset(), l.HighWatermark()
-	excess := int64(-1)
-	if c.Cleanup.Delete && c.RetentionBytes >= 0 {
+	excess, deletes := int64(-1), c.Cleanup.Delete && !l.future.Load()
+	if deletes && c.RetentionBytes >= 0 {
 		excess = l.Size() - c.RetentionBytes
 	}
 	old := expired{excess: excess}
@@ -147,7 +149,7 @@ func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 			old.belowStart++
 		case excess >= 0:
 			old.bySize++
-		case c.Cleanup.Delete && c.RetentionMs >= 0:
+		case deletes && c.RetentionMs >= 0:
 			newest, err := newestOf(s)
 			if err != nil || newest >= nowMs-c.RetentionMs {
 				return old, err
@@ -338,7 +340,7 @@ func (d *logDir) removeDue(nowMs int64) {
 // were deleted with it, must be on disk before, or a power failure brings back the old one
 // with some of the files.
 func (d *logDir) removeFolder(path string) error {
-	if err := d.names.Sync(d.disk, func() error { return d.disk.SyncDir(d.path) }); err != nil {
+	if err := d.syncNames(); err != nil {
 		return err
 	}
 	return d.disk.RemoveAll(path)

@@ -42,11 +42,7 @@ func (m *Manager) existing(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, e
 	case !found:
 		return nil, nil
 	case ok:
-		m.mu.Lock()
-		delete(m.logs, tp)
-		l.dir.count--
-		m.mu.Unlock()
-		m.removeUnused(l)
+		m.removeUnused(m.delist(tp))
 	}
 	back, err := m.takeBack(s, tp)
 	if err == nil {

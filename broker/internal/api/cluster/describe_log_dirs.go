@@ -23,7 +23,12 @@ func (h *Handlers) DescribeLogDirs(_ context.Context, rc *request.Context, req *
 	}
 	wanted := wantedLogs(req)
 	byDir := map[string][]*storage.Log{}
-	for _, log := range h.Logs.Logs() {
+	logs, futures := h.Logs.AllLogs()
+	current := make(map[kafka.TopicPartition]*storage.Log, len(logs))
+	for _, log := range logs {
+		current[log.TopicPartition()] = log
+	}
+	for _, log := range slices.Concat(logs, futures) {
 		if wanted == nil || wanted[log.TopicPartition()] {
 			byDir[log.LogDir()] = append(byDir[log.LogDir()], log)
 		}
@@ -41,7 +46,7 @@ func (h *Handlers) DescribeLogDirs(_ context.Context, rc *request.Context, req *
 		}
 		d.TotalBytes, d.UsableBytes = info.TotalBytes, info.UsableBytes
 		d.IsCordoned = h.isCordoned(info.ID)
-		d.Topics = topicsOf(byDir[info.Path])
+		d.Topics = topicsOf(byDir[info.Path], current)
 		resp.Dirs = append(resp.Dirs, d)
 	}
 	return resp, nil
@@ -70,8 +75,8 @@ func (h *Handlers) isCordoned(dir kafka.UUID) bool {
 	return false
 }
 
-// topicsOf lists the logs by topic and partition.
-func topicsOf(logs []*storage.Log) []kmsg.DescribeLogDirsResponseDirTopic {
+// topicsOf lists the logs by topic and partition. Those that are not current are future ones.
+func topicsOf(logs []*storage.Log, current map[kafka.TopicPartition]*storage.Log) []kmsg.DescribeLogDirsResponseDirTopic {
 	slices.SortFunc(logs, func(a, b *storage.Log) int {
 		return cmp.Or(cmp.Compare(a.TopicPartition().Topic, b.TopicPartition().Topic), cmp.Compare(a.TopicPartition().Partition, b.TopicPartition().Partition))
 	})
@@ -85,9 +90,12 @@ func topicsOf(logs []*storage.Log) []kmsg.DescribeLogDirsResponseDirTopic {
 		}
 		p := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 		p.Partition, p.Size = tp.Partition, log.Size()
-		p.OffsetLag = max(int64(log.HighWatermark())-int64(log.LogEndOffset()), 0)
-		if log.Offline() != nil {
+		p.IsFuture = current[tp] != log
+		switch {
+		case current[tp] == nil || current[tp].Offline() != nil:
 			p.OffsetLag = -1 // As Apache Kafka says it of a replica that is offline.
+		case p.IsFuture:
+			p.OffsetLag = int64(max(current[tp].LogEndOffset()-log.LogEndOffset(), 0))
 		}
 		last := &topics[len(topics)-1]
 		last.Partitions = append(last.Partitions, p)

@@ -9,7 +9,7 @@ import (
 // Logs is what this node has on disk.
 type Logs interface {
 	Dirs() []storage.DirInfo
-	Logs() []*storage.Log
+	AllLogs() (current, future []*storage.Log)
 }
 
 // Handlers serve the cluster APIs. Their fields are set once, before serving.
@@ -21,4 +21,6 @@ type Handlers struct {
 	ActiveController func() kafka.NodeID
 	// Logs is nil on a node that is no broker.
 	Logs Logs
+	// AlterLogDir has a replica of this broker move to the log directory with that path.
+	AlterLogDir func(tp kafka.TopicPartition, dir string) error
 }

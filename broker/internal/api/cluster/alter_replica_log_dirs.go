@@ -1,0 +1,39 @@
+package cluster
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/protocol"
+)
+
+// AlterReplicaLogDirs has replicas of this broker begin to move to other log directories (KIP-113);
+// DescribeLogDirs tells how far they are. Of a partition that is named twice the last mention counts.
+func (h *Handlers) AlterReplicaLogDirs(_ context.Context, _ *request.Context, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
+	dirs := map[kafka.TopicPartition]string{}
+	for _, d := range req.Dirs {
+		for _, t := range d.Topics {
+			for _, partition := range t.Partitions {
+				dirs[kafka.TopicPartition{Topic: t.Topic, Partition: partition}] = d.Dir
+			}
+		}
+	}
+	resp := req.ResponseKind().(*kmsg.AlterReplicaLogDirsResponse)
+	for _, tp := range slices.SortedFunc(maps.Keys(dirs), kafka.TopicPartition.Compare) {
+		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Topic != tp.Topic {
+			t := kmsg.NewAlterReplicaLogDirsResponseTopic()
+			t.Topic = tp.Topic
+			resp.Topics = append(resp.Topics, t)
+		}
+		p := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
+		p.Partition, p.ErrorCode = tp.Partition, protocol.Code(h.AlterLogDir(tp, dirs[tp]))
+		last := &resp.Topics[len(resp.Topics)-1]
+		last.Partitions = append(last.Partitions, p)
+	}
+	return resp, nil
+}

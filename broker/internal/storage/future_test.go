@@ -1,0 +1,294 @@
+package storage
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/checkpoint"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/vfs/faultfs"
+	"moldau.dev/moldau/internal/vfs/memfs"
+)
+
+var movedTopic = kafka.UUID{1}
+
+// openMoving opens three log directories, with the partition in /a unless it is somewhere.
+func openMoving(t *testing.T, fs vfs.FS) (*Manager, *Log) {
+	t.Helper()
+	m := mustOpen(t, testOptions(fs, crashConfig(), "/a", "/b", "/c"))
+	l, err := m.Resume(testPartition, movedTopic, kafka.UUID{})
+	must(t, err)
+	return m, l
+}
+
+func mustMove(t *testing.T, m *Manager, dir string) *Future {
+	t.Helper()
+	f, err := m.Move(testPartition, dir)
+	must(t, err)
+	return f
+}
+
+// folders lists those of the partition that are not deleted, without the random part.
+func folders(t *testing.T, fs vfs.FS) string {
+	t.Helper()
+	var all []string
+	for _, dir := range []string{"/a", "/b", "/c"} {
+		entries, err := fs.ReadDir(dir)
+		must(t, err)
+		for _, e := range entries {
+			if name := e.Name(); e.IsDir() && !strings.HasSuffix(name, deleteSuffix) {
+				all = append(all, dir+strings.TrimPrefix(name[strings.LastIndexByte(name, '-'):], "-3"))
+			}
+		}
+	}
+	return strings.Join(all, " ")
+}
+
+// promote ends a move, and compares the logs.
+func promote(t *testing.T, f *Future) *Log {
+	t.Helper()
+	must(t, f.Promote(context.Background()))
+	describe := func(l *Log) string {
+		return fmt.Sprint(l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset(), l.LastStableOffset(), l.LastEpoch(), l.ActiveProducers())
+	}
+	old, l := f.current, f.Log()
+	if describe(l) != describe(old) {
+		t.Fatalf("the log was %s, and is %s", describe(old), describe(l))
+	}
+	if start := l.LogStartOffset(); !bytes.Equal(slices.Concat(readAll(t, old, start)...), slices.Concat(readAll(t, l, start)...)) {
+		t.Fatalf("%v has other records than %v", l, old)
+	}
+	return l
+}
+
+// Whatever happens to a log while it moves, the copy is the same in the end.
+func TestFutureFollowsItsLog(t *testing.T) {
+	for seed := range uint64(60) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			rnd, fs, epoch := rand.New(rand.NewPCG(seed, 0)), memfs.New(), kafka.LeaderEpoch(0)
+			m, l := openMoving(t, fs)
+			for i := range int64(200) {
+				f := m.Future(testPartition)
+				within := l.LogStartOffset() + kafka.Offset(rnd.Int64N(int64(l.LogEndOffset()-l.LogStartOffset())+1))
+				switch n := rnd.IntN(100); {
+				case f == nil || n < 1:
+					mustMove(t, m, []string{"/a", "/b", "/c"}[rnd.IntN(3)])
+				case n < 55:
+					_, err := l.AppendAsLeader(newBatch(1+rnd.IntN(3), 50, i), epoch, client)
+					must(t, err)
+				case n < 75:
+					_, _, err := f.Copy()
+					must(t, err)
+				case n < 85:
+					epoch++
+					must(t, l.TruncateTo(max(within, l.HighWatermark()+3)))
+				case n < 90:
+					l.SetHighWatermark(within)
+					must(t, errors.Join(l.IncrementLogStartOffset(within), l.SyncLogStart()))
+					for _, d := range m.dirs {
+						d.deleteOldSegments(d.logs())
+					}
+				case n < 92:
+					epoch++
+					must(t, l.TruncateFullyAndStartAt(kafka.Offset(rnd.IntN(50))))
+				case n < 95:
+					epoch++
+					crashed := fs.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 50, TearPercent: 30})
+					if mustClose(t, m); n < 94 {
+						fs = crashed
+					}
+					if m, l = openMoving(t, fs); m.Future(testPartition) == nil {
+						t.Fatal("the move does not go on")
+					}
+				default:
+					if l = promote(t, f); folders(t, fs) != l.LogDir() {
+						t.Fatalf("%v has the folders %s", l, folders(t, fs))
+					}
+				}
+			}
+			mustClose(t, m)
+		})
+	}
+}
+
+// moveWorkload moves a log that is written to, cancels a move, and moves it back. It stops at the
+// first error.
+func moveWorkload(m *Manager, acked *atomic.Int64) error {
+	ctx := context.Background()
+	appendSome := func() error {
+		l, _ := m.Log(testPartition)
+		for range 3 {
+			if _, err := l.AppendAsLeader(newBatch(2, 50, 1000), 1, client); err != nil {
+				return err
+			}
+		}
+		err := l.Flush(ctx, l.LogEndOffset())
+		acked.Store(int64(l.RecoveryPoint()))
+		return err
+	}
+	for _, dir := range []string{"/b", "/c", "/a"} {
+		if err := appendSome(); err != nil {
+			return err
+		}
+		f, err := m.Move(testPartition, dir)
+		if err != nil {
+			return err
+		}
+		if _, _, err = f.Copy(); err == nil && dir != "/c" {
+			m.checkpointRecoveryPoints()
+			if err = appendSome(); err == nil {
+				err = f.Promote(ctx)
+			}
+		}
+		if err != nil && f.Survives(err) {
+			err = f.Promote(ctx)
+		}
+		if m.removeDoomed(); err != nil {
+			return errors.Join(err, appendSome())
+		}
+	}
+	return appendSome()
+}
+
+// verifyMoved starts, ends the move if there is one, and looks for the records.
+func verifyMoved(t *testing.T, fs *memfs.FS, acked int64, after any) {
+	t.Helper()
+	defer func() {
+		if t.Failed() {
+			t.Log("after", after)
+		}
+	}()
+	m, l := openMoving(t, fs)
+	defer mustClose(t, m)
+	if f := m.Future(testPartition); f != nil {
+		l = promote(t, f)
+	}
+	if int64(2*len(readAll(t, l, 0))) < acked || folders(t, fs) != l.LogDir() {
+		t.Fatalf("%v with %d acknowledged records, and the folders %s", l, acked, folders(t, fs))
+	}
+}
+
+func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
+	mem := memfs.New()
+	fs := faultfs.New(mem)
+	m, _ := openMoving(t, fs)
+	var acked atomic.Int64
+	var mu sync.Mutex
+	var crashes []func()
+	fs.SetHook(func(op faultfs.Op) {
+		if !op.Kind.Changes() {
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, keep := range []int{0, 50, 100} {
+			acked, crashed := acked.Load(), mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(crashes)), KeepPercent: keep, TearPercent: 30})
+			crashes = append(crashes, func() { verifyMoved(t, crashed, acked, op) })
+		}
+	})
+	must(t, moveWorkload(m, &acked))
+	mustClose(t, m)
+	for _, verify := range crashes {
+		verify()
+	}
+	t.Log(len(crashes), "power failures")
+}
+
+func TestMoveSurvivesAnyFailedOperation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, cause := range []error{syscall.EIO, syscall.ENOSPC, syscall.EMFILE} {
+			for n := 1; ; n++ {
+				mem := memfs.New()
+				fs := faultfs.New(mem)
+				m, _ := openMoving(t, fs)
+				injected := fs.FailNth(n, cause)
+				var acked atomic.Int64
+				err := moveWorkload(m, &acked)
+				injected.Remove()
+				crashed := mem.CrashClone(memfs.CrashOptions{})
+				_ = m.Close(context.Background(), checkpoint.NoBrokerEpoch) // A directory may have failed.
+				verifyMoved(t, crashed, acked.Load(), fmt.Sprint(cause, " of operation ", n, " and a power failure"))
+				verifyMoved(t, mem, acked.Load(), fmt.Sprint(cause, " of operation ", n))
+				if injected.Hits() == 0 {
+					must(t, err)
+					t.Log(n, "times", cause)
+					break
+				}
+			}
+		}
+	})
+}
+
+func TestMovedLogKnowsMoreThanItsRecordsTell(t *testing.T) {
+	fs := memfs.New()
+	m, l := openMoving(t, fs)
+	idempotent := func() record.Batch {
+		b := record.NewBuilder(record.Options{ProducerID: 7})
+		b.Append(m.env.nowMs(), nil, nil)
+		return b.Build()
+	}
+	mustAppend(t, l, idempotent())
+	mustAppend(t, l, newBatch(1, 10, 1))
+	l.SetHighWatermark(2)
+	_, err := l.Lead(5)
+	must(t, errors.Join(err, l.IncrementLogStartOffset(1)))
+	l = promote(t, mustMove(t, m, "/b"))
+	if _, err := l.AppendAsLeader(newBatch(1, 10, 1), 4, client); !errors.Is(err, kerr.NotLeaderForPartition) {
+		t.Errorf("an append for an old leader epoch: %v", err)
+	}
+	if epoch, end := l.EndOffsetForEpoch(5); epoch != 5 || end != 2 {
+		t.Errorf("leader epoch %d ends at %d", epoch, end)
+	}
+	mustClose(t, m)
+	m, l = openMoving(t, fs)
+	defer mustClose(t, m)
+	if !mustAppend(t, l, idempotent()).Duplicate {
+		t.Error("the producer of records that were deleted is forgotten")
+	}
+}
+
+func TestFutureIsNotTakenForALogThatIsOutOfReach(t *testing.T) {
+	fs := faultfs.New(memfs.New())
+	m, l := openMoving(t, fs)
+	mustAppend(t, l, newBatch(1, 10, 1))
+	mustMove(t, m, "/b")
+	mustClose(t, m)
+	fs.Inject(faultfs.Fault{Path: "/a", Err: syscall.EIO})
+	m = mustOpen(t, m.opts)
+	defer mustClose(t, m)
+	if l, err := m.Resume(testPartition, movedTopic, kafka.UUID{}); !errors.Is(err, kerr.KafkaStorageError) {
+		t.Errorf("%v, %v", l, err)
+	}
+	fs.Clear()
+	must(t, m.SetAside(testPartition))
+	if got := folders(t, fs); got != "/a /b-stray" {
+		t.Errorf("the folders are %s", got)
+	}
+}
+
+func TestFutureGoesWithItsLog(t *testing.T) {
+	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{"": (*Manager).Delete, "/a-stray": (*Manager).SetAside} {
+		fs := memfs.New()
+		m, _ := openMoving(t, fs)
+		f := mustMove(t, m, "/b")
+		must(t, remove(m, testPartition))
+		if err := f.Promote(t.Context()); err == nil || f.Survives(err) || folders(t, fs) != want {
+			t.Errorf("%v, with the folders %q, want %q", err, folders(t, fs), want)
+		}
+		mustClose(t, m)
+	}
+}

@@ -1,0 +1,187 @@
+package broker
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/vfs/faultfs"
+	"moldau.dev/moldau/internal/vfs/memfs"
+)
+
+var moved = kafka.TopicPartition{Topic: "moved"}
+
+// withThreeDisks starts a node whose partition is in /b, since it was asked for before it came.
+func withThreeDisks(t *testing.T) (*testNode, *faultfs.FS) {
+	t.Helper()
+	disks := faultfs.New(memfs.New())
+	n := prepareNodeOn(t, disks, "log.dirs=/a,/b,/c", "alter.log.dirs.replication.quota.window.size.seconds=3600")
+	n.start()
+	n.alterLogDir("/b", kerr.UnknownTopicOrPartition)
+	n.createTopic(moved.Topic, 1, map[string]*string{"internal.segment.bytes": new("2000")})
+	n.produce(moved.Topic, 0, 500, kgo.ProducerBatchMaxBytes(1000), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	n.awaitIn("/b")
+	return n, disks
+}
+
+func (n *testNode) alterLogDir(dir string, want error) {
+	n.t.Helper()
+	got, err := n.admin().AlterBrokerReplicaLogDirs(n.t.Context(), int32(n.nodeID()), kadm.AlterReplicaLogDirsReq{dir: {moved.Topic: {0: {}}}})
+	if err := cmp.Or(err, got[moved.Topic][0].Err); !errors.Is(err, want) {
+		n.t.Fatalf("to %s: %v, want %v", dir, err, want)
+	}
+}
+
+// awaitIn waits until DescribeLogDirs has the logs there, and the metadata the replica in the first.
+func (n *testNode) awaitIn(dirs ...string) {
+	n.t.Helper()
+	admin := n.admin()
+	await(n.t, func() bool {
+		described, err := admin.DescribeBrokerLogDirs(n.t.Context(), int32(n.nodeID()), kadm.TopicsSet{moved.Topic: {0: {}}})
+		var got []string
+		for _, p := range described.SortedPartitions() {
+			if !p.IsFuture {
+				got = slices.Insert(got, 0, p.Dir)
+			} else {
+				got = append(got, fmt.Sprintf("%s begun=%t behind=%t", p.Dir, p.Size > 0, p.OffsetLag > 0))
+			}
+		}
+		p := n.metadata.Image().Partition(moved)
+		if err != nil || p == nil {
+			return false
+		}
+		assigned, _ := p.Directory(n.nodeID())
+		return slices.Equal(got, dirs) && assigned == n.dirs.ids(dirs[:1])[0] && p.Leader != kafka.NoNode
+	})
+}
+
+func (n *testNode) throttleMoves(rate int64) {
+	n.t.Helper()
+	if _, err := n.admin().AlterBrokerConfigs(n.t.Context(), []kadm.AlterConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: new(fmt.Sprint(rate))}}); err != nil {
+		n.t.Fatal(err)
+	}
+	await(n.t, func() bool {
+		n.follower.mu.Lock()
+		defer n.follower.mu.Unlock()
+		return n.settings.broker().ReplicaAlterLogDirsIOMaxBytesPerSecond == rate
+	})
+}
+
+func TestThrottledMoveIsCancelledOrGoesOnAfterARestart(t *testing.T) {
+	n, _ := withThreeDisks(t)
+	n.throttleMoves(0)
+	n.alterLogDir("/d", kerr.LogDirNotFound)
+	n.alterLogDir("/a", nil)
+	n.awaitIn("/b", "/a begun=true behind=true")
+	n.alterLogDir("/b", nil)
+	n.awaitIn("/b")
+	n.alterLogDir("/c", nil)
+	n.awaitIn("/b", "/c begun=false behind=true")
+	n.restart()
+	n.awaitIn("/b", "/c begun=true behind=true")
+	n.throttleMoves(1 << 30)
+	n.awaitIn("/c")
+	checkDense(t, moved.Topic, n.consume(moved.Topic, 500), 500)
+}
+
+// The disk goes wrong at the last moment, when the controller has been told of the new directory.
+func TestMoveMeetsABadDisk(t *testing.T) {
+	writes := []faultfs.Kind{faultfs.Write, faultfs.Create}
+	for name, test := range map[string]struct {
+		fault faultfs.Fault
+		// in is where the partition is served then; none until a restart.
+		in string
+	}{
+		"the destination is full": {faultfs.Fault{Kinds: writes, Path: "/c/*/*500.snapshot", Err: syscall.ENOSPC}, "/b"},
+		"the destination fails":   {faultfs.Fault{Kinds: writes, Path: "/c/*/*500.snapshot", Err: syscall.EIO}, "/b"},
+		"the source is full":      {faultfs.Fault{Kinds: append(writes, faultfs.Rename), Path: "/b/moved*", Times: 1, Err: syscall.ENOSPC}, "/c"},
+		"the source fails":        {faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename}, Path: "/b/moved*", Err: syscall.EIO}, ""},
+		"the last step fails":     {faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename}, Path: "/c/moved*", Err: syscall.EIO}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n, disks := withThreeDisks(t)
+			injected := disks.Inject(test.fault)
+			if strings.HasSuffix(name, "source is full") {
+				disks.Inject(faultfs.Fault{Kinds: writes, Path: "/b/*/*", Err: syscall.ENOSPC})
+			}
+			n.alterLogDir("/c", nil)
+			await(t, func() bool { return injected.Hits() > 0 })
+			if test.in == "" {
+				await(t, func() bool { return n.metadata.Image().Partition(moved).Leader == kafka.NoNode })
+				disks.Clear()
+				n.restart()
+			}
+			n.awaitIn(cmp.Or(test.in, "/c"))
+			n.produce(moved.Topic, 500, 10, kgo.MetadataMinAge(10*time.Millisecond))
+			checkDense(t, moved.Topic, n.consume(moved.Topic, 510), 510)
+		})
+	}
+}
+
+// All replicas move to and fro while a client writes, and the leader changes.
+func TestReplicasMoveUnderLoad(t *testing.T) {
+	c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
+	for i := range c.configs {
+		c.configs[i].FS = memfs.New()
+	}
+	c.start(0, 1, 2)
+	client := c.client(kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
+	admin := kadm.NewClient(client)
+	await(t, func() bool {
+		_, _ = admin.CreateTopic(t.Context(), 1, 3, map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic) // Until it is there.
+		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.replicas.All()) == 0 })
+	})
+	var produced atomic.Int64
+	var enough atomic.Bool
+	var producing sync.WaitGroup
+	defer producing.Wait()
+	defer enough.Store(true)
+	producing.Go(func() {
+		for ; !enough.Load(); produced.Add(1) {
+			if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: moved.Topic, Value: fmt.Appendf(nil, "moved/%d", produced.Load())}).FirstErr(); err != nil {
+				t.Error(err)
+				return
+			}
+		}
+	})
+	for round := range int32(8) {
+		before := produced.Load()
+		await(t, func() bool { return produced.Load() > before+10 })
+		dir := []string{"/b", "/a"}[round%2]
+		for _, n := range c.nodes {
+			n.alterLogDir(dir, nil)
+		}
+		if round%3 == 1 { // Should the controller be busy, the leader stays.
+			first := round / 3
+			_, _ = admin.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{moved.Topic: {0: {first + 1, (first+1)%3 + 1, (first+2)%3 + 1}}})
+			_, _ = admin.ElectLeaders(t.Context(), kadm.ElectPreferredReplica, nil)
+		}
+		for _, n := range c.nodes {
+			n.awaitIn(dir)
+		}
+	}
+	enough.Store(true)
+	producing.Wait()
+	count := int(produced.Load())
+	checkDense(t, moved.Topic, c.nodes[0].consume(moved.Topic, count), count)
+	await(t, func() bool {
+		first, _ := c.nodes[0].logs.Log(moved)
+		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {
+			l, _ := n.logs.Log(moved)
+			return l.HighWatermark() != kafka.Offset(count) || l.Size() != first.Size()
+		})
+	})
+}

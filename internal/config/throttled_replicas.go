@@ -1,0 +1,44 @@
+package config
+
+import (
+	"strconv"
+	"strings"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// ThrottledReplicas are the replicas of a topic whose replication counts against a quota (KIP-73).
+// The zero value is none.
+type ThrottledReplicas struct {
+	all   bool
+	named map[namedReplica]bool
+}
+
+type namedReplica struct {
+	partition int32
+	broker    kafka.NodeID
+}
+
+func parseThrottledReplicas(items []string) (t ThrottledReplicas) {
+	for _, item := range items {
+		left, right, _ := strings.Cut(javaTrim(item), ":")
+		if left == "*" {
+			return ThrottledReplicas{all: true}
+		}
+		partition, errPartition := strconv.ParseInt(left, 10, 32)
+		broker, errBroker := strconv.ParseInt(right, 10, 32)
+		if errPartition != nil || errBroker != nil {
+			continue // Empty, or too large to name anything.
+		}
+		if t.named == nil {
+			t.named = map[namedReplica]bool{}
+		}
+		t.named[namedReplica{int32(partition), kafka.NodeID(broker)}] = true
+	}
+	return t
+}
+
+// Has tells whether the replica of a partition on a broker is among them.
+func (t ThrottledReplicas) Has(partition int32, broker kafka.NodeID) bool {
+	return t.all || t.named != nil && t.named[namedReplica{partition, broker}]
+}

@@ -1,0 +1,87 @@
+package moldautest_test
+
+import (
+	"cmp"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/moldautest"
+)
+
+// A new replica gets 2 MB at 50 kB a second, of which the first ten seconds' come at once. Those in
+// sync use the quota up, and do not wait for it.
+func TestReplicationIsThrottled(t *testing.T) {
+	const soon = 2 * time.Second
+	for name, test := range map[string]struct {
+		side, replicas string
+		// inSync has it begin while the quota remembers the producer; raised has the rate raised after five seconds.
+		inSync, raised bool
+		least, most    time.Duration
+	}{
+		"by the leader":             {side: "leader", replicas: "0:1", least: 30 * time.Second, most: 36 * time.Second},
+		"by the follower":           {side: "follower", replicas: "0:3, 0:2", least: 30 * time.Second, most: 36 * time.Second},
+		"not for other replicas":    {side: "leader", replicas: "0:3,1:1", most: soon},
+		"until the leader's rises":  {side: "leader", replicas: "*", raised: true, least: 5 * time.Second, most: 5*time.Second + soon},
+		"until the follower's does": {side: "follower", replicas: "*", raised: true, least: 5 * time.Second, most: 5*time.Second + soon},
+		"those in sync count":       {side: "leader", replicas: "*", inSync: true, least: 40 * time.Second, most: 47 * time.Second},
+		"those in sync do not wait": {side: "follower", replicas: "*", inSync: true, least: 30 * time.Second, most: 36 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithConfig("replica.fetch.max.bytes=1"),
+					moldautest.WithTopic("t", 1, test.side+".replication.throttled.replicas="+test.replicas))
+				client := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+				admin := kadm.NewClient(client)
+				throttle := func(rate int) {
+					got, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: test.side + ".replication.throttled.rate", Value: new(fmt.Sprint(rate))}})
+					if err != nil || got[0].Err != nil {
+						t.Error(got, err)
+					}
+				}
+				reassign(t, admin, 1)
+				reassign(t, admin, 1, 2)
+				throttle(50_000)
+				time.Sleep(time.Second)
+				began := time.Now()
+				for range 100 {
+					if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 20_000)}).FirstErr(); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if took := time.Since(began); took > soon {
+					t.Errorf("the producer took %v", took)
+				}
+				if !test.inSync {
+					time.Sleep(12 * time.Second)
+				}
+				if test.raised {
+					defer time.AfterFunc(5*time.Second, func() { throttle(1 << 30) }).Stop()
+				}
+				if took := reassign(t, admin, 1, 2, 3); took < test.least || took > test.most {
+					t.Errorf("the new replica took %v, want %v to %v", took, test.least, test.most)
+				}
+			})
+		})
+	}
+}
+
+// reassign gives how long it takes until these are the replicas, a minute at most.
+func reassign(t *testing.T, admin *kadm.Client, replicas ...int32) time.Duration {
+	t.Helper()
+	began := time.Now()
+	got, err := admin.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"t": {0: replicas}})
+	for err = cmp.Or(err, got.Error()); err == nil; time.Sleep(200 * time.Millisecond) {
+		var moving kadm.ListPartitionReassignmentsResponses
+		moving, err = admin.ListPartitionReassignments(t.Context(), kadm.TopicsSet{"t": {0: {}}})
+		if err == nil && len(moving.Sorted()) == 0 || time.Since(began) > time.Minute {
+			return time.Since(began)
+		}
+	}
+	t.Fatal(err)
+	return 0
+}
