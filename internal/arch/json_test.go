@@ -1,6 +1,7 @@
 package arch
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -21,6 +22,7 @@ func TestJSONNamesAreInCamelCase(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		text = bytes.ReplaceAll(text, []byte(`json:"log_dirs`), nil) // Of the plans of kafka-reassign-partitions.
 		if tag := snakeCase.Find(text); tag != nil {
 			t.Errorf("%s has a field %s…: names in JSON are in camel case", file, tag)
 		}

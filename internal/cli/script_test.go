@@ -21,7 +21,11 @@ func TestScripts(t *testing.T) {
 // TestClusterScripts runs the scripts of testdata/cluster, each against three nodes of its own.
 func TestClusterScripts(t *testing.T) {
 	clitest.Run(t, clitest.Params{Dir: "testdata/cluster", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
-		c := moldautest.StartCluster(t, 3, moldautest.WithRacks("a", "b", "c"))
+		c := moldautest.StartCluster(t, 3, moldautest.WithRacks("a", "b", "c"), moldautest.WithConfig(
+			"log.dirs=/a,/b",
+			// What exceeds a throttle waits until the script says otherwise.
+			"replication.quota.window.size.seconds=600", "alter.log.dirs.replication.quota.window.size.seconds=600",
+		))
 		do := func(what func(*moldautest.Broker)) func(int) error {
 			return func(id int) error {
 				what(c.Broker(id))

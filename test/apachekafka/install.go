@@ -26,6 +26,7 @@ const (
 	ConfigCommand        = "org.apache.kafka.tools.ConfigCommand"
 	ConsumerGroupCommand = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 	QuorumCommand        = "org.apache.kafka.tools.MetadataQuorumCommand"
+	ReassignCommand      = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
 	StorageTool          = "kafka.tools.StorageTool"
 	brokerClass          = "kafka.Kafka"
 	toolsPackage         = "org.apache.kafka.tools."

@@ -64,7 +64,7 @@ func newKafkaCluster(t *testing.T, install *apachekafka.Install) *kafkaCluster {
 			"node.id": fmt.Sprint(i + 1), "broker.rack": string(rune('a' + i)), "controller.quorum.voters": strings.Join(voters, ","),
 			"listeners":                        "PLAINTEXT://" + ports[i] + ",CONTROLLER://" + ports[size+i],
 			"offsets.topic.replication.factor": "3", "broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500",
-			"log.retention.check.interval.ms": "86400000", "log.initial.task.delay.ms": "86400000",
+			"log.retention.check.interval.ms": "86400000", "log.initial.task.delay.ms": "86400000", "replication.quota.window.size.seconds": "600",
 		}})
 		if err != nil {
 			t.Fatal(err)

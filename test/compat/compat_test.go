@@ -99,7 +99,8 @@ func TestAnswersAreApacheKafkas(t *testing.T) {
 	}
 	t.Run("Left", func(t *testing.T) { results = append(results, compareLeft(t, kafka, moldau)) })
 	t.Run("Files", func(t *testing.T) { results = append(results, compareFiles(t, install)...) })
-	if len(results) < len(all)+1+len(fileScenarios()) {
+	t.Run("AlterReplicaLogDirs", func(t *testing.T) { results = append(results, compareMoves(t, install)) })
+	if len(results) < len(all)+2+len(fileScenarios()) {
 		return // Only some were asked for.
 	}
 	for i := range deviations {

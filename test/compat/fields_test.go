@@ -202,7 +202,13 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 			sortBy(t.Partitions, func(p kmsg.ElectLeadersResponseTopicPartition) string { return number(p.Partition) })
 		}
 		sortBy(r.Topics, func(t kmsg.ElectLeadersResponseTopic) string { return t.Topic })
+	case *kmsg.AlterReplicaLogDirsResponse:
+		for _, t := range r.Topics {
+			sortBy(t.Partitions, func(p kmsg.AlterReplicaLogDirsResponseTopicPartition) string { return number(p.Partition) })
+		}
+		sortBy(r.Topics, func(t kmsg.AlterReplicaLogDirsResponseTopic) string { return t.Topic })
 	case *kmsg.DescribeLogDirsResponse:
+		sortBy(r.Dirs, func(d kmsg.DescribeLogDirsResponseDir) string { return d.Dir })
 		for _, d := range r.Dirs {
 			for _, t := range d.Topics {
 				sortBy(t.Partitions, func(p kmsg.DescribeLogDirsResponseDirTopicPartition) string { return number(p.Partition) })

@@ -26,12 +26,12 @@ const (
 // settings are those of both brokers.
 var settings = map[string]string{
 	"log.retention.check.interval.ms": "3600000", "log.segment.delete.delay.ms": "0",
-	"group.min.session.timeout.ms": "100",
+	"group.min.session.timeout.ms": "100", "alter.log.dirs.replication.quota.window.size.seconds": "600",
 }
 
 // startBoth starts the two brokers with the same settings. They stop with the
-// test, if not before.
-func startBoth(t *testing.T, install *apachekafka.Install) (kafka, moldau *node) {
+// test, if not before. Further log directories have the path of the first with a suffix.
+func startBoth(t *testing.T, install *apachekafka.Install, suffixes ...string) (kafka, moldau *node) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
@@ -41,7 +41,11 @@ func startBoth(t *testing.T, install *apachekafka.Install) (kafka, moldau *node)
 		if err := os.MkdirAll(filepath.Join(work, "data"), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		n, err := install.NewNode(apachekafka.Options{LogDirs: []string{filepath.Join(work, "data")}, WorkDir: work, Properties: settings})
+		dirs := []string{filepath.Join(work, "data")}
+		for _, suffix := range suffixes {
+			dirs = append(dirs, dirs[0]+suffix)
+		}
+		n, err := install.NewNode(apachekafka.Options{LogDirs: dirs, WorkDir: work, Properties: settings})
 		if err != nil {
 			t.Fatal(err)
 		}

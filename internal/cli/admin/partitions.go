@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +32,7 @@ meanwhile: 'moldau partitions status' shows how far it is, also from elsewhere.`
   moldau partitions elect`,
 	}
 	t := newNoun(env, cmd)
-	cmd.AddCommand(t.newPartitionsStatus(), t.newPartitionsMove(), t.newPartitionsBalance(), t.newPartitionsElect(), t.newPartitionsCancel())
+	cmd.AddCommand(t.newPartitionsStatus(), t.newPartitionsMove(), t.newPartitionsBalance(), t.newPartitionsThrottle(), t.newPartitionsElect(), t.newPartitionsCancel())
 	namedBy(cmd, "topic")
 	return cmd
 }
@@ -74,6 +75,8 @@ type reassignment struct {
 	Replicas  []int32 `json:"replicas"`
 	Adding    []int32 `json:"adding"`
 	Removing  []int32 `json:"removing"`
+	// LogDir is set if it is one replica that moves, within its broker.
+	LogDir *logDirMove `json:"logDir,omitempty"`
 	// CopiedBytes are those that the new replicas have, of SizeBytes.
 	CopiedBytes *int64 `json:"copiedBytes"`
 	SizeBytes   *int64 `json:"sizeBytes"`
@@ -103,21 +106,21 @@ func (s *session) addSizes(ctx context.Context, all []reassignment) {
 	if len(all) == 0 {
 		return
 	}
-	sizes := s.replicaSizes(ctx)
+	logs := s.readReplicaLogs(ctx)
 	for i := range all {
 		r := &all[i]
 		whole, copied := int64(-1), int64(0)
 		for _, broker := range r.Replicas {
-			size, known := sizes[place{r.Topic, r.Partition, broker}]
+			log, known := logs.current[place{r.Topic, r.Partition, broker}]
 			switch {
 			case !known:
 			case slices.Contains(r.Adding, broker):
-				copied += size
+				copied += log.Size
 			default:
-				whole = max(whole, size)
+				whole = max(whole, log.Size)
 			}
 		}
-		if whole >= 0 {
+		if whole >= 0 && r.LogDir == nil {
 			whole *= int64(len(r.Adding))
 			copied = min(copied, whole) // Segments that the source deletes meanwhile.
 			r.SizeBytes, r.CopiedBytes = &whole, &copied
@@ -125,18 +128,34 @@ func (s *session) addSizes(ctx context.Context, all []reassignment) {
 	}
 }
 
-// replicaSizes asks all brokers for the sizes of what they have.
-func (s *session) replicaSizes(ctx context.Context) map[place]int64 {
-	sizes := map[place]int64{}
-	described, _ := s.admin.DescribeAllLogDirs(ctx, nil)
-	described.Each(func(dir kadm.DescribedLogDir) {
-		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if !p.IsFuture {
-				sizes[place{p.Topic, p.Partition, p.Broker}] = p.Size
-			}
-		})
+// readMoves lists the partitions that are on their way to other brokers, and the replicas that are
+// to other log directories.
+func (s *session) readMoves(ctx context.Context) ([]reassignment, error) {
+	all, err := s.readReassignments(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all = append(all, s.readReplicaLogs(ctx).moves()...)
+	slices.SortFunc(all, func(a, b reassignment) int {
+		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition), slices.Compare(a.Replicas, b.Replicas))
 	})
-	return sizes
+	return all, nil
+}
+
+// writeMoves shows how far moves are.
+func (s *session) writeMoves(ctx context.Context, all []reassignment) error {
+	s.addSizes(ctx, all)
+	return s.out.Write(all, func() error {
+		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "REPLICAS", "ADDING", "REMOVING", ">COPIED", ">SIZE")
+		for _, r := range all {
+			adding, removing := ids(r.Adding), ids(r.Removing)
+			if d := r.LogDir; d != nil {
+				adding, removing = inLogDir(d.Broker, d.To), inLogDir(d.Broker, d.From)
+			}
+			table.Row(r.Topic, r.Partition, ids(r.Replicas), adding, removing, knownSize(orUnknown(r.CopiedBytes)), knownSize(orUnknown(r.SizeBytes)))
+		}
+		return table.Write()
+	})
 }
 
 // reassign asks for new replicas of partitions; nil ones cancel what is under way.
@@ -191,23 +210,17 @@ func (t *tool) newPartitionsStatus() *cobra.Command {
 		Use:     "status",
 		Aliases: []string{"list", "ls"},
 		Short:   "Show the partitions that are on their way, and how far they are",
-		Long:    `Show the partitions that are on their way to other brokers, and how far they are.`,
+		Long: `Show the partitions that are on their way to other brokers or log directories, and how far
+they are.`,
 		Example: `  moldau partitions status
   watch moldau partitions status`,
 		Args: cmdline.Args(0, 0),
 		RunE: t.run(func(ctx context.Context, s *session, _ []string) error {
-			all, err := s.readReassignments(ctx)
+			all, err := s.readMoves(ctx)
 			if err != nil {
 				return err
 			}
-			s.addSizes(ctx, all)
-			return s.out.Write(all, func() error {
-				table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "REPLICAS", "ADDING", "REMOVING", ">COPIED", ">SIZE")
-				for _, r := range all {
-					table.Row(r.Topic, r.Partition, ids(r.Replicas), ids(r.Adding), ids(r.Removing), knownSize(orUnknown(r.CopiedBytes)), knownSize(orUnknown(r.SizeBytes)))
-				}
-				return table.Write()
-			})
+			return s.writeMoves(ctx, all)
 		}),
 	}
 }
@@ -217,8 +230,9 @@ func (t *tool) newPartitionsCancel() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cancel [TOPIC...]",
 		Short: "Leave partitions where they were that are on their way",
-		Long: `Leave partitions where they were that are on their way to other brokers: those of some
-topics, or all. What has arrived already stays there.`,
+		Long: `Leave partitions where they were that are on their way to other brokers or log
+directories: those of some topics, or all. What has arrived already stays there. Their
+throttles are removed.`,
 		Example: `  moldau partitions cancel
   moldau partitions cancel orders -p 3`,
 		ValidArgsFunction: t.conn.CompleteTopics,
@@ -229,14 +243,19 @@ topics, or all. What has arrived already stays there.`,
 		if err != nil {
 			return err
 		}
-		all, err := s.readReassignments(ctx)
+		all, err := s.readMoves(ctx)
 		if err != nil {
 			return err
 		}
 		all = slices.DeleteFunc(all, func(r reassignment) bool { return !meant(r.Topic, r.Partition) })
+		var stuck failures
 		var req kadm.AlterPartitionAssignmentsReq
 		for _, r := range all {
-			req.CancelAssign(r.Topic, r.Partition)
+			if r.LogDir == nil {
+				req.CancelAssign(r.Topic, r.Partition)
+			} else {
+				stuck.add(s.alterLogDir(ctx, &r, r.LogDir.From), "%s-%d on broker %d", r.Topic, r.Partition, r.LogDir.Broker)
+			}
 		}
 		failed, err := s.reassign(ctx, req)
 		if err != nil {
@@ -244,9 +263,15 @@ topics, or all. What has arrived already stays there.`,
 		}
 		// It may have arrived in between.
 		failed = slices.DeleteFunc(failed, func(err error) bool { return errors.Is(err, kerr.NoReassignmentInProgress) })
+		failed = append(failed, stuck...)
+		failed.add(s.removeThrottles(ctx, all), "remove the throttles")
 		return s.finish(s.out.Write(all, func() error {
 			table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "STAYS-ON", "NOT-ON")
 			for _, r := range all {
+				if d := r.LogDir; d != nil {
+					table.Row(r.Topic, r.Partition, inLogDir(d.Broker, d.From), inLogDir(d.Broker, d.To))
+					continue
+				}
 				stays := slices.DeleteFunc(slices.Clone(r.Replicas), func(id int32) bool { return slices.Contains(r.Adding, id) })
 				table.Row(r.Topic, r.Partition, ids(stays), ids(r.Adding))
 			}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -23,13 +24,13 @@ func (t *tool) newPartitionsMove() *cobra.Command {
 		Short: "Move partitions to other brokers, or give them more or fewer replicas",
 		Long: `Move the replicas of topics, or of all, to other brokers, as few as possible and with the
 racks kept apart: away from some (--from), only to some (--to), or more or fewer of them
-(--replicas). A plan in the form of kafka-reassign-partitions says exactly which (--plan);
---dry-run -o json writes one.
+(--replicas). A plan in the form of kafka-reassign-partitions says exactly which (--plan),
+and by log_dirs on which disks; --dry-run -o json writes one.
 
 It shows what moves and asks, and waits until all has arrived. Interrupted, it leaves the
 cluster at work: 'moldau partitions cancel' stops that.`,
 		Example: `  moldau partitions move --from 3                    # empty broker 3
-  moldau partitions move orders --to 1,2,4
+  moldau partitions move orders --to 1,2,4 --throttle 50MB
   moldau partitions move orders --replicas 3
   moldau partitions move --from 3 --dry-run -o json >plan.json
   moldau partitions move --plan plan.json -y`,
@@ -85,20 +86,25 @@ func (m *partitionsMove) run(ctx context.Context, s *session, args []string) err
 	if err != nil {
 		return err
 	}
-	var changes []placement.Change
 	if m.file != "" {
-		changes, err = s.readPlan(m.file, c)
-	} else if err = errors.Join(checkBrokers(c, m.from, false), checkBrokers(c, m.to, true)); err == nil {
-		for i := range c.Brokers {
-			b := &c.Brokers[i]
-			b.Leaves = slices.Contains(m.from, b.ID) || len(m.to) > 0 && !slices.Contains(m.to, b.ID)
+		planned, err := s.readPlan(m.file, c)
+		if err != nil {
+			return err
 		}
-		changes, err = placement.Move(*c, m.replicas)
+		return m.carryOut(ctx, s, planned, details)
 	}
+	if err := errors.Join(checkBrokers(c, m.from, false), checkBrokers(c, m.to, true)); err != nil {
+		return err
+	}
+	for i := range c.Brokers {
+		b := &c.Brokers[i]
+		b.Leaves = slices.Contains(m.from, b.ID) || len(m.to) > 0 && !slices.Contains(m.to, b.ID)
+	}
+	changes, err := placement.Move(*c, m.replicas)
 	if err != nil {
 		return err
 	}
-	return m.carryOut(ctx, s, changes, details)
+	return m.carryOut(ctx, s, plannedPlaces(changes), details)
 }
 
 // reassignmentPlan is the JSON of kafka-reassign-partitions, which leaves out what it does not
@@ -113,15 +119,60 @@ type plannedPlace struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	Replicas  []int32 `json:"replicas"`
-	Previous  []int32 `json:"previousReplicas,omitempty"`
+	// LogDirs has one for each of Replicas, or none.
+	LogDirs  []string `json:"log_dirs,omitempty"`
+	Previous []int32  `json:"previousReplicas,omitempty"`
 	// CopyBytes is how much has to be copied for it.
 	CopyBytes *int64  `json:"copyBytes,omitempty"`
 	Status    string  `json:"status,omitempty"`
 	Error     *string `json:"error,omitempty"`
+
+	logDirMoves []reassignment
+}
+
+func plannedPlaces(changes []placement.Change) (planned []plannedPlace) {
+	for _, c := range changes {
+		planned = append(planned, plannedPlace{Topic: c.Topic, Partition: c.ID, Replicas: c.To, Previous: c.From})
+	}
+	return planned
+}
+
+func (p *plannedPlace) reassigns() bool { return !slices.Equal(p.Previous, p.Replicas) }
+
+func (p *plannedPlace) added() []int32 {
+	c := placement.Change{From: p.Previous, To: p.Replicas}
+	return c.Added()
+}
+
+// copies is how often the log is copied.
+func (p *plannedPlace) copies() int {
+	n := len(p.added())
+	for _, m := range p.logDirMoves {
+		if m.LogDir.From != "" && m.LogDir.From != m.LogDir.To {
+			n++
+		}
+	}
+	return n
+}
+
+// destination is the replicas, for people.
+func (p *plannedPlace) destination() string {
+	all := make([]string, len(p.Replicas))
+	for i, broker := range p.Replicas {
+		if all[i] = cmdline.Number(broker); len(p.LogDirs) > 0 && p.LogDirs[i] != anyLogDir {
+			all[i] = inLogDir(broker, p.LogDirs[i])
+		}
+	}
+	return strings.Join(all, ",")
+}
+
+func (p *plannedPlace) fail(err error, failed *failures) {
+	p.Status, p.Error = statusFailed, errorText(err)
+	failed.add(err, "move %s-%d", p.Topic, p.Partition)
 }
 
 // readPlan reads which replicas a person wants.
-func (s *session) readPlan(name string, c *placement.Cluster) ([]placement.Change, error) {
+func (s *session) readPlan(name string, c *placement.Cluster) ([]plannedPlace, error) {
 	in := s.env.In
 	if name != "-" {
 		file, err := os.Open(name)
@@ -135,7 +186,7 @@ func (s *session) readPlan(name string, c *placement.Cluster) ([]placement.Chang
 	if err := json.NewDecoder(io.LimitReader(in, maxPlanBytes)).Decode(&plan); err != nil {
 		return nil, cmdline.Usagef(`--plan %s: want JSON such as {"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}: %w`, name, err)
 	}
-	var changes []placement.Change
+	var planned []plannedPlace
 	for _, p := range plan.Partitions {
 		i := slices.IndexFunc(c.Partitions, func(there placement.Partition) bool { return there.Topic == p.Topic && there.ID == p.Partition })
 		if i < 0 {
@@ -144,11 +195,12 @@ func (s *session) readPlan(name string, c *placement.Cluster) ([]placement.Chang
 		if len(p.Replicas) == 0 {
 			return nil, cmdline.Usagef("--plan %s: %s-%d has no replicas", name, p.Topic, p.Partition)
 		}
-		if from := c.Partitions[i].Replicas; !slices.Equal(from, p.Replicas) {
-			changes = append(changes, placement.Change{Topic: p.Topic, ID: p.Partition, From: from, To: p.Replicas})
+		if len(p.LogDirs) > 0 && len(p.LogDirs) != len(p.Replicas) {
+			return nil, cmdline.Usagef(`--plan %s: %s-%d wants as many log_dirs as replicas; "any" leaves one to the broker`, name, p.Topic, p.Partition)
 		}
+		planned = append(planned, plannedPlace{Topic: p.Topic, Partition: p.Partition, Replicas: p.Replicas, LogDirs: p.LogDirs, Previous: c.Partitions[i].Replicas})
 	}
-	return changes, nil
+	return planned, nil
 }
 
 // maxPlanBytes is enough for a million partitions.
@@ -189,43 +241,45 @@ func (b *partitionsBalance) run(ctx context.Context, s *session, args []string) 
 	if err != nil {
 		return err
 	}
-	return b.carryOut(ctx, s, placement.Balance(*c), details)
+	return b.carryOut(ctx, s, plannedPlaces(placement.Balance(*c)), details)
 }
 
 // relocation shows a plan, asks, and has the cluster carry it out.
 type relocation struct {
 	confirm        *cmdline.Confirmation
 	dryRun, noWait bool
+	throttle       cmdline.Size
 }
 
 func (r *relocation) addPlanFlags(env *cmdline.Env, cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "show what would move, and move nothing")
 	cmd.Flags().BoolVar(&r.noWait, "no-wait", false, "do not wait until all has arrived")
+	cmd.Flags().Var(&r.throttle, "throttle", "bytes a second that each broker copies at most, such as 50MB")
 	r.confirm = cmdline.NewConfirmation(env, cmd)
 }
 
-func (r *relocation) carryOut(ctx context.Context, s *session, changes []placement.Change, details kadm.TopicDetails) error {
+func (r *relocation) carryOut(ctx context.Context, s *session, planned []plannedPlace, details kadm.TopicDetails) error {
 	plan := reassignmentPlan{Version: 1, Partitions: []plannedPlace{}}
-	sizes := map[place]int64{}
-	if len(changes) > 0 {
-		sizes = s.replicaSizes(ctx)
-	}
+	logs := s.readReplicaLogs(ctx)
 	copies, bytes := 0, int64(0)
-	for _, c := range changes {
-		p := plannedPlace{Topic: c.Topic, Partition: c.ID, Replicas: c.To, Previous: c.From, Status: "would move"}
-		size, known := sizes[place{c.Topic, c.ID, details[c.Topic].Partitions[c.ID].Leader}]
-		if known {
-			size *= int64(len(c.Added()))
-			p.CopyBytes = &size
-			bytes += size
+	for _, p := range planned {
+		if err := logs.check(&p); err != nil {
+			return err
 		}
-		copies += len(c.Added())
+		if p.Status, p.logDirMoves = "would move", logs.movesFor(&p); !p.reassigns() && len(p.logDirMoves) == 0 {
+			continue
+		}
+		if log, known := logs.current[place{p.Topic, p.Partition, details[p.Topic].Partitions[p.Partition].Leader}]; known {
+			p.CopyBytes = new(log.Size * int64(p.copies()))
+			bytes += *p.CopyBytes
+		}
+		copies += p.copies()
 		plan.Partitions = append(plan.Partitions, p)
 	}
-	if len(changes) == 0 || r.dryRun {
+	if len(plan.Partitions) == 0 || r.dryRun {
 		return s.writePlan(plan)
 	}
-	question := fmt.Sprintf("Move %s of %s (%s)?", cmdline.Count(copies, "replica"), cmdline.Count(len(changes), "partition"), cmdline.Bytes(bytes))
+	question := fmt.Sprintf("Move %s of %s (%s)?", cmdline.Count(copies, "replica"), cmdline.Count(len(plan.Partitions), "partition"), cmdline.Bytes(bytes))
 	if s.env.ErrIsTerminal() && !s.out.JSON() && s.env.InIsTerminal() { // Who is asked sees what about.
 		if err := s.writePlan(plan); err != nil {
 			return err
@@ -234,47 +288,90 @@ func (r *relocation) carryOut(ctx context.Context, s *session, changes []placeme
 	if err := r.confirm.Ask(ctx, "%s", question); err != nil {
 		return err
 	}
-	failed, err := r.move(ctx, s, changes, &plan)
+	failed, err := r.moveThrottled(ctx, s, &plan)
 	if err != nil {
 		return err
 	}
 	return s.finish(s.writePlan(plan), failed)
 }
 
-// move has the cluster move replicas and leaders, and waits for them.
-func (r *relocation) move(ctx context.Context, s *session, changes []placement.Change, plan *reassignmentPlan) (failures, error) {
-	var req kadm.AlterPartitionAssignmentsReq
-	for _, c := range changes {
-		req.Assign(c.Topic, c.ID, c.To)
+// moveThrottled is move under the throttle, which holds for what is on its way already, too.
+func (r *relocation) moveThrottled(ctx context.Context, s *session, plan *reassignmentPlan) (failures, error) {
+	if r.throttle == 0 {
+		return r.move(ctx, s, plan)
 	}
-	responses, err := s.admin.AlterPartitionAssignments(ctx, req)
+	moves, err := s.readMoves(ctx)
 	if err != nil {
 		return nil, err
 	}
+	for _, p := range plan.Partitions {
+		moves = append(moves, reassignment{Topic: p.Topic, Partition: p.Partition, Replicas: slices.Concat(p.Previous, p.added()), Adding: p.added()})
+		moves = append(moves, p.logDirMoves...)
+	}
 	var failed failures
-	moving := map[place]bool{}
+	if err = s.setThrottles(ctx, moves, r.throttle); err == nil {
+		failed, err = r.move(ctx, s, plan)
+	}
+	if err != nil || r.noWait {
+		s.env.Notef("moldau: the throttle stays: when all has arrived, remove it with 'moldau partitions throttle off'")
+		return failed, err
+	}
+	failed.add(s.removeThrottles(ctx, moves), "remove the throttles")
+	return failed, nil
+}
+
+// startMoves has the cluster begin, and gives the partitions with which it has.
+func (s *session) startMoves(ctx context.Context, plan *reassignmentPlan) (moving map[place]bool, failed failures, err error) {
+	var req kadm.AlterPartitionAssignmentsReq
+	for _, p := range plan.Partitions {
+		if p.reassigns() {
+			s.preferLogDirs(ctx, &p)
+			req.Assign(p.Topic, p.Partition, p.Replicas)
+		}
+	}
+	responses, err := s.admin.AlterPartitionAssignments(ctx, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	moving = map[place]bool{}
 	for i := range plan.Partitions {
 		p := &plan.Partitions[i]
 		if got := responses[p.Topic][p.Partition]; got.Err != nil {
-			err := cmdline.KafkaError(got.Err, got.ErrMessage)
-			p.Status, p.Error = statusFailed, errorText(err)
-			failed.add(err, "move %s-%d", p.Topic, p.Partition)
+			p.fail(cmdline.KafkaError(got.Err, got.ErrMessage), &failed)
 			continue
 		}
-		p.Status = "moving"
-		moving[place{topic: p.Topic, partition: p.Partition}] = true
+		p.Status, moving[place{topic: p.Topic, partition: p.Partition}] = "moving", true
+		if err := s.startLogDirMoves(ctx, p); err != nil {
+			p.fail(err, &failed)
+		}
 	}
-	if r.noWait {
-		return failed, nil
+	return moving, failed, nil
+}
+
+// move has the cluster move replicas and leaders, and waits for them.
+func (r *relocation) move(ctx context.Context, s *session, plan *reassignmentPlan) (failures, error) {
+	moving, failed, err := s.startMoves(ctx, plan)
+	if err != nil || r.noWait {
+		return failed, err
 	}
-	if err := s.awaitMoved(ctx, moving); err != nil {
+	read := s.readReassignments // Which is less to ask for.
+	if slices.ContainsFunc(plan.Partitions, func(p plannedPlace) bool { return len(p.logDirMoves) > 0 }) {
+		read = s.readMoves
+	}
+	if err := s.awaitMoved(ctx, moving, read); err != nil {
 		return nil, err
 	}
-	lead := kadm.TopicsSet{}
+	lead, logs := kadm.TopicsSet{}, s.readReplicaLogs(ctx)
 	for i := range plan.Partitions {
-		if p := &plan.Partitions[i]; p.Status != statusFailed {
-			p.Status = "moved"
-			lead.Add(p.Topic, p.Partition)
+		p := &plan.Partitions[i]
+		switch left := logs.movesFor(p); {
+		case p.Status == statusFailed:
+		case len(left) > 0:
+			p.fail(fmt.Errorf("it has not arrived in %s: the log of broker %d tells why", left[0].LogDir.To, left[0].LogDir.Broker), &failed)
+		default:
+			if p.Status = "moved"; p.reassigns() {
+				lead.Add(p.Topic, p.Partition)
+			}
 		}
 	}
 	if len(lead) == 0 {
@@ -289,11 +386,11 @@ func (r *relocation) move(ctx context.Context, s *session, changes []placement.C
 }
 
 // awaitMoved waits until none of these partitions is on its way any more.
-func (s *session) awaitMoved(ctx context.Context, moving map[place]bool) error {
+func (s *session) awaitMoved(ctx context.Context, moving map[place]bool, read func(context.Context) ([]reassignment, error)) error {
 	progress := s.env.NewProgress()
 	defer progress.Done()
 	for {
-		all, err := s.readReassignments(ctx)
+		all, err := read(ctx)
 		if err == nil {
 			all = slices.DeleteFunc(all, func(r reassignment) bool { return !moving[place{topic: r.Topic, partition: r.Partition}] })
 			if len(all) == 0 {
@@ -301,11 +398,12 @@ func (s *session) awaitMoved(ctx context.Context, moving map[place]bool) error {
 			}
 			if s.env.ErrIsTerminal() {
 				s.addSizes(ctx, all)
-				copied, size := int64(0), int64(0)
+				copied, size, left := int64(0), int64(0), map[place]bool{}
 				for _, r := range all {
+					left[place{topic: r.Topic, partition: r.Partition}] = true
 					copied, size = copied+max(0, orUnknown(r.CopiedBytes)), size+max(0, orUnknown(r.SizeBytes))
 				}
-				progress.Update("%d of %s moved, %s of %s still to copy", len(moving)-len(all), cmdline.Count(len(moving), "partition"), cmdline.Bytes(size-copied), cmdline.Bytes(size))
+				progress.Update("%d of %s moved, %s of %s still to copy", len(moving)-len(left), cmdline.Count(len(moving), "partition"), cmdline.Bytes(size-copied), cmdline.Bytes(size))
 			}
 			err = pause(ctx, 2*pollInterval)
 		}
@@ -321,7 +419,7 @@ func (s *session) writePlan(plan reassignmentPlan) error {
 	return s.out.Write(plan, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "FROM", "TO", ">COPY", "STATUS")
 		for _, p := range plan.Partitions {
-			table.Row(p.Topic, p.Partition, ids(p.Previous), ids(p.Replicas), knownSize(orUnknown(p.CopyBytes)), s.status(p.Status))
+			table.Row(p.Topic, p.Partition, ids(p.Previous), p.destination(), knownSize(orUnknown(p.CopyBytes)), s.status(p.Status))
 		}
 		return table.Write()
 	})

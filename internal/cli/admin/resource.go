@@ -277,9 +277,18 @@ func (c change) String() string {
 
 // alter changes the configurations of resources; what fails is told for each.
 func (s *session) alter(ctx context.Context, dryRun bool, changes []change, resources ...resource) (map[resource]error, error) {
+	each := make(map[resource][]change, len(resources))
+	for _, r := range resources {
+		each[r] = changes
+	}
+	return s.alterEach(ctx, dryRun, each)
+}
+
+// alterEach is alter with other changes for each resource.
+func (s *session) alterEach(ctx context.Context, dryRun bool, each map[resource][]change) (map[resource]error, error) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = dryRun
-	for _, r := range resources {
+	for r, changes := range each {
 		item := kmsg.NewIncrementalAlterConfigsRequestResource()
 		item.ResourceType, item.ResourceName = r.kind, r.name
 		for _, c := range changes {
@@ -298,7 +307,7 @@ func (s *session) alter(ctx context.Context, dryRun bool, changes []change, reso
 			r := resource{got.ResourceType, got.ResourceName}
 			if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
 				message := pointee(got.ErrorMessage)
-				failed[r] = hintKey(cmdline.KafkaError(err, message), message, r.kind, changed(changes))
+				failed[r] = hintKey(cmdline.KafkaError(err, message), message, r.kind, changed(each[r]))
 			}
 		}
 	}

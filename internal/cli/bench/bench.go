@@ -49,8 +49,8 @@ type session struct {
 	topic    bench.Topic
 	configs  []string
 	window   bench.Window
-	bytes    size
-	maxBytes size
+	bytes    cmdline.Size
+	maxBytes cmdline.Size
 
 	against     []string
 	rounds      int

@@ -21,7 +21,7 @@ first; one that holds records is read as it is.`,
 	}
 	s := newSession(env, cmd)
 	var o bench.ConsumeOptions
-	fetch, fill, recordSize, batchSize := size(1<<20), size(1<<30), size(1<<10), size(64<<10)
+	fetch, fill, recordSize, batchSize := cmdline.Size(1<<20), cmdline.Size(1<<30), cmdline.Size(1<<10), cmdline.Size(64<<10)
 	flags := cmd.Flags()
 	flags.IntVarP(&o.Consumers, "consumers", "c", 8, "consumers that fetch at the same time")
 	flags.Var(&fetch, "fetch-size", "`size` that is asked of a partition at most (max.partition.fetch.bytes)")

@@ -21,7 +21,7 @@ every record that had to wait for it.`,
 	s := newSession(env, cmd)
 	var o bench.EndToEndOptions
 	var acks string
-	recordSize, batchSize := size(1<<10), size(64<<10)
+	recordSize, batchSize := cmdline.Size(1<<10), cmdline.Size(64<<10)
 	flags := cmd.Flags()
 	flags.Float64Var(&o.Rate, "rate", 10_000, "`records` a second, over all producers")
 	flags.IntVar(&o.Producers, "producers", 1, "connections that produce, each sending at once what is due")

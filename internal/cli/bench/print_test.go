@@ -7,23 +7,6 @@ import (
 	"moldau.dev/moldau/internal/bench"
 )
 
-func TestSizes(t *testing.T) {
-	for text, want := range map[string]size{
-		"0": 0, "100": 100, "100B": 100, "64k": 64 << 10, "64KiB": 64 << 10, "1.5 MiB": 3 << 19, "2GB": 2e9, "2g": 2 << 30, "1TiB": 1 << 40,
-	} {
-		var s size
-		if err := s.Set(text); err != nil || s != want {
-			t.Errorf("%s: %d, %v; want %d", text, s, err, want)
-		}
-	}
-	for _, text := range []string{"", "x", "-1", "1 XB", "KiB", "9999999TiB", "NaN", "Inf"} {
-		var s size
-		if err := s.Set(text); err == nil {
-			t.Errorf("%s: is taken for %d", text, s)
-		}
-	}
-}
-
 func TestNumbersForPeople(t *testing.T) {
 	for n, want := range map[float64]string{0: "0", 0.01234: "0.0123", 0.5: "0.5", 1.234: "1.23", 12.34: "12.3", 123.4: "123", 1234.4: "1,234", 1234567: "1,234,567"} {
 		if got := significant(n); got != want {

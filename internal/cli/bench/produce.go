@@ -18,8 +18,8 @@ func seeds(brokers []string) kgo.Opt { return kgo.SeedBrokers(brokers...) }
 type produceFlags struct {
 	*session
 	options    bench.ProduceOptions
-	recordSize size
-	batchSize  size
+	recordSize cmdline.Size
+	batchSize  cmdline.Size
 	acks       string
 	codec      string
 }
@@ -65,7 +65,7 @@ send them that wait for each record or write seldom.`,
 }
 
 // common adds the flags of both kinds of loads, with their defaults.
-func (f *produceFlags) common(cmd *cobra.Command, connections, inFlight int, recordSize size) {
+func (f *produceFlags) common(cmd *cobra.Command, connections, inFlight int, recordSize cmdline.Size) {
 	f.recordSize = recordSize
 	flags := cmd.Flags()
 	flags.IntVarP(&f.options.Connections, "connections", "c", connections, "connections that send at the same time")

@@ -1,18 +1,16 @@
-package bench
+package cmdline
 
 import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// size is a flag's value in bytes, with a unit or without.
-type size int64
+// Size is a flag's value in bytes, with a unit or without.
+type Size int64
 
-// units of sizes: Kafka's own are powers of 1024, and those of disks are not.
-var units = []struct {
+// sizeUnits are of two kinds: Kafka's own are powers of 1024, and those of disks are not.
+var sizeUnits = []struct {
 	name  string
 	bytes int64
 }{
@@ -32,9 +30,9 @@ var units = []struct {
 }
 
 // Set takes the flag's value.
-func (s *size) Set(text string) error {
+func (s *Size) Set(text string) error {
 	number, factor := strings.ToLower(strings.ReplaceAll(text, " ", "")), int64(1)
-	for _, unit := range units {
+	for _, unit := range sizeUnits {
 		if stem, ok := strings.CutSuffix(number, unit.name); ok {
 			number, factor = stem, unit.bytes
 			break
@@ -45,16 +43,16 @@ func (s *size) Set(text string) error {
 	if err != nil || !(n >= 0 && n*float64(factor) <= most) { // NaN is neither.
 		return fmt.Errorf("want a size such as 100, 64KiB or 2GB")
 	}
-	*s = size(n * float64(factor))
+	*s = Size(n * float64(factor))
 	return nil
 }
 
-func (s *size) String() string {
+func (s *Size) String() string {
 	if *s == 0 {
 		return ""
 	}
-	return strings.ReplaceAll(strings.Replace(cmdline.Bytes(int64(*s)), ".0 ", " ", 1), " ", "")
+	return strings.ReplaceAll(strings.Replace(Bytes(int64(*s)), ".0 ", " ", 1), " ", "")
 }
 
 // Type names the value in the help.
-func (s *size) Type() string { return "size" }
+func (s *Size) Type() string { return "size" }
