@@ -289,3 +289,21 @@ func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
 	}
 	mustClose(t, m)
 }
+
+// A roll that fails leaves an empty file, whose offsets the segment before goes on with. That is no
+// sign of lost writes, and the segments after it stay.
+func TestRecordsAfterAFailedRollSurviveACrash(t *testing.T) {
+	mem := memfs.New()
+	fs := faultfs.New(mem)
+	m := mustOpen(t, testOptions(fs, crashConfig(), "/data"))
+	defer mustClose(t, m)
+	l := mustCreate(t, m, testPartition)
+	injected := fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Close}, Path: "*[1-9].log", Times: 1, Err: errNoSpace})
+	for range 8 {
+		mustAppend(t, l, newBatch(2, 50, 1000))
+	}
+	must(t, l.Flush(t.Context(), 16))
+	if err := verify(mem.CrashClone(memfs.CrashOptions{}), 16); err != nil || injected.Hits() == 0 {
+		t.Errorf("after %d failed rolls: %v", injected.Hits(), err)
+	}
+}

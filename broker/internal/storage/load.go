@@ -399,6 +399,9 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 		if err != nil {
 			return 0, err
 		}
+		if list, err = l.removeFailedRolls(i); err != nil {
+			return 0, err
+		}
 		found, err := l.judgeSegment(i, rest)
 		if err != nil {
 			return 0, err
@@ -412,6 +415,20 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 		}
 	}
 	return l.active().NextOffset(), nil
+}
+
+// removeFailedRolls removes the empty segments whose offsets the i-th has gone on with, and gives
+// those that are left. They are no sign of lost writes.
+func (l *loader) removeFailedRolls(i int) ([]*segment.Segment, error) {
+	list := l.list()
+	for i+1 < len(list) && list[i+1].Size() == 0 && list[i+1].BaseOffset() < list[i].NextOffset() {
+		if err := list[i+1].Remove(); err != nil {
+			return nil, err
+		}
+		list = slices.Delete(list, i+1, i+2)
+	}
+	l.segments.Store(&list)
+	return list, nil
 }
 
 // recoverSegment recovers the records of one segment that are not below from.
