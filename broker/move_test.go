@@ -27,7 +27,7 @@ var moved = kafka.TopicPartition{Topic: "moved"}
 func withThreeDisks(t *testing.T) (*testNode, *faultfs.FS) {
 	t.Helper()
 	disks := faultfs.New(memfs.New())
-	n := prepareNodeOn(t, disks, "log.dirs=/a,/b,/c", "alter.log.dirs.replication.quota.window.size.seconds=3600")
+	n := prepareNodeOn(t, disks, "log.dirs=/a,/b,/c", "alter.log.dirs.replication.quota.window.size.seconds=3600", "num.replica.alter.log.dirs.threads=1")
 	n.start()
 	n.alterLogDir("/b", kerr.UnknownTopicOrPartition)
 	n.createTopic(moved.Topic, 1, map[string]*string{"internal.segment.bytes": new("2000")})

@@ -50,7 +50,7 @@ func alterReplicaLogDirs(c *client) {
 	throttle("1")
 	alter("a topic that is still to come", to("3", "moved", 0, 1))
 	id := c.create("moved", 2)
-	large := newBatch(keyed("k", strings.Repeat("v", 700_000))).bytes()
+	large := seal(newBatch(value(strings.Repeat("v", 700_000))))
 	c.appendBatches("moved", id, 0, large, large, large)
 	c.ask("it has come there", describe(0))
 
@@ -94,6 +94,10 @@ func TestReassignPartitionsCommandOnMoldau(t *testing.T) {
 		if _, err := admin.AlterBrokerReplicaLogDirs(t.Context(), id+1, kadm.AlterReplicaLogDirsReq{"/a": {"t": {0: {}}}}); err != nil {
 			t.Fatal(err)
 		}
+	}
+	// The tool does not wait until the broker knows of its throttle, and memory is copied fast.
+	if _, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: new("1")}}); err != nil {
+		t.Fatal(err)
 	}
 	if _, err := admin.CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {
 		t.Fatal(err)

@@ -56,6 +56,9 @@ func TestTheTableKeepsOutWhoHasNoRight(t *testing.T) {
 			if api.Key.Int16() != protocol.RaftMessagesKey {
 				req = kmsg.RequestForKey(api.Key.Int16())
 			}
+			if alter, ok := req.(*kmsg.AlterReplicaLogDirsRequest); ok { // It is refused partition by partition.
+				alter.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Partitions: []int32{0}}}}}
+			}
 			req.SetVersion(api.Max)
 			server := NewServer(kind, table, ServerOptions{Node: request.Node{Authorizer: authorizer}})
 			body, err := exchange(t, server, kmsg.NewRequestFormatter().AppendRequest(nil, req, 7))
@@ -66,7 +69,11 @@ func TestTheTableKeepsOutWhoHasNoRight(t *testing.T) {
 			if err == nil {
 				err = resp.ReadFrom(body)
 			}
-			code := int16(reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").Int())
+			refused := reflect.ValueOf(resp).Elem()
+			if alter, ok := resp.(*kmsg.AlterReplicaLogDirsResponse); ok {
+				refused = reflect.ValueOf(alter.Topics[0].Partitions[0])
+			}
+			code := int16(refused.FieldByName("ErrorCode").Int())
 			if err != nil || code != protocol.Code(want) || len(authorizer.asked) != 1 || authorizer.asked[0] != api.Access {
 				t.Errorf("%s with the right to %v: %+v, %v, want %v; asked for %v", protocol.KeyName(api.Key.Int16()), right, resp, err, want, authorizer.asked)
 			}

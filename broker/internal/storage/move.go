@@ -62,6 +62,9 @@ func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 	if current.dir == d {
 		return nil, nil
 	}
+	if err := current.ioError("move", current.syncNames()); err != nil { // A start must not find the copy alone.
+		return nil, err
+	}
 	f, err := m.createFuture(d, current)
 	if err != nil {
 		return nil, err
