@@ -58,8 +58,8 @@ $(JARS): test/apachekafka/pom.xml test/apachekafka/tools/pom.xml
 exchange: $(if $(KAFKA_LIBS),,$(JARS)) ## data folders between Apache Kafka and Moldau (needs Java 17 and Maven)
 	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/exchange
 
-mixed: $(if $(KAFKA_LIBS),,$(JARS)) ## Moldau's brokers under Apache Kafka's controllers (needs Java 17 and Maven)
-	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/mixed
+mixed: $(if $(KAFKA_LIBS),,$(JARS)) ## clusters with Apache Kafka, moved over and back under load (needs Java 17 and Maven)
+	$(WITHJARS) $(GO) test -count 1 -timeout 40m ./test/mixed
 
 compat: $(if $(KAFKA_LIBS),,$(JARS)) ## answers compared with Apache Kafka's, into docs/compat/answers.md (needs the same)
 	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/compat -answers $(CURDIR)/docs/compat/answers.md

@@ -22,7 +22,7 @@ var complaints = regexp.MustCompile(`Exception|invalid bytes at the end|Mismatch
 // filesPerRun bounds the command line, and what one run of the tool prints.
 const filesPerRun = 500
 
-// Dump lets DumpLogSegments read every file of a data folder in every way that
+// Dump lets DumpLogSegments read every file of a data folder, or of its metadata log, in every way that
 // applies to it. The node must be stopped. It returns how many files it read, and
 // what the tool complains of; topics that are compacted may have gaps.
 func (i *Install) Dump(ctx context.Context, dir string, compacted ...string) (files int, complaints []string, err error) {
@@ -30,7 +30,7 @@ func (i *Install) Dump(ctx context.Context, dir string, compacted ...string) (fi
 	if err != nil {
 		return 0, nil, fmt.Errorf("list the data folder: %w", err)
 	}
-	if len(data) == 0 || len(metadata) == 0 {
+	if len(metadata) == 0 || len(data) == 0 && filepath.Dir(metadata[0]) != dir {
 		return 0, nil, fmt.Errorf("%s holds no data", dir)
 	}
 	for _, pass := range []struct {

@@ -27,6 +27,7 @@ const (
 	ConsumerGroupCommand = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 	QuorumCommand        = "org.apache.kafka.tools.MetadataQuorumCommand"
 	ReassignCommand      = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
+	MetadataShell        = "org.apache.kafka.shell.MetadataShell"
 	StorageTool          = "kafka.tools.StorageTool"
 	brokerClass          = "kafka.Kafka"
 	toolsPackage         = "org.apache.kafka.tools."

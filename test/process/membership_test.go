@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/moldau"
@@ -138,8 +137,8 @@ func TestLifeOfFiveControllers(t *testing.T) {
 	}
 	broker, awayDir := o.start(t.TempDir(), common), t.TempDir()
 	away := o.start(awayDir, common+" -o node.id=9")
-	o.setFeature(broker, "eligible.leader.replicas.version", 0, 2) // It takes the registration of all five.
-	o.setFeature(away, "eligible.leader.replicas.version", 1, 1)
+	o.setFeature(broker, "eligible.leader.replicas.version", 0, moldau.SafeDowngrade) // It takes the registration of all five.
+	o.setFeature(away, "eligible.leader.replicas.version", 1, moldau.Upgrade)
 	o.until(broker, "cluster unregister 9", "stop it first")
 
 	o.must(away.Stop(o.ctx))
@@ -183,7 +182,7 @@ func TestLifeOfFiveControllers(t *testing.T) {
 	o.until(broker, "quorum remove 1 --yes", "no voter") // The second time.
 	o.until(broker, "cluster unregister --controller 1", "CONTROLLER_ID_NOT_REGISTERED")
 	controllers[1].Kill() // The two that were away are needed for a majority now.
-	o.setFeature(away, "group.version", 0, 2)
+	o.setFeature(away, "group.version", 0, moldau.SafeDowngrade)
 	o.until(away, "topics list", fmt.Sprint("t", topics))
 }
 
@@ -191,26 +190,5 @@ func TestLifeOfFiveControllers(t *testing.T) {
 func (o *operator) setFeature(at *moldau.Process, name string, level int16, upgradeType int8) {
 	o.t.Helper()
 	broker := o.client(at).SeedBrokers()[0]
-	o.eventually(func() error {
-		req := kmsg.NewPtrUpdateFeaturesRequest()
-		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: name, MaxVersionLevel: level, UpgradeType: upgradeType}}
-		resp, err := req.RequestWith(o.ctx, broker)
-		if err != nil {
-			return err
-		}
-		versions, err := (&kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1", NodeID: -1}).RequestWith(o.ctx, broker)
-		if err != nil {
-			return err
-		}
-		told := int16(0)
-		for _, f := range versions.FinalizedFeatures {
-			if f.Name == name {
-				told = f.MaxVersionLevel
-			}
-		}
-		if told != level || resp.ErrorCode != 0 || versions.ErrorCode != 0 {
-			return fmt.Errorf("%s is %d, not %d; error codes %d and %d", name, told, level, resp.ErrorCode, versions.ErrorCode)
-		}
-		return nil
-	})
+	o.eventually(func() error { return moldau.SetFeature(o.ctx, broker, name, level, upgradeType) })
 }

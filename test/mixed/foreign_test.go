@@ -1,0 +1,99 @@
+package mixed
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/test/moldau"
+)
+
+// What a cluster uses that Moldau does not have is told before and while it moves, and ACLs keep a
+// broker out.
+func TestWhatDoesNotMoveIsTold(t *testing.T) {
+	c := newCluster(t, static, map[string]string{
+		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true",
+	}, "broker,controller")
+	theirs := c.nodes[0]
+	c.begin(theirs)
+	useWhatMoldauLacks(c)
+	c.eventually(func() error {
+		out, err := c.command(theirs, "cluster", "check-migration")
+		for _, want := range []string{"payer", "modern", "secret", "alice", "client-id=greedy", "table"} {
+			if err == nil || !strings.Contains(out, want) {
+				return fmt.Errorf("%s is not told of:\n%s", want, out)
+			}
+		}
+		return nil
+	})
+
+	join := func(args ...string) (*moldau.Process, error) {
+		cmd := exec.CommandContext(c.ctx, binary, append([]string{"start", "-o", "controller.quorum.bootstrap.servers=" + theirs.controller, "-o", "listeners=PLAINTEXT://127.0.0.1:0", "-o", "moldau.http.listener="}, args...)...)
+		cmd.Dir = t.TempDir()
+		p, err := moldau.Run(cmd, nil)
+		check(t, err, "start moldau")
+		t.Cleanup(p.Kill)
+		return p, p.Await(c.ctx)
+	}
+	if _, err := join(); err == nil || !strings.Contains(err.Error(), "the cluster has ACLs") {
+		t.Fatalf("a broker that would let everybody in: %v", err)
+	}
+	p, err := join("-o", "authorizer.class.name=")
+	check(t, err, "join")
+	for _, want := range []string{"ACLs are not", "SCRAM", "client quotas", "transactions can", "cleanup.policy=compact"} {
+		if !strings.Contains(p.Output(), want) {
+			t.Errorf("the log does not say %q:\n%s", want, p.Output())
+		}
+	}
+
+	// Apache Kafka's controller judges what is forwarded by the client's principal and address.
+	cl, err := kgo.NewClient(kgo.SeedBrokers(p.Addr()))
+	check(t, err, "client")
+	defer cl.Close()
+	for topic, want := range map[string]error{"secret": kerr.TopicAuthorizationFailed, "table": nil} {
+		req := kmsg.NewPtrCreatePartitionsRequest()
+		req.TimeoutMillis, req.Topics = 60_000, []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: 2}}
+		resp, err := req.RequestWith(c.ctx, cl.SeedBrokers()[0])
+		check(t, err, "widen "+topic)
+		if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); !errors.Is(err, want) {
+			t.Errorf("widen %s: %v, want %v", topic, err, want)
+		}
+	}
+}
+
+func useWhatMoldauLacks(c *cluster) {
+	cl := c.client(kgo.TransactionalID("payer"))
+	admin := kadm.NewClient(cl)
+	_, err := admin.CreateTopic(c.ctx, 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "table")
+	check(c.t, err, "create a compacted topic")
+	_, err = admin.CreateACLs(c.ctx, kadm.NewACLs().Topics("secret").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll).
+		Allow("User:*").AllowHosts("*").Deny("User:ANONYMOUS").DenyHosts("127.0.0.1"))
+	check(c.t, err, "create ACLs")
+	_, err = admin.AlterUserSCRAMs(c.ctx, nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "none"}})
+	check(c.t, err, "create a user")
+	_, err = admin.AlterClientQuotas(c.ctx, []kadm.AlterClientQuotaEntry{{
+		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("greedy")}}, Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1000}},
+	}})
+	check(c.t, err, "set a quota")
+	c.eventually(func() error {
+		_, _, err := cl.ProducerID(c.ctx)
+		return err
+	})
+	c.eventually(func() error {
+		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		req.Group, req.MemberID, req.RebalanceTimeoutMillis = "modern", "member", 60_000
+		req.SubscribedTopicNames, req.Topics = []string{"table"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		resp, err := req.RequestWith(c.ctx, cl)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	})
+}

@@ -1,0 +1,38 @@
+package moldau
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Upgrade types of UpdateFeatures.
+const (
+	Upgrade       int8 = 1
+	SafeDowngrade int8 = 2
+)
+
+// SetFeature changes a level through a broker. It is to be repeated until that tells its clients of it.
+func SetFeature(ctx context.Context, broker kmsg.Requestor, name string, level int16, upgradeType int8) error {
+	req := kmsg.NewPtrUpdateFeaturesRequest()
+	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: name, MaxVersionLevel: level, UpgradeType: upgradeType}}
+	resp, err := req.RequestWith(ctx, broker)
+	if err != nil {
+		return err
+	}
+	versions, err := (&kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1", NodeID: -1}).RequestWith(ctx, broker)
+	if err != nil {
+		return err
+	}
+	told := int16(0)
+	for _, f := range versions.FinalizedFeatures {
+		if f.Name == name {
+			told = f.MaxVersionLevel
+		}
+	}
+	if told != level || resp.ErrorCode != 0 || versions.ErrorCode != 0 {
+		return fmt.Errorf("%s is %d, not %d; error codes %d and %d", name, told, level, resp.ErrorCode, versions.ErrorCode)
+	}
+	return nil
+}
