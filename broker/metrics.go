@@ -25,3 +25,10 @@ func (n *Node) beginStop() {
 	n.health.served.Store(false)
 	n.metrics.SetState(metrics.PendingControlledShutdown)
 }
+
+// Parts gives what the metrics of the node are read from. Its type is internal: it is for
+// the simulation, which looks at them more closely.
+func (n *Node) Parts() (parts metrics.Sources) {
+	n.metrics.Attach(func(s *metrics.Sources) { parts = *s })
+	return parts
+}

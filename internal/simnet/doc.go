@@ -7,7 +7,7 @@
 // sent and then io.EOF, unless bytes were left unread, and that, as well as Reset,
 // gives the peer ECONNRESET. Bytes may take time (SetLatency), and hosts may be cut
 // off from each other (Cut, Heal): what is sent meanwhile waits, as it does where
-// TCP sends it again, and nobody is told.
+// TCP sends it again, and nobody is told. SetLink does either to one direction.
 //
 // What always holds: bytes arrive in order, once, or not at all; no buffer grows
 // beyond its bound, a full one blocks the writer; the package has no goroutine; who

@@ -27,10 +27,12 @@ type Network struct {
 	listeners map[endpoint]*Listener
 	conns     map[*Conn]struct{} // One of the two ends of each connection: the dialer's.
 	latency   time.Duration
-	cut       map[[2]*Host]struct{}
-	// healed is closed, and replaced, when hosts that were cut off are reachable again.
-	healed chan struct{}
+	links     map[way]Link
+	// changed is closed, and replaced, when a link changes.
+	changed chan struct{}
 }
+
+type way struct{ from, to *Host }
 
 // endpoint is a port of a host.
 type endpoint struct {
@@ -42,7 +44,7 @@ type endpoint struct {
 func New() *Network {
 	return &Network{
 		hosts: map[string]*Host{}, byIP: map[netip.Addr]*Host{}, listeners: map[endpoint]*Listener{},
-		conns: map[*Conn]struct{}{}, cut: map[[2]*Host]struct{}{}, healed: make(chan struct{}),
+		conns: map[*Conn]struct{}{}, links: map[way]Link{}, changed: make(chan struct{}),
 	}
 }
 
@@ -52,45 +54,54 @@ func (n *Network) SetLatency(latency time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.latency = latency
-	for c := range n.conns {
-		c.in.setLatency(latency)
-		c.out.setLatency(latency)
-	}
+	n.changedLocked()
+}
+
+// Link is what is wrong with the way from one host to another; the zero value is nothing.
+type Link struct {
+	// Cut lets nothing arrive. What was sent meanwhile does when that is over.
+	Cut bool
+	// Delay is added to the latency of the network.
+	Delay time.Duration
+}
+
+// SetLink changes the way from one host to another, and leaves the way back as it is.
+// Opening a connection needs both.
+func (n *Network) SetLink(from, to *Host, l Link) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.links[way{from, to}] = l
+	n.changedLocked()
 }
 
 // Cut lets nothing pass between two hosts, in both directions, until Heal.
-func (n *Network) Cut(a, b *Host) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.cut[pair(a, b)] = struct{}{}
-	n.holdLocked(a, b, true)
-}
+func (n *Network) Cut(a, b *Host) { n.setLinks(a, b, Link{Cut: true}) }
 
 // Heal undoes Cut. What was sent meanwhile arrives now.
-func (n *Network) Heal(a, b *Host) {
+func (n *Network) Heal(a, b *Host) { n.setLinks(a, b, Link{}) }
+
+func (n *Network) setLinks(a, b *Host, l Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.cut, pair(a, b))
-	n.holdLocked(a, b, false)
-	close(n.healed)
-	n.healed = make(chan struct{})
+	n.links[way{a, b}], n.links[way{b, a}] = l, l
+	n.changedLocked()
 }
 
-func (n *Network) holdLocked(a, b *Host, held bool) {
+// linkLocked gives a link with the latency of the network in its delay.
+func (n *Network) linkLocked(from, to *Host) Link {
+	l := n.links[way{from, to}]
+	l.Delay += n.latency
+	return l
+}
+
+// changedLocked tells connections, and those who dial, how the links are now.
+func (n *Network) changedLocked() {
 	for c := range n.conns {
-		if pair(c.near, c.far) == pair(a, b) {
-			c.in.hold(held)
-			c.out.hold(held)
-		}
+		c.out.setLink(n.linkLocked(c.near, c.far))
+		c.in.setLink(n.linkLocked(c.far, c.near))
 	}
-}
-
-// pair is the same for (a, b) and (b, a).
-func pair(a, b *Host) [2]*Host {
-	if b.ip.Less(a.ip) {
-		a, b = b, a
-	}
-	return [2]*Host{a, b}
+	close(n.changed)
+	n.changed = make(chan struct{})
 }
 
 // Host gives the host of that name, and adds it to the network if it is new.
@@ -120,6 +131,21 @@ func (h *Host) Name() string { return h.name }
 
 // IP is the host's address.
 func (h *Host) IP() netip.Addr { return h.ip }
+
+// Conns gives this host's ends of connections, as far as they are open, in no order.
+func (h *Host) Conns() []*Conn {
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	var open []*Conn
+	for dialed := range h.network.conns {
+		for _, c := range []*Conn{dialed, dialed.peer} {
+			if c.near == h && !c.closed.Load() {
+				open = append(open, c)
+			}
+		}
+	}
+	return open
+}
 
 // Listen listens on a port of the host; port 0 lets the network choose one. The
 // host in address is empty, or one of this host's own names or addresses. network
@@ -188,10 +214,10 @@ func (h *Host) DialContext(ctx context.Context, network, address string) (net.Co
 func (n *Network) awaitPath(ctx context.Context, a, b *Host) error {
 	for {
 		n.mu.Lock()
-		_, cut := n.cut[pair(a, b)]
-		healed, roundTrip := n.healed, 2*n.latency
+		there, back, changed := n.linkLocked(a, b), n.linkLocked(b, a), n.changed
 		n.mu.Unlock()
-		if !cut {
+		if !there.Cut && !back.Cut {
+			roundTrip := there.Delay + back.Delay
 			if roundTrip == 0 {
 				return ctx.Err()
 			}
@@ -205,7 +231,7 @@ func (n *Network) awaitPath(ctx context.Context, a, b *Host) error {
 			}
 		}
 		select {
-		case <-healed:
+		case <-changed:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -225,8 +251,7 @@ func (h *Host) connect(to endpoint, ip netip.Addr) (*Conn, *Listener, error) {
 	if ip.IsLoopback() {
 		own = ip
 	}
-	_, held := n.cut[pair(h, to.host)]
-	there, back := newStream(n.latency, held), newStream(n.latency, held)
+	there, back := newStream(n.linkLocked(h, to.host)), newStream(n.linkLocked(to.host, h))
 	near, far := tcpAddr(own, h.nearPortLocked()), tcpAddr(ip, to.port)
 	dialed := &Conn{network: n, near: h, far: to.host, local: near, remote: far, in: back, out: there}
 	accepted := &Conn{network: n, near: to.host, far: h, local: far, remote: near, in: there, out: back}

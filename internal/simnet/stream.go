@@ -43,24 +43,20 @@ type piece struct {
 	at    time.Time // When it arrives.
 }
 
-func newStream(latency time.Duration, held bool) *stream {
-	s := &stream{latency: latency, held: held}
+func newStream(l Link) *stream {
+	s := &stream{latency: l.Delay, held: l.Cut}
 	s.cond.L = &s.mu
 	return s
 }
 
-func (s *stream) setLatency(latency time.Duration) {
+// setLink lets nothing arrive over a link that is cut, and all that waited when it is no more.
+func (s *stream) setLink(l Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.latency = latency
-}
-
-// hold lets nothing arrive, or lets all that waited arrive at once.
-func (s *stream) hold(held bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.held = held
-	s.cond.Broadcast()
+	if s.held != l.Cut {
+		s.cond.Broadcast()
+	}
+	s.latency, s.held = l.Delay, l.Cut
 }
 
 // recv is Read: it waits for the first bytes, the end, or the deadline.

@@ -1,0 +1,171 @@
+package nodes
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/simnet"
+	"moldau.dev/moldau/test/history"
+)
+
+// cluster is machines, clients and the network between them. It is safe for concurrent use.
+type cluster struct {
+	layout
+	t *testing.T
+	// ctx ends with the first violation.
+	ctx    context.Context
+	end    context.CancelFunc
+	logger *slog.Logger
+
+	network                        *network
+	machines, brokers, controllers []*machine
+	// clientHosts are two, so that there can be clients on both sides of a cut.
+	clientHosts []*simnet.Host
+	operator    *kgo.Client
+	admin       *kadm.Client
+	ledger      *history.Ledger
+	// clockError is what producers add to the time.
+	clockError atomic.Int64
+	// successes has, for the name of each client, when it last got something done.
+	successes sync.Map
+	running   sync.WaitGroup
+}
+
+// newCluster formats machines and starts none. It must be called in a bubble.
+func newCluster(t *testing.T, l layout) *cluster {
+	t.Helper()
+	var log bytes.Buffer
+	c := &cluster{layout: l, t: t, logger: slog.New(slog.NewTextHandler(&log, nil)), network: newNetwork(l.latency), ledger: history.NewLedger()}
+	c.ctx, c.end = context.WithCancel(t.Context())
+	t.Cleanup(func() {
+		c.running.Wait()
+		time.Sleep(time.Minute) // Clients that are closed may still sleep.
+		if t.Failed() {
+			t.Logf("%+v\n%s", l, &log)
+		}
+	})
+	var format broker.FormatOptions
+	for i, role := range l.roles {
+		m := &machine{cluster: c, id: kafka.NodeID(i + 1), host: c.network.add(fmt.Sprint("node", i+1)), isBroker: role != 'c', isController: role != 'b'}
+		c.machines = append(c.machines, m)
+		if m.isBroker {
+			c.brokers = append(c.brokers, m)
+		}
+		if m.isController {
+			c.controllers = append(c.controllers, m)
+			format.InitialControllers = append(format.InitialControllers, fmt.Sprint(m.voter(), ":", kafka.NewUUID()))
+		}
+	}
+	for _, m := range c.machines {
+		m.insertDisk(format)
+	}
+	c.clientHosts = []*simnet.Host{c.network.add("client1"), c.network.add("client2")}
+	out, _ := c.network.border(c.clientHosts...)
+	c.network.delay(10*time.Millisecond, out...) // Else a client that asks again without a pause would stop the time.
+	c.operator = c.client(0)
+	c.admin = kadm.NewClient(c.operator)
+	c.running.Go(c.watch)
+	return c
+}
+
+func startCluster(t *testing.T, l layout) *cluster {
+	t.Helper()
+	c := newCluster(t, l)
+	c.boot(c.machines...)
+	c.await(recovered...)
+	return c
+}
+
+func (c *cluster) boot(machines ...*machine) {
+	for _, m := range machines {
+		c.running.Go(func() { m.supervise(c.ctx) })
+	}
+}
+
+// client gives one that lives as long as the cluster, on one of clientHosts.
+func (c *cluster) client(host int, opts ...kgo.Opt) *kgo.Client {
+	var addresses []string
+	for _, m := range c.brokers {
+		addresses = append(addresses, fmt.Sprintf("%v:9092", m))
+	}
+	cl, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.WithContext(c.ctx), kgo.SeedBrokers(addresses...), kgo.Dialer(c.clientHosts[host].DialContext), kgo.AlwaysRetryEOF(), kgo.DisableClientMetrics(),
+		kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }), kgo.FetchMaxWait(time.Second),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProduceRequestTimeout(3 * time.Second), kgo.UnknownTopicRetries(-1),
+	}, opts...)...)
+	if err != nil {
+		panic(err) // The options are wrong.
+	}
+	c.running.Go(func() {
+		<-c.ctx.Done()
+		cl.Close()
+	})
+	return cl
+}
+
+// note writes between the lines of the nodes' logs.
+func (c *cluster) note(format string, args ...any) {
+	c.logger.Info("SIMULATION", "event", fmt.Sprintf(format, args...))
+}
+
+// check ends the history if there is an error.
+func (c *cluster) check(err error) {
+	if err != nil && c.ctx.Err() == nil {
+		c.note("violation")
+		c.t.Errorf("violation: %v", err)
+		c.end()
+	}
+}
+
+// must is check for the test's own goroutine, which does not go on after a violation.
+func (c *cluster) must(err error) {
+	if c.check(err); c.ctx.Err() != nil {
+		c.t.FailNow()
+	}
+}
+
+// image gives the newest metadata that a serving node has.
+func (c *cluster) image() *metadata.Image {
+	newest := metadata.EmptyImage()
+	for _, m := range c.machines {
+		if parts, serves := m.parts(); serves && parts.Metadata.Image().Offset() > newest.Offset() {
+			newest = parts.Metadata.Image()
+		}
+	}
+	return newest
+}
+
+// leader gives who leads a partition, be it that of the metadata; nil if nobody does.
+func (c *cluster) leader(topic string, partition int32) *machine {
+	if p := c.image().Partition(kafka.TopicPartition{Topic: topic, Partition: partition}); p != nil && p.Leader != kafka.NoNode {
+		return c.machines[p.Leader-1]
+	}
+	for _, m := range c.controllers {
+		if parts, serves := m.parts(); serves && topic == kafka.ClusterMetadataTopic && parts.Quorum.IsActive() {
+			return m
+		}
+	}
+	return nil
+}
+
+// pause waits, and tells whether ctx still lives.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,128 @@
+package nodes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/test/history"
+)
+
+// committedOffsets has groups commit for one partition and then ask the same coordinator for all: one that has just
+// committed is not deposed, and has to know all that those before it have acknowledged.
+func committedOffsets(l *load) func() error {
+	commits := history.NewCommits()
+	for host := range l.clientHosts {
+		name, cl := fmt.Sprint("committer", host), l.client(host)
+		group, offset := name, int64(0)
+		l.repeat(name, time.Second, func(ctx context.Context, d sim.Dice) {
+			id, err := findCoordinator(ctx, cl, group)
+			if err != nil {
+				return
+			}
+			offset++
+			g, coordinator := groupPartition(group, int32(offset%partitions)), cl.Broker(int(id))
+			commits.Attempt(g, offset)
+			err = l.commit(ctx, coordinator, g, offset, "", -1)
+			if err != nil {
+				if _, answered := errors.AsType[*kerr.Error](err); !answered { // It may yet arrive, and undo later ones.
+					group = fmt.Sprint(name, "-", d.Uint32())
+				}
+				return
+			}
+			commits.Acked(g, offset)
+			if l.checkOffsets(ctx, coordinator, commits, group) == nil {
+				l.succeeded(name)
+			}
+		})
+	}
+	return func() (err error) {
+		for g := range commits.Snapshot() {
+			err = errors.Join(err, l.checkOffsets(l.ctx, l.operator, commits, g.Group))
+		}
+		return err
+	}
+}
+
+// groupMembers share the partitions of a topic, and together miss no record.
+func groupMembers(l *load) func() error {
+	const group = "members"
+	deliveries := history.NewDeliveries()
+	for host := range l.clientHosts {
+		name := fmt.Sprint("member", host)
+		cl := l.client(host, kgo.ConsumerGroup(group), kgo.ConsumeTopics(keptTopic), kgo.DisableAutoCommit(), kgo.Balancers(kgo.RangeBalancer()),
+			kgo.SessionTimeout(6*time.Second), kgo.RebalanceTimeout(6*time.Second), kgo.HeartbeatInterval(time.Second))
+		var last *kgo.Record
+		l.consume(name, cl, func(r *kgo.Record) error {
+			last = r
+			return deliveries.Delivered(groupPartition(group, r.Partition), r.Offset, 0)
+		}, func(ctx context.Context) { // The client's own commits wait for a mutex while it joins.
+			member, generation := cl.GroupMetadata()
+			if l.commit(ctx, cl, groupPartition(group, last.Partition), last.Offset+1, member, generation) == nil {
+				l.succeeded(name)
+			}
+		})
+	}
+	return func() error { return nil }
+}
+
+func groupPartition(group string, partition int32) history.GroupPartition {
+	return history.GroupPartition{Group: group, Partition: history.Partition{Topic: keptTopic, Partition: partition}}
+}
+
+func findCoordinator(ctx context.Context, to kmsg.Requestor, group string) (int32, error) {
+	req := kmsg.NewPtrFindCoordinatorRequest()
+	req.CoordinatorKeys = []string{group}
+	resp, err := req.RequestWith(ctx, to)
+	if err != nil {
+		return -1, err
+	}
+	return resp.Coordinators[0].NodeID, kerr.ErrorForCode(resp.Coordinators[0].ErrorCode)
+}
+
+func (c *cluster) commit(ctx context.Context, to kmsg.Requestor, g history.GroupPartition, offset int64, member string, generation int32) error {
+	topic := c.image().Topic(g.Topic)
+	if topic == nil {
+		return kerr.UnknownTopicOrPartition
+	}
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group, req.MemberID, req.Generation = g.Group, member, generation
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic: topic.Name, TopicID: topic.ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: g.Partition.Partition, Offset: offset, LeaderEpoch: -1}},
+	}}
+	resp, err := req.RequestWith(ctx, to)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+}
+
+// checkOffsets returns an error if there is no answer. A wrong one is a violation.
+func (c *cluster) checkOffsets(ctx context.Context, to kmsg.Requestor, commits *history.Commits, group string) error {
+	before := commits.Snapshot()
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1}}
+	resp, err := req.RequestWith(ctx, to)
+	if err != nil {
+		return err
+	}
+	if err := kerr.ErrorForCode(resp.Groups[0].ErrorCode); err != nil {
+		return err
+	}
+	offsets := [partitions]int64{-1, -1}
+	for _, t := range resp.Groups[0].Topics {
+		for _, p := range t.Partitions {
+			offsets[p.Partition] = p.Offset
+		}
+	}
+	for p, offset := range offsets {
+		c.check(commits.Check(groupPartition(group, int32(p)), offset, before))
+	}
+	return nil
+}

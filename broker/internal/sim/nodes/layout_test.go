@@ -1,0 +1,80 @@
+package nodes
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/config"
+)
+
+const (
+	clusterID = "MoldauSimulation00001A"
+	// sessionTimeout is a third of the default, as are most times here: what costs is time that passes.
+	sessionTimeout = 3 * time.Second
+)
+
+// layout is how a cluster is built.
+type layout struct {
+	// roles has a letter for each node: b a broker, c a controller, x both.
+	roles string
+	// dynamicQuorum says that voters may come and go (KIP-853).
+	dynamicQuorum bool
+	// durable is flush.messages=1 for all topics.
+	durable bool
+	// logDirs is how many each node has.
+	logDirs int
+	latency time.Duration
+}
+
+func anyLayout(d sim.Dice) layout {
+	return layout{
+		roles:         sim.Pick(d, "xxx", "xxx", "xxxxx", "xxxbb", "cbbb", "cccbbb", "cccbbbbb"),
+		dynamicQuorum: d.OneIn(2), durable: d.OneIn(2), logDirs: sim.Pick(d, 1, 1, 2),
+		latency: sim.Pick(d, 0, 200*time.Microsecond, 3*time.Millisecond, 15*time.Millisecond),
+	}
+}
+
+func (l layout) dirs() []string { return []string{"/a", "/b"}[:l.logDirs] }
+
+// properties are the server.properties of a machine.
+func (c *cluster) properties(m *machine) map[string]string {
+	p := map[string]string{
+		"node.id": fmt.Sprint(m.id), "log.dirs": strings.Join(c.dirs(), ","), "moldau.http.listener": "",
+		"controller.listener.names": "CONTROLLER", "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"broker.rack": m.String(), "replica.selector.class": config.RackAwareReplicaSelector,
+		"auto.create.topics.enable": "false", "min.insync.replicas": "2",
+		"offsets.topic.num.partitions": "3", "offsets.topic.replication.factor": "3", "group.initial.rebalance.delay.ms": "0",
+		"broker.session.timeout.ms": fmt.Sprint(sessionTimeout.Milliseconds()), "broker.heartbeat.interval.ms": "700",
+		"replica.lag.time.max.ms": "4000", "leader.imbalance.check.interval.seconds": "20",
+		// All that happens to logs now and then is to happen often.
+		"log.roll.ms": "5000", "log.retention.check.interval.ms": "3000", "log.segment.delete.delay.ms": "1000",
+		"log.flush.offset.checkpoint.interval.ms": "7000", "log.flush.start.offset.checkpoint.interval.ms": "7000",
+		"metadata.log.max.record.bytes.between.snapshots": "2000", "metadata.log.segment.ms": "2000", "metadata.max.retention.bytes": "4000",
+	}
+	var roles, listeners, voters, addresses []string
+	if m.isBroker {
+		roles, listeners = append(roles, "broker"), append(listeners, fmt.Sprintf("PLAINTEXT://%v:9092", m))
+	}
+	if m.isController {
+		roles, listeners = append(roles, "controller"), append(listeners, fmt.Sprintf("CONTROLLER://%v:9093", m))
+	}
+	p["process.roles"], p["listeners"] = strings.Join(roles, ","), strings.Join(listeners, ",")
+	for _, v := range c.controllers {
+		voters, addresses = append(voters, v.voter()), append(addresses, fmt.Sprintf("%v:9093", v))
+	}
+	if c.dynamicQuorum {
+		p["controller.quorum.bootstrap.servers"] = strings.Join(addresses, ",")
+		p["controller.quorum.auto.join.enable"] = strconv.FormatBool(m.isController)
+	} else {
+		p["controller.quorum.voters"] = strings.Join(voters, ",")
+	}
+	if c.durable {
+		p["log.flush.interval.messages"] = "1"
+	}
+	return p
+}
+
+func (m *machine) voter() string { return fmt.Sprintf("%d@%v:9093", m.id, m) }

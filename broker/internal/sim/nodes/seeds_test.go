@@ -1,0 +1,56 @@
+package nodes
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/sim"
+)
+
+const rounds = 6
+
+var (
+	seeds = sim.Seeds{End: 4}
+	only  = flag.String("faults", "", "only these faults, by their names with commas between; layouts without any of them have none")
+	// totals are of all histories.
+	totals struct{ seeds, faults, records, time atomic.Int64 }
+)
+
+func TestMain(m *testing.M) {
+	flag.Var(&seeds, "seeds", "the seed of a history, or first:end")
+	m.Run()
+	fmt.Printf("nodes: %d seeds passed: %d faults, %d acknowledged records, %v of simulated time\n",
+		totals.seeds.Load(), totals.faults.Load(), totals.records.Load(), time.Duration(totals.time.Load()).Round(time.Second))
+}
+
+func TestSeeds(t *testing.T) {
+	for seed := seeds.First; seed < seeds.End; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { liveThrough(t, seed) })
+	}
+}
+
+func liveThrough(t *testing.T, seed uint64) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		d, began := sim.NewDice(seed), time.Now()
+		c := startCluster(t, anyLayout(d))
+		// With few kinds in a history those meet each other, and themselves, much more often.
+		choices := sim.Some(d, 3+d.IntN(10), faults(c.layout))
+		if *only != "" {
+			choices = slices.DeleteFunc(faults(c.layout), func(f fault) bool { return !slices.Contains(strings.Split(*only, ","), f.name) })
+		}
+		c.under(d, workloads, func() {
+			for i := 0; i < rounds && len(choices) > 0; i++ {
+				c.round(d, choices)
+			}
+		})
+		totals.seeds.Add(1)
+		totals.time.Add(int64(time.Since(began)))
+	})
+}
