@@ -32,8 +32,8 @@ type Leader struct {
 	Node                        kafka.NodeID
 	LeaderEpoch                 kafka.LeaderEpoch
 	HighWatermark, LogEndOffset kafka.Offset
-	// CleanSince is the leader epoch of the last election that was allowed to lose records.
-	CleanSince kafka.LeaderEpoch
+	// Unclean says that its election was allowed to lose records.
+	Unclean bool
 }
 
 // NewWitness returns one that has seen nothing.
@@ -71,7 +71,7 @@ func (w *Witness) Leader(l Leader) error {
 		return fmt.Errorf("high watermark goes back: from %d to %d in leader epoch %d of %v", t.highWatermark, l.HighWatermark, l.LeaderEpoch, l.TopicPartition)
 	}
 	t.highWatermark = l.HighWatermark
-	for epoch := l.LeaderEpoch; epoch >= l.CleanSince; epoch-- {
+	for epoch := l.LeaderEpoch; epoch >= 0 && !l.Unclean; epoch-- {
 		if before := terms[epoch]; before != nil && before.highWatermark > l.LogEndOffset {
 			return fmt.Errorf("committed records are lost: node %d leads %v in leader epoch %d with a log that ends at %d, and node %d had committed up to %d in leader epoch %d",
 				l.Node, l.TopicPartition, l.LeaderEpoch, l.LogEndOffset, before.leader, before.highWatermark, epoch)

@@ -99,14 +99,11 @@ func (m *machine) leads(parts *metrics.Sources) (all []sim.Leader) {
 	}
 	for _, r := range parts.Replicas.All() {
 		if _, epoch, leads := r.Leadership(); leads && r.Log().Offline() == nil {
-			l := sim.Leader{
+			all = append(all, sim.Leader{
 				Partition: sim.Partition{TopicPartition: r.TopicPartition(), TopicID: r.TopicID()},
 				Node:      m.id, LeaderEpoch: epoch, HighWatermark: r.Log().HighWatermark(), LogEndOffset: r.Log().LogEndOffset(),
-			}
-			if l.Topic == uncleanTopic {
-				l.CleanSince = epoch
-			}
-			all = append(all, l)
+				Unclean: r.TopicPartition().Topic == uncleanTopic,
+			})
 		}
 	}
 	return all

@@ -1,0 +1,136 @@
+package cores
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/controller"
+	"moldau.dev/moldau/broker/internal/fetcher"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// broker is one run of a broker. Partitions are known by their places in the table of them.
+type broker struct {
+	*process
+	*disk
+	world       *world
+	incarnation kafka.UUID
+	// epoch is -1 until it is registered.
+	epoch    kafka.BrokerEpoch
+	leaving  bool
+	image    *metadata.Image
+	replicas [len(partitions)]*replica
+	// links are by the id of the leader, sessions by that of the follower.
+	links    [maxBrokers + 1]link
+	sessions [maxBrokers + 1]session
+}
+
+// disk outlives a broker.
+type disk struct {
+	directoryID kafka.UUID
+	logs        [len(partitions)]*log
+	// cleanEpoch is the broker epoch that ended with a clean shutdown, -1 if the last one did not.
+	cleanEpoch kafka.BrokerEpoch
+	// lostEpoch is the last one that lost records.
+	lostEpoch kafka.BrokerEpoch
+}
+
+func (w *world) start(id kafka.NodeID, d *disk) {
+	w.note("%d starts", id)
+	b := &broker{process: &process{loop: w.loop, id: id}, disk: d, world: w, incarnation: w.newUUID(), epoch: -1, image: metadata.EmptyImage()}
+	if w.OneIn(2) {
+		b.image = w.quorum.snapshot()
+	}
+	w.brokers[id-1] = b
+	for i := range b.links {
+		b.links[i].core = fetcher.New(time.Second)
+	}
+	b.register()
+}
+
+func (b *broker) register() {
+	req := kmsg.NewPtrBrokerRegistrationRequest()
+	req.BrokerID, req.ClusterID, req.IncarnationID = int32(b.id), clusterID, b.incarnation
+	req.PreviousBrokerEpoch, req.LogDirs = int64(b.cleanEpoch), [][16]byte{b.directoryID}
+	for _, f := range metadata.SupportedFeatures() {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+	}
+	ask(b.world.quorum, b.process, (*controller.Core).RegisterBroker, req, func(resp *kmsg.BrokerRegistrationResponse) {
+		if resp == nil {
+			b.after(500*time.Millisecond, b.register)
+			return
+		}
+		b.epoch, b.cleanEpoch = kafka.BrokerEpoch(resp.BrokerEpoch), -1
+		b.apply()
+		b.heartbeat()
+		b.every(400*time.Millisecond, b.tick)
+	})
+}
+
+func (b *broker) heartbeat() {
+	req := kmsg.NewPtrBrokerHeartbeatRequest()
+	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantShutdown = int32(b.id), int64(b.epoch), int64(b.image.Offset()), b.leaving
+	b.world.quorum.publish(b)
+	ask(b.world.quorum, b.process, (*controller.Core).BrokerHeartbeat, req, func(resp *kmsg.BrokerHeartbeatResponse) {
+		b.after(700*time.Millisecond, b.heartbeat)
+		if resp != nil && resp.ShouldShutdown {
+			b.cleanEpoch = b.epoch
+			b.end()
+		}
+	})
+}
+
+// end ends the process; another one starts later.
+func (b *broker) end() {
+	w := b.world
+	b.dead = true
+	w.operator.after(w.anyDuration(), func() { w.start(b.id, b.disk) })
+}
+
+func (b *broker) follow(committed []metadata.Record) {
+	if next := int(b.image.Offset() + 1); next < len(committed) {
+		b.image = b.world.replay(b.id, b.image, committed[next:], kafka.Offset(len(committed)-1))
+		b.apply()
+	}
+}
+
+// apply follows the metadata, from the broker's own registration on.
+func (b *broker) apply() {
+	if b.epoch < 0 || b.image.Offset() < kafka.Offset(b.epoch) {
+		return
+	}
+	for i, tp := range partitions {
+		leader, p := kafka.NoNode, b.image.Partition(tp)
+		if p == nil || !p.HasReplica(b.id) {
+			b.drop(i)
+		} else {
+			b.host(i).update(p)
+			leader = p.Leader
+		}
+		for _, other := range b.world.brokers {
+			if f, key := b.links[other.id].core, (fetcher.Key{Partition: int32(i)}); other.id == leader && leader != b.id {
+				f.Follow(key, p.LeaderEpoch, b.logs[i].state())
+			} else {
+				f.Unfollow(key)
+			}
+		}
+	}
+}
+
+func (b *broker) tick() {
+	for _, r := range b.replicas {
+		if r != nil && r.core.IsLeader() {
+			r.lead()
+		}
+	}
+	for _, leader := range b.world.brokers {
+		b.fetch(leader)
+	}
+}
+
+func (b *broker) eligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
+	other := b.image.Broker(id)
+	return other != nil && other.Active() && (epoch < 0 || other.Epoch == epoch)
+}

@@ -1,0 +1,141 @@
+package cores
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/controller"
+	"moldau.dev/moldau/broker/internal/fetcher"
+	"moldau.dev/moldau/broker/internal/leaderepoch"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/partition"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+type replica struct {
+	*log
+	broker *broker
+	index  int
+	core   *partition.Partition
+	limits partition.Limits
+	// altering says that an AlterPartition is on its way.
+	altering bool
+}
+
+func (b *broker) host(i int) *replica {
+	if b.logs[i] == nil {
+		b.logs[i] = &log{epochs: leaderepoch.New(nil, "")}
+	}
+	if b.replicas[i] == nil {
+		b.replicas[i] = &replica{
+			log: b.logs[i], broker: b, index: i, core: partition.New(b.id),
+			limits: partition.Limits{MinInSyncReplicas: b.world.minISR(partitions[i].Topic), ReplicaLagTimeMax: 2 * time.Second, Eligible: b.eligible},
+		}
+	}
+	return b.replicas[i]
+}
+
+func (b *broker) drop(i int) {
+	if r := b.replicas[i]; r != nil {
+		r.core.Retire()
+	}
+	b.replicas[i], b.logs[i] = nil, nil
+}
+
+func (r *replica) update(p *metadata.Partition) {
+	registration := partition.Registration{
+		Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Replicas: p.Replicas, ISR: p.ISR,
+		Recovering: p.LeaderRecoveryState == metadata.LeaderRecovering,
+	}
+	if r.core.BeginsEpoch(registration) && p.Leader == r.broker.id {
+		r.epochs.Assign(p.LeaderEpoch, r.end())
+	}
+	r.core.Update(registration, r.end(), r.broker.now())
+	r.advance()
+}
+
+// lead is what a leader does as time passes. Producers write to whoever believes to be one.
+func (r *replica) lead() {
+	if w := r.broker.world; w.producing && w.OneIn(2) {
+		r.append(entry{r.core.LeaderEpoch(), w.Uint32()})
+	}
+	r.core.ProposeShrink(r.end(), r.limits, r.broker.now())
+	r.core.ProposeRecovered()
+	r.alter()
+	r.advance()
+}
+
+func (r *replica) advance() {
+	if next, ok := r.core.HighWatermark(r.end(), r.limits, r.broker.now()); ok && next > r.highWatermark {
+		r.highWatermark = next
+		r.broker.world.recordsCommitted(r)
+	}
+}
+
+// alter asks for the change of the ISR that is pending, for the first time or again.
+func (r *replica) alter() {
+	b, change, tp := r.broker, r.core.Pending(), partitions[r.index]
+	if change == nil || r.altering {
+		return
+	}
+	r.altering = true
+	b.world.note("%d asks for %v: %+v", b.id, tp, *change)
+	p := kmsg.AlterPartitionRequestTopicPartition{Partition: tp.Partition, LeaderEpoch: int32(change.LeaderEpoch), PartitionEpoch: int32(change.PartitionEpoch)}
+	for _, m := range change.Members {
+		p.NewEpochISR = append(p.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: int32(m.ID), BrokerEpoch: int64(m.BrokerEpoch)})
+	}
+	req := &kmsg.AlterPartitionRequest{BrokerID: int32(b.id), BrokerEpoch: int64(b.epoch), Topics: []kmsg.AlterPartitionRequestTopic{
+		{TopicID: b.image.Topic(tp.Topic).ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}},
+	}}
+	ask(b.world.quorum, b.process, (*controller.Core).AlterPartition, req, func(resp *kmsg.AlterPartitionResponse) {
+		if r.altering = false; resp == nil {
+			return
+		}
+		answer := resp.Topics[0].Partitions[0]
+		b.world.note("%d is answered for %v: %v", b.id, tp, kerr.ErrorForCode(answer.ErrorCode))
+		switch answer.ErrorCode {
+		case 0:
+			var isr []kafka.NodeID
+			for _, id := range answer.ISR {
+				isr = append(isr, kafka.NodeID(id))
+			}
+			r.core.ISRAnswered(change, isr, new(kafka.PartitionEpoch(answer.PartitionEpoch)))
+		case kerr.IneligibleReplica.Code:
+			r.core.ISRAnswered(change, nil, nil)
+		}
+		r.advance()
+	})
+}
+
+type log struct {
+	entries       []entry
+	epochs        *leaderepoch.Cache
+	highWatermark kafka.Offset
+}
+
+type entry struct {
+	epoch kafka.LeaderEpoch
+	value uint32
+}
+
+func (l *log) end() kafka.Offset { return kafka.Offset(len(l.entries)) }
+
+func (l *log) append(entries ...entry) {
+	for _, e := range entries {
+		l.epochs.Assign(e.epoch, l.end())
+		l.entries = append(l.entries, e)
+	}
+}
+
+// truncate leaves the entries alone that answers on their way refer to.
+func (l *log) truncate(end kafka.Offset) {
+	l.entries, l.highWatermark = l.entries[:end:end], min(l.highWatermark, end)
+	l.epochs.TruncateFromEnd(end)
+}
+
+func (l *log) state() fetcher.State {
+	epoch, _ := l.epochs.EpochForOffset(l.end() - 1)
+	return fetcher.State{LogEndOffset: l.end(), LastFetchedEpoch: epoch}
+}
