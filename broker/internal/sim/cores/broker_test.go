@@ -75,7 +75,9 @@ func (b *broker) heartbeat() {
 	b.world.quorum.publish(b)
 	ask(b.world.quorum, b.process, (*controller.Core).BrokerHeartbeat, req, func(resp *kmsg.BrokerHeartbeatResponse) {
 		b.after(700*time.Millisecond, b.heartbeat)
-		if resp != nil && resp.ShouldShutdown {
+		// A registration of its predecessor that arrives late takes its place: then its start fails.
+		known := b.image.Broker(b.id)
+		if resp != nil && resp.ShouldShutdown || known != nil && known.Epoch > b.epoch {
 			b.cleanEpoch = b.epoch
 			b.end()
 		}

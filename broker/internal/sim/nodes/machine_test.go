@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/internal/kafka"
@@ -99,7 +101,7 @@ func (m *machine) runProcess(ctx context.Context) {
 		}
 		p.node.Store(nil)
 		err = node.Shutdown(alive)
-	} else if wanted.Err() != nil {
+	} else if wanted.Err() != nil || errors.Is(err, kerr.StaleBrokerEpoch) { // The registration of a predecessor has arrived late.
 		err = nil
 	}
 	if err != nil && alive.Err() == nil {

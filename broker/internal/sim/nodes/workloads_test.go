@@ -228,6 +228,7 @@ func passingTopics(l *load) func() error {
 	topics, cl := history.NewTopics(), l.client(0, kgo.DisableIdempotentWrite())
 	admin := kadm.NewClient(cl)
 	var living []string
+	deleted := map[string]kadm.TopicID{}
 	l.repeat("CreateTopics", 3*time.Second, func(ctx context.Context, d sim.Dice) {
 		topic := fmt.Sprint("passing", d.Uint32())
 		living = append(living, topic)
@@ -237,8 +238,9 @@ func passingTopics(l *load) func() error {
 		}
 		for ; len(living) > 2 && ctx.Err() == nil; living = living[1:] {
 			topics.Deleting(living[0])
-			if _, err := admin.DeleteTopic(ctx, living[0]); err == nil {
+			if resp, err := admin.DeleteTopic(ctx, living[0]); err == nil {
 				topics.Deleted(living[0])
+				deleted[living[0]] = resp.ID
 			}
 		}
 	})
@@ -255,6 +257,11 @@ func passingTopics(l *load) func() error {
 	})
 	return func() error {
 		listed, err := kadm.NewClient(l.client(0)).ListTopics(l.ctx)
+		for topic, id := range deleted {
+			if listed[topic].ID != id { // A CreateTopics that was given up has arrived late.
+				delete(listed, topic)
+			}
+		}
 		return errors.Join(err, topics.Check(listed))
 	}
 }
