@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 const rounds = 6
@@ -53,4 +54,18 @@ func liveThrough(t *testing.T, seed uint64) {
 		totals.seeds.Add(1)
 		totals.time.Add(int64(time.Since(began)))
 	})
+}
+
+// TestEachFault lets each strike the active controller, which is a broker too, for longer than its session, its log and
+// the records of trimmedTopic last. Unlike a seed it means the same when the tables grow.
+func TestEachFault(t *testing.T) {
+	l := layout{roles: "xxx", dynamicQuorum: true, durable: true, logDirs: 2, latency: time.Millisecond}
+	for _, f := range faults(l) {
+		t.Run(f.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d, c := sim.NewDice(0), startCluster(t, l)
+				c.under(d, workloads, func() { c.strike(d, f, c.leader(kafka.ClusterMetadataTopic, 0), 3*sessionTimeout) })
+			})
+		})
+	}
 }

@@ -1,0 +1,156 @@
+package nodes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/test/history"
+)
+
+// stableGroup has one member, which has committed.
+type stableGroup struct {
+	*cluster
+	commits    *history.Commits
+	member     string
+	generation int32
+	offset     int64
+}
+
+// stable is kept in partition 0 of the three of __consumer_offsets.
+const stable = "c"
+
+func newStableGroup(c *cluster) *stableGroup {
+	g := &stableGroup{cluster: c, commits: history.NewCommits()}
+	assigned := make(chan struct{}, 1)
+	cl := c.client(1, kgo.ConsumerGroup(stable), kgo.ConsumeTopics(keptTopic), kgo.DisableAutoCommit(),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) {
+			select {
+			case assigned <- struct{}{}:
+			default:
+			}
+		}))
+	<-assigned
+	g.member, g.generation = cl.GroupMetadata()
+	for range 50 {
+		c.must(g.commitNext(c.operator))
+	}
+	return g
+}
+
+func (g *stableGroup) commitNext(to kmsg.Requestor) error {
+	g.offset++
+	p := groupPartition(stable, int32(g.offset%partitions))
+	g.commits.Attempt(p, g.offset)
+	err := g.commit(g.ctx, to, p, g.offset, g.member, g.generation)
+	if err == nil {
+		g.commits.Acked(p, g.offset)
+	}
+	return err
+}
+
+func (g *stableGroup) coordinator() *machine { return g.leader(kafka.ConsumerOffsetsTopic, 0) }
+
+// servedWithout holds when another leader knows the offsets, and the member in the generation it had.
+func (g *stableGroup) servedWithout(old *machine) condition {
+	return func(*cluster) error {
+		next := g.coordinator()
+		if next == nil || next == old {
+			return errors.New("there is no new coordinator")
+		}
+		if err := g.checkOffsets(g.ctx, g.operator.Broker(int(next.id)), g.commits, stable); err != nil {
+			return err
+		}
+		return g.commitNext(g.operator.Broker(int(next.id)))
+	}
+}
+
+// redirected holds when all brokers send clients to the leader.
+func (g *stableGroup) redirected(*cluster) error {
+	leader := g.coordinator()
+	for _, m := range g.brokers {
+		to := g.operator.Broker(int(m.id))
+		if id, err := findCoordinator(g.ctx, to, stable); err != nil || id != int32(leader.id) {
+			return fmt.Errorf("%v names coordinator %d, and %v leads: %w", m, id, leader, err)
+		}
+		if err := g.commitNext(to); m == leader && err != nil || m != leader && !errors.Is(err, kerr.NotCoordinator) {
+			return fmt.Errorf("%v leads, and %v answers a commit with: %w", leader, m, err)
+		}
+	}
+	return nil
+}
+
+func TestCoordinatorMovesWithLeadership(t *testing.T) {
+	for name, test := range map[string]struct {
+		do    func(*strike)
+		bound time.Duration
+	}{
+		"kill":          {func(s *strike) { s.victim.kill(); s.until(s.victim.release) }, time.Second},
+		"restart":       {(*strike).restart, time.Second},
+		"reassignment":  {(*strike).drainCoordinator, 2 * time.Second},
+		"power failure": {(*strike).powerFailure, sessionTimeout + 2*time.Second},
+		"pause":         {(*strike).silence, sessionTimeout + time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := startCluster(t, layout{roles: "cbbbb", logDirs: 1, latency: time.Millisecond})
+				c.createTopic(keptTopic, 3, nil)
+				g := newStableGroup(c)
+				for range 2 {
+					old := g.coordinator()
+					c.running.Go(func() { c.strike(sim.NewDice(0), fault{name: name, do: test.do}, old, test.bound) })
+					c.within(test.bound, g.servedWithout(old))
+					time.Sleep(test.bound + time.Second)
+					c.await(recovered...)
+					c.await(g.redirected)
+				}
+			})
+		})
+	}
+}
+
+func (s *strike) drainCoordinator() {
+	var others []int32
+	for _, m := range s.brokers {
+		if m != s.victim {
+			others = append(others, int32(m.id))
+		}
+	}
+	_, err := s.admin.AlterPartitionAssignments(s.ctx, kadm.AlterPartitionAssignmentsReq{kafka.ConsumerOffsetsTopic: {0: others}})
+	s.check(err)
+}
+
+func TestGroupOutlivesTheBrokerThatWasAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond})
+		first := c.brokers[0]
+		c.boot(c.controllers[0], first)
+		c.await(func(*cluster) error {
+			_, err := c.admin.CreateTopic(c.ctx, partitions, 1, nil, keptTopic)
+			return err
+		})
+		g := newStableGroup(c)
+		c.boot(c.brokers[1:]...)
+		c.await(atRest...)
+		c.must(c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
+			if tp.Topic == kafka.ConsumerOffsetsTopic && len(p.ISR) != 3 {
+				return fmt.Errorf("it has the replicas %v", p.Replicas)
+			}
+			return nil
+		}))
+		c.await(g.redirected)
+		first.kill()
+		c.within(time.Second, g.servedWithout(first))
+	})
+}
