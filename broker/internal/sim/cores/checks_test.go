@@ -73,6 +73,19 @@ func (w *world) checkElectable(i int) {
 	}
 }
 
+// epochsFit compares where the epochs of a log are said to begin with its records.
+func (l *log) epochsFit() error {
+	for offset, e := range l.entries {
+		if offset > 0 && l.entries[offset-1].epoch == e.epoch {
+			continue
+		}
+		if epoch, _ := l.epochs.EpochForOffset(kafka.Offset(offset)); epoch != e.epoch {
+			return fmt.Errorf("leader epochs are wrong: %d begins at offset %d, and the log knows %v", e.epoch, offset, l.epochs.Entries())
+		}
+	}
+	return nil
+}
+
 func (w *world) inSync() error {
 	image := w.quorum.image
 	for _, b := range w.brokers {

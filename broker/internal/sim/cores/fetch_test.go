@@ -69,6 +69,9 @@ func (b *broker) take(f *fetcher.Fetcher, got *fetched) {
 	switch step {
 	case fetcher.Append:
 		l.append(got.entries...)
+		if len(got.entries) > 0 {
+			b.world.check(l.epochsFit())
+		}
 		l.highWatermark = max(l.highWatermark, min(got.highWatermark, l.end()))
 	case fetcher.Truncate:
 		end := min(got.divergingEnd, l.end())

@@ -1,0 +1,95 @@
+//go:build planted
+
+package sim
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// bug is a change to the source of the broker that a simulation has to notice.
+type bug struct {
+	name string
+	// In file, below broker/internal, right is replaced by wrong.
+	file, right, wrong string
+	// simulation is the package and the flags that look for it; violation matches what they are to say.
+	simulation []string
+	violation  string
+}
+
+var cores = []string{"./cores", "-seeds=0:5000"}
+
+func nodes(faults string) []string { return []string{"./nodes", "-seeds=0:60", "-faults=" + faults} }
+
+const (
+	lost       = "lost|acknowledged with offset|went back"
+	incomplete = "electable and incomplete|committed records are lost"
+)
+
+var bugs = []bug{
+	{"skip the sync of records", "segment/segment.go", "func (s *Segment) Sync() error {", `func (s *Segment) Sync() error { if filepath.Base(filepath.Dir(s.Path())) == "kept-0" { return nil }`, nodes("blackout"), lost + "|kept-0"},
+	{"skip the sync of metadata", "quorum/log.go", "l.records.Flush(ctx, l.records.LogEndOffset())", "ctx.Err()", nodes("blackout"), lost + "|images differ|ends by itself"},
+	{"acknowledge records early", "replica/append.go", "r.reached(r.Log().HighWatermark(),", "r.reached(r.Log().LogEndOffset(),", nodes("partition"), lost},
+	{"acknowledge offsets early", "coordinator/batch.go", "p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))", "p.raiseHighWatermark(p.lastWritten)", nodes("partition"), "committed offset"},
+	{"show what is not committed", "replica/fetch.go", "default:\n\t\treturn r.Log().HighWatermark()", "default:\n\t\treturn r.Log().LogEndOffset()", nodes("partition"), "has read|acknowledged with offset"},
+	{"append a retry again", "storage/append.go", "if duplicate != nil {", "if duplicate != nil && false {", nodes("resets,partition"), "twice|second time|acknowledged with offset"},
+	{"forget to truncate", "replica/fetch.go", "if epoch < w.LastFetchedEpoch || end < w.Offset {", "if false {", nodes("unclean election"), "replicas differ|not in sync|" + lost},
+	{"keep deleted records on followers", "replica/follow.go", "min(kafka.Offset(p.LogStartOffset),", "min(0,", nodes("kill"), "DeleteRecords|replicas differ"},
+	{"keep topics deleted while away", "../follower.go", "f.node.replicas.RemoveStrays(f.latest, f.left)", "", nodes("kill"), "stray folder|reborn"},
+	{"leave producer ids out of snapshots", "metadata/snapshot.go", "im.nextProducerID < 0 ||", "true ||", nodes("kill"), "images differ"},
+	{"let the high watermark go back", "storage/offsets.go", "if target <= old {", "if target == old {", nodes("pause,delay and reorder,reassignment"), "high watermark goes back"},
+
+	{"expand the ISR too soon", "partition/isr.go", " || f.logEndOffset < highWatermark", "", cores, incomplete},
+	{"expand the ISR before the epoch's start", "partition/isr.go", " || f.logEndOffset < p.epochStart", "", cores, incomplete},
+	{"commit without who is joining", "partition/high_watermark.go", " || p.pending != nil && slices.Contains(p.pending.ISR, id)", "", cores, incomplete},
+	{"commit below the min ISR", "partition/high_watermark.go", " || len(p.registration.ISR) < p.effectiveMinISR(limits.MinInSyncReplicas)", "", cores, incomplete},
+	{"reuse an epoch", "metadata/topic.go", "next.LeaderEpoch++", "", cores, "two leaders"},
+	{"ignore the partition epoch", "controller/alter_partition.go", "req.PartitionEpoch < int32(p.PartitionEpoch)", "false", cores, incomplete},
+	{"take a crash for a clean shutdown", "controller/broker_change.go", "&& !clean {", "&& false {", cores, incomplete},
+	{"elect uncleanly unasked", "controller/partition_change.go", "if p.election == electUnclean {", "if true {", cores, incomplete},
+	{"append where logs diverge", "fetcher/fetcher.go", "case diverging:", "case false:", cores, "no progress"},
+	{"leave the ELR out of snapshots", "metadata/topic.go", "r.ELR = p.ELR", "", cores, "images differ"},
+	{"forget where an epoch began", "leaderepoch/cache.go", "c.entries[n-1].Epoch > entry.Epoch", "c.entries[n-1].Epoch >= entry.Epoch", cores, "leader epochs are wrong"},
+}
+
+// TestPlantedBugsAreCaught compiles each bug into a simulation, and leaves the source as it is.
+func TestPlantedBugsAreCaught(t *testing.T) {
+	caught := regexp.MustCompile(`--- FAIL: TestSeeds/(\d+).*\n.*violation: (.*)`)
+	for _, b := range bugs {
+		t.Run(b.name, func(t *testing.T) {
+			args := append([]string{"test", "-overlay", b.overlay(t), "-vet=off", "-failfast", "-run=TestSeeds"}, b.simulation...)
+			out, _ := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
+			found := caught.FindSubmatch(out)
+			if found == nil || !regexp.MustCompile(b.violation).Match(found[2]) {
+				t.Fatalf("the first violation is not %q:\n%.1500s", b.violation, out)
+			}
+			t.Logf("%s, seed %s: %.200s", b.simulation[0], found[1], found[2])
+		})
+	}
+}
+
+func (b *bug) overlay(t *testing.T) (path string) {
+	t.Helper()
+	must := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	original, dir := filepath.Join("..", b.file), t.TempDir()
+	source, err := os.ReadFile(original)
+	must(err)
+	if n := strings.Count(string(source), b.right); n != 1 {
+		t.Fatalf("%s has %q %d times: plant this bug anew, where that code is now", b.file, b.right, n)
+	}
+	planted, path := filepath.Join(dir, "planted.go"), filepath.Join(dir, "overlay.json")
+	must(os.WriteFile(planted, []byte(strings.Replace(string(source), b.right, b.wrong, 1)), 0o600))
+	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{original: planted}})
+	must(err)
+	must(os.WriteFile(path, overlay, 0o600))
+	return path
+}
