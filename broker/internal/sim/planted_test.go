@@ -32,7 +32,7 @@ const (
 )
 
 var bugs = []bug{
-	{"skip the sync of records", "segment/segment.go", "func (s *Segment) Sync() error {", `func (s *Segment) Sync() error { if filepath.Base(filepath.Dir(s.Path())) == "kept-0" { return nil }`, nodes("blackout"), lost + "|kept-0"},
+	{"skip the sync of records", "storage/offsets.go", "func (l *Log) DurableEnd() kafka.Offset {", "func (l *Log) DurableEnd() kafka.Offset { return l.LogEndOffset()", nodes("blackout"), lost},
 	{"skip the sync of metadata", "quorum/log.go", "l.records.Flush(ctx, l.records.LogEndOffset())", "ctx.Err()", nodes("blackout"), lost + "|images differ|ends by itself"},
 	{"acknowledge records early", "replica/append.go", "r.reached(r.Log().HighWatermark(),", "r.reached(r.Log().LogEndOffset(),", nodes("partition"), lost},
 	{"acknowledge offsets early", "coordinator/batch.go", "p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))", "p.raiseHighWatermark(p.lastWritten)", nodes("partition"), "committed offset"},
