@@ -32,7 +32,8 @@ const (
 )
 
 var bugs = []bug{
-	{"skip the sync of records", "storage/offsets.go", "func (l *Log) DurableEnd() kafka.Offset {", "func (l *Log) DurableEnd() kafka.Offset { return l.LogEndOffset()", nodes("blackout"), lost},
+	{"skip the sync of records", "segment/handles.go", "return h.file.Sync()", `if n := h.file.Name(); len(n) > 7 && n[3:7] == "kept" { return nil }; return h.file.Sync()`, nodes("blackout"), lost + "|kept"},
+	{"acknowledge before the sync", "storage/offsets.go", "func (l *Log) DurableEnd() kafka.Offset {", "func (l *Log) DurableEnd() kafka.Offset { return l.LogEndOffset()", nodes("blackout"), lost},
 	{"skip the sync of metadata", "quorum/log.go", "l.records.Flush(ctx, l.records.LogEndOffset())", "ctx.Err()", nodes("blackout"), lost + "|images differ|ends by itself"},
 	{"acknowledge records early", "replica/append.go", "r.reached(r.Log().HighWatermark(),", "r.reached(r.Log().LogEndOffset(),", nodes("partition"), lost},
 	{"acknowledge offsets early", "coordinator/batch.go", "p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))", "p.raiseHighWatermark(p.lastWritten)", nodes("partition"), "committed offset"},
@@ -50,7 +51,7 @@ var bugs = []bug{
 	{"commit below the min ISR", "partition/high_watermark.go", " || len(p.registration.ISR) < p.effectiveMinISR(limits.MinInSyncReplicas)", "", cores, incomplete},
 	{"reuse an epoch", "metadata/topic.go", "next.LeaderEpoch++", "", cores, "two leaders"},
 	{"ignore the partition epoch", "controller/alter_partition.go", "req.PartitionEpoch < int32(p.PartitionEpoch)", "false", cores, incomplete},
-	{"take a crash for a clean shutdown", "controller/broker_change.go", "&& !clean {", "&& false {", cores, incomplete},
+	{"take a crash for a clean shutdown", "controller/broker_change.go", "!clean || ", "", cores, incomplete},
 	{"elect uncleanly unasked", "controller/partition_change.go", "if p.election == electUnclean {", "if true {", cores, incomplete},
 	{"append where logs diverge", "fetcher/fetcher.go", "case diverging:", "case false:", cores, "no progress"},
 	{"leave the ELR out of snapshots", "metadata/topic.go", "r.ELR = p.ELR", "", cores, "images differ"},
