@@ -248,7 +248,7 @@ func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 	n.metrics.Attach(func(s *metrics.Sources) { s.Loading = &n.loading })
 	logs, err := storage.Open(ctx, storage.Options{
 		Loading: &n.loading,
-		FS:      n.cfg.FS, Dirs: b.LogDirs, Locked: true, ConfigFor: n.settings.topic, Logger: n.logger,
+		FS:      n.cfg.FS, Dirs: b.LogDirs, Locked: true, ConfigFor: n.settings.topic, Assigned: n.assigned, Logger: n.logger,
 		RecoveryThreads:        n.settings.broker().NumRecoveryThreadsPerDataDir,
 		RetentionCheckInterval: b.LogRetentionCheckInterval,
 		RecoveryPointInterval:  b.LogFlushOffsetCheckpointInterval,
@@ -284,6 +284,17 @@ func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 	n.run("replica manager", n.replicas.Run)
 	n.metrics.Attach(func(s *metrics.Sources) { s.Logs, s.Replicas = n.logs, n.replicas })
 	return nil
+}
+
+// assigned is storage.Options.Assigned.
+func (n *Node) assigned(tp kafka.TopicPartition) (topicID, dirID kafka.UUID) {
+	image := n.metadata.Image()
+	if p := image.Partition(tp); p != nil {
+		if dir, ok := p.Directory(n.nodeID()); ok {
+			return image.Topic(tp.Topic).ID, dir
+		}
+	}
+	return kafka.UUID{}, kafka.UUID{}
 }
 
 // startGroups starts the group coordinator and lets it and the replicas catch up

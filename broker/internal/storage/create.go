@@ -128,6 +128,13 @@ func (m *Manager) create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	if err != nil {
 		return nil, err
 	}
+	for _, other := range m.dirs { // No power failure may bring back a folder that was deleted elsewhere.
+		if other != d && other.outdated[tp] && other.err() == nil {
+			if err := other.names.Sync(other.disk, func() error { return other.disk.SyncDir(other.path) }); err != nil {
+				return nil, other.trouble(fmt.Errorf("delete %v: %w", tp, err))
+			}
+		}
+	}
 	l, err := m.createIn(d, tp.String(), tp, topicID)
 	if err != nil {
 		return nil, d.trouble(fmt.Errorf("create %v: %w", tp, err))

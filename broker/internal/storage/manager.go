@@ -30,6 +30,9 @@ type Options struct {
 	// ConfigFor gives the configuration of a topic. It is called for each
 	// partition that is opened or created.
 	ConfigFor func(topic string) *config.Topic
+	// Assigned says of which topic, and in which directory, the metadata has this node's replica of a
+	// partition: zero ids if there is none. It decides between two folders; with nil nothing does.
+	Assigned func(kafka.TopicPartition) (topicID, dirID kafka.UUID)
 	Logger    *slog.Logger
 	// Now is the clock; time.Now if nil.
 	Now func() time.Time
@@ -295,9 +298,9 @@ func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
 			if err != nil {
 				return err
 			}
-			unused, err := m.add(l)
-			if unused != nil {
-				m.removeUnused(unused)
+			loser, err := m.add(l)
+			if loser != nil {
+				m.dismiss(loser)
 			}
 			m.opts.Loading.opened.Add(1)
 			return err
@@ -349,25 +352,70 @@ func (m *Manager) classify(d *logDir, name string) (kafka.TopicPartition, bool) 
 	return tp, tp.Topic != kafka.ClusterMetadataTopic
 }
 
-// add takes a loaded log into service. Of two of the same partition the one that
-// never held a record gives way: its creation failed, and the partition was then
-// created in the other directory.
-func (m *Manager) add(l *Log) (unused *Log, err error) {
+// add takes a loaded log into service. Of two of the same partition it gives the one that has to go.
+func (m *Manager) add(l *Log) (loser *Log, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	other, ok := m.logs[l.tp]
-	switch {
-	case ok && l.neverUsed():
-		return l, nil
-	case ok && other.neverUsed():
-		unused = other
+	if other, ok := m.logs[l.tp]; ok {
+		switch loser = m.staleOf(l, other); loser {
+		case nil:
+			return nil, &duplicateError{l.tp, other.dir.path, l.dir.path}
+		case l:
+			return l, nil
+		}
 		other.dir.count--
-	case ok:
-		return nil, &duplicateError{l.tp, other.dir.path, l.dir.path}
+		other.dir.outdated[l.tp] = true
 	}
 	m.logs[l.tp] = l
 	l.dir.count++
-	return unused, nil
+	return loser, nil
+}
+
+// staleOf chooses between two logs of a partition; nil if nobody can tell. One that never held a record is
+// what a failed creation has left. Others were deleted while their directory was offline, or just before a
+// power failure, and the partition has come back to another one.
+//
+// Differs from Kafka: it refuses to start with two folders of a partition, whatever the metadata says.
+func (m *Manager) staleOf(a, b *Log) *Log {
+	switch {
+	case a.neverUsed():
+		return a
+	case b.neverUsed():
+		return b
+	case m.opts.Assigned == nil:
+		return nil
+	}
+	switch topicID, dirID := m.opts.Assigned(a.tp); {
+	case !a.IsOf(topicID):
+		return a
+	case !b.IsOf(topicID):
+		return b
+	case isReserved(dirID):
+		return nil
+	case dirID == b.dir.id:
+		return a
+	case dirID == a.dir.id:
+		return b
+	}
+	return nil
+}
+
+// dismiss takes the stale one of a partition's two folders out of the way. Records are kept.
+func (m *Manager) dismiss(l *Log) {
+	if l.neverUsed() {
+		m.removeUnused(l)
+		return
+	}
+	l.close()
+	l.discardFiles()
+	d := l.dir
+	err := l.rename(filepath.Join(d.path, transitName(l.tp, straySuffix)))
+	d.names.Changed(d.disk)
+	if err != nil && !d.heals(err) {
+		d.fail(fmt.Errorf("set the stale folder of %v aside: %w", l.tp, err))
+		return
+	}
+	m.addStray(d, l.Dir())
 }
 
 func (l *Log) neverUsed() bool {
