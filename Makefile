@@ -9,7 +9,7 @@ FUZZTIME  ?= 10000x
 JARS      := bin/kafka/complete
 WITHJARS  := KAFKA_LIBS=$(or $(KAFKA_LIBS),$(CURDIR)/$(dir $(JARS)))
 
-.PHONY: help build test race lint fmt generate man cross fuzz exchange compat mixed crash cluster hostile soak bench-micro clients clean
+.PHONY: help build test race sim sim-planted lint fmt generate man cross fuzz exchange compat mixed crash cluster hostile soak bench-micro clients clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-12s %s\n", $$1, $$2}'
@@ -23,6 +23,13 @@ test: ## the tests; needs only Go
 
 race: ## the tests under the race detector (needs a C compiler on some systems)
 	$(GO) test -race ./...
+
+sim: ## simulated clusters under faults; CORES and NODES are seeds, as first:end
+	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:5000)
+	cd broker/internal/sim/nodes && $(GO) test -timeout $(if $(NODES),0,10m) -run TestSeeds -seeds $(or $(NODES),0:12)
+
+sim-planted: ## plant bugs, one by one, and see the simulations catch them
+	$(GO) test -count 1 -timeout 1h -v -tags planted ./broker/internal/sim
 
 $(LINT): tools/go.mod
 	cd tools && $(GO) build -o ../$(LINT) github.com/golangci/golangci-lint/v2/cmd/golangci-lint

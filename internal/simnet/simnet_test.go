@@ -391,3 +391,26 @@ func TestBytesArriveInOrderOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestALinkIsOneWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New()
+		dialed, accepted := connected(t, n)
+		a, b, began := n.Host("a"), n.Host("b"), time.Now()
+		n.SetLink(a, b, Link{Cut: true})
+		n.SetLink(b, a, Link{Delay: time.Second})
+		time.AfterFunc(time.Minute, func() { n.SetLink(a, b, Link{}) })
+		send(t, dialed, "there")
+		send(t, accepted, "back")
+		wantRead(t, dialed, "back")
+		back := time.Since(began)
+		wantRead(t, accepted, "there")
+		if there := time.Since(began); back != time.Second || there != time.Minute {
+			t.Errorf("the way there took %v, and the way back %v", there, back)
+		}
+		_ = dialed.Close()
+		if left := b.Conns(); len(a.Conns()) != 0 || len(left) != 1 || left[0] != accepted {
+			t.Errorf("open are %v and %v", a.Conns(), left)
+		}
+	})
+}
