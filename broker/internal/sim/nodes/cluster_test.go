@@ -3,8 +3,10 @@ package nodes
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -49,6 +51,7 @@ func newCluster(t *testing.T, l layout) *cluster {
 	var log bytes.Buffer
 	c := &cluster{layout: l, t: t, logger: slog.New(slog.NewTextHandler(&log, nil)), network: newNetwork(l.latency), ledger: history.NewLedger()}
 	c.ctx, c.end = context.WithCancel(t.Context())
+	time.AfterFunc(15*time.Minute, func() { c.check(errors.New("no progress: the history does not end")) })
 	t.Cleanup(func() {
 		c.running.Wait()
 		time.Sleep(time.Minute) // Clients that are closed may still sleep.
@@ -100,8 +103,13 @@ func (c *cluster) client(host int, opts ...kgo.Opt) *kgo.Client {
 	for _, m := range c.brokers {
 		addresses = append(addresses, fmt.Sprintf("%v:9092", m))
 	}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		return c.clientHosts[host].DialContext(ctx, network, address)
+	}
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.WithContext(c.ctx), kgo.SeedBrokers(addresses...), kgo.Dialer(c.clientHosts[host].DialContext), kgo.AlwaysRetryEOF(), kgo.DisableClientMetrics(),
+		kgo.WithContext(c.ctx), kgo.SeedBrokers(addresses...), kgo.Dialer(dial), kgo.AlwaysRetryEOF(), kgo.DisableClientMetrics(),
 		kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }), kgo.FetchMaxWait(time.Second),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProduceRequestTimeout(3 * time.Second), kgo.UnknownTopicRetries(-1),

@@ -124,34 +124,42 @@ func (s *strike) until(heal func()) {
 	heal()
 }
 
-// midway calls crash just before one of the victim's next changes to its disk, or after a while if it makes
-// none. All others get as far before as they can without time: what does not wait for a sync shows.
-func (s *strike) midway(crash func()) {
-	p, _ := s.victim.current()
+// midway calls crash just before one of the next changes to the machines' disks, or after a while if there
+// are none. Their syncs hang from then on, and all else gets as far as it can without time: so it shows who
+// does not wait for them.
+func (s *strike) midway(crash func(), machines ...*machine) {
 	var left atomic.Int32
 	left.Store(1 + s.Int32N(30))
 	reached, crashed := make(chan faultfs.Op, 1), make(chan struct{})
 	defer close(crashed)
-	p.files.SetHook(func(op faultfs.Op) {
-		if op.Kind.Changes() && left.Add(-1) == 0 {
-			for range 200 {
-				runtime.Gosched()
+	for _, m := range machines {
+		p, _ := m.current()
+		p.files.SetHook(func(op faultfs.Op) {
+			if !op.Kind.Changes() {
+				return
 			}
-			reached <- op
-			<-crashed
-		}
-	})
+			if n := left.Add(-1); n == 0 {
+				reached <- op
+				<-crashed
+			} else if n < 0 && op.Kind == faultfs.Sync {
+				<-crashed
+			}
+		})
+	}
 	select {
 	case op := <-reached:
-		s.note("%v crashes before %v", s.victim, op)
+		for range 500 {
+			runtime.Gosched()
+		}
+		s.note("crash of %v before %v", machines, op)
 	case <-time.After(s.UpTo(time.Second)):
-		s.note("%v crashes", s.victim)
+		s.note("crash of %v", machines)
 	}
 	crash()
 }
 
 func (s *strike) kill() {
-	s.midway(s.victim.kill)
+	s.midway(s.victim.kill, s.victim)
 	s.until(s.victim.release)
 }
 
@@ -164,7 +172,7 @@ func (s *strike) restart() {
 
 func (s *strike) restartStorm() {
 	for pause(s.during, s.UpTo(2*time.Second)) {
-		s.midway(s.victim.kill)
+		s.midway(s.victim.kill, s.victim)
 		s.victim.release()
 		s.victim = s.anyVictim(s.Dice)
 	}
@@ -174,18 +182,20 @@ func (s *strike) powerFailure() { s.cutPower(s.victim) }
 
 func (s *strike) blackout() { s.cutPower(s.machines...) }
 
-// cutPower ends machines without a word to anybody. They come back one by one.
+// cutPower ends machines without a word to other nodes; what is on its way to clients may arrive. They come
+// back one by one.
 func (s *strike) cutPower(machines ...*machine) {
-	heal := map[*machine]func(){}
+	heal, arrives := map[*machine]func(){}, sim.Pick(s.Dice, nil, s.clientHosts)
 	s.midway(func() {
 		for _, m := range machines {
-			heal[m] = s.network.isolate(m.host)
+			out, in := s.network.border(m.host)
+			heal[m] = s.network.cut(slices.DeleteFunc(append(out, in...), func(w way) bool { return slices.Contains(arrives, w.to) })...)
 		}
 		for _, m := range machines {
 			m.kill()
 			m.loseCache(memfs.CrashOptions{Seed: s.Uint64(), KeepPercent: sim.Pick(s.Dice, 0, 0, 50, 90), TearPercent: 20})
 		}
-	})
+	}, machines...)
 	<-s.during.Done()
 	for _, m := range sim.Some(s.Dice, len(machines), machines) {
 		pause(s.ctx, s.UpTo(time.Second))

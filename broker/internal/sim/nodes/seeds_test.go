@@ -18,7 +18,7 @@ const rounds = 6
 
 var (
 	seeds = sim.Seeds{End: 4}
-	only  = flag.String("faults", "", "only these faults, by their names with commas between; layouts without any of them have none")
+	only  = flag.String("faults", "", "only these faults, by their names with commas between; seeds whose layouts have none of them are left out")
 	// totals are of all histories.
 	totals struct{ seeds, faults, records, time atomic.Int64 }
 )
@@ -40,14 +40,18 @@ func liveThrough(t *testing.T, seed uint64) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		d, began := sim.NewDice(seed), time.Now()
-		c := startCluster(t, anyLayout(d))
+		l := anyLayout(d)
 		// With few kinds in a history those meet each other, and themselves, much more often.
-		choices := sim.Some(d, 3+d.IntN(10), faults(c.layout))
+		choices := sim.Some(d, 3+d.IntN(10), faults(l))
 		if *only != "" {
-			choices = slices.DeleteFunc(faults(c.layout), func(f fault) bool { return !slices.Contains(strings.Split(*only, ","), f.name) })
+			choices = slices.DeleteFunc(faults(l), func(f fault) bool { return !slices.Contains(strings.Split(*only, ","), f.name) })
 		}
+		if len(choices) == 0 {
+			return
+		}
+		c := startCluster(t, l)
 		c.under(d, workloads, func() {
-			for i := 0; i < rounds && len(choices) > 0; i++ {
+			for range rounds {
 				c.round(d, choices)
 			}
 		})
