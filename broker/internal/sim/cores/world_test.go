@@ -55,6 +55,16 @@ func TestSeeds(t *testing.T) {
 	fmt.Printf("cores: %d seeds passed: %d steps\n", passed, steps)
 }
 
+// TestRegressions has the seeds that have found something.
+func TestRegressions(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"an epoch that goes on after an empty one keeps its start": 811,
+		"the registration of a dead broker arrives late":           195,
+	} {
+		t.Run(name, func(t *testing.T) { liveThrough(t, staticConfig(t), seed, nil) })
+	}
+}
+
 func TestASeedDecidesEverything(t *testing.T) {
 	static := staticConfig(t)
 	for seed := range uint64(20) {

@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -34,14 +35,18 @@ var (
 // await waits until all conditions hold at once.
 func (c *cluster) await(conditions ...condition) { c.within(recoveryBound, conditions...) }
 
+// within blames the furthest condition that it has come to: those before may fail for a moment at any time.
 func (c *cluster) within(bound time.Duration, conditions ...condition) {
+	furthest, blamed := 0, errors.New("it came later")
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		var err error
 		for i := 0; i < len(conditions) && err == nil; i++ {
-			err = conditions[i](c)
+			if err = conditions[i](c); err != nil && i >= furthest {
+				furthest, blamed = i, err
+			}
 		}
 		if time.Since(began) > bound || c.ctx.Err() != nil {
-			c.must(fmt.Errorf("no progress within %v: %w", bound, err))
+			c.must(fmt.Errorf("no progress within %v: %w", bound, blamed))
 		}
 		if err == nil {
 			return

@@ -17,7 +17,7 @@ import (
 const rounds = 6
 
 var (
-	seeds = sim.Seeds{End: 4}
+	seeds = sim.Seeds{End: 1}
 	only  = flag.String("faults", "", "only these faults, by their names with commas between; seeds whose layouts have none of them are left out")
 	// totals are of all histories.
 	totals struct{ seeds, faults, records, time atomic.Int64 }
@@ -32,19 +32,35 @@ func TestMain(m *testing.M) {
 
 func TestSeeds(t *testing.T) {
 	for seed := seeds.First; seed < seeds.End; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { liveThrough(t, seed) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { liveThrough(t, seed, *only) })
 	}
 }
 
-func liveThrough(t *testing.T, seed uint64) {
+// TestRegressions has the seeds that have found something, with the faults that it took: so they mean the
+// same when there are more kinds.
+func TestRegressions(t *testing.T) {
+	for name, found := range map[string]struct {
+		seed   uint64
+		faults string
+	}{
+		"a node with a new disk gets its vote and its replicas again": {4, "new disk"},
+		"a full disk leaves no folder":                                {8, "full disk"},
+		"a voter that was removed hears of it":                        {11, "voter removed"},
+		"a deleted folder does not come back beside its successor":    {135, "blackout"},
+	} {
+		t.Run(name, func(t *testing.T) { liveThrough(t, found.seed, found.faults) })
+	}
+}
+
+func liveThrough(t *testing.T, seed uint64, only string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		d, began := sim.NewDice(seed), time.Now()
 		l := anyLayout(d)
 		// With few kinds in a history those meet each other, and themselves, much more often.
 		choices := sim.Some(d, 3+d.IntN(10), faults(l))
-		if *only != "" {
-			choices = slices.DeleteFunc(faults(l), func(f fault) bool { return !slices.Contains(strings.Split(*only, ","), f.name) })
+		if only != "" {
+			choices = slices.DeleteFunc(faults(l), func(f fault) bool { return !slices.Contains(strings.Split(only, ","), f.name) })
 		}
 		if len(choices) == 0 {
 			return
