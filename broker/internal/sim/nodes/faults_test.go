@@ -57,6 +57,8 @@ func faults(l layout) []fault {
 		{"firewall", harmless, (*strike).firewall},
 		{"clock jump", harmless, (*strike).clockJump},
 		{"reassignment", harmless, (*strike).reassignment},
+		{"log directory move", harmless, (*strike).logDirMove},
+		{"throttle", harmless, (*strike).throttle},
 		{"preferred election", harmless, (*strike).preferredElection},
 		{"unclean election", harmless, (*strike).uncleanElection},
 	}
@@ -293,6 +295,29 @@ func (s *strike) reassignment() {
 		req.Assign(topic, partition, replicas)
 		_, err := s.admin.AlterPartitionAssignments(s.during, req)
 		s.note("%s-%d is to move to %v: %v", topic, partition, replicas, err)
+	}
+}
+
+// logDirMove has all brokers move replicas, so that whoever crashes may be in the middle of it.
+func (s *strike) logDirMove() {
+	for pause(s.during, s.UpTo(500*time.Millisecond)) {
+		dir, topic := sim.Pick(s.Dice, s.dirs()...), sim.Pick(s.Dice, keptTopic, trimmedTopic, uncleanTopic, rebornTopic, kafka.ConsumerOffsetsTopic)
+		_, err := s.admin.AlterAllReplicaLogDirs(s.during, kadm.AlterReplicaLogDirsReq{dir: {topic: {0: {}}}})
+		s.note("%s-0 is to move to %s: %v", topic, dir, err)
+	}
+}
+
+// throttle stays, at a rate that draws moves out and lets them end in time.
+func (s *strike) throttle() {
+	rate, all := new("100000"), new("*")
+	_, _ = s.admin.AlterTopicConfigs(s.during, []kadm.AlterConfig{
+		{Name: "leader.replication.throttled.replicas", Value: all}, {Name: "follower.replication.throttled.replicas", Value: all},
+	}, keptTopic, trimmedTopic)
+	for _, m := range s.brokers {
+		_, _ = s.admin.AlterBrokerConfigs(s.during, []kadm.AlterConfig{
+			{Name: "leader.replication.throttled.rate", Value: rate}, {Name: "follower.replication.throttled.rate", Value: rate},
+			{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: rate},
+		}, int32(m.id))
 	}
 }
 

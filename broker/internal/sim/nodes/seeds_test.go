@@ -57,10 +57,11 @@ func liveThrough(t *testing.T, seed uint64, only string) {
 	synctest.Test(t, func(t *testing.T) {
 		d, began := sim.NewDice(seed), time.Now()
 		l := anyLayout(d)
-		// With few kinds in a history those meet each other, and themselves, much more often.
-		choices := sim.Some(d, 3+d.IntN(10), faults(l))
-		if only != "" {
-			choices = slices.DeleteFunc(faults(l), func(f fault) bool { return !slices.Contains(strings.Split(only, ","), f.name) })
+		choices := faults(l)
+		if only == "" { // With few kinds in a history those meet each other, and themselves, much more often.
+			choices = sim.Some(d, 3+d.IntN(10), choices)
+		} else {
+			choices = slices.DeleteFunc(choices, func(f fault) bool { return !slices.Contains(strings.Split(only, ","), f.name) })
 		}
 		if len(choices) == 0 {
 			return

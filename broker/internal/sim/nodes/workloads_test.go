@@ -20,6 +20,7 @@ import (
 const (
 	keptTopic    = "kept"
 	trimmedTopic = "trimmed"
+	rebornTopic  = "reborn"
 	// uncleanTopic is the one that may lose records.
 	uncleanTopic = "unclean"
 	partitions   = 2
@@ -224,7 +225,6 @@ func uncleanRecords(l *load) func() error {
 
 // passingTopics come and go, and one of them again and again under the same name.
 func passingTopics(l *load) func() error {
-	const reborn = "reborn"
 	topics, cl := history.NewTopics(), l.client(0, kgo.DisableIdempotentWrite())
 	admin := kadm.NewClient(cl)
 	var living []string
@@ -244,14 +244,14 @@ func passingTopics(l *load) func() error {
 			}
 		}
 	})
-	l.repeat(reborn, 2*time.Second, func(ctx context.Context, d sim.Dice) {
+	l.repeat(rebornTopic, 2*time.Second, func(ctx context.Context, d sim.Dice) {
 		if d.OneIn(4) {
-			_, _ = admin.DeleteTopic(ctx, reborn)
+			_, _ = admin.DeleteTopic(ctx, rebornTopic)
 		}
-		if _, err := admin.CreateTopic(ctx, 1, 3, nil, reborn); err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
-			cl.PurgeTopicsFromProducing(reborn)
-			if cl.ProduceSync(ctx, &kgo.Record{Topic: reborn, Value: fmt.Append(nil, d.Uint64())}).FirstErr() == nil {
-				l.succeeded(reborn)
+		if _, err := admin.CreateTopic(ctx, 1, 3, nil, rebornTopic); err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
+			cl.PurgeTopicsFromProducing(rebornTopic)
+			if cl.ProduceSync(ctx, &kgo.Record{Topic: rebornTopic, Value: fmt.Append(nil, d.Uint64())}).FirstErr() == nil {
+				l.succeeded(rebornTopic)
 			}
 		}
 	})
