@@ -29,7 +29,7 @@
 //   - A result marked atomic is one batch.
 //   - No sequence of joins, leaves, stops and crashes leaves a quorum that cannot
 //     elect a leader when its voters are up again.
-//   - A failed write or fsync of the metadata log ends the loop: the node stops
+//   - A failed read, write or fsync of the metadata log ends the loop: the node stops
 //     being a controller instead of guessing what the disk has.
 //
 // It decides nothing about topics, brokers or configs (package controller), knows

@@ -61,8 +61,9 @@ func (q *Quorum) deciding() bool { return q.active && q.handing == nil && q.unwr
 func (q *Quorum) core() *controller.Core { return q.o.Core }
 
 // loop is the one goroutine that owns raft, the core and the log's end.
-func (q *Quorum) loop(ctx context.Context) error {
+func (q *Quorum) loop(ctx context.Context) (err error) {
 	defer q.failAll()
+	defer endIfUnreadable(&err)
 	if err := q.start(); err != nil {
 		return err
 	}

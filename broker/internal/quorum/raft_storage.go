@@ -44,7 +44,7 @@ func (s *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	}
 	batches, err := s.log.read(kafka.Offset(lo-1), kafka.Offset(hi-1), maxSize)
 	if err != nil {
-		return nil, err
+		panic(unreadable{err})
 	}
 	var entries []*raftpb.Entry
 	for _, b := range batches {
@@ -52,6 +52,20 @@ func (s *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	}
 	first := entries[0].GetIndex()
 	return slices.Clip(entries[lo-first : min(hi-first, uint64(len(entries)))]), nil
+}
+
+// unreadable carries the error of a disk through raft, which has no way to return one: it would panic itself.
+type unreadable struct{ err error }
+
+// endIfUnreadable is deferred by whoever calls raft, which is of no use afterwards.
+func endIfUnreadable(err *error) {
+	switch cause := recover().(type) {
+	case nil:
+	case unreadable:
+		*err = fmt.Errorf("read the metadata log: %w", cause.err)
+	default:
+		panic(cause)
+	}
 }
 
 // Term implements raft.Storage.
