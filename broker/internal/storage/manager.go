@@ -33,7 +33,7 @@ type Options struct {
 	// Assigned says of which topic, and in which directory, the metadata has this node's replica of a
 	// partition: zero ids if there is none. It decides between two folders; with nil nothing does.
 	Assigned func(kafka.TopicPartition) (topicID, dirID kafka.UUID)
-	Logger    *slog.Logger
+	Logger   *slog.Logger
 	// Now is the clock; time.Now if nil.
 	Now func() time.Time
 

@@ -315,7 +315,8 @@ func (s *strike) throttle() {
 	}, keptTopic, trimmedTopic)
 	for _, m := range s.brokers {
 		_, _ = s.admin.AlterBrokerConfigs(s.during, []kadm.AlterConfig{
-			{Name: "leader.replication.throttled.rate", Value: rate}, {Name: "follower.replication.throttled.rate", Value: rate},
+			{Name: "leader.replication.throttled.rate", Value: rate},
+			{Name: "follower.replication.throttled.rate", Value: rate},
 			{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: rate},
 		}, int32(m.id))
 	}
