@@ -11,6 +11,7 @@ func TestDefaultsOfANodeThatIsToldOfControllers(t *testing.T) {
 		"one:9093,two:9093":                       "joins broker PLAINTEXT://:9092",
 		"one:9093 process.roles=broker":           "joins broker PLAINTEXT://:9092",
 		"one:9093 listeners=PLAINTEXT://two:9092": "joins broker PLAINTEXT://two:9092",
+
 		"one:9093 listeners=PLAINTEXT://two:9092,CONTROLLER://two:9093": "joins broker,controller PLAINTEXT://two:9092,CONTROLLER://two:9093",
 		"one:9093 listeners=PLAINTEXT://one:9092,CONTROLLER://one:9093": "begins broker,controller PLAINTEXT://one:9092,CONTROLLER://one:9093",
 		"one:9093 listeners=PLAINTEXT://:9092,CONTROLLER://:9093":       "begins broker,controller PLAINTEXT://:9092,CONTROLLER://:9093",

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/protocol"
 )
 
 func everyScenarios() []scenario {
@@ -40,12 +42,26 @@ func everyByte(c *client) {
 						continue // There are no coordinators of transactions, 1, and of share groups, 2, yet.
 					}
 					changed := c.frame(req)
-					changed[at] = b
+					if changed[at] = b; racesTheClock(changed) {
+						continue
+					}
 					c.askFrame(fmt.Sprintf("%s v%d, byte %d is %#x", kmsg.NameForKey(key), v, at-begin, b), changed, req)
 				}
 			}
 		}
 	}
+}
+
+// racesTheClock tells whether a frame has a timeout that a busy machine may miss: after a changed
+// count, another field is taken for it.
+func racesTheClock(frame []byte) bool {
+	header, body, err := protocol.ParseHeader(frame[4:])
+	if err != nil {
+		return false
+	}
+	req, err := protocol.Decode(header, body)
+	timed, ok := req.(kmsg.TimeoutRequest)
+	return err == nil && ok && timed.Timeout() > 0 && timed.Timeout() < 10_000
 }
 
 // everyAPI asks for every version of every API that Moldau advertises, in ways

@@ -202,10 +202,10 @@ var troubles = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|Unified
 	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|TransactionState|OffsetIndex|TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)
 
 // harmless is that Moldau leaves small segments without index files; what it says
-// of the records of a KIP-848 group; and that, after a kill, the checkpoint of the
-// high watermark may be older than that of the log start offset.
+// of what it does not have yet: KIP-848 groups, transactions, compaction; and that, after a kill,
+// the checkpoint of the high watermark may be older than that of the log start offset.
 var harmless = regexp.MustCompile(`Could not find offset index file corresponding to log file|Skipped a record; a newer version may have left it|` +
-	`Non-monotonic update of high watermark`)
+	`The cluster has used what Moldau does not have yet|(without|no) effect here|Non-monotonic update of high watermark`)
 
 func (ch *chain) checkLog(kind, output string) {
 	ch.t.Helper()
