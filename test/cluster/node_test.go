@@ -57,6 +57,9 @@ func startCluster(t *testing.T, network int, s shape) *cluster {
 			if n.process != nil {
 				c.kill(n)
 			}
+			if t.Failed() {
+				_ = os.CopyFS(filepath.Join(t.ArtifactDir(), fmt.Sprint("node-", n.id)), os.DirFS(n.dir()))
+			}
 		}
 	})
 	c.launch(c.nodes...)
