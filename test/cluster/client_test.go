@@ -28,10 +28,12 @@ type client interface {
 }
 
 var libraries = []struct {
-	name  string
-	start func(*cluster, *witness) client
+	name string
+	// window bounds the records of one partition that wait for an answer.
+	window int64
+	start  func(*cluster, *witness) client
 }{
-	{"franz-go", func(c *cluster, w *witness) client {
+	{"franz-go", 200, func(c *cluster, w *witness) client {
 		return consume(c.connect(
 			kgo.WithLogger(kgo.BasicLogger(newLog(c.t, w.name), kgo.LogLevelInfo, func() string { return time.Now().Format("15:04:05.000 ") })),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), kgo.StopProducerOnDataLossDetected(),
@@ -39,10 +41,12 @@ var libraries = []struct {
 			kgo.SessionTimeout(2*requestTimeout), kgo.RebalanceTimeout(2*requestTimeout),
 		), w)
 	}},
-	{"librdkafka", func(c *cluster, w *witness) client {
+	// If a batch is turned away and the one behind it is therefore out of order, librdkafka takes a new producer
+	// epoch for all partitions, in which it writes again what had no answer. No broker can know those for duplicates.
+	{"librdkafka", 1, func(c *cluster, w *witness) client {
 		return startProgram(c, w, filepath.Join(*clients, "python/bin/python"), "testdata/client.py")
 	}},
-	{"Java", func(c *cluster, w *witness) client {
+	{"Java", 200, func(c *cluster, w *witness) client {
 		return startProgram(c, w, "java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
 			"-cp", filepath.Join(*clients, "java/*"), "testdata/Client.java")
 	}},

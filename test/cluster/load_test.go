@@ -54,7 +54,7 @@ func startLoad(c *cluster) *load {
 	}
 	for _, library := range libraries {
 		w := newWitness(c.t, library.name, l.ledger)
-		w.client = library.start(c, w)
+		w.window, w.client = library.window, library.start(c, w)
 		l.witnesses = append(l.witnesses, w)
 		// A partition takes any sequence number from a producer that it does not know, as in Kafka: if a
 		// first batch is turned away, the second must not be on its way yet.

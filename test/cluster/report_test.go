@@ -30,7 +30,8 @@ Written by ` + "`make cluster ROUNDS=%d`" + ` on %s, %s/%s, %d CPUs, %s, seed %d
 
 Each node is a process with a network namespace and an ext4 file system of its own. Partitions have three replicas, of which two have to be in sync; half
 of them sync every write. A silent broker or follower is given up after %v, and clients wait %v for an answer: both less than by default. Three client libraries
-write to every partition (idempotent, acks=all, no end of retries) and read all of them in a group.
+write to every partition (idempotent, acks=all, no end of retries) and read all of them in a group. librdkafka has one record of a partition under way at a time
+([why](README.md#what-the-runs-have-found)).
 
 After each fault: no node has ended by itself, and all replicas are in sync again; every record that was sent is acknowledged; every consumer has read it at that offset,
 unaltered and in its producer's order; none is in the log twice; no committed offset is lost; the replicas of each partition are equal byte by byte, and no other node keeps one.

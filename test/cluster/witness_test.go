@@ -12,9 +12,6 @@ import (
 	"moldau.dev/moldau/test/history"
 )
 
-// maxWaiting bounds the records of one producer and partition that have no answer.
-const maxWaiting = 200
-
 // counts are of records.
 type counts map[history.Partition]int64
 
@@ -24,6 +21,7 @@ type witness struct {
 	name   string
 	ledger *history.Ledger
 	client client
+	window int64 // That of its library.
 
 	mu          sync.Mutex // Guards the fields below.
 	sent, acked counts
@@ -50,7 +48,7 @@ func partitionOf(r *kgo.Record) history.Partition {
 // send produces a record, unless too many wait. One goroutine calls it at a time.
 func (w *witness) send(p history.Partition) {
 	w.mu.Lock()
-	if w.sent[p]-w.acked[p] >= maxWaiting {
+	if w.sent[p]-w.acked[p] >= w.window {
 		w.mu.Unlock()
 		return
 	}
@@ -62,17 +60,14 @@ func (w *witness) send(p history.Partition) {
 	w.client.produce(ticket, a.Record)
 }
 
-// acknowledged notes an answer. librdkafka gives no offset where it concludes from the answer to a later
-// batch; that such a record is there, once, shows in the count.
+// acknowledged notes an answer.
 func (w *witness) acknowledged(ticket, offset int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a := w.waiting[ticket]
 	delete(w.waiting, ticket)
 	w.acked[partitionOf(a.Record)]++
-	if offset >= 0 {
-		w.check(w.ledger.Acked(a, offset))
-	}
+	w.check(w.ledger.Acked(a, offset))
 }
 
 func (w *witness) delivered(r *kgo.Record) {

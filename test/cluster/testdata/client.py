@@ -38,7 +38,7 @@ def answered(ticket, error, message):
     if error:
         say("produce:", error)
     else:
-        say("acked", ticket, -1 if message.offset() is None else message.offset())
+        say("acked", ticket, message.offset())
 
 
 def await_answers():
