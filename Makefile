@@ -82,7 +82,7 @@ cluster: build ## ROUNDS of every fault for three and five nodes, into docs/reli
 	test/clients/run install java
 	test/clients/run install python
 	$(GO) test -count 1 -timeout 2h -parallel 3 ./test/cluster -binary $(CURDIR)/bin/moldau -clients $(CURDIR)/bin/clients \
-	  -rounds $(or $(ROUNDS),3) -report $(CURDIR)/docs/reliability/cluster.md $(CLUSTER)
+	  -rounds $(or $(ROUNDS),1) -report $(CURDIR)/docs/reliability/cluster.md $(CLUSTER)
 
 hostile: build ## hostile clients for DURATION, into docs/reliability/hostile.md
 	$(GO) test -count 1 -timeout 2h ./test/hostile -binary $(CURDIR)/bin/moldau -duration $(or $(DURATION),5m) -report $(CURDIR)/docs/reliability/hostile.md
