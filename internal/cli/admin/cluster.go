@@ -48,6 +48,8 @@ type node struct {
 	// Active says that it leads the quorum of the controllers.
 	Active bool `json:"activeController"`
 	Fenced bool `json:"fenced"`
+	// Unreachable says that the cluster takes the broker for up, and it does not answer.
+	Unreachable bool `json:"unreachable,omitempty"`
 	// Version is the release of Kafka that the broker is like.
 	Version string `json:"kafkaVersion"`
 	Leaders int    `json:"leaders"`
@@ -83,6 +85,8 @@ func (n *node) paintState(env *cmdline.Env) string {
 	switch {
 	case n.Fenced:
 		return env.Bad("fenced")
+	case n.Unreachable:
+		return env.Bad("unreachable")
 	case !n.Broker:
 		return ""
 	default:
@@ -115,9 +119,6 @@ func (s *session) readOverview(ctx context.Context) (*overview, error) {
 	if o.Nodes, err = s.brokers(ctx, metadata); err != nil {
 		return nil, err
 	}
-	if o.Quorum, err = s.readQuorum(ctx); err == nil {
-		o.addControllers()
-	}
 	versions, err := s.admin.ApiVersions(ctx)
 	if partial(err) != nil {
 		return nil, err
@@ -126,7 +127,14 @@ func (s *session) readOverview(ctx context.Context) (*overview, error) {
 		if v, ok := versions[o.Nodes[i].NodeID]; ok && v.Err == nil {
 			o.Nodes[i].Version = release(v.Raw())
 			o.Features = features(v.Raw())
+		} else if ok {
+			o.Nodes[i].Unreachable = !o.Nodes[i].Fenced
 		}
+	}
+	if o.Quorum, err = s.readQuorum(ctx); err == nil {
+		o.addControllers()
+	} else if errors.Is(err, errNoController) {
+		o.Quorum = &quorum{LeaderID: -1, LeaderEpoch: -1, HighWatermark: -1, Replicas: []quorumReplica{}}
 	}
 	return o, nil
 }
@@ -136,7 +144,7 @@ func (s *session) readOverview(ctx context.Context) (*overview, error) {
 func (s *session) brokers(ctx context.Context, metadata kadm.Metadata) ([]node, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = 1, true
-	resp, err := req.RequestWith(ctx, s.client)
+	resp, err := askAny(ctx, s.client, req, (*kmsg.DescribeClusterRequest).RequestWith)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -257,7 +265,7 @@ func clusterDescribe(ctx context.Context, s *session, _ []string) error {
 	}
 	partitions, health := o.health()
 	d := describedCluster{ClusterID: o.ClusterID, Topics: len(o.Topics), Partitions: partitions, Health: health}
-	if o.Quorum != nil {
+	if o.Quorum != nil && o.Quorum.LeaderID >= 0 {
 		d.Controller = &o.Quorum.LeaderID
 	}
 	for _, n := range o.Nodes {

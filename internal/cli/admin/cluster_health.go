@@ -99,7 +99,8 @@ type clusterHealth struct {
 	// FullLogDirs are the log directories that take no writes for want of space.
 	FullLogDirs []fullLogDir `json:"fullLogDirs"`
 
-	troubled []troubledPartition
+	leaderless bool // The quorum is.
+	troubled   []troubledPartition
 }
 
 // troubledPartition is a partition that is not well, in JSON.
@@ -216,6 +217,7 @@ func (o *overview) clusterHealth(d disks) *clusterHealth {
 	if o.Quorum != nil && led {
 		h.Controller, h.SilentVoters = &o.Quorum.LeaderID, o.Quorum.silent()
 	}
+	h.leaderless = !led
 	h.Healthy = led && len(h.Fenced)+len(h.SilentVoters)+len(h.Offline)+len(h.UnderReplicated)+len(h.FullLogDirs) == 0
 	return h
 }
@@ -226,7 +228,9 @@ func (h *clusterHealth) err() error {
 		return nil
 	}
 	cure := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
-	if len(h.FullLogDirs) > 0 {
+	if h.leaderless {
+		cure = noControllerCure
+	} else if len(h.FullLogDirs) > 0 {
 		cure = "a broker with a full disk goes on to serve reads, and takes writes again by itself when there is space: delete topics or records,\n" +
 			"lower retention.ms or retention.bytes, or enlarge the disk"
 	}
@@ -244,6 +248,9 @@ func (h *clusterHealth) text(env *cmdline.Env) string {
 // wrong lists what is.
 func (h *clusterHealth) wrong() []string {
 	var wrong []string
+	if h.leaderless {
+		wrong = append(wrong, errNoController.Error())
+	}
 	if len(h.Fenced) > 0 {
 		wrong = append(wrong, cmdline.Count(len(h.Fenced), "broker")+" fenced")
 	}
@@ -262,9 +269,6 @@ func (h *clusterHealth) wrong() []string {
 	}
 	for _, d := range h.FullLogDirs {
 		wrong = append(wrong, fmt.Sprintf("the disk of %s on broker %d is full", d.Dir, d.Broker))
-	}
-	if !h.Healthy && len(wrong) == 0 {
-		wrong = append(wrong, "there is no active controller")
 	}
 	return wrong
 }

@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -90,6 +92,15 @@ func (c *clusterState) quorumText(env *cmdline.Env) string {
 func (s *session) writeTroubled(troubled []troubledPartition) error {
 	const most = 20
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">LEADER", "REPLICAS", "ISR", "STATE")
+	// The worst first, and of those that are alike the cluster's own last: they alone would fill the page.
+	rank := func(p troubledPartition) int {
+		r := 2 * slices.Index([]string{stateOffline, stateUnderMinISR, stateUnderReplicated}, p.State)
+		if strings.HasPrefix(p.Topic, "__") {
+			r++
+		}
+		return r
+	}
+	slices.SortStableFunc(troubled, func(a, b troubledPartition) int { return rank(a) - rank(b) })
 	for _, p := range troubled[:min(most, len(troubled))] {
 		state := s.env.Bad(p.State)
 		if p.State == stateUnderReplicated {

@@ -128,14 +128,44 @@ func (q *quorum) voters() []int32 {
 	return nodes
 }
 
-// readQuorum asks for the quorum; kerr.UnsupportedVersion of a cluster without KRaft.
+// errNoController is what a cluster comes to that has lost the majority of its controllers.
+var errNoController = errors.New("there is no active controller")
+
+const (
+	noControllerCure = "a majority of the controllers must run and reach each other; /readyz and the log of a node say which are missing.\n" +
+		"Until then no leader is replaced, and brokers tell what they knew last"
+	// electionTime is how long a quorum may say that it has no leader before that is believed.
+	electionTime = 3 * time.Second
+)
+
+// readQuorum asks for the quorum, and waits out an election. The error is errNoController if
+// that does not help, and kerr.UnsupportedVersion of a cluster without KRaft.
 func (s *session) readQuorum(ctx context.Context) (*quorum, error) {
+	asking, cancel := context.WithTimeout(ctx, silence) // A broker waits a minute for a controller.
+	defer cancel()
+	for began := time.Now(); ; {
+		q, err := s.askQuorum(asking)
+		leaderless := err == nil && q.LeaderID < 0 || errors.Is(err, context.DeadlineExceeded) ||
+			errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.NotController) || errors.Is(err, kerr.RequestTimedOut)
+		if !leaderless {
+			return q, err
+		}
+		if time.Since(began) > electionTime {
+			return nil, cmdline.WithHint(errNoController, noControllerCure)
+		}
+		if err := pause(ctx, pollInterval); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (s *session) askQuorum(ctx context.Context) (*quorum, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	topic, partition := kmsg.NewDescribeQuorumRequestTopic(), kmsg.NewDescribeQuorumRequestTopicPartition()
 	topic.Topic = kafka.ClusterMetadataTopic
 	topic.Partitions = append(topic.Partitions, partition)
 	req.Topics = append(req.Topics, topic)
-	resp, err := req.RequestWith(ctx, s.client)
+	resp, err := askAny(ctx, s.client, req, (*kmsg.DescribeQuorumRequest).RequestWith)
 	if err != nil {
 		return nil, err
 	}
@@ -268,7 +298,8 @@ func (a *quorumAdd) run(ctx context.Context, s *session, args []string) error {
 		return cmdline.WithHint(fmt.Errorf("controller %d does not follow the quorum", node),
 			"format it with 'moldau format --no-initial-controllers', with controller.quorum.bootstrap.servers naming the others, and start it")
 	case r.Voter:
-		return fmt.Errorf("controller %d is a voter already", node)
+		return cmdline.WithHint(fmt.Errorf("controller %d is a voter already", node),
+			"if its disk was replaced, the vote is still the old disk's: 'moldau quorum remove %d' comes first", node)
 	}
 	endpoints, err := a.read()
 	if err == nil && len(endpoints) == 0 {
@@ -345,7 +376,8 @@ func (t *tool) newQuorumRemove() *cobra.Command {
 		Aliases: []string{"rm"},
 		Short:   "Take a controller's vote away",
 		Long: `Take a controller's vote away, before it is stopped for good: the others need a majority
-of all voters, also of those that never come back.`,
+of all voters, also of those that never come back. One with controller.quorum.auto.join.enable
+takes its vote back as long as it runs: stop that one first.`,
 		Example: `  moldau quorum remove 1`,
 		Args:    cmdline.Args(1, 1),
 		RunE:    t.run(remove.run),
@@ -372,6 +404,10 @@ func (r *quorumRemove) run(ctx context.Context, s *session, args []string) error
 	left := slices.DeleteFunc(q.voters(), func(id int32) bool { return id == node })
 	if err := r.confirm.Ask(ctx, "Take the vote of controller %d away? %s left, of which %d may fail.", node, cmdline.Count(len(left), "voter"), max(0, len(left)-1)/2); err != nil {
 		return err
+	}
+	if voter.directoryID == [16]byte{} {
+		return cmdline.WithHint(fmt.Errorf("remove controller %d: the voters are a fixed set, that of controller.quorum.voters", node),
+			"a controller of it is replaced by one with the same node.id and address")
 	}
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
 	req.VoterID, req.VoterDirectoryID = node, voter.directoryID
@@ -404,9 +440,6 @@ func (s *session) writeVoter(ctx context.Context, r *quorumReplica, status strin
 func (s *session) awaitQuorum(ctx context.Context) (*quorum, error) {
 	for deadline := s.env.Now().Add(settleTimeout); ; {
 		q, err := s.readQuorum(ctx)
-		if err == nil && q.LeaderID < 0 {
-			err = kerr.NotController
-		}
 		if err == nil || s.env.Now().After(deadline) {
 			return q, err
 		}

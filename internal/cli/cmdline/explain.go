@@ -148,7 +148,8 @@ func (c *Connection) explainStream(err error) error {
 		return WithHint(fmt.Errorf("%s closed the connection at the first request", address), closed)
 	case errors.As(err, &op) && op.Op == "read" && op.Timeout():
 		return WithHint(fmt.Errorf("%s took the connection and gave no answer in time", address),
-			"it may want TLS (-X security.protocol=SSL), be overloaded, or be no Kafka broker at all; -X request.timeout.ms waits longer")
+			"it may be starting (its log and /readyz say what it waits for), want TLS (-X security.protocol=SSL),\n"+
+				"be overloaded, or be no Kafka broker at all; -X request.timeout.ms waits longer")
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET):
 		return WithHint(fmt.Errorf("%s closed the connection: %w", address, err), closed)
 	case errors.Is(err, context.DeadlineExceeded):

@@ -3,6 +3,7 @@ package data
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,4 +47,16 @@ func (c compressor) Compress(dst *bytes.Buffer, src []byte, flags ...kgo.Compres
 		return nil, kgo.CodecNone
 	}
 	return out, kgo.CompressionCodecType(c.codec)
+}
+
+// decompressor reads all that a broker takes. The client library takes what follows a gzip
+// stream for damage, where Java ignores it.
+type decompressor struct{ kgo.Decompressor }
+
+// Decompress implements kgo.Decompressor.
+func (d decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if codec == kgo.CodecGzip {
+		return compress.Decompress(nil, compress.Gzip, src, math.MaxInt32)
+	}
+	return d.Decompressor.Decompress(src, codec)
 }

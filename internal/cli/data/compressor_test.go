@@ -62,3 +62,11 @@ func TestParseCompressor(t *testing.T) {
 		}
 	}
 }
+
+func TestGzipMayBeFollowedByZeros(t *testing.T) {
+	packed, codec := compressor{compress.Gzip, compress.DefaultLevel}.Compress(new(bytes.Buffer), []byte("tea"))
+	got, err := decompressor{kgo.DefaultDecompressor()}.Decompress(append(packed, make([]byte, 20)...), codec)
+	if err != nil || string(got) != "tea" {
+		t.Errorf("%q, %v", got, err)
+	}
+}

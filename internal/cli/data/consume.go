@@ -303,6 +303,7 @@ func (c *consumeCommand) directOptions(want *consumption) []kgo.Opt {
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		// A partition that is offline must not look like one without records.
 		kgo.KeepRetryableFetchErrors(),
+		kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}),
 		kgo.FetchMaxWait(time.Second),
 		// Measured on one partition: with 4 MiB a third faster than with 1 MiB, with
 		// 16 MiB no faster.

@@ -48,7 +48,7 @@ func (p *prober) advance(ctx context.Context, cursors *cursors, cur *cursor) {
 		}
 		fetched, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
 			Offset: cur.next, IsolationLevel: level, Topic: cur.id.topic, Partition: cur.id.partition,
-		}, answer, kgo.DefaultDecompressor(), nil)
+		}, answer, decompressor{kgo.DefaultDecompressor()}, nil)
 		if fetched.Err != nil || len(fetched.Records) > 0 || next <= cur.next {
 			return
 		}
