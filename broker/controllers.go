@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strconv"
@@ -80,22 +81,40 @@ func (n *Node) serveControllers(static *config.Static, raft *peer.RaftChannel) {
 // awaitController returns when there is an active controller, however long that takes: the
 // nodes of a cluster may start in any order.
 func (n *Node) awaitController(ctx context.Context, _ *config.Static) error {
-	n.health.hinderedBy(n.quorum.Trouble)
-	for {
-		waiting, cancel := context.WithTimeout(ctx, 10*time.Second)
-		err := n.quorum.AwaitLeader(waiting)
-		cancel()
-		if err == nil || ctx.Err() != nil {
-			return ctx.Err()
-		}
-		var voters []string
-		for _, v := range n.quorum.Voters() {
-			at, _ := n.controllerAddress(v.ID)
-			voters = append(voters, fmt.Sprintf("%d@%s", v.ID, at))
-		}
-		n.logger.Warn("Waiting for a majority of the controllers", "voters", voters,
-			"cure", "start the others, and see that they reach each other at these addresses")
+	n.health.hinderedBy(n.raft.Trouble)
+	return n.quorum.AwaitLeader(ctx)
+}
+
+// voter is a controller's part in the quorum, with what its channel knows of the others.
+type voter struct {
+	*quorum.Quorum
+	channel *peer.RaftChannel
+}
+
+// Trouble implements raft.
+func (v voter) Trouble() error {
+	if err := v.Quorum.Trouble(); err != nil {
+		return fmt.Errorf("%w (%s)", err, v.channel.Describe(v.Voters()))
 	}
+	return nil
+}
+
+// watchMajority tells the log while there is no active controller for longer than an election takes.
+func (n *Node) watchMajority(ctx context.Context) error {
+	for n.quorum.AwaitNoLeader(ctx) == nil {
+		for since, patience := time.Now(), leaderless; ctx.Err() == nil; patience = time.Minute {
+			waiting, cancel := context.WithTimeout(ctx, patience)
+			err := n.quorum.AwaitLeader(waiting)
+			cancel()
+			if !errors.Is(err, context.DeadlineExceeded) {
+				break
+			}
+			n.logger.Warn("Waiting for a majority of the controllers: until then no broker starts, and no leader is replaced",
+				"for", time.Since(since).Round(time.Second).String(), "error", n.raft.Trouble(),
+				"cure", "start the others, and see that they reach each other at these addresses")
+		}
+	}
+	return nil
 }
 
 // leaderless is how long a broker that wants to stop waits without an active controller.

@@ -77,13 +77,18 @@ func (n *Node) ready() report {
 		r.OK = false
 		r.add("controller", "no controller is active: %v", err)
 	}
+	stalled := n.raft.Stalled()
+	if stalled != nil {
+		r.OK = false
+		r.add("controller", "the cluster's metadata go on without this node: %v", stalled)
+	}
 	if n.lifecycle == nil {
 		return r // It is a controller only.
 	}
 	if err := n.lifecycle.Lost(); err != nil {
 		r.OK = false
 		r.add("controller", "the broker is not registered any more (%v): it was unregistered, or another node has its node.id; restart it to register it anew", err)
-	} else if n.lifecycle.Fenced() {
+	} else if n.lifecycle.Fenced() && stalled == nil {
 		r.OK = false
 		r.add("controller", "the broker is fenced: the active controller does not get its heartbeats")
 	}

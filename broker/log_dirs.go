@@ -134,7 +134,7 @@ func (d *logDirs) identify(static *config.Static) error {
 // for, or the list of folders.
 func otherCluster(dir *logDir, has, want, environment string) error {
 	if environment != "" {
-		return fmt.Errorf("log directory %s belongs to cluster %s, not to cluster %s: remove CLUSTER_ID from the environment if the folder is right, or choose another folder with log.dirs",
+		return fmt.Errorf("log directory %s belongs to cluster %s, not to cluster %s: if the folder is right, correct CLUSTER_ID or --cluster-id; else choose another with log.dirs, or empty it if it was formatted by mistake",
 			dir.path, has, want)
 	}
 	return fmt.Errorf("log directory %s belongs to cluster %s, and the one before it to cluster %s: choose the folders of one cluster with log.dirs",

@@ -77,6 +77,8 @@ type raft interface {
 	KRaftVersion() int16
 	// Trouble says why no controller is active; nil while one is.
 	Trouble() error
+	// Stalled says why the cluster's metadata go on without this node; nil if they do not.
+	Stalled() error
 }
 
 type stop struct {

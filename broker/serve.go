@@ -102,7 +102,7 @@ func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
 		Node: request.Node{ID: n.nodeID(), SelfHost: n.selfHost, Logger: n.logger}, CountErrors: n.metrics.CountErrors,
 	})
 	server := network.New(network.Options{
-		Handler: n.intercepted(handler, kind), Limits: n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
+		Handler: n.intercepted(n.unlessStale(handler, kind), kind), Limits: n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
 	})
 	if n.servers == nil {
 		n.servers = make(map[api.Listener]*network.Server)
@@ -123,6 +123,29 @@ func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
 		})
 	}
 	n.onStop("connections", server.Shutdown)
+}
+
+// unlessStale has a broker with stale metadata hang up on its clients, which then ask another.
+func (n *Node) unlessStale(next network.Handler, kind api.Listener) network.Handler {
+	if kind != api.Broker {
+		return next
+	}
+	return staleGate{n.lifecycle.Stale, next}
+}
+
+type staleGate struct {
+	stale func() bool
+	next  network.Handler
+}
+
+// Handle implements network.Handler.
+func (g staleGate) Handle(ctx context.Context, r *network.Request) {
+	if g.stale() {
+		r.Drop()
+		r.RespondNothing()
+		return
+	}
+	g.next.Handle(ctx, r)
 }
 
 // selfHost tells a client of this very machine to come back over loopback, if

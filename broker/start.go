@@ -96,11 +96,12 @@ func (n *Node) startQuorum(ctx context.Context, static *config.Static) error {
 		return err
 	}
 	n.onStop("metadata log", func(context.Context) error { return n.quorum.Close() })
-	raft.Quorum, n.raft, n.metadata = n.quorum, n.quorum, n.quorum.Metadata
+	raft.Quorum, n.raft, n.metadata = n.quorum, voter{n.quorum, raft}, n.quorum.Metadata
 	n.metrics.Attach(func(s *metrics.Sources) { s.Quorum = n.quorum })
 	n.followMetadata()
 	n.openControllerChannel(b, peer.NewLocal(n.quorum), n.controllerAddress)
 	n.run("quorum", n.quorum.Run)
+	n.run("watch of the majority", n.watchMajority)
 	n.serveControllers(static, raft)
 	n.run("vote in the quorum", func(ctx context.Context) error { return n.keepVote(ctx, static) })
 	n.onStop("quorum leadership", func(ctx context.Context) error {
@@ -199,7 +200,7 @@ func (n *Node) startLifecycle(ctx context.Context, static *config.Static) error 
 	b := static.Broker
 	options := lifecycle.Options{
 		NodeID: b.NodeID, ClusterID: n.dirs.clusterID, LogDirs: n.dirs.ids(b.LogDirs), PreviousBrokerEpoch: n.dirs.previousBrokerEpoch(b.LogDirs),
-		Controller: n.controller, Metadata: n.metadata,
+		Controller: n.controller, Metadata: n.metadata, Stalled: n.raft.Stalled,
 		HeartbeatInterval: b.BrokerHeartbeatInterval, SessionTimeout: b.BrokerSessionTimeout,
 		RegistrationTimeout: b.InitialBrokerRegistrationTimeout, Logger: n.logger,
 	}

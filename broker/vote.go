@@ -29,7 +29,8 @@ func (n *Node) keepVote(ctx context.Context, static *config.Static) error {
 	defer ticker.Stop()
 	for n.quorum.KRaftVersion() > 0 {
 		req, settled := n.wantedVote(static)
-		if req != nil {
+		switch {
+		case req != nil:
 			_, err := n.askLeader(ctx, b, req)
 			if errors.Is(err, kerr.DuplicateVoter) {
 				err = n.removePredecessor(ctx, b)
@@ -37,7 +38,11 @@ func (n *Node) keepVote(ctx context.Context, static *config.Static) error {
 			if err != nil && ctx.Err() == nil {
 				n.logger.Info("The voters of the quorum are not changed yet", "request", kmsg.NameForKey(req.Key()), "error", err)
 			}
-		} else if settled && !b.ControllerQuorumAutoJoinEnable {
+		case !settled:
+			if err := n.followWithoutVote(ctx, b); err != nil && ctx.Err() == nil {
+				n.logger.Info("This controller has no vote, and finds no leader to follow yet", "error", err)
+			}
+		case !b.ControllerQuorumAutoJoinEnable:
 			return nil
 		}
 		select {
@@ -84,13 +89,11 @@ func (n *Node) wantedVote(static *config.Static) (req kmsg.Request, settled bool
 // removePredecessor takes the vote from what was this node with another disk. Only the leader can
 // tell which: a node with a new disk has no log.
 func (n *Node) removePredecessor(ctx context.Context, b *config.Broker) error {
-	describe := kmsg.NewPtrDescribeQuorumRequest()
-	describe.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	resp, err := n.askLeader(ctx, b, describe)
+	resp, err := n.describeQuorum(ctx, b)
 	if err != nil {
 		return err
 	}
-	for _, v := range resp.(*kmsg.DescribeQuorumResponse).Topics[0].Partitions[0].CurrentVoters {
+	for _, v := range resp.Topics[0].Partitions[0].CurrentVoters {
 		if v.ReplicaID == int32(b.NodeID) && v.ReplicaDirectoryID != n.dirs.metadata.meta.DirectoryID {
 			remove := kmsg.NewPtrRemoveRaftVoterRequest()
 			remove.ClusterID, remove.VoterID, remove.VoterDirectoryID = &n.dirs.clusterID, v.ReplicaID, v.ReplicaDirectoryID
@@ -98,6 +101,48 @@ func (n *Node) removePredecessor(ctx context.Context, b *config.Broker) error {
 		}
 	}
 	return err
+}
+
+// followWithoutVote has the leader send the log to this controller, if none does.
+func (n *Node) followWithoutVote(ctx context.Context, b *config.Broker) error {
+	if leader, _ := n.quorum.Leader(); leader != kafka.NoNode {
+		return nil
+	}
+	resp, err := n.describeQuorum(ctx, b)
+	if err != nil {
+		return err
+	}
+	p := resp.Topics[0].Partitions[0]
+	leader, cure := quorum.Voter{ID: kafka.NodeID(p.LeaderID)}, fmt.Sprint("moldau quorum add ", b.NodeID)
+	for _, v := range p.CurrentVoters {
+		if v.ReplicaID == p.LeaderID {
+			leader.DirectoryID = v.ReplicaDirectoryID
+		}
+		if v.ReplicaID == int32(b.NodeID) {
+			cure = fmt.Sprintf("a voter has this node.id with another disk; if that was replaced: moldau quorum remove %d, then %s", b.NodeID, cure)
+		}
+	}
+	for _, node := range resp.Nodes {
+		for _, l := range node.Listeners {
+			if node.NodeID == p.LeaderID && l.Name == b.ControllerListenerNames[0] {
+				leader.Endpoints = []quorum.Endpoint{{Name: l.Name, Host: l.Host, Port: l.Port}}
+			}
+		}
+	}
+	n.logger.Info("Following the metadata quorum without a vote", "leader", p.LeaderID, "cure", cure)
+	n.quorum.Follow(ctx, leader)
+	return nil
+}
+
+// describeQuorum gives the leader's answer, which has a partition.
+func (n *Node) describeQuorum(ctx context.Context, b *config.Broker) (*kmsg.DescribeQuorumResponse, error) {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	resp, err := n.askLeader(ctx, b, req)
+	if err != nil {
+		return nil, err
+	}
+	return resp.(*kmsg.DescribeQuorumResponse), nil
 }
 
 // askLeader finds the leader and asks it.

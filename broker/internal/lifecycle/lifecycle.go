@@ -57,6 +57,8 @@ type Options struct {
 	PreviousBrokerEpoch kafka.BrokerEpoch
 	Controller          peer.Controller
 	Metadata            Metadata
+	// Stalled, if not nil, says why the cluster's metadata go on without this broker, if they do.
+	Stalled func() error
 	// HeartbeatInterval is broker.heartbeat.interval.ms, SessionTimeout
 	// broker.session.timeout.ms, RegistrationTimeout
 	// initial.broker.registration.timeout.ms.
@@ -67,9 +69,11 @@ type Options struct {
 // Lifecycle is the broker's standing with the controller. Its methods may be
 // called from any goroutine.
 type Lifecycle struct {
-	o           Options
-	incarnation kafka.UUID
-	epoch       atomic.Int64
+	o            Options
+	incarnation  kafka.UUID
+	epoch        atomic.Int64
+	stale        atomic.Bool
+	stalledSince time.Time // Zero while the metadata are followed. It belongs to Run.
 
 	mu      sync.Mutex // Guards the fields below.
 	ready   bool       // The broker wants to serve.
@@ -152,9 +156,20 @@ func (l *Lifecycle) Register(ctx context.Context) error {
 			again = true
 		}
 		if !pause(ctx, &backoff) {
-			return fmt.Errorf("register broker %d: no success within %v: %w", l.o.NodeID, l.o.RegistrationTimeout, err)
+			return l.giveUp(ctx, err)
 		}
 	}
+}
+
+// giveUp says why Register has ended with ctx, after that refusal.
+func (l *Lifecycle) giveUp(ctx context.Context, refusal error) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return fmt.Errorf("register broker %d: %w: %w", l.o.NodeID, ctx.Err(), refusal)
+	}
+	if b := l.o.Metadata.Image().Broker(l.o.NodeID); b != nil && len(b.Endpoints) > 0 && errors.Is(refusal, kerr.DuplicateBrokerRegistration) {
+		refusal = fmt.Errorf("%w The broker at %s, port %d, has it: give this one another node.id, and empty log.dirs", refusal, b.Endpoints[0].Host, b.Endpoints[0].Port)
+	}
+	return fmt.Errorf("register broker %d: no success within %v: %w", l.o.NodeID, l.o.RegistrationTimeout, refusal)
 }
 
 func (l *Lifecycle) noteRefusal(err error) {
@@ -281,6 +296,7 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 		case <-timer.C:
 		case <-l.wake:
 		}
+		l.checkMetadata()
 		wait := l.o.HeartbeatInterval
 		_, err := l.heartbeat(ctx)
 		switch {
@@ -365,7 +381,7 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	req.BrokerID, req.BrokerEpoch = int32(l.o.NodeID), l.epoch.Load()
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
 	l.mu.Lock()
-	req.WantFence, req.WantShutdown = !l.ready, l.leaving
+	req.WantFence, req.WantShutdown = !l.ready || l.Stale(), l.leaving
 	for _, dir := range l.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, dir)
 	}

@@ -178,6 +178,9 @@ func reason(err error) error {
 	if errors.Is(err, kerr.InconsistentClusterID) {
 		return errors.New("it is of another cluster than the log directories of this node")
 	}
+	if errors.Is(err, kerr.MismatchedEndpointType) {
+		return errors.New("it is a broker's listener, not one of controller.listener.names")
+	}
 	if failure := (*net.OpError)(nil); errors.As(err, &failure) {
 		return failure.Err
 	}

@@ -150,12 +150,14 @@ func (x *Observer) judge(ctx context.Context, from kafka.NodeID, err error) erro
 	switch {
 	case err == nil:
 		x.setbacks = 0
+		x.gauges.stalled.Store(nil)
 	case errors.As(err, &fatal), x.log.Failure() != nil:
 		return errors.Join(err, x.log.Failure())
 	case ctx.Err() == nil:
 		x.o.Logger.Warn("Following the metadata log failed, trying again", "from", int32(from), "offset", int64(x.log.LogEndOffset()), "err", err)
 		x.quest.rest(time.Now(), from, backoff(x.setbacks))
 		x.setbacks++
+		x.gauges.stalled.Store(new(err))
 	}
 	return nil
 }

@@ -51,6 +51,7 @@ type Observer struct {
 type gauges struct {
 	leader, epoch atomic.Int32
 	kraftVersion  atomic.Int32
+	stalled       atomic.Pointer[error]
 }
 
 // Open loads the newest snapshot and opens the log after it. The metadata is that of the
@@ -204,6 +205,14 @@ func (x *Observer) Trouble() error {
 		return nil
 	}
 	return x.controllers.trouble()
+}
+
+// Stalled says why the cluster's metadata go on without this node; nil if they do not.
+func (x *Observer) Stalled() error {
+	if err := x.gauges.stalled.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // KRaftVersion gives the level of the feature kraft.version: 1 if the log names the voters,

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -58,17 +59,17 @@ type RaftChannel struct {
 	snapshots       *Client
 
 	mu sync.Mutex // Guards the fields below.
-	// learned is where controllers say that they are, and lost holds those that the last
-	// request has not reached.
+	// learned is where controllers say that they are, and lost why the last request
+	// has not reached them.
 	learned map[kafka.NodeID]string
-	lost    map[kafka.NodeID]bool
+	lost    map[kafka.NodeID]error
 }
 
 var _ quorum.Transport = (*RaftChannel)(nil)
 
 // NewRaftChannel returns a channel that has no connection yet.
 func NewRaftChannel(o RaftOptions) *RaftChannel {
-	c := &RaftChannel{o: o, known: o.Peers.Address, learned: map[kafka.NodeID]string{}, lost: map[kafka.NodeID]bool{}}
+	c := &RaftChannel{o: o, known: o.Peers.Address, learned: map[kafka.NodeID]string{}, lost: map[kafka.NodeID]error{}}
 	c.o.Peers.Address = func(node kafka.NodeID) (string, bool) {
 		if address, ok := c.known(node); ok {
 			return address, true
@@ -203,10 +204,13 @@ func (l *raftLane) sent(to kafka.NodeID, q *raftQueue, batch []outgoing, err err
 
 // note tells the log when a controller is lost, and when it is back.
 func (c *RaftChannel) note(node kafka.NodeID, err error) {
+	if errors.Is(err, kerr.InconsistentClusterID) {
+		err = fmt.Errorf("it is of another cluster than this node, whose cluster id is %s: the address is wrong, or one of the two was formatted with a wrong id", c.o.Peers.ClusterID)
+	}
 	lost := err != nil
 	c.mu.Lock()
-	before := c.lost[node]
-	c.lost[node] = lost
+	before := c.lost[node] != nil
+	c.lost[node] = err
 	c.mu.Unlock()
 	switch {
 	case lost == before || errors.Is(err, errDisconnected):
@@ -215,6 +219,32 @@ func (c *RaftChannel) note(node kafka.NodeID, err error) {
 	default:
 		c.o.Logger.Info("The controller of the quorum is reached again", "node", int32(node))
 	}
+}
+
+// Describe says of each voter where it is looked for, and what is known to be in the way.
+func (c *RaftChannel) Describe(voters []quorum.Voter) string {
+	if len(voters) == 0 {
+		return "this node knows none yet, and asks controller.quorum.bootstrap.servers"
+	}
+	own := net.JoinHostPort(c.o.Endpoint.Host, strconv.Itoa(int(c.o.Endpoint.Port)))
+	var said []string
+	for _, v := range voters {
+		at, _ := c.known(v.ID)
+		c.mu.Lock()
+		err := c.lost[v.ID]
+		c.mu.Unlock()
+		text := fmt.Sprintf("%d@%s", v.ID, at)
+		switch {
+		case v.ID == c.o.NodeID && at != own:
+			text += ": that has to be this node, which is at " + own + ", or its node.id is wrong"
+		case v.ID == c.o.NodeID:
+			text += ": this node"
+		case err != nil:
+			text += ": " + err.Error()
+		}
+		said = append(said, text)
+	}
+	return strings.Join(said, "; ")
 }
 
 // Receive takes in what another controller has sent. It refuses what is not meant for this

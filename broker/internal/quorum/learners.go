@@ -1,15 +1,20 @@
 package quorum
 
 import (
+	"context"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
-// A controller that was taken out of the voters still needs the log: its broker has the metadata
+// A controller that is no voter, not yet or not any more, needs the log: its broker has the metadata
 // from nowhere else, and would go on to lead, and be elected, by what it knew last. So it asks the
 // voters for a pre-vote, which changes nothing for them, and is what one does that has not heard
 // of its removal. The leader among them sends it the log, as a learner of which only it knows.
+// A pre-vote has its sender's directory id as its context: by that it can be made a voter.
 
 const (
 	maxLearners = 100
@@ -25,18 +30,31 @@ func (q *Quorum) askForLog() {
 	}
 	q.askAgain = now.Add(q.o.ElectionTimeout)
 	_ = q.node.ForgetLeader() // It is a local message: no error.
-	term := q.node.BasicStatus().HardState.GetTerm() + 1
 	for _, v := range q.conf.voters {
 		if v.ID != q.o.NodeID {
-			q.o.Transport.Send(v, &raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(q.id), To: new(raftIDOf(v)), Term: &term})
+			q.askVoterForLog(v)
 		}
 	}
 }
 
-// teach has the leader send the log to a node, if that has no vote.
-func (q *Quorum) teach(id uint64) {
+// Follow asks a leader for the log that this node's own log does not name: a new one names nobody.
+func (q *Quorum) Follow(ctx context.Context, leader Voter) {
+	q.call(ctx, func() { q.askVoterForLog(leader) })
+}
+
+func (q *Quorum) askVoterForLog(v Voter) {
+	term := q.node.BasicStatus().HardState.GetTerm() + 1
+	q.o.Transport.Send(v, &raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(q.id), To: new(raftIDOf(v)), Term: &term, Context: q.o.DirectoryID[:]})
+}
+
+// teach has the leader send the log to who asks for a pre-vote, if that has no vote.
+func (q *Quorum) teach(m *raftpb.Message) {
+	id := m.GetFrom()
 	if _, votes := q.conf.byRaftID(id); !votes && q.deciding() && len(q.learners()) < maxLearners {
 		q.addLearner(id)
+		var directory kafka.UUID
+		copy(directory[:], m.GetContext())
+		q.directories[id] = directory
 	}
 }
 
@@ -63,6 +81,8 @@ func (q *Quorum) forgetLearners() {
 		if !q.elected || !joins && q.o.Now().Sub(q.heard[id]) > learnerPatience*q.o.ElectionTimeout {
 			q.applyChange(raftpb.ConfChangeRemoveNode, id)
 			delete(q.heard, id)
+			delete(q.caughtUp, id)
+			delete(q.directories, id)
 		}
 	}
 }

@@ -50,9 +50,10 @@ type leadership struct {
 	askAgain        time.Time // Not before will it ask for the log, if it has no vote.
 	joining         *join     // nil unless a controller is to become a voter.
 	succession      succession
-	// heard is when the others were last heard of, snapshotsSent when they were sent
-	// a snapshot, by raft id.
-	heard, snapshotsSent map[uint64]time.Time
+	// heard is when the others were last heard of, caughtUp when they last had all that was
+	// committed, snapshotsSent when they were sent a snapshot, by raft id.
+	heard, caughtUp, snapshotsSent map[uint64]time.Time
+	directories                    map[uint64]kafka.UUID // Of the learners.
 }
 
 // deciding tells whether this node is the active controller, means to stay it, and can write.
@@ -299,9 +300,10 @@ func (q *Quorum) step(m *raftpb.Message) {
 		}
 		return
 	case m.GetType() == raftpb.MsgPreVote:
-		q.teach(from)
+		q.teach(m)
 	case m.GetType() == raftpb.MsgHeartbeat, m.GetType() == raftpb.MsgApp:
 		q.askAgain = q.o.Now().Add(q.o.ElectionTimeout)
+		q.noteStall()
 	case m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && m.GetTerm() == q.node.BasicStatus().HardState.GetTerm():
 		q.granted = append(q.granted, nodeOf(from))
 	}
@@ -312,6 +314,7 @@ func (q *Quorum) step(m *raftpb.Message) {
 	if err := q.node.Step(m); err != nil {
 		q.logger.Debug("Raft ignored a message", "type", m.GetType().String(), "from", nodeOf(from), "err", err)
 	}
+	q.noteCaughtUp(from)
 	q.followJoin()
 }
 
@@ -327,7 +330,7 @@ func (q *Quorum) settle(ctx context.Context) error {
 				return err
 			}
 		case q.unwritable != nil:
-			if err := q.handle(ctx, *q.unwritable); err != nil || q.unwritable != nil {
+			if err := q.handle(ctx, q.unwritable.ready); err != nil || q.unwritable != nil {
 				return err
 			}
 		case len(q.waiting) > 0 && q.deciding():

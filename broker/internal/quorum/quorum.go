@@ -68,18 +68,18 @@ type Quorum struct {
 	gauges    gauges
 	stats     stats
 	changes   bell // Rings when leader, epoch or high watermark have changed.
+	leaders   bell // Rings when leader or epoch have.
 	observers observers
 
 	// The fields below belong to the loop.
-	storage   *raftStorage
-	node      *raft.RawNode
-	state     quorumState // As on disk.
-	conf      voterSet    // What raft counts votes by.
-	bootstrap []metadata.Record
-	applied   logPosition
-	// unwritable is what raft asked for last, if a full disk does not take it; else nil.
-	unwritable *raft.Ready
-	offer      *offer // The snapshot that raft was offered last.
+	storage    *raftStorage
+	node       *raft.RawNode
+	state      quorumState // As on disk.
+	conf       voterSet    // What raft counts votes by.
+	bootstrap  []metadata.Record
+	applied    logPosition
+	unwritable *unwritable // nil unless the disk is full.
+	offer      *offer      // The snapshot that raft was offered last.
 	leadership
 }
 
@@ -91,6 +91,7 @@ type gauges struct {
 	highWatermark atomic.Int64
 	logEndOffset  atomic.Int64
 	active        atomic.Bool
+	stalled       atomic.Pointer[error]
 }
 
 // Open loads the newest snapshot, checks the log after it and prepares raft. The
@@ -278,18 +279,23 @@ func (q *Quorum) Leader() (kafka.NodeID, kafka.LeaderEpoch) {
 }
 
 // AwaitLeader returns when an active controller is known, or ctx has ended.
-func (q *Quorum) AwaitLeader(ctx context.Context) error {
-	for {
-		changed := q.changes.next()
-		if leader, _ := q.Leader(); leader != kafka.NoNode {
+func (q *Quorum) AwaitLeader(ctx context.Context) error { return q.awaitLed(ctx, true) }
+
+// AwaitNoLeader returns when none is known, or ctx has ended.
+func (q *Quorum) AwaitNoLeader(ctx context.Context) error { return q.awaitLed(ctx, false) }
+
+func (q *Quorum) awaitLed(ctx context.Context, led bool) error {
+	for ctx.Err() == nil {
+		changed := q.leaders.next()
+		if leader, _ := q.Leader(); (leader != kafka.NoNode) == led {
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return ctx.Err()
 		}
 	}
+	return ctx.Err()
 }
 
 // Voters gives the voters as this node knows them: by the log, or by
@@ -345,7 +351,9 @@ func (q *Quorum) LogEndOffset() kafka.Offset { return kafka.Offset(q.gauges.logE
 
 func (q *Quorum) noteGauges() {
 	epoch := min(q.node.BasicStatus().HardState.GetTerm(), math.MaxInt32)
-	q.gauges.leader.Store(int64(q.leadership.leader)<<32 | int64(epoch))
+	if both := int64(q.leadership.leader)<<32 | int64(epoch); q.gauges.leader.Swap(both) != both {
+		defer q.leaders.ring()
+	}
 	q.gauges.highWatermark.Store(int64(q.applied.offset))
 	q.gauges.logEndOffset.Store(int64(q.log.end.offset))
 	q.gauges.active.Store(q.active)

@@ -25,13 +25,14 @@ func (q *Quorum) handle(ctx context.Context, rd raft.Ready) error {
 	case q.heals(err):
 		if q.unwritable == nil {
 			q.logger.Error("The metadata log cannot be written, and this controller takes no part in the quorum until it can", "dir", q.dir, "error", err)
+			q.unwritable = &unwritable{ready: rd, since: q.o.Now(), err: err}
 		}
-		q.unwritable = &rd
 		return nil
 	case err != nil:
 		return err
 	case q.unwritable != nil:
 		q.unwritable = nil
+		q.gauges.stalled.Store(nil)
 		q.logger.Info("The metadata log can be written again", "dir", q.dir)
 	}
 	q.send(rd.Messages)
@@ -43,6 +44,29 @@ func (q *Quorum) handle(ctx context.Context, rd raft.Ready) error {
 	}
 	q.node.Advance(rd)
 	q.noteGauges()
+	return nil
+}
+
+// unwritable is what raft has asked for, and a full disk does not take.
+type unwritable struct {
+	ready raft.Ready
+	since time.Time
+	err   error
+}
+
+// noteStall is for when a leader is heard of. One that has no majority without this node resigns within two
+// election timeouts: then the metadata stand still everywhere, and nobody is behind.
+func (q *Quorum) noteStall() {
+	if u := q.unwritable; u != nil && q.o.Now().Sub(u.since) > 3*q.o.ElectionTimeout {
+		q.gauges.stalled.Store(&u.err)
+	}
+}
+
+// Stalled says why the cluster's metadata go on without this node; nil if they do not.
+func (q *Quorum) Stalled() error {
+	if err := q.gauges.stalled.Load(); err != nil {
+		return *err
+	}
 	return nil
 }
 
@@ -185,6 +209,9 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 		}
 		to := q.voterOf(m.GetTo())
 		q.pack(m)
+		if m.GetType() == raftpb.MsgPreVote {
+			m.Context = q.o.DirectoryID[:] // It may have lost its vote unawares.
+		}
 		if m.GetType() == raftpb.MsgSnap {
 			q.snapshotsSent[m.GetTo()] = q.o.Now() // Only a leader sends them.
 		}
@@ -212,6 +239,7 @@ func (q *Quorum) noteLeader(s raft.SoftState) {
 	switch {
 	case elected && !q.elected:
 		q.elected = true
+		q.caughtUp, q.directories = map[uint64]time.Time{}, map[uint64]kafka.UUID{}
 		q.snapshotsSent, q.heard = map[uint64]time.Time{}, map[uint64]time.Time{}
 		q.leadership.epoch = kafka.LeaderEpoch(q.node.BasicStatus().HardState.GetTerm())
 		q.logger.Info("Elected leader of the metadata quorum", "leaderEpoch", int32(q.leadership.epoch))

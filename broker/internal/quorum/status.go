@@ -1,7 +1,9 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -57,10 +59,18 @@ func (q *Quorum) status() Status {
 	if q.elected {
 		s.Observers = q.observers.list(q.o.Now())
 		q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) { match[id] = p.Match })
+		for _, id := range q.learners() {
+			if directory, asked := q.directories[id]; asked {
+				s.Observers = append(s.Observers, VoterStatus{
+					Voter: Voter{ID: nodeOf(id), DirectoryID: directory}, LogEndOffset: kafka.Offset(match[id]), LastFetch: q.heard[id], LastCaughtUp: q.caughtUp[id],
+				})
+			}
+		}
+		slices.SortStableFunc(s.Observers, func(a, b VoterStatus) int { return cmp.Compare(a.ID, b.ID) })
 	}
 	for _, v := range q.conf.voters {
 		id := raftIDOf(v)
-		voter := VoterStatus{Voter: v, LogEndOffset: kafka.UnknownOffset, LastFetch: q.heard[id]}
+		voter := VoterStatus{Voter: v, LogEndOffset: kafka.UnknownOffset, LastFetch: q.heard[id], LastCaughtUp: q.caughtUp[id]}
 		switch index, known := match[id]; {
 		case id == q.id:
 			voter.LogEndOffset = end.offset
@@ -74,4 +84,16 @@ func (q *Quorum) status() Status {
 		s.Voters = append(s.Voters, voter)
 	}
 	return s
+}
+
+// noteCaughtUp is for when another controller is heard of.
+func (q *Quorum) noteCaughtUp(from uint64) {
+	if !q.elected {
+		return
+	}
+	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if id == from && p.Match >= q.applied.index() {
+			q.caughtUp[id] = q.o.Now()
+		}
+	})
 }

@@ -1,0 +1,105 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/internal/vfs/faultfs"
+	"moldau.dev/moldau/internal/vfs/memfs"
+)
+
+// Without auto-join a new controller serves as a broker, and shows all that it takes to add it.
+func TestControllerFollowsUntilItIsAdded(t *testing.T) {
+	c := newTestCluster(t, 2, bootstrapServers)
+	for i, o := range []FormatOptions{{Standalone: true}, {NoInitialControllers: true}} {
+		if _, err := Format(t.Context(), c.configs[i], o); err != nil {
+			t.Fatal(err)
+		}
+		c.start(i)
+	}
+	var follower quorum.Voter
+	await(t, func() bool {
+		s, _ := c.nodes[0].quorum.Status(t.Context())
+		if len(s.Observers) != 1 {
+			return false
+		}
+		follower = s.Observers[0].Voter
+		return !s.Observers[0].LastCaughtUp.IsZero()
+	})
+	if follower.ID != 2 || follower.DirectoryID != c.nodes[1].dirs.metadata.meta.DirectoryID {
+		t.Fatalf("the observer is %+v", follower)
+	}
+	follower.Endpoints, follower.MaxKRaftVersion = c.nodes[1].controllerEndpoints(c.nodes[1].settings.static), 1
+	if err := c.nodes[0].quorum.AddVoter(t.Context(), follower); err != nil && !errors.Is(err, kerr.NotController) { // Two may elect anew.
+		t.Fatal(err)
+	}
+	await(t, func() bool {
+		s, _ := c.nodes[c.active()].quorum.Status(t.Context())
+		return len(s.Observers) == 0 && len(s.Voters) == 2 && !s.Voters[0].LastCaughtUp.IsZero() && !s.Voters[1].LastCaughtUp.IsZero()
+	})
+}
+
+// A broker that cannot write the metadata would be given partitions, and never hear of them.
+func TestBrokerWithStaleMetadataStandsAside(t *testing.T) {
+	for _, role := range []string{"voter", "observer"} {
+		t.Run(role, func(t *testing.T) {
+			voters := map[string]int{"voter": 3, "observer": 2}[role]
+			c := newTestCluster(t, 3, func(all []string) string { return staticVoters(all[:voters]) },
+				"broker.heartbeat.interval.ms=100", "metadata.max.idle.interval.ms=50")
+			disk, third := faultfs.New(memfs.New()), &c.configs[2]
+			third.FS, third.Overrides = disk, append(third.Overrides, "broker.session.timeout.ms=1000")
+			if role == "observer" {
+				third.Overrides = append(slices.Delete(third.Overrides, 1, 2), "process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[2])
+			}
+			c.start(0, 1)
+			c.start(2)
+			n := c.nodes[2]
+			fenced := func() bool {
+				b := c.nodes[0].metadata.Image().Broker(3)
+				return b == nil || b.Fenced
+			}
+			answers := func() bool {
+				_, err := askAt(t.Context(), n.peers(n.settings.static.Broker), c.addresses[2], kmsg.NewPtrMetadataRequest())
+				return err == nil
+			}
+			await(t, func() bool { return !fenced() })
+			disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: n.dirs.metadata.path + "/__cluster_metadata-0/*.log", Err: syscall.ENOSPC})
+			await(t, func() bool { return n.lifecycle.Stale() && fenced() && !answers() })
+			if r := n.ready(); r.OK || !strings.Contains(fmt.Sprint(r), "go on without this node") {
+				t.Errorf("it reports %v", r)
+			}
+			disk.Clear()
+			await(t, func() bool { return !fenced() && n.ready().OK && answers() })
+		})
+	}
+}
+
+func TestNodeWithoutAMajoritySaysWhoIsInTheWay(t *testing.T) {
+	c := newTestCluster(t, 2, staticVoters)
+	c.start(0, 1)
+	c.nodes[1].abandon()
+	c.nodes[1] = nil
+	says := func(text string) func() bool {
+		return func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].ready()), text) }
+	}
+	await(t, says("this node; 2@127.0.0.1:"))
+
+	stranger := c.configs[1]
+	stranger.FS, stranger.Environ = memfs.New(), []string{"CLUSTER_ID=AnotherTestCluster0001"}
+	ctx, cancel := context.WithCancel(t.Context())
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	defer cancel()
+	starting.Go(func() { _, _ = Start(ctx, stranger) }) // It waits for a majority.
+	await(t, says("it is of another cluster"))
+}
