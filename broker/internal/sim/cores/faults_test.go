@@ -47,13 +47,14 @@ func (w *world) crash(b *broker) {
 		}
 		w.damaged, b.lostEpoch = true, b.epoch
 	}
+	loses := !w.durable && b.epoch >= 0 // Before its registration it has written nothing.
 	w.note("%d has crashed", b.id)
 	for _, l := range b.logs {
 		if l == nil {
 			continue
 		}
 		l.highWatermark = kafka.Offset(w.IntN(int(l.highWatermark) + 1)) // Its checkpoint is older.
-		if !w.durable {
+		if loses {
 			l.truncate(kafka.Offset(w.IntN(len(l.entries) + 1)))
 		}
 	}
