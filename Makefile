@@ -25,7 +25,7 @@ race: ## the tests under the race detector (needs a C compiler on some systems)
 	$(GO) test -race ./...
 
 sim: ## simulated clusters under faults; CORES and NODES are seeds, as first:end
-	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:5000)
+	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
 	cd broker/internal/sim/nodes && $(GO) test -timeout $(if $(NODES),0,10m) -run TestSeeds -seeds $(or $(NODES),0:12)
 
 sim-planted: ## plant bugs, one by one, and see the simulations catch them

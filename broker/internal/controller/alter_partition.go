@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -65,6 +66,9 @@ func (c *Core) alterPartition(
 	isr := wantedISR(req)
 	if err := c.checkAlterPartition(broker, partition, req, isr); err != nil {
 		c.log.Debug("Refusing AlterPartition", "broker", broker, "partition", describe(topic.Name, req.Partition), "isr", isr, "error", err)
+		if errors.Is(err, kerr.IneligibleReplica) {
+			return c.refuseForGood(topic, req.Partition, isr), err
+		}
 		return nil, err
 	}
 	p := c.newPartitionChange(topic, req.Partition, partition)
@@ -90,6 +94,23 @@ func (c *Core) alterPartition(
 	}
 	fillAlterPartition(resp, changed)
 	return record, nil
+}
+
+// refuseForGood gives the record that ends a partition epoch in which an ISR was refused, unless that
+// names a broker epoch which is over. The leader will commit without the replica, while a copy of its request
+// that it has given up may still be on its way.
+//
+// Differs from Kafka: INELIGIBLE_REPLICA may raise the partition epoch. There such a copy is accepted once the
+// broker is unfenced, which is then in the ISR without all committed records.
+func (c *Core) refuseForGood(topic *metadata.Topic, id int32, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) metadata.Record {
+	for _, member := range isr {
+		if b := c.image.Broker(kafka.NodeID(member.BrokerID)); member.BrokerEpoch != -1 && (b == nil || member.BrokerEpoch != int64(b.Epoch)) {
+			return nil
+		}
+	}
+	r := metadata.NewPartitionChange(c.version().PartitionVersion(), id, topic.ID)
+	r.ISR = topic.Partition(id).ISR
+	return r
 }
 
 func fillAlterPartition(resp *kmsg.AlterPartitionResponseTopicPartition, p *metadata.Partition) {

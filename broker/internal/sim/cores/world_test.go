@@ -59,6 +59,7 @@ func TestSeeds(t *testing.T) {
 func TestRegressions(t *testing.T) {
 	for name, seed := range map[string]uint64{
 		"an epoch that goes on after an empty one keeps its start": 811,
+		"an ISR that was refused is not accepted later":            10703,
 		"the registration of a dead broker arrives late":           195,
 	} {
 		t.Run(name, func(t *testing.T) { liveThrough(t, staticConfig(t), seed, nil) })
