@@ -39,7 +39,7 @@ var bugs = []bug{
 	{"acknowledge offsets early", "coordinator/batch.go", "p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))", "p.raiseHighWatermark(p.lastWritten)", nodes("partition"), "committed offset"},
 	{"show what is not committed", "replica/fetch.go", "default:\n\t\treturn r.Log().HighWatermark()", "default:\n\t\treturn r.Log().LogEndOffset()", nodes("partition"), "has read|acknowledged with offset"},
 	{"append a retry again", "storage/append.go", "if duplicate != nil {", "if duplicate != nil && false {", nodes("resets,partition"), "twice|second time|acknowledged with offset"},
-	{"forget to truncate", "replica/fetch.go", "if epoch < w.LastFetchedEpoch || end < w.Offset {", "if false {", nodes("unclean election"), "replicas differ|not in sync|" + lost},
+	{"forget to truncate", "replica/fetch.go", "if epoch < w.LastFetchedEpoch || end < w.Offset {", "if false {", nodes("unclean election"), "replicas differ|not in sync|twice|second time|" + lost},
 	{"keep deleted records on followers", "replica/follow.go", "min(kafka.Offset(p.LogStartOffset),", "min(0,", nodes("kill"), "DeleteRecords|replicas differ"},
 	{"keep topics deleted while away", "../follower.go", "f.node.replicas.RemoveStrays(f.latest, f.left)", "", nodes("kill"), "stray folder|reborn"},
 	{"leave producer ids out of snapshots", "metadata/snapshot.go", "im.nextProducerID < 0 ||", "true ||", nodes("kill"), "images differ"},

@@ -42,11 +42,11 @@ func committedOffsets(l *load) func() error {
 			}
 		})
 	}
-	return func() (err error) {
+	return func() error {
 		for g := range commits.Snapshot() {
-			err = errors.Join(err, l.checkOffsets(l.ctx, l.operator, commits, g.Group))
+			l.await(func(*cluster) error { return l.checkOffsets(l.ctx, l.operator, commits, g.Group) })
 		}
-		return err
+		return nil
 	}
 }
 

@@ -138,15 +138,20 @@ func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo
 	ctx, cancel := context.WithTimeout(c.ctx, recoveryBound)
 	defer cancel()
 	cl := c.client(0, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Partition: kgo.NewOffset().AtStart()}}))
-	starts, startErr := kadm.NewClient(cl).ListStartOffsets(ctx, p.Topic)
-	ends, endErr := kadm.NewClient(cl).ListEndOffsets(ctx, p.Topic)
+	var starts, ends kadm.ListedOffsets
+	c.await(func(*cluster) error { // Preferred leaders are elected at rest, too.
+		var startErr, endErr error
+		starts, startErr = kadm.NewClient(cl).ListStartOffsets(ctx, p.Topic)
+		ends, endErr = kadm.NewClient(cl).ListEndOffsets(ctx, p.Topic)
+		return errors.Join(startErr, endErr, starts.Error(), ends.Error())
+	})
 	reader := c.ledger.Reader()
-	if err := errors.Join(startErr, endErr, starts.Error(), ends.Error(), reader.Jump(p, starts[p.Topic][p.Partition].Offset, deletable)); err != nil {
+	if err := reader.Jump(p, starts[p.Topic][p.Partition].Offset, deletable); err != nil {
 		return nil, err
 	}
 	for reader.Next(p) < ends[p.Topic][p.Partition].Offset {
 		fetches := cl.PollFetches(ctx)
-		if err := fetches.Err(); err != nil {
+		if err := fetches.Err(); err != nil && !kerr.IsRetriable(err) {
 			return nil, fmt.Errorf("read %v at offset %d: %w", p, reader.Next(p), err)
 		}
 		for r := range fetches.RecordsAll() {
