@@ -26,7 +26,7 @@ race: ## the tests under the race detector (needs a C compiler on some systems)
 
 sim: ## simulated clusters under faults; CORES and NODES are seeds, as first:end
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
-	cd broker/internal/sim/nodes && $(GO) test -timeout $(if $(NODES),0,10m) -run TestSeeds -seeds $(or $(NODES),0:6)
+	cd broker/internal/sim/nodes && $(GO) test -tags synctests -timeout $(if $(NODES),0,10m) -seeds $(or $(NODES),0:6)
 
 sim-planted: ## plant bugs, one by one, and see the simulations catch them
 	$(GO) test -count 1 -timeout 1h -v -tags planted ./broker/internal/sim

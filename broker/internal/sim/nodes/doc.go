@@ -13,5 +13,6 @@
 //
 // A seed does not choose the order in which goroutines run: a failure may need several tries to come
 // again. Time stands still while anybody waits for a sync.Mutex, so nothing here lets time pass where
-// one may be held: in a disk's operation, or in those calls of franz-go that hold one across a request.
+// one may be held: in a disk's operation. franz-go holds some across requests, so the tests need the build tag
+// synctests, with which it makes them of channels.
 package nodes
