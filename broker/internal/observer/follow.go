@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/snapshot"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/vfs"
 	"moldau.dev/moldau/internal/record"
 )
 
@@ -113,7 +114,10 @@ func (x *Observer) take(ctx context.Context, a answer) error {
 	}
 	said := claim{kafka.NodeID(p.CurrentLeader.LeaderID), kafka.LeaderEpoch(p.CurrentLeader.LeaderEpoch), p.ErrorCode == 0, a.epoch < x.quest.epoch}
 	if err := x.hear(a.from, said); err != nil {
-		return err
+		if vfs.Classify(err) == vfs.Failed {
+			return err
+		}
+		return x.judge(ctx, a.from, err)
 	}
 	if !said.leads || said.epoch < x.quest.epoch || a.asked != x.end() {
 		return nil
@@ -196,13 +200,14 @@ func (x *Observer) hear(from kafka.NodeID, said claim) error {
 	if !x.quest.trusted {
 		x.controllers.note(from, errNoLeader)
 	}
-	if !news {
+	if x.unnoted = x.unnoted || news; !x.unnoted {
 		return nil
 	}
 	// First: whoever has a vote later must not take records for those of an epoch that never was.
 	if err := quorum.NoteLeader(x.o.FS, x.dir, x.quest.leader, x.quest.epoch, x.applied.KRaftVersion, x.controllers.known()); err != nil {
 		return fmt.Errorf("write %s: %w", quorum.StateFile, err)
 	}
+	x.unnoted = false
 	return nil
 }
 

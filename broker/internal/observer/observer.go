@@ -45,6 +45,8 @@ type Observer struct {
 	// setbacks counts the answers of a leader, one after the other, that were of no use.
 	setbacks int
 	lost     lost
+	// unnoted says that the leader or its epoch is not on disk yet.
+	unnoted bool
 }
 
 // gauges is the node's state for metrics and for cheap questions.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 	"moldau.dev/moldau/internal/simnet"
+	"moldau.dev/moldau/internal/vfs/faultfs"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
@@ -347,5 +349,26 @@ func TestAsksLikeApacheKafka(t *testing.T) {
 		}
 		_ = l.Close()
 		synctest.Wait()
+	})
+}
+
+func TestElectionOnAFullDiskWaitsForSpace(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		o, disk := w.options(), faultfs.New(w.fs)
+		o.FS = disk
+		w.write("a")
+		x := w.observe(o)
+		defer x.stop()
+		x.expect("a")
+		full := disk.Inject(faultfs.Fault{Path: folder + "/" + quorum.StateFile + "*", Kinds: []faultfs.Kind{faultfs.Write}, Err: syscall.ENOSPC})
+		end := x.log.LogEndOffset()
+		w.elect(2, end)
+		w.write("b")
+		time.Sleep(time.Minute)
+		if x.log.LogEndOffset() != end {
+			t.Error("there are records of an epoch that is not on disk")
+		}
+		full.Remove()
+		x.expect("a", "b")
 	})
 }
