@@ -3,8 +3,10 @@ package process
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -149,4 +151,26 @@ func activeController(ctx context.Context, t *testing.T, cl *kgo.Client) int32 {
 		t.Fatal(err)
 	}
 	return id
+}
+
+// Without a majority nobody fences a broker that is paused, and commands meet it with each request.
+func TestStatusTellsOfAPausedBrokerWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, "broker.session.timeout.ms=600000")
+	for _, p := range c.nodes {
+		defer p.Kill()
+	}
+	for began := time.Now(); ; { // The node that is asked has to know the others.
+		if out, _ := command(t, c.nodes[2], "cluster", "status"); strings.Count(out, " up ") == clusterSize {
+			break
+		} else if time.Since(began) > time.Minute {
+			t.Fatal(out)
+		}
+	}
+	c.nodes[0].Signal(syscall.SIGSTOP)
+	c.nodes[1].Kill()
+	out, code := command(t, c.nodes[2], "cluster", "status")
+	if code != 1 || !strings.Contains(out, "there is no active controller") || !regexp.MustCompile(`(?m)^ +1 .* unreachable `).MatchString(out) {
+		t.Errorf("exit code %d: %s", code, out)
+	}
 }

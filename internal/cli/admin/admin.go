@@ -50,7 +50,7 @@ type session struct {
 // run makes the function of a command that works with the cluster.
 func (t *tool) run(f func(ctx context.Context, s *session, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		client, err := t.conn.Client(cmd.Context())
+		client, err := t.conn.ImpatientClient(cmd.Context())
 		if err != nil {
 			return err
 		}
