@@ -187,15 +187,8 @@ func (c *nodes) settle(ctx context.Context) error {
 
 // controller gives the place of the active controller.
 func (c *nodes) controller(ctx context.Context) (int, error) {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	topic := kmsg.NewDescribeQuorumRequestTopic()
-	topic.Topic, topic.Partitions = "__cluster_metadata", []kmsg.DescribeQuorumRequestTopicPartition{{}}
-	req.Topics = append(req.Topics, topic)
-	resp, err := req.RequestWith(ctx, c.client)
-	if err != nil {
-		return 0, err
-	}
-	return int(resp.Topics[0].Partitions[0].LeaderID) - 1, nil
+	id, err := process.ActiveController(ctx, c.client)
+	return int(id) - 1, err
 }
 
 // idle measures what a node uses when there is nothing to do: the mean of the three.

@@ -33,7 +33,7 @@ var groupCoordinatorKeys = []Key{
 	},
 	{
 		Name: "offsets.topic.replication.factor", Type: Short, Default: int16(3), Valid: atLeast(1),
-		Doc: "How many replicas __consumer_offsets gets. It is only created once there are as many brokers.",
+		Doc: "How many replicas __consumer_offsets gets: with fewer brokers one on each, and more as brokers join.",
 	},
 	{
 		Name: "offsets.topic.num.partitions", Type: Int, Default: int32(50), Valid: atLeast(1),

@@ -40,23 +40,20 @@ type Sources struct {
 type Warning string
 
 // Defaults is the configuration of a node that is given none: a cluster of one
-// that only this machine can reach, with the replication factors of the
-// internal topics that a single broker can satisfy.
+// that only this machine can reach. Internal topics keep Kafka's replication
+// factors, which they grow to when other brokers join.
 func Defaults() map[string]string {
 	return map[string]string{
-		"process.roles":                                    "broker,controller",
-		"node.id":                                          "1",
-		"listeners":                                        "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
-		"controller.listener.names":                        "CONTROLLER",
-		"controller.quorum.bootstrap.servers":              "localhost:9093",
-		"listener.security.protocol.map":                   "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL",
-		"log.dirs":                                         "./moldau-data",
-		"offsets.topic.replication.factor":                 "1",
-		"transaction.state.log.replication.factor":         "1",
-		"transaction.state.log.min.isr":                    "1",
-		"share.coordinator.state.topic.replication.factor": "1",
-		"share.coordinator.state.topic.min.isr":            "1",
-		"group.initial.rebalance.delay.ms":                 "0",
+		"process.roles":                         "broker,controller",
+		"node.id":                               "1",
+		"listeners":                             "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+		"controller.listener.names":             "CONTROLLER",
+		"controller.quorum.bootstrap.servers":   "localhost:9093",
+		"listener.security.protocol.map":        "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL",
+		"log.dirs":                              "./moldau-data",
+		"transaction.state.log.min.isr":         "1",
+		"share.coordinator.state.topic.min.isr": "1",
+		"group.initial.rebalance.delay.ms":      "0",
 	}
 }
 

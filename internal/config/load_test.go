@@ -136,7 +136,7 @@ func TestEnvironmentOfBitnamisImage(t *testing.T) {
 	if err != nil || len(warnings) > 0 {
 		t.Fatal(warnings, err)
 	}
-	if _, set := s.Explicit()["offsets.topic.replication.factor"]; s.Broker.NodeID != 7 || s.ClusterID != "abc" || set {
+	if _, set := s.Explicit()["group.initial.rebalance.delay.ms"]; s.Broker.NodeID != 7 || s.ClusterID != "abc" || set {
 		t.Errorf("node %d of cluster %s, with our defaults: %t", s.Broker.NodeID, s.ClusterID, set)
 	}
 }

@@ -102,8 +102,16 @@ func TestNodesJoinWithoutAFile(t *testing.T) {
 	o := newOperator(t, 2)
 	first := o.start(t.TempDir(), "-o moldau.http.listener= -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[0])
 	dir, told := t.TempDir(), "-o controller.quorum.bootstrap.servers="+o.addresses[0]
-	second := o.start(dir, told)
 	cl := o.client(first)
+	o.eventually(func() error { return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error() })
+	second := o.start(dir, told)
+	o.eventually(func() error {
+		topics, err := kadm.NewClient(cl).ListTopicsWithInternal(o.ctx, kafka.ConsumerOffsetsTopic)
+		if isr := topics[kafka.ConsumerOffsetsTopic].Partitions[0].ISR; len(isr) != 2 {
+			return errors.Join(err, fmt.Errorf("committed offsets are on %v, not on both brokers", isr))
+		}
+		return nil
+	})
 	_, err := kadm.NewClient(cl).CreateTopic(o.ctx, 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "both")
 	o.must(err)
 	o.must(second.Stop(o.ctx))

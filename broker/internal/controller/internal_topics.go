@@ -32,7 +32,11 @@ func (c *Core) internalReplicas(topic string, replicationFactor int) int {
 	if brokers == 0 || brokers >= replicationFactor {
 		return replicationFactor
 	}
-	c.log.Warn("An internal topic gets fewer replicas than its replication factor, since there are too few brokers", "topic", topic,
+	say := c.log.Warn
+	if brokers == 1 && c.options.Config.Origin("process.roles") == "" && c.options.Config.Origin("offsets.topic.replication.factor") == "" {
+		say = c.log.Info // A node without a configuration is meant to be alone.
+	}
+	say("An internal topic gets fewer replicas than its replication factor, since there are too few brokers", "topic", topic,
 		"replicas", brokers, "replicationFactor", replicationFactor, "cure", "start more brokers: each one that joins gets a replica")
 	return brokers
 }
