@@ -23,6 +23,7 @@ func TestClusterScripts(t *testing.T) {
 	clitest.Run(t, clitest.Params{Dir: "testdata/cluster", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
 		c := moldautest.StartCluster(t, 3, moldautest.WithRacks("a", "b", "c"), moldautest.WithConfig(
 			"log.dirs=/a,/b",
+			"offsets.topic.replication.factor=1", // The scripts empty one broker of three.
 			// What exceeds a throttle waits until the script says otherwise.
 			"replication.quota.window.size.seconds=600", "alter.log.dirs.replication.quota.window.size.seconds=600",
 		))

@@ -34,7 +34,7 @@ func TestDefaultsLoad(t *testing.T) {
 	if len(b.AdvertisedControllerListeners) != 1 || b.AdvertisedControllerListeners[0].String() != "CONTROLLER://localhost:9093" {
 		t.Errorf("controller %v", b.AdvertisedControllerListeners)
 	}
-	if b.HTTPListener != "localhost:9080" || b.OffsetsTopicReplicationFactor != 1 || b.GroupInitialRebalanceDelay != 0 {
+	if b.HTTPListener != "localhost:9080" || b.OffsetsTopicReplicationFactor != 3 || b.GroupInitialRebalanceDelay != 0 {
 		t.Errorf("http %q, offsets %d, delay %v", b.HTTPListener, b.OffsetsTopicReplicationFactor, b.GroupInitialRebalanceDelay)
 	}
 }

@@ -286,7 +286,7 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 		{"not against the client's will", 13, false, names("m"), nil},
 		{"old versions do not ask", 3, false, names("m"), []string{"m/4/-1/0"}},
 		{"not when all are wanted", 13, true, nil, nil},
-		{"internal topics as they must be", 13, true, names(kafka.ConsumerOffsetsTopic), []string{"__consumer_offsets/50/1/3"}},
+		{"internal topics as they must be", 13, true, names(kafka.ConsumerOffsetsTopic), []string{"__consumer_offsets/50/3/3"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			f.created = nil
