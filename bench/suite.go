@@ -66,8 +66,13 @@ func (s *suite) run(ctx context.Context) error {
 		name string
 		run  func(context.Context) error
 	}{
-		{groupStart, s.start}, {groupIdle, s.idle}, {groupPartitions, s.partitions}, {groupMembers, s.members}, {groupCluster, s.cluster},
-		{groupReplicated, s.replicated}, {groupFailover, s.failover},
+		{groupStart, s.start},
+		{groupIdle, s.idle},
+		{groupPartitions, s.partitions},
+		{groupMembers, s.members},
+		{groupCluster, s.cluster},
+		{groupReplicated, s.replicated},
+		{groupFailover, s.failover},
 	} {
 		if !s.wanted(g.name) || ctx.Err() != nil {
 			continue

@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/snapshot"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
 	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/vfs"
 )
 
 const (
