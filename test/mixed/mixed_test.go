@@ -100,7 +100,7 @@ func live(ctx context.Context, t *testing.T, c controller) {
 	check(t, err, "find a port")
 	w := &world{t: t, ctx: ctx, controller: c, addr: addresses[0], options: moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
 		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + addresses[0], "controller.quorum.bootstrap.servers=" + c.addr,
-		"offsets.topic.num.partitions=4",
+		"offsets.topic.num.partitions=4", "offsets.topic.replication.factor=1", // Apache Kafka wants a broker for each.
 	}}}
 	w.stopController, err = c.start(ctx)
 	check(t, err, "start the controller")

@@ -143,7 +143,10 @@ func (l *Log) finishTruncation() error {
 	}
 	l.finishing.Lock()
 	defer l.finishing.Unlock()
-	if !l.truncating() {
+	l.mu.Lock() // Who holds it may be halfway through the beginning.
+	begun := l.truncating()
+	l.mu.Unlock()
+	if !begun {
 		return l.usable()
 	}
 	// First of all nothing must vouch for what is about to go, or a start would miss it.
