@@ -393,7 +393,10 @@ func (l *Log) syncTo(target kafka.Offset) error {
 		return nil
 	}
 	began := time.Now()
-	if err := l.syncFiles(l.RecoveryPoint(), p.end); err != nil {
+	l.dir.renaming.RLock()
+	err := l.syncFiles(l.RecoveryPoint(), p.end)
+	l.dir.renaming.RUnlock()
+	if err != nil {
 		return err
 	}
 	took := time.Since(began)
@@ -409,6 +412,7 @@ func syncTogether(logs []*Log) {
 	points := make([]syncPoint, len(logs))
 	errs := make([]error, len(logs))
 	epochs := make(map[*leaderepoch.Cache]kafka.Offset, len(logs))
+	d.renaming.RLock()
 	for i, l := range logs {
 		points[i] = l.syncPoint(math.MaxInt64)
 		if errs[i] = l.usable(); errs[i] == nil {
@@ -419,6 +423,7 @@ func syncTogether(logs []*Log) {
 	}
 	began := time.Now()
 	err := d.flushEpochs(epochs)
+	d.renaming.RUnlock()
 	if err == nil {
 		err = d.disk.Sync()
 	}

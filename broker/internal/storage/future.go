@@ -258,8 +258,10 @@ func (f *Future) takePlace() {
 }
 
 // renameInUse is rename for a log that the background looks after, which must not miss its files.
-// Its records are on disk.
+// Its records are on disk, but a sync of some that were truncated may still be under way.
 func (l *Log) renameInUse(path string) error {
+	l.dir.renaming.Lock()
+	defer l.dir.renaming.Unlock()
 	l.finishing.Lock()
 	defer l.finishing.Unlock()
 	l.dir.checkpointing.Lock()
