@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/web"
 )
 
 // Config says where a node takes its settings from. The zero Config is a
@@ -52,6 +53,9 @@ type Config struct {
 	// FS is the file system; nil is the operating system's. Its type is internal:
 	// only packages of this module can set it, such as moldautest.
 	FS vfs.FS
+	// Services are schema registry, REST proxy and console. Their type is internal, too: the
+	// command moldau has them, a program that embeds a node does not pay for them.
+	Services web.Services
 }
 
 func (c Config) withDefaults() Config {

@@ -5,33 +5,26 @@ import (
 	"context"
 	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/pprof"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/web"
 )
 
-// httpServer serves the node's health and metrics.
-type httpServer struct {
-	server http.Server
-	addr   net.Addr
+// httpPorts are the node's ports for HTTP. That of the console also has health and metrics.
+type httpPorts struct {
+	web.Server
+	addrs map[web.Service]net.Addr
 }
 
-// httpTimeout bounds the transfer of a request or response, httpIdle how long a
-// connection is kept without any: nobody can collect them. A profile takes as long
-// as its reader asks for, profileTimeout at most.
-const (
-	httpTimeout    = 30 * time.Second
-	httpIdle       = 2 * time.Minute
-	profileTimeout = 5 * time.Minute
-)
+// profileTimeout bounds a profile, which takes as long as its reader asks for.
+const profileTimeout = 5 * time.Minute
 
 // indexPage is for people who look at the port: it says what is behind it. Its
 // links hold below the path of another server too.
@@ -48,10 +41,17 @@ const indexPage = `<!DOCTYPE html>
 // there is /debug/pprof/.
 func (n *Node) Handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = io.WriteString(w, indexPage) // Whoever asked is gone otherwise.
-	})
+	services := n.hasServices() && n.settings.static.Broker.HTTP.ConsoleEnable
+	if services {
+		mux.Handle("/", n.service(web.Console))
+		mux.Handle("/debug/", http.NotFoundHandler())
+	}
+	if !services || n.cfg.Services.Console == nil {
+		mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "text/html; charset=utf-8")
+			_, _ = io.WriteString(w, indexPage) // Whoever asked is gone otherwise.
+		})
+	}
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) { writeReport(w, r, n.healthy()) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { writeReport(w, r, n.ready()) })
 	mux.HandleFunc("GET /metrics", n.serveMetrics)
@@ -82,70 +82,54 @@ func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	_ = n.metrics.Write(r.Context(), to) // As above.
 }
 
-// startHTTP listens on address ("" serves nothing) and returns at once. The server's own
-// messages go to the logger. Connections beyond maxConnections are closed.
-func startHTTP(address string, handler http.Handler, maxConnections int, logger *slog.Logger) (*httpServer, error) {
-	if address == "" {
-		return nil, nil
-	}
-	listeners, err := listenAll(context.Background(), address, lookupAddresses, func(ctx context.Context, address string) (net.Listener, error) {
-		return (&net.ListenConfig{}).Listen(ctx, "tcp", address)
+// serveHTTP opens the HTTP ports early on: the start may take long, and whoever watches
+// is told how far it is.
+func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
+	b := static.Broker
+	n.http.MaxConnections, n.http.Logger, n.http.addrs = n.openFiles.http(), n.logger, map[web.Service]net.Addr{}
+	n.onStop("http", func(context.Context) error {
+		n.http.Close()
+		return nil
 	})
-	if err != nil {
-		return nil, listenError("moldau.http.listener", address, err)
-	}
-	s := &httpServer{addr: listeners[0].Addr(), server: http.Server{
-		Handler: handler, ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
-		ReadHeaderTimeout: httpTimeout, ReadTimeout: httpTimeout, WriteTimeout: httpTimeout, IdleTimeout: httpIdle,
-	}}
-	var connections atomic.Int64
-	s.server.ConnState = func(conn net.Conn, state http.ConnState) {
-		switch state {
-		case http.StateNew:
-			if connections.Add(1) > int64(maxConnections) {
-				_ = conn.Close() // The server notices, and says so here.
-			}
-		case http.StateClosed, http.StateHijacked:
-			connections.Add(-1)
+	for _, port := range []struct {
+		service            web.Service
+		what, key, address string
+		wanted             bool
+		handler            http.Handler
+	}{
+		{web.Console, "Health and metrics are", "moldau.http.listener", b.HTTPListener, true, n.Handler()},
+		{web.Registry, "The schema registry is", "moldau.registry.listener", b.HTTP.RegistryListener, b.IsBroker && n.cfg.Services.Registry != nil, n.service(web.Registry)},
+		{web.REST, "The REST proxy is", "moldau.rest.listener", b.HTTP.RESTListener, b.IsBroker && n.cfg.Services.REST != nil, n.service(web.REST)},
+	} {
+		if !port.wanted || port.address == "" {
+			continue
 		}
+		listeners, err := listenAll(ctx, port.address, lookupAddresses, func(ctx context.Context, address string) (net.Listener, error) {
+			return (&net.ListenConfig{}).Listen(ctx, "tcp", address)
+		})
+		if static.Origin(port.key) == "" && errors.Is(err, syscall.EADDRINUSE) {
+			n.logger.Warn(port.what+" not served on the default port, which is in use. Set "+port.key+" to another one, or to nothing.", "address", port.address) //nolint:sloglint // One of three.
+			continue
+		}
+		if err != nil {
+			return listenError(port.key, port.address, err)
+		}
+		for _, l := range listeners {
+			n.http.Serve(l, port.handler)
+		}
+		n.http.addrs[port.service] = listeners[0].Addr()
+		n.logger.Info(port.what+" served", port.key, listeners[0].Addr().String()) //nolint:sloglint // As above.
 	}
-	for _, l := range listeners {
-		go func() { _ = s.server.Serve(l) }() // It ends with Close, and only then.
-	}
-	return s, nil
-}
-
-func (s *httpServer) close() error {
-	if err := s.server.Close(); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
-}
-
-// serveHTTP serves the node's health and metrics from early on: the start may take
-// long, and whoever watches is told how far it is.
-func (n *Node) serveHTTP(_ context.Context, static *config.Static) error {
-	server, err := startHTTP(static.Broker.HTTPListener, n.Handler(), n.openFiles.http(), n.logger)
-	if _, chosen := static.Explicit()["moldau.http.listener"]; !chosen && errors.Is(err, syscall.EADDRINUSE) {
-		n.logger.Warn("Health and metrics are not served: their default port is in use. Set moldau.http.listener to another one, or to nothing.", "error", err)
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if server == nil {
-		return nil
-	}
-	n.http = server
-	n.onStop("http", func(context.Context) error { return server.close() })
-	n.logger.Info("Health and metrics are served", "moldau.http.listener", server.addr.String())
 	return nil
 }
 
 // HTTPAddr gives the address of moldau.http.listener; nil if there is none.
-func (n *Node) HTTPAddr() net.Addr {
-	if n.http == nil {
-		return nil
+func (n *Node) HTTPAddr() net.Addr { return n.http.addrs[web.Console] }
+
+// URL gives the address of the own port of one of Config.Services; empty if it has none.
+func (n *Node) URL(service web.Service) string {
+	if addr := n.http.addrs[service]; addr != nil {
+		return n.http.URL(addr)
 	}
-	return n.http.addr
+	return ""
 }

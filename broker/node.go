@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -26,6 +27,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/web"
 )
 
 // Node is a running node. Its methods are safe for concurrent use.
@@ -51,7 +53,8 @@ type Node struct {
 	pollers    *network.Pollers
 	metrics    *metrics.Exporter
 	health     health
-	http       *httpServer
+	http       httpPorts
+	web        atomic.Pointer[web.Host]
 	// loading tells how far the logs are opened.
 	loading   storage.Loading
 	openFiles openFiles

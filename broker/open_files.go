@@ -19,8 +19,8 @@ const (
 	// ownFiles are kept for the node itself: listeners, locks, the metadata log, connections
 	// to other nodes.
 	ownFiles = 32
-	// maxHTTPConnections is enough for everybody who watches a node.
-	maxHTTPConnections = 256
+	// maxHTTPConnections is enough for everybody who watches a node or uses its services.
+	maxHTTPConnections = 2048
 )
 
 // logs is the share of the files of logs.
@@ -31,7 +31,7 @@ func (o openFiles) logs() int {
 	return min(int(o)/4, segment.DefaultMaxOpen)
 }
 
-// http is the share of the connections to moldau.http.listener.
+// http is the share of the connections to the HTTP ports.
 func (o openFiles) http() int {
 	if o <= 0 {
 		return maxHTTPConnections

@@ -73,7 +73,7 @@ func (n *Node) serve(context.Context, *config.Static) error {
 	n.metrics.Attach(func(s *metrics.Sources) { s.Sessions = sessions })
 	handlers := n.handlers(request.Forward(n.controller), n.replicas.Image)
 	handlers.Cluster.Logs, handlers.Topics.AwaitLeaders = n.logs, n.watcher.Settle
-	handlers.Cluster.AlterLogDir = n.replicas.AlterLogDir
+	handlers.Cluster.AlterLogDir, handlers.Cluster.Relayed = n.replicas.AlterLogDir, n.relayed
 	handlers.Data = &data.Handlers{
 		Replicas: n.replicas, Sessions: sessions, CountError: n.metrics.CountError,
 		ProducerIDs: &data.ProducerIDs{Allocate: n.allocateProducerIDs}, FetchMaxBytes: n.settings.broker().FetchMaxBytes, Logger: n.logger,

@@ -67,6 +67,7 @@ func (n *Node) steps(b *config.Broker) []startStep {
 		{"letting clients in", n.serve},
 		{"letting clients in", n.checkAdvertised},
 		{"letting clients in", n.leaveInOrder},
+		{"letting clients in", n.hostServices},
 	}...)
 }
 

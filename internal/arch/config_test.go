@@ -72,6 +72,8 @@ var otherValues = map[string]string{
 	"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:SSL,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "OTHER",
 	"controller.listener.names": "CONTROLLER,OTHER", "controller.quorum.voters": "1@localhost:9093", "controller.quorum.bootstrap.servers": "localhost:9095",
 	"max.connections.per.ip.overrides": "127.0.0.1:5", "moldau.http.listener": "localhost:1", "process.roles": "controller",
+	"moldau.registry.listener": "localhost:1", "moldau.rest.listener": "localhost:1", "moldau.registry.url": "http://a", "moldau.http.oidc.issuer": "http://a",
+	"moldau.http.masked.fields": "t:key",
 }
 
 // otherValue gives a value of the key that is neither its default nor loadWith's.

@@ -229,6 +229,9 @@ func (n *localNode) write(count int, controllers, overrides []string) error {
 	if err := os.MkdirAll(n.dir, 0o750); err != nil {
 		return err
 	}
+	if n.kafka != fmt.Sprint("localhost:", usualPort) {
+		overrides = append(noServicePorts(), overrides...)
+	}
 	settings := slices.Concat([]string{
 		"# Written by 'moldau cluster local'. A change counts at the next start of the node.",
 		fmt.Sprint("node.id=", n.id), "process.roles=broker,controller",

@@ -123,6 +123,7 @@ line is wrong and nothing was done, 130 when it was interrupted.`,
 		&cobra.Group{ID: groupCluster, Title: "Cluster:"},
 	)
 	add(root, groupNode, newStart(), newFormat(env), logfiles.New(env), newVersion(env))
+	add(root, groupNode, newServices(env)...)
 	add(root, groupData, data.New(env)...)
 	add(root, groupCluster, withLocal(env, admin.New(env))...)
 	add(root, groupCluster, bench.New(env)...)

@@ -30,7 +30,8 @@ func newStart() *cobra.Command {
 		Long: `Run a node: a broker, a controller, or both.
 
 Without a file the node is a cluster of one: Kafka on localhost:9092, the
-controller on localhost:9093, metrics and health on http://localhost:9080, data
+controller on localhost:9093, console, metrics and health on
+http://localhost:9080, schema registry and REST proxy on 8081 and 8082, data
 in ./moldau-data. It formats itself at its first start. With a file it takes
 Kafka's settings from it; KAFKA_* environment variables and --override go before
 the file, the last one first.
@@ -45,7 +46,7 @@ It logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 			if err != nil {
 				return err
 			}
-			cfg := broker.Config{Overrides: overrides, Environ: os.Environ(), Logger: logger, LogLevel: level}
+			cfg := broker.Config{Overrides: overrides, Environ: os.Environ(), Logger: logger, LogLevel: level, Services: services()}
 			if len(args) == 1 {
 				cfg.File = args[0]
 			}
@@ -94,9 +95,14 @@ func neighbour(port uint16) []string {
 	settings := []string{fmt.Sprintf("listeners=PLAINTEXT://localhost:%d", port)}
 	if http := int(port) - usualPort + usualHTTP; port != usualPort && http > 0 {
 		settings = append(settings, fmt.Sprintf("log.dirs=./moldau-data-%d", port), fmt.Sprintf("moldau.http.listener=localhost:%d", http))
+		settings = append(settings, noServicePorts()...)
 	}
 	return settings
 }
+
+// noServicePorts leave the usual ports of registry and REST proxy to the node on the usual port.
+// Others serve them under /registry/ and /rest/.
+func noServicePorts() []string { return []string{"moldau.registry.listener=", "moldau.rest.listener="} }
 
 // addProcessors gives Go's scheduler two processors more than it takes by itself, unless
 // GOMAXPROCS says how many. The broker waits for its clients in the kernel, and for

@@ -46,6 +46,7 @@ type Broker struct {
 
 	HTTPListener string // moldau.http.listener: host:port, empty is off.
 	HTTPPprof    bool   // moldau.http.pprof
+	HTTP         HTTP
 	// MetricsMaxTopics, -Partitions and -Groups are moldau.metrics.max.*.
 	MetricsMaxTopics, MetricsMaxPartitions, MetricsMaxGroups int
 
@@ -103,6 +104,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		ControllerListenerNames:  v.list("controller.listener.names"),
 		BootstrapServers:         v.list("controller.quorum.bootstrap.servers"),
 		HTTPListener:             v.text("moldau.http.listener"),
+		HTTP:                     httpSettings(v, raw),
 		HTTPPprof:                v.bool("moldau.http.pprof"),
 		MetricsMaxTopics:         v.int("moldau.metrics.max.topics"),
 		MetricsMaxPartitions:     v.int("moldau.metrics.max.partitions"),

@@ -125,6 +125,32 @@ func (c *Connection) Options() ([]kgo.Opt, error) {
 	if err != nil {
 		return nil, err
 	}
+	return slices.Concat(c.transport(s), s.security.options(), s.more), nil
+}
+
+// Proof is how a client shows who it is.
+type Proof int
+
+// The proofs.
+const (
+	NoProof Proof = iota
+	BySASL
+	ByCertificate
+)
+
+// WithoutLogin gives Options, which has succeeded, without the credentials of SASL, for clients
+// that bring their own. A certificate stays.
+func (c *Connection) WithoutLogin() ([]kgo.Opt, Proof) {
+	s, proof := c.resolved, NoProof
+	if strings.HasPrefix(s.security.protocol, "SASL") {
+		proof = BySASL
+	} else if s.tls != nil && (len(s.tls.Certificates) > 0 || s.tls.GetClientCertificate != nil) {
+		proof = ByCertificate
+	}
+	return slices.Concat(c.transport(s), s.more), proof
+}
+
+func (c *Connection) transport(s *settings) []kgo.Opt {
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(s.seeds...),
 		kgo.ClientID(s.clientID),
@@ -139,7 +165,7 @@ func (c *Connection) Options() ([]kgo.Opt, error) {
 	if logger := c.Logger(); logger != nil {
 		opts = append(opts, kgo.WithLogger(logger))
 	}
-	return slices.Concat(opts, s.security.options(), s.more), nil
+	return opts
 }
 
 // Logger is where clients log, as -v says; nil for nowhere.

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/client"
 )
 
 func readAll(in input) (all []*kgo.Record, err error) {
@@ -125,7 +127,7 @@ func TestFilesAreReadOneAfterTheOther(t *testing.T) {
 }
 
 func TestPartitionerIsKafkas(t *testing.T) {
-	p := newPartitioner().ForTopic("t")
+	p := client.NewPartitioner().ForTopic("t")
 	backup, ok := p.(kgo.TopicBackupPartitioner)
 	if !ok {
 		t.Fatal("the partitioner does not know of backups")

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 )
 
 // This file has the JSON form of a record, which consume writes and produce
@@ -47,7 +48,7 @@ type jsonRecord struct {
 const jsonFields = "topic, partition, timestamp, key, keyBase64, value, valueBase64 and headers"
 
 // anyPartition says that the partitioner chooses.
-const anyPartition = -1
+const anyPartition = client.AnyPartition
 
 // jsonReader reads records from JSON documents one after the other, or in one
 // array.

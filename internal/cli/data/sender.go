@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 )
 
 // defaultMaxBatch is what a batch may be at most where the topic cannot be asked
@@ -114,7 +115,7 @@ func newSender(env *cmdline.Env, conn *cmdline.Connection, stamp stamp, acks ack
 func (s *sender) options() []kgo.Opt {
 	return []kgo.Opt{
 		kgo.WithLogger(&s.retries),
-		kgo.RecordPartitioner(newPartitioner()),
+		kgo.RecordPartitioner(client.NewPartitioner()),
 		kgo.ProducerBatchMaxBytesFn(s.limits.get),
 		kgo.MaxBufferedRecords(maxBufferedRecords),
 		kgo.MaxBufferedBytes(maxBufferedBytes),

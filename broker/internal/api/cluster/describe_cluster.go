@@ -22,7 +22,10 @@ var endpointNames = map[int8]string{endpointBroker: "BROKER", endpointController
 
 // DescribeCluster lists the brokers, or on a controller's listener the
 // controllers, as they can be reached through the client's listener.
-func (h *Handlers) DescribeCluster(_ context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
+func (h *Handlers) DescribeCluster(ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
+	if message := relayMessage(&req.UnknownTags); message != nil && h.Relayed != nil {
+		return h.relay(ctx, rc, req, message)
+	}
 	expected := endpointBroker
 	if rc.FromController {
 		expected = endpointController

@@ -1,6 +1,9 @@
 package cluster
 
 import (
+	"context"
+
+	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
@@ -23,4 +26,6 @@ type Handlers struct {
 	Logs Logs
 	// AlterLogDir has a replica of this broker move to the log directory with that path.
 	AlterLogDir func(tp kafka.TopicPartition, dir string) error
+	// Relayed answers the message of a RelayRequest; it is nil on a controller's listener.
+	Relayed func(ctx context.Context, rc *request.Context, message []byte) ([]byte, error)
 }

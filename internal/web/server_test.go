@@ -1,10 +1,11 @@
-package broker
+package web
 
 import (
 	"bytes"
 	"context"
 	"encoding/json"
 	"log/slog"
+	"net"
 	"net/http"
 	"testing"
 	"time"
@@ -14,14 +15,16 @@ import (
 func TestHTTPServerLogsWhereTheNodeDoes(t *testing.T) {
 	lines := make(chan []byte, 10)
 	logger := slog.New(slog.NewJSONHandler(writerFunc(func(line []byte) { lines <- bytes.Clone(line) }), nil))
-	s, err := startHTTP("localhost:0", http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a fault") }), maxHTTPConnections, logger)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = s.close() }()
+	s := Server{MaxConnections: 1, Logger: logger}
+	s.Serve(l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a fault") }))
+	defer s.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.addr.String(), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.URL(l.Addr()), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,4 +40,11 @@ func TestHTTPServerLogsWhereTheNodeDoes(t *testing.T) {
 	case <-ctx.Done():
 		t.Error("nothing is logged")
 	}
+}
+
+type writerFunc func([]byte)
+
+func (f writerFunc) Write(p []byte) (int, error) {
+	f(p)
+	return len(p), nil
 }

@@ -1,0 +1,220 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/cluster"
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/web"
+)
+
+// hasServices tells whether the node has any of registry, REST proxy and console.
+func (n *Node) hasServices() bool {
+	s := n.cfg.Services
+	return n.settings.static.Broker.IsBroker && (s.Registry != nil || s.REST != nil || s.Console != nil)
+}
+
+// service is the handler of a service's port, which is open before there is a broker behind it.
+func (n *Node) service(name web.Service) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if host := n.web.Load(); host != nil {
+			host.Serve(name, w, r)
+			return
+		}
+		web.WriteError(w, web.ErrNotReady)
+	})
+}
+
+// hostServices lets requests wake the services. They are clients of the broker, and so the last
+// to start and the first to stop.
+func (n *Node) hostServices(_ context.Context, static *config.Static) error {
+	if !n.hasServices() {
+		return nil
+	}
+	b := static.Broker
+	way, err := n.wayForServices(b)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, l := range b.AdvertisedListeners {
+		names = append(names, l.Host)
+	}
+	for _, address := range []string{b.HTTPListener, b.HTTP.RegistryListener, b.HTTP.RESTListener} {
+		name, _, _ := config.ParseHostPort(address)
+		names = append(names, name)
+	}
+	relays := &relays{options: peer.Options{ClusterID: n.dirs.clusterID, Address: n.brokerAddress, Dial: n.cfg.Dial, RequestTimeout: web.Timeout}, idle: make(chan *peer.Client, idleRelays)}
+	host := web.NewHost(web.Options{
+		Config: b.HTTP, Services: n.cfg.Services, Cluster: way, Names: names, Logger: n.logger,
+		MaxRequests: n.openFiles.http() * 3 / 4, // The rest is for health and metrics.
+		Node: &web.Node{
+			ID: int32(b.NodeID), ClusterID: n.dirs.clusterID, Brokers: n.liveBrokers, Authorize: n.authorizeHTTP, Relay: relays.send,
+		},
+	})
+	n.web.Store(host)
+	n.onStop("HTTP services", func(context.Context) error {
+		host.Close()
+		relays.close()
+		return nil
+	})
+	return nil
+}
+
+// wayForServices says how the services and their users reach the cluster.
+func (n *Node) wayForServices(b *config.Broker) (web.Cluster, error) {
+	users, err := listenerForUsers(b)
+	if err != nil {
+		return web.Cluster{}, err
+	}
+	way := web.Cluster{
+		Own:  n.clientOptions(b, b.InterBrokerListener),
+		User: func(netip.Addr) []kgo.Opt { return n.clientOptions(b, users.Name) },
+	}
+	if users.SecurityProtocol.SASL() {
+		enabled, _ := b.ListenerValue(users.Name, "sasl.enabled.mechanisms")
+		way.Mechanisms = strings.Split(strings.ReplaceAll(enabled, " ", ""), ",")
+		way.SubjectClaim, _ = b.ListenerValue(users.Name, "sasl.oauthbearer.sub.claim.name")
+	}
+	bound, _ := netip.ParseAddrPort(n.Addr(users.Name).String()) // Not every network has addresses.
+	way.Admit = func(from netip.Addr) error { return admit(n.settings.broker(), users, bound.Addr(), from) }
+	return way, nil
+}
+
+// listenerForUsers gives moldau.http.kafka.listener. An open listener beside a secured one is
+// usually kept from strangers by the network, which HTTP must not lead them around.
+func listenerForUsers(b *config.Broker) (config.Listener, error) {
+	if name := b.HTTP.KafkaListener; name != "" {
+		i := slices.IndexFunc(b.AdvertisedListeners, func(l config.Listener) bool { return l.Name == name })
+		if i < 0 {
+			return config.Listener{}, fmt.Errorf("moldau.http.kafka.listener=%s is none of this broker's listeners for clients: name one of advertised.listeners", name)
+		}
+		return b.AdvertisedListeners[i], nil
+	}
+	rank := func(l config.Listener) (rank int) {
+		for _, strict := range []bool{l.SecurityProtocol.SASL(), l.SecurityProtocol == config.SSL && wantsCertificate(b, l), l.SecurityProtocol.TLS(), l.Name != b.InterBrokerListener} {
+			if rank *= 2; strict {
+				rank++
+			}
+		}
+		return rank
+	}
+	return slices.MaxFunc(b.AdvertisedListeners, func(x, y config.Listener) int { return cmp.Compare(rank(x), rank(y)) }), nil
+}
+
+// wantsCertificate tells whether a listener lets only clients with a certificate in. One with SASL
+// does so only by a key of its own (KIP-684).
+func wantsCertificate(b *config.Broker, l config.Listener) bool {
+	value, _ := b.ListenerValue(l.Name, "ssl.client.auth")
+	if l.SecurityProtocol.SASL() {
+		value, _ = b.Value("listener.name." + strings.ToLower(l.Name) + ".ssl.client.auth")
+	}
+	return l.SecurityProtocol.TLS() && strings.EqualFold(value, "required")
+}
+
+// admit refuses by HTTP whom the listener, which is bound to an address, would not let in that way.
+func admit(b *config.Broker, l config.Listener, bound, from netip.Addr) error {
+	const code = 40305
+	switch {
+	case wantsCertificate(b, l):
+		return web.Errorf(code, "The listener %s wants a certificate of each client, which cannot be passed on from HTTP: add a listener with SASL, and name it in moldau.http.kafka.listener", l.Name)
+	case b.HTTP.KafkaListener != "" || from.IsLoopback():
+		return nil
+	case bound.IsLoopback():
+		return web.Errorf(code, "The listener %s is only for its own machine, and so is this: to let others in by HTTP, set moldau.http.kafka.listener=%[1]s", l.Name)
+	case l.SecurityProtocol.TLS() && !b.HTTP.SSLEnable:
+		return web.Errorf(code, "The listener %s is encrypted and this port is not: set moldau.http.ssl.enable=true or, behind a proxy that encrypts, moldau.http.kafka.listener=%[1]s", l.Name)
+	}
+	return nil
+}
+
+// clientOptions lead a client to a listener. What the node advertises for itself may hold only
+// from outside, as a container's published port does.
+func (n *Node) clientOptions(b *config.Broker, listener string) []kgo.Opt {
+	own := n.advertised(b.AdvertisedListeners[slices.IndexFunc(b.AdvertisedListeners, func(l config.Listener) bool { return l.Name == listener })])
+	advertised := net.JoinHostPort(own.Host, strconv.Itoa(int(own.Port)))
+	dial := n.cfg.Dial
+	if dial == nil {
+		dial = (&net.Dialer{Timeout: b.SocketConnectionSetupTimeout}).DialContext
+	}
+	return []kgo.Opt{kgo.SeedBrokers(advertised), kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+		if address == advertised {
+			address = n.Addr(listener).String()
+		}
+		return dial(ctx, network, address)
+	})}
+}
+
+func (n *Node) liveBrokers() (ids []int32) {
+	for b := range n.metadata.Image().Brokers() {
+		if !b.Fenced {
+			ids = append(ids, int32(b.ID))
+		}
+	}
+	return ids
+}
+
+func (n *Node) authorizeHTTP(web.Action) bool { return true }
+
+// relayed answers what the services of another broker ask those of this one.
+func (n *Node) relayed(ctx context.Context, rc *request.Context, message []byte) ([]byte, error) {
+	host := n.web.Load()
+	switch {
+	case rc.Listener != n.settings.static.Broker.InterBrokerListener:
+		return nil, errors.New("requests are relayed only by the listener of inter.broker.listener.name")
+	case host == nil:
+		return nil, web.ErrNotReady
+	}
+	return host.Relayed(ctx, message)
+}
+
+// idleRelays is how many clients of relays are kept for the next request.
+const idleRelays = 8
+
+// relays sends messages to the services of other brokers. Each has a connection to itself: a poll
+// that waits must not hold up the rest.
+type relays struct {
+	options peer.Options
+	idle    chan *peer.Client
+}
+
+func (r *relays) send(ctx context.Context, to int32, message []byte) ([]byte, error) {
+	var client *peer.Client
+	select {
+	case client = <-r.idle:
+	default:
+		client = peer.New(r.options)
+	}
+	resp, err := client.Do(ctx, kafka.NodeID(to), cluster.RelayRequest(message))
+	if err != nil {
+		client.Close()
+		return nil, err
+	}
+	select {
+	case r.idle <- client:
+	default:
+		client.Close()
+	}
+	return cluster.RelayAnswer(resp.(*kmsg.DescribeClusterResponse))
+}
+
+func (r *relays) close() {
+	for len(r.idle) > 0 {
+		(<-r.idle).Close()
+	}
+}

@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/web"
+)
+
+// services are the HTTP services of the binary, in a node and apart from one.
+func services() web.Services {
+	var s web.Services
+	// registry
+
+	// rest
+
+	// console
+	return s
+}
+
+// standAlone is a service that runs apart from a node.
+type standAlone struct {
+	service   web.Service
+	conn      *cmdline.Connection
+	listen    string
+	overrides []string
+	noLogin   bool
+}
+
+// standAloneConnections bounds the HTTP connections of a service apart from a node.
+const standAloneConnections = 2048
+
+func newServices(env *cmdline.Env) []*cobra.Command {
+	return []*cobra.Command{
+		newService(env, web.Console, "the web console", "localhost:9080"),
+		newService(env, web.Registry, "a schema registry", "localhost:8081"),
+		newService(env, web.REST, "a REST proxy", "localhost:8082"),
+	}
+}
+
+func newService(env *cmdline.Env, service web.Service, what, address string) *cobra.Command {
+	s := standAlone{service: service}
+	var log logging
+	cmd := &cobra.Command{
+		Use:   string(service),
+		Short: "Run " + what + " for any Kafka cluster",
+		Long: "Run " + what + ` for any Kafka cluster. A node of 'moldau start'
+has one already.
+
+If the cluster is reached with SASL, everybody logs in as a user of it and has
+that user's rights; the credentials of -X are only for the topic _schemas. If
+another schema registry writes that topic, name it in moldau.registry.url.
+
+--override takes the keys moldau.* of a node, and ssl.* for HTTPS.`,
+		Example: fmt.Sprintf("  moldau %s -b kafka:9092\n  moldau %[1]s -b kafka:9092 --listen :8000 -o moldau.http.read.only=true", service),
+		Args:    cmdline.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			logger, _, err := log.open(cmd.ErrOrStderr(), os.Getenv)
+			if err != nil {
+				return err
+			}
+			return s.run(cmd.Context(), logger)
+		},
+	}
+	s.conn = cmdline.NewConnection(env, cmd)
+	cmd.Flags().StringVar(&s.listen, "listen", address, "`host:port` to serve on")
+	cmd.Flags().BoolVar(&s.noLogin, "no-login", false, "let everybody who reaches the port act with the credentials of -X")
+	log.addFlags(cmd)
+	addOverrides(cmd, &s.overrides)
+	return cmd
+}
+
+func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {
+	static, warnings, err := config.Load(config.Sources{Overrides: s.overrides})
+	for _, w := range warnings {
+		logger.Warn(string(w)) //nolint:sloglint // The warning is the message.
+	}
+	if err != nil {
+		return cmdline.AsUsage(err)
+	}
+	cluster, err := s.cluster(ctx)
+	if err != nil {
+		return err
+	}
+	cluster.SubjectClaim, _ = static.Get("sasl.oauthbearer.sub.claim.name")
+	server := web.Server{MaxConnections: standAloneConnections, Logger: logger}
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", s.listen)
+	if err != nil {
+		return cmdline.WithHint(err, "choose another address with --listen")
+	}
+	name, _, _ := config.ParseHostPort(s.listen)
+	host := web.NewHost(web.Options{Config: static.Broker.HTTP, Services: services(), Cluster: cluster, Names: []string{name}, Logger: logger})
+	server.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/healthz" {
+			host.Serve(s.service, w, r)
+		}
+	}))
+	logger.Info("Service is ready", "service", s.service, "url", server.URL(listener.Addr()))
+	<-ctx.Done()
+	host.Close()
+	server.Close()
+	return nil
+}
+
+// cluster tries the way to the cluster, so that a mistake in it is told at once.
+func (s *standAlone) cluster(ctx context.Context) (web.Cluster, error) {
+	client, err := s.conn.Client(ctx)
+	if err != nil {
+		return web.Cluster{}, err
+	}
+	client.Close()
+	own, err := s.conn.Options()
+	if err != nil {
+		return web.Cluster{}, err
+	}
+	user, proof := s.conn.WithoutLogin()
+	cluster := web.Cluster{Own: own, User: func(netip.Addr) []kgo.Opt { return user }}
+	switch {
+	case s.noLogin:
+		user = own
+	case proof == cmdline.BySASL:
+		cluster.Mechanisms = []string{"SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER"}
+	case proof == cmdline.ByCertificate:
+		return cluster, cmdline.WithHint(errors.New("everybody who reaches the port would have the rights of this certificate"),
+			"use a listener with SASL, or say that this is meant with --no-login")
+	}
+	return cluster, nil
+}

@@ -1,0 +1,5 @@
+// Package client has what the command line and the HTTP services add to their Kafka client,
+// franz-go, so that both place and find records alike.
+//
+// In Apache Kafka: BuiltInPartitioner.
+package client

@@ -1,0 +1,152 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+)
+
+const (
+	// smallBody is the size in bytes up to which a body need not wait for memory.
+	smallBody = 64 << 10
+	// largeBodies is how many bodies of the largest size fit in memory at once.
+	largeBodies = 4
+)
+
+// isStream tells the one request whose body has no end: REST's stream of records.
+func isStream(service Service, r *http.Request) bool {
+	return service == REST && r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/records") && strings.Contains(r.URL.Path, "/v3/clusters/")
+}
+
+// Body reads a request's body in pieces that are held in memory, such as the records of a stream.
+// A piece that is larger than moldau.http.max.request.bytes gives an *http.MaxBytesError, and a
+// large one waits until there is memory for it.
+type Body struct {
+	host       *Host
+	r          *http.Request
+	from       io.Reader
+	read, held int64
+}
+
+// NewBody begins the first piece. The caller ends each one with Release.
+func (h *Host) NewBody(r *http.Request) *Body { return &Body{host: h, r: r, from: r.Body} }
+
+func (b *Body) Read(p []byte) (int, error) {
+	limit := b.host.Config.MaxRequestBytes
+	if b.read >= smallBody && b.held == 0 {
+		size := limit
+		if b.r.ContentLength > 0 {
+			size = min(size, b.r.ContentLength)
+		}
+		ctx, cancel := context.WithTimeout(b.r.Context(), Timeout/2)
+		defer cancel()
+		if b.host.bodies.Acquire(ctx, size) != nil {
+			return 0, Errorf(http.StatusTooManyRequests, "This node is busy with other large requests: try again, or send less at once")
+		}
+		b.held = size
+	}
+	n, err := b.from.Read(p[:min(int64(len(p)), smallBody, limit)])
+	if b.read += int64(n); b.read > limit {
+		return 0, &http.MaxBytesError{Limit: limit}
+	}
+	return n, err
+}
+
+// Release says that what was read so far is no longer held.
+func (b *Body) Release() {
+	b.host.bodies.Release(b.held)
+	b.read, b.held = 0, 0
+}
+
+// bufferBody reads the body, so that it can be read again to be forwarded.
+func (h *Host) bufferBody(w http.ResponseWriter, r *http.Request) (release func(), err error) {
+	if r.ContentLength == 0 {
+		return func() {}, nil
+	}
+	if r.ContentLength > h.Config.MaxRequestBytes {
+		w.Header().Set("Connection", "close")
+		return nil, &http.MaxBytesError{Limit: h.Config.MaxRequestBytes}
+	}
+	body := h.NewBody(r)
+	all, err := io.ReadAll(body)
+	if err != nil {
+		body.Release()
+		return nil, err
+	}
+	r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(all)), nil }
+	r.Body, err = r.GetBody()
+	return body.Release, err
+}
+
+// ReadJSON reads the body into v, which stays as it is if there is none. The error has the status
+// 400 for what is not JSON, and 422 for JSON of another shape.
+func ReadJSON(r *http.Request, v any) error {
+	body, err := io.ReadAll(r.Body)
+	if err != nil || len(bytes.TrimSpace(body)) == 0 {
+		return err
+	}
+	return JSONError(json.Unmarshal(body, v))
+}
+
+// JSONError gives an error of decoding a request as ReadJSON does.
+func JSONError(err error) error {
+	if shape, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return Errorf(http.StatusUnprocessableEntity, "In the request, %q cannot be this %s", shape.Field, shape.Value)
+	}
+	if err != nil && AsError(err).Code == http.StatusInternalServerError {
+		return Errorf(http.StatusBadRequest, "The request is not valid JSON: %v", err)
+	}
+	return err
+}
+
+// WriteJSON answers with a value, as application/json unless a Content-Type is set.
+func WriteJSON(w http.ResponseWriter, status int, v any) {
+	if w.Header().Get("Content-Type") == "" {
+		w.Header().Set("Content-Type", "application/json")
+	}
+	w.WriteHeader(status)
+	encoder := json.NewEncoder(w)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(v) // Whoever asked is gone otherwise.
+}
+
+// stall is how long a stream waits for a client to take another smallBody bytes.
+const stall = 10 * time.Second
+
+// Stream is a response that may take any time, as long as its client reads. It buffers nothing
+// beyond what the server does.
+type Stream struct {
+	w       http.ResponseWriter
+	control *http.ResponseController
+}
+
+// NewStream lifts the bounds on the time of a request and its response.
+func NewStream(w http.ResponseWriter) *Stream {
+	s := &Stream{w: w, control: http.NewResponseController(w)}
+	w.Header().Set("X-Accel-Buffering", "no")                                              // For nginx.
+	_, _ = s.control.SetReadDeadline(time.Time{}), s.control.SetWriteDeadline(time.Time{}) // Not every writer has them.
+	return s
+}
+
+func (s *Stream) Write(p []byte) (written int, err error) {
+	for written < len(p) && err == nil {
+		var n int
+		s.allow()
+		n, err = s.w.Write(p[written:min(written+smallBody, len(p))])
+		written += n
+	}
+	return written, err
+}
+
+// Flush sends what has been written.
+func (s *Stream) Flush() error {
+	s.allow()
+	return s.control.Flush()
+}
+
+func (s *Stream) allow() { _ = s.control.SetWriteDeadline(time.Now().Add(stall)) } // As above.

@@ -1,0 +1,313 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
+
+	"moldau.dev/moldau/internal/config"
+)
+
+// Service names one of the three services.
+type Service string
+
+// The services.
+const (
+	Registry Service = "registry"
+	REST     Service = "rest"
+	Console  Service = "console"
+)
+
+// Handler is a service that has been opened. Close is called once, after its last request.
+type Handler interface {
+	http.Handler
+	Close()
+}
+
+// Services open the services; one that is nil is not served. After an error the next request
+// tries again.
+type Services struct {
+	Registry, REST, Console func(*Host) (Handler, error)
+}
+
+// Cluster is the way to a Kafka cluster.
+type Cluster struct {
+	// Own are the options of a client with the rights of the services themselves.
+	Own []kgo.Opt
+	// User gives the options of a client without any credentials, for somebody at an address.
+	User func(from netip.Addr) []kgo.Opt
+	// Mechanisms are those of SASL by which users may log in. Without any nobody logs in.
+	Mechanisms []string
+	// SubjectClaim is the claim of a token that names its user; by default sub.
+	SubjectClaim string
+	// Admit, if not nil, gives an *Error for an address from which the cluster could not be
+	// used without HTTP.
+	Admit func(from netip.Addr) error
+}
+
+// Options are what a host is made of.
+type Options struct {
+	Config   config.HTTP
+	Services Services
+	Cluster  Cluster
+	// Node is nil outside a broker.
+	Node *Node
+	// Names are host names of this process that browsers may use, beside the configured ones.
+	Names []string
+	// MaxRequests bounds the requests that are served at once; by default 1,024.
+	MaxRequests int
+	// Logger is nil to discard.
+	Logger *slog.Logger
+}
+
+// Host serves the services of one process. Its methods are safe for concurrent use, and its
+// fields do not change.
+type Host struct {
+	Config config.HTTP
+	Logger *slog.Logger
+	// Node is nil outside a broker.
+	Node *Node
+
+	cluster    Cluster
+	services   map[Service]*sleeper
+	guard      guard
+	identities identities
+	sessions   sessions
+	clusterID  atomic.Pointer[string]
+
+	ctx  context.Context
+	stop context.CancelFunc
+	// requests has a unit for each request that is served, bodies one for each byte of large bodies.
+	requests, bodies *semaphore.Weighted
+	maxRequests      int64
+}
+
+// NewHost returns a host whose services sleep.
+func NewHost(o Options) *Host {
+	h := &Host{
+		Config: o.Config, Logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), Node: o.Node, cluster: o.Cluster,
+		guard: newGuard(o.Config, o.Names), maxRequests: int64(cmp.Or(o.MaxRequests, 1024)),
+		bodies: semaphore.NewWeighted(largeBodies * o.Config.MaxRequestBytes),
+	}
+	if o.Config.RegistryURL != "" {
+		o.Services.Registry = openForeignRegistry
+	}
+	h.services = map[Service]*sleeper{Registry: {open: o.Services.Registry}, REST: {open: o.Services.REST}, Console: {open: o.Services.Console}}
+	h.requests = semaphore.NewWeighted(h.maxRequests)
+	h.identities.host, h.identities.logins = h, semaphore.NewWeighted(maxLogins)
+	h.ctx, h.stop = context.WithCancel(context.Background())
+	return h
+}
+
+// Close ends all requests, waits for them, and closes the services and their clients.
+func (h *Host) Close() {
+	h.stop()
+	_ = h.requests.Acquire(context.Background(), h.maxRequests) // That context does not end.
+	for _, name := range []Service{Console, REST, Registry} {
+		if handler := h.services[name].awake.Load(); handler != nil {
+			(*handler).Close()
+		}
+	}
+	h.identities.watchers.Wait()
+}
+
+// Context ends when the host closes.
+func (h *Host) Context() context.Context { return h.ctx }
+
+// NewClient makes a client with the rights of the services themselves, which are not for what
+// users ask. The caller closes it.
+func (h *Host) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(slices.Concat(clientDefaults(), h.cluster.Own, opts)...)
+}
+
+func clientDefaults() []kgo.Opt {
+	return []kgo.Opt{
+		kgo.ClientID("moldau-http"), kgo.SoftwareNameAndVersion("moldau-http", "1"), kgo.DisableClientMetrics(),
+		// The next request acts on what the last one has changed.
+		kgo.MetadataMinAge(10 * time.Millisecond),
+	}
+}
+
+// ClusterID gives the id of the cluster, for which a host outside a broker has to ask once.
+func (h *Host) ClusterID(ctx context.Context) (string, error) {
+	if h.Node != nil {
+		return h.Node.ClusterID, nil
+	}
+	if id := h.clusterID.Load(); id != nil {
+		return *id, nil
+	}
+	client, err := h.NewClient()
+	if err != nil {
+		return "", err
+	}
+	defer client.Close()
+	resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, client)
+	if err != nil || resp.ClusterID == nil {
+		return "", err
+	}
+	h.clusterID.Store(resp.ClusterID)
+	return *resp.ClusterID, nil
+}
+
+// Writable gives the refusal of a change if the host is read-only.
+func (h *Host) Writable() error {
+	if h.Config.ReadOnly {
+		return Errorf(40302, "Nothing can be changed over HTTP here, since moldau.http.read.only is set: use the moldau command or a Kafka client")
+	}
+	return nil
+}
+
+// Serve answers a request that has come to the port of a service. That of the console also has
+// the two others, under /registry/ and /rest/, and /session.
+func (h *Host) Serve(service Service, w http.ResponseWriter, r *http.Request) {
+	first, _, nested := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	if inner := Service(first); service == Console && nested && (inner == Registry || inner == REST) {
+		http.StripPrefix("/"+first, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.Serve(inner, w, r) })).ServeHTTP(w, r)
+		return
+	}
+	if err := h.enter(); err != nil {
+		w.Header().Set("Connection", "close")
+		WriteError(w, err)
+		return
+	}
+	defer h.requests.Release(1)
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	// Whoever does not send or read must not hold up a shutdown.
+	defer during(h.ctx, func() {
+		cancel()
+		control := http.NewResponseController(w)
+		_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now().Add(time.Second)) // Not every writer has them.
+	})()
+	if err := h.serve(service, w, r.WithContext(ctx), cancel); err != nil {
+		if AsError(err).Status() == http.StatusUnauthorized && !fromBrowser(r) { // A browser would open a dialog of its own.
+			w.Header().Set("WWW-Authenticate", `Basic realm="Kafka", charset="UTF-8"`)
+		}
+		WriteError(w, err)
+	}
+}
+
+// during calls fn if ctx ends before end is called. When end returns, fn does not run.
+func during(ctx context.Context, fn func()) (end func()) {
+	var running sync.WaitGroup
+	running.Add(1)
+	stop := context.AfterFunc(ctx, func() {
+		defer running.Done()
+		fn()
+	})
+	return func() {
+		if !stop() {
+			running.Wait()
+		}
+	}
+}
+
+// enter takes a unit of requests.
+func (h *Host) enter() error {
+	if h.ctx.Err() != nil {
+		return ErrNotReady
+	}
+	if !h.requests.TryAcquire(1) {
+		return Errorf(http.StatusTooManyRequests, "This node serves %d HTTP requests already: try again, or at another node", h.maxRequests)
+	}
+	return nil
+}
+
+func (h *Host) serve(service Service, w http.ResponseWriter, r *http.Request, cancel func()) error {
+	if answered, err := h.guard.check(service, w, r); answered || err != nil {
+		return err
+	}
+	if h.cluster.Admit != nil {
+		if err := h.cluster.Admit(remoteAddr(r)); err != nil {
+			return err
+		}
+	}
+	if service == Console && strings.HasPrefix(r.URL.Path+"/", "/session/") {
+		return h.serveSession(w, r)
+	}
+	id, err := h.identify(r)
+	switch {
+	case err == nil:
+		defer id.Release()
+		defer context.AfterFunc(id.ctx, cancel)()
+	case service != Console || r.Method != http.MethodGet || AsError(err).Status() != http.StatusUnauthorized:
+		return err
+	}
+	if id != nil && !isStream(service, r) {
+		release, err := h.bufferBody(w, r)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	return h.dispatch(service, id, w, r)
+}
+
+// visit is what the context of a request tells.
+type visit struct {
+	id      *Identity
+	service Service
+	// request is method and path, for the audit trail.
+	request string
+}
+
+func visitOf(ctx context.Context) visit {
+	v, _ := ctx.Value(visit{}).(visit)
+	return v
+}
+
+// Who tells who has sent a request. Only the console gets nil: for a GET of somebody who has yet
+// to log in.
+func Who(r *http.Request) *Identity { return visitOf(r.Context()).id }
+
+func (h *Host) dispatch(service Service, id *Identity, w http.ResponseWriter, r *http.Request) error {
+	s := h.services[service]
+	if s == nil || s.open == nil {
+		return Errorf(http.StatusNotFound, "This process has no %s: 'moldau %[1]s' runs one", service)
+	}
+	handler, err := s.wake(h)
+	if err != nil {
+		return err
+	}
+	handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), visit{}, visit{id, service, r.Method + " " + r.URL.Path})))
+	return nil
+}
+
+// sleeper is a service that is opened when it is first needed.
+type sleeper struct {
+	open    func(*Host) (Handler, error)
+	awake   atomic.Pointer[Handler]
+	opening sync.Mutex
+}
+
+func (s *sleeper) wake(h *Host) (Handler, error) {
+	if handler := s.awake.Load(); handler != nil {
+		return *handler, nil
+	}
+	s.opening.Lock()
+	defer s.opening.Unlock()
+	if handler := s.awake.Load(); handler != nil {
+		return *handler, nil
+	}
+	handler, err := s.open(h)
+	if err == nil {
+		s.awake.Store(&handler)
+	}
+	return handler, err
+}
+
+func remoteAddr(r *http.Request) netip.Addr {
+	addr, _ := netip.ParseAddrPort(r.RemoteAddr) // Not every network has addresses.
+	return addr.Addr().Unmap().WithZone("")
+}

@@ -1,0 +1,176 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client"
+)
+
+// Anonymous is the principal of everybody where nobody logs in.
+const Anonymous = "User:ANONYMOUS"
+
+// ClusterName is the name of the cluster in ACLs.
+const ClusterName = "kafka-cluster"
+
+const codeDenied = 40301
+
+// Identity is somebody who uses the services, from one address. All their requests share it, and
+// it is valid until the last of them has returned, or called Release after Hold.
+type Identity struct {
+	// Principal is the user as the cluster knows them, such as User:alice.
+	Principal string
+	// Addr is where their requests come from.
+	Addr netip.Addr
+	// Forwarded says that another broker has checked the login and relayed the request. Such an
+	// identity has no credentials, and so no clients.
+	Forwarded bool
+
+	host        *Host
+	credentials credentials
+	options     []kgo.Opt
+	ctx         context.Context
+	end         context.CancelFunc
+
+	// users and used are guarded by the lock of the host's identities.
+	users int
+	used  time.Time
+
+	mu     sync.Mutex // Guards the fields below.
+	shared *kgo.Client
+	// rights are the operations that the cluster has told since rightsSince, a bit each.
+	rights      map[resource]int32
+	rightsSince time.Time
+}
+
+type resource struct {
+	kind kmsg.ACLResourceType
+	name string
+}
+
+// Context ends when the cluster no longer takes the credentials, or the host closes.
+func (id *Identity) Context() context.Context { return id.ctx }
+
+// Client gives the user's client for administration and producing, which the caller does not close;
+// nil if Forwarded. A record goes to its Partition, or by its key if that is client.AnyPartition.
+func (id *Identity) Client() *kgo.Client {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	if id.shared == nil {
+		id.shared, _ = id.NewClient( // The options are valid.
+			kgo.WithContext(id.ctx), kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerLinger(0),
+			kgo.RecordDeliveryTimeout(Timeout*2/3), kgo.RetryTimeout(Timeout*2/3), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		)
+	}
+	return id.shared
+}
+
+// NewClient makes another client that acts as the user. The caller closes it.
+func (id *Identity) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
+	if id.Forwarded {
+		return nil, Errorf(500, "A request that another broker has relayed has no credentials: send it to this broker itself")
+	}
+	return kgo.NewClient(slices.Concat(id.options, opts)...)
+}
+
+// Authorize checks a right on a topic, a group or the cluster, for what the cluster does not check
+// itself. A refusal names the ACL that is missing. Outside a broker, rights may be a second old.
+func (id *Identity) Authorize(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
+	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, Via: visitOf(ctx).request})
+	if err != nil || allowed {
+		return err
+	}
+	return id.denied(kind, name, op)
+}
+
+// May is Authorize for what is left out of a list otherwise: a denial is nobody's mistake.
+func (id *Identity) May(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
+	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, Quiet: true})
+	return err == nil && allowed
+}
+
+// Explain turns the cluster's refusal of an operation into one that names the ACL. Other errors,
+// and refusals that concern another kind of resource, stay as they are.
+func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
+	refusal := map[kmsg.ACLResourceType]error{
+		kmsg.ACLResourceTypeTopic: kerr.TopicAuthorizationFailed, kmsg.ACLResourceTypeGroup: kerr.GroupAuthorizationFailed,
+		kmsg.ACLResourceTypeCluster: kerr.ClusterAuthorizationFailed, kmsg.ACLResourceTypeTransactionalId: kerr.TransactionalIDAuthorizationFailed,
+	}[kind]
+	if err != nil && errors.Is(err, refusal) {
+		return id.denied(kind, name, op)
+	}
+	return err
+}
+
+func (id *Identity) denied(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
+	word := func(s fmt.Stringer) string { return strings.ReplaceAll(strings.ToLower(s.String()), "_", "-") }
+	return Errorf(codeDenied, "%s lacks the ACL %v on %s %s", id.Principal, op, word(kind), name)
+}
+
+func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
+	if a.Kind == kmsg.ACLResourceTypeCluster {
+		a.Name = ClusterName
+	}
+	if node := id.host.Node; node != nil {
+		a.Principal, a.Addr = id.Principal, id.Addr
+		return node.Authorize(a), nil
+	}
+	on := resource{a.Kind, a.Name}
+	id.mu.Lock()
+	if time.Since(id.rightsSince) > time.Second {
+		id.rights, id.rightsSince = map[resource]int32{}, time.Now()
+	}
+	rights, known := id.rights[on]
+	id.mu.Unlock()
+	if !known {
+		var err error
+		if rights, err = id.askRights(ctx, on); err != nil {
+			return false, err
+		}
+		id.mu.Lock()
+		id.rights[on] = rights
+		id.mu.Unlock()
+	}
+	return rights&(1<<a.Operation) != 0, nil
+}
+
+// askRights asks for the authorized operations (KIP-430), which Kafka also tells of topics that do
+// not exist. Where it tells none, only the sign bit is set.
+func (id *Identity) askRights(ctx context.Context, on resource) (int32, error) {
+	switch on.kind {
+	case kmsg.ACLResourceTypeTopic:
+		req := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &on.name}}, IncludeTopicAuthorizedOperations: true}
+		resp, err := req.RequestWith(ctx, id.Client())
+		if err != nil || len(resp.Topics) != 1 {
+			return 0, err
+		}
+		return resp.Topics[0].AuthorizedOperations, nil
+	case kmsg.ACLResourceTypeGroup:
+		req := kmsg.DescribeGroupsRequest{Groups: []string{on.name}, IncludeAuthorizedOperations: true}
+		resp, err := req.RequestWith(ctx, id.Client())
+		if err != nil || len(resp.Groups) != 1 {
+			return 0, err
+		}
+		return resp.Groups[0].AuthorizedOperations, nil
+	case kmsg.ACLResourceTypeCluster:
+		req := kmsg.NewDescribeClusterRequest()
+		req.IncludeClusterAuthorizedOperations = true
+		resp, err := req.RequestWith(ctx, id.Client())
+		if err != nil {
+			return 0, err
+		}
+		return resp.ClusterAuthorizedOperations, nil
+	default:
+		return 0, nil
+	}
+}
