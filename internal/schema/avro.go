@@ -1,0 +1,299 @@
+package schema
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+// avroSchema is an Avro schema as Apache Avro 1.12 understands it.
+type avroSchema struct {
+	root *avroType
+	// named are its records, enums and fixed types, in the order of their first mention.
+	named []*avroType
+}
+
+type avroType struct {
+	// kind is "record", "union", "int" and so on; empty for a name that is yet to be defined.
+	kind string
+	avroName
+	aliases []avroName
+	// definition is the object that defines it, if there is one.
+	definition *node
+	imported   bool
+	fields     []*avroField
+	fieldNamed map[string]*avroField
+	// parts are the branches of a union, or the one type in an array or map.
+	parts []*avroType
+}
+
+type avroField struct {
+	name       string
+	aliases    []string
+	typ        *avroType
+	definition *node
+}
+
+type avroName struct{ space, simple string }
+
+// newAvroName reads a name that stands in a namespace.
+func newAvroName(name, space string) avroName {
+	if i := strings.LastIndexByte(name, '.'); i >= 0 {
+		return avroName{name[:i], name[i+1:]}
+	}
+	return avroName{space, name}
+}
+
+func (n avroName) full() string { return qualify(n.space, n.simple) }
+
+func qualify(scope, name string) string {
+	if scope == "" {
+		return name
+	}
+	return scope + "." + name
+}
+
+func (t *avroType) String() string { return cmp.Or(t.full(), t.kind) }
+
+func isAvroPrimitive(name string) bool {
+	return slices.Contains([]string{"null", "boolean", "int", "long", "float", "double", "bytes", "string"}, name)
+}
+
+func (s *avroSchema) name() string { return s.root.full() }
+
+func (s *avroSchema) hasField(name string) bool { return s.root.fieldNamed[name] != nil }
+
+type avroParser struct {
+	avroSchema
+	byName         map[avroName]*avroType
+	lax, importing bool
+}
+
+func parseAvro(source Source) (*avroSchema, error) {
+	p := avroParser{byName: map[avroName]*avroType{}, lax: true, importing: true}
+	for _, i := range source.Imports {
+		if err := p.parseText(i.Text); err != nil {
+			return nil, fmt.Errorf("reference %s: %w", i.Name, err)
+		}
+	}
+	p.lax, p.importing = source.Lax, false
+	if err := p.parseText(source.Text); err != nil {
+		return nil, err
+	}
+	for _, t := range p.named {
+		if t.kind == "" {
+			return nil, fmt.Errorf("the type %q is not defined: define it, or name the schema that does among the references", t.full())
+		}
+	}
+	return &p.avroSchema, nil
+}
+
+func (p *avroParser) parseText(text string) error {
+	n, err := parseTree(text)
+	if err == nil {
+		p.root, err = p.parse(n, "")
+	}
+	return err
+}
+
+func (p *avroParser) parse(n *node, space string) (*avroType, error) {
+	switch {
+	case n.is(text):
+		return p.mention(n.text, space), nil
+	case n.is(array):
+		return p.parseUnion(n, space)
+	case !n.get("type").is(text):
+		return nil, fmt.Errorf(`%s is no type: that is a name, a list, or an object whose "type" is a string`, n.path())
+	}
+	switch kind := n.get("type").text; kind {
+	case "record", "error":
+		return p.parseNamed(n, "record", space, p.parseFields)
+	case "enum":
+		return p.parseNamed(n, kind, space, p.checkSymbols)
+	case "fixed":
+		return p.parseNamed(n, kind, space, checkAvroSize)
+	case "array", "map":
+		inner := n.get(avroPartKey(kind))
+		if inner == nil {
+			return nil, fmt.Errorf("the %s at %s needs %q", kind, n.path(), avroPartKey(kind))
+		}
+		part, err := p.parse(inner, space)
+		return &avroType{kind: kind, definition: n, parts: []*avroType{part}}, err
+	default:
+		if isAvroPrimitive(kind) {
+			return &avroType{kind: kind, definition: n}, nil
+		}
+		return p.mention(kind, space), nil
+	}
+}
+
+func avroPartKey(kind string) string {
+	if kind == "map" {
+		return "values"
+	}
+	return "items"
+}
+
+// mention gives the type of a name, which may be defined later.
+func (p *avroParser) mention(name, space string) *avroType {
+	if isAvroPrimitive(name) {
+		return &avroType{kind: name}
+	}
+	if t := cmp.Or(p.byName[newAvroName(name, space)], p.byName[newAvroName(name, "")]); t != nil {
+		return t
+	}
+	return p.declare(newAvroName(name, space))
+}
+
+func (p *avroParser) declare(name avroName) *avroType {
+	if p.byName[name] == nil {
+		p.byName[name] = &avroType{avroName: name}
+		p.named = append(p.named, p.byName[name])
+	}
+	return p.byName[name]
+}
+
+func (p *avroParser) parseUnion(n *node, space string) (*avroType, error) {
+	union, seen := &avroType{kind: "union"}, map[string]bool{}
+	for _, item := range n.items {
+		branch, err := p.parse(item, space)
+		switch {
+		case err != nil:
+			return nil, err
+		case branch.kind == "union":
+			return nil, fmt.Errorf("the union at %s has a union in it: list all branches in one", n.path())
+		case seen[branch.String()]:
+			return nil, fmt.Errorf("the union at %s has %s twice", n.path(), branch)
+		}
+		seen[branch.String()] = true
+		union.parts = append(union.parts, branch)
+	}
+	return union, nil
+}
+
+func (p *avroParser) parseNamed(n *node, kind, space string, body func(*avroType) error) (*avroType, error) {
+	if own := n.get("namespace"); own.is(text) {
+		space = own.text
+	}
+	name := newAvroName(n.get("name").string(), space)
+	if name.simple == "" || len(name.full()) > maxName || isAvroPrimitive(name.full()) {
+		return nil, fmt.Errorf(`the %s at %s needs a "name" of 1 to %d bytes that no primitive type has`, kind, n.path(), maxName)
+	}
+	for part := range strings.SplitSeq(name.full(), ".") {
+		if err := p.checkName(part, n); err != nil {
+			return nil, err
+		}
+	}
+	t := p.declare(name)
+	if t.kind != "" {
+		if t.imported && p.importing {
+			return t, nil // Two references have it written out.
+		}
+		return nil, fmt.Errorf("%s is defined twice: the second time, only name it", t)
+	}
+	t.kind, t.definition, t.imported = kind, n, p.importing
+	aliases, err := avroAliases(n)
+	if err != nil {
+		return nil, err
+	}
+	for _, alias := range aliases {
+		t.aliases = append(t.aliases, newAvroName(alias, name.space))
+	}
+	t.aliases = distinct(t.aliases)
+	return t, body(t)
+}
+
+func (p *avroParser) checkName(name string, at *node) error {
+	valid := name != "" && len(name) <= maxName
+	for i, r := range name {
+		valid = valid && (p.lax || r == '_' || unicode.IsLetter(r) || i > 0 && unicode.IsDigit(r))
+	}
+	if !valid {
+		return fmt.Errorf("%.80q at %s is no name: that is a letter or _, then also digits", name, at.path())
+	}
+	return nil
+}
+
+func avroAliases(n *node) ([]string, error) {
+	aliases := n.get("aliases")
+	if aliases != nil && (!aliases.is(array) || slices.Contains(aliases.strings(), "")) {
+		return nil, fmt.Errorf("%s must be a list of names", aliases.path())
+	}
+	return distinct(aliases.strings()), nil
+}
+
+// distinct removes, in place, what the list has had before.
+func distinct[T comparable](list []T) []T {
+	seen := map[T]bool{}
+	return slices.DeleteFunc(list, func(item T) bool {
+		again := seen[item]
+		seen[item] = true
+		return again
+	})
+}
+
+func (p *avroParser) parseFields(t *avroType) (err error) {
+	fields := t.definition.get("fields")
+	if !fields.is(array) {
+		return fmt.Errorf(`the record %s needs a list of "fields"`, t)
+	}
+	t.fieldNamed = make(map[string]*avroField, len(fields.items))
+	for _, n := range fields.items {
+		f := &avroField{name: n.get("name").string(), definition: n}
+		switch err := p.checkName(f.name, n); {
+		case err != nil:
+			return err
+		case n.get("type") == nil:
+			return fmt.Errorf(`the field %s.%s needs a "type"`, t, f.name)
+		case t.fieldNamed[f.name] != nil:
+			return fmt.Errorf("the record %s has the field %s twice", t, f.name)
+		case !slices.Contains([]string{"ascending", "descending", "ignore"}, f.order()):
+			return fmt.Errorf("the order of %s.%s must be ascending, descending or ignore", t, f.name)
+		}
+		if f.typ, err = p.parse(n.get("type"), t.space); err != nil {
+			return err
+		}
+		if f.aliases, err = avroAliases(n); err != nil {
+			return err
+		}
+		t.fields, t.fieldNamed[f.name] = append(t.fields, f), f
+	}
+	return nil
+}
+
+func (f *avroField) order() string {
+	if order := f.definition.get("order"); order != nil {
+		return strings.ToLower(order.string())
+	}
+	return "ascending"
+}
+
+func (t *avroType) symbols() []string { return t.definition.get("symbols").strings() }
+
+func (p *avroParser) checkSymbols(t *avroType) error {
+	symbols := t.symbols()
+	if !t.definition.get("symbols").is(array) || len(distinct(t.symbols())) < len(symbols) {
+		return fmt.Errorf(`the enum %s needs a list of "symbols", each of them once`, t)
+	}
+	for _, symbol := range symbols {
+		if err := p.checkName(symbol, t.definition); err != nil {
+			return err
+		}
+	}
+	if fallback := t.definition.get("default"); fallback.is(text) && !slices.Contains(symbols, fallback.text) {
+		return fmt.Errorf("the default of the enum %s is none of its symbols", t)
+	}
+	return nil
+}
+
+func checkAvroSize(t *avroType) error {
+	if size := t.definition.get("size"); size.is(number) {
+		if _, err := strconv.ParseUint(size.text, 10, 31); err == nil {
+			return nil
+		}
+	}
+	return fmt.Errorf(`the fixed type %s needs a "size" in bytes`, t)
+}

@@ -1,0 +1,216 @@
+package schema
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// jsonSchema is a JSON Schema of draft 4, 6, 7, 2019-09 or 2020-12 with every $ref resolved. The
+// keywords of all drafts hold in each.
+type jsonSchema struct {
+	root *node
+	// refAlone says that what stands beside a $ref does not count, as up to draft 7.
+	refAlone bool
+}
+
+func (s *jsonSchema) name() string { return s.root.get("title").string() }
+
+func (s *jsonSchema) hasField(name string) bool { return s.root.get("properties").get(name) != nil }
+
+func (s *jsonSchema) print(style style) string {
+	p := treePrinter{sorted: style == normalized, fraction: javaDecimal}
+	p.value(s.root)
+	return p.String()
+}
+
+// javaDecimal spells a number as Java's BigDecimal.toString does.
+func javaDecimal(literal string) string {
+	mantissa, exponent := splitExponent(literal)
+	whole, fraction, _ := strings.Cut(mantissa, ".")
+	digits, scale, sign := cmp.Or(strings.TrimLeft(whole+fraction, "-0"), "0"), len(fraction)-exponent, ""
+	if whole[0] == '-' && digits != "0" {
+		sign = "-"
+	}
+	pointAt := func(i int) string { return sign + strings.TrimSuffix(digits[:i]+"."+digits[i:], ".") }
+	if adjusted := len(digits) - 1 - scale; scale < 0 || adjusted < -6 {
+		return fmt.Sprintf("%sE%+d", pointAt(1), adjusted)
+	}
+	digits = strings.Repeat("0", max(0, scale+1-len(digits))) + digits
+	return pointAt(len(digits) - scale)
+}
+
+// keyword tells what a member of a schema must be (0: anything), and which schemas are in it.
+func keyword(member *node) (want kind, schemas []*node) {
+	switch member.key {
+	case "items":
+		if member.is(array) {
+			return array, member.items
+		}
+		fallthrough
+	case "additionalProperties", "additionalItems", "unevaluatedProperties", "unevaluatedItems", "contains", "propertyNames", "not", "if", "then", "else":
+		return object | boolean, []*node{member}
+	case "properties", "patternProperties", "definitions", "$defs", "dependentSchemas":
+		return object, member.items
+	case "dependencies":
+		return object, slices.DeleteFunc(slices.Clone(member.items), func(n *node) bool { return n.is(array) })
+	case "allOf", "anyOf", "oneOf", "prefixItems":
+		return array, member.items
+	case "minimum", "maximum", "multipleOf", "minLength", "maxLength", "minItems", "maxItems", "minContains", "maxContains", "minProperties", "maxProperties":
+		want = number
+	case "exclusiveMinimum", "exclusiveMaximum":
+		want = number | boolean
+	case "$ref", "$id", "$schema", "pattern", "title", "description":
+		want = text
+	case "enum", "required":
+		want = array
+	case "dependentRequired":
+		want = object
+	case "uniqueItems":
+		want = boolean
+	case "type":
+		want = text | array
+	}
+	return want, nil
+}
+
+// jsonLinker checks documents and leads each $ref to its target.
+type jsonLinker struct {
+	lax bool
+	// known has the documents, and the schemas with an $id or anchor, by address.
+	known map[string]*node
+	// base has what addresses are relative to, for each schema that was seen.
+	base      map[*node]*url.URL
+	referring []*node
+}
+
+func parseJSONSchema(source Source) (*jsonSchema, error) {
+	l := jsonLinker{lax: source.Lax, known: map[string]*node{}, base: map[*node]*url.URL{}}
+	root, err := l.add(Import{Text: source.Text}, &url.URL{Scheme: "schema", Path: "/"})
+	if err != nil {
+		return nil, err
+	}
+	l.lax = true
+	for _, i := range source.Imports {
+		if _, err := l.add(i, l.base[root]); err != nil {
+			return nil, fmt.Errorf("reference %s: %w", i.Name, err)
+		}
+	}
+	for i := 0; i < len(l.referring); i++ { // It grows.
+		if err := l.link(l.referring[i]); err != nil {
+			return nil, err
+		}
+	}
+	return &jsonSchema{root: root, refAlone: !strings.Contains(root.get("$schema").string(), "/draft/20")}, nil
+}
+
+func (l *jsonLinker) add(document Import, base *url.URL) (*node, error) {
+	root, err := parseTree(document.Text)
+	if err != nil {
+		return nil, err
+	}
+	l.known[document.Name] = root
+	return root, l.walk(root, l.declare(root, base, document.Name))
+}
+
+// declare makes n known at an address, and gives the base for what is in it.
+func (l *jsonLinker) declare(n *node, base *url.URL, address string) *url.URL {
+	u, err := base.Parse(address)
+	if err != nil || len(u.String()) > maxName {
+		return base
+	}
+	l.known[u.String()] = cmp.Or(l.known[u.String()], n)
+	u.Fragment = ""
+	return u
+}
+
+func (l *jsonLinker) walk(n *node, base *url.URL) error {
+	if l.base[n] != nil {
+		return nil
+	}
+	if !n.is(object|boolean) && !l.lax {
+		return fmt.Errorf("%s is no schema: that is an object, true or false", n.path())
+	}
+	if id := cmp.Or(n.get("$id"), n.get("id")); id.is(text) {
+		base = l.declare(n, base, id.text)
+	}
+	if anchor := cmp.Or(n.get("$anchor"), n.get("$dynamicAnchor")); anchor.is(text) {
+		l.declare(n, base, "#"+anchor.text)
+	}
+	l.base[n] = base
+	if refOf(n).is(text) {
+		l.referring = append(l.referring, n)
+	}
+	for _, name := range n.get("type").strings() {
+		if !l.lax && !slices.Contains([]string{"null", "boolean", "integer", "number", "string", "array", "object"}, name) {
+			return fmt.Errorf("%s has the type %.80q, which JSON does not have", n.path(), name)
+		}
+	}
+	for _, member := range n.items {
+		want, schemas := keyword(member)
+		if want != 0 && !member.is(want) && !l.lax {
+			return fmt.Errorf("%s must be of type %s, not %s", member.path(), want, member.kind)
+		}
+		for _, inner := range schemas {
+			if err := l.walk(inner, base); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// refOf gives a schema's reference. A dynamic one leads where it would if nothing extended the schema.
+func refOf(n *node) *node { return cmp.Or(n.get("$ref"), n.get("$dynamicRef"), n.get("$recursiveRef")) }
+
+func (l *jsonLinker) link(n *node) error {
+	ref := refOf(n).text
+	address, fragment, _ := strings.Cut(ref, "#")
+	document := l.known[address]
+	if u, err := l.base[n].Parse(address); err == nil {
+		document = cmp.Or(l.known[u.String()], document)
+		if document == nil && u.Host == "json-schema.org" {
+			return nil // "Any schema": taken as anything.
+		}
+	}
+	if document == nil {
+		return fmt.Errorf("the $ref %.200q at %s is not among the references, and nothing is fetched: register that schema, and name it there", ref, n.path())
+	}
+	if n.target = cmp.Or(follow(document, fragment), l.known[l.base[document].String()+"#"+fragment]); !n.target.is(object | boolean) {
+		return fmt.Errorf("the $ref %.200q at %s leads to no schema", ref, n.path())
+	}
+	return l.walk(n.target, l.base[document])
+}
+
+// follow goes the way of a JSON pointer (RFC 6901) in a URL's fragment.
+func follow(n *node, pointer string) *node {
+	if unescaped, err := url.PathUnescape(pointer); err == nil {
+		pointer = unescaped
+	}
+	steps := strings.Split(pointer, "/")
+	if steps[0] != "" {
+		return nil
+	}
+	for _, step := range steps[1:] {
+		if i, err := strconv.Atoi(step); err == nil && n.is(array) && i >= 0 && i < len(n.items) {
+			n = n.items[i]
+		} else {
+			n = n.get(strings.ReplaceAll(strings.ReplaceAll(step, "~1", "/"), "~0", "~"))
+		}
+	}
+	return n
+}
+
+// tuple gives the schemas of an array's first items, and that of all others (nil: any).
+func tuple(s *node) (first []*node, others *node) {
+	if items := s.get("items"); items.is(array) {
+		return items.items, s.get("additionalItems")
+	}
+	return s.get("prefixItems").all(), s.get("items")
+}
+
+// dependencyKeywords say what else must hold if an object has a property: a list of names, or a schema.
+var dependencyKeywords = []string{"dependencies", "dependentRequired", "dependentSchemas"}

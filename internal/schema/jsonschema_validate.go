@@ -1,0 +1,296 @@
+package schema
+
+import (
+	"errors"
+	"fmt"
+	"math/big"
+	"regexp"
+	"regexp/syntax"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// Validate tells why a JSON document does not fit this JSON Schema; nil if it does. It gives up
+// with an error after some tenths of a second. "format" is a note and not checked, and neither is a
+// pattern that Go's regular expressions lack (lookaround, backreferences).
+func (s *Schema) Validate(document []byte) error {
+	m, ok := s.model.(*jsonSchema)
+	if !ok {
+		return fmt.Errorf("a schema of type %s does not describe JSON", s.Type())
+	}
+	n, err := parseTree(string(document))
+	if err != nil {
+		return err
+	}
+	v := validation{refAlone: m.refAlone}
+	switch _, f := v.check(m.root, n); {
+	case v.spent():
+		return errors.New("the document takes too long to check: the schema refers to itself without end, or has too many alternatives")
+	case f != nil:
+		return fmt.Errorf("%s of the document does not meet %s of the schema (%.100s)", f.value.path(), f.rule.path(), v.identity(f.rule))
+	}
+	return nil
+}
+
+// validation is one check of a document.
+type validation struct {
+	budget
+	refAlone bool
+	patterns map[string]pattern
+}
+
+type pattern struct {
+	*regexp.Regexp
+	size int
+}
+
+// fault is a value and the keyword that it does not meet.
+type fault struct{ value, rule *node }
+
+// check also gives the members or items of n that the schema has looked at.
+func (v *validation) check(s, n *node) (evaluated []*node, _ *fault) {
+	if s == nil {
+		return nil, nil
+	}
+	defer v.leave()
+	if !v.enter(1+len(s.items)+len(n.items)) || s.isFalse() {
+		return nil, &fault{n, s}
+	}
+	evaluated, f := v.check(s.target, n)
+	if f != nil || s.target != nil && v.refAlone {
+		return evaluated, f
+	}
+	for _, rule := range s.items {
+		if !v.spend(len(rule.items)) || !v.meets(rule, n) {
+			return nil, &fault{n, rule}
+		}
+		more, f := v.apply(rule, n)
+		if f != nil {
+			return nil, f
+		}
+		evaluated = append(evaluated, more...)
+	}
+	return v.checkInside(s, n, evaluated)
+}
+
+// meets checks a keyword that says something of n itself.
+func (v *validation) meets(rule, n *node) bool {
+	switch key := rule.key; {
+	case key == "type":
+		types := rule.strings()
+		return slices.Contains(types, n.kind.String()) || n.is(number) && slices.Contains(types, "integer") && v.rational(n).IsInt()
+	case key == "const":
+		return v.identity(rule) == v.identity(n)
+	case key == "enum" && n.is(text):
+		return v.spend(len(n.text)/64) && slices.ContainsFunc(rule.items, func(item *node) bool { return item.is(text) && item.text == n.text })
+	case key == "enum":
+		return slices.Contains(v.identities(rule.items), v.identity(n))
+	case key == "pattern" && n.is(text):
+		matches, known := v.match(rule.text, n.text)
+		return matches || !known
+	case key == "required" && n.is(object):
+		return v.hasAll(n, rule)
+	case key == "uniqueItems" && n.is(array) && rule.isTrue():
+		return len(distinct(v.identities(n.items))) == len(n.items)
+	case !rule.is(number):
+		return true
+	case n.is(number):
+		return v.meetsNumber(rule, n)
+	case n.is(text) && (key == "minLength" || key == "maxLength"):
+		return v.spend(len(n.text)/64) && v.within(rule, utf8.RuneCountInString(n.text))
+	case n.is(array) && (key == "minItems" || key == "maxItems"), n.is(object) && (key == "minProperties" || key == "maxProperties"):
+		return v.within(rule, len(n.items))
+	}
+	return true
+}
+
+func (v *validation) hasAll(n, names *node) bool {
+	return !slices.ContainsFunc(names.items, func(name *node) bool { return !v.spend(1+len(name.text)/64) || n.get(name.text) == nil })
+}
+
+// within checks a count against a keyword that begins with min or max, if there is one.
+func (v *validation) within(rule *node, count int) bool {
+	if !rule.is(number) {
+		return true
+	}
+	order := big.NewRat(int64(count), 1).Cmp(v.rational(rule))
+	return order == 0 || order > 0 == strings.HasPrefix(rule.key, "min")
+}
+
+func (v *validation) meetsNumber(rule, n *node) bool {
+	x, bound := v.rational(n), v.rational(rule)
+	switch order := x.Cmp(bound); rule.key {
+	case "minimum":
+		return order > 0 || order == 0 && !rule.parent.get("exclusiveMinimum").isTrue()
+	case "maximum":
+		return order < 0 || order == 0 && !rule.parent.get("exclusiveMaximum").isTrue()
+	case "exclusiveMinimum":
+		return order > 0
+	case "exclusiveMaximum":
+		return order < 0
+	case "multipleOf":
+		return bound.Sign() == 0 || x.Quo(x, bound).IsInt()
+	}
+	return true
+}
+
+// apply checks a keyword that holds further schemas.
+func (v *validation) apply(rule, n *node) (evaluated []*node, f *fault) {
+	fits := func(s, n *node) bool {
+		var more []*node
+		more, f = v.check(s, n)
+		evaluated = append(evaluated, more...)
+		return f == nil
+	}
+	ok := true
+	switch key := rule.key; {
+	case key == "allOf" || key == "anyOf" || key == "oneOf":
+		fitting := 0
+		for _, s := range rule.items {
+			if fits(s, n) {
+				fitting++
+			} else if key == "allOf" {
+				return nil, f
+			}
+		}
+		ok = key == "allOf" || fitting == 1 || key == "anyOf" && fitting > 1
+	case key == "not":
+		ok = !fits(rule, n)
+	case key == "if":
+		branch := "else"
+		if fits(rule, n) {
+			branch = "then"
+		}
+		if !fits(rule.parent.get(branch), n) {
+			return nil, f
+		}
+	case key == "propertyNames" && n.is(object):
+		ok = !slices.ContainsFunc(n.items, func(m *node) bool { return !fits(rule, newText(m.key)) })
+	case key == "contains" && n.is(array):
+		evaluated = slices.DeleteFunc(slices.Clone(n.items), func(item *node) bool { return !fits(rule, item) })
+		least, count := rule.parent.get("minContains"), len(evaluated)
+		ok = (least != nil || count > 0) && v.within(least, count) && v.within(rule.parent.get("maxContains"), count)
+	case slices.Contains(dependencyKeywords, key):
+		for _, d := range rule.items {
+			if n.get(d.key) != nil && (d.is(array) && !v.hasAll(n, d) || !d.is(array) && !fits(d, n)) {
+				return nil, &fault{n, d}
+			}
+		}
+	}
+	if !ok {
+		return nil, &fault{n, rule}
+	}
+	return evaluated, nil
+}
+
+// checkInside checks the members or items of n, of which others have evaluated some.
+func (v *validation) checkInside(s, n *node, before []*node) (evaluated []*node, _ *fault) {
+	seen := map[*node]bool{}
+	for _, item := range before {
+		seen[item] = true
+	}
+	first, others := tuple(s)
+	unevaluated := s.get("unevaluatedItems")
+	if n.is(object) {
+		first, others, unevaluated = nil, s.get("additionalProperties"), s.get("unevaluatedProperties")
+	}
+	for i, item := range n.items {
+		var schemas []*node
+		if n.is(object) {
+			schemas = v.propertySchemas(s, item.key)
+		}
+		switch {
+		case len(schemas) > 0:
+		case i < len(first):
+			schemas = first[i : i+1]
+		case others != nil:
+			schemas = []*node{others}
+		case seen[item]:
+		case unevaluated != nil:
+			schemas = []*node{unevaluated}
+		default:
+			continue
+		}
+		for _, inner := range schemas {
+			if _, f := v.check(inner, item); f != nil {
+				return nil, f
+			}
+		}
+		evaluated = append(evaluated, item)
+	}
+	return evaluated, nil
+}
+
+// propertySchemas gives what s says of a property by its name, and by patterns.
+func (v *validation) propertySchemas(s *node, name string) (schemas []*node) {
+	patterns := s.get("patternProperties").all()
+	if !v.spend(len(patterns) + len(name)/64) {
+		return nil
+	}
+	if own := s.get("properties").get(name); own != nil {
+		schemas = append(schemas, own)
+	}
+	for _, p := range patterns {
+		if matches, _ := v.match(p.key, name); matches {
+			schemas = append(schemas, p)
+		}
+	}
+	return schemas
+}
+
+// match pays for a regular expression by the size of its program, before it runs.
+func (v *validation) match(expression, s string) (matches, known bool) {
+	if len(expression) > maxName || v.spent() {
+		return false, false
+	}
+	p, ok := v.patterns[expression]
+	if !ok {
+		if parsed, err := syntax.Parse(expression, syntax.Perl); err == nil {
+			if p.size = programSize(parsed); v.spend(20 * (p.size + len(expression))) {
+				p.Regexp, _ = regexp.Compile(expression) // It has been parsed.
+			}
+		}
+		if v.patterns == nil {
+			v.patterns = map[string]pattern{}
+		}
+		v.patterns[expression] = p
+	}
+	if p.Regexp == nil || !v.spend(1+p.size*len(s)/32) {
+		return false, false
+	}
+	return p.MatchString(s), true
+}
+
+func programSize(r *syntax.Regexp) int {
+	size := 1 + len(r.Rune)
+	for _, sub := range r.Sub {
+		size += programSize(sub)
+	}
+	return size * max(1, r.Min, r.Max)
+}
+
+func (b *budget) rational(n *node) *big.Rat {
+	x, _ := new(big.Rat).SetString(n.text) // The parser has bounded digits and exponent.
+	b.spend(4 + (x.Num().BitLen()+x.Denom().BitLen())/16)
+	return x
+}
+
+// identity is equal for values that JSON Schema takes as equal.
+func (b *budget) identity(n *node) string {
+	if b.spent() {
+		return ""
+	}
+	p := treePrinter{sorted: true, fraction: func(digits string) string { return b.rational(&node{text: digits}).RatString() }}
+	p.value(n)
+	b.spend(2 + p.Len()/4)
+	return p.String()
+}
+
+func (b *budget) identities(values []*node) []string {
+	texts := make([]string, len(values))
+	for i, n := range values {
+		texts[i] = b.identity(n)
+	}
+	return texts
+}

@@ -1,0 +1,300 @@
+package schema
+
+import (
+	"cmp"
+	_ "embed" // For wellKnown.
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/bufbuild/protocompile/linker"
+	"github.com/bufbuild/protocompile/options"
+	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/reporter"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
+)
+
+// protoSchema is a Protobuf file twice: as it was written, to print it, and linked, to understand it.
+type protoSchema struct {
+	file   *element
+	linked linker.Result
+}
+
+const (
+	// maxProtoDepth bounds how deep messages and options nest, as protoc does.
+	maxProtoDepth = 32
+	// protoFileName is what Confluent's registry calls a file that has no name.
+	protoFileName = "default"
+	metaFileName  = "confluent/meta.proto"
+)
+
+// wellKnown has the files that need no reference, each after a line "-- name". As text they cost
+// nothing until one is imported.
+//
+//go:embed well_known.txt
+var wellKnown string
+
+// Descriptor gives the file of a Protobuf schema, linked with its imports; nil for the others.
+func (s *Schema) Descriptor() protoreflect.FileDescriptor {
+	if m, ok := s.model.(*protoSchema); ok {
+		return m.linked
+	}
+	return nil
+}
+
+// Message gives the message of a Protobuf schema that a record's indexes name (ReadIndexes).
+func (s *Schema) Message(indexes []int) (protoreflect.MessageDescriptor, error) {
+	if s.Type() != Protobuf || len(indexes) == 0 {
+		return nil, errors.New("a message is named by a Protobuf schema and at least one index")
+	}
+	var message protoreflect.MessageDescriptor
+	messages := s.Descriptor().Messages()
+	for _, i := range indexes {
+		if i < 0 || i >= messages.Len() {
+			return nil, fmt.Errorf("the schema has no message at the indexes %v", indexes)
+		}
+		message = messages.Get(i)
+		messages = message.Messages()
+	}
+	return message, nil
+}
+
+func (s *protoSchema) name() string {
+	if s.linked.Messages().Len() == 0 {
+		return ""
+	}
+	return string(s.linked.Messages().Get(0).FullName())
+}
+
+func (s *protoSchema) hasField(name string) bool {
+	return slices.ContainsFunc(listOf(s.linked.Messages()), func(m protoreflect.MessageDescriptor) bool {
+		return m.Fields().ByName(protoreflect.Name(name)) != nil
+	})
+}
+
+// descriptors is one of protoreflect's lists.
+type descriptors[T any] interface {
+	Len() int
+	Get(int) T
+}
+
+func listOf[T any](list descriptors[T]) []T {
+	all := make([]T, list.Len())
+	for i := range all {
+		all[i] = list.Get(i)
+	}
+	return all
+}
+
+// protoLinker compiles a file and, once each, what it imports.
+type protoLinker struct {
+	texts map[string]string
+	// files has nil for those that are under way.
+	files   map[string]linker.File
+	symbols linker.Symbols
+	lax     bool
+}
+
+func parseProtobuf(source Source) (_ *protoSchema, err error) {
+	defer func() {
+		// The linker trusts descriptors to come from a compiler, and these come from a client.
+		if p := recover(); p != nil {
+			err = fmt.Errorf("the descriptor is malformed: %v", p)
+		}
+	}()
+	newLinker := func() *protoLinker {
+		l := &protoLinker{texts: map[string]string{}, files: map[string]linker.File{}, lax: source.Lax}
+		for _, i := range source.Imports {
+			l.texts[i.Name] = i.Text
+		}
+		return l
+	}
+	if descriptor, err := base64.StdEncoding.DecodeString(source.Text); err == nil {
+		if source.Text, err = newLinker().decompile(descriptor); err != nil {
+			return nil, err
+		}
+	}
+	if strings.TrimSpace(source.Text) == "" {
+		return nil, errors.New("the schema is empty")
+	}
+	return newLinker().compile(protoFileName, source.Text)
+}
+
+// decompile gives the text of a FileDescriptorProto.
+func (l *protoLinker) decompile(descriptor []byte) (string, error) {
+	file, again := new(descriptorpb.FileDescriptorProto), new(descriptorpb.FileDescriptorProto)
+	reading := proto.UnmarshalOptions{RecursionLimit: maxProtoDepth}
+	if err := reading.Unmarshal(descriptor, file); err != nil {
+		return "", fmt.Errorf("this is neither the text of a .proto file nor its descriptor in Base64: %w", err)
+	}
+	file.Name = new(protoFileName)
+	linked, err := l.link(file)
+	if err != nil {
+		return "", err
+	}
+	reading.Resolver = linker.ResolverFromFile(linked) // Now its own options can be read.
+	if err := reading.Unmarshal(descriptor, again); err != nil {
+		return "", fmt.Errorf("read the descriptor's options: %w", err)
+	}
+	return (&protoSchema{file: describedFile(again)}).print(plain), nil
+}
+
+func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
+	tree, err := parser.Parse(name, strings.NewReader(text), reporter.NewHandler(nil))
+	if err != nil {
+		return nil, err
+	}
+	written, err := writtenFile(tree)
+	if err != nil {
+		return nil, err
+	}
+	// Serializers send map fields as protoc has expanded them, which protoc itself would refuse.
+	parsed, err := parser.ResultFromAST(tree, !l.lax && name == protoFileName, reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
+		if strings.Contains(err.Error(), "map_entry option") {
+			return nil
+		}
+		return err
+	}, nil)))
+	if err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
+		return nil, err
+	}
+	file := parsed.FileDescriptorProto()
+	if strings.Contains(text, metaPrefix) && file.GetPackage() != "confluent" {
+		file.Dependency = append(file.Dependency, metaFileName)
+	}
+	file.Dependency = distinct(file.Dependency)
+	visit(file, settleMapEntries)
+	linked, err := l.link(file)
+	return &protoSchema{file: written, linked: linked}, err
+}
+
+// settleMapEntries puts the entries that the compiler has made last, since message indexes count only
+// what the text has, and marks those that the text has.
+func settleMapEntries(m *descriptorpb.DescriptorProto) {
+	made := func(m *descriptorpb.DescriptorProto) bool { return m.GetOptions().GetMapEntry() }
+	entries := slices.DeleteFunc(slices.Clone(m.NestedType), func(m *descriptorpb.DescriptorProto) bool { return !made(m) })
+	m.NestedType = append(slices.DeleteFunc(m.NestedType, made), entries...)
+	for _, o := range m.GetOptions().GetUninterpretedOption() {
+		if o.Name[0].GetNamePart() == "map_entry" {
+			m.Options.MapEntry = new(o.GetIdentifierValue() == "true" && len(m.Field) == 2 && m.Field[0].GetNumber() == 1 && m.Field[1].GetNumber() == 2)
+		}
+	}
+}
+
+// link takes options that nobody has declared, as Confluent's registry does: they stay in the text only.
+func (l *protoLinker) link(file *descriptorpb.FileDescriptorProto) (linker.Result, error) {
+	if longest := len(file.GetPackage()) + longestName(file.ProtoReflect()); longest > maxName {
+		return nil, fmt.Errorf("a full name has %d bytes, and may have %d", longest, maxName)
+	}
+	var imports linker.Files
+	for _, name := range file.Dependency {
+		imported, err := l.load(name)
+		if err != nil {
+			return nil, err
+		}
+		imports = append(imports, imported)
+	}
+	linked, err := linker.Link(parser.ResultWithoutAST(file), imports, &l.symbols, reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
+		if strings.Contains(err.Error(), "unknown extension") {
+			return nil
+		}
+		return err
+	}, nil)))
+	if linked == nil || err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
+		return nil, err
+	}
+	_, err = options.InterpretOptionsLenient(linked)
+	return linked, err
+}
+
+func (l *protoLinker) load(name string) (file linker.File, err error) {
+	file, begun := l.files[name]
+	if file != nil {
+		return file, nil
+	}
+	l.files[name] = nil
+	_, known, _ := strings.Cut(wellKnown, "\n-- "+name+"\n")
+	if known, _, _ = strings.Cut(known, "\n-- "); known != "" {
+		known = `syntax = "proto3";` + known
+	}
+	switch text, descriptor := cmp.Or(l.texts[name], known), descriptorpb.File_google_protobuf_descriptor_proto; {
+	case begun:
+		return nil, fmt.Errorf("%q imports itself", name)
+	case name == descriptor.Path():
+		file, err = linker.NewFileRecursive(descriptor)
+	case text == "":
+		return nil, fmt.Errorf("the import %.200q is not among the references: register that file, and name it there", name)
+	default:
+		var s *protoSchema
+		if s, err = l.compile(name, text); err == nil {
+			file = s.linked
+		}
+	}
+	l.files[name] = file
+	return file, err
+}
+
+// inner gives the messages that are directly in m.
+func inner(m protoreflect.Message) (messages []protoreflect.Message) {
+	for f, v := range m.Range {
+		switch {
+		case f.Message() == nil || f.IsMap():
+		case f.IsList():
+			for _, item := range listOf(v.List()) {
+				messages = append(messages, item.Message())
+			}
+		default:
+			messages = append(messages, v.Message())
+		}
+	}
+	return messages
+}
+
+// visit calls f for each message of type T in m, the outer ones first.
+func visit[T proto.Message](m proto.Message, f func(T)) {
+	if t, ok := m.(T); ok {
+		f(t)
+	}
+	for _, part := range inner(m.ProtoReflect()) {
+		visit(part.Interface(), f)
+	}
+}
+
+func longestName(m protoreflect.Message) (size int) {
+	for _, part := range inner(m) {
+		if named, ok := part.Interface().(interface{ GetName() string }); ok {
+			size = max(size, 1+len(named.GetName())+longestName(part))
+		}
+	}
+	return size
+}
+
+// serialize gives the FileDescriptorProto in Base64, with nothing that the text does not say.
+func (s *protoSchema) serialize() string {
+	file := proto.Clone(s.linked.FileDescriptorProto())
+	visit(file, func(m proto.Message) {
+		if f := m.ProtoReflect().Descriptor().Fields().ByName("uninterpreted_option"); f != nil {
+			m.ProtoReflect().Clear(f)
+		}
+		if f, ok := m.(*descriptorpb.FieldDescriptorProto); ok && f.GetJsonName() == jsonName(f.GetName()) {
+			f.JsonName = nil
+		}
+	})
+	b, _ := proto.MarshalOptions{Deterministic: true, AllowPartial: true}.Marshal(file) // What has been linked can be written.
+	return base64.StdEncoding.EncodeToString(b)
+}
+
+// jsonName is what a field is called in JSON unless it says otherwise.
+func jsonName(name string) string {
+	words := strings.Split(name, "_")
+	for i, word := range words {
+		if i > 0 && word != "" {
+			words[i] = strings.ToUpper(word[:1]) + word[1:]
+		}
+	}
+	return strings.Join(words, "")
+}

@@ -1,0 +1,156 @@
+package schema
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/bufbuild/protocompile/linker"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// normalize gives a copy of e, which stands in scope, that is the same whether a person wrote it or a
+// serializer made it of a descriptor. It is nil for a map's entry.
+func (s *protoSchema) normalize(e *element, scope string) *element {
+	n := &element{keyword: e.keyword, label: e.label, name: e.name, number: e.number, types: e.types, spans: e.spans}
+	n.options = s.normalOptions(e.options, cmp.Or(scope, s.file.name))
+	switch e.keyword {
+	case "file":
+		n.label, scope = strings.TrimPrefix(e.label, `syntax = "proto2"`), e.name
+	case "message", "group", "service":
+		scope = qualify(scope, e.name)
+		if m, ok := s.find(scope).(protoreflect.MessageDescriptor); ok && m.IsMapEntry() {
+			return nil
+		}
+	case "extend":
+		n.name = "." + s.resolve(scope, e.name)
+	case "rpc":
+		m, stream := s.find(qualify(scope, e.name)).(protoreflect.MethodDescriptor), map[bool]string{true: "stream"}
+		n.types = []string{words(stream[m.IsStreamingClient()], "."+string(m.Input().FullName())), words(stream[m.IsStreamingServer()], "."+string(m.Output().FullName()))}
+	case "field":
+		if f, ok := s.find(qualify(scope, e.name)).(protoreflect.FieldDescriptor); ok && f.IsMap() {
+			n.label, n.types = "", []string{typeName(f.MapKey()), typeName(f.MapValue())}
+		} else if ok {
+			n.types = []string{typeName(f)}
+		}
+	}
+	extends := map[string]*element{}
+	for _, child := range e.children {
+		switch child = s.normalize(child, scope); {
+		case child == nil:
+		case len(child.spans) > 0:
+			for _, one := range child.spans {
+				n.add(&element{keyword: child.keyword, spans: []span{one}, options: child.options})
+			}
+		case child.keyword != "extend":
+			n.add(child)
+		case extends[child.name] == nil:
+			extends[child.name] = n.add(child)
+		default:
+			extends[child.name].children = append(extends[child.name].children, child.children...)
+		}
+	}
+	for _, extend := range extends {
+		extend.sort()
+	}
+	n.sort()
+	return n
+}
+
+func (e *element) sort() {
+	rank := func(e *element) span {
+		switch {
+		case len(e.spans) > 0:
+			return e.spans[0]
+		case e.keyword == "oneof" && len(e.children) > 0:
+			return span{first: e.children[0].number}
+		case e.keyword == "import" || e.keyword == "field" || e.keyword == "group":
+			return span{e.number, e.name}
+		}
+		return span{}
+	}
+	slices.SortStableFunc(e.children, func(a, b *element) int {
+		return cmp.Or(cmp.Compare(rank(a).first, rank(b).first), cmp.Compare(rank(a).text, rank(b).text))
+	})
+}
+
+func (s *protoSchema) find(fullName string) protoreflect.Descriptor {
+	return s.linked.FindDescriptorByName(protoreflect.FullName(fullName))
+}
+
+// resolve gives the full name of what is called name in scope.
+func (s *protoSchema) resolve(scope, name string) string {
+	for outer := protoreflect.FullName(scope); outer != ""; outer = outer.Parent() {
+		if d, err := linker.ResolverFromFile(s.linked).FindDescriptorByName(outer + "." + protoreflect.FullName(name)); err == nil {
+			if f, ok := d.(protoreflect.FieldDescriptor); !ok || f.IsExtension() {
+				return string(d.FullName())
+			}
+		}
+	}
+	return strings.TrimPrefix(name, ".")
+}
+
+func typeName(f protoreflect.FieldDescriptor) string {
+	switch {
+	case f.Message() != nil:
+		return "." + string(f.Message().FullName())
+	case f.Enum() != nil:
+		return "." + string(f.Enum().FullName())
+	}
+	return f.Kind().String()
+}
+
+// normalOptions sorts by full name, and joins (a).b = 1 and (a).c = 2 into one value.
+func (s *protoSchema) normalOptions(options []option, scope string) (normal []option) {
+	all := &node{kind: object}
+	for _, o := range options {
+		at := all
+		for i, part := range o.name {
+			if name := strings.Trim(part, "()"); name != part && i == 0 {
+				part = "(" + s.resolve(scope, name) + ")"
+			} else if name != part {
+				part = "[" + s.resolve(scope, name) + "]"
+			}
+			if i == len(o.name)-1 {
+				at.repeat(part, normalValue(o.value))
+			} else if !at.get(part).is(object) {
+				at.set(part, &node{kind: object})
+			}
+			at = at.get(part)
+		}
+	}
+	for _, o := range normalValue(all).items {
+		for _, value := range o.asList() {
+			normal = append(normal, option{[]string{o.key}, value})
+		}
+	}
+	return normal
+}
+
+// normalValue gives a copy with sorted keys, decimal numbers, and no lists of one or none.
+func normalValue(n *node) *node {
+	normal := &node{kind: n.kind, text: n.text}
+	switch n.kind {
+	case array:
+		for _, item := range n.items {
+			normal.items = append(normal.items, normalValue(item))
+		}
+		if len(n.items) == 1 {
+			return normal.items[0]
+		}
+	case object:
+		for _, member := range slices.SortedFunc(slices.Values(n.items), byKey) {
+			if len(member.asList()) > 0 {
+				normal.set(member.key, normalValue(member))
+			}
+		}
+	case number:
+		if i, err := strconv.ParseInt(n.text, 0, 64); err == nil {
+			normal.text = strconv.FormatInt(i, 10)
+		} else if x, err := strconv.ParseFloat(n.text, 64); err == nil && strings.ContainsAny(n.text, ".eE") {
+			normal.text = strconv.FormatFloat(x, 'f', -1, 64)
+		}
+	}
+	return normal
+}

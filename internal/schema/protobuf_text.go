@@ -1,0 +1,166 @@
+package schema
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// protoPrinter lays a file out as Confluent's registry does: declarations of a kind stand together
+// in a paragraph, and messages keep their order, since records name them by index.
+type protoPrinter style
+
+func (s *protoSchema) print(style style) string {
+	file := s.file
+	switch style {
+	case serialized:
+		return s.serialize()
+	case normalized:
+		file = s.normalize(file, "")
+	}
+	p, head := protoPrinter(style), ""
+	if file.label != "" {
+		head = file.label + ";\n"
+	}
+	if file.name != "" {
+		head += "package " + file.name + ";\n"
+	}
+	return head + paragraphs(p.all(file, "import"), optionLines(file), p.all(file, "message")+p.all(file, "enum"), p.all(file, "extend"), p.all(file, "service"))
+}
+
+func (p protoPrinter) all(parent *element, keyword string) string {
+	if style(p) == withoutExtensions && (keyword == "extend" || keyword == "extensions") {
+		return ""
+	}
+	children := parent.of(keyword)
+	if keyword == "import" {
+		slices.SortStableFunc(children, func(a, b *element) int { return cmp.Compare(a.label, b.label) })
+	}
+	var b strings.Builder
+	for _, e := range children {
+		b.WriteString(p.declaration(e) + "\n")
+	}
+	return b.String()
+}
+
+func (p protoPrinter) declaration(e *element) string {
+	head := words(e.label, e.keyword, e.name)
+	switch e.keyword {
+	case "import":
+		return words("import", e.label, protoQuote(e.name)) + ";"
+	case "field":
+		typ := strings.Join(e.types, ", ")
+		if len(e.types) > 1 {
+			typ = "map<" + typ + ">"
+		}
+		return words(e.label, typ, e.name, fmt.Sprint("= ", e.number), p.optionList(e)) + ";"
+	case "reserved", "extensions":
+		var spans []string
+		for _, s := range e.spans {
+			spans = append(spans, s.text)
+		}
+		return words(head, strings.Join(spans, ", "), p.optionList(e)) + ";"
+	case "rpc":
+		if head += " (" + e.types[0] + ") returns (" + e.types[1] + ")"; len(e.options) > 0 {
+			head = block(head, optionLines(e))
+		}
+		return head + ";"
+	case "enum":
+		return block(head, p.all(e, "reserved")+optionLines(e)+p.all(e, "field"))
+	case "group":
+		head += fmt.Sprint(" = ", e.number)
+	}
+	return block(head, p.all(e, "reserved"), optionLines(e), p.all(e, "field"), p.all(e, "oneof"), p.all(e, "group"),
+		p.all(e, "extensions"), p.all(e, "extend"), p.all(e, "message")+p.all(e, "enum"), p.all(e, "rpc"))
+}
+
+func optionLines(e *element) string {
+	var b strings.Builder
+	for _, o := range e.options {
+		b.WriteString("option " + o.String() + ";\n")
+	}
+	return b.String()
+}
+
+func (p protoPrinter) optionList(e *element) string {
+	options, last := slices.Clone(e.options), []string{"default", "json_name"}
+	if style(p) != normalized {
+		slices.SortStableFunc(options, func(a, b option) int { return slices.Index(last, a.name[0]) - slices.Index(last, b.name[0]) })
+	}
+	switch len(options) {
+	case 0:
+		return ""
+	case 1:
+		return "[" + options[0].String() + "]"
+	}
+	return "[" + commaLines(options, option.String) + "]"
+}
+
+func (o option) String() string { return strings.Join(o.name, ".") + " = " + optionValue(o.value) }
+
+func optionValue(n *node) string {
+	switch n.kind {
+	case text:
+		return protoQuote(n.text)
+	case array:
+		return "[" + commaLines(n.items, optionValue) + "]"
+	case object:
+		return "{" + commaLines(n.items, func(m *node) string { return m.key + ": " + optionValue(m) }) + "}"
+	}
+	return n.text
+}
+
+func commaLines[T any](items []T, line func(T) string) string {
+	if len(items) == 0 {
+		return "\n"
+	}
+	lines := make([]string, len(items))
+	for i, item := range items {
+		lines[i] = line(item)
+	}
+	return "\n" + indent(strings.Join(lines, ",\n")) + "\n"
+}
+
+func block(head string, parts ...string) string {
+	for i := range parts {
+		parts[i] = indent(parts[i])
+	}
+	return head + " {" + paragraphs(parts...) + "}"
+}
+
+// paragraphs puts a line break before each part that is not empty.
+func paragraphs(parts ...string) string {
+	return strings.Join(append([]string{""}, present(parts)...), "\n")
+}
+
+func words(parts ...string) string { return strings.Join(present(parts), " ") }
+
+func present(parts []string) []string {
+	return slices.DeleteFunc(parts, func(s string) bool { return s == "" })
+}
+
+// indent indents empty lines too.
+func indent(lines string) string {
+	var b strings.Builder
+	for line := range strings.Lines(lines) {
+		b.WriteString("  ")
+		b.WriteString(line)
+	}
+	return b.String()
+}
+
+func protoQuote(s string) string {
+	b, binary := []byte{'"'}, !utf8.ValidString(s)
+	for _, c := range []byte(s) {
+		if i := strings.IndexByte("\a\b\f\n\r\t\v\\'\"", c); i >= 0 {
+			b = append(b, '\\', `abfnrtv\'"`[i])
+		} else if c == 0 || binary && c >= utf8.RuneSelf {
+			b = fmt.Appendf(b, `\%03o`, c)
+		} else {
+			b = append(b, c)
+		}
+	}
+	return string(b) + `"`
+}
