@@ -104,7 +104,7 @@ func checkSupported(static *config.Static) error {
 	var problems []error
 	refuse := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 	for _, l := range b.Listeners {
-		if l.SecurityProtocol != config.Plaintext {
+		if l.SecurityProtocol.SASL() {
 			refuse("listener %s, set %s, uses %s, which is not supported yet: map it to PLAINTEXT in listener.security.protocol.map, and keep it within a trusted network",
 				l.Name, static.Place("listeners"), l.SecurityProtocol)
 		}

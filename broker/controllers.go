@@ -32,10 +32,17 @@ func (n *Node) newRaftChannel(static *config.Static) *peer.RaftChannel {
 // peers says how this node reaches controllers.
 func (n *Node) peers(b *config.Broker) peer.Options {
 	return peer.Options{
-		ClientID: strconv.Itoa(int(b.NodeID)), ClusterID: n.dirs.clusterID, Address: n.controllerAddress, Dial: n.cfg.Dial,
+		ClientID: strconv.Itoa(int(b.NodeID)), ClusterID: n.dirs.clusterID, Address: n.controllerAddress, Dial: n.dialer(b.ControllerListenerNames[0]),
 		RequestTimeout: b.RequestTimeout, MaxIdle: b.ConnectionsMaxIdle,
 		SetupTimeout: b.SocketConnectionSetupTimeout, SetupTimeoutMax: b.SocketConnectionSetupTimeoutMax,
 	}
+}
+
+// brokerPeers says how this node reaches brokers.
+func (n *Node) brokerPeers(b *config.Broker) peer.Options {
+	peers := n.peers(b)
+	peers.Address, peers.Dial = n.brokerAddress, n.dialer(b.InterBrokerListener)
+	return peers
 }
 
 // controllerAddress gives where other nodes reach a controller.

@@ -39,6 +39,9 @@ func (f *follower) follow(delta *metadata.Delta, image *metadata.Image) {
 	}
 	f.node.metrics.Follow(delta, f.node.nodeID())
 	topics, all := f.node.settings.follow(delta, image)
+	if all {
+		f.node.keyring.Follow(f.node.settings.broker())
+	}
 	if f.attached {
 		f.apply(delta, image, topics, all)
 		return

@@ -223,12 +223,11 @@ func TestDefaultHTTPPortInUseIsAWarning(t *testing.T) {
 
 func TestSettingsThatAskForMoreThanThereIs(t *testing.T) {
 	for setting, want := range map[string]struct{ refused, warned string }{
-		"create.topic.policy.class.name=com.example.Policy":                 {refused: "classes of Java cannot run here. Remove it only if every topic may be created"},
-		"authorizer.class.name=com.example.Authorizer":                      {refused: "there are no ACLs yet"},
-		"metric.reporters=com.example.Reporter":                             {warned: "metric.reporters (metrics are served for Prometheus"},
-		"metric.reporters=org.apache.kafka.common.metrics.JmxReporter":      {},
-		"log.cleanup.policy=compact":                                        {warned: "log.cleanup.policy=compact (nothing is compacted yet"},
-		"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:SSL": {refused: "listener PLAINTEXT, set by default, uses SSL"},
+		"create.topic.policy.class.name=com.example.Policy":            {refused: "classes of Java cannot run here. Remove it only if every topic may be created"},
+		"authorizer.class.name=com.example.Authorizer":                 {refused: "there are no ACLs yet"},
+		"metric.reporters=com.example.Reporter":                        {warned: "metric.reporters (metrics are served for Prometheus"},
+		"metric.reporters=org.apache.kafka.common.metrics.JmxReporter": {},
+		"log.cleanup.policy=compact":                                   {warned: "log.cleanup.policy=compact (nothing is compacted yet"},
 	} {
 		var log bytes.Buffer
 		_, err := Config{Overrides: []string{setting}, Logger: slog.New(slog.NewTextHandler(&log, nil))}.load()

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/keyring"
 	"moldau.dev/moldau/broker/internal/lifecycle"
 	"moldau.dev/moldau/broker/internal/loader"
 	"moldau.dev/moldau/broker/internal/loglimit"
@@ -50,6 +51,7 @@ type Node struct {
 	follower   *follower
 	creator    *topics.Creator
 	apis       map[api.Listener][]api.API
+	keyring    *keyring.Keyring
 	pollers    *network.Pollers
 	metrics    *metrics.Exporter
 	health     health

@@ -59,7 +59,7 @@ func (n *Node) startObserver(ctx context.Context, static *config.Static) error {
 func (n *Node) observerOptions(b *config.Broker) observer.Options {
 	return observer.Options{
 		FS: n.cfg.FS, Dir: n.dirs.metadata.path, NodeID: b.NodeID, DirectoryID: n.dirs.metadata.meta.DirectoryID, ClusterID: n.dirs.clusterID,
-		Bootstrap: b.BootstrapServers, Voters: n.staticVoters(b), Listener: b.ControllerListenerNames[0], Dial: n.cfg.Dial, Logger: n.logger,
+		Bootstrap: b.BootstrapServers, Voters: n.staticVoters(b), Listener: b.ControllerListenerNames[0], Dial: n.dialer(b.ControllerListenerNames[0]), Logger: n.logger,
 		RequestTimeout: b.ControllerQuorumRequestTimeout, FetchBytes: b.ControllerQuorumFetchMaxBytes, FetchSnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes,
 		SegmentBytes: int64(b.MetadataLogSegmentBytes), SegmentAge: b.MetadataLogSegment,
 		RetentionBytes: b.MetadataMaxRetentionBytes, Retention: b.MetadataMaxRetention,

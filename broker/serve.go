@@ -53,7 +53,7 @@ func (n *Node) handlers(forward request.Handler, image func() *metadata.Image) a
 			MaxPartitions: n.settings.broker().MaxRequestPartitionSizeLimit, Logger: n.logger,
 		},
 		Configs: &configs.Handlers{
-			Forward: forward, Image: image, Config: n.settings.static, LogLevel: n.cfg.LogLevel, Logger: n.logger,
+			Forward: forward, Image: image, Config: n.settings.static, CheckStores: n.keyring.Check, LogLevel: n.cfg.LogLevel, Logger: n.logger,
 		},
 		Cluster: &cluster.Handlers{
 			Image: image, ClusterID: n.dirs.clusterID,
@@ -103,6 +103,7 @@ func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
 	})
 	server := network.New(network.Options{
 		Handler: n.intercepted(n.unlessStale(handler, kind), kind), Limits: n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
+		TLS: n.encryption(),
 	})
 	if n.servers == nil {
 		n.servers = make(map[api.Listener]*network.Server)

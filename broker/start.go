@@ -39,6 +39,7 @@ type startStep struct {
 // controllers, then the broker.
 func (n *Node) steps(b *config.Broker) []startStep {
 	steps := []startStep{
+		{"loading certificates", n.openKeyring},
 		{"locking the log directories", n.takeLogDirs},
 		{"opening the listeners", n.listen},
 		{"opening the listeners", n.serveHTTP},
@@ -268,6 +269,8 @@ func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 	n.metrics.SetState(metrics.Starting)
 	n.onStop("logs", func(ctx context.Context) error { return logs.Close(ctx, n.lifecycle.BrokerEpoch()) })
 	n.run("log manager", logs.Run)
+	leaders := n.brokerPeers(b)
+	leaders.RequestTimeout = b.ReplicaSocketTimeout
 	n.replicas = replica.New(replica.Options{
 		NodeID: b.NodeID, Logs: logs, Logger: n.logger, ReplicaLagTimeMax: b.ReplicaLagTimeMax,
 		Controller: n.controller, BrokerEpoch: n.lifecycle.BrokerEpoch,
@@ -275,10 +278,7 @@ func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 		AlterLogDirsWindows: quota.Windows{Number: b.AlterLogDirsReplicationQuotaWindowNum, Size: b.AlterLogDirsReplicationQuotaWindowSize},
 		AlterLogDirsThreads: cmp.Or(b.NumReplicaAlterLogDirsThreads, len(b.LogDirs)),
 		Fetch: replica.FetchOptions{
-			Leaders: peer.Options{
-				ClusterID: n.dirs.clusterID, Address: n.brokerAddress, Dial: n.cfg.Dial, RequestTimeout: b.ReplicaSocketTimeout, MaxIdle: b.ConnectionsMaxIdle,
-				SetupTimeout: b.SocketConnectionSetupTimeout, SetupTimeoutMax: b.SocketConnectionSetupTimeoutMax,
-			},
+			Leaders:  leaders,
 			Fetchers: n.settings.broker().NumReplicaFetchers, MaxWait: b.ReplicaFetchWaitMax, MinBytes: b.ReplicaFetchMinBytes,
 			MaxBytes: b.ReplicaFetchResponseMaxBytes, PartitionMaxBytes: b.ReplicaFetchMaxBytes, Backoff: b.ReplicaFetchBackoff,
 		},

@@ -35,15 +35,15 @@ func TestFailedStartLeavesNothingBehind(t *testing.T) {
 		fault    faultfs.Fault
 		want     string
 	}{
-		"canceled":             {ctx: canceled, override: "node.id=1", want: "canceled"},
-		"broker port in use":   {override: "listeners=PLAINTEXT://" + occupied.Addr().String() + ",CONTROLLER://localhost:0", want: "cannot listen on " + occupied.Addr().String() + ": bind: address already in use; is another broker running? Stop it, or choose another address with listeners"},
-		"second port in use":   {override: "listeners=PLAINTEXT://localhost:0,CONTROLLER://" + occupied.Addr().String(), want: "another address with listeners"},
-		"http port in use":     {override: "moldau.http.listener=" + occupied.Addr().String(), want: "moldau.http.listener"},
-		"unusable folder":      {override: "node.id=1", fault: faultfs.Fault{Kinds: []faultfs.Kind{faultfs.MkdirAll}, Path: "/a", Err: syscall.EROFS}, want: "log.dirs"},
-		"metadata log":         {override: "node.id=1", fault: faultfs.Fault{Path: "/a/__cluster_metadata-0/*.log", Err: syscall.EIO}, want: "input/output error"},
-		"unknown cluster":      {override: "controller.quorum.voters=7@localhost:1", want: "voters"},
-		"not a number":         {override: "num.partitions=many", want: "num.partitions"},
-		"unsupported listener": {override: "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT", want: "SSL"},
+		"canceled":           {ctx: canceled, override: "node.id=1", want: "canceled"},
+		"broker port in use": {override: "listeners=PLAINTEXT://" + occupied.Addr().String() + ",CONTROLLER://localhost:0", want: "cannot listen on " + occupied.Addr().String() + ": bind: address already in use; is another broker running? Stop it, or choose another address with listeners"},
+		"second port in use": {override: "listeners=PLAINTEXT://localhost:0,CONTROLLER://" + occupied.Addr().String(), want: "another address with listeners"},
+		"http port in use":   {override: "moldau.http.listener=" + occupied.Addr().String(), want: "moldau.http.listener"},
+		"unusable folder":    {override: "node.id=1", fault: faultfs.Fault{Kinds: []faultfs.Kind{faultfs.MkdirAll}, Path: "/a", Err: syscall.EROFS}, want: "log.dirs"},
+		"metadata log":       {override: "node.id=1", fault: faultfs.Fault{Path: "/a/__cluster_metadata-0/*.log", Err: syscall.EIO}, want: "input/output error"},
+		"unknown cluster":    {override: "controller.quorum.voters=7@localhost:1", want: "voters"},
+		"not a number":       {override: "num.partitions=many", want: "num.partitions"},
+		"no key store":       {override: "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT", want: "set ssl.keystore.location"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := goleak.IgnoreCurrent()

@@ -33,6 +33,8 @@ type Broker struct {
 	InterBrokerListener string
 	// ListenerProtocols maps every known listener name to its protocol.
 	ListenerProtocols map[string]SecurityProtocol
+	// SSL is how listeners with TLS speak it.
+	SSL SSLSettings
 
 	LogDirs      []string // log.dirs, or log.dir
 	CordonedDirs []string // cordoned.log.dirs, "*" resolved
@@ -126,6 +128,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		b.RebalanceProtocols = append(b.RebalanceProtocols, strings.ToLower(p))
 	}
 	b.TopicDefaults = newTopic(topicValues(v, nil))
+	b.SSL = sslSettings(v, raw)
 	b.setDirs(v)
 	var errs []error
 	var err error

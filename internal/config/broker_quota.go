@@ -63,6 +63,10 @@ var dynamicQuotaKeys = []Key{
 
 // QuotaSettings are the values of these keys as Broker has them; each field is named for its key.
 type QuotaSettings struct {
+	QuotaWindowNum                         int           // quota.window.num
+	QuotaWindowSize                        time.Duration // quota.window.size.seconds
+	ControllerQuotaWindowNum               int           // controller.quota.window.num
+	ControllerQuotaWindowSize              time.Duration // controller.quota.window.size.seconds
 	ReplicationQuotaWindowNum              int           // replication.quota.window.num
 	ReplicationQuotaWindowSize             time.Duration // replication.quota.window.size.seconds
 	AlterLogDirsReplicationQuotaWindowNum  int           // alter.log.dirs.replication.quota.window.num
@@ -74,6 +78,10 @@ type QuotaSettings struct {
 
 func quotaSettings(v values) QuotaSettings {
 	return QuotaSettings{
+		QuotaWindowNum:                         v.int("quota.window.num"),
+		QuotaWindowSize:                        v.duration("quota.window.size.seconds", time.Second),
+		ControllerQuotaWindowNum:               v.int("controller.quota.window.num"),
+		ControllerQuotaWindowSize:              v.duration("controller.quota.window.size.seconds", time.Second),
 		ReplicationQuotaWindowNum:              v.int("replication.quota.window.num"),
 		ReplicationQuotaWindowSize:             v.duration("replication.quota.window.size.seconds", time.Second),
 		AlterLogDirsReplicationQuotaWindowNum:  v.int("alter.log.dirs.replication.quota.window.num"),

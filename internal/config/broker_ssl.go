@@ -1,5 +1,7 @@
 package config
 
+import "strings"
+
 // sslKeys are the keys of TLS and principals.
 var sslKeys = []Key{
 	{
@@ -102,4 +104,41 @@ var sslKeys = []Key{
 		Name: "ssl.engine.factory.class", Type: Class, Importance: Low, Dynamic: PerBroker,
 		Doc: "The class that makes TLS engines in a Java machine.",
 	},
+}
+
+// SSLSettings are the ssl.* keys that have an effect, and what listeners set for themselves, by
+// their whole names. Passwords are among them.
+type SSLSettings map[string]string
+
+func sslSettings(v values, raw map[string]string) SSLSettings {
+	s := SSLSettings{}
+	for i := range brokerDef.keys {
+		if k := &brokerDef.keys[i]; strings.HasPrefix(k.Name, "ssl.") && k.lack == nil {
+			if s[k.Name] = ""; v[k.Name] != nil {
+				s[k.Name] = format(v[k.Name])
+			}
+		}
+	}
+	for name, value := range raw {
+		if strings.HasPrefix(name, "listener.name.") && strings.Contains(name, ".ssl.") {
+			s[name] = strings.TrimSpace(value)
+		}
+	}
+	return s
+}
+
+// Of gives the keys of one listener, without its prefix. With SASL_SSL clients are asked for
+// certificates only if the listener itself says so (KIP-684).
+func (s SSLSettings) Of(listener string, protocol SecurityProtocol) map[string]string {
+	keys := map[string]string{}
+	for name, value := range s {
+		switch own, ok := s["listener.name."+strings.ToLower(listener)+"."+name]; {
+		case !strings.HasPrefix(name, "ssl."):
+		case ok:
+			keys[name] = own
+		case name != "ssl.client.auth" || !protocol.SASL():
+			keys[name] = value
+		}
+	}
+	return keys
 }

@@ -37,6 +37,20 @@ var lacks = []lack{
 		broker: []string{"alter.config.policy.class.name"},
 	},
 	{
+		why: "classes of Java cannot run here", instead: "Remove it, and name users by ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
+		broker: []string{"principal.builder.class"},
+	},
+	{
+		why: "classes of Java cannot run here", instead: "Remove it, and name the certificates by ssl.keystore.location and ssl.truststore.location.",
+		broker: []string{"ssl.engine.factory.class"},
+	},
+	{
+		why: "TLS is Go's, whose versions ssl.enabled.protocols chooses",
+		broker: []string{
+			"ssl.protocol", "ssl.provider", "security.providers", "ssl.keymanager.algorithm", "ssl.trustmanager.algorithm", "ssl.secure.random.implementation",
+		},
+	},
+	{
 		why: "there is no tiered storage yet", instead: "Remove it, and give log.dirs room for all that is kept.",
 		broker: []string{"remote.log.storage.system.enable"},
 	},
@@ -51,15 +65,15 @@ var lacks = []lack{
 		topic:  []string{"cleanup.policy=compact", "min.cleanable.dirty.ratio", "min.compaction.lag.ms", "max.compaction.lag.ms", "delete.retention.ms"},
 	},
 	{
-		why: "there is neither TLS nor SASL yet, so that listeners speak PLAINTEXT",
+		why: "there is no SASL yet",
 		broker: []string{
-			"ssl.*", "sasl.*", "security.providers", "principal.builder.class", "delegation.token.*", "early.start.listeners",
+			"sasl.*", "delegation.token.*", "early.start.listeners",
 			"connections.max.reauth.ms", "connection.failed.authentication.delay.ms",
 		},
 	},
 	{
-		why:    "there are no quotas of clients yet",
-		broker: []string{"client.quota.callback.class", "quota.window.*", "controller.quota.window.*"},
+		why:    "classes of Java cannot run here, so that quotas go by user and client id",
+		broker: []string{"client.quota.callback.class"},
 	},
 	{
 		why: "there are no transactions yet",

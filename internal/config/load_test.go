@@ -288,14 +288,14 @@ func TestWarnings(t *testing.T) {
 		{"controller.quorum.bootstrap.servers=[::]:9093", "no other node can connect to it: set box:9093"},
 		{"controller.quorum.bootstrap.servers=:9093", "set box:9093"},
 		{"listener.name.plaintext.max.connections=5", ""},
-		{"listener.name.plaintext.ssl.client.auth=required", "without effect here: listener.name.plaintext.ssl.client.auth (there is neither TLS"},
+		{"listener.name.plaintext.ssl.provider=x", "without effect here: listener.name.plaintext.ssl.provider (TLS is Go's"},
 		{"listener.name.plaintext.scram-sha-256.sasl.jaas.config=x", "without effect here: listener.name.plaintext.scram-sha-256.sasl.jaas.config (there is"},
 		{"super.users=User:a", ""},
 		{"num.io.threads=8\nnum.network.threads=3", ""},
 		{
-			"num.io.threads=16\nssl.client.auth=required\nlog.cleanup.policy=compact,delete\nnum.network.threads=8",
+			"num.io.threads=16\nlog.cleanup.policy=compact,delete\nnum.network.threads=8",
 			"Settings without effect here: log.cleanup.policy=compact (nothing is compacted yet, and topics keep every record that only compaction would remove); " +
-				"ssl.client.auth (there is neither TLS nor SASL yet, so that listeners speak PLAINTEXT); num.io.threads, num.network.threads (this node does without these threads",
+				"num.io.threads, num.network.threads (this node does without these threads",
 		},
 		{"sasl.enabled.mechanisms=PLAIN,PLAIN", "sasl.enabled.mechanisms names something twice; it counts once: PLAIN"},
 		{"listeners=PLAINTEXT://:9092,CONTROLLER://localhost:9093", "clients on other machines are told box:9092"},

@@ -21,9 +21,10 @@ type ConnectionStats struct {
 }
 
 type listenerStats struct {
-	created, refused int64
-	closed           [network.CloseReasons]int64
-	blocked          time.Duration
+	created, refused      int64
+	authenticated, failed int64
+	closed                [network.CloseReasons]int64
+	blocked               time.Duration
 }
 
 func (s *ConnectionStats) change(listener string, f func(l *listenerStats)) {
@@ -56,6 +57,17 @@ func (s *ConnectionStats) ConnectionClosed(c *network.Conn, reason network.Close
 // ConnectionRefused counts a connection closed at the door.
 func (s *ConnectionStats) ConnectionRefused(listener string) {
 	s.change(listener, func(l *listenerStats) { l.refused++ })
+}
+
+// Authenticated counts the outcome of a connection's TLS handshake or first SASL login.
+func (s *ConnectionStats) Authenticated(listener string, err error) {
+	s.change(listener, func(l *listenerStats) {
+		if err == nil {
+			l.authenticated++
+		} else {
+			l.failed++
+		}
+	})
 }
 
 // AcceptorBlocked counts time in which a listener accepted nothing.
@@ -95,6 +107,8 @@ func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 	each(connectionClose, func(l *listenerStats) float64 { return float64(l.closedTotal()) })
 	each(connectionsRefused, func(l *listenerStats) float64 { return float64(l.refused) })
 	each(acceptorBlocked, func(l *listenerStats) float64 { return seconds(l.blocked) })
+	each(successfulAuthentication, func(l *listenerStats) float64 { return float64(l.authenticated) })
+	each(failedAuthentication, func(l *listenerStats) float64 { return float64(l.failed) })
 	e.begin(connectionsClosed)
 	for _, name := range names {
 		l := listeners[name]

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/fetchsession"
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/keyring"
 	"moldau.dev/moldau/broker/internal/lifecycle"
 	"moldau.dev/moldau/broker/internal/loader"
 	"moldau.dev/moldau/broker/internal/network"
@@ -54,6 +55,7 @@ type Sources struct {
 	Replicas  *replica.Manager
 	Groups    *group.Service
 	Sessions  *fetchsession.Cache
+	Keyring   *keyring.Keyring
 	Servers   []*network.Server
 }
 
@@ -132,6 +134,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	x.writeNode(e, &s)
 	x.RequestStats.write(e)
 	x.ConnectionStats.write(e, s.Servers)
+	if s.Keyring != nil {
+		writeCertificates(e, s.Keyring)
+	}
 	omitted := map[string]int{}
 	if s.Sessions != nil {
 		writeSessions(e, s.Sessions)
@@ -174,6 +179,13 @@ func (x *Exporter) writeNode(e *exposition, s *Sources) {
 	e.sample(1, s.ClusterID, itoa(int(x.options.NodeID)), x.options.Roles)
 	e.single(brokerState, float64(x.State()))
 	x.writeLoad(e)
+}
+
+func writeCertificates(e *exposition, k *keyring.Keyring) {
+	e.begin(certificateExpiry)
+	for _, c := range k.Certificates() {
+		e.sample(float64(c.NotAfter.Unix()), c.Listener, c.Store, c.Subject)
+	}
 }
 
 func writeSessions(e *exposition, c *fetchsession.Cache) {

@@ -45,6 +45,9 @@ const (
 	connectionsClosed
 	connectionsRefused
 	acceptorBlocked
+	successfulAuthentication
+	failedAuthentication
+	certificateExpiry
 
 	leaderCount
 	partitionCount
@@ -206,6 +209,18 @@ var metrics = [numMetrics]metric{
 		"Connections that were closed, by why: client, idle, malformed, handler, io_error, shutdown, inter_broker, stalled.",
 	},
 	connectionsRefused: {"moldau_connections_refused_total", []string{"listener"}, counter, "Connections closed at the door by max.connections.per.ip, or since the process may not have more open files."},
+	successfulAuthentication: {
+		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-total", nil, counter, "Connections that were let in by TLS or SASL.",
+	},
+	failedAuthentication: {
+		"kafka.server:type=socket-server-metrics,listener=*#failed-authentication-total", nil, counter, "TLS handshakes and SASL logins that failed.",
+	},
+	certificateExpiry: {
+		"moldau_certificate_expiry_timestamp_seconds",
+		[]string{"listener", "store", "subject"},
+		gauge,
+		"When a certificate of the keystore or truststore in use expires, in seconds since 1970.",
+	},
 	acceptorBlocked: {
 		"moldau_acceptor_blocked_seconds_total",
 		[]string{"listener"},

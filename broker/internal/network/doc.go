@@ -4,7 +4,7 @@
 //
 // Server owns the listeners and limits, Conn one connection, Request one
 // request from its frame to its response. A link is a connection's way to its client:
-// a socket, which Pollers watch (Linux), or a blocking one for everything else, such as TLS. What stands
+// a socket, which Pollers watch (Linux), or a blocking one for everything else, with TLS on top of either. What stands
 // above the link is the same for both.
 //
 // One goroutine at a time serves a connection (serve.go): it reads, calls the handler, and

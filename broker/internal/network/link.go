@@ -7,7 +7,7 @@ import (
 )
 
 // link is a connection's way to its client. There are two kinds: a socket that a poller
-// watches, and a blocking one. Where there is nothing to read, or no room to write, a link says
+// watches, and a blocking one; TLS (secure) goes on top of either. Where there is nothing to read, or no room to write, a link says
 // errWait, and wakes the connection when that may have changed.
 //
 // Only whoever serves the connection calls it, but for serve and interrupt.
@@ -35,7 +35,7 @@ var (
 	errCopy = errors.New("the file has to be copied")
 )
 
-// blocking is the link of everything that is a net.Conn and no more: TLS, a network in
+// blocking is the link of everything that is a net.Conn and no more: a network in
 // memory, and TCP where there are no pollers. A goroutine waits for what the client
 // sends; another one comes whenever the connection is to be served.
 type blocking struct {
@@ -58,7 +58,7 @@ type readResult struct {
 // newBlocking makes a blocking link the connection's, and has the connection served.
 func newBlocking(c *Conn, conn net.Conn) {
 	b := &blocking{conn: c, Conn: conn, asked: make(chan []byte, 1), results: make(chan readResult, 1), run: c.runAlone}
-	c.link = b
+	c.setLink(b)
 	c.server.wg.Go(b.wait)
 	c.wake()
 }
@@ -120,7 +120,7 @@ func (b *blocking) close() {
 	close(b.asked)
 }
 
-// interrupt does not close: over TLS that waits for the client once more.
+// interrupt does not close, which may wait for the client once more.
 func (b *blocking) interrupt() { _ = b.SetDeadline(time.Unix(1, 0)) }
 
 func (b *blocking) serve() { go b.run() }

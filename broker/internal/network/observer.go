@@ -46,6 +46,7 @@ const (
 	ClosedForInterBroker
 	ClosedStalled
 	ClosedForOpenFiles
+	ClosedAuthentication
 	// CloseReasons is how many there are.
 	CloseReasons int = iota
 )
@@ -71,6 +72,8 @@ func (r CloseReason) String() string {
 		return "stalled"
 	case ClosedForOpenFiles:
 		return "open_files"
+	case ClosedAuthentication:
+		return "authentication"
 	}
 	return "unknown"
 }

@@ -228,7 +228,7 @@ func (p *Pollers) watch(c *Conn, conn net.Conn) error {
 		return err
 	}
 	s := &socket{conn: c, poller: p.all[int(p.next.Add(1))%len(p.all)], fd: fd}
-	c.link = s
+	c.setLink(s)
 	if err := s.poller.watch(s); err != nil {
 		return errors.Join(err, unix.Close(fd))
 	}

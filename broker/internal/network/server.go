@@ -34,6 +34,8 @@ type Options struct {
 	Limits  Limits
 	// Logger should thin out floods: clients can cause lines without end.
 	Logger *slog.Logger
+	// TLS has the listeners that encrypt, by name.
+	TLS map[string]TLS
 	// Observer may be nil.
 	Observer Observer
 	// Pollers watch the TCP connections, if there are any: they must run until Shutdown has
@@ -194,9 +196,6 @@ func (s *Server) admit(conn net.Conn, listener string) {
 // setSocketOptions sets buffer sizes. TCP_NODELAY and keep-alive are Go's
 // defaults. A socket that refuses is served nevertheless.
 func (s *Server) setSocketOptions(conn net.Conn) {
-	if over, ok := conn.(interface{ NetConn() net.Conn }); ok { // TLS
-		conn = over.NetConn()
-	}
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
 		return

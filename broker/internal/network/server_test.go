@@ -9,8 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"runtime"
 	"sync"
 	"testing"
@@ -18,6 +16,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
+
+	"moldau.dev/moldau/internal/ssl"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -64,8 +64,9 @@ func (l *memListener) dial() net.Conn {
 
 // wire is a way to connect clients over loopback, and so one of the links.
 type wire struct {
-	pollers        *Pollers
-	server, client *tls.Config // Nil without TLS.
+	pollers *Pollers
+	server  *TLS // Nil without TLS.
+	client  *tls.Config
 }
 
 // eachWire runs a test over every kind of link.
@@ -77,13 +78,21 @@ func eachWire(t *testing.T, test func(t *testing.T, w wire)) {
 		test(t, wire{pollers: poll(t)})
 	})
 	t.Run("blocking", func(t *testing.T) { test(t, wire{}) })
-	t.Run("tls", func(t *testing.T) {
-		s := httptest.NewTLSServer(nil) // It has a certificate.
-		s.Close()
-		client := s.Client().Transport.(*http.Transport).TLSClientConfig.Clone()
-		client.ServerName = "example.com"
-		test(t, wire{server: &tls.Config{Certificates: s.TLS.Certificates}, client: client})
-	})
+	t.Run("blocking tls", func(t *testing.T) { test(t, encrypted(t, nil)) })
+	t.Run("polled tls", func(t *testing.T) { test(t, encrypted(t, poll(t))) })
+}
+
+// encrypted is a wire with TLS, on which both sides show the certificate of CN=node.
+func encrypted(t testing.TB, pollers *Pollers) wire {
+	t.Helper()
+	authority, _ := ssl.NewAuthority("ca", time.Hour)
+	node, _ := authority.Issue(ssl.Subject{Name: "node", Hosts: []string{"node"}}, time.Hour)
+	keys := map[string]string{"ssl.keystore.key": string(node.PEM()), "ssl.truststore.certificates": string(authority.CertificatePEM()), "ssl.client.auth": "required"}
+	c, err := ssl.Load(func(key string) string { return keys[key] })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return wire{pollers: pollers, server: &TLS{Context: func() *ssl.Context { return c }}, client: c.ClientOf("node")}
 }
 
 // poll runs pollers until the test ends, two of them.
@@ -116,7 +125,7 @@ func (w wire) start(t testing.TB, o Options) (*Server, string) {
 	}
 	address := l.Addr().String()
 	if w.server != nil {
-		l = tls.NewListener(l, w.server)
+		o.TLS = map[string]TLS{"PLAINTEXT": *w.server}
 	}
 	o.Pollers = w.pollers
 	return serveOn(t, o, l), address

@@ -54,7 +54,7 @@ type settings struct {
 	requestTimeout time.Duration // One request and its answer.
 	apiTimeout     time.Duration // An operation with all its retries.
 	dialTimeout    time.Duration
-	tls            *tls.Config // Nil speaks plain text.
+	tls            func(host string) *tls.Config // Nil speaks plain text.
 	security       security
 	more           []kgo.Opt
 }

@@ -246,7 +246,7 @@ func TestProperties(t *testing.T) {
 		{"a mechanism that is not there", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=GSSAPI", "-X", `sasl.jaas.config=x required username="u" password="p";`}, "sasl.mechanism=GSSAPI: want PLAIN"},
 		{"SASL without its protocol", []string{"-X", "sasl.mechanism=PLAIN"}, "does not use SASL"},
 		{"TLS without its protocol", []string{"-X", "ssl.truststore.location=x"}, "does not use TLS"},
-		{"JKS", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.type=JKS"}, "ssl.truststore.type=JKS is not supported"},
+		{"a kind of store that is not there", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.type=PKCS11"}, "want PEM, PKCS12 or JKS"},
 		{"a protocol that is not there", []string{"-X", "security.protocol=TLS"}, "want PLAINTEXT, SSL"},
 		{"no file", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.location=/nonexistent"}, "no such file"},
 	} {

@@ -20,7 +20,10 @@ func (d *dials) dialer(s *settings) dialContext {
 	plain := &net.Dialer{Timeout: s.dialTimeout}
 	dial := plain.DialContext
 	if s.tls != nil {
-		dial = (&tls.Dialer{NetDialer: plain, Config: s.tls}).DialContext
+		dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			host, _, _ := net.SplitHostPort(address) // Dialing tells what is wrong with it.
+			return (&tls.Dialer{NetDialer: plain, Config: s.tls(host)}).DialContext(ctx, network, address)
+		}
 	}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)

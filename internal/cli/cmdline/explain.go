@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"moldau.dev/moldau/internal/ssl"
 )
 
 // Explain turns an error of a client of this connection into one that names the
@@ -90,10 +91,12 @@ func (c *Connection) explainCertificate(err error) error {
 	switch {
 	case errors.As(err, &authority):
 		return WithHint(fmt.Errorf("%s: nobody this machine trusts has signed the broker's certificate: %w", c.address(), authority),
-			"name the authority's certificate, as PEM: -X ssl.truststore.type=PEM -X ssl.truststore.location=ca.pem")
+			"name the authority's certificate: -X ssl.truststore.location=ca.pem")
 	case errors.As(err, &name):
 		return WithHint(fmt.Errorf("%s: the broker's certificate is for another name: %w", c.address(), name),
 			"name the broker as its certificate does, or take any name: -X ssl.endpoint.identification.algorithm=")
+	case errors.As(err, new(*tls.CertificateVerificationError)), strings.Contains(err.Error(), "remote error: tls:"):
+		return WithHint(fmt.Errorf("%s: SSL handshake failed: %w", c.address(), err), "%s", ssl.Cure(err))
 	default:
 		return nil
 	}

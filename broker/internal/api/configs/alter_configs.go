@@ -213,7 +213,17 @@ func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
 		return err
 	}
 	cluster, node := h.dynamic(image)
-	return config.ValidateBroker(h.Config, cluster, node, perBroker, next)
+	if err := config.ValidateBroker(h.Config, cluster, node, perBroker, next); err != nil || !perBroker || h.CheckStores == nil {
+		return err
+	}
+	var altered []string
+	for _, op := range a.ops {
+		altered = append(altered, op.Name)
+	}
+	if err := h.CheckStores(config.ResolveBroker(h.Config, cluster, next), altered); err != nil {
+		return kafka.Errorf(kerr.InvalidRequest, "Validation of dynamic config update failed: %v.", err)
+	}
+	return nil
 }
 
 // next gives a broker's configs as they will be.

@@ -21,6 +21,9 @@ type Handlers struct {
 	Image func() *metadata.Image
 	// Config is what the node was started with.
 	Config *config.Static
+	// CheckStores, if not nil, says why the node could not use the certificates of the configuration
+	// that it gets when these keys are altered.
+	CheckStores func(next *config.Broker, altered []string) error
 	// LogLevel is the level of the node's one logger, root; nil if it cannot be
 	// changed.
 	LogLevel *slog.LevelVar

@@ -1,0 +1,39 @@
+package broker
+
+import (
+	"context"
+
+	"moldau.dev/moldau/broker/internal/keyring"
+	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/config"
+)
+
+// openKeyring loads the certificates, before anything is written or listened on.
+func (n *Node) openKeyring(_ context.Context, static *config.Static) (err error) {
+	if n.keyring, err = keyring.Open(static.Broker, n.logger); err != nil {
+		return err
+	}
+	n.run("keyring", n.keyring.Run)
+	n.metrics.Attach(func(s *metrics.Sources) { s.Keyring = n.keyring })
+	return nil
+}
+
+// encryption is network.Options.TLS.
+func (n *Node) encryption() map[string]network.TLS {
+	all := map[string]network.TLS{}
+	for _, l := range n.listeners {
+		if l.SecurityProtocol.TLS() {
+			all[l.Name] = network.TLS{Context: n.keyring.Context(l.Name), Authenticates: !l.SecurityProtocol.SASL(), Done: n.handshakeDone}
+		}
+	}
+	return all
+}
+
+// handshakeDone is network.TLS.Done.
+func (n *Node) handshakeDone(c *network.Conn, err error) {
+	n.metrics.Authenticated(c.Listener, err)
+}
+
+// dialer gives the way to other nodes' listeners of that name.
+func (n *Node) dialer(listener string) keyring.Dial { return n.keyring.Dialer(listener, n.cfg.Dial) }

@@ -1,0 +1,66 @@
+package ssl
+
+import (
+	"bytes"
+	"crypto/cipher"
+	"crypto/des"
+	"crypto/sha1"
+	"crypto/x509"
+	"encoding/asn1"
+	"encoding/binary"
+	"slices"
+	"unicode/utf16"
+)
+
+// decryptTripleDES opens a key of PKCS#8 under pbeWithSHAAnd3-KeyTripleDES-CBC (RFC 7292). It is what
+// encrypted PEM keys of Kafka's users have, since Java 17 reads no newer scheme there, and no
+// library offers it outside of a PKCS12 file.
+func decryptTripleDES(der []byte, password string) (key any, ok bool) {
+	var info struct {
+		Algorithm struct {
+			ID         asn1.ObjectIdentifier
+			Parameters struct {
+				Salt       []byte
+				Iterations int
+			}
+		}
+		Data []byte
+	}
+	const maxIterations = 10_000_000
+	_, err := asn1.Unmarshal(der, &info)
+	p := info.Algorithm.Parameters
+	if err != nil || info.Algorithm.ID.String() != "1.2.840.113549.1.12.1.3" || len(info.Data)%des.BlockSize != 0 || p.Iterations > maxIterations {
+		return nil, false
+	}
+	var secret []byte
+	for _, unit := range utf16.Encode([]rune(password + "\x00")) {
+		secret = binary.BigEndian.AppendUint16(secret, unit)
+	}
+	const forKey, forIV = 1, 2
+	block, _ := des.NewTripleDESCipher(derive(forKey, secret, p.Salt, p.Iterations, 3*des.BlockSize)) // The size is right.
+	plain := make([]byte, len(info.Data))
+	cipher.NewCBCDecrypter(block, derive(forIV, secret, p.Salt, p.Iterations, des.BlockSize)).CryptBlocks(plain, info.Data)
+	key, err = x509.ParsePKCS8PrivateKey(plain) // It does not look at the padding behind the key.
+	return key, err == nil
+}
+
+// derive is the function of RFC 7292, appendix B.2, with SHA-1.
+func derive(purpose byte, secret, salt []byte, iterations, size int) (out []byte) {
+	const v = sha1.BlockSize
+	blocks := func(b []byte) []byte { return bytes.Repeat(b, v)[:(len(b)+v-1)/v*v] }
+	input := slices.Concat(blocks([]byte{purpose}), blocks(salt), blocks(secret))
+	for len(out) < size {
+		sum := sha1.Sum(input)
+		for range iterations - 1 {
+			sum = sha1.Sum(sum[:])
+		}
+		out = append(out, sum[:]...)
+		for block := range slices.Chunk(input[v:], v) {
+			for i, carry := v-1, 1; i >= 0; i, carry = i-1, carry>>8 {
+				carry += int(block[i]) + int(sum[i%len(sum)])
+				block[i] = byte(carry)
+			}
+		}
+	}
+	return out[:size]
+}
