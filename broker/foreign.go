@@ -19,7 +19,6 @@ func foreignUses(image *metadata.Image) (uses []string) {
 	}{
 		{some(image.ACLs()), "ACLs are not enforced"},
 		{some(image.ScramCredentials()) || some(image.DelegationTokens()), "nobody can log in with SCRAM or a delegation token"},
-		{some(image.ClientQuotas()), "client quotas are not enforced"},
 		{image.Topic(kafka.TransactionStateTopic) != nil, "transactions can neither begin nor end"},
 		{image.Topic(kafka.ShareGroupStateTopic) != nil, "share groups are not served"},
 	} {

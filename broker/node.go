@@ -27,6 +27,7 @@ import (
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/web"
 )
@@ -52,6 +53,7 @@ type Node struct {
 	creator    *topics.Creator
 	apis       map[api.Listener][]api.API
 	keyring    *keyring.Keyring
+	quotas     *throttle.Manager
 	pollers    *network.Pollers
 	metrics    *metrics.Exporter
 	health     health

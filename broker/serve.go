@@ -99,11 +99,11 @@ func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
 	n.apis[kind] = api.Table(handlers)
 	n.mu.Lock() // From the limits that are read to the list that follows their changes.
 	handler := api.NewServer(kind, n.apis[kind], api.ServerOptions{
-		Node: request.Node{ID: n.nodeID(), SelfHost: n.selfHost, Logger: n.logger}, CountErrors: n.metrics.CountErrors,
+		Node: request.Node{ID: n.nodeID(), SelfHost: n.selfHost, Quotas: n.quotas, Logger: n.logger}, CountErrors: n.metrics.CountErrors,
 	})
 	server := network.New(network.Options{
 		Handler: n.intercepted(n.unlessStale(handler, kind), kind), Limits: n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
-		TLS: n.encryption(),
+		TLS: n.encryption(), Connect: n.quotas.Connect,
 	})
 	if n.servers == nil {
 		n.servers = make(map[api.Listener]*network.Server)

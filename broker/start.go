@@ -101,7 +101,7 @@ func (n *Node) startQuorum(ctx context.Context, static *config.Static) error {
 	raft.Quorum, n.raft, n.metadata = n.quorum, voter{n.quorum, raft}, n.quorum.Metadata
 	n.metrics.Attach(func(s *metrics.Sources) { s.Quorum = n.quorum })
 	n.followMetadata()
-	n.openControllerChannel(b, peer.NewLocal(n.quorum), n.controllerAddress)
+	n.openControllerChannel(b, n.localController(), n.controllerAddress)
 	n.run("quorum", n.quorum.Run)
 	n.run("watch of the majority", n.watchMajority)
 	n.serveControllers(static, raft)
@@ -131,6 +131,7 @@ func (n *Node) beginMetadata(static *config.Static) error {
 // followMetadata has the parts of the node follow the metadata, which must not have begun to
 // come.
 func (n *Node) followMetadata() {
+	n.followQuotas()
 	n.follower = &follower{node: n, latest: n.metadata.Image()}
 	n.metadata.Subscribe(n.follower.follow)
 	n.metrics.Attach(func(s *metrics.Sources) { s.ClusterID, s.Raft, s.Metadata = n.dirs.clusterID, n.raft, n.metadata })

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/bench"
+	"moldau.dev/moldau/internal/cli/certs"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/data"
 	"moldau.dev/moldau/internal/cli/logfiles"
@@ -122,7 +123,7 @@ line is wrong and nothing was done, 130 when it was interrupted.`,
 		&cobra.Group{ID: groupData, Title: "Records:"},
 		&cobra.Group{ID: groupCluster, Title: "Cluster:"},
 	)
-	add(root, groupNode, newStart(), newFormat(env), logfiles.New(env), newVersion(env))
+	add(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	add(root, groupNode, newServices(env)...)
 	add(root, groupData, data.New(env)...)
 	add(root, groupCluster, withLocal(env, admin.New(env))...)

@@ -26,7 +26,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	useWhatMoldauLacks(c)
 	c.eventually(func() error {
 		out, err := c.command(theirs, "cluster", "check-migration")
-		for _, want := range []string{"payer", "modern", "secret", "alice", "client-id=greedy", "table"} {
+		for _, want := range []string{"payer", "modern", "secret", "alice", "table"} {
 			if err == nil || !strings.Contains(out, want) {
 				return fmt.Errorf("%s is not told of:\n%s", want, out)
 			}
@@ -47,7 +47,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	}
 	p, err := join("-o", "authorizer.class.name=")
 	check(t, err, "join")
-	for _, want := range []string{"ACLs are not", "SCRAM", "client quotas", "transactions can", "cleanup.policy=compact"} {
+	for _, want := range []string{"ACLs are not", "SCRAM", "transactions can", "cleanup.policy=compact"} {
 		if !strings.Contains(p.Output(), want) {
 			t.Errorf("the log does not say %q:\n%s", want, p.Output())
 		}
@@ -78,10 +78,6 @@ func useWhatMoldauLacks(c *cluster) {
 	check(c.t, err, "create ACLs")
 	_, err = admin.AlterUserSCRAMs(c.ctx, nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "none"}})
 	check(c.t, err, "create a user")
-	_, err = admin.AlterClientQuotas(c.ctx, []kadm.AlterClientQuotaEntry{{
-		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("greedy")}}, Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1000}},
-	}})
-	check(c.t, err, "set a quota")
 	c.eventually(func() error {
 		_, _, err := cl.ProducerID(c.ctx)
 		return err

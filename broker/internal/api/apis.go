@@ -56,6 +56,8 @@ func Table(h Handlers) []API {
 		remote(kmsg.AlterConfigs, 0, 2, Broker|Controller, ByHandler, RequestTime, request.Adapt(h.Configs.AlterConfigs)),
 		remote(kmsg.IncrementalAlterConfigs, 0, 1, Broker|Controller, ByHandler, RequestTime, request.Adapt(h.Configs.IncrementalAlterConfigs)),
 		row(kmsg.ListConfigResources, 0, 1, Broker, kmsg.ACLOperationDescribeConfigs, RequestTime, request.Adapt(h.Configs.ListConfigResources)),
+		row(kmsg.DescribeClientQuotas, 0, 1, Broker, kmsg.ACLOperationDescribeConfigs, RequestTime, request.Adapt(h.Configs.DescribeClientQuotas)),
+		remote(kmsg.AlterClientQuotas, 0, 1, Broker|Controller, kmsg.ACLOperationAlterConfigs, RequestTime, h.Forward),
 		row(kmsg.DescribeCluster, 0, 2, Broker|Controller, ByHandler, RequestTime, request.Adapt(h.Cluster.DescribeCluster)),
 		row(kmsg.AlterReplicaLogDirs, 1, 2, Broker, kmsg.ACLOperationAlter, RequestTime, request.Adapt(h.Cluster.AlterReplicaLogDirs)),
 		row(kmsg.DescribeLogDirs, 1, 5, Broker, kmsg.ACLOperationDescribe, RequestTime, request.Adapt(h.Cluster.DescribeLogDirs)),

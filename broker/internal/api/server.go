@@ -65,6 +65,7 @@ func (s *Server) serve(ctx context.Context, api *API, rc request.Context, r *net
 		r.Close(err)
 		return
 	}
+	decoding := time.Since(r.ReceivedAt)
 	resp := api.answer(ctx, &rc, req)
 	if api.Remote {
 		r.Waited = time.Since(r.ReceivedAt)
@@ -72,7 +73,7 @@ func (s *Server) serve(ctx context.Context, api *API, rc request.Context, r *net
 	if s.options.CountErrors != nil {
 		s.options.CountErrors(r.Header.Key, resp)
 	}
-	r.Respond(network.Response{Message: resp})
+	r.Respond(network.Response{Message: resp, Throttle: api.throttle(&rc, r, decoding, resp)})
 }
 
 // answer serves a request whose client has the right that the table wants.

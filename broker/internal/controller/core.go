@@ -70,6 +70,9 @@ type Core struct {
 	kraftVersion int16
 	voters       []kafka.NodeID
 
+	// admit is that of Metered, while it runs.
+	admit func(partitions int) bool
+
 	// collisions holds the names of topics by the form that some metrics give
 	// them, in which '.' and '_' are the same; only names that have one of them.
 	collisions map[string]map[string]struct{}

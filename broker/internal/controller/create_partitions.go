@@ -74,6 +74,9 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 	if err != nil {
 		return nil, err
 	}
+	if err := c.mutate(t.Topic, additional); err != nil {
+		return nil, err
+	}
 	records := make([]metadata.Record, len(assignments))
 	for i, a := range assignments {
 		records[i] = c.newPartitionRecord(topic.ID, int32(have+i), a)

@@ -93,6 +93,9 @@ func (c *Core) createTopic(t *kmsg.CreateTopicsRequestTopic, duplicate bool, res
 	if err != nil {
 		return nil, err
 	}
+	if err := c.mutate(t.Topic, len(assignments)); err != nil {
+		return nil, err
+	}
 	id := c.options.NewUUID()
 	records := make([]metadata.Record, 0, 1+len(configs)+len(assignments))
 	records = append(records, &metadata.TopicRecord{Name: t.Topic, TopicID: id})

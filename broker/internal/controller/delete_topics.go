@@ -43,6 +43,9 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 		if answered {
 			continue
 		}
+		if topic != nil && err == nil {
+			err = c.mutate(topic.Name, topic.NumPartitions())
+		}
 		t.ErrorCode, t.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		if topic != nil {
 			t.Topic, t.TopicID = &topic.Name, topic.ID

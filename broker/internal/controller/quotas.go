@@ -15,13 +15,6 @@ import (
 	"moldau.dev/moldau/internal/protocol"
 )
 
-// Entity types of client quotas.
-const (
-	quotaUser     = "user"
-	quotaClientID = "client-id"
-	quotaIP       = "ip"
-)
-
 // quotaKind is what the value of a quota may be.
 type quotaKind struct {
 	// name is Kafka's name of the kind with its article, and greatest the
@@ -52,11 +45,19 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 	resp := kmsg.NewPtrAlterClientQuotasResponse()
 	resp.Version = req.Version
 	var records []metadata.Record
-	for i := range req.Entries {
-		entry := &req.Entries[i]
-		altered, err := c.alterClientQuota(entry)
-		if err == nil && alteredBefore(req.Entries[:i], entry) {
-			altered, err = nil, kafka.Errorf(kerr.InvalidRequest, "Ignoring duplicate entity %s", describeEntity(entry.Entity))
+	count := map[string]int{}
+	for _, entry := range req.Entries {
+		count[describeEntity(lastOfEachType(entry.Entity))]++
+	}
+	for _, entry := range req.Entries {
+		entry.Entity = lastOfEachType(entry.Entity)
+		altered, err := c.alterClientQuota(&entry)
+		switch name := describeEntity(entry.Entity); {
+		case count[name] == 0:
+			continue // A duplicate that has its answer.
+		case count[name] > 1:
+			// Differs from Kafka: there the first of them is stored, though the answer is this one.
+			count[name], altered, err = 0, nil, kafka.Errorf(kerr.InvalidRequest, "Ignoring duplicate entity %s", name)
 		}
 		records = append(records, altered...)
 		re := kmsg.NewAlterClientQuotasResponseEntry()
@@ -75,9 +76,33 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 	return result
 }
 
-func alteredBefore(entries []kmsg.AlterClientQuotasRequestEntry, entry *kmsg.AlterClientQuotasRequestEntry) bool {
-	name := describeEntity(entry.Entity)
-	return slices.ContainsFunc(entries, func(e kmsg.AlterClientQuotasRequestEntry) bool { return describeEntity(e.Entity) == name })
+// Metered runs an operation that creates or deletes the partitions of a topic only if admit, which
+// is told their number, says so (KIP-599).
+func (c *Core) Metered(admit func(partitions int) bool, op func() Result) Result {
+	c.admit = admit
+	defer func() { c.admit = nil }()
+	return op()
+}
+
+// mutate is the last check of such a change. Internal topics are everybody's, and free.
+func (c *Core) mutate(topic string, partitions int) error {
+	if c.admit == nil || kafka.IsInternalTopic(topic) || c.admit(partitions) {
+		return nil
+	}
+	return described(kerr.ThrottlingQuotaExceeded)
+}
+
+// lastOfEachType reads an entity as the map that it is in Kafka.
+func lastOfEachType(parts []kmsg.AlterClientQuotasRequestEntryEntity) (entity []kmsg.AlterClientQuotasRequestEntryEntity) {
+	places := map[string]int{}
+	for _, part := range parts {
+		if i, again := places[part.Type]; again {
+			entity[i] = part
+		} else {
+			places[part.Type], entity = len(entity), append(entity, part)
+		}
+	}
+	return entity
 }
 
 func describeEntity(entity []kmsg.AlterClientQuotasRequestEntryEntity) string {
@@ -134,18 +159,14 @@ func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) ([]metadata.Q
 	if len(parts) == 0 {
 		return nil, kafka.Errorf(kerr.InvalidRequest, "Invalid empty client quota entity")
 	}
-	seen := map[string]bool{}
 	entity := make([]metadata.QuotaEntity, len(parts))
 	for i, part := range parts {
 		switch {
-		case seen[part.Type]:
-			return nil, kafka.Errorf(kerr.InvalidRequest, "Invalid client quota entity, duplicate entity entry %s", part.Type)
-		case part.Type != quotaUser && part.Type != quotaClientID && part.Type != quotaIP:
+		case part.Type != metadata.QuotaUser && part.Type != metadata.QuotaClientID && part.Type != metadata.QuotaIP:
 			return nil, kafka.Errorf(kerr.InvalidRequest, "Unhandled client quota entity type: %s", part.Type)
 		case part.Name != nil && *part.Name == "":
 			return nil, kafka.Errorf(kerr.InvalidRequest, "Empty %s not supported", part.Type)
 		}
-		seen[part.Type] = true
 		entity[i] = metadata.QuotaEntity{Type: part.Type, Name: part.Name}
 	}
 	return entity, nil
@@ -153,7 +174,7 @@ func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) ([]metadata.Q
 
 // quotaKeys gives the quotas that the kind of entity may have.
 func quotaKeys(entity []metadata.QuotaEntity) (map[string]quotaKind, error) {
-	at := slices.IndexFunc(entity, func(e metadata.QuotaEntity) bool { return e.Type == quotaIP })
+	at := slices.IndexFunc(entity, func(e metadata.QuotaEntity) bool { return e.Type == metadata.QuotaIP })
 	switch {
 	case at < 0:
 		return clientQuotaKeys, nil

@@ -114,6 +114,22 @@ func (f *Fetch) Finish(results []Result, now time.Time) (sessionID int32, includ
 	return f.session.id, include, nil
 }
 
+// Withhold ends a fetch of which the client is told nothing, instead of Finish: the next one of its
+// session looks at these partitions again. No session is begun.
+func (f *Fetch) Withhold() (sessionID int32) {
+	if f.session == nil {
+		return NoSession
+	}
+	f.session.mu.Lock()
+	defer f.session.mu.Unlock()
+	for i := range f.partitions {
+		if e := f.entry(i); e != nil {
+			f.session.rouse(e)
+		}
+	}
+	return f.session.id
+}
+
 // note remembers what the client is told and says whether it has to be told.
 func (f *Fetch) note(i int, r *Result) bool {
 	e, ok := f.session.byKey[f.partitions[i].Key]

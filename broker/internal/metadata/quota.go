@@ -7,6 +7,13 @@ import (
 	"strings"
 )
 
+// The types of a QuotaEntity.
+const (
+	QuotaUser     = "user"
+	QuotaClientID = "client-id"
+	QuotaIP       = "ip"
+)
+
 // ClientQuota holds the quotas of one entity in an Image. It never changes.
 type ClientQuota struct {
 	// Entity names whom the quotas are for, sorted by type.

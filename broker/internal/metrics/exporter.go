@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -56,6 +57,7 @@ type Sources struct {
 	Groups    *group.Service
 	Sessions  *fetchsession.Cache
 	Keyring   *keyring.Keyring
+	Quotas    *throttle.Manager
 	Servers   []*network.Server
 }
 
@@ -137,6 +139,7 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	if s.Keyring != nil {
 		writeCertificates(e, s.Keyring)
 	}
+	writeQuotas(e, s.Quotas)
 	omitted := map[string]int{}
 	if s.Sessions != nil {
 		writeSessions(e, s.Sessions)

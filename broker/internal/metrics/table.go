@@ -49,6 +49,16 @@ const (
 	failedAuthentication
 	certificateExpiry
 
+	produceByteRate
+	produceThrottleTime
+	fetchByteRate
+	fetchThrottleTime
+	requestTimeShare
+	requestThrottleTime
+	mutationTokens
+	mutationThrottleTime
+	throttled
+
 	leaderCount
 	partitionCount
 	offlineReplicaCount
@@ -221,6 +231,39 @@ var metrics = [numMetrics]metric{
 		gauge,
 		"When a certificate of the keystore or truststore in use expires, in seconds since 1970.",
 	},
+	produceByteRate: {
+		"kafka.server:type=Produce,user=*,client-id=*#byte-rate", nil, gauge,
+		"Bytes a second that count against a producer_byte_rate. Of each kind of quota, the 200 clients that are closest to theirs are shown.",
+	},
+	produceThrottleTime: {
+		"kafka.server:type=Produce,user=*,client-id=*#throttle-time", nil, gauge,
+		"Mean of the milliseconds for which the client was lately throttled by its Produce quota.",
+	},
+	fetchByteRate: {
+		"kafka.server:type=Fetch,user=*,client-id=*#byte-rate", nil, gauge,
+		"Bytes a second that count against a consumer_byte_rate.",
+	},
+	fetchThrottleTime: {
+		"kafka.server:type=Fetch,user=*,client-id=*#throttle-time", nil, gauge,
+		"Mean of the milliseconds for which the client was lately throttled by its Fetch quota.",
+	},
+	requestTimeShare: {
+		"kafka.server:type=Request,user=*,client-id=*#request-time", nil, gauge,
+		"Percent of a processor that count against a request_percentage.",
+	},
+	requestThrottleTime: {
+		"kafka.server:type=Request,user=*,client-id=*#throttle-time", nil, gauge,
+		"Mean of the milliseconds for which the client was lately throttled by its Request quota.",
+	},
+	mutationTokens: {
+		"kafka.server:type=ControllerMutation,user=*,client-id=*#tokens", nil, gauge,
+		"Partitions that a controller_mutation_rate allows at once; below 0 is a debt.",
+	},
+	mutationThrottleTime: {
+		"kafka.server:type=ControllerMutation,user=*,client-id=*#throttle-time", nil, gauge,
+		"Mean of the milliseconds for which the client was lately throttled by its ControllerMutation quota.",
+	},
+	throttled: {"moldau_quota_throttle_seconds_total", []string{"quota"}, counter, "Time for which all clients together were told to wait."},
 	acceptorBlocked: {
 		"moldau_acceptor_blocked_seconds_total",
 		[]string{"listener"},

@@ -91,6 +91,24 @@ func (r *Request) Park() {
 	c.wake()
 }
 
+// Mute is Response.Throttle from now on, for a request that parks or has no response. It must be
+// called before the answer.
+func (r *Request) Mute(d time.Duration) {
+	r.Conn.mu.Lock()
+	defer r.Conn.mu.Unlock()
+	r.muteLocked(d)
+}
+
+func (r *Request) muteLocked(d time.Duration) {
+	if d <= 0 {
+		return
+	}
+	r.throttle = d
+	if until := time.Now().Add(d); until.After(r.Conn.mutedUntil) {
+		r.Conn.mutedUntil = until
+	}
+}
+
 // Suspend says that the request may wait for long. hurry is called if the client has gone or
 // the server is about to end: the answer must come soon then. It is called with locks
 // held that Respond takes, at most once, and not after the answer. Suspend must be
@@ -132,12 +150,7 @@ func (r *Request) complete(resp Response, expected bool) {
 		invariant.Assert(false, "%s request answered twice", protocol.KeyName(r.Header.Key))
 	}
 	r.response, r.expected, r.answered, r.hurry = resp, expected, true, nil
-	if resp.Throttle > 0 {
-		r.throttle = resp.Throttle
-		if until := time.Now().Add(resp.Throttle); until.After(c.mutedUntil) {
-			c.mutedUntil = until
-		}
-	}
+	r.muteLocked(resp.Throttle)
 	if c.server.options.Observer != nil {
 		r.respondedAt = time.Now()
 	}

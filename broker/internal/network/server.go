@@ -36,6 +36,9 @@ type Options struct {
 	Logger *slog.Logger
 	// TLS has the listeners that encrypt, by name.
 	TLS map[string]TLS
+	// Connect, if not nil, counts a new connection of an address, and gives for how long one that is
+	// too many is held before it is closed; 0 lets it in.
+	Connect func(ip netip.Addr) time.Duration
 	// Observer may be nil.
 	Observer Observer
 	// Pollers watch the TCP connections, if there are any: they must run until Shutdown has
@@ -59,6 +62,7 @@ type Server struct {
 	requests sync.Pool
 	senders  senders
 	accepted atomic.Int64
+	held     atomic.Int32 // See hold.
 
 	// handlers is the context of all handlers: it is the server's life, which
 	// no caller's context spans.
@@ -150,6 +154,12 @@ func (s *Server) Serve(l net.Listener, name string) error {
 // admit serves the connection once the limits allow it, or closes it.
 func (s *Server) admit(conn net.Conn, listener string) {
 	ip := remoteIP(conn)
+	if s.options.Connect != nil {
+		if d := s.options.Connect(ip); d > 0 {
+			s.hold(conn, listener, d)
+			return
+		}
+	}
 	start := time.Now()
 	if wait := s.quotas.delay(listener, start); wait > 0 {
 		timer := time.NewTimer(wait)
@@ -191,6 +201,31 @@ func (s *Server) admit(conn net.Conn, listener string) {
 		return
 	}
 	s.makeRoom()
+}
+
+// maxHeld bounds the connections that hold keeps open; further ones are closed at once.
+const maxHeld = 64
+
+// hold closes a connection unread after a while, in which its client does not try again (KIP-612).
+func (s *Server) hold(conn net.Conn, listener string, d time.Duration) {
+	if s.options.Observer != nil {
+		s.options.Observer.ConnectionRefused(listener)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.draining || s.held.Load() >= maxHeld {
+		_ = conn.Close()
+		return
+	}
+	s.held.Add(1)
+	s.wg.Go(func() {
+		select {
+		case <-time.After(d):
+		case <-s.stop:
+		}
+		_ = conn.Close()
+		s.held.Add(-1)
+	})
 }
 
 // setSocketOptions sets buffer sizes. TCP_NODELAY and keep-alive are Go's

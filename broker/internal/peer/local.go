@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 )
@@ -20,6 +21,8 @@ type Local struct {
 	quorum *quorum.Quorum
 	// HungUp, if set before the first request, is Watcher.HungUp.
 	HungUp func(Process) bool
+	// Quotas, if set before the first request, bound how fast clients create and delete partitions.
+	Quotas *throttle.Manager
 }
 
 var _ Controller = (*Local)(nil)
@@ -28,7 +31,7 @@ var _ Controller = (*Local)(nil)
 func NewLocal(q *quorum.Quorum) *Local { return &Local{quorum: q} }
 
 // Forward implements Controller.
-func (l *Local) Forward(ctx context.Context, _ Caller, req kmsg.Request) (kmsg.Response, error) {
+func (l *Local) Forward(ctx context.Context, caller Caller, req kmsg.Request) (kmsg.Response, error) {
 	switch req := req.(type) {
 	case *kmsg.DescribeQuorumRequest:
 		return l.describeQuorum(ctx, req)
@@ -45,7 +48,7 @@ func (l *Local) Forward(ctx context.Context, _ Caller, req kmsg.Request) (kmsg.R
 	if late {
 		return nil, quorum.ErrTimedOut
 	}
-	resp, err := do[kmsg.Response](ctx, l.quorum, timeout, op)
+	resp, err := do[kmsg.Response](ctx, l.quorum, timeout, l.metered(op, caller, req))
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,8 @@
 //   - what was used counts no longer than all windows last, however much it was;
 //   - nothing is allocated but by NewRate.
 //
-// Whose use is counted together, and how he is made to wait, is the caller's business.
+// A Bucket is the quota for what comes seldom and in heaps. Bounds say which quota a client has, and
+// with whom it is counted together. How it is made to wait is the caller's business.
 //
-// In Apache Kafka: Rate, SampledStat, QuotaUtils.throttleTime. KIPs: 13, 73.
+// In Apache Kafka: Rate, SampledStat, TokenBucket, DefaultQuotaCallback, QuotaUtils.throttleTime. KIPs: 13, 55, 73, 599.
 package quota

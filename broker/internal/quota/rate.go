@@ -14,6 +14,17 @@ type Windows struct {
 	Size time.Duration
 }
 
+// One gives the length of a window.
+func (w Windows) One() time.Duration { return cmp.Or(w.Size, time.Second) }
+
+// All gives the length of all windows.
+func (w Windows) All() time.Duration { return time.Duration(w.number()) * w.One() }
+
+// Shortest gives the least time over which a rate is measured: when a window has just begun.
+func (w Windows) Shortest() time.Duration { return max(w.All()-w.One(), w.One()) }
+
+func (w Windows) number() int { return cmp.Or(w.Number, 11) }
+
 // Rate is the use of something in the last Windows. It belongs to its shell, which guards it.
 type Rate struct {
 	size time.Duration
@@ -27,7 +38,7 @@ type Rate struct {
 
 // NewRate returns the Rate of something that has not been used.
 func NewRate(w Windows) *Rate {
-	return &Rate{size: cmp.Or(w.Size, time.Second), used: make([]int64, cmp.Or(w.Number, 11))}
+	return &Rate{size: w.One(), used: make([]int64, w.number())}
 }
 
 // Record counts n units as used now.

@@ -48,7 +48,6 @@ func checkMigration(ctx context.Context, s *session, _ []string) error {
 		{"consumer (KIP-848), share or streams groups", "members fail; committed offsets stay", s.listedBy(kmsg.NewPtrListGroupsRequest())},
 		{"ACLs", "everybody may do everything", s.listedBy(acls)},
 		{"SCRAM", "nobody can log in", s.listedBy(kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())},
-		{"client quotas", "nobody is throttled", s.listedBy(kmsg.NewPtrDescribeClientQuotasRequest())},
 		{"tiered storage", "what is only there cannot be read", s.topicsWith("remote.storage.enable", "true")},
 		{"compaction", "topics keep every record, and grow", s.topicsWith("cleanup.policy", "compact")},
 	} {
@@ -120,13 +119,6 @@ func foreignUsers(resp kmsg.Response) (names []string, errorCode int16) {
 	case *kmsg.DescribeUserSCRAMCredentialsResponse:
 		for _, r := range resp.Results {
 			names = append(names, r.User)
-		}
-		return names, resp.ErrorCode
-	case *kmsg.DescribeClientQuotasResponse:
-		for _, entry := range resp.Entries {
-			for _, e := range entry.Entity {
-				names = append(names, e.Type+"="+pointee(e.Name))
-			}
 		}
 		return names, resp.ErrorCode
 	}

@@ -46,6 +46,11 @@ type fetching struct {
 	response fetchResponse
 	// failed counts the partitions that got an error.
 	failed int
+	// busy is how long the handler took until the request began to wait, if a quota asks for that;
+	// wait is what its client is told to.
+	busy, wait time.Duration
+	// forbidden says that the client claims to be a follower, and may not.
+	forbidden bool
 	// holds counts what keeps the memory: the response, and waiting.
 	holds atomic.Int32
 	// sent is release, and hurried hurry, bound once.
@@ -72,6 +77,7 @@ func newFetching(h *Handlers, rc request.Context, r *network.Request) *fetching 
 		f.fetch.Done, f.fetch.Freed, f.fetch.Again = f.respond, f.release, f.again
 	}
 	f.handlers, f.rc, f.request = h, rc, r
+	f.busy, f.wait, f.forbidden = 0, 0, false
 	f.holds.Store(1)
 	return f
 }
@@ -102,6 +108,7 @@ func (f *fetching) release() {
 // it is left to whoever brings them.
 func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Request) {
 	f := newFetching(h, rc, r)
+	began := busySince(&f.rc)
 	if err := protocol.DecodeInto(&f.req, r.Header, r.Body); err != nil {
 		r.Close(err)
 		f.release()
@@ -111,6 +118,7 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	r.Release() // Waiting must not cost memory.
 	now := time.Now()
 	if err := h.Sessions.Begin(&f.session, f.sessionRequest(), now); err != nil {
+		f.throttle()
 		f.respondError(err)
 		return
 	}
@@ -120,7 +128,8 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	if f.fetch.Session = nil; f.session.Incremental() {
 		f.fetch.Session = &f.session
 	}
-	if h.Replicas.Fetch(&f.fetch) {
+	ready := h.Replicas.Fetch(&f.fetch)
+	if f.busy = busyFor(began); ready {
 		f.respond()
 		return
 	}
@@ -181,7 +190,7 @@ func epochOf(epoch int32) kafka.LeaderEpoch {
 }
 
 func (f *fetching) params() replica.FetchParams {
-	maxBytes := min(int(f.req.MaxBytes), f.handlers.FetchMaxBytes)
+	maxBytes := min(int(f.req.MaxBytes), f.handlers.FetchMaxBytes, f.allowance())
 	p := replica.FetchParams{
 		Replica: max(f.replicaID(), kafka.NoNode), ReplicaEpoch: -1, LeaderOnly: f.fromReplica() || f.req.Version < fetchFromFollower,
 		MaxWait: millis(f.req.MaxWaitMillis), MinBytes: min(int(f.req.MinBytes), maxBytes), MaxBytes: maxBytes,
@@ -210,7 +219,7 @@ func (f *fetching) want(image *metadata.Image) {
 	f.fetch.Wanted = slices.Grow(f.fetch.Wanted[:0], len(partitions))[:len(partitions)]
 	var forbidden error
 	if f.fromReplica() && f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil {
-		forbidden = kerr.TopicAuthorizationFailed // Not that of the cluster, as in Kafka.
+		f.forbidden, forbidden = true, kerr.TopicAuthorizationFailed // Not that of the cluster, as in Kafka.
 	}
 	var name string
 	var err error
@@ -247,6 +256,10 @@ func (f *fetching) readable(image *metadata.Image, p *fetchsession.Partition) (s
 
 // respond sends what the session says the client has to be told.
 func (f *fetching) respond() {
+	if f.throttle() {
+		f.respondEmpty(0, f.session.Withhold())
+		return
+	}
 	follower := f.fromReplica()
 	for i := range f.fetch.Results {
 		got := &f.fetch.Results[i]
@@ -273,7 +286,7 @@ func (f *fetching) respond() {
 		f.release()
 		return
 	}
-	f.request.Respond(network.Response{Parts: f.parts, Done: f.sent})
+	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.wait, Done: f.sent})
 }
 
 // write writes the response around the records. Partitions of one topic that
@@ -283,7 +296,7 @@ func (f *fetching) write(sessionID int32) {
 	for rest := f.told; len(rest) > 0; runs++ {
 		rest = rest[f.run(rest):]
 	}
-	w.begin(0, 0, sessionID, runs)
+	w.begin(int32(f.wait.Milliseconds()), 0, sessionID, runs)
 	partitions := f.session.Partitions()
 	for rest := f.told; len(rest) > 0; {
 		first, n := &partitions[rest[0]], f.run(rest)
@@ -390,10 +403,15 @@ func (f *fetching) lay() error {
 // respondError answers with an error for the whole request.
 func (f *fetching) respondError(err error) {
 	f.handlers.countError(kmsg.Fetch, f.fromReplica(), protocol.Code(err), 1)
-	f.response.begin(0, protocol.Code(err), fetchsession.NoSession, 0)
+	f.respondEmpty(protocol.Code(err), fetchsession.NoSession)
+}
+
+// respondEmpty answers without any partition.
+func (f *fetching) respondEmpty(errorCode int16, sessionID int32) {
+	f.response.begin(int32(f.wait.Milliseconds()), errorCode, sessionID, 0)
 	f.response.end(nil)
 	f.parts = append(f.parts, network.Part{Bytes: f.response.buf})
-	f.request.Respond(network.Response{Parts: f.parts, Done: f.sent})
+	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.wait, Done: f.sent})
 }
 
 // recordsPart hands records to the network: as a range of their file, which is

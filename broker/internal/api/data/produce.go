@@ -108,7 +108,9 @@ var errNoTransactions = kafka.Errorf(kerr.InvalidTxnState, "the record batch is 
 // appendVerified appends, and answers when what was appended is acknowledged.
 func (p *production) appendVerified(unverified error) {
 	p.unverified = unverified
+	began := busySince(&p.rc)
 	p.appendAll()
+	p.resp.ThrottleMillis = p.throttle(busyFor(began))
 	if p.req.Acks == int16(replica.AcksNone) {
 		p.finishUnacknowledged()
 		return
@@ -130,6 +132,7 @@ func (p *production) refuseAll(err error) {
 		return
 	}
 	p.handlers.countError(kmsg.Produce, false, protocol.Code(err), p.refused)
+	resp.(*kmsg.ProduceResponse).ThrottleMillis = p.throttle(0)
 	p.request.Respond(network.Response{Message: resp, Done: p.sent})
 }
 

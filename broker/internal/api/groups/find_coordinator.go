@@ -137,7 +137,8 @@ func (f *finder) findTopic(ctx context.Context, name string) {
 	if f.topic = f.image.Topic(name); f.topic != nil {
 		return
 	}
-	err := f.CreateInternalTopic(ctx, name)
+	var err error
+	f.rc.Wait(func() { err = f.CreateInternalTopic(ctx, name) })
 	f.image = f.Image()
 	if f.topic = f.image.Topic(name); f.topic != nil {
 		return

@@ -27,6 +27,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -34,6 +35,8 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 )
@@ -63,6 +66,8 @@ type Context struct {
 	Conn *network.Conn
 	// Node is the one that serves the request.
 	Node Node
+	// Waited is for how long the handler has waited for others; see Wait.
+	Waited time.Duration
 	// Refused is the error with which the request has failed as a whole; see Refuse.
 	Refused error
 }
@@ -75,6 +80,8 @@ type Node struct {
 	SelfHost func(listener string, local net.Addr) string
 	// Authorizer decides what clients may do; nil allows everything.
 	Authorizer Authorizer
+	// Quotas hold clients to their quotas; nil is none.
+	Quotas *throttle.Manager
 	// Logger is told of requests that failed; it may be nil.
 	Logger *slog.Logger
 }
@@ -89,6 +96,16 @@ func (rc *Context) Endpoint(b *metadata.Broker) (endpoint metadata.Endpoint, ok 
 		}
 	}
 	return endpoint, ok
+}
+
+// Client gives whom quotas go by.
+func (rc *Context) Client() quota.Client { return throttle.ClientOf(rc.Principal, rc.ClientID) }
+
+// Wait calls a function that waits for others, so that its time counts to no quota.
+func (rc *Context) Wait(wait func()) {
+	began := time.Now()
+	wait()
+	rc.Waited += time.Since(began)
 }
 
 // Refuse gives the response to a request that has failed as a whole. An error that tells the

@@ -24,7 +24,7 @@ func (h *Handlers) Metadata(ctx context.Context, rc *request.Context, req *kmsg.
 	}
 	forbidden := h.createMissing(rc, req)
 	if h.AwaitLeaders != nil {
-		h.AwaitLeaders(ctx)
+		rc.Wait(func() { h.AwaitLeaders(ctx) })
 	}
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	d := describer{image: h.Image(), rc: rc, forbidden: forbidden, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}

@@ -1,0 +1,74 @@
+package configs
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// DescribeClientQuotas lists the quotas of the entities that have all parts of a filter, and if
+// it is strict no others (KIP-546).
+func (h *Handlers) DescribeClientQuotas(_ context.Context, _ *request.Context, req *kmsg.DescribeClientQuotasRequest) (*kmsg.DescribeClientQuotasResponse, error) {
+	if err := checkQuotaFilter(req.Components); err != nil {
+		return nil, err
+	}
+	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
+	resp.ErrorMessage, resp.Entries = new(""), []kmsg.DescribeClientQuotasResponseEntry{}
+	for q := range h.Image().ClientQuotas() {
+		if req.Strict && len(q.Entity) != len(req.Components) || !hasAll(q.Entity, req.Components) {
+			continue
+		}
+		var entry kmsg.DescribeClientQuotasResponseEntry
+		for _, part := range q.Entity {
+			entry.Entity = append(entry.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
+		}
+		for _, key := range slices.Sorted(maps.Keys(q.Values)) {
+			entry.Values = append(entry.Values, kmsg.DescribeClientQuotasResponseEntryValue{Key: key, Value: q.Values[key]})
+		}
+		resp.Entries = append(resp.Entries, entry)
+	}
+	return resp, nil
+}
+
+func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) error {
+	seen := map[string]bool{}
+	for _, c := range components {
+		switch t := c.EntityType; {
+		case t == "":
+			return kafka.Errorf(kerr.InvalidRequest, "The filter has an empty entity type.")
+		case seen[t]:
+			return kafka.Errorf(kerr.InvalidRequest, "The filter has the entity type %s more than once.", t)
+		case t != metadata.QuotaUser && t != metadata.QuotaClientID && t != metadata.QuotaIP:
+			return kafka.Errorf(kerr.UnsupportedVersion, "Unsupported entity type %.100s: there are user, client-id and ip.", t)
+		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny:
+			return kafka.Errorf(kerr.InvalidRequest, "Unknown match type %d", c.MatchType)
+		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
+			return kafka.Errorf(kerr.InvalidRequest, "An exact match needs a name, and no other may have one.")
+		}
+		seen[c.EntityType] = true
+	}
+	if seen[metadata.QuotaIP] && len(seen) > 1 {
+		return kafka.Errorf(kerr.InvalidRequest, "A filter for ip cannot be combined with one for user or client-id.")
+	}
+	return nil
+}
+
+func hasAll(entity []metadata.QuotaEntity, components []kmsg.DescribeClientQuotasRequestComponent) bool {
+	for _, c := range components {
+		i := slices.IndexFunc(entity, func(part metadata.QuotaEntity) bool { return part.Type == c.EntityType })
+		switch {
+		case i < 0,
+			c.MatchType == kmsg.QuotasMatchTypeDefault && entity[i].Name != nil,
+			c.MatchType == kmsg.QuotasMatchTypeExact && (entity[i].Name == nil || *entity[i].Name != *c.Match):
+			return false
+		}
+	}
+	return true
+}

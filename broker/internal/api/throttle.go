@@ -1,0 +1,40 @@
+package api
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/network"
+)
+
+// throttle counts a request that took so long to decode to its client's request_percentage, and
+// gives how long the client has to wait for that, or for what the controller has said. The response
+// tells it.
+func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Duration, resp kmsg.Response) (wait time.Duration) {
+	if !a.exempt(rc) {
+		busy := time.Since(r.ReceivedAt) - rc.Waited
+		if a.Remote {
+			busy = 2 * decoding // Work and waiting cannot be told apart: as much again for the answer.
+		}
+		wait = rc.Node.Quotas.Request(rc.Client(), busy, r.Size)
+	}
+	if told, ok := resp.(kmsg.ThrottleResponse); ok {
+		ms, _ := told.Throttle()
+		wait = max(wait, time.Duration(ms)*time.Millisecond)
+	}
+	if told, ok := resp.(kmsg.SetThrottleResponse); ok && wait > 0 {
+		told.SetThrottle(int32(wait.Milliseconds()))
+	}
+	return wait
+}
+
+// exempt tells whether a request counts to no quota.
+//
+// Differs from Kafka: no quota delays what only nodes may ask, such as a broker's heartbeat; nor the
+// ApiVersions of anonymous clients, which all are before they log in.
+func (a *API) exempt(rc *request.Context) bool {
+	return a.Quota == NoQuota || a.Listeners == Controller || a.Access == kmsg.ACLOperationClusterAction && rc.Refused == nil ||
+		a.Key == kmsg.ApiVersions && rc.Principal == request.Anonymous
+}

@@ -1,0 +1,39 @@
+package metrics
+
+import (
+	"cmp"
+	"slices"
+
+	"moldau.dev/moldau/broker/internal/throttle"
+)
+
+// maxQuotaClients bounds the clients that are shown for each kind of quota: they name themselves.
+const maxQuotaClients = 200
+
+// writeQuotas shows those who are closest to their quotas.
+func writeQuotas(e *exposition, m *throttle.Manager) {
+	var waited [throttle.Connection + 1]float64
+	for kind, ids := range [len(waited)][]id{
+		throttle.Produce: {produceByteRate, produceThrottleTime}, throttle.Fetch: {fetchByteRate, fetchThrottleTime},
+		throttle.Request: {requestTimeShare, requestThrottleTime}, throttle.Mutation: {mutationTokens, mutationThrottleTime},
+	} {
+		all, sum := m.Usage(throttle.Kind(kind))
+		if waited[kind] = seconds(sum); ids == nil {
+			continue
+		}
+		slices.SortFunc(all, func(a, b throttle.Usage) int { return cmp.Compare(b.Share, a.Share) })
+		all = all[:min(len(all), maxQuotaClients)]
+		e.begin(ids[0])
+		for _, u := range all {
+			e.sample(u.Used, u.User, u.ClientID)
+		}
+		e.begin(ids[1])
+		for _, u := range all {
+			e.sample(float64(u.ThrottleTime.Milliseconds()), u.User, u.ClientID)
+		}
+	}
+	e.begin(throttled)
+	for kind, sum := range waited {
+		e.sample(sum, throttle.Kind(kind).String())
+	}
+}
