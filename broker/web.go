@@ -59,7 +59,9 @@ func (n *Node) hostServices(_ context.Context, static *config.Static) error {
 		name, _, _ := config.ParseHostPort(address)
 		names = append(names, name)
 	}
-	relays := &relays{options: peer.Options{ClusterID: n.dirs.clusterID, Address: n.brokerAddress, Dial: n.cfg.Dial, RequestTimeout: web.Timeout}, idle: make(chan *peer.Client, idleRelays)}
+	peers := n.brokerPeers(b)
+	peers.RequestTimeout = web.Timeout
+	relays := &relays{options: peers, idle: make(chan *peer.Client, idleRelays)}
 	host := web.NewHost(web.Options{
 		Config: b.HTTP, Services: n.cfg.Services, Cluster: way, Names: names, Logger: n.logger,
 		MaxRequests: n.openFiles.http() * 3 / 4, // The rest is for health and metrics.

@@ -71,6 +71,21 @@ func (c *Context) config() *tls.Config {
 	}
 }
 
+// Anonymous gives the context of a client that shows no certificate, and that trusts, beside
+// those whom c trusts, c's own certificates and their authorities.
+func (c *Context) Anonymous() *Context {
+	a := *c
+	if a.own = nil; c.roots != nil {
+		a.roots = c.roots.Clone()
+	} else if a.roots, _ = x509.SystemCertPool(); a.roots == nil {
+		a.roots = x509.NewCertPool()
+	}
+	for _, own := range c.Own() {
+		a.roots.AddCert(own)
+	}
+	return &a
+}
+
 // Server gives a configuration for accepting connections, which the caller may change.
 func (c *Context) Server() *tls.Config { return c.server.Clone() }
 

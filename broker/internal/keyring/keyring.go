@@ -120,6 +120,16 @@ type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 // Dialer gives the way to other nodes' listeners of that name: plain itself, which may be nil for
 // TCP, or TLS over it.
 func (k *Keyring) Dialer(name string, plain Dial) Dial {
+	return k.dialer(name, plain, func(c *ssl.Context) *ssl.Context { return c })
+}
+
+// AnonymousDialer is Dialer without the node's certificate: for connections on behalf of others,
+// who must not get its rights.
+func (k *Keyring) AnonymousDialer(name string, plain Dial) Dial {
+	return k.dialer(name, plain, (*ssl.Context).Anonymous)
+}
+
+func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Context) Dial {
 	if plain == nil {
 		plain = new(net.Dialer).DialContext
 	}
@@ -133,12 +143,12 @@ func (k *Keyring) Dialer(name string, plain Dial) Dial {
 			return nil, err
 		}
 		now := l.loaded.Load()
-		of := now.ClientOf
+		of := (*ssl.Context).ClientOf
 		if now.keys[identification] == "" {
-			of = now.ClientOfAnyName
+			of = (*ssl.Context).ClientOfAnyName
 		}
 		host, _, _ := net.SplitHostPort(address) // It has been dialed.
-		conn := tls.Client(readAhead{raw, bufio.NewReaderSize(raw, readAheadBytes)}, of(host))
+		conn := tls.Client(readAhead{raw, bufio.NewReaderSize(raw, readAheadBytes)}, of(as(now.Context), host))
 		if err := conn.HandshakeContext(ctx); err != nil {
 			_ = raw.Close()
 			if ctx.Err() == nil {

@@ -144,7 +144,7 @@ func (c *Connection) WithoutLogin() ([]kgo.Opt, Proof) {
 	s, proof := c.resolved, NoProof
 	if strings.HasPrefix(s.security.protocol, "SASL") {
 		proof = BySASL
-	} else if s.tls != nil && (len(s.tls.Certificates) > 0 || s.tls.GetClientCertificate != nil) {
+	} else if s.tls != nil && len(s.tls("").Certificates) > 0 {
 		proof = ByCertificate
 	}
 	return slices.Concat(c.transport(s), s.more), proof

@@ -1,0 +1,118 @@
+package broker
+
+import (
+	"errors"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/throttle"
+	"moldau.dev/moldau/internal/protocol"
+)
+
+// longWindows make the time that a test takes nothing beside them: a quota of 1 allows 10,000 at once.
+var longWindows = []string{"quota.window.size.seconds=1000", "controller.quota.window.size.seconds=1000"}
+
+// setDefaultQuota removes the quota if the value is 0.
+func setDefaultQuota(t *testing.T, admin *kadm.Client, entityType, key string, value float64) {
+	t.Helper()
+	results, err := admin.AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+		Entity: kadm.ClientQuotaEntity{{Type: entityType}}, Ops: []kadm.AlterClientQuotaOp{{Key: key, Value: value, Remove: value == 0}},
+	}})
+	if err != nil || results[0].Err != nil {
+		t.Fatal(results, err)
+	}
+}
+
+// askAnew asks over a connection that is not muted, and heeds no throttle.
+func askAnew[Resp kmsg.Response](n *testNode, req kmsg.Request, version int16) Resp {
+	n.t.Helper()
+	conn := n.dial("PLAINTEXT")
+	defer conn.Close()
+	req.SetVersion(version)
+	_, _ = conn.Write(frameOf(req, 1))
+	frame, err := readFrame(conn)
+	resp := req.ResponseKind()
+	if err == nil {
+		_, err = protocol.DecodeResponse(resp, frame)
+	}
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return resp.(Resp)
+}
+
+func TestProducersAndConsumersAreThrottled(t *testing.T) {
+	n := startNode(t, longWindows...)
+	n.createTopic("events", 1, nil)
+	setDefaultQuota(t, n.admin(), "user", "producer_byte_rate", 1)
+	setDefaultQuota(t, n.admin(), "user", "consumer_byte_rate", 1)
+	n.restart()
+	records := 1
+	for len(batchAt(time.Now(), records)) < 7000 {
+		records += 10
+	}
+	for _, over := range []bool{false, true} {
+		resp := askAnew[*kmsg.ProduceResponse](n, produceRequest("events", 0, batchAt(time.Now(), records)), 9)
+		if resp.ThrottleMillis > 0 != over || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+			t.Fatalf("over the quota: %v, answer: %+v", over, resp)
+		}
+	}
+	fetch, partition := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	partition.PartitionMaxBytes = 1 << 20
+	fetch.SessionEpoch, fetch.Topics = 0, []kmsg.FetchRequestTopic{{Topic: "events", Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+	first := askAnew[*kmsg.FetchResponse](n, fetch, 12)
+	if got := len(first.Topics[0].Partitions[0].RecordBatches); got < 7000 || got > 10_000 {
+		t.Fatalf("%d bytes at once, where the quota allows 10,000", got)
+	}
+	fetch.SessionID, fetch.SessionEpoch, fetch.Topics[0].Partitions[0].FetchOffset = first.SessionID, 1, int64(records)
+	if resp := askAnew[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) > 0 || resp.ThrottleMillis == 0 || resp.SessionID != first.SessionID {
+		t.Fatalf("over the quota: %d topics, throttle %d, session %d", len(resp.Topics), resp.ThrottleMillis, resp.SessionID)
+	}
+	for _, name := range []string{"produce_byte_rate", "produce_throttle_time", "fetch_byte_rate", "fetch_throttle_time"} {
+		if n.scrape().value("kafka_server_"+name, "user", "ANONYMOUS", "client_id", "") == 0 {
+			t.Errorf("%s is 0", name)
+		}
+	}
+	setDefaultQuota(t, n.admin(), "user", "consumer_byte_rate", 0)
+	fetch.SessionEpoch, fetch.Topics = 2, nil
+	if resp := askAnew[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
+		t.Fatalf("what was withheld does not come: %+v", resp)
+	}
+}
+
+func TestMutationsAreThrottledWhicheverBrokerIsAsked(t *testing.T) {
+	c := newTestCluster(t, 3, staticVoters, longWindows...)
+	c.start(0, 1, 2)
+	setDefaultQuota(t, kadm.NewClient(c.client()), "user", "controller_mutation_rate", 0.0001)
+	for _, n := range c.nodes {
+		eventually(t, "the quota on each node", func() bool { return n.quotas.Has(throttle.Mutation) })
+	}
+	for _, n := range c.nodes {
+		// The first topic empties the bucket, unless that has been done.
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.ValidateOnly, req.Topics = true, []kmsg.CreateTopicsRequestTopic{{Topic: "a", NumPartitions: 2, ReplicationFactor: 1}, {Topic: "b", NumPartitions: 1, ReplicationFactor: 1}}
+		if resp := askAnew[*kmsg.CreateTopicsResponse](n, req, 7); resp.Topics[1].ErrorCode != kerr.ThrottlingQuotaExceeded.Code || resp.ThrottleMillis == 0 {
+			t.Errorf("node %d: %+v", n.nodeID(), resp)
+		}
+		if resp := askAnew[*kmsg.CreateTopicsResponse](n, req, 4); resp.Topics[1].ErrorCode != 0 || resp.ThrottleMillis == 0 {
+			t.Errorf("node %d, an old client: %+v", n.nodeID(), resp)
+		}
+	}
+}
+
+func TestAnAddressThatConnectsTooOftenIsRefused(t *testing.T) {
+	n := startNode(t, "quota.window.num=1")
+	setDefaultQuota(t, n.admin(), "ip", "connection_creation_rate", 1)
+	eventually(t, "a connection that is closed", func() bool {
+		conn := n.dial("PLAINTEXT")
+		defer conn.Close()
+		_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1))
+		_, err := readFrame(conn)
+		return errors.Is(err, io.EOF) || err != nil && isReset(err)
+	})
+}

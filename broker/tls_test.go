@@ -1,0 +1,172 @@
+package broker
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/ssl"
+	"moldau.dev/moldau/internal/vfs/memfs"
+)
+
+// testAuthority writes stores.
+type testAuthority struct {
+	*ssl.Authority
+	t     *testing.T
+	trust string
+}
+
+func newTestAuthority(t *testing.T) *testAuthority {
+	authority, _ := ssl.NewAuthority("ca", 100*time.Hour)
+	a := &testAuthority{Authority: authority, t: t}
+	a.trust = a.file(a.CertificatePEM())
+	return a
+}
+
+func (a *testAuthority) file(text []byte) string {
+	path := filepath.Join(a.t.TempDir(), "store.pem")
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		a.t.Fatal(err)
+	}
+	return path
+}
+
+func (a *testAuthority) store(name string, validity time.Duration) string {
+	identity, _ := a.Issue(ssl.Subject{Name: name, Hosts: []string{"localhost", "127.0.0.1"}}, validity)
+	return a.file(identity.PEM())
+}
+
+// settings have both listeners want certificates.
+func (a *testAuthority) settings(more ...string) []string {
+	return append([]string{
+		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL", "inter.broker.listener.name=PLAINTEXT", "ssl.client.auth=required",
+		"ssl.keystore.location=" + a.store("node", 10*time.Hour), "ssl.truststore.location=" + a.trust,
+	}, more...)
+}
+
+func (a *testAuthority) client(keyStore string) *tls.Config {
+	c, err := ssl.Load(func(key string) string {
+		return map[string]string{"ssl.keystore.location": keyStore, "ssl.truststore.location": a.trust}[key]
+	})
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	return c.ClientOf("localhost")
+}
+
+// askOverTLS returns the error with which the first request of a connection fails.
+func (n *testNode) askOverTLS(config *tls.Config) (*tls.Conn, error) {
+	conn := tls.Client(n.dial("PLAINTEXT"), config)
+	return conn, askVersionsOver(conn)
+}
+
+func askVersionsOver(conn *tls.Conn) error {
+	_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)) // Reading tells more.
+	_, err := readFrame(conn)
+	return err
+}
+
+func TestThreeNodesWithTLSBetweenThem(t *testing.T) {
+	a := newTestAuthority(t)
+	c := newTestCluster(t, 3, staticVoters, a.settings()...)
+	c.start(0, 1, 2)
+	alice := kgo.DialTLSConfig(a.client(a.store("alice", time.Hour)))
+	if _, err := kadm.NewClient(c.client(alice)).CreateTopic(t.Context(), 3, 3, map[string]*string{"min.insync.replicas": new("3")}, "events"); err != nil {
+		t.Fatal(err)
+	}
+	soon := kgo.MetadataMinAge(50 * time.Millisecond)
+	c.nodes[0].produce("events", 0, 20_000, alice, soon, kgo.UnknownTopicRetries(-1), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	c.nodes[1].consume("events", 20_000, alice, soon)
+}
+
+func TestRefusedHandshakesAreExplained(t *testing.T) {
+	a, stranger := newTestAuthority(t), newTestAuthority(t)
+	old := a.client(a.store("alice", time.Hour))
+	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
+	for name, test := range map[string]struct {
+		client       *tls.Config // nil speaks in the clear.
+		told, logged string
+	}{
+		"no certificate":      {a.client(""), "certificate required", "give the client an ssl.keystore.location"},
+		"an expired one":      {a.client(a.store("alice", -time.Hour)), "expired certificate", "CN=alice, issued by CN=ca, is not valid at this time: renew it"},
+		"another authority":   {a.client(stranger.store("alice", time.Hour)), "unknown certificate authority", "add its authority to ssl.truststore.location"},
+		"no rule":             {a.client(a.store("bob", time.Hour)), "", "applies to CN=bob: add a rule"},
+		"the node distrusted": {stranger.client(""), "unknown authority", "needs the authority in its ssl.truststore.location"},
+		"TLS 1.1":             {old, "protocol version", "ssl.enabled.protocols"},
+		"clear text":          {nil, "\x15\x03\x03\x00\x02\x02\x50", "security.protocol=SSL"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := prepareNodeOn(t, memfs.New(), a.settings("ssl.principal.mapping.rules=RULE:CN=(alice|node)/$1/")...)
+			var said sync.Map
+			n.cfg.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line []byte) { said.Store(strings.Contains(string(line), test.logged), nil) }), nil))
+			n.start()
+			var err error
+			if test.client != nil {
+				_, err = n.askOverTLS(test.client)
+			} else {
+				conn := n.dial("PLAINTEXT")
+				_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1))
+				answer, _ := io.ReadAll(conn)
+				err = errors.New(string(answer))
+			}
+			if err == nil || !strings.Contains(err.Error(), test.told) {
+				t.Errorf("the client hears %q, want %q", err, test.told)
+			}
+			eventually(t, "a line with "+test.logged, func() bool { _, ok := said.Load(true); return ok })
+			n.scrape().want(1, "kafka_server_socket_server_metrics_failed_authentication_total", "listener", "PLAINTEXT")
+		})
+	}
+}
+
+func TestACertificateIsRenewedByConfiguration(t *testing.T) {
+	a := newTestAuthority(t)
+	n := startNode(t, a.settings()...)
+	alice := a.client(a.store("alice", time.Hour))
+	before, _ := n.askOverTLS(alice)
+	admin := kadm.NewClient(n.client(kgo.DialTLSConfig(alice)))
+	set := func(store string) kadm.AlterConfigsResponse {
+		results, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "listener.name.plaintext.ssl.keystore.location", Value: &store}}, int32(n.nodeID()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return results[0]
+	}
+	for store, want := range map[string]string{
+		"/nonexistent": "no such file", a.store("other", time.Hour): "DistinguishedName does not match", a.store("node", -time.Hour): "valid only from",
+		newTestAuthority(t).store("node", time.Hour): "the trust store does not accept",
+	} {
+		if r := set(store); !errors.Is(r.Err, kerr.InvalidRequest) || !strings.Contains(r.ErrMessage, want) {
+			t.Errorf("%+v, want %q", r, want)
+		}
+	}
+	if r := set(a.store("node", 50*time.Hour)); r.Err != nil {
+		t.Fatal(r)
+	}
+	if err := askVersionsOver(before); err != nil {
+		t.Errorf("the connection from before: %v", err)
+	}
+	for range 2 {
+		conn, err := n.askOverTLS(alice)
+		if err != nil {
+			t.Fatal(err)
+		}
+		expires := conn.ConnectionState().PeerCertificates[0].NotAfter
+		if time.Until(expires) < 40*time.Hour {
+			t.Errorf("the certificate is the old one: it expires at %v", expires)
+		}
+		n.scrape().want(float64(expires.Unix()), "moldau_certificate_expiry_timestamp_seconds", "listener", "PLAINTEXT", "store", "keystore", "subject", "CN=node")
+		n.restart()
+	}
+}
