@@ -224,7 +224,7 @@ func TestDefaultHTTPPortInUseIsAWarning(t *testing.T) {
 func TestSettingsThatAskForMoreThanThereIs(t *testing.T) {
 	for setting, want := range map[string]struct{ refused, warned string }{
 		"create.topic.policy.class.name=com.example.Policy":            {refused: "classes of Java cannot run here. Remove it only if every topic may be created"},
-		"authorizer.class.name=com.example.Authorizer":                 {refused: "there are no ACLs yet"},
+		"authorizer.class.name=com.example.Authorizer":                 {refused: "which is built in"},
 		"metric.reporters=com.example.Reporter":                        {warned: "metric.reporters (metrics are served for Prometheus"},
 		"metric.reporters=org.apache.kafka.common.metrics.JmxReporter": {},
 		"log.cleanup.policy=compact":                                   {warned: "log.cleanup.policy=compact (nothing is compacted yet"},

@@ -15,6 +15,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/topics"
+	"moldau.dev/moldau/broker/internal/audit"
+	"moldau.dev/moldau/broker/internal/authorizer"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/keyring"
 	"moldau.dev/moldau/broker/internal/lifecycle"
@@ -29,6 +31,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/web"
 )
 
@@ -66,6 +69,12 @@ type Node struct {
 	producers producerstate.Config
 	// failedDirs holds the ids of log directories that went offline.
 	failedDirs sync.Map
+
+	authorizer *authorizer.Authorizer // nil without ACLs and audit trail.
+	audit      *audit.Trail           // nil without one.
+	auditTopic audit.Topic
+	// incarnation tells this start of a controller from its others.
+	incarnation kafka.UUID
 
 	// stops undo the steps of the start; Shutdown runs them in reverse.
 	stops []stop
@@ -112,7 +121,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, settings: newSettings(static, cfg.Logger), logger: cfg.Logger, done: make(chan struct{}), metrics: newMetrics(static),
-		openFiles: openFilesLimit(), apis: map[api.Listener][]api.API{},
+		openFiles: openFilesLimit(), apis: map[api.Listener][]api.API{}, incarnation: kafka.NewUUID(),
 	}
 	starting, cancel := n.whileAlive(ctx)
 	defer cancel()

@@ -56,7 +56,7 @@ func (n *Node) handlers(forward request.Handler, image func() *metadata.Image) a
 			Forward: forward, Image: image, Config: n.settings.static, CheckStores: n.keyring.Check, LogLevel: n.cfg.LogLevel, Logger: n.logger,
 		},
 		Cluster: &cluster.Handlers{
-			Image: image, ClusterID: n.dirs.clusterID,
+			Image: image, ClusterID: n.dirs.clusterID, Enforced: n.enforced(),
 			ActiveController: func() kafka.NodeID {
 				leader, _ := n.raft.Leader()
 				return leader
@@ -83,7 +83,7 @@ func (n *Node) serve(context.Context, *config.Static) error {
 		Groups: n.groups, Image: n.replicas.Image,
 		CoordinatorTopics: map[int8]string{groups.GroupKey: kafka.ConsumerOffsetsTopic},
 		CreateInternalTopic: func(ctx context.Context, topic string) error {
-			return n.creator.Create(ctx, peer.Caller{Principal: request.Anonymous}, topic)
+			return n.creator.Create(ctx, peer.Caller{}, topic)
 		},
 		Logger: n.logger,
 	}
@@ -96,13 +96,13 @@ func (n *Node) serve(context.Context, *config.Static) error {
 
 // startServer serves all listeners of one kind.
 func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
-	n.apis[kind] = api.Table(handlers)
+	n.apis[kind] = n.audited(api.Table(handlers))
 	n.mu.Lock() // From the limits that are read to the list that follows their changes.
 	handler := api.NewServer(kind, n.apis[kind], api.ServerOptions{
-		Node: request.Node{ID: n.nodeID(), SelfHost: n.selfHost, Quotas: n.quotas, Logger: n.logger}, CountErrors: n.metrics.CountErrors,
+		Node: request.Node{ID: n.nodeID(), SelfHost: n.selfHost, Authorizer: n.rights(), Quotas: n.quotas, Logger: n.logger}, CountErrors: n.metrics.CountErrors,
 	})
 	server := network.New(network.Options{
-		Handler: n.intercepted(n.unlessStale(handler, kind), kind), Limits: n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
+		Handler: n.intercepted(n.unlessStale(n.onceLoaded(handler), kind), kind), Limits: n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
 		TLS: n.encryption(), Connect: n.quotas.Connect,
 	})
 	if n.servers == nil {

@@ -41,6 +41,8 @@ func (n *Node) steps(b *config.Broker) []startStep {
 	steps := []startStep{
 		{"loading certificates", n.openKeyring},
 		{"locking the log directories", n.takeLogDirs},
+		{"opening the audit trail", n.startAudit},
+		{"opening the audit trail", n.startAuthorizer},
 		{"opening the listeners", n.listen},
 		{"opening the listeners", n.serveHTTP},
 		{"formatting the log directories", n.formatLogDirs},
@@ -53,21 +55,23 @@ func (n *Node) steps(b *config.Broker) []startStep {
 	} else {
 		steps = append(steps,
 			startStep{"following the metadata of the controllers", n.startObserver},
-			startStep{"following the metadata of the controllers", n.checkACLs})
+			startStep{"following the metadata of the controllers", n.loadACLs})
 	}
 	if !b.IsBroker {
 		return steps
 	}
 	return append(steps, []startStep{
 		{"waiting for the active controller to register this broker", n.startLifecycle},
-		{"recovering logs", n.checkACLs}, // Only now has a node with a vote all of the metadata.
+		{"recovering logs", n.loadACLs}, // Only now has a node with a vote all of the metadata.
 		{"recovering logs", n.startReplicas},
 		{"recovering logs", n.checkOpenFiles},
 		{"taking up partitions and groups", n.startGroups},
 		{"waiting for the active controller to let clients come to this broker", n.unfence},
+		{"letting clients in", n.openAuditTopic},
 		{"letting clients in", n.serve},
 		{"letting clients in", n.checkAdvertised},
 		{"letting clients in", n.leaveInOrder},
+		{"letting clients in", n.writeAuditTopic},
 		{"letting clients in", n.hostServices},
 	}...)
 }
@@ -133,6 +137,7 @@ func (n *Node) beginMetadata(static *config.Static) error {
 func (n *Node) followMetadata() {
 	n.followQuotas()
 	n.follower = &follower{node: n, latest: n.metadata.Image()}
+	n.metadata.Subscribe(n.followACLs)
 	n.metadata.Subscribe(n.follower.follow)
 	n.metrics.Attach(func(s *metrics.Sources) { s.ClusterID, s.Raft, s.Metadata = n.dirs.clusterID, n.raft, n.metadata })
 	n.watchOthers() // After the replicas: who waits for new leaders finds them.
@@ -231,7 +236,7 @@ func (n *Node) registerController(_ context.Context, static *config.Static) erro
 		options.Listeners = append(options.Listeners, n.advertised(l))
 	}
 	n.run("controller registration", func(ctx context.Context) error {
-		if err := lifecycle.RegisterController(ctx, options, kafka.NewUUID()); err != nil && ctx.Err() == nil {
+		if err := lifecycle.RegisterController(ctx, options, n.incarnation); err != nil && ctx.Err() == nil {
 			n.logger.Warn("The controller is not registered: tools that ask controllers do not see it", "error", err)
 		}
 		return nil

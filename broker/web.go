@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/web"
@@ -171,7 +172,13 @@ func (n *Node) liveBrokers() (ids []int32) {
 	return ids
 }
 
-func (n *Node) authorizeHTTP(web.Action) bool { return true }
+func (n *Node) authorizeHTTP(a web.Action) bool {
+	action := acl.Action{Principal: a.Principal, Host: a.Addr.Unmap().String(), Operation: a.Operation, Resource: acl.Resource{Type: a.Kind, Name: a.Name}}
+	if a.Quiet {
+		return n.authorizer.Decide(action).Allowed
+	}
+	return n.authorizer.May(action, a.Via)
+}
 
 // relayed answers what the services of another broker ask those of this one.
 func (n *Node) relayed(ctx context.Context, rc *request.Context, message []byte) ([]byte, error) {

@@ -68,7 +68,8 @@ func loadWith(t *testing.T, more map[string]string) *config.Static {
 // otherValues are for keys whose values have a form of their own.
 var otherValues = map[string]string{
 	"replica.selector.class": config.RackAwareReplicaSelector,
-	"listeners":              "PLAINTEXT://localhost:9092,OTHER://localhost:9095,CONTROLLER://localhost:9093", "advertised.listeners": "PLAINTEXT://a:1,OTHER://a:2",
+	"moldau.audit.events":    "login", "moldau.audit.max.bytes": "100000000",
+	"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9095,CONTROLLER://localhost:9093", "advertised.listeners": "PLAINTEXT://a:1,OTHER://a:2",
 	"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:SSL,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "OTHER",
 	"controller.listener.names": "CONTROLLER,OTHER", "controller.quorum.voters": "1@localhost:9093", "controller.quorum.bootstrap.servers": "localhost:9095",
 	"max.connections.per.ip.overrides": "127.0.0.1:5", "moldau.http.listener": "localhost:1", "process.roles": "controller",

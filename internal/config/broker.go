@@ -53,6 +53,7 @@ type Broker struct {
 	MetricsMaxTopics, MetricsMaxPartitions, MetricsMaxGroups int
 
 	ServerSettings
+	AuthorizerSettings
 	KRaftSettings
 	NetworkSettings
 	ReplicationSettings
@@ -112,6 +113,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		MetricsMaxPartitions:     v.int("moldau.metrics.max.partitions"),
 		MetricsMaxGroups:         v.int("moldau.metrics.max.groups"),
 		ServerSettings:           serverSettings(v),
+		AuthorizerSettings:       authorizerSettings(v),
 		KRaftSettings:            kraftSettings(v),
 		NetworkSettings:          networkSettings(v),
 		ReplicationSettings:      replicationSettings(v),

@@ -224,8 +224,11 @@ func DescribeBrokerDefaults(static *Static, dynDefault map[string]string) []Entr
 
 // brokerEntry describes one broker key. Names that are no keys are taken for
 // secrets: they may be a plug-in's password.
+//
+// Differs from Kafka: DescribeConfigs shows super.users and allow.everyone.if.no.acl.found, without
+// which nobody can tell who may do what; there they are hidden like every key of a plug-in.
 func (d *describer) brokerEntry(name string, value *string) Entry {
-	e := Entry{Name: name, Value: value, ReadOnly: true, Sensitive: true}
+	e := Entry{Name: name, Value: value, ReadOnly: true, Sensitive: name != SuperUsersKey && name != AllowIfNoACLKey}
 	if k, ok := d.describedKey(name); ok {
 		e.Type, e.Sensitive = k.Type, k.Sensitive()
 		if k.Name == name {

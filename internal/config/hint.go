@@ -47,7 +47,7 @@ var freePrefixes = []string{
 
 // freeKeys are read by plug-ins of Kafka and are no keys of the node itself.
 var freeKeys = []string{
-	"super.users", "allow.everyone.if.no.acl.found", "quota.callback.static.produce",
+	SuperUsersKey, AllowIfNoACLKey, "quota.callback.static.produce",
 }
 
 // unknown warns of a name that is no key. Kafka starts with such too.

@@ -114,7 +114,7 @@ var (
 		groupCoordinatorKeys, shareKeys, transactionKeys, quotaKeys, metricsKeys,
 		sslKeys, saslKeys, oauthKeys, tokenKeys, remoteKeys,
 	).without(func(l *lack) []string { return l.broker })
-	ownDef = newDef(ownKeys, httpKeys)
+	ownDef = newDef(ownKeys, httpKeys, auditKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
 	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
 	topicDef         = newDef(topicKeys).without(func(l *lack) []string { return l.topic })

@@ -25,10 +25,6 @@ type lack struct {
 // compares the list with the code. Of two that match a key the first one counts.
 var lacks = []lack{
 	{
-		why: "there are no ACLs yet", instead: "Remove it only if everybody who reaches the listeners may do everything.",
-		broker: []string{"authorizer.class.name"},
-	},
-	{
 		why: "classes of Java cannot run here", instead: "Remove it only if every topic may be created.",
 		broker: []string{"create.topic.policy.class.name"},
 	},
@@ -67,7 +63,7 @@ var lacks = []lack{
 	{
 		why: "there is no SASL yet",
 		broker: []string{
-			"sasl.*", "delegation.token.*", "early.start.listeners",
+			"sasl.*", "delegation.token.*",
 			"connections.max.reauth.ms", "connection.failed.authentication.delay.ms",
 		},
 	},

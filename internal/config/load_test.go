@@ -249,7 +249,7 @@ listeners=PLAINTEXT://:9092
 		"line 11: malformed", `--override "novalue"`, `config.providers names "vault"`,
 		"configuration num.io.threads: Value must be at least 1 (set at f:7)", "configuration log.retention.bytes: Not a number of type LONG (set at f:8)",
 		"configuration group.max.size: Not a number of type INT (set by environment variable KAFKA_GROUP_MAX_SIZE)",
-		"authorizer.class.name=com.example.Authorizer (set at f:12) asks for what this node cannot do: there are no ACLs yet.",
+		"cannot run here (authorizer.class.name=com.example.Authorizer at f:12)",
 		"(replica.socket.timeout.ms=30000 by default, replica.fetch.wait.max.ms=60000 at f:9)", "(replica.fetch.wait.max.ms=60000 at f:9, replica.lag.time.max.ms=30000 by default)",
 		"log.roll.ms must be greater than or equal to 1 (log.roll.ms=0 at f:10)", `"a" has no colon (max.connections.per.ip.overrides=a by --override)`,
 		"inter.broker.listener.name not found in listener.security.protocol.map (inter.broker.listener.name=NOPE by --override)",

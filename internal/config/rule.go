@@ -11,7 +11,7 @@ import (
 // its configuration, at start-up and for every dynamic change.
 func checkTogether(b *Broker, v values) []error {
 	errs := groupRequirements(v)
-	for _, rule := range []func(*Broker) []error{checkID, checkRoles, checkBrokerListeners} {
+	for _, rule := range []func(*Broker) []error{checkID, checkRoles, checkBrokerListeners, checkAuthorizer} {
 		errs = append(errs, rule(b)...)
 	}
 	return append(errs, requirements(b, v)...)

@@ -101,6 +101,8 @@ func neverGranted(what apiVersion) bool {
 		return what.controller && what.version < 1 // Asks for brokers only.
 	case kmsg.SASLHandshake, kmsg.SASLAuthenticate:
 		return true // No listener has SASL.
+	case kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs:
+		return true // There is no authorizer: test/rights compares nodes that have one.
 	case kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.UpdateRaftVoter:
 		return true // There is no second controller.
 	case kmsg.Fetch:

@@ -16,7 +16,7 @@ import (
 )
 
 // What a cluster uses that Moldau does not have is told before and while it moves, and ACLs keep a
-// broker out.
+// broker without an authorizer out.
 func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	c := newCluster(t, static, map[string]string{
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true",
@@ -26,7 +26,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	useWhatMoldauLacks(c)
 	c.eventually(func() error {
 		out, err := c.command(theirs, "cluster", "check-migration")
-		for _, want := range []string{"payer", "modern", "secret", "alice", "table"} {
+		for _, want := range []string{"payer", "modern", "alice", "table"} {
 			if err == nil || !strings.Contains(out, want) {
 				return fmt.Errorf("%s is not told of:\n%s", want, out)
 			}
@@ -47,7 +47,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	}
 	p, err := join("-o", "authorizer.class.name=")
 	check(t, err, "join")
-	for _, want := range []string{"ACLs are not", "SCRAM", "transactions can", "cleanup.policy=compact"} {
+	for _, want := range []string{"SCRAM", "transactions can", "cleanup.policy=compact"} {
 		if !strings.Contains(p.Output(), want) {
 			t.Errorf("the log does not say %q:\n%s", want, p.Output())
 		}

@@ -56,9 +56,7 @@ func TestTheTableKeepsOutWhoHasNoRight(t *testing.T) {
 			if api.Key.Int16() != protocol.RaftMessagesKey {
 				req = kmsg.RequestForKey(api.Key.Int16())
 			}
-			if alter, ok := req.(*kmsg.AlterReplicaLogDirsRequest); ok { // It is refused partition by partition.
-				alter.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Partitions: []int32{0}}}}}
-			}
+			nameOneOfEach(reflect.ValueOf(req).Elem())
 			req.SetVersion(api.Max)
 			server := NewServer(kind, table, ServerOptions{Node: request.Node{Authorizer: authorizer}})
 			body, err := exchange(t, server, kmsg.NewRequestFormatter().AppendRequest(nil, req, 7))
@@ -69,14 +67,36 @@ func TestTheTableKeepsOutWhoHasNoRight(t *testing.T) {
 			if err == nil {
 				err = resp.ReadFrom(body)
 			}
-			refused := reflect.ValueOf(resp).Elem()
-			if alter, ok := resp.(*kmsg.AlterReplicaLogDirsResponse); ok {
-				refused = reflect.ValueOf(alter.Topics[0].Partitions[0])
-			}
-			code := int16(refused.FieldByName("ErrorCode").Int())
+			code := firstCode(reflect.ValueOf(resp).Elem())
 			if err != nil || code != protocol.Code(want) || len(authorizer.asked) != 1 || authorizer.asked[0] != api.Access {
 				t.Errorf("%s with the right to %v: %+v, %v, want %v; asked for %v", protocol.KeyName(api.Key.Int16()), right, resp, err, want, authorizer.asked)
 			}
 		}
 	}
+}
+
+// nameOneOfEach gives every list of a request an element: some are refused thing by thing.
+func nameOneOfEach(v reflect.Value) {
+	if v.Kind() != reflect.Struct || v.Type() == reflect.TypeFor[protocol.RaftMessagesRequest]() {
+		return
+	}
+	for _, field := range v.Fields() {
+		if field.Kind() == reflect.Slice {
+			field.Set(reflect.MakeSlice(field.Type(), 1, 1))
+			nameOneOfEach(field.Index(0))
+		}
+	}
+}
+
+// firstCode gives the error code that stands highest in a response.
+func firstCode(v reflect.Value) int16 {
+	if code := v.FieldByName("ErrorCode"); code.IsValid() {
+		return int16(code.Int())
+	}
+	for _, field := range v.Fields() {
+		if field.Kind() == reflect.Slice && field.Len() > 0 {
+			return firstCode(field.Index(0))
+		}
+	}
+	return 0
 }

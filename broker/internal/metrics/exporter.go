@@ -9,6 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"moldau.dev/moldau/broker/internal/audit"
+	"moldau.dev/moldau/broker/internal/authorizer"
 	"moldau.dev/moldau/broker/internal/fetchsession"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/keyring"
@@ -46,6 +48,9 @@ type Options struct {
 // Sources are the parts of a node that are asked. They appear one after the other
 // while the node starts; nil ones are left out.
 type Sources struct {
+	Authorizer *authorizer.Authorizer
+	Audit      *audit.Trail
+
 	ClusterID string
 	Metadata  *loader.Loader
 	Raft      Raft
@@ -143,6 +148,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	omitted := map[string]int{}
 	if s.Sessions != nil {
 		writeSessions(e, s.Sessions)
+	}
+	if s.Authorizer != nil {
+		writeAuthorizer(e, s.Authorizer, s.Audit)
 	}
 	if s.Loading != nil {
 		opened, found := s.Loading.Logs()

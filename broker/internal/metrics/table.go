@@ -79,6 +79,10 @@ const (
 	fetchSessionPartitions
 	fetchSessionEvictions
 
+	aclCount
+	authorizations
+	auditLines
+
 	logSize
 	logStartOffset
 	logEndOffset
@@ -311,6 +315,10 @@ var metrics = [numMetrics]metric{
 		"kafka.server:type=FetchSessionCache,name=IncrementalFetchSessionEvictionsPerSec", nil, counter,
 		"Fetch sessions that lost their place to another one.",
 	},
+
+	aclCount:       {"kafka.server:type=plugins#acls-total-count", nil, gauge, "ACLs that the node's authorizer has."},
+	authorizations: {"moldau_authorizations_total", []string{"result"}, counter, "Rights that requests needed, allowed or denied. Kafka has them as rates per minute."},
+	auditLines:     {"moldau_audit_lines_total", []string{"to", "result"}, counter, "Lines of the audit trail for the file or the topic: written, or lost since the queue was full."},
 
 	logSize:             partitionLog("Size", "Bytes of records on disk."),
 	logStartOffset:      partitionLog("LogStartOffset", "First offset."),

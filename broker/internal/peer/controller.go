@@ -28,7 +28,8 @@ type Controller interface {
 }
 
 // Caller is the client for which a request is forwarded: the controller's ACLs and quotas go by it.
+// The zero Caller is the node itself, which creates its own topics with the rights of its connection.
 type Caller struct {
 	Principal, ClientID string
-	Addr                netip.Addr // Zero if the broker asks for itself.
+	Addr                netip.Addr // Zero if its network has none.
 }

@@ -123,6 +123,10 @@ func errorCode(resp kmsg.Response) int16 {
 	switch resp := resp.(type) {
 	case *kmsg.EnvelopeResponse:
 		return resp.ErrorCode
+	case *kmsg.CreateTopicsResponse:
+		if len(resp.Topics) > 0 && resp.Topics[0].ErrorCode == kerr.NotController.Code {
+			return kerr.NotController.Code
+		}
 	case *kmsg.BrokerRegistrationResponse:
 		return resp.ErrorCode
 	case *kmsg.BrokerHeartbeatResponse:
@@ -173,6 +177,9 @@ func (c *ControllerChannel) Forward(ctx context.Context, caller Caller, req kmsg
 		return ask(c,
 			func(l *Local) (kmsg.Response, error) { return l.Forward(ctx, caller, req) },
 			func(leader kafka.NodeID) (kmsg.Response, error) {
+				if caller.Principal == "" {
+					return remote[kmsg.Response](ctx, c.clients, leader, req)
+				}
 				answer, err := remote[*kmsg.EnvelopeResponse](ctx, c.clients, leader, envelope(caller, req))
 				if err != nil {
 					return nil, err

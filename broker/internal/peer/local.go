@@ -71,6 +71,10 @@ func adminOperation(req kmsg.Request) (quorum.Operation, bool) {
 		return bind((*controller.Core).IncrementalAlterConfigs, req), true
 	case *kmsg.AlterConfigsRequest:
 		return bind((*controller.Core).AlterConfigs, req), true
+	case *kmsg.CreateACLsRequest:
+		return bind((*controller.Core).CreateACLs, req), true
+	case *kmsg.DeleteACLsRequest:
+		return bind((*controller.Core).DeleteACLs, req), true
 	case *kmsg.UpdateFeaturesRequest:
 		return bind((*controller.Core).UpdateFeatures, req), true
 	case *kmsg.UnregisterBrokerRequest:

@@ -35,9 +35,6 @@ type obstacle struct {
 }
 
 func checkMigration(ctx context.Context, s *session, _ []string) error {
-	acls := kmsg.NewPtrDescribeACLsRequest()
-	acls.ResourceType, acls.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	acls.Operation, acls.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 	found := []obstacle{}
 	var failed failures
 	for _, look := range []struct {
@@ -46,7 +43,6 @@ func checkMigration(ctx context.Context, s *session, _ []string) error {
 	}{
 		{"transactions", "producers fail, and open transactions never end", s.listedBy(kmsg.NewPtrListTransactionsRequest())},
 		{"consumer (KIP-848), share or streams groups", "members fail; committed offsets stay", s.listedBy(kmsg.NewPtrListGroupsRequest())},
-		{"ACLs", "everybody may do everything", s.listedBy(acls)},
 		{"SCRAM", "nobody can log in", s.listedBy(kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())},
 		{"tiered storage", "what is only there cannot be read", s.topicsWith("remote.storage.enable", "true")},
 		{"compaction", "topics keep every record, and grow", s.topicsWith("cleanup.policy", "compact")},
@@ -88,7 +84,7 @@ func (s *session) listedBy(req kmsg.Request) func(context.Context) ([]string, er
 				names, code := foreignUsers(resp)
 				all, err = append(all, names...), kerr.ErrorForCode(code)
 			}
-			if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+			if err != nil {
 				return all, fmt.Errorf("broker %d: %w", b.NodeID, err)
 			}
 		}
@@ -109,11 +105,6 @@ func foreignUsers(resp kmsg.Response) (names []string, errorCode int16) {
 			if g.GroupType != "" && !strings.EqualFold(g.GroupType, "classic") {
 				names = append(names, g.Group)
 			}
-		}
-		return names, resp.ErrorCode
-	case *kmsg.DescribeACLsResponse:
-		for _, r := range resp.Resources {
-			names = append(names, r.ResourceName)
 		}
 		return names, resp.ErrorCode
 	case *kmsg.DescribeUserSCRAMCredentialsResponse:

@@ -42,6 +42,8 @@ func (e kafkaError) Unwrap() error { return e.err }
 
 type meaning struct{ means, cure string }
 
+const askForACL = "an ACL must allow it for your principal: the broker's log has the command, 'moldau acls explain' the reason"
+
 // meanings are the codes that people meet, by name.
 var meanings = map[string]meaning{
 	"UNKNOWN_TOPIC_OR_PARTITION": {"there is no such topic or partition", "'moldau topics list' lists the topics"},
@@ -63,11 +65,12 @@ var meanings = map[string]meaning{
 	},
 	"GROUP_ID_NOT_FOUND":           {"there is no such group", "'moldau groups list' lists the groups"},
 	"NON_EMPTY_GROUP":              {"the group has members", "stop its consumers first; 'moldau groups members' lists them"},
+	"SECURITY_DISABLED":            {"the cluster has no authorizer", "everybody may do everything; docs/ops/security.md says how to set authorizer.class.name"},
 	"INVALID_GROUP_ID":             {"this is no name for a group", ""},
 	"GROUP_SUBSCRIBED_TO_TOPIC":    {"a member of the group consumes this topic", "stop its consumers first"},
-	"TOPIC_AUTHORIZATION_FAILED":   {"you may not do this to the topic", "an ACL of the cluster must allow it for your principal"},
-	"GROUP_AUTHORIZATION_FAILED":   {"you may not do this to the group", "an ACL of the cluster must allow it for your principal"},
-	"CLUSTER_AUTHORIZATION_FAILED": {"you may not do this to the cluster", "an ACL of the cluster must allow it for your principal"},
+	"TOPIC_AUTHORIZATION_FAILED":   {"you may not do this to the topic", askForACL},
+	"GROUP_AUTHORIZATION_FAILED":   {"you may not do this to the group", askForACL},
+	"CLUSTER_AUTHORIZATION_FAILED": {"you may not do this to the cluster", askForACL},
 	"SASL_AUTHENTICATION_FAILED":   {"the cluster does not take these credentials", "check sasl.mechanism and sasl.jaas.config"},
 	"ILLEGAL_SASL_STATE":           {"the listener wants no login", "remove sasl.mechanism, and set -X security.protocol=PLAINTEXT"},
 	"UNSUPPORTED_SASL_MECHANISM":   {"the cluster does not have this SASL mechanism", "check sasl.mechanism"},

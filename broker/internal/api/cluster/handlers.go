@@ -26,6 +26,8 @@ type Handlers struct {
 	Logs Logs
 	// AlterLogDir has a replica of this broker move to the log directory with that path.
 	AlterLogDir func(tp kafka.TopicPartition, dir string) error
+	// Enforced gives metadata whose ACLs are in force; it is nil on a node without an authorizer.
+	Enforced func() *metadata.Image
 	// Relayed answers the message of a RelayRequest; it is nil on a controller's listener.
 	Relayed func(ctx context.Context, rc *request.Context, message []byte) ([]byte, error)
 }

@@ -4,22 +4,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 )
 
 // Resource is something on which clients have rights.
-type Resource struct {
-	Type kmsg.ACLResourceType
-	Name string
-	// Any stands for all resources of the type, whatever their names: a right on one
-	// of them is enough.
-	Any bool
-}
+type Resource = acl.Resource
 
 var (
 	// Cluster is the resource of what concerns no topic, group or the like.
-	Cluster = Resource{Type: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster"}
+	Cluster = Resource{Type: kmsg.ACLResourceTypeCluster, Name: acl.ClusterName}
 	// AnyTopic is for rights that one needs on some topic.
 	AnyTopic = Resource{Type: kmsg.ACLResourceTypeTopic, Any: true}
 )
@@ -86,11 +81,11 @@ func Split[T any](list []T, allow func(*T) bool) (allowed, denied []T) {
 // AuthorizedOperations gives what the client may do to a resource, as answers tell it: a bit
 // for each operation. Of the cluster they tell it only to those who may describe it.
 func (rc *Context) AuthorizedOperations(resource Resource) int32 {
-	all := operationsOn(resource.Type)
+	all := acl.Operations(resource.Type)
 	if rc.Node.Authorizer == nil {
 		return all
 	}
-	if resource.Type == kmsg.ACLResourceTypeCluster && rc.Authorize(kmsg.ACLOperationDescribe, resource) != nil {
+	if resource.Type == kmsg.ACLResourceTypeCluster && !rc.Allows(kmsg.ACLOperationDescribe, resource) {
 		return 0
 	}
 	var bits int32
@@ -104,24 +99,6 @@ func (rc *Context) AuthorizedOperations(resource Resource) int32 {
 
 func (rc *Context) may(op kmsg.ACLOperation, resource Resource, purpose Purpose) bool {
 	return rc.Node.Authorizer == nil || rc.Node.Authorizer.Authorize(rc, op, resource, purpose)
-}
-
-// operationsOn has a bit for each operation that exists on a type of resource, of those that
-// answers tell.
-func operationsOn(t kmsg.ACLResourceType) int32 {
-	const configs = 1<<kmsg.ACLOperationDescribeConfigs | 1<<kmsg.ACLOperationAlterConfigs
-	switch t {
-	case kmsg.ACLResourceTypeTopic:
-		return configs | 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationWrite | 1<<kmsg.ACLOperationCreate | 1<<kmsg.ACLOperationDelete |
-			1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationDescribe
-	case kmsg.ACLResourceTypeGroup:
-		return configs | 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDelete | 1<<kmsg.ACLOperationDescribe
-	case kmsg.ACLResourceTypeCluster:
-		return configs | 1<<kmsg.ACLOperationCreate | 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationDescribe |
-			1<<kmsg.ACLOperationClusterAction | 1<<kmsg.ACLOperationIdempotentWrite
-	default:
-		return 0
-	}
 }
 
 func (rc *Context) denied(op kmsg.ACLOperation, t kmsg.ACLResourceType) error {

@@ -144,6 +144,10 @@ func Describe(static *config.Static, name string) kmsg.CreateTopicsRequestTopic 
 		addConfigs(&t, "cleanup.policy", "delete", "compression.type", "producer",
 			"min.insync.replicas", strconv.Itoa(int(b.ShareCoordinatorStateTopicMinISR)),
 			"segment.bytes", strconv.Itoa(b.ShareCoordinatorStateTopicSegmentBytes), "retention.ms", "-1")
+	case b.AuditTopic:
+		t.NumPartitions, t.ReplicationFactor = 1, b.OffsetsTopicReplicationFactor
+		addConfigs(&t, "cleanup.policy", "delete", "retention.ms", "-1", "retention.bytes", fmt.Sprint(b.AuditMaxBytes),
+			"segment.bytes", fmt.Sprint(min(b.AuditMaxBytes/10, 1<<30)), "max.message.bytes", fmt.Sprint(1<<20))
 	default:
 		t.NumPartitions, t.ReplicationFactor = -1, -1
 		explicit := static.Explicit()
