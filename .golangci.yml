@@ -30,6 +30,7 @@ linters:
             - "**/broker/internal/metadata/*.go"
             - "**/broker/internal/group/classic/*.go"
             - "**/broker/internal/group/offset/*.go"
+            - "**/broker/internal/txn/*.go"
             - "!$test"
           deny:
             - pkg: net

@@ -75,4 +75,5 @@ func (f *follower) apply(delta *metadata.Delta, image *metadata.Image, topics []
 		n.replicas.UpdateConfigs(topics, n.settings.topic)
 	}
 	n.groups.Follow(delta, image)
+	n.transactions.Follow(delta, image)
 }

@@ -15,7 +15,6 @@ func foreignUses(image *metadata.Image) (uses []string) {
 		what  string
 	}{
 		{some(image.ScramCredentials()) || some(image.DelegationTokens()), "nobody can log in with SCRAM or a delegation token"},
-		{image.Topic(kafka.TransactionStateTopic) != nil, "transactions can neither begin nor end"},
 		{image.Topic(kafka.ShareGroupStateTopic) != nil, "share groups are not served"},
 	} {
 		if use.there {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/api/data"
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/audit"
 	"moldau.dev/moldau/broker/internal/authorizer"
@@ -30,6 +31,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/throttle"
+	"moldau.dev/moldau/broker/internal/transactions"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/web"
@@ -67,6 +69,9 @@ type Node struct {
 	openFiles openFiles
 	// producers is what all logs know of producers' configuration.
 	producers producerstate.Config
+	// producerIDs serves idempotent producers, and the transaction coordinator.
+	producerIDs  *data.ProducerIDs
+	transactions *transactions.Service
 	// failedDirs holds the ids of log directories that went offline.
 	failedDirs sync.Map
 

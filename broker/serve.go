@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/groups"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/topics"
+	"moldau.dev/moldau/broker/internal/api/txns"
 	"moldau.dev/moldau/broker/internal/fetchsession"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
@@ -76,12 +77,14 @@ func (n *Node) serve(context.Context, *config.Static) error {
 	handlers.Cluster.AlterLogDir, handlers.Cluster.Relayed = n.replicas.AlterLogDir, n.relayed
 	handlers.Data = &data.Handlers{
 		Replicas: n.replicas, Sessions: sessions, CountError: n.metrics.CountError,
-		ProducerIDs: &data.ProducerIDs{Allocate: n.allocateProducerIDs}, FetchMaxBytes: n.settings.broker().FetchMaxBytes, Logger: n.logger,
+		VerifyTransaction: n.transactions.Verify, InitTransactions: n.transactions.InitProducerID,
+		ProducerIDs: n.producerIDs, FetchMaxBytes: n.settings.broker().FetchMaxBytes, Logger: n.logger,
 		RackAware: n.settings.static.Broker.ReplicaSelectorClass == config.RackAwareReplicaSelector,
 	}
+	handlers.Txns = &txns.Handlers{Transactions: n.transactions, Image: n.replicas.Image, PartitionOfGroup: n.groups.PartitionOf}
 	handlers.Groups = &groups.Handlers{
-		Groups: n.groups, Image: n.replicas.Image,
-		CoordinatorTopics: map[int8]string{groups.GroupKey: kafka.ConsumerOffsetsTopic},
+		Groups: n.groups, Transactions: n.transactions, Image: n.replicas.Image,
+		CoordinatorTopics: map[int8]string{groups.GroupKey: kafka.ConsumerOffsetsTopic, groups.TransactionKey: kafka.TransactionStateTopic},
 		CreateInternalTopic: func(ctx context.Context, topic string) error {
 			return n.creator.Create(ctx, peer.Caller{}, topic)
 		},
@@ -174,7 +177,7 @@ func (n *Node) kindOf(l *listener) api.Listener {
 
 // applyBrokerSettings follows dynamic broker configurations.
 func (n *Node) applyBrokerSettings() {
-	n.producers.ExpirationMs.Store(n.settings.broker().ProducerIDExpiration.Milliseconds())
+	n.configureProducers()
 	n.replicas.SetFetchers(n.settings.broker().NumReplicaFetchers)
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -252,7 +252,7 @@ func (n *Node) advertised(l config.Listener) lifecycle.Listener {
 // has it.
 func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 	b := static.Broker
-	n.producers.ExpirationMs.Store(n.settings.broker().ProducerIDExpiration.Milliseconds())
+	n.configureProducers()
 	n.metrics.SetState(metrics.Recovery)
 	n.metrics.Attach(func(s *metrics.Sources) { s.Loading = &n.loading })
 	logs, err := storage.Open(ctx, storage.Options{
@@ -305,7 +305,7 @@ func (n *Node) assigned(tp kafka.TopicPartition) (topicID, dirID kafka.UUID) {
 	return kafka.UUID{}, kafka.UUID{}
 }
 
-// startGroups starts the group coordinator and lets it and the replicas catch up
+// startGroups starts the coordinators and lets them and the replicas catch up
 // with the metadata.
 func (n *Node) startGroups(_ context.Context, static *config.Static) error {
 	n.groups = group.NewService(group.Options{
@@ -314,6 +314,7 @@ func (n *Node) startGroups(_ context.Context, static *config.Static) error {
 	})
 	n.run("group coordinator", n.groups.Run)
 	n.metrics.Attach(func(s *metrics.Sources) { s.Groups = n.groups })
+	n.startTransactions(static.Broker)
 	n.follower.attach()
 	n.logs.ReportStrays()
 	return nil

@@ -48,7 +48,7 @@ var transactionKeys = []Key{
 	},
 	{
 		Name: "transaction.abort.timed.out.transaction.cleanup.interval.ms", Type: Int, Default: int32(10000), Valid: atLeast(1), Importance: Low,
-		Doc: "How often, in milliseconds, the coordinator looks for transactions that took too long, and aborts them.",
+		Doc: "Within how many milliseconds the leader of a partition ends a hanging transaction, which no coordinator knows of. All others are aborted at their timeout.",
 	},
 	{
 		Name: "transaction.remove.expired.transaction.cleanup.interval.ms", Type: Int, Default: int32(3600000), Valid: atLeast(1), Importance: Low,
@@ -71,21 +71,35 @@ var transactionKeys = []Key{
 // TransactionSettings are the values of these keys as Broker has them; each field is
 // named for its key. Times keep negative values as they are given.
 type TransactionSettings struct {
-	TransactionStateLogMinISR            int           // transaction.state.log.min.isr
-	TransactionStateLogReplicationFactor int16         // transaction.state.log.replication.factor
-	TransactionStateLogNumPartitions     int           // transaction.state.log.num.partitions
-	TransactionStateLogSegmentBytes      int           // transaction.state.log.segment.bytes
-	ProducerIDExpiration                 time.Duration // producer.id.expiration.ms
-	ProducerIDExpirationCheckInterval    time.Duration // producer.id.expiration.check.interval.ms
+	TransactionStateLogMinISR               int           // transaction.state.log.min.isr
+	TransactionStateLogReplicationFactor    int16         // transaction.state.log.replication.factor
+	TransactionStateLogNumPartitions        int           // transaction.state.log.num.partitions
+	TransactionStateLogSegmentBytes         int           // transaction.state.log.segment.bytes
+	ProducerIDExpiration                    time.Duration // producer.id.expiration.ms
+	ProducerIDExpirationCheckInterval       time.Duration // producer.id.expiration.check.interval.ms
+	TransactionPartitionVerificationEnable  bool          // transaction.partition.verification.enable
+	TransactionalIDExpiration               time.Duration // transactional.id.expiration.ms
+	TransactionMaxTimeout                   time.Duration // transaction.max.timeout.ms
+	TransactionAbortTimedOutCleanupInterval time.Duration // transaction.abort.timed.out.transaction.cleanup.interval.ms
+	TransactionRemoveExpiredCleanupInterval time.Duration // transaction.remove.expired.transaction.cleanup.interval.ms
+	AddPartitionsToTxnRetryBackoff          time.Duration // add.partitions.to.txn.retry.backoff.ms
+	AddPartitionsToTxnRetryBackoffMax       time.Duration // add.partitions.to.txn.retry.backoff.max.ms
 }
 
 func transactionSettings(v values) TransactionSettings {
 	return TransactionSettings{
-		TransactionStateLogMinISR:            v.int("transaction.state.log.min.isr"),
-		TransactionStateLogReplicationFactor: v.int16("transaction.state.log.replication.factor"),
-		TransactionStateLogNumPartitions:     v.int("transaction.state.log.num.partitions"),
-		TransactionStateLogSegmentBytes:      v.int("transaction.state.log.segment.bytes"),
-		ProducerIDExpiration:                 v.duration("producer.id.expiration.ms", time.Millisecond),
-		ProducerIDExpirationCheckInterval:    v.duration("producer.id.expiration.check.interval.ms", time.Millisecond),
+		TransactionStateLogMinISR:               v.int("transaction.state.log.min.isr"),
+		TransactionStateLogReplicationFactor:    v.int16("transaction.state.log.replication.factor"),
+		TransactionStateLogNumPartitions:        v.int("transaction.state.log.num.partitions"),
+		TransactionStateLogSegmentBytes:         v.int("transaction.state.log.segment.bytes"),
+		ProducerIDExpiration:                    v.duration("producer.id.expiration.ms", time.Millisecond),
+		ProducerIDExpirationCheckInterval:       v.duration("producer.id.expiration.check.interval.ms", time.Millisecond),
+		TransactionPartitionVerificationEnable:  v.bool("transaction.partition.verification.enable"),
+		TransactionalIDExpiration:               v.duration("transactional.id.expiration.ms", time.Millisecond),
+		TransactionMaxTimeout:                   v.duration("transaction.max.timeout.ms", time.Millisecond),
+		TransactionAbortTimedOutCleanupInterval: v.duration("transaction.abort.timed.out.transaction.cleanup.interval.ms", time.Millisecond),
+		TransactionRemoveExpiredCleanupInterval: v.duration("transaction.remove.expired.transaction.cleanup.interval.ms", time.Millisecond),
+		AddPartitionsToTxnRetryBackoff:          v.duration("add.partitions.to.txn.retry.backoff.ms", time.Millisecond),
+		AddPartitionsToTxnRetryBackoffMax:       v.duration("add.partitions.to.txn.retry.backoff.max.ms", time.Millisecond),
 	}
 }

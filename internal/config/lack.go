@@ -72,12 +72,8 @@ var lacks = []lack{
 		broker: []string{"client.quota.callback.class"},
 	},
 	{
-		why: "there are no transactions yet",
-		broker: []string{
-			"transactional.id.expiration.ms", "transaction.max.timeout.ms", "transaction.abort.timed.out.transaction.cleanup.interval.ms",
-			"transaction.remove.expired.transaction.cleanup.interval.ms", "transaction.two.phase.commit.enable", "transaction.partition.verification.enable",
-			"transaction.state.log.load.buffer.size", "add.partitions.to.txn.*",
-		},
+		why:    "two-phase commit (KIP-939) is not offered, as in Apache Kafka 4.4",
+		broker: []string{"transaction.two.phase.commit.enable"},
 	},
 	{
 		why: "there are only classic groups yet",
@@ -113,7 +109,7 @@ var lacks = []lack{
 			"num.io.threads", "num.network.threads", "background.threads", "queued.max.requests", "fetch.purgatory.purge.interval.requests",
 			"producer.purgatory.purge.interval.requests", "delete.records.purgatory.purge.interval.requests", "group.coordinator.background.threads",
 			"offsets.load.buffer.size", "log.initial.task.delay.ms", "controller.performance.*", "server.max.startup.time.ms",
-			"internal.metadata.*", "unstable.*",
+			"transaction.state.log.load.buffer.size", "internal.metadata.*", "unstable.*",
 		},
 	},
 }

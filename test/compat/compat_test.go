@@ -98,9 +98,10 @@ func TestAnswersAreApacheKafkas(t *testing.T) {
 		})
 	}
 	t.Run("Left", func(t *testing.T) { results = append(results, compareLeft(t, kafka, moldau)) })
+	t.Run("Transactions", func(t *testing.T) { results = append(results, compareTransactions(t, install)...) })
 	t.Run("Files", func(t *testing.T) { results = append(results, compareFiles(t, install)...) })
 	t.Run("AlterReplicaLogDirs", func(t *testing.T) { results = append(results, compareMoves(t, install)) })
-	if len(results) < len(all)+2+len(fileScenarios()) {
+	if len(results) < len(all)+2+len(fileScenarios())+len(transactionScenarios()) {
 		return // Only some were asked for.
 	}
 	for i := range deviations {

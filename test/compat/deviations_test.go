@@ -116,6 +116,18 @@ var deviations = []deviation{
 		reason: "some logs hold other records, from scenarios in which the brokers differ on purpose",
 	},
 	{
+		scenario: "Transactions: torn.*", step: "late-commit", field: "value", kafka: "first debit", moldau: "first",
+		reason: "on Kafka a late EndTxn commits half of the next transaction, which its client aborts (KAFKA-17754); Moldau keeps it whole",
+	},
+	{
+		scenario: "Transactions: torn.*", step: "late-write", field: "value", kafka: "aborted committed", moldau: "committed",
+		reason: "on Kafka a late write of an aborted transaction is committed with the next; Moldau refuses it",
+	},
+	{
+		scenario: "Transactions: torn.*", step: "late-offset", field: "value", kafka: "1", moldau: "2",
+		reason: "on Kafka a late TxnOffsetCommit takes back the offset of the next transaction; Moldau refuses it",
+	},
+	{
 		scenario: "DeleteRecords", step: "a partition twice.*", field: ".*", kafka: ".*", moldau: ".*",
 		reason: "each entry of the request has an answer, also where a partition is named twice",
 	},

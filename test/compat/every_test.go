@@ -39,10 +39,10 @@ func everyByte(c *client) {
 			for at := begin; at < len(whole); at++ {
 				for _, b := range []byte{0, 1, 0x7f, 0xff} {
 					if whole[at] == b || key == int16(kmsg.FindCoordinator) && (b == 1 || b == 2) {
-						continue // There are no coordinators of transactions, 1, and of share groups, 2, yet.
+						continue // 1 would create __transaction_state, and there are no coordinators of share groups, 2, yet.
 					}
 					changed := c.frame(req)
-					if changed[at] = b; racesTheClock(changed) {
+					if changed[at] = b; racesTheClock(changed) || asksNoTransaction(changed) {
 						continue
 					}
 					c.askFrame(fmt.Sprintf("%s v%d, byte %d is %#x", kmsg.NameForKey(key), v, at-begin, b), changed, req)
@@ -55,13 +55,27 @@ func everyByte(c *client) {
 // racesTheClock tells whether a frame has a timeout that a busy machine may miss: after a changed
 // count, another field is taken for it.
 func racesTheClock(frame []byte) bool {
+	timed, ok := requestOf(frame).(kmsg.TimeoutRequest)
+	return ok && timed.Timeout() > 0 && timed.Timeout() < 10_000
+}
+
+// asksNoTransaction tells whether a frame is a broker's AddPartitionsToTxn without any: Apache Kafka never answers it.
+func asksNoTransaction(frame []byte) bool {
+	add, ok := requestOf(frame).(*kmsg.AddPartitionsToTxnRequest)
+	return ok && add.Version >= 4 && len(add.Transactions) == 0
+}
+
+// requestOf gives nil for a frame that is none.
+func requestOf(frame []byte) kmsg.Request {
 	header, body, err := protocol.ParseHeader(frame[4:])
 	if err != nil {
-		return false
+		return nil
 	}
 	req, err := protocol.Decode(header, body)
-	timed, ok := req.(kmsg.TimeoutRequest)
-	return err == nil && ok && timed.Timeout() > 0 && timed.Timeout() < 10_000
+	if err != nil {
+		return nil
+	}
+	return req
 }
 
 // everyAPI asks for every version of every API that Moldau advertises, in ways
@@ -85,7 +99,9 @@ func everyAPI(c *client) {
 				return req
 			}
 			step := func(name string) string { return fmt.Sprintf("%s v%d: %s", kmsg.NameForKey(key), v, name) }
-			c.ask(step("nothing"), empty())
+			if !asksNoTransaction(c.frame(empty())) {
+				c.ask(step("nothing"), empty())
+			}
 			full := empty()
 			populate(reflect.ValueOf(full).Elem())
 			full.SetVersion(v)
@@ -161,7 +177,7 @@ func populate(v reflect.Value) {
 
 var notPopulated = []string{
 	"Version", "UnknownTags",
-	"TransactionID", "TransactionalID", // There are no transactions yet.
+	"TransactionID", "TransactionalID", // Transactions have brokers of their own.
 	"IsolationLevel",                                      // Scenarios of their own.
 	"ReplicaState", "ReplicaDirectoryID", "HighWatermark", // Tagged fields of Fetch, which the encoder writes in every version,
 	"OfflineLogDirs", "CordonedLogDirs", // and of BrokerHeartbeat.

@@ -106,6 +106,7 @@ func (s *script) record(name string, from *node, resp kmsg.Response, err error) 
 // normalize undoes what is not compared: the order of topics and partitions where
 // a client goes by their names, and the APIs that Moldau has not.
 func (s *script) normalize(from *node, resp kmsg.Response) {
+	normalizeTransactions(resp)
 	switch r := resp.(type) {
 	case *kmsg.ApiVersionsResponse:
 		r.ApiKeys = slices.DeleteFunc(r.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {

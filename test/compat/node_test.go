@@ -26,7 +26,8 @@ const (
 // settings are those of both brokers.
 var settings = map[string]string{
 	"log.retention.check.interval.ms": "3600000", "log.segment.delete.delay.ms": "0",
-	"group.min.session.timeout.ms": "100", "alter.log.dirs.replication.quota.window.size.seconds": "600", "num.replica.alter.log.dirs.threads": "1",
+	"transaction.abort.timed.out.transaction.cleanup.interval.ms": "200",
+	"group.min.session.timeout.ms":                                "100", "alter.log.dirs.replication.quota.window.size.seconds": "600", "num.replica.alter.log.dirs.threads": "1",
 }
 
 // startBoth starts the two brokers with the same settings. They stop with the

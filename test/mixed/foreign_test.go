@@ -26,7 +26,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	useWhatMoldauLacks(c)
 	c.eventually(func() error {
 		out, err := c.command(theirs, "cluster", "check-migration")
-		for _, want := range []string{"payer", "modern", "alice", "table"} {
+		for _, want := range []string{"modern", "alice", "table"} {
 			if err == nil || !strings.Contains(out, want) {
 				return fmt.Errorf("%s is not told of:\n%s", want, out)
 			}
@@ -47,7 +47,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	}
 	p, err := join("-o", "authorizer.class.name=")
 	check(t, err, "join")
-	for _, want := range []string{"SCRAM", "transactions can", "cleanup.policy=compact"} {
+	for _, want := range []string{"SCRAM", "cleanup.policy=compact"} {
 		if !strings.Contains(p.Output(), want) {
 			t.Errorf("the log does not say %q:\n%s", want, p.Output())
 		}
@@ -69,7 +69,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 }
 
 func useWhatMoldauLacks(c *cluster) {
-	cl := c.client(kgo.TransactionalID("payer"))
+	cl := c.client()
 	admin := kadm.NewClient(cl)
 	_, err := admin.CreateTopic(c.ctx, 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "table")
 	check(c.t, err, "create a compacted topic")
@@ -78,10 +78,6 @@ func useWhatMoldauLacks(c *cluster) {
 	check(c.t, err, "create ACLs")
 	_, err = admin.AlterUserSCRAMs(c.ctx, nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "none"}})
 	check(c.t, err, "create a user")
-	c.eventually(func() error {
-		_, _, err := cl.ProducerID(c.ctx)
-		return err
-	})
 	c.eventually(func() error {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Group, req.MemberID, req.RebalanceTimeoutMillis = "modern", "member", 60_000

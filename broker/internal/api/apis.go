@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/groups"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/topics"
+	"moldau.dev/moldau/broker/internal/api/txns"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
@@ -21,6 +22,7 @@ import (
 type Handlers struct {
 	Data    *data.Handlers
 	Groups  *groups.Handlers
+	Txns    *txns.Handlers
 	Topics  *topics.Handlers
 	Configs *configs.Handlers
 	Cluster *cluster.Handlers
@@ -87,6 +89,13 @@ func Table(h Handlers) []API {
 		row(kmsg.SASLAuthenticate, 0, 2, Broker|Controller, Anybody, RequestTime, refuseLogin),
 		remote(kmsg.DeleteRecords, 0, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Data.DeleteRecords)),
 		remote(kmsg.InitProducerID, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Data.InitProducerID)),
+		remote(kmsg.AddPartitionsToTxn, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.AddPartitionsToTxn)),
+		remote(kmsg.AddOffsetsToTxn, 0, 4, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.AddOffsetsToTxn)),
+		remote(kmsg.EndTxn, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.EndTxn)),
+		remote(kmsg.WriteTxnMarkers, 1, 2, Broker, ByHandler, NoQuota, request.Adapt(h.Txns.WriteTxnMarkers)),
+		remote(kmsg.TxnOffsetCommit, 0, 6, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.TxnOffsetCommit)),
+		remote(kmsg.DescribeTransactions, 0, 0, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.DescribeTransactions)),
+		remote(kmsg.ListTransactions, 0, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.ListTransactions)),
 		row(kmsg.OffsetForLeaderEpoch, 2, 4, Broker, ByHandler, RequestTime, request.Adapt(h.Data.OffsetForLeaderEpoch)),
 		row(kmsg.DescribeProducers, 0, 0, Broker, ByHandler, RequestTime, request.Adapt(h.Data.DescribeProducers)),
 		{Key: kmsg.Fetch, Min: 4, AdvertisedMin: 4, Max: 18, Listeners: Controller, Access: ByHandler, Quota: FetchBytes, Remote: true, Handle: request.Adapt(h.Controllers.Fetch)},

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 )
@@ -18,6 +19,8 @@ type batch[R any] struct {
 	// begun is when the first record was added, position the journal's before it.
 	begun    time.Time
 	position int
+	// proof goes with the batch of a transaction.
+	proof producerstate.Proof
 }
 
 // write puts the records of a decision into the batch and its waiter behind it.
@@ -95,6 +98,7 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 		}
 		if p.batch.builder.Count() == 0 {
 			p.begin(now, producer)
+			p.batch.proof = r.Proof
 		}
 		if err := p.contain(func() { p.shard.Replay(p.batch.builder.NextOffset(), producer, r.Records[i]) }); err != nil {
 			p.batch.waiters = append(p.batch.waiters, w)
@@ -186,12 +190,12 @@ func (p *partition[S, R]) flush(now time.Time) error {
 		return nil
 	}
 	want := p.batch.builder.NextOffset()
-	end, err := p.rt.opts.Log.Append(p.tp, p.epoch, p.batch.builder.Build())
+	end, err := p.appendBatch(p.batch.builder.Build())
 	switch {
 	case err == nil && end != want:
 		err = p.diverged(now, end, want)
 	case err != nil:
-		if !notLeader(err) {
+		if !notLeader(err) && !producersFault(err) {
 			p.log.Error("Could not write", "error", err)
 		}
 		p.abort(now, err)
@@ -199,6 +203,13 @@ func (p *partition[S, R]) flush(now time.Time) error {
 		p.appended(now, end)
 	}
 	return err
+}
+
+func (p *partition[S, R]) appendBatch(b record.Batch) (kafka.Offset, error) {
+	if b.IsTransactional() {
+		return p.rt.opts.Log.AppendAs(p.tp, p.epoch, b, p.batch.proof.Append(record.Coordinator))
+	}
+	return p.rt.opts.Log.Append(p.tp, p.epoch, b)
 }
 
 // appended parks the batch's waiters until the high watermark reaches end.
@@ -252,6 +263,16 @@ type Marker struct {
 	Committed bool
 	// CoordinatorEpoch is the transaction coordinator's.
 	CoordinatorEpoch int32
+	// TransactionVersion and IfUnchanged are those of producerstate.Append.
+	TransactionVersion int16
+	IfUnchanged        *producerstate.Entry
+}
+
+// Batch gives what is appended for the marker, and how.
+func (m Marker) Batch(now time.Time) (record.Batch, producerstate.Append) {
+	end := record.EndTxnMarker{Commit: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch}
+	return record.NewEndTxnBatch(end, now.UnixMilli(), m.ID, m.Epoch),
+		producerstate.Append{Origin: record.Coordinator, TransactionVersion: m.TransactionVersion, IfUnchanged: m.IfUnchanged}
 }
 
 // endTransaction appends and replays a marker.
@@ -267,8 +288,8 @@ func (p *partition[S, R]) endTransaction(now time.Time, m Marker, done func(erro
 		done(err)
 		return
 	}
-	marker := record.EndTxnMarker{Commit: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch}
-	end, err := p.rt.opts.Log.Append(p.tp, p.epoch, record.NewEndTxnBatch(marker, now.UnixMilli(), m.ID, m.Epoch))
+	marker, as := m.Batch(now)
+	end, err := p.rt.opts.Log.AppendAs(p.tp, p.epoch, marker, as)
 	if err == nil && end != p.lastWritten+1 {
 		err = p.diverged(now, end, p.lastWritten+1)
 	}

@@ -4,11 +4,16 @@ import (
 	"errors"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/producerstate"
 )
 
 // ResponseError translates an error of an operation into the one a client of a
 // coordinator understands: those of the log underneath mean nothing to it.
 func ResponseError(err error) error {
+	if errors.Is(err, producerstate.ErrMayBeLate) {
+		return kerr.CoordinatorLoadInProgress // It is to be sent again, to this coordinator.
+	}
 	var code *kerr.Error
 	if !errors.As(err, &code) {
 		return err
@@ -26,4 +31,9 @@ func ResponseError(err error) error {
 	default:
 		return err
 	}
+}
+
+// producersFault tells whether the log has refused a transaction's batch for the state of its producer.
+func producersFault(err error) bool {
+	return errors.Is(err, producerstate.ErrMayBeLate) || errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.InvalidTxnState)
 }

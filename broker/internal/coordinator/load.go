@@ -46,7 +46,7 @@ func (p *partition[S, R]) startLoad() {
 	go func() {
 		defer rt.mu.loaders.Done()
 		defer cancel()
-		l := loader[S, R]{p: p, env: Env{Journal: &Journal{silent: true}, Timers: &Timers{}}}
+		l := loader[S, R]{p: p, env: Env{Journal: &Journal{silent: true}, Timers: &Timers{}, LeaderEpoch: func() kafka.LeaderEpoch { return p.epoch }}}
 		var err error
 		if broken := p.contain(func() { err = l.run(ctx) }); broken != nil {
 			err = broken

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 
+	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 )
@@ -22,6 +23,10 @@ type Log interface {
 	// for replication. It assigns the offsets and stamps the epoch, in place; the
 	// memory stays the caller's. It returns the offset after the batch.
 	Append(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch) (end kafka.Offset, err error)
+
+	// AppendAs is Append for the batches and markers of transactions, which the state of their
+	// producer in the partition may refuse.
+	AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch, as producerstate.Append) (end kafka.Offset, err error)
 
 	// Read calls fn with every batch from the log start to the log end, committed
 	// or not, and returns the log end. The memory is fn's until it returns. It

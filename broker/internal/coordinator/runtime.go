@@ -232,7 +232,7 @@ func (rt *Runtime[S, R]) Submit(tp kafka.TopicPartition, op func(s S, now time.T
 // Write is Submit for a caller that waits. If ctx ends first its error is
 // returned, op may still run, and whatever op set must not be looked at.
 func (rt *Runtime[S, R]) Write(ctx context.Context, tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error)) error {
-	return wait(ctx, func(done func(error)) { rt.Submit(tp, op, done) })
+	return Wait(ctx, func(done func(error)) { rt.Submit(tp, op, done) })
 }
 
 // Read runs op on the partition's shard as far as it is committed, and calls
@@ -243,11 +243,9 @@ func (rt *Runtime[S, R]) Read(tp kafka.TopicPartition, op func(s S), done func(e
 }
 
 // EndTransaction appends a transaction marker to the partition, after all that
-// was written before, and replays it.
-func (rt *Runtime[S, R]) EndTransaction(ctx context.Context, tp kafka.TopicPartition, m Marker) error {
-	return wait(ctx, func(done func(error)) {
-		rt.post(tp, func(p *partition[S, R], now time.Time) { p.endTransaction(now, m, done) }, done)
-	})
+// was written before, and replays it. done is called as by Submit.
+func (rt *Runtime[S, R]) EndTransaction(tp kafka.TopicPartition, m Marker, done func(error)) {
+	rt.post(tp, func(p *partition[S, R], now time.Time) { p.endTransaction(now, m, done) }, done)
 }
 
 func (rt *Runtime[S, R]) post(tp kafka.TopicPartition, event func(*partition[S, R], time.Time), done func(error)) {
@@ -261,7 +259,32 @@ func (rt *Runtime[S, R]) post(tp kafka.TopicPartition, event func(*partition[S, 
 	}
 }
 
-func wait(ctx context.Context, submit func(done func(error))) error {
+// Each begins n operations at once and waits for all, or until ctx ends: those that are not
+// done by then have context.Canceled.
+func Each(ctx context.Context, n int, begin func(i int, done func(error))) (errs []error) {
+	type outcome struct {
+		i   int
+		err error
+	}
+	outcomes := make(chan outcome, n)
+	errs = make([]error, n)
+	for i := range errs {
+		errs[i] = context.Canceled
+		begin(i, func(err error) { outcomes <- outcome{i, err} })
+	}
+	for range n {
+		select {
+		case o := <-outcomes:
+			errs[o.i] = o.err
+		case <-ctx.Done():
+			return errs
+		}
+	}
+	return errs
+}
+
+// Wait begins an operation and waits for it, or gives the error of ctx.
+func Wait(ctx context.Context, submit func(done func(error))) error {
 	outcome := make(chan error, 1)
 	submit(func(err error) { outcome <- err })
 	select {

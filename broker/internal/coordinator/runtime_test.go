@@ -594,7 +594,9 @@ func TestTransactionsAreSeenWithTheirMarker(t *testing.T) {
 			producer := coordinator.Producer{ID: kafka.ProducerID(i), Epoch: 1}
 			word := fmt.Sprint("txn", i)
 			wantErr(t, <-w.submitResult(coordinator.Result[string]{Records: []string{word}, Producer: &producer}), nil)
-			wantErr(t, w.rt.EndTransaction(w.t.Context(), tp, coordinator.Marker{Producer: producer, Committed: committed}), nil)
+			wantErr(t, coordinator.Wait(w.t.Context(), func(done func(error)) {
+				w.rt.EndTransaction(tp, coordinator.Marker{Producer: producer, Committed: committed}, done)
+			}), nil)
 		}
 		w.wantWords("txn0")
 		batches := w.log.Batches(tp)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -37,6 +38,8 @@ type Env struct {
 	// Journal goes with every change that Replay makes: see Set and Delete.
 	Journal *Journal
 	Timers  *Timers
+	// LeaderEpoch gives that of the partition, from Loaded on: the coordinator epoch.
+	LeaderEpoch func() kafka.LeaderEpoch
 }
 
 // Shard is the state machine of one partition. The runtime calls it from one
@@ -76,6 +79,8 @@ type Result[R any] struct {
 	// Producer makes the batch part of that transaction if it is set and not
 	// NoProducer; such a batch is atomic and appended at once.
 	Producer *Producer
+	// Proof is what the verification of that transaction has given.
+	Proof producerstate.Proof
 	// Done, if not nil, runs on the shard's loop before the caller is released:
 	// when the records are committed, or with the reason why they are not (a
 	// timeout included, after which they may still become so). It is for soft state.

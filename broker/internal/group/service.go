@@ -72,10 +72,13 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 
 // EndTransaction applies a transaction marker to the offsets committed in the
 // transaction (WriteTxnMarkers on a partition of __consumer_offsets). The errors
-// are those of coordinator.Runtime and of the log.
-func (s *Service) EndTransaction(ctx context.Context, partition int32, m coordinator.Marker) error {
-	return s.runtime.EndTransaction(ctx, kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: partition}, m)
+// are those of coordinator.Runtime and of the log. It does not block, and done must not.
+func (s *Service) EndTransaction(partition int32, m coordinator.Marker, done func(error)) {
+	s.runtime.EndTransaction(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: partition}, m, done)
 }
+
+// PartitionOf gives the partition of __consumer_offsets that a group lives in.
+func (s *Service) PartitionOf(id string) kafka.TopicPartition { return s.runtime.PartitionOf(id) }
 
 // maxProtocols bounds the protocols of a member; clients have one for each of their
 // assignors. A group compares them with those of all others.

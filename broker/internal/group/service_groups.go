@@ -10,7 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/offset"
+	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -21,32 +23,9 @@ func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecon
 // read runs op on what is committed of several partitions, and waits for all. What
 // op sets for i must only be looked at if errs[i] is nil.
 func (s *Service) read(ctx context.Context, tps []kafka.TopicPartition, op func(i int, shard *Shard)) (errs []error) {
-	return each(ctx, len(tps), func(i int, done func(error)) {
+	return coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
 		s.runtime.Read(tps[i], func(shard *Shard) { op(i, shard) }, done)
 	})
-}
-
-// each begins n operations at once and waits for all, or until ctx ends.
-func each(ctx context.Context, n int, begin func(i int, done func(error))) (errs []error) {
-	type outcome struct {
-		i   int
-		err error
-	}
-	outcomes := make(chan outcome, n)
-	errs = make([]error, n)
-	for i := range errs {
-		errs[i] = context.Canceled
-		begin(i, func(err error) { outcomes <- outcome{i, err} })
-	}
-	for range n {
-		select {
-		case o := <-outcomes:
-			errs[o.i] = o.err
-		case <-ctx.Done():
-			return errs
-		}
-	}
-	return errs
 }
 
 // byPartition sorts group ids by the partition they live in.
@@ -130,7 +109,7 @@ func (s *Service) DeleteGroups(ctx context.Context, ids []string) []kmsg.DeleteG
 func (s *Service) deleteGroups(ctx context.Context, ids []string) []kmsg.DeleteGroupsResponseGroup {
 	tps, idsOf := s.byPartition(ids)
 	found := make([][]kmsg.DeleteGroupsResponseGroup, len(tps))
-	errs := each(ctx, len(tps), func(i int, done func(error)) {
+	errs := coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
 		s.runtime.Submit(tps[i], func(shard *Shard, _ now) (r result, err error) {
 			found[i], r = shard.deleteGroups(idsOf[i])
 			return r, nil
@@ -198,7 +177,7 @@ func (s *Service) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 }
 
 // TxnOffsetCommit serves the API; the transaction has been verified.
-func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
+func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommitRequest, proof producerstate.Proof) *kmsg.TxnOffsetCommitResponse {
 	c := s.newCommit(req.Group)
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	for _, t := range req.Topics {
@@ -211,7 +190,7 @@ func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommit
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	err := s.store(ctx, c, func(shard *Shard, _ now) (result, error) { return shard.commitTxnOffsets(req, c.records) })
+	err := s.store(ctx, c, func(shard *Shard, _ now) (result, error) { return shard.commitTxnOffsets(req, proof, c.records) })
 	if err != nil {
 		return refuse[*kmsg.TxnOffsetCommitResponse](s, req, err)
 	}
@@ -237,7 +216,7 @@ func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchReq
 		tps[i] = s.runtime.PartitionOf(groups[i].Group)
 	}
 	found := make([][]topicOffsets, len(groups))
-	errs := each(ctx, len(tps), func(i int, done func(error)) {
+	errs := coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
 		fetch := func(shard *Shard) { found[i] = shard.lookUp(groups[i].Group, groups[i].Topics, requireStable) }
 		if !requireStable {
 			s.runtime.Read(tps[i], fetch, done)

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -437,14 +438,14 @@ func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
 		p.Offset = 2
 		topic.Partitions = append(topic.Partitions, p)
 		req.Topics = append(req.Topics, topic)
-		wantCode(t, "commit in a transaction", w.TxnOffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode, nil)
+		wantCode(t, "commit in a transaction", w.TxnOffsetCommit(w.ctx, req, producerstate.Proof{}).Topics[0].Partitions[0].ErrorCode, nil)
 		_, code := w.fetch("g")
 		wantCode(t, "fetch", code, kerr.UnstableOffsetCommit)
 		w.failover(2)
 		_, code = w.fetch("g")
 		wantCode(t, "fetch after failover", code, kerr.UnstableOffsetCommit)
 		marker := coordinator.Marker{Producer: coordinator.Producer{ID: 77}, Committed: true}
-		if err := w.EndTransaction(w.ctx, kafka.CoordinatorPartition("g", partitions), marker); err != nil {
+		if err := coordinator.Wait(w.ctx, func(done func(error)) { w.EndTransaction(kafka.CoordinatorPartition("g", partitions), marker, done) }); err != nil {
 			t.Error(err)
 		}
 		w.wantFetch("g", 2)

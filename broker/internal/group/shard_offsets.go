@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/offset"
+	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -44,11 +45,11 @@ func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, reco
 }
 
 // commitTxnOffsets handles TxnOffsetCommit: the offsets wait for the marker.
-func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, records []Record) (result, error) {
+func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof producerstate.Proof, records []Record) (result, error) {
 	if err := s.validateCommit(req.Group, req.MemberID, req.InstanceID, req.Generation, true, req.Version >= 6); err != nil {
 		return result{}, err
 	}
-	return result{Records: records, Producer: &coordinator.Producer{
+	return result{Records: records, Proof: proof, Producer: &coordinator.Producer{
 		ID: kafka.ProducerID(req.ProducerID), Epoch: kafka.ProducerEpoch(req.ProducerEpoch),
 	}}, nil
 }

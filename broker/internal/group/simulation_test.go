@@ -77,7 +77,7 @@ func simulate(t *rapid.T) {
 			m := coordinator.Marker{Producer: coordinator.Producer{ID: kafka.ProducerID(rapid.IntRange(1, 2).Draw(t, "producer"))}}
 			m.Committed = rapid.Bool().Draw(t, "commit")
 			done := s.begin("a marker")
-			go func() { done(s.service.EndTransaction(context.Background(), simulated.Partition, m)) }()
+			s.service.EndTransaction(simulated.Partition, m, done)
 		},
 		"delete group": func(t *rapid.T) {
 			id := groups.Draw(t, "group")

@@ -21,6 +21,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/throttle"
+	"moldau.dev/moldau/broker/internal/transactions"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -64,6 +65,8 @@ type Sources struct {
 	Keyring   *keyring.Keyring
 	Quotas    *throttle.Manager
 	Servers   []*network.Server
+
+	Transactions *transactions.Stats
 }
 
 // Exporter writes the metrics of a node. It is safe for concurrent use.
@@ -162,6 +165,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	if s.Replicas != nil {
 		omitted["topics"] = writeTopics(e, s.Replicas, x.options.Limits.Topics)
 		omitted["partitions"] = x.writeReplicas(e, s.Replicas, s.Logs)
+	}
+	if s.Transactions != nil {
+		writeTransactions(e, s.Transactions)
 	}
 	if s.Groups != nil && s.Replicas != nil {
 		omitted["groups"], omitted["group partitions"] = x.writeGroups(ctx, e, &s)

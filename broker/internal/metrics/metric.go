@@ -55,7 +55,9 @@ func (m *metric) Name() string {
 
 func (m *metric) isMeter() bool {
 	_, keys, _ := m.parts()
-	return slices.ContainsFunc(keys, func(kv [2]string) bool { return kv[0] == "name" && strings.HasSuffix(kv[1], "PerSec") })
+	return slices.ContainsFunc(keys, func(kv [2]string) bool {
+		return kv[0] == "name" && (strings.HasSuffix(kv[1], "PerSec") || m.kind == counter && strings.HasSuffix(kv[1], "Rate"))
+	})
 }
 
 // Labels gives the names of the labels: the MBean's other keys, in lower case.

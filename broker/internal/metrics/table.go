@@ -109,6 +109,14 @@ const (
 	logDirUnclean
 	openFiles
 
+	transactionsCompleted
+	transactionsEnding
+	unknownDestinationQueueSize
+	verificationFailures
+	verificationTime
+	partitionsWithLateTransactions
+	hangingTransactionsEnded
+
 	numGroups
 	numGroupsPreparingRebalance
 	numGroupsCompletingRebalance
@@ -349,6 +357,35 @@ var metrics = [numMetrics]metric{
 	logDirShort:              logDirectory("refuses_writes", "Whether the log directory takes no writes, since its disk is full or too many files are open. Reads go on, and writes again by themselves."),
 	logDirUnclean:            logDirectory("unclean_start", "Whether the logs of the directory were recovered at this start, since it had not been shut down cleanly."),
 	openFiles:                {"moldau_log_open_files", nil, gauge, "Files of logs that are open."},
+
+	transactionsCompleted: {
+		mbean: "moldau_transactions_completed_total", kind: counter, own: []string{"result"},
+		help: "Transactions whose markers this coordinator has delivered, by commit and abort.",
+	},
+	transactionsEnding: {
+		mbean: "moldau_transactions_ending", kind: gauge,
+		help: "Transactions that are decided, and whose markers are on their way.",
+	},
+	unknownDestinationQueueSize: {
+		mbean: "kafka.coordinator.transaction:type=TransactionMarkerChannelManager,name=UnknownDestinationQueueSize", kind: gauge,
+		help: "Transaction markers that wait for their partition to get a leader.",
+	},
+	verificationFailures: {
+		mbean: "kafka.server:type=AddPartitionsToTxnManager,name=VerificationFailureRate", kind: counter,
+		help: "Partitions that a coordinator did not add to a transaction, or did not find in it.",
+	},
+	verificationTime: {
+		mbean: "kafka.server:type=AddPartitionsToTxnManager,name=VerificationTimeMs", kind: histogram,
+		help: "Milliseconds that the first batch of a transaction for a partition waits for the coordinator.",
+	},
+	partitionsWithLateTransactions: {
+		mbean: "kafka.server:type=ReplicaManager,name=PartitionsWithLateTransactionsCount", kind: gauge,
+		help: "Partitions led here in which a transaction has been open for five minutes longer than transaction.max.timeout.ms.",
+	},
+	hangingTransactionsEnded: {
+		mbean: "moldau_transactions_hanging_ended_total", kind: counter,
+		help: "Transactions that this leader has ended in a partition because no coordinator knew of them.",
+	},
 
 	numGroups:                    groupMetadata("NumGroups", "Groups."),
 	numGroupsPreparingRebalance:  groupMetadata("NumGroupsPreparingRebalance", "Classic groups that wait for members to join."),

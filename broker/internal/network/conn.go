@@ -27,6 +27,9 @@ type Conn struct {
 	// ID names the connection in logs, as in Kafka: local address, remote
 	// address and a number that makes it unique.
 	ID string
+	// Number is that number, from 1 on, and OpenedAt when the connection was accepted.
+	Number   int64
+	OpenedAt time.Time
 	// Listener is the name of the listener it came in by.
 	Listener string
 	// ClientHost is the client's address as Kafka prints it, "/127.0.0.1".
@@ -83,7 +86,8 @@ func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr) *Conn {
 		Listener: listener, server: s, ip: ip, local: conn.LocalAddr(), remote: conn.RemoteAddr(),
 		largest: initialTrust,
 	}
-	number := strconv.FormatInt(s.accepted.Add(1), 10)
+	c.Number, c.OpenedAt = s.accepted.Add(1), time.Now()
+	number := strconv.FormatInt(c.Number, 10)
 	c.ID = c.local.String() + "-" + c.remote.String() + "-" + number
 	if c.ClientHost = "/" + c.remote.String(); ip.IsValid() {
 		c.ClientHost = ClientHost(ip)

@@ -18,6 +18,21 @@ type Append struct {
 	// TransactionVersion is that of a transaction marker's request
 	// (transaction.version); 2 demands a newer epoch than the producer's last.
 	TransactionVersion int16
+	// Connection is that of a client of transaction version 1: see Sender.
+	Connection Connection
+	// IfUnchanged, if set, refuses a marker with INVALID_TXN_STATE unless this is still its producer's state.
+	IfUnchanged *Entry
+}
+
+// Proof is what the verification of a transactional batch gives to its append.
+type Proof struct {
+	Guard      Guard
+	Connection Connection
+}
+
+// Append describes the append of the batch.
+func (p Proof) Append(origin record.Origin) Append {
+	return Append{Origin: origin, Guard: p.Guard, Connection: p.Connection}
 }
 
 // Check decides whether the leader may append a batch, whose base offset is
@@ -60,6 +75,9 @@ func (m *Manager) CheckAppend(b record.Batch, a Append) (duplicate *BatchMeta, e
 		p = &unknownProducer
 	}
 	if b.IsControl() {
+		if a.IfUnchanged != nil && *a.IfUnchanged != p.entry(b.ProducerID()) {
+			return nil, kafka.Errorf(kerr.InvalidTxnState, "the transaction of producer %d in %v has gone on", b.ProducerID(), m.partition)
+		}
 		return nil, m.checkEndTxn(b, p, a.TransactionVersion)
 	}
 	return nil, m.checkData(b, p, a.Origin)

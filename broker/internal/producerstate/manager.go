@@ -42,6 +42,8 @@ type Manager struct {
 	producers     map[kafka.ProducerID]*producer
 	verifications map[kafka.ProducerID]*verification
 	lastGuard     Guard
+	// senders are not in snapshots: no connection outlives the process.
+	senders map[kafka.ProducerID]*epochSender
 	// ongoing are the open transactions, unreplicated the ended ones whose marker
 	// may not be below the high watermark yet.
 	ongoing, unreplicated txnList
@@ -154,6 +156,9 @@ func (m *Manager) endTxn(b record.Batch, mk marker) *CompletedTxn {
 	p.coordinatorEpoch = mk.CoordinatorEpoch
 	p.lastTimestamp = mk.timestamp
 	p.txnFirstOffset = kafka.UnknownOffset
+	if !mk.Commit {
+		m.distrust(b)
+	}
 	if firstOffset == kafka.UnknownOffset {
 		return nil
 	}
@@ -225,8 +230,9 @@ func (m *Manager) RemoveExpired(nowMs int64) {
 	maps.DeleteFunc(m.producers, func(_ kafka.ProducerID, p *producer) bool {
 		return p.expired(nowMs, expirationMs)
 	})
+	maps.DeleteFunc(m.senders, func(id kafka.ProducerID, _ *epochSender) bool { return m.producers[id] == nil })
 	if len(m.producers) == 0 {
-		m.producers = nil
+		m.producers, m.senders = nil, nil
 	}
 	maps.DeleteFunc(m.verifications, func(_ kafka.ProducerID, v *verification) bool {
 		return nowMs-v.startedMs >= expirationMs
@@ -244,16 +250,18 @@ func (p *producer) expired(nowMs, expirationMs int64) bool {
 func (m *Manager) Active() []Entry {
 	entries := make([]Entry, 0, len(m.producers))
 	for id, p := range m.producers {
-		entries = append(entries, Entry{
-			ProducerID:            id,
-			ProducerEpoch:         p.epoch,
-			LastSequence:          p.lastSequence(),
-			LastTimestamp:         p.lastTimestamp,
-			CoordinatorEpoch:      p.coordinatorEpoch,
-			CurrentTxnFirstOffset: p.txnFirstOffset,
-		})
+		entries = append(entries, p.entry(id))
 	}
 	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
+	return entries
+}
+
+// OpenTransactions lists the producers that have one, the oldest first.
+func (m *Manager) OpenTransactions() []Entry {
+	entries := make([]Entry, len(m.ongoing))
+	for i, t := range m.ongoing {
+		entries[i] = m.producers[t.producerID].entry(t.producerID)
+	}
 	return entries
 }
 
@@ -269,6 +277,7 @@ func (m *Manager) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.Produce
 func (m *Manager) CopyFrom(other *Manager) {
 	m.producers, m.verifications, m.lastGuard = cloneEach(other.producers), cloneEach(other.verifications), other.lastGuard
 	m.ongoing, m.unreplicated, m.unstable = slices.Clone(other.ongoing), slices.Clone(other.unreplicated), nil
+	m.senders = cloneEach(other.senders)
 	m.snapEnd = 0 // No snapshot has all of it.
 }
 

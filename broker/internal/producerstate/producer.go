@@ -124,3 +124,10 @@ type Entry struct {
 	// CurrentTxnFirstOffset is UnknownOffset if no transaction is open.
 	CurrentTxnFirstOffset kafka.Offset
 }
+
+func (p *producer) entry(id kafka.ProducerID) Entry {
+	return Entry{
+		ProducerID: id, ProducerEpoch: p.epoch, LastSequence: p.lastSequence(), LastTimestamp: p.lastTimestamp,
+		CoordinatorEpoch: p.coordinatorEpoch, CurrentTxnFirstOffset: p.txnFirstOffset,
+	}
+}

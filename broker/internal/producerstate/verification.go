@@ -61,6 +61,9 @@ func (m *Manager) StartVerification(v Verification) (Guard, error) {
 		}
 		m.verifications[v.ProducerID] = entry
 	}
+	if v.ProducerEpoch > entry.epoch {
+		entry.supportsEpochBump = v.SupportsEpochBump // It may be another client.
+	}
 	entry.note(v.ProducerEpoch, v.BaseSequence)
 	return entry.guard, nil
 }

@@ -28,11 +28,16 @@ func (c CoordinatorLog) CheckAppend(tp kafka.TopicPartition, epoch kafka.LeaderE
 
 // Append appends a coordinator's batch with acks=all, without waiting.
 func (c CoordinatorLog) Append(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch) (kafka.Offset, error) {
+	return c.AppendAs(tp, epoch, batch, producerstate.Append{Origin: record.Coordinator})
+}
+
+// AppendAs is Append for the batches and markers of transactions.
+func (c CoordinatorLog) AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch, as producerstate.Append) (kafka.Offset, error) {
 	r, err := c.Replica(tp)
 	if err != nil {
 		return kafka.UnknownOffset, err
 	}
-	a, err := r.append(batch, epoch, AcksAll, producerstate.Append{Origin: record.Coordinator}, nil)
+	a, err := r.append(batch, epoch, AcksAll, as, nil)
 	if err != nil {
 		return kafka.UnknownOffset, err
 	}

@@ -100,6 +100,9 @@ func (l *Log) appendValidLocked(b record.Batch, epoch kafka.LeaderEpoch, a produ
 	if duplicate != nil {
 		return l.duplicateLocked(duplicate, stamped), nil
 	}
+	if err := l.producers.Admit(b, a, nowMs); err != nil {
+		return info, err
+	}
 	if stamped { // Again: the batches that have overtaken this one may have later times.
 		nowMs = l.dir.env.nowMs()
 		b.SetMaxTimestamp(record.LogAppendTime, nowMs)

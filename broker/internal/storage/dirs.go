@@ -68,6 +68,13 @@ func (l *Log) ActiveProducers() []producerstate.Entry {
 	return l.producers.Active()
 }
 
+// OpenTransactions lists the producers that have one in this log.
+func (l *Log) OpenTransactions() []producerstate.Entry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.producers.OpenTransactions()
+}
+
 // AbortedTxn is an aborted transaction whose records readers of committed data
 // skip.
 type AbortedTxn = producerstate.AbortedTxn

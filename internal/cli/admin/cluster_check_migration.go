@@ -41,7 +41,6 @@ func checkMigration(ctx context.Context, s *session, _ []string) error {
 		what, effect string
 		users        func(context.Context) ([]string, error)
 	}{
-		{"transactions", "producers fail, and open transactions never end", s.listedBy(kmsg.NewPtrListTransactionsRequest())},
 		{"consumer (KIP-848), share or streams groups", "members fail; committed offsets stay", s.listedBy(kmsg.NewPtrListGroupsRequest())},
 		{"SCRAM", "nobody can log in", s.listedBy(kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())},
 		{"tiered storage", "what is only there cannot be read", s.topicsWith("remote.storage.enable", "true")},
@@ -68,7 +67,7 @@ func checkMigration(ctx context.Context, s *session, _ []string) error {
 	}), failed)
 }
 
-// listedBy asks every broker that knows the request: each has groups and transactions of its own.
+// listedBy asks every broker that knows the request: each has groups of its own.
 func (s *session) listedBy(req kmsg.Request) func(context.Context) ([]string, error) {
 	return func(ctx context.Context) (all []string, err error) {
 		brokers, err := s.admin.ApiVersions(ctx)
@@ -95,11 +94,6 @@ func (s *session) listedBy(req kmsg.Request) func(context.Context) ([]string, er
 // foreignUsers gives those of a listing whom Moldau would not serve as Apache Kafka does.
 func foreignUsers(resp kmsg.Response) (names []string, errorCode int16) {
 	switch resp := resp.(type) {
-	case *kmsg.ListTransactionsResponse:
-		for _, t := range resp.TransactionStates {
-			names = append(names, t.TransactionalID)
-		}
-		return names, resp.ErrorCode
 	case *kmsg.ListGroupsResponse:
 		for _, g := range resp.Groups {
 			if g.GroupType != "" && !strings.EqualFold(g.GroupType, "classic") {

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -11,6 +12,8 @@ import (
 	"moldau.dev/moldau/broker/internal/fetchsession"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/transactions"
+	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 )
@@ -28,11 +31,9 @@ type Handlers struct {
 	// CountError is told how often an error code stands in a response to Produce or
 	// Fetch, 0 included; it may be nil.
 	CountError func(key int16, fromFollower bool, code int16, n int)
-	// VerifyTransaction asks whether a producer's transaction is open, before anything of a
-	// request with transactional batches is appended (KIP-890). It calls done once, from any
-	// goroutine, with the error of these batches if they must not be appended. Nil stands for a
-	// node without transactions.
-	VerifyTransaction func(req *kmsg.ProduceRequest, done func(error))
+	// VerifyTransaction is transactions.Service.Verify, and InitTransactions its InitProducerID.
+	VerifyTransaction func(ctx context.Context, w *transactions.Write, done func())
+	InitTransactions  func(ctx context.Context, req txn.Request, timeoutMs int32) (txn.Producer, error)
 }
 
 func (h *Handlers) image() *metadata.Image { return h.Replicas.Image() }

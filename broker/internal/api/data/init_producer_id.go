@@ -2,13 +2,13 @@ package data
 
 import (
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -57,34 +57,28 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	return id, nil
 }
 
-// InitProducerID gives an idempotent producer its id.
+// InitProducerID gives an idempotent or transactional producer its id and epoch.
 func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
-	id, err := h.initProducerID(ctx, rc, req)
-	if errors.Is(err, kerr.CoordinatorLoadInProgress) {
-		h.Logger.Warn("A producer waits for its id", "error", err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
-	resp.ProducerID, resp.ProducerEpoch = int64(id), 0
-	return resp, nil
-}
-
-func (h *Handlers) initProducerID(ctx context.Context, rc *request.Context, req *kmsg.InitProducerIDRequest) (kafka.ProducerID, error) {
-	if err := authorizeProducer(rc, req); err != nil {
-		return kafka.NoProducerID, err
-	}
+	err := authorizeProducer(rc, req)
+	var p txn.Producer
 	hasID, hasEpoch := req.ProducerID != int64(kafka.NoProducerID), req.ProducerEpoch != int16(kafka.NoProducerEpoch)
 	switch {
+	case err != nil:
 	case req.Version >= 3 && hasID != hasEpoch:
-		return kafka.NoProducerID, kerr.InvalidRequest
+		err = kerr.InvalidRequest
 	case req.TransactionalID != nil:
-		// There is no transaction coordinator: FindCoordinator has refused
-		// already, so that only a client that did not ask gets here.
-		return kafka.NoProducerID, kerr.InvalidRequest
+		p, err = h.InitTransactions(ctx, rc.Transaction(*req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.TransactionTimeoutMillis)
+	default:
+		if p.ID, err = h.ProducerIDs.Next(ctx); err != nil {
+			h.Logger.Warn("A producer waits for its id", "error", err)
+		}
 	}
-	return h.ProducerIDs.Next(ctx)
+	if err != nil {
+		return nil, rc.TransactionError(err)
+	}
+	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
+	resp.ProducerID, resp.ProducerEpoch = int64(p.ID), int16(p.Epoch)
+	return resp, nil
 }
 
 // authorizeProducer refuses who may write nothing.

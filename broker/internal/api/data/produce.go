@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/transactions"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 	"moldau.dev/moldau/internal/record"
@@ -22,6 +23,7 @@ import (
 // Versions of Produce at which something changes.
 const (
 	produceLeaderHints       = 10 // KIP-951
+	produceAbortable         = 11 // KIP-890
 	produceTopicIDs          = 13 // KIP-516
 	adminClientID            = "__admin_client"
 	noOffset                 = int64(kafka.UnknownOffset)
@@ -36,8 +38,10 @@ type production struct {
 	request  *network.Request
 	req      kmsg.ProduceRequest
 	resp     kmsg.ProduceResponse
-	// unverified is why the request's transactional batches must not be appended.
-	unverified error
+	// topics is parallel to those of the request.
+	topics []producedTopic
+	// write has the transactional batches.
+	write transactions.Write
 	// appended is parallel to the partitions of the request, in order; those
 	// refused at once are zero.
 	appended []replica.Appended
@@ -48,7 +52,7 @@ type production struct {
 	encoded []byte
 	parts   [1]network.Part
 	// verified, settled and sent are its methods, bound once.
-	verified func(error)
+	verified func()
 	settled  func(bool)
 	sent     func()
 }
@@ -67,33 +71,35 @@ func newProduction(h *Handlers, rc request.Context, r *network.Request) *product
 
 // Produce appends batches. The response follows when they are acknowledged, so that the
 // client's next request can be appended meanwhile.
-func (h *Handlers) Produce(_ context.Context, rc request.Context, r *network.Request) {
+func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.Request) {
 	p := newProduction(h, rc, r)
 	if err := protocol.DecodeInto(&p.req, r.Header, r.Body); err != nil {
 		r.Close(err)
 		p.release()
 		return
 	}
-	p.verify()
+	p.verify(ctx)
 }
 
 // verify settles what has to be known before anything of the request is appended, and goes on
 // with appendVerified. It is the one place where a produce may wait before it appends. The
 // connection's next request cannot overtake it: it is held until this one is parked.
-func (p *production) verify() {
+func (p *production) verify(ctx context.Context) {
 	if !p.isTransactional() {
-		p.appendVerified(nil)
+		p.resolveTopics()
+		p.appendVerified()
 		return
 	}
 	if err := p.authorizeTransaction(); err != nil {
 		p.refuseAll(err)
 		return
 	}
-	if p.handlers.VerifyTransaction == nil {
-		p.appendVerified(errNoTransactions)
+	p.resolveTopics()
+	if err := p.collectWrite(); err != nil {
+		p.refuseAll(err)
 		return
 	}
-	p.handlers.VerifyTransaction(&p.req, p.verified)
+	p.handlers.VerifyTransaction(ctx, &p.write, p.verified)
 }
 
 func (p *production) authorizeTransaction() error {
@@ -103,11 +109,59 @@ func (p *production) authorizeTransaction() error {
 	return p.rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(*p.req.TransactionID))
 }
 
-var errNoTransactions = kafka.Errorf(kerr.InvalidTxnState, "the record batch is transactional, but no transaction is open on this partition")
+// producedTopic is a topic of the request, with the reason if the client cannot write to it.
+type producedTopic struct {
+	name string
+	err  error
+}
+
+func (p *production) resolveTopics() {
+	p.topics = p.topics[:0]
+	image := p.handlers.image()
+	for i := range p.req.Topics {
+		t := &p.req.Topics[i]
+		name, err := topicOf(image, p.req.Version >= produceTopicIDs, t.Topic, t.TopicID)
+		if err == nil && len(t.Partitions) > 0 {
+			err = p.rc.Authorize(kmsg.ACLOperationWrite, request.Topic(name))
+		}
+		p.topics = append(p.topics, producedTopic{name, err})
+	}
+}
+
+// collectWrite finds the transactional batches. A partition that the client may not write to must not
+// get into its transaction: it would get the marker.
+func (p *production) collectWrite() error {
+	w := &p.write
+	if w.Batches == nil {
+		w.Batches = map[kafka.TopicPartition]transactions.Batch{}
+	}
+	for i, topic := range p.topics {
+		if topic.err != nil || p.closedTo(topic.name) {
+			continue
+		}
+		for _, part := range slices.Backward(p.req.Topics[i].Partitions) { // The first batch of a partition counts.
+			b, err := record.ReadProduce(part.Records, p.req.Version)
+			if err != nil || !b.IsTransactional() || !b.HasProducerID() {
+				continue
+			}
+			req := p.rc.Transaction(*p.req.TransactionID, int64(b.ProducerID()), int16(b.ProducerEpoch()))
+			if len(w.Batches) > 0 && req != w.Request {
+				return kafka.Errorf(kerr.InvalidProducerIDMapping, "Transactional records contained more than one producer ID")
+			}
+			w.Request, w.KnowsAbortable = req, p.req.Version >= produceAbortable
+			w.Batches[kafka.TopicPartition{Topic: topic.name, Partition: part.Partition}] = transactions.Batch{BaseSequence: b.BaseSequence()}
+		}
+	}
+	return nil
+}
+
+// closedTo tells whether a topic is for coordinators only.
+func (p *production) closedTo(topic string) bool {
+	return kafka.IsInternalTopic(topic) && p.rc.ClientID != adminClientID
+}
 
 // appendVerified appends, and answers when what was appended is acknowledged.
-func (p *production) appendVerified(unverified error) {
-	p.unverified = unverified
+func (p *production) appendVerified() {
 	began := busySince(&p.rc)
 	p.appendAll()
 	p.resp.ThrottleMillis = p.throttle(busyFor(began))
@@ -143,16 +197,12 @@ func (p *production) refuseAll(err error) {
 func (p *production) appendAll() {
 	p.resp = kmsg.ProduceResponse{Version: p.req.Version, Topics: p.resp.Topics[:0], Brokers: p.resp.Brokers[:0]}
 	p.appended = p.appended[:0]
-	image := p.handlers.image()
 	for i := range p.req.Topics {
 		t := &p.req.Topics[i]
 		if len(t.Partitions) == 0 {
 			continue
 		}
-		name, topicErr := topicOf(image, p.req.Version >= produceTopicIDs, t.Topic, t.TopicID)
-		if topicErr == nil {
-			topicErr = p.rc.Authorize(kmsg.ACLOperationWrite, request.Topic(name))
-		}
+		name, topicErr := p.topics[i].name, p.topics[i].err
 		answer := p.nextTopic(len(t.Partitions))
 		answer.Topic, answer.TopicID = t.Topic, t.TopicID
 		for j := range t.Partitions {
@@ -219,19 +269,19 @@ func (p *production) append(tp kafka.TopicPartition, topicID kafka.UUID, records
 	if missing == nil && !topicID.IsZero() && topicID != r.TopicID() {
 		missing = kerr.UnknownTopicID // The topic was deleted and created again, and its log is about to be.
 	}
-	batch, err := p.batchOf(records)
+	batch, proof, err := p.batchOf(tp, records)
 	acks := replica.Acks(p.req.Acks)
 	switch {
 	case err != nil:
 		return nothing(), err
 	case acks < replica.AcksAll || acks > replica.AcksLeader:
 		return nothing(), kerr.InvalidRequiredAcks
-	case kafka.IsInternalTopic(tp.Topic) && p.rc.ClientID != adminClientID:
+	case p.closedTo(tp.Topic):
 		return nothing(), kafka.Errorf(kerr.InvalidTopicException, "Cannot append to internal topic %s", tp.Topic)
 	case missing != nil:
 		return nothing(), missing
 	}
-	a, err := p.appends.Append(r, batch, acks, producerstate.Append{Origin: record.Client})
+	a, err := p.appends.Append(r, batch, acks, proof.Append(record.Client))
 	if err != nil {
 		a.LogStartOffset = kafka.UnknownOffset
 		if tellsLogStart(err) {
@@ -260,12 +310,13 @@ func tellsLogStart(err error) bool {
 }
 
 // batchOf gives the one batch that a Produce request may carry for a partition.
-func (p *production) batchOf(records []byte) (record.Batch, error) {
+func (p *production) batchOf(tp kafka.TopicPartition, records []byte) (record.Batch, producerstate.Proof, error) {
 	batch, err := record.ReadProduce(records, p.req.Version)
-	if err == nil && batch.IsTransactional() {
-		err = p.unverified
+	if err != nil || !batch.IsTransactional() {
+		return batch, producerstate.Proof{}, err
 	}
-	return batch, err
+	verified := p.write.Batches[tp]
+	return batch, verified.Proof, verified.Err
 }
 
 // answer fills in one partition's response.
@@ -359,6 +410,7 @@ func (p *production) release() {
 		return
 	}
 	clear(p.appended)
+	clear(p.write.Batches)
 	for i := range p.req.Topics {
 		for j := range p.req.Topics[i].Partitions {
 			p.req.Topics[i].Partitions[j].Records = nil // The frame is somebody else's by now.

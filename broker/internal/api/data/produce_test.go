@@ -2,6 +2,7 @@ package data
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/transactions"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 	"moldau.dev/moldau/internal/record"
@@ -110,9 +112,9 @@ func (w *world) follow(topic string, offset int64) *kmsg.FetchRequest {
 	return req
 }
 
-func transactionalBatch() record.Batch {
+func transactionalBatch(id kafka.ProducerID) record.Batch {
 	options := record.NewOptions(0)
-	options.Transactional, options.ProducerID, options.ProducerEpoch, options.BaseSequence = true, 9, 0, 0
+	options.Transactional, options.ProducerID, options.ProducerEpoch, options.BaseSequence = true, id, 0, 0
 	b := record.NewBuilder(options)
 	b.Append(1, nil, []byte("v"))
 	return b.Build()
@@ -124,7 +126,7 @@ func TestProduceErrors(t *testing.T) {
 	w.create(kafka.ConsumerOffsetsTopic, []kafka.NodeID{1})
 	corrupt := batchOf(1, 100)
 	corrupt[len(corrupt)-1]++
-	inTxn := transactionalBatch()
+	inTxn := transactionalBatch(9)
 	two := append(bytes.Clone(batchOf(1, 10)), batchOf(1, 10)...)
 	txnID := "txn"
 	for name, test := range map[string]struct {
@@ -145,9 +147,10 @@ func TestProduceErrors(t *testing.T) {
 		"transaction without id": {
 			change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = inTxn }, err: kerr.TransactionalIDAuthorizationFailed,
 		},
-		"transaction": {change: func(r *kmsg.ProduceRequest) {
+		"two producers in one transaction": {change: func(r *kmsg.ProduceRequest) {
 			r.TransactionID, r.Topics[0].Partitions[0].Records = &txnID, inTxn
-		}, err: kerr.InvalidTxnState},
+			r.Topics[0].Partitions = append(r.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: 1, Records: transactionalBatch(10)})
+		}, err: kerr.InvalidProducerIDMapping},
 		"acks 0 works":           {change: func(r *kmsg.ProduceRequest) { r.Acks = 0 }},
 		"acks 0 on other leader": {change: func(r *kmsg.ProduceRequest) { r.Acks, r.Topics[0].Partitions[0].Partition = 0, 1 }, closes: true},
 	} {
@@ -202,15 +205,18 @@ func TestNothingOvertakesAProduceThatIsVerified(t *testing.T) {
 		inWorld(t, name, func(t *testing.T, w *world) {
 			w.create("events", []kafka.NodeID{1}, []kafka.NodeID{1})
 			var verified func(error)
-			w.handlers.VerifyTransaction = func(req *kmsg.ProduceRequest, done func(error)) {
-				if *req.TransactionID != "txn" {
-					t.Errorf("asked for %q", *req.TransactionID)
+			w.handlers.VerifyTransaction = func(_ context.Context, write *transactions.Write, done func()) {
+				if write.TransactionalID != "txn" || len(write.Batches) != 1 {
+					t.Errorf("asked for %+v", write)
 				}
-				verified = done
+				verified = func(err error) {
+					write.Batches[kafka.TopicPartition{Topic: "events", Partition: 1}] = transactions.Batch{Err: err}
+					done()
+				}
 			}
 			c, other := w.dial(), w.dial()
 			req := w.produce(newestProduce, test.acks, "events", batchOf(1, 10), 0, 1)
-			req.TransactionID, req.Topics[0].Partitions[1].Records = kmsg.StringPtr("txn"), transactionalBatch()
+			req.TransactionID, req.Topics[0].Partitions[1].Records = kmsg.StringPtr("txn"), transactionalBatch(9)
 			c.send(req)
 			var sending sync.WaitGroup
 			sending.Go(func() { c.send(w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)) })

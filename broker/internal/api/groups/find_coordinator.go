@@ -45,10 +45,6 @@ func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req
 		switch {
 		case err == nil:
 			resp.ErrorMessage = kmsg.StringPtr("NONE") // as Kafka says.
-		case h.unsupported(req.CoordinatorType) != "" && req.CoordinatorType == TransactionKey && req.Version < 3:
-			// librdkafka, which asks by these versions, gives up at no other error: it
-			// would ask for ever.
-			resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		case resp.ErrorMessage == nil && errors.As(err, &code):
 			resp.ErrorMessage = &code.Description
 		}
@@ -69,20 +65,15 @@ func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req
 
 // unsupported says that the node has no coordinators of that type; "" if it has.
 //
-// Differs from Kafka: it has all of them. The Java producer shows this message to
-// its user, and nothing else.
+// Differs from Kafka: it has all of them.
 func (h *Handlers) unsupported(keyType int8) string {
 	if _, ok := h.CoordinatorTopics[keyType]; ok {
 		return ""
 	}
-	switch keyType {
-	case TransactionKey:
-		return "This node does not support transactions."
-	case ShareKey:
+	if keyType == ShareKey {
 		return "This node does not support share groups."
-	default:
-		return "There is no coordinator of type " + strconv.Itoa(int(keyType)) + "."
 	}
+	return "There is no coordinator of type " + strconv.Itoa(int(keyType)) + "."
 }
 
 // finder finds the coordinators that one request asks for.

@@ -12,12 +12,14 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/transactions"
 	"moldau.dev/moldau/internal/protocol"
 )
 
 // Handlers serve the group APIs. Their fields are set once, before serving.
 type Handlers struct {
-	Groups *group.Service
+	Groups       *group.Service
+	Transactions *transactions.Service
 	// Image gives the newest metadata.
 	Image func() *metadata.Image
 	// CoordinatorTopics names the internal topic of each coordinator that

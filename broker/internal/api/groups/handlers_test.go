@@ -327,21 +327,6 @@ func TestFindCoordinator(t *testing.T) {
 		*resp.Coordinators[1].ErrorMessage != "The internal topic __share_group_state could not be created: the disk is full" {
 		t.Errorf("created %d times: %+v", created, resp)
 	}
-	// The Java producer shows its user nothing but the message; librdkafka, which
-	// asks by version 2, gives up only if it is not authorized.
-	const message = "This node does not support transactions."
-	for version, want := range map[int16]*kerr.Error{
-		1: kerr.TransactionalIDAuthorizationFailed, 2: kerr.TransactionalIDAuthorizationFailed, 3: kerr.InvalidRequest, 4: kerr.InvalidRequest,
-	} {
-		resp := find(version, TransactionKey, "PLAINTEXT", "txn")
-		code, got := resp.ErrorCode, resp.ErrorMessage
-		if version >= 4 {
-			code, got = resp.Coordinators[0].ErrorCode, resp.Coordinators[0].ErrorMessage
-		}
-		if code != want.Code || got == nil || *got != message {
-			t.Errorf("v%d for a transaction: %+v, want %v and %q", version, resp, want, message)
-		}
-	}
 }
 
 // A consumer of a topic that was deleted and created again must not begin where

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 )
@@ -104,6 +105,11 @@ func (l *Log) Append(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b record.
 	l.mu.Unlock()
 	call()
 	return end, nil
+}
+
+// AppendAs is coordinator.Log's. This log knows no producers.
+func (l *Log) AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b record.Batch, _ producerstate.Append) (kafka.Offset, error) {
+	return l.Append(tp, epoch, b)
 }
 
 // raise sets the high watermark and gives what calls the listeners.

@@ -1,0 +1,101 @@
+package groups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/transactions"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/protocol"
+)
+
+// TxnOffsetCommit commits offsets as a part of a transaction. Topics are named, from version 6 on by
+// id; what does not exist is refused partition by partition.
+func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
+	if err := rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(req.TransactionalID)); err != nil {
+		return nil, err
+	}
+	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
+		return nil, err
+	}
+	image := h.Image()
+	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
+	known := *req
+	known.Topics = nil
+	var at []int // Where in the response each of the known topics is.
+	for _, t := range req.Topics {
+		topic, err := topicOf(image, req.Version >= 6, t.Topic, t.TopicID)
+		if topic != nil {
+			t.Topic, t.TopicID = topic.Name, topic.ID
+		}
+		if err != kerr.UnknownTopicID && rc.Authorize(kmsg.ACLOperationRead, request.Topic(t.Topic)) != nil {
+			err = kerr.TopicAuthorizationFailed
+		}
+		if err == nil && len(t.Partitions) == 0 {
+			continue
+		}
+		var refused []kmsg.TxnOffsetCommitRequestTopicPartition
+		t.Partitions, refused = request.Split(t.Partitions, func(p *kmsg.TxnOffsetCommitRequestTopicPartition) bool {
+			return err == nil && topic.Partition(p.Partition) != nil
+		})
+		if len(t.Partitions) > 0 {
+			known.Topics, at = append(known.Topics, t), append(at, len(resp.Topics))
+		}
+		rt := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+		for _, p := range refused {
+			rt.Partitions = append(rt.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{
+				Partition: p.Partition, ErrorCode: cmp.Or(err, kerr.UnknownTopicOrPartition).Code,
+			})
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	if len(known.Topics) == 0 {
+		return resp, nil
+	}
+	for i, t := range h.commitVerified(ctx, rc, &known).Topics {
+		for _, p := range t.Partitions {
+			if req.Version < 2 && p.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
+				p.ErrorCode = kerr.CoordinatorNotAvailable.Code // KAFKA-7296
+			}
+			resp.Topics[at[i]].Partitions = append(resp.Topics[at[i]].Partitions, p)
+		}
+	}
+	return resp, nil
+}
+
+// commitVerified commits offsets if the transaction's coordinator will send their partition a marker.
+func (h *Handlers) commitVerified(ctx context.Context, rc *request.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
+	refuse := func(err error) *kmsg.TxnOffsetCommitResponse {
+		return protocol.ErrorResponse(req, err).(*kmsg.TxnOffsetCommitResponse)
+	}
+	switch {
+	case req.Group == "":
+		return refuse(kerr.InvalidGroupID)
+	case req.ProducerID < 0:
+		return refuse(kerr.InvalidProducerIDMapping)
+	case req.ProducerEpoch < 0:
+		return refuse(kerr.InvalidProducerEpoch)
+	}
+	tp := h.Groups.PartitionOf(req.Group)
+	w := transactions.Write{
+		Request: rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), KnowsAbortable: req.Version >= 4,
+		Batches: map[kafka.TopicPartition]transactions.Batch{tp: {}},
+	}
+	verified := make(chan struct{})
+	h.Transactions.Verify(ctx, &w, func() { close(verified) })
+	<-verified
+	switch b := w.Batches[tp]; {
+	case errors.Is(b.Err, kerr.NotEnoughReplicas):
+		return refuse(kerr.CoordinatorLoadInProgress) // The client need not look for the group's coordinator.
+	case b.Err != nil:
+		return refuse(coordinator.ResponseError(b.Err))
+	default:
+		return h.Groups.TxnOffsetCommit(ctx, req, b.Proof)
+	}
+}

@@ -1,0 +1,43 @@
+package request
+
+import (
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Transaction gives the request as a transaction coordinator sees it. Its version tells which
+// protocol the client speaks (KIP-890).
+func (rc *Context) Transaction(id string, producerID int64, epoch int16) txn.Request {
+	req := txn.Request{TransactionalID: id, Producer: txn.Producer{ID: kafka.ProducerID(producerID), Epoch: kafka.ProducerEpoch(epoch)}}
+	switch key := kmsg.Key(rc.Key); {
+	case key == kmsg.Produce && rc.Version >= 12, (key == kmsg.EndTxn || key == kmsg.TxnOffsetCommit) && rc.Version >= 5:
+		req.Version = txn.V2
+	default:
+		req.Connection = rc.Connection()
+	}
+	return req
+}
+
+// Connection names the connection that the request came by.
+func (rc *Context) Connection() producerstate.Connection {
+	if rc.Conn == nil {
+		return producerstate.Connection{}
+	}
+	return producerstate.Connection{Number: rc.Conn.Number, OpenedMs: rc.Conn.OpenedAt.UnixMilli()}
+}
+
+// TransactionError gives an error of a transaction coordinator as the client knows it: PRODUCER_FENCED
+// came with KIP-588.
+func (rc *Context) TransactionError(err error) error {
+	old := rc.Version < 2 || kmsg.Key(rc.Key) == kmsg.InitProducerID && rc.Version < 4
+	if old && errors.Is(err, kerr.ProducerFenced) {
+		return kerr.InvalidProducerEpoch
+	}
+	return err
+}

@@ -1,0 +1,37 @@
+package replica
+
+import (
+	"iter"
+
+	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// StartVerification is producerstate.Manager's, for a partition that this node leads.
+func (m *Manager) StartVerification(tp kafka.TopicPartition, v producerstate.Verification) (producerstate.Guard, error) {
+	r, err := m.Replica(tp)
+	if err == nil {
+		err = r.checkLeader()
+	}
+	if err != nil {
+		return producerstate.NoGuard, err
+	}
+	return r.Log().StartVerification(v)
+}
+
+// OpenTransactions gives the producers with an open transaction, of those partitions that this node
+// leads and whose readers one holds back.
+func (m *Manager) OpenTransactions() iter.Seq2[kafka.TopicPartition, producerstate.Entry] {
+	return func(yield func(kafka.TopicPartition, producerstate.Entry) bool) {
+		for _, r := range m.All() {
+			if log := r.Log(); log.HighWatermark() <= log.LastStableOffset() || r.checkLeader() != nil {
+				continue
+			}
+			for _, e := range r.Log().OpenTransactions() {
+				if !yield(r.TopicPartition(), e) {
+					return
+				}
+			}
+		}
+	}
+}

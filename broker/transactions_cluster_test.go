@@ -1,0 +1,69 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Transactions of both protocols span three nodes, and one that is open outlives its coordinator.
+func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := newTestCluster(t, 3, staticVoters, "transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=3")
+	c.start(0, 1, 2)
+	_, err := kadm.NewClient(c.client()).CreateTopic(ctx, 3, 3, nil, "t")
+	must(err)
+	quick := kgo.MetadataMinAge(10 * time.Millisecond)
+	producers := map[string]*kgo.Client{}
+	for id, versions := range map[string]*kversion.Versions{"v1": kversion.V3_5_0(), "v2": kversion.Stable()} {
+		producers[id] = c.client(kgo.TransactionalID(id), kgo.MaxVersions(versions), kgo.TransactionTimeout(5*time.Minute),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), quick)
+	}
+	var want []string
+	for round, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort, kgo.TryCommit} {
+		for id, p := range producers {
+			must(p.BeginTransaction())
+			var records []*kgo.Record
+			for partition := range int32(3) {
+				value := fmt.Sprint(id, " ", round, partition)
+				records = append(records, &kgo.Record{Topic: "t", Partition: partition, Value: []byte(value)})
+				if end == kgo.TryCommit {
+					want = append(want, value)
+				}
+			}
+			must(p.ProduceSync(ctx, records...).FirstErr())
+		}
+		if round == 2 {
+			place := c.leaderOf(kafka.TransactionStateTopic)
+			c.nodes[place].abandon()
+			c.nodes[place] = nil
+		}
+		for _, p := range producers {
+			must(p.EndTransaction(ctx, end))
+		}
+	}
+	var got []string
+	for reader := c.client(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), quick); len(got) < len(want); {
+		reader.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
+		must(ctx.Err())
+	}
+	slices.Sort(got)
+	if slices.Sort(want); !slices.Equal(got, want) {
+		t.Errorf("read %q, committed were %q", got, want)
+	}
+}

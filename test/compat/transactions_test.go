@@ -1,0 +1,443 @@
+package compat
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/test/apachekafka"
+)
+
+func transactionScenarios() []scenario {
+	return []scenario{
+		{name: "Transactions: every version", run: transactionVersions},
+		{name: "Transactions: wrong requests", run: transactionErrors},
+		{name: "Transactions: fencing, recovery, time-outs", run: transactionFencing},
+		{name: "Transactions: what brokers ask of each other", run: transactionsBetweenBrokers},
+		{name: "Transactions: lists", run: listTransactions},
+		{name: "Transactions: torn by what is late", run: tornTransactions},
+		{name: "Transactions: an upgrade while one is open", run: transactionUpgrade},
+	}
+}
+
+// compareTransactions runs them on two new brokers: other scenarios count on __transaction_state not being there.
+func compareTransactions(t *testing.T, install *apachekafka.Install) (results []result) {
+	t.Helper()
+	kafka, moldau := startBoth(t, install)
+	for _, s := range transactionScenarios() {
+		results = append(results, compare(t, s, kafka, moldau))
+	}
+	return results
+}
+
+// transactor is a transactional producer. Its transactional id is also the name of its group, and of
+// its topic of two partitions. A copy is one that has stayed behind.
+type transactor struct {
+	*client
+	name     string
+	topicID  [16]byte
+	id       int64
+	epoch    int16
+	sequence [2]int32
+}
+
+func (c *client) transactor(name string) *transactor {
+	x := &transactor{client: c, name: name, topicID: c.create(name, 2), id: -1, epoch: -1}
+	c.coordinator(name)
+	c.until("there is a coordinator", &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: name}, func(resp kmsg.Response) bool {
+		return resp.(*kmsg.FindCoordinatorResponse).ErrorCode == 0
+	})
+	x.do("init", x.init(5))
+	return x
+}
+
+// do sends a request as clients do: again while the error says so. The last answer is the step, and
+// the producer goes on by it.
+func (x *transactor) do(name string, req kmsg.Request) {
+	var resp kmsg.Response
+	x.until(name+" is answered for good", req, func(r kmsg.Response) bool {
+		resp = r
+		return !x.retriable(r)
+	})
+	x.script.recordAnswer(fmt.Sprintf("%s: %s, v%d", x.name, name, req.GetVersion()), x.node, req, resp, nil)
+	switch resp := resp.(type) {
+	case *kmsg.InitProducerIDResponse:
+		if resp.ErrorCode == 0 {
+			x.id, x.epoch, x.sequence = resp.ProducerID, resp.ProducerEpoch, [2]int32{}
+		}
+	case *kmsg.EndTxnResponse:
+		if resp.ErrorCode == 0 && resp.Version >= 5 {
+			x.id, x.epoch, x.sequence = resp.ProducerID, resp.ProducerEpoch, [2]int32{}
+		}
+		x.awaitNot("Prepare")
+	case *kmsg.ProduceResponse:
+		if p := resp.Topics[0].Partitions[0]; p.ErrorCode == 0 {
+			x.sequence[p.Partition]++
+		}
+	}
+}
+
+func (x *transactor) retriable(resp kmsg.Response) bool {
+	s := newScript()
+	s.record("", x.node, resp, nil)
+	for _, value := range s.steps[0].fields {
+		switch value {
+		case kerr.ConcurrentTransactions.Message, kerr.NotEnoughReplicas.Message,
+			kerr.CoordinatorLoadInProgress.Message, kerr.CoordinatorNotAvailable.Message, kerr.NotCoordinator.Message:
+			return true
+		}
+	}
+	return false
+}
+
+func (x *transactor) describe() *kmsg.DescribeTransactionsRequest {
+	return &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{x.name}}
+}
+
+func (x *transactor) awaitNot(state string) {
+	x.until("the state is not "+state, x.describe(), func(resp kmsg.Response) bool {
+		return !strings.HasPrefix(resp.(*kmsg.DescribeTransactionsResponse).TransactionStates[0].State, state)
+	})
+}
+
+func (x *transactor) init(v int16) *kmsg.InitProducerIDRequest {
+	return &kmsg.InitProducerIDRequest{Version: v, TransactionalID: &x.name, TransactionTimeoutMillis: 600_000, ProducerID: x.id, ProducerEpoch: x.epoch}
+}
+
+// add is the request of a client, or from version 4 on of a broker.
+func (x *transactor) add(v int16, partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
+	return &kmsg.AddPartitionsToTxnRequest{
+		Version: v, TransactionalID: x.name, ProducerID: x.id, ProducerEpoch: x.epoch,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: x.name, Partitions: partitions}},
+		Transactions: []kmsg.AddPartitionsToTxnRequestTransaction{{
+			TransactionalID: x.name, ProducerID: x.id, ProducerEpoch: x.epoch,
+			Topics: []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: x.name, Partitions: partitions}},
+		}},
+	}
+}
+
+func (x *transactor) write(v int16, partition int32, text string) *kmsg.ProduceRequest {
+	b := idempotent(newBatch(value(text)), x.id, x.epoch, x.sequence[partition])
+	b.Attributes |= transactionalBit
+	req := produce(x.name, x.topicID, -1, seal(b))
+	req.Version, req.TransactionID, req.Topics[0].Partitions[0].Partition = v, &x.name, partition
+	return req
+}
+
+const transactionalBit, controlBit = 0x10, 0x20
+
+func (x *transactor) addOffsets(v int16) *kmsg.AddOffsetsToTxnRequest {
+	return &kmsg.AddOffsetsToTxnRequest{Version: v, TransactionalID: x.name, ProducerID: x.id, ProducerEpoch: x.epoch, Group: x.name}
+}
+
+func (x *transactor) offset(v int16, offset int64) *kmsg.TxnOffsetCommitRequest {
+	return &kmsg.TxnOffsetCommitRequest{
+		Version: v, TransactionalID: x.name, ProducerID: x.id, ProducerEpoch: x.epoch, Group: x.name, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: x.name, TopicID: x.topicID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}},
+	}
+}
+
+func (x *transactor) commit(v int16) *kmsg.EndTxnRequest {
+	req := x.abort(v)
+	req.Commit = true
+	return req
+}
+
+func (x *transactor) abort(v int16) *kmsg.EndTxnRequest {
+	return &kmsg.EndTxnRequest{Version: v, TransactionalID: x.name, ProducerID: x.id, ProducerEpoch: x.epoch}
+}
+
+func (x *transactor) read() *kmsg.FetchRequest {
+	req := fetchOf(fetchTopic(x.topicID, x.name, fetchPartition(0, 0), fetchPartition(1, 0)))
+	req.Version, req.IsolationLevel = 12, 1
+	return req
+}
+
+func (x *transactor) stableOffset() *kmsg.OffsetFetchRequest {
+	req := offsetFetch(x.name, x.name, x.topicID, 0)
+	req.Version, req.RequireStable = 7, true
+	return req
+}
+
+// look asks all that tells of the transaction.
+func (x *transactor) look(when string) {
+	latest := listOffsets(x.name, map[int32]int64{0: -1})
+	latest.Version, latest.IsolationLevel = 7, 1
+	producers := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: x.name, Partitions: []int32{0}}}}
+	for _, req := range []kmsg.Request{x.describe(), x.read(), latest, x.stableOffset(), producers} {
+		x.do(kmsg.NameForKey(req.Key())+" "+when, req)
+	}
+}
+
+// tryAll sends each request of a producer in the versions at which answers change.
+func (x *transactor) tryAll(who string) {
+	for _, req := range []kmsg.Request{
+		x.add(1, 1), x.add(3, 1), x.add(5, 1), x.addOffsets(1), x.addOffsets(4), x.write(10, 1, "z"), x.write(11, 0, "z"), x.write(13, 1, "z"),
+		x.offset(3, 9), x.offset(6, 9), x.commit(1), x.abort(4), x.commit(5),
+	} {
+		x.do(kmsg.NameForKey(req.Key())+" of "+who, req)
+	}
+}
+
+func transactionVersions(c *client) {
+	x := c.transactor("versions")
+	for v := range int16(7) {
+		x.do("init", x.init(min(v, 5)))
+		for i, end := range []func(int16) *kmsg.EndTxnRequest{x.abort, x.commit} {
+			if v < 5 {
+				x.do("add", x.add(min(v, 3), 0, 1))
+				x.do("add offsets", x.addOffsets(v))
+			}
+			x.do("write", x.write(7+v, 0, "a"))
+			x.do("write more", x.write(7+v, 0, "b"))
+			x.do("write elsewhere", x.write(7+v, 1, "c"))
+			x.do("offset", x.offset(v, int64(v)*10+int64(i)))
+			x.look("while it is open")
+			req := end(min(v, 5))
+			x.do("end", req)
+			x.do("end again", req)
+			req.Commit = !req.Commit
+			x.do("end the other way", req)
+			x.look("afterwards")
+		}
+	}
+}
+
+func transactionErrors(c *client) {
+	x := c.transactor("errors")
+	for _, timeout := range []int32{-1, 0, 900_001} {
+		req := x.init(5)
+		req.TransactionTimeoutMillis = timeout
+		x.do(fmt.Sprint("a time-out of ", timeout), req)
+	}
+	for _, req := range []kmsg.Request{x.write(10, 0, "a"), x.write(11, 0, "a"), x.offset(3, 1), x.offset(4, 1), x.commit(4), x.abort(4), x.commit(5), x.abort(5)} {
+		x.do(kmsg.NameForKey(req.Key())+" without a transaction", req)
+	}
+	x.do("no such partition", x.add(3, 0, 7))
+	x.do("no such partition", x.add(5, 0, 7))
+	internal := x.add(3, 0)
+	internal.Topics[0].Topic = "__consumer_offsets"
+	x.do("an internal topic", internal)
+	stranger, ahead, unknown := *x, *x, *x
+	stranger.id += 1 << 20
+	stranger.tryAll("another producer id")
+	ahead.epoch++
+	ahead.tryAll("an epoch that is too new")
+	unknown.name = "unknown"
+	unknown.do("end", unknown.commit(5))
+	unknown.do("describe", unknown.describe())
+	for _, v := range []int16{5, 6} {
+		unknown.topicID = [16]byte{7}
+		unknown.do("offset of no topic", unknown.offset(v, 1))
+		req := x.offset(v, 1)
+		req.Generation, req.MemberID = 3, "nobody"
+		x.do("offset of no member", req)
+		req = x.offset(v, 1)
+		req.Group = ""
+		x.do("offset of no group", req)
+	}
+	x.look("at the end")
+}
+
+func transactionFencing(c *client) {
+	old := c.transactor("fencing")
+	old.do("write", old.write(13, 0, "a"))
+	old.do("offset", old.offset(6, 1))
+	x := *old
+	x.do("a successor", x.init(0))
+	old.tryAll("a zombie")
+	old.do("a zombie comes back", old.init(3))
+	old.do("a zombie comes back", old.init(4))
+	x.look("after fencing")
+	x.do("write", x.write(13, 0, "b"))
+	again := x.init(5)
+	x.do("recover", again)
+	x.do("recover again", again)
+	for _, goOn := range []func() kmsg.Request{func() kmsg.Request { return x.abort(5) }, func() kmsg.Request { return x.init(5) }} {
+		hasty := x.init(5)
+		hasty.TransactionTimeoutMillis = 1
+		x.do("a short time-out", hasty)
+		x.do("add", x.add(3, 0))
+		x.awaitNot("Ongoing")
+		x.awaitNot("Prepare")
+		x.tryAll("one that has timed out")
+		x.do("go on", goOn())
+		x.look("after a time-out")
+	}
+}
+
+func transactionsBetweenBrokers(c *client) {
+	x, y := c.transactor("brokers"), c.transactor("brokers-too")
+	for v := int16(1); v <= 2; v++ {
+		x.do("add", x.add(3+v, 0))
+		both := x.add(3+v, 0, 1)
+		both.Transactions[0].VerifyOnly = true
+		both.Transactions = append(both.Transactions, y.add(5, 1).Transactions...)
+		x.do("verify one, add to another", both)
+		x.do("write", x.write(13, 0, "a"))
+		marker := func(epoch int16, coordinatorEpoch int32, partitions ...int32) kmsg.Request {
+			return &kmsg.WriteTxnMarkersRequest{Version: v, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+				ProducerID: x.id, ProducerEpoch: epoch, CoordinatorEpoch: coordinatorEpoch, TransactionVersion: 2,
+				Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: x.name, Partitions: partitions}},
+			}}}
+		}
+		x.do("a marker of the same epoch", marker(x.epoch, 0, 0))
+		x.do("a marker of the next epoch", marker(x.epoch+1, 0, 0))
+		x.do("a marker of an old epoch", marker(x.epoch, 0, 0, 7))
+		x.do("a marker of an old coordinator", marker(x.epoch+1, -1, 0))
+		x.do("abort", x.abort(5))
+		x.look("afterwards")
+	}
+}
+
+func listTransactions(c *client) {
+	x := c.transactor("listed")
+	x.do("add", x.add(3, 0))
+	c.transactor("listed-empty")
+	for i, req := range []kmsg.ListTransactionsRequest{
+		{}, {StateFilters: []string{"Ongoing", "Empty"}}, {StateFilters: []string{"ongoing", "Dead", "ongoing"}}, {ProducerIDFilters: []int64{x.id, -5}},
+		{DurationFilterMillis: time.Hour.Milliseconds()},
+		{TransactionalIDPattern: new("")}, {TransactionalIDPattern: new("list")}, {TransactionalIDPattern: new("l|list.*?")}, {TransactionalIDPattern: new("(")},
+	} {
+		if req.DurationFilterMillis == 0 {
+			req.DurationFilterMillis = -1
+		}
+		c.each(fmt.Sprint("filter ", i), 0, 2, func(int16) kmsg.Request { return &req })
+	}
+}
+
+// tornTransactions has requests of transaction version 1 held up on a connection, which the client gives
+// up, until it is in its next transaction (KAFKA-17754). What readers get on each broker stands in deviations.
+func tornTransactions(c *client) {
+	// holdUp has the producer go on with a new connection, and gives what lets the request arrive on the old one.
+	holdUp := func(x *transactor, req kmsg.Request) (arrive func()) {
+		old := *c
+		c.conn = nil
+		return func() {
+			old.quiet(req)
+			old.close()
+			x.awaitNot("Prepare")
+		}
+	}
+	x := c.transactor("late-commit")
+	x.do("add", x.add(3, 0))
+	x.do("write", x.write(9, 0, "first"))
+	arrive := holdUp(x, x.commit(3))
+	x.do("commit", x.commit(3))
+	x.do("add", x.add(3, 0))
+	x.do("write", x.write(9, 0, "debit"))
+	arrive()
+	x.do("add", x.add(3, 1))
+	x.do("write", x.write(9, 1, "credit"))
+	x.do("abort", x.abort(3))
+	x.noteCommitted()
+
+	x = c.transactor("late-write")
+	x.do("add", x.add(3, 0))
+	arrive = holdUp(x, x.write(9, 0, "aborted"))
+	x.do("abort", x.abort(3))
+	x.do("add", x.add(3, 0, 1))
+	arrive()
+	x.do("write", x.write(9, 1, "committed"))
+	x.do("commit", x.commit(3))
+	x.noteCommitted()
+
+	x = c.transactor("late-offset")
+	x.do("add", x.addOffsets(3))
+	arrive = holdUp(x, x.offset(3, 1))
+	x.do("offset", x.offset(3, 1))
+	x.do("commit", x.commit(3))
+	x.do("add", x.addOffsets(3))
+	x.do("offset", x.offset(3, 2))
+	arrive()
+	x.do("commit", x.commit(3))
+	c.script.note(x.name, c.quiet(x.stableOffset()).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset)
+}
+
+// noteCommitted adds a step with the values that are followed by a commit marker.
+func (x *transactor) noteCommitted() {
+	var committed []string
+	resp := x.quiet(x.read()).(*kmsg.FetchResponse)
+	x.script.normalizeFetch(resp)
+	for _, p := range resp.Topics[0].Partitions {
+		var open []string
+		var b kmsg.RecordBatch
+		var r kmsg.Record
+		for rest := p.RecordBatches; b.ReadFrom(rest) == nil && r.ReadFrom(b.Records) == nil; rest = rest[12+b.Length:] {
+			switch {
+			case b.Attributes&controlBit == 0:
+				open = append(open, string(r.Value))
+			case kmsg.ControlRecordKeyType(r.Key[3]) == kmsg.ControlRecordKeyTypeCommit:
+				committed, open = append(committed, open...), nil
+			default:
+				open = nil
+			}
+		}
+	}
+	x.script.note(x.name, strings.Join(committed, " "))
+}
+
+func transactionUpgrade(c *client) {
+	level := func(to int16, upgradeType int8) {
+		c.ask(fmt.Sprint("to level ", to), &kmsg.UpdateFeaturesRequest{Version: 2, TimeoutMillis: 60_000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{
+			{Feature: "transaction.version", MaxVersionLevel: to, UpgradeType: upgradeType},
+		}})
+		c.until("the broker knows", &kmsg.ApiVersionsRequest{Version: 4, ClientSoftwareName: "a", ClientSoftwareVersion: "1"}, func(resp kmsg.Response) bool {
+			for _, f := range resp.(*kmsg.ApiVersionsResponse).FinalizedFeatures {
+				if f.Name == "transaction.version" {
+					return f.MaxVersionLevel == to
+				}
+			}
+			return to == 0
+		})
+	}
+	const upgrade, downgrade = 1, 2
+	level(0, downgrade)
+	x := c.transactor("upgrade")
+	x.do("add", x.add(3, 0))
+	x.do("a successor", x.init(0))
+	x.do("add", x.add(3, 0))
+	x.do("write", x.write(11, 0, "before"))
+	level(2, upgrade)
+	x.do("write", x.write(11, 0, "meanwhile"))
+	x.do("commit", x.commit(4))
+	x.do("init", x.init(5))
+	x.do("write", x.write(13, 0, "after"))
+	x.do("commit", x.commit(5))
+	x.look("afterwards")
+}
+
+// normalizeTransactions is normalize for the answers about transactions.
+func normalizeTransactions(resp kmsg.Response) {
+	switch r := resp.(type) {
+	case *kmsg.AddPartitionsToTxnResponse:
+		for _, t := range r.Topics {
+			sortBy(t.Partitions, func(p kmsg.AddPartitionsToTxnResponseTopicPartition) string { return number(p.Partition) })
+		}
+		for _, x := range r.Transactions {
+			for _, t := range x.Topics {
+				sortBy(t.Partitions, func(p kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) string { return number(p.Partition) })
+			}
+		}
+		sortBy(r.Transactions, func(x kmsg.AddPartitionsToTxnResponseTransaction) string { return x.TransactionalID })
+	case *kmsg.WriteTxnMarkersResponse:
+		for _, m := range r.Markers {
+			for _, t := range m.Topics {
+				sortBy(t.Partitions, func(p kmsg.WriteTxnMarkersResponseMarkerTopicPartition) string { return number(p.Partition) })
+			}
+		}
+	case *kmsg.DescribeTransactionsResponse:
+		for _, x := range r.TransactionStates {
+			for _, t := range x.Topics {
+				sortBy(t.Partitions, number)
+			}
+			sortBy(x.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) string { return t.Topic })
+		}
+	case *kmsg.ListTransactionsResponse:
+		sortBy(r.TransactionStates, func(x kmsg.ListTransactionsResponseTransactionState) string { return x.TransactionalID })
+	}
+}
