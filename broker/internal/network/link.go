@@ -3,6 +3,7 @@ package network
 import (
 	"errors"
 	"net"
+	"sync/atomic"
 	"time"
 )
 
@@ -44,7 +45,8 @@ type blocking struct {
 	// asked has what is to be read into, and results how that went. There is room in both.
 	asked   chan []byte
 	results chan readResult
-	run     func() // Conn.runAlone, bound once.
+	run     func()      // Conn.runAlone, bound once.
+	aside   atomic.Bool // From standAside until the next read.
 	// The fields below belong to whoever serves the connection.
 	reading bool
 	err     error // The first one is the last one.
@@ -63,19 +65,34 @@ func newBlocking(c *Conn, conn net.Conn) {
 	c.wake()
 }
 
-// wait reads what it is asked to.
+// wait reads what it is asked to. If that comes while a handler takes long it reads one byte
+// more, to see the end behind it: a client with TLS says that it goes before it does.
 func (b *blocking) wait() {
+	var ahead [1]byte
+	var r readResult // Of ahead.
 	for into := range b.asked {
-		n, err := b.Read(into)
-		if err != nil {
-			b.conn.gone.Store(true)
+		if copy(into, ahead[:r.n]) == 0 && r.err == nil {
+			r = b.receive(into)
 		}
-		b.results <- readResult{n, err}
+		looks := r.err == nil && b.aside.Load()
+		b.results <- r
 		b.conn.wake()
+		if r = (readResult{}); looks {
+			r = b.receive(ahead[:])
+		}
 	}
 }
 
+func (b *blocking) receive(into []byte) readResult {
+	n, err := b.Read(into)
+	if err != nil {
+		b.conn.gone.Store(true)
+	}
+	return readResult{n, err}
+}
+
 func (b *blocking) read(into []byte) (int, error) {
+	b.aside.Store(false)
 	if b.err != nil {
 		return 0, b.err
 	}
@@ -125,4 +142,4 @@ func (b *blocking) interrupt() { _ = b.SetDeadline(time.Unix(1, 0)) }
 
 func (b *blocking) serve() { go b.run() }
 
-func (b *blocking) standAside() {} // Whoever serves it serves nobody else.
+func (b *blocking) standAside() { b.aside.Store(true) } // Whoever serves it serves nobody else.

@@ -1,0 +1,71 @@
+package keyring
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/ssl"
+)
+
+// lines is a log.
+type lines chan string
+
+func (l lines) Write(b []byte) (int, error) {
+	l <- string(b)
+	return len(b), nil
+}
+
+func TestFilesAreFollowedAndExpiryIsToldOf(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _ := ssl.NewAuthority("ca", 1000*time.Hour)
+		issue := func(name, host string, validity time.Duration) []byte {
+			identity, _ := a.Issue(ssl.Subject{Name: name, Hosts: []string{host}}, validity)
+			return identity.PEM()
+		}
+		file, log := filepath.Join(t.TempDir(), "node.pem"), make(lines, 100)
+		os.WriteFile(file, issue("node", "localhost", 70*time.Minute), 0o600)
+		static, _, err := config.Load(config.Sources{Overrides: []string{
+			"listeners=SSL://localhost:1,CONTROLLER://localhost:2", "inter.broker.listener.name=SSL",
+			"listener.name.ssl.ssl.keystore.location=" + file, "ssl.truststore.certificates=" + string(a.CertificatePEM()),
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		k, err := Open(static.Broker, slog.New(slog.NewTextHandler(log, nil)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		go k.Run(t.Context())
+		after := func(d time.Duration, want string) {
+			t.Helper()
+			time.Sleep(d)
+			synctest.Wait()
+			if len(log) != 1 {
+				t.Fatalf("%d lines, want one with %q", len(log), want)
+			}
+			if line := <-log; !strings.Contains(line, want) {
+				t.Fatalf("%s, want %q", line, want)
+			}
+		}
+		after(time.Hour, "expires soon")
+		after(time.Hour, "has expired")
+		before, renewed := k.Context("SSL")(), issue("node", "localhost", 100*time.Hour)
+		for want, text := range map[string][]byte{
+			"has no end": renewed[:len(renewed)-100], "DistinguishedName": issue("other", "localhost", time.Hour), "lacks localhost": issue("node", "other", time.Hour),
+		} {
+			os.WriteFile(file, text, 0o600)
+			after(time.Minute, want)
+		}
+		if k.Context("SSL")() != before {
+			t.Fatal("a store that was refused is in use")
+		}
+		os.WriteFile(file, renewed, 0o600)
+		after(time.Hour, "Loaded new")
+	})
+}

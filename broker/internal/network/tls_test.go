@@ -1,0 +1,86 @@
+package network
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"testing"
+)
+
+// cutConn sends byte by byte, and ends after so many.
+type cutConn struct {
+	*net.TCPConn
+	left int
+	sent []byte
+}
+
+func (c *cutConn) Write(b []byte) (int, error) {
+	for i := range b {
+		if c.left--; c.left < 0 {
+			return i, io.ErrShortWrite
+		}
+		c.sent = append(c.sent, b[i])
+		if _, err := c.TCPConn.Write(b[i : i+1]); err != nil {
+			return i, err
+		}
+	}
+	return len(b), nil
+}
+
+func dialCut(t testing.TB, address string, left int) *cutConn {
+	return &cutConn{TCPConn: wire{}.dial(t, address).Conn.(*net.TCPConn), left: left}
+}
+
+// Whether its client goes or falls silent, nothing of a handshake stays behind: goleak would
+// find the coroutine.
+func TestHandshakesThatAreCutAnywhere(t *testing.T) {
+	for _, pollers := range []*Pollers{nil, poll(t)} {
+		w := encrypted(t, pollers)
+		w.server.Authenticates, w.client.CurvePreferences = true, []tls.CurveID{tls.X25519, tls.CurveP256}
+		_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { answer(r, r.Conn.Principal()) })})
+		for _, w.client.MaxVersion = range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+			var ended []*cutConn
+			for left := 0; ; left += 1 + left/8 {
+				raw := dialCut(t, address, left)
+				if conn := tls.Client(raw, w.client); conn.Handshake() == nil {
+					raw.left = 1 << 20
+					c := &client{t, conn}
+					c.send(1, "")
+					c.expect(1, "User:CN=node")
+					break
+				}
+				if left%2 == 0 {
+					_ = raw.CloseWrite()
+					ended = append(ended, raw)
+				}
+			}
+			for _, raw := range ended {
+				_, _ = io.Copy(io.Discard, raw) // Until the server closes it.
+			}
+		}
+	}
+}
+
+func TestUnderSASLACertificateNamesNobody(t *testing.T) {
+	w := encrypted(t, nil)
+	_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { answer(r, r.Conn.Principal()) })})
+	c := w.dial(t, address)
+	c.send(1, "")
+	c.expect(1, anonymous)
+}
+
+func FuzzTLSHandshake(f *testing.F) {
+	w := encrypted(f, nil)
+	_, address := w.start(f, Options{Handler: handlerFunc(func(context.Context, *Request) { panic("a request without a handshake") })})
+	recorded := dialCut(f, address, 1<<20)
+	_ = tls.Client(recorded, w.client).Handshake()
+	f.Add(recorded.sent)
+	f.Add(frameOf(18, 0, 1, ""))
+	f.Fuzz(func(t *testing.T, sent []byte) {
+		c := wire{}.dial(t, address)
+		_, _ = c.Write(sent)
+		_ = c.Conn.(*net.TCPConn).CloseWrite()
+		_, _ = io.Copy(io.Discard, c)
+	})
+}
