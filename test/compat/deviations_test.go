@@ -100,6 +100,10 @@ var deviations = []deviation{
 		reason: "what is wrong with the partition is named, SNAPSHOT_NOT_FOUND or the leader epoch; Kafka fails to encode its answer",
 	},
 	{
+		scenario: "Every API.*", step: "(Create|Describe|Delete)ACLs v.*", field: ".*", kafka: "connection closed|-", moldau: ".*",
+		reason: "UNKNOWN for a type, an operation or a permission is answered with an error; Kafka closes the connection",
+	},
+	{
 		scenario: "Every API.*every byte.*", step: "DeleteTopics v6, .*", field: ".*Error(Code|Message)", kafka: "INVALID_REQUEST|some words", moldau: "REQUEST_TIMED_OUT|null",
 		reason: "the time of the request was over when it came, which is said first",
 	},

@@ -86,7 +86,7 @@ func authorizeProducer(rc *request.Context, req *kmsg.InitProducerIDRequest) err
 	if req.TransactionalID != nil {
 		return rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(*req.TransactionalID))
 	}
-	if rc.Allows(kmsg.ACLOperationIdempotentWrite, request.Cluster) || rc.Allows(kmsg.ACLOperationWrite, request.AnyTopic) {
+	if rc.Allows(kmsg.ACLOperationIdempotentWrite, request.Cluster) || rc.Authorize(kmsg.ACLOperationWrite, request.AnyTopic) == nil {
 		return nil
 	}
 	return kerr.ClusterAuthorizationFailed
