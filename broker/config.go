@@ -103,12 +103,6 @@ func checkSupported(static *config.Static) error {
 	b := static.Broker
 	var problems []error
 	refuse := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
-	for _, l := range b.Listeners {
-		if l.SecurityProtocol.SASL() {
-			refuse("listener %s, set %s, uses %s, which is not supported yet: map it to PLAINTEXT in listener.security.protocol.map, and keep it within a trusted network",
-				l.Name, static.Place("listeners"), l.SecurityProtocol)
-		}
-	}
 	if len(b.CordonedDirs) > 0 {
 		refuse("cordoned.log.dirs=%v, set %s, is not supported yet: remove it, or take the directories out of log.dirs", b.CordonedDirs, static.Place("cordoned.log.dirs"))
 	}

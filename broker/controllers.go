@@ -33,7 +33,7 @@ func (n *Node) newRaftChannel(static *config.Static) *peer.RaftChannel {
 func (n *Node) peers(b *config.Broker) peer.Options {
 	return peer.Options{
 		ClientID: strconv.Itoa(int(b.NodeID)), ClusterID: n.dirs.clusterID, Address: n.controllerAddress, Dial: n.dialer(b.ControllerListenerNames[0]),
-		RequestTimeout: b.RequestTimeout, MaxIdle: b.ConnectionsMaxIdle,
+		RequestTimeout: b.RequestTimeout, MaxIdle: b.ConnectionsMaxIdle, SASL: n.logins.AtControllers,
 		SetupTimeout: b.SocketConnectionSetupTimeout, SetupTimeoutMax: b.SocketConnectionSetupTimeoutMax,
 	}
 }
@@ -41,7 +41,7 @@ func (n *Node) peers(b *config.Broker) peer.Options {
 // brokerPeers says how this node reaches brokers.
 func (n *Node) brokerPeers(b *config.Broker) peer.Options {
 	peers := n.peers(b)
-	peers.Address, peers.Dial = n.brokerAddress, n.dialer(b.InterBrokerListener)
+	peers.Address, peers.Dial, peers.SASL = n.brokerAddress, n.dialer(b.InterBrokerListener), n.logins.AtBrokers
 	return peers
 }
 

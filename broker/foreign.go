@@ -14,7 +14,6 @@ func foreignUses(image *metadata.Image) (uses []string) {
 		there bool
 		what  string
 	}{
-		{some(image.ScramCredentials()) || some(image.DelegationTokens()), "nobody can log in with SCRAM or a delegation token"},
 		{image.Topic(kafka.ShareGroupStateTopic) != nil, "share groups are not served"},
 	} {
 		if use.there {

@@ -28,6 +28,9 @@ type FormatOptions struct {
 	InitialControllers []string
 	// NoInitialControllers has the node join a cluster that there is.
 	NoInitialControllers bool
+	// AddSCRAM are the first users of the cluster, the same for all its first controllers, as
+	// kafka-storage.sh takes them: SCRAM-SHA-512=[name=alice,password=secret]. Other nodes ignore them.
+	AddSCRAM []string
 	// IgnoreFormatted leaves a node as it is that has been formatted already; else that is an error.
 	IgnoreFormatted bool
 }
@@ -53,6 +56,10 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	}
 	b := static.Broker
 	initial, err := o.initialControllers(b)
+	if err != nil {
+		return Formatted{}, err
+	}
+	users, err := o.scramRecords()
 	if err != nil {
 		return Formatted{}, err
 	}
@@ -100,7 +107,7 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 		initial = []quorum.Voter{quorum.StandaloneVoter(b.NodeID, f.DirectoryID, advertisedEndpoints(b)...)}
 	}
 	format := quorum.FormatOptions{
-		Records: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Voters: initial, NoInitialVoters: o.NoInitialControllers,
+		Records: append(metadata.BootstrapRecords(metadata.NewestMetadataVersion), users...), Voters: initial, NoInitialVoters: o.NoInitialControllers,
 	}
 	if o.NoInitialControllers {
 		format.Records = nil // The cluster has its own.

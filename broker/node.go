@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/keyring"
 	"moldau.dev/moldau/broker/internal/lifecycle"
 	"moldau.dev/moldau/broker/internal/loader"
+	"moldau.dev/moldau/broker/internal/login"
 	"moldau.dev/moldau/broker/internal/loglimit"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/network"
@@ -45,6 +46,7 @@ type Node struct {
 	dirs     *logDirs
 
 	listeners  []*listener
+	logins     *login.Logins
 	quorum     *quorum.Quorum // nil on a node that is a broker only.
 	raft       raft
 	metadata   *loader.Loader

@@ -60,6 +60,7 @@ func (n *Node) observerOptions(b *config.Broker) observer.Options {
 	return observer.Options{
 		FS: n.cfg.FS, Dir: n.dirs.metadata.path, NodeID: b.NodeID, DirectoryID: n.dirs.metadata.meta.DirectoryID, ClusterID: n.dirs.clusterID,
 		Bootstrap: b.BootstrapServers, Voters: n.staticVoters(b), Listener: b.ControllerListenerNames[0], Dial: n.dialer(b.ControllerListenerNames[0]), Logger: n.logger,
+		SASL:           n.logins.AtControllers,
 		RequestTimeout: b.ControllerQuorumRequestTimeout, FetchBytes: b.ControllerQuorumFetchMaxBytes, FetchSnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes,
 		SegmentBytes: int64(b.MetadataLogSegmentBytes), SegmentAge: b.MetadataLogSegment,
 		RetentionBytes: b.MetadataMaxRetentionBytes, Retention: b.MetadataMaxRetention,

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/configs"
+	"moldau.dev/moldau/broker/internal/api/credentials"
 	"moldau.dev/moldau/broker/internal/api/data"
 	"moldau.dev/moldau/broker/internal/api/groups"
 	"moldau.dev/moldau/broker/internal/api/request"
@@ -56,6 +57,7 @@ func (n *Node) handlers(forward request.Handler, image func() *metadata.Image) a
 		Configs: &configs.Handlers{
 			Forward: forward, Image: image, Config: n.settings.static, CheckStores: n.keyring.Check, LogLevel: n.cfg.LogLevel, Logger: n.logger,
 		},
+		Credentials: &credentials.Handlers{Forward: forward, Image: image, TokenKey: n.settings.static.Broker.DelegationTokens.SecretKey},
 		Cluster: &cluster.Handlers{
 			Image: image, ClusterID: n.dirs.clusterID, Enforced: n.enforced(),
 			ActiveController: func() kafka.NodeID {
@@ -106,7 +108,7 @@ func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
 	})
 	server := network.New(network.Options{
 		Handler: n.intercepted(n.unlessStale(n.onceLoaded(handler), kind), kind), Limits: n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
-		TLS: n.encryption(), Connect: n.quotas.Connect,
+		TLS: n.encryption(), Login: n.logins.Guard, Connect: n.quotas.Connect,
 	})
 	if n.servers == nil {
 		n.servers = make(map[api.Listener]*network.Server)

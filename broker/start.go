@@ -40,6 +40,7 @@ type startStep struct {
 func (n *Node) steps(b *config.Broker) []startStep {
 	steps := []startStep{
 		{"loading certificates", n.openKeyring},
+		{"reading the settings of SASL", n.openLogins},
 		{"locking the log directories", n.takeLogDirs},
 		{"opening the audit trail", n.startAudit},
 		{"opening the audit trail", n.startAuthorizer},

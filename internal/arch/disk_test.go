@@ -30,6 +30,8 @@ func besideTheDoor(file, function string) bool {
 	case strings.HasPrefix(file, "internal/vfs/"), strings.HasPrefix(file, "internal/cli/"), strings.HasPrefix(file, "internal/docs/"),
 		strings.HasPrefix(file, "internal/bench/"):
 		return true
+	case strings.HasPrefix(file, "internal/sasl/"): // What server.properties names: JAAS, keytabs, krb5.conf.
+		return function == "os.ReadFile" || function == "os.ReadDir"
 	default:
 		return file == "internal/config/load.go" && function == "os.ReadFile"
 	}

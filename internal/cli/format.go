@@ -60,6 +60,7 @@ all. Else the controllers may change while the cluster runs, and the first ones 
 	flags.BoolVarP(&o.Standalone, "standalone", "s", false, "begin the cluster with this node as the only controller")
 	flags.StringSliceVarP(&o.InitialControllers, "initial-controllers", "I", nil, "begin the cluster with these controllers: `id@host:port:directory-id`,...")
 	flags.BoolVarP(&o.NoInitialControllers, "no-initial-controllers", "N", false, "join a cluster that there is")
+	flags.StringArrayVarP(&o.AddSCRAM, "add-scram", "S", nil, "begin the cluster with this `user`: 'SCRAM-SHA-512=[name=alice,password=secret]' (repeatable)")
 	flags.BoolVarP(&o.IgnoreFormatted, "ignore-formatted", "g", false, "do nothing if the node is formatted already")
 	addOverrides(cmd, &overrides)
 	adopt.addFlags(env, cmd)

@@ -64,6 +64,10 @@ type Broker struct {
 	ShareSettings
 	TransactionSettings
 
+	// SASL is without what is set for single listeners: see SASLOf.
+	SASL             SASL
+	DelegationTokens DelegationTokens
+
 	// TopicDefaults is what a topic without own values has: message.max.bytes,
 	// log.segment.bytes and the like are here.
 	TopicDefaults *Topic
@@ -131,6 +135,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 	}
 	b.TopicDefaults = newTopic(topicValues(v, nil))
 	b.SSL = sslSettings(v, raw)
+	b.SASL, b.DelegationTokens = saslSettings(v), tokenSettings(v)
 	b.setDirs(v)
 	var errs []error
 	var err error

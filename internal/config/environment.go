@@ -40,6 +40,11 @@ func (l *loader) environment() {
 		if i := slices.Index(clusterIDVariables, variable); i > named {
 			l.clusterID, named = value, i
 		}
+		if variable == "KAFKA_OPTS" {
+			for name, file := range javaProperties(value) {
+				l.set(name, file, originVariable+variable)
+			}
+		}
 		name, ok := EnvironmentKey(variable)
 		if !ok {
 			continue

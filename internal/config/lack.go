@@ -61,11 +61,15 @@ var lacks = []lack{
 		topic:  []string{"cleanup.policy=compact", "min.cleanable.dirty.ratio", "min.compaction.lag.ms", "max.compaction.lag.ms", "delete.retention.ms"},
 	},
 	{
-		why: "there is no SASL yet",
+		why: "a ticket or a token is renewed by the first login after the window factor of its life",
 		broker: []string{
-			"sasl.*", "delegation.token.*",
-			"connections.max.reauth.ms", "connection.failed.authentication.delay.ms",
+			"sasl.kerberos.kinit.cmd", "sasl.kerberos.ticket.renew.jitter", "sasl.kerberos.min.time.before.relogin",
+			"sasl.login.refresh.window.jitter", "sasl.login.refresh.min.period.seconds", "sasl.login.refresh.buffer.seconds",
 		},
+	},
+	{
+		why:    "rights come from ACLs, not from the scopes of tokens",
+		broker: []string{"sasl.oauthbearer.scope.claim.name"},
 	},
 	{
 		why:    "classes of Java cannot run here, so that quotas go by user and client id",

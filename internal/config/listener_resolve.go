@@ -63,14 +63,15 @@ func addControllerProtocols(protocols map[string]SecurityProtocol, controllers, 
 	}
 }
 
-func (b *Broker) isControllerListener(name string) bool {
+// IsControllerListener tells whether controller.listener.names has the name.
+func (b *Broker) IsControllerListener(name string) bool {
 	return slices.ContainsFunc(b.ControllerListenerNames, func(c string) bool { return strings.EqualFold(c, name) })
 }
 
 func (b *Broker) brokerListeners(all []Listener) []Listener {
 	var out []Listener
 	for _, l := range all {
-		if !b.isControllerListener(l.Name) {
+		if !b.IsControllerListener(l.Name) {
 			out = append(out, l)
 		}
 	}

@@ -289,7 +289,7 @@ func TestWarnings(t *testing.T) {
 		{"controller.quorum.bootstrap.servers=:9093", "set box:9093"},
 		{"listener.name.plaintext.max.connections=5", ""},
 		{"listener.name.plaintext.ssl.provider=x", "without effect here: listener.name.plaintext.ssl.provider (TLS is Go's"},
-		{"listener.name.plaintext.scram-sha-256.sasl.jaas.config=x", "without effect here: listener.name.plaintext.scram-sha-256.sasl.jaas.config (there is"},
+		{"listener.name.plaintext.sasl.kerberos.kinit.cmd=x", "without effect here: listener.name.plaintext.sasl.kerberos.kinit.cmd (a ticket"},
 		{"super.users=User:a", ""},
 		{"num.io.threads=8\nnum.network.threads=3", ""},
 		{

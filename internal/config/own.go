@@ -11,6 +11,14 @@ var ownKeys = []Key{
 		Doc: "Whether moldau.http.listener also serves Go's profiles under /debug/pprof/. They tell much about the node: only for a listener that nobody else reaches.",
 	},
 	{
+		Name: "moldau.sasl.jaas.file", Type: String, Importance: Low, Own: true,
+		Doc: "A JAAS file with a section KafkaServer, for the mechanisms without sasl.jaas.config. -Djava.security.auth.login.config in KAFKA_OPTS sets it too.",
+	},
+	{
+		Name: "moldau.sasl.kerberos.conf", Type: String, Default: "/etc/krb5.conf", Importance: Low, Own: true,
+		Doc: "The file that names the realms of Kerberos and their KDCs. -Djava.security.krb5.conf in KAFKA_OPTS sets it too.",
+	},
+	{
 		Name: "moldau.metrics.max.topics", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Low, Own: true,
 		Doc: "How many topics have series of their own in /metrics. The totals count all of them.",
 	},

@@ -143,7 +143,7 @@ var controllerListeners = about{"process.roles", "controller.listener.names", "l
 
 func checkBrokerOnly(b *Broker) []error {
 	var errs []error
-	require(&errs, !slices.ContainsFunc(b.Listeners, func(l Listener) bool { return b.isControllerListener(l.Name) }), controllerListeners, "Remove it from listeners.",
+	require(&errs, !slices.ContainsFunc(b.Listeners, func(l Listener) bool { return b.IsControllerListener(l.Name) }), controllerListeners, "Remove it from listeners.",
 		"controller.listener.names must not contain a value appearing in the 'listeners' configuration when running KRaft with just the broker role")
 	for _, name := range b.ControllerListenerNames {
 		_, ok := b.ListenerProtocols[strings.ToUpper(name)]
@@ -161,7 +161,7 @@ func checkControllerOnly(b *Broker) []error {
 	require(&errs, len(b.brokerListeners(b.Listeners)) == 0, controllerListeners, "Remove the others, or add the broker role.",
 		"The listeners config must only contain KRaft controller listeners from controller.listener.names when process.roles=controller")
 	if _, set := b.raw["inter.broker.listener.name"]; set {
-		require(&errs, !b.isControllerListener(b.InterBrokerListener), about{"inter.broker.listener.name", "controller.listener.names"}, "Remove inter.broker.listener.name.",
+		require(&errs, !b.IsControllerListener(b.InterBrokerListener), about{"inter.broker.listener.name", "controller.listener.names"}, "Remove inter.broker.listener.name.",
 			"controller.listener.names must not contain an explicitly set inter.broker.listener.name configuration value when process.roles=controller'")
 	}
 	return errs
@@ -195,7 +195,7 @@ func checkBrokerListeners(b *Broker) []error {
 		}
 	}
 	for _, name := range b.values.list("early.start.listeners") {
-		require(&errs, slices.Contains(listeners, strings.ToUpper(name)) || b.isControllerListener(name), about{"early.start.listeners", "listeners"}, "Remove it there, or add it to listeners.",
+		require(&errs, slices.Contains(listeners, strings.ToUpper(name)) || b.IsControllerListener(name), about{"early.start.listeners", "listeners"}, "Remove it there, or add it to listeners.",
 			"early.start.listeners contains listener %s, but this is not contained in listeners or controller.listener.names", strings.ToUpper(name))
 	}
 	if b.ListenerProtocols[b.InterBrokerListener].SASL() {

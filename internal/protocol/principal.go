@@ -11,15 +11,16 @@ var principalSchema = []field{
 	{kind: text, last: forever}, {kind: text, last: forever}, {kind: fixed1, last: forever}, {kind: tags, last: forever},
 }
 
-// DecodePrincipal reads a user, such as User:alice, as brokers tell of him in an Envelope.
-func DecodePrincipal(data []byte) (string, error) {
+// DecodePrincipal reads a user, such as User:alice, as brokers tell of him in an Envelope, and
+// whether he has logged in with a delegation token.
+func DecodePrincipal(data []byte) (principal string, byToken bool, err error) {
 	b := kbin.Reader{Src: data}
 	if version := b.Int16(); !b.Ok() || version != 0 {
-		return "", errors.New("its version is unknown")
+		return "", false, errors.New("its version is unknown")
 	}
 	if reason := check(principalSchema, 0, true, b.Src); reason != "" {
-		return "", errors.New(reason)
+		return "", false, errors.New(reason)
 	}
 	kind := b.CompactString()
-	return kind + ":" + b.CompactString(), nil
+	return kind + ":" + b.CompactString(), b.Bool(), nil
 }

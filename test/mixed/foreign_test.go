@@ -47,7 +47,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	}
 	p, err := join("-o", "authorizer.class.name=")
 	check(t, err, "join")
-	for _, want := range []string{"SCRAM", "cleanup.policy=compact"} {
+	for _, want := range []string{"cleanup.policy=compact"} {
 		if !strings.Contains(p.Output(), want) {
 			t.Errorf("the log does not say %q:\n%s", want, p.Output())
 		}

@@ -6,6 +6,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/configs"
 	"moldau.dev/moldau/broker/internal/api/controllers"
+	"moldau.dev/moldau/broker/internal/api/credentials"
 	"moldau.dev/moldau/broker/internal/api/data"
 	"moldau.dev/moldau/broker/internal/api/groups"
 	"moldau.dev/moldau/broker/internal/api/request"
@@ -26,6 +27,8 @@ type Handlers struct {
 	Topics  *topics.Handlers
 	Configs *configs.Handlers
 	Cluster *cluster.Handlers
+	// Credentials are the users of SCRAM, and delegation tokens.
+	Credentials *credentials.Handlers
 	// Controllers serve the listeners of controllers.
 	Controllers *controllers.Handlers
 
@@ -87,6 +90,12 @@ func Table(h Handlers) []API {
 		row(kmsg.ApiVersions, 0, 5, Broker|Controller, Anybody, RequestTime, request.Adapt(versions.ApiVersions)),
 		row(kmsg.SASLHandshake, 0, 1, Broker|Controller, Anybody, RequestTime, refuseLogin),
 		row(kmsg.SASLAuthenticate, 0, 2, Broker|Controller, Anybody, RequestTime, refuseLogin),
+		row(kmsg.DescribeUserSCRAMCredentials, 0, 0, Broker|Controller, kmsg.ACLOperationDescribe, RequestTime, request.Adapt(h.Credentials.DescribeUserScramCredentials)),
+		remote(kmsg.AlterUserSCRAMCredentials, 0, 0, Broker|Controller, kmsg.ACLOperationAlter, RequestTime, h.Forward),
+		remote(kmsg.CreateDelegationToken, 1, 3, Broker|Controller, ByHandler, RequestTime, h.Credentials.CreateDelegationToken),
+		remote(kmsg.RenewDelegationToken, 1, 2, Broker|Controller, Anybody, RequestTime, h.Credentials.RenewDelegationToken),
+		remote(kmsg.ExpireDelegationToken, 1, 2, Broker|Controller, Anybody, RequestTime, h.Credentials.ExpireDelegationToken),
+		row(kmsg.DescribeDelegationToken, 1, 3, Broker|Controller, ByHandler, RequestTime, request.Adapt(h.Credentials.DescribeDelegationToken)),
 		remote(kmsg.DeleteRecords, 0, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Data.DeleteRecords)),
 		remote(kmsg.InitProducerID, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Data.InitProducerID)),
 		remote(kmsg.AddPartitionsToTxn, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.AddPartitionsToTxn)),

@@ -28,7 +28,7 @@ func (e *envelopes) Envelope(ctx context.Context, rc *request.Context, req *kmsg
 	if err := e.active(); err != nil {
 		return nil, err
 	}
-	principal, err := protocol.DecodePrincipal(req.RequestPrincipal)
+	principal, byToken, err := protocol.DecodePrincipal(req.RequestPrincipal)
 	if err != nil {
 		return nil, kafka.Errorf(kerr.PrincipalDeserializationFailure, "The client's principal cannot be read: %v.", err)
 	}
@@ -50,7 +50,7 @@ func (e *envelopes) Envelope(ctx context.Context, rc *request.Context, req *kmsg
 	}
 	client := *rc
 	client.Key, client.Version, client.ClientID = header.Key, header.Version, header.ClientID
-	client.Principal, client.ClientHost, client.Forwarded = principal, network.ClientHost(host), true
+	client.Principal, client.ByToken, client.ClientHost, client.Forwarded = principal, byToken, network.ClientHost(host), true
 	answer := api.answer(ctx, &client, wrapped)
 	if errors.Is(client.Refused, kerr.NotController) {
 		return nil, client.Refused

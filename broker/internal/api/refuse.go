@@ -31,12 +31,15 @@ func (s *Server) refuse(r *network.Request) {
 	}
 }
 
-// refuseLogin answers a client that wants to log in where nobody has to, as Apache Kafka
+// refuseLogin answers a client that wants to log in where nobody has to, or has a session without end, as Apache Kafka
 // does. Were the API not offered, clients would send their credentials without asking, and take
 // the closed connection for wrong ones.
 func refuseLogin(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
-	rc.Conn.Blame("Refusing the login of a client", rc.ClientID,
-		errors.New("it wants to log in with SASL, which this listener does not have: set security.protocol=PLAINTEXT in the client, and remove sasl.mechanism"))
+	reason := "it wants to log in with SASL, which this listener does not have: set security.protocol=PLAINTEXT in the client, or SSL, and remove sasl.mechanism"
+	if rc.Principal != request.Anonymous {
+		reason = "it wants to log in, and is " + rc.Principal + " already: set security.protocol=SSL in the client if that is by its certificate"
+	}
+	rc.Conn.Blame("Refusing the login of a client", rc.ClientID, errors.New(reason))
 	if kmsg.Key(req.Key()) == kmsg.SASLAuthenticate {
 		return protocol.ErrorResponse(req, kafka.Errorf(kerr.IllegalSaslState, "SaslAuthenticate request received after successful authentication"))
 	}

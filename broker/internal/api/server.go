@@ -87,6 +87,6 @@ func (a *API) answer(ctx context.Context, rc *request.Context, req kmsg.Request)
 func (s *Server) context(r *network.Request) request.Context {
 	return request.Context{
 		Key: r.Header.Key, Version: r.Header.Version, ClientID: r.Header.ClientID, ClientHost: r.Conn.ClientHost,
-		Principal: r.Conn.Principal(), Listener: r.Conn.Listener, FromController: s.listener == Controller, Conn: r.Conn, Node: s.options.Node,
+		Principal: r.Conn.Principal(), ByToken: r.Conn.ByToken(), Listener: r.Conn.Listener, FromController: s.listener == Controller, Conn: r.Conn, Node: s.options.Node,
 	}
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -76,6 +77,8 @@ type Core struct {
 	// collisions holds the names of topics by the form that some metrics give
 	// them, in which '.' and '_' are the same; only names that have one of them.
 	collisions map[string]map[string]struct{}
+	// tokenIDs finds delegation tokens by a digest of their HMAC, so that no secret is compared.
+	tokenIDs map[[sha256.Size]byte]string
 
 	// active says that this is the active controller's Core. What follows is
 	// soft state that only it has.
@@ -85,6 +88,7 @@ type Core struct {
 	// partitions that are not led by their preferred replica, or by none.
 	nextRebalance       time.Time
 	nextUncleanElection time.Time
+	nextTokenSweep      time.Time
 }
 
 // New returns a Core that knows of nothing yet.
@@ -116,6 +120,10 @@ func (c *Core) Load(image *metadata.Image) {
 	for topic := range image.Topics() {
 		c.addCollision(topic.Name)
 	}
+	c.tokenIDs = map[[sha256.Size]byte]string{}
+	for t := range image.DelegationTokens() {
+		c.indexToken(t)
+	}
 }
 
 // Replay applies records, committed or just proposed, in the order of the log. The error says
@@ -126,6 +134,7 @@ func (c *Core) Replay(records ...metadata.Record) error {
 		if err := d.Replay(record); err != nil {
 			return fmt.Errorf("controller: %w", err)
 		}
+		c.indexToken(record)
 		if r, ok := record.(*metadata.ConfigRecord); ok && r.Name == uncleanLeaderElectionEnable {
 			c.nextUncleanElection = time.Time{}
 		}

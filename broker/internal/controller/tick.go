@@ -24,7 +24,7 @@ func (c *Core) rebalanceInterval() time.Duration {
 
 // Tick does what is due by the clock: it fences a broker whose session has
 // expired, moves leadership back to preferred replicas, elects uncleanly where
-// that is allowed. The Result has no response. Next is when to call it again at
+// that is allowed, removes delegation tokens that have expired. The Result has no response. Next is when to call it again at
 // the latest; calling it earlier does no harm.
 //
 // Differs from Kafka: no NoOpRecord is written every 500 ms to an idle log.
@@ -56,6 +56,9 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 			return Result{Records: records}, now
 		}
 	}
+	if records := c.sweepTokens(now); records != nil {
+		return Result{Records: records}, now
+	}
 	return Result{}, c.nextTick()
 }
 
@@ -64,6 +67,9 @@ func (c *Core) nextTick() time.Time {
 	next := c.nextRebalance
 	if c.nextUncleanElection.Before(next) {
 		next = c.nextUncleanElection
+	}
+	if len(c.tokenIDs) > 0 && c.nextTokenSweep.Before(next) {
+		next = c.nextTokenSweep
 	}
 	if expiry, ok := c.nextExpiry(); ok && expiry.Before(next) {
 		// A session lasts up to and with its end.

@@ -215,6 +215,17 @@ func (im *Image) ScramCredential(mechanism int8, user string) *UserScramCredenti
 	return s
 }
 
+// FirstScramCredential gives that of a mechanism's user with the least name, or nil.
+func (im *Image) FirstScramCredential(mechanism int8) (first *UserScramCredentialRecord) {
+	for _, s := range im.scram.from(scramKey{mechanism: mechanism}) {
+		if s.Mechanism == mechanism {
+			first = s
+		}
+		break
+	}
+	return first
+}
+
 // ScramCredentials yields all credentials by mechanism and user.
 func (im *Image) ScramCredentials() iter.Seq[*UserScramCredentialRecord] {
 	return values(im.scram.all())

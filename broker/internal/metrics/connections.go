@@ -2,11 +2,13 @@ package metrics
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/login"
 	"moldau.dev/moldau/broker/internal/network"
 )
 
@@ -23,6 +25,8 @@ type ConnectionStats struct {
 type listenerStats struct {
 	created, refused      int64
 	authenticated, failed int64
+	again, failedAgain    int64
+	legacy, expired       int64
 	closed                [network.CloseReasons]int64
 	blocked               time.Duration
 }
@@ -70,6 +74,25 @@ func (s *ConnectionStats) Authenticated(listener string, err error) {
 	})
 }
 
+// Login counts what has become of a SASL login, or of its session.
+func (s *ConnectionStats) Login(e login.Event) {
+	if !e.Again {
+		s.Authenticated(e.Conn.Listener, e.Err)
+	}
+	s.change(e.Conn.Listener, func(l *listenerStats) {
+		switch {
+		case errors.Is(e.Err, login.ErrExpired):
+			l.expired++
+		case e.Again && e.Err != nil:
+			l.failedAgain++
+		case e.Again:
+			l.again++
+		case e.Legacy && e.Err == nil:
+			l.legacy++
+		}
+	})
+}
+
 // AcceptorBlocked counts time in which a listener accepted nothing.
 func (s *ConnectionStats) AcceptorBlocked(listener string, d time.Duration) {
 	s.change(listener, func(l *listenerStats) { l.blocked += d })
@@ -106,6 +129,10 @@ func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 	each(connectionCreation, func(l *listenerStats) float64 { return float64(l.created) })
 	each(connectionClose, func(l *listenerStats) float64 { return float64(l.closedTotal()) })
 	each(connectionsRefused, func(l *listenerStats) float64 { return float64(l.refused) })
+	each(successfulReauthentication, func(l *listenerStats) float64 { return float64(l.again) })
+	each(failedReauthentication, func(l *listenerStats) float64 { return float64(l.failedAgain) })
+	each(authenticationNoReauth, func(l *listenerStats) float64 { return float64(l.legacy) })
+	each(expiredConnectionsKilled, func(l *listenerStats) float64 { return float64(l.expired) })
 	each(acceptorBlocked, func(l *listenerStats) float64 { return seconds(l.blocked) })
 	each(successfulAuthentication, func(l *listenerStats) float64 { return float64(l.authenticated) })
 	each(failedAuthentication, func(l *listenerStats) float64 { return float64(l.failed) })

@@ -47,6 +47,10 @@ const (
 	acceptorBlocked
 	successfulAuthentication
 	failedAuthentication
+	successfulReauthentication
+	failedReauthentication
+	authenticationNoReauth
+	expiredConnectionsKilled
 	certificateExpiry
 
 	produceByteRate
@@ -236,6 +240,18 @@ var metrics = [numMetrics]metric{
 	},
 	failedAuthentication: {
 		"kafka.server:type=socket-server-metrics,listener=*#failed-authentication-total", nil, counter, "TLS handshakes and SASL logins that failed.",
+	},
+	successfulReauthentication: {
+		"kafka.server:type=socket-server-metrics,listener=*#successful-reauthentication-total", nil, counter, "SASL logins that renewed a session.",
+	},
+	failedReauthentication: {
+		"kafka.server:type=socket-server-metrics,listener=*#failed-reauthentication-total", nil, counter, "SASL logins that were to renew a session, and failed.",
+	},
+	authenticationNoReauth: {
+		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-no-reauth-total", nil, counter, "SASL logins of clients that are too old to renew a session.",
+	},
+	expiredConnectionsKilled: {
+		"kafka.server:type=socket-server-metrics,listener=*#expired-connections-killed-count", nil, counter, "Connections that were closed for a request after the end of their session.",
 	},
 	certificateExpiry: {
 		"moldau_certificate_expiry_timestamp_seconds",

@@ -9,9 +9,10 @@ import (
 )
 
 // Blame logs what is wrong with a client, with all that helps to find it: its address, and
-// what it has told of itself. loglimit thins the lines out by address.
-func (c *Conn) Blame(message, clientID string, reason error) {
+// what it has told of itself. loglimit thins the lines out by address. More are further attributes.
+func (c *Conn) Blame(message, clientID string, reason error, more ...any) {
 	attrs := []any{"error", reason, "listener", c.Listener, "address", loglimit.Source(strings.TrimPrefix(c.ClientHost, "/")), "client.id", clientID}
+	attrs = append(attrs, more...)
 	if software := c.Software(); software.Name != "" {
 		attrs = append(attrs, "software", software.Name+" "+software.Version)
 	}

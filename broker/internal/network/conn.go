@@ -41,6 +41,7 @@ type Conn struct {
 	ip            netip.Addr
 	software      atomic.Pointer[ClientSoftware]
 	principal     atomic.Pointer[string]
+	byToken       atomic.Bool
 	// ctx is the context of the handlers, which cancel ends with the connection.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -61,6 +62,8 @@ type Conn struct {
 
 	// The fields up to mu belong to whoever serves the connection.
 
+	handler  Handler
+	framing  Framing
 	in       inbox
 	incoming incoming
 	header   protocol.Header // Of the latest request; keeps its client id.
@@ -94,6 +97,9 @@ func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr) *Conn {
 	}
 	c.ctx, c.cancel = context.WithCancel(s.handlers)
 	c.moved(time.Now())
+	if c.handler = s.options.Handler; s.options.Login != nil {
+		c.handler = s.options.Login(c, c.handler)
+	}
 	return c
 }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const (
@@ -79,14 +81,24 @@ func (c *Conn) next() (*Request, error) {
 	c.moved(now)
 	size, frame := c.incoming.size, c.incoming.frame
 	c.largest = max(c.largest, size)
-	body, err := c.header.Parse(frame.bytes[:size])
+	body, err := c.parse(frame.bytes[:size])
 	if err != nil {
 		return nil, err
 	}
 	r := c.server.newRequest()
 	r.Conn, r.Header, r.Body, r.Size, r.ReceivedAt, r.frame = c, c.header, body, size, now, frame
+	r.raw = c.framing.Raw
 	c.incoming = incoming{}
 	return r, nil
+}
+
+// parse reads the header of a frame, and gives its body.
+func (c *Conn) parse(frame []byte) ([]byte, error) {
+	if c.framing.Raw {
+		c.header.Key, c.header.Version = int16(kmsg.SASLAuthenticate), 0
+		return frame, nil
+	}
+	return c.header.Parse(frame)
 }
 
 // beginFrame reads the size of the next frame and its API key, and takes what has come with
@@ -96,10 +108,18 @@ func (c *Conn) beginFrame() error {
 		return err
 	}
 	size := int(int32(binary.BigEndian.Uint32(c.in.buffered())))
-	if limit := c.server.maxRequestBytes(); size < 0 || size > limit {
-		return &frameError{size: size, limit: limit, hint: hint(c.in.buffered())}
+	limit, key := c.server.maxRequestBytes(), "socket.request.max.bytes"
+	if less := c.framing.MaxBytes; less > 0 && less < limit {
+		limit, key = less, "sasl.server.max.receive.size"
 	}
-	if size >= 2 { // Else its header is refused.
+	if size < 0 || size > limit {
+		return &frameError{size: size, limit: limit, key: key, hint: hint(c.in.buffered())}
+	}
+	if c.framing.Raw {
+		if err := c.mayBegin(int16(kmsg.SASLAuthenticate)); err != nil {
+			return err
+		}
+	} else if size >= 2 { // Else its header is refused.
 		if err := c.fill(6); err != nil {
 			return err
 		}
@@ -192,7 +212,7 @@ func (c *Conn) dropFrame() {
 // frameError is a size that no Kafka client sends.
 type frameError struct {
 	size, limit int
-	hint        string
+	key, hint   string
 }
 
 func (e *frameError) Error() string {
@@ -202,7 +222,7 @@ func (e *frameError) Error() string {
 	if e.size < 0 {
 		return fmt.Sprintf("a request frame of negative size %d: the client does not speak Kafka's protocol, or the stream is broken", e.size)
 	}
-	return fmt.Sprintf("a request frame of %d bytes is larger than socket.request.max.bytes (%d): raise it, or look at what the client sends", e.size, e.limit)
+	return fmt.Sprintf("a request frame of %d bytes is larger than %s (%d): raise it, or look at what the client sends", e.size, e.key, e.limit)
 }
 
 // hint names the other protocol that a connection's bytes look like, with what
@@ -220,7 +240,7 @@ func hint(b []byte) string {
 		return "a PROXY protocol header came to a Kafka listener: switch the PROXY protocol off in the load balancer"
 	}
 	if b[0] == 0x16 && b[1] == 3 {
-		return "a TLS handshake came to a plaintext listener: set security.protocol=PLAINTEXT in the client"
+		return "a TLS handshake came to a plaintext listener: set security.protocol=PLAINTEXT in the client, or SASL_PLAINTEXT if it logs in"
 	}
 	if !bytes.ContainsFunc(b[:4], func(r rune) bool { return r < ' ' || r > '~' }) {
 		return fmt.Sprintf("text that begins with %q came to a Kafka listener: whoever sends it is no Kafka client", b[:4])

@@ -41,6 +41,7 @@ type Request struct {
 
 	frame   *buffer
 	dropped bool     // See Drop.
+	raw     bool     // See Framing.
 	next    *Request // The next request in flight on the connection.
 
 	// handledAt is when Handle returned, with an Observer.

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"encoding/binary"
 	"fmt"
 	"io"
 	"os"
@@ -138,6 +139,10 @@ func (s *sender) stageHeader(r *Request) (err error) {
 	}
 	for i := range r.response.Parts {
 		size += r.response.Parts[i].size()
+	}
+	if r.raw {
+		s.stage, r.responseBytes = binary.BigEndian.AppendUint32(s.stage, uint32(size)), size+4
+		return nil
 	}
 	s.stage = protocol.AppendResponseHeader(s.stage, r.Header, int(size))
 	r.responseBytes = size + protocol.MaxResponseHeaderSize

@@ -139,7 +139,7 @@ func (c *Conn) handle(r *Request) {
 		_ = c.fill(1) // So that the link notices if the client goes meanwhile. An error comes again.
 		c.link.standAside()
 	}
-	c.server.options.Handler.Handle(c.ctx, r)
+	c.handler.Handle(c.ctx, r)
 	if c.server.options.Observer != nil {
 		r.handledAt = time.Now()
 	}
@@ -308,7 +308,9 @@ func (c *Conn) close(reason CloseReason) {
 		return
 	}
 	c.phase.Store(closing)
-	c.reason = reason
+	if c.reason != ClosedAuthentication { // See Dismiss.
+		c.reason = reason
+	}
 	c.hurryLocked()
 	c.mu.Unlock()
 	c.cancel()

@@ -39,6 +39,9 @@ type Options struct {
 	// Connect, if not nil, counts a new connection of an address, and gives for how long one that is
 	// too many is held before it is closed; 0 lets it in.
 	Connect func(ip netip.Addr) time.Duration
+	// Login, if not nil, gives the handler of a new connection: Handler, or one that hands on to it
+	// when the client has logged in.
+	Login func(c *Conn, next Handler) Handler
 	// Observer may be nil.
 	Observer Observer
 	// Pollers watch the TCP connections, if there are any: they must run until Shutdown has

@@ -118,7 +118,7 @@ func (x *Observer) open() (err error) {
 	x.gauges.leader.Store(int32(kafka.NoNode))
 	x.gauges.epoch.Store(int32(x.quest.epoch))
 	x.client = peer.New(peer.Options{
-		ClientID: fmt.Sprintf("raft-client-%d", x.o.NodeID), ClusterID: x.o.ClusterID, Address: x.controllers.address, Dial: x.o.Dial,
+		ClientID: fmt.Sprintf("raft-client-%d", x.o.NodeID), ClusterID: x.o.ClusterID, Address: x.controllers.address, Dial: x.o.Dial, SASL: x.o.SASL,
 		RequestTimeout: x.o.RequestTimeout, SetupTimeout: x.o.RequestTimeout, SetupTimeoutMax: x.o.RequestTimeout,
 	})
 	return nil

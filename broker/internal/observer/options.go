@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/sasl"
 	"moldau.dev/moldau/internal/vfs"
 )
 
@@ -36,6 +37,8 @@ type Options struct {
 	Logger   *slog.Logger
 	// Dial opens connections to controllers; that of net.Dialer by default.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// SASL, if set, logs in at them.
+	SASL sasl.Client
 
 	// RequestTimeout is controller.quorum.request.timeout.ms: a leader that has not answered
 	// by then is not waited for.

@@ -32,7 +32,7 @@ func (s *Search) Trouble() error { return s.controllers.trouble() }
 // ClusterID gives the id of the controllers' cluster. It asks until one answers, or ctx ends.
 func (s *Search) ClusterID(ctx context.Context) (string, error) {
 	client := peer.New(peer.Options{
-		ClientID: fmt.Sprint(s.o.NodeID), Address: s.controllers.address, Dial: s.o.Dial,
+		ClientID: fmt.Sprint(s.o.NodeID), Address: s.controllers.address, Dial: s.o.Dial, SASL: s.o.SASL,
 		RequestTimeout: s.o.RequestTimeout, SetupTimeout: s.o.RequestTimeout, SetupTimeoutMax: s.o.RequestTimeout,
 	})
 	defer client.Close()

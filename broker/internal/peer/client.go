@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/sasl"
 )
 
 // ErrNotDelivered is in the chain of every error that leaves no doubt: the node has
@@ -44,15 +45,14 @@ type Options struct {
 	// Dial opens connections and does what comes before Kafka's protocol, such as TLS.
 	// It is that of net.Dialer by default.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Authenticate, if set, is called for each new connection, with a function that
-	// sends a request over it and waits for the response: SASL.
-	Authenticate func(ask func(kmsg.Request) (kmsg.Response, error)) error
+	// SASL, if set, logs in on each new connection, and again before its session ends.
+	SASL sasl.Client
 
 	// RequestTimeout bounds a request from Send to its end: request.timeout.ms.
 	RequestTimeout time.Duration
 	// MaxIdle is connections.max.idle.ms; negative is without end.
 	MaxIdle time.Duration
-	// SetupTimeout bounds dialing, ApiVersions and Authenticate together. It doubles
+	// SetupTimeout bounds dialing, ApiVersions and the login together. It doubles
 	// with each failure up to SetupTimeoutMax: socket.connection.setup.timeout.ms, .max.ms.
 	SetupTimeout, SetupTimeoutMax time.Duration
 	// MaxWaiting bounds the requests that wait for one node.

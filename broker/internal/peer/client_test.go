@@ -20,6 +20,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
@@ -545,31 +546,35 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-func TestAuthenticate(t *testing.T) {
+func TestLogsInAndAgainBeforeTheSessionEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		password := "wrong"
-		w := newWorld(t, Options{Authenticate: func(ask func(kmsg.Request) (kmsg.Response, error)) error {
-			req := kmsg.NewPtrSASLAuthenticateRequest()
-			req.Version, req.SASLAuthBytes = req.MaxVersion(), []byte(password)
-			resp, err := ask(req)
-			if err != nil {
-				return err
-			}
-			return kerr.ErrorForCode(resp.(*kmsg.SASLAuthenticateResponse).ErrorCode)
-		}})
-		w.serve("one", &server{handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
+		var right atomic.Bool
+		var logins atomic.Int32
+		w := newWorld(t, Options{SASL: plain.Auth{User: "node", Pass: "secret"}.AsMechanism()})
+		s := w.serve("one", &server{handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
 			resp := req.ResponseKind()
-			if auth, ok := req.(*kmsg.SASLAuthenticateRequest); ok && string(auth.SASLAuthBytes) != "right" {
-				resp.(*kmsg.SASLAuthenticateResponse).ErrorCode = kerr.SaslAuthenticationFailed.Code
+			if auth, ok := resp.(*kmsg.SASLAuthenticateResponse); ok {
+				logins.Add(1)
+				if auth.SessionLifetimeMillis = 100_000; !right.Load() {
+					auth.ErrorCode = kerr.SaslAuthenticationFailed.Code
+				}
 			}
 			return resp
 		}})
-		if _, _, err := w.do(1); !errors.Is(err, ErrNotDelivered) || !errors.Is(err, kerr.SaslAuthenticationFailed) {
-			t.Errorf("wrong password: %v", err)
-		}
-		password = "right"
-		if _, _, err := w.do(1); err != nil {
-			t.Error(err)
+		for i, step := range []struct {
+			after               time.Duration
+			right               bool
+			logins, connections int32
+		}{{0, false, 1, 1}, {0, true, 2, 2}, {80 * time.Second, true, 2, 2}, {10 * time.Second, true, 3, 2}, {200 * time.Second, false, 4, 2}, {0, true, 5, 3}} {
+			time.Sleep(step.after)
+			right.Store(step.right)
+			_, _, err := w.do(1)
+			if refused := errors.Is(err, ErrNotDelivered) && errors.Is(err, kerr.SaslAuthenticationFailed); step.right && err != nil || !step.right && !refused {
+				t.Errorf("step %d: %v", i, err)
+			}
+			if logins.Load() != step.logins || s.accepted.Load() != step.connections {
+				t.Errorf("step %d: %d logins on %d connections", i, logins.Load(), s.accepted.Load())
+			}
 		}
 	})
 }

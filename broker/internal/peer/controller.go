@@ -32,4 +32,5 @@ type Controller interface {
 type Caller struct {
 	Principal, ClientID string
 	Addr                netip.Addr // Zero if its network has none.
+	ByToken             bool       // It has logged in with a delegation token.
 }

@@ -225,7 +225,7 @@ func (c *ControllerChannel) AssignReplicasToDirs(ctx context.Context, req *kmsg.
 
 // envelope wraps a request of a client as it would come from the client itself.
 func envelope(caller Caller, req kmsg.Request) *kmsg.EnvelopeRequest {
-	var who kmsg.DefaultPrincipalData
+	who := kmsg.DefaultPrincipalData{TokenAuthenticated: caller.ByToken}
 	who.Type, who.Name, _ = strings.Cut(caller.Principal, ":")
 	wrapped := kmsg.NewPtrEnvelopeRequest()
 	wrapped.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(caller.ClientID)).AppendRequest(nil, req, 0)[4:]

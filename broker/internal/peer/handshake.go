@@ -1,14 +1,17 @@
 package peer
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/sasl"
 )
 
 // versions are those that a node serves, by API key.
@@ -28,7 +31,7 @@ func (v versions) choose(req kmsg.Request) error {
 }
 
 // handshake learns what the node serves, and authenticates.
-func (l *link) handshake() error {
+func (l *link) handshake(deadline time.Time) error {
 	resp, err := l.askVersions()
 	if err != nil {
 		return err
@@ -37,16 +40,29 @@ func (l *link) handshake() error {
 	for _, api := range resp.ApiKeys {
 		l.versions[api.ApiKey] = versionRange{api.MinVersion, api.MaxVersion}
 	}
-	if authenticate := l.client.o.Authenticate; authenticate != nil {
-		return authenticate(func(req kmsg.Request) (kmsg.Response, error) {
-			if err := l.versions.choose(req); err != nil {
-				return nil, err
-			}
-			resp := req.ResponseKind()
-			return resp, l.ask(req, resp, new([]byte))
-		})
+	if l.client.o.SASL == nil {
+		return nil
 	}
-	return nil
+	return l.login(deadline)
+}
+
+// login begins a session, of which the last seventh is left for requests to arrive in (KIP-368).
+func (l *link) login(deadline time.Time) error {
+	ctx, cancel := context.WithDeadline(l.ctx, deadline)
+	defer cancel()
+	var asked time.Time
+	lifetime, err := sasl.Login(ctx, l.client.o.SASL, l.address, func(req kmsg.Request) (kmsg.Response, error) {
+		if err := l.versions.choose(req); err != nil {
+			return nil, err
+		}
+		asked = time.Now()
+		resp := req.ResponseKind()
+		return resp, l.ask(req, resp, new([]byte))
+	})
+	if l.loginAgain = (time.Time{}); lifetime > 0 {
+		l.loginAgain = asked.Add(lifetime - lifetime/7)
+	}
+	return err
 }
 
 // askVersions sends ApiVersions, again in an older version if the node does not know

@@ -45,6 +45,7 @@ type link struct {
 	correlation int32
 	attempts    int // Connections since the last answer.
 	attemptedAt time.Time
+	loginAgain  time.Time // Zero if the session has no end.
 	start       [512]byte // Of a response: small ones come with one read.
 }
 
@@ -144,7 +145,7 @@ func (l *link) connect() error {
 	if err := l.adopt(conn, setupUntil); err != nil {
 		return err
 	}
-	if err := l.handshake(); err != nil {
+	if err := l.handshake(setupUntil); err != nil {
 		return fmt.Errorf("connect to %s: %w", address, err)
 	}
 	return nil
@@ -200,6 +201,12 @@ func (l *link) serve() {
 		if err := l.versions.choose(next.req); err != nil {
 			next.done(nil, notDelivered(l.node, next.req, err))
 			continue
+		}
+		if !l.loginAgain.IsZero() && time.Now().After(l.loginAgain) {
+			if err := l.login(next.deadline); err != nil {
+				next.done(nil, notDelivered(l.node, next.req, err))
+				return
+			}
 		}
 		if !l.answer(next) {
 			return

@@ -40,7 +40,7 @@ func (l *Local) Forward(ctx context.Context, caller Caller, req kmsg.Request) (k
 	case *kmsg.RemoveRaftVoterRequest:
 		return l.removeRaftVoter(ctx, req)
 	}
-	op, ok := adminOperation(req)
+	op, ok := adminOperation(caller, req)
 	if !ok {
 		return nil, kafka.Errorf(kerr.UnsupportedVersion, "The controller does not support the %s API.", protocol.KeyName(req.Key()))
 	}
@@ -59,7 +59,7 @@ func (l *Local) Forward(ctx context.Context, caller Caller, req kmsg.Request) (k
 }
 
 // adminOperation finds what the controller does for a request of a client.
-func adminOperation(req kmsg.Request) (quorum.Operation, bool) {
+func adminOperation(caller Caller, req kmsg.Request) (quorum.Operation, bool) {
 	switch req := req.(type) {
 	case *kmsg.CreateTopicsRequest:
 		return bind((*controller.Core).CreateTopics, req), true
@@ -81,6 +81,14 @@ func adminOperation(req kmsg.Request) (quorum.Operation, bool) {
 		return bind((*controller.Core).UnregisterBroker, req), true
 	case *kmsg.UnregisterControllerRequest:
 		return bind((*controller.Core).UnregisterController, req), true
+	case *kmsg.AlterUserSCRAMCredentialsRequest:
+		return bind((*controller.Core).AlterUserScramCredentials, req), true
+	case *kmsg.CreateDelegationTokenRequest:
+		return bindFor(caller, (*controller.Core).CreateDelegationToken, req), true
+	case *kmsg.RenewDelegationTokenRequest:
+		return bindFor(caller, (*controller.Core).RenewDelegationToken, req), true
+	case *kmsg.ExpireDelegationTokenRequest:
+		return bindFor(caller, (*controller.Core).ExpireDelegationToken, req), true
 	case *kmsg.ElectLeadersRequest:
 		return bind((*controller.Core).ElectLeaders, req), true
 	case *kmsg.AlterPartitionAssignmentsRequest:
@@ -95,6 +103,13 @@ func adminOperation(req kmsg.Request) (quorum.Operation, bool) {
 
 func bind[Req any](method func(*controller.Core, time.Time, Req) controller.Result, req Req) quorum.Operation {
 	return func(c *controller.Core, now time.Time) controller.Result { return method(c, now, req) }
+}
+
+// bindFor is for operations that depend on who asks.
+func bindFor[Req any](caller Caller, method func(*controller.Core, time.Time, string, Req) controller.Result, req Req) quorum.Operation {
+	return func(c *controller.Core, now time.Time) controller.Result {
+		return method(c, now, caller.Principal, req)
+	}
 }
 
 // do runs an operation and gives its response as the type it is known to have.

@@ -42,7 +42,6 @@ func checkMigration(ctx context.Context, s *session, _ []string) error {
 		users        func(context.Context) ([]string, error)
 	}{
 		{"consumer (KIP-848), share or streams groups", "members fail; committed offsets stay", s.listedBy(kmsg.NewPtrListGroupsRequest())},
-		{"SCRAM", "nobody can log in", s.listedBy(kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())},
 		{"tiered storage", "what is only there cannot be read", s.topicsWith("remote.storage.enable", "true")},
 		{"compaction", "topics keep every record, and grow", s.topicsWith("cleanup.policy", "compact")},
 	} {
@@ -99,11 +98,6 @@ func foreignUsers(resp kmsg.Response) (names []string, errorCode int16) {
 			if g.GroupType != "" && !strings.EqualFold(g.GroupType, "classic") {
 				names = append(names, g.Group)
 			}
-		}
-		return names, resp.ErrorCode
-	case *kmsg.DescribeUserSCRAMCredentialsResponse:
-		for _, r := range resp.Results {
-			names = append(names, r.User)
 		}
 		return names, resp.ErrorCode
 	}

@@ -63,7 +63,7 @@ type settings struct {
 // inherit them. Further properties are those only this command knows, such as a
 // producer's.
 func NewConnection(env *Env, cmd *cobra.Command, further ...Property) *Connection {
-	c := &Connection{env: env, properties: slices.Concat(clientProperties(), securityProperties(), further)}
+	c := &Connection{env: env, properties: slices.Concat(clientProperties(), securityProperties(), loginProperties(), further)}
 	flags := cmd.PersistentFlags()
 	flags.StringSliceVarP(&c.brokers, "brokers", "b", nil,
 		"`host:port` of one or more brokers, with commas between (default "+defaultBrokers+", or what $"+BrokersVariable+" says)")
@@ -349,6 +349,9 @@ func (c *Connection) settings() (*settings, error) {
 		c.checkSeed(seed)
 	}
 	if err := s.security.resolve(s); err != nil {
+		return nil, AsUsage(err)
+	}
+	if s.security.credentials, err = login(values, c.env); err != nil {
 		return nil, AsUsage(err)
 	}
 	c.resolved = s

@@ -242,8 +242,8 @@ func TestProperties(t *testing.T) {
 		flags []string
 		want  string
 	}{
-		{"no user", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=PLAIN"}, "sasl.jaas.config names no user"},
-		{"a mechanism that is not there", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=GSSAPI", "-X", `sasl.jaas.config=x required username="u" password="p";`}, "sasl.mechanism=GSSAPI: want PLAIN"},
+		{"no user", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=PLAIN"}, "PLAIN needs a user and a password: set sasl.jaas.config="},
+		{"a mechanism that is not there", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=NTLM", "-X", `sasl.jaas.config=x required username="u" password="p";`}, `mechanism "NTLM": want PLAIN`},
 		{"SASL without its protocol", []string{"-X", "sasl.mechanism=PLAIN"}, "does not use SASL"},
 		{"TLS without its protocol", []string{"-X", "ssl.truststore.location=x"}, "does not use TLS"},
 		{"a kind of store that is not there", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.type=PKCS11"}, "want PEM, PKCS12 or JKS"},

@@ -71,7 +71,7 @@ var meanings = map[string]meaning{
 	"TOPIC_AUTHORIZATION_FAILED":   {"you may not do this to the topic", askForACL},
 	"GROUP_AUTHORIZATION_FAILED":   {"you may not do this to the group", askForACL},
 	"CLUSTER_AUTHORIZATION_FAILED": {"you may not do this to the cluster", askForACL},
-	"SASL_AUTHENTICATION_FAILED":   {"the cluster does not take these credentials", "check sasl.mechanism and sasl.jaas.config"},
+	"SASL_AUTHENTICATION_FAILED":   {"the cluster does not take these credentials", "check sasl.mechanism and sasl.jaas.config; the broker's log says what is wrong"},
 	"ILLEGAL_SASL_STATE":           {"the listener wants no login", "remove sasl.mechanism, and set -X security.protocol=PLAINTEXT"},
 	"UNSUPPORTED_SASL_MECHANISM":   {"the cluster does not have this SASL mechanism", "check sasl.mechanism"},
 	"MESSAGE_TOO_LARGE":            {"the records are larger than the topic takes", "the topic's max.message.bytes bounds a batch: 'moldau configs set topic NAME max.message.bytes=...'"},
@@ -108,4 +108,10 @@ var meanings = map[string]meaning{
 	"NOT_ENOUGH_REPLICAS_AFTER_APPEND": {
 		"the records are written, but too few replicas were in sync then", "the topic's min.insync.replicas asks for more",
 	},
+
+	"DELEGATION_TOKEN_AUTH_DISABLED":        {"the cluster has no delegation tokens", "give all nodes the same delegation.token.secret.key"},
+	"DELEGATION_TOKEN_REQUEST_NOT_ALLOWED":  {"this connection may not deal with tokens", "log in, with SASL or a certificate, and not with a token"},
+	"DELEGATION_TOKEN_OWNER_MISMATCH":       {"the token is somebody else's", "only its owner and its renewers may change it, not even super users"},
+	"DELEGATION_TOKEN_EXPIRED":              {"the token has expired", "'moldau tokens create' makes a new one"},
+	"DELEGATION_TOKEN_AUTHORIZATION_FAILED": {"you may not make tokens of this user", "an ACL of that user must allow CreateTokens for your principal"},
 }

@@ -56,6 +56,8 @@ type Context struct {
 	ClientHost string
 	// Principal is the authenticated user, such as User:alice.
 	Principal string
+	// ByToken tells that the client has logged in with a delegation token of Principal.
+	ByToken bool
 	// Listener is the name of the listener the client came in by, such as PLAINTEXT.
 	Listener string
 	// FromController tells that the listener is the controller's, not the broker's.
@@ -159,5 +161,5 @@ func Forward(controller peer.Controller) Handler {
 // Caller gives the client as a controller is to see it.
 func (rc *Context) Caller() peer.Caller {
 	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/")) // Not every network has addresses.
-	return peer.Caller{Principal: rc.Principal, ClientID: rc.ClientID, Addr: addr}
+	return peer.Caller{Principal: rc.Principal, ByToken: rc.ByToken, ClientID: rc.ClientID, Addr: addr}
 }

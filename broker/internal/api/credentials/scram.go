@@ -1,0 +1,47 @@
+package credentials
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/scram"
+)
+
+// DescribeUserScramCredentials tells mechanisms and iterations of the users named, or of all.
+func (h *Handlers) DescribeUserScramCredentials(
+	_ context.Context, _ *request.Context, req *kmsg.DescribeUserSCRAMCredentialsRequest,
+) (*kmsg.DescribeUserSCRAMCredentialsResponse, error) {
+	image, named := h.Image(), map[string]int{}
+	for _, user := range req.Users {
+		named[user.Name]++
+	}
+	if len(named) == 0 {
+		for c := range image.ScramCredentials() {
+			named[c.Name] = 1
+		}
+	}
+	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
+	resp.ErrorMessage = new("")
+	for _, user := range slices.Sorted(maps.Keys(named)) {
+		result := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: user, ErrorMessage: new("")}
+		for _, m := range scram.Mechanisms() {
+			if c := image.ScramCredential(int8(m), user); c != nil && named[user] == 1 {
+				result.CredentialInfos = append(result.CredentialInfos,
+					kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{Mechanism: c.Mechanism, Iterations: c.Iterations})
+			}
+		}
+		switch {
+		case named[user] > 1:
+			result.ErrorCode, result.ErrorMessage = kerr.DuplicateResource.Code, new("Cannot describe SCRAM credentials for the same user twice in a single request: "+user)
+		case result.CredentialInfos == nil:
+			result.ErrorCode, result.ErrorMessage = kerr.ResourceNotFound.Code, new("Attempt to describe a user credential that does not exist: "+user)
+		}
+		resp.Results = append(resp.Results, result)
+	}
+	return resp, nil
+}

@@ -1,0 +1,107 @@
+package credentials
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/controller"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/scram"
+)
+
+// checkLogin lets only those deal with tokens who have shown more than a token: else one could
+// prolong itself for ever.
+func checkLogin(rc *request.Context) error {
+	if rc.ByToken || rc.Principal == request.Anonymous {
+		return kerr.DelegationTokenRequestNotAllowed
+	}
+	return nil
+}
+
+func user(principal string) request.Resource {
+	return request.Resource{Type: kmsg.ACLResourceTypeUser, Name: principal}
+}
+
+// CreateDelegationToken needs a right only for a token of somebody else.
+func (h *Handlers) CreateDelegationToken(ctx context.Context, rc *request.Context, asked kmsg.Request) kmsg.Response {
+	req := asked.(*kmsg.CreateDelegationTokenRequest)
+	owner, resp := controller.TokenOwner(req, rc.Principal)
+	err := checkLogin(rc)
+	if err == nil && owner != rc.Principal {
+		err = rc.Authorize(kmsg.ACLOperationCreateTokens, user(owner))
+	}
+	if err == nil && slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != "User" }) {
+		err = kerr.InvalidPrincipalType
+	}
+	if err == nil {
+		return h.Forward(ctx, rc, req)
+	}
+	resp.ErrorCode, resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = protocol.Code(err), -1, -1, -1
+	return resp
+}
+
+// RenewDelegationToken leaves it to the controller whose token it is.
+func (h *Handlers) RenewDelegationToken(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
+	if err := checkLogin(rc); err != nil {
+		return &kmsg.RenewDelegationTokenResponse{Version: req.GetVersion(), ErrorCode: protocol.Code(err), ExpiryTimestamp: -1}
+	}
+	return h.Forward(ctx, rc, req)
+}
+
+// ExpireDelegationToken leaves it to the controller whose token it is.
+func (h *Handlers) ExpireDelegationToken(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
+	if err := checkLogin(rc); err != nil {
+		return &kmsg.ExpireDelegationTokenResponse{Version: req.GetVersion(), ErrorCode: protocol.Code(err), ExpiryTimestamp: -1}
+	}
+	return h.Forward(ctx, rc, req)
+}
+
+// DescribeDelegationToken gives, with their secrets, the tokens that the client has a part in or a
+// right to: those that the principals named have a part in, or with null all of them.
+func (h *Handlers) DescribeDelegationToken(
+	_ context.Context, rc *request.Context, req *kmsg.DescribeDelegationTokenRequest,
+) (*kmsg.DescribeDelegationTokenResponse, error) {
+	if err := checkLogin(rc); err != nil {
+		return nil, err
+	}
+	if h.TokenKey == "" {
+		return nil, kerr.DelegationTokenAuthDisabled
+	}
+	named := map[string]bool{}
+	for _, o := range req.Owners {
+		named[o.PrincipalType+":"+o.PrincipalName] = true
+	}
+	resp := req.ResponseKind().(*kmsg.DescribeDelegationTokenResponse)
+	for t := range h.Image().DelegationTokens() {
+		parties := append([]string{t.Owner, t.Requester}, t.Renewers...)
+		if req.Owners != nil && !slices.ContainsFunc(parties, func(p string) bool { return named[p] }) {
+			continue
+		}
+		if slices.Contains(parties, rc.Principal) ||
+			rc.Allows(kmsg.ACLOperationDescribe, request.Resource{Type: kmsg.ACLResourceTypeDelegationToken, Name: t.TokenID}) ||
+			rc.Allows(kmsg.ACLOperationDescribeTokens, user(t.Owner)) {
+			resp.TokenDetails = append(resp.TokenDetails, h.describe(t))
+		}
+	}
+	return resp, nil
+}
+
+func (h *Handlers) describe(t *metadata.DelegationTokenRecord) kmsg.DescribeDelegationTokenResponseTokenDetail {
+	d := kmsg.DescribeDelegationTokenResponseTokenDetail{
+		TokenID: t.TokenID, HMAC: scram.TokenHMAC(h.TokenKey, t.TokenID),
+		IssueTimestamp: t.IssueTimestamp, ExpiryTimestamp: t.ExpirationTimestamp, MaxTimestamp: t.MaxTimestamp,
+		Renewers: make([]kmsg.DescribeDelegationTokenResponseTokenDetailRenewer, len(t.Renewers)),
+	}
+	d.PrincipalType, d.PrincipalName, _ = strings.Cut(t.Owner, ":")
+	d.TokenRequesterPrincipalType, d.TokenRequesterPrincipalName, _ = strings.Cut(t.Requester, ":")
+	for i, renewer := range t.Renewers {
+		d.Renewers[i].PrincipalType, d.Renewers[i].PrincipalName, _ = strings.Cut(renewer, ":")
+	}
+	return d
+}

@@ -1,0 +1,41 @@
+package login
+
+import (
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/sasl"
+	"moldau.dev/moldau/internal/scram"
+)
+
+// users is sasl.Users of the metadata.
+type users struct {
+	image         func() *metadata.Image
+	tokenKey      string
+	forController bool
+}
+
+func (u users) NeedsQuorum() bool { return u.forController }
+
+func (u users) Credential(m scram.Mechanism, user string) (scram.Credential, bool) {
+	return credentialOf(u.image().ScramCredential(int8(m), user))
+}
+
+func (u users) AnyCredential(m scram.Mechanism) (scram.Credential, bool) {
+	return credentialOf(u.image().FirstScramCredential(int8(m)))
+}
+
+func credentialOf(r *metadata.UserScramCredentialRecord) (scram.Credential, bool) {
+	if r == nil {
+		return scram.Credential{}, false
+	}
+	return scram.Credential{Salt: r.Salt, StoredKey: r.StoredKey, ServerKey: r.ServerKey, Iterations: r.Iterations}, true
+}
+
+func (u users) Token(id string) (password string, owner *sasl.Identity) {
+	t := u.image().DelegationToken(id)
+	if t == nil || u.tokenKey == "" {
+		return "", nil
+	}
+	return scram.TokenPassword(scram.TokenHMAC(u.tokenKey, id)), &sasl.Identity{Principal: t.Owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true}
+}

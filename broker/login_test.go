@@ -1,0 +1,89 @@
+package broker
+
+import (
+	"encoding/base64"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/sasl"
+	"moldau.dev/moldau/internal/scram"
+)
+
+// Two controllers, which need each other, and a broker speak nothing but SCRAM, also when they all
+// start anew and none knows the users yet.
+func TestClusterThatHasOnlySCRAM(t *testing.T) {
+	const entry = ".scram-sha-512.sasl.jaas.config=" + sasl.SCRAMModule + ` required username="node" password="a,b";`
+	c := newTestCluster(t, 3, func(controllers []string) string { return staticVoters(controllers[:2]) },
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512", "sasl.mechanism.controller.protocol=SCRAM-SHA-512",
+		"listener.name.plaintext"+entry, "listener.name.controller"+entry, "delegation.token.secret.key=key",
+		"min.insync.replicas=3", "controller.quorum.election.timeout.ms=1000")
+	c.configs[2].Overrides = append(c.configs[2].Overrides, "process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[2])
+	for _, cfg := range c.configs {
+		o := FormatOptions{AddSCRAM: []string{`SCRAM-SHA-512=[name=node,password="a,b"]`, "SCRAM-SHA-512=[name=alice,password=secret]"}}
+		if _, err := Format(t.Context(), cfg, o); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.start(0, 1, 2)
+	as := func(auth franzscram.Auth) *kgo.Client { return c.client(kgo.SASL(auth.AsSha512Mechanism())) }
+	alice := as(franzscram.Auth{User: "alice", Pass: "secret"})
+	token, err := kmsg.NewPtrCreateDelegationTokenRequest().RequestWith(t.Context(), alice.Broker(3))
+	if err != nil || token.ErrorCode != 0 || token.PrincipalName != "alice" {
+		t.Fatalf("a token through the broker: %+v, %v", token, err)
+	}
+	for i, n := range slices.Backward(c.nodes) {
+		if c.nodes[i] = nil; i == 2 {
+			n.stop()
+		} else {
+			n.abandon()
+		}
+	}
+	c.start(0, 1, 2)
+	job := as(franzscram.Auth{User: token.TokenID, Pass: scram.TokenPassword(token.HMAC), IsToken: true})
+	if _, err := kadm.NewClient(job).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range c.nodes {
+		await(t, func() bool { return n.replicas.Image().Topic("t") != nil })
+	}
+	if err := job.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+		t.Errorf("a record for all replicas: %v", err)
+	}
+	if _, err := kadm.NewClient(job).RenewDelegationToken(t.Context(), token.HMAC, -1); !errors.Is(err, kerr.DelegationTokenRequestNotAllowed) {
+		t.Errorf("a token renews itself: %v", err)
+	}
+	if err := as(franzscram.Auth{User: "alice", Pass: "wrong"}).Ping(t.Context()); !errors.Is(err, kerr.SaslAuthenticationFailed) {
+		t.Errorf("a wrong password: %v", err)
+	}
+}
+
+func TestAddSCRAM(t *testing.T) {
+	// The example of RFC 7677.
+	for _, secret := range []string{"password=pencil", `saltedpassword="xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=",iterations=4096`} {
+		r, err := parseSCRAM(`SCRAM-SHA-256=[name="user",salt="W22ZaJ0SNY7soEsUEjb6gQ==",` + secret + "]")
+		if err != nil || base64.StdEncoding.EncodeToString(r.(*metadata.UserScramCredentialRecord).StoredKey) != "WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=" {
+			t.Errorf("%s: %+v, %v", secret, r, err)
+		}
+	}
+	for text, want := range map[string]string{
+		"PLAIN=[name=a,password=hush]":                      "want SCRAM-SHA-256",
+		"SCRAM-SHA-256=[name=a,password=x,hush]":            "quotes",
+		"SCRAM-SHA-256=[password=hush]":                     "Username",
+		"SCRAM-SHA-256=[name=a,saltedpassword=hush]":        "its salt",
+		"SCRAM-SHA-256=[name=a,password=hush,iterations=1]": "from 4096",
+	} {
+		if _, err := parseSCRAM(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%s: %v, want %q", text, err, want)
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package sasl
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+
+	krbclient "github.com/jcmturner/gokrb5/v8/client"
+	krbconfig "github.com/jcmturner/gokrb5/v8/config"
+	"github.com/jcmturner/gokrb5/v8/credentials"
+	"github.com/jcmturner/gokrb5/v8/gssapi"
+	"github.com/jcmturner/gokrb5/v8/iana/chksumtype"
+	"github.com/jcmturner/gokrb5/v8/iana/nametype"
+	"github.com/jcmturner/gokrb5/v8/messages"
+	"github.com/jcmturner/gokrb5/v8/types"
+	franz "github.com/twmb/franz-go/pkg/sasl"
+)
+
+// kerberosClient gets tickets with a keytab, or else with what kinit has left in a cache.
+type kerberosClient struct {
+	options                           *Options
+	conf                              *krbconfig.Config
+	service, principal, keytab, cache string
+	tickets                           sync.Map // Of *renewer[ticket], by the hosts of the nodes.
+}
+
+// ticket is one with what its client has to know.
+type ticket struct {
+	messages.Ticket
+	key         types.EncryptionKey
+	client      types.PrincipalName
+	clientRealm string
+}
+
+func ticketOf(reply *messages.KDCRepFields) ticket {
+	return ticket{reply.Ticket, reply.DecryptedEncPart.Key, reply.CName, reply.CRealm}
+}
+
+func openKerberosClient(o *Options, entry map[string]string) (Client, error) {
+	c := &kerberosClient{
+		options: o, service: cmp.Or(entry["serviceName"], o.Kerberos.ServiceName), principal: entry["principal"], keytab: entry["keyTab"],
+		cache: cmp.Or(entry["ticketCache"], o.Kerberos.TicketCache, "/tmp/krb5cc_"+strconv.Itoa(os.Getuid())),
+	}
+	switch {
+	case c.service == "":
+		return nil, errors.New("GSSAPI needs the first part of the nodes' principals: set sasl.kerberos.service.name, mostly to kafka")
+	case c.keytab != "" && c.principal == "":
+		return nil, o.missing("a principal", `useKeyTab=true keyTab="..." principal="NAME@REALM"`)
+	}
+	var err error
+	c.conf, err = readKrb5Conf(o.Kerberos.ConfFile)
+	return c, err
+}
+
+func (*kerberosClient) Name() string { return GSSAPI }
+
+func (c *kerberosClient) Authenticate(ctx context.Context, address string) (franz.Session, []byte, error) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, nil, err
+	}
+	host = strings.ToLower(host)
+	tickets, _ := c.tickets.LoadOrStore(host, &renewer[ticket]{retry: c.options.Retry, fetch: func() (l lease[ticket], err error) {
+		err = contained(func() error {
+			l, err = c.fetch(host)
+			return err
+		})
+		return l, err
+	}})
+	t, err := tickets.(*renewer[ticket]).get(ctx, nil)
+	if err != nil {
+		return nil, nil, fmt.Errorf("get a ticket for %s/%s: %w", c.service, host, err)
+	}
+	return t.present()
+}
+
+// present begins a login. It asks for no AP-REP: the signed offer shows as well that the server has
+// the key.
+func (t *ticket) present() (franz.Session, []byte, error) {
+	auth, err := types.NewAuthenticator(t.clientRealm, t.client)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := auth.GenerateSeqNumberAndSubKey(t.key.KeyType, len(t.key.KeyValue)); err != nil {
+		return nil, nil, err
+	}
+	auth.SeqNumber &= 1<<30 - 1 // Some take it for signed.
+	noBinding := [20]byte{16}   // RFC 4121, 4.1.1.
+	auth.Cksum = types.Checksum{CksumType: chksumtype.GSSAPI, Checksum: binary.LittleEndian.AppendUint32(noBinding[:], gssapi.ContextFlagInteg)}
+	req, err := messages.NewAPReq(t.Ticket, t.key, auth)
+	if err != nil {
+		return nil, nil, err
+	}
+	message, err := req.Marshal()
+	shared := gssContext{auth.SubKey, uint32(auth.SeqNumber)}
+	return challenge(func(offer []byte) (bool, []byte, error) {
+		if err := shared.verify(acceptor, offer); err != nil {
+			return false, nil, err
+		}
+		choice, err := shared.sign(initiator)
+		return true, choice, err
+	}), gssToken(gssRequest, message), err
+}
+
+// fetch asks the KDC for a ticket for the node on that host, which may be of another realm.
+func (c *kerberosClient) fetch(host string) (lease[ticket], error) {
+	login := c.loginByKeytab
+	if c.keytab == "" {
+		login = c.loginByCache
+	}
+	client, granting, err := login()
+	if err != nil {
+		return lease[ticket]{}, err
+	}
+	defer client.Destroy()
+	realm := cmp.Or(c.conf.ResolveRealm(host), granting.clientRealm)
+	if realm != granting.clientRealm {
+		_, reply, err := client.TGSREQGenerateAndExchange(grantingService(realm), granting.clientRealm, granting.Ticket, granting.key, false)
+		if err != nil {
+			return lease[ticket]{}, err
+		}
+		granting = ticketOf(&reply.KDCRepFields)
+	}
+	service := types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, c.service+"/"+host)
+	_, reply, err := client.TGSREQGenerateAndExchange(service, realm, granting.Ticket, granting.key, false)
+	return leaseUntil(ticketOf(&reply.KDCRepFields), reply.DecryptedEncPart.EndTime, c.options.Kerberos.RenewWindowFactor), err
+}
+
+func grantingService(realm string) types.PrincipalName {
+	return types.NewPrincipalName(nametype.KRB_NT_SRV_INST, "krbtgt/"+realm)
+}
+
+func (c *kerberosClient) loginByKeytab() (*krbclient.Client, ticket, error) {
+	keys, err := readKeytab(c.keytab)
+	if err != nil {
+		return nil, ticket{}, err
+	}
+	name, realm := types.ParseSPNString(c.principal)
+	realm = cmp.Or(realm, c.conf.LibDefaults.DefaultRealm)
+	client := krbclient.NewWithKeytab(name.PrincipalNameString(), realm, keys, c.conf, krbclient.DisablePAFXFAST(true)) // Active Directory has none.
+	req, err := messages.NewASReqForTGT(realm, c.conf, name)
+	if err != nil {
+		return nil, ticket{}, err
+	}
+	reply, err := client.ASExchange(realm, req, 0)
+	return client, ticketOf(&reply.KDCRepFields), err
+}
+
+func (c *kerberosClient) loginByCache() (*krbclient.Client, ticket, error) {
+	var cache credentials.CCache
+	data, err := readFile(strings.TrimPrefix(c.cache, "FILE:"))
+	if err == nil {
+		err = cache.Unmarshal(data)
+	}
+	entry, ok := cache.GetEntry(grantingService(cache.GetClientRealm()))
+	if err != nil || !ok {
+		return nil, ticket{}, fmt.Errorf("there is no ticket in %s: run kinit with KRB5CCNAME=FILE:..., or name a keyTab in %s", c.cache, c.options.key("sasl.jaas.config"))
+	}
+	t := ticket{key: entry.Key, client: cache.GetClientPrincipalName(), clientRealm: cache.GetClientRealm()}
+	if err := t.Unmarshal(entry.Ticket); err != nil {
+		return nil, ticket{}, err
+	}
+	client, err := krbclient.NewFromCCache(&cache, c.conf)
+	return client, t, err
+}

@@ -1,0 +1,67 @@
+package sasl
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"strings"
+)
+
+// plainServer knows the users of its JAAS entry. It has their names and passwords as digests, which
+// take the same time to compare whatever they are of.
+type plainServer struct {
+	passwords map[[sha256.Size]byte][sha256.Size]byte
+	key       string
+}
+
+func newPlainServer(o *Options, entry map[string]string) (Server, error) {
+	if entry == nil {
+		return nil, o.missing("its users", `user_alice="..."`)
+	}
+	s := &plainServer{passwords: map[[sha256.Size]byte][sha256.Size]byte{}, key: o.key("sasl.jaas.config")}
+	if o.JAASConfig == "" {
+		s.key = o.JAASFile
+	}
+	for user, password := range prefixed(entry, "user_") {
+		s.passwords[sha256.Sum256([]byte(user))] = sha256.Sum256([]byte(password))
+	}
+	return s, nil
+}
+
+func (s *plainServer) Begin(netip.Addr) Exchange {
+	return func(_ context.Context, message []byte) Step {
+		parts := strings.SplitN(string(message), "\x00", 4)
+		if len(parts) != 3 {
+			step := malformed(Plain)
+			step.Refusal.Message = fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))
+			return step
+		}
+		as, user := parts[0], parts[1]
+		step := s.check(user, parts[2])
+		if step.Identity != nil && as != "" && as != user {
+			return impersonation(user)
+		}
+		return step
+	}
+}
+
+func (s *plainServer) check(user, password string) Step {
+	want, known := s.passwords[sha256.Sum256([]byte(user))]
+	got := sha256.Sum256([]byte(password))
+	refuse := func(message, reason, cure string) Step {
+		return Step{Refusal: &Refusal{Message: "Authentication failed: " + message, User: user, Reason: reason, Cure: cure}}
+	}
+	switch right := hmac.Equal(want[:], got[:]); {
+	case user == "":
+		return refuse("username not specified", "the client names no user", "set its username")
+	case password == "":
+		return refuse("password not specified", "the client has no password", "set its password")
+	case !known:
+		return refuse("Invalid username or password", "there is no such user", `correct the client's username, or add user_NAME="..." to `+s.key)
+	case !right:
+		return refuse("Invalid username or password", "the password is wrong", "give the client the one in "+s.key)
+	}
+	return Step{Answer: []byte{}, Identity: identityOf(user)}
+}
