@@ -93,3 +93,24 @@ func (s *suite) endToEnd(ctx context.Context, b *broker, round int) error {
 	}
 	return nil
 }
+
+// transactions measures what large ones take of the throughput, and how many small ones are done.
+func (s *suite) transactions(ctx context.Context, b *broker, round int) error {
+	flags := map[string][]string{"exactly-once": {"--transaction", "100ms"}}
+	throughput := map[string]float64{}
+	for _, name := range order(round, []string{"at-least-once", "exactly-once"}) {
+		r, err := s.load(ctx, b, name, round, append([]string{"produce", "--bytes", produced, "--warmup", loadWarmup}, flags[name]...)...)
+		if err != nil {
+			return err
+		}
+		throughput[name] = r.BytesPerSecond()
+	}
+	s.note(measurement{Metric: "exactly-once", Broker: b.kind, Round: round, Value: 100 * throughput["exactly-once"] / throughput["at-least-once"]})
+	r, err := s.load(ctx, b, groupTransactions, round, "requests", "-c", "64", "--transaction", "0s", "-d", s.options.seconds.String(), "--warmup", loadWarmup)
+	if err != nil {
+		return err
+	}
+	s.note(measurement{Metric: groupTransactions, Broker: b.kind, Round: round, Value: r.TransactionsPerSecond()})
+	s.note(measurement{Metric: "transactions-cpu", Broker: b.kind, Round: round, Value: float64(r.Transactions) / r.Broker.CPUSeconds})
+	return nil
+}

@@ -4,18 +4,19 @@ import "slices"
 
 // groups of rows, in the order in which they run.
 const (
-	groupProduce    = "produce"
-	groupFetch      = "fetch"
-	groupRequests   = "requests"
-	groupFlush      = "flush"
-	groupEndToEnd   = "e2e"
-	groupStart      = "start"
-	groupIdle       = "idle"
-	groupPartitions = "partitions"
-	groupMembers    = "groups"
-	groupCluster    = "cluster"
-	groupReplicated = "replicated"
-	groupFailover   = "failover"
+	groupProduce      = "produce"
+	groupFetch        = "fetch"
+	groupRequests     = "requests"
+	groupFlush        = "flush"
+	groupEndToEnd     = "e2e"
+	groupTransactions = "transactions"
+	groupStart        = "start"
+	groupIdle         = "idle"
+	groupPartitions   = "partitions"
+	groupMembers      = "groups"
+	groupCluster      = "cluster"
+	groupReplicated   = "replicated"
+	groupFailover     = "failover"
 )
 
 // row is one line of the table.
@@ -34,6 +35,8 @@ type target struct {
 	times float64
 	// most is the largest value allowed; 0 is no such target.
 	most float64
+	// least is the smallest value allowed; 0 is no such target.
+	least float64
 	// higher says that more is better.
 	higher bool
 }
@@ -54,6 +57,9 @@ var rows = []row{
 	{groupEndToEnd, "e2e-10000-p99.9", "the same: p99.9", "ms", target{times: 10}},
 	{groupEndToEnd, "e2e-30000-p99", "end to end at 30,000 records/s: p99", "ms", target{times: 5}},
 	{groupEndToEnd, "e2e-30000-p99.9", "the same: p99.9", "ms", target{times: 10}},
+	{groupTransactions, "exactly-once", "throughput in transactions of 100 ms, of that without: 1 KiB records, 64 KiB batches, 8 partitions", "%", target{least: 90, higher: true}},
+	{groupTransactions, "transactions", "transactions of one record (100 B) per second, 64 producers", "1/s", target{times: 3, higher: true}},
+	{groupTransactions, "transactions-cpu", "the same per CPU-second", "1/s", target{times: 3, higher: true}},
 	{groupStart, "start", "exec to the first acknowledged produce", "ms", target{most: 100}},
 	{groupIdle, "idle-rss", "idle: resident memory", "MiB", target{most: 32}},
 	{groupIdle, "idle-cpu", "idle: CPU", "% of a core", target{most: 0.3}},

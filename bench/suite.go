@@ -57,6 +57,7 @@ type group struct {
 func (s *suite) run(ctx context.Context) error {
 	loaded := slices.DeleteFunc([]group{
 		{groupProduce, s.produce}, {groupFetch, s.fetch}, {groupRequests, s.requests}, {groupFlush, s.flush}, {groupEndToEnd, s.endToEnd},
+		{groupTransactions, s.transactions},
 	}, func(g group) bool { return !s.wanted(g.name) })
 	var failed error
 	if len(loaded) > 0 {
@@ -187,6 +188,9 @@ func (s *suite) warm(ctx context.Context, b *broker) error {
 	}
 	if s.wanted(groupEndToEnd) {
 		loads = append(loads, []string{"e2e", "-d", "8s", "--warmup", "0s", "--rate", "30000", "--config", keepFiles})
+	}
+	if s.wanted(groupTransactions) {
+		loads = append(loads, []string{"requests", "--transaction", "0s", "-d", "40s", "--warmup", "0s"})
 	}
 	for _, args := range loads {
 		if _, err := s.load(ctx, b, "warm-up", -1, args...); err != nil {

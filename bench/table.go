@@ -85,6 +85,9 @@ func (o outcome) met() (met, known bool) {
 	if t.most > 0 {
 		return o.ours.Median <= t.most, true
 	}
+	if t.least > 0 {
+		return o.ours.Median >= t.least, true
+	}
 	ratio := o.ratio()
 	return ratio >= t.times, ratio > 0
 }
@@ -99,6 +102,8 @@ func (o outcome) verdict() string {
 		return "not compared"
 	case met:
 		return "met"
+	case o.row.target.least > 0:
+		return fmt.Sprintf("**missed** by a factor of %.2f", o.row.target.least/o.ours.Median)
 	case o.row.target.most > 0:
 		return fmt.Sprintf("**missed** by a factor of %.2f", o.ours.Median/o.row.target.most)
 	default:
@@ -112,6 +117,8 @@ func (o outcome) wanted() string {
 	switch {
 	case t.most > 0:
 		return "≤ " + number(t.most) + " " + o.row.unit
+	case t.least > 0:
+		return "≥ " + number(t.least) + " " + o.row.unit
 	case t.higher:
 		return "≥ " + number(t.times) + " : 1"
 	default:

@@ -114,6 +114,7 @@ func relate(a, b []*Result) []Metric {
 		}
 	}
 	add("throughput", "MB/s", true, always(func(r *Result) float64 { return r.BytesPerSecond() / 1e6 }))
+	add("transactions", "1/s", true, func(r *Result) (float64, bool) { return r.TransactionsPerSecond(), r.Transactions > 0 })
 	add("requests", "1/s", true, always((*Result).RequestsPerSecond))
 	add("records", "1/s", true, always((*Result).RecordsPerSecond))
 	add("latency p50", "ms", false, latency(func(l *Latency) float64 { return l.P50 }))

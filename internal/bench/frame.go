@@ -109,7 +109,7 @@ func produceFrames(t *topic, partitions []int32, version int16, b batch, o Produ
 		count := end - begin
 		req := kmsg.NewPtrProduceRequest()
 		req.SetVersion(version)
-		req.Acks, req.TimeoutMillis = o.Acks, int32(drainTimeout.Milliseconds())
+		req.TransactionID, req.Acks, req.TimeoutMillis = o.transactionalID, o.Acks, int32(drainTimeout.Milliseconds())
 		data := kmsg.NewProduceRequestTopic()
 		data.Topic, data.TopicID = t.name, t.id
 		for _, partition := range partitions[begin:end] {

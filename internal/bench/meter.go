@@ -32,12 +32,13 @@ type shard struct {
 }
 
 // counts are what a run counts.
-type counts struct{ requests, records, bytes int64 }
+type counts struct{ requests, records, bytes, transactions int64 }
 
 func (c *counts) add(d counts) {
 	c.requests += d.requests
 	c.records += d.records
 	c.bytes += d.bytes
+	c.transactions += d.transactions
 }
 
 func newHistogram() *hdrhistogram.Histogram {

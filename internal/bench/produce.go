@@ -33,6 +33,11 @@ type ProduceOptions struct {
 	// Rate is how many records a second are due, over all connections; 0 is as many
 	// as the cluster takes.
 	Rate float64 `json:"rate,omitempty"`
+	// Transaction, unless nil, makes each connection a transactional producer that commits
+	// after that long; 0 is after each request. It needs Acks -1 and transaction.version 2.
+	Transaction *time.Duration `json:"transactionNs,omitempty"`
+
+	transactionalID *string
 }
 
 // Produce measures Produce requests. scenario is the name of the Result.
@@ -69,9 +74,17 @@ func (c *Cluster) produce(ctx context.Context, scenario string, t *topic, o Prod
 			run: r, conn: conn, shard: r.meter.shard(i), frames: frames[i%len(t.leaders)], next: i / len(t.leaders),
 			inFlight: o.InFlight, unanswered: o.Acks == 0,
 		}
+		partitions := t.leaders[i%len(t.leaders)].partitions
+		if o.Transaction != nil {
+			o.transactionalID = new(fmt.Sprintf("%s-%d", t.name, i))
+			p.frames = produceFrames(t, partitions, version, batch, o)
+			if p.transactor, err = c.newTransactor(ctx, *o.transactionalID, *o.Transaction, p.frames, batch); err != nil {
+				return nil, fmt.Errorf("initialize the transactional id %s: %w", *o.transactionalID, err)
+			}
+			defer func() { _ = p.transactor.coordinator.Close() }()
+		}
 		if o.Rate > 0 {
-			partitions := len(t.leaders[i%len(t.leaders)].partitions)
-			perRequest := float64(batch.records*partitions) / float64(len(p.frames))
+			perRequest := float64(batch.records*len(partitions)) / float64(len(p.frames))
 			p.interval = time.Duration(float64(time.Second) * perRequest * float64(len(conns)) / o.Rate)
 			p.due = p.interval * time.Duration(i) / time.Duration(len(conns))
 		}
@@ -88,7 +101,7 @@ type producer struct {
 	run   *run
 	conn  *Conn
 	shard *shard
-	// frames are shared by all producers and never change. Each sends them in
+	// frames are shared and never change, but for those of a transactor. Each sends them in
 	// turn, as clients write to every partition, and begins with the next-th.
 	frames     []frame
 	next       int
@@ -98,6 +111,7 @@ type producer struct {
 	// producer begins until it does. 0 is at once.
 	interval, due time.Duration
 	pacer         *pacer
+	transactor    *transactor // nil without transactions.
 }
 
 // sent is a request that waits for its answer.
@@ -118,6 +132,9 @@ func (p *producer) work(ctx context.Context) error {
 	}
 	var err error
 	switch {
+	case p.transactor != nil:
+		defer p.transactor.coordinator.closeWith(ctx)()
+		err = p.transact()
 	case p.unanswered:
 		err = p.sendOnly()
 	case p.inFlight > 1:
@@ -136,11 +153,13 @@ func lost(ctx context.Context, err error) error {
 	return err
 }
 
-// take gives the next request when it is due, and nil at the end of the run.
+// take gives the next request when it is due, and nil at the end of the run or the transaction.
 func (p *producer) take() (*frame, time.Duration, error) {
-	f := &p.frames[p.next%len(p.frames)]
+	f, due := &p.frames[p.next%len(p.frames)], p.run.now()
+	if p.transactor != nil && max(due, p.due) >= p.transactor.until {
+		return nil, 0, nil
+	}
 	p.next++
-	due := p.run.now()
 	if p.interval > 0 {
 		due, p.due = p.due, p.due+p.interval
 		if err := p.run.sleep(p.pacer, due); err != nil {
@@ -153,6 +172,9 @@ func (p *producer) take() (*frame, time.Duration, error) {
 		}
 		return nil, 0, nil
 	}
+	if p.transactor != nil {
+		p.transactor.stamp(f)
+	}
 	return f, due, nil
 }
 
@@ -163,13 +185,17 @@ func (p *producer) pingPong() error {
 		if f == nil {
 			return err
 		}
-		if _, err := p.conn.Write(f.request); err != nil {
-			return err
-		}
-		if err := p.answered(sent{f, due}); err != nil {
+		if err := p.exchange(sent{f, due}); err != nil {
 			return err
 		}
 	}
+}
+
+func (p *producer) exchange(s sent) error {
+	if _, err := p.conn.Write(s.frame.request); err != nil {
+		return err
+	}
+	return p.answered(s)
 }
 
 // pipeline sends requests up to inFlight ahead of their answers.

@@ -39,6 +39,8 @@ type Result struct {
 	Requests int64 `json:"requests"`
 	Records  int64 `json:"records"`
 	Bytes    int64 `json:"bytes"`
+	// Transactions were committed while measuring.
+	Transactions int64 `json:"transactions,omitempty"`
 	// BytesEachSecond is the curve of Bytes.
 	BytesEachSecond []int64 `json:"bytesEachSecond"`
 	// Missing records were acknowledged and never arrived (e2e).
@@ -120,6 +122,9 @@ func newLatency(h *hdrhistogram.Histogram, l loop) *Latency {
 	}
 }
 
+// TransactionsPerSecond is the rate of commits.
+func (r *Result) TransactionsPerSecond() float64 { return r.rate(r.Transactions) }
+
 // RequestsPerSecond is the rate of answered requests.
 func (r *Result) RequestsPerSecond() float64 { return r.rate(r.Requests) }
 
@@ -142,7 +147,7 @@ func (c *Cluster) result(scenario string, r *run, parameters any, versions map[s
 	result := &Result{
 		Schema: Schema, Scenario: scenario, Started: r.epoch.UTC(), Parameters: parameters, Cluster: c.info, APIVersions: versions,
 		Load: NewLoadInfo(), Seconds: r.seconds, Ended: r.why,
-		Requests: sum.requests, Records: sum.records, Bytes: sum.bytes, BytesEachSecond: r.perSecond,
+		Requests: sum.requests, Records: sum.records, Bytes: sum.bytes, Transactions: sum.transactions, BytesEachSecond: r.perSecond,
 		Latency: newLatency(r.meter.latency(), r.loop),
 	}
 	result.Load.CPUSeconds = r.used.own

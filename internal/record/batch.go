@@ -227,6 +227,15 @@ func (b Batch) SetMaxTimestamp(t TimestampType, ms int64) {
 	b.updateCRC()
 }
 
+// SetTransactional makes it a batch of a producer's transaction, and recomputes the checksum.
+func (b Batch) SetTransactional(id kafka.ProducerID, epoch kafka.ProducerEpoch, baseSequence int32) {
+	binary.BigEndian.PutUint16(b[offAttributes:], uint16(b.Attributes()|attrTransactional))
+	binary.BigEndian.PutUint64(b[offProducerID:], uint64(id))
+	binary.BigEndian.PutUint16(b[offProducerEpoch:], uint16(epoch))
+	binary.BigEndian.PutUint32(b[offBaseSequence:], uint32(baseSequence))
+	b.updateCRC()
+}
+
 func (b Batch) updateCRC() { binary.BigEndian.PutUint32(b[offCRC:], b.computeCRC()) }
 
 func (b Batch) computeCRC() uint32 { return crc32.Checksum(b[offAttributes:], castagnoli) }

@@ -28,26 +28,22 @@ var topics = map[string]map[string]*string{
 
 // load is all that clients do to a cluster. Its methods belong to the goroutine of the test.
 type load struct {
-	c          *cluster
-	partitions []history.Partition
-	ledger     *history.Ledger
-	commits    *history.Commits
-	groups     int // How many have tried to commit.
-	witnesses  []*witness
+	c            *cluster
+	partitions   []history.Partition
+	ledger       *history.Ledger
+	commits      *history.Commits
+	groups       int // How many have tried to commit.
+	witnesses    []*witness
+	transactions *transactions
 	// pause returns when nothing is sent any more; consumers go on.
 	pause func()
 }
 
 func startLoad(c *cluster) *load {
-	l := &load{c: c, ledger: history.NewLedger(), commits: history.NewCommits(), pause: func() {}}
+	l := &load{c: c, ledger: history.NewLedger(), commits: history.NewCommits(), transactions: startTransactions(c), pause: func() {}}
 	c.t.Cleanup(l.stop)
 	for topic, configs := range topics {
-		c.eventually("a new topic", func(ctx context.Context) error {
-			if _, err := c.admin.CreateTopic(ctx, partitionsPerTopic, 3, configs, topic); !errors.Is(err, kerr.TopicAlreadyExists) {
-				return err
-			}
-			return nil
-		})
+		c.createTopic(topic, configs)
 		for p := range int32(partitionsPerTopic) {
 			l.partitions = append(l.partitions, history.Partition{Topic: topic, Partition: p})
 		}
@@ -67,6 +63,16 @@ func startLoad(c *cluster) *load {
 	return l
 }
 
+func (c *cluster) createTopic(topic string, configs map[string]*string) {
+	c.topics++
+	c.eventually("a new topic", func(ctx context.Context) error {
+		if _, err := c.admin.CreateTopic(ctx, partitionsPerTopic, 3, configs, topic); !errors.Is(err, kerr.TopicAlreadyExists) {
+			return err
+		}
+		return nil
+	})
+}
+
 func (l *load) resume() {
 	ctx, cancel := context.WithCancel(l.c.t.Context())
 	var running sync.WaitGroup
@@ -81,6 +87,9 @@ func (l *load) resume() {
 	}
 	for _, w := range l.witnesses {
 		every(sendInterval, func(n int) { w.send(l.partitions[n%len(l.partitions)]) })
+	}
+	for _, a := range l.transactions.applications {
+		every(transactionInterval, func(int) { l.transactions.step(a) })
 	}
 	every(commitInterval, func(int) { l.commit(ctx) })
 }
@@ -110,6 +119,7 @@ func (l *load) awaitProgress() {
 		}
 		l.c.eventually("new acknowledgements to "+w.name, func(context.Context) error { return w.ackedUpTo(marks[i]) })
 	}
+	l.transactions.awaitProgress()
 }
 
 // ends gives where the partitions end if all that was sent is there once.
@@ -132,6 +142,7 @@ func (l *load) judge() {
 		l.c.eventually("the consumer of "+w.name, func(context.Context) error { return w.judge(l.ends()) })
 	}
 	l.c.eventually("committed offsets", l.judgeCommits)
+	l.transactions.judge()
 }
 
 func (l *load) judgeCommits(ctx context.Context) error {
@@ -163,6 +174,7 @@ func (l *load) readAgain() {
 
 func (l *load) stop() {
 	l.pause()
+	l.transactions.stop()
 	for _, w := range l.witnesses {
 		w.client.close()
 	}

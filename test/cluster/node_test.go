@@ -34,6 +34,7 @@ type cluster struct {
 	client *kgo.Client
 	admin  *kadm.Client
 	load   *load
+	topics int // How many have been created.
 }
 
 type node struct {
@@ -103,6 +104,7 @@ func (c *cluster) launch(nodes ...*node) {
 				fmt.Sprint("broker.session.timeout.ms=", sessionTimeout.Milliseconds()), "broker.heartbeat.interval.ms=500",
 				fmt.Sprint("replica.lag.time.max.ms=", sessionTimeout.Milliseconds()),
 				"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=5",
+				"transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2", "transaction.state.log.num.partitions=3",
 				"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false",
 			},
 		})

@@ -9,16 +9,18 @@ import (
 
 // result is what the page tells of one cluster.
 type result struct {
-	passed      bool
-	survived    map[string]int   // By fault.
-	acked, read map[string]int64 // By library.
-	commits     int
-	compared    int64 // Bytes.
+	passed                     bool
+	survived                   map[string]int   // By fault.
+	acked, read                map[string]int64 // By library.
+	commits                    int
+	transactions, notCommitted int
+	compared                   int64 // Bytes.
 }
 
 // count takes the numbers of a load that was judged.
 func (r *result) count(l *load) {
 	r.acked, r.read, r.commits = map[string]int64{}, map[string]int64{}, len(l.commits.Snapshot())
+	r.transactions, r.notCommitted = l.transactions.Count()
 	for _, w := range l.witnesses {
 		r.acked[w.name], r.read[w.name] = w.tickets, w.deliveries
 	}
@@ -35,6 +37,7 @@ write to every partition (idempotent, acks=all, no end of retries) and read all 
 
 After each fault: no node has ended by itself, and all replicas are in sync again; every record that was sent is acknowledged; every consumer has read it at that offset,
 unaltered and in its producer's order; none is in the log twice; no committed offset is lost; the replicas of each partition are equal byte by byte, and no other node keeps one.
+Transactional producers of both protocols commit, abort, crash and are fenced, over a compacted topic too: each transaction is whole or unseen, with its offsets, and none stays open.
 At the end everything is read once more, and ` + "`moldau log verify`" + ` checks every node's files. A consumer that loses its place in its group reads some records again.
 
 `
@@ -62,6 +65,8 @@ func page(results []result) string {
 		row("records read by "+l.name, func(i int) any { return results[i].read[l.name] })
 	}
 	row("commits acknowledged, and there at the end", func(i int) any { return results[i].commits })
+	row("transactions committed, and whole", func(i int) any { return results[i].transactions })
+	row("transactions aborted, fenced or left open, and unseen", func(i int) any { return results[i].notCommitted })
 	row("MiB of replicas that are equal at the end", func(i int) any { return results[i].compared >> 20 })
 	b.WriteString("\n")
 	head("faults survived")

@@ -15,6 +15,9 @@ import (
 	"moldau.dev/moldau/test/history"
 )
 
+// internalTopics are those of offsets and of transactions.
+const internalTopics = 2
+
 // assignment gives the replicas of each partition.
 type assignment map[history.Partition][]int32
 
@@ -60,7 +63,7 @@ func (c *cluster) inSync(ctx context.Context, n *node, said assignment) error {
 	if err != nil {
 		return err
 	}
-	if len(resp.Topics) != len(topics)+1 {
+	if len(resp.Topics) != c.topics+internalTopics {
 		return fmt.Errorf("there are %d topics", len(resp.Topics))
 	}
 	for _, t := range resp.Topics {

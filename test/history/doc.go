@@ -15,6 +15,8 @@
 // forgets records, the Ledger may forget them too: a forgetful topic costs memory
 // only for what has not been read yet.
 //
-// It starts no goroutine, and only Produce and ReadAll speak to brokers. Nothing in Apache Kafka compares:
+// Transactions is the same for transactional producers, and a Transactor is one.
+//
+// It starts no goroutine. Nothing in Apache Kafka compares:
 // its system tests have a verifiable producer and consumer.
 package history

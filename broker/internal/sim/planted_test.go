@@ -44,6 +44,9 @@ var bugs = []bug{
 	{"keep topics deleted while away", "../follower.go", "f.node.replicas.RemoveStrays(f.latest, f.left)", "", nodes("kill"), "stray folder|reborn"},
 	{"leave producer ids out of snapshots", "metadata/snapshot.go", "im.nextProducerID < 0 ||", "true ||", nodes("kill"), "images differ"},
 	{"let the high watermark go back", "storage/offsets.go", "if target <= old {", "if target == old {", nodes("pause,delay and reorder,reassignment"), "high watermark goes back"},
+	{"commit what is fenced", "txn/requests.go", "t.decided(now, Abort, V2)", "t.decided(now, Commit, V2)", nodes("kill"), "aborted read|zombie"},
+	{"forget transactions at a failover", "txn/shard.go", "return t.State == Ongoing || t.ending()", "return false", nodes("kill"), "stuck last stable offset|got nothing done|UNSTABLE"},
+	{"take a refused marker for written", "transactions/markers.go", "failures[i].add(tp, err)", "_ = err", nodes("restart,reassignment"), "torn transaction|lost write|aborted read|zombie"},
 
 	{"expand the ISR too soon", "partition/isr.go", " || f.logEndOffset < highWatermark", "", cores, incomplete},
 	{"expand the ISR before the epoch's start", "partition/isr.go", " || f.logEndOffset < p.epochStart", "", cores, incomplete},

@@ -16,7 +16,11 @@ import (
 
 // New gives the commands of this package.
 func New(env *cmdline.Env) []*cobra.Command {
-	return []*cobra.Command{newTopics(env), newGroups(env), newConfigs(env), newUsers(env), newTokens(env), newACLs(env), newQuotas(env), newCluster(env), newPartitions(env), newQuorum(env)}
+	return []*cobra.Command{
+		newTopics(env), newGroups(env), newTransactions(env), newConfigs(env),
+		newUsers(env), newTokens(env), newACLs(env), newQuotas(env),
+		newCluster(env), newPartitions(env), newQuorum(env),
+	}
 }
 
 // tool is what the commands of one noun share: the world, and their flags.

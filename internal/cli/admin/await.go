@@ -72,7 +72,8 @@ func (s *session) awaitGone(ctx context.Context, topics []string) error {
 }
 
 // patiently repeats what fails because a coordinator is not there yet: the
-// offsets topic is created when the first group needs it, and read after a start.
+// offsets topic is created when the first group needs it, and read after a start. It
+// also waits for a transaction that is being ended.
 func (s *session) patiently(ctx context.Context, f func() error) error {
 	timeout, err := s.conn.RequestTimeout()
 	if err != nil {
@@ -82,7 +83,7 @@ func (s *session) patiently(ctx context.Context, f func() error) error {
 	defer progress.Done()
 	for deadline := s.env.Now().Add(timeout); ; {
 		err := f()
-		if !coordinatorMoves(err) || s.env.Now().After(deadline) {
+		if !coordinatorMoves(err) && !errors.Is(err, kerr.ConcurrentTransactions) || s.env.Now().After(deadline) {
 			return err
 		}
 		progress.Update("waiting for the coordinator: %v", err)

@@ -15,6 +15,9 @@ import (
 func (s *session) writeResult(r *bench.Result) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Throughput", listed(throughput(r.BytesPerSecond()), thousands(r.RequestsPerSecond())+" requests/s", thousands(r.RecordsPerSecond())+" records/s"))
+	if r.Transactions > 0 {
+		facts.Add("Commits", thousands(r.TransactionsPerSecond())+" transactions/s")
+	}
 	if l := r.Latency; l != nil {
 		facts.Add("Latency", listed("p50 "+millis(l.P50), "p90 "+millis(l.P90), "p99 "+millis(l.P99), "p99.9 "+millis(l.P999), "max "+millis(l.Max)))
 	}

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,11 +18,12 @@ func seeds(brokers []string) kgo.Opt { return kgo.SeedBrokers(brokers...) }
 // produceFlags are the flags of a load of Produce requests.
 type produceFlags struct {
 	*session
-	options    bench.ProduceOptions
-	recordSize cmdline.Size
-	batchSize  cmdline.Size
-	acks       string
-	codec      string
+	options     bench.ProduceOptions
+	recordSize  cmdline.Size
+	batchSize   cmdline.Size
+	acks        string
+	codec       string
+	transaction time.Duration
 }
 
 func newProduce(env *cmdline.Env) *cobra.Command {
@@ -32,6 +34,7 @@ func newProduce(env *cmdline.Env) *cobra.Command {
 that are encoded once, several requests ahead of their answers.`,
 		Example: `  moldau bench produce                                  # 64 KiB batches of 1 KiB records into 8 partitions
   moldau bench produce -p 64 -c 8 -z zstd
+  moldau bench produce --transaction 100ms              # exactly once
   moldau bench produce --rate 100000                    # 100,000 records a second, latency without omission`,
 		Args: cmdline.Args(0, 0),
 	}
@@ -74,6 +77,7 @@ func (f *produceFlags) common(cmd *cobra.Command, connections, inFlight int, rec
 	flags.StringVar(&f.acks, "acks", "all", "`who` acknowledges: all in-sync replicas, 1 for the leader, 0 for nobody")
 	_ = cmd.RegisterFlagCompletionFunc("acks", cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
 	flags.Float64Var(&f.options.Rate, "rate", 0, "`records` a second, over all connections (default: as many as are taken)")
+	flags.DurationVar(&f.transaction, "transaction", 0, "write in transactions of this length; 0s commits each request")
 	f.limit(cmd)
 }
 
@@ -105,6 +109,12 @@ func (f *produceFlags) resolve(cmd *cobra.Command) error {
 	}
 	f.options.Acks, f.options.Codec = acks, bench.Codec(codec)
 	f.options.RecordSize, f.options.BatchSize = int(f.recordSize), int(f.batchSize)
+	if cmd.Flags().Changed("transaction") {
+		if f.transaction < 0 || acks != -1 {
+			return cmdline.Usagef("--transaction %v: want 0s or more, and --acks all", f.transaction)
+		}
+		f.options.Transaction = &f.transaction
+	}
 	if f.options.Rate < 0 {
 		return cmdline.Usagef("--rate %v: want a number above 0", f.options.Rate)
 	}

@@ -76,6 +76,8 @@ var update = flag.Bool("update", false, "write what the commands print into the 
 // Run runs the scripts of a folder. Beside what testscript has, they may say:
 //
 //	seed TOPIC[:PARTITION] COUNT   produce records: key k<i>, value v<i>, header h=<i>, a second apart from 2020-01-01T00:00:00Z
+//	begin ID TOPIC                 leave a transaction open, with a record in partition 0
+//	hang TOPIC                     the same past all coordinators, as soon as brokers do not verify it
 //	join GROUP TOPIC...            consume in a group, until leave or the end; returns with partitions assigned
 //	leave GROUP                    end that member
 //	exits CODE COMMAND...          run a command, which must exit with that code
@@ -114,7 +116,7 @@ func Run(t *testing.T, p Params) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"seed": seed, "join": join, "leave": leave, "await": await, "exits": exits,
+			"seed": seed, "join": join, "leave": leave, "await": await, "exits": exits, "begin": begin, "hang": hang,
 			"crash": onNode(func(c Cluster) func(int) error { return c.Kill }),
 			"start": onNode(func(c Cluster) func(int) error { return c.Start }),
 		},
@@ -174,12 +176,7 @@ func seed(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	count, err := strconv.Atoi(args[1])
 	ts.Check(err)
-	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(ts.Getenv("BROKER"), ",")...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ManualFlushing(), kgo.MaxBufferedRecords(count+1), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MetadataMinAge(10*time.Millisecond))
-	ts.Check(err)
-	defer client.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
+	ctx, client := producer(ts, kgo.ManualFlushing(), kgo.MaxBufferedRecords(count+1), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	var failure error
 	for i := range count {
 		client.Produce(ctx, &kgo.Record{

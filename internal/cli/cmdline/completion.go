@@ -31,6 +31,14 @@ func (c *Connection) CompleteGroups(_ *cobra.Command, args []string, _ string) (
 	})
 }
 
+// CompleteTransactions completes transactional ids, each once.
+func (c *Connection) CompleteTransactions(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	return c.complete(args, func(ctx context.Context, admin *kadm.Client) ([]string, error) {
+		listed, err := admin.ListTransactions(ctx, nil, nil)
+		return listed.TransactionalIDs(), err
+	})
+}
+
 // CompleteKeys completes configuration keys, each with an end such as "=" and with
 // what it does.
 func CompleteKeys(keys []config.Key, end string) []string {

@@ -44,6 +44,12 @@ type meaning struct{ means, cure string }
 
 const askForACL = "an ACL must allow it for your principal: the broker's log has the command, 'moldau acls explain' the reason"
 
+// fenced is told by several codes, depending on the request and its version.
+var fenced = meaning{
+	"the transaction has timed out, or another producer has taken its id",
+	"-X transaction.timeout.ms gives more time; producers that run at once need an id each",
+}
+
 // meanings are the codes that people meet, by name.
 var meanings = map[string]meaning{
 	"UNKNOWN_TOPIC_OR_PARTITION": {"there is no such topic or partition", "'moldau topics list' lists the topics"},
@@ -59,9 +65,9 @@ var meanings = map[string]meaning{
 	"OFFSET_OUT_OF_RANGE":        {"the offset is outside of the partition's log", "'moldau topics offsets' shows where each log starts and ends"},
 	"LEADER_NOT_AVAILABLE":       {"the partition has no leader at the moment", "'moldau topics describe' shows its replicas; is a broker down?"},
 	"NOT_LEADER_FOR_PARTITION":   {"the partition's leader has just moved", "try again"},
-	"COORDINATOR_NOT_AVAILABLE":  {"the group has no coordinator at the moment", "the cluster may still start; try again"},
+	"COORDINATOR_NOT_AVAILABLE":  {"there is no coordinator at the moment", "the cluster may still start; try again"},
 	"COORDINATOR_LOAD_IN_PROGRESS": {
-		"the group's coordinator is still reading its state", "try again in a moment",
+		"the coordinator is still reading its state", "try again in a moment",
 	},
 	"GROUP_ID_NOT_FOUND":           {"there is no such group", "'moldau groups list' lists the groups"},
 	"NON_EMPTY_GROUP":              {"the group has members", "stop its consumers first; 'moldau groups members' lists them"},
@@ -97,6 +103,10 @@ var meanings = map[string]meaning{
 	"GROUP_MAX_SIZE_REACHED":       {"the group is full", "group.max.size on the brokers bounds it"},
 	"INCONSISTENT_GROUP_PROTOCOL":  {"the members of the group share no protocol", ""},
 	"TRANSACTIONAL_ID_NOT_FOUND":   {"there is no such transactional id", ""},
+	"PRODUCER_FENCED":              fenced,
+	"INVALID_PRODUCER_EPOCH":       fenced,
+	"INVALID_TXN_STATE":            fenced,
+	"INVALID_TRANSACTION_TIMEOUT":  {"the cluster does not allow such long transactions", "transaction.max.timeout.ms on the brokers bounds transaction.timeout.ms"},
 	"INVALID_REQUEST":              {"the broker cannot make sense of the request", ""},
 	"UNKNOWN_SERVER_ERROR":         {"the broker met an error it did not expect", "the log of the broker says what"},
 	"DUPLICATE_RESOURCE":           {"it is there already", ""},

@@ -11,6 +11,7 @@ import (
 var kafkaFlags = map[string]string{
 	"bootstrap-server": "brokers", "broker-list": "brokers",
 	"command-property": "property", "consumer-property": "property", "producer-property": "property",
+	"isolation-level":    "isolation",
 	"max-messages":       "number",
 	"replication-factor": "replicas",
 }

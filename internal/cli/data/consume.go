@@ -111,7 +111,7 @@ them as they are.`,
 	flags.Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
 	flags.Var(&c.valueAs, "value-as", "`encoding` to print values in, as for --key-as")
 	flags.StringVar(&c.null, "null", "null", "the `text` to print for a null key or value")
-	flags.StringVar(&c.isolation, "isolation-level", "read_uncommitted", "`level`: read_uncommitted or read_committed")
+	flags.StringVar(&c.isolation, "isolation", "read_uncommitted", "`level`: read_uncommitted, or read_committed without open and aborted transactions")
 	flags.StringVar(&c.key, "key", "", "only records with this key")
 	flags.StringVar(&c.grep, "grep", "", "only records whose value matches this regular `expression`")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no notes and no summary")
@@ -121,7 +121,7 @@ them as they are.`,
 	})
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions([]string{"start", "end", "-10", "10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{"end"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("isolation-level", cobra.FixedCompletions([]string{"read_uncommitted", "read_committed"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("isolation", cobra.FixedCompletions([]string{"read_uncommitted", "read_committed"}, cobra.ShellCompDirectiveNoFileComp))
 	completeEncodings(cmd, "key-as", "value-as")
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
 	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "") // Of kafka-console-consumer.
@@ -209,7 +209,7 @@ func (c *consumeCommand) parse(args []string) (*consumption, error) {
 	case "read_committed":
 		want.isolation = 1
 	default:
-		return nil, cmdline.Usagef("--isolation-level %s: want read_uncommitted or read_committed", c.isolation)
+		return nil, cmdline.Usagef("--isolation %s: want read_uncommitted or read_committed", c.isolation)
 	}
 	if want.filter, err = c.parseFilter(); err != nil {
 		return nil, err

@@ -53,13 +53,16 @@ type produceCommand struct {
 	linger          time.Duration
 	notIdempotent   bool
 
+	transactionalID    string
+	transactionTimeout time.Duration
+
 	flags interface{ Changed(string) bool }
 }
 
 func newProduce(env *cmdline.Env) *cobra.Command {
 	c := &produceCommand{
 		env: env, format: inputLines, keyAs: encodingText, valueAs: encodingText,
-		deliveryTimeout: defaultDeliveryTimeout, linger: -1,
+		deliveryTimeout: defaultDeliveryTimeout, linger: -1, transactionTimeout: defaultTransactionTimeout,
 	}
 	cmd := &cobra.Command{
 		Use:   "produce [TOPIC] [VALUE...]",
@@ -81,7 +84,10 @@ Input formats (-i):
 Records go to partitions as Kafka's own producer sends them: by the hash of the
 key, or else in batches to the partitions in turns. The first record that is
 refused ends the command; what came before it is written. When interrupted, the
-command writes what it has read.`,
+command writes what it has read.
+
+With --transactional-id all of the input is one transaction: read_committed
+consumers get every record, or after any failure or an interrupt none.`,
 		Example: `  moldau produce events hello world               # two records
   moldau produce users -k alice '{"age": 7}'      # one with a key
   moldau produce users -k alice --tombstone       # a null value, which deletes the key
@@ -111,6 +117,7 @@ command writes what it has read.`,
 	flags.BoolVar(&c.tombstone, "tombstone", false, "write null values; the input, if there is any, is keys")
 	flags.StringVarP(&c.compression, "compression", "z", "none", "`codec`: none, gzip, snappy, lz4 or zstd, and a level as in zstd:9")
 	flags.StringVar(&c.acks, "acks", "all", "`who` acknowledges: all in-sync replicas, 1 for the leader, 0 for nobody")
+	flags.StringVar(&c.transactionalID, "transactional-id", "", "write all records or none, as the producer with this `id`")
 	flags.BoolVar(&c.create, "create", false, "create a topic that is not there, with the brokers' defaults")
 	flags.BoolVar(&c.repartition, "repartition", false, "ignore the partitions of JSON records")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no summary and no progress")
@@ -150,6 +157,7 @@ func (c *produceCommand) properties() []cmdline.Property {
 	return []cmdline.Property{
 		{Name: "delivery.timeout.ms", Doc: "how long a record may wait for its acknowledgement (default 120000)", Options: duration(&c.deliveryTimeout, 1000)},
 		{Name: "linger.ms", Doc: "how long to wait for more records to fill a batch (default 10)", Options: duration(&c.linger, 0)},
+		{Name: "transaction.timeout.ms", Doc: "how long a transaction may stay open (default 60000)", Options: duration(&c.transactionTimeout, 1)},
 		{Name: "enable.idempotence", Doc: "false lets a retry write a record twice (default true, with acks=all)", Options: func(value string) ([]kgo.Opt, error) {
 			on, err := strconv.ParseBool(value)
 			c.notIdempotent = !on
@@ -195,6 +203,11 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 	s.connect(writing, client)
 	if stamp.topic != "" { // Before the first record is waited for: there may be none.
 		if _, err := s.meet(cmd.Context(), stamp.topic); err != nil {
+			return c.conn.Explain(err)
+		}
+	}
+	if c.transactionalID != "" {
+		if err := c.beginTransaction(cmd.Context(), client); err != nil {
 			return c.conn.Explain(err)
 		}
 	}
@@ -323,7 +336,13 @@ func (c *produceCommand) options() ([]kgo.Opt, error) {
 		return nil, cmdline.Usagef("--acks 0: nobody tells offsets, so that -o %s has nothing to show", c.output.Format())
 	}
 	// Idempotence rests on acks=all.
-	if c.notIdempotent || acks != kgo.AllISRAcks() {
+	switch idempotent := !c.notIdempotent && acks == kgo.AllISRAcks(); {
+	case c.flags.Changed("transactional-id"):
+		if !idempotent || c.transactionalID == "" {
+			return nil, cmdline.Usagef("--transactional-id needs a name, --acks all and idempotence")
+		}
+		opts = append(opts, kgo.TransactionalID(c.transactionalID), kgo.TransactionTimeout(c.transactionTimeout))
+	case !idempotent:
 		opts = append(opts, kgo.DisableIdempotentWrite())
 	}
 	return append(opts, kgo.RequiredAcks(acks)), nil
@@ -363,6 +382,11 @@ func (c *produceCommand) pump(ctx context.Context, s *sender, in input) error {
 		err = failure
 	}
 	s.line.Done()
+	if c.transactionalID != "" {
+		if err := c.endTransaction(ctx, s.client, err); err != nil {
+			return err
+		}
+	}
 	if !c.quiet && (s.total.records > 0 || err == nil) {
 		c.env.Notef("%s", s.summary(c.env.Now().Sub(begun), c.acks != "0"))
 	}

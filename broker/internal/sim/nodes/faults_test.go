@@ -101,7 +101,7 @@ func (c *cluster) round(d sim.Dice, choices []fault) {
 
 // anyVictim prefers who has something to lose.
 func (c *cluster) anyVictim(d sim.Dice) *machine {
-	return cmp.Or(c.leader(sim.Pick(d, kafka.ClusterMetadataTopic, kafka.ConsumerOffsetsTopic, keptTopic, "", ""), 0), sim.Pick(d, c.machines...))
+	return cmp.Or(c.leader(sim.Pick(d, kafka.ClusterMetadataTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, keptTopic, "", ""), 0), sim.Pick(d, c.machines...))
 }
 
 // strike is one occurrence of a fault.
@@ -288,7 +288,7 @@ func (s *strike) clockJump() {
 // reassignment also changes its mind, and cancels.
 func (s *strike) reassignment() {
 	for pause(s.during, s.UpTo(time.Second)) {
-		topic, partition := sim.Pick(s.Dice, keptTopic, trimmedTopic, kafka.ConsumerOffsetsTopic), s.Int32N(partitions)
+		topic, partition := sim.Pick(s.Dice, keptTopic, trimmedTopic, balancesTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic), s.Int32N(partitions)
 		var replicas []int32
 		for _, m := range sim.Some(s.Dice, sim.Pick(s.Dice, 0, 2, 3, 3, 3), s.brokers) {
 			replicas = append(replicas, int32(m.id))
@@ -303,7 +303,7 @@ func (s *strike) reassignment() {
 // logDirMove has all brokers move replicas, so that whoever crashes may be in the middle of it.
 func (s *strike) logDirMove() {
 	for pause(s.during, s.UpTo(500*time.Millisecond)) {
-		dir, topic := sim.Pick(s.Dice, s.dirs()...), sim.Pick(s.Dice, keptTopic, trimmedTopic, uncleanTopic, rebornTopic, kafka.ConsumerOffsetsTopic)
+		dir, topic := sim.Pick(s.Dice, s.dirs()...), sim.Pick(s.Dice, keptTopic, trimmedTopic, uncleanTopic, rebornTopic, balancesTopic, kafka.ConsumerOffsetsTopic)
 		_, err := s.admin.AlterAllReplicaLogDirs(s.during, kadm.AlterReplicaLogDirsReq{dir: {topic: {0: {}}}})
 		s.note("%s-0 is to move to %s: %v", topic, dir, err)
 	}

@@ -49,6 +49,7 @@ func (c *cluster) properties(m *machine) map[string]string {
 		"broker.rack": m.String(), "replica.selector.class": config.RackAwareReplicaSelector,
 		"auto.create.topics.enable": "false", "min.insync.replicas": "2",
 		"offsets.topic.num.partitions": "3", "offsets.topic.replication.factor": "3", "group.initial.rebalance.delay.ms": "0",
+		"transaction.state.log.num.partitions": "2", "transaction.state.log.replication.factor": "3", "transaction.state.log.min.isr": "2",
 		"broker.session.timeout.ms": fmt.Sprint(sessionTimeout.Milliseconds()), "broker.heartbeat.interval.ms": "700",
 		"replica.lag.time.max.ms": "4000", "leader.imbalance.check.interval.seconds": "20",
 		// All that happens to logs now and then is to happen often.

@@ -22,14 +22,14 @@ var (
 	seeds = sim.Seeds{End: 1}
 	only  = flag.String("faults", "", "only these faults, by their names with commas between; seeds whose layouts have none of them are left out")
 	// totals are of all histories.
-	totals struct{ seeds, faults, records, time atomic.Int64 }
+	totals struct{ seeds, faults, records, transactions, time atomic.Int64 }
 )
 
 func TestMain(m *testing.M) {
 	flag.Var(&seeds, "seeds", "the seed of a history, or first:end")
 	m.Run()
-	fmt.Printf("nodes: %d seeds passed: %d faults, %d acknowledged records, %v of simulated time\n",
-		totals.seeds.Load(), totals.faults.Load(), totals.records.Load(), time.Duration(totals.time.Load()).Round(time.Second))
+	fmt.Printf("nodes: %d seeds passed: %d faults, %d acknowledged records, %d committed transactions, %v of simulated time\n",
+		totals.seeds.Load(), totals.faults.Load(), totals.records.Load(), totals.transactions.Load(), time.Duration(totals.time.Load()).Round(time.Second))
 }
 
 func TestSeeds(t *testing.T) {

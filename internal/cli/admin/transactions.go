@@ -1,0 +1,250 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+)
+
+func newTransactions(env *cmdline.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "transactions",
+		Aliases: []string{"transaction", "txn"},
+		Short:   "List, describe and abort transactions, and find hanging ones",
+		Long: `List, describe and abort transactions, and find those that no coordinator will end.
+
+A consumer with isolation.level=read_committed reads a partition only up to the first
+record of the oldest transaction that is open there: the last stable offset.`,
+		Example: `  moldau transactions list --older-than 1m
+  moldau transactions describe billing-1
+  moldau transactions abort billing-1
+  moldau transactions find-hanging`,
+	}
+	t := newNoun(env, cmd)
+	cmd.AddCommand(t.newTransactionsList(), t.newTransactionsDescribe(), t.newTransactionsAbort())
+	namedBy(cmd, "transactional-id")
+	cmd.AddCommand(t.newTransactionsFindHanging())
+	return cmd
+}
+
+const stateOngoing = "Ongoing"
+
+var (
+	openStates        = []string{stateOngoing, "PrepareCommit", "PrepareAbort", "PrepareEpochFence"}
+	transactionStates = slices.Concat(openStates, []string{"Empty", "CompleteCommit", "CompleteAbort"})
+)
+
+// transaction is a transactional id as its coordinator knows it, in JSON.
+type transaction struct {
+	TransactionalID string `json:"transactionalId"`
+	State           string `json:"state"`
+	ProducerID      int64  `json:"producerId"`
+	ProducerEpoch   int16  `json:"producerEpoch"`
+	TimeoutMs       int32  `json:"timeoutMs"`
+	// OpenForMs is null unless a transaction is open.
+	OpenForMs   *int64 `json:"openForMs"`
+	Coordinator int32  `json:"coordinator"`
+
+	partitions kadm.TopicsSet
+}
+
+// listTransactionalIDs gives those of some producers, or all, sorted. Every broker has to answer.
+func (s *session) listTransactionalIDs(ctx context.Context, producerIDs []int64) (names []string, err error) {
+	err = s.patiently(ctx, func() error {
+		listed, err := s.admin.ListTransactions(ctx, producerIDs, nil)
+		names = sortedKeys(listed)
+		return err
+	})
+	return names, cmdline.KafkaError(err, "")
+}
+
+// readTransactions leaves out the transactional ids that are not there.
+func (s *session) readTransactions(ctx context.Context, names []string) ([]transaction, error) {
+	all := []transaction{}
+	if len(names) == 0 {
+		return all, nil
+	}
+	err := s.patiently(ctx, func() error {
+		described, err := s.admin.DescribeTransactions(ctx, names...)
+		all = all[:0]
+		for _, d := range described.Sorted() {
+			if errors.Is(d.Err, kerr.TransactionalIDNotFound) {
+				continue
+			} else if d.Err != nil {
+				return fmt.Errorf("describe %q: %w", d.TxnID, d.Err)
+			}
+			t := transaction{d.TxnID, d.State, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, nil, d.Coordinator, d.Topics}
+			if slices.Contains(openStates, d.State) && d.StartTimestamp >= 0 {
+				t.OpenForMs = new(max(s.env.Now().UnixMilli()-d.StartTimestamp, 0))
+			}
+			all = append(all, t)
+		}
+		return err
+	})
+	return all, cmdline.KafkaError(err, "")
+}
+
+func (s *session) readTransaction(ctx context.Context, name string) (transaction, error) {
+	found, err := s.readTransactions(ctx, []string{name})
+	if err != nil {
+		return transaction{}, err
+	}
+	if len(found) == 0 {
+		names, _ := s.listTransactionalIDs(ctx, nil) // Only for the hint.
+		return transaction{}, missing("transaction", name, names)
+	}
+	return found[0], nil
+}
+
+func (t *transaction) openFor() string {
+	if t.OpenForMs == nil {
+		return ""
+	}
+	return cmdline.Duration(time.Duration(*t.OpenForMs) * time.Millisecond)
+}
+
+func (t *transaction) timeout() string {
+	return cmdline.Duration(time.Duration(t.TimeoutMs) * time.Millisecond)
+}
+
+func (t *tool) newTransactionsList() *cobra.Command {
+	var list transactionsList
+	cmd := &cobra.Command{
+		Use:     "list [PATTERN]...",
+		Aliases: []string{"ls"},
+		Short:   "List transactional ids, and how long their transactions are open",
+		Long: `List the transactional ids of the cluster, all of them or those whose whole names
+match one of the regular expressions, each with its latest transaction.`,
+		Example: `  moldau transactions list
+  moldau transactions list 'billing-.*' --state Ongoing
+  moldau transactions list --older-than 1m`,
+		ValidArgsFunction: t.conn.CompleteTransactions,
+		RunE:              t.run(list.run),
+	}
+	cmd.Flags().StringSliceVar(&list.states, "state", nil, "only those in one of these `states`, with commas between")
+	cmd.Flags().Int64SliceVar(&list.producerIDs, "producer-id", nil, "only those of these producer `ids`")
+	cmd.Flags().DurationVar(&list.olderThan, "older-than", 0, "only transactions that have been open for this long")
+	cmd.Flags().BoolVarP(&list.quiet, "quiet", "q", false, "names only, one a line")
+	cmdline.HideDefault(cmd.Flags(), "producer-id")
+	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(transactionStates, cobra.ShellCompDirectiveNoFileComp))
+	return cmd
+}
+
+type transactionsList struct {
+	states      []string
+	producerIDs []int64
+	olderThan   time.Duration
+	quiet       bool
+}
+
+func (l *transactionsList) run(ctx context.Context, s *session, args []string) error {
+	for _, state := range l.states {
+		if !matches(transactionStates, state) {
+			return cmdline.Usagef("--state %s: want %s", state, strings.Join(transactionStates, ", "))
+		}
+	}
+	names, err := s.listTransactionalIDs(ctx, l.producerIDs)
+	if err == nil && len(args) > 0 {
+		names, _, err = (&selection{regex: true}).pick(args, names, "transaction")
+	}
+	if err != nil {
+		return err
+	}
+	rows, err := s.readTransactions(ctx, names)
+	if err != nil {
+		return err
+	}
+	rows = slices.DeleteFunc(rows, func(t transaction) bool {
+		return !matches(l.states, t.State) || l.olderThan > 0 && orUnknown(t.OpenForMs) < l.olderThan.Milliseconds()
+	})
+	if l.quiet {
+		for _, t := range rows {
+			if err := s.env.Printf("%s", t.TransactionalID); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return s.out.Write(rows, func() error {
+		table := cmdline.NewTable(s.env, "~TRANSACTIONAL ID", "STATE", ">OPEN FOR", ">TIMEOUT", ">PRODUCER", ">EPOCH", ">COORDINATOR")
+		for _, t := range rows {
+			table.Row(t.TransactionalID, t.State, t.openFor(), t.timeout(), t.ProducerID, t.ProducerEpoch, t.Coordinator)
+		}
+		return table.Write()
+	})
+}
+
+func (t *tool) newTransactionsDescribe() *cobra.Command {
+	return &cobra.Command{
+		Use:   "describe ID",
+		Short: "Show a transaction, and what it holds back in each partition",
+		Long: `Show the latest transaction of a transactional id. While it is open, each of its
+partitions is shown with the offset of its first record there, and with how many
+offsets read_committed consumers cannot read because of it.`,
+		Example:           `  moldau transactions describe billing-1`,
+		Args:              cmdline.Args(1, 1),
+		ValidArgsFunction: t.conn.CompleteTransactions,
+		RunE:              t.run(describeTransaction),
+	}
+}
+
+// heldPartition is a partition of an open transaction, in JSON. Its numbers are null while the
+// transaction has no record there.
+type heldPartition struct {
+	Topic       string `json:"topic"`
+	Partition   int32  `json:"partition"`
+	StartOffset *int64 `json:"startOffset"`
+	HeldBack    *int64 `json:"heldBack"`
+}
+
+func describeTransaction(ctx context.Context, s *session, args []string) error {
+	t, err := s.readTransaction(ctx, args[0])
+	if err != nil {
+		return err
+	}
+	open, failed := s.openTransactions(ctx, t.partitions)
+	var ends kadm.ListedOffsets
+	if len(open) > 0 {
+		ends, err = s.admin.ListEndOffsets(ctx, t.partitions.Topics()...)
+		failed.add(err, "list offsets")
+	}
+	held := []heldPartition{}
+	for _, topic := range t.partitions.Sorted() {
+		for _, partition := range topic.Partitions {
+			h := heldPartition{Topic: topic.Topic, Partition: partition}
+			if p, ok := open[producerAt{h.Topic, partition, t.ProducerID}]; ok {
+				h.StartOffset, h.HeldBack = &p.CurrentTxnStartOffset, knownOrNil(offset(ends, h.Topic, partition)-p.CurrentTxnStartOffset)
+			}
+			held = append(held, h)
+		}
+	}
+	return s.finish(s.out.Write(struct {
+		transaction
+		Partitions []heldPartition `json:"partitions"`
+	}{t, held}, func() error {
+		facts := cmdline.NewFacts(s.env)
+		facts.Add("Transactional id", t.TransactionalID)
+		facts.Add("State", t.State)
+		facts.Add("Open for", t.openFor())
+		facts.Add("Timeout", t.timeout())
+		facts.Add("Producer", fmt.Sprintf("%d, epoch %d", t.ProducerID, t.ProducerEpoch))
+		facts.Add("Coordinator", t.Coordinator)
+		if err := facts.Write(); err != nil || len(held) == 0 {
+			return err
+		}
+		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START OFFSET", ">HELD BACK")
+		for _, h := range held {
+			table.Row(h.Topic, h.Partition, number(h.StartOffset), number(h.HeldBack))
+		}
+		return errors.Join(s.env.Printf(""), table.Write())
+	}), failed)
+}

@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+)
+
+func (t *tool) newTransactionsAbort() *cobra.Command {
+	var abort transactionsAbort
+	cmd := &cobra.Command{
+		Use:   "abort [ID]",
+		Short: "Abort an open transaction, or one that hangs in a partition",
+		Long: `Abort the open transaction of a transactional id. Its producer is fenced, and has to
+be started again.
+
+With --topic, --partition and --start-offset, abort what find-hanging has found.
+That is refused for a transaction of which a coordinator knows: it might still be
+committed in its other partitions.
+
+At a terminal it asks first; elsewhere it wants -y.`,
+		Example: `  moldau transactions abort billing-1
+  moldau transactions abort --topic orders --partition 3 --start-offset 1200`,
+		Args:              cmdline.Args(0, 1),
+		ValidArgsFunction: t.conn.CompleteTransactions,
+		RunE:              t.run(abort.run),
+	}
+	cmd.Flags().StringVarP(&abort.topic, "topic", "t", "", "the `topic` in which a transaction hangs")
+	cmd.Flags().Int32VarP(&abort.partition, "partition", "p", -1, "its `partition`")
+	cmd.Flags().Int64Var(&abort.startOffset, "start-offset", -1, "the `offset` of the transaction's first record there")
+	cmdline.HideDefault(cmd.Flags(), "partition", "start-offset")
+	_ = cmd.RegisterFlagCompletionFunc("topic", t.conn.CompleteTopics)
+	abort.confirm = cmdline.NewConfirmation(t.env, cmd)
+	return cmd
+}
+
+type transactionsAbort struct {
+	confirm     *cmdline.Confirmation
+	topic       string
+	partition   int32
+	startOffset int64
+}
+
+func (a *transactionsAbort) run(ctx context.Context, s *session, args []string) error {
+	switch given := []bool{a.topic != "", a.partition >= 0, a.startOffset >= 0}; {
+	case len(args) == 1 && !slices.Contains(given, true):
+		return a.fence(ctx, s, args[0])
+	case len(args) == 0 && !slices.Contains(given, false):
+		return a.mark(ctx, s)
+	default:
+		return cmdline.Usagef("name a transactional id, or else give all of --topic, --partition and --start-offset")
+	}
+}
+
+// fence does what the next producer with that id would do.
+func (a *transactionsAbort) fence(ctx context.Context, s *session, name string) error {
+	t, err := s.readTransaction(ctx, name)
+	if err != nil {
+		return err
+	}
+	if t.State != stateOngoing {
+		return fmt.Errorf("%q has no transaction that could be aborted: its state is %s", name, t.State)
+	}
+	if err := a.confirm.Ask(ctx, "Abort the transaction of %s, open for %s, and fence its producer?", name, t.openFor()); err != nil {
+		return err
+	}
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.TransactionalID, req.TransactionTimeoutMillis = &name, t.TimeoutMs
+	err = s.patiently(ctx, func() error {
+		resp, err := req.RequestWith(ctx, s.client)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	})
+	if err != nil {
+		return fmt.Errorf("fence the producer of %q: %w", name, cmdline.KafkaError(err, ""))
+	}
+	return s.out.Write(t, func() error { return s.env.Printf("fenced the producer of %s: what it had open is aborted", name) })
+}
+
+// mark writes the marker that no coordinator will write. It asks before it looks, since a marker ends
+// whichever transaction its producer has open then.
+func (a *transactionsAbort) mark(ctx context.Context, s *session) error {
+	where := fmt.Sprintf("offset %d of %s-%d", a.startOffset, a.topic, a.partition)
+	if err := a.confirm.Ask(ctx, "Abort the transaction that hangs at %s?", where); err != nil {
+		return err
+	}
+	partition := kadm.TopicsSet{a.topic: {a.partition: {}}}
+	open, failed, err := s.partitionTransactions(ctx, partition)
+	if err != nil || len(failed) > 0 {
+		return s.finish(err, failed)
+	}
+	i := slices.IndexFunc(open, func(t partitionTransaction) bool { return t.StartOffset == a.startOffset })
+	if i < 0 {
+		return cmdline.WithHint(fmt.Errorf("no open transaction starts at %s", where), "'moldau transactions find-hanging %s' shows where they do", a.topic)
+	}
+	t := open[i]
+	if t.owner != "" {
+		return cmdline.WithHint(fmt.Errorf("the transaction at %s does not hang, and would be torn", where), "'moldau transactions abort %s' aborts all of it", t.owner)
+	}
+	written, err := s.admin.WriteTxnMarkers(ctx, kadm.TxnMarkers{
+		ProducerID: t.ProducerID, ProducerEpoch: t.ProducerEpoch, CoordinatorEpoch: max(t.CoordinatorEpoch, 0), Topics: partition,
+	})
+	if err == nil {
+		err = written[t.ProducerID].Topics[a.topic].Partitions[a.partition].Err
+	}
+	if err != nil {
+		return fmt.Errorf("abort the transaction at %s: %w", where, cmdline.KafkaError(err, ""))
+	}
+	return s.out.Write(t, func() error { return s.env.Printf("aborted the transaction at %s", where) })
+}

@@ -1,0 +1,142 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+)
+
+func (t *tool) newTransactionsFindHanging() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "find-hanging [TOPIC]...",
+		Short: "Find transactions that no coordinator will end",
+		Long: `Find transactions that are open in a partition although no coordinator counts that
+partition in (KIP-664): in these topics, or in all. They hold back read_committed
+consumers and compaction. The exit code is 1 if there are any.
+
+Coordinators tell only of the transactional ids that you may describe: the open
+transactions of others look as if they hung.`,
+		Example: `  moldau transactions find-hanging
+  moldau transactions find-hanging orders __consumer_offsets`,
+		ValidArgsFunction: t.conn.CompleteTopics,
+		RunE:              t.run(findHanging),
+	}
+	cmdline.NamedBy(cmd, "topic")
+	return cmd
+}
+
+// producerAt names a producer in a partition.
+type producerAt struct {
+	topic      string
+	partition  int32
+	producerID int64
+}
+
+// openTransactions asks the leaders of partitions for the producers that have one.
+func (s *session) openTransactions(ctx context.Context, partitions kadm.TopicsSet) (open map[producerAt]kadm.DescribedProducer, failed failures) {
+	if len(partitions) == 0 {
+		return nil, nil
+	}
+	open = map[producerAt]kadm.DescribedProducer{}
+	described, err := s.admin.DescribeProducers(ctx, partitions)
+	failed.add(cmdline.KafkaError(err, ""), "describe producers")
+	for _, d := range described.SortedPartitions() {
+		failed.add(cmdline.KafkaError(d.Err, d.ErrMessage), "describe the producers of %s-%d", d.Topic, d.Partition)
+		for id, p := range d.ActiveProducers {
+			if p.CurrentTxnStartOffset >= 0 {
+				open[producerAt{d.Topic, d.Partition, id}] = p
+			}
+		}
+	}
+	return open, failed
+}
+
+// partitionTransaction is a transaction that is open in a partition, in JSON.
+type partitionTransaction struct {
+	Topic            string `json:"topic"`
+	Partition        int32  `json:"partition"`
+	StartOffset      int64  `json:"startOffset"`
+	ProducerID       int64  `json:"producerId"`
+	ProducerEpoch    int16  `json:"producerEpoch"`
+	CoordinatorEpoch int32  `json:"coordinatorEpoch"`
+	LastTimestamp    int64  `json:"lastTimestamp"`
+
+	// owner is the transactional id whose coordinator will end it; empty if it hangs.
+	owner string
+}
+
+// partitionTransactions gives those that are open before and after the coordinators are asked. So one without
+// an owner has not merely ended meanwhile, and nobody has to wait until it is suspiciously old.
+func (s *session) partitionTransactions(ctx context.Context, partitions kadm.TopicsSet) ([]partitionTransaction, failures, error) {
+	all := []partitionTransaction{}
+	before, failed := s.openTransactions(ctx, partitions)
+	if len(before) == 0 {
+		return all, failed, nil
+	}
+	var producerIDs []int64
+	var concerned kadm.TopicsSet
+	for at := range before {
+		producerIDs = append(producerIDs, at.producerID)
+		concerned.Add(at.topic, at.partition)
+	}
+	names, err := s.listTransactionalIDs(ctx, producerIDs)
+	if err != nil {
+		return nil, nil, err
+	}
+	known, err := s.readTransactions(ctx, names)
+	if err != nil {
+		return nil, nil, err
+	}
+	owners := map[producerAt]string{}
+	for _, t := range known {
+		t.partitions.Each(func(topic string, partition int32) {
+			owners[producerAt{topic, partition, t.ProducerID}] = t.TransactionalID
+		})
+	}
+	after, failedToo := s.openTransactions(ctx, concerned)
+	for at, p := range after {
+		if was, ok := before[at]; ok && was.CurrentTxnStartOffset == p.CurrentTxnStartOffset {
+			all = append(all, partitionTransaction{
+				p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.CoordinatorEpoch, p.LastTimestamp, owners[at],
+			})
+		}
+	}
+	slices.SortFunc(all, func(a, b partitionTransaction) int {
+		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition), cmp.Compare(a.StartOffset, b.StartOffset))
+	})
+	return all, append(failed, failedToo...), nil
+}
+
+func findHanging(ctx context.Context, s *session, args []string) error {
+	names, failed, details, err := s.pickTopics(ctx, &selection{}, args)
+	if err != nil || len(failed) > 0 {
+		return s.finish(err, failed)
+	}
+	if len(args) > 0 {
+		details = only(details, names)
+	}
+	rows, failed, err := s.partitionTransactions(ctx, details.TopicsSet())
+	if err != nil {
+		return err
+	}
+	rows = slices.DeleteFunc(rows, func(t partitionTransaction) bool { return t.owner != "" })
+	if len(rows) > 0 {
+		failed = append(failed, cmdline.WithHint(fmt.Errorf("found %s", cmdline.Count(len(rows), "hanging transaction")),
+			"'moldau transactions abort --topic %s --partition %d --start-offset %d' ends the first", rows[0].Topic, rows[0].Partition, rows[0].StartOffset))
+	} else if len(failed) == 0 {
+		s.env.Notef("no transaction hangs")
+	}
+	return s.finish(s.out.Write(rows, func() error {
+		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START OFFSET", ">PRODUCER", ">EPOCH", "LAST RECORD")
+		for _, t := range rows {
+			table.Row(t.Topic, t.Partition, t.StartOffset, t.ProducerID, t.ProducerEpoch, cmdline.Timestamp(t.LastTimestamp))
+		}
+		return table.WriteDone()
+	}), failed)
+}
