@@ -26,6 +26,7 @@ linters:
           # The pure cores decide; waiting, locking and I/O belong to their shells.
           files:
             - "**/broker/internal/partition/*.go"
+            - "**/broker/internal/compaction/*.go"
             - "**/broker/internal/controller/*.go"
             - "**/broker/internal/metadata/*.go"
             - "**/broker/internal/group/classic/*.go"

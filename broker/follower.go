@@ -71,6 +71,9 @@ func (f *follower) apply(delta *metadata.Delta, image *metadata.Image, topics []
 	if all {
 		n.replicas.UpdateConfigs(nil, n.settings.topic)
 		n.applyBrokerSettings()
+		if c := n.cleaner.Load(); c != nil {
+			c.Reconfigure()
+		}
 	} else if len(topics) > 0 {
 		n.replicas.UpdateConfigs(topics, n.settings.topic)
 	}

@@ -227,7 +227,7 @@ func TestSettingsThatAskForMoreThanThereIs(t *testing.T) {
 		"authorizer.class.name=com.example.Authorizer":                 {refused: "which is built in"},
 		"metric.reporters=com.example.Reporter":                        {warned: "metric.reporters (metrics are served for Prometheus"},
 		"metric.reporters=org.apache.kafka.common.metrics.JmxReporter": {},
-		"log.cleanup.policy=compact":                                   {warned: "log.cleanup.policy=compact (nothing is compacted yet"},
+		"log.local.retention.ms=5":                                     {warned: "log.local.retention.ms (there is no tiered storage yet)"},
 	} {
 		var log bytes.Buffer
 		_, err := Config{Overrides: []string{setting}, Logger: slog.New(slog.NewTextHandler(&log, nil))}.load()

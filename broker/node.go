@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/audit"
 	"moldau.dev/moldau/broker/internal/authorizer"
+	"moldau.dev/moldau/broker/internal/cleaner"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/keyring"
 	"moldau.dev/moldau/broker/internal/lifecycle"
@@ -66,6 +67,8 @@ type Node struct {
 	health     health
 	http       httpPorts
 	web        atomic.Pointer[web.Host]
+	// cleaner is nil until the broker has taken up its partitions.
+	cleaner atomic.Pointer[cleaner.Cleaner]
 	// loading tells how far the logs are opened.
 	loading   storage.Loading
 	openFiles openFiles

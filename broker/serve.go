@@ -59,7 +59,7 @@ func (n *Node) handlers(forward request.Handler, image func() *metadata.Image) a
 		},
 		Credentials: &credentials.Handlers{Forward: forward, Image: image, TokenKey: n.settings.static.Broker.DelegationTokens.SecretKey},
 		Cluster: &cluster.Handlers{
-			Image: image, ClusterID: n.dirs.clusterID, Enforced: n.enforced(),
+			Image: image, ClusterID: n.dirs.clusterID, Enforced: n.enforced(), Cleaner: n.cleaner.Load(),
 			ActiveController: func() kafka.NodeID {
 				leader, _ := n.raft.Leader()
 				return leader

@@ -28,11 +28,11 @@ func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 		t.Fatal(err, altered)
 	}
 	n.createTopic("plain", 1, map[string]*string{"retention.ms": kadm.StringPtr("1000")})
-	n.createTopic("profiles", 1, map[string]*string{"cleanup.policy": kadm.StringPtr("compact")})
+	n.createTopic("profiles", 1, map[string]*string{"local.retention.ms": kadm.StringPtr("5")})
 	n.stop()
 	for _, want := range []string{
 		`"Dynamic configurations have no effect here" configs="num.network.threads (`,
-		`"Configurations of topics have no effect here" configs="cleanup.policy=compact (nothing is compacted yet, and topics keep every record that only compaction would remove)" topics=[profiles] count=1`,
+		`"Configurations of topics have no effect here" configs="local.retention.ms (there is no tiered storage yet)" topics=[profiles] count=1`,
 	} {
 		if strings.Count(log.String(), want) != 1 {
 			t.Errorf("there is not one line with %s", want)

@@ -67,6 +67,7 @@ func (n *Node) steps(b *config.Broker) []startStep {
 		{"recovering logs", n.startReplicas},
 		{"recovering logs", n.checkOpenFiles},
 		{"taking up partitions and groups", n.startGroups},
+		{"taking up partitions and groups", n.startCleaner},
 		{"waiting for the active controller to let clients come to this broker", n.unfence},
 		{"letting clients in", n.openAuditTopic},
 		{"letting clients in", n.serve},

@@ -57,6 +57,9 @@ func newPartitionCheck(v *verifier, f *folder, report func(*Finding)) *partition
 	c.recoveryPoint, _ = f.dir.offset(checkpoint.RecoveryPointFile, f.tp)
 	c.logStart, _ = f.dir.offset(checkpoint.LogStartOffsetFile, f.tp)
 	c.retention = v.retentionOf(f.tp.Topic)
+	if cleaned, _ := f.dir.offset(checkpoint.CleanerOffsetFile, f.tp); cleaned > 0 || f.unfinished {
+		c.retention = retentionCompact // By the broker's default, or in the past.
+	}
 	c.producers.init(c)
 	return c
 }
@@ -81,6 +84,7 @@ func (v *verifier) retentionOf(topic string) retention {
 func (c *partitionCheck) run(ctx context.Context) error {
 	if c.unfinished {
 		c.report(found(codeUnfinished, c.path, "there are .cleaned or .swap files"))
+		c.lost = true // Some records may be in those alone.
 	}
 	for _, path := range c.orphans {
 		c.report(found(codeOrphan, path, "there is no .log file of the same name"))
@@ -101,9 +105,9 @@ func (c *partitionCheck) run(ctx context.Context) error {
 }
 
 // unsure tells whether the files of the i-th segment may be behind or torn, since the
-// node did not stop cleanly: the next start looks at them.
+// node did not stop cleanly, or within a swap: the next start looks at them.
 func (c *partitionCheck) unsure(i int) bool {
-	return !c.dir.clean && (i+1 == len(c.segments) || c.segments[i+1].base >= c.recoveryPoint)
+	return c.unfinished || !c.dir.clean && (i+1 == len(c.segments) || c.segments[i+1].base >= c.recoveryPoint)
 }
 
 func (c *partitionCheck) readEpochs() {

@@ -114,6 +114,13 @@ groups:
         annotations:
           summary: "{{ $labels.logdirectory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} left: delete topics or records, lower retention, or enlarge the disk"
           description: "When it is full, appends are refused with KAFKA_STORAGE_ERROR until there is room again; reads and deletions go on."
+      - alert: MoldauUncleanablePartitions
+        expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.instance }} cannot be compacted: its log says why"
+          description: "They grow until the disk has room for a segment, or their damage is repaired."
       - alert: MoldauSlowFlushes
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(kafka_log_logflushstats_logflushrateandtimems_bucket[5m]))) > 1000
         for: 10m

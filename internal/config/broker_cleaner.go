@@ -2,6 +2,7 @@ package config
 
 import (
 	"math"
+	"time"
 )
 
 // cleanerKeys are the keys of the log cleaner (compaction).
@@ -55,13 +56,23 @@ var cleanerKeys = []Key{
 // CleanerSettings are the values of these keys as Broker has them; each field is
 // named for its key. Times keep negative values as they are given.
 type CleanerSettings struct {
-	LogCleanerThreads          int   // log.cleaner.threads
-	LogCleanerDedupeBufferSize int64 // log.cleaner.dedupe.buffer.size
+	LogCleanerThreads             int           // log.cleaner.threads
+	LogCleanerDedupeBufferSize    int64         // log.cleaner.dedupe.buffer.size
+	LogCleanerEnable              bool          // log.cleaner.enable
+	LogCleanerIOMaxBytesPerSecond float64       // log.cleaner.io.max.bytes.per.second
+	LogCleanerIOBufferSize        int           // log.cleaner.io.buffer.size
+	LogCleanerIOBufferLoadFactor  float64       // log.cleaner.io.buffer.load.factor
+	LogCleanerBackoff             time.Duration // log.cleaner.backoff.ms
 }
 
 func cleanerSettings(v values) CleanerSettings {
 	return CleanerSettings{
-		LogCleanerThreads:          v.int("log.cleaner.threads"),
-		LogCleanerDedupeBufferSize: v.int64("log.cleaner.dedupe.buffer.size"),
+		LogCleanerThreads:             v.int("log.cleaner.threads"),
+		LogCleanerDedupeBufferSize:    v.int64("log.cleaner.dedupe.buffer.size"),
+		LogCleanerEnable:              v.bool("log.cleaner.enable"),
+		LogCleanerIOMaxBytesPerSecond: get[float64](v, "log.cleaner.io.max.bytes.per.second"),
+		LogCleanerIOBufferSize:        v.int("log.cleaner.io.buffer.size"),
+		LogCleanerIOBufferLoadFactor:  get[float64](v, "log.cleaner.io.buffer.load.factor"),
+		LogCleanerBackoff:             v.duration("log.cleaner.backoff.ms", time.Millisecond),
 	}
 }

@@ -74,10 +74,8 @@ type Key struct {
 	// Doc says in a sentence or two what the value does, in which unit.
 	Doc string
 
-	// lack is why nobody reads the value, nil if somebody does. If idle is set, that is so of
-	// this value only.
+	// lack is why nobody reads the value, nil if somebody does.
 	lack *lack
-	idle string
 }
 
 // Sensitive keys are never shown: not in DescribeConfigs, not in logs.

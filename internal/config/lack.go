@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -17,7 +16,7 @@ type lack struct {
 	// harmless, and worth a warning.
 	instead string
 	// broker, topic, group and clientMetrics are the keys, by their tables. A * at the end
-	// stands for any rest; name=value is a key of which only that value has no effect.
+	// stands for any rest.
 	broker, topic, group, clientMetrics []string
 }
 
@@ -122,11 +121,10 @@ var lacks = []lack{
 func (d *Def) without(names func(*lack) []string) *Def {
 	for i := range lacks {
 		for _, name := range names(&lacks[i]) {
-			name, value, _ := strings.Cut(name, "=")
 			prefix, all := strings.CutSuffix(name, "*")
 			for j := range d.keys {
 				if k := &d.keys[j]; k.lack == nil && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
-					k.lack, k.idle = &lacks[i], value
+					k.lack = &lacks[i]
 				}
 			}
 		}
@@ -136,7 +134,7 @@ func (d *Def) without(names func(*lack) []string) *Def {
 
 // Lack says why this node does not read the key; it is empty if it does.
 func (k *Key) Lack() string {
-	if k.lack == nil || k.idle != "" {
+	if k.lack == nil {
 		return ""
 	}
 	return k.lack.why
@@ -152,9 +150,6 @@ func (k *Key) lacking(raw string) *lack {
 	if err != nil || format(value) == "" || k.Default != nil && format(value) == format(k.Default) {
 		return nil
 	}
-	if list, _ := value.([]string); k.idle != "" && !slices.Contains(list, k.idle) {
-		return nil
-	}
 	return k.lack
 }
 
@@ -164,7 +159,7 @@ const noEffect = " has no effect here: "
 func (k *Key) doc(value any) string {
 	if value != nil {
 		if l := k.lacking(format(value)); l != nil {
-			return k.Doc + " " + cmp.Or(k.idle, "It") + noEffect + l.why + "."
+			return k.Doc + " It" + noEffect + l.why + "."
 		}
 	}
 	return k.Doc
@@ -173,10 +168,7 @@ func (k *Key) doc(value any) string {
 // IdleSetting reads from the documentation that a broker gives with a value whether it does
 // nothing about it, and says so.
 func IdleSetting(name, value, documentation string) (string, bool) {
-	before, why, idle := strings.Cut(documentation, noEffect)
-	if which := before[strings.LastIndexByte(before, ' ')+1:]; which != "It" {
-		value = which // Of a list, one entry.
-	}
+	_, why, idle := strings.Cut(documentation, noEffect)
 	return name + "=" + value + noEffect + strings.TrimSuffix(why, "."), idle
 }
 
@@ -195,9 +187,6 @@ func (d *Def) Ineffective(set map[string]string) string {
 			continue
 		}
 		if l := k.lacking(set[name]); l != nil && l.instead == "" {
-			if k.idle != "" {
-				name += "=" + k.idle
-			}
 			names[l] = append(names[l], name)
 		}
 	}

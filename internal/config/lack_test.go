@@ -13,11 +13,10 @@ func TestLacks(t *testing.T) {
 	for def, names := range defs {
 		for i := range lacks {
 			for _, name := range names(&lacks[i]) {
-				name, value, _ := strings.Cut(name, "=")
 				prefix, all := strings.CutSuffix(name, "*")
 				found := 0
 				for _, k := range def.keys {
-					if k.lack == &lacks[i] && k.idle == value && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
+					if k.lack == &lacks[i] && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
 						found++
 					}
 					if k.lack != nil && k.lack.instead != "" && k.Dynamic != ReadOnly {
@@ -38,9 +37,9 @@ func TestIneffective(t *testing.T) {
 		want string
 	}{
 		{map[string]string{"cleanup.policy": "delete", "retention.ms": "1", "nonsense": "1"}, ""},
-		{map[string]string{"min.compaction.lag.ms": "0"}, ""},
-		{map[string]string{"cleanup.policy": "delete,compact", "min.compaction.lag.ms": "5"}, "cleanup.policy=compact, min.compaction.lag.ms (nothing is compacted"},
-		{map[string]string{"errors.deadletterqueue.group.enable": "true", "cleanup.policy": "compact"}, "cleanup.policy=compact (nothing is compacted yet, and topics keep every record that only compaction would remove); errors."},
+		{map[string]string{"local.retention.ms": "-2"}, ""},
+		{map[string]string{"local.retention.bytes": "5", "local.retention.ms": "5"}, "local.retention.bytes, local.retention.ms (there is no tiered"},
+		{map[string]string{"errors.deadletterqueue.group.enable": "true", "local.retention.ms": "5"}, "local.retention.ms (there is no tiered storage yet); errors."},
 	} {
 		if got := topicDef.Ineffective(c.set); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%v: %q, want %q", c.set, got, c.want)
@@ -50,8 +49,8 @@ func TestIneffective(t *testing.T) {
 
 func TestIdleSetting(t *testing.T) {
 	for _, c := range []struct{ name, value, want string }{
-		{"cleanup.policy", "delete,compact", "cleanup.policy=compact has no effect here: nothing is compacted yet"},
-		{"min.compaction.lag.ms", "5", "min.compaction.lag.ms=5 has no effect here: nothing is compacted yet"},
+		{"local.retention.ms", "5", "local.retention.ms=5 has no effect here: there is no tiered storage yet"},
+		{"local.retention.ms", "-2", ""},
 		{"cleanup.policy", "delete", ""},
 	} {
 		k, _ := topicDef.Lookup(c.name)

@@ -293,8 +293,8 @@ func TestWarnings(t *testing.T) {
 		{"super.users=User:a", ""},
 		{"num.io.threads=8\nnum.network.threads=3", ""},
 		{
-			"num.io.threads=16\nlog.cleanup.policy=compact,delete\nnum.network.threads=8",
-			"Settings without effect here: log.cleanup.policy=compact (nothing is compacted yet, and topics keep every record that only compaction would remove); " +
+			"num.io.threads=16\nlog.local.retention.ms=5\nnum.network.threads=8",
+			"Settings without effect here: log.local.retention.ms (there is no tiered storage yet); " +
 				"num.io.threads, num.network.threads (this node does without these threads",
 		},
 		{"sasl.enabled.mechanisms=PLAIN,PLAIN", "sasl.enabled.mechanisms names something twice; it counts once: PLAIN"},

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 )
@@ -53,7 +52,7 @@ func (k *Key) lackInWords() string {
 	case k.lack.instead != "":
 		return " It is refused here: " + k.lack.why + "."
 	}
-	return " " + cmp.Or(k.idle, "It") + noEffect + k.lack.why + "."
+	return " It" + noEffect + k.lack.why + "."
 }
 
 // cell keeps a text from ending its cell of the table, and from being taken for

@@ -22,8 +22,11 @@ type Topic struct {
 	FileDeleteDelayMs int64 // file.delete.delay.ms
 	Preallocate       bool  // preallocate
 
-	Cleanup            Cleanup // cleanup.policy
-	MaxCompactionLagMs int64   // max.compaction.lag.ms
+	Cleanup                Cleanup // cleanup.policy
+	MinCleanableDirtyRatio float64 // min.cleanable.dirty.ratio
+	DeleteRetentionMs      int64   // delete.retention.ms
+	MinCompactionLagMs     int64   // min.compaction.lag.ms
+	MaxCompactionLagMs     int64   // max.compaction.lag.ms
 
 	MaxMessageBytes             int // max.message.bytes, of a batch as stored.
 	MaxDecompressedMessageBytes int // max.decompressed.message.bytes, of a record.
@@ -136,6 +139,9 @@ func newTopic(v values) *Topic {
 		FileDeleteDelayMs:           v.int64("file.delete.delay.ms"),
 		Preallocate:                 v.bool("preallocate"),
 		Cleanup:                     parseCleanup(v.list("cleanup.policy")),
+		MinCleanableDirtyRatio:      get[float64](v, "min.cleanable.dirty.ratio"),
+		DeleteRetentionMs:           v.int64("delete.retention.ms"),
+		MinCompactionLagMs:          v.int64("min.compaction.lag.ms"),
 		MaxCompactionLagMs:          v.int64("max.compaction.lag.ms"),
 		MaxMessageBytes:             v.int("max.message.bytes"),
 		MaxDecompressedMessageBytes: v.int("max.decompressed.message.bytes"),

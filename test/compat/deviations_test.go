@@ -37,7 +37,7 @@ var deviations = []deviation{
 	},
 	{
 		scenario: "Files: checkpoints", step: `(\.|cleaner-offset-checkpoint)`, field: "cleaner-offset-checkpoint|file|0", kafka: "-|there", moldau: "-|missing",
-		reason: "the cleaner, which writes it, is not there yet",
+		reason: "the cleaner's is written when it has first cleaned a log",
 	},
 	{
 		scenario: "Files: checkpoints", step: `(log-start|recovery-point|replication)-offset-checkpoint`, field: `\d+`, kafka: "there|-|missing", moldau: "there|-|missing",

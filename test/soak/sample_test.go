@@ -244,7 +244,7 @@ func diskMiB(dir string) (bounded, kept float64) {
 }
 
 // isKept tells whether a folder is a partition's from which nothing is deleted. What
-// groups commit is compacted by a cleaner, which there is not yet.
+// groups commit is compacted only when a segment of 100 MiB is full.
 func isKept(folder string) bool {
 	return strings.HasPrefix(folder, keptTopic+"-") || strings.HasPrefix(folder, "__consumer_offsets-")
 }

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/audit"
 	"moldau.dev/moldau/broker/internal/authorizer"
+	"moldau.dev/moldau/broker/internal/cleaner"
 	"moldau.dev/moldau/broker/internal/fetchsession"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/keyring"
@@ -59,6 +60,7 @@ type Sources struct {
 	Lifecycle *lifecycle.Lifecycle
 	Loading   *storage.Loading
 	Logs      *storage.Manager
+	Cleaner   *cleaner.Cleaner
 	Replicas  *replica.Manager
 	Groups    *group.Service
 	Sessions  *fetchsession.Cache
@@ -161,6 +163,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Logs != nil {
 		writeLogs(e, s.Logs)
+	}
+	if s.Cleaner != nil {
+		writeCleaner(e, s.Cleaner.Stats(), s.Logs.Dirs())
 	}
 	if s.Replicas != nil {
 		omitted["topics"] = writeTopics(e, s.Replicas, x.options.Limits.Topics)

@@ -111,6 +111,16 @@ const (
 	logDirUsable
 	logDirShort
 	logDirUnclean
+
+	cleanerMaxDirty
+	cleanerSinceLastRun
+	uncleanablePartitions
+	uncleanableBytes
+	cleanerMaxDelay
+	cleanerCleanTime
+	cleanerBufferUtilization
+	cleanerRecopy
+	cleanerDeadThreads
 	openFiles
 
 	transactionsCompleted
@@ -372,6 +382,16 @@ var metrics = [numMetrics]metric{
 	logDirUsable:             logDirectory("usable_bytes", "Free space of the file system that the log directory is on; 0 also while what is left is too little for a write."),
 	logDirShort:              logDirectory("refuses_writes", "Whether the log directory takes no writes, since its disk is full or too many files are open. Reads go on, and writes again by themselves."),
 	logDirUnclean:            logDirectory("unclean_start", "Whether the logs of the directory were recovered at this start, since it had not been shut down cleanly."),
+
+	cleanerMaxDirty:          {"kafka.log:type=LogCleanerManager,name=max-dirty-percent", nil, gauge, "The largest part of a compacted log that is not compacted yet and could be."},
+	cleanerSinceLastRun:      {"kafka.log:type=LogCleanerManager,name=time-since-last-run-ms", nil, gauge, "Time since the log cleaner last looked for a log to clean."},
+	uncleanablePartitions:    {"kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count,logDirectory=*", nil, gauge, "Partitions whose last cleaning has failed."},
+	uncleanableBytes:         {"kafka.log:type=LogCleanerManager,name=uncleanable-bytes,logDirectory=*", nil, gauge, "Dirty bytes of the partitions whose last cleaning has failed."},
+	cleanerMaxDelay:          {"kafka.log:type=LogCleaner,name=max-compaction-delay-secs", nil, gauge, "By how much max.compaction.lag.ms had passed at most when the log cleaner last looked."},
+	cleanerCleanTime:         {"kafka.log:type=LogCleaner,name=max-clean-time-secs", nil, gauge, "How long the last cleaning took."},
+	cleanerBufferUtilization: {"kafka.log:type=LogCleaner,name=max-buffer-utilization-percent", nil, gauge, "How much of its share of log.cleaner.dedupe.buffer.size the last cleaning filled with keys."},
+	cleanerRecopy:            {"kafka.log:type=LogCleaner,name=cleaner-recopy-percent", nil, gauge, "How much of what the last cleaning read has stayed."},
+	cleanerDeadThreads:       {"kafka.log:type=LogCleaner,name=DeadThreadCount", nil, gauge, "Always 0: an error ends one cleaning, and makes its partition uncleanable."},
 	openFiles:                {"moldau_log_open_files", nil, gauge, "Files of logs that are open."},
 
 	transactionsCompleted: {

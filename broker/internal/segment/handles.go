@@ -60,10 +60,11 @@ type handle struct {
 	// whether an error of its write-back is noticed.
 	derived bool
 
-	mu   sync.Mutex // Guards opening and closing.
-	file vfs.File   // Set while pins > 0.
-	disk *vfs.Disk  // As file.
-	slot int        // Place in Handles.files while it is open; guarded by Handles.mu.
+	mu      sync.Mutex // Guards opening and closing.
+	retired bool       // It is not opened again.
+	file    vfs.File   // Set while pins > 0.
+	disk    *vfs.Disk  // As file.
+	slot    int        // Place in Handles.files while it is open; guarded by Handles.mu.
 }
 
 // pin gives the open file if there is one. unpin must follow.
@@ -97,6 +98,9 @@ func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int)
 	defer h.mu.Unlock()
 	if f, ok := h.pin(); ok {
 		return f, nil
+	}
+	if h.retired {
+		return nil, errReplaced
 	}
 	f, err := disk.OpenFile(path(), os.O_RDWR|flag, filePerm)
 	if err != nil && vfs.Classify(err) == vfs.TryAgain {

@@ -71,11 +71,12 @@ func FindEnd(fsys vfs.FS, path string, base kafka.Offset) (next kafka.Offset, ep
 // lastIndexed gives the position of the last batch that a segment's index knows; 0 without
 // an index, or if it is wrong.
 func lastIndexed(fsys vfs.FS, log vfs.File, base kafka.Offset, size int64) int64 {
-	name, ok := strings.CutSuffix(log.Name(), LogSuffix)
+	final := strings.TrimSuffix(log.Name(), SwapSuffix)
+	name, ok := strings.CutSuffix(final, LogSuffix)
 	if !ok {
 		return 0
 	}
-	f, err := fsys.OpenFile(name+IndexSuffix, os.O_RDONLY, 0)
+	f, err := fsys.OpenFile(name+IndexSuffix+log.Name()[len(final):], os.O_RDONLY, 0)
 	if err != nil {
 		return 0
 	}

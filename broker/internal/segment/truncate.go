@@ -2,6 +2,7 @@ package segment
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 
@@ -10,35 +11,46 @@ import (
 )
 
 // Truncate ends the segment before the first batch that reaches offset, and gives the
-// offset that is next then: offset, or less if it lay within a batch. The files follow with
+// offset that is next then: offset, or less if it lay within a batch, or behind a gap that
+// compaction has left: a start would miss the records of one at the end. The files follow with
 // CutFiles, before which nothing may be appended. After an error nothing has changed.
 func (s *Segment) Truncate(offset kafka.Offset) (next kafka.Offset, err error) {
 	size, next := s.tail.load()
 	if offset >= next {
 		return next, nil
 	}
-	next = offset
+	next = s.base
 	if size > 0 {
-		f, err := s.openLog()
-		if err != nil {
+		if size, next, err = s.endBelow(offset, size); err != nil {
 			return 0, err
-		}
-		defer s.dir.handles.unpin(&s.log)
-		from, err := s.positionFor(offset)
-		if err != nil {
-			return 0, err
-		}
-		// A batch is kept or dropped as a whole.
-		h, found, err := s.find(f, from, size, offset)
-		if err != nil {
-			return 0, err
-		}
-		if found {
-			size, next = h.position, max(min(offset, h.baseOffset), s.base)
 		}
 	}
 	s.tail.store(size, next)
 	return next, nil
+}
+
+// endBelow gives where the last batch ends that lies below offset as a whole.
+func (s *Segment) endBelow(offset kafka.Offset, size int64) (position int64, next kafka.Offset, err error) {
+	f, err := s.openLog()
+	if err != nil {
+		return 0, 0, err
+	}
+	defer s.dir.handles.unpin(&s.log)
+	if position, err = s.positionFor(offset - 1); err != nil {
+		return 0, 0, err
+	}
+	scan := s.scan(f, position, size)
+	defer scan.release()
+	for next = s.base; ; {
+		h, err := scan.next()
+		if err != nil && !errors.Is(err, io.EOF) {
+			return 0, 0, err
+		}
+		if err != nil || h.lastOffset >= offset {
+			return position, next, nil
+		}
+		position, next = h.end(), h.lastOffset+1
+	}
 }
 
 // CutFiles makes the files end where Truncate has put the end, and creates that of a segment

@@ -40,6 +40,7 @@ func (m *Manager) Run(ctx context.Context) error {
 				{every: m.opts.LogStartInterval, do: d.checkpointLogStarts},
 				{every: m.opts.HighWatermarkInterval, do: d.checkpointHighWatermarks},
 				{every: idleCheckInterval, do: d.makeRoom, urgent: true},
+				{every: idleCheckInterval, do: d.checkpointCleaned, urgent: true},
 				{every: flushCheckInterval, do: d.flushTimed, idle: func() bool { return m.env.timedFlushes.Load() == 0 }},
 				{every: probeInterval, do: d.probe, idle: func() bool { return d.shortage.Load() == nil }},
 			}, d.wake)
@@ -193,6 +194,12 @@ func (d *logDir) checkpointLogStarts() {
 func (d *logDir) checkpointHighWatermarks() {
 	if d.highWatermarksChanged.Load() {
 		d.checkpoint(d.writeHighWatermarks)
+	}
+}
+
+func (d *logDir) checkpointCleaned() {
+	if d.cleanedChanged.Load() {
+		d.checkpoint(d.writeCleaned)
 	}
 }
 

@@ -33,6 +33,7 @@ func (d *logDir) readCheckpoints() (checkpoints, error) {
 		*f.into = offsets
 	}
 	d.startOffsetsChanged.Store(c.logStart == nil)
+	d.anyCleaned = len(c.cleaned) > 0
 	return c, nil
 }
 
@@ -122,6 +123,16 @@ func (d *logDir) flushEpochs(ends map[*leaderepoch.Cache]kafka.Offset) error {
 	return leaderepoch.FlushTogether(d.disk, ends)
 }
 
+// raiseRecoveryPoint rewrites the checkpoint if a start would recover the log below offset.
+func (d *logDir) raiseRecoveryPoint(l *Log, offset kafka.Offset) error {
+	d.checkpointing.Lock()
+	defer d.checkpointing.Unlock()
+	if l.checkpointed >= offset {
+		return nil
+	}
+	return d.writeRecoveryPointsLocked()
+}
+
 // lowerRecoveryPoint rewrites the checkpoint if it lies above the log's recovery point, which
 // only a truncation makes possible. Of callers that come together the first writes for all.
 // Without space for a new file the old one is changed: it must not go, or a start would take
@@ -175,7 +186,7 @@ func (d *logDir) forgetDeleted(tp kafka.TopicPartition) error {
 	if !d.outdated[tp] {
 		return nil
 	}
-	for _, write := range []func() error{d.writeRecoveryPoints, d.writeLogStarts, d.writeHighWatermarks} {
+	for _, write := range []func() error{d.writeRecoveryPoints, d.writeLogStarts, d.writeHighWatermarks, d.writeCleaned} {
 		if err := write(); err != nil {
 			return err
 		}
@@ -189,6 +200,11 @@ func (d *logDir) forgetDeleted(tp kafka.TopicPartition) error {
 func (m *Manager) noteOutdated(d *logDir, c checkpoints) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
+	for tp := range c.cleaned {
+		if l := m.logs[tp]; l == nil || l.dir != d {
+			d.outdated[tp] = true
+		}
+	}
 	for _, offsets := range []map[kafka.TopicPartition]kafka.Offset{c.recoveryPoint, c.logStart, c.highWatermark} {
 		for tp := range offsets {
 			if l := m.logs[tp]; l == nil || l.dir != d {
@@ -271,6 +287,56 @@ func (d *logDir) writeHighWatermarks() error {
 	err := d.write(checkpoint.HighWatermarkFile, offsets)
 	if err != nil {
 		d.highWatermarksChanged.Store(true)
+	}
+	return err
+}
+
+// writeCleaned checkpoints up to where the logs are compacted. An offset that is too low costs
+// time; one that is too high would have tombstones removed before the values that they delete.
+func (d *logDir) writeCleaned() error {
+	d.checkpointing.Lock()
+	defer d.checkpointing.Unlock()
+	return d.writeCleanedLocked()
+}
+
+func (d *logDir) writeCleanedLocked() error {
+	d.cleanedChanged.Store(false)
+	logs := d.logs()
+	offsets := make(map[kafka.TopicPartition]kafka.Offset)
+	for _, l := range logs {
+		if cleaned := kafka.Offset(l.cleaned.Load()); cleaned > 0 {
+			offsets[l.tp], d.anyCleaned = cleaned, true
+			l.checkpointedCleaned = max(l.checkpointedCleaned, cleaned) // After an error either may be on disk.
+		}
+	}
+	if d.anyCleaned {
+		if err := d.write(checkpoint.CleanerOffsetFile, offsets); err != nil {
+			d.cleanedChanged.Store(true)
+			return err
+		}
+	}
+	d.anyCleaned = len(offsets) > 0
+	for _, l := range logs {
+		l.checkpointedCleaned = offsets[l.tp]
+	}
+	return nil
+}
+
+// lowerCleaned is lowerRecoveryPoint for the cleaner's checkpoint.
+func (d *logDir) lowerCleaned(l *Log) error {
+	d.checkpointing.Lock()
+	defer d.checkpointing.Unlock()
+	cleaned := kafka.Offset(l.cleaned.Load())
+	if cleaned >= l.checkpointedCleaned {
+		return nil
+	}
+	err := d.writeCleanedLocked()
+	if !d.heals(err) {
+		return err
+	}
+	err = checkpoint.LowerOffsets(d.disk, filepath.Join(d.path, checkpoint.CleanerOffsetFile), map[kafka.TopicPartition]kafka.Offset{l.tp: cleaned})
+	if err == nil {
+		l.checkpointedCleaned = cleaned
 	}
 	return err
 }

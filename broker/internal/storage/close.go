@@ -40,6 +40,7 @@ func (m *Manager) Close(ctx context.Context, epoch kafka.BrokerEpoch) error {
 		if l.dir.err() == nil {
 			l.closed.Store(true)
 		}
+		_ = l.finishSwap() // It only lets go of files now.
 	}
 	m.env.handles.CloseAll()
 	return errors.Join(append(errs, m.unlock())...)
@@ -53,7 +54,7 @@ func (m *Manager) closeDir(ctx context.Context, d *logDir, epoch kafka.BrokerEpo
 	err := m.closeLogs(ctx, d)
 	d.flusher.wait()
 	if err == nil || vfs.Heals(err) {
-		err = errors.Join(err, d.writeRecoveryPoints(), d.writeLogStarts(), d.writeHighWatermarks(), d.err())
+		err = errors.Join(err, d.writeRecoveryPoints(), d.writeLogStarts(), d.writeHighWatermarks(), d.writeCleaned(), d.err())
 	}
 	if slices.ContainsFunc(m.logsIn(d), func(l *Log) bool { return l.damage != nil }) {
 		return err // The marker would vouch for that log, too.

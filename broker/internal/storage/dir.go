@@ -72,11 +72,13 @@ type logDir struct {
 	highWatermarksChanged atomic.Bool
 	startOffsetsChanged   atomic.Bool
 	recoveryPointsChanged atomic.Bool
+	cleanedChanged        atomic.Bool
 	// renaming is shared by syncs, which find files by their paths, and held alone while the folder of
 	// a log in use gets another name; above Log.finishing and checkpointing.
 	renaming       sync.RWMutex
 	checkpointing  sync.Mutex // Serialises checkpoint writes; below no other lock.
 	startsUnsure   bool       // The log start offsets on disk may be newer than what the logs know; guarded by checkpointing.
+	anyCleaned     bool       // The cleaner's checkpoint may name a partition; guarded by checkpointing.
 	flushingEpochs sync.Mutex // Serialises flushEpochs; below checkpointing.
 
 	// outdated are the partitions without a log here that the checkpoint files may still

@@ -17,6 +17,8 @@
 // A log that the metadata does not know here is set aside, and comes back when the metadata
 // knows the topic's id again: see stray.
 //
+// A compacted log has its old segments replaced by cleaned ones: see Log.Clean and swap.go.
+//
 // A log moves to another log directory as a copy that takes its place: see Future.
 //
 // What always holds of a Log:

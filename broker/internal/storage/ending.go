@@ -143,6 +143,7 @@ func keepDamaged(d *logDir, tp kafka.TopicPartition, path string, c *config.Topi
 	l.highWatermark.Store(int64(min(max(k.highWatermark, k.logStart, 0), end)))
 	l.logEnd.Store(int64(end))
 	l.recovery.Store(int64(end))
+	l.cleaned.Store(int64(min(k.cleaned, end)))
 	l.checkpointed, l.checkpointedStart = k.recoveryPoint, k.logStart
 	return l
 }

@@ -456,8 +456,8 @@ func (l *Log) syncFiles(from, end kafka.Offset) error {
 		if err == nil && (i+1 < len(list) || l.closed.Load()) {
 			err = list[i].SyncIndexes()
 		}
-		if err != nil {
-			return l.ignoreDeleted(list[i], err)
+		if err != nil && l.ignoreDeleted(list[i], err) != nil {
+			return err
 		}
 	}
 	err := l.dir.postpone(l.epochs.FlushUpTo(end))
@@ -487,7 +487,7 @@ func (l *Log) writeAborted(from kafka.Offset) (wrote bool, err error) {
 	return wrote, nil
 }
 
-// ignoreDeleted hides the error of a segment that retention or a truncation took
+// ignoreDeleted hides the error of a segment that retention, compaction or a truncation took
 // out of the log meanwhile: its records need not be on disk any more.
 func (l *Log) ignoreDeleted(s *segment.Segment, err error) error {
 	if l.deleted.Load() || !slices.Contains(l.list(), s) {

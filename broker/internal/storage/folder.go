@@ -1,11 +1,8 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
-	"math"
-	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -85,15 +82,16 @@ type folder struct {
 
 // scanFolder lists a folder, and finishes or undoes a compaction that a crash
 // interrupted: either the old or the new segments stay.
-func scanFolder(e *env, path string) (folder, error) {
-	f, unfinished, err := listFolder(e, path)
+func scanFolder(d *logDir, path string) (folder, error) {
+	f, unfinished, err := listFolder(d.env, path)
 	if err != nil || !unfinished {
 		return f, err
 	}
-	if err := finishSwaps(e, path); err != nil {
+	d.env.logger.Info("Found files of a compaction that was interrupted, which is finished or undone", "dir", path)
+	if err := finishSwaps(d, path); err != nil {
 		return f, err
 	}
-	f, _, err = listFolder(e, path)
+	f, _, err = listFolder(d.env, path)
 	return f, err
 }
 
@@ -184,56 +182,4 @@ func (l *loader) removeOrphans() error {
 		}
 	}
 	return nil
-}
-
-// finishSwaps completes or undoes an interrupted compaction: .cleaned files are
-// unfinished and go; .swap files replace the segments whose offsets they cover,
-// but for those that belong to the unfinished ones.
-func finishSwaps(e *env, path string) error {
-	entries, err := e.fs.ReadDir(path)
-	if err != nil {
-		return err
-	}
-	type file struct {
-		name, suffix string
-		base         kafka.Offset
-	}
-	var swaps, others []file
-	minCleaned := kafka.Offset(math.MaxInt64)
-	for _, entry := range entries {
-		base, suffix, ok := segment.ParseFileName(entry.Name())
-		switch {
-		case !ok || entry.IsDir():
-		case strings.HasSuffix(suffix, segment.CleanedSuffix):
-			minCleaned = min(minCleaned, base)
-			err = errors.Join(err, e.fs.Remove(filepath.Join(path, entry.Name())))
-		case strings.HasSuffix(suffix, segment.SwapSuffix):
-			swaps = append(swaps, file{entry.Name(), suffix, base})
-		default:
-			others = append(others, file{entry.Name(), suffix, base})
-		}
-	}
-	first, end := kafka.Offset(math.MaxInt64), kafka.Offset(-1)
-	for _, f := range swaps {
-		if f.base < minCleaned && f.suffix == segment.LogSuffix+segment.SwapSuffix {
-			next, _, scanErr := segment.FindEnd(e.fs, filepath.Join(path, f.name), f.base)
-			err = errors.Join(err, scanErr)
-			first, end = min(first, f.base), max(end, next)
-		}
-	}
-	for _, f := range others {
-		if f.base >= first && f.base < end {
-			e.logger.Info("Removing a file that compaction has replaced", "file", filepath.Join(path, f.name))
-			err = errors.Join(err, e.fs.Remove(filepath.Join(path, f.name)))
-		}
-	}
-	for _, f := range swaps {
-		name := filepath.Join(path, f.name)
-		if f.base >= minCleaned {
-			err = errors.Join(err, e.fs.Remove(name))
-		} else {
-			err = errors.Join(err, e.fs.Rename(name, strings.TrimSuffix(name, segment.SwapSuffix)))
-		}
-	}
-	return err
 }

@@ -37,6 +37,11 @@ func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k
 	if err := ld.load(); err != nil {
 		return nil, err
 	}
+	if l.checkpointedCleaned = k.cleaned; k.cleaned <= l.LogEndOffset() {
+		l.cleaned.Store(int64(k.cleaned))
+	} else {
+		d.cleanedChanged.Store(true) // It is not about these records.
+	}
 	l.folderChanged()
 	l.checkLocked()
 	return l, nil
@@ -77,7 +82,7 @@ func (l *Log) begin(first *segment.Segment, topicID kafka.UUID) {
 
 func (l *loader) load() error {
 	var err error
-	if l.folder, err = scanFolder(l.env, l.Dir()); err != nil {
+	if l.folder, err = scanFolder(l.dir, l.Dir()); err != nil {
 		return err
 	}
 	if l.known.cleaned > 0 || l.Config().Cleanup.Compact {
@@ -239,10 +244,14 @@ func (l *Log) takeEpoch(b record.Batch) {
 
 // openSegments makes the list from the folder's files without reading them. An empty one
 // below the recovery point is what a roll has left that failed, while the segment before
-// went on.
+// went on, or what Apache Kafka's cleaner has: then the first one tells where the log starts.
 func (l *loader) openSegments() error {
 	nowMs := l.env.nowMs()
-	files := slices.DeleteFunc(l.folder.segments, func(f segmentFiles) bool { return f.size == 0 && f.base < l.known.vouched() })
+	files, start := l.folder.segments, kafka.UnknownOffset
+	if len(files) > 1 && files[1].base <= l.known.cleaned {
+		start = files[0].base
+	}
+	files = slices.DeleteFunc(files, func(f segmentFiles) bool { return f.size == 0 && f.base < l.known.vouched() && f.base != start })
 	l.folder.segments = files
 	list := make([]*segment.Segment, len(files), max(len(files), 1))
 	for i, f := range files {

@@ -39,6 +39,8 @@ type Log struct {
 	unstable atomic.Pointer[producerstate.Unstable]
 	// recovery is the recovery point: everything below is on disk.
 	recovery atomic.Int64
+	// cleaned is the offset up to which the log is compacted, 0 if it never was.
+	cleaned atomic.Int64
 
 	// segments is the list in order of offsets, never empty; replaced as a whole.
 	segments atomic.Pointer[[]*segment.Segment]
@@ -46,7 +48,8 @@ type Log struct {
 	// finished, also after an error.
 	truncations atomic.Uint32
 	// finishing is held while a truncation is finished, while files leave that it could
-	// create again, and while the folder of a log in use is renamed; above mu.
+	// create again, while those of a cleaned segment get or change their names, and while the
+	// folder is renamed; above mu.
 	finishing sync.Mutex
 	// truncated are segments that a truncation has taken out of the list, and whose files are
 	// still there; guarded by mu before truncations is odd, and by finishing then.
@@ -54,6 +57,8 @@ type Log struct {
 	// leaving are segments that retention has taken out of the list, and whose files a full disk
 	// has kept under their names; guarded by finishing.
 	leaving []*segment.Segment
+	// inTransit is a cleaned segment whose files wait for finishSwap; guarded by finishing.
+	inTransit *segment.Cleaned
 	// closed is set when the log is closed or deleted, deleted with the latter.
 	closed, deleted atomic.Bool
 	// future says that the log is that of a Future: it starts where the one does that it copies.
@@ -82,9 +87,9 @@ type Log struct {
 
 	commit groupCommit
 
-	// checkpointed is the recovery point in the directory's checkpoint file, and
-	// checkpointedStart the log start offset; guarded by logDir.checkpointing.
-	checkpointed, checkpointedStart kafka.Offset
+	// checkpointed is the recovery point in the directory's checkpoint file, checkpointedStart
+	// the log start offset and checkpointedCleaned the cleaner's; guarded by logDir.checkpointing.
+	checkpointed, checkpointedStart, checkpointedCleaned kafka.Offset
 }
 
 // TopicPartition names the partition.

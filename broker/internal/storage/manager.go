@@ -310,6 +310,7 @@ func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
 		return err
 	}
 	m.noteOutdated(d, known)
+	d.checkpointCleaned()
 	return nil
 }
 

@@ -159,6 +159,9 @@ func (m *Manager) Future(tp kafka.TopicPartition) *Future {
 	return nil
 }
 
+// IsMoving tells whether a partition has a future log.
+func (m *Manager) IsMoving(tp kafka.TopicPartition) bool { return len(m.futuresOf(tp)) > 0 }
+
 // AllLogs gives the logs and the future logs as of one moment, in no order.
 func (m *Manager) AllLogs() (current, future []*Log) {
 	m.mu.RLock()

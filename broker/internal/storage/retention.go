@@ -188,6 +188,9 @@ func (l *Log) deleteExpired(old expired) error {
 	}
 	l.finishing.Lock() // A truncation may create files with these names.
 	defer l.finishing.Unlock()
+	if err := l.finishSwapLocked(); err != nil {
+		return l.readError(err)
+	}
 	gone, err := l.takeOut(old)
 	if err != nil {
 		return err

@@ -61,10 +61,11 @@ func (l *Log) TimestampAt(offset kafka.Offset) (int64, error) {
 		return record.NoTimestamp, l.readError(err)
 	}
 	b := record.Batch(header[:])
+	_, hasHorizon := b.DeleteHorizon()
 	switch {
 	case b.Magic() != record.Magic:
 		return record.NoTimestamp, nil
-	case b.TimestampType() == record.LogAppendTime:
+	case b.TimestampType() == record.LogAppendTime, hasHorizon, b.Count() == 0: // Compaction has taken the first timestamp.
 		return b.MaxTimestamp(), nil
 	}
 	return b.BaseTimestamp(), nil

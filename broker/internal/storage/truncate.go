@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -100,6 +101,7 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 	l.truncations.Add(1)
 	l.highWatermark.Store(min(l.highWatermark.Load(), int64(end)))
 	l.recovery.Store(min(l.recovery.Load(), int64(end)))
+	l.cleaned.Store(min(l.cleaned.Load(), int64(end)))
 	l.logEnd.Store(int64(end))
 	l.truncated = list[keep:]
 	l.segments.Store(new(slices.Clone(list[:keep])))
@@ -117,6 +119,7 @@ func (l *Log) beginAnewLocked(offset kafka.Offset) error {
 	l.truncated = l.list()
 	l.segments.Store(&[]*segment.Segment{next})
 	l.recovery.Store(0) // Of the old records any may be gone.
+	l.cleaned.Store(0)
 	l.logStart.Store(int64(offset))
 	l.highWatermark.Store(int64(offset))
 	l.logEnd.Store(int64(offset))
@@ -151,6 +154,12 @@ func (l *Log) finishTruncation() error {
 	}
 	// First of all nothing must vouch for what is about to go, or a start would miss it.
 	if err := l.dir.lowerRecoveryPoint(l); err != nil {
+		return err
+	}
+	if err := l.dir.lowerCleaned(l); err != nil {
+		return err
+	}
+	if err := cmp.Or(l.finishSwapLocked(), l.usable()); err != nil {
 		return err
 	}
 	if err := l.removeLeaving(); err != nil { // The log may go on with segments of these names.

@@ -43,7 +43,6 @@ func checkMigration(ctx context.Context, s *session, _ []string) error {
 	}{
 		{"consumer (KIP-848), share or streams groups", "members fail; committed offsets stay", s.listedBy(kmsg.NewPtrListGroupsRequest())},
 		{"tiered storage", "what is only there cannot be read", s.topicsWith("remote.storage.enable", "true")},
-		{"compaction", "topics keep every record, and grow", s.topicsWith("cleanup.policy", "compact")},
 	} {
 		users, err := look.users(ctx)
 		failed.add(err, "look for %s", look.what)

@@ -3,11 +3,15 @@ package admin
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/protocol/cleanertag"
 )
 
 func newTopics(env *cmdline.Env) *cobra.Command {
@@ -48,8 +52,15 @@ func (s *session) pickTopics(ctx context.Context, sel *selection, args []string)
 // logs are the offsets and sizes of partitions, as far as they can be known.
 type logs struct {
 	starts, ends kadm.ListedOffsets
-	// sizes are those of the leaders' replicas; nil where brokers do not tell.
-	sizes map[string]map[int32]int64
+	// leaders lacks those of brokers that do not tell.
+	leaders map[kafka.TopicPartition]leaderLog
+}
+
+// leaderLog is what the leader of a partition tells of its replica.
+type leaderLog struct {
+	size int64
+	// cleaner is nil unless the topic is compacted, and the broker one of Moldau.
+	cleaner *cleanertag.Status
 }
 
 // readLogs asks for the offsets and sizes of topics' partitions.
@@ -66,29 +77,48 @@ func (s *session) readLogs(ctx context.Context, details kadm.TopicDetails) (*log
 	if err := partial(err); err != nil {
 		return nil, err
 	}
-	return &logs{starts: starts, ends: ends, sizes: s.readSizes(ctx, details)}, nil
+	return &logs{starts: starts, ends: ends, leaders: s.readLeaders(ctx, details)}, nil
 }
 
-// readSizes asks for sizes. They are an extra: a broker may be too old, down, or
-// not allow it, and then they are left out.
-func (s *session) readSizes(ctx context.Context, details kadm.TopicDetails) map[string]map[int32]int64 {
-	described, err := s.admin.DescribeAllLogDirs(ctx, details.TopicsSet())
-	if partial(err) != nil {
-		return nil
-	}
-	sizes := map[string]map[int32]int64{}
-	described.Each(func(dir kadm.DescribedLogDir) {
-		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if p.IsFuture || details[p.Topic].Partitions[p.Partition].Leader != p.Broker {
+// readLeaders asks the leaders for their replicas. They are an extra: a broker may be too old,
+// down, or not allow it, and then they are left out.
+func (s *session) readLeaders(ctx context.Context, details kadm.TopicDetails) map[kafka.TopicPartition]leaderLog {
+	asked := map[int32]kadm.TopicsSet{}
+	details.EachPartition(func(p kadm.PartitionDetail) {
+		if set := asked[p.Leader]; p.Leader >= 0 {
+			set.Add(p.Topic, p.Partition)
+			asked[p.Leader] = set
+		}
+	})
+	leaders := map[kafka.TopicPartition]leaderLog{}
+	var mu sync.Mutex // Guards leaders.
+	var wg sync.WaitGroup
+	for leader, set := range asked {
+		req := kmsg.NewPtrDescribeLogDirsRequest()
+		cleanertag.Ask(req)
+		for _, t := range set.Sorted() {
+			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: t.Topic, Partitions: t.Partitions})
+		}
+		wg.Go(func() {
+			resp, err := req.RequestWith(ctx, s.client.Broker(int(leader)))
+			if err != nil {
 				return
 			}
-			if sizes[p.Topic] == nil {
-				sizes[p.Topic] = map[int32]int64{}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, dir := range resp.Dirs {
+				for _, t := range dir.Topics {
+					for _, p := range t.Partitions {
+						if !p.IsFuture {
+							leaders[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = leaderLog{p.Size, cleanertag.Of(&p)}
+						}
+					}
+				}
 			}
-			sizes[p.Topic][p.Partition] = p.Size
 		})
-	})
-	return sizes
+	}
+	wg.Wait()
+	return leaders
 }
 
 // partial is the error of a request to many brokers of which none answered; if
@@ -112,8 +142,8 @@ func offset(listed kadm.ListedOffsets, topic string, partition int32) int64 {
 
 // size gives the size of a partition, -1 if it is not known.
 func (l *logs) size(topic string, partition int32) int64 {
-	if n, ok := l.sizes[topic][partition]; ok {
-		return n
+	if leader, ok := l.leaders[kafka.TopicPartition{Topic: topic, Partition: partition}]; ok {
+		return leader.size
 	}
 	return -1
 }

@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -9,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/protocol/cleanertag"
 )
 
 func (t *tool) newTopicsDescribe() *cobra.Command {
@@ -18,7 +22,11 @@ func (t *tool) newTopicsDescribe() *cobra.Command {
 		Aliases: []string{"desc", "show", "info"},
 		Short:   "Show partitions with leaders, replicas and offsets, and what configurations are set",
 		Long: `Show topics: each partition with its leader, replicas, offsets and size, and the
-configurations that differ from Kafka's defaults, with where they are set.`,
+configurations that differ from Kafka's defaults, with where they are set.
+
+Of a compacted topic it shows what the log cleaner of each leader has to do: CLEAN is
+compacted, DIRTY can be, and is when RATIO exceeds min.cleanable.dirty.ratio; WAITING
+cannot be yet. Brokers of Apache Kafka do not tell that.`,
 		Example: `  moldau topics describe orders
   moldau topics describe -r 'orders-.*'
   moldau topics describe orders -o json | jq '.[].partitions[].leader'`,
@@ -58,6 +66,8 @@ type describedPartition struct {
 	StartOffset     *int64  `json:"startOffset"`
 	EndOffset       *int64  `json:"endOffset"`
 	SizeBytes       *int64  `json:"sizeBytes"`
+	// Cleaner is there for compacted topics.
+	Cleaner *cleanertag.Status `json:"cleaner,omitempty"`
 }
 
 func (d *topicsDescribe) run(ctx context.Context, s *session, args []string) error {
@@ -114,7 +124,7 @@ func describeTopic(d kadm.TopicDetail, logs *logs, configs []entry) describedTop
 		topic.Partitions = append(topic.Partitions, describedPartition{
 			Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: list(p.Replicas), ISR: list(p.ISR), OfflineReplicas: list(p.OfflineReplicas),
 			StartOffset: knownOrNil(offset(logs.starts, d.Topic, p.Partition)), EndOffset: knownOrNil(offset(logs.ends, d.Topic, p.Partition)),
-			SizeBytes: knownOrNil(logs.size(d.Topic, p.Partition)),
+			SizeBytes: knownOrNil(logs.size(d.Topic, p.Partition)), Cleaner: logs.leaders[kafka.TopicPartition{Topic: d.Topic, Partition: p.Partition}].cleaner,
 		})
 	}
 	for _, e := range configs {
@@ -159,10 +169,32 @@ func (s *session) writeTopic(t describedTopic) error {
 		}
 		table.Row(p.Partition, leader, p.LeaderEpoch, ids(p.Replicas), isr, number(p.StartOffset), number(p.EndOffset), knownSize(orUnknown(p.SizeBytes)))
 	}
-	if err := s.section(table); err != nil || len(t.Configs) == 0 {
+	if err := s.section(table); err != nil {
+		return err
+	}
+	if err := s.writeCleaner(t.Partitions); err != nil || len(t.Configs) == 0 {
 		return err
 	}
 	return s.section(s.configTable(t.Configs))
+}
+
+// writeCleaner writes what the log cleaner has to do, if anybody has told.
+func (s *session) writeCleaner(partitions []describedPartition) error {
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p describedPartition) bool { return p.Cleaner == nil })
+	if len(partitions) == 0 {
+		return nil
+	}
+	table := cmdline.NewTable(s.env, ">PARTITION", ">CLEANED-TO", ">CLEAN", ">DIRTY", ">WAITING", ">RATIO", "CLEANER")
+	for _, p := range partitions {
+		c := p.Cleaner
+		state := strings.TrimSuffix(c.State+": "+c.Reason, ": ")
+		if c.KeepsDeletes {
+			state += s.env.Warn("; keeps tombstones until all replicas are in sync")
+		}
+		ratio := fmt.Sprintf("%.2f", float64(c.DirtyBytes)/float64(max(c.CleanBytes+c.DirtyBytes, 1)))
+		table.Row(p.Partition, number(&c.FirstDirtyOffset), knownSize(c.CleanBytes), knownSize(c.DirtyBytes), knownSize(c.WaitingBytes), ratio, state)
+	}
+	return s.section(table)
 }
 
 // section writes a table below something else.

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/protocol/cleanertag"
 )
 
 // DescribeLogDirs tells the log directories of this node, how full they are,
@@ -47,9 +48,26 @@ func (h *Handlers) DescribeLogDirs(_ context.Context, rc *request.Context, req *
 		d.TotalBytes, d.UsableBytes = info.TotalBytes, info.UsableBytes
 		d.IsCordoned = h.isCordoned(info.ID)
 		d.Topics = topicsOf(byDir[info.Path], current)
+		if cleanertag.IsAsked(req) {
+			h.describeCleaning(d.Topics, current)
+		}
 		resp.Dirs = append(resp.Dirs, d)
 	}
 	return resp, nil
+}
+
+// describeCleaning adds what the log cleaner has to do.
+func (h *Handlers) describeCleaning(topics []kmsg.DescribeLogDirsResponseDirTopic, current map[kafka.TopicPartition]*storage.Log) {
+	for _, t := range topics {
+		for i, p := range t.Partitions {
+			if p.IsFuture {
+				continue
+			}
+			if status, ok := h.Cleaner.Status(current[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}]); ok {
+				cleanertag.Answer(&t.Partitions[i], status)
+			}
+		}
+	}
 }
 
 // wantedLogs gives the partitions that the request asks for; nil for all.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/cleaner"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
@@ -22,8 +23,9 @@ type Handlers struct {
 	ClusterID string
 	// ActiveController gives the active controller, kafka.NoNode if there is none.
 	ActiveController func() kafka.NodeID
-	// Logs is nil on a node that is no broker.
-	Logs Logs
+	// Logs and Cleaner are nil on a node that is no broker.
+	Logs    Logs
+	Cleaner *cleaner.Cleaner
 	// AlterLogDir has a replica of this broker move to the log directory with that path.
 	AlterLogDir func(tp kafka.TopicPartition, dir string) error
 	// Enforced gives metadata whose ACLs are in force; it is nil on a node without an authorizer.

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/test/history"
 )
 
 // recoveryBound is how long a cluster and its clients may take to get over faults. It has room for one
@@ -178,6 +179,9 @@ func compare(tp kafka.TopicPartition, leader, follower *machine) error {
 		return err
 	}
 	got, err := follower.batches(replica, start)
+	if err == nil && original.Config().Cleanup.Compact {
+		return history.SameCompacted(want, got)
+	}
 	if err == nil && !bytes.Equal(got, want) {
 		return fmt.Errorf("their %d and %d bytes from offset %d on are not the same", len(want), len(got), start)
 	}
@@ -196,7 +200,7 @@ func (m *machine) log(tp kafka.TopicPartition) (*storage.Log, error) {
 	return r.Log(), nil
 }
 
-// batches reads a log from the disk, past the node. Its offsets have to be dense.
+// batches reads a log from the disk, past the node. Its offsets have to be dense, unless it is compacted.
 func (m *machine) batches(log *storage.Log, next kafka.Offset) (all []byte, err error) {
 	_, disk := m.current()
 	files, err := disk.ReadDir(log.Dir())
@@ -216,7 +220,7 @@ func (m *machine) batches(log *storage.Log, next kafka.Offset) (all []byte, err 
 			case err != nil:
 				return nil, err
 			case all == nil && b.NextOffset() <= next:
-			case b.BaseOffset() > next || all != nil && b.BaseOffset() < next:
+			case b.BaseOffset() > next && !log.Config().Cleanup.Compact || all != nil && b.BaseOffset() < next:
 				return nil, fmt.Errorf("on %v offset %d follows %d", m, b.BaseOffset(), next-1)
 			default:
 				all, next = append(all, b...), b.NextOffset()

@@ -53,7 +53,7 @@ func (c *cluster) properties(m *machine) map[string]string {
 		"broker.session.timeout.ms": fmt.Sprint(sessionTimeout.Milliseconds()), "broker.heartbeat.interval.ms": "700",
 		"replica.lag.time.max.ms": "4000", "leader.imbalance.check.interval.seconds": "20",
 		// All that happens to logs now and then is to happen often.
-		"log.roll.ms": "5000", "log.retention.check.interval.ms": "3000", "log.segment.delete.delay.ms": "1000",
+		"log.roll.ms": "5000", "log.retention.check.interval.ms": "3000", "log.segment.delete.delay.ms": "1000", "log.cleaner.backoff.ms": "1000",
 		"log.flush.offset.checkpoint.interval.ms": "7000", "log.flush.start.offset.checkpoint.interval.ms": "7000",
 		"metadata.log.max.record.bytes.between.snapshots": "2000", "metadata.log.segment.ms": "2000", "metadata.max.retention.bytes": "4000",
 	}

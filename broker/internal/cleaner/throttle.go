@@ -1,0 +1,43 @@
+package cleaner
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// throttle paces all cleanings together. The zero value is ready to use.
+type throttle struct {
+	mu sync.Mutex // Guards the fields below; leaf lock.
+	// owed is how many bytes were ahead of the rate at that time.
+	owed float64
+	at   time.Time
+}
+
+// throttleStep is the longest that a new rate goes unnoticed.
+const throttleStep = 300 * time.Millisecond
+
+// wait blocks until size more bytes are within the rate, in bytes a second, or ctx ends.
+func (t *throttle) wait(ctx context.Context, size int, rate func() float64) {
+	for pause := t.owe(size, rate()); pause >= time.Millisecond; pause = t.owe(0, rate()) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+func (t *throttle) owe(size int, rate float64) (pause time.Duration) {
+	if !(rate >= 1) {
+		rate = 1
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	if passed := now.Sub(t.at); passed > 0 {
+		t.owed = max(t.owed-passed.Seconds()*rate, 0)
+	}
+	t.owed, t.at = t.owed+float64(size), now
+	return time.Duration(min(t.owed/rate, throttleStep.Seconds()) * float64(time.Second))
+}

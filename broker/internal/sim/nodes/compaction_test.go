@@ -1,0 +1,72 @@
+//go:build synctests
+
+package nodes
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/test/history"
+)
+
+const compactedTopic = "compacted"
+
+// compactedRecords keep the latest value of each key on every replica, also on one that was away for
+// longer than tombstones last.
+func compactedRecords(l *load) func() error {
+	const producer, consumer = "producer-" + compactedTopic, "consumer-" + compactedTopic
+	table := history.NewTable(compactedTopic, time.Second)
+	l.createTopic(compactedTopic, 3, table.Configs())
+	cl := l.client(0, kgo.ProducerBatchCompression(sim.Pick(l.Dice, kgo.NoCompression(), kgo.SnappyCompression())))
+	_, _, err := cl.ProducerID(l.ctx) // It holds a mutex meanwhile.
+	l.must(err)
+	l.repeat(producer, 500*time.Millisecond, func(_ context.Context, d sim.Dice) {
+		records := make([]*kgo.Record, 1+d.IntN(8))
+		for i := range records {
+			records[i] = table.Record(d.Int32N(partitions), d.IntN)
+		}
+		for _, sent := range cl.ProduceSync(l.ctx, records...) {
+			l.check(sent.Err)
+			l.check(table.Acked(sent.Record))
+		}
+		l.succeeded(producer)
+	})
+	l.consume(consumer, l.client(1, kgo.ConsumeTopics(compactedTopic)), func(r *kgo.Record) error {
+		table.Read(r)
+		return nil
+	}, func(context.Context) { l.succeeded(consumer) })
+	return func() error {
+		// After an error the cleaner leaves a log alone for a minute.
+		l.within(time.Minute+recoveryBound, func(c *cluster) error {
+			return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) (err error) {
+				for i := 0; tp.Topic == compactedTopic && i < len(p.Replicas) && err == nil; i++ {
+					err = c.machines[p.Replicas[i]-1].hasCompacted(tp, table)
+				}
+				return err
+			})
+		})
+		return table.CheckReads()
+	}
+}
+
+// hasCompacted wants a replica cleaned to its end, as max.compaction.lag.ms asks, and as the model has it.
+func (m *machine) hasCompacted(tp kafka.TopicPartition, table *history.Table) error {
+	log, err := m.log(tp)
+	if err != nil {
+		return err
+	}
+	if log.FirstDirtyOffset() < log.LogEndOffset() {
+		return fmt.Errorf("%v has compacted up to offset %d of %d", m, log.FirstDirtyOffset(), log.LogEndOffset())
+	}
+	batches, err := m.batches(log, 0)
+	if err == nil {
+		_, err = table.CheckReplica(tp.Partition, batches)
+	}
+	return err
+}
