@@ -19,6 +19,7 @@ import (
 type options struct {
 	groups                 []string
 	rounds, kafkaSlow      int
+	compactionKeys         int
 	moldau, dir            string
 	results, page          string
 	warmup                 string
@@ -83,6 +84,7 @@ func parse(args []string) (options, error) {
 	}
 	flags.IntVar(&o.rounds, "rounds", 5, "how often each row is measured on each broker")
 	flags.IntVar(&o.kafkaSlow, "kafka-slow-rounds", 1, "the same for Apache Kafka with 10,000 partitions, which takes some five minutes each")
+	flags.IntVar(&o.compactionKeys, "compaction-keys", 10_000_000, "how many keys are compacted; the row is named for the default")
 	flags.StringVar(&o.moldau, "moldau", "bin/moldau", "the `binary` of Moldau; it makes the load, too")
 	flags.StringVar(&o.dir, "dir", "bin/bench", "`folder` for the brokers' data")
 	flags.StringVar(&o.results, "results", "bench/results", "`folder` for what was measured")

@@ -13,6 +13,7 @@ const (
 	groupStart        = "start"
 	groupIdle         = "idle"
 	groupPartitions   = "partitions"
+	groupCompaction   = "compaction"
 	groupMembers      = "groups"
 	groupCluster      = "cluster"
 	groupReplicated   = "replicated"
@@ -68,6 +69,8 @@ var rows = []row{
 	{groupPartitions, "partitions-stop", "with them: clean stop", "s", target{most: 2}},
 	{groupPartitions, "partitions-restart", "with them: restart after a clean stop until all answer", "s", target{most: 2}},
 	{groupPartitions, "partitions-killed", "with them: restart after kill -9 until all answer", "s", target{most: 4}},
+	{groupCompaction, "compaction-cpu", "compaction of 10 million keys, each twice with 100 B: broker CPU per GB", "s/GB", target{times: 1.5}},
+	{groupCompaction, "compaction-rss", "meanwhile, with log.cleaner.dedupe.buffer.size of 128 MiB: the most resident memory", "MiB", target{most: 192}},
 	{groupMembers, "groups-restart", "100 classic groups of 5 members: all stable after a restart of the broker", "s", target{times: 2}},
 	{groupCluster, "cluster-leader-killed", "three nodes, a leader killed with kill -9: until the next record is acknowledged", "ms", target{most: 500}},
 	{groupCluster, "cluster-controller-killed", "the same, and it was the active controller", "ms", target{most: 1000}},

@@ -70,6 +70,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupStart, s.start},
 		{groupIdle, s.idle},
 		{groupPartitions, s.partitions},
+		{groupCompaction, s.compaction},
 		{groupMembers, s.members},
 		{groupCluster, s.cluster},
 		{groupReplicated, s.replicated},

@@ -127,7 +127,7 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 			d.clean, d.offsets = whole.clean, whole.offsets
 		}
 		for _, f := range d.folders {
-			if f.state != storage.FolderOK {
+			if f.state != storage.FolderOK || f.unfinished { // Only after a start can one tell what is missing there.
 				continue
 			}
 			if f.isMetadata() { // It has a recovery point of its own.

@@ -155,6 +155,7 @@ func (c *cleaning) beginPass() error {
 			return c.readError(err)
 		}
 	}
+	c.swaps.Store(true)
 	c.sources, c.pass = list[:floor(list, o.FirstUncleanableOffset)], compaction.NewPass(o)
 	return nil
 }
@@ -195,7 +196,7 @@ func (c *cleaning) run() error {
 		if err := c.cleanGroup(c.sources[:n]); err != nil {
 			return err
 		}
-		c.sources, segments = c.sources[n:], segments[n:]
+		segments = segments[n:]
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -271,7 +272,7 @@ type merge struct {
 	aborted []segment.AbortedTxn
 }
 
-// cleanGroup replaces segments by one with what stays of them.
+// cleanGroup replaces the first of the sources by one with what stays of them.
 //
 // Differs from Kafka: a segment in which compaction changes nothing is not written again.
 func (c *cleaning) cleanGroup(old []*segment.Segment) error {
@@ -280,7 +281,9 @@ func (c *cleaning) cleanGroup(old []*segment.Segment) error {
 		m.unread += s.Size()
 	}
 	err := m.replace()
-	if err != nil && m.out != nil {
+	if err == nil {
+		c.sources = c.sources[len(old):]
+	} else if m.out != nil {
 		c.abandon(m.out)
 	}
 	if unfinished := c.finishSwap(); unfinished != nil {

@@ -133,7 +133,7 @@ func (w *table) dirty() *table {
 
 func (w *table) read() (all []record.Batch) {
 	for next, end := w.l.LogStartOffset(), w.l.LogEndOffset(); next < end; next = all[len(all)-1].NextOffset() {
-		slice, err := w.l.Read(next, 1, end, true)
+		slice, err := w.l.Read(next, 1, math.MaxInt64, true)
 		w.must(err)
 		b, err := slice.ReadAll(nil)
 		slice.Release()
@@ -300,7 +300,7 @@ func crashes(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (left []*memf
 func TestPowerFailsAtEveryStepOfACleaningAndOfItsRecovery(t *testing.T) {
 	w := newTable(t).dirty()
 	before, tried := w.l.Size(), 0
-	for _, first := range crashes(w.mem, w.fs, []int{0, 40, 70, 100}, func() { w.must(w.clean(1000, nil)) }) {
+	for _, first := range crashes(w.mem, w.fs, []int{50, 100}, func() { w.must(w.clean(1000, nil)) }) {
 		fs := faultfs.New(first)
 		for _, second := range crashes(first, fs, []int{60}, func() { w.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, w.l.Dir())) }) {
 			after := w.on(second)

@@ -331,8 +331,10 @@ func (m *Manager) retire(l *Log, suffix string) (_ *Log, path string, err error)
 		return nil, "", nil //nolint:nilerr // The files of an offline directory are out of reach: the log is gone with them.
 	}
 	path = filepath.Join(d.path, transitName(tp, suffix))
-	l.finishing.Lock() // A swap that has begun finds its files by their paths.
-	defer l.finishing.Unlock()
+	if l.swaps.Load() { // One that has begun finds its files by their paths.
+		l.finishing.Lock()
+		defer l.finishing.Unlock()
+	}
 	err = l.rename(path)
 	d.names.Changed(d.disk)
 	if suffix == deleteSuffix && d.heals(err) {

@@ -49,7 +49,7 @@ type Log struct {
 	truncations atomic.Uint32
 	// finishing is held while a truncation is finished, while files leave that it could
 	// create again, while those of a cleaned segment get or change their names, and while the
-	// folder is renamed; above mu.
+	// folder of a log in use is renamed; above mu.
 	finishing sync.Mutex
 	// truncated are segments that a truncation has taken out of the list, and whose files are
 	// still there; guarded by mu before truncations is odd, and by finishing then.
@@ -57,6 +57,8 @@ type Log struct {
 	// leaving are segments that retention has taken out of the list, and whose files a full disk
 	// has kept under their names; guarded by finishing.
 	leaving []*segment.Segment
+	// swaps says that a cleaning has begun since the log was opened; it is set under mu.
+	swaps atomic.Bool
 	// inTransit is a cleaned segment whose files wait for finishSwap; guarded by finishing.
 	inTransit *segment.Cleaned
 	// closed is set when the log is closed or deleted, deleted with the latter.
