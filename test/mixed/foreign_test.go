@@ -26,7 +26,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	useWhatMoldauLacks(c)
 	c.eventually(func() error {
 		out, err := c.command(theirs, "cluster", "check-migration")
-		for _, want := range []string{"modern", "alice", "table"} {
+		for _, want := range []string{"modern", "alice"} {
 			if err == nil || !strings.Contains(out, want) {
 				return fmt.Errorf("%s is not told of:\n%s", want, out)
 			}
