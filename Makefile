@@ -9,7 +9,7 @@ FUZZTIME  ?= 10000x
 JARS      := bin/kafka/complete
 WITHJARS  := KAFKA_LIBS=$(or $(KAFKA_LIBS),$(CURDIR)/$(dir $(JARS)))
 
-.PHONY: help build test race sim sim-planted lint fmt generate man cross fuzz exchange compat mixed crash cluster hostile soak bench-micro clients clean
+.PHONY: help build test race sim sim-planted lint fmt generate man cross fuzz exchange compat mixed ecosystem crash cluster hostile soak bench-micro clients clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-12s %s\n", $$1, $$2}'
@@ -70,6 +70,11 @@ mixed: $(if $(KAFKA_LIBS),,$(JARS)) ## clusters with Apache Kafka, moved over an
 
 compat: $(if $(KAFKA_LIBS),,$(JARS)) ## answers compared with Apache Kafka's, into docs/compat/answers.md (needs the same)
 	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/compat -answers $(CURDIR)/docs/compat/answers.md
+
+ecosystem: build $(if $(KAFKA_LIBS),,$(JARS)) ## Kafka Streams, Kafka Connect and a schema registry (REGISTRY) on both brokers (needs the same)
+	mvn -q -B -f test/ecosystem/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/bin/ecosystem
+	javac -proc:none -cp 'bin/ecosystem/*' -d bin/ecosystem test/ecosystem/testdata/*.java
+	$(WITHJARS) $(GO) test -count 1 -timeout 40m -v ./test/ecosystem -binary $(CURDIR)/bin/moldau -jars $(CURDIR)/bin/ecosystem -registry '$(REGISTRY)'
 
 # BENCH names groups of rows (all unless given) and flags of the runner, ROUNDS how often each is measured.
 bench: build $(if $(KAFKA_LIBS),,$(JARS)) ## Moldau beside Apache Kafka, into docs/performance.md (Linux; the same; half an hour)

@@ -55,11 +55,6 @@ var lacks = []lack{
 		topic:  []string{"remote.*", "local.retention.*"},
 	},
 	{
-		why:    "nothing is compacted yet, and topics keep every record that only compaction would remove",
-		broker: []string{"log.cleanup.policy=compact", "log.cleaner.*"},
-		topic:  []string{"cleanup.policy=compact", "min.cleanable.dirty.ratio", "min.compaction.lag.ms", "max.compaction.lag.ms", "delete.retention.ms"},
-	},
-	{
 		why: "a ticket or a token is renewed by the first login after the window factor of its life",
 		broker: []string{
 			"sasl.kerberos.kinit.cmd", "sasl.kerberos.ticket.renew.jitter", "sasl.kerberos.min.time.before.relogin",

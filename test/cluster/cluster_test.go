@@ -101,6 +101,7 @@ func endure(c *cluster, r *result) {
 		}
 	}
 	c.load.readAgain()
+	c.load.table.awaitCleaning()
 	r.count(c.load)
 	c.load.stop()
 	c.stop(c.nodes...)

@@ -35,12 +35,13 @@ type load struct {
 	groups       int // How many have tried to commit.
 	witnesses    []*witness
 	transactions *transactions
+	table        *table
 	// pause returns when nothing is sent any more; consumers go on.
 	pause func()
 }
 
 func startLoad(c *cluster) *load {
-	l := &load{c: c, ledger: history.NewLedger(), commits: history.NewCommits(), transactions: startTransactions(c), pause: func() {}}
+	l := &load{c: c, ledger: history.NewLedger(), commits: history.NewCommits(), transactions: startTransactions(c), table: startTable(c), pause: func() {}}
 	c.t.Cleanup(l.stop)
 	for topic, configs := range topics {
 		c.createTopic(topic, configs)
@@ -91,6 +92,7 @@ func (l *load) resume() {
 	for _, a := range l.transactions.applications {
 		every(transactionInterval, func(int) { l.transactions.step(a) })
 	}
+	every(tableInterval, l.table.step)
 	every(commitInterval, func(int) { l.commit(ctx) })
 }
 
@@ -175,6 +177,7 @@ func (l *load) readAgain() {
 func (l *load) stop() {
 	l.pause()
 	l.transactions.stop()
+	l.table.stop()
 	for _, w := range l.witnesses {
 		w.client.close()
 	}

@@ -105,7 +105,7 @@ func (c *cluster) launch(nodes ...*node) {
 				fmt.Sprint("replica.lag.time.max.ms=", sessionTimeout.Milliseconds()),
 				"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=5",
 				"transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2", "transaction.state.log.num.partitions=3",
-				"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false",
+				"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=1000",
 			},
 		})
 		must(c.t, err)

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,10 +26,11 @@ func (c *cluster) rest() (compared int64) {
 	replicas := c.awaitInSync()
 	c.load.pause()
 	c.load.judge()
-	c.eventually("equal replicas", func(context.Context) error {
+	c.load.table.judge(replicas)
+	c.eventually("equal replicas", func(ctx context.Context) error {
 		compared = 0
 		for p, ids := range replicas {
-			size, err := c.compare(p, ids)
+			size, err := c.compare(ctx, p, ids)
 			if err != nil {
 				return err
 			}
@@ -78,8 +78,8 @@ func (c *cluster) inSync(ctx context.Context, n *node, said assignment) error {
 	return nil
 }
 
-// compare tells whether the replicas have the same bytes, wherever their segments end, and other nodes none.
-func (c *cluster) compare(p history.Partition, replicas []int32) (size int64, err error) {
+// compare tells whether the replicas have the same batches, wherever their segments end, and other nodes none.
+func (c *cluster) compare(ctx context.Context, p history.Partition, replicas []int32) (size int64, err error) {
 	leader := c.nodes[replicas[0]-1]
 	want, err := leader.segments(p)
 	if err != nil {
@@ -90,9 +90,11 @@ func (c *cluster) compare(p history.Partition, replicas []int32) (size int64, er
 		switch isReplica := slices.Contains(replicas, n.id); {
 		case err != nil:
 			return 0, err
-		case isReplica && !bytes.Equal(got, want):
-			return 0, fmt.Errorf("%v: the %d bytes of %v are not the %d of %v", p, len(got), n, len(want), leader)
-		case !isReplica && len(got) > 0:
+		case isReplica:
+			if err := c.same(ctx, p.Topic, want, got); err != nil {
+				return 0, fmt.Errorf("%v: %v differs from %v: %w", p, n, leader, err)
+			}
+		case len(got) > 0:
 			return 0, fmt.Errorf("%v: %v is no replica, and keeps %d bytes", p, n, len(got))
 		}
 		size += int64(len(got))

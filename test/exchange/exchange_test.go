@@ -202,7 +202,7 @@ var troubles = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|Unified
 	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|TransactionState|OffsetIndex|TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)
 
 // harmless is that Moldau leaves small segments without index files; what it says
-// of what it does not have yet: KIP-848 groups, transactions, compaction; and that, after a kill,
+// of what it does not have yet: KIP-848 groups; and that, after a kill,
 // the checkpoint of the high watermark may be older than that of the log start offset.
 var harmless = regexp.MustCompile(`Could not find offset index file corresponding to log file|Skipped a record; a newer version may have left it|` +
 	`The cluster has used what Moldau does not have yet|(without|no) effect here|Non-monotonic update of high watermark`)
@@ -223,13 +223,19 @@ func excerpt(log string) string {
 
 func (ch *chain) dump() {
 	ch.t.Helper()
-	began := time.Now()
 	if n := count(ch.t, ch.root, "data*", "codec-none-0", "*.log"); n < 3 {
 		ch.t.Errorf("a topic has only %d segments", n)
 	}
 	if n := count(ch.t, ch.root, "data*", "__cluster_metadata-0", "*.checkpoint"); ch.snapshots && n < 2 {
 		ch.t.Errorf("there are only %d snapshots of the metadata", n)
 	}
+	ch.verify()
+}
+
+// verify has the tools of both read every file.
+func (ch *chain) verify() {
+	ch.t.Helper()
+	began := time.Now()
 	ctx, cancel := context.WithTimeout(ch.t.Context(), 120*time.Second)
 	defer cancel()
 	dumpAll(ctx, ch.t, ch.root)

@@ -17,6 +17,8 @@
 //
 // Transactions is the same for transactional producers, and a Transactor is one.
 //
+// Table is the model of a compacted topic.
+//
 // It starts no goroutine. Nothing in Apache Kafka compares:
 // its system tests have a verifiable producer and consumer.
 package history

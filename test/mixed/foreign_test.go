@@ -47,11 +47,6 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	}
 	p, err := join("-o", "authorizer.class.name=")
 	check(t, err, "join")
-	for _, want := range []string{"cleanup.policy=compact"} {
-		if !strings.Contains(p.Output(), want) {
-			t.Errorf("the log does not say %q:\n%s", want, p.Output())
-		}
-	}
 
 	// Apache Kafka's controller judges what is forwarded by the client's principal and address.
 	cl, err := kgo.NewClient(kgo.SeedBrokers(p.Addr()))

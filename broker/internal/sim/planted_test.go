@@ -43,6 +43,7 @@ var bugs = []bug{
 	{"keep deleted records on followers", "replica/follow.go", "min(kafka.Offset(p.LogStartOffset),", "min(0,", nodes("kill"), "DeleteRecords|replicas differ"},
 	{"keep topics deleted while away", "../follower.go", "f.node.replicas.RemoveStrays(f.latest, f.left)", "", nodes("kill"), "stray folder|reborn"},
 	{"leave producer ids out of snapshots", "metadata/snapshot.go", "im.nextProducerID < 0 ||", "true ||", nodes("kill"), "images differ"},
+	{"remove tombstones that a replica lacks", "cleaner/cleaner.go", "KeepsDeletes: !inSync", "KeepsDeletes: false", nodes("partition"), "latest value|transactions are open"},
 	{"let the high watermark go back", "storage/offsets.go", "if target <= old {", "if target == old {", nodes("pause,delay and reorder,reassignment"), "high watermark goes back"},
 	{"commit what is fenced", "txn/requests.go", "t.decided(now, Abort, V2)", "t.decided(now, Commit, V2)", nodes("kill"), "aborted read|zombie"},
 	{"forget transactions at a failover", "txn/shard.go", "return t.State == Ongoing || t.ending()", "return false", nodes("kill"), "stuck last stable offset|got nothing done|UNSTABLE"},

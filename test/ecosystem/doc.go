@@ -1,0 +1,9 @@
+// Package ecosystem runs what is built on transactions and compaction, with the same script on
+// Apache Kafka and on Moldau: Kafka Streams with exactly_once_v2, Kafka Connect with an
+// exactly-once source, and a foreign schema registry. Each is killed, and so is the broker, and must
+// find its state again in topics that the cleaner has been through.
+//
+// `make ecosystem` runs it; it needs Java 17 and Maven. REGISTRY is a program that starts a
+// registry with Confluent's API, such as Karapace, given the broker's address and an HTTP port;
+// without one that part is skipped.
+package ecosystem

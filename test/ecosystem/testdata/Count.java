@@ -1,0 +1,25 @@
+import java.util.Properties;
+import org.apache.kafka.common.serialization.Serdes;
+import org.apache.kafka.streams.KafkaStreams;
+import org.apache.kafka.streams.StreamsBuilder;
+import org.apache.kafka.streams.kstream.Materialized;
+
+/** Writes, for each record of "words", how often its value has come. Arguments: broker, folder of the state. */
+public class Count {
+    public static void main(String[] args) {
+        Properties p = new Properties();
+        p.put("application.id", "count");
+        p.put("bootstrap.servers", args[0]);
+        p.put("state.dir", args[1]);
+        p.put("processing.guarantee", "exactly_once_v2");
+        p.put("commit.interval.ms", "1000");
+        p.put("statestore.cache.max.bytes", "0");
+        p.put("session.timeout.ms", "10000");
+        p.put("default.key.serde", Serdes.StringSerde.class);
+        p.put("default.value.serde", Serdes.StringSerde.class);
+        StreamsBuilder builder = new StreamsBuilder();
+        builder.<String, String>stream("words").groupBy((key, word) -> word).count(Materialized.as("store"))
+            .toStream().mapValues(n -> n.toString()).to("counts");
+        new KafkaStreams(builder.build(), p).start();
+    }
+}

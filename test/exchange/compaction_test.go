@@ -1,0 +1,105 @@
+package exchange
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// Each broker finds segments that the other has cleaned, and a transaction that is open there. It
+// lets the producer end that, cleans again, and leaves the same behind.
+func TestCleanedSegmentsAndOpenTransactions(t *testing.T) {
+	if kafkaError != nil {
+		t.Skip(kafkaError)
+	}
+	ch := newChain(t, scenario{byMoldau: true, static: true})
+	a := &accounts{t: t, latest: map[string]string{}}
+	for i, kind := range []string{"moldau", "kafka", "moldau"} {
+		ch.kill = i == 0
+		ch.visit(kind, func(ctx context.Context, w *writer) {
+			if i == 0 {
+				w.createTopic(ctx, compactedTopic, 1, map[string]*string{
+					"cleanup.policy": new("compact"), "segment.ms": new("1"), "min.cleanable.dirty.ratio": new("0"), "delete.retention.ms": new("0"),
+				})
+				a.cl = dial(t, ch.node.Addr(), kgo.TransactionalID("accounts"), kgo.TransactionTimeout(10*time.Minute), kgo.DefaultProduceTopic(compactedTopic))
+			} else {
+				a.check(w.partition(ctx, compactedTopic))
+				a.end(ctx, kgo.TryCommit)
+			}
+			for n := range 9 {
+				a.begin(ctx)
+				a.end(ctx, n%3 != 1)
+			}
+			a.begin(ctx)
+			w.poll(ctx, "compaction", func() bool { return isClean(w.partition(ctx, compactedTopic)) })
+			a.check(w.partition(ctx, compactedTopic))
+		})
+	}
+	ch.verify()
+}
+
+// accounts is a transactional producer that outlives the brokers, and what it has committed.
+type accounts struct {
+	t            *testing.T
+	cl           *kgo.Client
+	begun        int
+	latest, open map[string]string
+}
+
+// begin writes some keys of the last transactions and a new one, and deletes one. Its timestamps
+// begin a segment, whenever the marker before is written.
+func (a *accounts) begin(ctx context.Context) {
+	check(a.t, a.cl.BeginTransaction(), "begin")
+	a.begun, a.open = a.begun+1, map[string]string{}
+	var records []*kgo.Record
+	for i := range 4 {
+		r := kgo.KeyStringRecord(fmt.Sprint(a.begun+i), fmt.Sprint(a.begun))
+		if r.Timestamp = time.Now().Add(time.Duration(a.begun) * time.Minute); i == a.begun%4 {
+			r.Value = nil
+		}
+		records, a.open[shorten(r.Key)] = append(records, r), shorten(r.Value)
+	}
+	check(a.t, a.cl.ProduceSync(ctx, records...).FirstErr(), "produce in a transaction")
+}
+
+func (a *accounts) end(ctx context.Context, commit kgo.TransactionEndTry) {
+	if check(a.t, a.cl.EndTransaction(ctx, commit), "end"); commit {
+		maps.Copy(a.latest, a.open)
+	}
+}
+
+func (a *accounts) check(p *partitionState) {
+	a.t.Helper()
+	got := map[string]string{}
+	for _, r := range withoutMarkers(p.Committed) {
+		got[r.Key] = r.Value
+	}
+	for _, values := range []map[string]string{got, a.latest} {
+		maps.DeleteFunc(values, func(_, value string) bool { return value == shorten(nil) })
+	}
+	if !maps.Equal(got, a.latest) || p.Start != 0 || p.End-p.Stable != int64(len(a.open)) {
+		a.t.Errorf("offsets %d, %d and %d, and the values\n%v, want\n%v", p.Start, p.Stable, p.End, got, a.latest)
+	}
+}
+
+// isClean tells whether no key is there twice below the last stable offset.
+func isClean(p *partitionState) bool {
+	seen := map[string]bool{}
+	for _, r := range withoutMarkers(p.Records) {
+		if r.Offset < p.Stable && seen[r.Key] {
+			return false
+		}
+		seen[r.Key] = true
+	}
+	return true
+}
+
+func withoutMarkers(records []recordState) []recordState {
+	const control = 2 // The place of the bit in Attributes.
+	return slices.DeleteFunc(slices.Clone(records), func(r recordState) bool { return r.Attributes[control] == '1' })
+}
