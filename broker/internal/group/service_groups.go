@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/observed"
 )
 
 type now = time.Time
@@ -72,6 +73,22 @@ func (s *Service) describeGroups(ctx context.Context, ids []string, version int1
 		}
 	}
 	return described
+}
+
+// Observe tells what the coordinator has seen of a group; nothing of one that does not exist.
+func (s *Service) Observe(ctx context.Context, id string) (observed.Group, error) {
+	var seen observed.Group
+	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
+		now := time.Now()
+		if g, ok := shard.groups[id].(classicGroup); ok {
+			seen = g.Observe(now)
+		}
+		seen.Commits = shard.offsets.Observe(now, id)
+	})
+	if errs[0] != nil {
+		return observed.Group{}, s.code(kmsg.DescribeGroups, errs[0])
+	}
+	return seen, nil
 }
 
 // ListGroups lists the groups this broker coordinates, or gives the error when

@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/partition"
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/purgatory"
+	"moldau.dev/moldau/broker/internal/readers"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -106,7 +107,9 @@ func failed(err error) Fetched {
 // another one.
 type Fetch struct {
 	FetchParams
-	Wanted []Wanted
+	// Consumer is who fetches, unless a follower does.
+	Consumer readers.Fetcher
+	Wanted   []Wanted
 	// Results has the answer for each of Wanted, to be let go of with Release.
 	Results []Fetched
 	// Done is called once, when AwaitFetch has an answer; Freed is called once when the
@@ -135,6 +138,7 @@ func (m *Manager) Fetch(f *Fetch) bool {
 	}
 	f.lookup()
 	size, tell := f.read()
+	f.consumerFetched()
 	f.rest()
 	f.followersFetched()
 	if tell || size >= f.MinBytes || f.MaxWait <= 0 || !f.mayGetMore() {

@@ -54,11 +54,14 @@ type session struct {
 // run makes the function of a command that works with the cluster.
 func (t *tool) run(f func(ctx context.Context, s *session, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		client, err := t.conn.ImpatientClient(cmd.Context())
-		if err != nil {
-			return err
+		client := t.env.Client
+		if client == nil {
+			var err error
+			if client, err = t.conn.ImpatientClient(cmd.Context()); err != nil {
+				return err
+			}
+			defer client.Close()
 		}
-		defer client.Close()
 		timeout, err := t.conn.RequestTimeout()
 		if err != nil {
 			return err

@@ -28,12 +28,14 @@ committed offsets, and delete them.
 Groups of the classic protocol, of KIP-848 (consumer) and share groups are shown.`,
 		Example: `  moldau groups list
   moldau groups describe billing
+  moldau groups explain billing
   moldau groups reset billing --to-time 1h --dry-run
   moldau groups delete billing`,
 	}
 	t := newNoun(env, cmd)
 	cmd.AddCommand(
-		t.newGroupsList(), t.newGroupsDescribe(), t.newGroupsMembers(), t.newGroupsReset(), t.newGroupsDelete(), t.newGroupsDeleteOffsets(),
+		t.newGroupsList(), t.newGroupsDescribe(), t.newGroupsExplain(), t.newGroupsMembers(),
+		t.newGroupsReset(), t.newGroupsDelete(), t.newGroupsDeleteOffsets(),
 	)
 	namedBy(cmd, "group")
 	return cmd

@@ -56,6 +56,13 @@ type listedGroup struct {
 	Coordinator  int32  `json:"coordinator"`
 }
 
+func (g *group) listed(partitions []groupPartition) listedGroup {
+	return listedGroup{
+		Group: g.Group, Type: g.Type, ProtocolType: g.ProtocolType, State: g.State, Members: len(g.Members),
+		Lag: knownOrNil(totalLag(partitions)), Coordinator: g.Coordinator,
+	}
+}
+
 func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	all, err := s.listGroups(ctx)
 	if err != nil {
@@ -90,10 +97,7 @@ func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	}
 	rows := []listedGroup{}
 	for _, g := range groups {
-		rows = append(rows, listedGroup{
-			Group: g.Group, Type: g.Type, ProtocolType: g.ProtocolType, State: g.State, Members: len(g.Members),
-			Lag: knownOrNil(totalLag(partitions[g.Group])), Coordinator: g.Coordinator,
-		})
+		rows = append(rows, g.listed(partitions[g.Group]))
 	}
 	return s.finish(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~GROUP", "TYPE", "STATE", ">MEMBERS", ">LAG", ">COORDINATOR")

@@ -46,8 +46,8 @@ func textOrNil(s string) *string {
 // only keeps the topics of these names.
 func only(details kadm.TopicDetails, names []string) kadm.TopicDetails {
 	kept := kadm.TopicDetails{}
-	for topic, d := range details {
-		if slices.Contains(names, topic) {
+	for _, topic := range names {
+		if d, ok := details[topic]; ok {
 			kept[topic] = d
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
@@ -47,6 +48,13 @@ type listedTopic struct {
 	Health     health `json:"health"`
 }
 
+func (l *logs) listed(d kadm.TopicDetail) listedTopic {
+	return listedTopic{
+		Topic: d.Topic, TopicID: uuid(d.ID), Internal: d.IsInternal, Partitions: len(d.Partitions), Replicas: d.Partitions.NumReplicas(),
+		Records: knownOrNil(sum(d, l.records)), SizeBytes: knownOrNil(sum(d, l.size)), Health: healthOf(d),
+	}
+}
+
 func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 	details, err := s.admin.ListTopicsWithInternal(ctx)
 	if err != nil {
@@ -78,10 +86,7 @@ func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 	}
 	topics := []listedTopic{}
 	for _, d := range details.Sorted() {
-		topics = append(topics, listedTopic{
-			Topic: d.Topic, TopicID: uuid(d.ID), Internal: d.IsInternal, Partitions: len(d.Partitions), Replicas: d.Partitions.NumReplicas(),
-			Records: knownOrNil(sum(d, logs.records)), SizeBytes: knownOrNil(sum(d, logs.size)), Health: healthOf(d),
-		})
+		topics = append(topics, logs.listed(d))
 	}
 	return s.out.Write(topics, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", ">RECORDS", ">SIZE", "HEALTH")

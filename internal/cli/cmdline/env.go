@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/term"
 )
 
@@ -22,6 +23,9 @@ type Env struct {
 	Getenv func(string) string
 	// Now is the clock.
 	Now func() time.Time
+	// Client, if not nil, is lent to administrative commands in place of one that their flags
+	// describe: so the console runs them, as whoever is logged in.
+	Client *kgo.Client
 
 	color colorMode
 }

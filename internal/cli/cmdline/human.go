@@ -103,3 +103,12 @@ func Wrap(s string, width int, indent string) string {
 	}
 	return b.String()
 }
+
+// Word writes a text as one word of a shell's command line.
+func Word(s string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=.,:/@%"
+	if s != "" && strings.Trim(s, plain) == "" {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

@@ -7,6 +7,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/observed"
 	"moldau.dev/moldau/internal/protocol"
 )
 
@@ -24,11 +25,16 @@ func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req
 		if refused == nil {
 			refused = kafka.ValidateTopicName(t.Topic)
 		}
+		ask, asked := observed.Get[observed.Ask](&t.UnknownTags)
 		for _, p := range t.Partitions {
 			tp := kafka.TopicPartition{Topic: t.Topic, Partition: p}
 			if !seen[tp] {
 				seen[tp] = true
-				topic.Partitions = append(topic.Partitions, h.describeProducers(tp, refused))
+				answer := h.describeProducers(tp, refused)
+				if asked && refused == nil {
+					h.observe(rc, tp, kafka.Offset(ask[p]), &answer.UnknownTags)
+				}
+				topic.Partitions = append(topic.Partitions, answer)
 			}
 		}
 		resp.Topics = append(resp.Topics, topic)
@@ -52,4 +58,20 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 	}
 	answer.ErrorCode, answer.ErrorMessage = h.codeOf(kmsg.DescribeProducers, tp, err), protocol.Message(err)
 	return answer
+}
+
+// observe adds what this node's replica has seen of consumers; a follower's too, since they may read there.
+//
+// Differs from Kafka: a client that asks for it in a tagged field is told who fetches from a
+// partition, for `moldau groups explain`.
+func (h *Handlers) observe(rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, tags *kmsg.Tags) {
+	r, err := h.Replicas.Replica(tp)
+	if err != nil || r.Log().Offline() != nil {
+		return
+	}
+	seen := r.Observe(from)
+	if !rc.Allows(kmsg.ACLOperationDescribeConfigs, request.Topic(tp.Topic)) {
+		seen.Retention = observed.Retention{}
+	}
+	observed.Put(tags, seen)
 }

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/fetchsession"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/broker/internal/readers"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
@@ -125,6 +126,9 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	r.FromFollower = f.fromReplica()
 	f.want(h.image())
 	f.fetch.FetchParams = f.params()
+	f.fetch.Consumer = readers.Fetcher{
+		Connection: r.Conn.ID, ClientID: rc.ClientID, Host: rc.ClientHost, ReadCommitted: f.req.IsolationLevel == readCommitted, AtMs: now.UnixMilli(),
+	}
 	if f.fetch.Session = nil; f.session.Incremental() {
 		f.fetch.Session = &f.session
 	}
@@ -256,7 +260,11 @@ func (f *fetching) readable(image *metadata.Image, p *fetchsession.Partition) (s
 
 // respond sends what the session says the client has to be told.
 func (f *fetching) respond() {
-	if f.throttle() {
+	withheld := f.throttle()
+	if f.wait > 0 {
+		f.fetch.Throttled(f.wait)
+	}
+	if withheld {
 		f.respondEmpty(0, f.session.Withhold())
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/transactions"
+	"moldau.dev/moldau/internal/observed"
 	"moldau.dev/moldau/internal/protocol"
 )
 
@@ -81,7 +83,26 @@ func (h *Handlers) DescribeGroups(ctx context.Context, rc *request.Context, req 
 			}
 		}
 	}
+	if asked, _ := observed.Get[bool](&req.UnknownTags); asked && len(resp.Groups) == 1 && resp.Groups[0].ErrorCode == 0 {
+		return resp, h.observe(ctx, rc, &resp.Groups[0])
+	}
 	return resp, nil
+}
+
+// observe adds what the coordinator has seen of a group, but for topics that the client may not know of.
+//
+// Differs from Kafka: a client that asks for it in a tagged field is told a group's latest events
+// and commits, for `moldau groups explain`.
+func (h *Handlers) observe(ctx context.Context, rc *request.Context, g *kmsg.DescribeGroupsResponseGroup) error {
+	seen, err := h.Groups.Observe(ctx, g.Group)
+	if err != nil {
+		return err
+	}
+	hidden := func(topic string) bool { return !rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) }
+	seen.Topics = slices.DeleteFunc(seen.Topics, hidden)
+	maps.DeleteFunc(seen.Commits, func(topic string, _ map[int32][]observed.Mark) bool { return hidden(topic) })
+	observed.Put(&g.UnknownTags, seen)
+	return nil
 }
 
 // ListGroups serves the API. Filters came with versions 4 (states) and 5 (types).

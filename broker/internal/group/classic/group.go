@@ -91,6 +91,10 @@ type Group struct {
 	memberAdded      bool
 	initialDelay     time.Duration
 	initialRemaining time.Duration
+
+	// history, and what the last generation with members subscribed to, are only for Observe.
+	history        []event
+	lastSubscribed map[string]struct{}
 }
 
 // NewGroup gives an empty group.

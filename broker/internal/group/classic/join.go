@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/observed"
 )
 
 // Client is who sends a request.
@@ -164,12 +166,16 @@ func (g *Group) addMember(now time.Time, c Client, req *kmsg.JoinGroupRequest, p
 		g.memberAdded = true
 	}
 	g.add(m, req.ProtocolType)
+	g.note(now, observed.Joined, m, nil)
 	g.resetHeartbeat(now, m, newMemberJoinTimeout)
 	return g.rebalance(now, "a member joins", "member", id, "instance", m.instance(), "client_reason", reasonOf(req.Reason))
 }
 
 func (g *Group) updateMember(now time.Time, m *member, req *kmsg.JoinGroupRequest, protocols []Protocol, why string, reply JoinReply) *Store {
 	g.update(m, protocols, rebalanceTimeoutOf(req), millis(req.SessionTimeoutMillis), reply)
+	if g.state != PreparingRebalance {
+		g.note(now, observed.Rejoined, m, req.Reason)
+	}
 	return g.rebalance(now, why, "member", m.id, "instance", m.instance(), "client_reason", reasonOf(req.Reason))
 }
 
@@ -178,6 +184,7 @@ func (g *Group) updateMember(now time.Time, m *member, req *kmsg.JoinGroupReques
 func (g *Group) rejoinStatic(now time.Time, req *kmsg.JoinGroupRequest, protocols []Protocol, newID string, reply JoinReply) *Store {
 	instanceID, oldLeader := *req.InstanceID, g.leader
 	m := g.replaceStatic(instanceID, newID)
+	g.note(now, observed.Restarted, m, nil)
 	g.resetHeartbeat(now, m, m.sessionTimeout)
 	g.update(m, protocols, rebalanceTimeoutOf(req), millis(req.SessionTimeoutMillis), reply)
 

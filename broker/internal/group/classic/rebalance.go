@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/internal/invariant"
+	"moldau.dev/moldau/internal/observed"
 )
 
 // Expire handles one of the group's timers, which is due.
@@ -40,6 +41,7 @@ func (g *Group) prepareRebalance(now time.Time, why string, args ...any) *Store 
 	g.cancelTimer(SyncTimer)
 	g.env.Logger.With(args...).Info("Preparing to rebalance", "group", g.id, "state", g.state,
 		"generation", g.generation, "reason", why)
+	g.note(now, observed.Rebalance, nil, &why)
 
 	if g.state == Empty {
 		// A new group is likely to see more members at once, and a rebalance for
@@ -100,6 +102,7 @@ func (g *Group) completeJoinPhase(now time.Time) *Store {
 	for _, m := range append([]*member(nil), g.order...) {
 		if m.join == nil && m.instanceID == nil {
 			g.env.Logger.Info("Removed a member that has not joined again", "group", g.id, "member", m.id)
+			g.note(now, observed.TooLate, m, nil)
 			g.remove(m.id)
 		}
 	}
@@ -116,6 +119,7 @@ func (g *Group) completeJoinPhase(now time.Time) *Store {
 	}
 	g.protocol = g.selectProtocol()
 	g.subscribed = g.subscriptions()
+	g.lastSubscribed = g.subscribed
 	g.enter(now, CompletingRebalance)
 	g.env.Logger.Info("Stabilized group", "group", g.id, "generation", g.generation, "members", len(g.order))
 	for _, m := range g.order {
@@ -173,6 +177,7 @@ func (g *Group) expireHeartbeat(now time.Time, memberID string) *Store {
 		return nil
 	}
 	g.env.Logger.Info("A member has failed", "group", g.id, "member", memberID, "instance", m.instance())
+	g.note(now, observed.SessionEnded, m, nil)
 	g.remove(memberID)
 	switch g.state {
 	case Stable, CompletingRebalance:
@@ -200,6 +205,7 @@ func (g *Group) expireSync(now time.Time) *Store {
 	for _, m := range append([]*member(nil), g.order...) {
 		if _, pending := g.pendingSync[m.id]; pending {
 			g.env.Logger.Info("Removed a member that has not synced", "group", g.id, "member", m.id)
+			g.note(now, observed.TooLate, m, nil)
 			g.remove(m.id)
 		}
 	}

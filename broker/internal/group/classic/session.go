@@ -5,6 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/observed"
 )
 
 // Heartbeat keeps a member's session alive and tells it of a rebalance, with
@@ -35,7 +37,7 @@ func (g *Group) Leave(now time.Time, leaving []kmsg.LeaveGroupRequestMember) ([]
 	for i, l := range leaving {
 		answers[i] = kmsg.NewLeaveGroupResponseMember()
 		answers[i].MemberID, answers[i].InstanceID = l.MemberID, l.InstanceID
-		if err := g.leave(l); err != nil {
+		if err := g.leave(now, l); err != nil {
 			answers[i].ErrorCode = err.Code
 			continue
 		}
@@ -52,7 +54,7 @@ func (g *Group) Leave(now time.Time, leaving []kmsg.LeaveGroupRequestMember) ([]
 	}
 }
 
-func (g *Group) leave(l kmsg.LeaveGroupRequestMember) *kerr.Error {
+func (g *Group) leave(now time.Time, l kmsg.LeaveGroupRequestMember) *kerr.Error {
 	if g.state == Dead {
 		return kerr.CoordinatorNotAvailable
 	}
@@ -77,6 +79,7 @@ func (g *Group) leave(l kmsg.LeaveGroupRequestMember) *kerr.Error {
 	}
 	m := g.members[id]
 	g.env.Logger.Info("A member has left", "group", g.id, "member", id, "instance", m.instance(), "client_reason", reasonOf(l.Reason))
+	g.note(now, observed.Left, m, l.Reason)
 	g.remove(id)
 	return nil
 }

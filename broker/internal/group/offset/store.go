@@ -36,6 +36,7 @@ type Committed struct {
 
 	// recordOffset is the position of the commit in the log.
 	recordOffset kafka.Offset
+	progress     progress
 }
 
 // Store holds the offsets of the groups of one shard. Not safe for concurrent use.
@@ -212,6 +213,7 @@ func (gs groups) put(j *coordinator.Journal, k Key, v Committed) {
 		partitions = make(map[int32]Committed, 1)
 		coordinator.Set(j, topics, k.Topic, partitions)
 	}
+	v.progress = partitions[k.Partition].progress.after(v)
 	coordinator.Set(j, partitions, k.Partition, v)
 }
 

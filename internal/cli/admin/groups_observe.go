@@ -1,0 +1,218 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/lag"
+	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/record"
+)
+
+const (
+	// observeTimeout is how long a replica has to tell what it has seen.
+	observeTimeout = 10 * time.Second
+	// Keys are counted in the newest sampleRecords records, as far as they fit into sampleBytes.
+	sampleRecords = 1000
+	sampleBytes   = 1 << 20
+)
+
+// observation is what all brokers have seen of a group.
+type observation struct {
+	lag.Group
+	at         time.Time
+	topics     kadm.TopicDetails
+	partitions map[string]map[int32]*lag.Partition
+}
+
+func untold(broker int32) error {
+	return cmdline.WithHint(fmt.Errorf("broker %d does not tell what it sees of consumers: only Moldau's do", broker),
+		"'moldau groups describe' shows the lag of each partition")
+}
+
+// observe asks the group's coordinator, and then every replica of what the group reads.
+func (s *session) observe(ctx context.Context, g *group) (*observation, error) {
+	seen, err := s.observeGroup(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	o := &observation{Group: lag.Group{Group: seen, Name: g.Group, State: g.State}, at: s.env.Now(), partitions: map[string]map[int32]*lag.Partition{}}
+	for topic := range seen.Commits {
+		o.partitions[topic] = map[int32]*lag.Partition{}
+	}
+	owners := map[place]*observed.Client{}
+	for _, m := range g.Members {
+		client := observed.NewClient(m.ClientID, m.Host)
+		o.Members = append(o.Members, client)
+		for topic, partitions := range m.Assigned {
+			o.partitions[topic] = map[int32]*lag.Partition{}
+			for _, p := range partitions {
+				owners[place{topic: topic, partition: p}] = &client
+			}
+		}
+	}
+	for _, topic := range seen.Topics {
+		o.partitions[topic] = map[int32]*lag.Partition{}
+	}
+	if len(o.partitions) == 0 {
+		return o, nil
+	}
+	if o.topics, err = s.admin.ListTopicsWithInternal(ctx, sortedKeys(o.partitions)...); err != nil {
+		return nil, err
+	}
+	for _, t := range o.topics.Sorted() {
+		for _, d := range t.Partitions.Sorted() {
+			p := &lag.Partition{Topic: t.Topic, Index: d.Partition, Committed: -1, Owner: owners[place{topic: t.Topic, partition: d.Partition}], Problem: "it has no leader"}
+			if d.Leader >= 0 {
+				p.Problem = fmt.Sprintf("its leader, broker %d, does not answer for it", d.Leader)
+			}
+			if marks := seen.Commits[t.Topic][d.Partition]; len(marks) > 0 {
+				p.Committed = marks[len(marks)-1].Offset
+			}
+			o.partitions[t.Topic][d.Partition], o.Partitions = p, append(o.Partitions, p)
+		}
+	}
+	return o, s.observeReplicas(ctx, o)
+}
+
+func (s *session) observeGroup(ctx context.Context, g *group) (observed.Group, error) {
+	req := kmsg.NewPtrDescribeGroupsRequest()
+	req.Groups = []string{g.Group}
+	observed.Put(&req.UnknownTags, true)
+	// Not by the client's own routing, which makes new requests without the tag.
+	resp, err := req.RequestWith(ctx, s.client.Broker(int(g.Coordinator)))
+	if err != nil {
+		return observed.Group{}, err
+	}
+	for _, d := range resp.Groups {
+		if seen, ok := observed.Get[observed.Group](&d.UnknownTags); ok {
+			return seen, nil
+		}
+		if d.ErrorCode != 0 && g.Type == typeClassic {
+			return observed.Group{}, cmdline.KafkaError(kerr.ErrorForCode(d.ErrorCode), "")
+		}
+	}
+	return observed.Group{}, untold(g.Coordinator)
+}
+
+// observeReplicas asks the brokers at the same time. One that is silent leaves its partitions with their Problem.
+func (s *session) observeReplicas(ctx context.Context, o *observation) error {
+	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
+	defer cancel()
+	requests := o.requests()
+	brokers := sortedKeys(requests)
+	responses := make([]*kmsg.DescribeProducersResponse, len(brokers))
+	var wg sync.WaitGroup
+	for i, id := range brokers {
+		wg.Go(func() {
+			if resp, err := s.client.Broker(int(id)).RetriableRequest(ctx, requests[id]); err == nil {
+				responses[i] = resp.(*kmsg.DescribeProducersResponse)
+			}
+		})
+	}
+	wg.Wait()
+	for i, resp := range responses {
+		if resp == nil {
+			continue
+		}
+		for _, t := range resp.Topics {
+			for _, answer := range t.Partitions {
+				if err := o.add(brokers[i], t.Topic, &answer); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// requests has one for each broker with a replica in sync.
+func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
+	requests := map[int32]*kmsg.DescribeProducersRequest{}
+	for topic, partitions := range o.partitions {
+		asks := map[int32]observed.Ask{}
+		for index, p := range partitions {
+			for _, broker := range o.topics[topic].Partitions[index].ISR {
+				if asks[broker] == nil {
+					asks[broker] = observed.Ask{}
+				}
+				asks[broker][index] = p.Committed
+			}
+		}
+		for broker, ask := range asks {
+			if requests[broker] == nil {
+				requests[broker] = kmsg.NewPtrDescribeProducersRequest()
+			}
+			t := kmsg.DescribeProducersRequestTopic{Topic: topic, Partitions: sortedKeys(ask)}
+			observed.Put(&t.UnknownTags, ask)
+			requests[broker].Topics = append(requests[broker].Topics, t)
+		}
+	}
+	return requests
+}
+
+// add takes in the answer of one replica. A follower's comes with an error, and tells its readers.
+func (o *observation) add(broker int32, topic string, answer *kmsg.DescribeProducersResponseTopicPartition) error {
+	p, err := o.partitions[topic][answer.Partition], kerr.ErrorForCode(answer.ErrorCode)
+	seen, told := observed.Get[observed.Partition](&answer.UnknownTags)
+	leads := broker == o.topics[topic].Partitions[answer.Partition].Leader
+	switch {
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return cmdline.WithHint(cmdline.KafkaError(err, ""), "to see who reads topic %s takes an ACL that allows Read on it", topic)
+	case !told && leads && err == nil:
+		return untold(broker)
+	case !told || p == nil:
+		return nil
+	}
+	readers, crowded, growth := append(p.Readers, seen.Readers...), p.Crowded || seen.Crowded, p.Growth
+	if n := len(seen.Growth); n > 0 && (len(growth) == 0 || seen.Growth[n-1].Ago < growth[len(growth)-1].Ago) {
+		growth = seen.Growth
+	}
+	if err == nil {
+		p.Partition, p.Problem = seen, ""
+	}
+	p.Readers, p.Crowded, p.Growth = readers, crowded, growth
+	for _, producer := range answer.ActiveProducers {
+		if first := producer.CurrentTxnStartOffset; first >= 0 && first <= seen.LastStableOffset {
+			p.Producer = producer.ProducerID
+		}
+	}
+	return nil
+}
+
+// sampleKeys counts the keys of the newest records. They are an extra: after an error there are none.
+func (s *session) sampleKeys(ctx context.Context, topic kadm.TopicDetail, p *lag.Partition) {
+	wanted := kmsg.NewFetchRequestTopicPartition()
+	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = p.Index, max(p.Unread, p.HighWatermark-sampleRecords), sampleBytes
+	req := kmsg.NewPtrFetchRequest()
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic.Topic, TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+	resp, err := req.RequestWith(ctx, s.client.Broker(int(topic.Partitions[p.Index].Leader)))
+	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return
+	}
+	p.Keys = map[string]int{}
+	for batch, err := range record.Batches(resp.Topics[0].Partitions[0].RecordBatches) {
+		if err != nil {
+			return
+		}
+		if batch.IsControl() {
+			continue
+		}
+		for r, err := range batch.Records(16 * sampleBytes) {
+			if err != nil || p.Sampled == sampleRecords {
+				return
+			}
+			if p.Sampled++; r.Key != nil {
+				p.Keys[observed.Clip(string(r.Key))]++
+			}
+		}
+	}
+}

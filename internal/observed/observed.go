@@ -1,0 +1,153 @@
+// Package observed is what a broker has seen of consumers and Kafka's protocol has no field for:
+// who fetches from a partition, what has happened to a group, and how its commits move.
+//
+// It travels as JSON in one tagged field (KIP-482) of two APIs, and only to a client that sets
+// that field in its request. Apache Kafka passes over a tag that it does not know.
+//
+//	DescribeGroups     a request for one group: true   the group of the response: Group
+//	DescribeProducers  each topic of the request: Ask  each partition of the response: Partition
+//
+// So the rights are those of these APIs: Describe on the group, Read on the topic. Times are
+// told as ages, in nanoseconds, so that the clocks of nodes and clients need not agree.
+package observed
+
+import (
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Tag is the number of the tagged field, far above those that Kafka hands out, which grow from 0.
+const Tag = 20_000
+
+// Put stores a value in the tagged field.
+func Put[T bool | Ask | Group | Partition](tags *kmsg.Tags, value T) {
+	text, _ := json.Marshal(value) // These types always can be.
+	tags.Set(Tag, text)
+}
+
+// maxAsk bounds the bytes of an Ask: room for 30,000 partitions of one topic.
+const maxAsk = 1 << 20
+
+// Get reads the tagged field; ok is false if it is not there, or holds something else.
+func Get[T bool | Ask | Group | Partition](tags *kmsg.Tags) (value T, ok bool) {
+	_, ask := any(value).(Ask)
+	tags.Each(func(tag uint32, text []byte) {
+		if tag == Tag && (!ask || len(text) <= maxAsk) {
+			ok = json.Unmarshal(text, &value) == nil
+		}
+	})
+	return value, ok
+}
+
+// Client is all that ties a fetch to a member of a group: fetches name neither.
+type Client struct {
+	ID   string `json:"clientId"`
+	Host string `json:"host"`
+}
+
+// NewClient names a client as observations do: see Clip.
+func NewClient(id, host string) Client { return Client{ID: Clip(id), Host: host} }
+
+// Clip keeps the first 160 bytes of what a client has said, and none of the memory of the rest.
+func Clip(s string) string {
+	const most = 160
+	if len(s) <= most {
+		return s
+	}
+	return strings.Clone(strings.ToValidUTF8(s[:most], ""))
+}
+
+// Mark says where a growing offset was, some time ago.
+type Mark struct {
+	Ago    time.Duration `json:"ago"`
+	Offset int64         `json:"offset"`
+}
+
+// Group is what a coordinator has seen of a group.
+type Group struct {
+	// InState is for how long the group has been in its state; 0 if that is not known.
+	InState time.Duration `json:"inState"`
+	// Topics are those that its members subscribe to, or last did.
+	Topics []string `json:"topics"`
+	// Events are the latest since this node became the coordinator, the oldest first.
+	Events []Event `json:"events"`
+	// Commits has, by topic and partition, up to three commits that moved the offset, the oldest
+	// first. The last one moved it to where it is.
+	Commits map[string]map[int32][]Mark `json:"commits"`
+}
+
+// Event is something that has happened to a group.
+type Event struct {
+	Ago  time.Duration `json:"ago"`
+	Kind Kind          `json:"kind"`
+	// Client is the member's; zero for Rebalance.
+	Client Client `json:"client"`
+	// Reason is the coordinator's for Rebalance, else the member's own (KIP-800) if it gave one.
+	Reason string `json:"reason"`
+}
+
+// Kind is what has happened, in words that follow the name of the member or group.
+type Kind string
+
+// The kinds of events.
+const (
+	Rebalance    Kind = "began to rebalance"
+	Joined       Kind = "joined"
+	Rejoined     Kind = "asked for a rebalance"
+	Left         Kind = "left"
+	Restarted    Kind = "was restarted"
+	SessionEnded Kind = "fell silent for session.timeout.ms"
+	TooLate      Kind = "missed a rebalance for max.poll.interval.ms"
+)
+
+// Departure tells whether a member has gone with the event.
+func (k Kind) Departure() bool { return k == Left || k == Restarted || k == SessionEnded || k == TooLate }
+
+// Ask has, by partition, the offset from which a group has yet to read; without one, the log's start.
+type Ask map[int32]int64
+
+// Partition is what one replica has seen of its consumers.
+type Partition struct {
+	LogStartOffset   int64 `json:"logStartOffset"`
+	LastStableOffset int64 `json:"lastStableOffset"`
+	HighWatermark    int64 `json:"highWatermark"`
+	// Unread is the first offset from the one asked about that may be a record for a consumer:
+	// neither the marker of a transaction, nor aborted.
+	Unread int64 `json:"unread"`
+	// UnreadAge and UnstableAge are how old the batches at Unread and LastStableOffset are by their
+	// timestamps; 0 without one.
+	UnreadAge   time.Duration `json:"unreadAge"`
+	UnstableAge time.Duration `json:"unstableAge"`
+	// Retention is zero if the topic deletes nothing, or the client may not describe its configuration.
+	Retention Retention `json:"retention"`
+	// Growth has high watermarks that fetches met, the oldest first.
+	Growth  []Mark   `json:"growth"`
+	Readers []Reader `json:"readers"`
+	// Crowded says that there are more readers than are remembered.
+	Crowded bool `json:"crowded"`
+}
+
+// Retention is how much a log keeps; a limit that is not above 0 is none.
+type Retention struct {
+	Time      time.Duration `json:"time"`
+	Bytes     int64         `json:"bytes"`
+	SizeBytes int64         `json:"sizeBytes"`
+}
+
+// Reader is one connection that has fetched from a partition.
+type Reader struct {
+	Client Client `json:"client"`
+	// Last is its latest fetch. One in a session is not seen while the partition has nothing new.
+	Last Mark `json:"last"`
+	// Start is where it began, or last went back to; Starts is how often it did so at that very
+	// offset while there were records.
+	Start         Mark `json:"start"`
+	Starts        int  `json:"starts"`
+	ReadCommitted bool `json:"readCommitted"`
+	// Throttle is the last delay that a quota gave it, ThrottledAgo when; 0 if there was none.
+	Throttle     time.Duration `json:"throttle"`
+	ThrottledAgo time.Duration `json:"throttledAgo"`
+}
