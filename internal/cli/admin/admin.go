@@ -144,13 +144,13 @@ func (sel *selection) pick(args, names []string, thing string) ([]string, failur
 	return slices.Compact(picked), failed, nil
 }
 
-// errMissing marks an error about something that is not there.
-var errMissing = errors.New("there is none")
+// ErrMissing marks an error about something that is not there.
+var ErrMissing = errors.New("there is none")
 
 type missingError struct{ text string }
 
 func (e missingError) Error() string        { return e.text }
-func (e missingError) Is(target error) bool { return target == errMissing }
+func (e missingError) Is(target error) bool { return target == ErrMissing }
 
 // missing is the error for a name that does not exist, with the nearest one.
 func missing(thing, name string, names []string) error {

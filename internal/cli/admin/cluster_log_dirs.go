@@ -30,8 +30,8 @@ its size, and how far a replica is behind.`,
 	}
 	cmd.Flags().Int32SliceVar(&show.brokers, "broker", nil, "only brokers with these `ids`, with commas between")
 	cmd.Flags().StringSliceVarP(&show.topics, "topic", "t", nil, "the partitions of these `topics`, with commas between")
-	_ = cmd.RegisterFlagCompletionFunc("broker", t.conn.CompleteBrokers)
-	_ = cmd.RegisterFlagCompletionFunc("topic", t.conn.CompleteTopics)
+	t.env.CompleteFlag(cmd, "broker", t.conn.CompleteBrokers)
+	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
 	return cmd
 }
 

@@ -100,7 +100,7 @@ the versions that all of them share; or those of one broker.`,
 	}
 	cmd.Flags().Int32Var(&show.broker, "broker", -1, "the `id` of the one broker to ask (default: all of them)")
 	cmdline.HideDefault(cmd.Flags(), "broker")
-	_ = cmd.RegisterFlagCompletionFunc("broker", t.conn.CompleteBrokers)
+	t.env.CompleteFlag(cmd, "broker", t.conn.CompleteBrokers)
 	return cmd
 }
 

@@ -28,9 +28,8 @@ At a terminal it asks first; elsewhere it wants -y.`,
 	}
 	cmd.Flags().StringArrayVarP(&remove.topics, "topic", "t", nil, "`topic[:partitions]` to forget, as orders or orders:0,3-5 (repeatable)")
 	cmd.Flags().BoolVar(&remove.dryRun, "dry-run", false, "show what would be removed, and remove nothing")
-	// The flags were added above, so that these cannot fail.
 	_ = cmd.MarkFlagRequired("topic")
-	_ = cmd.RegisterFlagCompletionFunc("topic", t.conn.CompleteTopics)
+	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
 	remove.confirm = cmdline.NewConfirmation(t.env, cmd)
 	return cmd
 }

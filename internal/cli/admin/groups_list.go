@@ -35,8 +35,8 @@ records count.`,
 	complete := func(values ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
 	}
-	_ = cmd.RegisterFlagCompletionFunc("state", complete("Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "Dead"))
-	_ = cmd.RegisterFlagCompletionFunc("type", complete("classic", "consumer", "share", "streams"))
+	t.env.CompleteFlag(cmd, "state", complete("Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "Dead"))
+	t.env.CompleteFlag(cmd, "type", complete("classic", "consumer", "share", "streams"))
 	return cmd
 }
 

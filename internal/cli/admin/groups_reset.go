@@ -55,8 +55,8 @@ ago: 10m, 2h30m, 7d.`,
 	flags.StringVar(&reset.file, fromFile, "", "to what a `file` with lines of topic,partition,offset says; - reads standard input")
 	flags.BoolVar(&reset.dryRun, "dry-run", false, "show the plan, and move nothing")
 	cmdline.OneOf(cmd, resetModes...)
-	_ = cmd.RegisterFlagCompletionFunc("topic", t.conn.CompleteTopics)
-	_ = cmd.RegisterFlagCompletionFunc(toGroup, t.conn.CompleteGroups)
+	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
+	t.env.CompleteFlag(cmd, toGroup, t.conn.CompleteGroups)
 	reset.confirm = cmdline.NewConfirmation(t.env, cmd)
 	return cmd
 }

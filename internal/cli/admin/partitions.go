@@ -43,9 +43,9 @@ type partitionSelection struct {
 	partitions *cmdline.Partitions
 }
 
-func (sel *partitionSelection) addFlags(cmd *cobra.Command) {
+func (sel *partitionSelection) addFlags(env *cmdline.Env, cmd *cobra.Command) {
 	sel.selection.addFlags(cmd, "topics")
-	sel.partitions = cmdline.NewPartitions(cmd)
+	sel.partitions = cmdline.NewPartitions(env, cmd)
 }
 
 func (sel *partitionSelection) has(partition int32) bool {
@@ -237,7 +237,7 @@ throttles are removed.`,
   moldau partitions cancel orders -p 3`,
 		ValidArgsFunction: t.conn.CompleteTopics,
 	}
-	sel.addFlags(cmd)
+	sel.addFlags(t.env, cmd)
 	cmd.RunE = t.run(func(ctx context.Context, s *session, args []string) error {
 		_, meant, err := s.pickPartitions(ctx, &sel, args)
 		if err != nil {

@@ -27,7 +27,7 @@ replicas never come back.`,
 		ValidArgsFunction: t.conn.CompleteTopics,
 		RunE:              t.run(elect.run),
 	}
-	elect.addFlags(cmd)
+	elect.addFlags(t.env, cmd)
 	cmd.Flags().BoolVar(&elect.unclean, "unclean", false, "elect leaders that lack records, where there is no other")
 	cmd.Flags().BoolVar(&elect.dryRun, "dry-run", false, "show who would get another leader, and elect none")
 	elect.confirm = cmdline.NewConfirmation(t.env, cmd)

@@ -43,9 +43,9 @@ cluster at work: 'moldau partitions cancel' stops that.`,
 	flags.StringVar(&move.file, "plan", "", "JSON `file` that says which replicas partitions are to have; - is standard input")
 	cmdline.HideDefault(flags, "from", "to")
 	for _, name := range []string{"from", "to"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, t.conn.CompleteBrokers)
+		t.env.CompleteFlag(cmd, name, t.conn.CompleteBrokers)
 	}
-	move.addFlags(cmd)
+	move.addFlags(t.env, cmd)
 	move.addPlanFlags(t.env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := move.check(cmd, args); err != nil {
@@ -222,7 +222,7 @@ It shows what moves and asks, and waits until all has arrived.`,
 		ValidArgsFunction: t.conn.CompleteTopics,
 		RunE:              t.run(balance.run),
 	}
-	balance.addFlags(cmd)
+	balance.addFlags(t.env, cmd)
 	balance.addPlanFlags(t.env, cmd)
 	return cmd
 }

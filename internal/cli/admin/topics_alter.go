@@ -62,9 +62,9 @@ default. 'moldau configs describe topic NAME --all --doc' explains all of them.`
 	flags.BoolVar(&alter.dryRun, "dry-run", false, "let the cluster check it, and change nothing")
 	alter.addFlags(cmd, "topics")
 	for _, flag := range []string{"config", "append", "subtract"} {
-		_ = cmd.RegisterFlagCompletionFunc(flag, t.completeTopicConfig)
+		t.env.CompleteFlag(cmd, flag, t.completeTopicConfig)
 	}
-	_ = cmd.RegisterFlagCompletionFunc("unset", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	t.env.CompleteFlag(cmd, "unset", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		return cmdline.CompleteKeys(keys(kmsg.ConfigResourceTypeTopic), ""), cobra.ShellCompDirectiveNoFileComp
 	})
 	return cmd

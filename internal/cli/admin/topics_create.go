@@ -37,7 +37,7 @@ Partitions and replicas that are left out are the cluster's defaults
 	cmd.Flags().BoolVar(&create.ifNotExists, "if-not-exists", false, "a topic that exists already is no failure, and stays as it is")
 	cmd.Flags().BoolVar(&create.dryRun, "dry-run", false, "let the cluster check it, and create nothing")
 	cmdline.HideDefault(cmd.Flags(), "partitions", "replicas")
-	_ = cmd.RegisterFlagCompletionFunc("config", t.completeTopicConfig)
+	t.env.CompleteFlag(cmd, "config", t.completeTopicConfig)
 	return cmd
 }
 

@@ -81,3 +81,11 @@ func (c *Connection) complete(taken []string, list func(context.Context, *kadm.C
 	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(taken, name) })
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
+
+// CompleteFlag has a shell complete a flag that has been added to the command. Not with a lent
+// Client: cobra keeps what is registered for ever, and with it the command and its output.
+func (e *Env) CompleteFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc) {
+	if e.Client == nil {
+		_ = cmd.RegisterFlagCompletionFunc(name, complete) // It fails only for a flag that is not there.
+	}
+}

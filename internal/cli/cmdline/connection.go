@@ -76,9 +76,8 @@ func NewConnection(env *Env, cmd *cobra.Command, further ...Property) *Connectio
 		}
 		return nil
 	}
-	// The flags were added above, so that these registrations cannot fail.
-	_ = cmd.RegisterFlagCompletionFunc("brokers", cobra.NoFileCompletions)
-	_ = cmd.RegisterFlagCompletionFunc("property", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	env.CompleteFlag(cmd, "brokers", cobra.NoFileCompletions)
+	env.CompleteFlag(cmd, "property", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		var names []string
 		for _, p := range c.properties {
 			names = append(names, p.Name+"=\t"+p.Doc)

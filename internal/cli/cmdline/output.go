@@ -40,8 +40,7 @@ func NewOutput(env *Env, cmd *cobra.Command, formats ...Format) *Output {
 	}
 	o := &Output{env: env, format: formats[0], formats: formats}
 	cmd.PersistentFlags().VarP(o, "output", "o", "`format` of the result: "+o.list())
-	// The flag was added above, and no other name is completed.
-	_ = cmd.RegisterFlagCompletionFunc("output", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	env.CompleteFlag(cmd, "output", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		var names []string
 		for _, f := range o.formats {
 			names = append(names, string(f))

@@ -14,11 +14,10 @@ import (
 type Partitions []int32
 
 // NewPartitions adds -p, --partitions to a command. None are all of them.
-func NewPartitions(cmd *cobra.Command) *Partitions {
+func NewPartitions(env *Env, cmd *cobra.Command) *Partitions {
 	p := new(Partitions)
 	cmd.Flags().VarP(p, "partitions", "p", "only these `partitions`, as 0,3-5")
-	// The flag was added above.
-	_ = cmd.RegisterFlagCompletionFunc("partitions", cobra.NoFileCompletions)
+	env.CompleteFlag(cmd, "partitions", cobra.NoFileCompletions)
 	return p
 }
 

@@ -103,7 +103,7 @@ them as they are.`,
 	flags.StringVar(&c.to, "to", "", "the `position` to stop at")
 	flags.Int64VarP(&c.number, "number", "n", 0, "stop after this `number` of records")
 	flags.BoolVar(&c.follow, "follow", true, "wait for more at the end; --follow=false is --to end")
-	c.partitions = cmdline.NewPartitions(cmd)
+	c.partitions = cmdline.NewPartitions(env, cmd)
 	flags.StringVarP(&c.format, "format", "f", "", "print each record in this `format`")
 	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "print the key before the value, and this `text` between them")
 	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` to print after each record (default \\n)")
