@@ -18,6 +18,7 @@ const (
 	groupCluster      = "cluster"
 	groupReplicated   = "replicated"
 	groupFailover     = "failover"
+	groupTLS          = "tls"
 )
 
 // row is one line of the table.
@@ -61,6 +62,8 @@ var rows = []row{
 	{groupTransactions, "exactly-once", "throughput in transactions of 100 ms, of that without: 1 KiB records, 64 KiB batches, 8 partitions", "%", target{least: 90, higher: true}},
 	{groupTransactions, "transactions", "transactions of one record (100 B) per second, 64 producers", "1/s", target{times: 3, higher: true}},
 	{groupTransactions, "transactions-cpu", "the same per CPU-second", "1/s", target{times: 3, higher: true}},
+	{groupTLS, "tls-produce", "TLS 1.3 with AES-256-GCM: broker CPU per GB produced, 8 partitions", "s/GB", target{times: 2}},
+	{groupTLS, "tls-fetch", "the same per GB fetched, hot, 8 consumers", "s/GB", target{times: 2}},
 	{groupStart, "start", "exec to the first acknowledged produce", "ms", target{most: 100}},
 	{groupIdle, "idle-rss", "idle: resident memory", "MiB", target{most: 32}},
 	{groupIdle, "idle-cpu", "idle: CPU", "% of a core", target{most: 0.3}},

@@ -67,6 +67,7 @@ func (s *suite) run(ctx context.Context) error {
 		name string
 		run  func(context.Context) error
 	}{
+		{groupTLS, s.encrypted},
 		{groupStart, s.start},
 		{groupIdle, s.idle},
 		{groupPartitions, s.partitions},
@@ -89,7 +90,7 @@ func (s *suite) run(ctx context.Context) error {
 
 // runPinned measures groups on the same two brokers.
 func (s *suite) runPinned(ctx context.Context, groups []group) (err error) {
-	pair, err := s.warmPair(ctx)
+	pair, err := s.warmPair(ctx, s.installation.newBroker, s.warm)
 	defer func() { err = errors.Join(err, remove(pair)) }()
 	if err != nil {
 		return err
@@ -150,10 +151,10 @@ func order[T any](round int, of []T) []T {
 
 // warmPair starts both brokers, pinned, and puts them under load until the JVM has
 // compiled what it will run. Both get the same.
-func (s *suite) warmPair(ctx context.Context) ([]*broker, error) {
+func (s *suite) warmPair(ctx context.Context, create func(context.Context, string) (*broker, error), warm func(context.Context, *broker) error) ([]*broker, error) {
 	var pair []*broker
 	for _, kind := range s.kinds() {
-		b, err := s.installation.newBroker(ctx, kind)
+		b, err := create(ctx, kind)
 		if err != nil {
 			return pair, err
 		}
@@ -165,7 +166,7 @@ func (s *suite) warmPair(ctx context.Context) ([]*broker, error) {
 			return pair, err
 		}
 		s.tell("warm %s up", kind)
-		if err := s.warm(ctx, b); err != nil {
+		if err := warm(ctx, b); err != nil {
 			return pair, fmt.Errorf("warm %s up: %w", kind, err)
 		}
 		if err := b.pause(); err != nil {

@@ -55,11 +55,11 @@ var libraries = []struct {
 func topicNames() []string { return slices.Sorted(maps.Keys(topics)) }
 
 func (c *cluster) connect(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append([]kgo.Opt{
+	cl, err := kgo.NewClient(slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(c.bootstrap()...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(100 * time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }), kgo.FetchMaxWait(500 * time.Millisecond),
 		kgo.DialTimeout(requestTimeout / 2), kgo.RequestTimeoutOverhead(requestTimeout / 2), kgo.ProduceRequestTimeout(requestTimeout / 2),
-	}, opts...)...)
+	}, c.secured.options, opts)...)
 	must(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
@@ -124,6 +124,7 @@ func startProgram(c *cluster, w *witness, name string, args ...string) *program 
 	ctx, kill := context.WithCancel(c.t.Context())
 	args = slices.Concat(args, []string{strings.Join(c.bootstrap(), ","), fmt.Sprint(requestTimeout.Milliseconds())}, topicNames())
 	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Env = append(cmd.Environ(), c.secured.environ...)
 	cmd.Stderr = newLog(c.t, w.name)
 	input, err := cmd.StdinPipe()
 	must(c.t, err)

@@ -35,6 +35,8 @@ type cluster struct {
 	admin  *kadm.Client
 	load   *load
 	topics int // How many have been created.
+
+	secured secured
 }
 
 type node struct {
@@ -63,6 +65,7 @@ func startCluster(t *testing.T, network int, s shape) *cluster {
 			}
 		}
 	})
+	c.secured = c.secure()
 	c.launch(c.nodes...)
 	c.awaitReady()
 	c.client = c.connect()
@@ -98,7 +101,7 @@ func (c *cluster) launch(nodes ...*node) {
 		var err error
 		n.process, err = moldau.Launch(moldau.Options{
 			Wrapper: n.inside(), Binary: *binary, Dir: n.dir(), Log: n.log, Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-			Overrides: []string{
+			Overrides: append([]string{
 				fmt.Sprint("node.id=", n.id), "process.roles=" + roles, "listeners=" + listeners,
 				"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
 				fmt.Sprint("broker.session.timeout.ms=", sessionTimeout.Milliseconds()), "broker.heartbeat.interval.ms=500",
@@ -106,7 +109,7 @@ func (c *cluster) launch(nodes ...*node) {
 				"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=5",
 				"transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2", "transaction.state.log.num.partitions=3",
 				"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=1000",
-			},
+			}, c.secured.nodes[n]...),
 		})
 		must(c.t, err)
 	}

@@ -37,7 +37,7 @@ var advertisedAt func(controller bool) map[int16]kmsg.ApiVersionsResponseApiKey
 // scenarios are all of them, in the order in which they run.
 func scenarios() []scenario {
 	return slices.Concat(
-		apiVersionsScenarios(), produceScenarios(), fetchScenarios(), offsetScenarios(), metadataScenarios(), groupScenarios(), adminScenarios(), everyScenarios(), controllerScenarios(),
+		apiVersionsScenarios(), produceScenarios(), fetchScenarios(), offsetScenarios(), metadataScenarios(), groupScenarios(), adminScenarios(), quotaScenarios(), everyScenarios(), controllerScenarios(),
 	)
 }
 

@@ -166,6 +166,8 @@ func populate(v reflect.Value) {
 		v.Index(0).SetUint(7)
 	case reflect.String:
 		v.SetString(" xy")
+	case reflect.Float64:
+		v.SetFloat(7)
 	case reflect.Bool:
 		v.SetBool(true)
 	case reflect.Uint8, reflect.Uint16, reflect.Uint32:

@@ -29,6 +29,7 @@ var masks = []struct{ what, why string }{
 	{"producer ids", "how ids are dealt out in blocks is a broker's own affair; whether two are equal is compared"},
 	{"times of the broker's clock", "the brokers are asked one after the other; times that the script has set are compared"},
 	{"bytes of strings that are no UTF-8", "Java makes them replacement characters, Go keeps them"},
+	{"the last digits of throttle times", "they shrink while the script runs; they are compared in hundredths of the time over which quotas are measured"},
 	{"ids of fetch sessions", "random; whether there is one is compared"},
 	{"settings of the broker that name its addresses and folders, and moldau.*", "each broker has its own, and the latter only Moldau"},
 	{"log directories and the sizes of their volumes", "each broker has its own"},
@@ -107,6 +108,7 @@ func (s *script) record(name string, from *node, resp kmsg.Response, err error) 
 // a client goes by their names, and the APIs that Moldau has not.
 func (s *script) normalize(from *node, resp kmsg.Response) {
 	normalizeTransactions(resp)
+	normalizeQuotas(resp)
 	switch r := resp.(type) {
 	case *kmsg.ApiVersionsResponse:
 		r.ApiKeys = slices.DeleteFunc(r.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {
@@ -287,6 +289,8 @@ func (w *flattener) value(path, field string, v reflect.Value) {
 		w.put(path, "%s", w.names.topic(v.Interface().([16]byte)))
 	case reflect.String:
 		w.text(path, field, v.String())
+	case reflect.Float64:
+		w.put(path, "%v", v.Float())
 	case reflect.Bool:
 		w.put(path, "%v", v.Bool())
 	case reflect.Uint16:
@@ -370,6 +374,8 @@ func (w *flattener) number(path, field string, n int64) {
 		w.put(path, "its controller's")
 	case field == "Port" && n == int64(w.node.port):
 		w.put(path, "its own")
+	case field == "ThrottleMillis" && n > 0:
+		w.put(path, "%v tenths of a window", tenthsOfQuotaWindow(n))
 	case field == "ProducerID":
 		w.put(path, "%s", w.names.producer(n))
 	case field == "SessionID" && n != 0:

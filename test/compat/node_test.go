@@ -25,6 +25,7 @@ const (
 
 // settings are those of both brokers.
 var settings = map[string]string{
+	"quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()), "controller.quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()),
 	"log.retention.check.interval.ms": "3600000", "log.segment.delete.delay.ms": "0",
 	"transaction.abort.timed.out.transaction.cleanup.interval.ms": "200",
 	"group.min.session.timeout.ms":                                "100", "alter.log.dirs.replication.quota.window.size.seconds": "600", "num.replica.alter.log.dirs.threads": "1",

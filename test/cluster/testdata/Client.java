@@ -19,8 +19,9 @@ public class Client {
             System.out.println(e);
         });
         int timeout = Integer.parseInt(args[1]);
-        Map<String, Object> common = Map.of("bootstrap.servers", args[0], "request.timeout.ms", timeout,
-            "socket.connection.setup.timeout.ms", timeout, "socket.connection.setup.timeout.max.ms", timeout);
+        Map<String, Object> common = new HashMap<>(Map.of("bootstrap.servers", args[0], "request.timeout.ms", timeout,
+            "socket.connection.setup.timeout.ms", timeout, "socket.connection.setup.timeout.max.ms", timeout));
+        System.getenv().getOrDefault("JAVA_SETTINGS", "").lines().map(line -> line.split("=", 2)).forEach(pair -> common.put(pair[0], pair[1]));
         new Thread(() -> consume(new HashMap<>(common), 2 * timeout, List.of(args).subList(2, args.length))).start();
         produce(new HashMap<>(common));
         System.exit(0);

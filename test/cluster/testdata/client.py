@@ -13,7 +13,7 @@ common = {
     "socket.connection.setup.timeout.ms": timeout,
     "reconnect.backoff.max.ms": 500,
     "topic.metadata.refresh.interval.ms": timeout,
-}
+} | dict(line.split("=", 1) for line in os.environ.get("LIBRDKAFKA_SETTINGS", "").splitlines())
 producer = Producer(common | {
     "enable.idempotence": True,
     "message.timeout.ms": 0,

@@ -1,0 +1,172 @@
+package compat
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// quotaWindow is so long that what a scenario takes does not show in throttle times, which are
+// compared in tenths of it. A quota of 1 allows 100,000 at once.
+const quotaWindow = 10_000 * time.Second
+
+func tenthsOfQuotaWindow(ms int64) float64 {
+	return math.Round(float64(10*ms) / float64(quotaWindow.Milliseconds()))
+}
+
+func quotaScenarios() []scenario {
+	return []scenario{
+		{name: "AlterClientQuotas", run: alterClientQuotas},
+		{name: "AlterClientQuotas, on the controller's listener", run: func(c *client) { alterClientQuotas(c.atController()) }},
+		{name: "DescribeClientQuotas", run: describeClientQuotas},
+		{name: "Quotas: throttle times of bytes and of request time", run: throttledBytes},
+		{name: "Quotas: partitions created and deleted", run: throttledMutations},
+	}
+}
+
+// alterQuota takes an entity as "user=alice client-id", the latter a default.
+func alterQuota(entity, key string, value float64) *kmsg.AlterClientQuotasRequest {
+	entry := kmsg.AlterClientQuotasRequestEntry{Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value}}}
+	for part := range strings.FieldsSeq(entity) {
+		entityType, name, named := strings.Cut(part, "=")
+		if entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: entityType}); named {
+			entry.Entity[len(entry.Entity)-1].Name = &name
+		}
+	}
+	return &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}}
+}
+
+// describeQuotas takes a filter as alterQuota an entity, with * for any name.
+func describeQuotas(filter string, strict bool) *kmsg.DescribeClientQuotasRequest {
+	req := &kmsg.DescribeClientQuotasRequest{Strict: strict}
+	for _, part := range alterQuota(filter, "", 0).Entries[0].Entity {
+		c := kmsg.DescribeClientQuotasRequestComponent{EntityType: part.Type, Match: part.Name}
+		if part.Name == nil {
+			c.MatchType = kmsg.QuotasMatchTypeDefault
+		} else if *part.Name == "*" {
+			c.MatchType, c.Match = kmsg.QuotasMatchTypeAny, nil
+		}
+		req.Components = append(req.Components, c)
+	}
+	return req
+}
+
+// setQuota sets an entity's only quota until remove is called.
+func (c *client) setQuota(entity, key string, value float64) (remove func()) {
+	req := alterQuota(entity, key, value)
+	alter := func(entries int) {
+		c.quiet(req)
+		c.until("the quota is known", describeQuotas(entity, true), func(r kmsg.Response) bool {
+			return len(r.(*kmsg.DescribeClientQuotasResponse).Entries) == entries
+		})
+	}
+	alter(1)
+	req.Entries[0].Ops[0].Remove = true
+	return func() { alter(0) }
+}
+
+func normalizeQuotas(resp kmsg.Response) {
+	switch r := resp.(type) {
+	case *kmsg.AlterClientQuotasResponse:
+		for _, e := range r.Entries {
+			sortBy(e.Entity, func(p kmsg.AlterClientQuotasResponseEntryEntity) string { return p.Type })
+		}
+	case *kmsg.DescribeClientQuotasResponse:
+		for _, e := range r.Entries {
+			sortBy(e.Entity, func(p kmsg.DescribeClientQuotasResponseEntryEntity) string { return p.Type })
+		}
+		sortBy(r.Entries, func(e kmsg.DescribeClientQuotasResponseEntry) string { return fmt.Sprint(e.Values) })
+	}
+}
+
+func alterClientQuotas(c *client) {
+	defer c.close()
+	validate := func(name string, req *kmsg.AlterClientQuotasRequest) {
+		req.ValidateOnly = true
+		c.each(name, 0, 1, func(int16) kmsg.Request { return req })
+	}
+	for _, entity := range []string{"user=a", "user client-id=b", "ip", "ip=::1", "ip=192.0.2.1 user=a", "host=a", "user=", "", "user=a user=b"} {
+		for _, key := range []string{"producer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate", "speed"} {
+			for _, value := range []float64{-1, 0, 1.5, 7, 1e30} {
+				validate(fmt.Sprintf("%s: %s=%v", entity, key, value), alterQuota(entity, key, value))
+			}
+		}
+	}
+	req := alterQuota("user=a", "speed", 0)
+	req.Entries[0].Ops[0].Remove = true
+	validate("remove what is unknown", req)
+	req.Entries[0].Ops = append(req.Entries[0].Ops, req.Entries[0].Ops...)
+	validate("a key twice", req)
+	req.Entries[0].Ops = nil
+	validate("no change", req)
+	req.Entries = append(req.Entries, req.Entries...)
+	validate("an entity twice", req)
+}
+
+func describeClientQuotas(c *client) {
+	entities := []string{"user=a", "user=a client-id=b", "user=a client-id", "user client-id=b", "user", "client-id=b", "client-id"}
+	for i, entity := range entities {
+		defer c.setQuota(entity, "consumer_byte_rate", 1e9+float64(i))()
+	}
+	defer c.setQuota("ip=192.0.2.1", "connection_creation_rate", 5)()
+	for _, filter := range append(entities, "", "user=*", "user=* client-id=*", "user=z", "ip=*", "ip", "ip=* user=a", "user=a user=b", "host=a", "=a") {
+		for _, strict := range []bool{false, true} {
+			c.each(fmt.Sprintf("%q, strict %v", filter, strict), 0, 1, func(int16) kmsg.Request { return describeQuotas(filter, strict) })
+		}
+	}
+}
+
+// askAs asks over a connection of its own, since a throttle mutes it for hours.
+func (c *client) askAs(clientID, name string, req kmsg.Request) {
+	other := c.other(clientID)
+	defer other.close()
+	other.ask(name, req)
+}
+
+func throttledBytes(c *client) {
+	defer c.setQuota("client-id=writer", "producer_byte_rate", 1)()
+	defer c.setQuota("client-id=favoured", "producer_byte_rate", 1)()
+	defer c.setQuota("user client-id=favoured", "producer_byte_rate", 2)()
+	defer c.setQuota("client-id=reader", "consumer_byte_rate", 1)()
+	defer c.setQuota("client-id=busy", "request_percentage", 1e-12)()
+	id := c.create("throttled", 1) // When a later change is known, the quotas hold.
+	write := produce("throttled", id, -1, seal(newBatch(value(strings.Repeat("x", 60_000)))))
+	read := fetch(id, "throttled", 0)
+	read.Topics[0].Partitions[0].PartitionMaxBytes = 1
+	for i := range 4 {
+		c.askAs("writer", fmt.Sprint("60,000 bytes written, ", i), write)
+		c.askAs("favoured", fmt.Sprint("the more specific quota, ", i), write)
+		c.askAs("reader", fmt.Sprint("60,000 bytes read, ", i), read)
+	}
+	read.SessionEpoch = 0
+	c.askAs("reader", "no session is begun", read)
+	offsets := listOffsets("throttled", map[int32]int64{0: -2})
+	offsets.SetVersion(4)
+	c.askAs("busy", "request time", offsets)
+	c.askAs("busy", "request time of a produce", write)
+	muted := c.other("writer")
+	defer muted.close()
+	muted.quiet(write)
+	muted.patience = 300 * time.Millisecond
+	muted.ask("the connection is not read", offsets)
+}
+
+func throttledMutations(c *client) {
+	defer c.setQuota("client-id=maker", "controller_mutation_rate", 1e-5)() // 1.1 at once.
+	c.create("mutated", 1)
+	create := createTopic("mutations", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 3 })
+	create.ValidateOnly = true
+	grow := &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 10_000, ValidateOnly: true, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "mutated", Count: 3}}}
+	remove := &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 10_000, TopicNames: []string{"mutated"}}
+	create.SetVersion(6)
+	c.askAs("maker", "more than the bucket holds", create)
+	c.askAs("maker", "what is wrong anyway", createTopic("mutated", nil))
+	for _, req := range []kmsg.Request{create, grow, remove} {
+		c.askAs("maker", kmsg.NameForKey(req.Key())+" in debt", req)
+		req.SetVersion(req.GetVersion() - 1)
+		c.askAs("maker", kmsg.NameForKey(req.Key())+" of an older client", req)
+	}
+}
