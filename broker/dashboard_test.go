@@ -19,7 +19,7 @@ import (
 // TestDashboardAndAlertsUseMetricsThatExist looks for every metric and label of the
 // Grafana dashboard and of the alert rules on a node that clients have used.
 func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
-	n := startNode(t)
+	n := startNode(t, newTestAuthority(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL")...)
 	n.createTopic("events", 1, nil)
 	n.produce("events", 0, 10)
 	n.consume("events", 10)

@@ -177,7 +177,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses connections on {{ $labels.listener }}: raise max.connections.per.ip, or find the client that leaks them"
-          description: "One address has the configured maximum of connections; the log names it."
+          description: "One address has the configured maximum of connections, or exceeds its connection_creation_rate; the log names it."
+      - alert: MoldauCertificateExpires
+        expr: moldau_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.subject }} of {{ $labels.instance }} has less than two weeks left: put a renewed one in the {{ $labels.store }} of {{ $labels.listener }}"
+          description: "When it has expired new connections fail, those between nodes too. The node reads the new file without a restart."
   - name: moldau-process
     rules:
       - alert: MoldauFileDescriptors

@@ -32,6 +32,8 @@ func besideTheDoor(file, function string) bool {
 		return true
 	case strings.HasPrefix(file, "internal/sasl/"): // What server.properties names: JAAS, keytabs, krb5.conf.
 		return function == "os.ReadFile" || function == "os.ReadDir"
+	case file == "internal/ssl/store.go": // And key stores.
+		return function == "os.Open" || function == "os.Stat"
 	default:
 		return file == "internal/config/load.go" && function == "os.ReadFile"
 	}

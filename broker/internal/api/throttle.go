@@ -35,6 +35,8 @@ func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Du
 // Differs from Kafka: no quota delays what only nodes may ask, such as a broker's heartbeat; nor the
 // ApiVersions of anonymous clients, which all are before they log in.
 func (a *API) exempt(rc *request.Context) bool {
-	return a.Quota == NoQuota || a.Listeners == Controller || a.Access == kmsg.ACLOperationClusterAction && rc.Refused == nil ||
+	const batchedSince = 4 // KIP-890: from then on it is brokers that add partitions.
+	ofNodes := a.Access == kmsg.ACLOperationClusterAction || a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
+	return a.Quota == NoQuota || a.Listeners == Controller || ofNodes && rc.Refused == nil ||
 		a.Key == kmsg.ApiVersions && rc.Principal == request.Anonymous
 }

@@ -89,7 +89,7 @@ func (c *Core) mutate(topic string, partitions int) error {
 	if c.admit == nil || kafka.IsInternalTopic(topic) || c.admit(partitions) {
 		return nil
 	}
-	return described(kerr.ThrottlingQuotaExceeded)
+	return kerr.ThrottlingQuotaExceeded
 }
 
 // lastOfEachType reads an entity as the map that it is in Kafka.

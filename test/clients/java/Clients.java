@@ -14,6 +14,8 @@ import org.apache.kafka.common.acl.*;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.*;
 import org.apache.kafka.common.header.internals.RecordHeader;
+import org.apache.kafka.common.quota.ClientQuotaAlteration;
+import org.apache.kafka.common.quota.ClientQuotaEntity;
 import org.apache.kafka.common.quota.ClientQuotaFilter;
 import org.apache.kafka.common.resource.*;
 import org.apache.kafka.common.serialization.*;
@@ -958,10 +960,19 @@ public class Clients {
                 });
             }
         });
-        test("refused: ACLs, quotas, SCRAM, delegation tokens, listTransactions", topic -> {
+        test("admin: client quotas", topic -> {
+            try (Admin a = admin()) {
+                var entity = new ClientQuotaEntity(Map.of(ClientQuotaEntity.CLIENT_ID, topic));
+                get(a.alterClientQuotas(List.of(new ClientQuotaAlteration(entity, List.of(new ClientQuotaAlteration.Op("producer_byte_rate", 1024.0))))).all());
+                for (int tries = 0; !get(a.describeClientQuotas(ClientQuotaFilter.all()).entities()).containsKey(entity); tries++) {
+                    check(tries < 300, "the quota is not described");
+                    Thread.sleep(100);
+                }
+            }
+        });
+        test("refused: ACLs, SCRAM, delegation tokens, listTransactions", topic -> {
             try (Admin a = admin()) {
                 refusedAtOnce(() -> get(a.describeAcls(AclBindingFilter.ANY).values()));
-                refusedAtOnce(() -> get(a.describeClientQuotas(ClientQuotaFilter.all()).entities()));
                 refusedAtOnce(() -> get(a.describeUserScramCredentials().all()));
                 refusedAtOnce(() -> get(a.createDelegationToken().delegationToken()));
                 refusedAtOnce(() -> get(a.listTransactions().all()));
