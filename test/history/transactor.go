@@ -36,11 +36,12 @@ type Transactor struct {
 // Step runs one transaction, for as long as ctx lives. The error is an anomaly, and never the
 // refusal or silence of a broker.
 func (a *Transactor) Step(ctx context.Context) (commits bool, anomaly error) {
-	if a.client == nil && !a.start(ctx) {
+	if a.client == nil && !a.start(ctx) || a.client.BeginTransaction() != nil {
+		a.Close()
 		return false, nil
 	}
 	t := a.History.begin(a.id(), a.Random.IntN(3) == 0)
-	if a.client.BeginTransaction() != nil || a.write(ctx, a.client, t) != nil || t.hasOffset && a.commitOffset(ctx, t) != nil {
+	if a.write(ctx, a.client, t) != nil || t.hasOffset && a.commitOffset(ctx, t) != nil {
 		a.end(ctx, kgo.TryAbort)
 		return false, nil
 	}
