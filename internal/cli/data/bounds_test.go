@@ -10,7 +10,7 @@ import (
 
 func TestCursors(t *testing.T) {
 	c := newCursors()
-	a, b, empty := partitionID{"t", 0}, partitionID{"t", 1}, partitionID{"t", 2}
+	a, b, empty := partitionID{Topic: "t", Partition: 0}, partitionID{Topic: "t", Partition: 1}, partitionID{Topic: "t", Partition: 2}
 	c.add(a, 0, 10)
 	c.add(b, 5, 6)
 	c.add(empty, 3, 3)

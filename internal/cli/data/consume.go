@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -58,7 +59,7 @@ func newConsume(env *cmdline.Env, watchEvery time.Duration) *cobra.Command {
 for more until interrupted. --to, -n or --follow=false stop.
 
 --from and --to take:
-` + indent(positionHelp) + `
+` + indent(browse.PositionHelp) + `
 --to is where each partition stops: the first offset, or the first record of that
 time, that is no longer printed; end is where it ends when the command starts.
 
@@ -135,7 +136,7 @@ func indent(s string) string { return "  " + strings.ReplaceAll(s, "\n", "\n  ")
 // consumption is what a command line asks for.
 type consumption struct {
 	selector   selector
-	from, to   position
+	from, to   browse.Position
 	bounded    bool
 	partitions []int32
 	isolation  int8
@@ -223,21 +224,21 @@ func (c *consumeCommand) parseRange(want *consumption) (err error) {
 	if c.fromBeginning && c.flags.Changed("from") {
 		return cmdline.Usagef("--from-beginning is --from start: give one of them")
 	}
-	if want.from, err = parsePosition(c.from, now); err != nil {
+	if want.from, err = browse.ParsePosition(c.from, now); err != nil {
 		return cmdline.Usagef("--from: %w", err)
 	}
 	switch {
 	case c.to == "":
-		want.to, want.bounded = position{kind: atEnd}, !c.follow
+		want.to, want.bounded = browse.End(), !c.follow
 		return nil
 	case c.flags.Changed("follow") && c.follow:
 		return cmdline.Usagef("--to and --follow exclude each other")
 	}
 	want.bounded = true
-	if want.to, err = parsePosition(c.to, now); err != nil {
+	if want.to, err = browse.ParsePosition(c.to, now); err != nil {
 		return cmdline.Usagef("--to: %w", err)
 	}
-	if want.to.kind == atTime && want.to.at.After(now) {
+	if at, ok := want.to.Time(); ok && at.After(now) {
 		return cmdline.Usagef("--to %s: that time is yet to come; --to end stops at the end there is now", c.to)
 	}
 	return nil
@@ -374,7 +375,7 @@ type session struct {
 
 	topics     kadm.TopicDetails
 	partitions []partitionID
-	resolver   *resolver
+	resolver   *browse.Resolver
 	from, to   map[partitionID]int64
 	reader     *reader
 }
@@ -393,12 +394,11 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	if s.partitions, err = partitionsOf(s.topics, s.want.partitions); err != nil {
 		return cmdline.WithHint(err, "'moldau topics describe' shows the partitions")
 	}
-	s.resolver = &resolver{client: s.client, isolation: s.want.isolation}
-	if s.from, err = s.resolver.resolve(ctx, s.want.from, s.partitions); err != nil {
-		return err
+	s.resolver = &browse.Resolver{Client: s.client, Isolation: s.want.isolation}
+	if s.from, err = s.resolver.Resolve(ctx, s.want.from, s.partitions); err == nil {
+		s.to, err = s.resolver.Resolve(ctx, s.want.to, s.partitions)
 	}
-	s.to, err = s.resolver.resolve(ctx, s.want.to, s.partitions)
-	return err
+	return explainRead(err)
 }
 
 // note tells a person something that no program wants to know.
@@ -453,12 +453,12 @@ func (s *session) assign(partitions []partitionID) {
 		if known && from >= s.to[id] && s.want.bounded {
 			continue
 		}
-		if offsets[id.topic] == nil {
-			offsets[id.topic] = map[int32]kgo.Offset{}
+		if offsets[id.Topic] == nil {
+			offsets[id.Topic] = map[int32]kgo.Offset{}
 		}
-		offsets[id.topic][id.partition] = kgo.NewOffset().AtStart()
+		offsets[id.Topic][id.Partition] = kgo.NewOffset().AtStart()
 		if known {
-			offsets[id.topic][id.partition] = kgo.NewOffset().At(from)
+			offsets[id.Topic][id.Partition] = kgo.NewOffset().At(from)
 		}
 	}
 	s.client.AddConsumePartitions(offsets)

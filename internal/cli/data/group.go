@@ -41,7 +41,7 @@ func (s *session) groupOptions() []kgo.Opt {
 	topics := s.want.selector.names
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(s.command.group),
-		kgo.ConsumeStartOffset(s.want.from.offsetFor()),
+		kgo.ConsumeStartOffset(s.want.from.ForGroup()),
 		// Only what take has marked is committed, once a second and at the end of
 		// an assignment; a rebalance waits for what is being printed.
 		kgo.AutoCommitMarks(),
@@ -87,7 +87,7 @@ func (s *session) assigned(ctx context.Context, client *kgo.Client, assigned map
 	}
 	for topic, partitions := range assigned {
 		for _, p := range partitions {
-			id := partitionID{topic, p}
+			id := partitionID{Topic: topic, Partition: p}
 			s.reader.cursors.add(id, starts[id], s.to[id])
 		}
 	}
@@ -101,8 +101,8 @@ func (s *session) begin(ctx context.Context, offsets map[string]map[int32]kgo.Of
 	fresh := map[string]map[int32]kgo.EpochOffset{}
 	for topic, partitions := range offsets {
 		for p, offset := range partitions {
-			from, known := s.from[partitionID{topic, p}]
-			if !known || offset != s.want.from.offsetFor() {
+			from, known := s.from[partitionID{Topic: topic, Partition: p}]
+			if !known || offset != s.want.from.ForGroup() {
 				continue
 			}
 			partitions[p] = kgo.NewOffset().At(from)
@@ -131,7 +131,7 @@ func (s *session) committed(ctx context.Context, assigned map[string][]int32) ma
 	}
 	for topic, partitions := range assigned {
 		for _, p := range partitions {
-			id := partitionID{topic, p}
+			id := partitionID{Topic: topic, Partition: p}
 			starts[id] = s.from[id]
 			if offset, ok := offsets.Lookup(topic, p); ok && offset.Err == nil && offset.At >= 0 {
 				starts[id] = offset.At
@@ -146,7 +146,7 @@ func (s *session) unassigned(partitions map[string][]int32) {
 	defer s.reader.mu.Unlock()
 	for topic, numbers := range partitions {
 		for _, p := range numbers {
-			s.reader.cursors.remove(partitionID{topic, p})
+			s.reader.cursors.remove(partitionID{Topic: topic, Partition: p})
 		}
 	}
 }

@@ -30,7 +30,7 @@ type prober struct {
 // retries.
 func (p *prober) advance(ctx context.Context, cursors *cursors, cur *cursor) {
 	for !cur.done {
-		leader, _, err := p.client.PartitionLeader(cur.id.topic, cur.id.partition)
+		leader, _, err := p.client.PartitionLeader(cur.id.Topic, cur.id.Partition)
 		if err != nil || leader < 0 {
 			return
 		}
@@ -47,7 +47,7 @@ func (p *prober) advance(ctx context.Context, cursors *cursors, cur *cursor) {
 			level = kgo.ReadCommitted()
 		}
 		fetched, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
-			Offset: cur.next, IsolationLevel: level, Topic: cur.id.topic, Partition: cur.id.partition,
+			Offset: cur.next, IsolationLevel: level, Topic: cur.id.Topic, Partition: cur.id.Partition,
 		}, answer, decompressor{kgo.DefaultDecompressor()}, nil)
 		if fetched.Err != nil || len(fetched.Records) > 0 || next <= cur.next {
 			return
@@ -62,9 +62,9 @@ func (p *prober) request(cur *cursor) *kmsg.FetchRequest {
 	req.IsolationLevel = p.isolation
 	req.SessionEpoch = -1 // No session.
 	topic := kmsg.NewFetchRequestTopic()
-	topic.Topic, topic.TopicID = cur.id.topic, p.topicIDs[cur.id.topic]
+	topic.Topic, topic.TopicID = cur.id.Topic, p.topicIDs[cur.id.Topic]
 	partition := kmsg.NewFetchRequestTopicPartition()
-	partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = cur.id.partition, cur.next, probeBytes
+	partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = cur.id.Partition, cur.next, probeBytes
 	topic.Partitions = append(topic.Partitions, partition)
 	req.Topics = append(req.Topics, topic)
 	return req

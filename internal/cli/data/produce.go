@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -235,11 +236,12 @@ func (c *produceCommand) stamp(args []string) (stamp, error) {
 		return s, cmdline.Usagef("--repartition and -p exclude each other")
 	}
 	if c.timestamp != "" {
-		p, err := parsePosition(c.timestamp, c.env.Now())
-		if err != nil || p.kind != atTime {
+		p, err := browse.ParsePosition(c.timestamp, c.env.Now())
+		at, isTime := p.Time()
+		if err != nil || !isTime {
 			return s, cmdline.Usagef("--timestamp %s: want 2026-01-31T18:00:00Z, 10m (ago) or @ and milliseconds since 1970", c.timestamp)
 		}
-		s.timestamp = p.at
+		s.timestamp = at
 	}
 	for _, h := range c.headers {
 		name, value, ok := strings.Cut(h, "=")

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -137,7 +138,7 @@ func (r *reader) take(fetches kgo.Fetches) error {
 }
 
 func (r *reader) takePartition(p kgo.FetchTopicPartition) error {
-	id := partitionID{p.Topic, p.Partition}
+	id := partitionID{Topic: p.Topic, Partition: p.Partition}
 	cur, tracked := r.cursors.all[id]
 	if !tracked {
 		cur = &cursor{id: id, end: unbounded, done: true}
@@ -168,7 +169,7 @@ func (r *reader) takePartition(p kgo.FetchTopicPartition) error {
 		}
 	}
 	if r.bounded && cur.done && tracked {
-		r.client.PauseFetchPartitions(map[string][]int32{id.topic: {id.partition}})
+		r.client.PauseFetchPartitions(map[string][]int32{id.Topic: {id.Partition}})
 	}
 	return nil
 }
@@ -202,7 +203,7 @@ func (r *reader) failure(fetches kgo.Fetches) error {
 
 // trouble takes note of an error that may pass, and gives it back if it has not for too long.
 func (r *reader) trouble(topic string, partition int32, code *kerr.Error) error {
-	since, tell := r.troubles.note(partitionID{topic, partition}, time.Now())
+	since, tell := r.troubles.note(partitionID{Topic: topic, Partition: partition}, time.Now())
 	err := explainFetch(topic, partition, code)
 	switch {
 	case r.bounded && since >= r.patience, code == kerr.UnknownTopicID && since >= recreatedAfter:
@@ -211,6 +212,14 @@ func (r *reader) trouble(topic string, partition int32, code *kerr.Error) error 
 		r.env.Report(fmt.Errorf("%w; trying again", err))
 	}
 	return nil
+}
+
+// explainRead is explainFetch for the errors of package browse.
+func explainRead(err error) error {
+	if e, ok := errors.AsType[*browse.PartitionError](err); ok {
+		return explainFetch(e.Topic, e.Partition, e.Err)
+	}
+	return err
 }
 
 // explainFetch says why there are no records of a partition, and the cure.

@@ -1,0 +1,97 @@
+package browse
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
+)
+
+// MaxReaders is how many readers of a browser may be open.
+const MaxReaders = 256
+
+const (
+	// usualSize bounds, in bytes, a response and an unpacked batch, and largeSize those of the one
+	// reader whose turn it is to have large ones.
+	usualSize, largeSize = 4 << 20, 256 << 20
+	// turnPatience is how long to wait for what only one may do at a time.
+	turnPatience = 15 * time.Second
+)
+
+// ErrBusy says that others have taken what a read needs.
+var ErrBusy = errors.New("try again, or at another node")
+
+// Browser is what all reads of a process share. It is safe for concurrent use.
+type Browser struct {
+	// Index remembers where keys are not.
+	Index Index
+
+	quota                                 *rate.Limiter
+	readers, processors, large, comparing *semaphore.Weighted
+}
+
+// New returns a browser whose readers together go through so many bytes a second; 0 is any number.
+func New(bytesPerSecond int64) *Browser {
+	b := &Browser{
+		readers: semaphore.NewWeighted(MaxReaders), processors: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/4))),
+		large: semaphore.NewWeighted(1), comparing: semaphore.NewWeighted(1),
+	}
+	if bytesPerSecond > 0 {
+		b.quota = rate.NewLimiter(rate.Limit(bytesPerSecond), int(min(bytesPerSecond, largeSize)))
+	}
+	return b
+}
+
+// pay takes bytes that have been read from the quota, and tells when the next may be read. The
+// debt stays if the reader goes.
+func (b *Browser) pay(size int) time.Time {
+	now := time.Now()
+	if b.quota == nil {
+		return now
+	}
+	for ; size > b.quota.Burst(); size -= b.quota.Burst() {
+		b.quota.ReserveN(now, b.quota.Burst())
+	}
+	return now.Add(b.quota.ReserveN(now, size).DelayFrom(now))
+}
+
+func awaitTurn(ctx context.Context, turn *semaphore.Weighted, other string) error {
+	patient, cancel := context.WithTimeoutCause(ctx, turnPatience, fmt.Errorf("%s: %w", other, ErrBusy))
+	defer cancel()
+	if turn.Acquire(patient, 1) != nil {
+		return context.Cause(patient)
+	}
+	return nil
+}
+
+// Conn is one user's way to the cluster, for one reader at a time.
+type Conn struct {
+	// Client may be used for other requests.
+	Client *kgo.Client
+
+	browser *Browser
+	large   *kgo.Client
+	connect func(...kgo.Opt) (*kgo.Client, error)
+}
+
+// Connect makes a connection of the clients that a function gives. The caller closes it.
+func (b *Browser) Connect(connect func(...kgo.Opt) (*kgo.Client, error)) (*Conn, error) {
+	client, err := connect(kgo.BrokerMaxReadBytes(usualSize), kgo.FetchMaxBytes(fetchSize))
+	if err != nil {
+		return nil, err
+	}
+	return &Conn{Client: client, browser: b, connect: connect}, nil
+}
+
+// Close closes the clients.
+func (c *Conn) Close() {
+	c.Client.Close()
+	if c.large != nil {
+		c.large.Close()
+	}
+}

@@ -1,0 +1,224 @@
+package browse
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"hash/maphash"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Side is one of two topics that are compared; they may be of different clusters.
+type Side struct {
+	Conn  *Conn
+	Topic string
+}
+
+// Comparison is how two topics differ.
+type Comparison struct {
+	// Settings are the configurations that differ, and "partitions" and "replication.factor".
+	Settings []Setting
+	// These count keys.
+	Equal, OnlyLeft, OnlyRight, Changed int64
+	// Keyless counts the records of either side that have no key, and so are not compared.
+	Keyless [2]int64
+	// Differences are some of the keys that are not equal, in the order of their bytes.
+	Differences []Difference
+}
+
+// Setting is one that differs.
+type Setting struct {
+	Name  string `json:"name"`
+	Left  string `json:"left"`
+	Right string `json:"right"`
+}
+
+// Difference is a key with its newest record on either side, nil where it has none.
+type Difference struct {
+	// Key is cut to 4 KiB; it is nil if the record has gone meanwhile.
+	Key         []byte
+	Left, Right *Place
+}
+
+// Place is that of a record in its topic.
+type Place struct {
+	Partition int32
+	Offset    int64
+}
+
+// maxKeys is how many keys are compared in one pass, in about 100 MB.
+const maxKeys = 800_000
+
+// Compare compares the settings of two topics, and for each key its newest committed value, as
+// compaction would leave them: a tombstone is no record. It lists up to limit differences. The
+// topics are read once for every 400,000 to 800,000 keys; one comparison runs at a time.
+func Compare(ctx context.Context, left, right Side, limit int) (*Comparison, error) {
+	return compare(ctx, [2]Side{left, right}, limit, maxKeys)
+}
+
+func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Comparison, error) {
+	turn := sides[0].Conn.browser.comparing
+	if err := awaitTurn(ctx, turn, "two other topics are being compared"); err != nil {
+		return nil, err
+	}
+	defer turn.Release(1)
+	c := &Comparison{Settings: []Setting{}}
+	if err := c.compareSettings(ctx, sides); err != nil {
+		return nil, err
+	}
+	t := table{last: math.MaxUint64, maxKeys: maxKeys, seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}}
+	for {
+		t.newest, t.keyless = map[[2]uint64][2]version{}, [2]int64{}
+		for i, side := range sides {
+			if err := side.Conn.visit(ctx, Query{Topic: side.Topic}, func(r *kgo.Record) { t.note(i, r) }); err != nil {
+				return nil, err
+			}
+		}
+		c.count(&t, limit)
+		if t.last == math.MaxUint64 {
+			return c, c.findKeys(ctx, sides)
+		}
+		t.first, t.last = t.last+1, t.last+min(t.last-t.first+1, math.MaxUint64-t.last)
+	}
+}
+
+// visit calls fn with the records of a query, in the order of each partition.
+func (c *Conn) visit(ctx context.Context, q Query, fn func(*kgo.Record)) error {
+	var counted []byte
+	if q.Limit > 0 {
+		counted = []byte{}
+	}
+	q.Render = func(r *kgo.Record) ([]byte, error) {
+		fn(r)
+		return counted, nil
+	}
+	reader, err := c.Open(ctx, q)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	return reader.Each(func([]byte) error { return nil })
+}
+
+func (c *Comparison) compareSettings(ctx context.Context, sides [2]Side) error {
+	values := map[string][2]string{}
+	for i, side := range sides {
+		set := func(name string, value any) {
+			both := values[name]
+			both[i] = fmt.Sprint(value)
+			values[name] = both
+		}
+		admin := kadm.NewClient(side.Conn.Client)
+		topics, listErr := admin.ListTopicsWithInternal(ctx, side.Topic)
+		configs, describeErr := admin.DescribeTopicConfigs(ctx, side.Topic)
+		described, missing := configs.On(side.Topic, nil)
+		if err := cmp.Or(listErr, topics.Error(), describeErr, missing, described.Err); err != nil {
+			return fmt.Errorf("describe %s: %w", side.Topic, err)
+		}
+		set("partitions", len(topics[side.Topic].Partitions))
+		set("replication.factor", topics[side.Topic].Partitions.NumReplicas())
+		for _, config := range described.Configs {
+			set(config.Key, config.MaybeValue())
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if both := values[name]; both[0] != both[1] {
+			c.Settings = append(c.Settings, Setting{name, both[0], both[1]})
+		}
+	}
+	return nil
+}
+
+// table has the newest records of the keys whose hashes are from first to last. When it is full,
+// it leaves half of that range to later passes.
+type table struct {
+	seeds       [2]maphash.Seed
+	first, last uint64
+	maxKeys     int
+	newest      map[[2]uint64][2]version
+	keyless     [2]int64
+}
+
+type version struct {
+	valueHash           uint64
+	offset, timestampMs int64
+	partition           int32
+	seen, present       bool
+}
+
+func (t *table) note(side int, r *kgo.Record) {
+	if r.Key == nil {
+		t.keyless[side]++
+		return
+	}
+	key := [2]uint64{maphash.Bytes(t.seeds[0], r.Key), maphash.Bytes(t.seeds[1], r.Key)}
+	if key[0] < t.first || key[0] > t.last {
+		return
+	}
+	both := t.newest[key]
+	if old := both[side]; old.seen && old.partition != r.Partition && old.timestampMs > r.Timestamp.UnixMilli() {
+		return
+	}
+	both[side] = version{maphash.Bytes(t.seeds[0], r.Value), r.Offset, r.Timestamp.UnixMilli(), r.Partition, true, r.Value != nil}
+	if t.newest[key] = both; len(t.newest) > t.maxKeys {
+		t.last = t.first + (t.last-t.first)/2
+		maps.DeleteFunc(t.newest, func(key [2]uint64, _ [2]version) bool { return key[0] > t.last })
+	}
+}
+
+func (v version) place() *Place {
+	if !v.present {
+		return nil
+	}
+	return &Place{v.partition, v.offset}
+}
+
+func (c *Comparison) count(t *table, limit int) {
+	c.Keyless = t.keyless
+	for _, both := range t.newest {
+		switch left, right := both[0], both[1]; {
+		case !left.present && !right.present:
+			continue
+		case !right.present:
+			c.OnlyLeft++
+		case !left.present:
+			c.OnlyRight++
+		case left.valueHash != right.valueHash:
+			c.Changed++
+		default:
+			c.Equal++
+			continue
+		}
+		if len(c.Differences) < limit {
+			c.Differences = append(c.Differences, Difference{Left: both[0].place(), Right: both[1].place()})
+		}
+	}
+}
+
+// findKeys reads the keys of the differences, of which the table had only hashes.
+func (c *Comparison) findKeys(ctx context.Context, sides [2]Side) error {
+	for i, d := range c.Differences {
+		side, place := sides[0], d.Left
+		if place == nil {
+			side, place = sides[1], d.Right
+		}
+		q := Query{Offsets: map[kafka.TopicPartition]int64{{Topic: side.Topic, Partition: place.Partition}: place.Offset}, Limit: 1}
+		if err := side.Conn.visit(ctx, q, func(r *kgo.Record) {
+			if r.Offset == place.Offset {
+				c.Differences[i].Key = bytes.Clone(r.Key[:min(len(r.Key), 4<<10)])
+			}
+		}); err != nil {
+			return err
+		}
+	}
+	slices.SortFunc(c.Differences, func(a, b Difference) int { return bytes.Compare(a.Key, b.Key) })
+	return nil
+}
