@@ -12,7 +12,7 @@ import (
 var snakeCase = regexp.MustCompile(`json:"[A-Za-z]*_`)
 
 // confluent are the packages whose JSON is that of Confluent's APIs.
-var confluent = regexp.MustCompile(`^internal/(web|registry|rest|serde|browse)/`)
+var confluent = regexp.MustCompile(`^internal/(web|registry|rest)/`)
 
 // TestJSONNamesAreInCamelCase keeps the commands' JSON in one hand, which is
 // that of Kafka's own schemas and tools: topicId, not topic_id.

@@ -25,13 +25,16 @@ type Side struct {
 // Comparison is how two topics differ.
 type Comparison struct {
 	// Settings are the configurations that differ, and "partitions" and "replication.factor".
-	Settings []Setting
+	Settings []Setting `json:"settings"`
 	// These count keys.
-	Equal, OnlyLeft, OnlyRight, Changed int64
+	Equal     int64 `json:"equal"`
+	Changed   int64 `json:"changed"`
+	OnlyLeft  int64 `json:"onlyLeft"`
+	OnlyRight int64 `json:"onlyRight"`
 	// Keyless counts the records of either side that have no key, and so are not compared.
-	Keyless [2]int64
+	Keyless [2]int64 `json:"keyless"`
 	// Differences are some of the keys that are not equal, in the order of their bytes.
-	Differences []Difference
+	Differences []Difference `json:"differences"`
 }
 
 // Setting is one that differs.
@@ -44,14 +47,27 @@ type Setting struct {
 // Difference is a key with its newest record on either side, nil where it has none.
 type Difference struct {
 	// Key is cut to 4 KiB; it is nil if the record has gone meanwhile.
-	Key         []byte
-	Left, Right *Place
+	Key   []byte `json:"keyBase64"`
+	Left  *Place `json:"left"`
+	Right *Place `json:"right"`
+}
+
+// Kind is "changed", "only left" or "only right".
+func (d Difference) Kind() string {
+	switch {
+	case d.Right == nil:
+		return "only left"
+	case d.Left == nil:
+		return "only right"
+	default:
+		return "changed"
+	}
 }
 
 // Place is that of a record in its topic.
 type Place struct {
-	Partition int32
-	Offset    int64
+	Partition int32 `json:"partition"`
+	Offset    int64 `json:"offset"`
 }
 
 // maxKeys is how many keys are compared in one pass, in about 100 MB.
@@ -70,7 +86,7 @@ func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Compariso
 		return nil, err
 	}
 	defer turn.Release(1)
-	c := &Comparison{Settings: []Setting{}}
+	c := &Comparison{Settings: []Setting{}, Differences: []Difference{}}
 	if err := c.compareSettings(ctx, sides); err != nil {
 		return nil, err
 	}

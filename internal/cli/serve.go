@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/rest"
 	"moldau.dev/moldau/internal/web"
 )
 
@@ -23,7 +24,7 @@ func services() web.Services {
 	var s web.Services
 	// registry
 
-	// rest
+	s.REST = rest.Open
 
 	// console
 	return s

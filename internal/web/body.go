@@ -30,6 +30,7 @@ type Body struct {
 	host       *Host
 	r          *http.Request
 	from       io.Reader
+	ahead      []byte
 	read, held int64
 }
 
@@ -37,6 +38,10 @@ type Body struct {
 func (h *Host) NewBody(r *http.Request) *Body { return &Body{host: h, r: r, from: r.Body} }
 
 func (b *Body) Read(p []byte) (int, error) {
+	if n := copy(p, b.ahead); n > 0 {
+		b.ahead = b.ahead[n:]
+		return n, nil
+	}
 	limit := b.host.Config.MaxRequestBytes
 	if b.read >= smallBody && b.held == 0 {
 		size := limit
@@ -56,6 +61,9 @@ func (b *Body) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// Unread gives back what was read beyond the end of a piece.
+func (b *Body) Unread(p []byte) { b.ahead = append(p, b.ahead...) }
 
 // Release says that what was read so far is no longer held.
 func (b *Body) Release() {

@@ -48,6 +48,8 @@ type Identity struct {
 
 	mu     sync.Mutex // Guards the fields below.
 	shared *kgo.Client
+	// topics has the ids of those that shared has produced to.
+	topics map[string][16]byte
 	// rights are the operations that the cluster has told since rightsSince, a bit each.
 	rights      map[resource]int32
 	rightsSince time.Time
@@ -67,12 +69,40 @@ func (id *Identity) Client() *kgo.Client {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	if id.shared == nil {
-		id.shared, _ = id.NewClient( // The options are valid.
-			kgo.WithContext(id.ctx), kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerLinger(0),
-			kgo.RecordDeliveryTimeout(Timeout*2/3), kgo.RetryTimeout(Timeout*2/3), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		)
+		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx), kgo.MaxBufferedBytes(16<<20)) // The options are valid.
 	}
 	return id.shared
+}
+
+// Producer gives Client, ready for a topic as the cluster has just described it. By itself the client
+// takes minutes to see new partitions, and never goes on to a new topic of an old name.
+func (id *Identity) Producer(ctx context.Context, t *kmsg.MetadataResponseTopic) *kgo.Client {
+	shared := id.Client()
+	id.mu.Lock()
+	if id.topics == nil {
+		id.topics = map[string][16]byte{}
+	}
+	old, known := id.topics[*t.Topic]
+	id.topics[*t.Topic] = t.TopicID
+	id.mu.Unlock()
+	if known && old != t.TopicID {
+		shared.PurgeTopicsFromProducing(*t.Topic)
+	}
+	has := func(partition int) bool {
+		leader, _, err := shared.PartitionLeader(*t.Topic, int32(partition))
+		return leader >= 0 || err != nil
+	}
+	for has(0) && !has(len(t.Partitions)-1) && ctx.Err() == nil {
+		shared.ForceMetadataRefresh()
+		time.Sleep(10 * time.Millisecond)
+	}
+	return shared
+}
+
+// userDefaults have a record sent at once, and given up while its request can still be told.
+func userDefaults() []kgo.Opt {
+	return append(clientDefaults(), kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerLinger(0),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RetryTimeout(Timeout*2/3), kgo.RecordRetries(10))
 }
 
 // NewClient makes another client that acts as the user. The caller closes it.

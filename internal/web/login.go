@@ -114,7 +114,7 @@ func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*
 	if id := p.hold(key, nil); id != nil {
 		return id, nil
 	}
-	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, options: slices.Concat(clientDefaults(), cluster.User(addr))}
+	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, options: slices.Concat(userDefaults(), cluster.User(addr))}
 	if len(cluster.Mechanisms) > 0 {
 		if err := p.login(ctx, id); err != nil {
 			return nil, err

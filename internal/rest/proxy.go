@@ -1,0 +1,217 @@
+package rest
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/browse"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/serde"
+	"moldau.dev/moldau/internal/web"
+)
+
+// patience bounds a request that is no stream, so that its error is still in time.
+const patience = web.Timeout * 5 / 6
+
+// proxy is the REST proxy of a process.
+type proxy struct {
+	host      *web.Host
+	mux       http.ServeMux
+	browser   *browse.Browser
+	parsed    serde.Cache
+	consumers consumers
+}
+
+// Open makes the REST proxy of a host.
+func Open(host *web.Host) (web.Handler, error) {
+	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond)}
+	methods := map[string][]string{}
+	for _, route := range routes() {
+		p.mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) { p.serve(route, w, r) })
+		method, path, _ := strings.Cut(route.pattern, " ")
+		methods[path] = append(methods[path], method)
+	}
+	for path, allowed := range methods {
+		p.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Allow", strings.Join(allowed, ", "))
+			web.WriteError(w, web.Errorf(http.StatusMethodNotAllowed, "This path takes %s, not %s", strings.Join(allowed, ", "), r.Method))
+		})
+	}
+	p.mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		web.WriteError(w, web.Errorf(http.StatusNotFound, "The REST proxy has no such path: begin at /topics or /v3/clusters"))
+	})
+	return p, nil
+}
+
+// Close waits for the consumer instances, which end with the host's context.
+func (p *proxy) Close() { p.consumers.running.Wait() }
+
+func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	// Confluent's overlooks slashes that are too many, and inside its broker it is under /kafka.
+	path := "/" + strings.Join(strings.FieldsFunc(r.URL.EscapedPath(), func(c rune) bool { return c == '/' }), "/")
+	if strings.HasPrefix(path, "/kafka/v3/") {
+		path = strings.TrimPrefix(path, "/kafka")
+	}
+	r.URL = &url.URL{RawPath: path, RawQuery: r.URL.RawQuery}
+	r.URL.Path, _ = url.PathUnescape(path) // It has been escaped.
+	p.mux.ServeHTTP(w, r)
+}
+
+// call is one request.
+type call struct {
+	*proxy
+	w  http.ResponseWriter
+	r  *http.Request
+	id *web.Identity
+	// ctx ends after patience; streams use that of r.
+	ctx       context.Context
+	clusterID string
+	// status is that of an answer with a body.
+	status int
+}
+
+// object is a JSON object.
+type object = map[string]any
+
+// written is the answer of a handler that has sent its own.
+type written struct{}
+
+func (p *proxy) serve(route route, w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	defer cancel()
+	c := &call{proxy: p, w: w, r: r, id: web.Who(r), ctx: ctx, status: http.StatusOK}
+	var answer any
+	err := c.admit(route)
+	if err == nil {
+		answer, err = route.serve(c)
+	}
+	switch _, sent := answer.(written); {
+	case err != nil:
+		web.WriteError(w, c.explain(err))
+	case answer == nil:
+		w.WriteHeader(http.StatusNoContent)
+	case !sent:
+		web.WriteJSON(w, c.status, answer)
+	}
+}
+
+func (c *call) admit(route route) (err error) {
+	if c.id.Forwarded && c.r.PathValue("instance") == "" {
+		return web.Errorf(http.StatusBadRequest, "Only requests for consumer instances are relayed")
+	}
+	if err := c.host.Writable(); err != nil && !strings.HasPrefix(route.pattern, http.MethodGet) {
+		return err
+	}
+	if !strings.HasPrefix(c.r.URL.Path, "/v3/") {
+		return c.negotiate()
+	}
+	if c.clusterID, err = c.host.ClusterID(c.ctx); err != nil {
+		return err
+	}
+	if named := c.r.PathValue("cluster"); named != "" && named != "-" && named != c.clusterID {
+		return web.Errorf(http.StatusNotFound, "Cluster %s cannot be found: this is %s, for which - stands as well", named, c.clusterID)
+	}
+	return nil
+}
+
+// explain gives the errors of reading their codes.
+func (c *call) explain(err error) *web.Error {
+	switch read, isRead := errors.AsType[*browse.PartitionError](err); {
+	case errors.Is(err, browse.ErrBusy):
+		err = web.Errorf(http.StatusTooManyRequests, "%v", err)
+	case errors.Is(err, browse.ErrCursor), errors.Is(err, serde.ErrBudget):
+		err = web.Errorf(http.StatusBadRequest, "%v", err)
+	case isRead:
+		err = c.onTopic(err, read.Topic, kmsg.ACLOperationRead)
+	}
+	return web.AsError(err)
+}
+
+func (c *call) onTopic(err error, topic string, op kmsg.ACLOperation) error {
+	return c.id.Explain(err, kmsg.ACLResourceTypeTopic, topic, op)
+}
+
+func (c *call) onGroup(err error, op kmsg.ACLOperation) error {
+	return c.id.Explain(err, kmsg.ACLResourceTypeGroup, c.r.PathValue("group"), op)
+}
+
+func (c *call) onCluster(err error, op kmsg.ACLOperation) error {
+	return c.id.Explain(err, kmsg.ACLResourceTypeCluster, web.ClusterName, op)
+}
+
+func (c *call) admin() *kadm.Client { return kadm.NewClient(c.id.Client()) }
+
+// schemas is the registry as a user sees it.
+func (p *proxy) schemas(ctx context.Context, id *web.Identity) *serde.Schemas {
+	return &serde.Schemas{Cache: &p.parsed, Ask: func(method, target string, body []byte, out any) error {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		answer, err := p.host.Call(ctx, id, web.Here, web.Registry, method, target, body)
+		if err != nil {
+			return err
+		}
+		return answer.Decode(out)
+	}}
+}
+
+// refusal is the error of a response's code, with the broker's own words if it has any.
+func refusal(code int16, message *string) error {
+	if code != 0 && message != nil && *message != "" {
+		return kafka.Errorf(kerr.TypedErrorForCode(code), "%s", *message)
+	}
+	return kerr.ErrorForCode(code)
+}
+
+// parameters reads a query. Its first error stays.
+type parameters struct {
+	url.Values
+	err error
+}
+
+func (c *call) parameters() *parameters {
+	var p parameters
+	var err error
+	if p.Values, err = url.ParseQuery(c.r.URL.RawQuery); err != nil { // A filter that is overlooked would let all pass.
+		p.err = web.Errorf(http.StatusBadRequest, "The query is not percent-encoded: %v", err)
+	}
+	return &p
+}
+
+func (p *parameters) check(name string, err error) {
+	if err != nil && p.err == nil {
+		p.err = web.Errorf(http.StatusBadRequest, "The parameter %s is wrong: %v", name, err)
+	}
+}
+
+// number gives otherwise for a parameter that is absent or negative.
+func (p *parameters) number(name string, otherwise int) int {
+	n, err := strconv.Atoi(p.Get(name))
+	if err != nil && p.Get(name) != "" {
+		p.check(name, errors.New("want a whole number"))
+	}
+	if err != nil || n < 0 {
+		return otherwise
+	}
+	return min(n, 1<<31-1)
+}
+
+// choice gives one of the choices, by default the first.
+func (p *parameters) choice(name string, choices ...string) string {
+	for _, choice := range choices {
+		if p.Get(name) == "" || strings.EqualFold(p.Get(name), choice) {
+			return choice
+		}
+	}
+	p.check(name, errors.New("want one of "+strings.Join(choices, ", ")))
+	return ""
+}
+
+func (p *parameters) flag(name string) bool { return p.choice(name, "false", "true") == "true" }

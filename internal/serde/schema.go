@@ -1,0 +1,208 @@
+package serde
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/dynamicpb"
+
+	"moldau.dev/moldau/internal/schema"
+)
+
+// Type is how a key or value is written, by the names of Confluent's REST API.
+type Type string
+
+// The types.
+const (
+	Binary     Type = "BINARY"
+	String     Type = "STRING"
+	JSON       Type = "JSON"
+	Avro       Type = "AVRO"
+	Protobuf   Type = "PROTOBUF"
+	JSONSchema Type = "JSONSCHEMA"
+)
+
+// HasSchema tells the types that name a schema of the registry.
+func (t Type) HasSchema() bool { return t == Avro || t == Protobuf || t == JSONSchema }
+
+func (t Type) language() schema.Type {
+	if t == JSONSchema {
+		return schema.JSON
+	}
+	return schema.Type(t)
+}
+
+const (
+	// maxDecoded bounds, in bytes, a key or value that is looked into, and maxJSON what may become
+	// of it: a schema can make gigabytes of a few bytes.
+	maxDecoded, maxJSON = 4 << 20, 16 << 20
+	maxDepth            = 200
+)
+
+var errTooLarge = fmt.Errorf("it would grow beyond %d MiB, or is nested more than %d deep", maxJSON>>20, maxDepth)
+
+// Schema is a parsed schema. It is safe for concurrent use.
+type Schema struct {
+	source *schema.Schema
+	avro   *avroSchema
+	types  *dynamicpb.Types // What a google.protobuf.Any may hold.
+}
+
+func parse(source schema.Source) (*Schema, error) {
+	parsed, err := schema.Parse(source)
+	if err != nil {
+		return nil, err
+	}
+	s := &Schema{source: parsed}
+	switch s.Type() {
+	case Avro:
+		s.avro, err = parseAvro(parsed.Resolved())
+	case Protobuf:
+		files := new(protoregistry.Files)
+		register(files, parsed.Descriptor())
+		s.types = dynamicpb.NewTypes(files)
+	}
+	return s, err
+}
+
+func register(files *protoregistry.Files, file protoreflect.FileDescriptor) {
+	if _, err := files.FindFileByPath(file.Path()); err != nil && files.RegisterFile(file) == nil {
+		for i := range file.Imports().Len() {
+			register(files, file.Imports().Get(i).FileDescriptor)
+		}
+	}
+}
+
+// Type is one of those that have a schema.
+func (s *Schema) Type() Type {
+	if s.source.Type() == schema.JSON {
+		return JSONSchema
+	}
+	return Type(s.source.Type())
+}
+
+// Name is the record name of the subject name strategies.
+func (s *Schema) Name() string { return s.source.Name() }
+
+// Encode gives a JSON document as a key or value with the id in front. Of Protobuf it is the first
+// message; the unions of Avro may name their branch or not.
+func (s *Schema) Encode(id int32, document []byte) ([]byte, error) {
+	out := schema.AppendID(nil, id)
+	switch s.Type() {
+	case Avro:
+		return s.avro.encode(out, document)
+	case Protobuf:
+		descriptor, err := s.source.Message([]int{0})
+		if err != nil {
+			return nil, err
+		}
+		message := dynamicpb.NewMessage(descriptor)
+		if err := (protojson.UnmarshalOptions{Resolver: s.types, RecursionLimit: maxDepth}).Unmarshal(document, message); err != nil {
+			return nil, err
+		}
+		return proto.MarshalOptions{Deterministic: true}.MarshalAppend(schema.AppendIndexes(out, []int{0}), message)
+	default:
+		if err := s.source.Validate(document); err != nil {
+			return nil, err
+		}
+		return Compact(out, document)
+	}
+}
+
+// Compact appends a JSON document without the spaces between its parts.
+func Compact(dst, document []byte) ([]byte, error) {
+	out := bytes.NewBuffer(dst)
+	err := json.Compact(out, document)
+	return out.Bytes(), err
+}
+
+// decode gives what follows an id as JSON.
+func (s *Schema) decode(payload []byte, taggedUnions bool) ([]byte, error) {
+	switch s.Type() {
+	case Avro:
+		return s.avro.decode(payload, taggedUnions)
+	case Protobuf:
+		return s.decodeProtobuf(payload)
+	default:
+		return Compact(nil, payload)
+	}
+}
+
+func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
+	indexes, payload, ok := schema.ReadIndexes(payload)
+	if !ok {
+		return nil, errors.New("it names no message")
+	}
+	descriptor, err := s.source.Message(indexes)
+	if err != nil {
+		return nil, err
+	}
+	if room := maxJSON; !s.fits(descriptor, payload, &room, 0) {
+		return nil, errTooLarge
+	}
+	message := dynamicpb.NewMessage(descriptor)
+	if err := (proto.UnmarshalOptions{RecursionLimit: maxDepth}).Unmarshal(payload, message); err != nil {
+		return nil, err
+	}
+	document, err := protojson.MarshalOptions{Resolver: s.types, EmitDefaultValues: true}.Marshal(message)
+	if err != nil {
+		return nil, err
+	}
+	return Compact(nil, document)
+}
+
+// fits takes from room what a message costs beyond its bytes: memory, and the names that JSON
+// repeats. What is malformed is left to the decoder.
+func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, room *int, depth int) bool {
+	const messageSize = 100
+	*room -= messageSize
+	fields := message.Fields()
+	for i := range fields.Len() {
+		*room -= len(fields.Get(i).JSONName()) + longestName(fields.Get(i).Enum(), room)
+	}
+	var anyURL, anyValue []byte
+	for len(b) > 0 && *room >= 0 && depth <= maxDepth {
+		number, wire, size := protowire.ConsumeField(b)
+		if size < 0 {
+			break
+		}
+		_, _, tagSize := protowire.ConsumeTag(b)
+		value := b[tagSize:size]
+		if b = b[size:]; wire == protowire.BytesType {
+			value, _ = protowire.ConsumeBytes(value)
+		}
+		switch field := fields.ByNumber(number); {
+		case field == nil:
+		case field.Enum() != nil:
+			*room -= len(value) * longestName(field.Enum(), room)
+		case field.Message() != nil && !s.fits(field.Message(), value, room, depth+1):
+			return false
+		case number == 1 && wire == protowire.BytesType:
+			anyURL = value
+		case number == 2 && wire == protowire.BytesType:
+			anyValue = value
+		}
+	}
+	if message.FullName() == "google.protobuf.Any" {
+		if inner, err := s.types.FindMessageByURL(string(anyURL)); err == nil {
+			*room -= len(anyValue)
+			return s.fits(inner.Descriptor(), anyValue, room, depth+1)
+		}
+	}
+	return *room >= 0 && depth <= maxDepth
+}
+
+func longestName(enum protoreflect.EnumDescriptor, room *int) (size int) {
+	for i := 0; enum != nil && i < enum.Values().Len() && *room >= 0; i++ {
+		size = max(size, len(enum.Values().Get(i).Name()))
+		*room--
+	}
+	return size
+}
