@@ -87,6 +87,9 @@ func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
 	b := static.Broker
 	n.http.MaxConnections, n.http.Logger, n.http.addrs = n.openFiles.http(), n.logger, map[web.Service]net.Addr{}
+	if err := n.http.Secure(b); err != nil {
+		return err
+	}
 	n.onStop("http", func(context.Context) error {
 		n.http.Close()
 		return nil

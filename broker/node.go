@@ -69,6 +69,7 @@ type Node struct {
 	web        atomic.Pointer[web.Host]
 	// cleaner is nil until the broker has taken up its partitions.
 	cleaner atomic.Pointer[cleaner.Cleaner]
+	relays  relays
 	// loading tells how far the logs are opened.
 	loading   storage.Loading
 	openFiles openFiles

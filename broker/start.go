@@ -70,6 +70,7 @@ func (n *Node) steps(b *config.Broker) []startStep {
 		{"taking up partitions and groups", n.startCleaner},
 		{"waiting for the active controller to let clients come to this broker", n.unfence},
 		{"letting clients in", n.openAuditTopic},
+		{"letting clients in", n.openRelays},
 		{"letting clients in", n.serve},
 		{"letting clients in", n.checkAdvertised},
 		{"letting clients in", n.leaveInOrder},

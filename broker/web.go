@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -14,9 +16,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/keyring"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/config"
@@ -60,20 +64,16 @@ func (n *Node) hostServices(_ context.Context, static *config.Static) error {
 		name, _, _ := config.ParseHostPort(address)
 		names = append(names, name)
 	}
-	peers := n.brokerPeers(b)
-	peers.RequestTimeout = web.Timeout
-	relays := &relays{options: peers, idle: make(chan *peer.Client, idleRelays)}
 	host := web.NewHost(web.Options{
 		Config: b.HTTP, Services: n.cfg.Services, Cluster: way, Names: names, Logger: n.logger,
 		MaxRequests: n.openFiles.http() * 3 / 4, // The rest is for health and metrics.
 		Node: &web.Node{
-			ID: int32(b.NodeID), ClusterID: n.dirs.clusterID, Brokers: n.liveBrokers, Authorize: n.authorizeHTTP, Relay: relays.send,
+			ID: int32(b.NodeID), ClusterID: n.dirs.clusterID, Brokers: n.liveBrokers, Authorize: n.authorizeHTTP, Relay: n.relays.send,
 		},
 	})
 	n.web.Store(host)
 	n.onStop("HTTP services", func(context.Context) error {
 		host.Close()
-		relays.close()
 		return nil
 	})
 	return nil
@@ -86,13 +86,22 @@ func (n *Node) wayForServices(b *config.Broker) (web.Cluster, error) {
 		return web.Cluster{}, err
 	}
 	way := web.Cluster{
-		Own:  n.clientOptions(b, b.InterBrokerListener),
-		User: func(netip.Addr) []kgo.Opt { return n.clientOptions(b, users.Name) },
+		Own: n.clientOptions(b, b.InterBrokerListener),
+		User: func(from netip.Addr) []kgo.Opt {
+			opts := n.wayTo(b, users.Name, n.keyring.AnonymousDialer)
+			if from.IsValid() {
+				opts = append(opts, kgo.SoftwareNameAndVersion(web.Software, n.voucher(from)))
+			}
+			return opts
+		},
 	}
 	if users.SecurityProtocol.SASL() {
 		enabled, _ := b.ListenerValue(users.Name, "sasl.enabled.mechanisms")
 		way.Mechanisms = strings.Split(strings.ReplaceAll(enabled, " ", ""), ",")
 		way.SubjectClaim, _ = b.ListenerValue(users.Name, "sasl.oauthbearer.sub.claim.name")
+		if claim, ok := b.Value(config.SASLPrefix(users.Name, "OAUTHBEARER") + "sasl.oauthbearer.sub.claim.name"); ok {
+			way.SubjectClaim = claim
+		}
 	}
 	bound, _ := netip.ParseAddrPort(n.Addr(users.Name).String()) // Not every network has addresses.
 	way.Admit = func(from netip.Addr) error { return admit(n.settings.broker(), users, bound.Addr(), from) }
@@ -123,11 +132,7 @@ func listenerForUsers(b *config.Broker) (config.Listener, error) {
 // wantsCertificate tells whether a listener lets only clients with a certificate in. One with SASL
 // does so only by a key of its own (KIP-684).
 func wantsCertificate(b *config.Broker, l config.Listener) bool {
-	value, _ := b.ListenerValue(l.Name, "ssl.client.auth")
-	if l.SecurityProtocol.SASL() {
-		value, _ = b.Value("listener.name." + strings.ToLower(l.Name) + ".ssl.client.auth")
-	}
-	return l.SecurityProtocol.TLS() && strings.EqualFold(value, "required")
+	return l.SecurityProtocol.TLS() && strings.EqualFold(b.SSL.Of(l.Name, l.SecurityProtocol)["ssl.client.auth"], "required")
 }
 
 // admit refuses by HTTP whom the listener, which is bound to an address, would not let in that way.
@@ -146,21 +151,30 @@ func admit(b *config.Broker, l config.Listener, bound, from netip.Addr) error {
 	return nil
 }
 
-// clientOptions lead a client to a listener. What the node advertises for itself may hold only
-// from outside, as a container's published port does.
+// clientOptions are those of a client that is the node itself, at the listener between brokers.
 func (n *Node) clientOptions(b *config.Broker, listener string) []kgo.Opt {
+	opts := n.wayTo(b, listener, n.keyring.Dialer)
+	if n.logins.AtBrokers != nil {
+		opts = append(opts, kgo.SASL(n.logins.AtBrokers))
+	}
+	return opts
+}
+
+// wayTo leads a client to a listener. What the node advertises for itself may hold only
+// from outside, as a container's published port does.
+func (n *Node) wayTo(b *config.Broker, listener string, secure func(string, keyring.Dial) keyring.Dial) []kgo.Opt {
 	own := n.advertised(b.AdvertisedListeners[slices.IndexFunc(b.AdvertisedListeners, func(l config.Listener) bool { return l.Name == listener })])
 	advertised := net.JoinHostPort(own.Host, strconv.Itoa(int(own.Port)))
 	dial := n.cfg.Dial
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: b.SocketConnectionSetupTimeout}).DialContext
 	}
-	return []kgo.Opt{kgo.SeedBrokers(advertised), kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+	return []kgo.Opt{kgo.SeedBrokers(advertised), kgo.Dialer(secure(listener, func(ctx context.Context, network, address string) (net.Conn, error) {
 		if address == advertised {
 			address = n.Addr(listener).String()
 		}
 		return dial(ctx, network, address)
-	})}
+	}))}
 }
 
 func (n *Node) liveBrokers() (ids []int32) {
@@ -186,6 +200,9 @@ func (n *Node) relayed(ctx context.Context, rc *request.Context, message []byte)
 	switch {
 	case rc.Listener != n.settings.static.Broker.InterBrokerListener:
 		return nil, errors.New("requests are relayed only by the listener of inter.broker.listener.name")
+	case bytes.HasPrefix(message, fmt.Append(nil, voucherPrefix, int32(n.nodeID()), "-")):
+		_, err := n.redeem(ctx, string(message))
+		return message, err
 	case host == nil:
 		return nil, web.ErrNotReady
 	}
@@ -200,6 +217,16 @@ const idleRelays = 8
 type relays struct {
 	options peer.Options
 	idle    chan *peer.Client
+	// secret is the key of this node's vouchers; redeeming bounds the questions about those of others.
+	secret    string
+	redeeming *semaphore.Weighted
+}
+
+func (n *Node) openRelays(_ context.Context, static *config.Static) error {
+	n.relays = relays{n.brokerPeers(static.Broker), make(chan *peer.Client, idleRelays), rand.Text(), semaphore.NewWeighted(idleRelays)}
+	n.relays.options.RequestTimeout = web.Timeout
+	n.onStop("relays", n.relays.close)
+	return nil
 }
 
 func (r *relays) send(ctx context.Context, to int32, message []byte) ([]byte, error) {
@@ -222,8 +249,9 @@ func (r *relays) send(ctx context.Context, to int32, message []byte) ([]byte, er
 	return cluster.RelayAnswer(resp.(*kmsg.DescribeClusterResponse))
 }
 
-func (r *relays) close() {
+func (r *relays) close(context.Context) error {
 	for len(r.idle) > 0 {
 		(<-r.idle).Close()
 	}
+	return nil
 }

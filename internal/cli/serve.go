@@ -96,6 +96,9 @@ func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {
 	}
 	cluster.SubjectClaim, _ = static.Get("sasl.oauthbearer.sub.claim.name")
 	server := web.Server{MaxConnections: standAloneConnections, Logger: logger}
+	if err := server.Secure(static.Broker); err != nil {
+		return err
+	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", s.listen)
 	if err != nil {
 		return cmdline.WithHint(err, "choose another address with --listen")

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/kafka"
@@ -23,6 +24,13 @@ type namedOffset struct {
 	namedPartition
 	Offset   int64  `json:"offset"`
 	Metadata string `json:"metadata"`
+}
+
+// newClient makes one that commits by the names of topics, which is all that v2 knows of them.
+func (k *consumer) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.OffsetCommit.Int16(), 9)
+	return k.owner.NewClient(append(opts, kgo.MaxVersions(versions))...)
 }
 
 func (k *consumer) resolve(ctx context.Context, at browse.Position, ids []kafka.TopicPartition) (positions, error) {

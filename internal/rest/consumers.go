@@ -122,7 +122,7 @@ func (c *call) createConsumer() (any, error) {
 		}
 	}
 	if err == nil {
-		k.conn, err = c.browser.Connect(c.id.NewClient)
+		k.conn, err = c.browser.Connect(k.newClient)
 	}
 	if err != nil {
 		c.consumers.remove(k)

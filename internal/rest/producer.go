@@ -206,8 +206,11 @@ func (p *producer) send(records []*kgo.Record) []error {
 	var errs []error
 	if slices.ContainsFunc(records, func(r *kgo.Record) bool { return sizeOf(r) > batchSize }) {
 		errs = p.sendLarge(ctx, records)
+	} else if shared, done, err := p.id.Producer(p.topic); err != nil {
+		errs = slices.Repeat([]error{err}, len(records))
 	} else {
-		errs = produce(ctx, p.id.Producer(ctx, p.topic), records)
+		errs = produce(ctx, shared, records)
+		done(cmp.Or(errs...))
 	}
 	return each(errs, func(err error) error {
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) { // Who may write to no topic gets no producer id.

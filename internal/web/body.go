@@ -55,10 +55,11 @@ func (b *Body) Read(p []byte) (int, error) {
 		}
 		b.held = size
 	}
-	n, err := b.from.Read(p[:min(int64(len(p)), smallBody, limit)])
-	if b.read += int64(n); b.read > limit {
+	if b.read > limit {
 		return 0, &http.MaxBytesError{Limit: limit}
 	}
+	n, err := b.from.Read(p[:min(int64(len(p)), smallBody, limit+1-b.read)])
+	b.read += int64(n)
 	return n, err
 }
 

@@ -63,8 +63,12 @@ func (g guard) check(service Service, w http.ResponseWriter, r *http.Request) (a
 // isOwn tells that no foreign page is behind a request, or only a link to the console. A GET is not
 // harmless here: it polls a consumer, or has gigabytes searched.
 func (g guard) isOwn(service Service, r *http.Request) bool {
-	if service == Console && r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Dest") == "document" {
+	dest := r.Header.Get("Sec-Fetch-Dest") // Over plain HTTP there is none.
+	if service == Console && r.Method == http.MethodGet && (dest == "document" || dest == "" && r.Header.Get("Origin") == "") {
 		return true
+	}
+	if page, err := url.Parse(r.Referer()); dest == "" && (err != nil || page.Host != "" && page.Host != r.Host) {
+		return false
 	}
 	return g.forgery.Check(&http.Request{Method: http.MethodPost, Host: r.Host, URL: r.URL, Header: r.Header}) == nil
 }

@@ -131,9 +131,15 @@ func (h *Host) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(slices.Concat(clientDefaults(), h.cluster.Own, opts)...)
 }
 
+// Software and SoftwareVersion are how the clients introduce themselves; the first is their client id, too.
+const (
+	Software        = "moldau-http"
+	SoftwareVersion = "1"
+)
+
 func clientDefaults() []kgo.Opt {
 	return []kgo.Opt{
-		kgo.ClientID("moldau-http"), kgo.SoftwareNameAndVersion("moldau-http", "1"), kgo.DisableClientMetrics(),
+		kgo.ClientID(Software), kgo.SoftwareNameAndVersion(Software, SoftwareVersion), kgo.DisableClientMetrics(),
 		// The next request acts on what the last one has changed.
 		kgo.MetadataMinAge(10 * time.Millisecond),
 	}

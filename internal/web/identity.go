@@ -3,10 +3,8 @@ package web
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -14,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -46,10 +45,9 @@ type Identity struct {
 	users int
 	used  time.Time
 
-	mu     sync.Mutex // Guards the fields below.
-	shared *kgo.Client
-	// topics has the ids of those that shared has produced to.
-	topics map[string][16]byte
+	mu       sync.Mutex // Guards the fields below.
+	shared   *kgo.Client
+	producer *producer
 	// rights are the operations that the cluster has told since rightsSince, a bit each.
 	rights      map[resource]int32
 	rightsSince time.Time
@@ -63,40 +61,14 @@ type resource struct {
 // Context ends when the cluster no longer takes the credentials, or the host closes.
 func (id *Identity) Context() context.Context { return id.ctx }
 
-// Client gives the user's client for administration and producing, which the caller does not close;
-// nil if Forwarded. A record goes to its Partition, or by its key if that is client.AnyPartition.
+// Client gives the user's client for administration, which the caller does not close; nil if Forwarded.
 func (id *Identity) Client() *kgo.Client {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	if id.shared == nil {
-		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx), kgo.MaxBufferedBytes(16<<20)) // The options are valid.
+		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx)) // The options are valid.
 	}
 	return id.shared
-}
-
-// Producer gives Client, ready for a topic as the cluster has just described it. By itself the client
-// takes minutes to see new partitions, and never goes on to a new topic of an old name.
-func (id *Identity) Producer(ctx context.Context, t *kmsg.MetadataResponseTopic) *kgo.Client {
-	shared := id.Client()
-	id.mu.Lock()
-	if id.topics == nil {
-		id.topics = map[string][16]byte{}
-	}
-	old, known := id.topics[*t.Topic]
-	id.topics[*t.Topic] = t.TopicID
-	id.mu.Unlock()
-	if known && old != t.TopicID {
-		shared.PurgeTopicsFromProducing(*t.Topic)
-	}
-	has := func(partition int) bool {
-		leader, _, err := shared.PartitionLeader(*t.Topic, int32(partition))
-		return leader >= 0 || err != nil
-	}
-	for has(0) && !has(len(t.Partitions)-1) && ctx.Err() == nil {
-		shared.ForceMetadataRefresh()
-		time.Sleep(10 * time.Millisecond)
-	}
-	return shared
 }
 
 // userDefaults have a record sent at once, and given up while its request can still be told.
@@ -143,8 +115,8 @@ func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, o
 }
 
 func (id *Identity) denied(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
-	word := func(s fmt.Stringer) string { return strings.ReplaceAll(strings.ToLower(s.String()), "_", "-") }
-	return Errorf(codeDenied, "%s lacks the ACL %v on %s %s", id.Principal, op, word(kind), name)
+	action := acl.Action{Principal: id.Principal, Operation: op, Resource: acl.Resource{Type: kind, Name: name}}
+	return Errorf(codeDenied, "%s lacks the ACL %v on %s %s. Unless a rule denies it, this gives it: %s", id.Principal, op, acl.Word(kind), name, action.Cure(acl.Decision{}))
 }
 
 func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {

@@ -206,6 +206,7 @@ func (p *identities) watch(key identityKey, id *Identity) {
 			p.mu.Unlock()
 		}
 	}
+	id.retireProducer()
 	id.Client().Close() // Also for requests that have yet to ask for it.
 }
 

@@ -23,11 +23,10 @@ const (
 type Server struct {
 	// MaxConnections must be positive.
 	MaxConnections int
-	// TLS is nil for plain HTTP.
-	TLS *tls.Config
 	// Logger gets the messages of net/http.
 	Logger *slog.Logger
 
+	tls     *tls.Config // Nil for plain HTTP.
 	servers []*http.Server
 	serving sync.WaitGroup
 
@@ -43,15 +42,15 @@ func (s *Server) Serve(l net.Listener, handler http.Handler) {
 		ReadHeaderTimeout: Timeout, ReadTimeout: Timeout, WriteTimeout: Timeout, IdleTimeout: idleTimeout,
 	}
 	s.servers = append(s.servers, server)
-	if s.TLS != nil {
-		l = tls.NewListener(l, s.TLS)
+	if s.tls != nil {
+		l = tls.NewListener(l, s.tls)
 	}
 	s.serving.Go(func() { _ = server.Serve(l) }) // It ends with Close, and only then.
 }
 
 // URL gives the address of a port for people.
 func (s *Server) URL(addr net.Addr) string {
-	if s.TLS != nil {
+	if s.tls != nil {
 		return "https://" + addr.String()
 	}
 	return "http://" + addr.String()

@@ -1,0 +1,69 @@
+package rest
+
+import "testing"
+
+const (
+	instance = "/consumers/g/instances/i"
+	poll     = "GET " + instance + "/records?timeout=20000"
+)
+
+func TestConsumerWorksThroughAnyNode(t *testing.T) {
+	t.Parallel()
+	nodes := start(t, 3, "log.retention.ms=-1")
+	a, b, c := at(t, nodes[0].REST), at(t, nodes[1].REST), at(t, nodes[2].Console+"/rest")
+	a.create("t", 1)
+	b.await("GET /topics/t", 200)
+	c.await("GET /topics/t", 200)
+	a.sending("binary").want(`POST /topics/t {"records":[{"value":"MA==","timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},{"value":"MQ==","timestamp":5000},{"value":"ew=="},{"value":"Mw=="}]}`, 200)
+	create := `POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`
+	b.want(create, 200, b.base+instance)
+	a.want(create, 409, "40902")
+	c.want(poll, 409, "40903")
+	c.want("POST "+instance+`/subscription {"topic_pattern":"t|u"}`, 204)
+	a.with("Accept", "application/vnd.kafka.avro.v2+json").want(poll, 406, "40601")
+	a.await(poll, 200, `[{"topic":"t","key":null,"value":0,"partition":0,"offset":0,"timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},`, `"offset":1`, `!"offset":3`)
+	c.want("GET "+instance+"/subscription", 200, `["t"]`)
+	c.want("GET "+instance+"/offsets", 200, `"offsets":[]`) // Nothing is committed until the client comes again.
+	c.want(poll, 422, "Offset 2 of t-0")
+	c.want("GET "+instance+"/offsets", 200, `"offset":2`)
+	b.want("POST "+instance+`/positions {"offsets":[{"topic":"t","partition":0,"offset":3}]}`, 204)
+	a.want(poll, 200, `"value":3`)
+	a.want("POST "+instance+`/offsets {"offsets":[{"topic":"t","partition":0,"offset":0,"metadata":"m"}]}`, 200)
+	a.want("GET "+instance+`/offsets {"partitions":[{"topic":"t","partition":0}]}`, 200, `"offset":1,"metadata":"m"`)
+	a.want("POST "+instance+`/positions {"timestamps":[{"topic":"t","partition":0,"timestamp":"1970-01-01T00:00:05Z"}]}`, 204)
+	a.want(poll, 200, `"value":1`, `!"value":0`)
+	a.want("POST "+instance+`/positions/beginning {"partitions":[{"topic":"t","partition":1}]}`, 409)
+	a.want("POST "+instance+"/positions/end", 204)
+	c.want("DELETE "+instance, 204)
+	a.want(poll, 404, "40403")
+
+	c.want(create, 200)
+	a.want("GET "+instance+`/offsets {"partitions":[{"topic":"t","partition":0}]}`, 200, `"offset":4`)
+	nodes[2].Stop()
+	a.want(poll, 404, "Create it again")
+}
+
+func TestConsumersShareAndHandOver(t *testing.T) {
+	t.Parallel()
+	u := at(t, start(t, 1)[0].REST).sending("json")
+	u.create("t", 2)
+	const other, send = "/consumers/g/instances/j", `POST /topics/t {"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
+	u.want(send, 200)
+	u.want(`POST /consumers/g {"name":"i","auto.offset.reset":"earliest"}`, 200)
+	u.want(`POST /consumers/g {"name":"j","auto.offset.reset":"none"}`, 200)
+	u.want("POST "+instance+`/subscription {"topics":["t"]}`, 204)
+	u.await(poll, 200, `"offset":0`, `"offset":0`)
+	u.want("POST "+other+`/subscription {"topics":["t"]}`, 204)
+	u.await("GET "+other+"/assignments", 200, `"topic":"t"`)
+	u.want(send, 200)
+	u.want(poll, 200, `"offset":1`, "!},{")
+	u.want("GET "+other+"/records?timeout=20000", 200, `"offset":1`, "!},{")
+}
+
+func TestIdleConsumerIsClosed(t *testing.T) {
+	t.Parallel()
+	u := at(t, start(t, 1, "moldau.rest.consumer.instance.timeout.ms=50")[0].REST)
+	u.want(`POST /consumers/g {"format":"xml"}`, 422, "42204")
+	u.want(`POST /consumers/g {"name":"i"}`, 200)
+	u.await("GET "+instance, 404)
+}
