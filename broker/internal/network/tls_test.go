@@ -71,16 +71,25 @@ func TestUnderSASLACertificateNamesNobody(t *testing.T) {
 }
 
 func FuzzTLSHandshake(f *testing.F) {
-	w := encrypted(f, nil)
-	_, address := w.start(f, Options{Handler: handlerFunc(func(context.Context, *Request) { panic("a request without a handshake") })})
+	w, l, refused := encrypted(f, nil), newMemListener(), make(chan struct{}, 1)
+	w.server.Done = func(*Conn, error) { refused <- struct{}{} }
+	w.client.CurvePreferences = []tls.CurveID{tls.X25519}
+	s, address := w.start(f, Options{Handler: handlerFunc(func(context.Context, *Request) { panic("a request without a handshake") })})
+	go s.Serve(l, "PLAINTEXT")
 	recorded := dialCut(f, address, 1<<20)
 	_ = tls.Client(recorded, w.client).Handshake()
 	f.Add(recorded.sent)
 	f.Add(frameOf(18, 0, 1, ""))
-	f.Fuzz(func(t *testing.T, sent []byte) {
-		c := wire{}.dial(t, address)
-		_, _ = c.Write(sent)
-		_ = c.Conn.(*net.TCPConn).CloseWrite()
-		_, _ = io.Copy(io.Discard, c)
+	f.Fuzz(func(_ *testing.T, sent []byte) {
+		if len(sent) == 0 {
+			return
+		}
+		c := l.dial()
+		go io.Copy(io.Discard, c)
+		go func() {
+			c.Write(sent)
+			c.Close()
+		}()
+		<-refused
 	})
 }

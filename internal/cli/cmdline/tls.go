@@ -25,6 +25,11 @@ func sslProperties() (all []Property) {
 		{"ssl.keystore.certificate.chain", "this client's certificate, as PEM"},
 		{"ssl.enabled.protocols", "TLSv1.2, TLSv1.3 or both (default)"},
 		{"ssl.cipher.suites", "the cipher suites to agree to, separated by commas"},
+		{"ssl.protocol", "for Java; ssl.enabled.protocols counts here"},
+		{"ssl.provider", "for Java; without effect"},
+		{"ssl.keymanager.algorithm", "for Java; without effect"},
+		{"ssl.trustmanager.algorithm", "for Java; without effect"},
+		{"ssl.secure.random.implementation", "for Java; without effect"},
 		{identification, "https (default), or empty to take a certificate for any name"},
 	} {
 		all = append(all, Property{Name: p[0], Doc: p[1], set: func(s *settings, value string) error {
