@@ -26,8 +26,8 @@ type Connection struct {
 // EndTxn on another connection than the transaction's last AddPartitionsToTxn, the first Produce or
 // TxnOffsetCommit to a partition after an abort, and a TxnOffsetCommit on another connection than the
 // one before. It costs one retry back-off. Not caught: what a proxy repeats, or moves to a connection of
-// its own choice; and a late TxnOffsetCommit of a committed transaction whose group has moved to
-// another broker and back meanwhile.
+// its own choice; and a late marker, or TxnOffsetCommit of a committed transaction, whose partition
+// has moved to another broker and back meanwhile.
 type Sender struct {
 	trusted int64
 	// refused are the connections that were refused since one was trusted, the first at refusedMs.

@@ -70,19 +70,7 @@ func franzCases() {
 			return errors.Join(err, err2, err3, err4, err5, err6, err7)
 		})
 	})
-	test(who, "refused: transactions", func(ctx context.Context, topic string) error {
-		return franz(func(c *kgo.Client) error {
-			err := c.BeginTransaction()
-			if err == nil {
-				err = c.ProduceSync(ctx, kgo.StringRecord("v")).FirstErr()
-			}
-			if err == nil || ctx.Err() != nil {
-				return fmt.Errorf("not refused: %w", err)
-			}
-			note(err)
-			return nil
-		}, kgo.DefaultProduceTopic(topic), kgo.TransactionalID(topic), kgo.AllowAutoTopicCreation())
-	})
+	test(who, "transactions: commit and abort", franzTransactions)
 }
 
 // franzMember is a member of a group, until it is closed.

@@ -78,13 +78,6 @@ func eventually(ctx context.Context, what string, f func() bool) error {
 	return nil
 }
 
-// note prints what a client says of a refusal, if asked to.
-func note(err error) {
-	if os.Getenv("TRACE") != "" {
-		fmt.Printf("   %v\n", err)
-	}
-}
-
 // big is a record of 8 MB that does not compress, and the limit it needs.
 func big() []byte {
 	value := make([]byte, 8_000_000)

@@ -59,18 +59,7 @@ func saramaCases() {
 	} {
 		test(who, "group "+strategy.Name(), func(ctx context.Context, topic string) error { return saramaGroup(ctx, topic, strategy) })
 	}
-	test(who, "refused: transactions", func(_ context.Context, topic string) error {
-		c := saramaConfig(sarama.DefaultVersion)
-		c.Producer.Transaction.ID = topic
-		c.Producer.Idempotent, c.Producer.RequiredAcks, c.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
-		p, err := sarama.NewSyncProducer([]string{bootstrap}, c)
-		if err == nil {
-			_ = p.Close()
-			return errors.New("the producer was made")
-		}
-		note(err)
-		return nil
-	})
+	test(who, "transactions: commit and abort", saramaTransactions)
 	if os.Getenv("MOLDAU_RESTART") != "" {
 		test(who, "restart in the middle of producing and consuming", func(ctx context.Context, topic string) error {
 			c := saramaConfig(sarama.DefaultVersion)

@@ -157,6 +157,7 @@ public class Clients {
         adminConfigs();
         adminOffsets();
         adminCluster();
+        transactions();
         refused();
         if (System.getenv("MOLDAU_RESTART") != null) restarts();
         System.exit(failed > 0 ? 1 : 0);
@@ -929,17 +930,91 @@ public class Clients {
         });
     }
 
-    /** What the node does not have yet must fail at once and for good, not hang. */
-    static void refused() {
-        test("refused: transactions", topic -> {
-            create(topic, 1);
-            try (KafkaProducer<String, String> p = producer("transactional.id", topic, "max.block.ms", "20000")) {
-                refusedAtOnce(() -> {
-                    p.initTransactions();
-                    return null;
-                });
+    static KafkaProducer<String, String> transactional(String id, int timeoutMs) {
+        KafkaProducer<String, String> p = producer("transactional.id", id, "transaction.timeout.ms", timeoutMs);
+        p.initTransactions();
+        return p;
+    }
+
+    /** Begins a transaction with one record in each of two partitions. */
+    static void begin(KafkaProducer<String, String> p, String topic, String value) throws Exception {
+        p.beginTransaction();
+        for (int partition = 0; partition < 2; partition++) p.send(new ProducerRecord<>(topic, partition, null, value)).get();
+    }
+
+    static void committed(String topic, String... values) {
+        for (int partition = 0; partition < 2; partition++) {
+            try (KafkaConsumer<String, String> c = consumer("isolation.level", "read_committed")) {
+                assign(c, topic, partition);
+                equal(poll(c, values.length).stream().map(ConsumerRecord::value).toList(), List.of(values), "committed");
+            }
+        }
+    }
+
+    static void transactions() {
+        test("transactions: commit and abort, with a member's offsets", topic -> {
+            create(topic, 2);
+            create(topic + "-in", 1);
+            produce(topic + "-in", 4, 1);
+            TopicPartition in = new TopicPartition(topic + "-in", 0);
+            try (KafkaProducer<String, String> p = transactional(topic, 60000);
+                 KafkaConsumer<String, String> c = consumer("group.id", topic, "enable.auto.commit", "false")) {
+                c.subscribe(List.of(in.topic()));
+                for (ConsumerRecord<String, String> r : poll(c, 4)) {
+                    begin(p, topic, r.value());
+                    p.sendOffsetsToTransaction(Map.of(in, new OffsetAndMetadata(r.offset() + 1)), c.groupMetadata());
+                    if (r.offset() % 2 == 0) p.commitTransaction();
+                    else p.abortTransaction();
+                }
+                equal(c.committed(Set.of(in)).get(in).offset(), 3L, "offset");
+            }
+            committed(topic, "0", "2");
+        });
+        test("transactions: a zombie is fenced", topic -> {
+            create(topic, 2);
+            try (KafkaProducer<String, String> zombie = transactional(topic, 60000)) {
+                begin(zombie, topic, "zombie");
+                try (KafkaProducer<String, String> p = transactional(topic, 60000)) {
+                    begin(p, topic, "successor");
+                    fails(ProducerFencedException.class, () -> {
+                        zombie.commitTransaction();
+                        return null;
+                    });
+                    p.commitTransaction();
+                }
+            }
+            committed(topic, "successor");
+        });
+        test("transactions: list, describe, fenceProducers", topic -> {
+            create(topic, 2);
+            try (KafkaProducer<String, String> p = transactional(topic, 60000); Admin a = admin()) {
+                begin(p, topic, "open");
+                ListTransactionsOptions open = new ListTransactionsOptions().filterStates(List.of(TransactionState.ONGOING)).filterOnTransactionalIdPattern(topic);
+                equal(get(a.listTransactions(open).all()).size(), 1, "listed");
+                equal(get(a.describeTransactions(List.of(topic)).description(topic)).topicPartitions().size(), 2, "partitions");
+                get(a.fenceProducers(List.of(topic)).all());
+                equal(get(a.listTransactions(open).all()).size(), 0, "listed afterwards");
             }
         });
+        test("transactions: a time-out lets readers and the producer go on", topic -> {
+            create(topic, 2);
+            try (KafkaProducer<String, String> p = transactional(topic, 5000)) {
+                begin(p, topic, "forgotten");
+                try (KafkaProducer<String, String> other = transactional(topic + "-other", 60000)) {
+                    begin(other, topic, "behind");
+                    other.commitTransaction();
+                }
+                committed(topic, "behind");
+                p.abortTransaction();
+                begin(p, topic, "again");
+                p.commitTransaction();
+            }
+            committed(topic, "behind", "again");
+        });
+    }
+
+    /** What the node does not have yet must fail at once and for good, not hang. */
+    static void refused() {
         test("refused: group.protocol=consumer", topic -> {
             create(topic, 1);
             KafkaConsumer<String, String> c = consumer("group.id", topic, "group.protocol", "consumer");
@@ -970,12 +1045,11 @@ public class Clients {
                 }
             }
         });
-        test("refused: ACLs, SCRAM, delegation tokens, listTransactions", topic -> {
+        test("refused: ACLs, SCRAM, delegation tokens", topic -> {
             try (Admin a = admin()) {
                 refusedAtOnce(() -> get(a.describeAcls(AclBindingFilter.ANY).values()));
                 refusedAtOnce(() -> get(a.describeUserScramCredentials().all()));
                 refusedAtOnce(() -> get(a.createDelegationToken().delegationToken()));
-                refusedAtOnce(() -> get(a.listTransactions().all()));
             }
         });
     }

@@ -38,10 +38,6 @@ async function using(client, f) {
   }
 }
 
-function note(e) {
-  if (process.env.TRACE) console.log(`   ${e.name}: ${e.message}`);
-}
-
 // kafkajs has gzip only; the other codecs are packages of their own.
 async function codecs(of, types) {
   of[types.Snappy] = (await import("kafkajs-snappy")).default;
@@ -195,14 +191,17 @@ async function kafkajs() {
       equal("deleted", (await a.listTopics()).includes(topic), false);
     });
   });
-  await test(who, "refused: transactions", async (topic) => {
+  await test(who, "transactions: commit and abort", async (topic) => {
     await create(topic, 1);
-    const p = kafka.producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1, retry: { retries: 2 } });
-    let error;
-    await p.connect().then(() => p.transaction()).catch((e) => (error = e));
-    await p.disconnect();
-    if (!error) throw new Error("a transaction began");
-    note(error);
+    await using(kafka.producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1 }), async (p) => {
+      for (const value of ["0", "aborted", "1"]) {
+        const t = await p.transaction();
+        await t.send({ topic, messages: [{ value }] });
+        await t.sendOffsets({ consumerGroupId: `${topic}-in`, topics: [{ topic, partitions: [{ partition: 0, offset: "1" }] }] });
+        await (value === "aborted" ? t.abort() : t.commit());
+      }
+    });
+    equal("committed", await read(topic, topic, 2), 2);
   });
   if (process.env.MOLDAU_RESTART) {
     await test(who, "restart in the middle of producing and consuming", async (topic) => {

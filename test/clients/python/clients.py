@@ -294,16 +294,60 @@ def confluent():
         cluster = admin.describe_cluster().result(30)
         equal((len(cluster.nodes), cluster.controller.id), (1, 1), "cluster")
 
-    @case(who, "refused: transactions")
+    def transactional(topic):
+        p = producer(transactional_id=topic, batch_num_messages=2, linger_ms=0)  # Several batches are in flight.
+        p.init_transactions(30)
+        return p
+
+    def begin(p, topic, value):
+        p.begin_transaction()
+        for i in range(20):
+            p.produce(topic, f"{value} {i}", partition=i % 2)
+        equal(p.flush(30), 0, "left in the queue")
+
+    def committed(topic, *values):
+        got = read_all(topic, 20 * len(values), 2, isolation_level="read_committed")
+        for partition in range(2):
+            equal([m.value().decode() for m in got if m.partition() == partition],
+                  [f"{v} {i}" for v in values for i in range(partition, 20, 2)], "committed")
+
+    @case(who, "transactions: commit and abort, with offsets")
     def _(topic):
-        start, p = time.monotonic(), producer(transactional_id=topic)
+        create(topic, 2)
+        p, c = transactional(topic), consumer(group_id=topic)
+        for i in range(6):
+            begin(p, topic, i)
+            p.send_offsets_to_transaction([ck.TopicPartition(topic, 0, i)], c.consumer_group_metadata(), 30)
+            (p.abort_transaction if i % 2 else p.commit_transaction)(30)
+        equal(c.committed([ck.TopicPartition(topic, 0)], 30)[0].offset, 4, "offset")
+        c.close()
+        committed(topic, 0, 2, 4)
+
+    @case(who, "transactions: a zombie is fenced")
+    def _(topic):
+        create(topic, 2)
+        zombie = transactional(topic)
+        begin(zombie, topic, "zombie")
+        p = transactional(topic)
+        begin(p, topic, "successor")
         try:
-            p.init_transactions(30)
-            raise AssertionError("init_transactions succeeded")
+            zombie.commit_transaction(30)
+            raise AssertionError("the zombie has committed")
         except ck.KafkaException as e:
-            if os.environ.get("TRACE"):
-                print(f"   after {time.monotonic() - start:.1f} s: {e.args[0]!r}")
-            equal(e.args[0].fatal() or not e.args[0].retriable(), True, f"final: {e.args[0]!r}")
+            equal(e.args[0].code(), ck.KafkaError._FENCED, "error")
+        p.commit_transaction(30)
+        committed(topic, "successor")
+
+    if os.environ.get("MOLDAU_RESTART"):
+
+        @case(who, "transactions: restart while one is open")
+        def _(topic):
+            create(topic, 2)
+            p = transactional(topic)
+            begin(p, topic, "open")
+            restart()
+            p.commit_transaction(40)
+            committed(topic, "open")
 
     @case(who, "group.protocol=consumer")
     def _(topic):

@@ -1,0 +1,214 @@
+package moldautest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"moldau.dev/moldau/moldautest"
+)
+
+const (
+	transactionTimeout = 40 * time.Second
+	// hangingTime is the default of transaction.abort.timed.out.transaction.cleanup.interval.ms.
+	hangingTime = 10 * time.Second
+)
+
+// transacting is a transactional producer of one partition, whose leader is not its coordinator.
+type transacting struct {
+	t                   *testing.T
+	client              func(...kgo.Opt) *kgo.Client
+	producer            *kgo.Client
+	coordinator, leader *moldautest.Broker
+	partition           int32
+}
+
+func newTransacting(t *testing.T, client func(...kgo.Opt) *kgo.Client) *transacting {
+	x := &transacting{t: t, client: client}
+	x.producer = client(kgo.TransactionalID("x"), kgo.TransactionTimeout(transactionTimeout), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	_, _, err := x.producer.ProducerID(t.Context())
+	x.must(err)
+	return x
+}
+
+func onThreeBrokers(t *testing.T, test func(x *transacting), settings ...string) {
+	synctest.Test(t, func(t *testing.T) {
+		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 3),
+			moldautest.WithConfig(append(settings, "transaction.state.log.num.partitions=1")...))
+		x := newTransacting(t, c.Client)
+		x.coordinator = c.Leader("__transaction_state", 0)
+		for c.Leader("t", int(x.partition)) == x.coordinator {
+			x.partition++
+		}
+		x.leader = c.Leader("t", int(x.partition))
+		test(x)
+	})
+}
+
+func (x *transacting) must(err error) {
+	x.t.Helper()
+	if err != nil {
+		x.t.Fatal(err)
+	}
+}
+
+func (x *transacting) write(cl *kgo.Client, value string) {
+	x.t.Helper()
+	x.must(cl.ProduceSync(x.t.Context(), &kgo.Record{Topic: "t", Partition: x.partition, Value: []byte(value)}).FirstErr())
+}
+
+// begin opens a transaction with "inside", which holds back another producer's "behind".
+func (x *transacting) begin() {
+	x.t.Helper()
+	x.must(x.producer.BeginTransaction())
+	x.write(x.producer, "inside")
+	x.write(x.client(kgo.RecordPartitioner(kgo.ManualPartitioner())), "behind")
+}
+
+func (x *transacting) commit() {
+	x.t.Helper()
+	x.must(x.producer.EndTransaction(x.t.Context(), kgo.TryCommit))
+}
+
+// wantRead checks what a reader of committed records gets in that time.
+func (x *transacting) wantRead(within time.Duration, want ...string) {
+	x.t.Helper()
+	ctx, cancel := context.WithTimeout(x.t.Context(), within)
+	defer cancel()
+	reader := x.client(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	defer reader.Close()
+	var got []string
+	for ctx.Err() == nil && (len(got) == 0 || len(got) < len(want)) {
+		reader.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
+	}
+	if !slices.Equal(got, want) {
+		x.t.Fatalf("read %q, want %q", got, want)
+	}
+}
+
+func TestTransactionEndsAtItsTimeoutWhoeverIsKilled(t *testing.T) {
+	for _, victim := range []func(*transacting) *moldautest.Broker{
+		func(x *transacting) *moldautest.Broker { return x.coordinator }, func(x *transacting) *moldautest.Broker { return x.leader },
+	} {
+		onThreeBrokers(t, func(x *transacting) {
+			earliest := time.Now().Add(transactionTimeout)
+			x.begin()
+			latest := time.Now().Add(transactionTimeout)
+			x.wantRead(2 * time.Second)
+			victim(x).Kill()
+			x.wantRead(time.Until(earliest) - 10*time.Second)
+			x.wantRead(time.Until(latest)+time.Second, "behind")
+			if time.Until(earliest) > time.Millisecond {
+				x.t.Errorf("aborted %v early", time.Until(earliest))
+			}
+		})
+	}
+}
+
+func TestTransactionMarkersOutliveTheirCoordinator(t *testing.T) {
+	onThreeBrokers(t, func(x *transacting) {
+		x.begin()
+		fault := x.leader.Inject(moldautest.Fault{Disconnect: true}, "WriteTxnMarkers")
+		x.commit()
+		x.wantRead(2 * hangingTime)
+		x.coordinator.Kill()
+		fault.Remove()
+		x.wantRead(time.Minute, "inside", "behind")
+	})
+}
+
+func TestTransactionWaitsForTheMarkersOfTheOneBefore(t *testing.T) {
+	onThreeBrokers(t, func(x *transacting) {
+		x.begin()
+		x.leader.Inject(moldautest.Fault{Delay: 50 * time.Millisecond}, "WriteTxnMarkers")
+		produces := x.leader.Inject(moldautest.Fault{Delay: time.Nanosecond}, "Produce")
+		x.commit()
+		x.must(x.producer.BeginTransaction())
+		if x.write(x.producer, "next"); produces.Hits() != 1 {
+			x.t.Errorf("the batch was sent %d times", produces.Hits())
+		}
+		successor := &kmsg.InitProducerIDRequest{TransactionalID: new("x"), TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1}
+		resp, err := successor.RequestWith(x.t.Context(), x.client().Broker(x.coordinator.ID()))
+		x.must(err)
+		x.must(kerr.ErrorForCode(resp.ErrorCode))
+	})
+}
+
+func TestTransactionOutlivesItsTopic(t *testing.T) {
+	onThreeBrokers(t, func(x *transacting) {
+		x.begin()
+		admin := kadm.NewClient(x.client())
+		_, err := admin.DeleteTopic(x.t.Context(), "t")
+		x.must(err)
+		x.commit()
+		time.Sleep(5 * time.Second)
+		if described, err := admin.DescribeTransactions(x.t.Context(), "x"); err != nil || described["x"].State != "CompleteCommit" {
+			x.t.Errorf("%+v, %v", described, err)
+		}
+	})
+}
+
+// The records are synced and the coordinator's are not: it knows nothing of the transaction afterwards.
+func TestTransactionThatHangsAfterAPowerFailureIsAborted(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
+		x := newTransacting(t, b.Client)
+		x.begin()
+		b.PowerFailure()
+		b.Start()
+		x.wantRead(hangingTime+time.Second, "behind")
+	}, moldautest.WithTopic("t", 1, "flush.messages=1"))
+}
+
+func TestTransactionWhoseCommitMarkerIsLostIsCommitted(t *testing.T) {
+	onThreeBrokers(t, func(x *transacting) {
+		x.begin()
+		x.leader.Inject(moldautest.Fault{Error: "INVALID_PRODUCER_EPOCH"}, "WriteTxnMarkers") // The coordinator takes it for done.
+		x.commit()
+		x.wantRead(hangingTime+time.Second, "inside", "behind")
+	})
+}
+
+func TestTransactionDoesNotHangBecauseItsCoordinatorIsAway(t *testing.T) {
+	onThreeBrokers(t, func(x *transacting) {
+		x.begin()
+		fault := x.leader.Inject(moldautest.Fault{Disconnect: true}, "WriteTxnMarkers")
+		x.commit()
+		x.coordinator.Kill()
+		fault.Remove()
+		x.wantRead(3 * hangingTime)
+		x.coordinator.Start()
+		x.wantRead(time.Minute, "inside", "behind")
+	}, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
+}
+
+// A marker of version 1 that was held up on an old connection must not commit the next transaction.
+func TestTransactionIsNotTornByALateMarker(t *testing.T) {
+	onThreeBrokers(t, func(x *transacting) {
+		x.producer = x.client(kgo.TransactionalID("x"), kgo.MaxVersions(kversion.V3_5_0()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		x.begin()
+		x.commit()
+		x.begin()
+		id, epoch, err := x.producer.ProducerID(x.t.Context())
+		x.must(err)
+		late := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+			ProducerID: id, ProducerEpoch: epoch, Committed: true, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{x.partition}}},
+		}}}
+		resp, err := late.RequestWith(x.t.Context(), x.client(kgo.ClientID(fmt.Sprintf("broker-%d-txn-marker-sender", x.coordinator.ID()))).Broker(x.leader.ID()))
+		x.must(err)
+		if err := kerr.ErrorForCode(resp.Markers[0].Topics[0].Partitions[0].ErrorCode); !errors.Is(err, kerr.RequestTimedOut) {
+			x.t.Errorf("the late marker: %v", err)
+		}
+		x.must(x.producer.EndTransaction(x.t.Context(), kgo.TryAbort))
+		x.wantRead(time.Minute, "inside", "behind", "behind")
+	})
+}
