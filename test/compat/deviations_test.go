@@ -44,7 +44,7 @@ var deviations = []deviation{
 		reason: "the last line has a checksum, in the form of a partition that there is none of: a flipped bit must not hide records",
 	},
 	{
-		scenario: "Produce: .*|InitProducerId: .*", step: ".*", field: `.*\.ErrorMessage`, kafka: "null", moldau: "some words",
+		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*", step: ".*", field: `.*\.ErrorMessage`, kafka: "null", moldau: "some words",
 		reason: "Kafka has no message for this error, Moldau says what is wrong",
 	},
 	{

@@ -89,6 +89,8 @@ func (x *transactor) retriable(resp kmsg.Response) bool {
 		case kerr.ConcurrentTransactions.Message, kerr.NotEnoughReplicas.Message,
 			kerr.CoordinatorLoadInProgress.Message, kerr.CoordinatorNotAvailable.Message, kerr.NotCoordinator.Message:
 			return true
+		case kerr.UnknownTopicOrPartition.Message:
+			return kmsg.Key(resp.Key()) == kmsg.TxnOffsetCommit && resp.GetVersion() < 2
 		}
 	}
 	return false

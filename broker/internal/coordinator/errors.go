@@ -11,9 +11,6 @@ import (
 // ResponseError translates an error of an operation into the one a client of a
 // coordinator understands: those of the log underneath mean nothing to it.
 func ResponseError(err error) error {
-	if errors.Is(err, producerstate.ErrMayBeLate) {
-		return kerr.CoordinatorLoadInProgress // It is to be sent again, to this coordinator.
-	}
 	var code *kerr.Error
 	if !errors.As(err, &code) {
 		return err

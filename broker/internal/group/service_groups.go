@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/protocol"
 )
 
 type now = time.Time
@@ -208,6 +209,13 @@ func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommit
 		resp.Topics = append(resp.Topics, rt)
 	}
 	err := s.store(ctx, c, func(shard *Shard, _ now) (result, error) { return shard.commitTxnOffsets(req, proof, c.records) })
+	if errors.Is(err, producerstate.ErrMayBeLate) {
+		// It is to be sent again, to this coordinator. Of the clients that send version 0 or 1, kafkajs does on one error only.
+		if err = kerr.CoordinatorLoadInProgress; req.Version < 2 {
+			err = kerr.UnknownTopicOrPartition
+		}
+		return protocol.ErrorResponse(req, err).(*kmsg.TxnOffsetCommitResponse)
+	}
 	if err != nil {
 		return refuse[*kmsg.TxnOffsetCommitResponse](s, req, err)
 	}

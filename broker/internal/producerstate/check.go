@@ -80,7 +80,11 @@ func (m *Manager) CheckAppend(b record.Batch, a Append) (duplicate *BatchMeta, e
 		}
 		return nil, m.checkEndTxn(b, p, a.TransactionVersion)
 	}
-	return nil, m.checkData(b, p, a.Origin)
+	if err = m.checkData(b, p, a.Origin); err != nil && m.awaitsRepetition(b, a.Connection) {
+		// It was in flight behind the one that was refused. At a gap librdkafka would abort the transaction.
+		err = ErrMayBeLate
+	}
+	return nil, err
 }
 
 // unknownProducer stands for one without state. It is never written to.

@@ -23,9 +23,10 @@ type Connection struct {
 //
 // Differs from Kafka: a request of transaction version 1 that may be late is refused once, with
 // an error on which clients send it again; nobody does on a connection that was given up. That is an
-// EndTxn on another connection than the transaction's last AddPartitionsToTxn, the first Produce or
-// TxnOffsetCommit to a partition after an abort, and a TxnOffsetCommit on another connection than the
-// one before. It costs one retry back-off. Not caught: what a proxy repeats, or moves to a connection of
+// EndTxn on a connection that is older than the transaction and not that of its last AddPartitionsToTxn,
+// the first Produce or TxnOffsetCommit to a partition after an abort, and a TxnOffsetCommit on another
+// connection than the one before. It costs one retry back-off.
+// Not caught: what a proxy repeats, or moves to a connection of
 // its own choice; and a late marker, or TxnOffsetCommit of a committed transaction, whose partition
 // has moved to another broker and back meanwhile.
 type Sender struct {
@@ -81,6 +82,12 @@ func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 		m.distrust(b).Trust(a.Connection)
 	}
 	return nil
+}
+
+// awaitsRepetition tells whether a batch of the producer has been refused on the connection, and has not come again.
+func (m *Manager) awaitsRepetition(b record.Batch, c Connection) bool {
+	s := m.senders[b.ProducerID()]
+	return s != nil && s.epoch == b.ProducerEpoch() && slices.Contains(s.refused, c.Number)
 }
 
 // distrust has the batch's producer show anew which connection it is on.

@@ -25,6 +25,10 @@ func TestWhatMayBeLateIsAdmittedWhenItComesAgain(t *testing.T) {
 	try("after a commit, sequences tell", record.Client, 0, b, nil)
 	m.Update(end{id: 1, offset: 1}.batch())
 	try("after an abort", record.Client, 0, a, ErrMayBeLate)
+	behind := write{id: 1, sequence: 1, transactional: true}.batch()
+	if _, err := m.CheckAppend(behind, Append{Origin: record.Client, Connection: a}); !errors.Is(err, ErrMayBeLate) {
+		t.Errorf("the batch behind it: %v", err)
+	}
 	try("on another connection", record.Client, 0, b, ErrMayBeLate)
 	try("again", record.Client, 0, b, nil)
 	try("the next on the connection that was given up", record.Client, 0, a, ErrMayBeLate)

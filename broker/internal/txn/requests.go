@@ -143,7 +143,7 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	case t.State != Ongoing && (req.Version == V1 || outcome == Commit):
 		// A V2 client cannot know whether a write that failed has begun a transaction, so it may abort none.
 		return refuse(kerr.InvalidTxnState)
-	case req.Version == V1 && !s.admit(now, req):
+	case req.Version == V1 && !s.admit(now, req, t):
 		return later(kerr.ConcurrentTransactions)
 	}
 	next := t.decided(now, outcome, req.Version)
@@ -180,7 +180,10 @@ func (s *Shard) endAgain(now time.Time, req Request, t *Transaction, outcome Out
 }
 
 // admit tells whether an EndTxn is certainly meant for the transaction that is open now.
-func (s *Shard) admit(now time.Time, req Request) bool {
+func (s *Shard) admit(now time.Time, req Request, t *Transaction) bool {
+	if req.Connection.OpenedMs > t.StartMs {
+		return true
+	}
 	sender := s.senders[req.TransactionalID]
 	admitted := sender.Admit(req.Connection, now.UnixMilli())
 	s.senders[req.TransactionalID] = sender

@@ -20,7 +20,7 @@ import (
 //
 //	init [as=1/0]                                  InitProducerId
 //	add as=1/0 partitions=(0,1) [v1] [conn=1]      AddPartitionsToTxn
-//	commit|abort as=1/0 [v1] [conn=1]              EndTxn
+//	commit|abort as=1/0 [v1] [conn=1] [new]        EndTxn; a new connection was opened just now
 //	written                                        the markers that were sent last are
 //	wait for=10s                                   timers fire
 //	log is=(well|refusing|stalled)                 appends fail, or are not committed in time
@@ -132,6 +132,9 @@ func (w *world) ask(t *testing.T, d *datadriven.TestData, decide func(Request) D
 	fmt.Sscanf(as, "%d/%d", &req.ID, &req.Epoch)
 	if d.HasArg("v1") {
 		req.Version, req.Connection.Number = V1, int64(conn)
+	}
+	if d.HasArg("new") {
+		req.Connection.OpenedMs = w.now.UnixMilli()
 	}
 	decision := decide(req)
 	if errors.Is(decision.Err, ErrNeedsProducerID) {

@@ -3,6 +3,7 @@ package txns
 import (
 	"context"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -55,7 +56,7 @@ func matcher(pattern *string) (func(id string) bool, error) {
 	if pattern == nil || *pattern == "" {
 		return func(string) bool { return true }, nil
 	}
-	re, err := regexp.Compile(*pattern)
+	re, err := regexp.Compile(strings.ToValidUTF8(*pattern, "\ufffd")) // As Java reads it.
 	if err != nil {
 		return nil, kafka.Errorf(kerr.InvalidRegularExpression, "the pattern of transactional ids: %v", err)
 	}
