@@ -70,6 +70,7 @@ mixed: $(if $(KAFKA_LIBS),,$(JARS)) ## clusters with Apache Kafka, moved over an
 
 compat: $(if $(KAFKA_LIBS),,$(JARS)) ## answers compared with Apache Kafka's, into docs/compat/answers.md (needs the same)
 	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/compat -answers $(CURDIR)/docs/compat/answers.md
+	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/rights -run ApacheKafka
 
 ecosystem: build $(if $(KAFKA_LIBS),,$(JARS)) ## Kafka Streams, Kafka Connect and a schema registry (REGISTRY) on both brokers (needs the same)
 	mvn -q -B -f test/ecosystem/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/bin/ecosystem

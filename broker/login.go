@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"moldau.dev/moldau/broker/internal/audit"
 	"moldau.dev/moldau/broker/internal/login"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/config"
@@ -18,4 +19,5 @@ func (n *Node) openLogins(_ context.Context, static *config.Static) (err error) 
 
 func (n *Node) loginEvent(e login.Event) {
 	n.metrics.Login(e)
+	n.audit.Login(audit.OriginOfLogin(e.Conn, e.Mechanism, e.Principal, e.ClientID), e.Err)
 }

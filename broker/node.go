@@ -59,7 +59,6 @@ type Node struct {
 	groups     *group.Service
 	follower   *follower
 	creator    *topics.Creator
-	apis       map[api.Listener][]api.API
 	keyring    *keyring.Keyring
 	quotas     *throttle.Manager
 	pollers    *network.Pollers
@@ -132,7 +131,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, settings: newSettings(static, cfg.Logger), logger: cfg.Logger, done: make(chan struct{}), metrics: newMetrics(static),
-		openFiles: openFilesLimit(), apis: map[api.Listener][]api.API{}, incarnation: kafka.NewUUID(),
+		openFiles: openFilesLimit(), incarnation: kafka.NewUUID(),
 	}
 	starting, cancel := n.whileAlive(ctx)
 	defer cancel()

@@ -101,9 +101,9 @@ func (n *Node) serve(context.Context, *config.Static) error {
 
 // startServer serves all listeners of one kind.
 func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
-	n.apis[kind] = n.audited(n.withVouchers(api.Table(handlers)))
+	table := n.audited(n.withVouchers(api.Table(handlers)))
 	n.mu.Lock() // From the limits that are read to the list that follows their changes.
-	handler := api.NewServer(kind, n.apis[kind], api.ServerOptions{
+	handler := api.NewServer(kind, table, api.ServerOptions{
 		Node: request.Node{ID: n.nodeID(), SelfHost: n.selfHost, Authorizer: n.rights(), Quotas: n.quotas, Logger: n.logger}, CountErrors: n.metrics.CountErrors,
 	})
 	server := network.New(network.Options{

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"moldau.dev/moldau/broker/internal/audit"
 	"moldau.dev/moldau/broker/internal/keyring"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/network"
@@ -33,6 +34,7 @@ func (n *Node) encryption() map[string]network.TLS {
 // handshakeDone is network.TLS.Done.
 func (n *Node) handshakeDone(c *network.Conn, err error) {
 	n.metrics.Authenticated(c.Listener, err)
+	n.audit.Login(audit.OriginOfLogin(c, "SSL", c.Principal(), ""), err)
 }
 
 // dialer gives the way to other nodes' listeners of that name.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
@@ -38,6 +39,11 @@ func OriginOf(rc *request.Context) Origin {
 		Principal: rc.Principal, Host: strings.TrimPrefix(rc.ClientHost, "/"), Listener: rc.Listener, ClientID: rc.ClientID,
 		Key: rc.Key, Forwarded: rc.Forwarded,
 	}
+}
+
+// OriginOfLogin gives the origin of a login on that connection.
+func OriginOfLogin(c *network.Conn, mechanism, principal, clientID string) Origin {
+	return Origin{Principal: principal, Host: strings.TrimPrefix(c.ClientHost, "/"), Listener: c.Listener, ClientID: clientID, Via: mechanism}
 }
 
 // Request names the request.

@@ -31,10 +31,12 @@ func (f File) Write(_ context.Context, lines [][]byte) error {
 		text.Write(line)
 		text.WriteByte('\n')
 	}
-	if info, err := f.FS.Stat(f.Name); err == nil && info.Size()+int64(text.Len()) > f.MaxBytes/generations {
-		if err := f.rotate(); err != nil {
-			return err
-		}
+	info, err := f.FS.Stat(f.Name)
+	if err == nil && info.Size()+int64(text.Len()) > f.MaxBytes/generations {
+		err = f.rotate()
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	file, err := f.FS.OpenFile(f.Name, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

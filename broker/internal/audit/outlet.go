@@ -95,7 +95,10 @@ func (o *Outlet) Flush(ctx context.Context, sink Sink) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	o.trail.writeRepeats()
-	return o.drain(ctx, sink)
+	if err := o.drain(ctx, sink); err != nil {
+		return err
+	}
+	return o.drain(ctx, sink) // The line that tells of lost ones.
 }
 
 // drain writes what waits now.

@@ -28,7 +28,9 @@ func (m *metric) aliases() []alias {
 				kind = strings.ReplaceAll(kv[1], "-", "")
 			}
 		}
-		all = append(all, alias{strings.ReplaceAll(domain, ".", "_") + "_" + kind + "_" + attribute, m.Labels()})
+		if other := strings.ReplaceAll(domain, ".", "_") + "_" + kind + "_" + attribute; other != name {
+			all = append(all, alias{other, m.Labels()})
+		}
 	}
 	return all
 }

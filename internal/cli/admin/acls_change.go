@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -194,9 +193,6 @@ func leavesOut[T comparable](named []T, this T) bool {
 	return len(named) > 0 && !slices.Contains(named, this)
 }
 
-// aclPatience bounds the wait for brokers to have a change: one that is silent gets it when it is back.
-const aclPatience = 5 * time.Second
-
 // finishACLs tells what came of each ACL that it was to add or remove, once the brokers know.
 func (s *session) finishACLs(ctx context.Context, asked []acl.Binding, verb string, result func(i int) (code int16, message *string)) error {
 	var done []acl.Binding
@@ -207,7 +203,7 @@ func (s *session) finishACLs(ctx context.Context, asked []acl.Binding, verb stri
 			done = append(done, b)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, aclPatience)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
 	brokers, _ := s.admin.ListBrokers(ctx) // The change is made, whoever fails to confirm it.

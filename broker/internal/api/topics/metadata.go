@@ -22,12 +22,12 @@ func (h *Handlers) Metadata(ctx context.Context, rc *request.Context, req *kmsg.
 	if !validTopics(req) {
 		return nil, kerr.InvalidRequest
 	}
-	forbidden := h.createMissing(rc, req)
 	if h.AwaitLeaders != nil {
 		rc.Wait(func() { h.AwaitLeaders(ctx) })
 	}
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
-	d := describer{image: h.Image(), rc: rc, forbidden: forbidden, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}
+	d := describer{image: h.Image(), rc: rc, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}
+	d.forbidden = h.createMissing(rc, req, d.image)
 	resp.Topics = d.topics(req)
 	resp.Brokers, resp.ControllerID = d.brokers()
 	resp.ClusterID = &h.ClusterID
@@ -59,14 +59,13 @@ func byID(req *kmsg.MetadataRequest) bool {
 
 // createMissing has the topics of the request created that there are not, but for those that
 // the client may not create: these it gives.
-func (h *Handlers) createMissing(rc *request.Context, req *kmsg.MetadataRequest) (forbidden []string) {
+func (h *Handlers) createMissing(rc *request.Context, req *kmsg.MetadataRequest, image *metadata.Image) (forbidden []string) {
 	if h.Creator == nil || wantsAll(req) || byID(req) || req.Version >= 4 && !req.AllowAutoTopicCreation {
 		return nil
 	}
-	image := h.Image()
 	var missing []string
 	for _, t := range req.Topics {
-		if image.Topic(*t.Topic) == nil && kafka.ValidateTopicName(*t.Topic) == nil && rc.Allows(kmsg.ACLOperationDescribe, request.Topic(*t.Topic)) {
+		if image.Topic(*t.Topic) == nil && rc.Allows(kmsg.ACLOperationDescribe, request.Topic(*t.Topic)) {
 			missing = append(missing, *t.Topic)
 		}
 	}
@@ -77,7 +76,7 @@ func (h *Handlers) createMissing(rc *request.Context, req *kmsg.MetadataRequest)
 			return rc.Authorize(kmsg.ACLOperationCreate, request.Topic(*name)) == nil
 		})
 	}
-	h.Creator.Request(rc.Caller(), missing...)
+	h.Creator.Request(rc.Caller(), slices.DeleteFunc(missing, func(name string) bool { return kafka.ValidateTopicName(name) != nil })...)
 	return forbidden
 }
 

@@ -1,0 +1,214 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"moldau.dev/moldau/broker/internal/api/cluster"
+	"moldau.dev/moldau/broker/internal/audit"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/acl"
+	"moldau.dev/moldau/internal/config"
+)
+
+const withAuthorizer = "authorizer.class.name=" + config.StandardAuthorizer
+
+// guarded are the settings of a node whose listeners want a password, of root or alice. All secrets
+// begin with hush.
+func guarded(more ...string) []string {
+	const jaas = `.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required ` +
+		`username="root" password="hush-root" user_root="hush-root" user_alice="hush-alice";`
+	return append([]string{
+		withAuthorizer, "super.users=User:root", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "delegation.token.secret.key=hush-key",
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
+		"listener.name.plaintext" + jaas, "listener.name.controller" + jaas,
+	}, more...)
+}
+
+func comingAs(user string) kgo.Opt {
+	return kgo.SASL(plain.Auth{User: user, Pass: "hush-" + user}.AsMechanism())
+}
+
+// logToFile has a node log everything, and gives the function that reads it.
+func logToFile(t *testing.T, cfg *Config) func() string {
+	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { file.Close() })
+	cfg.Logger = slog.New(slog.NewTextHandler(file, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	return func() string {
+		text, _ := os.ReadFile(file.Name())
+		return string(text)
+	}
+}
+
+// grant has root allow or deny alice to read the topic and the group t, and waits until the node knows.
+func (n *testNode) grant(permission kmsg.ACLPermissionType) {
+	n.t.Helper()
+	before, _, _ := n.authorizer.Stats()
+	req := kmsg.NewPtrCreateACLsRequest()
+	for _, of := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup} {
+		req.Creations = append(req.Creations, acl.Binding{
+			Pattern: acl.Pattern{Type: of, Name: "t", PatternType: acl.Literal}, Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Permission: permission,
+		}.Creation())
+	}
+	if resp, err := req.RequestWith(n.t.Context(), n.client(comingAs("root"))); err != nil || resp.Results[0].ErrorCode != 0 {
+		n.t.Fatalf("%+v, %v", resp, err)
+	}
+	await(n.t, func() bool {
+		now, _, _ := n.authorizer.Stats()
+		return now > before
+	})
+}
+
+// The broker is no controller: clients' requests go in envelopes, and its own topics are created
+// with its own rights.
+func TestRightsHoldAtABrokerOfAnotherController(t *testing.T) {
+	controller := startNode(t, guarded("process.roles=controller", "listeners=CONTROLLER://localhost:0")...)
+	n := &testNode{t: t, cfg: Config{Overrides: guarded("process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "moldau.http.listener=",
+		"log.dirs="+t.TempDir(), "controller.quorum.bootstrap.servers="+controller.Addr("CONTROLLER").String())}}
+	logged := logToFile(t, &n.cfg)
+	n.start()
+	n.produce("t", 0, 1, comingAs("root"), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))
+	n.grant(acl.Allow)
+	n.restart()
+	n.consume("t", 1, comingAs("alice"), kgo.ConsumerGroup("t"))
+
+	reader := n.client(comingAs("alice"), kgo.ConsumeTopics("t"), kgo.FetchMaxWait(50*time.Millisecond))
+	if err := reader.PollFetches(t.Context()).Err(); err != nil {
+		t.Fatal(err)
+	}
+	n.grant(acl.Deny) // While the partition rests in her fetch session.
+	n.produce("t", 1, 1, comingAs("root"))
+	if got := reader.PollFetches(t.Context()); got.NumRecords() > 0 || !errors.Is(got.Err(), kerr.TopicAuthorizationFailed) {
+		t.Errorf("%d records after the right has gone, and %v", got.NumRecords(), got.Err())
+	}
+	if _, _, err := reader.ProducerID(t.Context()); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		t.Errorf("a producer id for who may write nowhere: %v", err)
+	}
+	if resp, err := reader.SeedBrokers()[0].Request(t.Context(), cluster.RelayRequest([]byte("{}"))); err != nil ||
+		resp.(*kmsg.DescribeClusterResponse).ErrorCode != kerr.ClusterAuthorizationFailed.Code {
+		t.Errorf("a client speaks as the HTTP services of a broker: %+v, %v", resp, err)
+	}
+	for _, cure := range []string{"moldau acls remove --deny User:alice read --topic t", "moldau acls allow User:alice write --topic NAME"} {
+		if !strings.Contains(logged(), cure) {
+			t.Errorf("the log does not say %q:\n%s", cure, logged())
+		}
+	}
+	if n.scrape().want(4, "kafka_server_plugins_acls_total_count"); n.scrape().value("moldau_authorizations_total", "result", "denied") < 2 {
+		t.Error("the denials are not counted")
+	}
+
+	n.stop()
+	n.cfg.Overrides = n.cfg.Overrides[1:]
+	if _, err := Start(t.Context(), n.cfg); err == nil || !strings.Contains(err.Error(), withAuthorizer) {
+		t.Errorf("a broker that would let everybody in: %v", err)
+	}
+}
+
+// Without a majority a controller cannot know whether the cluster has ACLs.
+func TestAControllerWithoutTheACLsServesOnlySuperUsers(t *testing.T) {
+	for settings, cure := range map[string]string{
+		"allow.everyone.if.no.acl.found=true":                        "add User:ANONYMOUS to super.users",
+		"super.users=User:ANONYMOUS early.start.listeners=PLAINTEXT": "add it to early.start.listeners",
+		"super.users=User:ANONYMOUS":                                 "",
+	} {
+		var address string
+		cfg := newTestCluster(t, 3, func(all []string) string {
+			address = all[0]
+			return staticVoters(all)
+		}, append(strings.Fields(settings), withAuthorizer)...).configs[0]
+		logged := logToFile(t, &cfg)
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan struct{})
+		go func() {
+			defer close(ended)
+			Start(ctx, cfg)
+		}()
+		var err error
+		eventually(t, "the controller listens", func() bool {
+			_, err = askAt(ctx, peer.Options{}, address, acl.Everything().Request())
+			return !errors.Is(err, peer.ErrNotDelivered)
+		})
+		cancel()
+		if <-ended; (err == nil) != (cure == "") || !strings.Contains(logged(), cure) {
+			t.Errorf("%s: %v\n%s", settings, err, logged())
+		}
+	}
+}
+
+func TestTheAuditTrailHasWhatWasDoneAndNothingHasSecrets(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "audit")
+	n := &testNode{t: t, cfg: Config{Overrides: guarded("listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
+		"moldau.http.listener=", "log.dirs="+t.TempDir(), "moldau.audit.file="+file, "moldau.audit.topic=_audit", "ssl.key.password=hush-1", "plugin.password=hush-2")}}
+	logged := logToFile(t, &n.cfg)
+	n.start()
+	ctx, root := t.Context(), kadm.NewClient(n.client(comingAs("root")))
+	var shown bytes.Buffer
+	show := func(answer any, err error) {
+		t.Helper()
+		if err = errors.Join(err, json.NewEncoder(&shown).Encode(answer)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, key := range []string{"ssl.key.password", "listener.name.other.ssl.keystore.key", "listener.name.plaintext.plain.sasl.jaas.config", "plugin.token", "delegation.token.secret.key"} {
+		for _, op := range []kadm.IncrementalOp{kadm.AppendConfig, kadm.SetConfig} {
+			show(root.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: op, Name: key, Value: new("hush-3")}}, 1))
+		}
+	}
+	show(root.DescribeBrokerConfigs(ctx, 1))
+	show(root.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "bob", Mechanism: kadm.ScramSha256, Iterations: 4096, Salt: []byte("hush"), SaltedPassword: []byte("hush")}}))
+	show(root.DescribeUserSCRAMs(ctx))
+	show(nil, n.metrics.Write(ctx, &shown))
+	n.client(comingAs("mallory")).Ping(ctx)
+	kadm.NewClient(n.client(comingAs("alice"))).CreateTopic(ctx, 1, 1, nil, "hers")
+	show(root.CreateTopic(ctx, 1, 1, nil, "his"))
+
+	want := map[string]bool{
+		"login User:mallory PLAIN": true, "login User:alice PLAIN": true, "denied User:alice CreateTopics hers": true,
+		"change User:root CreateTopics topic his": true, "change User:root AlterUserScramCredentials user bob: SET password": true,
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	var records []string
+	for reader := n.client(comingAs("root"), kgo.ConsumeTopics("_audit"), kgo.MetadataMinAge(100*time.Millisecond)); len(want) > 0; {
+		for _, r := range reader.PollFetches(ctx).Records() {
+			var l audit.Line
+			show(string(r.Value), json.Unmarshal(r.Value, &l))
+			delete(want, strings.Join(strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Mechanism, l.Request, l.Resource, l.What)), " "))
+			records = append(records, string(r.Value))
+		}
+		if ctx.Err() != nil {
+			t.Fatalf("the topic lacks %v:\n%s", want, strings.Join(records, "\n"))
+		}
+	}
+	n.stop()
+	lines, err := os.ReadFile(file)
+	for _, r := range records {
+		if !bytes.Contains(lines, []byte(r+"\n")) {
+			t.Errorf("the file lacks %s: %v", r, err)
+		}
+	}
+	for line := range strings.Lines(shown.String() + logged() + string(lines)) {
+		if at := strings.Index(line, "hush"); at >= 0 {
+			t.Errorf("a secret is shown: %s", line[max(0, at-200):at+4])
+		}
+	}
+}
