@@ -25,6 +25,7 @@ linters:
         cores:
           # The pure cores decide; waiting, locking and I/O belong to their shells.
           files:
+            - "**/internal/registry/catalog/*.go"
             - "**/broker/internal/partition/*.go"
             - "**/broker/internal/compaction/*.go"
             - "**/broker/internal/controller/*.go"

@@ -247,6 +247,9 @@ func (a *Adoption) configsFor(name string) map[string]string {
 			configs[c.Name] = *c.Value
 		}
 	}
+	if name == kafka.SchemasTopic {
+		configs["cleanup.policy"] = "compact"
+	}
 	const minISR = "min.insync.replicas"
 	if value, _ := a.static.Get(minISR); value != "1" || configs[minISR] != "" {
 		configs[minISR] = "1" // There is one replica of each partition for now, and with more nobody could produce.

@@ -78,7 +78,7 @@ func (n *Node) serve(context.Context, *config.Static) error {
 	handlers.Cluster.Logs, handlers.Topics.AwaitLeaders = n.logs, n.watcher.Settle
 	handlers.Cluster.AlterLogDir, handlers.Cluster.Relayed = n.replicas.AlterLogDir, n.relayed
 	handlers.Data = &data.Handlers{
-		Replicas: n.replicas, Sessions: sessions, CountError: n.metrics.CountError,
+		Replicas: n.replicas, Sessions: sessions, Inspector: n.inspector, CountError: n.metrics.CountError,
 		VerifyTransaction: n.transactions.Verify, InitTransactions: n.transactions.InitProducerID,
 		ProducerIDs: n.producerIDs, FetchMaxBytes: n.settings.broker().FetchMaxBytes, Logger: n.logger,
 		RackAware: n.settings.static.Broker.ReplicaSelectorClass == config.RackAwareReplicaSelector,

@@ -45,6 +45,17 @@ func (n *Node) service(name web.Service) http.Handler {
 	})
 }
 
+// inspector gives the registry, for the topics that check schema ids.
+func (n *Node) inspector() (web.Inspector, error) {
+	if n.cfg.Services.Registry == nil {
+		return nil, errors.New("this program embeds the broker without a schema registry; switch the topic's schema validation off")
+	}
+	if host := n.web.Load(); host != nil {
+		return host.Inspector()
+	}
+	return nil, web.ErrNotReady
+}
+
 // hostServices lets requests wake the services. They are clients of the broker, and so the last
 // to start and the first to stop.
 func (n *Node) hostServices(_ context.Context, static *config.Static) error {

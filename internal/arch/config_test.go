@@ -85,7 +85,7 @@ func otherValue(t *testing.T, k config.Key) string {
 	}
 	candidates := []string{
 		"7", "3", "2", "1", "0.25", "40000", "10001", "3000", "500", "10000001", "true", "false", "compact", "SSL", "gzip", "LogAppendTime", "required", "disabled", "ES256", "earliest",
-		"read_committed", "range", "classic", "*", "/other",
+		"read_committed", "range", "classic", "*", "/other", "io.confluent.kafka.serializers.subject.RecordNameStrategy",
 	}
 	for _, value := range candidates {
 		if parsed, err := k.Parse(value); err == nil && !reflect.DeepEqual(parsed, k.Default) {

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/data"
 	"moldau.dev/moldau/internal/cli/logfiles"
+	"moldau.dev/moldau/internal/cli/schemas"
 )
 
 // Groups of commands in the help.
@@ -126,6 +127,7 @@ line is wrong and nothing was done, 130 when it was interrupted.`,
 	add(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	add(root, groupNode, newServices(env)...)
 	add(root, groupData, data.New(env)...)
+	add(root, groupData, schemas.New(env))
 	add(root, groupCluster, withLocal(env, admin.New(env))...)
 	add(root, groupCluster, bench.New(env)...)
 	cmdline.KafkaFlags(root)

@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/registry"
 	"moldau.dev/moldau/internal/rest"
 	"moldau.dev/moldau/internal/web"
 )
@@ -22,7 +23,7 @@ import (
 // services are the HTTP services of the binary, in a node and apart from one.
 func services() web.Services {
 	var s web.Services
-	// registry
+	s.Registry = registry.Open
 
 	s.REST = rest.Open
 

@@ -122,7 +122,7 @@ func DescribeTopic(static *Static, dynDefault, dynBroker, topic map[string]strin
 	for i := range topicDef.keys {
 		k := &topicDef.keys[i]
 		_, own := topic[k.Name]
-		if k.Internal && !own {
+		if (k.Internal || k.Own) && !own {
 			continue
 		}
 		e := Entry{Name: k.Name, Value: text(v[k.Name], k.Sensitive()), Sensitive: k.Sensitive(), Type: k.Type, Doc: k.doc(v[k.Name])}

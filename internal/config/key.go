@@ -115,7 +115,7 @@ var (
 	ownDef = newDef(ownKeys, httpKeys, auditKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
 	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
-	topicDef         = newDef(topicKeys).without(func(l *lack) []string { return l.topic })
+	topicDef         = newDef(topicKeys, schemaKeys).without(func(l *lack) []string { return l.topic })
 	groupDef         = newDef(groupKeys).without(func(l *lack) []string { return l.group })
 	clientMetricsDef = newDef(clientMetricsKeys).without(func(l *lack) []string { return l.clientMetrics })
 )

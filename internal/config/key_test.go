@@ -41,7 +41,7 @@ func TestTables(t *testing.T) {
 		}
 	}
 	// As Apache Kafka 4.4.0 has them.
-	if n, m, g := len(brokerDef.keys), len(topicDef.keys), len(groupDef.keys); n != 379 || m != 38 || g != 27 {
+	if n, m, g := len(brokerDef.keys), len(topicKeys), len(groupDef.keys); n != 379 || m != 38 || g != 27 {
 		t.Errorf("%d broker, %d topic and %d group keys", n, m, g)
 	}
 	for name, want := range map[string]Dynamic{

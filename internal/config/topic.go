@@ -47,6 +47,8 @@ type Topic struct {
 
 	LeaderThrottledReplicas   ThrottledReplicas // leader.replication.throttled.replicas
 	FollowerThrottledReplicas ThrottledReplicas // follower.replication.throttled.replicas
+
+	Schemas SchemaValidation
 }
 
 // Cleanup says what happens to old records. Neither keeps them forever.
@@ -127,6 +129,7 @@ func brokerTopicValue(broker values, k *Key) any {
 
 func newTopic(v values) *Topic {
 	t := &Topic{
+		Schemas:                     newSchemaValidation(v),
 		SegmentBytes:                v.int("segment.bytes"),
 		SegmentMs:                   v.int64("segment.ms"),
 		SegmentJitterMs:             v.int64("segment.jitter.ms"),

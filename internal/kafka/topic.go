@@ -16,6 +16,9 @@ const (
 	ClusterMetadataTopic  = "__cluster_metadata"
 )
 
+// SchemasTopic is where schema registries keep their state. To clients it is a topic like any other.
+const SchemasTopic = "_schemas"
+
 // maxTopicNameLength bounds topic names, so that a partition's folder with its
 // longest suffix still is a legal file name.
 const maxTopicNameLength = 249

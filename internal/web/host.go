@@ -79,12 +79,13 @@ type Host struct {
 	// Node is nil outside a broker.
 	Node *Node
 
-	cluster    Cluster
-	services   map[Service]*sleeper
-	guard      guard
-	identities identities
-	sessions   sessions
-	clusterID  atomic.Pointer[string]
+	cluster     Cluster
+	services    map[Service]*sleeper
+	ownRegistry *sleeper
+	guard       guard
+	identities  identities
+	sessions    sessions
+	clusterID   atomic.Pointer[string]
 
 	ctx  context.Context
 	stop context.CancelFunc
@@ -100,10 +101,10 @@ func NewHost(o Options) *Host {
 		guard: newGuard(o.Config, o.Names), maxRequests: int64(cmp.Or(o.MaxRequests, 1024)),
 		bodies: semaphore.NewWeighted(largeBodies * o.Config.MaxRequestBytes),
 	}
-	if o.Config.RegistryURL != "" {
-		o.Services.Registry = openForeignRegistry
-	}
 	h.services = map[Service]*sleeper{Registry: {open: o.Services.Registry}, REST: {open: o.Services.REST}, Console: {open: o.Services.Console}}
+	if h.ownRegistry = h.services[Registry]; o.Config.RegistryURL != "" {
+		h.services[Registry] = &sleeper{open: openForeignRegistry}
+	}
 	h.requests = semaphore.NewWeighted(h.maxRequests)
 	h.identities.host, h.identities.logins = h, semaphore.NewWeighted(maxLogins)
 	h.ctx, h.stop = context.WithCancel(context.Background())
@@ -115,10 +116,9 @@ func (h *Host) Close() {
 	h.stop()
 	_ = h.requests.Acquire(context.Background(), h.maxRequests) // That context does not end.
 	for _, name := range []Service{Console, REST, Registry} {
-		if handler := h.services[name].awake.Load(); handler != nil {
-			(*handler).Close()
-		}
+		h.services[name].close()
 	}
+	h.ownRegistry.close()
 	h.identities.watchers.Wait()
 }
 
@@ -306,11 +306,23 @@ func (s *sleeper) wake(h *Host) (Handler, error) {
 	if handler := s.awake.Load(); handler != nil {
 		return *handler, nil
 	}
+	if h.ctx.Err() != nil {
+		return nil, ErrNotReady
+	}
 	handler, err := s.open(h)
 	if err == nil {
 		s.awake.Store(&handler)
 	}
 	return handler, err
+}
+
+func (s *sleeper) close() {
+	s.opening.Lock()
+	handler := s.awake.Swap(nil)
+	s.opening.Unlock()
+	if handler != nil {
+		(*handler).Close()
+	}
 }
 
 func remoteAddr(r *http.Request) netip.Addr {

@@ -19,6 +19,7 @@ func (c *Core) internalTopics() []internalTopic {
 		{kafka.ConsumerOffsetsTopic, int(b.OffsetsTopicReplicationFactor)},
 		{kafka.TransactionStateTopic, int(b.TransactionStateLogReplicationFactor)},
 		{kafka.ShareGroupStateTopic, int(b.ShareCoordinatorStateTopicReplicationFactor)},
+		{kafka.SchemasTopic, int(b.OffsetsTopicReplicationFactor)},
 		{b.AuditTopic, int(b.OffsetsTopicReplicationFactor)},
 	}
 }

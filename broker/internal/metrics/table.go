@@ -16,6 +16,7 @@ const (
 	messagesIn
 	bytesIn
 	bytesRejected
+	invalidSchemaRecords
 	bytesOut
 	replicationBytesOut
 	replicationBytesIn
@@ -198,6 +199,10 @@ var metrics = [numMetrics]metric{
 	bytesIn:       topicMeter("BytesIn", "Bytes appended, as producers sent them."),
 	bytesRejected: topicMeter("BytesRejected", "Bytes of batches that were too large."),
 	bytesOut:      topicMeter("BytesOut", "Bytes of records sent to consumers."),
+	invalidSchemaRecords: {
+		"moldau_schema_invalid_records_total", []string{"topic"}, counter,
+		"Records that have failed the schema validation of their topic, refused or only counted. Without the label: of all topics.",
+	},
 	replicationBytesOut: {
 		"kafka.server:type=BrokerTopicMetrics,name=ReplicationBytesOutPerSec", nil, counter,
 		"Bytes of records sent to followers.",

@@ -15,6 +15,7 @@ var topicMetrics = []struct {
 	{messagesIn, func(s *replica.TopicStats) int64 { return s.MessagesIn.Load() }},
 	{bytesIn, func(s *replica.TopicStats) int64 { return s.BytesIn.Load() }},
 	{bytesRejected, func(s *replica.TopicStats) int64 { return s.BytesRejected.Load() }},
+	{invalidSchemaRecords, func(s *replica.TopicStats) int64 { return s.InvalidSchemaRecords.Load() }},
 	{bytesOut, func(s *replica.TopicStats) int64 { return s.BytesOut.Load() }},
 	{totalProduceRequests, func(s *replica.TopicStats) int64 { return s.Produces.Load() }},
 	{failedProduceRequests, func(s *replica.TopicStats) int64 { return s.FailedProduces.Load() }},

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/web"
 )
 
 // Handlers serve the data APIs. Their fields are set once, before serving.
@@ -23,6 +24,8 @@ type Handlers struct {
 	Replicas    *replica.Manager
 	Sessions    *fetchsession.Cache
 	ProducerIDs *ProducerIDs
+	// Inspector gives who judges schema ids. It is called only for topics that check them.
+	Inspector func() (web.Inspector, error)
 	// FetchMaxBytes is fetch.max.bytes.
 	FetchMaxBytes int
 	// RackAware has consumers read from a replica in their rack, as replica.selector.class says.

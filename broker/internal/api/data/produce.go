@@ -46,6 +46,8 @@ type production struct {
 	// refused at once are zero.
 	appended []replica.Appended
 	appends  replica.Appends
+	// inspections is parallel to them too, up to the last whose topic checks schema ids.
+	inspections []inspection
 	// refused counts the partitions that got an error.
 	refused int
 	// encoded is the body of a response without errors, and parts names it to the network.
@@ -87,7 +89,7 @@ func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.R
 func (p *production) verify(ctx context.Context) {
 	if !p.isTransactional() {
 		p.resolveTopics()
-		p.appendVerified()
+		p.inspect(ctx, func(p *production, _ context.Context) { p.appendVerified() })
 		return
 	}
 	if err := p.authorizeTransaction(); err != nil {
@@ -95,6 +97,10 @@ func (p *production) verify(ctx context.Context) {
 		return
 	}
 	p.resolveTopics()
+	p.inspect(ctx, (*production).verifyTransaction)
+}
+
+func (p *production) verifyTransaction(ctx context.Context) {
 	if err := p.collectWrite(); err != nil {
 		p.refuseAll(err)
 		return
@@ -281,6 +287,9 @@ func (p *production) append(tp kafka.TopicPartition, topicID kafka.UUID, records
 	case missing != nil:
 		return nothing(), missing
 	}
+	if bad, err := p.schemaVerdict(r); err != nil {
+		return replica.Appended{AppendInfo: storage.AppendInfo{LogStartOffset: r.Log().LogStartOffset(), RecordErrors: bad}}, err
+	}
 	a, err := p.appends.Append(r, batch, acks, proof.Append(record.Client))
 	if err != nil {
 		a.LogStartOffset = kafka.UnknownOffset
@@ -410,6 +419,8 @@ func (p *production) release() {
 		return
 	}
 	clear(p.appended)
+	clear(p.inspections)
+	p.inspections = p.inspections[:0]
 	clear(p.write.Batches)
 	for i := range p.req.Topics {
 		for j := range p.req.Topics[i].Partitions {

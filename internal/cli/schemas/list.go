@@ -1,0 +1,117 @@
+package schemas
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/registry/catalog"
+	"moldau.dev/moldau/internal/schema"
+)
+
+func (t *tool) newList() *cobra.Command {
+	var deleted bool
+	cmd := &cobra.Command{
+		Use:     "list [PREFIX]",
+		Aliases: []string{"ls"},
+		Short:   "List subjects with their latest version",
+		Example: "  moldau schemas list\n  moldau schemas list orders --deleted",
+		Args:    cmdline.Args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			versions, err := t.versions(cmd.Context(), append(args, ":*:")[0], fmt.Sprint("latestOnly=true&deleted=", deleted))
+			if err != nil {
+				return err
+			}
+			return t.writeVersions(versions)
+		},
+	}
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "also what is soft-deleted")
+	return cmd
+}
+
+func (t *tool) newVersions() *cobra.Command {
+	return &cobra.Command{
+		Use:     "versions SUBJECT",
+		Short:   "List the versions of a subject, soft-deleted ones too",
+		Example: "  moldau schemas versions orders-value",
+		Args:    cmdline.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var latest catalog.Version // It tells which subject an alias stands for.
+			if err := t.ask(cmd.Context(), http.MethodGet, subjectPath(args[0])+"/versions/latest?deleted=true", nil, &latest); err != nil {
+				return err
+			}
+			versions, err := t.versions(cmd.Context(), string(latest.Subject), "deleted=true")
+			if err != nil {
+				return err
+			}
+			return t.writeVersions(slices.DeleteFunc(versions, func(v catalog.Version) bool { return v.Subject != latest.Subject }))
+		},
+	}
+}
+
+func (t *tool) versions(ctx context.Context, prefix, query string) ([]catalog.Version, error) {
+	const limit = 500
+	for all := []catalog.Version{}; ; {
+		var page []catalog.Version
+		err := t.ask(ctx, http.MethodGet, fmt.Sprintf("/schemas?subjectPrefix=%s&%s&offset=%d&limit=%d", url.QueryEscape(prefix), query, len(all), limit), nil, &page)
+		if all = append(all, page...); err != nil || len(page) != limit {
+			return all, err
+		}
+	}
+}
+
+func (t *tool) writeVersions(versions []catalog.Version) error {
+	return t.out.Write(versions, func() error {
+		table := cmdline.NewTable(t.env, "~SUBJECT", ">VERSION", ">ID", "TYPE", "STATE")
+		for _, v := range versions {
+			table.Row(string(v.Subject), v.Version, v.ID, string(cmp.Or(v.Type, schema.Avro)), map[bool]string{false: "live", true: "deleted"}[v.Deleted])
+		}
+		return table.Write()
+	})
+}
+
+func (t *tool) newShow() *cobra.Command {
+	var version, id, format string
+	cmd := &cobra.Command{
+		Use:     "show [SUBJECT]",
+		Aliases: []string{"get", "describe"},
+		Short:   "Print a schema",
+		Example: "  moldau schemas show orders-value --version 2\n  moldau schemas show --id 7 -o json   # with references, metadata and rules",
+		Args:    cmdline.Args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if (id == "") == (len(args) == 0) {
+				return cmdline.Usagef("name either a subject or --id")
+			}
+			target := "/schemas/ids/" + url.PathEscape(id)
+			if _, ok := schema.ParseGUID(id); ok {
+				target = "/schemas/guids/" + id
+			} else if id == "" {
+				target = subjectPath(args[0]) + "/versions/" + url.PathEscape(version)
+			}
+			var answer map[string]any
+			if err := t.ask(cmd.Context(), http.MethodGet, fmt.Sprintf("%s?format=%s&deleted=%t", target, url.QueryEscape(format), version != "latest"), nil, &answer); err != nil {
+				return err
+			}
+			return t.out.Write(answer, func() error {
+				text, indented := fmt.Sprint(answer["schema"]), new(bytes.Buffer)
+				if json.Indent(indented, []byte(text), "", "  ") == nil {
+					text = indented.String()
+				}
+				return t.env.Printf("%s", strings.TrimSpace(text))
+			})
+		},
+	}
+	cmd.Flags().StringVar(&version, "version", "latest", "`number` of the version")
+	cmd.Flags().StringVar(&id, "id", "", "the `id` or guid that records have")
+	cmd.Flags().StringVar(&format, "format", "", "`form`: resolved (Avro), serialized or ignore_extensions (Protobuf)")
+	return cmd
+}

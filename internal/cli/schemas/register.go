@@ -1,0 +1,123 @@
+package schemas
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/registry/catalog"
+	"moldau.dev/moldau/internal/schema"
+)
+
+// proposal is the flags that describe a schema in a file.
+type proposal struct {
+	*tool
+	typ        string
+	references []string
+	properties map[string]string
+	normalize  bool
+}
+
+func (t *tool) newProposal(cmd *cobra.Command, run func(p *proposal, ctx context.Context, subject string, content catalog.Content) error) *cobra.Command {
+	p := &proposal{tool: t}
+	cmd.Flags().StringVar(&p.typ, "type", "", "`language`: avro, protobuf or json; by default what .avsc, .proto or .json says")
+	cmd.Flags().StringArrayVar(&p.references, "reference", nil, "a schema that this one uses, as `NAME=SUBJECT[@VERSION]`; may be repeated")
+	cmd.Flags().StringToStringVar(&p.properties, "metadata", nil, "a property, as `NAME=VALUE`; may be repeated")
+	cmd.Flags().BoolVar(&p.normalize, "normalize", false, "sort what has no order, so that it makes no new version")
+	cmdline.HideDefault(cmd.Flags(), "metadata")
+	cmd.Args = cmdline.Args(2, 2)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		content, err := p.read(args[1])
+		if err != nil {
+			return err
+		}
+		return run(p, cmd.Context(), args[0], content)
+	}
+	return cmd
+}
+
+func (p *proposal) read(file string) (c catalog.Content, err error) {
+	c.Type = cmp.Or(schema.Type(strings.ToUpper(p.typ)), map[string]schema.Type{".proto": schema.Protobuf, ".json": schema.JSON}[filepath.Ext(file)])
+	for _, reference := range p.references {
+		name, target, named := strings.Cut(reference, "=")
+		subject, version, _ := strings.Cut(target, "@")
+		number, err := strconv.ParseInt(cmp.Or(version, "-1"), 10, 32)
+		if !named || err != nil {
+			return c, cmdline.Usagef("--reference %s is not like shop.Money=money@1", reference)
+		}
+		c.References = append(c.References, catalog.Reference{Name: name, Subject: catalog.Subject(subject), Version: int32(number)})
+	}
+	for name, value := range p.properties {
+		c.Metadata = cmp.Or(c.Metadata, &catalog.Metadata{Properties: map[string]catalog.Text{}})
+		c.Metadata.Properties[name] = catalog.Text(value)
+	}
+	var text []byte
+	if file == "-" {
+		text, err = io.ReadAll(p.env.In)
+	} else {
+		text, err = os.ReadFile(file)
+	}
+	c.Schema = string(text)
+	return c, err
+}
+
+func (t *tool) newRegister() *cobra.Command {
+	return t.newProposal(&cobra.Command{
+		Use:     "register SUBJECT FILE",
+		Aliases: []string{"create", "add"},
+		Short:   "Register a schema as a subject's next version",
+		Long:    "Register a schema as a subject's next version, unless the subject has it.\nThe file - is standard input.",
+		Example: "  moldau schemas register orders-value order.avsc\n  moldau schemas register orders-value order.proto --reference money.proto=money",
+	}, (*proposal).register)
+}
+
+func (p *proposal) register(ctx context.Context, subject string, content catalog.Content) error {
+	v, query := catalog.Version{Subject: catalog.Subject(subject)}, fmt.Sprint("?normalize=", p.normalize)
+	err := p.ask(ctx, http.MethodPost, subjectPath(subject)+"/versions"+query, content, &v)
+	if err == nil && v.Version == 0 { // Older registries tell only the id.
+		err = p.ask(ctx, http.MethodPost, subjectPath(subject)+query, content, &v)
+	}
+	if err != nil {
+		return err
+	}
+	return p.out.Write(v, func() error {
+		return p.env.Printf("This is version %d of %s, with the id %d.", v.Version, v.Subject, v.ID)
+	})
+}
+
+func (t *tool) newCheck() *cobra.Command {
+	return t.newProposal(&cobra.Command{
+		Use:     "check SUBJECT FILE",
+		Short:   "Tell whether a schema may be a subject's next version",
+		Long:    "Tell whether a schema may be a subject's next version. If not, it says why, and\nthe exit code is 1.",
+		Example: "  moldau schemas check orders-value order.avsc",
+	}, (*proposal).check)
+}
+
+func (p *proposal) check(ctx context.Context, subject string, content catalog.Content) error {
+	var answer map[string]any
+	if err := p.ask(ctx, http.MethodPost, fmt.Sprint("/compatibility", subjectPath(subject), "/versions?verbose=true&normalize=", p.normalize), content, &answer); err != nil {
+		return err
+	}
+	compatible, _ := answer["is_compatible"].(bool)
+	messages, _ := answer["messages"].([]any)
+	err := p.out.Write(map[string]any{"compatible": compatible, "messages": messages}, func() error {
+		if compatible {
+			return p.env.Printf("%s with %s.", p.env.Good("Compatible"), subject)
+		}
+		return p.env.Printf("%s with %s:"+strings.Repeat("\n  %v", len(messages)), append([]any{p.env.Bad("Not compatible"), subject}, messages...)...)
+	})
+	if err == nil && !compatible {
+		return cmdline.ErrReported
+	}
+	return err
+}

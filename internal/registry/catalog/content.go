@@ -1,0 +1,234 @@
+package catalog
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/md5"
+	"encoding/binary"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"moldau.dev/moldau/internal/schema"
+)
+
+// Content is what an id stands for. Nothing in it is changed once it is shared.
+type Content struct {
+	// Type is empty for Avro.
+	Type       schema.Type `json:"schemaType,omitempty"`
+	References []Reference `json:"references,omitempty"`
+	Metadata   *Metadata   `json:"metadata,omitempty"`
+	RuleSet    *RuleSet    `json:"ruleSet,omitempty"`
+	Schema     string      `json:"schema,omitempty"`
+}
+
+// Reference says which version a schema means by a name. Its subject is in the context of the
+// schema unless it names one.
+type Reference struct {
+	Name    string  `json:"name"`
+	Subject Subject `json:"subject"`
+	Version int32   `json:"version"`
+}
+
+// Metadata is what people say of a schema.
+type Metadata struct {
+	Tags       map[string][]Text `json:"tags,omitempty"`
+	Properties map[string]Text   `json:"properties,omitempty"`
+	Sensitive  []Text            `json:"sensitive,omitempty"`
+}
+
+// Text is a string that JSON may also give as a number or a boolean.
+type Text string
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (t *Text) UnmarshalJSON(b []byte) error {
+	if bytes.ContainsAny(b[:1], `"[{n`) {
+		return json.Unmarshal(b, (*string)(t))
+	}
+	*t = Text(b)
+	return nil
+}
+
+// Properties with a meaning: the number of the version, and field names that must not be used.
+const (
+	versionProperty  = "confluent:version"
+	reservedProperty = "confluent:reserved"
+)
+
+// RuleSet has the rules of a data contract. The registry keeps them, and clients run them.
+type RuleSet struct {
+	Migration []Rule `json:"migrationRules,omitempty"`
+	Domain    []Rule `json:"domainRules,omitempty"`
+	Encoding  []Rule `json:"encodingRules,omitempty"`
+	EnableAt  Text   `json:"enableAt,omitempty"`
+}
+
+// Rule is one of a RuleSet.
+type Rule struct {
+	Name      Text            `json:"name"`
+	Doc       Text            `json:"doc,omitempty"`
+	Kind      Text            `json:"kind,omitempty"`
+	Mode      Text            `json:"mode,omitempty"`
+	Type      Text            `json:"type,omitempty"`
+	Tags      []Text          `json:"tags,omitempty"`
+	Params    map[string]Text `json:"params,omitempty"`
+	Expr      Text            `json:"expr,omitempty"`
+	OnSuccess Text            `json:"onSuccess,omitempty"`
+	OnFailure Text            `json:"onFailure,omitempty"`
+	Disabled  bool            `json:"disabled"`
+}
+
+func (c Content) equal(other Content) bool {
+	return c.Schema == other.Schema && bytes.Equal(marshal(c), marshal(other))
+}
+
+// guid is the one that Confluent's registry gives. It is no proof of equality.
+func (c Content) guid() schema.GUID {
+	b := []byte(c.Schema)
+	add := func(texts ...Text) {
+		for _, t := range texts {
+			b = append(b, t...)
+		}
+	}
+	addMap := func(m map[string]Text) {
+		for _, k := range slices.Sorted(maps.Keys(m)) {
+			add(Text(k), m[k])
+		}
+	}
+	for _, r := range c.References {
+		add(Text(r.Name), Text(r.Subject))
+		b = binary.BigEndian.AppendUint32(b, uint32(r.Version))
+	}
+	if m := c.Metadata; m != nil {
+		add("\x01")
+		for _, path := range slices.Sorted(maps.Keys(m.Tags)) {
+			add(Text(path))
+			add(m.Tags[path]...)
+		}
+		addMap(m.Properties)
+		add(m.Sensitive...)
+	}
+	if c.RuleSet != nil {
+		add("\x01")
+		for _, r := range c.RuleSet.Rules() {
+			add(r.Name, r.Doc, r.Kind, r.Mode, r.Type)
+			add(r.Tags...)
+			addMap(r.Params)
+			if add(r.Expr, r.OnSuccess, r.OnFailure); r.Disabled {
+				add("\x01")
+			}
+		}
+		add(c.RuleSet.EnableAt)
+	}
+	return md5.Sum(b)
+}
+
+// Property gives a property, empty if there is none; m may be nil.
+func (m *Metadata) Property(name string) Text {
+	if m == nil {
+		return ""
+	}
+	return m.Properties[name]
+}
+
+// withVersion gives a copy with that versionProperty, or without any; nil if nothing is left.
+func (m *Metadata) withVersion(version Text) *Metadata {
+	m = mergeMetadata(m, &Metadata{Properties: map[string]Text{versionProperty: version}})
+	if version == "" {
+		delete(m.Properties, versionProperty)
+	}
+	if len(m.Tags)+len(m.Properties)+len(m.Sensitive) == 0 {
+		return nil
+	}
+	return m
+}
+
+func set(lists ...[]Text) []Text {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+}
+
+// mergeMetadata gives new metadata in which later layers win; nil if all are.
+func mergeMetadata(layers ...*Metadata) (merged *Metadata) {
+	for _, m := range layers {
+		if m == nil {
+			continue
+		}
+		merged = cmp.Or(merged, &Metadata{Tags: map[string][]Text{}, Properties: map[string]Text{}})
+		for path, tags := range m.Tags {
+			merged.Tags[path] = set(tags)
+		}
+		maps.Copy(merged.Properties, m.Properties)
+		merged.Sensitive = set(merged.Sensitive, m.Sensitive)
+	}
+	return merged
+}
+
+// Rules gives the rules of all phases; s may be nil.
+func (s *RuleSet) Rules() []Rule {
+	if s == nil {
+		return nil
+	}
+	return slices.Concat(s.Migration, s.Domain, s.Encoding)
+}
+
+func (s *RuleSet) phases() []*[]Rule { return []*[]Rule{&s.Migration, &s.Domain, &s.Encoding} }
+
+func (s *RuleSet) remove(names []Text) {
+	names = set(names)
+	for _, rules := range s.phases() {
+		*rules = slices.DeleteFunc(*rules, func(r Rule) bool {
+			_, found := slices.BinarySearch(names, r.Name)
+			return found
+		})
+	}
+}
+
+func (s *RuleSet) names() (names []Text) {
+	for _, r := range s.Rules() {
+		names = append(names, r.Name)
+	}
+	return names
+}
+
+// mergeRules gives a new set in which a rule replaces that of its name in earlier layers; nil if all are.
+func mergeRules(layers ...*RuleSet) (merged *RuleSet) {
+	for _, s := range layers {
+		if s == nil {
+			continue
+		}
+		merged = cmp.Or(merged, new(RuleSet))
+		merged.EnableAt = cmp.Or(s.EnableAt, merged.EnableAt)
+		merged.remove(s.names())
+		for i, rules := range merged.phases() {
+			for _, r := range *s.phases()[i] {
+				r.Kind, r.Mode, r.Tags = cmp.Or(r.Kind, "TRANSFORM"), cmp.Or(r.Mode, "WRITEREAD"), set(r.Tags)
+				*rules = append(*rules, r)
+			}
+		}
+	}
+	return merged
+}
+
+func (s *RuleSet) check() error {
+	if names := s.names(); len(set(names)) < len(names) {
+		return Errorf(InvalidRuleSet, "Two rules have the same name: give each its own")
+	}
+	for i, r := range mergeRules(s).Rules() {
+		modes := []Text{"WRITE", "READ", "WRITEREAD"}
+		if i < len(s.Migration) {
+			modes = []Text{"UPGRADE", "DOWNGRADE", "UPDOWN"}
+		}
+		foreign := func(c rune) bool { return !unicode.IsLetter(c) && !unicode.IsDigit(c) && c != '_' && c != '-' }
+		switch {
+		case r.Name == "" || len(r.Name) > 64 || strings.ContainsFunc(string(r.Name), foreign):
+			return Errorf(InvalidRuleSet, "The rule %.80q needs a name of 1 to 64 letters, digits, - and _", r.Name)
+		case r.Type == "" || r.Kind != "TRANSFORM" && r.Kind != "CONDITION":
+			return Errorf(InvalidRuleSet, "The rule %s needs a type, and the kind TRANSFORM or CONDITION", r.Name)
+		case !slices.Contains(modes, r.Mode):
+			return Errorf(InvalidRuleSet, "The rule %s needs one of the modes %v where it stands", r.Name, modes)
+		}
+	}
+	return nil
+}

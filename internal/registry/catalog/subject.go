@@ -1,0 +1,87 @@
+package catalog
+
+import (
+	"strings"
+	"unicode"
+)
+
+// Subject is "name" in the default context, and ":.context:name" in another. Without a name it
+// stands for the context itself.
+type Subject string
+
+const (
+	// DefaultContext is the context of a subject that names none.
+	DefaultContext = "."
+	// AnyContext, in a prefix, stands for all contexts.
+	AnyContext = "*"
+	// global has the settings that hold for all contexts.
+	global Subject = ":.__GLOBAL:"
+	// maxSubject bounds a subject in bytes.
+	maxSubject = 1024
+)
+
+// In gives the subject in its shortest spelling, and in that context unless it names one.
+func (s Subject) In(context string) Subject {
+	own, name := s.split()
+	if name != string(s) {
+		context = own
+	}
+	if context == DefaultContext && !strings.HasPrefix(name, ":") || context == DefaultContext && name == string(s) {
+		return Subject(name)
+	}
+	return Subject(":" + context + ":" + name)
+}
+
+func (s Subject) split() (context, name string) {
+	if !strings.HasPrefix(string(s), ":.") && !strings.HasPrefix(string(s), ":*:") {
+		return DefaultContext, string(s)
+	}
+	context, name, _ = strings.Cut(string(s[1:]), ":")
+	return context, name
+}
+
+// Context gives the name of the context, which begins with a dot.
+func (s Subject) Context() string {
+	context, _ := s.split()
+	return context
+}
+
+// Name gives the subject without its context.
+func (s Subject) Name() string {
+	_, name := s.split()
+	return name
+}
+
+// Topic gives the topic whose ACLs hold for the subject: orders for orders-key, orders-value and
+// orders-shop.Order, whose record name is known by its capital; else the subject's own name.
+func (s Subject) Topic() string {
+	name := s.Name()
+	i := strings.LastIndexByte(name, '-')
+	end := name[i+1:]
+	record := end[strings.LastIndexByte(end, '.')+1:]
+	if i > 0 && (end == "key" || end == "value" || strings.IndexFunc(record, unicode.IsUpper) == 0) {
+		return name[:i]
+	}
+	return name
+}
+
+func (s Subject) hasPrefix(prefix Subject) bool {
+	context, name := prefix.split()
+	return (context == AnyContext || context == s.Context()) && strings.HasPrefix(s.Name(), name)
+}
+
+// covers tells whether s is the other subject, or its context.
+func (s Subject) covers(other Subject) bool {
+	return s == other || s == global || s.Name() == "" && s.Context() == other.Context()
+}
+
+// scopes are where the subject's settings come from, the nearest first.
+func (s Subject) scopes() []Subject { return []Subject{s, Subject("").In(s.Context()), global} }
+
+func (s Subject) check() error {
+	if name := s.Name(); len(s) > maxSubject || strings.ContainsFunc(string(s), func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }) ||
+		s.Context() == AnyContext || name == "__GLOBAL" || name == "__EMPTY" || name == "*" || name != "" && s.Context() == global.Context() {
+		return Errorf(InvalidSubject, "The subject %.80q is not valid: use up to %d bytes without control characters, and none of *, __GLOBAL and __EMPTY", s, maxSubject)
+	}
+	return nil
+}

@@ -1,0 +1,186 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/registry/catalog"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/web"
+)
+
+// registry is the service of one process.
+type registry struct {
+	host   *web.Host
+	store  *store
+	routes []route
+	parsed parseCache
+	// writing keeps the writes of this process from fencing each other. working leaves half the
+	// processors to the broker, whatever schemas come.
+	writing, working turn
+	following        sync.WaitGroup
+}
+
+const (
+	// requestTimeout is longer than a failover takes, and shorter than web.Timeout.
+	requestTimeout = 25 * time.Second
+	// patience is how long a request waits for a leader if what is known will do.
+	patience = 2 * time.Second
+	// followEvery bounds how long an id is still known after another node has deleted it for good.
+	followEvery = time.Second
+)
+
+// Open gives the registry of a host. It creates nothing in the cluster before the first write.
+func Open(host *web.Host) (web.Handler, error) {
+	client, err := host.NewClient(kgo.ClientID("moldau-registry"), kgo.RequestRetries(0))
+	if err != nil {
+		return nil, err
+	}
+	r := &registry{
+		host: host, store: newStore(client, host.Logger), routes: routes(),
+		writing: make(turn, 1), working: make(turn, max(1, runtime.GOMAXPROCS(0)/2)),
+	}
+	r.following.Go(func() { r.follow(host.Context()) })
+	return r, nil
+}
+
+func (r *registry) Close() {
+	r.following.Wait()
+	r.store.client.Close()
+}
+
+func (r *registry) follow(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(followEvery):
+		}
+		if at := r.store.current.Load(); at == nil || at.exists || r.store.failing.Load() {
+			_, _ = r.store.catchUp(ctx) // Requests meet the same error, and tell it.
+		}
+	}
+}
+
+// outcome is what a request would be answered on a snapshot, if its records came next.
+type outcome struct {
+	base    *snapshot
+	answer  any
+	records []catalog.Record
+	err     error
+}
+
+func (o outcome) isRead() bool { return o.err == nil && len(o.records) == 0 }
+
+// execute answers a call on a snapshot that is as fresh as the answer needs.
+func (r *registry) execute(c *call) (any, error) {
+	known := r.store.current.Load()
+	if known != nil && c.route.byID {
+		if o := r.decide(c, known); o.isRead() && c.timeless {
+			return o.answer, nil
+		}
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
+	defer cancel()
+	c.ctx = ctx
+	soon, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	at, err := r.store.catchUp(soon)
+	if err != nil {
+		if known != nil {
+			if o := r.decide(c, known); o.isRead() {
+				return o.answer, nil
+			}
+		}
+		if at, err = r.store.catchUp(ctx); err != nil {
+			return nil, unreadable(err)
+		}
+	}
+	o := r.decide(c, at)
+	if e, ok := errors.AsType[*catalog.Error](o.err); ok && e.Code == catalog.SchemaNotFound && c.route.byID {
+		if at, err = r.store.catchUpSurely(ctx); err != nil {
+			return nil, unreadable(err)
+		}
+		o = r.decide(c, at)
+	}
+	if o.err != nil || o.isRead() {
+		return o.answer, o.err
+	}
+	return r.write(c, o)
+}
+
+// write decides anew until nobody has come in between.
+func (r *registry) write(c *call, o outcome) (any, error) {
+	if err := r.host.Writable(); err != nil {
+		return nil, err
+	}
+	if err := r.writing.take(c.ctx); err != nil {
+		return nil, errBusy
+	}
+	defer r.writing.leave()
+	for {
+		at, err := r.store.catchUp(c.ctx)
+		if err != nil {
+			return nil, unreadable(err)
+		}
+		if at.State != o.base.State {
+			if o = r.decide(c, at); o.err != nil || o.isRead() {
+				return o.answer, o.err
+			}
+		}
+		appended, err := r.store.append(c.ctx, at, o.records)
+		if err != nil {
+			return nil, storeError(catalog.TimedOut, "has not confirmed the write, which may yet take effect", err)
+		}
+		if appended {
+			soon, cancel := context.WithTimeout(c.ctx, patience)
+			defer cancel()
+			_, _ = r.store.round(soon) // So that an id that is deleted is gone here at once. The write holds either way.
+			return o.answer, nil
+		}
+	}
+}
+
+var errBusy = catalog.Errorf(catalog.TimedOut, "The registry is busy with other schemas, or this one has too many versions to compare with: try again")
+
+func (r *registry) decide(c *call, at *snapshot) outcome {
+	var (
+		working bool
+		late    error
+	)
+	defer func() {
+		if working {
+			r.working.leave()
+		}
+	}()
+	c.View = &catalog.View{State: at.State, Parse: func(source schema.Source) (*schema.Schema, error) {
+		if late = c.ctx.Err(); late == nil && !working {
+			late = r.working.take(c.ctx)
+			working = late == nil
+		}
+		if late != nil {
+			return nil, late
+		}
+		return r.parsed.parse(source)
+	}}
+	answer, err := c.answer()
+	if late != nil {
+		err = errBusy
+	}
+	return outcome{at, answer, c.Records(), err}
+}
+
+func unreadable(err error) error { return storeError(catalog.StoreFailed, "cannot be read", err) }
+
+func storeError(code int, what string, err error) error {
+	if _, ok := errors.AsType[*catalog.Error](err); ok {
+		return err
+	}
+	return catalog.Errorf(code, "The topic %s %s; try again, 'moldau cluster health' tells more: %v", kafka.SchemasTopic, what, err)
+}

@@ -1,0 +1,123 @@
+package registry
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+
+	"moldau.dev/moldau/internal/registry/catalog"
+	"moldau.dev/moldau/internal/schema"
+)
+
+// uses gives the versions with the id of the path that the caller may read: at least one, and no
+// more than most unless that is 0.
+func (c *call) uses(most int) (visible []*catalog.Version, _ error) {
+	number, err := strconv.ParseInt(c.segment("{id}"), 10, 32)
+	guid, ok := schema.ParseGUID(c.segment("{guid}"))
+	var hidden *catalog.Version
+	if err == nil || ok {
+		for v := range c.Uses(schema.ID{Number: int32(number), GUID: guid}, c.askedSubject()) {
+			if !c.sees(v.Subject) {
+				hidden = cmp.Or(hidden, v)
+			} else if visible = append(visible, v); len(visible) == most {
+				break
+			}
+		}
+	}
+	switch {
+	case len(visible) > 0:
+		return visible, nil
+	case hidden != nil:
+		return []*catalog.Version{hidden}, c.authorize(hidden.Subject, read)
+	}
+	return nil, catalog.Errorf(catalog.SchemaNotFound, "Schema %.40s not found", c.path[2])
+}
+
+func (c *call) askedSubject() catalog.Subject { return c.Unalias(c.qualify(c.query.Get("subject"))) }
+
+func (c *call) schemaByID() (any, error) {
+	uses, err := c.uses(1)
+	if err != nil {
+		return nil, err
+	}
+	s, err := c.show(uses[0], nil)
+	if err != nil {
+		return nil, err
+	}
+	asked := c.askedSubject()
+	c.timeless = asked.Name() == "" || asked == s.Subject
+	if c.flag("fetchMaxId") {
+		s.MaxID, c.timeless = c.HighestID(s.Subject.Context()), false
+	}
+	if s.ID = nil; !c.modern {
+		s.Subject, s.Version = "", 0
+	}
+	return s, nil
+}
+
+// listUses lists something of each use of the id, once each.
+func listUses[T comparable](c *call, f catalog.Filter, of func(*catalog.Version) T) (any, error) {
+	uses, err := c.uses(0)
+	slices.SortFunc(uses, func(a, b *catalog.Version) int {
+		return cmp.Or(cmp.Compare(a.Subject.Context(), b.Subject.Context()), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
+	})
+	var list []T
+	for _, v := range uses {
+		if f.Takes(v) {
+			list = append(list, of(v))
+		}
+	}
+	return page(c, slices.Compact(list)), err
+}
+
+func (c *call) subjectsOfID() (any, error) {
+	return listUses(c, c.filter(), func(v *catalog.Version) catalog.Subject { return v.Subject })
+}
+
+func (c *call) versionsOfID() (any, error) {
+	return listUses(c, c.filter(), func(v *catalog.Version) *shown { return &shown{Subject: v.Subject, Version: v.Version} })
+}
+
+func (c *call) idsOfGUID() (any, error) {
+	type contextID struct {
+		Context string `json:"context"`
+		ID      int32  `json:"id"`
+	}
+	return listUses(c, catalog.All, func(v *catalog.Version) contextID { return contextID{v.Subject.Context(), v.ID} })
+}
+
+// maxListed bounds the schemas of one answer, as in Confluent's registry.
+const maxListed = 1000
+
+func (c *call) listSchemas() (any, error) {
+	var (
+		aliases  map[catalog.Subject][]catalog.Subject
+		versions []*catalog.Version
+		ruleType = catalog.Text(c.query.Get("ruleType"))
+	)
+	if c.flag("aliases") {
+		aliases = c.Aliases(c.prefix())
+	}
+	subjects := slices.AppendSeq(c.Subjects(c.prefix(), catalog.All), maps.Keys(aliases))
+	slices.Sort(subjects)
+	for _, subject := range c.visible(slices.Compact(subjects)) {
+		own, _ := c.Versions(subject, c.filter()) // None are none.
+		if c.flag("latestOnly") {
+			own = own[max(0, len(own)-1):]
+		}
+		versions = append(versions, slices.DeleteFunc(own, func(v *catalog.Version) bool {
+			return ruleType != "" && !slices.ContainsFunc(v.RuleSet.Rules(), func(r catalog.Rule) bool { return r.Type == ruleType })
+		})...)
+	}
+	versions = page(c, versions)
+	list := make([]*shown, min(len(versions), maxListed))
+	for i := range list {
+		s, err := c.show(versions[i], nil)
+		if err != nil {
+			return nil, err
+		}
+		list[i], s.Aliases = s, aliases[s.Subject]
+	}
+	return list, nil
+}

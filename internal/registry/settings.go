@@ -1,0 +1,87 @@
+package registry
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/internal/registry/catalog"
+)
+
+// config leaves out for old clients what version 8 has added.
+func (c *call) config(config catalog.Config, err error) (any, error) {
+	if !c.modern {
+		config.Policy, config.AliasForDEKs, config.ValidateNewSchemas = "", "", nil
+	}
+	return config, err
+}
+
+func (c *call) showConfig() (any, error) {
+	if c.flag("defaultToGlobal") || c.segment("{subject}") == "" {
+		return c.config(c.Config(c.subject), nil)
+	}
+	return c.config(c.OwnConfig(c.subject))
+}
+
+func (c *call) setConfig() (any, error) {
+	var changes map[string]json.RawMessage
+	if err := c.decode(&changes); err != nil {
+		return nil, err
+	}
+	return changes, c.Configure(c.subject, changes)
+}
+
+func (c *call) deleteConfig() (any, error) { return c.config(c.DeleteConfig(c.subject)) }
+
+type modeBody struct {
+	Mode catalog.Mode `json:"mode"`
+}
+
+func (c *call) showMode() (any, error) {
+	if c.flag("defaultToGlobal") || c.segment("{subject}") == "" {
+		return modeBody{c.Mode(c.subject)}, nil
+	}
+	mode, err := c.OwnMode(c.subject)
+	return modeBody{mode}, err
+}
+
+func (c *call) setMode() (any, error) {
+	var body modeBody
+	if err := c.decode(&body); err != nil {
+		return nil, err
+	}
+	mode := catalog.Mode(strings.ToUpper(string(body.Mode)))
+	if mode == catalog.Import {
+		// Ids belong to all subjects: to choose them is not for the owner of one.
+		err := c.authorize("", configure)
+		if err == nil && !c.flag("force") && c.Mode(c.subject) != mode {
+			err = c.ClearForImport(c.subject)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return body, c.SetMode(c.subject, mode)
+}
+
+func (c *call) deleteMode() (any, error) {
+	if c.flag("recursive") && c.subject.Name() == "" {
+		return modeBody{c.DeleteModes(c.subject)}, nil
+	}
+	mode, err := c.DeleteMode(c.subject)
+	return modeBody{mode}, err
+}
+
+func (c *call) listContexts() (any, error) {
+	prefix := contextName(c.query.Get("contextPrefix"))
+	return page(c, slices.DeleteFunc(c.Contexts(), func(context string) bool { return !strings.HasPrefix(context, prefix) })), nil
+}
+
+func (c *call) deleteContext() (any, error) {
+	return nil, c.DeleteContext(contextName(c.segment("{context}")))
+}
+
+func (c *call) clusterIDs() (any, error) {
+	id, err := c.host.ClusterID(c.ctx)
+	return object{"scope": object{"path": []string{}, "clusters": object{"kafka-cluster": id, "schema-registry-cluster": "schema-registry"}}}, err
+}
