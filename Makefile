@@ -27,6 +27,7 @@ race: ## the tests under the race detector (needs a C compiler on some systems)
 sim: ## simulated clusters under faults; CORES and NODES are seeds, as first:end
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
 	cd broker/internal/sim/nodes && $(GO) test -tags synctests -timeout $(if $(NODES),0,10m) -seeds $(or $(NODES),0:6)
+	$(GO) test -tags synctests -run TestEachCauseOfLagIsNamed ./internal/cli/admin
 
 sim-planted: ## plant bugs, one by one, and see the simulations catch them
 	$(GO) test -count 1 -timeout 1h -v -tags planted ./broker/internal/sim
@@ -42,6 +43,33 @@ fmt: $(LINT) ## format the code
 
 generate: ## write what is generated: schemas, pages of docs/compat
 	$(GO) generate ./...
+
+# The console's pages are committed as they are built, so that only those who change them need Node.
+PAGES := $(sort $(shell find web/console/src -type f ! -name '.*'))
+DIST  := $(CURDIR)/internal/console/dist
+
+.PHONY: console console-test console-bench
+
+web/console/node_modules: web/console/package.json
+	cd web/console && npm install --no-audit --no-fund --ignore-scripts && touch node_modules
+
+bin/esbuild: tools/go.mod
+	cd tools && $(GO) build -o ../$@ github.com/evanw/esbuild/cmd/esbuild
+
+console: web/console/node_modules bin/esbuild ## build the console's pages into internal/console/dist (needs Node)
+	cd web/console && npx tsc
+	rm -rf $(DIST)
+	cd web/console && ../../bin/esbuild src/app.tsx src/app.css --outdir=$(DIST) --bundle --splitting --chunk-names=[name] --format=esm \
+	  --minify --target=es2023 --loader:.svg=dataurl --log-level=warning
+	cd web/console && cp src/index.html src/icon.svg $(DIST) && cd node_modules && tail -n +1 preact/LICENSE uplot/LICENSE >$(DIST)/licenses.txt
+	@cat web/console/package.json $(PAGES) | node -p 'require("crypto").hash("sha256", fs.readFileSync(0))' >$(DIST)/sources.sha256
+
+# CHROMIUM names the browser, if it is not Debian's chromium-headless-shell.
+console-test: build web/console/node_modules ## a real browser walks the console; pictures into bin/console (needs Node and Chromium)
+	$(GO) test -count 1 -timeout 20m -v ./test/console -run TestWalk -binary $(CURDIR)/bin/moldau -pictures $(CURDIR)/bin/console
+
+console-bench: build web/console/node_modules ## the console's size and speed with 10,000 partitions and 1,000 groups (needs the same)
+	$(GO) test -count 1 -timeout 20m -v ./test/console -run TestNumbers -binary $(CURDIR)/bin/moldau
 
 man: ## manual pages and shell completions, into bin/share
 	$(GO) run ./internal/cli/manual bin/share

@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/console"
 	"moldau.dev/moldau/internal/registry"
 	"moldau.dev/moldau/internal/rest"
 	"moldau.dev/moldau/internal/web"
@@ -22,13 +23,7 @@ import (
 
 // services are the HTTP services of the binary, in a node and apart from one.
 func services() web.Services {
-	var s web.Services
-	s.Registry = registry.Open
-
-	s.REST = rest.Open
-
-	// console
-	return s
+	return web.Services{Registry: registry.Open, REST: rest.Open, Console: console.Open}
 }
 
 // standAlone is a service that runs apart from a node.

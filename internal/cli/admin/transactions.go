@@ -135,7 +135,7 @@ match one of the regular expressions, each with its latest transaction.`,
 	cmd.Flags().DurationVar(&list.olderThan, "older-than", 0, "only transactions that have been open for this long")
 	cmd.Flags().BoolVarP(&list.quiet, "quiet", "q", false, "names only, one a line")
 	cmdline.HideDefault(cmd.Flags(), "producer-id")
-	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(transactionStates, cobra.ShellCompDirectiveNoFileComp))
+	t.env.CompleteFlag(cmd, "state", cobra.FixedCompletions(transactionStates, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 

@@ -36,7 +36,7 @@ At a terminal it asks first; elsewhere it wants -y.`,
 	cmd.Flags().Int32VarP(&abort.partition, "partition", "p", -1, "its `partition`")
 	cmd.Flags().Int64Var(&abort.startOffset, "start-offset", -1, "the `offset` of the transaction's first record there")
 	cmdline.HideDefault(cmd.Flags(), "partition", "start-offset")
-	_ = cmd.RegisterFlagCompletionFunc("topic", t.conn.CompleteTopics)
+	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
 	abort.confirm = cmdline.NewConfirmation(t.env, cmd)
 	return cmd
 }

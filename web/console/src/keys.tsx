@@ -1,0 +1,51 @@
+import { Form, closed } from "./form";
+import { go, href, route } from "./route";
+import { Page, Table } from "./ui";
+
+/** The parts of the console, by the key that leads there after g. */
+export const sections = { o: "Overview", t: "Topics", g: "Groups", s: "Schemas", b: "Brokers", a: "Access", x: "Transactions" };
+
+export const sectionLink = (name: string) => href(name === sections.o ? [] : [name.toLowerCase()]);
+
+const enabled = () => localStorage.getItem("moldau.keys") !== "off";
+
+let afterG = false;
+
+export function onKey(e: KeyboardEvent) {
+  const target = e.target as HTMLElement;
+  const typing = target.matches("input, select, textarea");
+  const section = afterG && sections[e.key as keyof typeof sections];
+  afterG = false;
+  if (e.key === "Escape" && route().query.do) go(closed());
+  else if (e.key === "Escape" && typing) target.blur();
+  else if (typing || e.ctrlKey || e.metaKey || e.altKey || !enabled()) return;
+  else if (section) go(sectionLink(section));
+  else if (e.key === "g") afterG = true;
+  else if (e.key === "?") go(href(["keys"]));
+  else if (e.key === "/") document.querySelector<HTMLElement>("input[type=search]")?.focus();
+  else if (e.key === "j" || e.key === "k") {
+    const rows = [...document.querySelectorAll("tbody tr:has(a)")];
+    rows[rows.findIndex((row) => row.contains(target)) + (e.key === "j" ? 1 : -1)]?.querySelector("a")!.focus();
+  } else return;
+  e.preventDefault();
+}
+
+export function Keys() {
+  const keys = [
+    ["/", "Search"],
+    ["j k", "Next and previous row"],
+    ["Enter", "Open the row"],
+    ["Esc", "Leave a field, close a form"],
+    ...Object.entries(sections).map(([key, name]) => [`g ${key}`, `Go to ${name}`]),
+    ["?", "This page"],
+  ];
+  const toggle = async () => (localStorage.setItem("moldau.keys", enabled() ? "off" : "on"), location.reload());
+  return (
+    <Page title="Keyboard">
+      <Table label="Keys" rows={keys} columns={[["Keys", ([keys]) => keys.split(" ").map((key) => <kbd>{key}</kbd>)], ["What they do", ([, what]) => what]]} />
+      <Form title={`Shortcuts are ${enabled() ? "on" : "off"}`} submit={`Switch them ${enabled() ? "off" : "on"}`} perform={toggle}>
+        <p>Single keys can be in the way of speech input.</p>
+      </Form>
+    </Page>
+  );
+}

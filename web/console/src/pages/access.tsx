@@ -1,0 +1,187 @@
+import { command, run, useCommand } from "../command";
+import { Action, Ask, Field, Offer } from "../form";
+import { bytes } from "../format";
+import { href, route } from "../route";
+import { Badge, type Column, Page, Search, Shell, Show, Table, Tabs, searched } from "../ui";
+
+interface ACL {
+  permission: string;
+  principal: string;
+  operation: string;
+  resourceType: string;
+  resourceName: string;
+  patternType: string;
+  host: string;
+}
+
+interface Quota {
+  user?: string;
+  clientId?: string;
+  ip?: string;
+  key: string;
+  value: number;
+}
+
+const operations = ["read", "write", "describe", "create", "delete", "alter", "describe-configs", "alter-configs", "cluster-action", "idempotent-write"];
+const resources = ["topic", "group", "transactional-id", "cluster"];
+const quotas = ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"];
+
+const lower = (name: string) => name.toLowerCase().replaceAll("_", "-");
+const resource = (kind: string, name?: string) => ({ [kind]: kind === "cluster" || name });
+
+export function Access({ part = "acls" }: { part?: string }) {
+  const add = { acls: "New ACL", users: "New user or password", quotas: "Set a quota" }[part];
+  return (
+    <Page title="Access" actions={add && <Offer action="add" class="button primary">{add}</Offer>}>
+      <Tabs base={["access"]} names={["ACLs", "Explain", "Users", "Quotas"]} />
+      {part === "acls" && <ACLs />}
+      {part === "explain" && <Explain />}
+      {part === "users" && <Users />}
+      {part === "quotas" && <Quotas />}
+    </Page>
+  );
+}
+
+const aclColumns: Column<ACL>[] = [
+  ["Principal", (a) => a.principal],
+  ["Permission", (a) => <Badge tone={a.permission === "ALLOW" ? "good" : "bad"}>{lower(a.permission)}</Badge>],
+  ["Operation", (a) => lower(a.operation)],
+  ["Resource", (a) => <>{lower(a.resourceType)}{a.patternType === "PREFIXED" && "s that begin with"} <code>{a.resourceName}</code></>],
+  ["From", (a) => (a.host === "*" ? "anywhere" : a.host)],
+];
+
+function ACLs() {
+  const list = command("acls list");
+  const id = (a: ACL) => Object.values(a).join(" ");
+  const remove = (a: ACL) =>
+    command("acls remove", [a.principal, lower(a.operation)], {
+      ...resource(lower(a.resourceType), a.resourceName), prefixed: a.patternType === "PREFIXED", deny: a.permission === "DENY", host: a.host,
+    });
+  return (
+    <>
+      <Action name="add" title="Add an ACL" submit="Add" command={(v) => command(`acls ${v.permission}`, [v.principal, v.operation], { ...resource(v.kind, v.name), prefixed: !!v.prefixed, host: v.host })}>
+        <Field label="Principal" name="principal" hint="alice" required />
+        <Field label="Permission" name="permission" options={["allow", "deny"]} />
+        <Field label="Operation" name="operation" options={[...operations, "all"]} />
+        <Field label="Resource" name="kind" options={resources} />
+        <Field label="Name" name="name" hint="* for all" />
+        <Field label="Match" name="prefixed" options={{ "": "whole name", true: "prefix" }} />
+        <Field label="From" name="host" hint="anywhere" />
+      </Action>
+      <Show of={useCommand<ACL[]>(list, 0)}>
+        {(all) => (
+          <>
+            {all.filter((a) => id(a) === route().query.on).map((a) => <Action name="remove" title="Remove the ACL" command={() => remove(a)} />)}
+            <Search label="Search principals and resources" />
+            <Table
+              label="ACLs"
+              rows={searched(all, id)}
+              columns={[...aclColumns, [">Actions", (a) => <Offer action="remove" on={id(a)} class="button quiet" label={`Remove ${id(a)}`}>Remove</Offer>]]}
+            />
+          </>
+        )}
+      </Show>
+      <Shell of={list} />
+    </>
+  );
+}
+
+function Explain() {
+  const { principal, operation = "read", kind = "topic", name, host } = route().query;
+  const explain = principal && resources.includes(kind) ? command("acls explain", [principal, operation], { ...resource(kind, name), host }) : undefined;
+  const told = useCommand<{ allowed: boolean; rule: string; cure?: string; notes?: string[]; acls: ACL[] }>(explain, 0);
+  return (
+    <>
+      <Ask submit="Explain">
+        <Field label="Principal" name="principal" value={principal} hint="alice" required />
+        <Field label="Operation" name="operation" options={operations} value={operation} />
+        <Field label="Resource" name="kind" options={resources} value={kind} />
+        <Field label="Name" name="name" value={name} />
+        <Field label="From" name="host" value={host} hint="anywhere" />
+      </Ask>
+      {!explain ? <p class="muted">May alice write to orders? This tells, and by which rule.</p> : (
+        <Show of={told}>
+          {(t) => (
+            <>
+              <section class={`note ${t.allowed ? "good" : "bad"}`} role="status">
+                <p><strong>{t.allowed ? "Allowed" : "Denied"}:</strong> {t.rule}</p>
+                {t.notes?.map((note) => <p>{note}</p>)}
+                {t.cure && <Shell of={t.cure} />}
+              </section>
+              <Table label="ACLs of the resource" rows={t.acls} columns={aclColumns} empty="No ACL bears on the resource." />
+              <Shell of={explain} />
+            </>
+          )}
+        </Show>
+      )}
+    </>
+  );
+}
+
+function Users() {
+  const list = command("users list");
+  const { on } = route().query;
+  const set = (user: string) => command("users set", [user]);
+  return (
+    <>
+      <Action name="add" title="Set a user's password" submit="Set" command={(v) => set(v.user)} perform={(v) => run(set(v.user), v.password)}>
+        <Field label="User" name="user" required />
+        <Field label="Password" name="password" type="password" complete="new-password" required />
+      </Action>
+      {on && <Action name="remove" title="Delete the user" confirm={on} command={() => command("users delete", [on])} />}
+      <Search label="Search users" />
+      <Show of={useCommand<{ user: string; mechanism: string }[]>(list, 0)}>
+        {(all) => (
+          <Table
+            label="Users"
+            rows={searched([...new Set(all.map((c) => c.user))], String)}
+            empty="The cluster keeps no passwords. Users of PLAIN, of certificates and of an identity provider are not listed."
+            columns={[
+              ["User", (user) => <a href={href(["access"], { q: `User:${user} ` })}>{user}</a>],
+              ["Mechanisms", (user) => all.filter((c) => c.user === user).map((c) => c.mechanism).join(", ")],
+              [">Actions", (user) => <Offer action="remove" on={user} class="button quiet" label={`Delete ${user}`}>Delete</Offer>],
+            ]}
+          />
+        )}
+      </Show>
+      <Shell of={list} />
+    </>
+  );
+}
+
+function Quotas() {
+  const list = command("quotas list");
+  const entity = (q: Partial<Quota>) => ({ user: q.user, "client-id": q.clientId, ip: q.ip });
+  const whose = (q: Quota) => Object.entries(entity(q)).filter(([, name]) => name).map((part) => part.join(" ")).join(", ");
+  const id = (q: Quota) => `${q.key} of ${whose(q)}`;
+  return (
+    <>
+      <Action name="add" title="Set a quota" submit="Set" command={(v) => command("quotas set", [`${v.key}=${v.limit}`], entity(v))}>
+        <Field label="User" name="user" hint="name, or <default>" />
+        <Field label="Client id" name="clientId" />
+        <Field label="Address" name="ip" />
+        <Field label="Quota" name="key" options={quotas} />
+        <Field label="Limit" name="limit" hint="10MiB" required />
+      </Action>
+      <Show of={useCommand<Quota[]>(list, 0)}>
+        {(all) => (
+          <>
+            {all.filter((q) => id(q) === route().query.on).map((q) => <Action name="remove" title="Remove the quota" command={() => command("quotas delete", [q.key], entity(q))} />)}
+            <Table
+              label="Quotas"
+              rows={all}
+              empty="No quota is set."
+              columns={[
+                ["For", whose],
+                ["Quota", (q) => <code>{q.key}</code>],
+                [">Limit", (q) => (q.key.endsWith("byte_rate") ? `${bytes(q.value)}/s` : q.value)],
+                [">Actions", (q) => <Offer action="remove" on={id(q)} class="button quiet" label={`Remove ${id(q)}`}>Remove</Offer>],
+              ]}
+            />
+          </>
+        )}
+      </Show>
+      <Shell of={list} />
+    </>
+  );
+}

@@ -1,0 +1,142 @@
+import type { Long } from "../api";
+import { command, useCommand } from "../command";
+import { bytes, none, number, time } from "../format";
+import { href } from "../route";
+import { Badge, Bar, Facts, Link, Page, Shell, Show, Table } from "../ui";
+import { Settings } from "./settings";
+
+interface Node {
+  nodeId: number;
+  host: string;
+  port: number;
+  rack: string | null;
+  broker: boolean;
+  controller: boolean;
+  activeController: boolean;
+  fenced: boolean;
+  unreachable?: boolean;
+  kafkaVersion: string;
+  leaders: number;
+  replicas: number;
+}
+
+interface Status {
+  nodes: Node[];
+  health: { silentVoters: number[] };
+  quorum: { leaderId: number; replicas: { nodeId: number; voter: boolean; logEndOffset: Long | null; lag: Long | null; lastFetch: string | null }[] } | null;
+  troubledPartitions: { topic: string; partition: number; replicas: number[]; isr: number[]; state: string }[];
+}
+
+interface LogDir {
+  broker: number;
+  dir: string;
+  partitions: number;
+  sizeBytes: Long;
+  totalBytes: Long | null;
+  usableBytes: Long | null;
+  error: string | null;
+}
+
+const status = command("cluster status");
+
+function state(n: Node, s: Status) {
+  const trouble = n.fenced ? "fenced" : n.unreachable ? "unreachable" : s.health.silentVoters.includes(n.nodeId) && "silent";
+  return <Badge tone={trouble ? "bad" : "good"}>{trouble || "up"}</Badge>;
+}
+
+const roles = (n: Node) => [n.broker && "broker", n.activeController ? "active controller" : n.controller && "controller"].filter(Boolean).join(", ");
+
+export function Brokers() {
+  return (
+    <Page title="Brokers">
+      <Show of={useCommand<Status>(status)}>
+        {(s) => (
+          <>
+            <Table
+              label="Nodes"
+              rows={s.nodes}
+              columns={[
+                ["Node", (n) => (n.broker ? <a href={href(["brokers", n.nodeId])}>Broker {n.nodeId}</a> : `Controller ${n.nodeId}`)],
+                ["State", (n) => state(n, s)],
+                ["Address", (n) => (n.host ? `${n.host}:${n.port}` : none)],
+                ["Rack", (n) => n.rack ?? none],
+                ["Roles", roles],
+                [">Leaders", (n) => number(n.leaders)],
+                [">Replicas", (n) => number(n.replicas)],
+              ]}
+            />
+            {s.troubledPartitions.length > 0 && (
+              <>
+                <h2>Partitions that are not well</h2>
+                <Table
+                  label="Partitions that are not well"
+                  rows={s.troubledPartitions}
+                  columns={[
+                    ["Partition", (p) => <a href={href(["topics", p.topic, "partitions"])}>{p.topic}-{p.partition}</a>],
+                    ["State", (p) => <Badge tone="bad">{p.state}</Badge>],
+                    ["Replicas", (p) => p.replicas.join(", ")],
+                    ["In sync", (p) => p.isr.join(", ")],
+                  ]}
+                />
+              </>
+            )}
+            <h2>Quorum</h2>
+            <Table
+              label="Quorum"
+              rows={s.quorum?.replicas ?? []}
+              empty="The cluster does not tell. It takes an active controller, and the ACL DESCRIBE on the cluster."
+              columns={[
+                ["Node", (r) => r.nodeId],
+                ["Role", (r) => (r.nodeId === s.quorum!.leaderId ? "leader" : r.voter ? "voter" : "observer")],
+                [">Log end", (r) => number(r.logEndOffset)],
+                [">Lag", (r) => number(r.lag)],
+                [">Last heard", (r) => time(r.lastFetch)],
+              ]}
+            />
+          </>
+        )}
+      </Show>
+      <Disks />
+      <Shell of={status} />
+    </Page>
+  );
+}
+
+export function Broker({ id }: { id: string }) {
+  return (
+    <Page title={`Broker ${id}`} up={["Brokers", href(["brokers"])]}>
+      <Show of={useCommand<Status>(status)}>
+        {(s) => s.nodes.filter((n) => n.nodeId === +id).map((n) => (
+          <Facts of={{ State: state(n, s), Leaders: number(n.leaders), Replicas: number(n.replicas), Rack: n.rack ?? none, "Speaks Kafka": n.kafkaVersion || none }} />
+        ))}
+      </Show>
+      <Disks broker={id} />
+      <h2>Settings</h2>
+      <Settings kind="broker" name={id} />
+    </Page>
+  );
+}
+
+function Disks({ broker }: { broker?: string }) {
+  const used = (d: LogDir) => Number(d.totalBytes) - Number(d.usableBytes);
+  return (
+    <>
+      <h2>Disks</h2>
+      <Show of={useCommand<LogDir[]>(command("cluster log-dirs", [], { broker }))}>
+        {(dirs) => (
+          <Table
+            label="Disks"
+            rows={dirs}
+            columns={[
+              ["Broker", (d) => <Link to="brokers" name={d.broker} />],
+              ["Log directory", (d) => <><code>{d.dir}</code> {d.error && <Badge tone="bad">{d.error}</Badge>}</>],
+              [">Partitions", (d) => number(d.partitions)],
+              [">Their size", (d) => <a href={href(["topics"], { sort: "size" })}>{bytes(d.sizeBytes)}</a>],
+              [">Disk used", (d) => (d.totalBytes == null ? none : <Bar part={used(d)} whole={+d.totalBytes}>{bytes(used(d))} of {bytes(d.totalBytes)}</Bar>)],
+            ]}
+          />
+        )}
+      </Show>
+    </>
+  );
+}

@@ -1,0 +1,158 @@
+import { useMemo, useRef } from "preact/hooks";
+import type { Long } from "../api";
+import { Chart, type Point } from "../chart";
+import { command, useCommand } from "../command";
+import { Action, Offer } from "../form";
+import { duration, none, number, rate, time } from "../format";
+import { List } from "../list";
+import { Peek, recordLink } from "../record";
+import { href, route } from "../route";
+import { Badge, Bar, Facts, Link, Page, Shell, Show, Table } from "../ui";
+
+export interface GroupRow {
+  group: string;
+  state: string;
+  members: number;
+  lag: Long | null;
+  out: number | null;
+  trend: number | null;
+}
+
+export interface Described {
+  state: string;
+  assignor: string;
+  coordinator: number;
+  lag: Long | null;
+  members: { memberId: string; groupInstanceId: string | null; clientId: string; host: string; assigned: Record<string, number[]> }[];
+  partitions: { topic: string; partition: number; committedOffset: Long | null; endOffset: Long | null; lag: Long | null; clientId: string | null }[];
+}
+
+interface Explained {
+  sentence: string;
+  waitedMs: number;
+  findings: { cause: string; sentence: string; evidence: string[]; cure: string; command?: string; topic: string; partition: number; offset: Long }[];
+  events: { time: string; what: string }[];
+}
+
+const state = (g: { state: string }) => <Badge tone={g.state === "Stable" ? "good" : g.state === "Empty" ? "plain" : "warn"}>{g.state}</Badge>;
+
+export const trend = ({ trend }: GroupRow) => (trend == null ? none : Math.abs(trend) < 0.05 ? "steady" : `${trend > 0 ? "grows" : "shrinks"} ${rate(Math.abs(trend))}`);
+
+export const Groups = () => <Page title="Groups"><GroupList /></Page>;
+
+export function GroupList({ topic }: { topic?: string }) {
+  return (
+    <>
+      <List<GroupRow>
+        of="groups"
+        where={{ topic }}
+        id={(g) => g.group}
+        empty={topic ? "No group that you may describe reads this topic." : "There are no groups, or none that you may describe."}
+        columns={[
+          ["Group", (g) => <Link to="groups" name={g.group} />, "name"],
+          ["State", state],
+          [">Members", (g) => number(g.members), "members"],
+          [">Commits", (g) => rate(g.out), "out"],
+          [">Lag", (g) => number(g.lag), "lag"],
+          [">Trend", trend, "trend"],
+        ]}
+      />
+      <Shell of="moldau groups list" />
+    </>
+  );
+}
+
+export function Group({ name }: { name: string }) {
+  const described = useCommand<Described[]>(command("groups describe", [name]));
+  const explain = command("groups explain", [name], { tolerance: route().query.tolerance });
+  const explained = useCommand<Explained[]>(explain);
+  const why = explained.data?.[0];
+  const history = useRef<Point[]>([]);
+  useMemo(() => described.data && (history.current = [...history.current.slice(-1200), [Date.now(), Number(described.data[0].lag)]]), [described.data]);
+  const actions = <><a class="button" href={href(["groups", name, "reset"])}>Reset offsets</a><Offer action="delete">Delete</Offer></>;
+  return (
+    <Page title={name} up={["Groups", href(["groups"])]} actions={actions}>
+      <Action name="delete" title="Delete the group" confirm={name} command={() => command("groups delete", [name])} then={() => href(["groups"])}>
+        <p>Its committed offsets go with it. Consumers that come back start where their auto.offset.reset says.</p>
+      </Action>
+      <Show of={described}>
+        {([g]) => (
+          <>
+            <Facts
+              of={{
+                State: state(g),
+                Lag: number(g.lag),
+                "Oldest unread": why?.waitedMs ? duration(why.waitedMs) : none,
+                Members: g.members.length,
+                Coordinator: <Link to="brokers" name={g.coordinator} />,
+              }}
+            />
+            {explained.problem ? <p class="note plain problem">{explained.problem}</p> : <Show of={explained}>{([why]) => <Why group={name} is={why} />}</Show>}
+            <Offsets of={g} />
+            <Chart title="Lag" lines={["records"]} points={history.current} />
+            <h2>Members</h2>
+            <Table
+              label="Members"
+              rows={g.members}
+              columns={[
+                ["Client", (m) => <>{m.clientId}<small>{m.groupInstanceId ?? m.memberId}</small></>],
+                ["Host", (m) => m.host.replace("/", "")],
+                ["Partitions", (m) => Object.entries(m.assigned).map(([topic, numbers]) => <div class="long">{topic}: {numbers.join(", ")}</div>)],
+              ]}
+            />
+            {!!why?.events.length && (
+              <>
+                <h2>What has happened</h2>
+                <Table label="Events" rows={why.events} columns={[["Time", (e) => time(e.time)], ["Event", (e) => <span class="long">{e.what}</span>]]} />
+              </>
+            )}
+            <Shell of={why ? explain : command("groups describe", [name])} />
+          </>
+        )}
+      </Show>
+    </Page>
+  );
+}
+
+function Why({ group, is }: { group: string; is: Explained }) {
+  if (!is.findings.length) return <p class="note good"><strong>{is.sentence}</strong></p>;
+  return (
+    <>
+      {is.findings.map((f) => (
+        <section key={f.cause} class={`note ${f.cause === "retention" ? "bad" : f.cause === "catching-up" ? "plain" : "warn"}`}>
+          <h2>{f.sentence}</h2>
+          <ul>{f.evidence.map((line) => <li>{line}</li>)}</ul>
+          {f.cause === "poison-record" && (
+            <div class="row">
+              <Peek topic={f.topic} partition={f.partition} offset={f.offset} />
+              <a class="button" href={href(["groups", group, "reset"], { topic: `${f.topic}:${f.partition}`, to: "to-offset", value: String(BigInt(f.offset) + 1n) })}>Skip it</a>
+            </div>
+          )}
+          <p><strong>What to do.</strong> {f.cure}</p>
+          {f.command && <Shell of={f.command} />}
+        </section>
+      ))}
+    </>
+  );
+}
+
+function Offsets({ of: g }: { of: Described }) {
+  const most = g.partitions.reduce((most, p) => Math.max(most, Number(p.lag)), 0);
+  return (
+    <>
+      <h2>Offsets</h2>
+      <Table
+        label="Offsets"
+        rows={g.partitions}
+        columns={[
+          ["Topic", (p) => <Link to="topics" name={p.topic} />],
+          [">Partition", (p) => p.partition],
+          ["Member", (p) => p.clientId ?? none],
+          [">Committed", ({ committedOffset: at, ...p }) => (at != null && p.lag ? <a href={recordLink(p.topic, p.partition, at)}>{number(at)}</a> : number(at))],
+          [">End", (p) => number(p.endOffset)],
+          [">Lag", (p) => <Bar part={Number(p.lag)} whole={most}>{number(p.lag)}</Bar>],
+        ]}
+      />
+    </>
+  );
+}
