@@ -26,6 +26,7 @@ type shownRecord struct {
 	Timestamp        string        `json:"timestamp"`
 	Headers          []shownHeader `json:"headers"`
 	HeadersTruncated bool          `json:"headers_truncated,omitempty"`
+	HeadersMasked    bool          `json:"headers_masked,omitempty"`
 	Key              *shownData    `json:"key"`
 	Value            *shownData    `json:"value"`
 }
@@ -56,6 +57,7 @@ func (s style) record(r serde.Record) shownRecord {
 	}
 	return shownRecord{
 		Partition: r.Partition, Offset: s.offset(r.Offset), Timestamp: formatTime(r.Timestamp), Key: s.data(r.Key), Value: s.data(r.Value),
+		HeadersMasked:    r.HeadersMasked,
 		HeadersTruncated: fitting < len(r.Headers), Headers: each(r.Headers[:fitting], func(h kgo.RecordHeader) shownHeader {
 			shown := shownHeader{Name: h.Key, Value: h.Value}
 			if h.Value != nil && serde.IsText(h.Value) {

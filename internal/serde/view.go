@@ -3,6 +3,7 @@ package serde
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"unicode/utf8"
@@ -32,6 +33,8 @@ type Record struct {
 	*kgo.Record
 	Key, Value *Data
 	Headers    []kgo.RecordHeader
+	// HeadersMasked says that a header is not what the record has.
+	HeadersMasked bool
 }
 
 // View shows the records of a topic to one user.
@@ -48,7 +51,9 @@ type View struct {
 // Show decodes and masks a record. Each key and value is taken for what it looks like: something
 // with a schema, a JSON object or array, text, or else bytes.
 func (v *View) Show(r *kgo.Record) Record {
-	return Record{r, v.part(r, "key", r.Key, schema.KeyIDHeader), v.part(r, "value", r.Value, schema.ValueIDHeader), v.Mask.headers(r.Headers)}
+	headers := v.Mask.headers(r.Headers)
+	masked := !slices.EqualFunc(headers, r.Headers, func(a, b kgo.RecordHeader) bool { return bytes.Equal(a.Value, b.Value) })
+	return Record{r, v.part(r, "key", r.Key, schema.KeyIDHeader), v.part(r, "value", r.Value, schema.ValueIDHeader), headers, masked}
 }
 
 func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data {
@@ -87,6 +92,9 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 func (v *View) decode(d *Data, id schema.ID, subject string, payload []byte, taggedUnions bool) error {
 	if len(payload) > maxDecoded {
 		return fmt.Errorf("more than %d MiB are not decoded", maxDecoded>>20)
+	}
+	if v.Schemas == nil {
+		return errors.New("there is no registry to ask")
 	}
 	s, err := v.Schemas.ByID(id, subject)
 	if err != nil {

@@ -64,7 +64,7 @@ var plays = map[lag.Cause]struct {
 		cl.Close()
 	}},
 	lag.BusyMember: {"has been busy with the records from offset", func(s stage) { s.work(s.join("worker"), plenty, 10) }},
-	lag.PoisonRecord: {"Record 77 of poison-record-2", func(s stage) {
+	lag.PoisonRecord: {"77 of poison-record-2", func(s stage) {
 		for s.sleep(10 * time.Second) {
 			cl := s.join("worker")
 			for at := -1; at < 0 && s.ctx.Err() == nil; {

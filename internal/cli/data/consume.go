@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/serde"
 )
 
 // consumeCommand is the command line of consume.
@@ -40,6 +41,7 @@ type consumeCommand struct {
 	isolation      string
 	key            string
 	grep           string
+	expression     string
 	quiet          bool
 
 	flags interface{ Changed(string) bool }
@@ -65,7 +67,7 @@ time, that is no longer printed; end is where it ends when the command starts.
 
 With -g the command is a member of a consumer group: it starts where the group
 has committed, and --from counts only where it has not. It commits what it has
-printed or passed over by --key or --grep.
+printed or passed over by --key, --grep or --filter.
 
 Records of a partition come in their order, those of different partitions as
 they arrive. Standard output gets the records, standard error all the rest.
@@ -114,6 +116,7 @@ them as they are.`,
 	flags.StringVar(&c.null, "null", "null", "the `text` to print for a null key or value")
 	flags.StringVar(&c.isolation, "isolation", "read_uncommitted", "`level`: read_uncommitted, or read_committed without open and aborted transactions")
 	flags.StringVar(&c.key, "key", "", "only records with this key")
+	flags.StringVar(&c.expression, "filter", "", "only records of text or JSON for which an `expression` holds, as value.amount > 100")
 	flags.StringVar(&c.grep, "grep", "", "only records whose value matches this regular `expression`")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no notes and no summary")
 	// The flags were added above, so that these registrations cannot fail.
@@ -248,6 +251,11 @@ func (c *consumeCommand) parseFilter() (f filter, err error) {
 	f.anyKey = !c.flags.Changed("key")
 	if f.key, err = c.keyAs.parse([]byte(c.key)); err != nil && !f.anyKey {
 		return f, cmdline.Usagef("--key: %w", err)
+	}
+	if c.expression != "" {
+		if f.expression, err = serde.NewFilter(c.expression); err != nil {
+			return f, cmdline.Usagef("--filter: %w", err)
+		}
 	}
 	if c.grep != "" {
 		if f.value, err = regexp.Compile(c.grep); err != nil {

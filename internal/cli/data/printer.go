@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/serde"
 )
 
 // Forms of consume's result, beside JSON.
@@ -25,6 +26,16 @@ type filter struct {
 	key    []byte // Nil wants any.
 	anyKey bool
 	value  *regexp.Regexp // Nil wants any.
+
+	expression *serde.Filter // Nil wants any.
+}
+
+// holds is wants, and the expression, which may run out of its budget.
+func (f *filter) holds(r *kgo.Record) (bool, error) {
+	if wanted := f.wants(r); !wanted || f.expression == nil {
+		return wanted, nil
+	}
+	return f.expression.Matches(new(serde.View).Show(r))
 }
 
 func (f *filter) wants(r *kgo.Record) bool {

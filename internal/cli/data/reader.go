@@ -157,10 +157,13 @@ func (r *reader) takePartition(p kgo.FetchTopicPartition) error {
 		r.cursors.advance(cur, record.Offset+1)
 		if !record.Attrs.IsControl() {
 			r.seen++
-			if shown := r.printer.shown(record); r.filter.wants(shown) {
-				if err := r.printer.print(shown); err != nil {
-					return err
-				}
+			shown := r.printer.shown(record)
+			wanted, err := r.filter.holds(shown)
+			if wanted {
+				err = r.printer.print(shown)
+			}
+			if err != nil {
+				return err
 			}
 		}
 		last = record

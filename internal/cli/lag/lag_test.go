@@ -64,6 +64,10 @@ func TestCausesAreToldApart(t *testing.T) {
 		{"new records have old timestamps", func(_ *Group, p *Partition) { p.Growth = []observed.Mark{at(5, 100)} }, "none older than 5s", nil},
 		{"old records have no timestamps", func(_ *Group, p *Partition) { p.UnreadAge, p.Growth = 0, []observed.Mark{at(90, 130)} }, "busy", []Cause{BusyMember}},
 		{"it crashes at a record", func(g *Group, p *Partition) { restarted(g, p, observed.SessionEnded) }, "Record 100 of t-0", []Cause{PoisonRecord}},
+		{"it crashes before it gets to its other partition", func(g *Group, p *Partition) {
+			restarted(g, p, observed.Left)
+			g.Partitions = append(g.Partitions, &Partition{Partition: p.Partition, Topic: "t", Index: 1, Committed: 100})
+		}, "each time: 100 of t-0, or 100 of t-1,", []Cause{PoisonRecord}},
 		{"it seeks back to a record", func(_ *Group, p *Partition) {
 			p.Readers[0] = observed.Reader{Client: worker, Start: at(1, 100), Starts: 9, Last: at(1, 220)}
 		}, "Record 100 of t-0", []Cause{PoisonRecord}},

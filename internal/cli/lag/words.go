@@ -57,18 +57,29 @@ func (*inquiry) unavailable(ps []*Partition) Finding {
 }
 
 func (q *inquiry) poisonRecord(ps []*Partition) Finding {
-	// A member that ends leaves its other partitions too; the one that has waited longest began it.
-	slices.SortStableFunc(ps, func(a, b *Partition) int { return cmp.Compare(b.waited(), a.waited()) })
-	p := ps[0]
-	return Finding{
+	p, who := ps[0], name(q.starters(ps[0])[0].Client)
+	f := Finding{
 		Cause:    PoisonRecord,
-		Sentence: fmt.Sprintf("Record %d of %s, or one soon after it, stops %s each time.", p.Unread, p, name(q.starters(p)[0].Client)),
+		Sentence: fmt.Sprintf("Record %d of %s, or one soon after it, stops %s each time.", p.Unread, p, who),
 		Evidence: append(each(ps, func(p *Partition) string {
 			return fmt.Sprintf("reading began %d times at offset %d; %s", starts(q.starters(p)), p.position(), q.commit(p))
 		}), latest(q.departures)...),
 		Cure:    "Look at the record and at the member's log, and mend the consumer. Or stop the members and skip the record.",
 		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d", cmdline.Word(q.Name), p.Topic, p.Index, p.Unread+1),
 	}
+	// A member that ends leaves its other partitions where they are, too. No good record is to be skipped for that.
+	if len(ps) > 1 {
+		var suspects []string
+		for _, p := range ps[:min(len(ps), shown)] {
+			suspects = append(suspects, fmt.Sprintf("%d of %s", p.Unread, p))
+		}
+		if len(ps) > shown {
+			suspects = append(suspects, "the next of "+cmdline.Count(len(ps)-shown, "other partition"))
+		}
+		f.Sentence = fmt.Sprintf("One record stops %s each time: %s, or one soon after it.", who, strings.Join(suspects, ", or "))
+		f.Cure, f.Command = "The member's log tells which. Mend the consumer, or stop the members and skip that record with 'moldau groups reset'.", ""
+	}
+	return f
 }
 
 func (q *inquiry) endlessRebalances(ps []*Partition) Finding {

@@ -20,7 +20,9 @@ export interface KafkaRecord {
   partition_id: number;
   offset: string;
   timestamp: string;
-  headers: { name: string; value: string | null; text?: string | null; truncated?: boolean; masked?: boolean }[];
+  headers: { name: string; value: string | null; text?: string | null }[];
+  headers_truncated?: boolean;
+  headers_masked?: boolean;
   key: Datum | null;
   value: Datum | null;
 }
@@ -30,6 +32,9 @@ export interface Place {
   partition: number | string;
   offset: Long;
 }
+
+/** Whether some part of a record is not as the log has it. */
+export const partly = (r: KafkaRecord, how: "masked" | "truncated") => r.key?.[how] || r.value?.[how] || r[`headers_${how}`];
 
 /** How many bytes of a key or value are fetched for a line. */
 export const lineBytes = 256;

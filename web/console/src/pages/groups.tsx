@@ -122,7 +122,7 @@ function Why({ group, is }: { group: string; is: Explained }) {
         <section key={f.cause} class={`note ${f.cause === "retention" ? "bad" : f.cause === "catching-up" ? "plain" : "warn"}`}>
           <h2>{f.sentence}</h2>
           <ul>{f.evidence.map((line) => <li>{line}</li>)}</ul>
-          {f.cause === "poison-record" && (
+          {f.cause === "poison-record" && f.command && (
             <div class="row">
               <Peek topic={f.topic} partition={f.partition} offset={f.offset} />
               <a class="button" href={href(["groups", group, "reset"], { topic: `${f.topic}:${f.partition}`, to: "to-offset", value: String(BigInt(f.offset) + 1n) })}>Skip it</a>

@@ -1,7 +1,7 @@
 import { useLoad } from "../api";
 import { Offer } from "../form";
 import { bytes, hexdump, indent, time } from "../format";
-import { type Datum, type KafkaRecord, type Place, brief, recordURL } from "../record";
+import { type Datum, type KafkaRecord, type Place, brief, partly, recordURL } from "../record";
 import { here, href, route } from "../route";
 import { Badge, Facts, Page, Shell, Show, Table } from "../ui";
 import { Send, SendAgain, consumeOne } from "./send";
@@ -16,9 +16,8 @@ export function OneRecord(at: Place) {
   const loaded = useLoad<{ data: KafkaRecord[] }>(recordURL(at, { max_bytes: whole ? mostBytes : firstBytes, type }), 0);
   const record = loaded.data?.data[0];
   const found = { ...at, offset: record?.offset ?? at.offset };
-  const parts = record ? [record.key, record.value, ...record.headers] : [];
-  const masked = parts.some((part) => part?.masked);
-  const editable = !masked && !parts.some((part) => part?.truncated);
+  const masked = record && partly(record, "masked");
+  const editable = record && !masked && !partly(record, "truncated");
   const actions = record && (
     <>
       {!masked && <Offer action="again" class="button primary">Send again</Offer>}
@@ -38,13 +37,13 @@ export function OneRecord(at: Place) {
             <Facts of={{ Time: time(r.timestamp), Partition: r.partition_id, Offset: r.offset }} />
             <Part name="Key" of={r.key} history={r.key?.type !== "BINARY" && !r.key?.truncated && !r.key?.masked ? at.topic : undefined} />
             <Part name="Value" of={r.value} />
-            <h2>Headers</h2>
+            <div class="row"><h2>Headers</h2><Caveats masked={r.headers_masked} truncated={r.headers_truncated} /></div>
             <Table
               label="Headers"
               rows={r.headers}
               columns={[
                 ["Name", (h) => <code>{h.name}</code>],
-                ["Value", (h) => (h.value ? <code class="long">{h.text ?? hexdump(h.value)}{h.truncated && "…"}</code> : <i>{h.value === null ? "null" : "empty"}</i>)],
+                ["Value", (h) => (h.value ? <code class="long">{h.text ?? hexdump(h.value)}</code> : <i>{h.value === null ? "null" : "empty"}</i>)],
               ]}
             />
             <Shell of={consumeOne(found)} />
@@ -62,14 +61,20 @@ function Part({ name, of: d, history }: { name: string; of: Datum | null; histor
       <div class="row">
         <h2>{name}</h2>
         {d && <Badge tone="plain">{d.type}, {bytes(d.size)}</Badge>}
-        {d?.masked && <Badge tone="warn">masked</Badge>}
+        <Caveats masked={d?.masked} truncated={d?.truncated} />
         {d?.schema_id && <a class="button quiet" href={href(["schemas"], { id: d.schema_id })}>Schema {d.schema_id}</a>}
         {history && d?.data && !d.schema_id && <a class="button quiet" href={href(["topics", history], { key: d.data })}>All records with this key</a>}
-        {d?.truncated && <Badge tone="warn">cut off</Badge>}
-        {d?.truncated && (route().query.whole ? "Save has all of it." : <a class="button quiet" href={here({ whole: "true" })}>Show all</a>)}
       </div>
       {d?.problem && <p class="note warn">{d.problem}</p>}
       <pre class="card">{text || brief(d)}</pre>
     </section>
   );
 }
+
+const Caveats = (p: { masked?: boolean; truncated?: boolean }) => (
+  <>
+    {p.masked && <Badge tone="warn">masked</Badge>}
+    {p.truncated && <Badge tone="warn">cut off</Badge>}
+    {p.truncated && (route().query.whole ? "Save has all of it." : <a class="button quiet" href={here({ whole: "true" })}>Show all</a>)}
+  </>
+);

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { onChange } from "../api";
-import { command } from "../command";
+import { type Command, command, word } from "../command";
 import { Ask, Field } from "../form";
 import { count, instant, number, time } from "../format";
 import { brief, lineBytes, recordLink, topicURL } from "../record";
@@ -33,6 +33,10 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
   if (newest) summary = `The newest ${count(read.records.length, "record")}${each < keep ? `, up to ${each} of a partition` : ""}.`;
   if (live) summary = `${count(read.matched, "record")} so far${read.matched > keep ? `; ${number(read.matched - keep)} have scrolled out` : ""}.`;
   const flags = { from: query.from === "earliest" ? "" : query.from, partitions: partition, filter, "isolation-level": isolation };
+  const all = topicURL(topic, "records", { ...query, text: "", format: "ndjson" });
+  let same: Command | string = command("consume", [topic], { ...flags, key, to: !live && "end" });
+  if (key && !(live || since || filter || partition)) same = command("find", [topic, key]);
+  if (filter && read.records.some((r) => r.value?.schema_id)) same = `curl ${word(new URL(all, location.href).href)}`; // consume knows no schemas.
   return (
     <>
       <Ask submit="Search" also={() => (askAgain(), { cursor: "" })}>
@@ -49,7 +53,7 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
         {!newest && !read.running && !read.end && read.cursor && <a class="button" href={here({ cursor: read.cursor })}>Next</a>}
         {newest && !live && <a class="button" href={here({ since: "earliest" })}>Oldest</a>}
         <a class="button" href={here({ live: live ? "" : "true", since: "", cursor: "" })}>{live ? "End live" : "Live"}</a>
-        <a class="button" href={topicURL(topic, "records", { ...query, text: "", format: "ndjson" })} download={`${topic}.ndjson`} title="All that match, whole, as lines of JSON">Save</a>
+        <a class="button" href={all} download={`${topic}.ndjson`} title="All that match, whole, as lines of JSON">Save</a>
       </div>
       <Problem text={read.problem} />
       {(!read.problem || read.matched > 0) && (
@@ -68,7 +72,7 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
           ]}
         />
       )}
-      <Shell of={key && !(live || since || filter || partition) ? command("find", [topic, key]) : command("consume", [topic], { ...flags, key, to: !live && "end" })} />
+      <Shell of={same} />
     </>
   );
 }

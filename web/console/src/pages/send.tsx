@@ -2,7 +2,7 @@ import { type Long, request } from "../api";
 import { command, line, word } from "../command";
 import { Action, Field, type Values } from "../form";
 import { lines } from "../format";
-import { type Datum, type KafkaRecord, type Place, recordURL, topicURL } from "../record";
+import { type Datum, type KafkaRecord, type Place, partly, recordURL, topicURL } from "../record";
 
 const forms = { STRING: "Text", schema: "JSON, by schema", BINARY: "Base64", null: "Null" };
 
@@ -62,7 +62,7 @@ export function SendAgain({ at, record }: { at: Place; record: KafkaRecord }) {
   const send = async ({ topic }: Values) => {
     const [r] = (await request<{ data: KafkaRecord[] }>(recordURL(at, { type: "BINARY" }))).data;
     if (r?.offset !== at.offset) throw new Error("The record has been deleted meanwhile.");
-    if ([r.key, r.value, ...r.headers].some((part) => part?.masked || part?.truncated)) throw new Error("Parts of this record are hidden here: use the command.");
+    if (partly(r, "masked") || partly(r, "truncated")) throw new Error("Parts of this record are hidden here: use the command.");
     const [key, value] = [r.key, r.value].map((d) => d && { type: "BINARY", data: d.data });
     const headers = r.headers.map(({ name, value }) => ({ name, value }));
     return produce(topic, { partition_id: topic === at.topic ? r.partition_id : undefined, key, value, headers });
