@@ -40,7 +40,6 @@ func commands() map[string]command {
 		targets        = "to-earliest to-latest to-time to-offset shift-by to-group from-file=-"
 	)
 	return map[string]command{
-		"cluster status":            {reads, "", kmsg.ACLOperationDescribe, cluster},
 		"cluster log-dirs":          {reads, "broker", kmsg.ACLOperationDescribe, cluster},
 		"topics describe":           {reads, "", kmsg.ACLOperationDescribe, topic},
 		"topics create":             {changes, "partitions replicas config", kmsg.ACLOperationCreate, topic},

@@ -44,9 +44,10 @@ func Open(h *web.Host) (web.Handler, error) {
 	c.surveys.slots = semaphore.NewWeighted(maxSurveying)
 	c.HandleFunc("GET /{$}", c.servePage)
 	c.HandleFunc("GET /{asset}", c.serveAsset)
-	c.HandleFunc("GET /api/v1/overview", api(c.overview))
-	c.HandleFunc("GET /api/v1/topics", api(c.topics))
-	c.HandleFunc("GET /api/v1/groups", api(c.groups))
+	c.HandleFunc("GET /api/v1/overview", c.surveyed((*view).overviewPage))
+	c.HandleFunc("GET /api/v1/brokers", c.surveyed((*view).brokersPage))
+	c.HandleFunc("GET /api/v1/topics", c.surveyed((*view).topicsPage))
+	c.HandleFunc("GET /api/v1/groups", c.surveyed((*view).groupsPage))
 	c.HandleFunc("GET /api/v1/{noun}/{verb}", api(c.run))
 	c.HandleFunc("POST /api/v1/{noun}/{verb}", api(c.run))
 	return c, nil

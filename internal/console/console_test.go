@@ -93,7 +93,7 @@ func TestARefusalNamesTheACL(t *testing.T) {
 	want("POST groups/reset?arg=h&topic=hidden&to-earliest=true", 200, "!problem")
 	want("POST acls/allow?arg=ANONYMOUS&arg=describe&topic=seen", 200)
 	want("POST acls/allow?arg=other&arg=all&topic=hidden", 200)
-	want("POST topics/delete-records?arg=seen&all=true", 403, "User:ANONYMOUS", "DELETE on topic seen")
+	want("POST topics/add-partitions?arg=seen&to=2", 403, "User:ANONYMOUS", "ALTER on topic seen")
 	want("GET configs/describe?arg=topic&arg=seen", 403, "DESCRIBE_CONFIGS on topic seen")
 	want("GET topics/describe?arg=hidden", 403, "DESCRIBE on topic hidden")
 	want("GET groups/explain?arg=g", 403, "READ", "topic seen")

@@ -66,15 +66,22 @@ func groupOrders() orders[*groupRow] {
 	}
 }
 
-func (c *console) overview(r *http.Request, id *web.Identity) (any, error) {
-	v, err := c.surveys.get(r.Context(), id)
-	if err != nil {
-		return nil, err
-	}
+// surveyed makes a handler that answers from the user's view of the cluster.
+func (c *console) surveyed(answer func(*view, url.Values) (any, error)) http.HandlerFunc {
+	return api(func(r *http.Request, id *web.Identity) (any, error) {
+		v, err := c.surveys.get(r.Context(), id)
+		if err != nil {
+			return nil, err
+		}
+		return answer(v, r.URL.Query())
+	})
+}
+
+func (v *view) overviewPage(url.Values) (any, error) {
 	topics := pick(v.topics, topicOrders()["size"], func(t *topicRow) bool { return !t.Internal })
 	behind := pick(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return or0(g.Lag) > 0 })
 	o := overview{
-		ClusterID: v.survey.ClusterID, Unwell: tell(v.survey.Unwell), Problem: tell(v.survey.GroupsErr), Brokers: v.survey.Brokers,
+		ClusterID: v.survey.Status.ClusterID, Unwell: tell(v.survey.Unwell), Problem: tell(v.survey.GroupsErr), Brokers: len(v.survey.Status.Health.Brokers),
 		Topics: len(topics), Groups: len(v.groups), Traffic: v.traffic, Behind: behind[:min(topRows, len(behind))], Largest: topics[:min(topRows, len(topics))],
 	}
 	for _, t := range v.topics {
@@ -88,21 +95,15 @@ func (c *console) overview(r *http.Request, id *web.Identity) (any, error) {
 	return o, nil
 }
 
-func (c *console) topics(r *http.Request, id *web.Identity) (any, error) {
-	v, err := c.surveys.get(r.Context(), id)
-	if err != nil {
-		return nil, err
-	}
-	query := r.URL.Query()
+func (v *view) brokersPage(url.Values) (any, error) {
+	return v.survey.Status, nil
+}
+
+func (v *view) topicsPage(query url.Values) (any, error) {
 	return pageOf(v.topics, query, topicOrders(), func(t *topicRow) bool { return !t.Internal || query.Get("internal") == "true" })
 }
 
-func (c *console) groups(r *http.Request, id *web.Identity) (any, error) {
-	v, err := c.surveys.get(r.Context(), id)
-	if err != nil {
-		return nil, err
-	}
-	query := r.URL.Query()
+func (v *view) groupsPage(query url.Values) (any, error) {
 	p, err := pageOf(v.groups, query, groupOrders(), func(g *groupRow) bool {
 		_, reads := g.Topics[query.Get("topic")]
 		return reads || !query.Has("topic")

@@ -44,12 +44,16 @@ func clusterStatus(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	h := s.readHealth(ctx, o)
-	state := clusterState{ClusterID: o.ClusterID, Health: h, Quorum: o.Quorum, Nodes: o.Nodes, Troubled: list(h.troubled)}
+	state := s.readState(ctx, o)
 	if err := s.out.Write(state, func() error { return state.write(s) }); err != nil {
 		return err
 	}
-	return h.err()
+	return state.Health.err()
+}
+
+func (s *session) readState(ctx context.Context, o *overview) clusterState {
+	h := s.readHealth(ctx, o)
+	return clusterState{ClusterID: o.ClusterID, Health: h, Quorum: o.Quorum, Nodes: o.Nodes, Troubled: list(h.troubled)}
 }
 
 func (c *clusterState) write(s *session) error {

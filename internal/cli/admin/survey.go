@@ -9,11 +9,9 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// Survey is `cluster health`, `topics list` and `groups list` in one look, for the console.
+// Survey is `cluster status`, `topics list` and `groups list` in one look, for the console.
 type Survey struct {
-	ClusterID string
-	// Brokers counts those that serve.
-	Brokers int
+	Status clusterState
 	// Unwell is nil for a cluster that is well; else it says what is not, with a cmdline.Hint.
 	Unwell error
 	// Topics and Groups are sorted by name. GroupsErr says why groups are missing.
@@ -54,8 +52,8 @@ func (v *Survey) take(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	h := s.readHealth(ctx, o)
-	v.ClusterID, v.Brokers, v.Unwell = o.ClusterID, len(h.Brokers), h.err()
+	v.Status = s.readState(ctx, o)
+	v.Unwell = v.Status.Health.err()
 	read, err := s.readLogs(ctx, o.Topics)
 	if err != nil {
 		read = &logs{} // A cluster in trouble is the one that people look at.

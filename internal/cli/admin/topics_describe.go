@@ -70,8 +70,18 @@ type describedPartition struct {
 	Cleaner *cleanertag.Status `json:"cleaner,omitempty"`
 }
 
+// find is pickTopics, which asks for all topics only to match them, or to propose the nearest name.
+func (d *topicsDescribe) find(ctx context.Context, s *session, args []string) ([]string, failures, kadm.TopicDetails, error) {
+	if !d.regex {
+		if details, err := s.admin.ListTopicsWithInternal(ctx, args...); err == nil && details.Error() == nil && len(details) == len(args) {
+			return details.Names(), nil, details, nil
+		}
+	}
+	return s.pickTopics(ctx, &d.selection, args)
+}
+
 func (d *topicsDescribe) run(ctx context.Context, s *session, args []string) error {
-	names, failed, details, err := s.pickTopics(ctx, &d.selection, args)
+	names, failed, details, err := d.find(ctx, s, args)
 	if err != nil {
 		return err
 	}

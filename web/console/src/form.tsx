@@ -46,11 +46,12 @@ export function Field(p: FieldProps) {
 }
 
 /** A form whose fields go into the URL. */
-export function Ask(p: { submit: string; also?: (values: Values) => Query; children: Children }) {
+export function Ask(p: { submit: string; also?: Query; children: Children }) {
   const submit = (e: SubmitEvent) => {
     e.preventDefault();
-    const values = valuesOf(e.target as HTMLFormElement);
-    go(here({ ...values, ...p.also?.(values) }));
+    const link = here({ ...valuesOf(e.target as HTMLFormElement), ...p.also });
+    if (link === here({})) changed();
+    else go(link);
   };
   return (
     <form class="fields" onSubmit={submit}>

@@ -84,6 +84,12 @@ export type Column<T> = [title: string, cell: (row: T) => Children, sort?: strin
 
 const rowsAtOnce = 100;
 
+/** A click anywhere in a row follows its first link, unless it has selected text. */
+function openRow(e: MouseEvent) {
+  const target = e.target as Element;
+  if (!target.closest("a") && getSelection()!.isCollapsed) target.closest("tr")?.querySelector<HTMLElement>("a:not(.button)")?.click();
+}
+
 export function Table<T>(p: { label: string; rows: T[]; columns: Column<T>[]; empty?: Children; class?: string; id?: (row: T) => string }) {
   const [shown, setShown] = useState(rowsAtOnce);
   if (!p.rows.length) return <p class="card empty">{p.empty ?? "None."}</p>;
@@ -101,7 +107,7 @@ export function Table<T>(p: { label: string; rows: T[]; columns: Column<T>[]; em
             ))}
           </tr>
         </thead>
-        <tbody>
+        <tbody onClick={openRow}>
           {p.rows.slice(0, shown).map((row) => (
             <tr key={p.id?.(row)}>{p.columns.map(([title, cell]) => <td class={side(title)}>{cell(row)}</td>)}</tr>
           ))}

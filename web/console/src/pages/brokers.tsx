@@ -1,4 +1,4 @@
-import type { Long } from "../api";
+import { type Long, useLoad } from "../api";
 import { command, useCommand } from "../command";
 import { bytes, none, number, time } from "../format";
 import { href } from "../route";
@@ -37,8 +37,6 @@ interface LogDir {
   error: string | null;
 }
 
-const status = command("cluster status");
-
 function state(n: Node, s: Status) {
   const trouble = n.fenced ? "fenced" : n.unreachable ? "unreachable" : s.health.silentVoters.includes(n.nodeId) && "silent";
   return <Badge tone={trouble ? "bad" : "good"}>{trouble || "up"}</Badge>;
@@ -49,7 +47,7 @@ const roles = (n: Node) => [n.broker && "broker", n.activeController ? "active c
 export function Brokers() {
   return (
     <Page title="Brokers">
-      <Show of={useCommand<Status>(status)}>
+      <Show of={useLoad<Status>("api/v1/brokers")}>
         {(s) => (
           <>
             <Table
@@ -93,11 +91,11 @@ export function Brokers() {
                 [">Last heard", (r) => time(r.lastFetch)],
               ]}
             />
+            <Disks />
           </>
         )}
       </Show>
-      <Disks />
-      <Shell of={status} />
+      <Shell of="moldau cluster status" />
     </Page>
   );
 }
@@ -105,7 +103,7 @@ export function Brokers() {
 export function Broker({ id }: { id: string }) {
   return (
     <Page title={`Broker ${id}`} up={["Brokers", href(["brokers"])]}>
-      <Show of={useCommand<Status>(status)}>
+      <Show of={useLoad<Status>("api/v1/brokers")}>
         {(s) => s.nodes.filter((n) => n.nodeId === +id).map((n) => (
           <Facts of={{ State: state(n, s), Leaders: number(n.leaders), Replicas: number(n.replicas), Rack: n.rack ?? none, "Speaks Kafka": n.kafkaVersion || none }} />
         ))}
@@ -122,7 +120,7 @@ function Disks({ broker }: { broker?: string }) {
   return (
     <>
       <h2>Disks</h2>
-      <Show of={useCommand<LogDir[]>(command("cluster log-dirs", [], { broker }))}>
+      <Show of={useCommand<LogDir[]>(command("cluster log-dirs", [], { broker }), 30_000)}>
         {(dirs) => (
           <Table
             label="Disks"

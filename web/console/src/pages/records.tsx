@@ -39,7 +39,7 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
   if (filter && read.records.some((r) => r.value?.schema_id)) same = `curl ${word(new URL(all, location.href).href)}`; // consume knows no schemas.
   return (
     <>
-      <Ask submit="Search" also={() => (askAgain(), { cursor: "" })}>
+      <Ask submit="Search" also={{ cursor: "" }}>
         <Field label="Since" name="since" value={since} hint="10m, date, offset" />
         <Field label="Partition" name="partition" value={partition} hint="all" />
         <Field label="Key" name="key" value={key} type="search" hint="any" />
