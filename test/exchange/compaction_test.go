@@ -26,6 +26,7 @@ func TestCleanedSegmentsAndOpenTransactions(t *testing.T) {
 				w.createTopic(ctx, compactedTopic, 1, map[string]*string{
 					"cleanup.policy": new("compact"), "segment.ms": new("1"), "min.cleanable.dirty.ratio": new("0"), "delete.retention.ms": new("0"),
 				})
+				captureOffsets(ctx, t, w.adm, &world{}) // To ask creates their topic.
 				a.cl = dial(t, ch.node.Addr(), kgo.TransactionalID("accounts"), kgo.TransactionTimeout(10*time.Minute), kgo.DefaultProduceTopic(compactedTopic))
 			} else {
 				a.check(w.partition(ctx, compactedTopic))

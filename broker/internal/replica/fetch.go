@@ -278,7 +278,11 @@ func (r *Replica) read(params FetchParams, w *Wanted, left int, minOne bool) (Fe
 	if err != nil || f.Diverging || f.Redirected {
 		return f, err
 	}
-	slice, err := r.Log().Read(w.Offset, min(left, w.MaxBytes), end, minOne)
+	read := (*storage.Log).ReadForConsumer
+	if params.fromFollower() {
+		read = (*storage.Log).Read
+	}
+	slice, err := read(r.Log(), w.Offset, min(left, w.MaxBytes), end, minOne)
 	if err != nil {
 		return Fetched{}, err
 	}

@@ -70,6 +70,32 @@ func (s *Slice) ReadAt(p []byte, offset int64) (int, error) {
 	return n, readError(f, err)
 }
 
+// AvoidPlaceholders ends the range before the first batch that has neither records nor a producer.
+// One that begins with such batches stays as it is: next is the offset after them, and else
+// UnknownOffset. It reads all headers, unless the segment is known to have none.
+func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
+	next = kafka.UnknownOffset
+	if s.seg == nil || !s.seg.placeholders.Load() {
+		return next, nil
+	}
+	scan := s.seg.scan(s.seg.log.file, s.Position, s.seg.Size())
+	defer scan.release()
+	for scan.position < min(s.Position+int64(s.Size), scan.limit) {
+		switch h, err := scan.next(); {
+		case err != nil:
+			return next, onlyIO(err) // What lies before damage can be read.
+		case h.placeholder && (h.position == s.Position || next != kafka.UnknownOffset):
+			next = h.lastOffset + 1
+		case h.placeholder:
+			s.Size, s.UpperBound = int(h.position-s.Position), h.baseOffset
+			return next, nil
+		case next != kafka.UnknownOffset:
+			return next, nil
+		}
+	}
+	return next, nil
+}
+
 // Release lets go of the file.
 func (s *Slice) Release() {
 	if s.seg != nil {

@@ -27,6 +27,7 @@ type header struct {
 	position     int64
 	size         int
 	magic        int8
+	placeholder  bool         // It has neither records nor a producer: see compaction.Pass.Placeholder.
 	baseOffset   kafka.Offset // Equal to lastOffset before magic 2, where it is not stored.
 	lastOffset   kafka.Offset
 	maxTimestamp int64 // record.NoTimestamp for magic 0.
@@ -52,6 +53,7 @@ func parseHeader(b []byte, position int64) (header, error) {
 		}
 		v2 := record.Batch(b[:record.HeaderSize])
 		h.lastOffset, h.maxTimestamp = v2.LastOffset(), v2.MaxTimestamp()
+		h.placeholder = p.Size == record.HeaderSize && !v2.HasProducerID()
 	case 1:
 		if len(b) < v1TimestampAt+8 {
 			return header{}, io.ErrUnexpectedEOF

@@ -85,6 +85,8 @@ type Segment struct {
 	// marked says that some files may carry DeletedSuffix, deleted that all do.
 	marked  bool
 	deleted atomic.Bool
+	// placeholders says that some batches may be placeholders.
+	placeholders atomic.Bool
 
 	log, offsetFile, timeFile, txnFile handle
 	// snapshot says whether the snapshot of the producers at the base offset is durable.
@@ -165,6 +167,7 @@ func Open(dir *Dir, base kafka.Offset, size int64, next kafka.Offset, nowMs int6
 	s.largest.Timestamp = unknownTimestamp
 	s.firstTimestamp = unknownTimestamp
 	s.sealed = true
+	s.placeholders.Store(true)
 	s.tail.store(size, next)
 	return s
 }
@@ -306,6 +309,9 @@ func (s *Segment) reserve(f vfs.File, end int64, limits Limits) {
 // note takes a batch that is in the file into the indexes and the largest
 // timestamp.
 func (s *Segment) note(h header, interval int) error {
+	if h.placeholder {
+		s.placeholders.Store(true)
+	}
 	if h.position == 0 {
 		s.firstTimestamp = h.maxTimestamp
 	}

@@ -499,3 +499,34 @@ func TestEmptyFirstSegmentKeepsOffsetsValid(t *testing.T) {
 	}
 	w.checkTidy()
 }
+
+func TestConsumersGetPlaceholdersOnlyAtTheEnd(t *testing.T) {
+	w := newTable(t)
+	for _, key := range "aabaacaaaaaaaaaaaaaaaaaaaaaad" {
+		w.epoch++
+		w.put(0, string(key))
+	}
+	w.roll()
+	commitAll(w.l)
+	w.must(w.clean(1000, nil))
+	for range 2 {
+		for end, want := range map[kafka.Offset][]kafka.Offset{29: {2, 5, 27, 28}, 4: {2, 3}} {
+			var got []kafka.Offset
+			for next := kafka.Offset(0); next < end; {
+				slice, err := w.l.ReadForConsumer(next, 1<<20, end, true)
+				w.must(err)
+				data, _ := slice.ReadAll(nil)
+				slice.Release()
+				for b := range record.Batches(data) {
+					got, next = append(got, b.BaseOffset()), b.NextOffset()
+				}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("below %d a consumer gets the batches %v, want %v", end, got, want)
+			}
+		}
+		w.checkTidy()
+		w = w.on(w.mem)
+	}
+	w.close()
+}

@@ -41,6 +41,25 @@ func (l *Log) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 	return slice, err
 }
 
+// ReadForConsumer is Read without the placeholders that compaction leaves for the sake of replicas,
+// unless nothing else takes the reader further. Apache Kafka has none within a log, and kafka-go
+// does not get past two of them, nor past an answer that is one.
+func (l *Log) ReadForConsumer(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
+	slice, err := l.Read(from, maxBytes, upTo, minOne)
+	for err == nil && (l.Config().Cleanup.Compact || l.cleaned.Load() > 0) {
+		if from, err = slice.AvoidPlaceholders(); err != nil {
+			slice.Release()
+			return Slice{}, l.readError(err)
+		}
+		if from == kafka.UnknownOffset || from >= upTo {
+			break
+		}
+		slice.Release()
+		slice, err = l.Read(from, maxBytes, upTo, minOne)
+	}
+	return slice, err
+}
+
 // settle tries a failed read again under the lock: a truncation or a deletion
 // may have pulled the file away under it.
 func (l *Log) settle(read func() error) error {
