@@ -266,7 +266,7 @@ func (r *Reader) due() *partition {
 	horizon := int64(math.MaxInt64)
 	for _, p := range r.partitions {
 		switch {
-		case len(p.queue) == 0 && p.next < p.end && p.stuckSince.IsZero():
+		case len(p.queue) == 0 && p.next < p.end:
 			horizon = min(horizon, p.clock)
 		case len(p.queue) > 0 && (oldest == nil || p.queue[0].timestampMs < oldest.queue[0].timestampMs):
 			oldest = p

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/registry"
 	"moldau.dev/moldau/internal/web"
 	"moldau.dev/moldau/internal/web/webtest"
 )
@@ -21,7 +22,7 @@ const v3 = "/v3/clusters/-"
 
 func start(t *testing.T, n int, settings ...string) []*webtest.Node {
 	t.Helper()
-	return webtest.Start(t, web.Services{REST: Open}, n, settings...)
+	return webtest.Start(t, web.Services{REST: Open, Registry: registry.Open}, n, settings...)
 }
 
 // user sends requests to one port.

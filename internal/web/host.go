@@ -67,6 +67,9 @@ type Options struct {
 	Names []string
 	// MaxRequests bounds the requests that are served at once; by default 1,024.
 	MaxRequests int
+	// Recheck is how long a deleted user or an old password may still count, and how long an
+	// identity that nobody uses is kept at least; by default 30 s.
+	Recheck time.Duration
 	// Logger is nil to discard.
 	Logger *slog.Logger
 }
@@ -106,7 +109,7 @@ func NewHost(o Options) *Host {
 		h.services[Registry] = &sleeper{open: openForeignRegistry}
 	}
 	h.requests = semaphore.NewWeighted(h.maxRequests)
-	h.identities.host, h.identities.logins = h, semaphore.NewWeighted(maxLogins)
+	h.identities = identities{host: h, logins: semaphore.NewWeighted(maxLogins), recheck: cmp.Or(o.Recheck, 30*time.Second)}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	return h
 }

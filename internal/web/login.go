@@ -30,9 +30,6 @@ const (
 	maxIdentities = 4096
 	// maxLogins bounds the logins under way: SCRAM makes its client compute for milliseconds.
 	maxLogins = 4
-	// recheck is how long a deleted user or an old password may still count, and how long an
-	// identity that nobody uses is kept at least.
-	recheck = 30 * time.Second
 )
 
 var errCredentials = Errorf(40101, "The cluster does not take these credentials: check name and password, or get a new token")
@@ -92,6 +89,7 @@ func (h *Host) identify(r *http.Request) (*Identity, error) {
 type identities struct {
 	host     *Host
 	logins   *semaphore.Weighted
+	recheck  time.Duration
 	watchers sync.WaitGroup
 
 	mu  sync.Mutex // Guards all, and users and used of each.
@@ -193,13 +191,13 @@ func (p *identities) makeRoomLocked() bool {
 
 // watch lives as long as an identity: until nobody uses it, or the cluster refuses its credentials.
 func (p *identities) watch(key identityKey, id *Identity) {
-	for ticks := time.Tick(recheck); id.ctx.Err() == nil; {
+	for ticks := time.Tick(p.recheck); id.ctx.Err() == nil; {
 		select {
 		case <-id.ctx.Done():
 		case <-ticks:
 			refused := id.credentials != credentials{} && errors.Is(p.try(id.ctx, id), errCredentials)
 			p.mu.Lock()
-			if p.all[key] == id && (refused || id.users == 0 && time.Since(id.used) > recheck) {
+			if p.all[key] == id && (refused || id.users == 0 && time.Since(id.used) > p.recheck) {
 				delete(p.all, key)
 				id.end()
 			}

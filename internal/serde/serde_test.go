@@ -1,0 +1,154 @@
+package serde
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/schema"
+)
+
+// viewOf has one schema under all ids.
+func viewOf(t testing.TB, kind Type, text string) (*View, *Schema) {
+	t.Helper()
+	schemas := &Schemas{Cache: new(Cache), Ask: func(_, _ string, _ []byte, out any) error {
+		return json.Unmarshal(Marshal(stored{Schema: text, Type: kind.language()}), out)
+	}}
+	s, err := schemas.Parse(kind, text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &View{Schemas: schemas, TaggedUnions: true}, s
+}
+
+var samples = []struct {
+	kind                    Type
+	schema, document, wrong string
+}{
+	{
+		Avro, `{"type":"record","name":"a.R","fields":[{"name":"id","type":"long"},{"name":"b","type":"bytes"},{"name":"f","type":{"type":"fixed","name":"b.F","size":1}},
+		{"name":"e","type":{"type":"enum","name":"E","symbols":["X","Y"]}},{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
+		{"name":"d","type":{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}},
+		{"name":"all","type":{"type":"array","items":["null","boolean","int","long","float","double","string","E","b.F","R",{"type":"map","values":"int"}]}}]}`,
+		`{"id":9007199254740993,"b":"ÿ\u0000","f":"a","e":"Y","at":5,"d":"\u0001","all":[null,{"boolean":true},{"long":1},{"float":0.1},{"double":"NaN"},{"string":"<é\""},{"a.E":"X"},{"b.F":"b"},{"map":{"k":-1}}]}`, `{"id":1}`,
+	},
+	{
+		Protobuf, `syntax="proto3"; import "google/protobuf/any.proto"; message M { int64 big_id = 1; repeated M more = 2; E e = 3; google.protobuf.Any any = 4; } message N { bool b = 1; } enum E { X = 0; }`,
+		`{"bigId":"9007199254740993","more":[{"bigId":"0","more":[],"e":"X"}],"e":"X","any":{"@type":"x/N","b":true}}`, `{"other":1}`,
+	},
+	{JSONSchema, `{"properties":{"id":{"type":"integer"}}}`, `{"id":9007199254740993}`, `{"id":"a"}`},
+}
+
+func TestDocumentsComeBackAsTheyWere(t *testing.T) {
+	for _, sample := range samples {
+		view, s := viewOf(t, sample.kind, sample.schema)
+		b, err := s.Encode(7, []byte(sample.document))
+		if _, wrong := s.Encode(7, []byte(sample.wrong)); err != nil || wrong == nil {
+			t.Fatalf("%s: %v; a wrong one: %v", sample.kind, err, wrong)
+		}
+		shown := view.Show(&kgo.Record{Key: b, Value: b[5:], Headers: []kgo.RecordHeader{{Key: schema.ValueIDHeader, Value: b[:5]}}})
+		for _, d := range []*Data{shown.Key, shown.Value} {
+			if string(d.Bytes) != sample.document || d.Type != sample.kind || d.Schema.Number != 7 {
+				t.Errorf("%s: %s %s", sample.kind, d.Bytes, d.Problem)
+			}
+		}
+	}
+}
+
+func FuzzView(f *testing.F) {
+	var views []*View
+	for _, sample := range samples {
+		view, s := viewOf(f, sample.kind, sample.schema)
+		view.Mask = Mask{"key": {{"**", "e"}}}
+		b, _ := s.Encode(7, []byte(sample.document))
+		f.Add(b)
+		views = append(views, view)
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		for _, view := range views {
+			if r := view.Show(&kgo.Record{Key: b, Value: b}); b != nil && (r.Key.IsJSON() && !json.Valid(r.Key.Bytes) || r.Value.IsJSON() && !json.Valid(r.Value.Bytes)) {
+				t.Errorf("%s\n%s", r.Key.Bytes, r.Value.Bytes)
+			}
+		}
+	})
+}
+
+func TestFewBytesDoNotBecomeGigabytes(t *testing.T) {
+	long, doubling := strings.Repeat("n", 1000), `{"type":"record","name":"R0","fields":[]}`
+	for i := 1; i < 25; i++ {
+		doubling = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a%s","type":%s},{"name":"b","type":"R%d"}]}`, i, long, doubling, i-1)
+	}
+	for name, test := range map[string]struct {
+		kind    Type
+		schema  string
+		payload []byte
+	}{
+		"nulls":      {Avro, `{"type":"array","items":"null"}`, binary.AppendVarint(nil, 1<<60)},
+		"doubling":   {Avro, doubling, nil},
+		"itself":     {Avro, `{"type":"record","name":"R","fields":[{"name":"r","type":"R"}]}`, nil},
+		"long names": {Protobuf, `syntax="proto3"; message M { repeated M ` + long + ` = 1; }`, append([]byte{0}, bytes.Repeat([]byte{10, 0}, 1<<20)...)},
+	} {
+		_, s := viewOf(t, test.kind, test.schema)
+		if _, err := s.decode(test.payload, false); !errors.Is(err, errTooLarge) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	_, s := viewOf(t, Avro, `{"type":"array","items":{"type":"record","name":"R","fields":[{"name":"s","type":"string","default":"`+long+`"}]}}`)
+	if _, err := s.Encode(1, []byte("[{}"+strings.Repeat(",{}", 100_000)+"]")); !errors.Is(err, errTooLarge) {
+		t.Errorf("defaults: %v", err)
+	}
+}
+
+func TestMasks(t *testing.T) {
+	for _, test := range [][3]string{
+		{"a.b", `{"z":9007199254740993,"a":[{"b":{"x":1},"c":2}],"b":3}`, `{"z":9007199254740993,"a":[{"b":"***","c":2}],"b":3}`},
+		{"**.card_no", `{"x":{"y":{"cardNo":1}},"CARD_NO":2,"n":null}`, `{"x":{"y":{"cardNo":"***"}},"CARD_NO":"***","n":null}`},
+		{"*.b", `{"\u0061":{"\u0062":1},"a":2}`, `{"a":{"b":"***"},"a":2}`},
+		{"a.b", `{"a":"{\"b\":1}"}`, `{"a":"***"}`},
+		{"a", `{"a":1`, `***`},
+		{"a", `{"b": 1}`, `{"b": 1}`},
+	} {
+		view := View{Mask: Mask{"value": {strings.Split(test[0], ".")}}}
+		if got := view.Show(kgo.StringRecord(test[1])).Value; string(got.Bytes) != test[2] {
+			t.Errorf("%s in %s: %s", test[0], test[1], got.Bytes)
+		}
+	}
+}
+
+func TestFilters(t *testing.T) {
+	shown := new(View).Show(kgo.KeyStringRecord("Key", `{"n":5,"items":[{"sku":"A1"}],"s":"`+strings.Repeat("a", 1<<20)+`","l":[0`+strings.Repeat(",0", 999)+`]}`))
+	for want, filters := range map[string][]string{
+		"true": {
+			`value.n > 4.5 && lower(key) == "key"`, `any(value.items, .sku startsWith "A")`, `key matches "^K.y$"`, `value.n in [1, 5]`, `value.x?.y == nil`,
+			`(value.x ?? 1) == 1`, `not (value.s contains "b")`, `key[0:1] == "K" ? offset == 0 : false`, `value.l[-1] == 0 and len(headers) == 0`, `key not in ["a"]`,
+		},
+		"false": {`value.x.y > 1`, `value.n`, `key > 1`, `offset % 0 == 1`},
+		"budget": {
+			`all(value.l, all(value.l, all(value.l, all(value.l, true))))`, `all(value.l, value.s + value.s != "")`, `value.s matches "(a?){300}b"`, `all(value.l, value == value)`,
+		},
+		"refused": {
+			`let a = key + key; a + a`, `all(1..1000000, true)`, `repeat(key, 999999)`, `reduce(value.l, #acc + #acc, key)`, `map(value.l, value)`, `key matches value.s`,
+			`spend(key, -9)`, `$env`, `key.Len()`, `amount > 5`, `key matches "(abcdefgh){999}"`, `key matches "("`, strings.Repeat("!", 3000) + "true",
+		},
+	} {
+		for _, text := range filters {
+			got := "refused"
+			f, err := NewFilter(text)
+			if err == nil {
+				matches, err := f.Matches(shown)
+				if got = fmt.Sprint(matches); errors.Is(err, ErrBudget) {
+					got = "budget"
+				}
+			}
+			if got != want {
+				t.Errorf("%s: %s, want %s (%v)", text, got, want, err)
+			}
+		}
+	}
+}
