@@ -14,6 +14,8 @@ const (
 	groupIdle         = "idle"
 	groupPartitions   = "partitions"
 	groupCompaction   = "compaction"
+	groupUnused       = "unused"
+	groupKeys         = "keys"
 	groupMembers      = "groups"
 	groupCluster      = "cluster"
 	groupReplicated   = "replicated"
@@ -67,6 +69,11 @@ var rows = []row{
 	{groupStart, "start", "exec to the first acknowledged produce", "ms", target{most: 100}},
 	{groupIdle, "idle-rss", "idle: resident memory", "MiB", target{most: 32}},
 	{groupIdle, "idle-cpu", "idle: CPU", "% of a core", target{most: 0.3}},
+	{groupUnused, "unused-rss", "registry, REST proxy and console, unused, beside a binary without them: more resident memory", "MiB", target{most: 2}},
+	{groupUnused, "unused-start", "the same: later first acknowledged produce", "ms", target{most: 5}},
+	{groupUnused, "unused-binary", "the same: larger binary", "MB", target{most: 12}},
+	{groupKeys, "keys-first", "a key among 10 million records (1 GiB, 8 partitions), by HTTP: first search", "s", target{most: 3}},
+	{groupKeys, "keys-again", "the same: searches for other keys after it", "ms", target{most: 50}},
 	{groupPartitions, "partitions-create", "1,000 topics of 10 partitions created, and one record in each", "s", target{most: 5}},
 	{groupPartitions, "partitions-rss", "with them: resident memory", "MiB", target{most: 150}},
 	{groupPartitions, "partitions-stop", "with them: clean stop", "s", target{most: 2}},

@@ -69,8 +69,8 @@ func (f *Filter) Matches(r Record) (bool, error) {
 		env["headers"] = headers
 	}
 	f.left = budget + 4*len(r.Record.Value) // However large it is, it can be searched.
-	result, _ := f.machine.Run(f.program, env)
-	if f.left < 0 {
+	result, err := f.machine.Run(f.program, env)
+	if f.left < 0 || err != nil && strings.HasPrefix(err.Error(), "memory budget") { // The library's own has no type.
 		return false, fmt.Errorf("offset %d of partition %d: %w", r.Offset, r.Partition, ErrBudget)
 	}
 	return as[bool](result), nil
@@ -125,7 +125,7 @@ func (f *Filter) charge(value any, price int) {
 }
 
 // meter rewrites an expression so that every operand passes spend, and refuses what could grow.
-// The library bounds only memory, and only that of lists.
+// The library bounds only memory, not time.
 type meter Filter
 
 func (m *meter) Visit(node *ast.Node) {
