@@ -47,6 +47,16 @@ func New(bytesPerSecond int64) *Browser {
 	return b
 }
 
+// compute runs work on records, whose cost clients choose, on the browser's share of the
+// processors. The error is that of work, or of ctx.
+func (b *Browser) compute(ctx context.Context, work func() error) error {
+	if err := b.processors.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer b.processors.Release(1)
+	return work()
+}
+
 // pay takes bytes that have been read from the quota, and tells when the next may be read. The
 // debt stays if the reader goes.
 func (b *Browser) pay(size int) time.Time {

@@ -133,7 +133,7 @@ func (r *Reader) take(a answer) error {
 		for p := range a.offsets {
 			failures[p] = a.err
 		}
-	} else if err := r.scanAll(a, failures); err != nil {
+	} else if err := r.conn.browser.compute(r.ctx, func() error { return r.scanAll(a, failures) }); err != nil {
 		failures, a.err = nil, err
 	}
 	// The client has no error of its own for a response beyond its bound.
@@ -149,11 +149,6 @@ func (r *Reader) take(a answer) error {
 // scanAll looks at the records of an answer, for one turn at a processor, and notes which
 // partitions have an error.
 func (r *Reader) scanAll(a answer, failures map[*partition]error) error {
-	browser := r.conn.browser
-	if err := browser.processors.Acquire(r.ctx, 1); err != nil {
-		return err
-	}
-	defer browser.processors.Release(1)
 	// Old versions answer with the topic's name, new ones with its id.
 	type name struct {
 		topic     string
@@ -170,7 +165,7 @@ func (r *Reader) scanAll(a answer, failures map[*partition]error) error {
 	if a.large {
 		s.maxUnpacked = largeSize
 	}
-	defer func() { r.notBefore = browser.pay(max(fetched, s.size)) }()
+	defer func() { r.notBefore = r.conn.browser.pay(max(fetched, s.size)) }()
 	for _, topic := range a.resp.Topics {
 		for i := range topic.Partitions {
 			got := &topic.Partitions[i]

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"runtime"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/kafka"
@@ -27,12 +29,13 @@ type proxy struct {
 	mux       http.ServeMux
 	browser   *browse.Browser
 	parsed    serde.Cache
+	encoders  *semaphore.Weighted
 	consumers consumers
 }
 
 // Open makes the REST proxy of a host.
 func Open(host *web.Host) (web.Handler, error) {
-	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond)}
+	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond), encoders: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/4)))}
 	methods := map[string][]string{}
 	for _, route := range routes() {
 		p.mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) { p.serve(route, w, r) })

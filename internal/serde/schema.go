@@ -94,6 +94,9 @@ func (s *Schema) Name() string { return s.source.Name() }
 // Encode gives a JSON document as a key or value with the id in front. Of Protobuf it is the first
 // message; the unions of Avro may name their branch or not.
 func (s *Schema) Encode(id int32, document []byte) ([]byte, error) {
+	if len(document) > maxDecoded {
+		return nil, fmt.Errorf("more than %d MiB are not encoded: send them as BINARY", maxDecoded>>20)
+	}
 	out := schema.AppendID(nil, id)
 	switch s.Type() {
 	case Avro:

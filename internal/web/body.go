@@ -2,11 +2,13 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 )
@@ -124,8 +126,9 @@ func WriteJSON(w http.ResponseWriter, status int, v any) {
 	_ = encoder.Encode(v) // Whoever asked is gone otherwise.
 }
 
-// stall is how long a stream waits for a client to take another smallBody bytes.
-const stall = 10 * time.Second
+// stall is how long a stream waits for a client to take another smallBody bytes. What is large
+// it has to take at slowest bytes a second: others wait for that memory.
+const stall, slowest = 10 * time.Second, 256 << 10
 
 // Stream is a response that may take any time, as long as its client reads. It buffers nothing
 // beyond what the server does.
@@ -143,7 +146,12 @@ func NewStream(w http.ResponseWriter) *Stream {
 }
 
 func (s *Stream) Write(p []byte) (written int, err error) {
-	for written < len(p) && err == nil {
+	for began := time.Now(); written < len(p) && err == nil; {
+		if time.Since(began) > stall+time.Duration(written/slowest)*time.Second {
+			_ = s.control.SetWriteDeadline(began) // So that nothing is sent after the gap.
+			_, _ = s.w.Write(p[written:])
+			return written, cmp.Or(s.control.Flush(), os.ErrDeadlineExceeded)
+		}
 		var n int
 		s.allow()
 		n, err = s.w.Write(p[written:min(written+smallBody, len(p))])

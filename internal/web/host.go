@@ -199,12 +199,27 @@ func (h *Host) Serve(service Service, w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
 		_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now().Add(time.Second)) // Not every writer has them.
 	})()
-	if err := h.serve(service, w, r.WithContext(ctx), cancel); err != nil {
+	if err := h.serve(service, stoppable{w, h.ctx}, r.WithContext(ctx), cancel); err != nil {
 		if AsError(err).Status() == http.StatusUnauthorized && !fromBrowser(r) { // A browser would open a dialog of its own.
 			w.Header().Set("WWW-Authenticate", `Basic realm="Kafka", charset="UTF-8"`)
 		}
 		WriteError(w, err)
 	}
+}
+
+// stoppable is a response that gets no more time once its host closes.
+type stoppable struct {
+	http.ResponseWriter
+	host context.Context
+}
+
+func (s stoppable) Unwrap() http.ResponseWriter { return s.ResponseWriter }
+
+func (s stoppable) SetWriteDeadline(t time.Time) error {
+	if err := s.host.Err(); err != nil {
+		return err
+	}
+	return http.NewResponseController(s.ResponseWriter).SetWriteDeadline(t)
 }
 
 // during calls fn if ctx ends before end is called. When end returns, fn does not run.

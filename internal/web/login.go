@@ -29,7 +29,7 @@ const (
 	// maxIdentities bounds the users, each counted once per address, that are remembered.
 	maxIdentities = 4096
 	// maxLogins bounds the logins under way: SCRAM makes its client compute for milliseconds.
-	maxLogins = 4
+	maxLogins = 8
 )
 
 var errCredentials = Errorf(40101, "The cluster does not take these credentials: check name and password, or get a new token")
@@ -126,6 +126,12 @@ func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*
 
 // login finds the mechanism by which the cluster knows a user.
 func (p *identities) login(ctx context.Context, id *Identity) error {
+	ctx, cancel := context.WithTimeout(ctx, Timeout*2/3)
+	defer cancel()
+	if p.logins.Acquire(ctx, 1) != nil {
+		return Errorf(http.StatusTooManyRequests, "This node is busy with other logins: try again")
+	}
+	defer p.logins.Release(1)
 	for _, m := range id.credentials.mechanisms(p.host.cluster.Mechanisms) {
 		if err := p.try(ctx, id, kgo.SASL(m)); !errors.Is(err, errCredentials) {
 			id.options, id.Principal = append(id.options, kgo.SASL(m)), id.credentials.principal(p.host.cluster.SubjectClaim)
@@ -139,10 +145,6 @@ func (p *identities) login(ctx context.Context, id *Identity) error {
 func (p *identities) try(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout/2)
 	defer cancel()
-	if p.logins.Acquire(ctx, 1) != nil {
-		return Errorf(http.StatusTooManyRequests, "This node is busy with other logins: try again")
-	}
-	defer p.logins.Release(1)
 	client, err := id.NewClient(append(opts, kgo.WithContext(ctx))...)
 	if err != nil {
 		return err
@@ -150,7 +152,7 @@ func (p *identities) try(ctx context.Context, id *Identity, opts ...kgo.Opt) err
 	defer client.Close()
 	err = client.Ping(ctx)
 	// A token is refused by a challenge, for which the client has no error of its own.
-	if errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) || err != nil && strings.Contains(err.Error(), "oauth") {
+	if errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) || err != nil && strings.Contains(err.Error(), "data in oauth response") {
 		return errCredentials
 	}
 	return err
