@@ -20,18 +20,21 @@ const (
 	// reader whose turn it is to have large ones.
 	usualSize, largeSize = 4 << 20, 256 << 20
 	// turnPatience is how long to wait for what only one may do at a time.
-	turnPatience = 15 * time.Second
+	turnPatience      = 15 * time.Second
+	arrivalsPerSecond = 200
 )
 
 // ErrBusy says that others have taken what a read needs.
 var ErrBusy = errors.New("try again, or at another node")
+
+var errCrowded = fmt.Errorf("%d reads are under way: %w", MaxReaders, ErrBusy)
 
 // Browser is what all reads of a process share. It is safe for concurrent use.
 type Browser struct {
 	// Index remembers where keys are not.
 	Index Index
 
-	quota                                 *rate.Limiter
+	quota, arrivals                       *rate.Limiter
 	readers, processors, large, comparing *semaphore.Weighted
 }
 
@@ -39,12 +42,22 @@ type Browser struct {
 func New(bytesPerSecond int64) *Browser {
 	b := &Browser{
 		readers: semaphore.NewWeighted(MaxReaders), processors: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/4))),
-		large: semaphore.NewWeighted(1), comparing: semaphore.NewWeighted(1),
+		large: semaphore.NewWeighted(1), comparing: semaphore.NewWeighted(1), arrivals: rate.NewLimiter(arrivalsPerSecond, arrivalsPerSecond/20),
 	}
 	if bytesPerSecond > 0 {
 		b.quota = rate.NewLimiter(rate.Limit(bytesPerSecond), int(min(bytesPerSecond, largeSize)))
 	}
 	return b
+}
+
+// Admit lets a crowd in one by one, before each has the cost of its connections, and gives ErrBusy
+// to those for whom there would be no reader.
+func (b *Browser) Admit(ctx context.Context) error {
+	if b.arrivals.Wait(ctx) != nil || !b.readers.TryAcquire(1) {
+		return errCrowded
+	}
+	b.readers.Release(1)
+	return nil
 }
 
 // compute runs work on records, whose cost clients choose, on the browser's share of the

@@ -3,7 +3,6 @@ package browse
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"math"
@@ -107,7 +106,7 @@ func (p *partition) position() int64 {
 // ErrBusy, ErrCursor, or of the cluster, often in a *PartitionError.
 func (c *Conn) Open(ctx context.Context, q Query) (*Reader, error) {
 	if !c.browser.readers.TryAcquire(1) {
-		return nil, fmt.Errorf("%d reads are under way: %w", MaxReaders, ErrBusy)
+		return nil, errCrowded
 	}
 	r := &Reader{conn: c, query: q, asked: map[int32]bool{}, wantsLarge: map[int32]bool{}, answers: make(chan answer), notBefore: c.browser.pay(0)}
 	r.ctx, r.stop = context.WithCancel(ctx)

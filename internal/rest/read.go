@@ -72,7 +72,7 @@ func (c *call) read() (any, error) {
 	if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, r.query.Topic, kmsg.ACLOperationRead); err != nil {
 		return nil, err
 	}
-	conn, err := c.browser.Connect(c.id.NewClient)
+	conn, err := c.connect()
 	if err != nil {
 		return nil, err
 	}
@@ -86,6 +86,13 @@ func (c *call) read() (any, error) {
 	}
 	r.finish(err)
 	return written{}, nil
+}
+
+func (c *call) connect() (*browse.Conn, error) {
+	if err := c.browser.Admit(c.ctx); err != nil {
+		return nil, err
+	}
+	return c.browser.Connect(c.id.NewClient)
 }
 
 func (r *reading) parse(q *parameters) (err error) {
@@ -267,7 +274,7 @@ func (c *call) compare() (any, error) {
 			return nil, masked(topic)
 		}
 	}
-	conn, err := c.browser.Connect(c.id.NewClient)
+	conn, err := c.connect()
 	if err != nil {
 		return nil, err
 	}

@@ -88,7 +88,7 @@ func TestHostileBrowsersHarmNobody(t *testing.T) {
 
 func (s *siege) fillForBrowsers() {
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.process.Addr()), kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.RequestTimeoutOverhead(time.Minute), kgo.ProducerBatchMaxBytesFn(func(topic string) int32 { return map[string]int32{"huge": hugeBytes + mib, "lists": 64 << 10}[topic] }))
+		kgo.RequestTimeoutOverhead(time.Minute), kgo.ProducerBatchMaxBytesFn(func(topic string) int32 { return 64<<10 + map[string]int32{"huge": hugeBytes}[topic] }))
 	if err != nil {
 		s.t.Fatal(err)
 	}
