@@ -16,7 +16,6 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/data"
 	"moldau.dev/moldau/internal/cli/logfiles"
-	"moldau.dev/moldau/internal/cli/schemas"
 )
 
 // Groups of commands in the help.
@@ -125,9 +124,8 @@ line is wrong and nothing was done, 130 when it was interrupted.`,
 		&cobra.Group{ID: groupCluster, Title: "Cluster:"},
 	)
 	add(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
-	add(root, groupNode, newServices(env)...)
+	addServices(root, env)
 	add(root, groupData, data.New(env)...)
-	add(root, groupData, schemas.New(env))
 	add(root, groupCluster, withLocal(env, admin.New(env))...)
 	add(root, groupCluster, bench.New(env)...)
 	cmdline.KafkaFlags(root)

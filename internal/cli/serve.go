@@ -1,3 +1,5 @@
+//go:build !noservices
+
 package cli
 
 import (
@@ -14,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/schemas"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/console"
 	"moldau.dev/moldau/internal/registry"
@@ -38,12 +41,13 @@ type standAlone struct {
 // standAloneConnections bounds the HTTP connections of a service apart from a node.
 const standAloneConnections = 2048
 
-func newServices(env *cmdline.Env) []*cobra.Command {
-	return []*cobra.Command{
+func addServices(root *cobra.Command, env *cmdline.Env) {
+	add(root, groupData, schemas.New(env))
+	add(root, groupNode,
 		newService(env, web.Console, "the web console", "localhost:9080"),
 		newService(env, web.Registry, "a schema registry", "localhost:8081"),
 		newService(env, web.REST, "a REST proxy", "localhost:8082"),
-	}
+	)
 }
 
 func newService(env *cmdline.Env, service web.Service, what, address string) *cobra.Command {
