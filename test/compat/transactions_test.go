@@ -301,9 +301,15 @@ func listTransactions(c *client) {
 	x.do("add", x.add(3, 0))
 	c.transactor("listed-empty")
 	for i, req := range []kmsg.ListTransactionsRequest{
-		{}, {StateFilters: []string{"Ongoing", "Empty"}}, {StateFilters: []string{"ongoing", "Dead", "ongoing"}}, {ProducerIDFilters: []int64{x.id, -5}},
+		{},
+		{StateFilters: []string{"Ongoing", "Empty"}},
+		{StateFilters: []string{"ongoing", "Dead", "ongoing"}},
+		{ProducerIDFilters: []int64{x.id, -5}},
 		{DurationFilterMillis: time.Hour.Milliseconds()},
-		{TransactionalIDPattern: new("")}, {TransactionalIDPattern: new("list")}, {TransactionalIDPattern: new("l|list.*?")}, {TransactionalIDPattern: new("(")},
+		{TransactionalIDPattern: new("")},
+		{TransactionalIDPattern: new("list")},
+		{TransactionalIDPattern: new("l|list.*?")},
+		{TransactionalIDPattern: new("(")},
 	} {
 		if req.DurationFilterMillis == 0 {
 			req.DurationFilterMillis = -1

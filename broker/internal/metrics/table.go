@@ -200,7 +200,9 @@ var metrics = [numMetrics]metric{
 	bytesRejected: topicMeter("BytesRejected", "Bytes of batches that were too large."),
 	bytesOut:      topicMeter("BytesOut", "Bytes of records sent to consumers."),
 	invalidSchemaRecords: {
-		"moldau_schema_invalid_records_total", []string{"topic"}, counter,
+		"moldau_schema_invalid_records_total",
+		[]string{"topic"},
+		counter,
 		"Records that have failed the schema validation of their topic, refused or only counted. Without the label: of all topics.",
 	},
 	replicationBytesOut: {
