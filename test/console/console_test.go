@@ -155,11 +155,11 @@ func shop(t *testing.T) *node {
 }
 
 func TestWalk(t *testing.T) {
-	t.Run("mouse, light, wide", func(t *testing.T) {
+	t.Run("mouse", func(t *testing.T) {
 		n := shop(t)
 		n.browse("walk.js", "http://"+n.http+"/", "mouse", "light", "1280", *pictures)
 	})
-	t.Run("keyboard, dark, narrow, behind a proxy", func(t *testing.T) {
+	t.Run("keyboard behind a proxy", func(t *testing.T) {
 		n := shop(t)
 		forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.http})
 		forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
