@@ -56,7 +56,11 @@ type group struct {
 // others from being measured.
 func (s *suite) run(ctx context.Context) error {
 	loaded := slices.DeleteFunc([]group{
-		{groupProduce, s.produce}, {groupFetch, s.fetch}, {groupRequests, s.requests}, {groupFlush, s.flush}, {groupEndToEnd, s.endToEnd},
+		{groupProduce, s.produce},
+		{groupFetch, s.fetch},
+		{groupRequests, s.requests},
+		{groupFlush, s.flush},
+		{groupEndToEnd, s.endToEnd},
 		{groupTransactions, s.transactions},
 	}, func(g group) bool { return !s.wanted(g.name) })
 	var failed error

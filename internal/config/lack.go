@@ -148,6 +148,18 @@ func (k *Key) lacking(raw string) *lack {
 	return k.lack
 }
 
+// refusing gives the lack for which a setting of a broker, or of one of its listeners, is refused; nil
+// if it is not.
+func refusing(name, raw string) *lack {
+	base, _ := listenerBase(name)
+	if k, ok := brokerDef.Lookup(base); ok {
+		if l := k.lacking(raw); l != nil && l.instead != "" {
+			return l
+		}
+	}
+	return nil
+}
+
 const noEffect = " has no effect here: "
 
 // doc is the documentation of a key with this value, as DescribeConfigs answers it.

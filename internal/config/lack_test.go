@@ -19,9 +19,6 @@ func TestLacks(t *testing.T) {
 					if k.lack == &lacks[i] && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
 						found++
 					}
-					if k.lack != nil && k.lack.instead != "" && k.Dynamic != ReadOnly {
-						t.Errorf("%s is refused at the start, and can be altered later", k.Name)
-					}
 				}
 				if found == 0 {
 					t.Errorf("%s: there is no such key", name)
@@ -60,6 +57,25 @@ func TestIdleSetting(t *testing.T) {
 		}
 		if got, idle := IdleSetting(c.name, c.value, k.doc(value)); idle != (c.want != "") || idle && !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s=%s: %q %t, want %q", c.name, c.value, got, idle, c.want)
+		}
+	}
+}
+
+func TestWhatIsRefusedAtTheStartCannotComeLaterOrByAListener(t *testing.T) {
+	static, _, _ := Load(Sources{})
+	for _, def := range []*Def{brokerDef, topicDef, groupDef, clientMetricsDef} {
+		for _, k := range def.keys {
+			if k.lack == nil || k.lack.instead == "" {
+				continue
+			}
+			for _, name := range []string{k.Name, "listener.name.plaintext." + k.Name} {
+				if _, _, err := Load(Sources{Overrides: []string{name + "=true"}}); err == nil {
+					t.Errorf("a node starts with %s", name)
+				}
+				if ValidateBroker(static, nil, nil, true, map[string]string{name: "true"}) == nil {
+					t.Errorf("%s can be altered later", name)
+				}
+			}
 		}
 	}
 }

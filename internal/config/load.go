@@ -277,7 +277,9 @@ func (l *loader) parse() values {
 			l.warn("%s names something twice; it counts once: %s", name, strings.Join(list, ","))
 		}
 		v[name] = value
-		if lack := k.lacking(l.explicit[name]); lack != nil && lack.instead != "" {
+	}
+	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
+		if lack := refusing(name, l.explicit[name]); lack != nil {
 			l.fail(fmt.Errorf("%s=%s%s asks for what this node cannot do: %s. %s", name, l.explicit[name], l.setAt(name), lack.why, lack.instead))
 		}
 	}

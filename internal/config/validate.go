@@ -338,6 +338,11 @@ func checkChange(from, to *Broker) error {
 
 // checkNeedsRestart refuses what would have no effect.
 func checkNeedsRestart(from, to *Broker) error {
+	for name, raw := range to.raw {
+		if l := refusing(name, raw); l != nil && raw != from.raw[name] {
+			return messageError("%s asks for what this node cannot do: %s. %s", name, l.why, l.instead)
+		}
+	}
 	for _, key := range needsRestart {
 		was, _ := from.Value(key)
 		if now, _ := to.Value(key); now != was {

@@ -1,8 +1,10 @@
 package network
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/binary"
 	"io"
 	"net"
 	"testing"
@@ -70,6 +72,8 @@ func TestUnderSASLACertificateNamesNobody(t *testing.T) {
 	c.expect(1, anonymous)
 }
 
+// FuzzTLSHandshake replays a handshake, damaged. It takes numbers, not bytes: the fuzzer would spend its
+// time on making inputs smaller whose coverage is that of the scheduler.
 func FuzzTLSHandshake(f *testing.F) {
 	w, l, refused := encrypted(f, nil), newMemListener(), make(chan struct{}, 1)
 	w.server.Done = func(*Conn, error) { refused <- struct{}{} }
@@ -78,12 +82,13 @@ func FuzzTLSHandshake(f *testing.F) {
 	go s.Serve(l, "PLAINTEXT")
 	recorded := dialCut(f, address, 1<<20)
 	_ = tls.Client(recorded, w.client).Handshake()
-	f.Add(recorded.sent)
-	f.Add(frameOf(18, 0, 1, ""))
-	f.Fuzz(func(_ *testing.T, sent []byte) {
-		if len(sent) == 0 {
-			return
-		}
+	f.Add(uint16(0), uint32(0), uint16(0))
+	f.Add(uint16(3), uint32(0xffff), uint16(100))
+	f.Fuzz(func(_ *testing.T, position uint16, flipped uint32, cut uint16) {
+		sent := bytes.Clone(recorded.sent)
+		at := sent[int(position)%(len(sent)-4):]
+		binary.LittleEndian.PutUint32(at, binary.LittleEndian.Uint32(at)^flipped)
+		sent = sent[:len(sent)-int(cut)%len(sent)]
 		c := l.dial()
 		go io.Copy(io.Discard, c)
 		go func() {
