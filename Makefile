@@ -9,7 +9,7 @@ FUZZTIME  ?= 10000x
 JARS      := bin/kafka/complete
 WITHJARS  := KAFKA_LIBS=$(or $(KAFKA_LIBS),$(CURDIR)/$(dir $(JARS)))
 
-.PHONY: help build test race sim sim-planted lint fmt generate man cross fuzz exchange compat mixed ecosystem crash cluster cluster-secured hostile soak bench-micro clients clean
+.PHONY: help build test race sim sim-planted lint fmt generate man cross fuzz exchange compat mixed ecosystem crash cluster cluster-secured sasl hostile soak bench-micro clients clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-12s %s\n", $$1, $$2}'
@@ -121,6 +121,10 @@ cluster: build ## ROUNDS of every fault for three and five nodes, into docs/reli
 cluster-secured: ## the same for three nodes, with TLS and SASL and then with certificates, between nodes and for clients
 	$(MAKE) cluster CLUSTER='-report= -run /3_nodes -security SASL_SSL $(CLUSTER)'
 	$(MAKE) cluster CLUSTER='-report= -run /3_nodes -security SSL $(CLUSTER)'
+
+sasl: build $(if $(KAFKA_LIBS),,$(JARS)) ## every SASL mechanism with real clients (needs Java, Python, and Debian's krb5-kdc krb5-admin-server libsasl2-modules-gssapi-mit kcat)
+	test/clients/run install python
+	$(WITHJARS) $(GO) test -count 1 -v ./test/sasl -binary $(CURDIR)/bin/moldau -clients $(CURDIR)/bin/clients
 
 hostile: build ## hostile clients for DURATION, into docs/reliability/hostile.md
 	$(GO) test -count 1 -timeout 2h ./test/hostile -binary $(CURDIR)/bin/moldau -duration $(or $(DURATION),5m) -report $(CURDIR)/docs/reliability/hostile.md

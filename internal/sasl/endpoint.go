@@ -31,7 +31,7 @@ type endpoint struct {
 func openEndpoint(address string, o *Options, entry map[string]string) (*endpoint, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" && u.Scheme != "file" {
-		return nil, errors.New("want a URL with https:, http: or file:")
+		return nil, errors.New("want an https:, http: or file: URL")
 	}
 	e := &endpoint{url: u}
 	if u.Scheme == "file" {

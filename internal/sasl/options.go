@@ -57,7 +57,7 @@ func (o *Options) module() string {
 
 // missing is the error of a JAAS entry that lacks options such as these.
 func (o *Options) missing(what, options string) error {
-	return fmt.Errorf("%s needs %s: set %s=%s required %s;", o.Mechanism, what, o.key("sasl.jaas.config"), o.module(), options)
+	return fmt.Errorf("%s needs %s: set %s=%s required %s", o.Mechanism, what, o.key("sasl.jaas.config"), o.module(), options+";")
 }
 
 // entry checks that the settings need no code of Java, and gives the options of the mechanism's

@@ -99,8 +99,8 @@ func neverGranted(what apiVersion) bool {
 		return what.version < 3 // See the table of APIs.
 	case kmsg.DescribeCluster:
 		return what.controller && what.version < 1 // Asks for brokers only.
-	case kmsg.SASLHandshake, kmsg.SASLAuthenticate:
-		return true // No listener has SASL.
+	case kmsg.DescribeUserSCRAMCredentials, kmsg.DescribeDelegationToken:
+		return what.controller // It has no handlers for them.
 	case kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs:
 		return true // There is no authorizer: test/rights compares nodes that have one.
 	case kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.UpdateRaftVoter:

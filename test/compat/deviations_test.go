@@ -64,6 +64,10 @@ var deviations = []deviation{
 		reason: "Kafka leaves the client without an answer, Moldau says INVALID_RECORD",
 	},
 	{
+		scenario: "Every API and version, on the controller's listener.*", step: "Describe(UserSCRAMCredentials|DelegationToken) .*", field: `ErrorCode|ErrorMessage|Results.*`, kafka: ".*", moldau: ".*",
+		reason: "Kafka's controllers offer these requests and fail at them, Moldau's answer as brokers do",
+	},
+	{
 		scenario: "Produce: what is named twice", step: ".*", field: ".*", kafka: ".*", moldau: ".*",
 		reason: "Kafka drops one of the two batches without a word, Moldau appends and answers both",
 	},

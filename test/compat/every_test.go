@@ -42,7 +42,7 @@ func everyByte(c *client) {
 						continue // 1 would create __transaction_state, and there are no coordinators of share groups, 2, yet.
 					}
 					changed := c.frame(req)
-					if changed[at] = b; racesTheClock(changed) || asksNoTransaction(changed) {
+					if changed[at] = b; racesTheClock(changed) || asksNoTransaction(changed) || c.asksControllerForAllUsers(changed) {
 						continue
 					}
 					c.askFrame(fmt.Sprintf("%s v%d, byte %d is %#x", kmsg.NameForKey(key), v, at-begin, b), changed, req)
@@ -99,7 +99,7 @@ func everyAPI(c *client) {
 				return req
 			}
 			step := func(name string) string { return fmt.Sprintf("%s v%d: %s", kmsg.NameForKey(key), v, name) }
-			if !asksNoTransaction(c.frame(empty())) {
+			if !asksNoTransaction(c.frame(empty())) && !c.asksControllerForAllUsers(c.frame(empty())) {
 				c.ask(step("nothing"), empty())
 			}
 			full := empty()

@@ -30,6 +30,7 @@ var masks = []struct{ what, why string }{
 	{"times of the broker's clock", "the brokers are asked one after the other; times that the script has set are compared"},
 	{"bytes of strings that are no UTF-8", "Java makes them replacement characters, Go keeps them"},
 	{"the last digits of throttle times", "they shrink while the script runs; they are compared in hundredths of the time over which quotas are measured"},
+	{"ids, HMACs and times of delegation tokens", "random, or of the broker's clock; their sizes are compared, how the HMAC is made, and the times in hours"},
 	{"ids of fetch sessions", "random; whether there is one is compared"},
 	{"settings of the broker that name its addresses and folders, and moldau.*", "each broker has its own, and the latter only Moldau"},
 	{"log directories and the sizes of their volumes", "each broker has its own"},
@@ -107,6 +108,7 @@ func (s *script) record(name string, from *node, resp kmsg.Response, err error) 
 // normalize undoes what is not compared: the order of topics and partitions where
 // a client goes by their names, and the APIs that Moldau has not.
 func (s *script) normalize(from *node, resp kmsg.Response) {
+	normalizeLogins(resp)
 	normalizeTransactions(resp)
 	normalizeQuotas(resp)
 	switch r := resp.(type) {

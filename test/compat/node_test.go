@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/sasl"
 	"moldau.dev/moldau/test/apachekafka"
 )
 
@@ -34,6 +35,12 @@ var settings = map[string]string{
 // startBoth starts the two brokers with the same settings. They stop with the
 // test, if not before. Further log directories have the path of the first with a suffix.
 func startBoth(t *testing.T, install *apachekafka.Install, suffixes ...string) (kafka, moldau *node) {
+	t.Helper()
+	return startBothWith(t, install, settings, nil, suffixes...)
+}
+
+// startBothWith takes other settings, and the login that they ask for, or nil.
+func startBothWith(t *testing.T, install *apachekafka.Install, settings map[string]string, login sasl.Client, suffixes ...string) (kafka, moldau *node) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
@@ -69,11 +76,11 @@ func startBoth(t *testing.T, install *apachekafka.Install, suffixes ...string) (
 	}
 	stopMoldau := startMoldau(ctx, t, binary, moldauNode.PropertiesFile())
 	both := func(name string, n *apachekafka.Node) *node {
-		met, err := meet(t.Context(), name, n.Addr(), false)
+		met, err := meet(t.Context(), name, n.Addr(), false, login)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if met.atController, err = meet(t.Context(), name, n.ControllerAddr(), true); err != nil {
+		if met.atController, err = meet(t.Context(), name, n.ControllerAddr(), true, login); err != nil {
 			t.Fatal(err)
 		}
 		return met

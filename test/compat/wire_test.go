@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/sasl"
 )
 
 // answerTimeout bounds the wait for one answer.
@@ -199,7 +201,7 @@ const (
 )
 
 // meet connects to a listener for the first time: it learns its versions and ids.
-func meet(ctx context.Context, name, addr string, controller bool) (n *node, err error) {
+func meet(ctx context.Context, name, addr string, controller bool, login sasl.Client) (n *node, err error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
@@ -216,6 +218,9 @@ func meet(ctx context.Context, name, addr string, controller bool) (n *node, err
 			err = f
 		}
 	}()
+	if login != nil {
+		c.become(login)
+	}
 	versions := kmsg.NewPtrApiVersionsRequest()
 	versions.SetVersion(0)
 	n.versions = map[int16]kmsg.ApiVersionsResponseApiKey{}

@@ -26,10 +26,8 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	useWhatMoldauLacks(c)
 	c.eventually(func() error {
 		out, err := c.command(theirs, "cluster", "check-migration")
-		for _, want := range []string{"modern", "alice"} {
-			if err == nil || !strings.Contains(out, want) {
-				return fmt.Errorf("%s is not told of:\n%s", want, out)
-			}
+		if err == nil || !strings.Contains(out, "modern") {
+			return fmt.Errorf("the group is not told of:\n%s", out)
 		}
 		return nil
 	})
@@ -71,8 +69,6 @@ func useWhatMoldauLacks(c *cluster) {
 	_, err = admin.CreateACLs(c.ctx, kadm.NewACLs().Topics("secret").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll).
 		Allow("User:*").AllowHosts("*").Deny("User:ANONYMOUS").DenyHosts("127.0.0.1"))
 	check(c.t, err, "create ACLs")
-	_, err = admin.AlterUserSCRAMs(c.ctx, nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "none"}})
-	check(c.t, err, "create a user")
 	c.eventually(func() error {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Group, req.MemberID, req.RebalanceTimeoutMillis = "modern", "member", 60_000

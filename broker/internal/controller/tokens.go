@@ -39,6 +39,14 @@ func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) (strin
 	return owner, resp
 }
 
+// CheckRenewers gives INVALID_PRINCIPAL_TYPE unless all are users.
+func CheckRenewers(req *kmsg.CreateDelegationTokenRequest) error {
+	if slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != "User" }) {
+		return kerr.InvalidPrincipalType
+	}
+	return nil
+}
+
 // CreateDelegationToken makes a token for a requester who has the right to (KIP-48).
 func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.CreateDelegationTokenRequest) Result {
 	settings := c.options.Config.Broker.DelegationTokens
@@ -51,7 +59,7 @@ func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.
 	for _, r := range req.Renewers {
 		t.Renewers = append(t.Renewers, r.PrincipalType+":"+r.PrincipalName)
 	}
-	if resp.ErrorCode = protocol.Code(cmp.Or(c.checkTokens(), c.checkTokenBounds(t))); resp.ErrorCode != 0 {
+	if resp.ErrorCode = protocol.Code(cmp.Or(c.checkTokens(), CheckRenewers(req), c.checkTokenBounds(t))); resp.ErrorCode != 0 {
 		return Result{Response: resp}
 	}
 	resp.TokenID, resp.HMAC = t.TokenID, scram.TokenHMAC(settings.SecretKey, t.TokenID)

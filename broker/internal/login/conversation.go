@@ -108,15 +108,16 @@ func (c *conversation) offer() string {
 
 // prove takes one message of the mechanism.
 func (c *conversation) prove(ctx context.Context, r *network.Request) {
-	req, ok := &kmsg.SASLAuthenticateRequest{SASLAuthBytes: r.Body}, true
+	req := &kmsg.SASLAuthenticateRequest{SASLAuthBytes: r.Body}
 	if !c.raw {
+		var ok bool
 		if req, ok = decode[*kmsg.SASLAuthenticateRequest](c, r); !ok {
 			return
 		}
 	}
 	step := c.step(ctx, req.SASLAuthBytes)
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
-	resp.SASLAuthBytes = step.Answer
+	resp.SASLAuthBytes, resp.ErrorMessage = step.Answer, new("")
 	switch {
 	case step.Refusal != nil && step.Answer == nil:
 		c.refuse(r, protocol.ErrorResponse(req, c.failure(step.Refusal)), step.Refusal)

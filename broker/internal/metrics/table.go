@@ -268,7 +268,7 @@ var metrics = [numMetrics]metric{
 		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-no-reauth-total", nil, counter, "SASL logins of clients that are too old to renew a session.",
 	},
 	expiredConnectionsKilled: {
-		"kafka.server:type=socket-server-metrics,listener=*#expired-connections-killed-count", nil, counter, "Connections that were closed for a request after the end of their session.",
+		"kafka.server:type=socket-server-metrics,listener=*#expired-connections-killed-count", nil, gauge, "Connections that were closed for a request after the end of their session.",
 	},
 	certificateExpiry: {
 		"moldau_certificate_expiry_timestamp_seconds",

@@ -81,6 +81,7 @@ var update = flag.Bool("update", false, "write what the commands print into the 
 //	join GROUP TOPIC...            consume in a group, until leave or the end; returns with partitions assigned
 //	leave GROUP                    end that member
 //	exits CODE COMMAND...          run a command, which must exit with that code
+//	capture NAME PATTERN           set a variable to what the first group of the pattern finds in standard output
 //	crash NODE                     end a node of several as kill -9 does
 //	start NODE                     bring it back
 //	await PATTERN COMMAND...       run a command until its standard output matches, whatever its exit code, at most two minutes
@@ -116,7 +117,7 @@ func Run(t *testing.T, p Params) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"seed": seed, "join": join, "leave": leave, "await": await, "exits": exits, "begin": begin, "hang": hang,
+			"seed": seed, "join": join, "leave": leave, "await": await, "exits": exits, "capture": capture, "begin": begin, "hang": hang,
 			"crash": onNode(func(c Cluster) func(int) error { return c.Kill }),
 			"start": onNode(func(c Cluster) func(int) error { return c.Start }),
 		},
@@ -192,6 +193,18 @@ func seed(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	ts.Check(client.Flush(ctx))
 	ts.Check(failure)
+}
+
+// capture sets a variable from what the last command has printed.
+func capture(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: capture NAME PATTERN")
+	}
+	found := regexp.MustCompile(args[1]).FindStringSubmatch(ts.ReadFile("stdout"))
+	if len(found) < 2 {
+		ts.Fatalf("standard output has no %q", args[1])
+	}
+	ts.Setenv(args[0], found[1])
 }
 
 // exits runs a command and looks at its exit code.

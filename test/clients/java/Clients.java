@@ -1045,10 +1045,10 @@ public class Clients {
                 }
             }
         });
-        test("refused: ACLs, SCRAM, delegation tokens", topic -> {
+        test("refused: ACLs without an authorizer, delegation tokens without a login", topic -> {
             try (Admin a = admin()) {
                 refusedAtOnce(() -> get(a.describeAcls(AclBindingFilter.ANY).values()));
-                refusedAtOnce(() -> get(a.describeUserScramCredentials().all()));
+                equal(get(a.describeUserScramCredentials().all()).size(), 0, "users of SCRAM");
                 refusedAtOnce(() -> get(a.createDelegationToken().delegationToken()));
             }
         });

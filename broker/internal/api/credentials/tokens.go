@@ -36,8 +36,8 @@ func (h *Handlers) CreateDelegationToken(ctx context.Context, rc *request.Contex
 	if err == nil && owner != rc.Principal {
 		err = rc.Authorize(kmsg.ACLOperationCreateTokens, user(owner))
 	}
-	if err == nil && slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != "User" }) {
-		err = kerr.InvalidPrincipalType
+	if err == nil && !rc.FromController {
+		err = controller.CheckRenewers(req)
 	}
 	if err == nil {
 		return h.Forward(ctx, rc, req)

@@ -1,0 +1,29 @@
+// Command kerberos logs in with franz-go's GSSAPI, which is a module with wishes of its own:
+//
+//	kerberos BROKER KEYTAB USER SERVICE
+package main
+
+import (
+	"context"
+	"log"
+	"os"
+
+	"github.com/jcmturner/gokrb5/v8/client"
+	"github.com/jcmturner/gokrb5/v8/config"
+	"github.com/jcmturner/gokrb5/v8/keytab"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/kerberos"
+)
+
+func main() {
+	kdc := client.NewWithKeytab(os.Args[3], "EXAMPLE", must(keytab.Load(os.Args[2])), must(config.Load(os.Getenv("KRB5_CONFIG"))))
+	login := kerberos.Auth{Client: kdc, Service: os.Args[4]}.AsMechanism()
+	must(0, must(kgo.NewClient(kgo.SeedBrokers(os.Args[1]), kgo.SASL(login))).Ping(context.Background()))
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}
