@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
+	franzplain "github.com/twmb/franz-go/pkg/sasl/plain"
 	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"moldau.dev/moldau/internal/protocol"
@@ -52,7 +52,7 @@ func loginScenarios() []scenario {
 	}
 }
 
-func asUser(name string) sasl.Client { return plain.Auth{User: name, Pass: "pw"}.AsMechanism() }
+func asUser(name string) sasl.Client { return franzplain.Auth{User: name, Pass: "pw"}.AsMechanism() }
 
 // logIn opens a new connection.
 func (c *client) logIn(as sasl.Client) error {

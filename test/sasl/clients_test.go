@@ -57,11 +57,17 @@ func TestEveryClientWithEveryMechanism(t *testing.T) {
 func TestEveryMechanismBetweenNodes(t *testing.T) {
 	w := newWorld(t)
 	nodes := w.start(mechanisms...)
+	settings := w.settings("GSSAPI")
+	settings["controller.quorum.voters"] = voters(nodes)
 	kafka := must(must(apachekafka.Find()).NewNode(apachekafka.Options{
-		LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Controllers: nodes[0].controller, Properties: w.settings("GSSAPI"),
+		LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Controllers: nodes[0].controller, Properties: settings,
 	}))
 	must(0, kafka.Format(w.ctx, clusterID, ""))
-	defer must(kafka.Start(w.ctx)).Kill()
+	running, err := kafka.Start(w.ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer running.Kill()
 	client := w.franz(kafka.Addr(), login{"SCRAM-SHA-256", "alice", secret, false})
 	defer client.Close()
 	must(kadm.NewClient(client).CreateTopic(w.ctx, 6, 6, map[string]*string{"min.insync.replicas": new("6")}, "t"))

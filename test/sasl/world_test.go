@@ -167,7 +167,6 @@ type process struct {
 // start runs a cluster with a node for each mechanism, by which it logs in at the others.
 func (w *world) start(own ...string) []process {
 	nodes := make([]process, len(own))
-	var voters []string
 	addresses := must(moldau.FreeAddresses(3 * len(own)))
 	for i, address := range addresses {
 		_, port, _ := net.SplitHostPort(address)
@@ -175,12 +174,11 @@ func (w *world) start(own ...string) []process {
 	}
 	for i := range nodes {
 		nodes[i] = process{nil, addresses[3*i], addresses[3*i+1], addresses[3*i+2]}
-		voters = append(voters, fmt.Sprintf("%d@%s", 10+i, nodes[i].controller))
 	}
 	for i, n := range nodes {
 		lines := []string{
 			fmt.Sprint("node.id=", 10+i), "process.roles=broker,controller", "controller.listener.names=CONTROLLER", "log.dirs=" + w.TempDir(),
-			"listeners=PLAINTEXT://" + n.broker + ",CONTROLLER://" + n.controller, "controller.quorum.voters=" + strings.Join(voters, ","), "moldau.http.listener=" + n.http,
+			"listeners=PLAINTEXT://" + n.broker + ",CONTROLLER://" + n.controller, "controller.quorum.voters=" + voters(nodes), "moldau.http.listener=" + n.http,
 		}
 		for key, value := range w.settings(own[i]) {
 			lines = append(lines, key+"="+value)
@@ -204,6 +202,14 @@ func (w *world) start(own ...string) []process {
 		}
 	}
 	return nodes
+}
+
+func voters(nodes []process) string {
+	var all []string
+	for i, n := range nodes {
+		all = append(all, fmt.Sprintf("%d@%s", 10+i, n.controller))
+	}
+	return strings.Join(all, ",")
 }
 
 // count adds up a metric of all listeners.

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/loglimit"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
@@ -71,7 +72,7 @@ func (c *conversation) serve(ctx context.Context, r *network.Request) {
 	case r.ReceivedAt.Before(c.expires):
 		c.apis.Handle(ctx, r)
 	default:
-		r.Conn.Blame("Closing connection whose session has expired", r.Header.ClientID, ErrExpired, "principal", c.principal)
+		r.Conn.Blame("Closing connection whose session has expired", r.Header.ClientID, ErrExpired, "principal", loglimit.Source(c.principal))
 		c.observe(c.event(r, c.principal, ErrExpired))
 		r.Dismiss(network.Response{}, 0)
 	}
@@ -225,7 +226,7 @@ func (c *conversation) report(r *network.Request, refusal *sasl.Refusal) {
 	if refusal.User != "" {
 		e.Principal = fmt.Sprintf("User:%.256s", refusal.User)
 	}
-	r.Conn.Blame("Failed authentication", e.ClientID, refusal, "mechanism", e.Mechanism, "principal", e.Principal)
+	r.Conn.Blame("Failed authentication", e.ClientID, refusal, "mechanism", e.Mechanism, "principal", loglimit.Source(e.Principal))
 	c.observe(e)
 }
 

@@ -11,7 +11,8 @@ import (
 
 // Source is the value of an attribute that says whom or what a line is about, such as a client's
 // address. Of each source a few lines with the same message pass, and then one a minute: one
-// that does the same wrong for ever neither fills the log nor hides the others.
+// that does the same wrong for ever neither fills the log nor hides the others. Several in a line
+// are one source together.
 type Source string
 
 // allowance is how many lines of a kind may pass at once, how long it takes until one more
@@ -123,9 +124,13 @@ func (h *Handler) Handle(ctx context.Context, r slog.Record) error {
 func sourceOf(r slog.Record) (source Source) {
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Value.Kind() == slog.KindAny {
-			source, _ = a.Value.Any().(Source)
+			if part, _ := a.Value.Any().(Source); source == "" {
+				source = part
+			} else if part != "" {
+				source += " " + part
+			}
 		}
-		return source == ""
+		return true
 	})
 	return source
 }

@@ -178,3 +178,15 @@ func BenchmarkFlood(b *testing.B) {
 		logger.Warn("flood", "connection", "x")
 	}
 }
+
+func TestOneUserDoesNotHideAnotherAtTheSameAddress(t *testing.T) {
+	var out strings.Builder
+	h := New(slog.NewTextHandler(&out, nil))
+	h.Start()
+	for _, user := range []Source{"a", "a", "a", "a", "b"} {
+		slog.New(h).Warn("Refused", "address", Source("x"), "user", user)
+	}
+	if !strings.Contains(out.String(), "user=b") {
+		t.Error(out.String())
+	}
+}
