@@ -120,7 +120,7 @@ func (s *secure) handshake(yield func(struct{}) bool) {
 	listener := s.conn.server.options.TLS[s.conn.Listener]
 	context := listener.Context()
 	s.tls, s.records.yield = context.Accept(&s.records), yield
-	s.err = s.tls.Handshake()
+	s.err = s.tls.Handshake() //nolint:noctx // It never blocks, and abandon ends it.
 	s.records.yield = nil
 	if s.err != nil || !listener.Authenticates {
 		return
