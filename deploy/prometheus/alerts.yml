@@ -119,7 +119,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} cannot be compacted: its log says why"
+          summary: "{{ $value }} partitions of {{ $labels.instance }} cannot be compacted: check its log, and free space or repair them"
           description: "They grow until the disk has room for a segment, or their damage is repaired."
       - alert: MoldauSlowFlushes
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(kafka_log_logflushstats_logflushrateandtimems_bucket[5m]))) > 1000

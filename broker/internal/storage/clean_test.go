@@ -161,7 +161,7 @@ func viewOf(batches []record.Batch) view {
 		id, values := b.ProducerID(), map[string]string{}
 		v.epochs[b.LeaderEpoch()] = b.BaseOffset()
 		for r := range b.Records(1 << 20) {
-			v.records[b.Offset(&r)], values[string(r.Key)] = fmt.Sprint(b.Timestamp(&r), r.Key, r.Value, r.Headers, id), string(r.Value)
+			v.records[b.Offset(&r)], values[string(r.Key)] = fmt.Sprintf("%d %q %q %v %d", b.Timestamp(&r), r.Key, r.Value, r.Headers, id), string(r.Value)
 		}
 		if b.IsControl() {
 			_, commits[id] = values[string(record.ControlCommit.Key())]
