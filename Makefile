@@ -105,6 +105,12 @@ ecosystem: build $(if $(KAFKA_LIBS),,$(JARS)) ## Kafka Streams, Kafka Connect an
 	javac -proc:none -cp 'bin/ecosystem/*' -d bin/ecosystem test/ecosystem/testdata/*.java
 	$(WITHJARS) $(GO) test -count 1 -timeout 40m -v ./test/ecosystem -binary $(CURDIR)/bin/moldau -jars $(CURDIR)/bin/ecosystem -registry '$(REGISTRY)'
 
+.PHONY: schemas
+schemas: $(if $(KAFKA_LIBS),,$(JARS)) ## the schema registry against Apache Avro, on Apache Kafka, and while leaders fail (needs the same)
+	mvn -q -B -f internal/schema/testdata/avro/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/bin/avro
+	AVRO_LIBS=$(CURDIR)/bin/avro $(GO) test -count 1 -run ApacheAvro ./internal/schema
+	$(WITHJARS) $(GO) test -count 1 -run TestRegistr ./test/process -registry-faults 6
+
 # BENCH names groups of rows (all unless given) and flags of the runner, ROUNDS how often each is measured.
 bench: build $(if $(KAFKA_LIBS),,$(JARS)) ## Moldau beside Apache Kafka, into docs/performance.md (Linux; the same; half an hour)
 	$(WITHJARS) $(GO) run ./bench $(if $(ROUNDS),-rounds $(ROUNDS)) $(BENCH)

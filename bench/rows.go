@@ -10,6 +10,7 @@ const (
 	groupFlush        = "flush"
 	groupEndToEnd     = "e2e"
 	groupTransactions = "transactions"
+	groupRegistry     = "registry"
 	groupStart        = "start"
 	groupIdle         = "idle"
 	groupPartitions   = "partitions"
@@ -82,6 +83,10 @@ var rows = []row{
 	{groupCompaction, "compaction-cpu", "compaction of 10 million keys, each twice with 100 B: broker CPU per GB", "s/GB", target{times: 1.5}},
 	{groupCompaction, "compaction-rss", "meanwhile, with log.cleaner.dedupe.buffer.size of 128 MiB: the most resident memory", "MiB", target{most: 192}},
 	{groupMembers, "groups-restart", "100 classic groups of 5 members: all stable after a restart of the broker", "s", target{times: 2}},
+	{groupRegistry, "registry-ready", "10,000 schemas, one processor: exec until the last one is served", "ms", target{most: 300}},
+	{groupRegistry, "registry-reads", "with them: reads by id per CPU-second", "1/s", target{least: 20_000, higher: true}},
+	{groupRegistry, "registry-produce", "broker CPU to produce with schema ids checked, of that without: 1 KiB records, 64 KiB batches", "times", target{most: 1.2}},
+	{groupRegistry, "registry-produce-lz4", "the same, lz4", "times", target{most: 1.6}},
 	{groupCluster, "cluster-leader-killed", "three nodes, a leader killed with kill -9: until the next record is acknowledged", "ms", target{most: 500}},
 	{groupCluster, "cluster-controller-killed", "the same, and it was the active controller", "ms", target{most: 1000}},
 	{groupCluster, "cluster-leader-paused", "a leader paused with SIGSTOP: until the next record is acknowledged", "ms", target{times: 1}},

@@ -169,6 +169,9 @@ func (c *call) show(v *catalog.Version, err error) (*shown, error) {
 	if format != "" {
 		s.Schema = parsed.Format(format)
 	}
+	if wanted == nil {
+		return s, nil
+	}
 	for _, t := range parsed.Tags() {
 		if t.Tags = slices.DeleteFunc(t.Tags, func(tag string) bool { return !slices.Contains(wanted, tag) && !slices.Contains(wanted, "*") }); len(t.Tags) > 0 {
 			s.Tags = append(s.Tags, t)

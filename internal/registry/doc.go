@@ -5,7 +5,7 @@
 // A request catches up with the topic, has the catalog decide, and offers the records to the leader
 // of _schemas-0 for the very offset up to which it has read. The leader writes one batch for each
 // offset and fences all others, whose registries read on and decide again
-// (docs/adr/0016-registry-writes.md). So no id stands for two schemas through any failover or pause.
+// (docs/adr/0008-registry-writes.md). So no id stands for two schemas through any failover or pause.
 //
 // A schema that is known is given by its id from memory. That an id is unknown is said only when the
 // in-sync replicas have confirmed who leads. While there is no leader, what is known is still answered.

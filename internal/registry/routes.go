@@ -156,5 +156,9 @@ func (r *registry) newCall(req *http.Request) (_ *call, err error) {
 			return c, err
 		}
 	}
-	return nil, web.Errorf(status, "HTTP %d %s", status, http.StatusText(status))
+	return nil, statusError(status)
+}
+
+func statusError(status int) error {
+	return web.Errorf(status, "HTTP %d %s", status, http.StatusText(status))
 }

@@ -3,6 +3,7 @@ package registry
 import (
 	"cmp"
 	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 
@@ -15,14 +16,15 @@ import (
 func (c *call) uses(most int) (visible []*catalog.Version, _ error) {
 	number, err := strconv.ParseInt(c.segment("{id}"), 10, 32)
 	guid, ok := schema.ParseGUID(c.segment("{guid}"))
+	if err != nil && !ok {
+		return nil, statusError(http.StatusNotFound)
+	}
 	var hidden *catalog.Version
-	if err == nil || ok {
-		for v := range c.Uses(schema.ID{Number: int32(number), GUID: guid}, c.askedSubject()) {
-			if !c.sees(v.Subject) {
-				hidden = cmp.Or(hidden, v)
-			} else if visible = append(visible, v); len(visible) == most {
-				break
-			}
+	for v := range c.Uses(schema.ID{Number: int32(number), GUID: guid}, c.askedSubject()) {
+		if !c.sees(v.Subject) {
+			hidden = cmp.Or(hidden, v)
+		} else if visible = append(visible, v); len(visible) == most {
+			break
 		}
 	}
 	switch {

@@ -66,6 +66,8 @@ func (s *avroSchema) name() string { return s.root.full() }
 
 func (s *avroSchema) hasField(name string) bool { return s.root.fieldNamed[name] != nil }
 
+const maxAvroNames = 20_000
+
 type avroParser struct {
 	avroSchema
 	byName         map[avroName]*avroType
@@ -101,6 +103,8 @@ func (p *avroParser) parseText(text string) error {
 
 func (p *avroParser) parse(n *node, space string) (*avroType, error) {
 	switch {
+	case len(p.named) > maxAvroNames:
+		return nil, fmt.Errorf("%w: it names more than %d types", ErrTooLarge, maxAvroNames)
 	case n.is(text):
 		return p.mention(n.text, space), nil
 	case n.is(array):

@@ -3,7 +3,7 @@ package schema
 import "slices"
 
 func (s *avroSchema) reads(writer model, c *comparison) []Difference {
-	return c.avro(s.root, writer.(*avroSchema).root, "the schema")
+	return c.avro(s.root, writer.(*avroSchema).root, "the outermost value")
 }
 
 // avro follows "Schema Resolution" of Avro's specification. path names the field that has the types.

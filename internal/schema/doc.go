@@ -7,5 +7,5 @@
 // comes with it as an [Import]. The package is pure, and costs nothing until it is called.
 //
 // It does not encode or decode records. For Avro, Apache Avro's Schema.toString and
-// SchemaCompatibility are the measure (test/schemas).
+// SchemaCompatibility are the measure (apache_avro_test.go).
 package schema

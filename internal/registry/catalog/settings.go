@@ -33,10 +33,7 @@ type Config struct {
 // With _TRANSITIVE the old one is every earlier version, not just the latest.
 type Level string
 
-// Levels lists all levels.
-func Levels() []Level {
-	return []Level{"BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"}
-}
+var levels = []Level{"BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"}
 
 // Mode says what may be written.
 type Mode string
@@ -114,8 +111,8 @@ func (v *View) Configure(subject Subject, changes map[string]json.RawMessage) er
 	switch {
 	case err != nil:
 		return Errorf(InvalidConfig, "Invalid configuration: %v", err)
-	case c.Level != "" && !slices.Contains(Levels(), c.Level):
-		return Errorf(InvalidConfig, "Invalid compatibility level %.40q: it is one of %v", c.Level, Levels())
+	case c.Level != "" && !slices.Contains(levels, c.Level):
+		return Errorf(InvalidConfig, "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive")
 	case !slices.Contains([]schema.Policy{"", schema.Strict, schema.Lenient}, c.Policy):
 		return Errorf(InvalidConfig, "Invalid compatibility policy %.40q: it is STRICT or LENIENT", c.Policy)
 	}

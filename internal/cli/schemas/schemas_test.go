@@ -1,0 +1,44 @@
+package schemas
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/registry"
+	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/web/webtest"
+)
+
+func TestALifeOfASubject(t *testing.T) {
+	node := webtest.Start(t, web.Services{Registry: registry.Open}, 1)[0]
+	for _, step := range []struct{ line, in, want string }{
+		{"register money -", `{"type":"fixed","name":"Money","size":8}`, "version 1 of money, with the id 1"},
+		{"register a/b - --reference Money=money --metadata owner=me", `["Money"]`, "version 1 of a/b, with the id 2"},
+		{"show --id 2 --format resolved", "", `"size": 8`},
+		{"show a/b -o json", "", `"owner": "me"`},
+		{"check a/b -", `"int"`, `(?s)Not compatible.*version 1's Money.*failed`},
+		{"config a/b --compatibility none", "", `compatibilityLevel\W+NONE`},
+		{"register a/b - --type protobuf", "message M {}", "version 2"},
+		{"list", "", `a/b +2 +3 +PROTOBUF +live\nmoney`},
+		{"delete a/b --version 1", "", "Deleted version 1 of a/b"},
+		{"versions a/b", "", `1 +2 +AVRO +deleted\na/b +2`},
+		{"delete a/b --version 1 --permanent", "", "failed"},
+		{"delete a/b --version 1 --permanent -y", "", "Deleted version 1 of a/b for good"},
+		{"config --mode readonly", "", `mode\W+READONLY`},
+		{"delete money", "", "failed.*read-only"},
+	} {
+		var out strings.Builder
+		cmd := New(cmdline.NewEnv(strings.NewReader(step.in), &out, &out))
+		cmd.SilenceErrors, cmd.SilenceUsage = true, true
+		cmd.SetArgs(append(strings.Fields(step.line), "--registry", node.Registry))
+		if err := cmd.ExecuteContext(t.Context()); err != nil {
+			fmt.Fprint(&out, "failed: ", err)
+		}
+		if !regexp.MustCompile(step.want).MatchString(out.String()) {
+			t.Errorf("%s:\n%s\nwant %s", step.line, &out, step.want)
+		}
+	}
+}

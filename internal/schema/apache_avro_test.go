@@ -1,0 +1,133 @@
+package schema
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// apacheAvroDigest is the SHA-256 of what testdata/avro/Oracle.java answers to the generated pairs.
+// `make schemas` asks it again, and shows where the answers differ.
+const apacheAvroDigest = "DIGEST"
+
+func TestTextAndCompatibilityAreApacheAvros(t *testing.T) {
+	t.Parallel()
+	var pairs, ours []string
+	verdicts := map[string]int{}
+	for seed := uint64(0); len(pairs)-verdicts["invalid"] < 10_000; seed++ {
+		a, b := generateAvro(seed, 0), generateAvro(seed, 0.08)
+		x, errX := Parse(Source{Text: a})
+		y, errY := Parse(Source{Text: b})
+		texts, verdict := "", "invalid"
+		if errX == nil && errY == nil {
+			texts, verdict = x.Text()+"\t"+y.Text()+"\t", fmt.Sprint(Check(x, y, "") == nil, "\t", Check(y, x, "") == nil)
+		}
+		pairs, ours = append(pairs, a+"\t"+b+"\n"), append(ours, texts+verdict+"\n")
+		verdicts[verdict]++
+	}
+	t.Log(verdicts)
+	if libs := os.Getenv("AVRO_LIBS"); libs != "" {
+		cmd := exec.Command("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", libs+"/*", "testdata/avro/Oracle.java")
+		cmd.Stdin, cmd.Stderr = strings.NewReader(strings.Join(pairs, "")), t.Output()
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		theirs, differing := strings.SplitAfter(string(out), "\n"), 0
+		for i := range pairs {
+			if ours[i] != theirs[i] {
+				if differing++; differing <= 5 {
+					t.Errorf("\n%sours:   %stheirs: %s", pairs[i], ours[i], theirs[i])
+				}
+			}
+		}
+		t.Logf("%d answers differ; Apache Avro's have the digest %x", differing, sha256.Sum256(out))
+	}
+	if digest := fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(ours, "")))); digest != apacheAvroDigest {
+		t.Errorf("the answers have the digest %s, which is not that of Apache Avro's", digest)
+	}
+}
+
+// avroGenerator draws each type from a seed of its own, so that a choice that noise has changed
+// leaves the rest of the schema as it was.
+type avroGenerator struct {
+	noise   *rand.Rand
+	rate    float64
+	defined []string
+}
+
+func generateAvro(seed uint64, noise float64) string {
+	g := avroGenerator{noise: rand.New(rand.NewPCG(seed, 1)), rate: noise}
+	return g.typ(seed, 0, "", "record", "record", "record", "record", "record", "union", "enum", "array")
+}
+
+func (g *avroGenerator) pick(r *rand.Rand, choices ...string) string {
+	i := r.Uint64()
+	if g.noise.Float64() < g.rate {
+		i = g.noise.Uint64()
+	}
+	return choices[i%uint64(len(choices))]
+}
+
+func (g *avroGenerator) object(r *rand.Rand, members ...string) string {
+	members = append(members,
+		g.pick(r, "", "", "", `"doc": ""`, `"doc": "a \"b\"\n\u001f/\u00e9 € <&>"`, `"doc": null`),
+		g.pick(r, "", "", "", `"z": {"b": [1.50, 1e7, 2.5E-4, -0.0], "a": null}`, `"a": 1234567890123456789`, `"avro.java.string": "String"`))
+	r.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
+	return "{ " + strings.Join(present(members), " , ") + " }"
+}
+
+func (g *avroGenerator) typ(seed uint64, depth int, space string, kinds ...string) string {
+	r := rand.New(rand.NewPCG(seed, 0))
+	inner := []string{"primitive", "primitive", "logical", "enum", "fixed", "mention", "record", "array", "map", "union", "union"}
+	if depth > 1 {
+		inner = inner[:6]
+	}
+	switch kind := g.pick(r, kinds...); {
+	case kind == "mention" && len(g.defined) > 0:
+		return `"` + strings.TrimPrefix(g.pick(r, g.defined...), g.pick(r, "", space+".")) + `"`
+	case kind == "logical":
+		return g.object(r, g.pick(r, `"type": "string"`, `"logicalType": "date", "type": "int"`, `"type": "long", "logicalType": "timestamp-millis"`,
+			`"scale": 2, "type": "bytes", "precision": 9, "logicalType": "decimal"`, `"type": "bytes", "logicalType": "decimal", "precision": 4`))
+	case kind == "array" || kind == "map":
+		return g.object(r, `"type": "`+kind+`"`, `"`+avroPartKey(kind)+`": `+g.typ(r.Uint64(), depth+1, space, inner...))
+	case kind == "union":
+		return "[" + g.pick(r, "", `"null", `) + g.typ(r.Uint64(), depth+1, space, inner[:min(9, len(inner))]...) + g.pick(r, "", `, "long"`, `, "string", "double"`) + "]"
+	case kind == "record" || kind == "enum" || kind == "fixed":
+		return g.named(r, kind, depth, space, inner)
+	}
+	return `"` + g.pick(r, "null", "boolean", "int", "long", "float", "double", "bytes", "string") + `"`
+}
+
+func (g *avroGenerator) named(r *rand.Rand, kind string, depth int, space string, inner []string) string {
+	number, namespace := fmt.Sprint(r.Uint64()%500), ""
+	name := g.pick(r, "A", "A", "A", "B", "x.y.A") + number
+	if own := g.pick(r, "-", "-", "", "x.y", "shop"); own != "-" {
+		space, namespace = own, `"namespace": "`+own+`"`
+	}
+	full := newAvroName(name, space)
+	g.defined = append(g.defined, full.full())
+	aliases := strings.ReplaceAll(g.pick(r, "", "", `"aliases": []`, `"aliases": ["B#", "A#"]`, `"aliases": ["x.y.A#", "shop.B#", "B#"]`), "#", number)
+	body := `"size": ` + g.pick(r, "4", "16")
+	switch kind {
+	case "enum":
+		body = `"symbols": ["X"` + g.pick(r, "", `, "Y"`, `, "Z", "Y"`) + "]" + g.pick(r, "", "", `, "default": "X"`)
+	case "record":
+		var fields []string
+		for i := range 4 {
+			if r := rand.New(rand.NewPCG(r.Uint64(), 0)); g.pick(r, "", "there", "there") != "" {
+				names := g.pick(r, "fg", "fg", "gf") // Apache Avro throws if a field is its own alias.
+				fields = append(fields, g.object(r, fmt.Sprintf(`"name": "%c%d"`, names[0], i), `"type": `+g.typ(r.Uint64(), depth+1, full.space, inner...),
+					g.pick(r, "", "", "", `"default": null`, `"default": 1.10`, `"default": "7"`, `"default": {"k": [3]}`),
+					g.pick(r, "", "", "", `"order": "ascending"`, `"order": "IGNORE"`),
+					g.pick(r, "", "", "", fmt.Sprintf(`"aliases": ["old", "%c%d"]`, names[1], i))))
+			}
+		}
+		kind, body = g.pick(r, kind, kind, kind, "error"), `"fields": [`+strings.Join(fields, ", ")+"]"
+	}
+	return g.object(r, `"type": "`+kind+`"`, `"name": "`+name+`"`, namespace, aliases, body)
+}

@@ -1,0 +1,56 @@
+package schema
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+)
+
+// expand gives one of the forms, with each @ in it replaced by something of inner.
+func expand(r *rand.Rand, inner func() string, forms ...string) string {
+	form := forms[r.IntN(len(forms))]
+	for strings.Contains(form, "@") {
+		form = strings.Replace(form, "@", inner(), 1)
+	}
+	return form
+}
+
+func generateJSONSchema(r *rand.Rand, depth int) string {
+	if depth == 0 {
+		return expand(r, nil, "true", "false", "{}", `{"type":"integer"}`, `{"type":"string"}`)
+	}
+	return expand(r, func() string {
+		return expand(r, func() string { return generateJSONSchema(r, r.IntN(depth)) },
+			`"type":"object"`, `"type":["array","null","number"]`, `"enum":[1,"a",[1.0]]`, `"const":{"a":1}`, `"minimum":1`, `"exclusiveMaximum":2.5`, `"multipleOf":0.5`,
+			`"maxLength":1`, `"pattern":"^a"`, `"minItems":2`, `"uniqueItems":true`, `"maxProperties":1`, `"required":["a"]`, `"dependentRequired":{"a":["b"]}`,
+			`"properties":{"a":@,"b":{"$ref":"#"}}`, `"patternProperties":{"^a":@}`, `"additionalProperties":@`, `"unevaluatedProperties":@`, `"propertyNames":@`,
+			`"dependentSchemas":{"b":@}`, `"prefixItems":[@]`, `"items":@`, `"unevaluatedItems":@`, `"contains":@`, `"maxContains":1`,
+			`"allOf":[@,@]`, `"anyOf":[@,@]`, `"oneOf":[@,@]`, `"not":@`, `"if":@,"then":@,"else":@`)
+	}, "{@}", "{@,@}", "{@,@,@}")
+}
+
+func generateDocument(r *rand.Rand) string {
+	return expand(r, func() string { return generateDocument(r) }, "null", "true", "1", "1.0", "2.5", "0.3", `"a"`, `"é"`, `"ba"`, "[]", "[@]", "[@,@]", `{"a":@}`, `{"b":@,"ab":@}`)
+}
+
+func TestValidationAgreesWithAnotherValidator(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(1, 1))
+	decode := func(text string) any {
+		v, _ := jsonschema.UnmarshalJSON(strings.NewReader(text))
+		return v
+	}
+	for range 1000 {
+		text, compiler := generateJSONSchema(r, 3), jsonschema.NewCompiler()
+		compiler.AddResource("s.json", decode(text))
+		ours, theirs := parse(t, JSON, text), compiler.MustCompile("s.json")
+		for range 20 {
+			document := generateDocument(r)
+			if got, want := ours.Validate([]byte(document)), theirs.Validate(decode(document)); (got == nil) != (want == nil) {
+				t.Fatalf("%s under %s: %v, want %v", document, text, got, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,176 @@
+package schema
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/datadriven"
+)
+
+func parse(t *testing.T, typ Type, text string, imports ...Import) *Schema {
+	t.Helper()
+	s, err := Parse(Source{Type: typ, Text: text, Imports: imports})
+	if err != nil {
+		t.Fatalf("%.2000s: %v", text, err)
+	}
+	return s
+}
+
+func TestTexts(t *testing.T) {
+	datadriven.RunTest(t, "testdata/texts", func(t *testing.T, d *datadriven.TestData) string {
+		typ := Type(d.Cmd)
+		s, err := Parse(Source{Type: typ, Text: d.Input})
+		if err != nil {
+			return "error: " + err.Error()
+		}
+		if again := parse(t, typ, s.Text()).Text(); again != s.Text() {
+			t.Errorf("the text changes when it is read again:\n%s", again)
+		}
+		described := parse(t, typ, s.Format("serialized"))
+		if described.Normalized() != s.Normalized() && !d.HasArg("undeclared") {
+			t.Errorf("its descriptor is normalized to\n%s", described.Normalized())
+		}
+		text := s.Text() + "\n== normalized\n" + s.Normalized()
+		if d.HasArg("descriptor") {
+			text += "== from its descriptor\n" + described.Text()
+		}
+		return strings.NewReplacer("\n\n", "\n¶\n", " \n", " ¶\n").Replace(text)
+	})
+}
+
+func TestCompatibility(t *testing.T) {
+	message := func(body string) string { return `syntax="proto3"; message M {` + body + "}" }
+	const list = `{"type":"object","properties":{"next":{"$ref":"#"},"v":{"type":"%s"}}}`
+	for _, c := range []struct {
+		typ                  Type
+		writer, reader, want string
+	}{
+		{Protobuf, message("int32 a=1; string b=2;"), message("bool x=1; repeated bytes b=2; M c=3;"), ""},
+		{Protobuf, message("int32 a=1;"), message("sint32 a=1;"), "FIELD_SCALAR_KIND_CHANGED M.a"},
+		{Protobuf, message("int32 a=1;"), message("repeated int32 a=1;"), "FIELD_NUMERIC_LABEL_CHANGED M.a"},
+		{Protobuf, message("optional int32 a=1;"), message(""), ""},
+		{Protobuf, message("map<string,M> a=1;"), message("map<string,bool> a=1;"), "FIELD_KIND_CHANGED M.AEntry.value"},
+		{Protobuf, message("message N {}"), message(""), "MESSAGE_REMOVED M.N"},
+		{Protobuf, message("M a=1; M b=2;"), message("oneof o {M a=1; M b=2;}"), "MULTIPLE_FIELDS_MOVED_TO_ONEOF M.o"},
+		{Protobuf, message("oneof o {M a=1;} M b=2;"), message("oneof o {M a=1; M b=2;}"), "FIELD_MOVED_TO_EXISTING_ONEOF M.o"},
+		{Protobuf, message("oneof o {M a=1; M b=2;}"), message("oneof o {M a=1;}"), "ONEOF_FIELD_REMOVED M.b"},
+		{Protobuf, "message M {}", "message M {required int32 a=1;}", "REQUIRED_FIELD_ADDED M.a"},
+		{Protobuf, "package a;", "package b;", "PACKAGE_CHANGED the package"},
+		{JSON, fmt.Sprintf(list, "integer"), fmt.Sprintf(list, "number"), ""},
+		{JSON, fmt.Sprintf(list, "number"), fmt.Sprintf(list, "integer"), "TYPE_NARROWED #/properties/v"},
+		{JSON, `{"type":"object"}`, `{"properties":{"a":{"type":"null"}}}`, "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL #/properties/a"},
+		{JSON, `{"additionalProperties":false}`, `{"properties":{"a":{"type":"null"}}}`, ""},
+		{JSON, `{"properties":{"a":{}}}`, `{"properties":{"a":{}},"required":["a"]}`, "REQUIRED_ATTRIBUTE_ADDED #/properties/a"},
+		{JSON, `{"type":"string"}`, `{"oneOf":[{"type":"null"},{"type":"string"}]}`, ""},
+		{JSON, `{"type":["string","null"],"maxLength":5}`, `{"type":["null","string"],"maxLength":4}`, "MAX_LENGTH_DECREASED #/maxLength"},
+		{JSON, `{"type":"string","enum":["a","b"]}`, `{"type":"string","enum":["a"]}`, "ENUM_ARRAY_NARROWED #"},
+		{JSON, `{"multipleOf":0.3}`, `{"multipleOf":0.1}`, ""},
+		{JSON, `{"items":[{}]}`, `{"prefixItems":[{},{"type":"null"}]}`, "ITEM_ADDED_TO_OPEN_CONTENT_MODEL #/prefixItems/1"},
+	} {
+		var got []string
+		for _, d := range Check(parse(t, c.typ, c.reader), parse(t, c.typ, c.writer), Strict) {
+			got = append(got, d.Kind, d.Path)
+		}
+		if words(got...) != c.want {
+			t.Errorf("%s reads %s: %v, want %s", c.reader, c.writer, got, c.want)
+		}
+	}
+}
+
+func TestAChangeInAnImportIsSeen(t *testing.T) {
+	for typ, c := range map[Type][3]string{
+		Avro:     {`["null","I"]`, `{"type":"fixed","name":"I","size":1}`, `{"type":"fixed","name":"I","size":2}`},
+		Protobuf: {`import "I"; message M {optional I i=1;}`, "message I {optional bool a=1;}", "message I {optional string a=1;}"},
+		JSON:     {`{"$id":"http://example.com/a/m","items":{"$ref":"I#/$defs/a"}}`, `{"$defs":{"a":{"type":"null"}}}`, `{"$defs":{"a":{"type":"string"}}}`},
+	} {
+		if a, b := parse(t, typ, c[0], Import{"I", c[1]}), parse(t, typ, c[0], Import{"I", c[2]}); len(Check(a, b, "")) != 1 || Check(a, a, "") != nil {
+			t.Errorf("%s: %v", typ, Check(a, b, ""))
+		}
+	}
+}
+
+func TestWellKnownImports(t *testing.T) {
+	for line := range strings.Lines(wellKnown) {
+		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "-- "); ok {
+			parse(t, Protobuf, `import "`+name+`";`)
+		}
+	}
+}
+
+func TestTagsComeAndGo(t *testing.T) {
+	for typ, c := range map[Type][2]string{
+		Avro:     {`{"type":"record","name":"a.R","fields":[{"name":"f","type":"int"}]}`, "a.R.f"},
+		Protobuf: {"message R {oneof o {int32 f=1;}}", "R.f"},
+		JSON:     {`{"items":{"properties":{"f":{}}}}`, "array.object.f"},
+	} {
+		s, tags := parse(t, typ, c[0]), []Tags{{Entity{c[1], fieldEntity}, []string{"PII"}}}
+		tagged, err := s.Retag(nil, tags, nil)
+		if err != nil || fmt.Sprint(tagged.Tags()) != fmt.Sprint(tags) || s.Tags() != nil {
+			t.Fatalf("%s: %v", typ, err)
+		}
+		if again, err := tagged.Retag(nil, nil, tags); err != nil || again.Text() != s.Text() {
+			t.Errorf("%s: %v", typ, err)
+		}
+	}
+}
+
+// Each of these would take for ever, or all memory, without its bound.
+func TestHostileSchemas(t *testing.T) {
+	t.Parallel()
+	many := strings.Repeat
+	for name, s := range map[string]Source{
+		"deep JSON":         {Text: many("[", 1_000_000)},
+		"large":             {Text: `"int"` + many(" ", MaxSize)},
+		"huge exponent":     {Type: JSON, Text: `{"minimum":1e999999999}`},
+		"deep messages":     {Type: Protobuf, Text: many("message M {", 5000) + many("}", 5000)},
+		"deep option":       {Type: Protobuf, Text: "option (a) = " + many("{a:", 5000) + "1" + many("}", 5000) + ";"},
+		"long name":         {Type: Protobuf, Text: "message " + many("M", 5000) + " {}"},
+		"imports in a ring": {Type: Protobuf, Text: `import "a";`, Imports: []Import{{"a", `import "b";`}, {"b", `import "a";`}}},
+		"a file":            {Type: JSON, Text: `{"$ref":"file:///etc/passwd"}`},
+	} {
+		if _, err := Parse(s); err == nil {
+			t.Errorf("%s is taken", name)
+		}
+	}
+	doubling := `{"$ref":"#/$defs/0","$defs":{"100":{}`
+	for i := range 100 {
+		doubling += fmt.Sprintf(`,"%d":{"anyOf":[{"$ref":"#/$defs/%d"},{"$ref":"#/$defs/%[2]d"}]}`, i, i+1)
+	}
+	for _, text := range []string{doubling + "}}", `{"$ref":"#"}`, `{"allOf":[{"$ref":"#"},{"$ref":"#"}]}`} {
+		s := parse(t, JSON, text)
+		if Check(s, s, ""); s.Validate([]byte("1")) == nil {
+			t.Errorf("%.50s comes to an end", text)
+		}
+	}
+	alternatives := func(value string) *Schema {
+		return parse(t, JSON, `{"oneOf":[`+many(`{"const":`+value+`},`, 5000)+"false]}")
+	}
+	if d := Check(alternatives("1"), alternatives("2"), ""); len(d) != 1 || d[0].Kind != "TOO_COMPLEX" {
+		t.Error(d)
+	}
+}
+
+func TestWire(t *testing.T) {
+	for _, want := range [][]int{{0}, {1}, {0, 70}} {
+		id, rest, _ := ReadID(append(AppendIndexes(AppendID(nil, 7), want), 'x'))
+		if got, rest, ok := ReadIndexes(rest); !ok || id.String() != "7" || !slices.Equal(got, want) || string(rest) != "x" {
+			t.Errorf("%v came back as %v %v %q", want, id, got, rest)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add(generateAvro(1, 0))
+	f.Add(`{"properties":{"a":{"$ref":"#"}},"items":[{"enum":[1.5e3]}],"oneOf":[{"not":{"minimum":1}},{"pattern":"a"}],"type":["object"]}`)
+	f.Add(`package p; message M {map<string,M> m=1 [(a).b={c:[1]}]; oneof o {int32 i=2;} reserved 3 to max;} service S {rpc R(M) returns (stream M);}`)
+	f.Add("CgdkZWZhdWx0Ig4KAU0SCQoBYRgBIAEoBQ==")
+	f.Fuzz(func(_ *testing.T, text string) {
+		for _, typ := range []Type{Avro, Protobuf, JSON} {
+			if s, err := Parse(Source{Type: typ, Text: text, Lax: true}); err == nil {
+				_, _, _, _, _ = s.Normalized(), s.Format("serialized"), s.Tags(), s.Validate([]byte(text)), Check(s, s, "")
+			}
+		}
+	})
+}
