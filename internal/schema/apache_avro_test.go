@@ -12,7 +12,7 @@ import (
 
 // apacheAvroDigest is the SHA-256 of what testdata/avro/Oracle.java answers to the generated pairs.
 // `make schemas` asks it again, and shows where the answers differ.
-const apacheAvroDigest = "DIGEST"
+const apacheAvroDigest = "9ad2fccd2980a7e6501896fb0448eeb42832f8d20a36501455a7323e124a1b78"
 
 func TestTextAndCompatibilityAreApacheAvros(t *testing.T) {
 	t.Parallel()

@@ -23,9 +23,10 @@ type avroType struct {
 	aliases []avroName
 	// definition is the object that defines it, if there is one.
 	definition *node
-	imported   bool
-	fields     []*avroField
-	fieldNamed map[string]*avroField
+	// complete says that the parser has reached the end of the definition.
+	complete, imported bool
+	fields             []*avroField
+	fieldNamed         map[string]*avroField
 	// parts are the branches of a union, or the one type in an array or map.
 	parts []*avroType
 }
@@ -146,8 +147,8 @@ func (p *avroParser) mention(name, space string) *avroType {
 	if isAvroPrimitive(name) {
 		return &avroType{kind: name}
 	}
-	if t := cmp.Or(p.byName[newAvroName(name, space)], p.byName[newAvroName(name, "")]); t != nil {
-		return t
+	if t := cmp.Or(p.byName[newAvroName(name, space)], p.byName[newAvroName(name, "")]); t != nil && (t.complete || p.lax) {
+		return t // Since Apache Avro 1.12, a name outside all namespaces is not found from within its own definition.
 	}
 	return p.declare(newAvroName(name, space))
 }
@@ -193,8 +194,8 @@ func (p *avroParser) parseNamed(n *node, kind, space string, body func(*avroType
 	}
 	t := p.declare(name)
 	if t.kind != "" {
-		if t.imported && p.importing {
-			return t, nil // Two references have it written out.
+		if t.imported && p.importing || t.complete && essence(t.definition) == essence(n) {
+			return t, nil // Two references have it written out, or it is the same again.
 		}
 		return nil, fmt.Errorf("%s is defined twice: the second time, only name it", t)
 	}
@@ -207,7 +208,20 @@ func (p *avroParser) parseNamed(n *node, kind, space string, body func(*avroType
 		t.aliases = append(t.aliases, newAvroName(alias, name.space))
 	}
 	t.aliases = distinct(t.aliases)
-	return t, body(t)
+	err = body(t)
+	t.complete = true
+	return t, err
+}
+
+// essence is what two definitions of one name must agree on.
+func essence(definition *node) string {
+	p := treePrinter{sorted: true, fraction: javaDouble}
+	for _, n := range p.ordered(definition) {
+		if !slices.Contains([]string{"name", "namespace", "doc", "aliases"}, n.key) {
+			p.member(n.key, n)
+		}
+	}
+	return p.String()
 }
 
 func (p *avroParser) checkName(name string, at *node) error {

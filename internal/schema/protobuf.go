@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -27,6 +28,8 @@ type protoSchema struct {
 const (
 	// maxProtoDepth bounds how deep messages and options nest, as protoc does.
 	maxProtoDepth = 32
+	// maxMisnamed bounds the pairs of an import and a reference that may stand for it.
+	maxMisnamed = 100
 	// protoFileName is what Confluent's registry calls a file that has no name.
 	protoFileName = "default"
 	metaFileName  = "confluent/meta.proto"
@@ -220,6 +223,11 @@ func (l *protoLinker) load(name string) (file linker.File, err error) {
 	_, known, _ := strings.Cut(wellKnown, "\n-- "+name+"\n")
 	if known, _, _ = strings.Cut(known, "\n-- "); known != "" {
 		known = `syntax = "proto3";` + known
+	} else if l.lax && l.texts[name] == "" && len(l.files)*len(l.texts) < maxMisnamed {
+		// Other registries take a reference whose name is not that of its import.
+		for _, other := range slices.Sorted(maps.Keys(l.texts)) {
+			known += "import public " + protoQuote(other) + ";"
+		}
 	}
 	switch text, descriptor := cmp.Or(l.texts[name], known), descriptorpb.File_google_protobuf_descriptor_proto; {
 	case begun:

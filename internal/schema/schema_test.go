@@ -91,6 +91,22 @@ func TestAChangeInAnImportIsSeen(t *testing.T) {
 	}
 }
 
+func TestWhatOlderRegistriesTookStaysReadable(t *testing.T) {
+	for _, s := range []Source{
+		{Text: `{"type":"fixed","name":"a-b.F","size":1}`},
+		{Text: `{"type":"record","name":"F","fields":[{"name":"r","type":{"type":"record","name":"a.R","fields":[{"name":"f","type":["null","F"]}]}}]}`},
+		{Type: JSON, Text: `{"required":true}`},
+		{Type: Protobuf, Text: `message M {int32 a=1;}`},
+		{Type: Protobuf, Text: `import "i.proto"; message M {optional I a=1;}`, Imports: []Import{{"other", "message I {}"}}},
+	} {
+		for _, s.Lax = range []bool{false, true} {
+			if _, err := Parse(s); (err == nil) != s.Lax {
+				t.Errorf("%+v: %v", s, err)
+			}
+		}
+	}
+}
+
 func TestWellKnownImports(t *testing.T) {
 	for line := range strings.Lines(wellKnown) {
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "-- "); ok {
