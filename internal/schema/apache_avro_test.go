@@ -12,7 +12,7 @@ import (
 
 // apacheAvroDigest is the SHA-256 of what testdata/avro/Oracle.java answers to the generated pairs.
 // `make schemas` asks it again, and shows where the answers differ.
-const apacheAvroDigest = "9ad2fccd2980a7e6501896fb0448eeb42832f8d20a36501455a7323e124a1b78"
+const apacheAvroDigest = "83944d0f961d60325117f1b6d88cf89b4eeb5f30bf94e85fadbc987ff9702628"
 
 func TestTextAndCompatibilityAreApacheAvros(t *testing.T) {
 	t.Parallel()

@@ -106,11 +106,11 @@ func (r *registrars) note(v registered) {
 	r.acknowledged++
 }
 
-func (r *registrars) awaitThat(what string, holds func() bool) {
-	r.t.Helper()
+func (o *operator) awaitThat(what string, holds func() bool) {
+	o.t.Helper()
 	for !holds() {
-		if time.Sleep(20 * time.Millisecond); r.ctx.Err() != nil {
-			r.t.Fatal("waited in vain for", what)
+		if time.Sleep(20 * time.Millisecond); o.ctx.Err() != nil {
+			o.t.Fatal("waited in vain for", what)
 		}
 	}
 }
@@ -163,15 +163,15 @@ func TestRegistryKeepsItsIDsWhileLeadersFail(t *testing.T) {
 		c.dirs = append(c.dirs, t.TempDir())
 		launch(i)
 	}
-	client, r := c.client(), &registrars{operator: o}
+	client := c.client()
 	// The topic gets as many replicas as its creator knows brokers.
 	for _, seed := range client.SeedBrokers() {
-		r.awaitThat("all brokers", func() bool {
+		o.awaitThat("all brokers", func() bool {
 			resp, err := new(kmsg.MetadataRequest).RequestWith(o.ctx, seed)
 			return err == nil && len(resp.Brokers) == clusterSize
 		})
 	}
-	r = startRegistrars(o)
+	r := startRegistrars(o)
 	for fault := 1; fault <= *registryFaults; fault++ {
 		r.awaitMore(20)
 		var leader int
