@@ -1,6 +1,7 @@
 package config
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -50,6 +51,9 @@ var freeKeys = []string{
 	SuperUsersKey, AllowIfNoACLKey, "quota.callback.static.produce",
 }
 
+// base64Line is what becomes a name when PEM is pasted into a file of properties.
+var base64Line = regexp.MustCompile(`^[A-Za-z0-9+/]{20,}$`)
+
 // unknown warns of a name that is no key. Kafka starts with such too.
 func (l *loader) unknown(name string) {
 	if slices.Contains(freeKeys, name) ||
@@ -61,6 +65,9 @@ func (l *loader) unknown(name string) {
 		where = " (" + where + ")"
 	}
 	switch hint, former := formerKeys[name]; {
+	case base64Line.MatchString(name):
+		l.warn("A line%s is no setting, and is not shown since it may be of a private key: end all but the last line of a value with \\", where)
+		delete(l.explicit, name)
 	case former:
 		l.warn("%s%s has no effect: %s", name, where, hint)
 	case strings.HasPrefix(name, "zookeeper."):

@@ -441,3 +441,11 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 		}
 	}
 }
+
+func TestAPastedKeyIsNeitherLoggedNorDescribed(t *testing.T) {
+	const secret = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg"
+	s, warnings, err := Load(Sources{File: "f", Hostname: host, ReadFile: files(map[string]string{"f": combined + "ssl.keystore.key=-----BEGIN\n" + secret + "\n"})})
+	if told := fmt.Sprint(warnings, err, DescribeBroker(s, nil, nil)); strings.Contains(told, secret) || !strings.Contains(told, "(f:8) is no setting") {
+		t.Errorf("%v, %v", warnings, err)
+	}
+}

@@ -59,6 +59,19 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 			t.Errorf("widen %s: %v, want %v", topic, err, want)
 		}
 	}
+
+	// A broker with the authorizer decides by the ACLs that Apache Kafka has written.
+	p, err = join("-o", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "-o", "allow.everyone.if.no.acl.found=true")
+	check(t, err, "join with the authorizer")
+	check(t, cl.UpdateSeedBrokers(p.Addr()), "ask it")
+	req := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("secret")}, {Topic: new("table")}}}
+	resp, err := req.RequestWith(c.ctx, cl.SeedBrokers()[0])
+	check(t, err, "describe")
+	for _, topic := range resp.Topics {
+		if (topic.ErrorCode == kerr.TopicAuthorizationFailed.Code) != (*topic.Topic == "secret") {
+			t.Errorf("describe %s: error %d", *topic.Topic, topic.ErrorCode)
+		}
+	}
 }
 
 func useWhatMoldauLacks(c *cluster) {
