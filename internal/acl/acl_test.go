@@ -52,7 +52,8 @@ func TestTheIndexDecidesAsALookAtEveryACL(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		acls := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Binding {
 			return Binding{
-				Pattern{one(t, names...), one(t, topic, topic, kmsg.ACLResourceTypeGroup), one(t, Literal, Prefixed)}, one(t, "User:a", "User:b", Everybody),
+				Pattern{one(t, names...), one(t, topic, topic, kmsg.ACLResourceTypeGroup), one(t, Literal, Prefixed)},
+				one(t, "User:a", "User:b", Everybody),
 				one(t, "*", "*", "10.0.0.1", "10.0.0.9/16", "0.0.0.0/0", "::1", "::/64", "localhost"), one(t, read, write, describe, all), one(t, Allow, Allow, Deny),
 			}
 		}), 0, 30).Draw(t, "acls")
