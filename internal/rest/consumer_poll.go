@@ -146,17 +146,17 @@ func (k *consumer) renderer(c *call) func(*kgo.Record) ([]byte, error) {
 	}
 }
 
-// embed gives data in the consumer's format; if it has another, as text or in Base64.
+// embed gives data in the consumer's format; if it has another, in Base64.
 func (k *consumer) embed(d *serde.Data) (_ any, fits bool) {
 	switch {
 	case d == nil:
 		return nil, true
 	case k.format == serde.Binary:
 		return d.Bytes, true
-	case d.Type == k.format || k.format == serde.JSON && json.Valid(d.Bytes):
+	case d.Type.HasSchema() || k.format == serde.JSON && json.Valid(d.Bytes):
 		return json.RawMessage(d.Bytes), true
-	case serde.IsText(d.Bytes):
-		return string(d.Bytes), d.Masked
+	case d.Masked:
+		return string(d.Bytes), true
 	default:
 		return d.Bytes, false
 	}

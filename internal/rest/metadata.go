@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -63,18 +64,18 @@ func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([
 			continue
 		}
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
-			return nil, c.noTopic(name)
+			return nil, web.Errorf(c.byVersion(40401, 40403), "Topic %s not found: 'moldau topics create %[1]s' makes it", name)
 		}
 		return resp.Topics, c.onTopic(err, name, op)
 	}
 }
 
-func (c *call) noTopic(name string) error {
-	code := 40403
-	if c.clusterID == "" { // In v2.
-		code = 40401
+// byVersion gives the code of an error that the two APIs tell differently.
+func (c *call) byVersion(v2, v3 int) int {
+	if strings.HasPrefix(c.r.URL.Path, "/v3/") {
+		return v3
 	}
-	return web.Errorf(code, "Topic %s not found: 'moldau topics create %[1]s' makes it", name)
+	return v2
 }
 
 func pause(ctx context.Context) error {

@@ -117,9 +117,7 @@ func (p *producer) choose(choice schemaChoice) (*partEncoding, error) {
 		}
 		return nil, err
 	}
-	if e.kind = cmp.Or(e.kind, e.schema.Type()); e.kind != e.schema.Type() {
-		return nil, web.Errorf(42205, "Invalid schema of the %s: %d is %s, not %s", e.part, e.version.ID, e.schema.Type(), e.kind)
-	}
+	e.kind = e.schema.Type() // An id knows better than a media type.
 	if len(p.encodings) >= 16 {
 		clear(p.encodings)
 	}
@@ -200,7 +198,7 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 			b, err = e.schema.Encode(e.version.ID, data)
 			return err
 		}); err != nil {
-			return nil, web.Errorf(42203, "The %s does not fit schema %d: %v", e.part, e.version.ID, err)
+			return nil, web.Errorf(p.byVersion(42203, http.StatusBadRequest), "The %s does not fit schema %d: %v", e.part, e.version.ID, err)
 		}
 	}
 	if err != nil {
