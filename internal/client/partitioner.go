@@ -2,7 +2,7 @@ package client
 
 import "github.com/twmb/franz-go/pkg/kgo"
 
-// AnyPartition, as the partition of a record, says that the partitioner chooses.
+// AnyPartition as the partition of a record says that the partitioner chooses.
 const AnyPartition = -1
 
 // batchBytes is how much goes to one partition before records without a key move

@@ -16,17 +16,17 @@ func TestRecordsBothWays(t *testing.T) {
 	t.Parallel()
 	u := at(t, start(t, 1, "log.retention.ms=-1")[0].REST)
 	u.create("t", 2)
-	u.want("POST "+records+` {"partition_id":1,"timestamp":"2026-01-01T00:00:01Z","headers":[{"name":"a","value":"eA=="},{"name":"n","value":null}],
+	u.want("POST "+records+` {"partition_id":1,"timestamp":"2020-01-01T00:00:01Z","headers":[{"name":"a","value":"eA=="},{"name":"n","value":null}],
 		"key":{"type":"STRING","data":"k"},"value":{"type":"JSON","data":{"id":9007199254740993}}}
-		{"partition_id":7,"value":null} {"partition_id":1,"timestamp":"2026-01-01T00:00:03Z","key":{"type":"BINARY","data":""}} {"broken`,
+		{"partition_id":7,"value":null} {"partition_id":1,"timestamp":"2020-01-01T00:00:03Z","key":{"type":"BINARY","data":""}} {"broken`,
 		200, `"error_code":200`, `"offset":0`, "40402", `"offset":1`, `"error_code":400`)
-	u.sending("binary").want(`POST /topics/t/partitions/0 {"records":[{"value":"/w==","timestamp":1767225602000,"headers":[{"key":"b","value":""}]}]}`, 200,
+	u.sending("binary").want(`POST /topics/t/partitions/0 {"records":[{"value":"/w==","timestamp":1577836802000,"headers":[{"key":"b","value":""}]}]}`, 200,
 		`"offsets":[{"partition":0,"offset":0,"error_code":null,"error":null}]`)
 	u.want("GET "+records, 200,
-		`{"partition_id":1,"offset":0,"timestamp":"2026-01-01T00:00:01.000Z","headers":[{"name":"a","value":"eA==","text":"x"},{"name":"n","value":null}]`, `"data":{"id":9007199254740993}`,
+		`{"partition_id":1,"offset":0,"timestamp":"2020-01-01T00:00:01.000Z","headers":[{"name":"a","value":"eA==","text":"x"},{"name":"n","value":null}]`, `"data":{"id":9007199254740993}`,
 		`{"name":"b","value":"","text":""}],"key":null,"value":{"type":"BINARY","data":"/w==","size":1}`, `"key":{"type":"STRING","data":"","size":0},"value":null`, `"end":true`)
 	for query, seconds := range map[string]string{
-		"from=2026-01-01T00:00:02Z": "23", "from=1": "3", "from=-1": "23", "from=latest&wait=20": "", "partition=0": "2", "key=k": "1", "key_base64=": "3", "limit=2": "12",
+		"from=2020-01-01T00:00:02Z": "23", "from=1": "3", "from=-1": "23", "from=latest&wait=20": "", "partition=0": "2", "key=k": "1", "key_base64=": "3", "limit=2": "12",
 		"filter=" + url.QueryEscape(`value.id == 9007199254740993 && headers.a == "x"`): "1", "filter=value.id==9007199254740992": "", "format=ndjson": "123",
 		"cursor=" + field(u.want("GET "+records+"?limit=1", 200, `"end":false`), "cursor"): "23", "format=sse&follow=false": "123",
 	} {

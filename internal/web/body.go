@@ -75,12 +75,11 @@ func (b *Body) Release() {
 }
 
 // bufferBody reads the body, so that it can be read again to be forwarded.
-func (h *Host) bufferBody(w http.ResponseWriter, r *http.Request) (release func(), err error) {
+func (h *Host) bufferBody(r *http.Request) (release func(), err error) {
 	if r.ContentLength == 0 {
 		return func() {}, nil
 	}
 	if r.ContentLength > h.Config.MaxRequestBytes {
-		w.Header().Set("Connection", "close")
 		return nil, &http.MaxBytesError{Limit: h.Config.MaxRequestBytes}
 	}
 	body := h.NewBody(r)

@@ -269,7 +269,7 @@ func (h *Host) serve(service Service, w http.ResponseWriter, r *http.Request, ca
 		return err
 	}
 	if id != nil && !isStream(service, r) {
-		release, err := h.bufferBody(w, r)
+		release, err := h.bufferBody(r)
 		if err != nil {
 			return err
 		}

@@ -17,7 +17,6 @@ import (
 
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/serde"
 )
 
 // consumeCommand is the command line of consume.
@@ -253,7 +252,7 @@ func (c *consumeCommand) parseFilter() (f filter, err error) {
 		return f, cmdline.Usagef("--key: %w", err)
 	}
 	if c.expression != "" {
-		if f.expression, err = serde.NewFilter(c.expression); err != nil {
+		if f.expression, err = parseExpression(c.expression); err != nil {
 			return f, cmdline.Usagef("--filter: %w", err)
 		}
 	}

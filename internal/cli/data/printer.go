@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/serde"
 )
 
 // Forms of consume's result, beside JSON.
@@ -27,7 +26,7 @@ type filter struct {
 	anyKey bool
 	value  *regexp.Regexp // Nil wants any.
 
-	expression *serde.Filter // Nil wants any.
+	expression func(*kgo.Record) (bool, error) // Nil wants any.
 }
 
 // holds is wants, and the expression, which may run out of its budget.
@@ -35,7 +34,7 @@ func (f *filter) holds(r *kgo.Record) (bool, error) {
 	if wanted := f.wants(r); !wanted || f.expression == nil {
 		return wanted, nil
 	}
-	return f.expression.Matches(new(serde.View).Show(r))
+	return f.expression(r)
 }
 
 func (f *filter) wants(r *kgo.Record) bool {
