@@ -95,6 +95,7 @@ func TestARefusalNamesTheACL(t *testing.T) {
 	want("POST acls/allow?arg=other&arg=all&topic=hidden", 200)
 	want("POST topics/add-partitions?arg=seen&to=2", 403, "User:ANONYMOUS", "ALTER on topic seen")
 	want("GET configs/describe?arg=topic&arg=seen", 403, "DESCRIBE_CONFIGS on topic seen")
+	want("GET topics/describe?arg=seen", 200, "!problem")
 	want("GET topics/describe?arg=hidden", 403, "DESCRIBE on topic hidden")
 	want("GET groups/explain?arg=g", 403, "READ", "topic seen")
 	want("GET groups/explain?arg=h", 200, "!hidden")

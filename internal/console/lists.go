@@ -13,7 +13,7 @@ import (
 )
 
 // pageRows is the length of a list's page, topRows that of a list on the overview.
-const pageRows, topRows = 50, 5
+const pageRows, topRows = 25, 5
 
 // overview is the first page, in JSON. It counts no internal topics, but for their size.
 type overview struct {

@@ -108,7 +108,7 @@ func (cmd command) flagsOf(query url.Values) (flags []string, err error) {
 // newEnv is a world in which there is nothing but the user's client.
 func newEnv(id *web.Identity, input string, out, notes io.Writer) *cmdline.Env {
 	env := cmdline.NewEnv(strings.NewReader(input), out, notes)
-	env.Getenv, env.Client = func(string) string { return "" }, id.Client()
+	env.Getenv, env.Client, env.May = func(string) string { return "" }, id.Client(), id.May
 	return env
 }
 

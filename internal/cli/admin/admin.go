@@ -10,7 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -70,6 +72,15 @@ func (t *tool) run(f func(ctx context.Context, s *session, args []string) error)
 		admin.SetTimeoutMillis(int32(timeout.Milliseconds()))
 		return t.conn.Explain(f(cmd.Context(), &session{tool: t, client: client, admin: admin}, args))
 	}
+}
+
+// may tells whether it is worth asking for an extra that takes this right.
+func (s *session) may(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
+	return s.env.May == nil || s.env.May(ctx, kind, name, op)
+}
+
+func (s *session) mayDescribeCluster(ctx context.Context) bool {
+	return s.may(ctx, kmsg.ACLResourceTypeCluster, acl.ClusterName, kmsg.ACLOperationDescribe)
 }
 
 // failures are the errors of the things of a command of which others may have

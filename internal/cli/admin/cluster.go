@@ -131,6 +131,9 @@ func (s *session) readOverview(ctx context.Context) (*overview, error) {
 			o.Nodes[i].Unreachable = !o.Nodes[i].Fenced
 		}
 	}
+	if !s.mayDescribeCluster(ctx) {
+		return o, nil
+	}
 	if o.Quorum, err = s.readQuorum(ctx); err == nil {
 		o.addControllers()
 	} else if errors.Is(err, errNoController) {

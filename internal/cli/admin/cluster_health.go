@@ -163,8 +163,11 @@ type disks struct {
 
 // readDisks asks all brokers. What they do not tell is left out.
 func (s *session) readDisks(ctx context.Context) disks {
-	described, _ := s.admin.DescribeAllLogDirs(ctx, nil)
 	d := disks{offline: map[place]bool{}, full: []fullLogDir{}}
+	if !s.mayDescribeCluster(ctx) {
+		return d
+	}
+	described, _ := s.admin.DescribeAllLogDirs(ctx, nil)
 	for _, dir := range described.Sorted() {
 		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
 			if p.OffsetLag < 0 && !p.IsFuture {

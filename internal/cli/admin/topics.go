@@ -83,6 +83,9 @@ func (s *session) readLogs(ctx context.Context, details kadm.TopicDetails) (*log
 // readLeaders asks the leaders for their replicas. They are an extra: a broker may be too old,
 // down, or not allow it, and then they are left out.
 func (s *session) readLeaders(ctx context.Context, details kadm.TopicDetails) map[kafka.TopicPartition]leaderLog {
+	if !s.mayDescribeCluster(ctx) {
+		return nil
+	}
 	asked := map[int32]kadm.TopicsSet{}
 	details.EachPartition(func(p kadm.PartitionDetail) {
 		if set := asked[p.Leader]; p.Leader >= 0 {

@@ -95,7 +95,9 @@ func (d *topicsDescribe) run(ctx context.Context, s *session, args []string) err
 		resources[i] = resource{kmsg.ConfigResourceTypeTopic, name}
 	}
 	configs, configFailures := map[resource][]entry{}, map[resource]error{}
-	if len(names) > 0 {
+	if slices.ContainsFunc(names, func(name string) bool {
+		return s.may(ctx, kmsg.ACLResourceTypeTopic, name, kmsg.ACLOperationDescribeConfigs)
+	}) {
 		if configs, configFailures, err = s.describe(ctx, nil, resources...); err != nil {
 			return err
 		}

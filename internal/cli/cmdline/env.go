@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/term"
 )
 
@@ -26,6 +28,9 @@ type Env struct {
 	// Client, if not nil, is lent to administrative commands in place of one that their flags
 	// describe: so the console runs them, as whoever is logged in.
 	Client *kgo.Client
+	// May, if not nil, tells the rights of Client. Commands then do not ask for extras that would be
+	// refused: a page that is kept fresh would fill the audit trail with that.
+	May func(context.Context, kmsg.ACLResourceType, string, kmsg.ACLOperation) bool
 
 	color colorMode
 }

@@ -70,9 +70,9 @@ function App() {
             <div class="row who">
               {session.readOnly && <Badge tone="warn">Read-only</Badge>}
               <button class="quiet" title="Switch between UTC and local time" onClick={() => (switchZone(), draw())}>{utc ? "UTC" : "Local time"}</button>
-              <a class="button quiet" href={href(["keys"])}>Keyboard</a>
+              <a class="button quiet" href={href(["keys"])}>Keys</a>
               <span title="Whose rights apply">{session.principal}</span>
-              {(session.password || session.oidc) && <button onClick={() => call("session", "DELETE").then(() => location.reload())}>Log out</button>}
+              {(session.password || session.oidc) && <button class="quiet" onClick={() => call("session", "DELETE").then(() => location.reload())}>Log out</button>}
             </div>
           </>
         )}

@@ -31,7 +31,7 @@ export function List<T>(p: { of: string; where?: Query; columns: Column<T>[]; id
         {({ rows, first, total, problem }) => (
           <>
             <Problem text={problem} />
-            <Table label={p.of} rows={rows} columns={p.columns} id={p.id} empty={q ? `No name has “${q}” in it.` : p.empty} />
+            <Table label={p.of} rows={rows} columns={p.columns} empty={q ? `No name has “${q}” in it.` : p.empty} />
             {total > rows.length && (
               <nav class="row" aria-label="Pages" aria-busy={!data}>
                 <span class="muted grow">{number(first + 1)} to {number(first + rows.length)} of {number(total)}</span>

@@ -32,7 +32,7 @@ async function pages() {
     note("overview with its numbers, ms", filled);
     for (const [view, selector, text] of [
       ["topics", "th", "Worst lag"],
-      ["topics?page=2", "td", "topic-0050"],
+      ["topics?page=2", "td", "topic-0025"],
       ["groups", "th", "Members"],
       ["groups/group-of-topic-0001", "h2", "Offsets"],
       ["topics/topic-0001", "td", "{}"],
