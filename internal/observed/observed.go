@@ -104,7 +104,9 @@ const (
 )
 
 // Departure tells whether a member has gone with the event.
-func (k Kind) Departure() bool { return k == Left || k == Restarted || k == SessionEnded || k == TooLate }
+func (k Kind) Departure() bool {
+	return k == Left || k == Restarted || k == SessionEnded || k == TooLate
+}
 
 // Ask has, by partition, the offset from which a group has yet to read; without one, the log's start.
 type Ask map[int32]int64
