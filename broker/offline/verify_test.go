@@ -128,6 +128,12 @@ var damages = []struct {
 			w.must(vfs.RemoveIfExists(w.fs, w.file2(1, suffix)))
 		}
 	}, []string{"error offset-gap"}},
+	{"a gap where the cleaner has been, whatever the topic's policy is now", func(w *world) {
+		for _, suffix := range []string{".log", ".index", ".timeindex", ".txnindex"} {
+			w.must(vfs.RemoveIfExists(w.fs, w.file2(1, suffix)))
+		}
+		w.write(testDir+"/"+checkpoint.CleanerOffsetFile, []byte("0\n1\nevents 0 600\n"))
+	}, nil},
 	{"a batch twice", func(w *world) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
 			at, end := nthBatch(b, 3), nthBatch(b, 4)
