@@ -182,6 +182,7 @@ func FuzzParse(f *testing.F) {
 	f.Add(`{"properties":{"a":{"$ref":"#"}},"items":[{"enum":[1.5e3]}],"oneOf":[{"not":{"minimum":1}},{"pattern":"a"}],"type":["object"]}`)
 	f.Add(`package p; message M {map<string,M> m=1 [(a).b={c:[1]}]; oneof o {int32 i=2;} reserved 3 to max;} service S {rpc R(M) returns (stream M);}`)
 	f.Add("CgdkZWZhdWx0Ig4KAU0SCQoBYRgBIAEoBQ==")
+	f.Add(`message M {repeated AEntry a=1; message AEntry {option map_entry=true;} oneof o {} enum E {} E e=2; int32 n;}`)
 	f.Fuzz(func(_ *testing.T, text string) {
 		for _, typ := range []Type{Avro, Protobuf, JSON} {
 			if s, err := Parse(Source{Type: typ, Text: text, Lax: true}); err == nil {

@@ -68,7 +68,7 @@ func startRegistrars(o *operator) *registrars {
 		r.running.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				// Clients meet on subjects, and two of them on each schema.
-				r.register(ctx, fmt.Sprint("s", n/4, "-", client%3), fmt.Sprintf(`{"type":"int","n":%d}`, 4*n+client/2))
+				r.register(ctx, fmt.Sprint("no+topic", n/4, "-", client%3), fmt.Sprintf(`{"type":"int","n":%d}`, 4*n+client/2))
 				time.Sleep(20 * time.Millisecond) // Bounds the load.
 			}
 		})

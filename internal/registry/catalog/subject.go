@@ -12,7 +12,7 @@ type Subject string
 const (
 	// DefaultContext is the context of a subject that names none.
 	DefaultContext = "."
-	// AnyContext, in a prefix, stands for all contexts.
+	// AnyContext stands for all contexts in a prefix.
 	AnyContext = "*"
 	// global has the settings that hold for all contexts.
 	global Subject = ":.__GLOBAL:"
