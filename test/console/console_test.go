@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -179,9 +180,11 @@ func TestNumbers(t *testing.T) {
 		names = append(names, fmt.Sprintf("topic-%04d", i))
 	}
 	n.moldau("topics create ticks", "groups reset first -t ticks --to-earliest -y", "groups delete first -y")
-	created, err := admin.CreateTopics(t.Context(), 10, 1, nil, names...)
-	n.must(err)
-	n.must(created.Error())
+	for some := range slices.Chunk(names, 100) {
+		created, err := admin.CreateTopics(t.Context(), 10, 1, nil, some...)
+		n.must(err)
+		n.must(created.Error())
+	}
 	var records []*kgo.Record
 	for _, name := range names {
 		records = append(records, &kgo.Record{Topic: name, Value: []byte("{}")})
