@@ -18,6 +18,8 @@
 // StartCluster starts three brokers, or as many as the test wants, which replicate to each
 // other: what a program does when one of them dies can be seen within a second or two.
 //
+// Transactions and compaction need no setting. There is no schema registry, REST proxy or console.
+//
 // What a test of a client must also see is under its control: Inject answers
 // requests with errors, late, or not at all; Stop, Kill, PowerFailure and Start
 // take the broker away and bring it back with the data that would be left;

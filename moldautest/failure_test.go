@@ -3,6 +3,7 @@ package moldautest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -167,4 +168,29 @@ func TestDifferenceOfPartitions(t *testing.T) {
 			t.Errorf("%s: %q", want, got)
 		}
 	}
+}
+
+func TestWantRecordsFailsIfItCannotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &recorder{TB: t}
+		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
+		b.Stop()
+		if b.WantRecords("t", "never written"); !strings.Contains(r.failure(), "cannot be read") {
+			t.Errorf("the test is told %q", r.failure())
+		}
+	})
+}
+
+func TestWantRecordsTellsOfAnOpenTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &recorder{TB: t}
+		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
+		cl := b.Client(kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
+		if err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(t.Context(), kgo.StringRecord("a")).FirstErr()); err != nil {
+			t.Fatal(err)
+		}
+		if b.WantRecords("t", "a"); !strings.Contains(r.failure(), "open transaction") {
+			t.Errorf("the test is told %q", r.failure())
+		}
+	})
 }

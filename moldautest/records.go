@@ -44,10 +44,11 @@ func (c *clients) Produce(topic string, values ...string) {
 // WantRecords fails the test unless the topic has records with these values, and no others.
 // It waits for them, ten seconds at most, and not at all for what can no longer come right.
 // Records of one partition must be in the order given; between partitions there is none.
-// JSON objects and arrays are compared by what they say. Faults do not hit it.
+// JSON objects and arrays are compared by what they say. It reads as read_committed: nothing of
+// aborted transactions, and nothing from an open one on. Faults do not hit it.
 func (c *clients) WantRecords(topic string, values ...string) {
 	c.t.Helper()
-	var problem string
+	problem := "it cannot be read to its end"
 	_, err := c.read(topic, func(records []*kgo.Record) bool {
 		var final bool
 		problem, final = difference(values, records)
@@ -58,7 +59,7 @@ func (c *clients) WantRecords(topic string, values ...string) {
 	}
 }
 
-// Records gives all records of the topic, by partition and offset, as soon as there are
+// Records gives all committed records of the topic, by partition and offset, as soon as there are
 // count of them; when they are not there after ten seconds the test ends. Faults do not hit it.
 func (c *clients) Records(topic string, count int) []*kgo.Record {
 	c.t.Helper()
@@ -88,18 +89,29 @@ func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Re
 	}
 	defer cl.Close()
 	r := reading{cl: cl, topic: topic, next: map[int32]int64{}}
-	for {
-		if err := r.catchUp(ctx); err != nil {
-			return r.records, err
-		}
-		if enough(r.records) {
+	for ctx.Err() == nil {
+		failed := r.catchUp(ctx)
+		if failed == nil && enough(r.records) {
 			return r.records, nil
 		}
-		if err := r.more(ctx); err != nil {
-			return r.records, err
+		if failed == nil {
+			err, failed = nil, r.more(ctx)
+		}
+		if failed != nil && pause(ctx) == nil { // A leader may be changing.
+			err = failed
 		}
 	}
+	if err == nil && r.heldBack {
+		err = errors.New("an open transaction holds back records")
+	}
+	return r.records, cmp.Or(err, ctx.Err())
 }
+
+// Times and isolation levels of ListOffsets.
+const (
+	latest, earliest               = -1, -2
+	readUncommitted, readCommitted = 0, 1
+)
 
 // reading is how far a topic has been read.
 type reading struct {
@@ -107,15 +119,46 @@ type reading struct {
 	topic   string
 	records []*kgo.Record
 	next    map[int32]int64 // By partition, the offset after the last one.
+	// heldBack says that there were records beyond the last stable offset at the last look.
+	heldBack bool
+}
+
+// stableEnds gives the last stable offsets. A commit is answered before its markers are written,
+// so it waits for the transactions that are ending.
+func (r *reading) stableEnds(ctx context.Context) (map[int32]int64, error) {
+	written, err := r.offsets(ctx, latest, readUncommitted)
+	if err != nil {
+		return nil, err
+	}
+	for ending := true; ; ending = r.anyEnding(ctx) && pause(ctx) == nil {
+		stable, err := r.offsets(ctx, latest, readCommitted)
+		if err != nil {
+			return nil, err
+		}
+		r.heldBack = false
+		for partition, end := range written {
+			r.heldBack = r.heldBack || stable[partition] < end
+		}
+		if !r.heldBack || !ending {
+			return stable, nil
+		}
+	}
+}
+
+func (r *reading) anyEnding(ctx context.Context) bool {
+	list := kmsg.NewPtrListTransactionsRequest()
+	list.StateFilters = []string{"PrepareCommit", "PrepareAbort"}
+	listed, _ := list.RequestWith(ctx, r.cl) // A coordinator that is away ends nothing.
+	return listed != nil && len(listed.TransactionStates) > 0
 }
 
 // catchUp reads what there is at this moment.
 func (r *reading) catchUp(ctx context.Context) error {
-	starts, err := r.offsets(ctx, -2)
+	starts, err := r.offsets(ctx, earliest, readCommitted)
 	if err != nil {
 		return err
 	}
-	ends, err := r.offsets(ctx, -1)
+	ends, err := r.stableEnds(ctx)
 	if err != nil {
 		return err
 	}
@@ -153,7 +196,7 @@ func (r *reading) poll(ctx context.Context) error {
 }
 
 // offsets gives the offset of every partition at a timestamp as ListOffsets takes it.
-func (r *reading) offsets(ctx context.Context, timestamp int64) (map[int32]int64, error) {
+func (r *reading) offsets(ctx context.Context, timestamp int64, isolation int8) (map[int32]int64, error) {
 	metadata := kmsg.NewPtrMetadataRequest()
 	asked := kmsg.NewMetadataRequestTopic()
 	asked.Topic = &r.topic
@@ -163,7 +206,7 @@ func (r *reading) offsets(ctx context.Context, timestamp int64) (map[int32]int64
 		return nil, err
 	}
 	list := kmsg.NewPtrListOffsetsRequest()
-	list.IsolationLevel = 1
+	list.IsolationLevel = isolation
 	topic := kmsg.NewListOffsetsRequestTopic()
 	topic.Topic = r.topic
 	for _, p := range found.Topics[0].Partitions {

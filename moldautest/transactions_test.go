@@ -212,3 +212,14 @@ func TestTransactionIsNotTornByALateMarker(t *testing.T) {
 		x.wantRead(time.Minute, "inside", "behind", "behind")
 	})
 }
+
+func TestRecordsHasWhatWasJustCommitted(t *testing.T) {
+	onThreeBrokers(t, func(x *transacting) {
+		x.begin()
+		x.leader.Inject(moldautest.Fault{Delay: time.Second}, "WriteTxnMarkers")
+		x.commit()
+		if got := len(x.leader.Records("t", 0)); got != 2 {
+			x.t.Errorf("%d records, want 2", got)
+		}
+	})
+}
