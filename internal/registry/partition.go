@@ -111,6 +111,18 @@ func (p partition) checkPolicy(ctx context.Context) error {
 	return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
 
+// checkAlone refuses while Confluent's registry or Karapace runs, which nothing fences. They elect
+// their writer in a group of the protocol type sr.
+func (p partition) checkAlone(ctx context.Context) error {
+	groups, err := kadm.NewClient(p.client).ListGroups(ctx, "Stable", "PreparingRebalance", "CompletingRebalance")
+	for _, g := range groups {
+		if g.ProtocolType == "sr" {
+			return catalog.Errorf(catalog.StoreFailed, "Another kind of registry has written %s last and still runs (group %s), so ids might clash: stop it, or name it in moldau.registry.url", kafka.SchemasTopic, g.Group)
+		}
+	}
+	return err
+}
+
 func (p partition) broker() *kgo.Broker { return p.client.Broker(int(p.leader)) }
 
 // offset asks for the latest or earliest one. Unlike the high watermark in a fetch, the latest never
@@ -130,6 +142,8 @@ func (p partition) offset(ctx context.Context, which int64) (kafka.Offset, error
 type position struct {
 	end       kafka.Offset
 	lastEpoch kafka.LeaderEpoch
+	// foreign says that no registry of this kind has written that batch.
+	foreign bool
 }
 
 // fetch gives the records of at least one batch, for which it waits a moment, and of about maxBytes at most.
@@ -159,7 +173,7 @@ func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (re
 				records = append(records, catalog.Record{Key: r.Key, Value: r.Value, TimestampMs: batch.Timestamp(&r)})
 			}
 		}
-		to = position{batch.NextOffset(), batch.LeaderEpoch()}
+		to = position{batch.NextOffset(), batch.LeaderEpoch(), batch.ProducerID() < fenceProducerID}
 	}
 	if to == from {
 		return nil, from, cmp.Or(kerr.ErrorForCode(answer.ErrorCode), fmt.Errorf("no sound batch at offset %d", from.end))

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/kafka"
@@ -181,6 +182,10 @@ func unreadable(err error) error { return storeError(catalog.StoreFailed, "canno
 func storeError(code int, what string, err error) error {
 	if _, ok := errors.AsType[*catalog.Error](err); ok {
 		return err
+	}
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return catalog.Errorf(catalog.StoreFailed, "The registry itself may not use the topic %s: add its principal, in a broker that of the listener between brokers, to super.users, "+
+			"or: moldau acls allow NAME create,read,write,describe-configs --topic %[1]s", kafka.SchemasTopic)
 	}
 	return catalog.Errorf(code, "The topic %s %s; try again, 'moldau cluster health' tells more: %v", kafka.SchemasTopic, what, err)
 }

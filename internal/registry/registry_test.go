@@ -5,6 +5,9 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"regexp"
 	"strings"
@@ -125,6 +128,40 @@ func TestReadsCreateNothingAndRetentionIsRefused(t *testing.T) {
 	expect(t, ask(node.Registry, "GET /schemas/ids/1"), "40403")
 	must(kadm.NewClient(connect(t, node)).CreateTopic(t.Context(), 1, 1, nil, "_schemas"))
 	expect(t, ask(node.Registry, "PUT /config {}"), "cleanup.policy=delete")
+}
+
+func TestNothingIsWrittenWhileAnotherKindOfRegistryRuns(t *testing.T) {
+	node, ctx := start(t, 1, "offsets.topic.num.partitions=1")[0], t.Context()
+	expect(t, ask(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
+	other := connect(t, node)
+	join := &kmsg.JoinGroupRequest{
+		Group: "theirs", InstanceID: new("one"), SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000,
+		ProtocolType: "sr", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "v0"}},
+	}
+	await(t, "the group", func() bool {
+		resp, err := join.RequestWith(ctx, other)
+		return err == nil && resp.ErrorCode == 0
+	})
+	expect(t, ask(node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ") // So far it may be of another topic.
+	must(other.ProduceSync(ctx, &kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).First())
+	expect(t, ask(node.Registry, `PUT /config {"compatibility":"FULL"}`), "group theirs")
+	expect(t, ask(node.Registry, "GET /config"), "NONE")
+	must(kadm.NewClient(other).LeaveGroup(ctx, kadm.LeaveGroup("theirs").InstanceIDs("one")))
+	expect(t, ask(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
+}
+
+func TestRegistryURLThatLeadsBack(t *testing.T) {
+	proxy := httptest.NewUnstartedServer(nil)
+	defer proxy.Close()
+	node := start(t, 1, "moldau.registry.url=http://"+proxy.Listener.Addr().String())[0]
+	proxy.Config.Handler = httputil.NewSingleHostReverseProxy(must(url.Parse(node.Registry)))
+	proxy.Start()
+	expect(t, ask(node.Registry, "GET /subjects"), "508 ")
+}
+
+func TestRegistryWithoutRightsSaysWhichItNeeds(t *testing.T) {
+	node := start(t, 1, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")[0]
+	expect(t, ask(node.Registry, "GET /subjects"), "super.users")
 }
 
 func TestReadOnlySwitch(t *testing.T) {

@@ -169,7 +169,7 @@ func (s *store) readToEnd(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.State, r.position = new(catalog.State), position{start, kafka.NoLeaderEpoch}
+		r.State, r.position = new(catalog.State), position{end: start, lastEpoch: kafka.NoLeaderEpoch}
 	}
 	end, err := r.offset(ctx, latest)
 	if err != nil {
@@ -202,7 +202,10 @@ func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Re
 		case !base.exists || at.topicID != base.topicID || at.end < base.end:
 			return nil
 		case at.end == base.end:
-			if err = at.checkPolicy(ctx); err == nil {
+			if err = at.checkPolicy(ctx); err == nil && at.foreign {
+				err = at.checkAlone(ctx)
+			}
+			if err == nil {
 				err = at.offer(ctx, base.end, records)
 			}
 			if err != nil {

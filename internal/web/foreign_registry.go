@@ -12,6 +12,9 @@ type foreignRegistry struct {
 	client http.Client
 }
 
+// passedOn is the header of a request that a foreignRegistry has sent.
+const passedOn = "Moldau-Passed-On"
+
 func openForeignRegistry(h *Host) (Handler, error) {
 	return &foreignRegistry{host: h, client: http.Client{
 		Timeout: Timeout / 2, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: idleTimeout},
@@ -33,10 +36,14 @@ func (f *foreignRegistry) ask(w http.ResponseWriter, r *http.Request) error {
 	if strings.Contains(r.URL.Path+"/", "/../") {
 		return Errorf(http.StatusBadRequest, "A path of the registry has no /../")
 	}
+	if r.Header.Get(passedOn) != "" {
+		return Errorf(http.StatusLoopDetected, "moldau.registry.url leads to a node that has it set too, perhaps the same: name the registry itself, or remove it for the built-in one")
+	}
 	out, err := http.NewRequestWithContext(r.Context(), r.Method, strings.TrimSuffix(f.host.Config.RegistryURL, "/")+r.URL.RequestURI(), r.Body)
 	if err != nil {
 		return err
 	}
+	out.Header.Set(passedOn, "true")
 	out.ContentLength = r.ContentLength
 	for _, name := range []string{"Accept", "Content-Type", "Confluent-Accept-Unknown-Properties"} {
 		out.Header[name] = r.Header[name]
