@@ -423,6 +423,9 @@ func (c *Connection) set(s *settings, key, value string) error {
 		names[i] = p.Name
 	}
 	err := Usagef("unknown client property %s", key)
+	if ours, ok := librdkafkaNames[key]; ok {
+		return WithHint(err, "that is librdkafka's name, and these are Java's: set %s", ours)
+	}
 	if near, ok := Nearest(key, names); ok {
 		return WithHint(err, "did you mean %s?", near)
 	}

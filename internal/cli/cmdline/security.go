@@ -16,6 +16,20 @@ type security struct {
 	credentials sasl.Mechanism
 }
 
+// librdkafkaNames has what stands here for the properties that users of kcat know.
+var librdkafkaNames = map[string]string{
+	"ssl.ca.location":          "ssl.truststore.location",
+	"ssl.certificate.location": asKeyStore,
+	"ssl.key.location":         asKeyStore,
+	"sasl.username":            asJAAS,
+	"sasl.password":            asJAAS,
+}
+
+const (
+	asKeyStore = "ssl.keystore.location, to one file with key and certificate"
+	asJAAS     = `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="..." password="..."; (for PLAIN: plain.PlainLoginModule)`
+)
+
 // securityProperties are those about the protocol and TLS.
 func securityProperties() []Property {
 	return append([]Property{

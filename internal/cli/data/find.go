@@ -38,7 +38,7 @@ The first search reads the topic. It leaves 2 bytes for each record, at most
 64 MiB, in moldau/keys of the user's cache folder, which may be deleted. With
 them the next search, for any key, reads only what is new or may have that key.`,
 		Example: `  moldau find orders order-4711
-  moldau find balances 42 --key-as int64 --from 7d -o jsonl`,
+  moldau find balances 42 --key-as long --from 7d -o jsonl`,
 		Args: cmdline.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1]) },
 	}
