@@ -4,6 +4,9 @@
 #   docker build -f deploy/docker/Dockerfile -t moldau .
 #   docker run -p 9092:9092 moldau
 #
+# Port 9080 has health, metrics, the console, /registry/ and /rest/. For the last two on their
+# usual ports: -e KAFKA_MOLDAU_REGISTRY_LISTENER=:8081 -e KAFKA_MOLDAU_REST_LISTENER=:8082
+#
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./

@@ -57,6 +57,35 @@ func (l *loader) environment() {
 		}
 		l.set(name, value, originVariable+variable)
 	}
+	l.secretFiles()
+}
+
+// secretFiles reads the variables by which the images of Apache and Confluent name stores, and
+// files with their passwords. A variable for the key itself goes first.
+func (l *loader) secretFiles() {
+	const folder = "/etc/kafka/secrets/"
+	for _, v := range []struct{ name, key string }{
+		{"ssl.keystore.filename", "ssl.keystore.location"},
+		{"ssl.keystore.credentials", "ssl.keystore.password"},
+		{"ssl.key.credentials", "ssl.key.password"},
+		{"ssl.truststore.filename", "ssl.truststore.location"},
+		{"ssl.truststore.credentials", "ssl.truststore.password"},
+	} {
+		origin := l.origins[v.name]
+		if l.explicit[v.name] == "" || !strings.HasPrefix(origin, originVariable) || strings.HasPrefix(l.origins[v.key], originVariable) {
+			continue
+		}
+		value := folder + l.explicit[v.name]
+		if strings.HasSuffix(v.key, ".password") {
+			text, err := l.src.ReadFile(value)
+			if err != nil { // It has the file's name, where people put the password by mistake.
+				l.warn("The %s names no readable file in %s and has no effect: mount the file with the password there, or set %s", origin, folder, v.key)
+				continue
+			}
+			value = javaTrim(string(text))
+		}
+		l.set(v.key, value, origin)
+	}
 }
 
 // serviceLink tells variables by which Kubernetes and old Docker links

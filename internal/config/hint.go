@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// formerKeys were keys of earlier Kafka versions, with what to do today.
+// formerKeys were keys of earlier Kafka versions, or are Confluent's, with what to do today.
 var formerKeys = map[string]string{
 	"zookeeper.connect":                          zookeeperHint,
 	"port":                                       "set the port in listeners, for instance listeners=PLAINTEXT://:9092",
@@ -30,8 +30,9 @@ var formerKeys = map[string]string{
 	"offsets.commit.required.acks":               "offset commits are always acknowledged by all in-sync replicas; remove the line",
 	"metadata.log.max.record.bytes":              "use metadata.log.max.record.bytes.between.snapshots",
 	"log.cleaner.enable.compact":                 "use log.cleanup.policy",
-	"quota.producer.default":                     "set client quotas in the cluster instead, with `kafka-configs.sh --entity-default`",
-	"quota.consumer.default":                     "set client quotas in the cluster instead, with `kafka-configs.sh --entity-default`",
+	"quota.producer.default":                     "set client quotas in the cluster instead, with `moldau quotas set --default-client-id producer_byte_rate=...`",
+	"quota.consumer.default":                     "set client quotas in the cluster instead, with `moldau quotas set --default-client-id consumer_byte_rate=...`",
+	"confluent.schema.registry.url":              "ids are checked against this cluster's _schemas; while that registry runs, name it in moldau.registry.url",
 	"delegation.token.master.key":                "use delegation.token.secret.key",
 	"transaction.partition.verification.enabled": "use transaction.partition.verification.enable",
 	"group.coordinator.new.enable":               "the new group coordinator is always on; remove the line",

@@ -24,7 +24,7 @@ var httpKeys = []Key{
 	},
 	{
 		Name: "moldau.registry.url", Type: String, Default: "", Valid: httpURL, Importance: Low, Own: true,
-		Doc: "A schema registry elsewhere, which is then asked in place of the built-in one, with the user's credentials. Set it while another registry writes _schemas.",
+		Doc: "A schema registry elsewhere, which is then asked in place of the built-in one, with the user's credentials. Set it while another registry writes _schemas. moldau.registry.listener is then empty by default.",
 	},
 	{
 		Name: "moldau.http.kafka.listener", Type: String, Default: "", Importance: Medium, Own: true,
@@ -120,6 +120,8 @@ func httpSettings(v values, raw map[string]string) HTTP {
 		switch _, set := raw[key]; {
 		case !set && v.text("moldau.http.listener") == "":
 			return ""
+		case !set && key == "moldau.registry.listener" && v.text("moldau.registry.url") != "":
+			return "" // That registry may be on this machine, and want the port.
 		case !set && strings.HasSuffix(v.text("moldau.http.listener"), ":0"):
 			return "localhost:0"
 		}

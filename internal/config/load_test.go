@@ -449,3 +449,36 @@ func TestAPastedKeyIsNeitherLoggedNorDescribed(t *testing.T) {
 		t.Errorf("%v, %v", warnings, err)
 	}
 }
+
+func TestEnvironmentNamesFilesOfSecrets(t *testing.T) {
+	s, warnings, err := Load(Sources{ReadFile: files(map[string]string{"/etc/kafka/secrets/creds": "secret\n"}), Environ: []string{
+		"KAFKA_SSL_KEYSTORE_FILENAME=node.jks", "KAFKA_SSL_KEYSTORE_CREDENTIALS=creds", "KAFKA_SSL_KEY_CREDENTIALS=hunter2",
+		"KAFKA_SSL_TRUSTSTORE_LOCATION=/own.jks", "KAFKA_SSL_TRUSTSTORE_FILENAME=trust.jks", "KAFKA_SSL_TRUSTSTORE_CREDENTIALS=creds",
+	}})
+	if told := fmt.Sprint(warnings); err != nil || !strings.Contains(told, "KAFKA_SSL_KEY_CREDENTIALS") || strings.Contains(told, "hunter2") {
+		t.Fatal(warnings, err)
+	}
+	for key, want := range map[string]string{
+		"ssl.keystore.location": "/etc/kafka/secrets/node.jks", "ssl.keystore.password": "secret", "ssl.key.password": "",
+		"ssl.truststore.location": "/own.jks", "ssl.truststore.password": "secret",
+	} {
+		if got := s.explicit[key]; got != want {
+			t.Errorf("%s=%s, want %s", key, got, want)
+		}
+	}
+}
+
+func TestSuperUsersWithCommasAreWarnedOf(t *testing.T) {
+	for users, want := range map[string]int{"User:a,User:b": 1, "User:a, User:b;User:c": 1, "User:CN=a,OU=b;User:c": 0} {
+		if _, warnings, err := Load(Sources{Overrides: []string{"super.users=" + users}}); err != nil || len(warnings) != want {
+			t.Error(users, warnings, err)
+		}
+	}
+}
+
+func TestAnotherRegistryKeepsItsPort(t *testing.T) {
+	s, _, err := Load(Sources{Overrides: []string{"moldau.registry.url=http://localhost:8081"}})
+	if h := s.Broker.HTTP; err != nil || h.RegistryListener != "" || h.RESTListener == "" {
+		t.Error(h.RegistryListener, h.RESTListener, err)
+	}
+}

@@ -3,6 +3,7 @@ package config
 import (
 	"net"
 	"strconv"
+	"strings"
 
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -39,6 +40,11 @@ func (l *loader) oddities(b *Broker) {
 	if largest := b.TopicDefaults.MaxMessageBytes; int64(largest) > int64(b.SocketRequestMaxBytes) {
 		l.warn("message.max.bytes (%d) is above socket.request.max.bytes (%d): a producer that sends a batch between the two loses its connection. Increase the latter or decrease the former",
 			largest, b.SocketRequestMaxBytes)
+	}
+	for _, user := range principals(l.explicit[SuperUsersKey]) {
+		if strings.Count(user, "User:") > 1 {
+			l.warn("super.users takes %q for one user: put semicolons between several", user)
+		}
 	}
 	for _, a := range b.AdvertisedListeners {
 		if a.Derived {
