@@ -152,6 +152,8 @@ func (s *stranger) fill(v reflect.Value, name string) {
 			"retention.ms", "cleanup.policy", "compact", "metadata.version", strings.Repeat("x", 300)))
 	case reflect.Bool:
 		v.SetBool(s.rand.IntN(2) == 0)
+	case reflect.Float64:
+		v.SetFloat(pick(s, -1, 0, 0.5, 1e9, math.Inf(1), math.NaN()))
 	case reflect.Uint16:
 		v.SetUint(uint64(s.rand.IntN(3)))
 	default:

@@ -24,6 +24,7 @@ func (g *Group) Join(now time.Time, c Client, req *kmsg.JoinGroupRequest, reply 
 	case !g.accepts(req.MemberID):
 		g.remove(req.MemberID)
 		reply(joinError("", kerr.GroupMaxSizeReached))
+		return g.maybeCompleteJoin(now) // It may be the last who was waited for.
 	case g.state == Dead:
 		reply(joinError(req.MemberID, kerr.CoordinatorNotAvailable))
 	case !g.supports(req.ProtocolType, protocols):
