@@ -211,7 +211,11 @@ func readAll(t *testing.T, n *testNode, topic string) map[int32][]*kgo.Record {
 	if err != nil || starts.Error() != nil {
 		t.Fatal(err, starts.Error())
 	}
-	ends, err := admin.ListEndOffsets(ctx, topic)
+	var ends kadm.ListedOffsets
+	eventually(t, "a new leader knows its high watermark (KIP-207)", func() bool {
+		ends, err = admin.ListEndOffsets(ctx, topic)
+		return !errors.Is(ends.Error(), kerr.OffsetNotAvailable)
+	})
 	if err != nil || ends.Error() != nil {
 		t.Fatal(err, ends.Error())
 	}
