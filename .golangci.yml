@@ -30,8 +30,7 @@ linters:
             - "**/broker/internal/compaction/*.go"
             - "**/broker/internal/controller/*.go"
             - "**/broker/internal/metadata/*.go"
-            - "**/broker/internal/group/classic/*.go"
-            - "**/broker/internal/group/offset/*.go"
+            - "**/broker/internal/group/*/*.go"
             - "**/broker/internal/txn/*.go"
             - "!$test"
           deny:

@@ -31,11 +31,20 @@ func TestEveryKeyHasAnEffectOrIsKnownToHaveNone(t *testing.T) {
 		}
 	}
 	plain := loadWith(t, nil)
+	least, most := groupWith("0", "1", "2", "100", "1000"), groupWith("2147483647") // They meet the broker's bounds.
 	for _, k := range slices.Concat(config.BrokerKeys().Keys(), config.OwnKeys().Keys()) {
 		if k.Name == "config.providers" || k.Name == "broker.id" {
 			continue // Load itself is their reader.
 		}
-		judge(k, changed(plain.Broker, loadWith(t, map[string]string{k.Name: otherValue(t, k)}).Broker))
+		other := loadWith(t, map[string]string{k.Name: otherValue(t, k)}).Broker
+		fields := changed(plain.Broker, other)
+		for _, own := range []map[string]string{nil, least, most} {
+			maps.Copy(fields, changed(plain.Broker.ResolveGroup(own), other.ResolveGroup(own)))
+		}
+		judge(k, fields)
+	}
+	for _, k := range config.GroupKeys().Keys() {
+		judge(k, changed(plain.Broker.ResolveGroup(nil), plain.Broker.ResolveGroup(map[string]string{k.Name: otherValue(t, k)})))
 	}
 	for _, k := range config.DynamicQuotaKeys().Keys() {
 		judge(k, changed(plain.Broker, config.ResolveBroker(plain, map[string]string{k.Name: otherValue(t, k)}, nil)))
@@ -44,9 +53,22 @@ func TestEveryKeyHasAnEffectOrIsKnownToHaveNone(t *testing.T) {
 		judge(k, changed(plain.Broker.TopicDefaults, plain.Broker.ResolveTopic(map[string]string{k.Name: otherValue(t, k)})))
 	}
 	// Nothing resolves these yet.
-	for _, k := range slices.Concat(config.GroupKeys().Keys(), config.ClientMetricsKeys().Keys()) {
+	for _, k := range config.ClientMetricsKeys().Keys() {
 		judge(k, nil)
 	}
+}
+
+// groupWith sets each key of a group to the first of the values that it takes.
+func groupWith(values ...string) map[string]string {
+	own := map[string]string{}
+	for _, k := range config.GroupKeys().Keys() {
+		for _, value := range slices.Backward(values) {
+			if _, err := k.Parse(value); err == nil {
+				own[k.Name] = value
+			}
+		}
+	}
+	return own
 }
 
 // loadWith gives the configuration of a node with one more setting.
@@ -74,7 +96,9 @@ var otherValues = map[string]string{
 	"controller.listener.names": "CONTROLLER,OTHER", "controller.quorum.voters": "1@localhost:9093", "controller.quorum.bootstrap.servers": "localhost:9095",
 	"max.connections.per.ip.overrides": "127.0.0.1:5", "moldau.http.listener": "localhost:1", "process.roles": "controller",
 	"moldau.registry.listener": "localhost:1", "moldau.rest.listener": "localhost:1", "moldau.registry.url": "http://a", "moldau.http.oidc.issuer": "http://a",
-	"moldau.http.masked.fields": "t:key",
+	"moldau.http.masked.fields":   "t:key",
+	"consumer.session.timeout.ms": "50000", "share.session.timeout.ms": "50000", "streams.session.timeout.ms": "50000",
+	"consumer.heartbeat.interval.ms": "6000", "share.heartbeat.interval.ms": "6000", "streams.heartbeat.interval.ms": "6000",
 }
 
 // otherValue gives a value of the key that is neither its default nor loadWith's.
@@ -133,7 +157,9 @@ func fieldsRead(t *testing.T) map[string]bool {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == `"moldau.dev/moldau/internal/config"` }) {
+		if slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool {
+			return i.Path.Value == `"moldau.dev/moldau/internal/config"` || strings.HasSuffix(i.Path.Value, `/group/modern"`) // It hands the configuration on.
+		}) {
 			readers[folder] = true
 		}
 		if selected[folder] == nil {

@@ -72,6 +72,8 @@ type Broker struct {
 	// log.segment.bytes and the like are here.
 	TopicDefaults *Topic
 
+	groupDefaults *Group
+
 	values values
 	raw    map[string]string // Every value set, by the name it was set under.
 }
@@ -134,6 +136,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		b.RebalanceProtocols = append(b.RebalanceProtocols, strings.ToLower(p))
 	}
 	b.TopicDefaults = newTopic(topicValues(v, nil))
+	b.groupDefaults = newGroup(groupValues(v, nil))
 	b.SSL = sslSettings(v, raw)
 	b.SASL, b.DelegationTokens = saslSettings(v), tokenSettings(v)
 	b.setDirs(v)

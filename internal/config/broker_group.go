@@ -2,6 +2,7 @@ package config
 
 import (
 	"math"
+	"strings"
 	"time"
 )
 
@@ -303,6 +304,16 @@ type GroupCoordinatorSettings struct {
 	GroupMaxSessionTimeout               time.Duration // group.max.session.timeout.ms
 	GroupInitialRebalanceDelay           time.Duration // group.initial.rebalance.delay.ms
 	GroupMaxSize                         int           // group.max.size
+
+	GroupConsumerMaxSize                  int           // group.consumer.max.size
+	GroupConsumerAssignors                []string      // group.consumer.assignors: uniform, range
+	GroupConsumerMigrationPolicy          string        // group.consumer.migration.policy, in lower case
+	GroupConsumerRegexRefreshInterval     time.Duration // group.consumer.regex.refresh.interval.ms
+	GroupShareMaxSize                     int           // group.share.max.size
+	GroupShareInitializeRetryInterval     time.Duration // group.share.initialize.retry.interval.ms
+	GroupStreamsMaxSize                   int           // group.streams.max.size
+	DeadLetterQueueAutoCreateTopicsEnable bool          // errors.deadletterqueue.auto.create.topics.enable
+	DeadLetterQueueTopicNamePrefix        string        // errors.deadletterqueue.topic.name.prefix
 }
 
 func groupCoordinatorSettings(v values) GroupCoordinatorSettings {
@@ -322,5 +333,27 @@ func groupCoordinatorSettings(v values) GroupCoordinatorSettings {
 		GroupMaxSessionTimeout:               v.duration("group.max.session.timeout.ms", time.Millisecond),
 		GroupInitialRebalanceDelay:           v.duration("group.initial.rebalance.delay.ms", time.Millisecond),
 		GroupMaxSize:                         v.int("group.max.size"),
+
+		GroupConsumerMaxSize:                  v.int("group.consumer.max.size"),
+		GroupConsumerAssignors:                consumerAssignors(v),
+		GroupConsumerMigrationPolicy:          strings.ToLower(v.text("group.consumer.migration.policy")),
+		GroupConsumerRegexRefreshInterval:     v.duration("group.consumer.regex.refresh.interval.ms", time.Millisecond),
+		GroupShareMaxSize:                     v.int("group.share.max.size"),
+		GroupShareInitializeRetryInterval:     v.duration("group.share.initialize.retry.interval.ms", time.Millisecond),
+		GroupStreamsMaxSize:                   v.int("group.streams.max.size"),
+		DeadLetterQueueAutoCreateTopicsEnable: v.bool("errors.deadletterqueue.auto.create.topics.enable"),
+		DeadLetterQueueTopicNamePrefix:        v.text("errors.deadletterqueue.topic.name.prefix"),
 	}
+}
+
+// consumerAssignors gives the names of the assignors, also of those named by Kafka's classes.
+func consumerAssignors(v values) []string {
+	var names []string
+	for _, name := range v.list("group.consumer.assignors") {
+		if class, ok := strings.CutPrefix(name, "org.apache.kafka.coordinator.group.assignor."); ok {
+			name = strings.ToLower(strings.TrimSuffix(class, "Assignor"))
+		}
+		names = append(names, name)
+	}
+	return names
 }

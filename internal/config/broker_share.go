@@ -1,5 +1,7 @@
 package config
 
+import "time"
+
 // shareKeys are the keys of share groups and the share coordinator.
 var shareKeys = []Key{
 	{
@@ -115,6 +117,16 @@ type ShareSettings struct {
 	ShareCoordinatorStateTopicReplicationFactor int16 // share.coordinator.state.topic.replication.factor
 	ShareCoordinatorStateTopicMinISR            int16 // share.coordinator.state.topic.min.isr
 	ShareCoordinatorStateTopicSegmentBytes      int   // share.coordinator.state.topic.segment.bytes
+
+	GroupShareMaxShareSessions                       int           // group.share.max.share.sessions
+	ShareCoordinatorThreads                          int           // share.coordinator.threads
+	ShareCoordinatorSnapshotUpdateRecordsPerSnapshot int           // share.coordinator.snapshot.update.records.per.snapshot
+	ShareCoordinatorStateTopicCompressionCodec       int           // share.coordinator.state.topic.compression.codec
+	ShareCoordinatorAppendLinger                     time.Duration // share.coordinator.append.linger.ms
+	ShareCoordinatorWriteTimeout                     time.Duration // share.coordinator.write.timeout.ms
+	ShareCoordinatorStateTopicPruneInterval          time.Duration // share.coordinator.state.topic.prune.interval.ms
+	ShareCoordinatorColdPartitionSnapshotInterval    time.Duration // share.coordinator.cold.partition.snapshot.interval.ms
+	ShareCoordinatorCachedBufferMaxBytes             int           // share.coordinator.cached.buffer.max.bytes
 }
 
 func shareSettings(v values) ShareSettings {
@@ -123,5 +135,15 @@ func shareSettings(v values) ShareSettings {
 		ShareCoordinatorStateTopicReplicationFactor: v.int16("share.coordinator.state.topic.replication.factor"),
 		ShareCoordinatorStateTopicMinISR:            v.int16("share.coordinator.state.topic.min.isr"),
 		ShareCoordinatorStateTopicSegmentBytes:      v.int("share.coordinator.state.topic.segment.bytes"),
+
+		GroupShareMaxShareSessions:                       v.int("group.share.max.share.sessions"),
+		ShareCoordinatorThreads:                          v.int("share.coordinator.threads"),
+		ShareCoordinatorSnapshotUpdateRecordsPerSnapshot: v.int("share.coordinator.snapshot.update.records.per.snapshot"),
+		ShareCoordinatorStateTopicCompressionCodec:       v.int("share.coordinator.state.topic.compression.codec"),
+		ShareCoordinatorAppendLinger:                     v.duration("share.coordinator.append.linger.ms", time.Millisecond),
+		ShareCoordinatorWriteTimeout:                     v.duration("share.coordinator.write.timeout.ms", time.Millisecond),
+		ShareCoordinatorStateTopicPruneInterval:          v.duration("share.coordinator.state.topic.prune.interval.ms", time.Millisecond),
+		ShareCoordinatorColdPartitionSnapshotInterval:    v.duration("share.coordinator.cold.partition.snapshot.interval.ms", time.Millisecond),
+		ShareCoordinatorCachedBufferMaxBytes:             v.int("share.coordinator.cached.buffer.max.bytes"),
 	}
 }

@@ -1,5 +1,84 @@
 package config
 
+import "time"
+
+// Group is the effective configuration of a group (KIP-848); each field is named for its key.
+// Nobody changes it.
+type Group struct {
+	ConsumerSessionTimeout          time.Duration // consumer.session.timeout.ms
+	ConsumerHeartbeatInterval       time.Duration // consumer.heartbeat.interval.ms
+	ConsumerAssignmentInterval      time.Duration // consumer.assignment.interval.ms
+	ShareSessionTimeout             time.Duration // share.session.timeout.ms
+	ShareHeartbeatInterval          time.Duration // share.heartbeat.interval.ms
+	ShareRecordLockDuration         time.Duration // share.record.lock.duration.ms
+	ShareDeliveryCountLimit         int           // share.delivery.count.limit
+	SharePartitionMaxRecordLocks    int           // share.partition.max.record.locks
+	ShareAutoOffsetReset            string        // share.auto.offset.reset
+	ShareIsolationLevel             string        // share.isolation.level
+	ShareRenewAcknowledgeEnable     bool          // share.renew.acknowledge.enable
+	ShareAssignmentInterval         time.Duration // share.assignment.interval.ms
+	StreamsSessionTimeout           time.Duration // streams.session.timeout.ms
+	StreamsHeartbeatInterval        time.Duration // streams.heartbeat.interval.ms
+	StreamsNumStandbyReplicas       int           // streams.num.standby.replicas
+	StreamsInitialRebalanceDelay    time.Duration // streams.initial.rebalance.delay.ms
+	StreamsAssignmentInterval       time.Duration // streams.assignment.interval.ms
+	StreamsTaskOffsetInterval       time.Duration // streams.task.offset.interval.ms
+	StreamsNumWarmupReplicas        int           // streams.num.warmup.replicas
+	StreamsRackAwareAssignmentTags  []string      // streams.rack.aware.assignment.tags
+	StreamsAcceptableRecoveryLag    int64         // streams.acceptable.recovery.lag
+	DeadLetterQueueTopicName        string        // errors.deadletterqueue.topic.name
+	DeadLetterQueueCopyRecordEnable bool          // errors.deadletterqueue.copy.record.enable
+}
+
+// ResolveGroup gives the configuration of a group with these own values. One beyond the broker's
+// bounds, which may have changed since it was set, counts as the bound. Groups that set nothing
+// share one; for others it takes some microseconds.
+func (b *Broker) ResolveGroup(own map[string]string) *Group {
+	if len(own) == 0 {
+		return b.groupDefaults
+	}
+	v := groupValues(b.values, own)
+	for _, bound := range groupBounds {
+		n := v.int(bound.key)
+		if bound.min != "" {
+			n = max(n, b.values.int(bound.min))
+		}
+		if bound.max != "" {
+			n = min(n, b.values.int(bound.max))
+		}
+		v[bound.key] = int32(n)
+	}
+	return newGroup(v)
+}
+
+func newGroup(v values) *Group {
+	return &Group{
+		ConsumerSessionTimeout:          v.duration("consumer.session.timeout.ms", time.Millisecond),
+		ConsumerHeartbeatInterval:       v.duration("consumer.heartbeat.interval.ms", time.Millisecond),
+		ConsumerAssignmentInterval:      v.duration("consumer.assignment.interval.ms", time.Millisecond),
+		ShareSessionTimeout:             v.duration("share.session.timeout.ms", time.Millisecond),
+		ShareHeartbeatInterval:          v.duration("share.heartbeat.interval.ms", time.Millisecond),
+		ShareRecordLockDuration:         v.duration("share.record.lock.duration.ms", time.Millisecond),
+		ShareDeliveryCountLimit:         v.int("share.delivery.count.limit"),
+		SharePartitionMaxRecordLocks:    v.int("share.partition.max.record.locks"),
+		ShareAutoOffsetReset:            v.text("share.auto.offset.reset"),
+		ShareIsolationLevel:             v.text("share.isolation.level"),
+		ShareRenewAcknowledgeEnable:     v.bool("share.renew.acknowledge.enable"),
+		ShareAssignmentInterval:         v.duration("share.assignment.interval.ms", time.Millisecond),
+		StreamsSessionTimeout:           v.duration("streams.session.timeout.ms", time.Millisecond),
+		StreamsHeartbeatInterval:        v.duration("streams.heartbeat.interval.ms", time.Millisecond),
+		StreamsNumStandbyReplicas:       v.int("streams.num.standby.replicas"),
+		StreamsInitialRebalanceDelay:    v.duration("streams.initial.rebalance.delay.ms", time.Millisecond),
+		StreamsAssignmentInterval:       v.duration("streams.assignment.interval.ms", time.Millisecond),
+		StreamsTaskOffsetInterval:       v.duration("streams.task.offset.interval.ms", time.Millisecond),
+		StreamsNumWarmupReplicas:        v.int("streams.num.warmup.replicas"),
+		StreamsRackAwareAssignmentTags:  v.list("streams.rack.aware.assignment.tags"),
+		StreamsAcceptableRecoveryLag:    v.int64("streams.acceptable.recovery.lag"),
+		DeadLetterQueueTopicName:        v.text("errors.deadletterqueue.topic.name"),
+		DeadLetterQueueCopyRecordEnable: v.bool("errors.deadletterqueue.copy.record.enable"),
+	}
+}
+
 // groupBound names the broker keys that bound a group key.
 type groupBound struct{ key, min, max string }
 

@@ -74,16 +74,17 @@ var lacks = []lack{
 		broker: []string{"transaction.two.phase.commit.enable"},
 	},
 	{
-		why: "there are only classic groups yet",
+		why: "classes of Java cannot run here, and what Apache Kafka has built in is built in",
 		broker: []string{
-			"group.consumer.*", "group.share.*", "group.streams.*", "group.coordinator.rebalance.protocols", "errors.deadletterqueue.*",
-			"share.fetch.purgatory.purge.interval.requests", "share.coordinator.threads", "share.coordinator.snapshot.update.records.per.snapshot",
-			"share.coordinator.load.buffer.size", "share.coordinator.state.topic.compression.codec", "share.coordinator.state.topic.prune.interval.ms",
-			"share.coordinator.append.linger.ms", "share.coordinator.write.timeout.ms", "share.coordinator.cold.partition.snapshot.interval.ms",
-			"share.coordinator.cached.buffer.max.bytes",
+			"group.share.assignors", "group.share.persister.class.name", "group.share.dlq.manager.class.name",
+			"group.streams.assignors", "group.streams.topology.description.plugin.class",
 		},
-		topic: []string{"errors.deadletterqueue.group.enable"},
-		group: []string{"*"},
+		group: []string{"streams.assignor.name"},
+	},
+	{
+		why:    "assignments are computed by the coordinator's own threads",
+		broker: []string{"group.consumer.assignor.offload.enable", "group.share.assignor.offload.enable", "group.streams.assignor.offload.enable"},
+		group:  []string{"consumer.assignor.offload.enable", "share.assignor.offload.enable", "streams.assignor.offload.enable"},
 	},
 	{
 		why:    "clients do not push their metrics yet",
@@ -107,6 +108,7 @@ var lacks = []lack{
 			"num.io.threads", "num.network.threads", "background.threads", "queued.max.requests", "fetch.purgatory.purge.interval.requests",
 			"producer.purgatory.purge.interval.requests", "delete.records.purgatory.purge.interval.requests", "group.coordinator.background.threads",
 			"offsets.load.buffer.size", "log.initial.task.delay.ms", "controller.performance.*", "server.max.startup.time.ms",
+			"share.fetch.purgatory.purge.interval.requests", "share.coordinator.load.buffer.size",
 			"transaction.state.log.load.buffer.size", "internal.metadata.*", "unstable.*",
 		},
 	},

@@ -90,6 +90,10 @@ func groupRequirements(v values) []error {
 		atMost(value, highest, notLess, highest, value)
 		atMost(lowest, value, notLess, value, lowest)
 	}
+	for _, name := range consumerAssignors(v) {
+		require(&errs, name == "uniform" || name == "range", about{"group.consumer.assignors"}, "Name uniform, range or both.",
+			"group.consumer.assignors names %s, but classes of Java cannot run here", name)
+	}
 	assignors := v.list("group.share.assignors")
 	require(&errs, len(assignors) == 1, about{"group.share.assignors"}, "Keep one.", "group.share.assignors must contain exactly one assignor, but found %d", len(assignors))
 	atMost("group.share.max.size", "group.share.max.share.sessions", notLess, "group.share.max.share.sessions", "group.share.max.size")

@@ -48,6 +48,8 @@ type Topic struct {
 	LeaderThrottledReplicas   ThrottledReplicas // leader.replication.throttled.replicas
 	FollowerThrottledReplicas ThrottledReplicas // follower.replication.throttled.replicas
 
+	DeadLetterQueueGroupEnable bool // errors.deadletterqueue.group.enable
+
 	Schemas SchemaValidation
 }
 
@@ -141,6 +143,7 @@ func newTopic(v values) *Topic {
 		RetentionMs:                 v.int64("retention.ms"),
 		FileDeleteDelayMs:           v.int64("file.delete.delay.ms"),
 		Preallocate:                 v.bool("preallocate"),
+		DeadLetterQueueGroupEnable:  v.bool("errors.deadletterqueue.group.enable"),
 		Cleanup:                     parseCleanup(v.list("cleanup.policy")),
 		MinCleanableDirtyRatio:      get[float64](v, "min.cleanable.dirty.ratio"),
 		DeleteRetentionMs:           v.int64("delete.retention.ms"),

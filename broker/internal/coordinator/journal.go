@@ -14,7 +14,7 @@ type Journal struct {
 	silent bool
 }
 
-// change is one entry of a map, as it was before or as it will be again.
+// change is one entry of a map or one field, as it was before or as it will be again.
 type change interface{ swap() }
 
 type entry[K comparable, V any] struct {
@@ -38,6 +38,21 @@ func Delete[K comparable, V any](j *Journal, m map[K]V, key K) {
 		delete(m, key)
 	}
 }
+
+// Assign changes a field of the shard, or of something in its maps.
+func Assign[V any](j *Journal, to *V, value V) {
+	if !j.silent {
+		j.changes = append(j.changes, &field[V]{to, *to})
+	}
+	*to = value
+}
+
+type field[V any] struct {
+	at    *V
+	value V
+}
+
+func (f *field[V]) swap() { *f.at, f.value = f.value, *f.at }
 
 func remember[K comparable, V any](j *Journal, m map[K]V, key K) {
 	if !j.silent {

@@ -11,6 +11,9 @@ import (
 // Config is the group coordinator's part of the broker's configuration. All
 // fields must be set; ConfigOf does.
 type Config struct {
+	// Broker has the settings of consumer, share and streams groups.
+	Broker *config.Broker
+
 	Runtime    coordinator.Settings
 	Threads    int   // group.coordinator.threads
 	Partitions int32 // offsets.topic.num.partitions
@@ -28,6 +31,7 @@ type Config struct {
 // ConfigOf takes the coordinator's part out of the broker's configuration.
 func ConfigOf(b *config.Broker) Config {
 	return Config{
+		Broker: b,
 		Runtime: coordinator.Settings{
 			AppendLinger:    b.GroupCoordinatorAppendLinger,
 			WriteTimeout:    b.OffsetsCommitTimeout,

@@ -2,12 +2,15 @@ package group
 
 import (
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/offset"
+	"moldau.dev/moldau/internal/observed"
 )
 
 // Type is the protocol of a group.
@@ -30,11 +33,12 @@ type group interface {
 	subscribed(topic string) bool
 	// expiry says when the group's offsets expire.
 	expiry() offset.Expiry
-	validateCommit(memberID string, instanceID *string, generation int32, transactional bool) *kerr.Error
+	validateCommit(c modern.Commit) error
 	validateDelete() *kerr.Error
 	validateOffsetDelete() *kerr.Error
 	// tombstones are the records that delete the group from the log.
 	tombstones() []Record
+	Observe(now time.Time) observed.Group
 }
 
 // classicGroup makes a classic.Group a group.
@@ -52,8 +56,11 @@ func (g classicGroup) isEmpty() bool { return g.IsEmpty() }
 
 func (g classicGroup) subscribed(topic string) bool { return g.Subscribed(topic) }
 
-func (g classicGroup) validateCommit(memberID string, instanceID *string, generation int32, transactional bool) *kerr.Error {
-	return g.ValidateCommit(memberID, instanceID, generation, transactional)
+func (g classicGroup) validateCommit(c modern.Commit) error {
+	if err := g.ValidateCommit(c.MemberID, c.InstanceID, c.MemberEpoch, c.Transactional); err != nil {
+		return err
+	}
+	return nil
 }
 
 func (g classicGroup) validateDelete() *kerr.Error { return g.ValidateDelete() }

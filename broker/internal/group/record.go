@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -30,7 +31,7 @@ const (
 	expiringOffsetValueVersion = 1
 )
 
-// Record is one record of __consumer_offsets: OffsetCommit or Metadata.
+// Record is one record of __consumer_offsets: OffsetCommit, Metadata or Modern.
 //
 //	key:   type int16 | fields
 //	value: version int16 | fields (none for a tombstone)
@@ -55,6 +56,16 @@ type Metadata struct {
 	live *classic.Group
 }
 
+// Modern is a record of a consumer, share or streams group.
+type Modern struct {
+	modern.Record
+
+	// live is the group that has decided it, and may not exist without it; nil in what was read.
+	live modern.Group
+}
+
+func (Modern) isRecord() {}
+
 func (OffsetCommit) isRecord() {}
 
 func (Metadata) isRecord() {}
@@ -76,6 +87,8 @@ func (codec) Encode(r Record) (key, value []byte) {
 			value = r.Value.AppendTo(nil)
 		}
 		return k.AppendTo(nil), value
+	case Modern:
+		return kindOf(r.Type).Formats[r.Type].Encode(r.Record)
 	default:
 		panic(fmt.Sprintf("record of type %T", r)) // the interface is closed.
 	}
@@ -109,7 +122,12 @@ func (codec) Decode(key, value []byte) (Record, error) {
 	case groupMetadataType:
 		return decodeGroup(key, value)
 	default:
-		return nil, fmt.Errorf("type %d, as of the consumer (KIP-848), share and streams groups that only brokers of Apache Kafka serve: %w", t, coordinator.ErrUnknownRecord)
+		kind := kindOf(modern.RecordType(t))
+		if kind == nil {
+			return nil, fmt.Errorf("type %d: %w", t, coordinator.ErrUnknownRecord)
+		}
+		r, err := kind.Formats[modern.RecordType(t)].Decode(key, value)
+		return Modern{Record: r}, err
 	}
 }
 

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -81,7 +82,7 @@ func (s *Service) Observe(ctx context.Context, id string) (observed.Group, error
 	var seen observed.Group
 	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
 		now := time.Now()
-		if g, ok := shard.groups[id].(classicGroup); ok {
+		if g, ok := shard.groups[id]; ok {
 			seen = g.Observe(now)
 		}
 		seen.Commits = shard.offsets.Observe(now, id)
@@ -242,14 +243,19 @@ func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchReq
 	}
 	found := make([][]topicOffsets, len(groups))
 	errs := coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
-		fetch := func(shard *Shard) { found[i] = shard.lookUp(groups[i].Group, groups[i].Topics, requireStable) }
+		var refused error
+		fetch := func(shard *Shard) {
+			if refused = shard.validateFetch(&groups[i]); refused == nil {
+				found[i] = shard.lookUp(groups[i].Group, groups[i].Topics, requireStable)
+			}
+		}
 		if !requireStable {
-			s.runtime.Read(tps[i], fetch, done)
+			s.runtime.Read(tps[i], fetch, func(err error) { done(cmp.Or(err, refused)) })
 			return
 		}
 		s.runtime.Submit(tps[i], func(shard *Shard, _ now) (result, error) {
 			fetch(shard)
-			return result{}, nil
+			return result{}, refused
 		}, done)
 	})
 	answers := make([]kmsg.OffsetFetchResponseGroup, len(groups))

@@ -14,8 +14,10 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -33,6 +35,11 @@ type Shard struct {
 	journal *coordinator.Journal
 	timers  *coordinator.Timers
 	env     *classic.Env
+	modern  *modern.Env
+	// draft is what decide has so far.
+	draft result
+	// following says that Follow has been called.
+	following bool
 
 	// What the log says. Of classic groups that is only that they exist: they
 	// change at once and are stored afterwards.
@@ -43,7 +50,7 @@ type Shard struct {
 // newShard gives an empty shard. suffix makes member ids unique.
 func newShard(config func() Config, log *slog.Logger, lent coordinator.Env, suffix func() string) *Shard {
 	c := config()
-	return &Shard{
+	s := &Shard{
 		config:  config,
 		log:     log,
 		journal: lent.Journal,
@@ -58,7 +65,13 @@ func newShard(config func() Config, log *slog.Logger, lent coordinator.Env, suff
 			Logger:                log,
 		},
 	}
+	s.modern = &modern.Env{
+		Journal: lent.Journal, Timers: lent.Timers, Logger: log, Broker: s.broker, Write: s.writeModern, Image: metadata.EmptyImage(),
+	}
+	return s
 }
+
+func (s *Shard) broker() *config.Broker { return s.config().Broker }
 
 // randomSuffix is a random UUID in the text form of RFC 9562.
 func randomSuffix() string {
@@ -78,6 +91,8 @@ func (s *Shard) Replay(at kafka.Offset, producer coordinator.Producer, r Record)
 			s.setClassic(classic.NewGroup(time.UnixMilli(r.Value.CommitTimestamp), r.Group, s.env))
 		}
 		s.offsets.Replay(at, producer, r.Key, r.Value)
+	case Modern:
+		s.replayModern(r)
 	case Metadata:
 		switch {
 		case r.Value == nil:
@@ -133,7 +148,12 @@ func (s *Shard) Unloaded(now time.Time, err error) {
 
 // Follow is coordinator.Shard's: it forgets what was committed for topics that
 // are no more.
-func (s *Shard) Follow(_ time.Time, topics []metadata.TopicChange, _ *metadata.Image) result {
+func (s *Shard) Follow(now time.Time, topics []metadata.TopicChange, image *metadata.Image) result {
+	s.modern.Follow(topics, image)
+	if !s.following { // How long their sessions last is in the metadata.
+		s.following = true
+		s.eachModern(func(g modern.Group) { g.Loaded(now) })
+	}
 	deleted := make(map[string]kafka.UUID)
 	for _, change := range topics {
 		if change.New == nil {
@@ -143,7 +163,11 @@ func (s *Shard) Follow(_ time.Time, topics []metadata.TopicChange, _ *metadata.I
 	if len(deleted) == 0 {
 		return result{}
 	}
-	return result{Records: offsetTombstones(s.offsets.OfTopics(deleted))}
+	r, _ := s.decide(func() error {
+		s.eachModern(func(g modern.Group) { g.TopicsDeleted(now, deleted) })
+		return nil
+	})
+	return result{Records: append(offsetTombstones(s.offsets.OfTopics(deleted)), r.Records...)}
 }
 
 // Expire is coordinator.Shard's.
@@ -151,6 +175,9 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) result {
 	if key.Kind == cleanUpTimer {
 		s.setCleanUp(now)
 		return s.cleanUp(now)
+	}
+	if key.Kind >= modern.SessionTimer {
+		return s.expireModern(now, key)
 	}
 	g, ok := s.groups[key.ID].(classicGroup)
 	if !ok {
@@ -207,6 +234,9 @@ func (s *Shard) cleanUp(now time.Time) result {
 	var r result
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
+		if g, ok := g.(modernGroup); ok && !g.Kind().Offsets {
+			continue
+		}
 		keys, all := s.offsets.Expired(id, g.expiry(), now, s.config().OffsetsRetention)
 		r.Records = append(r.Records, offsetTombstones(keys)...)
 		if all && g.isEmpty() {

@@ -1,6 +1,8 @@
 package group
 
 import (
+	"cmp"
+	"errors"
 	"maps"
 	"time"
 
@@ -8,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
@@ -16,17 +19,26 @@ import (
 // validateCommit tells whether a member may commit. A group that does not exist
 // may be committed to by anybody who does not claim to be a member: it is a
 // simple group, and comes into being with its first offset.
-func (s *Shard) validateCommit(id, memberID string, instanceID *string, generation int32, transactional, groupIDNotFound bool) error {
-	g := s.groups[id]
-	switch {
-	case g != nil:
-		if err := g.validateCommit(memberID, instanceID, generation, transactional); err != nil {
-			return err
+func (s *Shard) validateCommit(id string, c modern.Commit, records []Record) error {
+	c.Partitions = func(yield func(string, modern.Partition) bool) {
+		for _, r := range records {
+			if r := r.(OffsetCommit); !yield(r.Topic, modern.Partition{TopicID: r.Value.TopicID, Index: r.Partition}) {
+				return
+			}
 		}
+	}
+	// Older versions know the errors of classic groups only.
+	recent := c.Version >= 9 || c.Transactional && c.Version >= 6
+	switch g := s.groups[id]; {
+	case g != nil:
+		err := g.validateCommit(c)
+		if !recent && errors.Is(err, kerr.StaleMemberEpoch) {
+			return kerr.IllegalGeneration
+		}
+		return err
+	case c.MemberEpoch < 0:
 		return nil
-	case generation < 0:
-		return nil
-	case groupIDNotFound:
+	case recent:
 		return kafka.Errorf(kerr.GroupIDNotFound, "Group %s not found.", id)
 	default:
 		return kerr.IllegalGeneration
@@ -35,7 +47,8 @@ func (s *Shard) validateCommit(id, memberID string, instanceID *string, generati
 
 // commitOffsets handles OffsetCommit.
 func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, records []Record) (result, error) {
-	if err := s.validateCommit(req.Group, req.MemberID, req.InstanceID, req.Generation, false, req.Version >= 9); err != nil {
+	c := modern.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version}
+	if err := s.validateCommit(req.Group, c, records); err != nil {
 		return result{}, err
 	}
 	if g, ok := s.groups[req.Group].(classicGroup); ok {
@@ -46,12 +59,22 @@ func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, reco
 
 // commitTxnOffsets handles TxnOffsetCommit: the offsets wait for the marker.
 func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof producerstate.Proof, records []Record) (result, error) {
-	if err := s.validateCommit(req.Group, req.MemberID, req.InstanceID, req.Generation, true, req.Version >= 6); err != nil {
+	c := modern.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version, Transactional: true}
+	if err := s.validateCommit(req.Group, c, records); err != nil {
 		return result{}, err
 	}
 	return result{Records: records, Proof: proof, Producer: &coordinator.Producer{
 		ID: kafka.ProducerID(req.ProducerID), Epoch: kafka.ProducerEpoch(req.ProducerEpoch),
 	}}, nil
+}
+
+// validateFetch tells whether who asks for offsets is what it claims to be.
+func (s *Shard) validateFetch(req *kmsg.OffsetFetchRequestGroup) error {
+	g, ok := s.groups[req.Group].(modernGroup)
+	if !ok || !g.Kind().Offsets || req.MemberID == nil && req.MemberEpoch < 0 {
+		return nil
+	}
+	return g.ValidateFetch(*cmp.Or(req.MemberID, new(string)), req.MemberEpoch)
 }
 
 // topicOffsets is what a group has for one topic, as far as it is asked for.

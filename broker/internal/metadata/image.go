@@ -185,6 +185,11 @@ func (im *Image) TopicConfig(topic string) map[string]string {
 	return im.Config(ConfigResource{ResourceTopic, topic})
 }
 
+// GroupConfig gives what is set for a group, like Config.
+func (im *Image) GroupConfig(id string) map[string]string {
+	return im.Config(ConfigResource{Type: ResourceGroup, Name: id})
+}
+
 // Configs yields all resources that have configs, by type and name. The maps are read-only.
 func (im *Image) Configs() iter.Seq2[ConfigResource, map[string]string] { return im.configs.all() }
 

@@ -3,6 +3,7 @@ package metadata
 import (
 	"fmt"
 
+	"moldau.dev/moldau/broker/internal/flex"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -61,26 +62,26 @@ func Encode(r Record) []byte { return AppendRecord(nil, r) }
 // AppendRecord appends the encoded record to dst.
 func AppendRecord(dst []byte, r Record) []byte {
 	version := r.WireVersion()
-	c := &codec{buf: dst, version: version}
+	c := &codec{Codec: flex.Encoder(dst), version: version}
 	for _, u := range []uint32{frameVersion, uint32(r.Key()), uint32(version)} {
-		c.uvarint(&u)
+		c.Uvarint(&u)
 	}
 	r.code(c)
-	return c.buf
+	return c.Buffer()
 }
 
 // Decode reads one record. It keeps no reference to b. The error tells what is
 // wrong with the bytes; a record of a newer software is an error too, since
 // what it says can not be known.
 func Decode(b []byte) (Record, error) {
-	c := &codec{buf: b, decoding: true}
+	c := &codec{Codec: flex.Decoder(b)}
 	var frame, key, version uint32
-	c.uvarint(&frame)
-	c.uvarint(&key)
-	c.uvarint(&version)
+	c.Uvarint(&frame)
+	c.Uvarint(&key)
+	c.Uvarint(&version)
 	switch {
-	case c.err != nil:
-		return nil, fmt.Errorf("metadata record header: %w", c.err)
+	case c.Err() != nil:
+		return nil, fmt.Errorf("metadata record header: %w", c.Err())
 	case frame != frameVersion:
 		return nil, fmt.Errorf("metadata record frame version %d is unknown; this software knows version %d", frame, frameVersion)
 	}
@@ -94,10 +95,10 @@ func Decode(b []byte) (Record, error) {
 	c.version = int16(version)
 	r.code(c)
 	switch {
-	case c.err != nil:
-		return nil, fmt.Errorf("metadata record %T version %d: %w", r, version, c.err)
-	case len(c.buf) > 0:
-		return nil, fmt.Errorf("metadata record %T version %d: %d bytes too many", r, version, len(c.buf))
+	case c.Err() != nil:
+		return nil, fmt.Errorf("metadata record %T version %d: %w", r, version, c.Err())
+	case len(c.Buffer()) > 0:
+		return nil, fmt.Errorf("metadata record %T version %d: %d bytes too many", r, version, len(c.Buffer()))
 	}
 	return r, nil
 }

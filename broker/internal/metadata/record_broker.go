@@ -1,6 +1,9 @@
 package metadata
 
-import "moldau.dev/moldau/internal/kafka"
+import (
+	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/internal/kafka"
+)
 
 // Endpoint is one listener of a broker or controller.
 type Endpoint struct {
@@ -13,11 +16,11 @@ type Endpoint struct {
 }
 
 func (e *Endpoint) code(c *codec) {
-	c.string(&e.Name)
-	c.string(&e.Host)
-	c.uint16(&e.Port)
-	c.int16(&e.SecurityProtocol)
-	c.tags()
+	c.String(&e.Name)
+	c.String(&e.Host)
+	c.Uint16(&e.Port)
+	c.Int16(&e.SecurityProtocol)
+	c.Tags()
 }
 
 // FeatureRange is the inclusive range of levels of a feature that a node supports.
@@ -27,10 +30,10 @@ type FeatureRange struct {
 }
 
 func (f *FeatureRange) code(c *codec) {
-	c.string(&f.Name)
-	c.int16(&f.Min)
-	c.int16(&f.Max)
-	c.tags()
+	c.String(&f.Name)
+	c.Int16(&f.Min)
+	c.Int16(&f.Max)
+	c.Tags()
 }
 
 // RegisterBrokerRecord makes a broker, or a new incarnation of one, known to the cluster.
@@ -72,25 +75,25 @@ func (r *RegisterBrokerRecord) WireVersion() int16 {
 func (r *RegisterBrokerRecord) code(c *codec) {
 	c.node(&r.BrokerID)
 	if c.version >= 2 {
-		c.bool(&r.IsMigratingZkBroker)
+		c.Bool(&r.IsMigratingZkBroker)
 	}
-	c.uuid(&r.IncarnationID)
+	c.UUID(&r.IncarnationID)
 	c.brokerEpoch(&r.BrokerEpoch)
-	array(c, &r.Endpoints, 7, func(e *Endpoint) { e.code(c) })
-	array(c, &r.Features, 6, func(f *FeatureRange) { f.code(c) })
-	c.nullableString(&r.Rack)
-	c.bool(&r.Fenced)
+	flex.Array(&c.Codec, &r.Endpoints, 7, func(e *Endpoint) { e.code(c) })
+	flex.Array(&c.Codec, &r.Features, 6, func(f *FeatureRange) { f.code(c) })
+	c.NullableString(&r.Rack)
+	c.Bool(&r.Fenced)
 	if c.version >= 1 {
-		c.bool(&r.InControlledShutdown)
+		c.Bool(&r.InControlledShutdown)
 	}
-	var known []tag
+	var known []flex.Tag
 	if c.version >= 3 {
-		known = append(known, tag{0, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }})
+		known = append(known, flex.Tagged(0, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }))
 	}
 	if c.version >= 4 {
-		known = append(known, tag{1, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }})
+		known = append(known, flex.Tagged(1, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }))
 	}
-	c.tags(known...)
+	c.Tags(known...)
 }
 
 // UnregisterBrokerRecord removes a broker.
@@ -108,7 +111,7 @@ func (*UnregisterBrokerRecord) WireVersion() int16 { return 0 }
 func (r *UnregisterBrokerRecord) code(c *codec) {
 	c.node(&r.BrokerID)
 	c.brokerEpoch(&r.BrokerEpoch)
-	c.tags()
+	c.Tags()
 }
 
 // FenceBrokerRecord is the older form of a registration change to fenced; it is
@@ -127,7 +130,7 @@ func (*FenceBrokerRecord) WireVersion() int16 { return 0 }
 func (r *FenceBrokerRecord) code(c *codec) {
 	c.node(&r.BrokerID)
 	c.brokerEpoch(&r.BrokerEpoch)
-	c.tags()
+	c.Tags()
 }
 
 // UnfenceBrokerRecord is the older form of a registration change to not fenced;
@@ -146,7 +149,7 @@ func (*UnfenceBrokerRecord) WireVersion() int16 { return 0 }
 func (r *UnfenceBrokerRecord) code(c *codec) {
 	c.node(&r.BrokerID)
 	c.brokerEpoch(&r.BrokerEpoch)
-	c.tags()
+	c.Tags()
 }
 
 // FencingChange says what a registration change does to a broker's fencing.
@@ -195,21 +198,21 @@ func (r *BrokerRegistrationChangeRecord) WireVersion() int16 {
 func (r *BrokerRegistrationChangeRecord) code(c *codec) {
 	c.node(&r.BrokerID)
 	c.brokerEpoch(&r.BrokerEpoch)
-	known := []tag{{0, r.Fenced != FencingUnchanged, func() { c.int8((*int8)(&r.Fenced)) }}}
+	known := []flex.Tag{flex.Tagged(0, r.Fenced != FencingUnchanged, func() { c.Int8((*int8)(&r.Fenced)) })}
 	if c.version >= 1 {
-		known = append(known, tag{1, r.InControlledShutdown, func() {
+		known = append(known, flex.Tagged(1, r.InControlledShutdown, func() {
 			stop := int8(1)
-			c.int8(&stop)
+			c.Int8(&stop)
 			r.InControlledShutdown = stop != 0
-		}})
+		}))
 	}
 	if c.version >= 2 {
-		known = append(known, tag{2, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }})
+		known = append(known, flex.Tagged(2, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }))
 	}
 	if c.version >= 3 {
-		known = append(known, tag{3, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }})
+		known = append(known, flex.Tagged(3, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }))
 	}
-	c.tags(known...)
+	c.Tags(known...)
 }
 
 // RegisterControllerRecord makes a controller known to the cluster (KIP-919).
@@ -229,11 +232,11 @@ func (*RegisterControllerRecord) WireVersion() int16 { return 0 }
 
 func (r *RegisterControllerRecord) code(c *codec) {
 	c.node(&r.ControllerID)
-	c.uuid(&r.IncarnationID)
-	c.bool(&r.ZkMigrationReady)
-	array(c, &r.Endpoints, 7, func(e *Endpoint) { e.code(c) })
-	array(c, &r.Features, 6, func(f *FeatureRange) { f.code(c) })
-	c.tags()
+	c.UUID(&r.IncarnationID)
+	c.Bool(&r.ZkMigrationReady)
+	flex.Array(&c.Codec, &r.Endpoints, 7, func(e *Endpoint) { e.code(c) })
+	flex.Array(&c.Codec, &r.Features, 6, func(f *FeatureRange) { f.code(c) })
+	c.Tags()
 }
 
 // UnregisterControllerRecord removes a controller.
@@ -249,5 +252,5 @@ func (*UnregisterControllerRecord) WireVersion() int16 { return 0 }
 
 func (r *UnregisterControllerRecord) code(c *codec) {
 	c.node(&r.ControllerID)
-	c.tags()
+	c.Tags()
 }

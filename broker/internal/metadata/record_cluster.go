@@ -1,6 +1,9 @@
 package metadata
 
-import "moldau.dev/moldau/internal/kafka"
+import (
+	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/internal/kafka"
+)
 
 // ConfigRecord sets one config of a resource, or deletes it when Value is nil.
 type ConfigRecord struct {
@@ -19,11 +22,11 @@ func (*ConfigRecord) Key() int16 { return KeyConfig }
 func (*ConfigRecord) WireVersion() int16 { return 0 }
 
 func (r *ConfigRecord) code(c *codec) {
-	c.int8((*int8)(&r.ResourceType))
-	c.string(&r.ResourceName)
-	c.string(&r.Name)
-	c.nullableString(&r.Value)
-	c.tags()
+	c.Int8((*int8)(&r.ResourceType))
+	c.String(&r.ResourceName)
+	c.String(&r.Name)
+	c.NullableString(&r.Value)
+	c.Tags()
 }
 
 // FeatureLevelRecord finalizes the level of a feature; 0 switches it off.
@@ -39,9 +42,9 @@ func (*FeatureLevelRecord) Key() int16 { return KeyFeatureLevel }
 func (*FeatureLevelRecord) WireVersion() int16 { return 0 }
 
 func (r *FeatureLevelRecord) code(c *codec) {
-	c.string(&r.Name)
-	c.int16(&r.Level)
-	c.tags()
+	c.String(&r.Name)
+	c.Int16(&r.Level)
+	c.Tags()
 }
 
 // ProducerIDsRecord says that a broker was given the producer ids below NextProducerID.
@@ -60,8 +63,8 @@ func (*ProducerIDsRecord) WireVersion() int16 { return 0 }
 func (r *ProducerIDsRecord) code(c *codec) {
 	c.node(&r.BrokerID)
 	c.brokerEpoch(&r.BrokerEpoch)
-	c.int64((*int64)(&r.NextProducerID))
-	c.tags()
+	c.Int64((*int64)(&r.NextProducerID))
+	c.Tags()
 }
 
 // QuotaEntity is one part of the name of a quota: user, client-id or ip.
@@ -86,15 +89,15 @@ func (*ClientQuotaRecord) Key() int16 { return KeyClientQuota }
 func (*ClientQuotaRecord) WireVersion() int16 { return 0 }
 
 func (r *ClientQuotaRecord) code(c *codec) {
-	array(c, &r.Entity, 3, func(e *QuotaEntity) {
-		c.string(&e.Type)
-		c.nullableString(&e.Name)
-		c.tags()
+	flex.Array(&c.Codec, &r.Entity, 3, func(e *QuotaEntity) {
+		c.String(&e.Type)
+		c.NullableString(&e.Name)
+		c.Tags()
 	})
-	c.string(&r.Name)
-	c.float64(&r.Value)
-	c.bool(&r.Remove)
-	c.tags()
+	c.String(&r.Name)
+	c.Float64(&r.Value)
+	c.Bool(&r.Remove)
+	c.Tags()
 }
 
 // NoOpRecord does nothing: it moves the log forward.
@@ -106,7 +109,7 @@ func (*NoOpRecord) Key() int16 { return KeyNoOp }
 // WireVersion gives 0, the only version.
 func (*NoOpRecord) WireVersion() int16 { return 0 }
 
-func (*NoOpRecord) code(c *codec) { c.tags() }
+func (*NoOpRecord) code(c *codec) { c.Tags() }
 
 // ZkMigrationStateRecord is left over from clusters that once used ZooKeeper.
 type ZkMigrationStateRecord struct {
@@ -120,8 +123,8 @@ func (*ZkMigrationStateRecord) Key() int16 { return KeyZkMigrationState }
 func (*ZkMigrationStateRecord) WireVersion() int16 { return 0 }
 
 func (r *ZkMigrationStateRecord) code(c *codec) {
-	c.int8(&r.State)
-	c.tags()
+	c.Int8(&r.State)
+	c.Tags()
 }
 
 // BeginTransactionRecord starts a metadata transaction: nothing up to its end
@@ -137,7 +140,7 @@ func (*BeginTransactionRecord) Key() int16 { return KeyBeginTransaction }
 func (*BeginTransactionRecord) WireVersion() int16 { return 0 }
 
 func (r *BeginTransactionRecord) code(c *codec) {
-	c.tags(tag{0, r.Name != nil, func() { c.nullableString(&r.Name) }})
+	c.Tags(flex.Tagged(0, r.Name != nil, func() { c.NullableString(&r.Name) }))
 }
 
 // EndTransactionRecord ends a metadata transaction: its records count.
@@ -149,7 +152,7 @@ func (*EndTransactionRecord) Key() int16 { return KeyEndTransaction }
 // WireVersion gives 0, the only version.
 func (*EndTransactionRecord) WireVersion() int16 { return 0 }
 
-func (*EndTransactionRecord) code(c *codec) { c.tags() }
+func (*EndTransactionRecord) code(c *codec) { c.Tags() }
 
 // AbortTransactionRecord ends a metadata transaction: its records do not count.
 type AbortTransactionRecord struct {
@@ -163,5 +166,5 @@ func (*AbortTransactionRecord) Key() int16 { return KeyAbortTransaction }
 func (*AbortTransactionRecord) WireVersion() int16 { return 0 }
 
 func (r *AbortTransactionRecord) code(c *codec) {
-	c.tags(tag{0, r.Reason != nil, func() { c.nullableString(&r.Reason) }})
+	c.Tags(flex.Tagged(0, r.Reason != nil, func() { c.NullableString(&r.Reason) }))
 }

@@ -1,6 +1,9 @@
 package metadata
 
-import "moldau.dev/moldau/internal/kafka"
+import (
+	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/internal/kafka"
+)
 
 // AccessControlEntryRecord adds one ACL. The numbers are those of the protocol.
 type AccessControlEntryRecord struct {
@@ -21,15 +24,15 @@ func (*AccessControlEntryRecord) Key() int16 { return KeyAccessControlEntry }
 func (*AccessControlEntryRecord) WireVersion() int16 { return 0 }
 
 func (r *AccessControlEntryRecord) code(c *codec) {
-	c.uuid(&r.ID)
-	c.int8(&r.ResourceType)
-	c.string(&r.ResourceName)
-	c.int8(&r.PatternType)
-	c.string(&r.Principal)
-	c.string(&r.Host)
-	c.int8(&r.Operation)
-	c.int8(&r.PermissionType)
-	c.tags()
+	c.UUID(&r.ID)
+	c.Int8(&r.ResourceType)
+	c.String(&r.ResourceName)
+	c.Int8(&r.PatternType)
+	c.String(&r.Principal)
+	c.String(&r.Host)
+	c.Int8(&r.Operation)
+	c.Int8(&r.PermissionType)
+	c.Tags()
 }
 
 // RemoveAccessControlEntryRecord removes one ACL.
@@ -44,8 +47,8 @@ func (*RemoveAccessControlEntryRecord) Key() int16 { return KeyRemoveAccessContr
 func (*RemoveAccessControlEntryRecord) WireVersion() int16 { return 0 }
 
 func (r *RemoveAccessControlEntryRecord) code(c *codec) {
-	c.uuid(&r.ID)
-	c.tags()
+	c.UUID(&r.ID)
+	c.Tags()
 }
 
 // UserScramCredentialRecord sets a user's SCRAM credential for one mechanism.
@@ -65,13 +68,13 @@ func (*UserScramCredentialRecord) Key() int16 { return KeyUserScramCredential }
 func (*UserScramCredentialRecord) WireVersion() int16 { return 0 }
 
 func (r *UserScramCredentialRecord) code(c *codec) {
-	c.string(&r.Name)
-	c.int8(&r.Mechanism)
-	c.bytes(&r.Salt)
-	c.bytes(&r.StoredKey)
-	c.bytes(&r.ServerKey)
-	c.int32(&r.Iterations)
-	c.tags()
+	c.String(&r.Name)
+	c.Int8(&r.Mechanism)
+	c.Bytes(&r.Salt)
+	c.Bytes(&r.StoredKey)
+	c.Bytes(&r.ServerKey)
+	c.Int32(&r.Iterations)
+	c.Tags()
 }
 
 // RemoveUserScramCredentialRecord removes a user's SCRAM credential.
@@ -87,9 +90,9 @@ func (*RemoveUserScramCredentialRecord) Key() int16 { return KeyRemoveUserScramC
 func (*RemoveUserScramCredentialRecord) WireVersion() int16 { return 0 }
 
 func (r *RemoveUserScramCredentialRecord) code(c *codec) {
-	c.string(&r.Name)
-	c.int8(&r.Mechanism)
-	c.tags()
+	c.String(&r.Name)
+	c.Int8(&r.Mechanism)
+	c.Tags()
 }
 
 // DelegationTokenRecord creates or renews a delegation token. Times are in
@@ -111,14 +114,14 @@ func (*DelegationTokenRecord) Key() int16 { return KeyDelegationToken }
 func (*DelegationTokenRecord) WireVersion() int16 { return 0 }
 
 func (r *DelegationTokenRecord) code(c *codec) {
-	c.string(&r.Owner)
-	c.string(&r.Requester)
-	array(c, &r.Renewers, 1, c.string)
-	c.int64(&r.IssueTimestamp)
-	c.int64(&r.MaxTimestamp)
-	c.int64(&r.ExpirationTimestamp)
-	c.string(&r.TokenID)
-	c.tags()
+	c.String(&r.Owner)
+	c.String(&r.Requester)
+	flex.Array(&c.Codec, &r.Renewers, 1, c.String)
+	c.Int64(&r.IssueTimestamp)
+	c.Int64(&r.MaxTimestamp)
+	c.Int64(&r.ExpirationTimestamp)
+	c.String(&r.TokenID)
+	c.Tags()
 }
 
 // RemoveDelegationTokenRecord removes a delegation token.
@@ -133,6 +136,6 @@ func (*RemoveDelegationTokenRecord) Key() int16 { return KeyRemoveDelegationToke
 func (*RemoveDelegationTokenRecord) WireVersion() int16 { return 0 }
 
 func (r *RemoveDelegationTokenRecord) code(c *codec) {
-	c.string(&r.TokenID)
-	c.tags()
+	c.String(&r.TokenID)
+	c.Tags()
 }

@@ -1,6 +1,9 @@
 package metadata
 
-import "moldau.dev/moldau/internal/kafka"
+import (
+	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/internal/kafka"
+)
 
 // TopicRecord creates a topic; its partitions follow as records of their own.
 type TopicRecord struct {
@@ -15,9 +18,9 @@ func (*TopicRecord) Key() int16 { return KeyTopic }
 func (*TopicRecord) WireVersion() int16 { return 0 }
 
 func (r *TopicRecord) code(c *codec) {
-	c.string(&r.Name)
-	c.uuid(&r.TopicID)
-	c.tags()
+	c.String(&r.Name)
+	c.UUID(&r.TopicID)
+	c.Tags()
 }
 
 // RemoveTopicRecord deletes a topic with its partitions and its configs.
@@ -32,8 +35,8 @@ func (*RemoveTopicRecord) Key() int16 { return KeyRemoveTopic }
 func (*RemoveTopicRecord) WireVersion() int16 { return 0 }
 
 func (r *RemoveTopicRecord) code(c *codec) {
-	c.uuid(&r.TopicID)
-	c.tags()
+	c.UUID(&r.TopicID)
+	c.Tags()
 }
 
 // LeaderRecoveryState says whether a partition's leader was elected cleanly.
@@ -89,27 +92,27 @@ func (r *PartitionRecord) WireVersion() int16 {
 }
 
 func (r *PartitionRecord) code(c *codec) {
-	c.int32(&r.PartitionID)
-	c.uuid(&r.TopicID)
+	c.Int32(&r.PartitionID)
+	c.UUID(&r.TopicID)
 	c.nodes(&r.Replicas)
 	c.nodes(&r.ISR)
 	c.nodes(&r.RemovingReplicas)
 	c.nodes(&r.AddingReplicas)
 	c.node(&r.Leader)
-	c.int32((*int32)(&r.LeaderEpoch))
-	c.int32((*int32)(&r.PartitionEpoch))
+	c.Int32((*int32)(&r.LeaderEpoch))
+	c.Int32((*int32)(&r.PartitionEpoch))
 	if c.version >= 1 {
 		c.uuids(&r.Directories)
 	}
-	known := []tag{{0, r.LeaderRecoveryState != LeaderRecovered, func() { c.int8((*int8)(&r.LeaderRecoveryState)) }}}
+	known := []flex.Tag{flex.Tagged(0, r.LeaderRecoveryState != LeaderRecovered, func() { c.Int8((*int8)(&r.LeaderRecoveryState)) })}
 	if c.version >= 2 {
 		known = append(
 			known,
-			tag{1, r.ELR != nil, func() { c.nullableNodes(&r.ELR) }},
-			tag{2, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }},
+			flex.Tagged(1, r.ELR != nil, func() { c.nullableNodes(&r.ELR) }),
+			flex.Tagged(2, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }),
 		)
 	}
-	c.tags(known...)
+	c.Tags(known...)
 }
 
 // LeaderUnchanged in a PartitionChangeRecord keeps leader and leader epoch.
@@ -161,27 +164,27 @@ func (r *PartitionChangeRecord) WireVersion() int16 {
 }
 
 func (r *PartitionChangeRecord) code(c *codec) {
-	c.int32(&r.PartitionID)
-	c.uuid(&r.TopicID)
-	known := []tag{
-		{0, r.ISR != nil, func() { c.nullableNodes(&r.ISR) }},
-		{1, r.Leader != LeaderUnchanged, func() { c.node(&r.Leader) }},
-		{2, r.Replicas != nil, func() { c.nullableNodes(&r.Replicas) }},
-		{3, r.RemovingReplicas != nil, func() { c.nullableNodes(&r.RemovingReplicas) }},
-		{4, r.AddingReplicas != nil, func() { c.nullableNodes(&r.AddingReplicas) }},
-		{5, r.LeaderRecoveryState != RecoveryUnchanged, func() { c.int8((*int8)(&r.LeaderRecoveryState)) }},
+	c.Int32(&r.PartitionID)
+	c.UUID(&r.TopicID)
+	known := []flex.Tag{
+		flex.Tagged(0, r.ISR != nil, func() { c.nullableNodes(&r.ISR) }),
+		flex.Tagged(1, r.Leader != LeaderUnchanged, func() { c.node(&r.Leader) }),
+		flex.Tagged(2, r.Replicas != nil, func() { c.nullableNodes(&r.Replicas) }),
+		flex.Tagged(3, r.RemovingReplicas != nil, func() { c.nullableNodes(&r.RemovingReplicas) }),
+		flex.Tagged(4, r.AddingReplicas != nil, func() { c.nullableNodes(&r.AddingReplicas) }),
+		flex.Tagged(5, r.LeaderRecoveryState != RecoveryUnchanged, func() { c.Int8((*int8)(&r.LeaderRecoveryState)) }),
 	}
 	if c.version >= 2 {
 		known = append(
 			known,
-			tag{6, r.ELR != nil, func() { c.nullableNodes(&r.ELR) }},
-			tag{7, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }},
+			flex.Tagged(6, r.ELR != nil, func() { c.nullableNodes(&r.ELR) }),
+			flex.Tagged(7, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }),
 		)
 	}
 	if c.version >= 1 {
-		known = append(known, tag{8, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }})
+		known = append(known, flex.Tagged(8, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }))
 	}
-	c.tags(known...)
+	c.Tags(known...)
 }
 
 // ClearElrRecord empties the eligible leader replicas of one topic, or of all
@@ -197,6 +200,6 @@ func (*ClearElrRecord) Key() int16 { return KeyClearElr }
 func (*ClearElrRecord) WireVersion() int16 { return 0 }
 
 func (r *ClearElrRecord) code(c *codec) {
-	c.string(&r.TopicName)
-	c.tags()
+	c.String(&r.TopicName)
+	c.Tags()
 }

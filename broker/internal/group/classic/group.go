@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/internal/invariant"
+	"moldau.dev/moldau/internal/observed"
 )
 
 // ConsumerProtocolType is the protocol type of consumers: the broker may look
@@ -93,7 +94,7 @@ type Group struct {
 	initialRemaining time.Duration
 
 	// history, and what the last generation with members subscribed to, are only for Observe.
-	history        []event
+	history        observed.History
 	lastSubscribed map[string]struct{}
 }
 

@@ -1,0 +1,184 @@
+package group
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/offset"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// kinds are the types of groups beside the classic one.
+var kinds = []*modern.Kind{
+	// consumer.Kind
+
+	// share.Kind, streams.Kind
+}
+
+// kindOf gives the kind that has such records, or nil.
+func kindOf(t modern.RecordType) *modern.Kind {
+	for _, kind := range kinds {
+		if _, ok := kind.Formats[t]; ok {
+			return kind
+		}
+	}
+	return nil
+}
+
+// replayModern applies a record to its group. Whatever else goes by that id gives way: compaction
+// may have left a group's offsets before its first record, or taken the tombstone between two groups.
+func (s *Shard) replayModern(r Modern) {
+	kind := kindOf(r.Type)
+	g, ok := s.groups[r.Group].(modernGroup)
+	switch ok = ok && g.Kind() == kind; {
+	case !ok && r.Value == nil:
+		return
+	case !ok:
+		if g.Group = r.live; r.live == nil {
+			g.Group = kind.New(kind, r.Group, s.modern)
+		}
+		coordinator.Set(s.journal, s.groups, r.Group, group(g))
+	case r.Type == kind.Metadata && r.Value == nil:
+		coordinator.Delete(s.journal, s.groups, r.Group)
+		return
+	}
+	g.Replay(r.Record)
+}
+
+// decide runs f, which sees at once what it writes, and gives that as one batch. The shard is
+// left as it was: it is the runtime that applies the batch, if it can be appended.
+func (s *Shard) decide(f func() error) (result, error) {
+	position := s.journal.End()
+	defer func() {
+		s.journal.Rollback(position)
+		s.draft = result{}
+	}()
+	s.draft.Atomic = true
+	if err := f(); err != nil {
+		return result{}, err
+	}
+	return s.draft, nil
+}
+
+// write adds records to the decision that is being made.
+func (s *Shard) write(records ...Record) {
+	for _, r := range records {
+		s.Replay(0, coordinator.NoProducer, r)
+	}
+	s.draft.Records = append(s.draft.Records, records...)
+}
+
+func (s *Shard) writeModern(r modern.Record) {
+	g, _ := s.groups[r.Group].(modernGroup)
+	s.write(Modern{Record: r, live: g.Group})
+}
+
+// find gives the group of that kind, whose Go type is G, or GROUP_ID_NOT_FOUND.
+func find[G modern.Group](s *Shard, kind *modern.Kind, id string) (G, error) {
+	var none G
+	switch g, ok := s.groups[id].(modernGroup); {
+	case ok && g.Kind() == kind:
+		return g.Group.(G), nil
+	case s.groups[id] == nil:
+		return none, kafka.Errorf(kerr.GroupIDNotFound, "Group %s not found.", id)
+	default:
+		return none, kafka.Errorf(kerr.GroupIDNotFound, "Group %s is not a %s group.", id, kind.Type)
+	}
+}
+
+// open is find for a heartbeat with that member epoch, within decide: who joins makes the group.
+// It lasts if a record of it is written.
+func open[G modern.Group](s *Shard, kind *modern.Kind, id string, memberEpoch int32) (G, error) {
+	if g, ok := s.groups[id].(classicGroup); ok && memberEpoch == modern.JoinEpoch && kind.Offsets && g.isEmpty() {
+		s.write(g.tombstones()...)
+	}
+	switch {
+	case s.groups[id] != nil:
+	case memberEpoch == modern.JoinEpoch:
+		coordinator.Set(s.journal, s.groups, id, group(modernGroup{kind.New(kind, id, s.modern)}))
+	case memberEpoch > 0:
+		var none G
+		return none, kafka.Errorf(kerr.GroupIDNotFound, "%s group %s not found.", strings.ToUpper(kind.Type[:1])+kind.Type[1:], id)
+	}
+	return find[G](s, kind, id)
+}
+
+func (s *Shard) eachModern(f func(modern.Group)) {
+	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
+		if g, ok := s.groups[id].(modernGroup); ok {
+			f(g.Group)
+		}
+	}
+}
+
+// expireModern handles a timer that a modern group has set.
+func (s *Shard) expireModern(now time.Time, key coordinator.TimerKey) result {
+	r, _ := s.decide(func() error {
+		if g, ok := s.groups[key.ID].(modernGroup); ok {
+			g.Expire(now, key)
+		}
+		return nil
+	})
+	if key.Kind == modern.SessionTimer { // The member is gone, or this is tried again; the other timer may have weeks to run.
+		key.Kind = modern.RebalanceTimer
+		s.timers.Cancel(key)
+	}
+	return r
+}
+
+// modernGroup makes a modern.Group a group.
+type modernGroup struct{ modern.Group }
+
+func (g modernGroup) groupType() Type { return Type(g.Kind().Type) }
+
+func (g modernGroup) state() string { return g.State() }
+
+func (g modernGroup) protocolType() string { return g.Kind().Type }
+
+func (g modernGroup) size() int { return g.Size() }
+
+func (g modernGroup) isEmpty() bool { return g.Size() == 0 }
+
+func (g modernGroup) subscribed(topic string) bool { return g.Subscribed(topic) }
+
+func (g modernGroup) expiry() offset.Expiry { return offset.Expiry{Applies: true, InUse: g.Subscribed} }
+
+func (g modernGroup) validateCommit(c modern.Commit) error {
+	switch {
+	case !g.Kind().Offsets:
+		return kerr.GroupIDNotFound
+	case c.MemberEpoch < 0 && g.isEmpty(): // A tool, or a consumer that assigns for itself.
+		return nil
+	case c.Transactional && c.MemberEpoch == -1 && c.MemberID == "" && c.InstanceID == nil: // Before KIP-447.
+		return nil
+	}
+	return g.ValidateCommit(c)
+}
+
+func (g modernGroup) validateDelete() *kerr.Error {
+	if !g.isEmpty() {
+		return kerr.NonEmptyGroup
+	}
+	return nil
+}
+
+func (g modernGroup) validateOffsetDelete() *kerr.Error {
+	if !g.Kind().Offsets {
+		return kerr.GroupIDNotFound
+	}
+	return nil
+}
+
+func (g modernGroup) tombstones() []Record {
+	var records []Record
+	for _, r := range g.Tombstones() {
+		records = append(records, Modern{Record: r})
+	}
+	return records
+}
