@@ -290,6 +290,7 @@ var groupCoordinatorKeys = []Key{
 // named for its key. Times keep negative values as they are given.
 type GroupCoordinatorSettings struct {
 	GroupCoordinatorThreads              int           // group.coordinator.threads
+	GroupCoordinatorBackgroundThreads    int           // group.coordinator.background.threads
 	GroupCoordinatorAppendLinger         time.Duration // group.coordinator.append.linger.ms
 	OffsetsCommitTimeout                 time.Duration // offsets.commit.timeout.ms
 	OffsetsTopicReplicationFactor        int16         // offsets.topic.replication.factor
@@ -319,6 +320,7 @@ type GroupCoordinatorSettings struct {
 func groupCoordinatorSettings(v values) GroupCoordinatorSettings {
 	return GroupCoordinatorSettings{
 		GroupCoordinatorThreads:              v.int("group.coordinator.threads"),
+		GroupCoordinatorBackgroundThreads:    v.int("group.coordinator.background.threads"),
 		GroupCoordinatorAppendLinger:         v.duration("group.coordinator.append.linger.ms", time.Millisecond),
 		OffsetsCommitTimeout:                 v.duration("offsets.commit.timeout.ms", time.Millisecond),
 		OffsetsTopicReplicationFactor:        v.int16("offsets.topic.replication.factor"),

@@ -106,7 +106,7 @@ var lacks = []lack{
 		why: "this node does without these threads, queues and buffers",
 		broker: []string{
 			"num.io.threads", "num.network.threads", "background.threads", "queued.max.requests", "fetch.purgatory.purge.interval.requests",
-			"producer.purgatory.purge.interval.requests", "delete.records.purgatory.purge.interval.requests", "group.coordinator.background.threads",
+			"producer.purgatory.purge.interval.requests", "delete.records.purgatory.purge.interval.requests",
 			"offsets.load.buffer.size", "log.initial.task.delay.ms", "controller.performance.*", "server.max.startup.time.ms",
 			"share.fetch.purgatory.purge.interval.requests", "share.coordinator.load.buffer.size",
 			"transaction.state.log.load.buffer.size", "internal.metadata.*", "unstable.*",
