@@ -28,6 +28,8 @@ linters:
             - "**/internal/registry/catalog/*.go"
             - "**/broker/internal/partition/*.go"
             - "**/broker/internal/compaction/*.go"
+            - "**/broker/internal/sharestate/*.go"
+            - "**/broker/internal/sharepartition/*.go"
             - "**/broker/internal/controller/*.go"
             - "**/broker/internal/metadata/*.go"
             - "**/broker/internal/group/*/*.go"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -113,4 +114,11 @@ func (g loadGate) Handle(ctx context.Context, r *network.Request) {
 	default:
 		g.next.Handle(ctx, r)
 	}
+}
+
+func some[T any](all iter.Seq[T]) bool {
+	for range all {
+		return true
+	}
+	return false
 }

@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"slices"
-	"strings"
 	"sync"
 
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -17,8 +15,6 @@ type follower struct {
 	mu sync.Mutex // Guards the fields below; follow holds it throughout.
 	// latest is the image that was followed last.
 	latest *metadata.Image
-	// foreign is what foreignUses said of it.
-	foreign []string
 	// attached says that replicas and groups exist.
 	attached bool
 	// left are the replicas that this broker has lost as far back as its own copy of the
@@ -31,12 +27,6 @@ func (f *follower) follow(delta *metadata.Delta, image *metadata.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.latest = image
-	if uses := foreignUses(image); !slices.Equal(uses, f.foreign) {
-		if f.foreign = uses; len(uses) > 0 {
-			f.node.logger.Warn("The cluster has used what Moldau does not have yet", "here", strings.Join(uses, "; "),
-				"cure", "if it still does, keep the partitions on brokers of Apache Kafka: see docs/ops/migrate.md")
-		}
-	}
 	f.node.metrics.Follow(delta, f.node.nodeID())
 	topics, all := f.node.settings.follow(delta, image)
 	if all {
@@ -77,6 +67,7 @@ func (f *follower) apply(delta *metadata.Delta, image *metadata.Image, topics []
 	} else if len(topics) > 0 {
 		n.replicas.UpdateConfigs(topics, n.settings.topic)
 	}
+	n.shares.Follow(delta, image)
 	n.groups.Follow(delta, image)
 	n.transactions.Follow(delta, image)
 }

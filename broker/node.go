@@ -31,6 +31,7 @@ import (
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/shares"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/broker/internal/transactions"
@@ -77,6 +78,7 @@ type Node struct {
 	// producerIDs serves idempotent producers, and the transaction coordinator.
 	producerIDs  *data.ProducerIDs
 	transactions *transactions.Service
+	shares       *shares.Service
 	// failedDirs holds the ids of log directories that went offline.
 	failedDirs sync.Map
 

@@ -70,7 +70,6 @@ func (n *Node) handlers(forward request.Handler, image func() *metadata.Image) a
 
 // serve lets clients in.
 func (n *Node) serve(context.Context, *config.Static) error {
-	n.creator = topics.NewCreator(n.controller, n.settings.static, n.logger)
 	n.run("topic creator", n.creator.Run)
 	sessions := fetchsession.NewCache(n.settings.broker().MaxIncrementalFetchSessionCacheSlots)
 	n.metrics.Attach(func(s *metrics.Sources) { s.Sessions = sessions })
@@ -78,7 +77,7 @@ func (n *Node) serve(context.Context, *config.Static) error {
 	handlers.Cluster.Logs, handlers.Topics.AwaitLeaders = n.logs, n.watcher.Settle
 	handlers.Cluster.AlterLogDir, handlers.Cluster.Relayed = n.replicas.AlterLogDir, n.relayed
 	handlers.Data = &data.Handlers{
-		Replicas: n.replicas, Sessions: sessions, Inspector: n.inspector, CountError: n.metrics.CountError,
+		Replicas: n.replicas, Sessions: sessions, Shares: n.shares, Inspector: n.inspector, CountError: n.metrics.CountError,
 		VerifyTransaction: n.transactions.Verify, InitTransactions: n.transactions.InitProducerID,
 		ProducerIDs: n.producerIDs, FetchMaxBytes: n.settings.broker().FetchMaxBytes, Logger: n.logger,
 		RackAware: n.settings.static.Broker.ReplicaSelectorClass == config.RackAwareReplicaSelector,
@@ -86,7 +85,9 @@ func (n *Node) serve(context.Context, *config.Static) error {
 	handlers.Txns = &txns.Handlers{Transactions: n.transactions, Image: n.replicas.Image, PartitionOfGroup: n.groups.PartitionOf}
 	handlers.Groups = &groups.Handlers{
 		Groups: n.groups, Transactions: n.transactions, Image: n.replicas.Image,
-		CoordinatorTopics: map[int8]string{groups.GroupKey: kafka.ConsumerOffsetsTopic, groups.TransactionKey: kafka.TransactionStateTopic},
+		CoordinatorTopics: map[int8]string{
+			groups.GroupKey: kafka.ConsumerOffsetsTopic, groups.TransactionKey: kafka.TransactionStateTopic, groups.ShareKey: kafka.ShareGroupStateTopic,
+		},
 		CreateInternalTopic: func(ctx context.Context, topic string) error {
 			return n.creator.Create(ctx, peer.Caller{}, topic)
 		},

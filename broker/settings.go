@@ -31,6 +31,8 @@ type layers struct {
 	// topics remembers what follows from them, by name: each partition asks, and a list of
 	// throttled replicas is as long as there are partitions.
 	topics sync.Map
+	// groups does so for groups, for which each ShareFetch asks.
+	groups sync.Map
 }
 
 func newSettings(static *config.Static, logger *slog.Logger) *settings {
@@ -101,6 +103,20 @@ func (s *settings) topic(name string) *config.Topic {
 		resolved, _ = now.topics.LoadOrStore(name, now.broker.ResolveTopic(own))
 	}
 	return resolved.(*config.Topic)
+}
+
+// group gives a group's effective configuration.
+func (s *settings) group(id string) *config.Group {
+	now := s.current.Load()
+	own := now.image.GroupConfig(id)
+	if len(own) == 0 {
+		return now.broker.ResolveGroup(nil)
+	}
+	resolved, ok := now.groups.Load(id)
+	if !ok {
+		resolved, _ = now.groups.LoadOrStore(id, now.broker.ResolveGroup(own))
+	}
+	return resolved.(*config.Group)
 }
 
 // limits gives the network's limits.

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/data"
+	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/checkpoint"
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/group"
@@ -311,6 +312,8 @@ func (n *Node) assigned(tp kafka.TopicPartition) (topicID, dirID kafka.UUID) {
 // startGroups starts the coordinators and lets them and the replicas catch up
 // with the metadata.
 func (n *Node) startGroups(_ context.Context, static *config.Static) error {
+	n.creator = topics.NewCreator(n.controller, n.settings.static, n.logger)
+	n.startShares(static)
 	n.groups = group.NewService(group.Options{
 		NodeID: static.Broker.NodeID, Log: replica.CoordinatorLog{Manager: n.replicas}, Logger: n.logger,
 		Config: func() group.Config { return group.ConfigOf(n.settings.broker()) },

@@ -35,7 +35,7 @@ func TestStrangersAreExplained(t *testing.T) {
 		"a newer client":  {"PLAINTEXT", request(kmsg.NewPtrMetadataRequest(), 99), []string{"the newest here is 13"}},
 		"a login":         {"PLAINTEXT", request(kmsg.NewPtrSASLHandshakeRequest(), 1), []string{"wants to log in with SASL", "security.protocol=PLAINTEXT"}},
 		"the wrong port":  {"CONTROLLER", request(kmsg.NewPtrMetadataRequest(), 12), []string{"Metadata came to a controller's listener", "bootstrap.servers"}},
-		"another feature": {"PLAINTEXT", request(kmsg.NewPtrShareFetchRequest(), 1), []string{"ShareFetch is not supported"}},
+		"another feature": {"PLAINTEXT", request(kmsg.NewPtrVoteRequest(), 1), []string{"Vote is not supported"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := prepareNodeOn(t, memfs.New(), "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0")

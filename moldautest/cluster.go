@@ -103,7 +103,7 @@ func (c *Cluster) configure(o options) {
 		b.clusterID = clusterID
 		b.overrides = slices.Concat([]string{
 			fmt.Sprint("node.id=", b.id), "listeners=PLAINTEXT://" + b.place.kafka + ",CONTROLLER://" + b.place.controller,
-			"moldau.http.listener=", "log.dirs=" + b.disk.dir, "offsets.topic.num.partitions=1",
+			"moldau.http.listener=", "log.dirs=" + b.disk.dir, "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
 		}, common, o.config)
 		if len(o.racks) > 0 {
 			b.overrides = append(b.overrides, "broker.rack="+o.racks[(b.id-1)%len(o.racks)])

@@ -205,7 +205,7 @@ var troubles = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|Unified
 // of what it does not have yet: KIP-848 groups; and that, after a kill,
 // the checkpoint of the high watermark may be older than that of the log start offset.
 var harmless = regexp.MustCompile(`Could not find offset index file corresponding to log file|Skipped a record; a newer version may have left it|` +
-	`The cluster has used what Moldau does not have yet|(without|no) effect here|Non-monotonic update of high watermark`)
+	`(without|no) effect here|Non-monotonic update of high watermark`)
 
 func (ch *chain) checkLog(kind, output string) {
 	ch.t.Helper()

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/shares"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/broker/internal/transactions"
@@ -69,6 +70,7 @@ type Sources struct {
 	Servers   []*network.Server
 
 	Transactions *transactions.Stats
+	Shares       *shares.Service
 }
 
 // Exporter writes the metrics of a node. It is safe for concurrent use.
@@ -170,6 +172,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	if s.Replicas != nil {
 		omitted["topics"] = writeTopics(e, s.Replicas, x.options.Limits.Topics)
 		omitted["partitions"] = x.writeReplicas(e, s.Replicas, s.Logs)
+	}
+	if s.Shares != nil {
+		writeShares(e, s.Shares, x.options.Limits.Partitions)
 	}
 	if s.Transactions != nil {
 		writeTransactions(e, s.Transactions)

@@ -124,6 +124,24 @@ const (
 	cleanerDeadThreads
 	openFiles
 
+	totalShareFetchRequests
+	failedShareFetchRequests
+	totalShareAcknowledgementRequests
+	failedShareAcknowledgementRequests
+	shareSessions
+	shareSessionPartitions
+	shareSessionEvictions
+	recordAcknowledgements
+	sharePartitionLoadTime
+	shareStateWrites
+	deadLetters
+	deadLetterProduces
+	failedDeadLetterProduces
+	deadLettersDropped
+	inFlightMessages
+	inFlightBatches
+	acquisitionLockTimeouts
+
 	transactionsCompleted
 	transactionsEnding
 	unknownDestinationQueueSize
@@ -400,6 +418,63 @@ var metrics = [numMetrics]metric{
 	cleanerRecopy:            {"kafka.log:type=LogCleaner,name=cleaner-recopy-percent", nil, gauge, "How much of what the last cleaning read has stayed."},
 	cleanerDeadThreads:       {"kafka.log:type=LogCleaner,name=DeadThreadCount", nil, gauge, "Always 0: an error ends one cleaning, and makes its partition uncleanable."},
 	openFiles:                {"moldau_log_open_files", nil, gauge, "Files of logs that are open."},
+
+	totalShareFetchRequests:            topicMeter("TotalShareFetchRequests", "Partitions in answers to share fetches."),
+	failedShareFetchRequests:           topicMeter("FailedShareFetchRequests", "Partitions in share fetches that got an error."),
+	totalShareAcknowledgementRequests:  topicMeter("TotalShareAcknowledgementRequests", "Partitions in requests with acknowledgements."),
+	failedShareAcknowledgementRequests: topicMeter("FailedShareAcknowledgementRequests", "Partitions whose acknowledgements got an error."),
+	shareSessions: {
+		mbean: "kafka.server:type=ShareSessionCache,name=ShareSessionsCount", kind: gauge,
+		help: "Share sessions; at most group.share.max.share.sessions.",
+	},
+	shareSessionPartitions: {
+		mbean: "kafka.server:type=ShareSessionCache,name=SharePartitionsCount", kind: gauge,
+		help: "Partitions in all share sessions.",
+	},
+	shareSessionEvictions: {
+		mbean: "kafka.server:type=ShareSessionCache,name=ShareSessionEvictionsPerSec", kind: counter,
+		help: "Share sessions that have ended with their connections, without being closed.",
+	},
+	recordAcknowledgements: {
+		mbean: "kafka.server:type=ShareGroupMetrics,name=RecordAcknowledgementsPerSec,ackType=*", kind: counter,
+		help: "Records that members of share groups have acknowledged.",
+	},
+	sharePartitionLoadTime: {
+		mbean: "kafka.server:type=ShareGroupMetrics,name=PartitionLoadTimeMs", kind: histogram,
+		help: "How long share partitions took to get their state from the share coordinator.",
+	},
+	shareStateWrites: {
+		mbean: "kafka.server:type=share-coordinator-metrics#write-total", kind: counter,
+		help: "Records that requests have had this share coordinator write.",
+	},
+	deadLetters: {
+		mbean: "kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueRecordCount", kind: counter,
+		help: "Records written to dead-letter queues, of all groups.",
+	},
+	deadLetterProduces: {
+		mbean: "kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueTotalProduceRequestsPerSec", kind: counter,
+		help: "Attempts to write a batch to a dead-letter queue.",
+	},
+	failedDeadLetterProduces: {
+		mbean: "kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueFailedProduceRequestsPerSec", kind: counter,
+		help: "Attempts to write a batch to a dead-letter queue that have failed.",
+	},
+	deadLettersDropped: {
+		mbean: "moldau_share_dead_letters_dropped_total", kind: counter,
+		help: "Records that were archived although their dead-letter queue does not take them. The log says why.",
+	},
+	inFlightMessages: {
+		mbean: "kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount,group=*,topic=*,partition=*", kind: gauge,
+		help: "Offsets from the oldest record that a share group has not finished to the newest that it got.",
+	},
+	inFlightBatches: {
+		mbean: "kafka.server:type=SharePartitionMetrics,name=InFlightBatchCount,group=*,topic=*,partition=*", kind: gauge,
+		help: "Ranges in which the records in flight are kept.",
+	},
+	acquisitionLockTimeouts: {
+		mbean: "kafka.server:type=SharePartitionMetrics,name=AcquisitionLockTimeoutPerSec,group=*,topic=*,partition=*", kind: counter,
+		help: "Records whose locks have expired since the share partition was loaded.",
+	},
 
 	transactionsCompleted: {
 		mbean: "moldau_transactions_completed_total", kind: counter, own: []string{"result"},

@@ -21,6 +21,10 @@ var topicMetrics = []struct {
 	{failedProduceRequests, func(s *replica.TopicStats) int64 { return s.FailedProduces.Load() }},
 	{totalFetchRequests, func(s *replica.TopicStats) int64 { return s.Fetches.Load() }},
 	{failedFetchRequests, func(s *replica.TopicStats) int64 { return s.FailedFetches.Load() }},
+	{totalShareFetchRequests, func(s *replica.TopicStats) int64 { return s.ShareFetches.Load() }},
+	{failedShareFetchRequests, func(s *replica.TopicStats) int64 { return s.FailedShareFetches.Load() }},
+	{totalShareAcknowledgementRequests, func(s *replica.TopicStats) int64 { return s.ShareAcknowledgements.Load() }},
+	{failedShareAcknowledgementRequests, func(s *replica.TopicStats) int64 { return s.FailedShareAcknowledgements.Load() }},
 }
 
 // writeTopics writes the traffic of topics and of all together, and gives the

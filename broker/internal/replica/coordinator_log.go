@@ -118,7 +118,7 @@ func (c CoordinatorLog) OnHighWatermark(tp kafka.TopicPartition, fn func(kafka.O
 	if err != nil {
 		return func() {}
 	}
-	return r.onHighWatermark(fn)
+	return r.OnHighWatermark(fn)
 }
 
 // MaxBatchSize is the partition's max.message.bytes, or segment.bytes if that is less.
@@ -134,9 +134,9 @@ func (c CoordinatorLog) MaxBatchSize(tp kafka.TopicPartition) int {
 // listener is one registration of OnHighWatermark.
 type listener struct{ fn func(kafka.Offset) }
 
-// onHighWatermark registers fn, which must not block; it is called without
+// OnHighWatermark registers fn, which must not block; it is called without
 // locks, possibly from several goroutines at once.
-func (r *Replica) onHighWatermark(fn func(kafka.Offset)) (cancel func()) {
+func (r *Replica) OnHighWatermark(fn func(kafka.Offset)) (cancel func()) {
 	l := &listener{fn}
 	r.mu.Lock()
 	defer r.mu.Unlock()

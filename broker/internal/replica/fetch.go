@@ -270,6 +270,13 @@ func (m *Manager) readOne(params FetchParams, w *Wanted, r **Replica, left int, 
 	return fetched
 }
 
+// ReadAsLeader reads for a consumer in that leader epoch, without waiting: up to maxBytes, but at
+// least one batch if there is one. The errors are those of a fetch.
+func (r *Replica) ReadAsLeader(epoch kafka.LeaderEpoch, isolation Isolation, offset kafka.Offset, maxBytes int) (Fetched, error) {
+	w := Wanted{Offset: offset, MaxBytes: maxBytes, CurrentLeaderEpoch: epoch, LastFetchedEpoch: kafka.NoLeaderEpoch}
+	return r.read(FetchParams{Replica: kafka.NoNode, Isolation: isolation, LeaderOnly: true}, &w, maxBytes, true)
+}
+
 func (r *Replica) read(params FetchParams, w *Wanted, left int, minOne bool) (Fetched, error) {
 	if err := r.Log().Offline(); err != nil {
 		return Fetched{}, err
@@ -352,7 +359,8 @@ func (r *Replica) checkFetch(params FetchParams, w *Wanted) error {
 
 func (p *FetchParams) fromFollower() bool { return p.Replica >= 0 }
 
-func (r *Replica) readEnd(isolation Isolation) kafka.Offset {
+// ReadEnd is the offset below which a fetcher may read.
+func (r *Replica) ReadEnd(isolation Isolation) kafka.Offset {
 	switch isolation {
 	case ReadCommitted:
 		return r.Log().LastStableOffset()

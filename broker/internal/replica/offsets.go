@@ -85,7 +85,7 @@ func (r *Replica) latest(q OffsetQuery) (latest OffsetAnswer, unavailable, err e
 	}
 	end := r.Log().LogEndOffset()
 	if q.Replica == kafka.NoNode {
-		end, unavailable = r.readEnd(q.Isolation), r.offsetNotAvailable()
+		end, unavailable = r.ReadEnd(q.Isolation), r.offsetNotAvailable()
 	}
 	return OffsetAnswer{Offset: end, Timestamp: noTimestamp, LeaderEpoch: r.core.LeaderEpoch()}, unavailable, nil
 }

@@ -83,7 +83,7 @@ func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 // Differs from Kafka: beside those in the ISR, a follower that is about to join it is not held back
 // either, since the high watermark waits for it already.
 func (r *Replica) fetchEndLocked(params FetchParams, w *Wanted) kafka.Offset {
-	end := r.readEnd(params.Isolation)
+	end := r.ReadEnd(params.Isolation)
 	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, end, r.limits(), r.manager.now()) && t.wait() > 0 {
 		return min(end, w.Offset)
 	}

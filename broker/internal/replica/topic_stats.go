@@ -16,6 +16,8 @@ type TopicStats struct {
 	BytesOut, ReplicationBytesOut, ReplicationBytesIn atomic.Int64
 	// Produces and Fetches count partitions of requests, as in Kafka.
 	Produces, FailedProduces, Fetches, FailedFetches atomic.Int64
+	// ShareFetches and ShareAcknowledgements count partitions of responses.
+	ShareFetches, FailedShareFetches, ShareAcknowledgements, FailedShareAcknowledgements atomic.Int64
 	// InvalidSchemaRecords counts records that have failed schema validation, refused or not.
 	InvalidSchemaRecords atomic.Int64
 
@@ -30,10 +32,11 @@ func (s *TopicStats) add(other *TopicStats) {
 	}
 }
 
-func (s *TopicStats) counters() [11]*atomic.Int64 {
+func (s *TopicStats) counters() [15]*atomic.Int64 {
 	return [...]*atomic.Int64{
 		&s.MessagesIn, &s.BytesIn, &s.BytesRejected, &s.BytesOut, &s.ReplicationBytesOut, &s.ReplicationBytesIn,
 		&s.Produces, &s.FailedProduces, &s.Fetches, &s.FailedFetches, &s.InvalidSchemaRecords,
+		&s.ShareFetches, &s.FailedShareFetches, &s.ShareAcknowledgements, &s.FailedShareAcknowledgements,
 	}
 }
 

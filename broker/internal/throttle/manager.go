@@ -114,6 +114,14 @@ func (m *Manager) Fetch(c quota.Client, records, around int) (wait time.Duration
 	return wait, withheld
 }
 
+// ShareFetch counts a response of so many bytes to the quota of Fetch.
+//
+// Differs from Kafka: a member of a share group that exceeds its quota gets the records that it has
+// acquired, and waits afterwards. There they are withheld, and stay locked until they expire.
+func (m *Manager) ShareFetch(c quota.Client, size int) time.Duration {
+	return m.charge(Fetch, c, func(a *account, now time.Time) time.Duration { return a.record(now, int64(size)) })
+}
+
 // What the network takes for a request beside its handler: about what system calls and copies cost
 // on loopback. A clock would count the time for which the client does not read.
 const (

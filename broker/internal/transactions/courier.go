@@ -1,12 +1,12 @@
 package transactions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -49,28 +49,29 @@ func (f Failures) count(target error) (n int64) {
 	return n
 }
 
-// courier takes items about partitions to other brokers. One request to each is under way; what
-// comes meanwhile goes into the next. Responses name the items by a key, so a request has each key once.
+// courier takes items about partitions to other brokers, whose responses have an error code for each.
 type courier[K comparable, T any] struct {
-	client  *peer.Client
-	request func([]T) kmsg.Request
-	// answers tells each error code of a response, or gives the error of the whole.
-	answers func(resp kmsg.Response, each func(K, kafka.TopicPartition, int16)) error
-
-	mu      sync.Mutex // Guards waiting, which has a broker as long as a request to it is under way.
-	waiting map[kafka.NodeID][]parcel[K, T]
+	peer.Courier[K, T, map[place[K]]int16]
 }
 
-// Bounds of the items in one request, and of those that wait for one broker.
-const (
-	maxBatched = 1000
-	maxWaiting = 100 * maxBatched
-)
+type place[K comparable] struct {
+	key K
+	tp  kafka.TopicPartition
+}
 
-type parcel[K comparable, T any] struct {
-	key  K
-	item T
-	receipt
+const maxBatched = peer.MaxBatched
+
+// newCourier is given answers, which tells each error code of a response, or gives the error of the whole.
+func newCourier[K comparable, T any](
+	client *peer.Client, request func([]T) kmsg.Request, answers func(kmsg.Response, func(K, kafka.TopicPartition, int16)) error,
+) *courier[K, T] {
+	c := new(courier[K, T])
+	c.Client, c.Request = client, request
+	c.Parse = func(resp kmsg.Response) (map[place[K]]int16, error) {
+		codes := map[place[K]]int16{}
+		return codes, answers(resp, func(key K, tp kafka.TopicPartition, code int16) { codes[place[K]{key, tp}] = code })
+	}
+	return c
 }
 
 // receipt is for the answer to one item.
@@ -96,79 +97,18 @@ func unanswered(cause error) error {
 // send does not block.
 func (c *courier[K, T]) send(to kafka.NodeID, key K, partitions []kafka.TopicPartition, item T) receipt {
 	r := receipt{partitions, make(chan Failures, 1)}
-	c.mu.Lock()
-	if c.waiting == nil {
-		c.waiting = map[kafka.NodeID][]parcel[K, T]{}
-	}
-	queue, busy := c.waiting[to]
-	if len(queue) < maxWaiting {
-		c.waiting[to] = append(queue, parcel[K, T]{key, item, r})
-	} else {
-		r.answer <- FailAll(partitions, unanswered(fmt.Errorf("too much waits for broker %d", to)))
-	}
-	c.mu.Unlock()
-	if !busy {
-		c.next(to)
-	}
-	return r
-}
-
-// next sends what waits for a broker.
-func (c *courier[K, T]) next(to kafka.NodeID) {
-	batch, items := c.take(to)
-	if len(batch) == 0 {
-		return
-	}
-	done := func(resp kmsg.Response, err error) {
-		c.answer(batch, resp, err)
-		c.next(to)
-	}
-	if err := c.client.Send(to, c.request(items), done); err != nil {
-		done(nil, err)
-	}
-}
-
-func (c *courier[K, T]) take(to kafka.NodeID) (batch map[K]receipt, items []T) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.waiting[to]) == 0 {
-		delete(c.waiting, to)
-		return nil, nil
-	}
-	batch = map[K]receipt{}
-	c.waiting[to] = slices.DeleteFunc(c.waiting[to], func(p parcel[K, T]) bool {
-		if _, again := batch[p.key]; again || len(batch) == maxBatched {
-			return false
-		}
-		batch[p.key], items = p.receipt, append(items, p.item)
-		return true
-	})
-	return batch, items
-}
-
-func (c *courier[K, T]) answer(batch map[K]receipt, resp kmsg.Response, err error) {
-	type place struct {
-		key K
-		tp  kafka.TopicPartition
-	}
-	codes := map[place]int16{}
-	if err == nil {
-		err = c.answers(resp, func(key K, tp kafka.TopicPartition, code int16) { codes[place{key, tp}] = code })
-	}
-	if err == nil {
-		err = errLeftOut
-	}
-	for key, r := range batch {
+	c.Send(to, key, item, func(codes map[place[K]]int16, err error) {
 		var f Failures
-		for _, tp := range r.partitions {
-			if code, ok := codes[place{key, tp}]; ok {
+		for _, tp := range partitions {
+			if code, ok := codes[place[K]{key, tp}]; ok {
 				f.add(tp, kerr.ErrorForCode(code))
 			} else {
-				f.add(tp, unanswered(err))
+				f.add(tp, unanswered(cmp.Or(err, errLeftOut)))
 			}
 		}
 		r.answer <- f
-	}
+	})
+	return r
 }
 
 var errLeftOut = errors.New("the response leaves the partition out")

@@ -88,8 +88,8 @@ func NewService(opts Options) *Service {
 		o.ClientID = fmt.Sprintf(name, opts.NodeID)
 		return peer.New(o)
 	}
-	s.markers = &courier[kafka.ProducerID, Markers]{client: client(MarkerSender), request: markersRequest, answers: markersAnswers}
-	s.additions = &courier[string, Addition]{client: client("AddPartitionsManager-client-%d"), request: additionsRequest, answers: additionsAnswers}
+	s.markers = newCourier(client(MarkerSender), markersRequest, markersAnswers)
+	s.additions = newCourier(client("AddPartitionsManager-client-%d"), additionsRequest, additionsAnswers)
 	s.inquiries = client("broker-%d-txn-inquirer")
 	return s
 }
@@ -120,7 +120,7 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 }
 
 func (s *Service) clients() []*peer.Client {
-	return []*peer.Client{s.markers.client, s.additions.client, s.inquiries}
+	return []*peer.Client{s.markers.Client, s.additions.Client, s.inquiries}
 }
 
 // spawn runs f beside its caller. After the stop, when nothing waits any more, it calls it.

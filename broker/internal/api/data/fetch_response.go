@@ -3,6 +3,8 @@ package data
 import (
 	"encoding/binary"
 
+	"github.com/twmb/franz-go/pkg/kbin"
+
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -165,22 +167,19 @@ func (w *fetchResponse) end(endpoints []node) {
 		w.buf = append(w.buf, 0)
 		return
 	}
-	body := fetchResponse{version: w.version}
-	body.arrayLen(len(endpoints))
-	for _, n := range endpoints {
-		body.int32(int32(n.id))
-		body.string(n.host)
-		body.int32(n.port)
-		if n.rack == nil {
-			body.buf = append(body.buf, 0)
-		} else {
-			body.string(*n.rack)
-		}
-		body.buf = append(body.buf, 0)
-	}
+	body := appendEndpoints(nil, endpoints)
 	w.buf = append(w.buf, 1, 0)
-	w.uvarint(len(body.buf))
-	w.buf = append(w.buf, body.buf...)
+	w.uvarint(len(body))
+	w.buf = append(w.buf, body...)
+}
+
+func appendEndpoints(b []byte, endpoints []node) []byte {
+	b = kbin.AppendCompactArrayLen(b, len(endpoints))
+	for _, n := range endpoints {
+		b = kbin.AppendInt32(kbin.AppendCompactString(kbin.AppendInt32(b, int32(n.id)), n.host), n.port)
+		b = append(kbin.AppendCompactNullableString(b, n.rack), 0)
+	}
+	return b
 }
 
 func (w *fetchResponse) int16(v int16) { w.buf = binary.BigEndian.AppendUint16(w.buf, uint16(v)) }

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/fetchsession"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/shares"
 	"moldau.dev/moldau/broker/internal/transactions"
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
@@ -23,6 +24,7 @@ import (
 type Handlers struct {
 	Replicas    *replica.Manager
 	Sessions    *fetchsession.Cache
+	Shares      *shares.Service
 	ProducerIDs *ProducerIDs
 	// Inspector gives who judges schema ids. It is called only for topics that check them.
 	Inspector func() (web.Inspector, error)

@@ -64,14 +64,9 @@ func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req
 }
 
 // unsupported says that the node has no coordinators of that type; "" if it has.
-//
-// Differs from Kafka: it has all of them.
 func (h *Handlers) unsupported(keyType int8) string {
 	if _, ok := h.CoordinatorTopics[keyType]; ok {
 		return ""
-	}
-	if keyType == ShareKey {
-		return "This node does not support share groups."
 	}
 	return "There is no coordinator of type " + strconv.Itoa(int(keyType)) + "."
 }

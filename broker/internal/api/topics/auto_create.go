@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -30,21 +32,38 @@ type Creator struct {
 	logger     *slog.Logger
 	queue      chan wish
 
-	mu      sync.Mutex // Guards waiting.
+	mu      sync.Mutex // Guards what follows.
 	waiting map[string]struct{}
+	// failed has, for up to maxCreating topics, why they did not come in the background.
+	failed map[string]failure
 }
+
+type failure struct {
+	at  time.Time
+	err error
+}
+
+// failureBackoff is how long RequestAs does not try again.
+const failureBackoff = 10 * time.Second
 
 // wish are the topics that one request lacked.
 type wish struct {
 	caller peer.Caller
-	names  []string
+	topics []kmsg.CreateTopicsRequestTopic
+}
+
+func (w wish) names() (names []string) {
+	for _, t := range w.topics {
+		names = append(names, t.Topic)
+	}
+	return names
 }
 
 // NewCreator returns a Creator. Request needs Run to have an effect.
 func NewCreator(controller peer.Controller, static *config.Static, logger *slog.Logger) *Creator {
 	return &Creator{
 		controller: controller, config: static, logger: logger,
-		queue: make(chan wish, maxCreating), waiting: map[string]struct{}{},
+		queue: make(chan wish, maxCreating), waiting: map[string]struct{}{}, failed: map[string]failure{},
 	}
 }
 
@@ -52,16 +71,23 @@ func NewCreator(controller peer.Controller, static *config.Static, logger *slog.
 // that exist are fine. The error is that of the first topic that could not be
 // created; all are tried.
 func (c *Creator) Create(ctx context.Context, caller peer.Caller, names ...string) error {
+	w := wish{caller: caller}
+	for _, name := range names {
+		w.topics = append(w.topics, Describe(c.config, name))
+	}
+	return c.create(ctx, w)
+}
+
+func (c *Creator) create(ctx context.Context, w wish) error {
+	names := w.names()
 	if len(names) == 0 {
 		return nil
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = req.MaxVersion()
 	req.TimeoutMillis = int32(c.config.Broker.RequestTimeout.Milliseconds())
-	for _, name := range names {
-		req.Topics = append(req.Topics, Describe(c.config, name))
-	}
-	resp, err := c.controller.Forward(ctx, caller, req)
+	req.Topics = w.topics
+	resp, err := c.controller.Forward(ctx, w.caller, req)
 	if err != nil {
 		return fmt.Errorf("create topics %v: %w", names, err)
 	}
@@ -92,12 +118,39 @@ func (c *Creator) Request(caller peer.Caller, names ...string) {
 	defer c.mu.Unlock()
 	w := wish{caller: caller}
 	for _, name := range names {
-		if _, ok := c.waiting[name]; !ok && len(c.waiting) < maxCreating {
-			c.waiting[name] = struct{}{}
-			w.names = append(w.names, name)
+		if c.reserveLocked(name) {
+			w.topics = append(w.topics, Describe(c.config, name))
 		}
 	}
-	if len(w.names) > 0 {
+	c.queueLocked(w)
+}
+
+// RequestAs is Request for topics that the caller describes. The error is why the last attempt at
+// one of them has failed; after that there is a pause.
+func (c *Creator) RequestAs(caller peer.Caller, topics []kmsg.CreateTopicsRequestTopic) (err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w := wish{caller: caller}
+	for _, t := range topics {
+		last := c.failed[t.Topic]
+		if err = cmp.Or(err, last.err); time.Since(last.at) >= failureBackoff && c.reserveLocked(t.Topic) {
+			w.topics = append(w.topics, t)
+		}
+	}
+	c.queueLocked(w)
+	return err
+}
+
+func (c *Creator) reserveLocked(name string) bool {
+	if _, ok := c.waiting[name]; ok || len(c.waiting) >= maxCreating {
+		return false
+	}
+	c.waiting[name] = struct{}{}
+	return true
+}
+
+func (c *Creator) queueLocked(w wish) {
+	if len(w.topics) > 0 {
 		c.queue <- w // There is room: no more wishes wait than topics.
 	}
 }
@@ -109,18 +162,29 @@ func (c *Creator) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case w := <-c.queue:
-			if err := c.Create(ctx, w.caller, w.names...); err != nil && ctx.Err() == nil {
-				attrs := []any{"topics", loglimit.Source(strings.Join(w.names, ",")), "error", err}
+			err := c.create(ctx, w)
+			if err != nil && ctx.Err() == nil {
+				attrs := []any{"topics", loglimit.Source(strings.Join(w.names(), ",")), "error", err}
 				if errors.Is(err, kerr.InvalidReplicationFactor) {
 					attrs = append(attrs, "cure", "start more brokers, or lower default.replication.factor")
 				}
 				c.logger.Warn("Auto topic creation failed", attrs...)
 			}
-			c.mu.Lock()
-			for _, name := range w.names {
-				delete(c.waiting, name)
-			}
-			c.mu.Unlock()
+			c.finish(w, err)
+		}
+	}
+}
+
+func (c *Creator) finish(w wish, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.failed)+len(w.topics) > maxCreating {
+		clear(c.failed)
+	}
+	for _, t := range w.topics {
+		delete(c.waiting, t.Topic)
+		if delete(c.failed, t.Topic); err != nil {
+			c.failed[t.Topic] = failure{time.Now(), err}
 		}
 	}
 }
@@ -168,4 +232,11 @@ func addConfigs(t *kmsg.CreateTopicsRequestTopic, pairs ...string) {
 		entry.Name, entry.Value = pairs[i], &pairs[i+1]
 		t.Configs = append(t.Configs, entry)
 	}
+}
+
+// CreateOwn is Create for a topic that the broker itself writes to. configs are names and values in turn.
+func (c *Creator) CreateOwn(ctx context.Context, name string, configs ...string) error {
+	t := Describe(c.config, name)
+	addConfigs(&t, configs...)
+	return c.create(ctx, wish{topics: []kmsg.CreateTopicsRequestTopic{t}})
 }

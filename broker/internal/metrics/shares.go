@@ -1,0 +1,37 @@
+package metrics
+
+import (
+	"strconv"
+
+	"moldau.dev/moldau/broker/internal/shares"
+)
+
+// writeShares writes what share groups do on this broker, and at most limit share partitions.
+func writeShares(e *exposition, s *shares.Service, limit int) {
+	sessions, partitions := s.Sessions()
+	e.single(shareSessions, float64(sessions))
+	e.single(shareSessionPartitions, float64(partitions))
+	e.single(shareSessionEvictions, float64(s.Stats.Evictions.Load()))
+	e.begin(recordAcknowledgements)
+	for i, name := range []string{"Accept", "Release", "Reject", "Renew"} {
+		e.sample(float64(s.Stats.Acknowledgements[i+1].Load()), name)
+	}
+	e.begin(sharePartitionLoadTime)
+	e.histogram(new(s.Stats.LoadTime.Snapshot()))
+	e.single(shareStateWrites, float64(s.Stats.StateWrites.Load()))
+	e.single(deadLetters, float64(s.Stats.DeadLetters.Load()))
+	e.single(deadLetterProduces, float64(s.Stats.DeadLetterProduces.Load()))
+	e.single(failedDeadLetterProduces, float64(s.Stats.FailedDeadLetterProduces.Load()))
+	e.single(deadLettersDropped, float64(s.Stats.DeadLettersDropped.Load()))
+	all := s.Snapshot()
+	each := func(metric id, of func(*shares.PartitionInfo) int64) {
+		e.begin(metric)
+		for i := range min(len(all), limit) {
+			p := &all[i]
+			e.sample(float64(of(p)), p.Group, p.TopicPartition.Topic, strconv.Itoa(int(p.TopicPartition.Partition)))
+		}
+	}
+	each(inFlightMessages, func(p *shares.PartitionInfo) int64 { return int64(p.EndOffset - p.StartOffset) })
+	each(inFlightBatches, func(p *shares.PartitionInfo) int64 { return int64(p.Runs) })
+	each(acquisitionLockTimeouts, func(p *shares.PartitionInfo) int64 { return p.Expired })
+}
