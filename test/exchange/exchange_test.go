@@ -65,8 +65,10 @@ func TestExchange(t *testing.T) {
 				ch.visit("moldau", func(ctx context.Context, w *writer) {
 					ch.goOn(ctx, w)
 					ch.onlyInMoldau(ctx, w)
-					if ch.kill { // Someone who cannot use KIP-848 here goes on with the classic protocol.
+					if ch.kill { // The group changes its protocol, and back with Apache Kafka.
 						w.consume(ctx, consumerGroup, "codec-zstd")
+					} else {
+						w.consume(ctx, consumerGroup, "codec-zstd", kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer()))
 					}
 				})
 				if ch.last.ClusterID != id {
@@ -202,9 +204,9 @@ var troubles = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|Unified
 	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|TransactionState|OffsetIndex|TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)
 
 // harmless is that Moldau leaves small segments without index files; what it says
-// of what it does not have yet: KIP-848 groups; and that, after a kill,
+// of settings without effect; and that, after a kill,
 // the checkpoint of the high watermark may be older than that of the log start offset.
-var harmless = regexp.MustCompile(`Could not find offset index file corresponding to log file|Skipped a record; a newer version may have left it|` +
+var harmless = regexp.MustCompile(`Could not find offset index file corresponding to log file|` +
 	`(without|no) effect here|Non-monotonic update of high watermark`)
 
 func (ch *chain) checkLog(kind, output string) {

@@ -31,7 +31,7 @@ const (
 const (
 	classicGroup  = "classic"    // With members that joined and left.
 	simpleGroup   = "memberless" // Offsets committed by an admin tool. Its hash is negative, which counts for where it is kept.
-	consumerGroup = "consumer"   // KIP-848, of Apache Kafka.
+	consumerGroup = "consumer"   // KIP-848.
 )
 
 var groupNames = []string{classicGroup, simpleGroup, consumerGroup}

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/test/moldau"
 )
 
-// What a cluster uses that Moldau does not have is told before and while it moves, and ACLs keep a
+// Compacted topics and consumer groups are no obstacle to moving, but ACLs keep a
 // broker without an authorizer out.
 func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	c := newCluster(t, static, map[string]string{
@@ -23,11 +23,11 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	}, "broker,controller")
 	theirs := c.nodes[0]
 	c.begin(theirs)
-	useWhatMoldauLacks(c)
+	useMoreThanLogs(c)
 	c.eventually(func() error {
 		out, err := c.command(theirs, "cluster", "check-migration")
-		if err == nil || !strings.Contains(out, "modern") {
-			return fmt.Errorf("the group is not told of:\n%s", out)
+		if err != nil {
+			return fmt.Errorf("%w:\n%s", err, out)
 		}
 		return nil
 	})
@@ -74,7 +74,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	}
 }
 
-func useWhatMoldauLacks(c *cluster) {
+func useMoreThanLogs(c *cluster) {
 	cl := c.client()
 	admin := kadm.NewClient(cl)
 	_, err := admin.CreateTopic(c.ctx, 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "table")

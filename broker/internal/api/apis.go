@@ -83,6 +83,8 @@ func Table(h Handlers) []API {
 		remote(kmsg.Heartbeat, 0, 4, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.Heartbeat)),
 		remote(kmsg.LeaveGroup, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.LeaveGroup)),
 		remote(kmsg.SyncGroup, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.SyncGroup)),
+		remote(kmsg.ConsumerGroupHeartbeat, 0, 1, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.ConsumerGroupHeartbeat)),
+		remote(kmsg.ConsumerGroupDescribe, 0, 1, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.ConsumerGroupDescribe)),
 		remote(kmsg.DescribeGroups, 0, 6, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.DescribeGroups)),
 		remote(kmsg.ListGroups, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.ListGroups)),
 		remote(kmsg.DeleteGroups, 0, 3, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.DeleteGroups)),

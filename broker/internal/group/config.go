@@ -14,9 +14,10 @@ type Config struct {
 	// Broker has the settings of consumer, share and streams groups.
 	Broker *config.Broker
 
-	Runtime    coordinator.Settings
-	Threads    int   // group.coordinator.threads
-	Partitions int32 // offsets.topic.num.partitions
+	Runtime           coordinator.Settings
+	Threads           int   // group.coordinator.threads
+	BackgroundThreads int   // group.coordinator.background.threads
+	Partitions        int32 // offsets.topic.num.partitions
 
 	MinSessionTimeout     time.Duration // group.min.session.timeout.ms
 	MaxSessionTimeout     time.Duration // group.max.session.timeout.ms
@@ -39,6 +40,7 @@ func ConfigOf(b *config.Broker) Config {
 			MaxCachedBuffer: b.GroupCoordinatorCachedBufferMaxBytes,
 		},
 		Threads:                       b.GroupCoordinatorThreads,
+		BackgroundThreads:             b.GroupCoordinatorBackgroundThreads,
 		Partitions:                    int32(b.OffsetsTopicNumPartitions),
 		MinSessionTimeout:             b.GroupMinSessionTimeout,
 		MaxSessionTimeout:             b.GroupMaxSessionTimeout,

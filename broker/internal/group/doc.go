@@ -13,11 +13,9 @@
 // of a group deleted or expired nothing is left in the compacted topic; whatever
 // a client does, or finds broken, costs at most its group.
 //
-// Records of group types that are not served here (KIP-848 consumer groups,
-// share and streams groups written by Apache Kafka) stay in the log untouched;
-// their offsets are served as those of a simple group.
-//
-// Sub-packages: classic (the classic protocol), offset (committed offsets).
+// Sub-packages: classic (the classic protocol), modern (what the groups that the
+// coordinator assigns for have in common), consumer, share and streams (these
+// groups), offset (committed offsets).
 //
 // In Apache Kafka: GroupCoordinatorService, GroupCoordinatorShard,
 // GroupMetadataManager, GroupCoordinatorRecordSerde.

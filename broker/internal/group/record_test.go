@@ -153,13 +153,10 @@ func TestRecordsOfAllVersionsAreRead(t *testing.T) {
 	}
 }
 
-func TestRecordsOfOtherGroupTypesAreSkipped(t *testing.T) {
-	for name, kv := range goldenRecords(t) {
-		if !strings.HasPrefix(name, "unknown-") {
-			continue
-		}
-		if _, err := (codec{}).Decode(kv.key, kv.value); !errors.Is(err, coordinator.ErrUnknownRecord) {
-			t.Errorf("%s: %v, want ErrUnknownRecord", name, err)
+func TestRecordsOfUnknownTypesAreSkipped(t *testing.T) {
+	for _, recordType := range []byte{9, 18, 100} { // Two are retired.
+		if _, err := (codec{}).Decode([]byte{0, recordType, 0, 1, 'g'}, nil); !errors.Is(err, coordinator.ErrUnknownRecord) {
+			t.Errorf("type %d: %v, want ErrUnknownRecord", recordType, err)
 		}
 	}
 }

@@ -5,12 +5,16 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
@@ -35,8 +39,10 @@ type Options struct {
 // other error. Requests are not authorised here, and topics of requests must
 // exist. Safe for concurrent use; Run must be running.
 type Service struct {
-	opts    Options
-	runtime *coordinator.Runtime[*Shard, Record]
+	opts        Options
+	runtime     *coordinator.Runtime[*Shard, Record]
+	resolutions chan resolution
+	rebalances  map[*modern.Kind]*atomic.Int64
 }
 
 // NewService gives a coordinator of no partition.
@@ -45,7 +51,11 @@ func NewService(opts Options) *Service {
 		opts.MemberIDSuffix = randomSuffix
 	}
 	c := opts.Config()
-	return &Service{opts: opts, runtime: coordinator.New(coordinator.Options[*Shard, Record]{
+	rebalances := make(map[*modern.Kind]*atomic.Int64)
+	for _, kind := range kinds {
+		rebalances[kind] = new(atomic.Int64)
+	}
+	return &Service{opts: opts, rebalances: rebalances, resolutions: make(chan resolution, maxResolutions), runtime: coordinator.New(coordinator.Options[*Shard, Record]{
 		Name:              "GroupCoordinator",
 		Topic:             kafka.ConsumerOffsetsTopic,
 		DefaultPartitions: c.Partitions,
@@ -53,7 +63,9 @@ func NewService(opts Options) *Service {
 		Log:               opts.Log,
 		Codec:             codec{},
 		NewShard: func(tp kafka.TopicPartition, env coordinator.Env) *Shard {
-			return newShard(opts.Config, opts.Logger.With("coordinator", "GroupCoordinator", "partition", tp.String()), env, opts.MemberIDSuffix)
+			shard := newShard(opts.Config, opts.Logger.With("coordinator", "GroupCoordinator", "partition", tp.String()), env, opts.MemberIDSuffix)
+			shard.rebalances = rebalances
+			return shard
 		},
 		Logger:   opts.Logger,
 		Threads:  c.Threads,
@@ -62,7 +74,19 @@ func NewService(opts Options) *Service {
 }
 
 // Run serves until ctx ends.
-func (s *Service) Run(ctx context.Context) error { return s.runtime.Run(ctx) }
+func (s *Service) Run(ctx context.Context) error {
+	var background sync.WaitGroup
+	defer background.Wait()
+	for range s.opts.Config().BackgroundThreads {
+		background.Go(func() { s.resolve(ctx) })
+	}
+	return s.runtime.Run(ctx)
+}
+
+// Offers tells whether group.coordinator.rebalance.protocols has that type of groups.
+func (s *Service) Offers(t Type) bool {
+	return slices.Contains(s.opts.Config().Broker.RebalanceProtocols, string(t))
+}
 
 // Follow takes over new metadata, after the replicas: this broker coordinates the
 // groups of those partitions of __consumer_offsets that it leads.

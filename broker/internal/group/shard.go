@@ -7,6 +7,7 @@ import (
 	"maps"
 	"runtime/debug"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -36,6 +37,10 @@ type Shard struct {
 	timers  *coordinator.Timers
 	env     *classic.Env
 	modern  *modern.Env
+	// newMemberID names classic members of consumer groups.
+	newMemberID func() string
+	// rebalances counts the group epochs that were decided, by kind, with all other shards; it may be nil.
+	rebalances map[*modern.Kind]*atomic.Int64
 	// draft is what decide has so far.
 	draft result
 	// following says that Follow has been called.
@@ -51,12 +56,13 @@ type Shard struct {
 func newShard(config func() Config, log *slog.Logger, lent coordinator.Env, suffix func() string) *Shard {
 	c := config()
 	s := &Shard{
-		config:  config,
-		log:     log,
-		journal: lent.Journal,
-		timers:  lent.Timers,
-		groups:  make(map[string]group),
-		offsets: offset.NewStore(lent.Journal),
+		config:      config,
+		log:         log,
+		journal:     lent.Journal,
+		timers:      lent.Timers,
+		groups:      make(map[string]group),
+		offsets:     offset.NewStore(lent.Journal),
+		newMemberID: newMemberID,
 		env: &classic.Env{
 			InitialRebalanceDelay: c.InitialRebalanceDelay,
 			MaxSize:               c.MaxSize,
@@ -66,7 +72,8 @@ func newShard(config func() Config, log *slog.Logger, lent coordinator.Env, suff
 		},
 	}
 	s.modern = &modern.Env{
-		Journal: lent.Journal, Timers: lent.Timers, Logger: log, Broker: s.broker, Write: s.writeModern, Image: metadata.EmptyImage(),
+		Journal: lent.Journal, Timers: lent.Timers, Logger: log, Broker: s.broker, Write: s.writeModern, Downgrade: s.downgrade,
+		Image: metadata.EmptyImage(),
 	}
 	return s
 }
@@ -209,7 +216,7 @@ func (s *Shard) change(now time.Time, g *classic.Group, f func() *classic.Store)
 		Done: func(now time.Time, err error) {
 			switch {
 			case err != nil && !s.has(g):
-				s.takenBack(now, g, err)
+				s.takenBack(g, err)
 			case store.Done != nil && s.has(g):
 				_, _ = s.change(now, g, func() *classic.Store {
 					store.Done(now, err)
@@ -222,9 +229,9 @@ func (s *Shard) change(now time.Time, g *classic.Group, f func() *classic.Store)
 
 // takenBack ends a group that there is no more since the record it came with was not
 // written. It may have members by then, who would wait for ever.
-func (s *Shard) takenBack(now time.Time, g *classic.Group, err error) {
-	if !s.has(g) && !g.IsEmpty() { // One that was deleted is empty, and another may have its timers.
-		g.Kill(now, err)
+func (s *Shard) takenBack(g *classic.Group, err error) {
+	if err != nil && !s.has(g) {
+		g.Release(err)
 	}
 }
 
@@ -258,44 +265,50 @@ func offsetTombstones(keys []offset.Key) []Record {
 }
 
 // joinGroup handles JoinGroup. A group comes into being when somebody without a
-// member id asks for it.
+// member id asks for it; an empty one of another type gives way, and leaves it its offsets.
 func (s *Shard) joinGroup(now time.Time, c classic.Client, req *kmsg.JoinGroupRequest, reply classic.JoinReply) (result, error) {
-	refuse := func(err *kerr.Error) (result, error) {
-		resp := kmsg.NewPtrJoinGroupResponse()
-		resp.MemberID, resp.ErrorCode = req.MemberID, err.Code
-		reply(resp)
-		return result{}, nil
-	}
+	var replaced []Record
 	switch g := s.groups[req.Group].(type) {
 	case classicGroup:
 		simple := g.IsSimple()
 		r, err := s.change(now, g.Group, func() *classic.Store { return g.Join(now, c, req, reply) })
 		if simple && r.Soft { // The commit that it came with may not be written yet.
-			r = result{Done: func(now time.Time, err error) {
-				if err != nil {
-					s.takenBack(now, g.Group, err)
-				}
-			}}
+			r = result{Done: func(_ time.Time, err error) { s.takenBack(g.Group, err) }}
 		}
 		return r, err
-	case nil:
-		if req.MemberID != "" {
-			return refuse(kerr.UnknownMemberID)
+	case modernGroup:
+		if consumers := s.consumers(req.Group); consumers != nil && !g.isEmpty() {
+			return replying(s, reply, func() (*kmsg.JoinGroupResponse, error) { return consumers.ClassicJoin(now, c, req, s.newMemberID()) })
 		}
-		created := classic.NewGroup(now, req.Group, s.env)
-		return s.change(now, created, func() *classic.Store {
-			if store := created.Join(now, c, req, reply); store != nil {
-				return store
-			}
-			return created.StoreNew()
-		})
-	default:
-		return refuse(kerr.InconsistentGroupProtocol)
+		if !g.isEmpty() || !g.Kind().Offsets {
+			return result{}, kerr.InconsistentGroupProtocol
+		}
+		replaced = g.tombstones()
 	}
+	if req.MemberID != "" {
+		resp := kmsg.NewPtrJoinGroupResponse()
+		resp.MemberID, resp.ErrorCode = req.MemberID, kerr.UnknownMemberID.Code
+		reply(resp)
+		return result{}, nil
+	}
+	created := classic.NewGroup(now, req.Group, s.env)
+	r, err := s.change(now, created, func() *classic.Store {
+		if store := created.Join(now, c, req, reply); store != nil {
+			return store
+		}
+		return created.StoreNew()
+	})
+	if len(r.Records) > 0 {
+		r.Records, r.Atomic = append(replaced, r.Records...), true
+	}
+	return r, err
 }
 
 // syncGroup handles SyncGroup.
 func (s *Shard) syncGroup(now time.Time, req *kmsg.SyncGroupRequest, reply classic.SyncReply) (result, error) {
+	if g := s.consumers(req.Group); g != nil {
+		return replying(s, reply, func() (*kmsg.SyncGroupResponse, error) { return g.ClassicSync(now, req) })
+	}
 	g, ok := s.groups[req.Group].(classicGroup)
 	if !ok || g.isEmpty() {
 		return result{}, kerr.UnknownMemberID
@@ -305,6 +318,9 @@ func (s *Shard) syncGroup(now time.Time, req *kmsg.SyncGroupRequest, reply class
 
 // heartbeat handles Heartbeat.
 func (s *Shard) heartbeat(now time.Time, req *kmsg.HeartbeatRequest) (result, error) {
+	if g := s.consumers(req.Group); g != nil {
+		return s.decide(func() error { return g.ClassicHeartbeat(now, req) })
+	}
 	g, ok := s.groups[req.Group].(classicGroup)
 	if !ok {
 		return result{}, kerr.UnknownMemberID
@@ -317,11 +333,18 @@ func (s *Shard) heartbeat(now time.Time, req *kmsg.HeartbeatRequest) (result, er
 
 // leaveGroup handles LeaveGroup.
 func (s *Shard) leaveGroup(now time.Time, id string, leaving []kmsg.LeaveGroupRequestMember) ([]kmsg.LeaveGroupResponseMember, result, error) {
+	var answers []kmsg.LeaveGroupResponseMember
+	if g := s.consumers(id); g != nil {
+		r, err := s.decide(func() error {
+			answers = g.ClassicLeave(now, leaving)
+			return nil
+		})
+		return answers, r, err
+	}
 	g, ok := s.groups[id].(classicGroup)
 	if !ok {
 		return nil, result{}, kerr.UnknownMemberID
 	}
-	var answers []kmsg.LeaveGroupResponseMember
 	r, err := s.change(now, g.Group, func() (store *classic.Store) {
 		answers, store = g.Leave(now, leaving)
 		return store

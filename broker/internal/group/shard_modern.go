@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/group/consumer"
 	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/internal/kafka"
@@ -16,7 +17,7 @@ import (
 
 // kinds are the types of groups beside the classic one.
 var kinds = []*modern.Kind{
-	// consumer.Kind
+	consumer.Kind,
 
 	// share.Kind, streams.Kind
 }
@@ -76,6 +77,9 @@ func (s *Shard) write(records ...Record) {
 
 func (s *Shard) writeModern(r modern.Record) {
 	g, _ := s.groups[r.Group].(modernGroup)
+	if kind := kindOf(r.Type); r.Type == kind.Metadata && r.Value != nil && s.rebalances != nil {
+		s.rebalances[kind].Add(1)
+	}
 	s.write(Modern{Record: r, live: g.Group})
 }
 

@@ -64,6 +64,16 @@ func (s *Service) Snapshot(ctx context.Context) (Snapshot, error) {
 	return snapshot, nil
 }
 
+// Rebalances counts the epochs that this broker has begun for groups of a type other than Classic.
+func (s *Service) Rebalances(t Type) int64 {
+	for kind, n := range s.rebalances {
+		if Type(kind.Type) == t {
+			return n.Load()
+		}
+	}
+	return 0
+}
+
 // Commits gives what the groups have committed, sorted by group, topic and
 // partition. Groups that are not here any more have none. The error is that of ctx.
 func (s *Service) Commits(ctx context.Context, ids []string) ([]Commit, error) {

@@ -23,6 +23,17 @@ var classicStates = []struct {
 	{numGroupsDead, "Dead"},
 }
 
+// modernTypes are the metrics of the other types of groups.
+var modernTypes = []struct {
+	name              group.Type
+	count, rebalances id
+	states            []string
+}{
+	{"consumer", consumerGroupCount, consumerGroupRebalances, []string{"Empty", "Assigning", "Reconciling", "Stable", "Dead"}},
+	{"share", shareGroupCount, shareGroupRebalances, []string{"Empty", "Stable", "Dead"}},
+	{"streams", streamsGroupCount, streamsGroupRebalances, []string{"Empty", "NotReady", "Assigning", "Reconciling", "Stable", "Dead"}},
+}
+
 // writeGroups writes the state of the groups and how far they are behind, and gives
 // the numbers of groups and of their partitions that are left out.
 func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (omitted, omittedPartitions int) {
@@ -32,7 +43,7 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 	if err != nil {
 		return 0, 0 // The coordinator is very busy, or nobody waits any more.
 	}
-	writeGroupCounts(e, &snapshot)
+	writeGroupCounts(e, &snapshot, s.Groups)
 	shown := snapshot.Groups
 	if limit := x.options.Limits.Groups; len(shown) > limit {
 		omitted = len(shown) - limit
@@ -63,22 +74,34 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 	return omitted, omittedPartitions
 }
 
-func writeGroupCounts(e *exposition, s *group.Snapshot) {
-	byState, byType, offsets := map[string]int{}, map[group.Type]int{group.Classic: 0}, 0
+func writeGroupCounts(e *exposition, s *group.Snapshot, service *group.Service) {
+	type key struct {
+		group.Type
+		state string
+	}
+	byState, byType, offsets := map[key]int{}, map[group.Type]int{group.Classic: 0}, 0
+	for _, t := range modernTypes {
+		byType[t.name] = 0
+	}
 	for i := range s.Groups {
 		byType[s.Groups[i].Type]++
 		offsets += s.Groups[i].Offsets
-		if s.Groups[i].Type == group.Classic {
-			byState[s.Groups[i].State]++
-		}
+		byState[key{s.Groups[i].Type, s.Groups[i].State}]++
 	}
 	e.single(numGroups, float64(len(s.Groups)))
 	for _, state := range classicStates {
-		e.single(state.id, float64(byState[state.state]))
+		e.single(state.id, float64(byState[key{group.Classic, state.state}]))
 	}
 	e.begin(groupCount)
 	for _, t := range slices.Sorted(maps.Keys(byType)) {
 		e.sample(float64(byType[t]), string(t))
+	}
+	for _, t := range modernTypes {
+		e.begin(t.count)
+		for _, state := range t.states {
+			e.sample(float64(byState[key{t.name, state}]), state)
+		}
+		e.single(t.rebalances, float64(service.Rebalances(t.name)))
 	}
 	e.single(numOffsets, float64(offsets))
 	e.begin(groupPartitions)

@@ -157,6 +157,12 @@ const (
 	numGroupsEmpty
 	numGroupsDead
 	groupCount
+	consumerGroupCount
+	consumerGroupRebalances
+	shareGroupCount
+	shareGroupRebalances
+	streamsGroupCount
+	streamsGroupRebalances
 	numOffsets
 	groupPartitions
 	groupState
@@ -512,6 +518,12 @@ var metrics = [numMetrics]metric{
 	numGroupsEmpty:               groupMetadata("NumGroupsEmpty", "Classic groups without members."),
 	numGroupsDead:                groupMetadata("NumGroupsDead", "Classic groups that are about to be gone."),
 	groupCount:                   {"kafka.server:type=group-coordinator-metrics,protocol=*#group-count", nil, gauge, "Groups by protocol."},
+	consumerGroupCount:           groupsByState("consumer"),
+	consumerGroupRebalances:      groupRebalances("consumer"),
+	shareGroupCount:              groupsByState("share"),
+	shareGroupRebalances:         groupRebalances("share"),
+	streamsGroupCount:            groupsByState("streams"),
+	streamsGroupRebalances:       groupRebalances("streams"),
 	numOffsets:                   groupMetadata("NumOffsets", "Committed offsets of the groups that are shown."),
 	groupPartitions: {
 		"kafka.server:type=group-coordinator-metrics,state=*#num-partitions", nil, gauge,
@@ -609,6 +621,14 @@ func logDirectory(name, help string) metric {
 
 func groupMetadata(name, help string) metric {
 	return metric{"kafka.coordinator.group:type=GroupMetadataManager,name=" + name, nil, gauge, help}
+}
+
+func groupsByState(groupType string) metric {
+	return metric{"kafka.server:type=group-coordinator-metrics,state=*#" + groupType + "-group-count", nil, gauge, "Groups of the " + groupType + " protocol, by state."}
+}
+
+func groupRebalances(groupType string) metric {
+	return metric{"kafka.server:type=group-coordinator-metrics#" + groupType + "-group-rebalance-count", nil, counter, "New epochs of " + groupType + " groups."}
 }
 
 func groupPartition(name, help string) metric {

@@ -3,13 +3,10 @@ package admin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
@@ -41,7 +38,6 @@ func checkMigration(ctx context.Context, s *session, _ []string) error {
 		what, effect string
 		users        func(context.Context) ([]string, error)
 	}{
-		{"consumer (KIP-848), share or streams groups", "members fail; committed offsets stay", s.listedBy(kmsg.NewPtrListGroupsRequest())},
 		{"tiered storage", "what is only there cannot be read", s.topicsWith("remote.storage.enable", "true")},
 	} {
 		users, err := look.users(ctx)
@@ -63,44 +59,6 @@ func checkMigration(ctx context.Context, s *session, _ []string) error {
 		}
 		return table.Write()
 	}), failed)
-}
-
-// listedBy asks every broker that knows the request: each has groups of its own.
-func (s *session) listedBy(req kmsg.Request) func(context.Context) ([]string, error) {
-	return func(ctx context.Context) (all []string, err error) {
-		brokers, err := s.admin.ApiVersions(ctx)
-		if err != nil {
-			return nil, err
-		}
-		for _, b := range brokers.Sorted() {
-			if _, knows := b.KeyMaxVersion(req.Key()); !knows && b.Err == nil {
-				continue
-			}
-			resp, err := s.client.Broker(int(b.NodeID)).RetriableRequest(ctx, req)
-			if err == nil {
-				names, code := foreignUsers(resp)
-				all, err = append(all, names...), kerr.ErrorForCode(code)
-			}
-			if err != nil {
-				return all, fmt.Errorf("broker %d: %w", b.NodeID, err)
-			}
-		}
-		return all, nil
-	}
-}
-
-// foreignUsers gives those of a listing whom Moldau would not serve as Apache Kafka does.
-func foreignUsers(resp kmsg.Response) (names []string, errorCode int16) {
-	switch resp := resp.(type) {
-	case *kmsg.ListGroupsResponse:
-		for _, g := range resp.Groups {
-			if g.GroupType != "" && !strings.EqualFold(g.GroupType, "classic") {
-				names = append(names, g.Group)
-			}
-		}
-		return names, resp.ErrorCode
-	}
-	return nil, kerr.UnsupportedVersion.Code
 }
 
 // topicsWith finds the topics, but for the cluster's own, that have a value among those of a key.

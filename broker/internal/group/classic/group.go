@@ -177,9 +177,8 @@ func (g *Group) dismiss(err *kerr.Error) {
 	}
 	for _, m := range g.order {
 		g.cancelHeartbeat(m.id)
-		g.completeJoin(m, joinError(m.id, err))
-		completeSync(m, syncError(err))
 	}
+	g.Release(err)
 }
 
 func (g *Group) enter(now time.Time, s State) {

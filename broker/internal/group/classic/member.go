@@ -21,6 +21,11 @@ type Protocol struct {
 	Metadata []byte
 }
 
+// Equal tells whether the two say the same.
+func (p Protocol) Equal(q Protocol) bool {
+	return p.Name == q.Name && bytes.Equal(p.Metadata, q.Metadata)
+}
+
 // member is one member of a group. Its group owns it.
 type member struct {
 	id string
@@ -59,9 +64,7 @@ func (m *member) heartbeatSatisfied() bool {
 
 // matches tells whether the member joins with what it joined with before.
 func (m *member) matches(protocols []Protocol) bool {
-	return slices.EqualFunc(m.protocols, protocols, func(a, b Protocol) bool {
-		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
-	})
+	return slices.EqualFunc(m.protocols, protocols, Protocol.Equal)
 }
 
 // vote is the member's first choice among the candidates.
@@ -82,9 +85,9 @@ func (m *member) instance() string {
 	return *m.instanceID
 }
 
-// protocolsOf gives the protocols of a request. Of a name that is given twice
+// ProtocolsOf gives the protocols of a request. Of a name that is given twice
 // only the first counts.
-func protocolsOf(req *kmsg.JoinGroupRequest) []Protocol {
+func ProtocolsOf(req *kmsg.JoinGroupRequest) []Protocol {
 	protocols := make([]Protocol, 0, len(req.Protocols))
 	for _, p := range req.Protocols {
 		if !slices.ContainsFunc(protocols, func(q Protocol) bool { return q.Name == p.Name }) {

@@ -154,7 +154,7 @@ func (b *Base[M, T, C]) NoteState(now time.Time, state, reason string) {
 
 // Observe is Group's.
 func (b *Base[M, T, C]) Observe(now time.Time) observed.Group {
-	o := observed.Group{Topics: b.Topics(), Events: b.History.Events(now)}
+	o := observed.Group{Topics: slices.Clone(b.Topics()), Events: b.History.Events(now)}
 	if !b.since.IsZero() {
 		o.InState = now.Sub(b.since)
 	}

@@ -5,11 +5,13 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"time"
 	"unicode/utf16"
 
 	"github.com/zeebo/xxh3"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/group/classic"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
@@ -24,6 +26,8 @@ type Env struct {
 	Broker func() *config.Broker
 	// Write adds a record to the decision that is being made, and replays it.
 	Write func(Record)
+	// Downgrade ends the decision with a classic group in the place of a consumer group, and gives its protocol.
+	Downgrade func(now time.Time, id string, roster classic.Roster) (protocol string)
 	// Image is the newest metadata; Follow sets it.
 	Image *metadata.Image
 

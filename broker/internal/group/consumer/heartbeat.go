@@ -1,0 +1,296 @@
+package consumer
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/observed"
+)
+
+// Heartbeat is a request that is well-formed. What is null in it has not changed.
+type Heartbeat struct {
+	*kmsg.ConsumerGroupHeartbeatRequest
+	client classic.Client
+	owned  report
+}
+
+// maxNamed bounds the topics and the partitions that one request of a member names: more do not fit
+// into a record of the usual size, and would keep other groups waiting.
+const maxNamed = 1 << 18
+
+// NewHeartbeat does all that needs no group, and takes the request over. assignors are those of
+// group.consumer.assignors. The errors are INVALID_REQUEST, UNSUPPORTED_ASSIGNOR and
+// INVALID_REGULAR_EXPRESSION.
+func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest, assignors []string) (Heartbeat, error) {
+	if fault := malformed(req); fault != "" {
+		return Heartbeat{}, &kafka.Error{Code: kerr.InvalidRequest, Message: fault}
+	}
+	if a := req.ServerAssignor; a != nil && !slices.Contains(assignors, *a) {
+		return Heartbeat{}, kafka.Errorf(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", observed.Clip(*a), strings.Join(assignors, ", "))
+	}
+	if err := checkRegex(text(req.SubscribedTopicRegex)); err != nil {
+		return Heartbeat{}, err
+	}
+	req.SubscribedTopicNames = sorted(req.SubscribedTopicNames)
+	var owned []modern.Partition
+	for _, t := range req.Topics {
+		owned = appendPartitions(owned, t.TopicID, t.Partitions)
+	}
+	return Heartbeat{req, client, report{req.Topics != nil, modern.NewAssignment(owned)}}, nil
+}
+
+func malformed(req *kmsg.ConsumerGroupHeartbeatRequest) string {
+	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
+	named := len(req.SubscribedTopicNames)
+	for _, t := range req.Topics {
+		named += len(t.Partitions)
+	}
+	switch joins := req.MemberEpoch == modern.JoinEpoch; {
+	case blank(&req.MemberID) && (req.Version >= 1 || req.MemberEpoch > 0 || req.MemberEpoch == modern.LeaveEpoch):
+		return "MemberId can't be empty."
+	case blank(&req.Group):
+		return "GroupId can't be empty."
+	case blank(req.InstanceID):
+		return "InstanceId can't be empty."
+	case blank(req.RackID):
+		return "RackId can't be empty."
+	case joins && req.RebalanceTimeoutMillis == -1:
+		return "RebalanceTimeoutMs must be provided in first request."
+	case joins && (req.Topics == nil || len(req.Topics) > 0):
+		return "TopicPartitions must be empty when (re-)joining."
+	case joins && req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
+		return "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
+	case req.MemberEpoch == modern.AwayEpoch && req.InstanceID == nil:
+		return "InstanceId can't be null."
+	case req.MemberEpoch < modern.AwayEpoch:
+		return "MemberEpoch is invalid."
+	case named > maxNamed:
+		return "The request names too many topics and partitions. Spread them over several groups."
+	}
+	return ""
+}
+
+func appendPartitions(to []modern.Partition, topicID kafka.UUID, indexes []int32) []modern.Partition {
+	for _, index := range indexes {
+		to = append(to, modern.Partition{TopicID: topicID, Index: index})
+	}
+	return to
+}
+
+// Heartbeat decides a heartbeat, which has a member id, and fills in the answer.
+func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse) error {
+	id, joins := h.MemberID, h.MemberEpoch == modern.JoinEpoch
+	resp.MemberID, resp.MemberEpoch = &h.MemberID, h.MemberEpoch
+	if h.MemberEpoch < 0 {
+		return g.leave(now, h)
+	}
+	if err := g.accept(now, h); err != nil {
+		return err
+	}
+	m := g.said(id, h.client, h.InstanceID, h.RackID)
+	m.Assignor, m.Classic = cmp.Or(h.ServerAssignor, m.Assignor), nil
+	if h.RebalanceTimeoutMillis != -1 {
+		m.RebalanceTimeoutMs = h.RebalanceTimeoutMillis
+	}
+	if h.SubscribedTopicNames != nil {
+		m.Topics = h.SubscribedTopicNames
+	}
+	if h.SubscribedTopicRegex != nil {
+		m.Regex = *h.SubscribedTopicRegex
+	}
+	before := g.Current[id]
+	g.step(now, id, m, h.owned)
+
+	c := g.Current[id]
+	resp.MemberEpoch, resp.HeartbeatIntervalMillis = c.MemberEpoch, int32(g.interval(now, c).Milliseconds())
+	// A member says everything after an error, by which it may have missed an answer.
+	full := h.RebalanceTimeoutMillis != -1 && (h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) && h.owned.given
+	if joins || full || before == nil || c != before && !slices.Equal(c.Assigned, before.Assigned) {
+		resp.Assignment = new(kmsg.ConsumerGroupHeartbeatResponseAssignment)
+		for topicID, indexes := range c.Assigned.Partitions().Topics() {
+			resp.Assignment.Topics = append(resp.Assignment.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topicID, Partitions: indexes})
+		}
+	}
+	return nil
+}
+
+// accept lets a member in, or sees that it is what it claims to be.
+//
+// Differs from Kafka: a static member may join again under its member id, as it does when it was
+// fenced or the answer was lost. There it gets UNRELEASED_INSTANCE_ID, which ends a consumer.
+func (g *Group) accept(now time.Time, h Heartbeat) error {
+	if err := g.checkRoom(h.MemberID, h.InstanceID); err != nil {
+		return err
+	}
+	if h.MemberEpoch != modern.JoinEpoch {
+		if err := g.identify(h.MemberID, h.InstanceID); err != nil {
+			return err
+		}
+		return g.checkEpoch(h)
+	}
+	switch holder, taken := g.holder(h.InstanceID); {
+	case !taken:
+	case (holder == h.MemberID || g.Members[h.MemberID] == nil) && (g.current(holder).MemberEpoch == modern.AwayEpoch || g.Members[holder].Classic != nil):
+		g.replace(now, holder, h.MemberID)
+	case holder != h.MemberID:
+		return kafka.Errorf(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
+			h.MemberID, *h.InstanceID, holder)
+	}
+	return nil
+}
+
+// holder gives the member that has an instance id.
+func (g *Group) holder(instanceID *string) (id string, ok bool) {
+	if instanceID != nil {
+		id, ok = g.instances[*instanceID]
+	}
+	return id, ok
+}
+
+func (g *Group) checkRoom(id string, instanceID *string) error {
+	if _, static := g.holder(instanceID); static || g.Members[id] != nil {
+		return nil
+	}
+	if most := g.Env.Broker().GroupConsumerMaxSize; g.Size() >= most {
+		return kafka.Errorf(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", most)
+	}
+	return nil
+}
+
+// identify sees that there is such a member.
+func (g *Group) identify(id string, instanceID *string) error {
+	switch holder, taken := g.holder(instanceID); {
+	case instanceID == nil:
+		_, err := g.Member(id)
+		return err
+	case !taken:
+		return kafka.Errorf(kerr.UnknownMemberID, "Instance id %s is unknown.", *instanceID)
+	case holder != id:
+		return kafka.Errorf(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", id, *instanceID, holder)
+	}
+	return nil
+}
+
+// checkEpoch lets a member pass that has its epoch, or has only missed the answer with it.
+func (g *Group) checkEpoch(h Heartbeat) error {
+	c, relation := g.current(h.MemberID), "smaller"
+	switch {
+	case h.MemberEpoch == c.MemberEpoch:
+		return nil
+	case h.MemberEpoch > c.MemberEpoch:
+		relation = "greater"
+	case h.MemberEpoch == c.PreviousMemberEpoch && h.owned.within(c.Assigned):
+		return nil
+	}
+	return kafka.Errorf(kerr.FencedMemberEpoch, "The consumer group member has a %s member epoch (%d) than the one known by the group coordinator (%d). "+
+		"The member must abandon all its partitions and rejoin.", relation, h.MemberEpoch, c.MemberEpoch)
+}
+
+// replace gives all that a static member has to its next instance.
+func (g *Group) replace(now time.Time, old, id string) {
+	g.note(now, observed.Restarted, old)
+	m, target, c := g.Members[old], g.target(old), g.current(old)
+	c.MemberEpoch, c.PreviousMemberEpoch = 0, 0
+	g.WriteRemoval(old)
+	g.Write(memberType, id, m)
+	g.Write(targetType, id, &modern.Target{Partitions: target})
+	g.Write(currentType, id, &c)
+}
+
+func (g *Group) leave(now time.Time, h Heartbeat) error {
+	if err := g.identify(h.MemberID, h.InstanceID); err != nil {
+		return err
+	}
+	if h.MemberEpoch == modern.LeaveEpoch {
+		g.remove(now, observed.Left, h.MemberID)
+		return nil
+	}
+	c := g.current(h.MemberID) // It keeps its partitions for the rest of its session.
+	c.MemberEpoch, c.Assigned, c.Revoking = modern.AwayEpoch, holdings(c.Assigned.Partitions(), 0), nil
+	g.Write(currentType, h.MemberID, &c)
+	g.NoteState(now, g.State(), "a static member is away")
+	return nil
+}
+
+// said gives what is known of a member, with what the requests of both protocols have.
+func (g *Group) said(id string, client classic.Client, instanceID, rackID *string) (m Member) {
+	if known := g.Members[id]; known != nil {
+		m = *known
+	}
+	m.ClientID, m.ClientHost, m.InstanceID, m.RackID = client.ID, client.Host, cmp.Or(instanceID, m.InstanceID), cmp.Or(rackID, m.RackID)
+	return m
+}
+
+// step is what a heartbeat does once it is accepted.
+func (g *Group) step(now time.Time, id string, m Member, owned report) {
+	resubscribed := false
+	if old := g.Members[id]; old == nil || !old.equal(&m) {
+		resubscribed = g.update(now, id, new(m))
+	}
+	g.advance(now)
+	g.reconcile(now, id, owned, resubscribed)
+	g.heard(now, id)
+}
+
+// update stores a member, and tells whether it subscribes to something else than before.
+func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) {
+	old, assignor, event := g.Members[id], g.assignor(), observed.Rejoined
+	if old == nil {
+		old, event = &Member{}, observed.Joined
+	}
+	g.Write(memberType, id, m)
+	g.dropUnused(old.Regex)
+	topics, regex := !slices.Equal(old.Topics, m.Topics), old.Regex != m.Regex
+	if topics || regex || event == observed.Joined {
+		g.note(now, event, id)
+	}
+	// A new regular expression counts when it is resolved.
+	if topics || regex && (m.Regex == "" || g.resolved[m.Regex] != nil) || assignor != g.assignor() {
+		g.bump(now, "a member "+string(event))
+	}
+	return topics || regex
+}
+
+// bump begins the next group epoch.
+func (g *Group) bump(now time.Time, why string) {
+	g.Write(metadataType, "", &Metadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
+	g.NoteState(now, g.State(), why)
+}
+
+// advance lets the group epoch follow the metadata, and the target the group epoch.
+func (g *Group) advance(now time.Time) {
+	if g.Hash() != g.MetadataHash {
+		g.bump(now, "its topics have changed")
+	}
+	if g.AssignmentDue(now, g.Config().ConsumerAssignmentInterval) {
+		g.assign(now)
+	}
+}
+
+// interval is when a member is to send its next heartbeat. A partition moves in two heartbeats of
+// its old owner and one of its new, and changes come in bursts. A group is not hurried beyond a
+// thousand heartbeats a second.
+//
+// Differs from Kafka: after a new assignment the members of a consumer group are asked for heartbeats
+// at a tenth of group.consumer.heartbeat.interval.ms, then ever less often, until it is the whole again.
+// A group that sets consumer.heartbeat.interval.ms always gets just that.
+func (g *Group) interval(now time.Time, c *Current) time.Duration {
+	whole, quiet := g.Config().ConsumerHeartbeatInterval, now.Sub(time.UnixMilli(g.AssignmentTimestamp))
+	switch {
+	case g.Env.Image.GroupConfig(g.ID)["consumer.heartbeat.interval.ms"] != "":
+		return whole
+	case g.Epoch > g.AssignmentEpoch || len(g.resolved) < len(g.regexes):
+		quiet = 0
+	case c.State == Unreleased:
+		quiet /= 10
+	}
+	return min(whole, max(quiet, whole/10, time.Duration(g.Size())*time.Millisecond))
+}

@@ -1,0 +1,143 @@
+package consumer
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// allows tells whether group.consumer.migration.policy has that direction: upgrade or downgrade.
+func (g *Group) allows(direction string) bool {
+	policy := g.Env.Broker().GroupConsumerMigrationPolicy
+	return policy == direction || policy == "bidirectional"
+}
+
+// Upgrade makes a new group of the members of a classic one, or gives GROUP_ID_NOT_FOUND with the reason.
+//
+// Differs from Kafka: when a classic group becomes a consumer group in the middle of a cooperative
+// rebalance, a member keeps what it has said that it owns. There that may be given to another at once.
+func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
+	switch {
+	case !g.allows("upgrade"):
+		return g.noUpgrade("online upgrade is disabled")
+	case from.ProtocolType != classic.ConsumerProtocolType:
+		return g.noUpgrade("the group does not use the consumer embedded protocol")
+	case len(from.Members) > g.Env.Broker().GroupConsumerMaxSize:
+		return g.noUpgrade("the group size exceeds the consumer group maximum size")
+	}
+	parts, taken := make([]modern.Assignment, len(from.Members)), make(map[modern.Partition]bool)
+	claim := func(i int, partitions []modern.Partition) {
+		for _, p := range partitions {
+			if !taken[p] {
+				taken[p], parts[i] = true, append(parts[i], p)
+			}
+		}
+	}
+	for i, m := range from.Members {
+		assigned, err := g.readAssignment(m.Assignment)
+		if err != nil {
+			return err
+		}
+		claim(i, assigned)
+	}
+	for i, m := range from.Members {
+		chosen := slices.IndexFunc(m.Protocols, func(p classic.Protocol) bool { return p.Name == from.Protocol })
+		s, ok := g.readSubscription(m.Protocols[max(chosen, 0)].Metadata)
+		if !ok {
+			return g.noUpgrade(malformedProtocol)
+		}
+		claim(i, s.owned)
+		parts[i] = modern.NewAssignment(parts[i])
+		g.Write(memberType, m.ID, &Member{
+			InstanceID: m.InstanceID, RackID: s.rack, ClientID: m.Client.ID, ClientHost: m.Client.Host, Topics: s.topics,
+			RebalanceTimeoutMs: m.RebalanceTimeoutMs, Classic: &Classic{m.SessionTimeoutMs, m.Protocols},
+		})
+	}
+	epoch := max(from.Generation, modern.FirstEpoch)
+	g.Write(metadataType, "", &Metadata{Epoch: epoch, MetadataHash: g.Hash()})
+	for i, m := range from.Members {
+		g.Write(targetType, m.ID, &modern.Target{Partitions: parts[i]})
+	}
+	g.Write(targetMetadataType, "", &modern.TargetMetadata{AssignmentEpoch: epoch})
+	for i, m := range from.Members {
+		g.Write(currentType, m.ID, &Current{MemberEpoch: epoch, PreviousMemberEpoch: epoch, Assigned: holdings(parts[i], epoch)})
+		g.Env.Timers.Cancel(g.Timer(modern.RebalanceTimer, m.ID)) // From before a downgrade.
+		g.heard(now, m.ID)
+	}
+	if from.Rebalancing || !g.covered() { // Who comes may replace a static member, which is no reason for a new target.
+		g.bump(now, "it was rebalancing in the classic protocol")
+	}
+	return nil
+}
+
+// covered tells whether the targets, which do not overlap, are just what the members subscribe to.
+func (g *Group) covered() bool {
+	missing := 0
+	for _, name := range g.Topics() {
+		if t := g.Env.Image.Topic(name); t != nil {
+			missing += t.NumPartitions()
+		}
+	}
+	if missing != len(g.owners) {
+		return false
+	}
+	for id := range g.Members {
+		missing -= len(g.wanted(id))
+	}
+	return missing == 0
+}
+
+const malformedProtocol = "the embedded consumer protocol is malformed"
+
+func (g *Group) noUpgrade(because string) error {
+	return kafka.Errorf(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.ID, because)
+}
+
+func (g *Group) readAssignment(assignment []byte) (partitions []modern.Partition, err error) {
+	var v kmsg.ConsumerMemberAssignment
+	switch {
+	case len(assignment) == 0:
+	case len(assignment) > maxEmbedded || v.ReadFrom(assignment) != nil || v.Version < 0:
+		return nil, g.noUpgrade(malformedProtocol)
+	case len(v.UserData) > 0:
+		return nil, g.noUpgrade("an unsupported custom assignor is in use. Its assignments have user data: switch to a default assignor first")
+	}
+	for _, t := range v.Topics {
+		partitions = g.appendNamed(partitions, t.Topic, t.Partitions)
+	}
+	return partitions, nil
+}
+
+// mayDowngrade tells whether those that stay are a classic group.
+func (g *Group) mayDowngrade(leaving []string) bool {
+	staying, classics := g.Size()-len(leaving), g.classicMembers
+	for _, id := range leaving {
+		if g.Members[id].Classic != nil {
+			classics--
+		}
+	}
+	return staying > 0 && staying == classics && staying <= g.Env.Broker().GroupMaxSize && g.allows("downgrade")
+}
+
+// downgrade ends the group for a classic one, and gives the protocol of that. leaving is sorted.
+func (g *Group) downgrade(now time.Time, leaving []string) (protocol string) {
+	roster := classic.Roster{Generation: g.Epoch, ProtocolType: classic.ConsumerProtocolType, Rebalancing: len(leaving) > 0 || !g.isStable()}
+	for _, id := range g.MemberIDs() {
+		if _, leaves := slices.BinarySearch(leaving, id); leaves {
+			continue
+		}
+		m, c := g.Members[id], g.current(id)
+		roster.Members = append(roster.Members, classic.RosterMember{
+			ID: id, InstanceID: m.InstanceID, Client: classic.Client{ID: m.ClientID, Host: m.ClientHost},
+			RebalanceTimeoutMs: m.RebalanceTimeoutMs, SessionTimeoutMs: m.Classic.SessionTimeoutMs,
+			Protocols: m.Classic.Protocols, Assignment: g.writeAssignment(c.all(), m.Classic.Protocols[0]),
+		})
+	}
+	return g.Env.Downgrade(now, g.ID, roster)
+}

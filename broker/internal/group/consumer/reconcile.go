@@ -1,0 +1,106 @@
+package consumer
+
+import (
+	"slices"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/group/modern"
+)
+
+// report is what a member says that it owns, if it does say.
+type report struct {
+	given      bool
+	partitions modern.Assignment
+}
+
+// mayOwn tells whether the member may still have one of these.
+func (r report) mayOwn(some Holdings) bool {
+	return slices.ContainsFunc(some, func(h Holding) bool { return !r.given || r.partitions.Has(h.Partition) })
+}
+
+// within tells whether the member is known to have nothing but these.
+func (r report) within(all Holdings) bool {
+	return r.given && !slices.ContainsFunc(r.partitions, func(p modern.Partition) bool {
+		_, ok := all.find(p)
+		return !ok
+	})
+}
+
+// reconcile takes a member as far towards its target as it can go now.
+func (g *Group) reconcile(now time.Time, id string, owned report, resubscribed bool) {
+	c := g.current(id)
+	arrived, revoking := c.State == Stable && c.MemberEpoch == g.AssignmentEpoch, owned.mayOwn(c.Revoking)
+	next := c
+	switch {
+	case !arrived && !revoking:
+		next = g.towardsTarget(id, c, owned)
+	case resubscribed:
+		next = g.withoutUnsubscribed(id, c, owned)
+	default:
+		return
+	}
+	if next.MemberEpoch == c.MemberEpoch && next.PreviousMemberEpoch == c.PreviousMemberEpoch && next.State == c.State &&
+		slices.Equal(next.Assigned, c.Assigned) && slices.Equal(next.Revoking, c.Revoking) {
+		return
+	}
+	g.Write(currentType, id, new(next))
+	if next.State == Unrevoked {
+		g.await(now, id)
+	}
+	g.NoteState(now, g.State(), "a member is behind the assignment")
+}
+
+// towardsTarget is the next step of a member that has given up what it had to.
+func (g *Group) towardsTarget(id string, c Current, owned report) Current {
+	target := g.wanted(id)
+	next := Current{MemberEpoch: c.MemberEpoch, PreviousMemberEpoch: c.MemberEpoch, State: Unrevoked}
+	if next.Assigned, next.Revoking = c.Assigned.split(target.Has); owned.mayOwn(next.Revoking) {
+		return next
+	}
+	next.MemberEpoch, next.State, next.Revoking = g.AssignmentEpoch, Stable, nil
+	for _, p := range target {
+		switch _, has := c.Assigned.find(p); {
+		case has:
+		case g.ownedByAnother(c, p):
+			next.State = Unreleased
+		default:
+			next.Assigned = append(next.Assigned, Holding{p, g.AssignmentEpoch})
+		}
+	}
+	next.Assigned.sort()
+	return next
+}
+
+// withoutUnsubscribed takes from a member what it does not want any more, before a new target does.
+func (g *Group) withoutUnsubscribed(id string, c Current, owned report) Current {
+	kept, unwanted := c.Assigned.split(func(p modern.Partition) bool { return g.subscribes(id, p) })
+	if len(unwanted) == 0 {
+		return c
+	}
+	c.Assigned, c.PreviousMemberEpoch = kept, c.MemberEpoch
+	if unwanted = append(unwanted, c.Revoking...); owned.mayOwn(unwanted) {
+		unwanted.sort()
+		c.State, c.Revoking = Unrevoked, unwanted
+	}
+	return c
+}
+
+// wanted is a member's target, as far as it still subscribes to it.
+func (g *Group) wanted(id string) modern.Assignment {
+	return slices.DeleteFunc(slices.Clone(g.target(id)), func(p modern.Partition) bool { return !g.subscribes(id, p) })
+}
+
+func (g *Group) subscribes(id string, p modern.Partition) bool {
+	m, topic := g.Members[id], g.Env.Image.TopicByID(p.TopicID)
+	if topic == nil {
+		return false
+	}
+	_, named := slices.BinarySearch(m.Topics, topic.Name)
+	_, matched := slices.BinarySearch(g.resolved[m.Regex].topics(), topic.Name)
+	return named || matched
+}
+
+func (g *Group) ownedByAnother(c Current, p modern.Partition) bool {
+	_, own := c.holds(p)
+	return !own && g.owners[p] > 0
+}

@@ -1,0 +1,287 @@
+package consumer
+
+import (
+	"slices"
+
+	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+const (
+	metadataType          modern.RecordType = 3
+	partitionMetadataType modern.RecordType = 4
+	memberType            modern.RecordType = 5
+	targetMetadataType    modern.RecordType = 6
+	targetType            modern.RecordType = 7
+	currentType           modern.RecordType = 8
+	regexType             modern.RecordType = 16
+)
+
+// Kind is that of consumer groups.
+var Kind = &modern.Kind{
+	Type: "consumer", Offsets: true, New: newGroup,
+	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
+	Formats: map[modern.RecordType]modern.Format{
+		metadataType:          {Name: "ConsumerGroupMetadata", New: func() modern.Value { return new(Metadata) }},
+		partitionMetadataType: {Name: "ConsumerGroupPartitionMetadata", New: func() modern.Value { return new(partitionMetadata) }},
+		memberType:            {Name: "ConsumerGroupMemberMetadata", Named: true, New: func() modern.Value { return new(Member) }},
+		targetMetadataType:    {Name: "ConsumerGroupTargetAssignmentMetadata", New: func() modern.Value { return new(modern.TargetMetadata) }},
+		targetType:            {Name: "ConsumerGroupTargetAssignmentMember", Named: true, New: func() modern.Value { return new(modern.Target) }},
+		currentType:           {Name: "ConsumerGroupCurrentMemberAssignment", Named: true, New: func() modern.Value { return new(Current) }},
+		regexType:             {Name: "ConsumerGroupRegularExpression", Named: true, New: func() modern.Value { return new(Resolved) }},
+	},
+}
+
+// Metadata is a group epoch, with the hash of the topics that were subscribed to in it.
+type Metadata struct {
+	Epoch        int32
+	MetadataHash int64
+}
+
+// Code is modern.Value's.
+func (v *Metadata) Code(c *flex.Codec) {
+	c.Int32(&v.Epoch)
+	c.Tags(flex.Tagged(0, v.MetadataHash != 0, func() { c.Int64(&v.MetadataHash) }))
+}
+
+// partitionMetadata is what Kafka 4.0 wrote in place of the hash. It is only ever deleted.
+type partitionMetadata struct{}
+
+func (*partitionMetadata) Code(*flex.Codec) {}
+
+// Member is what a member has said of itself.
+type Member struct {
+	InstanceID, RackID   *string
+	ClientID, ClientHost string
+	// Topics are sorted. Regex is empty if there is none.
+	Topics             []string
+	Regex              string
+	RebalanceTimeoutMs int32
+	Assignor           *string
+	// Classic is nil unless the member speaks that protocol.
+	Classic *Classic
+}
+
+// Classic is what a member's JoinGroup has said.
+type Classic struct {
+	SessionTimeoutMs int32
+	// Protocols has at least one.
+	Protocols []classic.Protocol
+}
+
+// Code is modern.Value's.
+func (v *Member) Code(c *flex.Codec) {
+	c.NullableString(&v.InstanceID)
+	c.NullableString(&v.RackID)
+	c.String(&v.ClientID)
+	c.String(&v.ClientHost)
+	c.Strings(&v.Topics)
+	regex := &v.Regex
+	c.NullableString(&regex)
+	c.Int32(&v.RebalanceTimeoutMs)
+	c.NullableString(&v.Assignor)
+	c.Tags(flex.Tagged(0, true, func() { // Null is not its default.
+		present := v.Classic != nil
+		if c.Bool(&present); !present {
+			return
+		}
+		if c.Decoding() {
+			v.Classic = new(Classic)
+		}
+		c.Int32(&v.Classic.SessionTimeoutMs)
+		flex.Array(c, &v.Classic.Protocols, 3, func(p *classic.Protocol) {
+			c.String(&p.Name)
+			c.Bytes(&p.Metadata)
+			c.Tags()
+		})
+		c.Tags()
+	}))
+	if c.Decoding() {
+		v.Topics, v.Regex = sorted(v.Topics), text(regex)
+		if v.Classic != nil && len(v.Classic.Protocols) == 0 {
+			v.Classic = nil
+		}
+	}
+}
+
+func (v *Member) equal(w *Member) bool {
+	return text(v.InstanceID) == text(w.InstanceID) && text(v.RackID) == text(w.RackID) && text(v.Assignor) == text(w.Assignor) &&
+		v.ClientID == w.ClientID && v.ClientHost == w.ClientHost && v.RebalanceTimeoutMs == w.RebalanceTimeoutMs &&
+		v.Regex == w.Regex && slices.Equal(v.Topics, w.Topics) && v.Classic.equal(w.Classic)
+}
+
+func (v *Classic) equal(w *Classic) bool {
+	if v == nil || w == nil {
+		return v == w
+	}
+	return v.SessionTimeoutMs == w.SessionTimeoutMs && slices.EqualFunc(v.Protocols, w.Protocols, classic.Protocol.Equal)
+}
+
+// MemberState says what keeps a member from its target.
+type MemberState int8
+
+// The states of a member.
+const (
+	// Stable members have the target of their epoch.
+	Stable MemberState = iota
+	// Unrevoked members must give up partitions before they get the next epoch.
+	Unrevoked
+	// Unreleased members wait for partitions that others still have.
+	Unreleased
+)
+
+// Current is how far a member has got.
+type Current struct {
+	MemberEpoch, PreviousMemberEpoch int32
+	State                            MemberState
+	// Assigned is what it is told to have, Revoking what it may still have beside that.
+	Assigned, Revoking Holdings
+}
+
+// Code is modern.Value's.
+func (v *Current) Code(c *flex.Codec) {
+	c.Int32(&v.MemberEpoch)
+	c.Int32(&v.PreviousMemberEpoch)
+	c.Int8((*int8)(&v.State))
+	v.Assigned.code(c, v.MemberEpoch)
+	v.Revoking.code(c, v.MemberEpoch)
+	c.Tags()
+}
+
+// holds gives the epoch in which the member got a partition that it may still have.
+func (v *Current) holds(p modern.Partition) (since int32, ok bool) {
+	if since, ok = v.Assigned.find(p); ok {
+		return since, true
+	}
+	return v.Revoking.find(p)
+}
+
+// all gives the partitions that the member may have.
+func (v *Current) all() modern.Assignment {
+	return modern.NewAssignment(append(v.Assigned.Partitions(), v.Revoking.Partitions()...))
+}
+
+// Holding is a partition, and the member epoch in which its owner got it (KIP-1251).
+type Holding struct {
+	modern.Partition
+	Since int32
+}
+
+// Holdings are in the order of their partitions.
+type Holdings []Holding
+
+func holdings(a modern.Assignment, since int32) Holdings {
+	h := make(Holdings, len(a))
+	for i, p := range a {
+		h[i] = Holding{p, since}
+	}
+	return h
+}
+
+// Partitions gives them without their epochs.
+func (h Holdings) Partitions() modern.Assignment {
+	a := make(modern.Assignment, len(h))
+	for i := range h {
+		a[i] = h[i].Partition
+	}
+	return a
+}
+
+func (h Holdings) find(p modern.Partition) (since int32, ok bool) {
+	i, ok := slices.BinarySearchFunc(h, p, Holding.Compare)
+	if !ok {
+		return 0, false
+	}
+	return h[i].Since, true
+}
+
+func (h Holdings) split(keep func(modern.Partition) bool) (kept, others Holdings) {
+	for _, one := range h {
+		if keep(one.Partition) {
+			kept = append(kept, one)
+		} else {
+			others = append(others, one)
+		}
+	}
+	return kept, others
+}
+
+func (h Holdings) sort() {
+	slices.SortFunc(h, func(a, b Holding) int { return a.Compare(b.Partition) })
+}
+
+// code walks []{TopicId, Partitions, <0> AssignmentEpochs}. Before KIP-1251 there were no epochs but the member's.
+func (h *Holdings) code(c *flex.Codec, memberEpoch int32) {
+	type topic struct {
+		id              kafka.UUID
+		indexes, epochs []int32
+	}
+	var topics []topic
+	for i, one := range *h {
+		if i == 0 || one.TopicID != (*h)[i-1].TopicID {
+			topics = append(topics, topic{id: one.TopicID})
+		}
+		t := &topics[len(topics)-1]
+		t.indexes, t.epochs = append(t.indexes, one.Index), append(t.epochs, one.Since)
+	}
+	flex.Array(c, &topics, 18, func(t *topic) {
+		c.UUID(&t.id)
+		c.Int32s(&t.indexes)
+		c.Tags(flex.Tagged(0, true, func() { flex.NullableArray(c, &t.epochs, 4, c.Int32) }))
+	})
+	if !c.Decoding() {
+		return
+	}
+	for _, t := range topics {
+		for i, index := range t.indexes {
+			since := max(memberEpoch, 0)
+			if len(t.epochs) == len(t.indexes) {
+				since = t.epochs[i]
+			}
+			*h = append(*h, Holding{modern.Partition{TopicID: t.id, Index: index}, since})
+		}
+	}
+	h.sort()
+}
+
+// Resolved is what a regular expression stands for.
+type Resolved struct {
+	// Topics are sorted.
+	Topics []string
+	// Version is the offset of the metadata that they were found in, Timestamp when, in milliseconds.
+	Version   kafka.Offset
+	Timestamp int64
+}
+
+// Code is modern.Value's.
+func (v *Resolved) Code(c *flex.Codec) {
+	c.Strings(&v.Topics)
+	c.Int64((*int64)(&v.Version))
+	c.Int64(&v.Timestamp)
+	c.Tags()
+	if c.Decoding() {
+		v.Topics = sorted(v.Topics)
+	}
+}
+
+func (v *Resolved) topics() []string {
+	if v == nil {
+		return nil
+	}
+	return v.Topics
+}
+
+// sorted makes a set of the names, in their memory. Nil stays nil.
+func sorted(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func text(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}

@@ -1,0 +1,257 @@
+package group
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group/consumer"
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/offset"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/protocol"
+)
+
+// TestConsumerScripts runs testdata/consumer. A member has the epoch of its last answer, unless epoch= says another.
+//
+//	join|beat|leave a [topics=] [regex=] [instance=] [assignor=] [timeout=ms] [owns=(t-0,t-1)]
+//	classic a [owns=] | sync a [assign=] | heartbeat a    the classic protocol, for topic t
+//	commit a t-0 [txn] [version=9] | fetch a | delete
+//	topic t 3 | set KEY VALUE | broker KEY VALUE          metadata, and settings of group and broker
+//	advance 3s | resolve [lost] | failover
+//
+// With "unwritten" the records are taken back. Each prints answers, records and the group's state.
+func TestConsumerScripts(t *testing.T) {
+	datadriven.Walk(t, "testdata/consumer", func(t *testing.T, path string) {
+		s := &consumerScript{consumerRig: newConsumerRig(nil), epochs: map[string]int32{}, classicIDs: map[string]string{}}
+		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+			s.out.Reset()
+			s.d = d
+			from := len(s.stored)
+			if s.command(t); d.HasArg("unwritten") {
+				s.takeBack(0)
+			}
+			s.storeAll()
+			for _, r := range s.stored[from:] {
+				fmt.Fprintln(&s.out, " ", s.show(r))
+			}
+			if g := s.groups["g"]; g != nil {
+				fmt.Fprintf(&s.out, "%s %s, %d members\n", g.groupType(), g.state(), g.size())
+			}
+			return s.out.String()
+		})
+	})
+}
+
+type consumerScript struct {
+	*consumerRig
+	d          *datadriven.TestData
+	epochs     map[string]int32
+	classicIDs map[string]string
+	out        strings.Builder
+}
+
+func (s *consumerScript) command(t *testing.T) {
+	who := s.word(0)
+	epoch := s.number("epoch", s.epochs[who])
+	send := func(req kmsg.Request) { s.ask(who, req, func(resp kmsg.Response) { s.answered(who, resp) }) }
+	switch s.d.Cmd {
+	case "join":
+		req := s.heartbeatRequest(who, modern.JoinEpoch)
+		req.RebalanceTimeoutMillis, req.Topics = s.number("timeout", 300_000), reportOf(nil)
+		send(req)
+	case "beat":
+		send(s.heartbeatRequest(who, epoch))
+	case "leave":
+		send(s.heartbeatRequest(who, modern.LeaveEpoch))
+	case "classic":
+		send(classicJoin(3, s.classicIDs[who], []string{"t"}, s.partitions(s.list("owns"))))
+	case "sync":
+		send(&kmsg.SyncGroupRequest{Group: "g", MemberID: s.classicIDs[who], Generation: epoch, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
+			{MemberID: s.classicIDs[who], MemberAssignment: classicAssignment(s.partitions(s.list("assign")))},
+		}})
+	case "heartbeat":
+		send(&kmsg.HeartbeatRequest{Group: "g", MemberID: s.classicIDs[who], Generation: epoch})
+	case "commit":
+		p, c := s.partitions([]string{s.word(1)})[0], commit{group: "g", at: s.now, expire: offset.NoExpiry}
+		c.add(nameOfID(p.TopicID), p.TopicID, p.Index, 1, -1, nil)
+		by := modern.Commit{MemberID: who, MemberEpoch: epoch, Transactional: s.d.HasArg("txn"), Version: int16(s.number("version", 9))}
+		s.submit(result{Records: c.records}, s.validateCommit("g", by, c.records), func(err error) { s.print(protocol.Code(err), "ok") })
+	case "fetch":
+		s.print(protocol.Code(s.validateFetch(&kmsg.OffsetFetchRequestGroup{Group: "g", MemberID: &who, MemberEpoch: epoch})), "ok")
+	case "delete":
+		send(&kmsg.DeleteGroupsRequest{Groups: []string{"g"}})
+	case "topic":
+		n, _ := strconv.Atoi(s.word(1))
+		s.topic(who, idOfName(who), n)
+	case "set":
+		s.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: who, Value: new(s.word(1))})
+	case "broker":
+		s.configure(map[string]string{who: s.word(1)})
+	case "advance":
+		by, _ := time.ParseDuration(who)
+		s.advance(by)
+	case "resolve":
+		if who == "lost" {
+			s.queries = nil
+		}
+		s.resolve()
+	case "failover":
+		s.failover(0)
+	default:
+		s.d.Fatalf(t, "unknown command")
+	}
+}
+
+func (s *consumerScript) heartbeatRequest(who string, epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
+	req := &kmsg.ConsumerGroupHeartbeatRequest{
+		Version: 1, Group: "g", MemberID: who, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, InstanceID: s.text("instance"),
+		SubscribedTopicNames: s.list("topics"), SubscribedTopicRegex: s.text("regex"), ServerAssignor: s.text("assignor"),
+	}
+	if s.d.HasArg("owns") {
+		req.Topics = reportOf(s.partitions(s.list("owns")))
+	}
+	return req
+}
+
+func (s *consumerScript) answered(who string, resp kmsg.Response) {
+	switch resp := resp.(type) {
+	case *kmsg.ConsumerGroupHeartbeatResponse:
+		said := fmt.Sprintf("epoch %d, again in %d ms", resp.MemberEpoch, resp.HeartbeatIntervalMillis)
+		if resp.Assignment != nil {
+			said += ", assigned " + showPartitions(assignedIn(resp))
+		}
+		if s.print(resp.ErrorCode, said); resp.ErrorCode == 0 {
+			s.epochs[who] = resp.MemberEpoch
+		}
+	case *kmsg.JoinGroupResponse:
+		s.classicIDs[who], s.epochs[who] = resp.MemberID, resp.Generation
+		s.print(resp.ErrorCode, fmt.Sprintf("%s has joined generation %d, leader %q", resp.MemberID, resp.Generation, resp.LeaderID))
+	case *kmsg.SyncGroupResponse:
+		s.print(resp.ErrorCode, "assigned "+showPartitions(syncedIn(resp)))
+	case *kmsg.HeartbeatResponse:
+		s.print(resp.ErrorCode, "ok")
+	case *kmsg.DeleteGroupsResponse:
+		s.print(resp.Groups[0].ErrorCode, "ok")
+	}
+}
+
+func (s *consumerScript) print(code int16, otherwise string) {
+	if code != 0 {
+		otherwise = kerr.TypedErrorForCode(code).Message
+	}
+	fmt.Fprintln(&s.out, otherwise)
+}
+
+func (s *consumerScript) show(record Record) string {
+	switch r := record.(type) {
+	case OffsetCommit:
+		return fmt.Sprintf("offset of %s-%d, kept: %t", r.Topic, r.Partition, r.Value != nil)
+	case Metadata:
+		if r.Value == nil {
+			return "no classic group"
+		}
+		return fmt.Sprintf("classic generation %d, %d members", r.Value.Generation, len(r.Value.Members))
+	}
+	switch r := record.(Modern); v := r.Value.(type) {
+	case *consumer.Metadata:
+		return fmt.Sprint("group epoch ", v.Epoch)
+	case *consumer.Member:
+		return "member " + r.Name
+	case *modern.TargetMetadata:
+		return fmt.Sprint("assignment epoch ", v.AssignmentEpoch)
+	case *modern.Target:
+		return fmt.Sprintf("target of %s %s", r.Name, showPartitions(v.Partitions))
+	case *consumer.Current:
+		return fmt.Sprintf("%s is %s in epoch %d with %s, revoking %s", r.Name, []string{"stable", "unrevoked", "unreleased"}[v.State], v.MemberEpoch,
+			showPartitions(v.Assigned.Partitions()), showPartitions(v.Revoking.Partitions()))
+	case *consumer.Resolved:
+		return fmt.Sprint(r.Name, " is ", v.Topics)
+	default:
+		return strings.TrimSpace("no " + strings.TrimPrefix(consumer.Kind.Formats[r.Type].Name, "ConsumerGroup") + " " + r.Name)
+	}
+}
+
+// word gives one of the arguments without a value.
+func (s *consumerScript) word(index int) string {
+	for _, arg := range s.d.CmdArgs {
+		if len(arg.Vals) == 0 {
+			if index--; index < 0 {
+				return arg.Key
+			}
+		}
+	}
+	return ""
+}
+
+func (s *consumerScript) list(key string) []string {
+	for _, arg := range s.d.CmdArgs {
+		if arg.Key == key {
+			return arg.Vals
+		}
+	}
+	return nil
+}
+
+func (s *consumerScript) text(key string) *string {
+	if values := s.list(key); values != nil {
+		return &values[0]
+	}
+	return nil
+}
+
+func (s *consumerScript) number(key string, otherwise int32) int32 {
+	if text := s.text(key); text != nil {
+		n, _ := strconv.Atoi(*text)
+		return int32(n)
+	}
+	return otherwise
+}
+
+func (s *consumerScript) partitions(names []string) (a modern.Assignment) {
+	for _, name := range names {
+		if topic, index, ok := strings.Cut(name, "-"); ok {
+			n, _ := strconv.Atoi(index)
+			a = append(a, modern.Partition{TopicID: idOfName(topic), Index: int32(n)})
+		}
+	}
+	return a
+}
+
+func showPartitions(a modern.Assignment) string {
+	var names []string
+	for _, p := range a {
+		names = append(names, fmt.Sprint(nameOfID(p.TopicID), "-", p.Index))
+	}
+	return fmt.Sprint(names)
+}
+
+// An idle member costs its coordinator next to nothing.
+func TestIdleConsumerHeartbeatAllocatesNothing(t *testing.T) {
+	r := newConsumerRig(nil)
+	r.topic("t", idOfName("t"), 100)
+	req := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "a", SubscribedTopicNames: []string{"t"}, Topics: reportOf(nil)}
+	r.ask("", req, nil)
+	r.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: new("50000")})
+	r.storeAll()
+	req = &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "a", MemberEpoch: 2, RebalanceTimeoutMillis: -1}
+	var resp kmsg.ConsumerGroupHeartbeatResponse
+	if n := testing.AllocsPerRun(1000, func() {
+		h, _ := consumer.NewHeartbeat(Client{Host: "/127.0.0.1"}, req, nil)
+		res, err := r.decide(func() error {
+			_, err := r.consumerHeartbeat(r.now, h, &resp)
+			return err
+		})
+		if err != nil || len(res.Records) > 0 {
+			t.Fatal(err, len(res.Records))
+		}
+	}); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
