@@ -33,6 +33,7 @@ linters:
             - "**/broker/internal/controller/*.go"
             - "**/broker/internal/metadata/*.go"
             - "**/broker/internal/group/*/*.go"
+            - "!**/grouptest/*.go"
             - "**/broker/internal/txn/*.go"
             - "!$test"
           deny:

@@ -83,6 +83,11 @@ func (n *Node) serve(context.Context, *config.Static) error {
 		RackAware: n.settings.static.Broker.ReplicaSelectorClass == config.RackAwareReplicaSelector,
 	}
 	handlers.Txns = &txns.Handlers{Transactions: n.transactions, Image: n.replicas.Image, PartitionOfGroup: n.groups.PartitionOf}
+	leaders := peer.New(n.brokerPeers(n.settings.static.Broker))
+	n.onStop("connections to leaders", func(context.Context) error {
+		leaders.Close()
+		return nil
+	})
 	handlers.Groups = &groups.Handlers{
 		Groups: n.groups, Transactions: n.transactions, Image: n.replicas.Image,
 		CoordinatorTopics: map[int8]string{
@@ -91,6 +96,8 @@ func (n *Node) serve(context.Context, *config.Static) error {
 		CreateInternalTopic: func(ctx context.Context, topic string) error {
 			return n.creator.Create(ctx, peer.Caller{}, topic)
 		},
+		RequestTopics: n.creator.RequestAs,
+		NodeID:        n.settings.static.Broker.NodeID, Replicas: n.replicas, Brokers: leaders,
 		Logger: n.logger,
 	}
 	if n.settings.static.Broker.AutoCreateTopicsEnable {

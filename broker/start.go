@@ -316,7 +316,7 @@ func (n *Node) startGroups(_ context.Context, static *config.Static) error {
 	n.startShares(static)
 	n.groups = group.NewService(group.Options{
 		NodeID: static.Broker.NodeID, Log: replica.CoordinatorLog{Manager: n.replicas}, Logger: n.logger,
-		Config: func() group.Config { return group.ConfigOf(n.settings.broker()) },
+		Config: func() group.Config { return group.ConfigOf(n.settings.broker()) }, SharePersister: n.shares.Persister(),
 	})
 	n.run("group coordinator", n.groups.Run)
 	n.metrics.Attach(func(s *metrics.Sources) { s.Groups = n.groups })

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/classic"
 	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/share"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
@@ -30,6 +31,8 @@ type Options struct {
 	// Config gives the configuration, of which parts may change while it runs.
 	Config func() Config
 	Logger *slog.Logger
+	// SharePersister is required for share groups.
+	SharePersister SharePersister
 	// MemberIDSuffix makes member ids unique; nil is a random UUID.
 	MemberIDSuffix func() string
 }
@@ -42,6 +45,7 @@ type Service struct {
 	opts        Options
 	runtime     *coordinator.Runtime[*Shard, Record]
 	resolutions chan resolution
+	shareJobs   chan *share.Job
 	rebalances  map[*modern.Kind]*atomic.Int64
 }
 
@@ -55,7 +59,7 @@ func NewService(opts Options) *Service {
 	for _, kind := range kinds {
 		rebalances[kind] = new(atomic.Int64)
 	}
-	return &Service{opts: opts, rebalances: rebalances, resolutions: make(chan resolution, maxResolutions), runtime: coordinator.New(coordinator.Options[*Shard, Record]{
+	return &Service{opts: opts, shareJobs: make(chan *share.Job, maxWaitingShareJobs), rebalances: rebalances, resolutions: make(chan resolution, maxResolutions), runtime: coordinator.New(coordinator.Options[*Shard, Record]{
 		Name:              "GroupCoordinator",
 		Topic:             kafka.ConsumerOffsetsTopic,
 		DefaultPartitions: c.Partitions,
@@ -80,6 +84,7 @@ func (s *Service) Run(ctx context.Context) error {
 	for range s.opts.Config().BackgroundThreads {
 		background.Go(func() { s.resolve(ctx) })
 	}
+	background.Go(func() { s.runShareJobs(ctx) })
 	return s.runtime.Run(ctx)
 }
 
@@ -182,10 +187,12 @@ func (s *Service) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) *km
 
 // offer gives the first answer; later ones, of an operation that has timed out
 // meanwhile, have no taker.
-func offer[T any](answers chan<- T, answer T) {
+func offer[T any](answers chan<- T, answer T) (taken bool) {
 	select {
 	case answers <- answer:
+		return true
 	default:
+		return false
 	}
 }
 

@@ -122,6 +122,11 @@ func (s *Service) DeleteGroups(ctx context.Context, ids []string) []kmsg.DeleteG
 	for some := range slices.Chunk(ids, atOnce) {
 		answers = append(answers, s.deleteGroups(ctx, some)...)
 	}
+	for i := range answers {
+		if answers[i].ErrorCode == kerr.NonEmptyGroup.Code {
+			s.deleteShareGroup(ctx, &answers[i])
+		}
+	}
 	return answers
 }
 

@@ -12,15 +12,13 @@ import (
 	"moldau.dev/moldau/broker/internal/group/consumer"
 	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/offset"
+	"moldau.dev/moldau/broker/internal/group/share"
+	"moldau.dev/moldau/broker/internal/group/streams"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 // kinds are the types of groups beside the classic one.
-var kinds = []*modern.Kind{
-	consumer.Kind,
-
-	// share.Kind, streams.Kind
-}
+var kinds = []*modern.Kind{consumer.Kind, share.Kind, streams.Kind}
 
 // kindOf gives the kind that has such records, or nil.
 func kindOf(t modern.RecordType) *modern.Kind {
@@ -166,7 +164,7 @@ func (g modernGroup) validateCommit(c modern.Commit) error {
 }
 
 func (g modernGroup) validateDelete() *kerr.Error {
-	if !g.isEmpty() {
+	if shared, ok := g.Group.(*share.Group); !g.isEmpty() || ok && shared.HasState() { // See Service.deleteShareGroup.
 		return kerr.NonEmptyGroup
 	}
 	return nil

@@ -13,7 +13,10 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/transactions"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/observed"
 	"moldau.dev/moldau/internal/protocol"
 )
@@ -31,6 +34,13 @@ type Handlers struct {
 	// it, also if it was there already.
 	CreateInternalTopic func(ctx context.Context, topic string) error
 	Logger              *slog.Logger
+
+	// RequestTopics has topics created in the background, and tells why that has failed lately.
+	RequestTopics func(peer.Caller, []kmsg.CreateTopicsRequestTopic) error
+	// Replicas tells where the partitions end that NodeID leads, Brokers where the others do.
+	NodeID   kafka.NodeID
+	Replicas *replica.Manager
+	Brokers  *peer.Client
 }
 
 func clientOf(rc *request.Context) group.Client {

@@ -1,0 +1,143 @@
+package grouptest
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/internal/protocol"
+)
+
+// Script plays a datadriven file about the group "g". After what a directive gives come the types of
+// the records that were written, with a - for a tombstone. These directives are known, the rest is own's:
+//
+//	topics NAME=PARTITIONS ...   makes them, lets them grow, or with 0 deletes them
+//	configure KEY=VALUE ...
+//	wait DURATION
+//	failover                     with the log compacted
+//	delete-group
+func (s *Stage) Script(path string, own func(d *datadriven.TestData) string) {
+	datadriven.RunTest(s.T, path, func(t *testing.T, d *datadriven.TestData) (out string) {
+		switch d.Cmd {
+		case "topics":
+			for _, arg := range d.CmdArgs {
+				var n int
+				if arg.Scan(t, 0, &n); n == 0 {
+					s.DeleteTopic(arg.Key)
+				} else {
+					s.Topic(arg.Key, int32(n))
+				}
+			}
+		case "configure":
+			for _, arg := range d.CmdArgs {
+				s.Configure("g", arg.Key, arg.Vals[0])
+			}
+		case "wait":
+			long, err := time.ParseDuration(d.CmdArgs[0].Key)
+			s.Must(err)
+			time.Sleep(long)
+		case "failover":
+			s.Failover(1)
+		case "delete-group":
+			out = protocol.ErrorName(s.DeleteGroups(t.Context(), []string{"g"})[0].ErrorCode)
+		default:
+			out = own(d)
+		}
+		for i, r := range s.Written() {
+			if i == 0 {
+				out = strings.TrimSpace(out) + "\nwrites"
+			}
+			if r.Value == nil {
+				r.Type = -r.Type
+			}
+			out += fmt.Sprintf(" %d%s", r.Type, r.Name)
+		}
+		return strings.TrimSpace(out)
+	})
+}
+
+// Capture sends the requests that Apache Kafka was sent, each at its time, and compares the answers
+// and, key by key, the records; but for the numbers in the fields that ignored matches, and for the
+// answers for which serve gives nil. Each of Kafka's records must also be encoded as it was read.
+// The lines of the file, with bytes in hex:
+//
+//	request MILLISECONDS KEY VERSION CLIENT BODY ANSWER
+//	record KEY [VALUE]
+func (s *Stage) Capture(path, ignored string, serve func(group.Client, kmsg.Request) kmsg.Response) {
+	text, err := os.ReadFile(path)
+	s.Must(err)
+	mask, began := regexp.MustCompile(`"(`+ignored+`)": -?\d+`), time.Now()
+	show := func(v any) string {
+		shown, err := json.MarshalIndent(v, "", "")
+		s.Must(err)
+		return mask.ReplaceAllString(string(shown), "$1")
+	}
+	want, got := map[string][]string{}, map[string][]string{}
+	add := func(to map[string][]string, r modern.Record) {
+		key, value := fmt.Sprint(r.Type, " ", r.Group, " ", r.Name), show(r.Value)
+		if n := len(to[key]); n == 0 || to[key][n-1] != value {
+			to[key] = append(to[key], value)
+		}
+	}
+	for line := range strings.Lines(string(text)) {
+		switch fields := strings.Fields(line); fields[0] {
+		case "record":
+			add(want, s.captured(fields[1:]))
+		case "request":
+			var (
+				at           time.Duration
+				key, version int16
+				body, answer []byte
+				client       = group.Client{Host: "/127.0.0.1"}
+			)
+			_, err := fmt.Sscanf(line, "request %d %d %d %s %x %x", &at, &key, &version, &client.ID, &body, &answer)
+			s.Must(err)
+			req := kmsg.RequestForKey(key)
+			req.SetVersion(version)
+			s.Must(req.ReadFrom(body))
+			time.Sleep(at*time.Millisecond - time.Since(began))
+			synctest.Wait()
+			if resp, theirs, ours := serve(client, req), req.ResponseKind(), req.ResponseKind(); resp != nil {
+				s.Must(theirs.ReadFrom(answer))
+				s.Must(ours.ReadFrom(resp.AppendTo(nil)))
+				if diff := cmp.Diff(show(theirs), show(ours)); diff != "" {
+					s.T.Errorf("the answer at %d ms (-Apache Kafka, +Moldau):\n%s", at, diff)
+				}
+			}
+		}
+	}
+	for _, r := range s.Written() {
+		add(got, r)
+	}
+	if diff := cmp.Diff(want, got); diff != "" || len(want) == 0 {
+		s.T.Errorf("the records (-Apache Kafka, +Moldau):\n%s", diff)
+	}
+}
+
+func (s *Stage) captured(fields []string) modern.Record {
+	var raw [2][]byte
+	for i, field := range fields {
+		var err error
+		raw[i], err = hex.DecodeString(field)
+		s.Must(err)
+	}
+	format, _ := s.formatOf(raw[0])
+	r, err := format.Decode(raw[0], raw[1])
+	s.Must(err)
+	if key, value := format.Encode(r); !cmp.Equal(raw, [2][]byte{key, value}) {
+		s.T.Errorf("%s %x is encoded as %x %x", format.Name, raw, key, value)
+	}
+	return r
+}

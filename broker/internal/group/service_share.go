@@ -1,0 +1,160 @@
+package group
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/share"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Bounds of the initializations that heartbeats begin. One that finds no room is begun again by the next.
+const (
+	maxWaitingShareJobs = 1024
+	maxRunningShareJobs = 32
+)
+
+// ShareGroupHeartbeat serves the API. State for new partitions is made in the background.
+func (s *Service) ShareGroupHeartbeat(ctx context.Context, c Client, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
+	resp, err := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse), share.Validate(req)
+	if err == nil {
+		err = s.decide(ctx, req.GroupID, func(shard *Shard, at now) error {
+			g, err := open[*share.Group](shard, share.Kind, req.GroupID, req.MemberEpoch)
+			if err != nil {
+				return err
+			}
+			job, err := g.Heartbeat(at, c.ID, c.Host, req, resp)
+			if job != nil {
+				shard.draft.Done = func(_ now, err error) {
+					if err != nil || !offer(s.shareJobs, job) {
+						g.Abandon(job)
+					}
+				}
+			}
+			return err
+		})
+	}
+	if err != nil {
+		refused := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
+		refused.ErrorCode, refused.ErrorMessage = s.explain(kmsg.ShareGroupHeartbeat, err)
+		return refused
+	}
+	return resp
+}
+
+func (s *Service) runShareJobs(ctx context.Context) {
+	var running errgroup.Group
+	running.SetLimit(maxRunningShareJobs)
+	for {
+		select {
+		case <-ctx.Done():
+			_ = running.Wait() // They log their errors.
+			return
+		case job := <-s.shareJobs:
+			running.Go(func() error {
+				if outcome, err := s.doShareJob(ctx, job); err == nil && outcome.Err() != nil {
+					s.opts.Logger.Warn("A share group waits for its state", "group", job.Group, "error", outcome.Err(),
+						"cure", "it is tried again; see that "+kafka.ShareGroupStateTopic+" can be created and has enough replicas in sync")
+				}
+				return nil
+			})
+		}
+	}
+}
+
+func (s *Service) doShareJob(ctx context.Context, job *share.Job) (share.Outcome, error) {
+	outcome := s.persist(ctx, job)
+	return outcome, s.decide(ctx, job.Group, func(shard *Shard, now now) error {
+		g, err := find[*share.Group](shard, share.Kind, job.Group)
+		if err != nil {
+			return err
+		}
+		return g.Finish(now, job, outcome)
+	})
+}
+
+// ShareGroupDescribe serves the API.
+func (s *Service) ShareGroupDescribe(ctx context.Context, ids []string) []kmsg.ShareGroupDescribeResponseGroup {
+	return describe(ctx, s, share.Kind, ids, (*share.Group).Describe, func(id string, err error) kmsg.ShareGroupDescribeResponseGroup {
+		d := kmsg.NewShareGroupDescribeResponseGroup()
+		d.GroupID = id
+		d.ErrorCode, d.ErrorMessage = s.explain(kmsg.ShareGroupDescribe, err)
+		return d
+	})
+}
+
+// SharePartitions gives those for which a group has state; none if it is no share group.
+func (s *Service) SharePartitions(ctx context.Context, id string) (modern.Assignment, error) {
+	var partitions modern.Assignment
+	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
+		if g, err := find[*share.Group](shard, share.Kind, id); err == nil {
+			partitions = g.Initialized()
+		}
+	})
+	if errs[0] != nil {
+		return nil, s.code(kmsg.DescribeShareGroupOffsets, errs[0])
+	}
+	return partitions, nil
+}
+
+// AlterShareOffsets lets a share group without members, which it makes if there is none, begin anew at these offsets.
+func (s *Service) AlterShareOffsets(ctx context.Context, id string, offsets map[modern.Partition]int64) (share.Outcome, error) {
+	return s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
+		return g.AlterOffsets(now, offsets)
+	})
+}
+
+// DeleteShareOffsets deletes what a share group without members has of the chosen topics. Those
+// of which it has nothing are not in the outcome.
+func (s *Service) DeleteShareOffsets(ctx context.Context, id string, chosen func(topicID kafka.UUID) bool) (share.Outcome, error) {
+	return s.changeShareState(ctx, kmsg.DeleteShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
+		return g.DeleteOffsets(now, chosen)
+	})
+}
+
+func (s *Service) changeShareState(ctx context.Context, api kmsg.Key, id string, begin func(*share.Group, now) (*share.Job, error)) (outcome share.Outcome, err error) {
+	if id == "" {
+		return nil, kafka.Errorf(kerr.InvalidGroupID, "The group id is empty.")
+	}
+	var job *share.Job
+	err = s.decide(ctx, id, func(shard *Shard, at now) error {
+		g, err := find[*share.Group](shard, share.Kind, id)
+		if api == kmsg.AlterShareGroupOffsets {
+			g, err = open[*share.Group](shard, share.Kind, id, modern.JoinEpoch)
+		}
+		if err != nil {
+			return err
+		}
+		job, err = begin(g, at)
+		shard.draft.Done = func(_ now, err error) {
+			if err != nil && job != nil {
+				g.Abandon(job)
+			}
+		}
+		return err
+	})
+	if err == nil && job != nil {
+		outcome, err = s.doShareJob(ctx, job)
+	}
+	if err != nil {
+		return nil, errorOf(s.explain(api, err))
+	}
+	return outcome, nil
+}
+
+// deleteShareGroup takes over where a group was found not empty: it may be a share group that has only state.
+func (s *Service) deleteShareGroup(ctx context.Context, answer *kmsg.DeleteGroupsResponseGroup) {
+	outcome, err := s.DeleteShareOffsets(ctx, answer.Group, func(kafka.UUID) bool { return true })
+	switch err = cmp.Or(err, outcome.Err()); {
+	case err == nil:
+		*answer = s.deleteGroups(ctx, []string{answer.Group})[0]
+	case !errors.Is(err, kerr.GroupIDNotFound):
+		answer.ErrorCode = s.code(kmsg.DeleteGroups, err).Code
+	}
+}

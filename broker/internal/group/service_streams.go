@@ -1,0 +1,41 @@
+package group
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group/streams"
+)
+
+// StreamsGroupHeartbeat serves the API. missing are the internal topics that the group waits
+// for: the caller has them created, and does not change the slice.
+func (s *Service) StreamsGroupHeartbeat(ctx context.Context, c Client, req *kmsg.StreamsGroupHeartbeatRequest) (_ *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.CreateTopicsRequestTopic) {
+	var topics []kmsg.CreateTopicsRequestTopic
+	resp, err := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse), streams.Validate(req)
+	if err == nil {
+		err = s.decide(ctx, req.Group, func(shard *Shard, now now) error {
+			g, err := open[*streams.Group](shard, streams.Kind, req.Group, req.MemberEpoch)
+			if err == nil {
+				topics, err = g.Heartbeat(now, c.ID, c.Host, req, resp)
+			}
+			return err
+		})
+	}
+	if err != nil {
+		refused := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
+		refused.ErrorCode, refused.ErrorMessage = s.explain(kmsg.StreamsGroupHeartbeat, err)
+		return refused, nil
+	}
+	return resp, topics
+}
+
+// StreamsGroupDescribe serves the API.
+func (s *Service) StreamsGroupDescribe(ctx context.Context, ids []string) []kmsg.StreamsGroupDescribeResponseGroup {
+	return describe(ctx, s, streams.Kind, ids, (*streams.Group).Describe, func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {
+		d := kmsg.NewStreamsGroupDescribeResponseGroup()
+		d.Group = id
+		d.ErrorCode, d.ErrorMessage = s.explain(kmsg.StreamsGroupDescribe, err)
+		return d
+	})
+}

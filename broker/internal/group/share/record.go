@@ -1,0 +1,94 @@
+package share
+
+import (
+	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+const (
+	memberType modern.RecordType = 10 + iota
+	metadataType
+	targetMetadataType
+	targetType
+	currentType
+	stateType
+)
+
+// Kind is that of share groups.
+var Kind = &modern.Kind{
+	Type: "share",
+	Formats: map[modern.RecordType]modern.Format{
+		memberType:         {Name: "ShareGroupMemberMetadata", Named: true, New: func() modern.Value { return &member{} }},
+		metadataType:       {Name: "ShareGroupMetadata", New: func() modern.Value { return &groupMetadata{} }},
+		targetMetadataType: {Name: "ShareGroupTargetAssignmentMetadata", New: func() modern.Value { return &modern.TargetMetadata{} }},
+		targetType:         {Name: "ShareGroupTargetAssignmentMember", Named: true, New: func() modern.Value { return &modern.Target{} }},
+		currentType:        {Name: "ShareGroupCurrentMemberAssignment", Named: true, New: func() modern.Value { return &current{} }},
+		stateType:          {Name: "ShareGroupStatePartitionMetadata", New: func() modern.Value { return &state{} }},
+	},
+	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
+	New: func(k *modern.Kind, id string, env *modern.Env) modern.Group {
+		return &Group{Base: modern.NewBase[*member, *modern.Target, *current](k, id, env), state: &state{}}
+	},
+}
+
+type groupMetadata struct {
+	Epoch        int32
+	MetadataHash int64
+}
+
+func (v *groupMetadata) Code(c *flex.Codec) {
+	c.Int32(&v.Epoch)
+	c.Int64(&v.MetadataHash)
+	c.Tags()
+}
+
+type member struct {
+	RackID               *string
+	ClientID, ClientHost string
+	Topics               []string // Sorted.
+}
+
+func (v *member) Code(c *flex.Codec) {
+	c.NullableString(&v.RackID)
+	c.String(&v.ClientID)
+	c.String(&v.ClientHost)
+	c.Strings(&v.Topics)
+	c.Tags()
+}
+
+type current struct {
+	MemberEpoch, PreviousMemberEpoch int32
+	Partitions                       modern.Assignment
+}
+
+func (v *current) Code(c *flex.Codec) {
+	c.Int32(&v.MemberEpoch)
+	c.Int32(&v.PreviousMemberEpoch)
+	c.Int8(new(int8)) // The member's state: always stable.
+	v.Partitions.CodeField(c)
+	c.Tags()
+}
+
+// state says what the share coordinator has of the group, or may have.
+type state struct{ Initializing, Initialized, Deleting []stateTopic }
+
+type stateTopic struct {
+	ID         kafka.UUID
+	Name       string
+	Partitions []int32 // Not stored of what is deleted: that is all of them.
+}
+
+func (v *state) Code(c *flex.Codec) {
+	for _, topics := range []*[]stateTopic{&v.Initializing, &v.Initialized, &v.Deleting} {
+		flex.Array(c, topics, 18, func(t *stateTopic) {
+			c.UUID(&t.ID)
+			c.String(&t.Name)
+			if topics != &v.Deleting {
+				c.Int32s(&t.Partitions)
+			}
+			c.Tags()
+		})
+	}
+	c.Tags()
+}

@@ -1,0 +1,190 @@
+package share_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/group/grouptest"
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/share"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/protocol"
+)
+
+// persister is a model of the share coordinators.
+type persister struct {
+	group.SharePersister
+
+	mu     sync.Mutex // Guards all.
+	states map[modern.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition
+	// delay is how long it takes to answer. With mute it does what it is asked, and answers with an error for odd partitions.
+	delay time.Duration
+	mute  bool
+}
+
+func run(t *testing.T, play func(*grouptest.Stage, *persister), settings ...string) {
+	p := &persister{states: map[modern.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition{}}
+	grouptest.Run(t, grouptest.Options{Kind: share.Kind, Persister: p, Settings: settings}, func(s *grouptest.Stage) { play(s, p) })
+}
+
+func (p *persister) behave(delay time.Duration, mute bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.delay, p.mute = delay, mute
+}
+
+func (p *persister) stored() map[modern.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition {
+	synctest.Wait()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return maps.Clone(p.states)
+}
+
+func (p *persister) codeLocked(partition int32) int16 {
+	if p.mute && partition%2 == 1 {
+		return kerr.CoordinatorNotAvailable.Code
+	}
+	return 0
+}
+
+func (p *persister) unlockAndWait(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, p.delay)
+	defer cancel()
+	p.mu.Unlock()
+	<-ctx.Done()
+}
+
+func (p *persister) Initialize(ctx context.Context, req *kmsg.InitializeShareGroupStateRequest) *kmsg.InitializeShareGroupStateResponse {
+	p.mu.Lock()
+	defer p.unlockAndWait(ctx)
+	resp := &kmsg.InitializeShareGroupStateResponse{}
+	for _, t := range req.Topics {
+		rt := kmsg.InitializeShareGroupStateResponseTopic{TopicID: t.TopicID}
+		for _, state := range t.Partitions {
+			key, code := modern.Partition{TopicID: t.TopicID, Index: state.Partition}, kerr.FencedStateEpoch.Code
+			if state.StateEpoch >= p.states[key].StateEpoch {
+				p.states[key], code = state, p.codeLocked(key.Index)
+			}
+			rt.Partitions = append(rt.Partitions, kmsg.InitializeShareGroupStateResponseTopicPartition{Partition: key.Index, ErrorCode: code})
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	return resp
+}
+
+func (p *persister) Delete(ctx context.Context, req *kmsg.DeleteShareGroupStateRequest) *kmsg.DeleteShareGroupStateResponse {
+	p.mu.Lock()
+	defer p.unlockAndWait(ctx)
+	resp := &kmsg.DeleteShareGroupStateResponse{}
+	for _, t := range req.Topics {
+		rt := kmsg.DeleteShareGroupStateResponseTopic{TopicID: t.TopicID}
+		for _, doomed := range t.Partitions {
+			delete(p.states, modern.Partition{TopicID: t.TopicID, Index: doomed.Partition})
+			rt.Partitions = append(rt.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: doomed.Partition, ErrorCode: p.codeLocked(doomed.Partition)})
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	return resp
+}
+
+func everything(kafka.UUID) bool { return true }
+
+func TestAGroupLivesAsOnApacheKafka(t *testing.T) {
+	run(t, func(s *grouptest.Stage, p *persister) {
+		id, err := kafka.ParseUUID("sa_d1WZ7Ts2HyLCThwcC2w")
+		s.Must(err)
+		s.Change(&metadata.TopicRecord{Name: "sa", TopicID: id})
+		s.Topic("sa", 1)
+		p.behave(2*time.Second, false) // Kafka had the state topic to create.
+		s.Capture("testdata/kafka.capture", "AssignmentTimestamp|HeartbeatIntervalMillis", func(c group.Client, req kmsg.Request) kmsg.Response {
+			switch ctx := s.T.Context(); req := req.(type) {
+			case *kmsg.ShareGroupHeartbeatRequest:
+				return s.ShareGroupHeartbeat(ctx, c, req)
+			case *kmsg.DeleteGroupsRequest:
+				return &kmsg.DeleteGroupsResponse{Version: req.Version, Groups: s.DeleteGroups(ctx, req.Groups)}
+			case *kmsg.AlterShareGroupOffsetsRequest:
+				_, err = s.AlterShareOffsets(ctx, req.GroupID, map[modern.Partition]int64{{TopicID: id}: req.Topics[0].Partitions[0].StartOffset})
+			case *kmsg.DeleteShareGroupOffsetsRequest:
+				_, err = s.DeleteShareOffsets(ctx, req.GroupID, everything)
+			}
+			s.Must(err)
+			return nil
+		})
+	})
+}
+
+// TestScripts knows, beside the directives of grouptest:
+//
+//	beat MEMBER epoch= [topics=()]
+//	persister [slow] [mute]   how it behaves from now on
+//	states                    what it has
+//	alter topic= offset=      of partition 0
+//	delete-offsets
+func TestScripts(t *testing.T) {
+	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
+		run(t, func(s *grouptest.Stage, p *persister) {
+			told := func(o share.Outcome, err error) string {
+				return protocol.ErrorName(protocol.Code(cmp.Or(err, o.Err())))
+			}
+			s.Script(path, func(d *datadriven.TestData) (out string) {
+				switch d.Cmd {
+				case "beat":
+					return beat(s, d)
+				case "persister":
+					p.behave(map[bool]time.Duration{true: 10 * time.Second}[d.HasArg("slow")], d.HasArg("mute"))
+				case "states":
+					states := p.stored()
+					for _, key := range slices.SortedFunc(maps.Keys(states), modern.Partition.Compare) {
+						out += fmt.Sprintf("%s-%d at %d in epoch %d\n", s.Image.TopicByID(key.TopicID).Name, key.Index, states[key].StartOffset, states[key].StateEpoch)
+					}
+				case "alter":
+					var topic string
+					var offset int64
+					d.ScanArgs(s.T, "topic", &topic)
+					d.ScanArgs(s.T, "offset", &offset)
+					return told(s.AlterShareOffsets(s.T.Context(), "g", map[modern.Partition]int64{{TopicID: s.Image.Topic(topic).ID}: offset}))
+				case "delete-offsets":
+					return told(s.DeleteShareOffsets(s.T.Context(), "g", everything))
+				default:
+					d.Fatalf(s.T, "no such directive")
+				}
+				return out
+			})
+		}, "group.share.assignment.interval.ms=0", "group.share.max.size=3")
+	})
+}
+
+func beat(s *grouptest.Stage, d *datadriven.TestData) string {
+	var epoch int
+	d.ScanArgs(s.T, "epoch", &epoch)
+	topics, _ := d.Arg("topics")
+	resp := s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, &kmsg.ShareGroupHeartbeatRequest{
+		GroupID: "g", MemberID: d.CmdArgs[0].Key, MemberEpoch: int32(epoch), SubscribedTopicNames: topics.Vals,
+	})
+	if resp.ErrorCode != 0 {
+		return protocol.ErrorName(resp.ErrorCode) + ": " + *resp.ErrorMessage
+	}
+	out := fmt.Sprintf("epoch %d, next in %d ms", resp.MemberEpoch, resp.HeartbeatIntervalMillis)
+	if resp.Assignment == nil {
+		return out
+	}
+	var has []string
+	for _, t := range resp.Assignment.TopicPartitions {
+		has = append(has, fmt.Sprint(s.Image.TopicByID(t.TopicID).Name, t.Partitions))
+	}
+	return out + ", has " + cmp.Or(strings.Join(has, " "), "nothing")
+}

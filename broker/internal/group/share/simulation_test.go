@@ -1,0 +1,194 @@
+package share_test
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/group/grouptest"
+	"moldau.dev/moldau/broker/internal/group/modern"
+)
+
+var seeds = flag.Uint64("seeds", 40, "how many histories to simulate")
+
+var topics = []string{"a", "b", "c"}
+
+type consumer struct {
+	id     string
+	epoch  int32
+	topics []string
+	// sure says that the coordinator has its subscription, and it the answer.
+	sure bool
+	has  []modern.Partition
+}
+
+type simulation struct {
+	*grouptest.Stage
+	*rand.Rand
+	persister *persister
+	consumers []*consumer
+	operators sync.WaitGroup
+	// epochs are those of the states that consumers were sent to, since the group was last empty.
+	epochs map[modern.Partition]int32
+}
+
+// TestSimulation lets consumers, operators and topics come and go while answers and writes are lost, the
+// share coordinator is slow or mute, and the group coordinator moves. Whatever is assigned has state, and
+// that is never made anew under a member; after healing every partition has a consumer and every
+// consumer a partition; a deleted group leaves no state.
+func TestSimulation(t *testing.T) {
+	for seed := range *seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			run(t, func(stage *grouptest.Stage, p *persister) {
+				s := &simulation{Stage: stage, Rand: rand.New(rand.NewPCG(seed, 0)), persister: p, epochs: map[modern.Partition]int32{}}
+				for i := range 1 + s.IntN(6) {
+					s.consumers = append(s.consumers, &consumer{id: fmt.Sprint(i), topics: topics[:1]})
+				}
+				s.Topic(topics[0], 2)
+				for range 300 {
+					s.step()
+					s.checkStates()
+				}
+				s.heal()
+				s.stopAll()
+				s.Must(kerr.ErrorForCode(s.DeleteGroups(s.T.Context(), []string{"g"})[0].ErrorCode))
+				for left := range p.stored() {
+					if s.Image.TopicByID(left.TopicID) != nil {
+						s.T.Fatalf("the state of %v is left", left)
+					}
+				}
+			})
+		})
+	}
+}
+
+func (s *simulation) describe() kmsg.ShareGroupDescribeResponseGroup {
+	return s.ShareGroupDescribe(s.T.Context(), []string{"g"})[0]
+}
+
+func (s *simulation) step() {
+	switch c, topic, n := s.consumers[s.IntN(len(s.consumers))], s.IntN(len(topics)), s.IntN(100); {
+	case n < 50:
+		s.beat(c, s.IntN(8) == 0)
+	case n < 70:
+		time.Sleep(time.Duration(s.IntN(8000)) * time.Millisecond)
+	case n < 76:
+		c.topics, c.sure = topics[s.IntN(topic+1):topic+1], false
+	case n < 82:
+		s.Topic(topics[topic], 1+s.Int32N(6))
+	case n < 84:
+		s.DeleteTopic(topics[topic])
+	case n < 89:
+		s.persister.behave(time.Duration(s.IntN(3)*s.IntN(20))*time.Second, s.IntN(4) == 0)
+	case n < 92:
+		s.Log.FailAppends(kerr.NotEnoughReplicas)
+	case n < 96:
+		before := s.describe()
+		if s.Failover(s.Float64()); !reflect.DeepEqual(s.describe(), before) {
+			s.T.Fatalf("the group was\n%+v\nand after a failover is\n%+v", before, s.describe())
+		}
+	default:
+		s.stopAll()
+		service, t := s.Service, s.Image.Topic(topics[topic])
+		s.operators.Go(func() {
+			switch ctx := s.T.Context(); {
+			case n == 96:
+				service.DeleteGroups(ctx, []string{"g"})
+			case n == 97 || t == nil:
+				service.DeleteShareOffsets(ctx, "g", everything)
+			default:
+				service.AlterShareOffsets(ctx, "g", map[modern.Partition]int64{{TopicID: t.ID}: 7})
+			}
+		})
+	}
+}
+
+func (s *simulation) stopAll() {
+	for _, c := range s.consumers {
+		c.epoch = modern.LeaveEpoch
+		s.beat(c, true)
+		c.epoch, c.has = modern.JoinEpoch, nil
+	}
+}
+
+func (s *simulation) beat(c *consumer, lost bool) {
+	req := &kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: c.id, MemberEpoch: c.epoch}
+	if !c.sure {
+		req.SubscribedTopicNames = c.topics
+	}
+	resp := s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, req)
+	switch c.sure = false; {
+	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code:
+	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code, resp.ErrorCode == kerr.GroupIDNotFound.Code:
+		c.epoch, c.has = modern.JoinEpoch, nil
+	default:
+		s.Must(kerr.ErrorForCode(resp.ErrorCode))
+		if c.epoch, c.sure = resp.MemberEpoch, true; resp.Assignment == nil {
+			return
+		}
+		c.has = nil
+		for _, t := range resp.Assignment.TopicPartitions {
+			for _, index := range t.Partitions {
+				c.has = append(c.has, modern.Partition{TopicID: t.TopicID, Index: index})
+			}
+		}
+	}
+}
+
+func (s *simulation) checkStates() {
+	states, g := s.persister.stored(), s.describe()
+	if len(g.Members) == 0 {
+		clear(s.epochs)
+	}
+	for _, m := range g.Members {
+		for _, t := range m.Assignment.TopicPartitions {
+			for _, index := range t.Partitions {
+				p := modern.Partition{TopicID: t.TopicID, Index: index}
+				if state, ok := states[p]; !ok || s.epochs[p] != 0 && s.epochs[p] != state.StateEpoch {
+					s.T.Fatalf("%s has %s-%d, whose state was of epoch %d and is %+v", m.MemberID, t.Topic, index, s.epochs[p], state)
+				}
+				s.epochs[p] = states[p].StateEpoch
+			}
+		}
+	}
+}
+
+func (s *simulation) heal() {
+	s.Log.EndFailures()
+	s.persister.behave(0, false)
+	s.operators.Wait()
+	for _, topic := range topics {
+		s.Topic(topic, 1)
+	}
+	for range 12 {
+		for _, c := range s.consumers {
+			s.beat(c, false)
+			s.checkStates()
+		}
+		time.Sleep(5 * time.Second)
+	}
+	var got, want []modern.Partition
+	for _, c := range s.consumers {
+		if len(c.has) == 0 || slices.ContainsFunc(c.has, func(p modern.Partition) bool { return !slices.Contains(c.topics, s.Image.TopicByID(p.TopicID).Name) }) {
+			s.T.Fatalf("%s subscribes to %v and has %v", c.id, c.topics, c.has)
+		}
+		got = append(got, c.has...)
+		for _, name := range c.topics {
+			for index := range s.Image.Topic(name).Partitions() {
+				want = append(want, modern.Partition{TopicID: s.Image.Topic(name).ID, Index: index})
+			}
+		}
+	}
+	if !slices.Equal(modern.NewAssignment(got), modern.NewAssignment(want)) {
+		s.T.Fatalf("not all is assigned: %+v", s.describe())
+	}
+}

@@ -1,0 +1,105 @@
+package group
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/share"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// SharePersister is the way to the share coordinators. Its methods block, try again for a while or
+// until ctx ends, and answer for each partition of the request.
+type SharePersister interface {
+	Initialize(context.Context, *kmsg.InitializeShareGroupStateRequest) *kmsg.InitializeShareGroupStateResponse
+	Delete(context.Context, *kmsg.DeleteShareGroupStateRequest) *kmsg.DeleteShareGroupStateResponse
+	ReadSummary(context.Context, *kmsg.ReadShareGroupStateSummaryRequest) *kmsg.ReadShareGroupStateSummaryResponse
+}
+
+// ShareSummary is how far a share group has got in a partition, or why that is not known.
+type ShareSummary = kmsg.ReadShareGroupStateSummaryResponseTopicPartition
+
+// ShareSummaries asks the share coordinators.
+func (s *Service) ShareSummaries(ctx context.Context, id string, partitions modern.Assignment) map[modern.Partition]ShareSummary {
+	if len(partitions) == 0 {
+		return nil
+	}
+	req := &kmsg.ReadShareGroupStateSummaryRequest{Version: 1, GroupID: id}
+	for topicID, indexes := range partitions.Topics() {
+		t := kmsg.ReadShareGroupStateSummaryRequestTopic{TopicID: topicID}
+		for _, index := range indexes {
+			t.Partitions = append(t.Partitions, kmsg.ReadShareGroupStateSummaryRequestTopicPartition{Partition: index})
+		}
+		req.Topics = append(req.Topics, t)
+	}
+	summaries := map[modern.Partition]ShareSummary{}
+	for _, t := range s.opts.SharePersister.ReadSummary(ctx, req).Topics {
+		for _, p := range t.Partitions {
+			summaries[modern.Partition{TopicID: t.TopicID, Index: p.Partition}] = p
+		}
+	}
+	return summaries
+}
+
+func (s *Service) persist(ctx context.Context, job *share.Job) share.Outcome {
+	ctx, cancel := context.WithDeadline(ctx, job.Deadline)
+	defer cancel()
+	outcome := share.Outcome{}
+	for _, p := range job.Partitions {
+		outcome[p] = kerr.CoordinatorNotAvailable
+	}
+	switch {
+	case ctx.Err() != nil:
+	case job.StartOffsets != nil:
+		s.initializeState(ctx, job, outcome)
+	default:
+		s.deleteState(ctx, job, outcome)
+	}
+	return outcome
+}
+
+func (s *Service) initializeState(ctx context.Context, job *share.Job, outcome share.Outcome) {
+	req := &kmsg.InitializeShareGroupStateRequest{GroupID: job.Group}
+	for topicID, indexes := range job.Partitions.Topics() {
+		t := kmsg.InitializeShareGroupStateRequestTopic{TopicID: topicID}
+		for _, index := range indexes {
+			t.Partitions = append(t.Partitions, kmsg.InitializeShareGroupStateRequestTopicPartition{
+				Partition: index, StateEpoch: job.StateEpoch, StartOffset: job.StartOffsets[modern.Partition{TopicID: topicID, Index: index}],
+			})
+		}
+		req.Topics = append(req.Topics, t)
+	}
+	for _, t := range s.opts.SharePersister.Initialize(ctx, req).Topics {
+		for _, p := range t.Partitions {
+			outcome[modern.Partition{TopicID: t.TopicID, Index: p.Partition}] = errorOf(p.ErrorCode, p.ErrorMessage)
+		}
+	}
+}
+
+func (s *Service) deleteState(ctx context.Context, job *share.Job, outcome share.Outcome) {
+	req := &kmsg.DeleteShareGroupStateRequest{GroupID: job.Group}
+	for topicID, indexes := range job.Partitions.Topics() {
+		t := kmsg.DeleteShareGroupStateRequestTopic{TopicID: topicID}
+		for _, index := range indexes {
+			t.Partitions = append(t.Partitions, kmsg.DeleteShareGroupStateRequestTopicPartition{Partition: index})
+		}
+		req.Topics = append(req.Topics, t)
+	}
+	for _, t := range s.opts.SharePersister.Delete(ctx, req).Topics {
+		for _, p := range t.Partitions {
+			outcome[modern.Partition{TopicID: t.TopicID, Index: p.Partition}] = errorOf(p.ErrorCode, p.ErrorMessage)
+		}
+	}
+}
+
+func errorOf(code int16, message *string) error {
+	if code == 0 {
+		return nil
+	}
+	known := kerr.TypedErrorForCode(code)
+	return kafka.Errorf(known, "%s", *cmp.Or(message, &known.Description))
+}

@@ -1,0 +1,94 @@
+package streams
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Describe is the answer to StreamsGroupDescribe.
+func (g *Group) Describe() kmsg.StreamsGroupDescribeResponseGroup {
+	d := kmsg.NewStreamsGroupDescribeResponseGroup()
+	d.Group, d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.ID, g.State(), g.Epoch, g.AssignmentEpoch, new("sticky")
+	d.Topology = &kmsg.StreamsGroupDescribeResponseGroupTopology{Epoch: g.topology.Epoch, Subtopologies: []kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{}}
+	for _, s := range byID(g.topology.Subtopologies) {
+		d.Topology.Subtopologies = append(d.Topology.Subtopologies, kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{
+			SubtopologyID: s.SubtopologyID, SourceTopics: distinct(s.SourceTopics), RepartitionSinkTopics: distinct(s.RepartitionSinkTopics),
+			StateChangelogTopics: g.layout().describe(s.StateChangelogTopics), RepartitionSourceTopics: g.layout().describe(s.RepartitionSourceTopics),
+		})
+	}
+	for _, id := range g.MemberIDs() {
+		d.Members = append(d.Members, g.describeMember(id))
+	}
+	return d
+}
+
+func (l *layout) describe(topics []kmsg.TopicInfo) []kmsg.TopicInfo {
+	topics = slices.SortedFunc(slices.Values(topics), func(a, b kmsg.TopicInfo) int { return strings.Compare(a.Topic, b.Topic) })
+	for i := 0; l.obstacle == nil && i < len(topics); i++ {
+		topics[i].NumPartitions = l.wanted[topics[i].Topic]
+	}
+	return topics
+}
+
+func (g *Group) describeMember(id string) kmsg.StreamsGroupDescribeResponseGroupMember {
+	m, c, r := g.Members[id], g.current(id), cmp.Or(g.reports[id], &report{})
+	d := kmsg.StreamsGroupDescribeResponseGroupMember{
+		MemberID: id, MemberEpoch: c.MemberEpoch, InstanceID: m.InstanceID, RackID: m.RackID, ClientID: m.ClientID, ClientHost: m.ClientHost,
+		TopologyEpoch: m.TopologyEpoch, ProcessID: m.ProcessID, TaskOffsets: describeOffsets(r.offsets), TaskEndOffsets: describeOffsets(r.ends),
+		Assignment: c.Assigned.describe(), TargetAssignment: g.Targets[id].describe(),
+	}
+	if e := m.UserEndpoint; e != nil {
+		d.UserEndpoint = &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: e.Host, Port: e.Port}
+	}
+	for _, key := range slices.Sorted(maps.Keys(m.ClientTags)) {
+		d.ClientTags = append(d.ClientTags, kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{Key: key, Value: m.ClientTags[key]})
+	}
+	return d
+}
+
+func (ts tasks) describe() kmsg.StreamsAssignment {
+	return kmsg.StreamsAssignment{ActiveTasks: ts.ids(active), StandbyTasks: ts.ids(standby), WarmupTasks: ts.ids(warmup)}
+}
+
+func describeOffsets(offsets map[task]int64) (list []kmsg.TaskOffset) {
+	for _, t := range slices.SortedFunc(maps.Keys(offsets), task.compare) {
+		list = append(list, kmsg.TaskOffset{SubtopologyID: t.subtopology, Partition: t.partition, Offset: offsets[t]})
+	}
+	return list
+}
+
+// endpoints tells a member, for interactive queries, where each partition is read. Its own come last, as in Kafka.
+func (g *Group) endpoints(asking string) []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint {
+	type topicPartitions = kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition
+	l, topics := g.layout(), map[string][]string{}
+	for _, s := range g.topology.Subtopologies {
+		topics[s.SubtopologyID] = inputs(&s)
+	}
+	read := func(list []kmsg.TaskIDs) (all []topicPartitions) {
+		for _, ids := range list {
+			for _, topic := range topics[ids.SubtopologyID] {
+				if n, _ := slices.BinarySearch(ids.Partitions, l.partitions[topic]); n > 0 {
+					all = append(all, topicPartitions{Topic: topic, Partitions: ids.Partitions[:n]})
+				}
+			}
+		}
+		return all
+	}
+	list := []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{}
+	for _, id := range append(slices.DeleteFunc(g.MemberIDs(), func(id string) bool { return id == asking }), asking) {
+		e, assigned := g.Members[id].UserEndpoint, g.current(id).Assigned
+		if e == nil {
+			continue
+		}
+		at := kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{UserEndpoint: kmsg.Endpoint{Host: e.Host, Port: e.Port}, ActivePartitions: read(assigned.ids(active))}
+		for _, p := range read(assigned.ids(standby, warmup)) {
+			at.StandbyPartitions = append(at.StandbyPartitions, kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition(p))
+		}
+		list = append(list, at)
+	}
+	return list
+}

@@ -1,0 +1,278 @@
+package streams
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/observed"
+)
+
+// delayTimer ends the time in which the first members of a group wait for the others.
+const delayTimer = modern.OwnTimers + 8
+
+// Group is a streams group. It belongs to its shard.
+type Group struct {
+	modern.Base[*member, tasks, *current]
+	metadata *groupMetadata
+	topology *topology
+	// claims counts who has each. It is more than one only while a compacted log is replayed.
+	claims map[claim]int
+
+	// The rest is not in the log.
+	reports map[string]*report
+	// shutdownBy is the member that has asked all to stop.
+	shutdownBy string
+	// endpointEpoch rises with the next heartbeat after endpointsMoved.
+	endpointEpoch  int32
+	endpointsMoved bool
+}
+
+// topology is the group's, with what follows from it.
+type topology struct {
+	Topology
+	stored bool
+	// required are the topics that must exist; readers has the subtopology of each input.
+	required []string
+	readers  map[string]string
+	// layout is for the topics with that hash.
+	layout *layout
+	hash   int64
+}
+
+func newGroup(k *modern.Kind, id string, env *modern.Env) modern.Group {
+	return &Group{
+		Base: modern.NewBase[*member, tasks, *current](k, id, env), metadata: newGroupMetadata(), topology: &topology{},
+		claims: map[claim]int{}, reports: map[string]*report{},
+	}
+}
+
+// Replay is modern.Group's.
+func (g *Group) Replay(r modern.Record) {
+	switch j := g.Env.Journal; r.Type {
+	case metadataType:
+		coordinator.Assign(j, &g.metadata, r.Value.(*groupMetadata))
+		g.ReplayEpoch(g.metadata.Epoch, g.metadata.MetadataHash)
+	case topologyType:
+		t := &topology{readers: map[string]string{}}
+		if v, ok := r.Value.(*storedTopology); ok {
+			t.Topology, t.stored = Topology(*v), true
+		}
+		for _, s := range t.Subtopologies {
+			t.required = append(t.required, names(s.StateChangelogTopics)...)
+			for _, topic := range inputs(&s) {
+				t.required, t.readers[topic] = append(t.required, topic), s.SubtopologyID
+			}
+		}
+		g.ReplaySubscription(g.topology.required, t.required)
+		coordinator.Assign(j, &g.topology, t)
+	case memberType, currentType:
+		for c := range g.claimsOf(r.Name) {
+			modern.Count(j, g.claims, c, -1)
+		}
+		g.Base.Replay(r)
+		for c := range g.claimsOf(r.Name) {
+			modern.Count(j, g.claims, c, 1)
+		}
+	default:
+		g.Base.Replay(r)
+	}
+}
+
+// Loaded is modern.Group's.
+func (g *Group) Loaded(now time.Time) {
+	for _, id := range g.MemberIDs() {
+		g.SetTimer(modern.SessionTimer, id, now, g.Config().StreamsSessionTimeout)
+		if g.current(id).State == unrevoked {
+			g.awaitRevocation(now, id)
+		}
+	}
+	// Counting from 0 again would meet numbers that members have from the coordinator before.
+	g.endpointEpoch = int32(now.UnixMilli() % (1 << 30))
+	g.NoteState(now, g.State(), "its coordinator has moved")
+}
+
+func (g *Group) current(id string) *current {
+	if c := g.Current[id]; c != nil {
+		return c
+	}
+	return newCurrent()
+}
+
+func (g *Group) layout() *layout {
+	if t := g.topology; t.layout == nil || t.hash != g.Hash() {
+		partitions := map[string]int32{}
+		for _, name := range t.required {
+			if topic := g.Env.Image.Topic(name); topic != nil {
+				partitions[name] = int32(topic.NumPartitions())
+			}
+		}
+		t.layout, t.hash = layOut(&t.Topology, partitions), g.Hash()
+	}
+	return g.topology.layout
+}
+
+// refresh begins a group epoch if there is a reason, or if it finds one.
+func (g *Group) refresh(now time.Time, reason string) {
+	config, next := g.Config(), *g.metadata
+	next.MetadataHash, next.ValidatedTopologyEpoch = g.Hash(), noTopologyEpoch
+	if g.layout().obstacle == nil {
+		next.ValidatedTopologyEpoch = g.topology.Epoch
+	}
+	next.AssignmentConfigs = map[string]string{"num.standby.replicas": strconv.Itoa(config.StreamsNumStandbyReplicas)}
+	if tags := config.StreamsRackAwareAssignmentTags; len(tags) > 0 {
+		next.AssignmentConfigs["rack.aware.assignment.tags"] = strings.Join(tags, ",")
+	}
+	switch {
+	case reason != "":
+	case next.MetadataHash != g.MetadataHash || next.ValidatedTopologyEpoch != g.metadata.ValidatedTopologyEpoch:
+		reason = "its topics have changed"
+	case !maps.Equal(next.AssignmentConfigs, g.metadata.AssignmentConfigs):
+		reason = "its configuration has changed"
+	default:
+		return
+	}
+	g.bump(now, next, reason)
+}
+
+func (g *Group) bump(now time.Time, next groupMetadata, reason string) {
+	next.Epoch = g.Epoch + 1
+	g.Write(metadataType, "", &next)
+	g.NoteState(now, g.State(), reason)
+}
+
+// assign computes the target if it is behind, or says why not yet.
+func (g *Group) assign(now time.Time) (delayed *Status) {
+	config := g.Config()
+	switch {
+	case g.Env.Timers.Armed(g.Timer(delayTimer, "")):
+		return status(AssignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
+	case g.Epoch <= g.AssignmentEpoch:
+		return nil
+	case !g.AssignmentDue(now, config.StreamsAssignmentInterval):
+		return status(AssignmentDelayed, "Assignment delayed due to the configured assignment interval.")
+	}
+	var workers []*worker
+	processes, gets := map[string]*process{}, map[string]tasks{}
+	for _, id := range g.MemberIDs() {
+		m := g.Members[id]
+		if processes[m.ProcessID] == nil {
+			processes[m.ProcessID] = &process{}
+		}
+		w := &worker{process: processes[m.ProcessID], had: g.Targets[id], runs: g.current(id).Assigned, gets: tasks{}, report: g.reports[id]}
+		w.process.members++
+		for _, tag := range config.StreamsRackAwareAssignmentTags {
+			w.zones = append(w.zones, m.ClientTags[tag])
+		}
+		workers, gets[id] = append(workers, w), w.gets
+	}
+	a := assign(workers, g.layout(), config.StreamsNumStandbyReplicas)
+	if budget := g.warmups(); budget > 0 {
+		a.holdBack(g.layout(), budget, func(w *worker, t task) bool { return g.warm(now, w.report, t) })
+	}
+	g.WriteTarget(now, func(id string) tasks { return gets[id] }, maps.Equal)
+	return nil
+}
+
+// Expire is modern.Group's.
+func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
+	switch id := key.Member; {
+	case key.Kind == delayTimer && g.Size() > 0:
+		g.refresh(now, "")
+		g.assign(now)
+	case g.Members[id] == nil:
+	case key.Kind == modern.SessionTimer:
+		g.Env.Logger.Info("Removed a member whose session has expired", "group", g.ID, "member", id)
+		g.remove(now, id, observed.SessionEnded)
+	case key.Kind == modern.RebalanceTimer && len(g.current(id).PendingRevocation) > 0:
+		g.Env.Logger.Info("Removed a member that has not given up its tasks within max.poll.interval.ms", "group", g.ID, "member", id)
+		g.remove(now, id, observed.TooLate)
+	}
+}
+
+func (g *Group) remove(now time.Time, id string, why observed.Kind) {
+	g.note(now, why, id)
+	g.endpointsMoved = g.endpointsMoved || g.Members[id].UserEndpoint != nil
+	delete(g.reports, id)
+	g.WriteRemoval(id)
+	g.bump(now, *g.metadata, "a member "+string(why))
+	g.RestIfEmpty()
+}
+
+func (g *Group) note(now time.Time, event observed.Kind, id string) {
+	g.History.Note(now, event, observed.NewClient(g.Members[id].ClientID, g.Members[id].ClientHost), "")
+}
+
+// State is modern.Group's.
+func (g *Group) State() string {
+	switch {
+	case g.Size() == 0:
+		return "Empty"
+	case g.metadata.ValidatedTopologyEpoch != g.topology.Epoch:
+		return "NotReady"
+	case g.Epoch > g.AssignmentEpoch:
+		return "Assigning"
+	}
+	for id := range g.Members {
+		if !g.current(id).reached(g.AssignmentEpoch) {
+			return "Reconciling"
+		}
+	}
+	return "Stable"
+}
+
+// Subscribed is modern.Group's: the topology outlasts its members, and has changelogs too.
+func (g *Group) Subscribed(topic string) bool {
+	_, read := g.topology.readers[topic]
+	return read && g.Size() > 0
+}
+
+// Observe is modern.Group's.
+func (g *Group) Observe(now time.Time) observed.Group {
+	o := g.Base.Observe(now)
+	o.Topics = slices.DeleteFunc(slices.Clone(o.Topics), func(topic string) bool { return !g.Subscribed(topic) })
+	return o
+}
+
+// ValidateCommit is modern.Group's. An older member epoch will do for tasks that the member has had
+// ever since: a transaction must not fail only because a heartbeat has overtaken it.
+func (g *Group) ValidateCommit(commit modern.Commit) error {
+	_, err := g.Member(commit.MemberID)
+	c := g.current(commit.MemberID)
+	switch {
+	case err != nil:
+		return err
+	case !commit.Transactional && commit.Version < 9:
+		return kafka.Errorf(kerr.UnsupportedVersion, "Members of a streams group need OffsetCommit of version 9 or later.")
+	case commit.MemberEpoch == c.MemberEpoch:
+		return nil
+	case commit.MemberEpoch > c.MemberEpoch:
+		return kerr.StaleMemberEpoch
+	}
+	for topic, p := range commit.Partitions {
+		subtopology, read := g.topology.readers[topic]
+		if since, runs := c.AssignmentEpochs[task{subtopology, p.Index}]; !read || !runs || commit.MemberEpoch < since {
+			return kerr.StaleMemberEpoch
+		}
+	}
+	return nil
+}
+
+// ValidateFetch is modern.Group's.
+func (g *Group) ValidateFetch(memberID string, memberEpoch int32) error {
+	_, err := g.Member(memberID)
+	if err == nil && memberEpoch != g.current(memberID).MemberEpoch {
+		return kerr.StaleMemberEpoch
+	}
+	return err
+}
+
+// Tombstones is modern.Group's.
+func (g *Group) Tombstones() []modern.Record { return g.TombstonesWith(metadataType, topologyType) }

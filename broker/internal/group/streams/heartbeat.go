@@ -1,0 +1,258 @@
+package streams
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/observed"
+)
+
+type (
+	request  = kmsg.StreamsGroupHeartbeatRequest
+	response = kmsg.StreamsGroupHeartbeatResponse
+)
+
+// maxListed bounds the tasks, offsets and tags of one heartbeat, which the coordinator walks while other groups wait.
+const maxListed = 200_000
+
+// Validate refuses, with INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY, a heartbeat that no group would take.
+func Validate(req *request) error {
+	if err := modern.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
+		return err
+	}
+	lists, listed := slices.Concat(req.ActiveTasks, req.StandbyTasks, req.WarmupTasks), len(req.TaskOffsets)+len(req.TaskEndOffsets)+len(req.ClientTags)
+	for _, ids := range lists {
+		listed += 1 + len(ids.Partitions)
+	}
+	switch joins, silent := req.MemberEpoch == modern.JoinEpoch, req.ActiveTasks == nil; {
+	case req.MemberEpoch < modern.AwayEpoch:
+		return modern.Invalid("The member epoch is %d; there is none below -2.", req.MemberEpoch)
+	case req.MemberEpoch == modern.AwayEpoch && req.InstanceID == nil:
+		return modern.Invalid("Only a member with an instance id can leave for a while.")
+	case silent != (req.StandbyTasks == nil) || silent != (req.WarmupTasks == nil):
+		return modern.Invalid("Active, standby and warm-up tasks are told together or not at all.")
+	case listed > maxListed:
+		return modern.Invalid("A heartbeat may list %d tasks, offsets and tags; start more instances.", maxListed)
+	case joins != (req.Topology != nil):
+		return modern.Invalid("A member sends its topology when it joins, and only then.")
+	case !joins:
+		return nil
+	case req.RebalanceTimeoutMillis == -1 || silent || len(lists) > 0:
+		return modern.Invalid("A member that joins must send its rebalance timeout, and empty lists of tasks.")
+	}
+	return validateTopology(req.Topology)
+}
+
+// Heartbeat decides on a valid request and fills in resp. It gives the internal topics that the
+// group waits for, in a slice that nobody may change.
+func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *request, resp *response) (missing []kmsg.CreateTopicsRequestTopic, err error) {
+	id, has, wasEmpty, isNew := req.MemberID, owned(req), g.Size() == 0, !g.topology.stored
+	if err := g.admit(now, req, has); err != nil {
+		return nil, err
+	}
+	if wasEmpty {
+		g.shutdownBy = ""
+	}
+	if req.ShutdownApplication && g.shutdownBy == "" {
+		g.shutdownBy = id
+		g.Env.Logger.Warn("A member has asked its whole application to shut down", "group", g.ID, "member", id, "cure", "see the log of that member")
+	}
+	resp.MemberID, resp.MemberEpoch, resp.Status = id, req.MemberEpoch, []Status{}
+	if req.MemberEpoch < 0 {
+		g.leave(now, req)
+		return nil, nil
+	}
+
+	reason := g.update(now, clientID, clientHost, req)
+	if isNew && req.Topology != nil {
+		g.Write(topologyType, "", copyOf(req.Topology))
+	}
+	config, before := g.Config(), g.current(id)
+	if g.reports[id] == nil {
+		maps.DeleteFunc(g.reports, func(id string, _ *report) bool { return g.Members[id] == nil }) // Replaced, or never stored.
+		g.reports[id] = &report{warming: map[task]time.Time{}}
+	}
+	g.reports[id].hear(now, req, g.layout(), before.Assigned)
+	if g.Epoch == g.AssignmentEpoch && g.warmedUp(now, id) {
+		reason = "a warm-up task has caught up"
+	}
+	g.refresh(now, reason)
+	if delay := config.StreamsInitialRebalanceDelay; wasEmpty && delay > 0 {
+		g.SetTimer(delayTimer, "", now, delay)
+	}
+	resp.Status = g.statuses(req, g.assign(now))
+	g.reconcile(now, id, has)
+	g.SetTimer(modern.SessionTimer, id, now, config.StreamsSessionTimeout)
+
+	after := g.current(id)
+	changed := before != after && !maps.Equal(before.Assigned, after.Assigned)
+	resp.MemberEpoch, resp.HeartbeatIntervalMillis = after.MemberEpoch, int32(config.StreamsHeartbeatInterval.Milliseconds())
+	resp.TaskOffsetIntervalMillis, resp.AcceptableRecoveryLag = int32(config.StreamsTaskOffsetInterval.Milliseconds()), config.StreamsAcceptableRecoveryLag
+	// Differs from Kafka: a member of a streams group that reports other tasks than it is to have is told them again.
+	// Kafka tells them once; if that answer is lost, nobody runs them until the next rebalance.
+	if changed || req.MemberEpoch == modern.JoinEpoch || has != nil && !maps.Equal(has, after.Assigned) {
+		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = after.Assigned.ids(active), after.Assigned.ids(standby), after.Assigned.ids(warmup)
+	}
+	if !isNew && (g.endpointsMoved || changed && g.Members[id].UserEndpoint != nil) {
+		g.endpointEpoch++
+	}
+	if g.endpointsMoved, resp.EndpointInformationEpoch = false, g.endpointEpoch; req.EndpointInformationEpoch != g.endpointEpoch {
+		resp.PartitionsByUserEndpoint = g.endpoints(id)
+	}
+	return g.layout().missing, nil
+}
+
+// admit has all the reasons to refuse a heartbeat. It puts a static member that is back in its old place.
+func (g *Group) admit(now time.Time, req *request, has tasks) error {
+	holder := g.holderOf(req)
+	if req.MemberEpoch == modern.JoinEpoch {
+		return g.admitJoin(now, req, holder)
+	}
+	_, unknown := g.Member(req.MemberID)
+	switch c := g.current(req.MemberID); {
+	case req.InstanceID != nil && holder == "":
+		return kafka.Errorf(kerr.UnknownMemberID, "No member of group %s has instance id %s.", g.ID, *req.InstanceID)
+	case req.InstanceID != nil && holder != req.MemberID:
+		return kafka.Errorf(kerr.FencedInstanceID, "Member %s has taken over instance id %s; give each instance its own group.instance.id.", holder, *req.InstanceID)
+	case unknown != nil || req.MemberEpoch < 0:
+		return unknown
+	case req.MemberEpoch == c.MemberEpoch:
+	case req.MemberEpoch == c.PreviousMemberEpoch && req.MemberEpoch < c.MemberEpoch && has != nil && has.within(c.Assigned): // An answer was lost.
+	default:
+		return g.Fenced(req.MemberEpoch, c.MemberEpoch)
+	}
+	c, l := g.current(req.MemberID), g.layout()
+	for t := range has {
+		// It may have been given a task of a topic that was made anew, and smaller, since.
+		if l.obstacle == nil && !l.has(t) && c.Assigned[t] == "" && c.PendingRevocation[t] == "" {
+			return modern.Invalid("The topology has no task %s.", t)
+		}
+	}
+	return nil
+}
+
+func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
+	switch t := g.topology; {
+	case t.stored && req.Topology.Epoch >= t.Epoch && !modern.Same(copyOf(req.Topology), copyOf(&t.Topology)):
+		return modern.Invalid("Group %s has another topology, and that cannot be changed. Stop the application and delete the group, with its offsets, or choose a new application.id.", g.ID)
+	case holder == "" && g.Members[req.MemberID] == nil:
+		return g.Admit(g.Env.Broker().GroupStreamsMaxSize)
+	case holder == "" || holder == req.MemberID:
+		return nil
+	case g.current(holder).MemberEpoch != modern.AwayEpoch || g.Members[req.MemberID] != nil:
+		return kafka.Errorf(kerr.UnreleasedInstanceID, "Member %s still has instance id %s; it must leave, or its session expire.", holder, *req.InstanceID)
+	}
+	m, target, c := g.Members[holder], g.Targets[holder], *g.current(holder)
+	c.MemberEpoch, c.PreviousMemberEpoch = modern.JoinEpoch, modern.JoinEpoch
+	g.note(now, observed.Restarted, holder)
+	g.WriteRemoval(holder)
+	g.Write(memberType, req.MemberID, m)
+	g.Write(targetType, req.MemberID, target)
+	g.Write(currentType, req.MemberID, &c)
+	return nil
+}
+
+// holderOf gives the member that has the request's instance id, or "".
+func (g *Group) holderOf(req *request) string {
+	if req.InstanceID == nil {
+		return ""
+	}
+	if m := g.Members[req.MemberID]; m != nil && equal(m.InstanceID, req.InstanceID) {
+		return req.MemberID
+	}
+	for id, m := range g.Members {
+		if equal(m.InstanceID, req.InstanceID) {
+			return id
+		}
+	}
+	return ""
+}
+
+func equal[T comparable](a, b *T) bool { return a == b || a != nil && b != nil && *a == *b }
+
+func (g *Group) leave(now time.Time, req *request) {
+	if req.MemberEpoch == modern.LeaveEpoch {
+		g.remove(now, req.MemberID, observed.Left)
+		return
+	}
+	c := *g.current(req.MemberID)
+	c.MemberEpoch, c.PendingRevocation, c.AssignmentEpochs = modern.AwayEpoch, nil, map[task]int32{}
+	for t, r := range c.Assigned {
+		if r == active {
+			c.AssignmentEpochs[t] = 0
+		}
+	}
+	g.Write(currentType, req.MemberID, &c)
+}
+
+// update stores what a member says of itself, and gives the reason for a new group epoch if that is one.
+func (g *Group) update(now time.Time, clientID, clientHost string, req *request) (reason string) {
+	known := g.Members[req.MemberID]
+	old := cmp.Or(known, &member{})
+	m := *old
+	m.ClientID, m.ClientHost = clientID, clientHost
+	m.InstanceID, m.RackID, m.ProcessID = cmp.Or(req.InstanceID, m.InstanceID), cmp.Or(req.RackID, m.RackID), *cmp.Or(req.ProcessID, &m.ProcessID)
+	if req.RebalanceTimeoutMillis != -1 {
+		m.RebalanceTimeoutMs = req.RebalanceTimeoutMillis
+	}
+	if req.MemberEpoch == modern.JoinEpoch {
+		m.TopologyEpoch, m.UserEndpoint = req.Topology.Epoch, nil
+	}
+	if e := req.UserEndpoint; e != nil {
+		m.UserEndpoint = &endpoint{e.Host, e.Port}
+	}
+	if req.ClientTags != nil {
+		m.ClientTags = map[string]string{}
+		for _, tag := range req.ClientTags {
+			m.ClientTags[tag.Key] = tag.Value
+		}
+	}
+	if known != nil && modern.Same(old, &m) {
+		return ""
+	}
+	g.Write(memberType, req.MemberID, &m)
+	g.endpointsMoved = g.endpointsMoved || !equal(old.UserEndpoint, m.UserEndpoint)
+	event := observed.Rejoined
+	switch {
+	case known == nil:
+		event = observed.Joined
+	case req.InstanceID != nil && m.ProcessID == old.ProcessID && m.TopologyEpoch == old.TopologyEpoch && equal(m.RackID, old.RackID) && maps.Equal(m.ClientTags, old.ClientTags):
+		return "" // A static member may come back from another address.
+	}
+	g.note(now, event, req.MemberID)
+	return "a member " + string(event)
+}
+
+// statuses is never nil, which would mean that they are as before.
+func (g *Group) statuses(req *request, delayed *Status) []Status {
+	list, m := []Status{}, g.Members[req.MemberID]
+	add := func(s *Status) {
+		if s != nil {
+			list = append(list, *s)
+		}
+	}
+	if m.TopologyEpoch < g.topology.Epoch {
+		add(status(StaleTopology, "This instance has topology epoch %d and the group %d; upgrade it.", m.TopologyEpoch, g.topology.Epoch))
+	}
+	add(delayed)
+	add(g.layout().obstacle)
+	if g.shutdownBy != "" {
+		add(status(ShutdownApplication, "Member %s has asked the whole application to shut down; its log says why.", g.shutdownBy))
+	}
+	lacking := slices.DeleteFunc(slices.Clone(g.Config().StreamsRackAwareAssignmentTags), func(tag string) bool {
+		_, has := m.ClientTags[tag]
+		return has
+	})
+	if len(lacking) > 0 && req.Version >= 1 {
+		add(status(MissingClientTags, "The group spreads standby tasks by tags that this instance lacks; set client.tag.%s.", strings.Join(lacking, ", client.tag.")))
+	}
+	return list
+}

@@ -1,0 +1,223 @@
+package streams
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/broker/internal/group/modern"
+)
+
+const (
+	metadataType modern.RecordType = 17 + iota
+	_                              // Retired.
+	memberType
+	targetMetadataType
+	targetType
+	currentType
+	topologyType
+)
+
+// Kind is that of streams groups.
+var Kind = &modern.Kind{
+	Type: "streams",
+	Formats: map[modern.RecordType]modern.Format{
+		metadataType:       {Name: "StreamsGroupMetadata", New: func() modern.Value { return newGroupMetadata() }},
+		memberType:         {Name: "StreamsGroupMemberMetadata", Named: true, New: func() modern.Value { return &member{} }},
+		targetMetadataType: {Name: "StreamsGroupTargetAssignmentMetadata", New: func() modern.Value { return &modern.TargetMetadata{} }},
+		targetType:         {Name: "StreamsGroupTargetAssignmentMember", Named: true, New: func() modern.Value { return tasks{} }},
+		currentType:        {Name: "StreamsGroupCurrentMemberAssignment", Named: true, New: func() modern.Value { return newCurrent() }},
+		topologyType:       {Name: "StreamsGroupTopology", New: func() modern.Value { return &storedTopology{} }},
+	},
+	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
+	Offsets: true, New: newGroup,
+}
+
+const noTopologyEpoch = -1
+
+type groupMetadata struct {
+	Epoch        int32
+	MetadataHash int64
+	// ValidatedTopologyEpoch is the topology's if it can run.
+	ValidatedTopologyEpoch int32
+	AssignmentConfigs      map[string]string
+	// These are of a plugin of Kafka's (KIP-1331), and only carried along.
+	StoredDescriptionTopologyEpoch, FailedDescriptionTopologyEpoch int32
+}
+
+func newGroupMetadata() *groupMetadata {
+	return &groupMetadata{ValidatedTopologyEpoch: noTopologyEpoch, StoredDescriptionTopologyEpoch: noTopologyEpoch, FailedDescriptionTopologyEpoch: noTopologyEpoch}
+}
+
+func (v *groupMetadata) Code(c *flex.Codec) {
+	epoch := func(tag uint32, e *int32) flex.Tag {
+		return flex.Tagged(tag, *e != noTopologyEpoch, func() { c.Int32(e) })
+	}
+	c.Int32(&v.Epoch)
+	c.Int64(&v.MetadataHash)
+	c.Tags(epoch(0, &v.ValidatedTopologyEpoch), flex.Tagged(1, v.AssignmentConfigs != nil, func() { codeMap(c, &v.AssignmentConfigs) }),
+		epoch(2, &v.StoredDescriptionTopologyEpoch), epoch(3, &v.FailedDescriptionTopologyEpoch))
+}
+
+func codeMap(c *flex.Codec, m *map[string]string) {
+	if c.Decoding() {
+		*m = map[string]string{}
+	}
+	keys := slices.AppendSeq([]string{}, maps.Keys(*m))
+	slices.Sort(keys)
+	flex.NullableArray(c, &keys, 3, func(key *string) {
+		value := (*m)[*key]
+		c.String(key)
+		c.String(&value)
+		if c.Tags(); c.Decoding() {
+			(*m)[*key] = value
+		}
+	})
+}
+
+type member struct {
+	InstanceID, RackID   *string
+	ClientID, ClientHost string
+	RebalanceTimeoutMs   int32
+	TopologyEpoch        int32
+	ProcessID            string
+	UserEndpoint         *endpoint
+	ClientTags           map[string]string
+}
+
+// endpoint is where a member answers interactive queries.
+type endpoint struct {
+	Host string
+	Port uint16
+}
+
+func (v *member) Code(c *flex.Codec) {
+	c.NullableString(&v.InstanceID)
+	c.NullableString(&v.RackID)
+	c.String(&v.ClientID)
+	c.String(&v.ClientHost)
+	c.Int32(&v.RebalanceTimeoutMs)
+	c.Int32(&v.TopologyEpoch)
+	c.String(&v.ProcessID)
+	present := int8(-1)
+	if v.UserEndpoint != nil {
+		present = 1
+	}
+	if c.Int8(&present); present >= 0 {
+		if c.Decoding() {
+			v.UserEndpoint = &endpoint{}
+		}
+		c.String(&v.UserEndpoint.Host)
+		c.Uint16(&v.UserEndpoint.Port)
+		c.Tags()
+	}
+	codeMap(c, &v.ClientTags)
+	c.Tags()
+}
+
+// Code makes them the value of a member's target.
+func (ts tasks) Code(c *flex.Codec) {
+	ts.codeLists(c, nil)
+	c.Tags()
+}
+
+// codeLists walks a list for each role. In a current assignment the active ones have epochs.
+func (ts tasks) codeLists(c *flex.Codec, of *current) {
+	for _, r := range roles {
+		list, dated := ts.ids(r), of != nil && r == active
+		flex.Array(c, &list, 3, func(ids *kmsg.TaskIDs) {
+			var epochs []int32
+			for i := 0; dated && i < len(ids.Partitions); i++ {
+				epochs = append(epochs, of.AssignmentEpochs[task{ids.SubtopologyID, ids.Partitions[i]}])
+			}
+			c.String(&ids.SubtopologyID)
+			c.Int32s(&ids.Partitions)
+			if c.Tags(flex.Tagged(0, dated, func() { flex.NullableArray(c, &epochs, 4, c.Int32) })); !c.Decoding() {
+				return
+			}
+			for i, partition := range ids.Partitions {
+				t := task{ids.SubtopologyID, partition}
+				switch ts[t] = r; {
+				case dated && i < len(epochs):
+					of.AssignmentEpochs[t] = epochs[i]
+				case dated: // Written before there were any.
+					of.AssignmentEpochs[t] = max(of.MemberEpoch, 0)
+				}
+			}
+		})
+	}
+}
+
+// The states of a member.
+const (
+	stable int8 = 1 + iota
+	// unrevoked has yet to give tasks up.
+	unrevoked
+	// unreleased waits for others to do so.
+	unreleased
+)
+
+type current struct {
+	MemberEpoch, PreviousMemberEpoch int32
+	State                            int8
+	Assigned, PendingRevocation      tasks
+	// AssignmentEpochs says since when the member has each of the active ones.
+	AssignmentEpochs map[task]int32
+}
+
+func newCurrent() *current {
+	return &current{State: stable, Assigned: tasks{}, PendingRevocation: tasks{}, AssignmentEpochs: map[task]int32{}}
+}
+
+func (v *current) Code(c *flex.Codec) {
+	c.Int32(&v.MemberEpoch)
+	c.Int32(&v.PreviousMemberEpoch)
+	c.Int8(&v.State)
+	v.Assigned.codeLists(c, v)
+	v.PendingRevocation.codeLists(c, v)
+	c.Tags()
+}
+
+type storedTopology Topology
+
+func (v *storedTopology) Code(c *flex.Codec) {
+	topic := func(t *kmsg.TopicInfo) {
+		c.String(&t.Topic)
+		c.Int32(&t.NumPartitions)
+		c.Int16(&t.ReplicationFactor)
+		flex.Array(c, &t.Configs, 3, func(config *kmsg.TopicInfoConfig) {
+			c.String(&config.Key)
+			c.String(&config.Value)
+			c.Tags()
+		})
+		c.Tags()
+	}
+	c.Int32(&v.Epoch)
+	flex.Array(c, &v.Subtopologies, 8, func(s *subtopology) {
+		c.String(&s.SubtopologyID)
+		c.Strings(&s.SourceTopics)
+		c.Strings(&s.SourceTopicRegex)
+		flex.Array(c, &s.StateChangelogTopics, 9, topic)
+		c.Strings(&s.RepartitionSinkTopics)
+		flex.Array(c, &s.RepartitionSourceTopics, 9, topic)
+		flex.Array(c, &s.CopartitionGroups, 4, func(g *copartition) {
+			flex.Array(c, &g.SourceTopics, 2, c.Int16)
+			flex.Array(c, &g.SourceTopicRegex, 2, c.Int16)
+			flex.Array(c, &g.RepartitionSourceTopics, 2, c.Int16)
+			c.Tags()
+		})
+		c.Tags()
+	})
+	c.Tags()
+}
+
+// copyOf gives a topology that shares nothing with a request, its subtopologies sorted.
+func copyOf(t *Topology) *storedTopology {
+	encoder := flex.Encoder(nil)
+	(&storedTopology{Epoch: t.Epoch, Subtopologies: byID(t.Subtopologies)}).Code(&encoder)
+	decoder, stored := flex.Decoder(encoder.Buffer()), &storedTopology{}
+	stored.Code(&decoder)
+	return stored
+}

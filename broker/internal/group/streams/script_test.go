@@ -1,0 +1,229 @@
+package streams_test
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/datadriven"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/group/grouptest"
+	"moldau.dev/moldau/broker/internal/group/streams"
+	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/internal/protocol"
+)
+
+type (
+	subtopology = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
+	copartition = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
+)
+
+func TestWordCountGoesAsOnApacheKafka(t *testing.T) {
+	// The capture lacks heartbeats that say nothing new: the session bridges them, and ends in time for the killed one.
+	grouptest.Run(t, grouptest.Options{Kind: streams.Kind, Settings: []string{
+		"group.streams.min.session.timeout.ms=27500", "group.streams.session.timeout.ms=27500", "group.streams.num.standby.replicas=1",
+		"group.streams.min.heartbeat.interval.ms=3000", "group.streams.heartbeat.interval.ms=3000",
+	}}, func(s *grouptest.Stage) {
+		s.Topic("lines", 2)
+		s.Capture("testdata/kafka.capture", "MetadataHash|AssignmentTimestamp", func(c group.Client, req kmsg.Request) kmsg.Response {
+			resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), c, req.(*kmsg.StreamsGroupHeartbeatRequest))
+			for _, topic := range missing {
+				s.Topic(topic.Topic, topic.NumPartitions)
+			}
+			return resp
+		})
+	})
+}
+
+// TestScripts knows, beside the directives of grouptest:
+//
+//	topology [epoch=]   a subtopology a line: ID, then <source <~repartition[:partitions] >sink =changelog, and "joined"
+//	beat MEMBER epoch= [active=() standby=() warmup=() | none] [process= instance= zone= port= endpoints=EPOCH]
+//	     [offsets=(TASK:READ/END)] [shutdown]
+//	commit MEMBER epoch= topic= partition= [transaction]
+//	describe
+func TestScripts(t *testing.T) {
+	options := grouptest.Options{Kind: streams.Kind, Settings: []string{
+		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0", "group.streams.max.size=4",
+	}}
+	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
+		grouptest.Run(t, options, func(s *grouptest.Stage) {
+			var topology *streams.Topology
+			s.Script(path, func(d *datadriven.TestData) string {
+				switch d.Cmd {
+				case "topology":
+					topology = parseTopology(d)
+				case "beat":
+					return showAnswer(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, parseHeartbeat(d, topology)))
+				case "commit":
+					return protocol.ErrorName(commit(s, d))
+				case "describe":
+					return showGroup(describe(s))
+				default:
+					d.Fatalf(s.T, "no such directive")
+				}
+				return ""
+			})
+		})
+	})
+}
+
+func describe(s *grouptest.Stage) kmsg.StreamsGroupDescribeResponseGroup {
+	return s.StreamsGroupDescribe(s.T.Context(), []string{"g"})[0]
+}
+
+func values(d *datadriven.TestData, key string) []string {
+	arg, _ := d.Arg(key)
+	return arg.Vals
+}
+
+func value(d *datadriven.TestData, key string) string { return strings.Join(values(d, key), "") }
+
+func number(text string) int32 {
+	n, _ := strconv.Atoi(text)
+	return int32(n)
+}
+
+func parseTopology(d *datadriven.TestData) *streams.Topology {
+	t := &streams.Topology{Epoch: number(value(d, "epoch"))}
+	for line := range strings.Lines(d.Input) {
+		words := strings.Fields(line)
+		s, all := subtopology{SubtopologyID: words[0]}, copartition{}
+		for _, word := range words[1:] {
+			name, partitions, _ := strings.Cut(strings.TrimLeft(word, "<>=~"), ":")
+			switch info := (kmsg.TopicInfo{Topic: name, NumPartitions: number(partitions)}); {
+			case strings.HasPrefix(word, "<~"):
+				all.RepartitionSourceTopics = append(all.RepartitionSourceTopics, int16(len(s.RepartitionSourceTopics)))
+				s.RepartitionSourceTopics = append(s.RepartitionSourceTopics, info)
+			case word[0] == '<':
+				all.SourceTopics, s.SourceTopics = append(all.SourceTopics, int16(len(s.SourceTopics))), append(s.SourceTopics, name)
+			case word[0] == '>':
+				s.RepartitionSinkTopics = append(s.RepartitionSinkTopics, name)
+			case word[0] == '=':
+				s.StateChangelogTopics = append(s.StateChangelogTopics, info)
+			default:
+				s.CopartitionGroups = []copartition{all}
+			}
+		}
+		t.Subtopologies = append(t.Subtopologies, s)
+	}
+	return t
+}
+
+func parseTasks(names []string) []kmsg.TaskIDs {
+	list := []kmsg.TaskIDs{}
+	for _, name := range names {
+		id, partition, _ := strings.Cut(name, "_")
+		list = append(list, kmsg.TaskIDs{SubtopologyID: id, Partitions: []int32{number(partition)}})
+	}
+	return list
+}
+
+func taskNames(list []kmsg.TaskIDs) (names []string) {
+	for _, ids := range list {
+		for _, partition := range ids.Partitions {
+			names = append(names, fmt.Sprint(ids.SubtopologyID, "_", partition))
+		}
+	}
+	return names
+}
+
+func heartbeat(member string, epoch int32, process string, topology *streams.Topology) *kmsg.StreamsGroupHeartbeatRequest {
+	req := &kmsg.StreamsGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
+	if epoch == 0 {
+		req.Topology, req.ProcessID, req.RebalanceTimeoutMillis = topology, &process, 20_000
+	}
+	return req
+}
+
+func parseHeartbeat(d *datadriven.TestData, topology *streams.Topology) *kmsg.StreamsGroupHeartbeatRequest {
+	id := d.CmdArgs[0].Key
+	req := heartbeat(id, number(value(d, "epoch")), cmp.Or(value(d, "process"), id), topology)
+	req.ShutdownApplication, req.EndpointInformationEpoch = d.HasArg("shutdown"), number(value(d, "endpoints"))
+	if req.MemberEpoch == 0 || slices.ContainsFunc([]string{"active", "standby", "warmup", "none"}, d.HasArg) {
+		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(values(d, "active")), parseTasks(values(d, "standby")), parseTasks(values(d, "warmup"))
+	}
+	if d.HasArg("instance") {
+		req.InstanceID = new(value(d, "instance"))
+	}
+	if d.HasArg("zone") {
+		req.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: value(d, "zone")}}
+	}
+	if d.HasArg("port") {
+		req.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Port: uint16(number(value(d, "port")))}
+	}
+	if d.HasArg("offsets") {
+		report(req, values(d, "offsets"))
+	}
+	return req
+}
+
+// report adds offsets that are written as TASK:READ/END.
+func report(req *kmsg.StreamsGroupHeartbeatRequest, offsets []string) {
+	req.TaskOffsets, req.TaskEndOffsets = []kmsg.TaskOffset{}, []kmsg.TaskOffset{}
+	for _, text := range offsets {
+		parts := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune("_:/", r) })
+		for i, list := range []*[]kmsg.TaskOffset{&req.TaskOffsets, &req.TaskEndOffsets} {
+			*list = append(*list, kmsg.TaskOffset{SubtopologyID: parts[0], Partition: number(parts[1]), Offset: int64(number(parts[2+i]))})
+		}
+	}
+}
+
+func commit(s *grouptest.Stage, d *datadriven.TestData) int16 {
+	id, epoch, topic, partition := d.CmdArgs[0].Key, number(value(d, "epoch")), value(d, "topic"), number(value(d, "partition"))
+	if d.HasArg("transaction") {
+		return s.TxnOffsetCommit(s.T.Context(), &kmsg.TxnOffsetCommitRequest{
+			Version: 5, Group: "g", MemberID: id, Generation: epoch,
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: partition}}}},
+		}, *new(producerstate.Proof)).Topics[0].Partitions[0].ErrorCode
+	}
+	return s.OffsetCommit(s.T.Context(), &kmsg.OffsetCommitRequest{
+		Version: 9, Group: "g", MemberID: id, Generation: epoch, RetentionTimeMillis: -1,
+		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition}}}},
+	}).Topics[0].Partitions[0].ErrorCode
+}
+
+func showTasks(a kmsg.StreamsAssignment) string {
+	return strings.NewReplacer(" standby []", "", " warmup []", "").Replace(
+		fmt.Sprintf("active %v standby %v warmup %v", taskNames(a.ActiveTasks), taskNames(a.StandbyTasks), taskNames(a.WarmupTasks)))
+}
+
+func assignmentOf(resp *kmsg.StreamsGroupHeartbeatResponse) kmsg.StreamsAssignment {
+	return kmsg.StreamsAssignment{ActiveTasks: resp.ActiveTasks, StandbyTasks: resp.StandbyTasks, WarmupTasks: resp.WarmupTasks}
+}
+
+func showAnswer(resp *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.CreateTopicsRequestTopic) string {
+	if resp.ErrorCode != 0 {
+		return protocol.ErrorName(resp.ErrorCode) + ": " + *resp.ErrorMessage
+	}
+	out := fmt.Sprint("epoch ", resp.MemberEpoch)
+	if resp.ActiveTasks != nil {
+		out += " " + showTasks(assignmentOf(resp))
+	}
+	for _, s := range resp.Status {
+		out += fmt.Sprintf("\nstatus %d: %s", s.StatusCode, s.StatusDetail)
+	}
+	for _, t := range missing {
+		out += fmt.Sprintf("\ncreate %s=%d", t.Topic, t.NumPartitions)
+	}
+	for _, e := range resp.PartitionsByUserEndpoint {
+		out += fmt.Sprintf("\nendpoints %d: port %d", resp.EndpointInformationEpoch, e.UserEndpoint.Port)
+		for _, p := range e.ActivePartitions {
+			out += fmt.Sprint(" ", p.Topic, p.Partitions)
+		}
+	}
+	return out
+}
+
+func showGroup(g kmsg.StreamsGroupDescribeResponseGroup) string {
+	out := fmt.Sprintf("%s, epoch %d, assigned for %d", cmp.Or(g.State, protocol.ErrorName(g.ErrorCode)), g.Epoch, g.AssignmentEpoch)
+	for _, m := range g.Members {
+		out += fmt.Sprintf("\n%s: epoch %d %s, target %s", m.MemberID, m.MemberEpoch, showTasks(m.Assignment), showTasks(m.TargetAssignment))
+	}
+	return out
+}

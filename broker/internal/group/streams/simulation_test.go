@@ -1,0 +1,273 @@
+package streams_test
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/group/grouptest"
+	"moldau.dev/moldau/broker/internal/group/streams"
+)
+
+var seeds = flag.Uint64("seeds", 40, "how many histories to simulate")
+
+// The roles, the stronger the higher.
+const (
+	warmup = 1 + iota
+	standby
+	active
+)
+
+// thread is a member as Kafka Streams has it. It takes tasks at once, and gives them up late.
+type thread struct {
+	id, process string
+	instanceID  *string
+	version     int16
+	epoch       int32
+	// sent is what it last said it has; nil after an error.
+	has, told, sent map[string]int
+}
+
+type simulation struct {
+	*grouptest.Stage
+	*rand.Rand
+	topology *streams.Topology
+	sources  map[string]int32
+	threads  []*thread
+	standbys int
+	born     int
+}
+
+// TestSimulation runs random topologies while threads come and go, answers and writes are lost, topics
+// and configurations change and the coordinator moves. No task ever runs twice, or is twice in a process;
+// a new coordinator knows what the old one knew; after healing all tasks run, evenly spread, with their standbys.
+func TestSimulation(t *testing.T) {
+	for seed := range *seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(stage *grouptest.Stage) {
+				s := &simulation{Stage: stage, Rand: rand.New(rand.NewPCG(seed, 0)), sources: map[string]int32{}}
+				s.drawTopology()
+				for range 3 {
+					s.configure()
+					for range 100 {
+						s.step()
+						s.checkExclusive()
+					}
+					s.heal()
+				}
+			})
+		})
+	}
+}
+
+func (s *simulation) drawTopology() {
+	all := make([]subtopology, 1+s.IntN(5))
+	for i := range all {
+		sub, fixed := &all[i], s.Int32N(4)*s.Int32N(2)
+		sub.SubtopologyID = fmt.Sprint(i)
+		if i == 0 || s.IntN(2) == 0 {
+			sub.SourceTopics = []string{fmt.Sprint("source", i)}
+			s.sources[sub.SourceTopics[0]] = 1 + s.Int32N(6)
+		}
+		if i > 0 {
+			name, writer := fmt.Sprint("repartition", i), &all[s.IntN(i)]
+			writer.RepartitionSinkTopics, sub.RepartitionSourceTopics = append(writer.RepartitionSinkTopics, name), []kmsg.TopicInfo{{Topic: name, NumPartitions: fixed}}
+		}
+		if i > 0 && sub.SourceTopics != nil && fixed == 0 {
+			sub.CopartitionGroups = []copartition{{SourceTopics: []int16{0}, RepartitionSourceTopics: []int16{0}}}
+		}
+		if s.IntN(3) > 0 {
+			sub.StateChangelogTopics = []kmsg.TopicInfo{{Topic: fmt.Sprint("changelog", i)}}
+		}
+	}
+	s.topology = &streams.Topology{Subtopologies: all}
+	s.resetTopics()
+}
+
+func (s *simulation) resetTopics() {
+	for _, topic := range streams.Topics(s.topology) {
+		if n := s.sources[topic]; n > 0 {
+			s.Topic(topic, n)
+		} else {
+			s.DeleteTopic(topic)
+		}
+	}
+}
+
+func (s *simulation) configure() {
+	s.standbys = s.IntN(3)
+	for key, n := range map[string]int{
+		"num.standby.replicas": s.standbys, "num.warmup.replicas": s.IntN(3), "session.timeout.ms": 45_000 + s.IntN(15_000),
+		"assignment.interval.ms": 1000 * s.IntN(2), "initial.rebalance.delay.ms": 3000 * s.IntN(2),
+	} {
+		s.Configure("g", "streams."+key, fmt.Sprint(n))
+	}
+}
+
+func (s *simulation) newID() string {
+	s.born++
+	return fmt.Sprint("m", s.born)
+}
+
+func (s *simulation) step() {
+	if len(s.threads) < 2 || len(s.threads) < 7 && s.IntN(15) == 0 {
+		th := &thread{id: s.newID(), process: fmt.Sprint(s.IntN(4)), version: int16(min(s.IntN(4), 1))}
+		if s.IntN(3) == 0 {
+			th.instanceID = new(th.id)
+		}
+		s.threads = append(s.threads, th)
+	}
+	i := s.IntN(len(s.threads))
+	switch th, n := s.threads[i], s.IntN(100); {
+	case n < 50:
+		s.beat(th, s.IntN(8) == 0, s.IntN(3) == 0)
+	case n < 70:
+		th.has = maps.Clone(th.told)
+	case n < 85:
+		time.Sleep(time.Duration(s.IntN(5000)) * time.Millisecond)
+	case n < 89: // It is restarted.
+		if th.epoch, th.has, th.told = -1, nil, nil; th.instanceID != nil {
+			th.epoch = -2
+		}
+		s.beat(th, true, false)
+		th.id, th.epoch = s.newID(), 0
+	case n < 92:
+		s.threads = slices.Delete(s.threads, i, i+1)
+	case n < 95:
+		s.Log.FailAppends(kerr.NotEnoughReplicas)
+	case n < 98:
+		before := describe(s.Stage)
+		s.Failover(s.Float64())
+		if after := describe(s.Stage); showGroup(after) != showGroup(before) {
+			s.T.Fatalf("the group was\n%s\nand after a failover is\n%s", showGroup(before), showGroup(after))
+		}
+	case n < 99:
+		s.configure()
+	default:
+		s.sources["source0"]++
+		s.resetTopics()
+	}
+	synctest.Wait()
+}
+
+func rolesOf(a kmsg.StreamsAssignment) map[string]int {
+	roles := map[string]int{}
+	for role, list := range [][]kmsg.TaskIDs{warmup: a.WarmupTasks, standby: a.StandbyTasks, active: a.ActiveTasks} {
+		for _, name := range taskNames(list) {
+			roles[name] = role
+		}
+	}
+	return roles
+}
+
+func (s *simulation) beat(th *thread, lost, caughtUp bool) {
+	req := heartbeat(th.id, th.epoch, th.process, s.topology)
+	req.Version, req.InstanceID = th.version, th.instanceID
+	var names [active + 1][]string
+	var offsets []string
+	for name, role := range th.has {
+		if names[role] = append(names[role], name); role != active {
+			offsets = append(offsets, name+map[bool]string{true: ":50000/50000", false: ":0/50000"}[caughtUp])
+		}
+	}
+	if th.sent == nil || !maps.Equal(th.sent, th.has) {
+		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(names[active]), parseTasks(names[standby]), parseTasks(names[warmup])
+	}
+	if th.version > 0 {
+		report(req, offsets)
+	}
+	resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{ID: th.id}, req)
+	for _, t := range missing {
+		s.Topic(t.Topic, t.NumPartitions)
+	}
+	switch th.sent = nil; {
+	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code, resp.ErrorCode == kerr.UnreleasedInstanceID.Code:
+	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code:
+		th.epoch, th.has, th.told = 0, nil, nil
+	case resp.ErrorCode != 0 || resp.MemberEpoch < th.epoch:
+		s.T.Fatalf("%s in epoch %d: %s", th.id, th.epoch, showAnswer(resp, nil))
+	default:
+		th.epoch, th.sent = resp.MemberEpoch, maps.Collect(maps.All(th.has))
+		if resp.ActiveTasks != nil {
+			th.told, th.has = rolesOf(assignmentOf(resp)), maps.Clone(th.sent)
+		}
+		for name, role := range th.told {
+			th.has[name] = max(th.has[name], role)
+		}
+	}
+}
+
+// checkExclusive goes by what the threads do, not by what the coordinator thinks. Those it has removed are fenced.
+func (s *simulation) checkExclusive() {
+	g, holders := describe(s.Stage), map[string]string{}
+	for _, th := range s.threads {
+		if !slices.ContainsFunc(g.Members, func(m kmsg.StreamsGroupDescribeResponseGroupMember) bool { return m.MemberID == th.id }) {
+			continue
+		}
+		hold := func(what string) {
+			if holders[what] != "" {
+				s.T.Fatalf("%s and %s have %s:\n%s", holders[what], th.id, what, showGroup(g))
+			}
+			holders[what] = th.id
+		}
+		for name, role := range th.has {
+			if hold(name + " in process " + th.process); role == active {
+				hold(name + " active")
+			}
+		}
+	}
+}
+
+func (s *simulation) heal() {
+	s.Log.EndFailures()
+	for round, calm, last := 0, 0, ""; calm < 3; round++ {
+		for _, th := range s.threads {
+			s.beat(th, false, true)
+			th.has = maps.Clone(th.told)
+		}
+		s.checkExclusive()
+		time.Sleep(5 * time.Second)
+		synctest.Wait()
+		g := describe(s.Stage)
+		if calm++; g.State != "Stable" || showGroup(g) != last || round < 13 { // Until then sessions end.
+			calm, last = 0, showGroup(g)
+		}
+		if round > 200 {
+			s.T.Fatalf("it does not come to rest:\n%s", last)
+		}
+	}
+	s.checkComplete()
+}
+
+func (s *simulation) checkComplete() {
+	got, want, processes := map[string][active + 1]int{}, map[string][active + 1]int{}, map[string]bool{}
+	loads := make([]int, len(s.threads))
+	for i, th := range s.threads {
+		processes[th.process] = true
+		for name, role := range th.has {
+			copies := got[name]
+			copies[role]++
+			got[name] = copies
+			loads[i] += role / active
+		}
+	}
+	for _, sub := range s.topology.Subtopologies {
+		for _, input := range []string{"source", "repartition", "changelog"} {
+			for p, topic := 0, s.Image.Topic(input+sub.SubtopologyID); topic != nil && p < topic.NumPartitions(); p++ {
+				want[fmt.Sprint(sub.SubtopologyID, "_", p)] = [...]int{active: 1, standby: len(sub.StateChangelogTopics) * min(s.standbys, len(processes)-1)}
+			}
+		}
+	}
+	if !maps.Equal(got, want) || slices.Max(loads) > slices.Min(loads)+1 {
+		s.T.Fatalf("copies by role are %v, want %v; loads %v:\n%s", got, want, loads, showGroup(describe(s.Stage)))
+	}
+}

@@ -1,0 +1,188 @@
+package streams
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+type (
+	// Topology is what an application reads, writes and stores, as its members send it.
+	Topology    = kmsg.StreamsGroupHeartbeatRequestTopology
+	subtopology = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
+	copartition = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
+)
+
+// Bounds of a topology. Working out its partitions may take their product in steps.
+const (
+	maxSubtopologies = 1000
+	maxTopics        = 10_000
+)
+
+// Topics gives all topics that a topology names, sorted, each once; none for nil.
+func Topics(t *Topology) []string {
+	if t == nil {
+		return nil
+	}
+	return distinct(mentions(t))
+}
+
+func mentions(t *Topology) (topics []string) {
+	for _, s := range t.Subtopologies {
+		topics = append(topics, slices.Concat(inputs(&s), s.RepartitionSinkTopics, names(s.StateChangelogTopics))...)
+	}
+	return topics
+}
+
+// inputs are the topics of which task n of a subtopology reads partition n.
+func inputs(s *subtopology) []string {
+	return slices.Concat(s.SourceTopics, names(s.RepartitionSourceTopics))
+}
+
+func names(topics []kmsg.TopicInfo) []string {
+	list := make([]string, len(topics))
+	for i, t := range topics {
+		list[i] = t.Topic
+	}
+	return list
+}
+
+func distinct(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }
+
+func invalidTopology(format string, args ...any) error {
+	return kafka.Errorf(kerr.StreamsInvalidTopology, format, args...)
+}
+
+// ValidateTopics refuses, with STREAMS_INVALID_TOPOLOGY, names that no topology may have.
+func ValidateTopics(topics []string) error {
+	for _, topic := range topics {
+		if kafka.IsInternalTopic(topic) {
+			return invalidTopology("Topic %s is the cluster's own; take it out of the topology.", topic)
+		}
+		if err := kafka.ValidateTopicName(topic); err != nil {
+			return invalidTopology("The topology names a topic that cannot exist; rename it, its store or the application.id: %v", err)
+		}
+	}
+	return nil
+}
+
+// validateTopology refuses what could not run whichever topics there are.
+//
+// Differs from Kafka: a topology that Kafka Streams cannot have built (a subtopology or an input twice, an index
+// or a number out of range), or that has more than 1,000 subtopologies or 10,000 topics, is refused at once
+// with STREAMS_INVALID_TOPOLOGY. Kafka takes it, or answers UNKNOWN_SERVER_ERROR.
+func validateTopology(t *Topology) error {
+	switch {
+	case t.Epoch < 0:
+		return invalidTopology("The topology epoch is %d; it begins at 0.", t.Epoch)
+	case len(t.Subtopologies) > maxSubtopologies || len(mentions(t)) > maxTopics:
+		return invalidTopology("A topology may have %d subtopologies and name %d topics; split the application.", maxSubtopologies, maxTopics)
+	}
+	ids, read := map[string]bool{}, map[string]bool{}
+	for _, s := range t.Subtopologies {
+		if err := validateSubtopology(&s); err != nil {
+			return err
+		}
+		if ids[s.SubtopologyID] {
+			return invalidTopology("Two subtopologies have the id %s.", s.SubtopologyID)
+		}
+		ids[s.SubtopologyID] = true
+		for _, topic := range inputs(&s) {
+			if read[topic] {
+				return invalidTopology("Topic %s is read twice, but the group has one offset for each of its partitions.", topic)
+			}
+			read[topic] = true
+		}
+	}
+	counts := repartitionCounts(t.Subtopologies, func(string) int32 { return 1 })
+	for _, s := range t.Subtopologies {
+		for _, topic := range names(s.RepartitionSourceTopics) {
+			if counts[topic] == 0 {
+				return invalidTopology("No source topic leads to repartition topic %s, so its number of partitions must be given.", topic)
+			}
+		}
+	}
+	return nil
+}
+
+func validateSubtopology(s *subtopology) error {
+	if len(s.SourceTopicRegex) > 0 {
+		return kafka.Errorf(kerr.InvalidRequest, "Streams groups take no patterns for source topics; name the topics, or use group.protocol=classic.")
+	}
+	if len(inputs(s)) == 0 {
+		return invalidTopology("Subtopology %s reads no topic.", s.SubtopologyID)
+	}
+	for _, t := range s.StateChangelogTopics {
+		if t.NumPartitions != 0 {
+			return invalidTopology("Changelog topic %s has a partition for each task; give 0 for their number, not %d.", t.Topic, t.NumPartitions)
+		}
+	}
+	for _, t := range s.RepartitionSourceTopics {
+		if t.NumPartitions < 0 {
+			return invalidTopology("Repartition topic %s cannot have %d partitions; 0 leaves their number to the broker.", t.Topic, t.NumPartitions)
+		}
+	}
+	beyond := func(indexes []int16, n int) bool {
+		return len(indexes) > n || slices.ContainsFunc(indexes, func(i int16) bool { return i < 0 || int(i) >= n })
+	}
+	for _, c := range s.CopartitionGroups {
+		if beyond(c.SourceTopics, len(s.SourceTopics)) || beyond(c.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
+			return invalidTopology("A copartition group of subtopology %s points at a topic that it does not read.", s.SubtopologyID)
+		}
+	}
+	return nil
+}
+
+func byID(subtopologies []subtopology) []subtopology {
+	return slices.SortedFunc(slices.Values(subtopologies), func(a, b subtopology) int { return strings.Compare(a.SubtopologyID, b.SubtopologyID) })
+}
+
+// inKafkasOrder sorts subtopologies as a HashMap of Java's has them. Where several write to one
+// repartition topic the first decides its size, and topics that Kafka has created must fit here.
+func inKafkasOrder(subtopologies []subtopology) []subtopology {
+	buckets := uint32(16)
+	for int(buckets/4*3) < len(subtopologies) {
+		buckets *= 2
+	}
+	bucket := func(s subtopology) uint32 {
+		h := uint32(kafka.HashCode(s.SubtopologyID))
+		return (h ^ h>>16) % buckets
+	}
+	return slices.SortedStableFunc(slices.Values(subtopologies), func(a, b subtopology) int { return cmp.Compare(bucket(a), bucket(b)) })
+}
+
+// repartitionCounts gives each repartition topic as many partitions as the topology says, or else as
+// the widest input of its writer has. It leaves out those to which no source topic leads.
+func repartitionCounts(subtopologies []subtopology, partitions func(topic string) int32) map[string]int32 {
+	counts := map[string]int32{}
+	for _, s := range subtopologies {
+		for _, t := range s.RepartitionSourceTopics {
+			counts[t.Topic] = t.NumPartitions
+		}
+	}
+	passOn := func(s subtopology) (done bool) {
+		var widest int32
+		for _, topic := range s.SourceTopics {
+			widest = max(widest, partitions(topic))
+		}
+		for _, t := range s.RepartitionSourceTopics {
+			widest = max(widest, counts[t.Topic])
+		}
+		for _, topic := range s.RepartitionSinkTopics {
+			counts[topic] = cmp.Or(counts[topic], widest)
+		}
+		return widest > 0
+	}
+	for left, before := slices.Clone(subtopologies), -1; len(left) != before; {
+		before = len(left)
+		left = slices.DeleteFunc(left, passOn)
+	}
+	maps.DeleteFunc(counts, func(_ string, n int32) bool { return n == 0 })
+	return counts
+}
