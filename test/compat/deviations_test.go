@@ -52,6 +52,14 @@ var deviations = []deviation{
 		reason: "Kafka acknowledges the first batch and drops the bytes after it without a word, or takes them for a broken batch; Moldau refuses the request with INVALID_RECORD",
 	},
 	{
+		scenario: "Share groups: members.*", step: "the first joins", field: "HeartbeatIntervalMillis", kafka: "5000", moldau: "500",
+		reason: "a member whose partitions are being initialized is asked to come back sooner, so that a new group begins after a second and not after five",
+	},
+	{
+		scenario: "Streams groups: .*", step: ".*the answer was lost", field: "(Active|Standby|Warmup)Tasks.*", kafka: ".*", moldau: ".*",
+		reason: "a member that reports other tasks than it is to have is told them again: otherwise nobody runs them after a lost answer",
+	},
+	{
 		scenario: "Produce: what is no batch, .*", step: "length 49", field: `.*\.ErrorCode`, kafka: "CORRUPT_MESSAGE", moldau: "INVALID_RECORD",
 		reason: "the bytes after the batch are an error of the client's, which sending again does not heal",
 	},

@@ -34,7 +34,7 @@ var masks = []struct{ what, why string }{
 	{"ids of fetch sessions", "random; whether there is one is compared"},
 	{"settings of the broker that name its addresses and folders, and moldau.*", "each broker has its own, and the latter only Moldau"},
 	{"log directories and the sizes of their volumes", "each broker has its own"},
-	{"the words of error messages", "they are for people; whether there is a message is compared"},
+	{"the words of error messages and statuses", "they are for people; whether there is a message is compared"},
 	{"bytes of compressed records", "they depend on the compressor's implementation where the broker compresses; the records in them are compared"},
 	{"APIs that Moldau does not advertise", "in the answers to ApiVersions; Moldau advertises only what works"},
 	{"the API by which Moldau's controllers exchange raft's messages", "in the answers to ApiVersions on a controller's listener; Apache Kafka has none of this kind"},
@@ -111,6 +111,7 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 	normalizeLogins(resp)
 	normalizeTransactions(resp)
 	normalizeQuotas(resp)
+	normalizeShareAndStreamsGroups(resp)
 	switch r := resp.(type) {
 	case *kmsg.ApiVersionsResponse:
 		r.ApiKeys = slices.DeleteFunc(r.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {
@@ -352,7 +353,7 @@ func index(element reflect.Value, i int) string {
 
 var (
 	uuids        = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
-	messageField = regexp.MustCompile(`^ErrorMessage$`)
+	messageField = regexp.MustCompile(`^(ErrorMessage|StatusDetail)$`)
 )
 
 func (w *flattener) text(path, field, s string) {

@@ -1,5 +1,5 @@
 // Package ecosystem runs what is built on transactions and compaction, with the same script on
-// Apache Kafka and on Moldau: Kafka Streams with exactly_once_v2, Kafka Connect with an
+// Apache Kafka and on Moldau: Kafka Streams with exactly_once_v2 and either group protocol, Kafka Connect with an
 // exactly-once source, and a foreign schema registry. Each is killed, and so is the broker, and must
 // find its state again in topics that the cleaner has been through.
 //

@@ -4,15 +4,73 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // streams counts words while they come. Each instance begins without local state.
-func streams(s stage) {
-	s.createTopics("words", "counts")
-	producer, counts := s.client(kgo.DefaultProduceTopic("words")), s.counter("counts")
+func streams(s stage, protocol string) {
+	countWords(s, protocol, func(counts *counter) {
+		survive(counts, protocol+"-store-changelog", func() func() { return s.java("Count", s.Addr(), s.TempDir(), protocol, protocol) })
+	})
+}
+
+// handover has a second instance join a streams group with standbys and warm-ups. Then the coordinator
+// is killed under both, and then the first instance.
+func handover(s stage) {
+	const name = "handover"
+	cl := s.client()
+	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: name, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "streams.num.standby.replicas", Value: new("1")}, {Name: "streams.num.warmup.replicas", Value: new("1")},
+		},
+	}}}).RequestWith(s.Context(), cl)
+	s.must(err)
+	s.must(kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+	// await takes, for each member, how many active, standby and warm-up tasks it has.
+	await := func(want ...[3]int) {
+		s.eventually(func(ctx context.Context) error {
+			resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(ctx, cl)
+			if err != nil {
+				return err
+			}
+			got := make([][3]int, len(resp.Groups[0].Members))
+			for i, m := range resp.Groups[0].Members {
+				for role, list := range [][]kmsg.TaskIDs{m.Assignment.ActiveTasks, m.Assignment.StandbyTasks, m.Assignment.WarmupTasks} {
+					for _, ids := range list {
+						got[i][role] += len(ids.Partitions)
+					}
+				}
+			}
+			if resp.Groups[0].State != "Stable" || !slices.Equal(got, want) {
+				return fmt.Errorf("tasks are %v, not %v: %+v", got, want, resp.Groups[0])
+			}
+			s.Logf("tasks in epoch %d: %v", resp.Groups[0].Epoch, got)
+			return nil
+		})
+	}
+	countWords(s, name, func(counts *counter) {
+		kill := s.java("Count", s.Addr(), s.TempDir(), name, "streams")
+		counts.await(200)
+		await([3]int{4})
+		s.java("Count", s.Addr(), s.TempDir(), name, "streams")
+		await([3]int{2, 1}, [3]int{2, 1})
+		s.restartBroker()
+		counts.await(counts.awaitOpen() + 200)
+		await([3]int{2, 1}, [3]int{2, 1})
+		kill()
+		await([3]int{4})
+	})
+}
+
+// countWords sends words to the application of that name while something happens to it, and sees each counted once.
+func countWords(s stage, name string, meanwhile func(counts *counter)) {
+	s.createTopics(name+"-words", name+"-counts")
+	producer, counts := s.client(kgo.DefaultProduceTopic(name+"-words")), s.counter(name+"-counts")
 	sending, stop := context.WithCancel(s.Context())
 	defer stop()
 	sent := make(chan int, 1)
@@ -23,7 +81,7 @@ func streams(s stage) {
 		}
 		sent <- n
 	}()
-	survive(counts, "count-store-changelog", func() func() { return s.java("Count", s.Addr(), s.TempDir()) })
+	meanwhile(counts)
 	stop()
 	total := <-sent
 	counts.await(total)

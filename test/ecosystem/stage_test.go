@@ -41,7 +41,9 @@ func TestEcosystem(t *testing.T) {
 	for _, kind := range []string{"kafka", "moldau"} {
 		t.Run(kind, func(t *testing.T) {
 			b := newBroker(t, kind)
-			t.Run("streams", func(t *testing.T) { streams(stage{t, b}) })
+			t.Run("streams in a classic group", func(t *testing.T) { streams(stage{t, b}, "classic") })
+			t.Run("streams in a streams group", func(t *testing.T) { streams(stage{t, b}, "streams") })
+			t.Run("streams handed over", func(t *testing.T) { handover(stage{t, b}) })
 			t.Run("connect", func(t *testing.T) { connect(stage{t, b}) })
 			t.Run("registry", func(t *testing.T) { schemaRegistry(stage{t, b}) })
 		})
@@ -62,6 +64,8 @@ func newBroker(t *testing.T, kind string) *broker {
 	s.Node, err = install.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Properties: map[string]string{
 		"log.roll.ms": "1000", "log.cleaner.backoff.ms": "500", "log.cleaner.min.cleanable.ratio": "0.01", "log.cleaner.dedupe.buffer.size": "2000000",
 		"broker.heartbeat.interval.ms": "500", "broker.session.timeout.ms": "4000", "auto.create.topics.enable": "false",
+		"group.streams.session.timeout.ms": "15000", "group.streams.min.session.timeout.ms": "15000",
+		"group.streams.heartbeat.interval.ms": "1000", "group.streams.min.heartbeat.interval.ms": "1000",
 	}})
 	s.must(err)
 	if kind == "kafka" {

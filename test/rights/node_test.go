@@ -51,6 +51,8 @@ func newNode(t *testing.T, at []string) *node {
 		"controller.listener.names":      "CONTROLLER,C", "sasl.enabled.mechanisms": "PLAIN", "delegation.token.secret.key": "secret",
 		"listener.name.b.plain.sasl.jaas.config": jaas + ";", "listener.name.c.plain.sasl.jaas.config": jaas + ";",
 		"authorizer.class.name": config.StandardAuthorizer, "super.users": "User:ANONYMOUS;User:" + root,
+		"group.share.session.timeout.ms": "1700000", "group.share.max.session.timeout.ms": "1700000", "group.streams.initial.rebalance.delay.ms": "0",
+		"group.streams.session.timeout.ms": "1700000", "group.streams.max.session.timeout.ms": "1700000",
 		"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1",
 		"transaction.state.log.num.partitions": "1", "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1",
 		"transaction.max.timeout.ms": "3600000", "broker.session.timeout.ms": "600000", "connections.max.idle.ms": "3600000",

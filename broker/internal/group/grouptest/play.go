@@ -68,6 +68,16 @@ func (s *Stage) Script(path string, own func(d *datadriven.TestData) string) {
 	})
 }
 
+// Values gives those of a directive's argument; nil if it is not there.
+func Values(d *datadriven.TestData, key string) []string {
+	for _, arg := range d.CmdArgs {
+		if arg.Key == key {
+			return arg.Vals
+		}
+	}
+	return nil
+}
+
 // Capture sends the requests that Apache Kafka was sent, each at its time, and compares the answers
 // and, key by key, the records; but for the numbers in the fields that ignored matches, and for the
 // answers for which serve gives nil. Each of Kafka's records must also be encoded as it was read.

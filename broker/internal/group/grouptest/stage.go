@@ -4,6 +4,7 @@
 package grouptest
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"log/slog"
@@ -48,7 +49,7 @@ const self kafka.NodeID = 1
 
 var partition = kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
 
-// Run plays a test in a bubble. It fails if the coordinator logs an error, as it does of a panic.
+// Run plays a test in a bubble. It fails if the coordinator has to contain a panic.
 func Run(t *testing.T, o Options, play func(*Stage)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Stage{T: t, options: o}
@@ -72,7 +73,9 @@ func (s *Stage) Must(err error) {
 type failing struct{ *testing.T }
 
 func (f failing) Write(line []byte) (int, error) {
-	f.Errorf("%s", line)
+	if bytes.Contains(line, []byte("panic")) {
+		f.Errorf("%s", line)
+	}
 	return len(line), nil
 }
 

@@ -171,9 +171,8 @@ func TestScripts(t *testing.T) {
 func beat(s *grouptest.Stage, d *datadriven.TestData) string {
 	var epoch int
 	d.ScanArgs(s.T, "epoch", &epoch)
-	topics, _ := d.Arg("topics")
 	resp := s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, &kmsg.ShareGroupHeartbeatRequest{
-		GroupID: "g", MemberID: d.CmdArgs[0].Key, MemberEpoch: int32(epoch), SubscribedTopicNames: topics.Vals,
+		GroupID: "g", MemberID: d.CmdArgs[0].Key, MemberEpoch: int32(epoch), SubscribedTopicNames: grouptest.Values(d, "topics"),
 	})
 	if resp.ErrorCode != 0 {
 		return protocol.ErrorName(resp.ErrorCode) + ": " + *resp.ErrorMessage

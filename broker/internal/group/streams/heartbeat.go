@@ -142,7 +142,8 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	switch t := g.topology; {
 	case t.stored && req.Topology.Epoch >= t.Epoch && !modern.Same(copyOf(req.Topology), copyOf(&t.Topology)):
-		return modern.Invalid("Group %s has another topology, and that cannot be changed. Stop the application and delete the group, with its offsets, or choose a new application.id.", g.ID)
+		return modern.Invalid("Group %s has another topology, and that cannot be changed. Stop all instances and run one with "+
+			"group.protocol=classic, which keeps the offsets; or choose a new application.id.", g.ID)
 	case holder == "" && g.Members[req.MemberID] == nil:
 		return g.Admit(g.Env.Broker().GroupStreamsMaxSize)
 	case holder == "" || holder == req.MemberID:

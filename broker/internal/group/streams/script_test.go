@@ -77,10 +77,7 @@ func describe(s *grouptest.Stage) kmsg.StreamsGroupDescribeResponseGroup {
 	return s.StreamsGroupDescribe(s.T.Context(), []string{"g"})[0]
 }
 
-func values(d *datadriven.TestData, key string) []string {
-	arg, _ := d.Arg(key)
-	return arg.Vals
-}
+var values = grouptest.Values
 
 func value(d *datadriven.TestData, key string) string { return strings.Join(values(d, key), "") }
 

@@ -1,0 +1,114 @@
+package compat
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// shareAndStreamsScenarios run beside those of transactions, since they make the cluster's own topics too.
+func shareAndStreamsScenarios() []scenario {
+	return []scenario{
+		{name: "Share groups: members and offsets", run: shareMembers},
+		{name: "Streams groups: wrong heartbeats", run: streamsErrors},
+		{name: "Streams groups: topics, tasks and offsets", run: func(c *client) { streamsLife(c, 0); streamsLife(c, 1) }},
+		{name: "Streams groups: static members and statuses", run: streamsStatic},
+	}
+}
+
+// promptSettings make assignments independent of the clock, and let members outlast any scenario.
+var promptSettings = map[string]string{
+	"group.share.assignment.interval.ms": "0", "group.share.session.timeout.ms": "1700000", "group.share.max.session.timeout.ms": "1700000",
+	"group.streams.assignment.interval.ms": "0", "group.streams.session.timeout.ms": "1700000", "group.streams.max.session.timeout.ms": "1700000",
+	"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
+}
+
+// awaitMetadata returns when all parts of the broker have the metadata so far: a later topic is there.
+func (c *client) awaitMetadata(name string) { c.create("after-"+name, 1) }
+
+// awaitGroups waits until the coordinator of a group can be read from.
+func (c *client) awaitGroups(name string) {
+	c.coordinator(name)
+	c.until("the groups are loaded", describe(name), func(r kmsg.Response) bool {
+		return !kerr.IsRetriable(kerr.ErrorForCode(r.(*kmsg.DescribeGroupsResponse).Groups[0].ErrorCode))
+	})
+}
+
+func shareMembers(c *client) {
+	const name = "share-members"
+	c.create(name, 1)
+	c.awaitMetadata(name)
+	c.awaitGroups(name)
+	beat := func(step, member string, epoch int32, topics ...string) {
+		c.ask(step, &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: name, MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: topics})
+	}
+	offsets := func(version int16, topics ...string) kmsg.Request {
+		g := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: name}
+		for _, topic := range topics {
+			g.Topics = append(g.Topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic, Partitions: []int32{0}})
+		}
+		return &kmsg.DescribeShareGroupOffsetsRequest{Version: version, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{g}}
+	}
+	look := func(when string) {
+		c.ask(when+": describe", &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{name}, IncludeAuthorizedOperations: true})
+		c.each(when+": all offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v) })
+	}
+	change := func(when, topic string, partition int32) {
+		c.ask(when+": alter", &kmsg.AlterShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+			{Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: partition}}},
+		}})
+		c.each(when+": offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v, name, "absent") })
+		c.ask(when+": delete offsets", &kmsg.DeleteShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}})
+	}
+	look("no group")
+	beat("no group", "a", 1)
+	beat("no topics", "a", 0)
+	beat("no member id", "", 0, name)
+	beat("a long member id", strings.Repeat("a", 37), 0, name)
+	beat("epoch -2", "a", -2)
+	c.until("there is a share coordinator", &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: 2, CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAAAQ:0"}}, func(r kmsg.Response) bool {
+		return r.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode == 0
+	})
+	beat("the first joins", "a", 0, name)
+	c.until("there is state", offsets(1), func(r kmsg.Response) bool {
+		return len(r.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics) > 0
+	})
+	beat("it gets the partition", "a", 2)
+	beat("the second shares it", "b", 0, name, "absent")
+	for i, epoch := range []int32{3, 3, 2, 5, 4} {
+		beat(fmt.Sprintf("heartbeat %d, in epoch %d", i, epoch), "a", epoch)
+	}
+	beat("a stranger", "c", 4)
+	look("two members")
+	change("two members", name, 0)
+	c.ask("a classic member", join(name, "", "range"))
+	c.ask("delete with members", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{name}})
+	beat("another subscription", "b", 4, "absent")
+	for i, member := range []string{"a", "b", "b"} {
+		beat(fmt.Sprint("leave ", i), member, -1)
+	}
+	change("no such topic", "absent", 0)
+	change("empty", name, 0)
+	change("no such partition", name, 1)
+	look("empty")
+	c.ask("delete", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{name}})
+	look("deleted")
+}
+
+func normalizeShareAndStreamsGroups(resp kmsg.Response) {
+	switch r := resp.(type) {
+	case *kmsg.ShareGroupDescribeResponse:
+		for _, g := range r.Groups {
+			sortBy(g.Members, func(m kmsg.ShareGroupDescribeResponseGroupMember) string { return m.MemberID })
+			for _, m := range g.Members {
+				sortBy(m.SubscribedTopicNames, strings.Clone)
+			}
+		}
+	case *kmsg.StreamsGroupDescribeResponse:
+		for _, g := range r.Groups {
+			sortBy(g.Members, func(m kmsg.StreamsGroupDescribeResponseGroupMember) string { return m.MemberID })
+		}
+	}
+}

@@ -1,0 +1,175 @@
+package compat
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+type (
+	streamsBeat = kmsg.StreamsGroupHeartbeatRequest
+	subtopology = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
+)
+
+// application is a streams group. Its name is also that of its source topic.
+type application struct {
+	*client
+	name          string
+	version       int16
+	subtopologies func() []subtopology
+}
+
+func (c *client) application(name string, version int16) *application {
+	c.create(name, 2)
+	c.awaitMetadata(name)
+	c.awaitGroups(name)
+	return &application{c, name, version, func() []subtopology { return []subtopology{{SubtopologyID: "0", SourceTopics: []string{name}}} }}
+}
+
+func (a *application) beat(step, member string, epoch int32, changes ...func(*streamsBeat)) *kmsg.StreamsGroupHeartbeatResponse {
+	req := &streamsBeat{Version: a.version, Group: a.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, EndpointInformationEpoch: -1}
+	if epoch == 0 {
+		req.Topology, req.ProcessID, req.RebalanceTimeoutMillis = &kmsg.StreamsGroupHeartbeatRequestTopology{Epoch: 1, Subtopologies: a.subtopologies()}, &member, 1_700_000
+		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+	}
+	for _, change := range changes {
+		change(req)
+	}
+	return a.ask(a.name+": "+step, req).(*kmsg.StreamsGroupHeartbeatResponse)
+}
+
+func (a *application) describe(when string) {
+	a.ask(a.name+": describe, "+when, &kmsg.StreamsGroupDescribeRequest{
+		Version: a.version, Groups: []string{a.name}, IncludeAuthorizedOperations: true, IncludeTopologyDescription: true,
+	})
+}
+
+func asTold(told *kmsg.StreamsGroupHeartbeatResponse) func(*streamsBeat) {
+	return func(r *streamsBeat) {
+		r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = told.ActiveTasks, told.StandbyTasks, told.WarmupTasks
+	}
+}
+
+func streamsErrors(c *client) {
+	a := c.application("streams-errors", 1)
+	first := func(r *streamsBeat) *subtopology { return &r.Topology.Subtopologies[0] }
+	for _, test := range []struct {
+		name   string
+		change func(*streamsBeat)
+	}{
+		{"no member id", func(r *streamsBeat) { r.MemberID = " " }},
+		{"no group id", func(r *streamsBeat) { r.Group = "" }},
+		{"an empty rack", func(r *streamsBeat) { r.RackID = new("") }},
+		{"no timeout", func(r *streamsBeat) { r.RebalanceTimeoutMillis = -1 }},
+		{"no topology", func(r *streamsBeat) { r.Topology = nil }},
+		{"a topology later", func(r *streamsBeat) { r.MemberEpoch = 1 }},
+		{"tasks at the start", func(r *streamsBeat) { r.ActiveTasks = []kmsg.TaskIDs{{}} }},
+		{"no list of warm-ups", func(r *streamsBeat) { r.WarmupTasks = nil }},
+		{"a pattern", func(r *streamsBeat) { first(r).SourceTopicRegex = []string{".*"} }},
+		{"a topic of the cluster", func(r *streamsBeat) { first(r).SourceTopics[0] = "__consumer_offsets" }},
+		{"no name of a topic", func(r *streamsBeat) { first(r).SourceTopics[0] = "a b" }},
+		{"no source", func(r *streamsBeat) { first(r).SourceTopics = nil }},
+		{"a changelog with a size", func(r *streamsBeat) { first(r).StateChangelogTopics = []kmsg.TopicInfo{{Topic: "t", NumPartitions: 1}} }},
+		{"nobody writes to a repartition topic", func(r *streamsBeat) { first(r).RepartitionSourceTopics = []kmsg.TopicInfo{{Topic: "t"}} }},
+	} {
+		a.beat(test.name, "a", 0, test.change)
+	}
+	for _, epoch := range []int32{-3, -2, -1, 1} {
+		a.beat(fmt.Sprint("no group, epoch ", epoch), "a", epoch)
+	}
+	a.describe("no group")
+	told := a.beat("join", "a", 0)
+	a.beat("join again", "a", 0)
+	a.beat("a stranger", "b", 2)
+	a.beat("a later epoch", "a", 3)
+	a.beat("an earlier epoch", "a", 1, asTold(told))
+	a.beat("no such task", "a", 2, asTold(told), func(r *streamsBeat) { r.StandbyTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: []int32{2}}} })
+	a.beat("the answer was lost", "a", 2, asTold(told), func(r *streamsBeat) { r.ActiveTasks = []kmsg.TaskIDs{} })
+	a.beat("another topology", "b", 0, func(r *streamsBeat) { first(r).SubtopologyID = "1" })
+	a.beat("a newer topology", "b", 0, func(r *streamsBeat) { r.Topology.Epoch++ })
+	c.ask("a classic member", join(a.name, "", "range"))
+	a.beat("leave", "a", -1)
+	c.ask("a classic member takes over", join(a.name, "", "range"))
+	a.describe("a classic group")
+	a.beat("and back", "a", 0)
+	a.beat("leave at last", "a", -1)
+}
+
+func streamsLife(c *client, version int16) {
+	a := c.application(fmt.Sprint("streams-life-", version), version)
+	repartition, changelog := a.name+"-repartition", a.name+"-changelog"
+	a.subtopologies = func() []subtopology {
+		return []subtopology{{SubtopologyID: "0", SourceTopics: []string{a.name}, RepartitionSinkTopics: []string{repartition}}, {
+			SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: repartition}},
+			StateChangelogTopics: []kmsg.TopicInfo{{Topic: changelog, ReplicationFactor: -1, Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}}},
+		}}
+	}
+	a.beat("the first joins", "a", 0, func(r *streamsBeat) {
+		r.UserEndpoint, r.RackID = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a", Port: 1}, new("rack")
+		r.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "east"}}
+	})
+	c.awaitTopic(repartition, 2)
+	c.awaitTopic(changelog, 2)
+	c.awaitMetadata(changelog)
+	c.ask(changelog, &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: changelog, ConfigNames: []string{"cleanup.policy"}},
+	}})
+	a.beat("the topics are there", "a", 2)
+	a.beat("the second joins", "b", 0)
+	told := a.beat("the first must give up", "a", 3)
+	a.describe("reconciling")
+	a.beat("it has", "a", 3, asTold(told), func(r *streamsBeat) { r.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "1", Partition: 1, Offset: 5}} })
+	a.beat("it says so again", "a", 3, asTold(told))
+	a.beat("the second gets it", "b", 4)
+	a.describe("stable")
+	for _, epoch := range []int32{-1, 2, 3, 4, 5} {
+		for partition := range int32(2) {
+			c.each(fmt.Sprintf("%s: commit of partition %d in epoch %d", a.name, partition, epoch), 8, 9, func(int16) kmsg.Request {
+				return &kmsg.OffsetCommitRequest{Group: a.name, MemberID: "a", Generation: epoch, Topics: []kmsg.OffsetCommitRequestTopic{
+					{Topic: a.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, Offset: int64(epoch)}}},
+				}}
+			})
+		}
+		c.ask(fmt.Sprint(a.name, ": offsets in epoch ", epoch), &kmsg.OffsetFetchRequest{Version: 9, Groups: []kmsg.OffsetFetchRequestGroup{
+			{Group: a.name, MemberID: new("a"), MemberEpoch: epoch, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: a.name, Partitions: []int32{0, 1}}}},
+		}})
+	}
+	for _, member := range []string{"a", "b"} {
+		a.beat(member+" leaves", member, -1)
+		a.describe("without " + member)
+		c.ask(a.name+": delete offsets without "+member, &kmsg.OffsetDeleteRequest{Group: a.name, Topics: []kmsg.OffsetDeleteRequestTopic{
+			{Topic: a.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}},
+		}})
+		c.ask(a.name+": delete without "+member, &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{a.name}})
+	}
+}
+
+func streamsStatic(c *client) {
+	a := c.application("streams-static", 1)
+	static := func(r *streamsBeat) { r.InstanceID, r.ProcessID = new("i"), new("p") }
+	a.beat("join", "a", 0, static)
+	a.beat("the instance id is in use", "b", 0, static)
+	a.beat("away", "a", -2, static)
+	a.describe("away")
+	a.beat("back", "b", 0, static)
+	a.beat("its former self", "a", 2, static)
+	a.beat("an unknown instance", "b", 2, func(r *streamsBeat) { r.InstanceID = new("j") })
+	a.beat("an older topology", "c", 0, func(r *streamsBeat) { r.Topology.Epoch-- })
+	a.beat("it leaves, and all shall", "c", -1, func(r *streamsBeat) { r.ShutdownApplication = true })
+	a.beat("the other is told", "b", 2, static)
+	a.beat("leave for good", "b", -1, static)
+
+	a = c.application("streams-joined", 1)
+	a.subtopologies = func() []subtopology {
+		return []subtopology{{
+			SubtopologyID: "0", SourceTopics: []string{a.name, "streams-late"},
+			CopartitionGroups: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{SourceTopics: []int16{0, 1}}},
+		}}
+	}
+	a.beat("a source is missing", "a", 0)
+	c.create("streams-late", 3)
+	c.awaitMetadata("streams-late")
+	a.beat("it has another size", "a", 2)
+	a.describe("not ready")
+	a.beat("leave", "a", -1)
+}
