@@ -23,17 +23,17 @@ type coordinated struct {
 func coordinate(t *testing.T, test func(c coordinated)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 3),
-			moldautest.WithConfig("offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=3"))
+			moldautest.WithConfig("share.coordinator.state.topic.num.partitions=3"))
 		test(coordinated{c, t, c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))})
 	})
 }
 
-// untilAnswered asks again and again, as clients do, until what tell makes of the answer has the text.
+// untilAnswered asks the brokers in turn until what tell makes of the answer has the text.
 func untilAnswered[Resp kmsg.Response](c coordinated, req kmsg.Request, tell func(Resp) string, text string) {
 	c.t.Helper()
 	var told string
-	for range 200 {
-		resp, err := c.cl.Request(c.t.Context(), req)
+	for i := range 200 {
+		resp, err := c.cl.SeedBrokers()[i%3].Request(c.t.Context(), req)
 		if told = fmt.Sprint(err); err == nil {
 			told = tell(resp.(Resp))
 		}

@@ -99,10 +99,11 @@ func TestAnswersAreApacheKafkas(t *testing.T) {
 	}
 	t.Run("Left", func(t *testing.T) { results = append(results, compareLeft(t, kafka, moldau)) })
 	t.Run("Transactions", func(t *testing.T) { results = append(results, compareTransactions(t, install)...) })
+	t.Run("ShareAndStreams", func(t *testing.T) { results = append(results, compareShareAndStreams(t, install)...) })
 	t.Run("Files", func(t *testing.T) { results = append(results, compareFiles(t, install)...) })
 	t.Run("Logins", func(t *testing.T) { results = append(results, compareLogins(t, install)...) })
 	t.Run("AlterReplicaLogDirs", func(t *testing.T) { results = append(results, compareMoves(t, install)) })
-	if len(results) < len(all)+2+len(fileScenarios())+len(loginScenarios())+len(transactionScenarios()) {
+	if len(results) < len(all)+2+len(shareAndStreamsScenarios())+len(fileScenarios())+len(loginScenarios())+len(transactionScenarios()) {
 		return // Only some were asked for.
 	}
 	for i := range deviations {

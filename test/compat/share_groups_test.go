@@ -3,12 +3,14 @@ package compat
 import (
 	"fmt"
 	"strings"
+	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/test/apachekafka"
 )
 
-// shareAndStreamsScenarios run beside those of transactions, since they make the cluster's own topics too.
 func shareAndStreamsScenarios() []scenario {
 	return []scenario{
 		{name: "Share groups: members and offsets", run: shareMembers},
@@ -23,6 +25,15 @@ var promptSettings = map[string]string{
 	"group.share.assignment.interval.ms": "0", "group.share.session.timeout.ms": "1700000", "group.share.max.session.timeout.ms": "1700000",
 	"group.streams.assignment.interval.ms": "0", "group.streams.session.timeout.ms": "1700000", "group.streams.max.session.timeout.ms": "1700000",
 	"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
+}
+
+func compareShareAndStreams(t *testing.T, install *apachekafka.Install) (results []result) {
+	t.Helper()
+	kafka, moldau := startBothWith(t, install, promptSettings, nil)
+	for _, s := range shareAndStreamsScenarios() {
+		results = append(results, compare(t, s, kafka, moldau))
+	}
+	return results
 }
 
 // awaitMetadata returns when all parts of the broker have the metadata so far: a later topic is there.
@@ -105,6 +116,13 @@ func normalizeShareAndStreamsGroups(resp kmsg.Response) {
 			for _, m := range g.Members {
 				sortBy(m.SubscribedTopicNames, strings.Clone)
 			}
+		}
+	case *kmsg.StreamsGroupHeartbeatResponse:
+		sortBy(r.ActiveTasks, func(t kmsg.TaskIDs) string { return t.SubtopologyID })
+		for _, e := range r.PartitionsByUserEndpoint {
+			sortBy(e.ActivePartitions, func(p kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition) string {
+				return p.Topic
+			})
 		}
 	case *kmsg.StreamsGroupDescribeResponse:
 		for _, g := range r.Groups {

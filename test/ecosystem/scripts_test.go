@@ -34,7 +34,7 @@ func handover(s stage) {
 	// await takes, for each member, how many active, standby and warm-up tasks it has.
 	await := func(want ...[3]int) {
 		s.eventually(func(ctx context.Context) error {
-			resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(ctx, cl)
+			resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(ctx, cl.SeedBrokers()[0])
 			if err != nil {
 				return err
 			}

@@ -90,6 +90,9 @@ func (s *Stage) Capture(path, ignored string, serve func(group.Client, kmsg.Requ
 	s.Must(err)
 	mask, began := regexp.MustCompile(`"(`+ignored+`)": -?\d+`), time.Now()
 	show := func(v any) string {
+		if resp, ok := v.(kmsg.Response); ok && s.options.Normalize != nil {
+			s.options.Normalize(resp)
+		}
 		shown, err := json.MarshalIndent(v, "", "")
 		s.Must(err)
 		return mask.ReplaceAllString(string(shown), "$1")

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/group/modern"
@@ -29,6 +31,8 @@ type Options struct {
 	// Settings are the broker's, as key=value.
 	Settings  []string
 	Persister group.SharePersister
+	// Normalize, if set, undoes in an answer what Capture is not to compare.
+	Normalize func(kmsg.Response)
 }
 
 // Stage is a coordinator of one partition. Service and Log are others after a failover.

@@ -25,7 +25,7 @@ type (
 
 func TestWordCountGoesAsOnApacheKafka(t *testing.T) {
 	// The capture lacks heartbeats that say nothing new: the session bridges them, and ends in time for the killed one.
-	grouptest.Run(t, grouptest.Options{Kind: streams.Kind, Settings: []string{
+	grouptest.Run(t, grouptest.Options{Kind: streams.Kind, Normalize: sortTopics, Settings: []string{
 		"group.streams.min.session.timeout.ms=27500", "group.streams.session.timeout.ms=27500", "group.streams.num.standby.replicas=1",
 		"group.streams.min.heartbeat.interval.ms=3000", "group.streams.heartbeat.interval.ms=3000",
 	}}, func(s *grouptest.Stage) {
@@ -38,6 +38,19 @@ func TestWordCountGoesAsOnApacheKafka(t *testing.T) {
 			return resp
 		})
 	})
+}
+
+// sortTopics undoes the order of Kafka's hash maps.
+func sortTopics(resp kmsg.Response) {
+	r := resp.(*kmsg.StreamsGroupHeartbeatResponse)
+	for i := range r.Status {
+		r.Status[i].StatusDetail = strings.Replace(r.Status[i].StatusDetail, "repartition, wc-counts-changelog", "changelog, wc-counts-repartition", 1)
+	}
+	for _, e := range r.PartitionsByUserEndpoint {
+		slices.SortFunc(e.ActivePartitions, func(a, b kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition) int {
+			return strings.Compare(a.Topic, b.Topic)
+		})
+	}
 }
 
 // TestScripts knows, beside the directives of grouptest:
