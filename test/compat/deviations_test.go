@@ -44,6 +44,10 @@ var deviations = []deviation{
 		reason: "the last line has a checksum, in the form of a partition that there is none of: a flipped bit must not hide records",
 	},
 	{
+		scenario: "Consumer groups: .*", step: "a group without settings.*", field: "HeartbeatIntervalMillis", kafka: "5000", moldau: "500",
+		reason: "after a new assignment members are asked to come back sooner, so that partitions move in a second and not in ten",
+	},
+	{
 		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*", step: ".*", field: `.*\.ErrorMessage`, kafka: "null", moldau: "some words",
 		reason: "Kafka has no message for this error, Moldau says what is wrong",
 	},

@@ -108,6 +108,7 @@ func (s *script) record(name string, from *node, resp kmsg.Response, err error) 
 // normalize undoes what is not compared: the order of topics and partitions where
 // a client goes by their names, and the APIs that Moldau has not.
 func (s *script) normalize(from *node, resp kmsg.Response) {
+	normalizeConsumerGroups(resp)
 	normalizeLogins(resp)
 	normalizeTransactions(resp)
 	normalizeQuotas(resp)

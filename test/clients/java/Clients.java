@@ -569,6 +569,80 @@ public class Clients {
             });
         }
         test("group CooperativeSticky", Clients::cooperative);
+        for (String assignor : List.of("uniform", "range")) {
+            test("group.protocol=consumer, " + assignor, topic -> {
+                create(topic, 6);
+                produce(topic, 600, 6);
+                Object[] kv = {"group.id", topic, "group.protocol", "consumer", "group.remote.assignor", assignor};
+                try (Member a = new Member(topic, kv); Admin admin = admin()) {
+                    eventually("one member reads all", () -> a.records.size() == 600);
+                    try (Member b = new Member(topic, kv); Member c = new Member(topic, kv)) {
+                        eventually("three members share", () -> a.owned.size() == 2 && b.owned.size() == 2 && c.owned.size() == 2);
+                        equal(get(admin.describeConsumerGroups(List.of(topic)).all()).get(topic).partitionAssignor(), assignor, "assignor");
+                        produce(topic, 600, 6);
+                        eventually("each reads its part", () -> a.records.size() == 800 && b.records.size() == 200 && c.records.size() == 200);
+                    }
+                    eventually("the last owns all again", () -> a.owned.size() == 6);
+                    equal(a.error.get(), null, "error");
+                }
+            });
+        }
+        test("group.protocol=consumer, static membership", topic -> {
+            create(topic, 4);
+            Object[] b = {"group.id", topic, "group.protocol", "consumer", "group.instance.id", "b"};
+            try (Member ma = new Member(topic, "group.id", topic, "group.protocol", "consumer")) {
+                Set<TopicPartition> before;
+                try (Member mb = new Member(topic, b)) {
+                    eventually("two share", () -> ma.owned.size() == 2 && mb.owned.size() == 2);
+                    before = Set.copyOf(mb.owned);
+                }
+                try (Member mb = new Member(topic, b)) {
+                    eventually("it has its partitions back", () -> mb.owned.equals(before));
+                }
+                try (Admin admin = admin()) {
+                    get(admin.removeMembersFromConsumerGroup(topic, new RemoveMembersFromConsumerGroupOptions(List.of(new MemberToRemove("b")))).all());
+                }
+                eventually("the other takes over", () -> ma.owned.size() == 4);
+            }
+        });
+        test("group.protocol=consumer, regular expression and transaction", topic -> {
+            create(topic + "-1", 1);
+            produce(topic + "-1", 10, 1);
+            try (KafkaConsumer<String, String> c = consumer("group.id", topic, "group.protocol", "consumer", "enable.auto.commit", "false");
+                 KafkaProducer<String, String> p = producer("transactional.id", topic)) {
+                c.subscribe(new SubscriptionPattern(topic + "-[0-9]"));
+                poll(c, 10);
+                create(topic + "-2", 1);
+                produce(topic + "-2", 10, 1);
+                equal(poll(c, 10).get(0).topic(), topic + "-2", "topic");
+                TopicPartition tp = new TopicPartition(topic + "-2", 0);
+                p.initTransactions();
+                p.beginTransaction();
+                p.sendOffsetsToTransaction(Map.of(tp, new OffsetAndMetadata(7)), c.groupMetadata());
+                p.commitTransaction();
+                equal(c.committed(Set.of(tp)).get(tp).offset(), 7L, "committed");
+            }
+        });
+        for (String assignor : List.of("Range", "CooperativeSticky")) {
+            test("group.protocol=consumer, from " + assignor + " and back with live members", topic -> {
+                create(topic, 4);
+                try (Member old = new Member(topic, "group.id", topic, "partition.assignment.strategy", "org.apache.kafka.clients.consumer." + assignor + "Assignor");
+                     Admin admin = admin()) {
+                    eventually("the classic member owns all", () -> old.owned.size() == 4);
+                    try (Member young = new Member(topic, "group.id", topic, "group.protocol", "consumer")) {
+                        eventually("two share", () -> old.owned.size() == 2 && young.owned.size() == 2);
+                        equal(get(admin.describeConsumerGroups(List.of(topic)).all()).get(topic).type().toString(), "Consumer", "type");
+                        produce(topic, 400, 4);
+                        eventually("each reads its part", () -> old.records.size() == 200 && young.records.size() == 200);
+                    }
+                    eventually("the classic member owns all again", () -> old.owned.size() == 4);
+                    equal(get(admin.describeConsumerGroups(List.of(topic)).all()).get(topic).type().toString(), "Classic", "type");
+                    produce(topic, 400, 4);
+                    eventually("it reads on where the other has stopped", () -> old.records.size() == 600);
+                    check(old.events.stream().noneMatch(e -> e.startsWith("lost")), old.events);
+                }
+            });
+        }
         test("group, static membership", topic -> {
             create(topic, 4);
             Object[] a = {"group.id", topic, "group.instance.id", "a", "session.timeout.ms", "20000"};
@@ -1015,16 +1089,6 @@ public class Clients {
 
     /** What the node does not have yet must fail at once and for good, not hang. */
     static void refused() {
-        test("refused: group.protocol=consumer", topic -> {
-            create(topic, 1);
-            KafkaConsumer<String, String> c = consumer("group.id", topic, "group.protocol", "consumer");
-            try {
-                c.subscribe(List.of(topic));
-                refusedAtOnce(() -> poll(c, 1));
-            } finally {
-                c.close(CloseOptions.timeout(Duration.ofSeconds(1)));
-            }
-        });
         test("refused: share consumer", topic -> {
             create(topic, 1);
             try (KafkaShareConsumer<String, String> c = new KafkaShareConsumer<>(props("group.id", topic), new StringDeserializer(), new StringDeserializer())) {

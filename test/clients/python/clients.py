@@ -351,15 +351,39 @@ def confluent():
 
     @case(who, "group.protocol=consumer")
     def _(topic):
-        # librdkafka waits in silence if ConsumerGroupHeartbeat is not offered, here as with
-        # Apache Kafka 3; at least it must not harm the group, and close at once.
-        create(topic)
-        c = consumer(group_id=topic, group_protocol="consumer")
-        c.subscribe([topic])
-        equal(c.poll(2), None, "message")
-        start = time.monotonic()
-        c.close()
-        assert time.monotonic() - start < 5, "close waited"
+        create(topic, 4)
+        members, got = [], []
+
+        def join(subscription, **conf):
+            members.append(consumer(group_id=topic, enable_auto_commit=False, **conf))
+            members[-1].subscribe([subscription])
+
+        def shares():
+            for c in members:
+                got.extend((m.partition(), m.offset()) for m in c.consume(1000, 0.05) if not m.error())
+            return sorted(len(c.assignment()) for c in members)
+
+        def work(*want):
+            eventually(f"shares of {want}", lambda: shares() == list(want))
+            end = len(got) + 40
+            produce(topic, 40, 4)
+            eventually("all is read", lambda: shares() and len(set(got)) == end)
+            equal(len(got), end, "records")
+            for c in members:
+                c.commit(asynchronous=False)
+
+        join(topic)  # With the classic protocol.
+        work(4)
+        join(topic, group_protocol="consumer")
+        work(2, 2)
+        members.pop(0).close()
+        work(4)
+        join(f"^{topic}.*", group_protocol="consumer", group_instance_id="i")
+        work(2, 2)
+        d = admin.describe_consumer_groups([topic])[topic].result(30)
+        equal((d.type.name, d.partition_assignor, len(d.members)), ("CONSUMER", "uniform", 2), "group")
+        for c in members:
+            c.close()
 
     if "MOLDAU_RESTART" in os.environ:
 

@@ -29,7 +29,7 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 	resp.MemberID = id
 	switch holder, taken := g.holder(req.InstanceID); {
 	case req.MemberID == "" && req.InstanceID == nil && req.Version >= 4:
-		resp.ErrorCode, resp.Protocol = kerr.MemberIDRequired.Code, new("")
+		resp.ErrorCode = kerr.MemberIDRequired.Code
 		return resp, nil
 	case req.MemberID == "" && taken:
 		g.replace(now, holder, id)

@@ -53,13 +53,17 @@ func committedOffsets(l *load) func() error {
 }
 
 // groupMembers share the partitions of a topic, and together miss no record.
-func groupMembers(l *load) func() error {
-	const group = "members"
+func groupMembers(l *load) func() error { return l.members("members") }
+
+// consumerGroupMembers do so by the protocol of KIP-848.
+func consumerGroupMembers(l *load) func() error { return l.members("consumers", kgo.ServerSideBalancer()) }
+
+func (l *load) members(group string, protocol ...kgo.Opt) func() error {
 	deliveries := history.NewDeliveries()
 	for host := range l.clientHosts {
-		name := fmt.Sprint("member", host)
-		cl := l.client(host, kgo.ConsumerGroup(group), kgo.ConsumeTopics(keptTopic), kgo.DisableAutoCommit(), kgo.Balancers(kgo.RangeBalancer()),
-			kgo.SessionTimeout(6*time.Second), kgo.RebalanceTimeout(6*time.Second), kgo.HeartbeatInterval(time.Second))
+		name := fmt.Sprint(group, host)
+		cl := l.client(host, append(protocol, kgo.ConsumerGroup(group), kgo.ConsumeTopics(keptTopic), kgo.DisableAutoCommit(), kgo.Balancers(kgo.RangeBalancer()),
+			kgo.SessionTimeout(6*time.Second), kgo.RebalanceTimeout(6*time.Second), kgo.HeartbeatInterval(time.Second))...)
 		var last *kgo.Record
 		l.consume(name, cl, func(r *kgo.Record) error {
 			last = r

@@ -47,6 +47,8 @@ func (c *cluster) properties(m *machine) map[string]string {
 		"node.id": fmt.Sprint(m.id), "log.dirs": strings.Join(c.dirs(), ","), "moldau.http.listener": "",
 		"controller.listener.names": "CONTROLLER", "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"broker.rack": m.String(), "replica.selector.class": config.RackAwareReplicaSelector,
+		"group.consumer.session.timeout.ms": "6000", "group.consumer.min.session.timeout.ms": "6000",
+		"group.consumer.heartbeat.interval.ms": "1000", "group.consumer.min.heartbeat.interval.ms": "1000",
 		"auto.create.topics.enable": "false", "min.insync.replicas": "2",
 		"offsets.topic.num.partitions": "3", "offsets.topic.replication.factor": "3", "group.initial.rebalance.delay.ms": "0",
 		"transaction.state.log.num.partitions": "2", "transaction.state.log.replication.factor": "3", "transaction.state.log.min.isr": "2",

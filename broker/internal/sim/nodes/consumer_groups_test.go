@@ -1,0 +1,104 @@
+//go:build synctests
+
+package nodes
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// ownership is who consumes which partition, by what the clients tell their applications.
+type ownership struct {
+	*cluster
+	guard  sync.Mutex
+	owners map[int32]string
+}
+
+const widePartitions = 12
+
+func (o *ownership) member(name string, opts ...kgo.Opt) *kgo.Client {
+	each := func(f func(partition int32)) func(context.Context, *kgo.Client, map[string][]int32) {
+		return func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
+			o.guard.Lock()
+			defer o.guard.Unlock()
+			for _, p := range topics["wide"] {
+				f(p)
+			}
+		}
+	}
+	release := each(func(p int32) {
+		if o.owners[p] == name {
+			delete(o.owners, p)
+		}
+	})
+	return o.client(1, append([]kgo.Opt{
+		kgo.ConsumerGroup(stable), kgo.ConsumeTopics("wide"), kgo.DisableAutoCommit(), kgo.OnPartitionsRevoked(release), kgo.OnPartitionsLost(release),
+		kgo.SessionTimeout(10 * time.Second), kgo.HeartbeatInterval(time.Second),
+		kgo.OnPartitionsAssigned(each(func(p int32) {
+			if other, ok := o.owners[p]; ok && other != name {
+				o.check(fmt.Errorf("%s gets partition %d, which %s has", name, p, other))
+			}
+			o.owners[p] = name
+		})),
+	}, opts...)...)
+}
+
+// shared holds when a stable group of that type has spread all partitions evenly.
+func (o *ownership) shared(groupType string, members int) condition {
+	return func(*cluster) error {
+		list := kmsg.ListGroupsRequest{StatesFilter: []string{"Stable"}, TypesFilter: []string{groupType}}
+		if resp, err := list.RequestWith(o.ctx, o.operator); err != nil || len(resp.Groups) != 1 {
+			return fmt.Errorf("there is no stable %s group: %w", groupType, err)
+		}
+		o.guard.Lock()
+		defer o.guard.Unlock()
+		counts := map[string]int{}
+		for _, name := range o.owners {
+			counts[name]++
+		}
+		for p := range int32(widePartitions) {
+			if counts[o.owners[p]] != widePartitions/members {
+				return fmt.Errorf("the owners are %v", o.owners)
+			}
+		}
+		return nil
+	}
+}
+
+func TestGroupChangesItsProtocolWhileCoordinatorsDie(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond})
+		_, err := c.admin.CreateTopic(c.ctx, widePartitions, 3, nil, "wide")
+		c.must(err)
+		o := &ownership{cluster: c, owners: map[int32]string{}}
+		failOver := func(then condition) {
+			time.Sleep(100 * time.Millisecond) // The change has begun.
+			old := c.leader(kafka.ConsumerOffsetsTopic, 0)
+			old.kill()
+			time.Sleep(2 * time.Second)
+			old.release()
+			c.await(recovered...)
+			c.await(then)
+		}
+		o.member("classic 1")
+		o.member("classic 2")
+		c.await(o.shared("classic", 2))
+		named := o.member("by name", kgo.ServerSideBalancer())
+		failOver(o.shared("consumer", 3))
+		matched := o.member("by pattern", kgo.ServerSideBalancer(), kgo.ConsumeTopics("wi.e"), kgo.ConsumeRegex())
+		failOver(o.shared("consumer", 4))
+		named.LeaveGroup()
+		failOver(o.shared("consumer", 3))
+		matched.LeaveGroup()
+		failOver(o.shared("classic", 2))
+	})
+}

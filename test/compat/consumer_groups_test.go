@@ -1,0 +1,242 @@
+package compat
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func consumerGroupScenarios() []scenario {
+	return []scenario{
+		{name: "Consumer groups: heartbeats that are wrong", run: consumerErrors},
+		{name: "Consumer groups: the life of a group of two, with its offsets", run: consumerLife},
+		{name: "Consumer groups: static members and regular expressions", run: consumerStaticAndRegex},
+		{name: "Consumer groups: from the classic protocol and back", run: consumerMigration},
+	}
+}
+
+// consumers is a consumer group, and a topic of that name with four partitions. Its members ask for the
+// assignor "range", whose outcome does not go by the order of a hash map.
+type consumers struct {
+	*client
+	name    string
+	topicID [16]byte
+	version int16
+}
+
+type consumerBeat = kmsg.ConsumerGroupHeartbeatRequest
+
+// consumers makes a group whose answers do not go by the clock.
+func (c *client) consumers(name string, version int16) *consumers {
+	g := &consumers{c, name, c.create(name, 4), version}
+	c.coordinator(name)
+	c.quiet(alterKey(kmsg.ConfigResourceTypeGroupConfig, name, "consumer.assignment.interval.ms", kmsg.IncrementalAlterConfigOpSet, new("0")))
+	c.quiet(alterKey(kmsg.ConfigResourceTypeGroupConfig, name, "consumer.heartbeat.interval.ms", kmsg.IncrementalAlterConfigOpSet, new("7000")))
+	c.until("the coordinator knows the group's settings", g.join("probe"), func(r kmsg.Response) bool {
+		return r.(*kmsg.ConsumerGroupHeartbeatResponse).HeartbeatIntervalMillis == 7000
+	})
+	c.quiet(g.beat("probe", -1))
+	c.quiet(g.delete())
+	return g
+}
+
+func (g *consumers) beat(member string, epoch int32, changes ...func(*consumerBeat)) *consumerBeat {
+	req := &consumerBeat{Version: g.version, Group: g.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
+	if epoch == 0 {
+		req.RebalanceTimeoutMillis, req.ServerAssignor, req.SubscribedTopicNames = 600_000, new("range"), []string{g.name}
+		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	}
+	for _, change := range changes {
+		change(req)
+	}
+	return req
+}
+
+func (g *consumers) join(member string, changes ...func(*consumerBeat)) *consumerBeat {
+	return g.beat(member, 0, changes...)
+}
+
+func (g *consumers) owning(partitions ...int32) func(*consumerBeat) {
+	return func(r *consumerBeat) {
+		r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: g.topicID, Partitions: partitions}}
+	}
+}
+
+func (g *consumers) describe(others ...string) kmsg.Request {
+	return &kmsg.ConsumerGroupDescribeRequest{Version: g.version, Groups: append(others, g.name), IncludeAuthorizedOperations: true}
+}
+
+func (g *consumers) delete() kmsg.Request {
+	return &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{g.name}}
+}
+
+// do asks, and then how the group is.
+func (g *consumers) do(name string, req kmsg.Request) {
+	g.ask(fmt.Sprintf("%s, v%d", name, g.version), req)
+	g.ask(fmt.Sprintf("after %s, v%d", name, g.version), g.describe())
+}
+
+// offsets has a member commit and fetch in each epoch.
+func (g *consumers) offsets(when, member string) {
+	for epoch := int32(-1); epoch <= 4; epoch++ {
+		step := fmt.Sprintf("%s of %s, in epoch %d: ", when, g.name, epoch)
+		for _, partition := range []int32{0, 3} {
+			g.each(fmt.Sprint(step, "commit ", partition), 8, 10, func(int16) kmsg.Request {
+				req := offsetCommit(g.name, g.name, map[int32]int64{partition: 10 + int64(epoch)})
+				req.MemberID, req.Generation, req.Topics[0].TopicID = member, epoch, g.topicID
+				return req
+			})
+		}
+		g.each(step+"fetch", 8, 10, func(int16) kmsg.Request {
+			req := offsetFetch(g.name, g.name, g.topicID, 0, 3)
+			req.Groups[0].MemberID, req.Groups[0].MemberEpoch = &member, epoch
+			return req
+		})
+	}
+}
+
+func consumerErrors(c *client) {
+	g := c.consumers("consumer-errors", 1)
+	wrong := []func(*consumerBeat){
+		func(r *consumerBeat) { r.Group = " " },
+		func(r *consumerBeat) { r.MemberID, r.MemberEpoch = "", 1 },
+		func(r *consumerBeat) { r.InstanceID = new("") },
+		func(r *consumerBeat) { r.RackID = new("") },
+		func(r *consumerBeat) { r.RebalanceTimeoutMillis = -1 },
+		func(r *consumerBeat) { r.Topics = nil },
+		g.owning(0),
+		func(r *consumerBeat) { r.SubscribedTopicNames = nil },
+		func(r *consumerBeat) { r.SubscribedTopicNames, r.SubscribedTopicRegex = nil, new("(") },
+		func(r *consumerBeat) { r.ServerAssignor = new("sticky") },
+		func(r *consumerBeat) { r.MemberEpoch = -3 },
+		func(r *consumerBeat) { r.MemberEpoch = -2 },
+		func(r *consumerBeat) { r.MemberEpoch, r.InstanceID = -2, new("nobody") },
+		func(r *consumerBeat) { r.MemberEpoch, r.MemberID = -1, "nobody" },
+		func(r *consumerBeat) { r.MemberEpoch, r.MemberID = 2, "nobody" },
+		func(r *consumerBeat) { r.MemberEpoch = 1 },
+		func(r *consumerBeat) { r.MemberEpoch = 3 },
+	}
+	for _, when := range []string{"without a group", "with a group"} {
+		for i, change := range wrong {
+			c.each(fmt.Sprint(when, " ", i), 0, 1, func(int16) kmsg.Request { return g.join("a", change) })
+		}
+		c.each("describe "+when, 0, 1, func(int16) kmsg.Request { return g.describe("", "none") })
+		g.do("join "+when, g.join("a"))
+	}
+	c.ask("a classic heartbeat", heartbeat(g.name, "a", 2))
+	c.ask("a classic sync", syncGroup(g.name, "a", 2))
+	c.each("a classic description", 5, 6, func(int16) kmsg.Request { return describe(g.name) })
+	g.do("removed by an operator", leave(g.name, "a", "nobody"))
+	g.do("delete", g.delete())
+}
+
+func consumerLife(c *client) {
+	for v := range int16(2) {
+		g := c.consumers(fmt.Sprint("consumer-life-", v), v)
+		g.do("a joins", g.join("a", func(r *consumerBeat) { r.RackID = new("r") }))
+		g.do("b joins", g.join("b"))
+		g.do("a must revoke", g.beat("a", 2))
+		g.do("a has not yet", g.beat("a", 2, g.owning(0, 1, 2)))
+		g.offsets("a while revoking", "a")
+		g.do("a has", g.beat("a", 2, g.owning(0, 1)))
+		g.do("a has missed the answer", g.beat("a", 2, g.owning(0, 1)))
+		g.do("a has missed more", g.beat("a", 2, g.owning(0, 1, 2)))
+		g.do("b gets them", g.beat("b", 3))
+		for _, member := range []string{"a", "b", ""} {
+			g.offsets("member "+member, member)
+		}
+		g.do("list", &kmsg.ListGroupsRequest{Version: 5, TypesFilter: []string{"Consumer"}, StatesFilter: []string{"stable"}})
+		forget := &kmsg.OffsetDeleteRequest{Group: g.name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: g.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}
+		g.do("offsets are in use", forget)
+		g.do("the group is in use", g.delete())
+		g.do("a leaves", g.beat("a", -1))
+		g.do("b gets all", g.beat("b", 3))
+		g.do("b wants nothing", g.beat("b", 4, func(r *consumerBeat) { r.SubscribedTopicNames = []string{} }))
+		g.do("offsets are not in use", forget)
+		g.do("b leaves", g.beat("b", -1))
+		g.offsets("nobody", "")
+		g.do("delete", g.delete())
+	}
+}
+
+func consumerStaticAndRegex(c *client) {
+	g := c.consumers("consumer-static", 1)
+	static := func(r *consumerBeat) { r.InstanceID = new("i") }
+	g.do("a joins", g.join("a", static))
+	g.do("b is too early", g.join("b", static))
+	g.do("a is away", g.beat("a", -2, static))
+	g.do("b takes its place", g.join("b", static))
+	g.do("a is fenced", g.beat("a", 2, static))
+	g.do("b leaves for good", g.beat("b", -1, static))
+	c.ask("c joins", g.join("c", func(r *consumerBeat) { r.SubscribedTopicNames, r.SubscribedTopicRegex = nil, new("consumer-st.*|consumer") }))
+	c.until("it is resolved", g.describe(), func(r kmsg.Response) bool { return r.(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Epoch == 5 })
+	g.do("c gets what matches", g.beat("c", 4))
+	g.do("c wants nothing", g.beat("c", 5, g.owning(), func(r *consumerBeat) { r.SubscribedTopicRegex = new("") }))
+	g.do("c leaves", g.beat("c", -1))
+
+	c.coordinator("consumer-plain")
+	g.name = "consumer-plain"
+	g.do("a group without settings", g.join("a", func(r *consumerBeat) { r.ServerAssignor, r.SubscribedTopicNames = nil, []string{"consumer-static"} }))
+	g.do("it is left", g.beat("a", -1))
+}
+
+func consumerMigration(c *client) {
+	g := c.consumers("consumer-migration", 1)
+	classic := func(member string, owned ...int32) *kmsg.JoinGroupRequest {
+		req := join(g.name, member, "range")
+		s := kmsg.ConsumerMemberMetadata{Version: 3, Topics: []string{g.name}, OwnedPartitions: []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: g.name, Partitions: owned}}}
+		req.Protocols[0].Metadata = s.AppendTo(nil)
+		return req
+	}
+	all := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: g.name, Partitions: []int32{0, 1, 2, 3}}}, UserData: []byte("own")}
+	old := c.quiet(classic("")).(*kmsg.JoinGroupResponse).MemberID
+	g.do("classic join", classic(old))
+	g.do("sync with user data", syncGroup(g.name, old, 1, old, string(all.AppendTo(nil))))
+	g.do("no upgrade", g.join("new"))
+	all.UserData = nil
+	g.do("classic join again", classic(old))
+	g.do("sync without", syncGroup(g.name, old, 2, old, string(all.AppendTo(nil))))
+	g.do("upgrade", g.join("new"))
+	g.do("called to join", heartbeat(g.name, old, 2))
+	g.do("too late to sync", syncGroup(g.name, old, 2))
+	g.do("join with all", classic(old, 0, 1, 2, 3))
+	g.do("sync to revoke", syncGroup(g.name, old, 2))
+	g.do("join with half", classic(old, 0, 1))
+	g.do("an old generation", heartbeat(g.name, old, 2))
+	g.do("sync to keep", syncGroup(g.name, old, 3))
+	g.do("at rest", heartbeat(g.name, old, 3))
+	g.do("the other half", g.beat("new", 3))
+	g.offsets("the classic member", old)
+	c.each("another protocol", 4, 9, func(int16) kmsg.Request { return join(g.name, "", "other") })
+	g.do("downgrade", g.beat("new", -1))
+	g.do("the classic group", describe(g.name))
+	g.do("called to rebalance", heartbeat(g.name, old, 3))
+	g.do("it leads again", classic(old, 0, 1))
+	g.do("it leaves", leave(g.name, old))
+	g.do("the empty group gives way", g.join("new"))
+	g.offsets("the heir", "new")
+	g.do("the heir leaves", g.beat("new", -1))
+	g.do("delete", g.delete())
+}
+
+func normalizeConsumerGroups(resp kmsg.Response) {
+	switch r := resp.(type) {
+	case *kmsg.ConsumerGroupHeartbeatResponse:
+		if r.Assignment != nil {
+			for _, t := range r.Assignment.Topics {
+				slices.Sort(t.Partitions)
+			}
+		}
+	case *kmsg.ConsumerGroupDescribeResponse:
+		sortBy(r.Groups, func(g kmsg.ConsumerGroupDescribeResponseGroup) string { return g.Group })
+		for _, g := range r.Groups {
+			sortBy(g.Members, func(m kmsg.ConsumerGroupDescribeResponseGroupMember) string { return m.MemberID })
+			for _, m := range g.Members {
+				for _, t := range slices.Concat(m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions) {
+					slices.Sort(t.Partitions)
+				}
+			}
+		}
+	}
+}
