@@ -169,7 +169,9 @@ func consumerStaticAndRegex(c *client) {
 	g.do("b takes its place", g.join("b", static))
 	g.do("a is fenced", g.beat("a", 2, static))
 	g.do("b leaves for good", g.beat("b", -1, static))
-	c.ask("c joins", g.join("c", func(r *consumerBeat) { r.SubscribedTopicNames, r.SubscribedTopicRegex = nil, new("consumer-st.*|consumer") }))
+	c.ask("c joins", g.join("c", func(r *consumerBeat) {
+		r.SubscribedTopicNames, r.SubscribedTopicRegex = nil, new("consumer-st.*|consumer")
+	}))
 	c.until("it is resolved", g.describe(), func(r kmsg.Response) bool { return r.(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Epoch == 5 })
 	g.do("c gets what matches", g.beat("c", 4))
 	g.do("c wants nothing", g.beat("c", 5, g.owning(), func(r *consumerBeat) { r.SubscribedTopicRegex = new("") }))

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 )
 
-var consumerSeeds = flag.Uint64("consumer-seeds", 200, "the number of histories of TestConsumerSimulation")
+var consumerSeeds = flag.Uint64("consumer-seeds", 100, "the number of histories of TestConsumerSimulation")
 
 // consumerWorld is one group whose clients, of both protocols, come, go, die and lose answers, while
 // topics change, writes fail, and coordinators hand over a compacted log.

@@ -3,10 +3,10 @@ package group
 import (
 	"context"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/consumer"
+	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -17,12 +17,12 @@ func (s *Service) ConsumerGroupHeartbeat(
 	ctx context.Context, c Client, req *kmsg.ConsumerGroupHeartbeatRequest, rights func() func(topic string) bool,
 ) *kmsg.ConsumerGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
+	if req.Version == 0 && req.MemberID == "" && (req.MemberEpoch == modern.JoinEpoch || req.MemberEpoch == modern.AwayEpoch) { // Before KIP-1082.
+		req.MemberID = newMemberID()
+	}
 	var query *consumer.Query
 	h, err := consumer.NewHeartbeat(c, req, s.opts.Config().Broker.GroupConsumerAssignors)
 	if err == nil {
-		if req.MemberID == "" { // Before KIP-1082.
-			req.MemberID = newMemberID()
-		}
 		err = s.decide(ctx, req.Group, func(shard *Shard, now now) (err error) {
 			query, err = shard.consumerHeartbeat(now, h, resp)
 			return err
@@ -76,9 +76,6 @@ func (s *Service) resolve(ctx context.Context) {
 // ConsumerGroupDescribe serves the API for distinct ids.
 func (s *Service) ConsumerGroupDescribe(ctx context.Context, ids []string) []kmsg.ConsumerGroupDescribeResponseGroup {
 	return describe(ctx, s, consumer.Kind, ids, (*consumer.Group).Describe, func(id string, err error) kmsg.ConsumerGroupDescribeResponseGroup {
-		if id == "" {
-			err = kerr.InvalidGroupID
-		}
 		d := kmsg.NewConsumerGroupDescribeResponseGroup()
 		d.Group = id
 		d.ErrorCode, d.ErrorMessage = s.explain(kmsg.ConsumerGroupDescribe, err)

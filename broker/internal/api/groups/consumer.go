@@ -10,15 +10,15 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/protocol"
 )
 
 // checkConsumerProtocol refuses the APIs of KIP-848 where an operator has turned them off.
 func (h *Handlers) checkConsumerProtocol() error {
-	if h.Image().Feature(metadata.FeatureGroupVersion) < 1 || !h.Groups.Offers("consumer") {
-		return kafka.Errorf(kerr.UnsupportedVersion, "The consumer protocol is turned off: set group.protocol=classic, "+
-			"or give the cluster group.version 1 and leave group.coordinator.rebalance.protocols unset.")
+	if !h.Groups.Offers("consumer") {
+		return kafka.Errorf(kerr.UnsupportedVersion, "Consumer groups are switched off; add consumer to group.coordinator.rebalance.protocols.")
 	}
-	return nil
+	return h.needs(metadata.FeatureGroupVersion)
 }
 
 // ConsumerGroupHeartbeat serves the API.
@@ -31,10 +31,8 @@ func (h *Handlers) ConsumerGroupHeartbeat(
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
 	}
-	for _, topic := range req.SubscribedTopicNames {
-		if err := rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(topic)); err != nil {
-			return nil, err
-		}
+	if err := mayKnow(rc, req.SubscribedTopicNames); err != nil {
+		return nil, err
 	}
 	return h.Groups.ConsumerGroupHeartbeat(ctx, clientOf(rc), req, func() func(string) bool {
 		kept := *rc
@@ -49,36 +47,29 @@ func (h *Handlers) ConsumerGroupDescribe(
 	if err := h.checkConsumerProtocol(); err != nil {
 		return nil, err
 	}
-	refused := func(id string, err *kerr.Error, message *string) kmsg.ConsumerGroupDescribeResponseGroup {
+	refused := func(id string, err error) kmsg.ConsumerGroupDescribeResponseGroup {
 		g := kmsg.NewConsumerGroupDescribeResponseGroup()
-		g.Group, g.ErrorCode, g.ErrorMessage = id, err.Code, message
+		g.Group, g.ErrorCode, g.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
 		return g
 	}
-	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
-	ids, denied := splitGroups(rc, kmsg.ACLOperationDescribe, once(req.Groups))
-	for _, id := range denied {
-		resp.Groups = append(resp.Groups, refused(id, kerr.GroupAuthorizationFailed, nil))
-	}
+	ids, described := describable(rc, req.Groups, refused)
 	for _, g := range h.Groups.ConsumerGroupDescribe(ctx, ids) {
 		switch {
-		case rc.Authorize(kmsg.ACLOperationDescribe, assignedTopics(&g)...) != nil:
-			g = refused(g.Group, kerr.TopicAuthorizationFailed, new("The group has described topic(s) that the client is not authorized to describe."))
+		case mayKnow(rc, assignedTopics(&g)) != nil:
+			g = refused(g.Group, errHiddenTopics)
 		case g.ErrorCode == 0 && req.IncludeAuthorizedOperations:
 			g.AuthorizedOperations = rc.AuthorizedOperations(request.Group(g.Group))
 		}
-		resp.Groups = append(resp.Groups, g)
+		described = append(described, g)
 	}
-	return resp, nil
+	return &kmsg.ConsumerGroupDescribeResponse{Version: req.Version, Groups: described}, nil
 }
 
-func assignedTopics(g *kmsg.ConsumerGroupDescribeResponseGroup) (topics []request.Resource) {
-	seen := make(map[string]bool)
+func assignedTopics(g *kmsg.ConsumerGroupDescribeResponseGroup) (topics []string) {
 	for _, m := range g.Members {
 		for _, t := range slices.Concat(m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions) {
-			if !seen[t.Topic] {
-				seen[t.Topic], topics = true, append(topics, request.Topic(t.Topic))
-			}
+			topics = append(topics, t.Topic)
 		}
 	}
-	return topics
+	return once(topics)
 }

@@ -187,9 +187,7 @@ func (g *Group) remove(now time.Time, why observed.Kind, ids ...string) {
 		g.dropUnused(regex)
 	}
 	g.Write(metadataType, "", &Metadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
-	if g.Size() == 0 {
-		g.Write(targetMetadataType, "", &modern.TargetMetadata{AssignmentEpoch: g.Epoch})
-	}
+	g.RestIfEmpty()
 	g.NoteState(now, g.State(), "a member "+string(why))
 }
 

@@ -30,8 +30,11 @@ const maxNamed = 1 << 18
 // group.consumer.assignors. The errors are INVALID_REQUEST, UNSUPPORTED_ASSIGNOR and
 // INVALID_REGULAR_EXPRESSION.
 func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest, assignors []string) (Heartbeat, error) {
+	if err := modern.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
+		return Heartbeat{}, err
+	}
 	if fault := malformed(req); fault != "" {
-		return Heartbeat{}, &kafka.Error{Code: kerr.InvalidRequest, Message: fault}
+		return Heartbeat{}, modern.Invalid("%s", fault)
 	}
 	if a := req.ServerAssignor; a != nil && !slices.Contains(assignors, *a) {
 		return Heartbeat{}, kafka.Errorf(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", observed.Clip(*a), strings.Join(assignors, ", "))
@@ -48,20 +51,11 @@ func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest
 }
 
 func malformed(req *kmsg.ConsumerGroupHeartbeatRequest) string {
-	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	named := len(req.SubscribedTopicNames)
 	for _, t := range req.Topics {
 		named += len(t.Partitions)
 	}
 	switch joins := req.MemberEpoch == modern.JoinEpoch; {
-	case blank(&req.MemberID) && (req.Version >= 1 || req.MemberEpoch > 0 || req.MemberEpoch == modern.LeaveEpoch):
-		return "MemberId can't be empty."
-	case blank(&req.Group):
-		return "GroupId can't be empty."
-	case blank(req.InstanceID):
-		return "InstanceId can't be empty."
-	case blank(req.RackID):
-		return "RackId can't be empty."
 	case joins && req.RebalanceTimeoutMillis == -1:
 		return "RebalanceTimeoutMs must be provided in first request."
 	case joins && (req.Topics == nil || len(req.Topics) > 0):
@@ -85,7 +79,7 @@ func appendPartitions(to []modern.Partition, topicID kafka.UUID, indexes []int32
 	return to
 }
 
-// Heartbeat decides a heartbeat, which has a member id, and fills in the answer.
+// Heartbeat decides a heartbeat, and fills in the answer.
 func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse) error {
 	id, joins := h.MemberID, h.MemberEpoch == modern.JoinEpoch
 	resp.MemberID, resp.MemberEpoch = &h.MemberID, h.MemberEpoch
@@ -159,10 +153,7 @@ func (g *Group) checkRoom(id string, instanceID *string) error {
 	if _, static := g.holder(instanceID); static || g.Members[id] != nil {
 		return nil
 	}
-	if most := g.Env.Broker().GroupConsumerMaxSize; g.Size() >= most {
-		return kafka.Errorf(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", most)
-	}
-	return nil
+	return g.Admit(g.Env.Broker().GroupConsumerMaxSize)
 }
 
 // identify sees that there is such a member.
@@ -181,17 +172,11 @@ func (g *Group) identify(id string, instanceID *string) error {
 
 // checkEpoch lets a member pass that has its epoch, or has only missed the answer with it.
 func (g *Group) checkEpoch(h Heartbeat) error {
-	c, relation := g.current(h.MemberID), "smaller"
-	switch {
-	case h.MemberEpoch == c.MemberEpoch:
-		return nil
-	case h.MemberEpoch > c.MemberEpoch:
-		relation = "greater"
-	case h.MemberEpoch == c.PreviousMemberEpoch && h.owned.within(c.Assigned):
+	c := g.current(h.MemberID)
+	if h.MemberEpoch == c.MemberEpoch || h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.within(c.Assigned) {
 		return nil
 	}
-	return kafka.Errorf(kerr.FencedMemberEpoch, "The consumer group member has a %s member epoch (%d) than the one known by the group coordinator (%d). "+
-		"The member must abandon all its partitions and rejoin.", relation, h.MemberEpoch, c.MemberEpoch)
+	return g.Fenced(h.MemberEpoch, c.MemberEpoch)
 }
 
 // replace gives all that a static member has to its next instance.

@@ -130,13 +130,14 @@ func (pl *pool) level(loads []int) (moved bool) {
 	return moved
 }
 
-// collect frees what members have beyond their quotas, first what is in other racks.
+// collect frees what members have beyond their quotas, first what is in other racks, and some of each topic.
 func (pl *pool) collect(p *problem) {
 	for i := range pl.seats {
 		s := &pl.seats[i]
 		if len(s.has) <= s.quota {
 			continue
 		}
+		slices.SortStableFunc(s.has, func(a, b modern.Partition) int { return cmp.Compare(a.Index, b.Index) })
 		var near, far []modern.Partition
 		for _, partition := range s.has {
 			if rack := p.members[s.member].rack; rack == "" || slices.Contains(p.racks(partition), rack) {

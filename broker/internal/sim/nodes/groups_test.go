@@ -56,7 +56,9 @@ func committedOffsets(l *load) func() error {
 func groupMembers(l *load) func() error { return l.members("members") }
 
 // consumerGroupMembers do so by the protocol of KIP-848.
-func consumerGroupMembers(l *load) func() error { return l.members("consumers", kgo.ServerSideBalancer()) }
+func consumerGroupMembers(l *load) func() error {
+	return l.members("consumers", kgo.ServerSideBalancer())
+}
 
 func (l *load) members(group string, protocol ...kgo.Opt) func() error {
 	deliveries := history.NewDeliveries()
