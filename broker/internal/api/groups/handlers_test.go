@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -61,6 +62,13 @@ func partitionRecord(topicID kafka.UUID, partition int32) *metadata.PartitionRec
 func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 	synctest.Test(t, func(t *testing.T) {
 		im := image(t, true)
+		static, _, err := config.Load(config.Sources{Properties: map[string]string{
+			"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "log.dir": "/d",
+			"controller.quorum.bootstrap.servers": "localhost:9093", "listeners": "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
 		h := &Handlers{
 			Image:               func() *metadata.Image { return im },
 			CoordinatorTopics:   map[int8]string{GroupKey: kafka.ConsumerOffsetsTopic},
@@ -69,7 +77,7 @@ func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 				NodeID: 1, Log: coordinatortest.NewLog(), Logger: slog.New(slog.DiscardHandler),
 				Config: func() group.Config {
 					return group.Config{
-						MaxSize: 10, MaxSessionTimeout: time.Hour, OffsetMetadataMaxSize: 100,
+						Broker: static.Broker, BackgroundThreads: 1, MaxSize: 10, MaxSessionTimeout: time.Hour, OffsetMetadataMaxSize: 100,
 						OffsetsRetention: time.Hour, OffsetsRetentionCheckInterval: time.Hour,
 					}
 				},
