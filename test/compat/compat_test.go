@@ -102,7 +102,7 @@ func TestAnswersAreApacheKafkas(t *testing.T) {
 	t.Run("Files", func(t *testing.T) { results = append(results, compareFiles(t, install)...) })
 	t.Run("Logins", func(t *testing.T) { results = append(results, compareLogins(t, install)...) })
 	t.Run("AlterReplicaLogDirs", func(t *testing.T) { results = append(results, compareMoves(t, install)) })
-	if len(results) < len(all)+2+len(fileScenarios())+len(loginScenarios())+len(transactionScenarios()) {
+	if len(results) < len(all)+2+len(fileScenarios())+len(loginScenarios())+len(transactionScenarios())+len(shareDeliveryScenarios()) {
 		return // Only some were asked for.
 	}
 	for i := range deviations {

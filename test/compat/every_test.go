@@ -39,7 +39,7 @@ func everyByte(c *client) {
 			for at := begin; at < len(whole); at++ {
 				for _, b := range []byte{0, 1, 0x7f, 0xff} {
 					if whole[at] == b || key == int16(kmsg.FindCoordinator) && (b == 1 || b == 2) {
-						continue // 1 would create __transaction_state, and there are no coordinators of share groups, 2, yet.
+						continue // They would create __transaction_state and __share_group_state.
 					}
 					changed := c.frame(req)
 					if changed[at] = b; racesTheClock(changed) || asksNoTransaction(changed) || c.asksControllerForAllUsers(changed) {

@@ -322,7 +322,7 @@ func (w *flattener) slice(path, field string, v reflect.Value) {
 	switch {
 	case v.IsNil():
 		w.put(path, "null")
-	case field == "RecordBatches":
+	case field == "RecordBatches", field == "Records":
 		w.put(path, "%s", w.records(v.Bytes()))
 	case v.Type().Elem().Kind() == reflect.Uint8:
 		w.put(path, "%d bytes %x", v.Len(), v.Bytes())

@@ -28,8 +28,8 @@ func transactionScenarios() []scenario {
 func compareTransactions(t *testing.T, install *apachekafka.Install) (results []result) {
 	t.Helper()
 	kafka, moldau := startBoth(t, install)
-	for _, s := range transactionScenarios() {
-		results = append(results, compare(t, s, kafka, moldau))
+	for _, s := range append(transactionScenarios(), shareDeliveryScenarios()...) {
+		t.Run(s.name, func(t *testing.T) { results = append(results, compare(t, s, kafka, moldau)) })
 	}
 	return results
 }

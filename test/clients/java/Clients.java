@@ -158,6 +158,7 @@ public class Clients {
         adminOffsets();
         adminCluster();
         transactions();
+        shareGroups();
         refused();
         if (System.getenv("MOLDAU_RESTART") != null) restarts();
         System.exit(failed > 0 ? 1 : 0);
@@ -1025,16 +1026,6 @@ public class Clients {
                 c.close(CloseOptions.timeout(Duration.ofSeconds(1)));
             }
         });
-        test("refused: share consumer", topic -> {
-            create(topic, 1);
-            try (KafkaShareConsumer<String, String> c = new KafkaShareConsumer<>(props("group.id", topic), new StringDeserializer(), new StringDeserializer())) {
-                c.subscribe(List.of(topic));
-                refusedAtOnce(() -> {
-                    for (int i = 0; i < 100; i++) c.poll(Duration.ofMillis(200));
-                    return null;
-                });
-            }
-        });
         test("admin: client quotas", topic -> {
             try (Admin a = admin()) {
                 var entity = new ClientQuotaEntity(Map.of(ClientQuotaEntity.CLIENT_ID, topic));
@@ -1060,6 +1051,85 @@ public class Clients {
         check(!(e instanceof AssertionError) && !(e instanceof org.apache.kafka.common.errors.TimeoutException), "not refused: " + e);
         check(System.nanoTime() - start < 5_000_000_000L, "refused only after 5 s: " + e);
         if (System.getenv("TRACE") != null) System.out.println("   " + e);
+    }
+
+    static KafkaShareConsumer<String, String> sharer(String topic, Object... kv) {
+        Map<String, Object> p = props(kv);
+        p.put("group.id", topic);
+        var c = new KafkaShareConsumer<>(p, new StringDeserializer(), new StringDeserializer());
+        c.subscribe(List.of(topic));
+        return c;
+    }
+
+    /** Has a share group begin at the start, with further settings. */
+    static void shareFromStart(String group, String... kv) throws Exception {
+        List<AlterConfigOp> ops = new ArrayList<>(List.of(new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET)));
+        for (int i = 0; i < kv.length; i += 2) ops.add(new AlterConfigOp(new ConfigEntry(kv[i], kv[i + 1]), AlterConfigOp.OpType.SET));
+        try (Admin a = admin()) {
+            get(a.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), ops)).all());
+        }
+    }
+
+    static void confirm(KafkaShareConsumer<String, String> c) {
+        c.commitSync().forEach((partition, error) -> check(error.isEmpty(), partition + ": " + error));
+    }
+
+    static void shareGroups() {
+        test("share group: two members get each committed record once", topic -> {
+            create(topic, 1);
+            shareFromStart(topic, "share.isolation.level", "read_committed");
+            try (KafkaProducer<String, String> p = producer("transactional.id", topic, "compression.type", "lz4", "batch.size", "500")) {
+                p.initTransactions();
+                for (int round = 0; round < 6; round++) {
+                    p.beginTransaction();
+                    for (int i = 0; i < 1000; i++) p.send(new ProducerRecord<>(topic, round % 2 == 0 ? "aborted" : round + " " + i));
+                    p.flush();
+                    if (round % 2 == 0) p.abortTransaction();
+                    else p.commitTransaction();
+                }
+            }
+            Set<String> got = new HashSet<>();
+            try (var a = sharer(topic); var b = sharer(topic, "share.acquire.mode", "record_limit", "max.poll.records", "70")) {
+                eventually("all is read", () -> {
+                    for (var c : List.of(a, b)) {
+                        var records = c.poll(Duration.ofMillis(100));
+                        check(c == a || records.count() <= 70, "beyond the limit: " + records.count());
+                        records.forEach(r -> check(!r.value().equals("aborted") && got.add(r.value()), r));
+                        confirm(c);
+                    }
+                    return got.size() == 3000;
+                });
+            }
+        });
+        test("share group: accept, release, reject, renew, dead letters", topic -> {
+            String queue = "dlq." + topic;
+            create(topic, 1);
+            create(queue, 1, "errors.deadletterqueue.group.enable", "true");
+            shareFromStart(topic, "share.delivery.count.limit", "2", "errors.deadletterqueue.topic.name", queue, "errors.deadletterqueue.copy.record.enable", "true");
+            produce(topic, 4, 1);
+            List<String> got = new ArrayList<>(), letters = new ArrayList<>();
+            try (var c = sharer(topic, "share.acknowledgement.mode", "explicit"); var reader = consumer()) {
+                eventually("all is delivered", () -> {
+                    for (var r : c.poll(Duration.ofMillis(100))) {
+                        var last = got.contains("3/1") ? AcknowledgeType.ACCEPT : AcknowledgeType.RENEW;
+                        c.acknowledge(r, List.of(AcknowledgeType.ACCEPT, AcknowledgeType.RELEASE, AcknowledgeType.REJECT, last).get((int) r.offset()));
+                        got.add(r.value() + "/" + r.deliveryCount().get());
+                    }
+                    confirm(c);
+                    return got.size() >= 6;
+                });
+                assign(reader, queue, 0);
+                for (var r : poll(reader, 2)) {
+                    StringBuilder letter = new StringBuilder(r.key() + r.value());
+                    r.headers().forEach(h -> letter.append(" " + h.key() + "=" + new String(h.value())));
+                    letters.add(letter.toString().replace(" __dlq.errors.", ",").replace(topic, "t"));
+                }
+            }
+            equal(got.stream().sorted().toList(), List.of("0/1", "1/1", "1/2", "2/1", "3/1", "3/1"), "deliveries");
+            equal(letters.stream().sorted().toList(), List.of(
+                "11,topic=t,partition=0,offset=1,group=t,delivery.count=2,message=Offset delivery count exceeded the threshold.",
+                "22,topic=t,partition=0,offset=2,group=t,delivery.count=1,message=Offset rejected by client."), "dead letters");
+        });
     }
 
     static void restarts() {

@@ -1,0 +1,180 @@
+//go:build synctests
+
+package nodes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/sharepartition"
+	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/test/history"
+)
+
+const (
+	shareGroup      = "workers"
+	deadLetterTopic = "dlq.workers"
+)
+
+// jobs is what the members of shareGroup have done with the records of keptTopic.
+type jobs struct {
+	*load
+	topicID kafka.UUID
+	// handled has the jobs that somebody has accepted, whatever the answer, or that are dead letters. finished
+	// has when an acceptance or a rejection was confirmed.
+	handled, finished sync.Map
+}
+
+type job struct {
+	partition int32
+	offset    int64
+}
+
+// sharedRecords are each accepted or end in the dead-letter queue, and do not come again once that was confirmed.
+func sharedRecords(l *load) func() error {
+	l.createTopic(deadLetterTopic, 3, map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
+	configured, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: shareGroup, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "share.auto.offset.reset", Value: new("earliest")},
+			{Name: "share.delivery.count.limit", Value: new(sim.Pick(l.Dice, "2", "5"))},
+			{Name: "errors.deadletterqueue.topic.name", Value: new(deadLetterTopic)},
+			{Name: "errors.deadletterqueue.copy.record.enable", Value: new("true")},
+		},
+	}}}).RequestWith(l.ctx, l.operator)
+	l.must(err)
+	l.must(kerr.ErrorForCode(configured.Resources[0].ErrorCode))
+	pause(l.ctx, time.Second) // All brokers hear of it.
+	j := &jobs{load: l, topicID: l.image().Topic(keptTopic).ID}
+	member := l.client(0, kgo.ShareGroup(shareGroup), kgo.ConsumeTopics(keptTopic))
+	accept := func(r *kgo.Record) error {
+		j.handled.Store(job{r.Partition, r.Offset}, true)
+		r.Ack(kgo.AckAccept)
+		return nil
+	}
+	l.consume("share consumer", member, accept, func(context.Context) { l.succeeded("share consumer") })
+	var workers []*worker
+	for p := range int32(partitions) {
+		w, name := &worker{jobs: j, cl: l.client(int(p) % 2), partition: p}, fmt.Sprint("worker", p)
+		workers = append(workers, w)
+		l.repeat(name, 500*time.Millisecond, func(ctx context.Context, d sim.Dice) {
+			if d.OneIn(10) {
+				w.epoch = 0 // It dies, with its records.
+			}
+			if w.step(ctx, d) {
+				l.succeeded(name)
+			}
+		})
+	}
+	return func() error {
+		member.Close()
+		letters := l.client(0, kgo.ConsumeTopics(deadLetterTopic))
+		l.within(2*recoveryBound, func(*cluster) (err error) {
+			ctx, cancel := context.WithTimeout(l.ctx, 2*sessionTimeout)
+			defer cancel()
+			letters.PollFetches(nil).EachRecord(j.noteLetter) //nolint:staticcheck // That is how it does not wait.
+			for _, w := range workers {
+				for w.step(ctx, l.Dice); len(w.held) > 0; {
+					w.step(ctx, l.Dice)
+				}
+				err = errors.Join(err, j.checkDone(ctx, w.partition))
+			}
+			return err
+		})
+		return nil
+	}
+}
+
+func (j *jobs) noteLetter(r *kgo.Record) {
+	offset, err := strconv.ParseInt(string(r.Headers[2].Value), 10, 64)
+	if j.check(err); r.Value == nil {
+		j.check(fmt.Errorf("the dead letter for offset %d of partition %d has no copy", offset, r.Partition))
+	}
+	j.handled.Store(job{r.Partition, offset}, true)
+}
+
+func (j *jobs) checkDone(ctx context.Context, partition int32) error {
+	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
+		GroupID: shareGroup, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: keptTopic, Partitions: []int32{partition}}},
+	}}}).RequestWith(ctx, j.operator)
+	if err != nil || resp.Groups[0].ErrorCode != 0 {
+		return fmt.Errorf("the share group is not described: %+v, %w", resp, err)
+	}
+	p := resp.Groups[0].Topics[0].Partitions[0]
+	if end := j.ledger.Partitions()[history.Partition{Topic: keptTopic, Partition: partition}]; p.StartOffset < end || p.Lag != 0 {
+		return fmt.Errorf("the share group is stuck before offset %d: %+v", end, p)
+	}
+	for offset := range p.StartOffset {
+		if _, ok := j.handled.Load(job{partition, offset}); !ok {
+			return fmt.Errorf("the share group has lost offset %d of partition %d", offset, partition)
+		}
+	}
+	return nil
+}
+
+// worker speaks the protocol itself, so that it knows which answer confirms what.
+type worker struct {
+	*jobs
+	cl        *kgo.Client
+	partition int32
+
+	// Its session, unless the epoch is 0.
+	epoch  int32
+	id     string
+	broker *machine
+	held   []int64
+}
+
+// step acknowledges what it holds and fetches more. It tells whether an acknowledgement was confirmed.
+func (w *worker) step(ctx context.Context, d sim.Dice) (confirmed bool) {
+	if w.epoch == 0 {
+		if w.id, w.held, w.broker = fmt.Sprint(d.Uint64()), nil, w.leader(keptTopic, w.partition); w.broker == nil {
+			return false
+		}
+	}
+	var acks []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
+	for _, offset := range w.held {
+		kind := sim.Pick(d, sharepartition.Accept, sharepartition.Accept, sharepartition.Accept, sharepartition.Release, sharepartition.Reject)
+		if kind == sharepartition.Accept {
+			w.handled.Store(job{w.partition, offset}, true)
+		}
+		acks = append(acks, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: offset, LastOffset: offset, AcknowledgeTypes: []int8{kind}})
+	}
+	asked := time.Now()
+	resp, err := (&kmsg.ShareFetchRequest{
+		GroupID: new(shareGroup), MemberID: new(w.id), ShareSessionEpoch: w.epoch, MaxWaitMillis: 500, MaxBytes: 1 << 20,
+		MaxRecords: 1 + d.Int32N(30), ShareAcquireMode: int8(d.IntN(2)), Topics: []kmsg.ShareFetchRequestTopic{{
+			TopicID: w.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: w.partition, AcknowledgementBatches: acks}},
+		}},
+	}).RequestWith(ctx, w.cl.SeedBrokers()[slices.Index(w.brokers, w.broker)])
+	if w.held, w.epoch = nil, w.epoch+1; err != nil || resp.ErrorCode != 0 || len(resp.Topics) > 0 && resp.Topics[0].Partitions[0].ErrorCode != 0 {
+		w.epoch = 0
+	}
+	if err != nil || len(resp.Topics) == 0 {
+		return false
+	}
+	p := resp.Topics[0].Partitions[0]
+	for _, a := range acks {
+		if confirmed = p.AcknowledgeErrorCode == 0; confirmed && a.AcknowledgeTypes[0] != sharepartition.Release {
+			w.finished.Store(job{w.partition, a.FirstOffset}, asked)
+		}
+	}
+	for _, a := range p.AcquiredRecords {
+		for offset := a.FirstOffset; offset <= a.LastOffset; offset++ {
+			if when, ok := w.finished.Load(job{w.partition, offset}); ok {
+				w.check(fmt.Errorf("offset %d of partition %d was acknowledged at %v, and %v delivers it again", offset, w.partition, when, w.broker))
+			}
+			w.held = append(w.held, offset)
+		}
+	}
+	return confirmed
+}

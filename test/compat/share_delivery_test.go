@@ -1,0 +1,188 @@
+package compat
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// shareDeliveryScenarios make __share_group_state, which others count on not being there.
+func shareDeliveryScenarios() []scenario {
+	return []scenario{
+		{name: "ShareFetch: sessions, acknowledgements, delivery counts", run: shareDelivery},
+		{name: "ShareFetch: what brokers ask of the share coordinator", run: shareStates},
+	}
+}
+
+// sharer is a member of the share group that has the name of its topic.
+type sharer struct {
+	*client
+	group, member string
+	topicID       kafka.UUID
+	version       int16
+	epoch         int32
+}
+
+// sharer makes a topic with six batches of four records, and waits for its share coordinator.
+func (c *client) sharer(name string, version int16) *sharer {
+	s := &sharer{client: c, group: name, member: "a", topicID: c.create(name, 1), version: version}
+	for range 6 {
+		req := produce(name, s.topicID, -1, seal(newBatch(value("a"), value("b"), value("c"), value("d"))))
+		req.Version = 12
+		c.quiet(req)
+	}
+	find := &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: 2, CoordinatorKeys: []string{fmt.Sprintf("%s:%v:0", name, s.topicID)}}
+	c.until("there is a share coordinator", find, func(resp kmsg.Response) bool {
+		return resp.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode == 0
+	})
+	c.until("it knows the topic", s.summary(0), func(resp kmsg.Response) bool {
+		return resp.(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode == 0
+	})
+	return s
+}
+
+func (s *sharer) do(name string, req kmsg.Request) {
+	resp := s.ask(fmt.Sprintf("%s: %s, v%d", s.group, name, req.GetVersion()), req)
+	if code := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode"); code.IsValid() && code.IsZero() {
+		s.epoch++
+	}
+}
+
+type shareAck = kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
+
+func acked(first, last int64, types ...int8) shareAck {
+	return shareAck{FirstOffset: first, LastOffset: last, AcknowledgeTypes: types}
+}
+
+func (s *sharer) fetch(records int32, acks ...shareAck) *kmsg.ShareFetchRequest {
+	return &kmsg.ShareFetchRequest{
+		Version: s.version, GroupID: &s.group, MemberID: &s.member, ShareSessionEpoch: s.epoch,
+		MaxWaitMillis: 12_000, MinBytes: 1, MaxBytes: 1 << 20, MaxRecords: records, BatchSize: 4,
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: s.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: acks}}}},
+	}
+}
+
+func (s *sharer) acknowledge(acks ...shareAck) *kmsg.ShareAcknowledgeRequest {
+	var p kmsg.ShareAcknowledgeRequestTopicPartition
+	for _, a := range acks {
+		p.AcknowledgementBatches = append(p.AcknowledgementBatches, kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch(a))
+	}
+	return &kmsg.ShareAcknowledgeRequest{
+		Version: s.version, GroupID: &s.group, MemberID: &s.member, ShareSessionEpoch: s.epoch,
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: s.topicID, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p}}},
+	}
+}
+
+func (s *sharer) initialize(stateEpoch int32, start int64) kmsg.Request {
+	return &kmsg.InitializeShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
+		TopicID: s.topicID, Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{StateEpoch: stateEpoch, StartOffset: start}},
+	}}}
+}
+
+func (s *sharer) summary(partition int32) kmsg.Request {
+	return &kmsg.ReadShareGroupStateSummaryRequest{Version: s.version - 1, GroupID: s.group, Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
+		TopicID: s.topicID, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{Partition: partition}},
+	}}}
+}
+
+func shareDelivery(c *client) {
+	const gap, accept, release, reject, renew = 0, 1, 2, 3, 4
+	for version := int16(1); version <= 2; version++ {
+		a := c.sharer(fmt.Sprint("delivery", version), version)
+		a.do("initialize", a.initialize(2, 0))
+		b := *a
+		b.client, b.member = c.other("b"), "b"
+		defer b.close()
+		a.do("opened by ShareAcknowledge", a.acknowledge(acked(0, 0, accept)))
+		a.do("opened with acknowledgements", a.fetch(1, acked(0, 0, accept)))
+		a.do("whole batches", a.fetch(5))
+		b.do("another member", b.fetch(4))
+		for _, wrong := range []sharer{{member: "a", epoch: 7}, {member: "x", epoch: 1}, {member: "x", epoch: -1}, {}, {member: strings.Repeat("x", 37)}} {
+			x := *a
+			x.member, x.epoch = wrong.member, wrong.epoch
+			x.do(fmt.Sprintf("%q fetches in epoch %d", x.member, x.epoch), x.fetch(1))
+			x.do(fmt.Sprintf("%q acknowledges in epoch %d", x.member, x.epoch), x.acknowledge(acked(0, 0, accept)))
+		}
+		for i, acks := range [][]shareAck{
+			{acked(8, 11, accept)}, {acked(4000, 4000, accept)}, {acked(1, 3, accept, accept)}, {acked(1, 1, 9)}, {acked(1, 1)},
+			{acked(1, 1, renew)}, {acked(2, 1, accept)}, {acked(3, 3, accept), acked(1, 1, accept)}, nil,
+		} {
+			a.do(fmt.Sprint("wrong acknowledgement ", i), a.acknowledge(acks...))
+		}
+		renewal := a.acknowledge(acked(0, 3, renew))
+		renewal.IsRenewAck = true
+		a.do("renew", renewal)
+		a.do("every type", a.acknowledge(acked(0, 3, accept, reject, gap, accept), acked(4, 7, release)))
+		a.do("below the start offset", a.acknowledge(acked(0, 0, accept)))
+		for count := 2; count <= 3; count++ {
+			a.do(fmt.Sprint("delivery ", count), a.fetch(4))
+			a.do(fmt.Sprint("release ", count), a.acknowledge(acked(4, 7, release)))
+		}
+		a.do("half of them", a.fetch(4))
+		a.do("release the half", a.acknowledge(acked(4, 5, release)))
+		a.do("one alone", a.fetch(4))
+		a.do("release it for good", a.acknowledge(acked(4, 4, release)))
+		a.do("the next alone", a.fetch(4))
+		a.do("the other half", a.fetch(4))
+		exactly := b.fetch(3, acked(8, 11, accept))
+		exactly.ShareAcquireMode = 1
+		b.do("acknowledge, and just so many", exactly)
+		b.do("acknowledged before", b.acknowledge(acked(8, 11, accept)))
+		b.topicID = kafka.UUID{1}
+		b.do("acknowledge an unknown topic", b.acknowledge(acked(0, 0, accept)))
+		b.member, b.epoch = "c", 0
+		b.do("fetch an unknown topic", b.fetch(1))
+		a.epoch = -1
+		a.do("close", a.fetch(0, acked(5, 5, accept)))
+		a.epoch = 99
+		a.until("the session is gone", a.acknowledge(), func(resp kmsg.Response) bool {
+			return resp.(*kmsg.ShareAcknowledgeResponse).ErrorCode == kerr.ShareSessionNotFound.Code
+		})
+	}
+}
+
+func shareStates(c *client) {
+	type batch = kmsg.WriteShareGroupStateRequestTopicPartitionStateBatch
+	for version := int16(1); version <= 2; version++ {
+		s := c.sharer(fmt.Sprint("states", version), version)
+		read := func(leaderEpoch int32) kmsg.Request {
+			return &kmsg.ReadShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.ReadShareGroupStateRequestTopic{{
+				TopicID: s.topicID, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: leaderEpoch}},
+			}}}
+		}
+		write := func(stateEpoch, leaderEpoch int32, start int64, batches ...batch) kmsg.Request {
+			return &kmsg.WriteShareGroupStateRequest{Version: version - 1, GroupID: s.group, Topics: []kmsg.WriteShareGroupStateRequestTopic{{
+				TopicID: s.topicID, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{
+					StateEpoch: stateEpoch, LeaderEpoch: leaderEpoch, StartOffset: start, DeliveryCompleteCount: int32(start), StateBatches: batches,
+				}},
+			}}}
+		}
+		remove := func(partition int32) kmsg.Request {
+			return &kmsg.DeleteShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
+				TopicID: s.topicID, Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{Partition: partition}},
+			}}}
+		}
+		for i, req := range []kmsg.Request{
+			s.summary(0), read(0), write(2, 0, 0), remove(0), s.initialize(-1, 0), s.initialize(2, -1), s.initialize(1, 0), s.summary(0),
+			read(-1), read(3), read(2), write(2, 2, 0), write(1, 3, 0),
+			write(2, 3, 2, batch{LastOffset: 9, DeliveryCount: 2}, batch{FirstOffset: 4, LastOffset: 5, DeliveryState: 2, DeliveryCount: 2}),
+			write(2, 3, 1, batch{FirstOffset: 8, LastOffset: 12, DeliveryState: 4, DeliveryCount: 1}),
+			read(3), s.summary(0), s.initialize(5, 1), s.summary(0), read(2), read(4), remove(0), s.summary(0),
+		} {
+			s.do(fmt.Sprint(i, " ", kmsg.NameForKey(req.Key())), req)
+		}
+		for _, partition := range []int32{-1, 7} {
+			c.until("its coordinator is loaded", s.summary(partition), func(resp kmsg.Response) bool {
+				code := resp.(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode
+				return code != kerr.CoordinatorLoadInProgress.Code && code != kerr.NotCoordinator.Code
+			})
+			s.do(fmt.Sprint("summary of partition ", partition), s.summary(partition))
+			s.do(fmt.Sprint("delete partition ", partition), remove(partition))
+		}
+	}
+}
