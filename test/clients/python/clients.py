@@ -251,6 +251,31 @@ def confluent():
         equal(codes[0], ck.KafkaError._AUTO_OFFSET_RESET, "error")
         c.close()
 
+    @case(who, "share group: two members accept, release and reject")
+    def _(topic):
+        create(topic, 2)
+        produce(topic, 900, 2)
+        earliest = cka.ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=cka.AlterConfigOpType.SET)
+        group = cka.ConfigResource(cka.ResourceType.GROUP, topic, incremental_configs=[earliest])
+        admin.incremental_alter_configs([group])[group].result(30)
+        members = [ck.ShareConsumer({**common, "group.id": topic, "share.acknowledgement.mode": "explicit"}) for _ in range(2)]
+        kinds, got = [ck.AcknowledgeType.RELEASE, ck.AcknowledgeType.ACCEPT, ck.AcknowledgeType.REJECT], []
+
+        def work():
+            for c in members:
+                for m in c.poll(0.1):
+                    got.append((int(m.value()), m.delivery_count()))
+                    c.acknowledge(m, kinds[int(m.value()) % 3 if m.delivery_count() == 1 else 1])
+                equal([e for e in c.commit_sync(30).values() if e], [], "errors")
+            return len(got) >= 1200
+
+        for c in members:
+            c.subscribe([topic])
+        eventually("all is delivered", work)
+        equal(sorted(got), sorted([(i, 1) for i in range(900)] + [(i, 2) for i in range(0, 900, 3)]), "deliveries")
+        for c in members:
+            c.close()
+
     @case(who, "admin: topics, partitions, configs")
     def _(topic):
         create(topic, 2)

@@ -101,7 +101,7 @@ func (c *cluster) round(d sim.Dice, choices []fault) {
 
 // anyVictim prefers who has something to lose.
 func (c *cluster) anyVictim(d sim.Dice) *machine {
-	return cmp.Or(c.leader(sim.Pick(d, kafka.ClusterMetadataTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, keptTopic, "", ""), 0), sim.Pick(d, c.machines...))
+	return cmp.Or(c.leader(sim.Pick(d, kafka.ClusterMetadataTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, keptTopic, kafka.ShareGroupStateTopic, ""), 0), sim.Pick(d, c.machines...))
 }
 
 // strike is one occurrence of a fault.

@@ -50,6 +50,9 @@ func (c *cluster) properties(m *machine) map[string]string {
 		"auto.create.topics.enable": "false", "min.insync.replicas": "2",
 		"offsets.topic.num.partitions": "3", "offsets.topic.replication.factor": "3", "group.initial.rebalance.delay.ms": "0",
 		"transaction.state.log.num.partitions": "2", "transaction.state.log.replication.factor": "3", "transaction.state.log.min.isr": "2",
+		"share.coordinator.state.topic.num.partitions": "2", "share.coordinator.snapshot.update.records.per.snapshot": "20",
+		"share.coordinator.state.topic.prune.interval.ms": "6000", "share.coordinator.cold.partition.snapshot.interval.ms": "8000",
+		"group.share.record.lock.duration.ms": "2000", "group.share.min.record.lock.duration.ms": "2000",
 		"broker.session.timeout.ms": fmt.Sprint(sessionTimeout.Milliseconds()), "broker.heartbeat.interval.ms": "700",
 		"replica.lag.time.max.ms": "4000", "leader.imbalance.check.interval.seconds": "20",
 		// All that happens to logs now and then is to happen often.

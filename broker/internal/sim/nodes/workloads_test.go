@@ -33,7 +33,7 @@ const (
 type workload func(*load) (verify func() error)
 
 // workloads may use the topics of those before them.
-var workloads = []workload{keptRecords, trimmedRecords, compactedRecords, uncleanRecords, passingTopics, committedOffsets, groupMembers, transactions}
+var workloads = []workload{keptRecords, trimmedRecords, compactedRecords, uncleanRecords, passingTopics, committedOffsets, groupMembers, transactions, sharedRecords}
 
 // load is the clients of a cluster.
 type load struct {
