@@ -33,6 +33,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/shares"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/telemetry"
 	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/broker/internal/transactions"
 	"moldau.dev/moldau/internal/config"
@@ -62,6 +63,7 @@ type Node struct {
 	creator    *topics.Creator
 	keyring    *keyring.Keyring
 	quotas     *throttle.Manager
+	telemetry  *telemetry.Manager
 	pollers    *network.Pollers
 	metrics    *metrics.Exporter
 	health     health

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/api/clients"
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/configs"
 	"moldau.dev/moldau/broker/internal/api/credentials"
@@ -50,6 +51,7 @@ func (n *Node) port(l config.Listener) int {
 func (n *Node) handlers(forward request.Handler, image func() *metadata.Image) api.Handlers {
 	return api.Handlers{
 		Forward: forward, Image: image, ClusterID: n.dirs.clusterID, NodeID: n.nodeID(), KRaftVersion: n.raft.KRaftVersion,
+		Clients: &clients.Handlers{Telemetry: n.telemetry},
 		Topics: &topics.Handlers{
 			Forward: forward, Image: image, ClusterID: n.dirs.clusterID,
 			MaxPartitions: n.settings.broker().MaxRequestPartitionSizeLimit, Logger: n.logger,

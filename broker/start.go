@@ -140,6 +140,7 @@ func (n *Node) beginMetadata(static *config.Static) error {
 // come.
 func (n *Node) followMetadata() {
 	n.followQuotas()
+	n.followSubscriptions()
 	n.follower = &follower{node: n, latest: n.metadata.Image()}
 	n.metadata.Subscribe(n.followACLs)
 	n.metadata.Subscribe(n.follower.follow)

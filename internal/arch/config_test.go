@@ -49,26 +49,14 @@ func TestEveryKeyHasAnEffectOrIsKnownToHaveNone(t *testing.T) {
 	for _, k := range config.DynamicQuotaKeys().Keys() {
 		judge(k, changed(plain.Broker, config.ResolveBroker(plain, map[string]string{k.Name: otherValue(t, k)}, nil)))
 	}
+	for _, k := range config.ClientMetricsKeys().Keys() {
+		unset, _ := config.ResolveClientMetrics(nil)
+		set, _ := config.ResolveClientMetrics(map[string]string{k.Name: otherValue(t, k)})
+		judge(k, changed(unset, set))
+	}
 	for _, k := range config.TopicKeys().Keys() {
 		judge(k, changed(plain.Broker.TopicDefaults, plain.Broker.ResolveTopic(map[string]string{k.Name: otherValue(t, k)})))
 	}
-	// Nothing resolves these yet.
-	for _, k := range config.ClientMetricsKeys().Keys() {
-		judge(k, nil)
-	}
-}
-
-// groupWith sets each key of a group to the first of the values that it takes.
-func groupWith(values ...string) map[string]string {
-	own := map[string]string{}
-	for _, k := range config.GroupKeys().Keys() {
-		for _, value := range slices.Backward(values) {
-			if _, err := k.Parse(value); err == nil {
-				own[k.Name] = value
-			}
-		}
-	}
-	return own
 }
 
 // loadWith gives the configuration of a node with one more setting.
@@ -96,7 +84,7 @@ var otherValues = map[string]string{
 	"controller.listener.names": "CONTROLLER,OTHER", "controller.quorum.voters": "1@localhost:9093", "controller.quorum.bootstrap.servers": "localhost:9095",
 	"max.connections.per.ip.overrides": "127.0.0.1:5", "moldau.http.listener": "localhost:1", "process.roles": "controller",
 	"moldau.registry.listener": "localhost:1", "moldau.rest.listener": "localhost:1", "moldau.registry.url": "http://a", "moldau.http.oidc.issuer": "http://a",
-	"moldau.http.masked.fields":   "t:key",
+	"moldau.http.masked.fields": "t:key", "moldau.telemetry.otlp.url": "http://a", "moldau.telemetry.otlp.headers": "a=b", "match": "client_id=a",
 	"consumer.session.timeout.ms": "50000", "share.session.timeout.ms": "50000", "streams.session.timeout.ms": "50000",
 	"consumer.heartbeat.interval.ms": "6000", "share.heartbeat.interval.ms": "6000", "streams.heartbeat.interval.ms": "6000",
 }

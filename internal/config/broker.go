@@ -54,6 +54,7 @@ type Broker struct {
 
 	ServerSettings
 	AuthorizerSettings
+	TelemetrySettings
 	KRaftSettings
 	NetworkSettings
 	ReplicationSettings
@@ -147,6 +148,9 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 	}
 	if err := b.setIPOverrides(v); err != nil {
 		errs = append(errs, of(err, "max.connections.per.ip.overrides"))
+	}
+	if err := b.setTelemetry(v); err != nil {
+		errs = append(errs, err)
 	}
 	return b, append(errs, b.setListeners(v)...)
 }

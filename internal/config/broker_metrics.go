@@ -28,6 +28,6 @@ var metricsKeys = []Key{
 	},
 	{
 		Name: "telemetry.max.bytes", Type: Int, Default: int32(1048576), Valid: atLeast(1), Importance: Low,
-		Doc: "The largest set of client metrics, in bytes compressed, that a client may push.",
+		Doc: "The largest set of client metrics, in bytes both compressed and not, that a client may push.",
 	},
 }

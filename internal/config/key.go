@@ -117,7 +117,7 @@ var (
 	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
 	topicDef         = newDef(topicKeys, schemaKeys).without(func(l *lack) []string { return l.topic })
 	groupDef         = newDef(groupKeys).without(func(l *lack) []string { return l.group })
-	clientMetricsDef = newDef(clientMetricsKeys).without(func(l *lack) []string { return l.clientMetrics })
+	clientMetricsDef = newDef(clientMetricsKeys)
 )
 
 // BrokerKeys are the keys of server.properties that Kafka has.

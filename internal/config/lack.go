@@ -15,9 +15,9 @@ type lack struct {
 	// says, since security or data rest on it: to set the key is refused. What has none is
 	// harmless, and worth a warning.
 	instead string
-	// broker, topic, group and clientMetrics are the keys, by their tables. A * at the end
+	// broker, topic and group are the keys, by their tables. A * at the end
 	// stands for any rest.
-	broker, topic, group, clientMetrics []string
+	broker, topic, group []string
 }
 
 // lacks names every key whose value nobody reads, and only those: a test of internal/arch
@@ -85,10 +85,6 @@ var lacks = []lack{
 		why:    "assignments are computed by the coordinator's own threads",
 		broker: []string{"group.consumer.assignor.offload.enable", "group.share.assignor.offload.enable", "group.streams.assignor.offload.enable"},
 		group:  []string{"consumer.assignor.offload.enable", "share.assignor.offload.enable", "streams.assignor.offload.enable"},
-	},
-	{
-		why:    "clients do not push their metrics yet",
-		broker: []string{"telemetry.max.bytes"}, clientMetrics: []string{"*"},
 	},
 	{
 		why: "the nodes of a cluster do without these times and sizes",

@@ -8,7 +8,7 @@ import (
 func TestLacks(t *testing.T) {
 	defs := map[*Def]func(*lack) []string{
 		brokerDef: func(l *lack) []string { return l.broker }, topicDef: func(l *lack) []string { return l.topic },
-		groupDef: func(l *lack) []string { return l.group }, clientMetricsDef: func(l *lack) []string { return l.clientMetrics },
+		groupDef: func(l *lack) []string { return l.group },
 	}
 	for def, names := range defs {
 		for i := range lacks {

@@ -30,6 +30,18 @@ var ownKeys = []Key{
 		Name: "moldau.metrics.max.groups", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Low, Own: true,
 		Doc: "How many groups have series of their own in /metrics.",
 	},
+	{
+		Name: "moldau.metrics.max.client.series", Type: Int, Default: int32(20000), Valid: atLeast(0), Importance: Low, Own: true,
+		Doc: "How many series of the metrics that clients push are in /metrics, of all clients together. One client has at most 2000.",
+	},
+	{
+		Name: "moldau.telemetry.otlp.url", Type: String, Default: "", Valid: httpURL, Importance: Low, Own: true,
+		Doc: "A receiver of OTLP over HTTP for the metrics that clients push, such as http://collector:4318/v1/metrics. Empty is none.",
+	},
+	{
+		Name: "moldau.telemetry.otlp.headers", Type: Password, Importance: Low, Own: true,
+		Doc: "Headers for moldau.telemetry.otlp.url, as in OTEL_EXPORTER_OTLP_HEADERS: name=value with commas between, such as Authorization=Bearer abc.",
+	},
 }
 
 // hostPortText allows host:port and the empty text.

@@ -11,6 +11,7 @@ import (
 
 func adminScenarios() []scenario {
 	return []scenario{
+		{name: "GetTelemetrySubscriptions, PushTelemetry", run: clientTelemetry}, // Before those that leave subscriptions behind.
 		{name: "CreateTopics", run: createTopics},
 		{name: "CreateTopics: validate only, and every version", run: createTopicsVersions},
 		{name: "DeleteTopics", run: deleteTopics},

@@ -44,6 +44,10 @@ var deviations = []deviation{
 		reason: "the last line has a checksum, in the form of a partition that there is none of: a flipped bit must not hide records",
 	},
 	{
+		scenario: "GetTelemetrySubscriptions.*", step: ".*", field: "DeltaTemporality", kafka: "true", moldau: "false",
+		reason: "cumulative sums are what Prometheus takes, and stay true when a push is lost",
+	},
+	{
 		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*", step: ".*", field: `.*\.ErrorMessage`, kafka: "null", moldau: "some words",
 		reason: "Kafka has no message for this error, Moldau says what is wrong",
 	},

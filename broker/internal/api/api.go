@@ -26,6 +26,9 @@ type API struct {
 	// Remote says that Handle mostly waits: for the controller, for the members of a
 	// group, until records are committed. Metrics count its time as such.
 	Remote bool
+	// Advertised says whether ApiVersions names the API now; nil is always. It is served either way,
+	// for the clients that were told before.
+	Advertised func() bool
 	// One of Handle and Raw is set. Raw decodes and responds by itself, also after it
 	// has returned, and so gets the context as its own.
 	Handle request.Handler

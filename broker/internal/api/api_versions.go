@@ -36,8 +36,8 @@ func (v *apiVersions) ApiVersions(_ context.Context, rc *request.Context, req *k
 		listener = Controller
 	}
 	for i := range v.table {
-		if v.table[i].Listeners&listener != 0 {
-			resp.ApiKeys = append(resp.ApiKeys, keyOf(&v.table[i]))
+		if api := &v.table[i]; api.Listeners&listener != 0 && (api.Advertised == nil || api.Advertised()) {
+			resp.ApiKeys = append(resp.ApiKeys, keyOf(api))
 		}
 	}
 	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return int(a.ApiKey) - int(b.ApiKey) })

@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/api/clients"
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/configs"
 	"moldau.dev/moldau/broker/internal/api/controllers"
@@ -27,6 +28,7 @@ type Handlers struct {
 	Topics  *topics.Handlers
 	Configs *configs.Handlers
 	Cluster *cluster.Handlers
+	Clients *clients.Handlers
 	// Credentials are the users of SCRAM, and delegation tokens.
 	Credentials *credentials.Handlers
 	// Controllers serve the listeners of controllers.
@@ -63,6 +65,8 @@ func Table(h Handlers) []API {
 		row(kmsg.ListConfigResources, 0, 1, Broker, kmsg.ACLOperationDescribeConfigs, RequestTime, request.Adapt(h.Configs.ListConfigResources)),
 		row(kmsg.DescribeClientQuotas, 0, 1, Broker, kmsg.ACLOperationDescribeConfigs, RequestTime, request.Adapt(h.Configs.DescribeClientQuotas)),
 		remote(kmsg.AlterClientQuotas, 0, 1, Broker|Controller, kmsg.ACLOperationAlterConfigs, RequestTime, h.Forward),
+		{Key: kmsg.GetTelemetrySubscriptions, Listeners: Broker, Access: Anybody, Advertised: h.Clients.Wanted, Handle: request.Adapt(h.Clients.GetTelemetrySubscriptions)},
+		{Key: kmsg.PushTelemetry, Listeners: Broker, Access: Anybody, Advertised: h.Clients.Wanted, Handle: request.Adapt(h.Clients.PushTelemetry)},
 		row(kmsg.DescribeCluster, 0, 2, Broker|Controller, ByHandler, RequestTime, request.Adapt(h.Cluster.DescribeCluster)),
 		row(kmsg.DescribeACLs, 1, 3, Broker|Controller, kmsg.ACLOperationDescribe, RequestTime, request.Adapt(h.Cluster.DescribeACLs)),
 		remote(kmsg.CreateACLs, 1, 3, Broker|Controller, kmsg.ACLOperationAlter, RequestTime, h.Forward),

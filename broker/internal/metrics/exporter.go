@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/shares"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/telemetry"
 	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/broker/internal/transactions"
 	"moldau.dev/moldau/internal/kafka"
@@ -67,6 +68,7 @@ type Sources struct {
 	Sessions  *fetchsession.Cache
 	Keyring   *keyring.Keyring
 	Quotas    *throttle.Manager
+	Telemetry *telemetry.Manager
 	Servers   []*network.Server
 
 	Transactions *transactions.Stats
@@ -188,8 +190,11 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	if s.Quorum != nil {
 		x.writeController(e, s.Quorum)
 	}
+	if s.Telemetry != nil {
+		omitted["client series"] = writeClients(e, s.Telemetry.Snapshot())
+	}
 	e.begin(dropped)
-	for _, what := range []string{"topics", "partitions", "groups", "group partitions"} {
+	for _, what := range []string{"topics", "partitions", "groups", "group partitions", "client series"} {
 		e.sample(float64(omitted[what]), what)
 	}
 	if err := x.writeProcess(e); err != nil {

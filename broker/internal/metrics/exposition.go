@@ -48,9 +48,10 @@ func (e *exposition) end() {
 }
 
 // begin begins a metric: sample, samples and histogram are of it from now on.
-func (e *exposition) begin(which id) {
+func (e *exposition) begin(which id) { e.beginMetric(&metrics[which]) }
+
+func (e *exposition) beginMetric(m *metric) {
 	e.end()
-	m := &metrics[which]
 	e.name, e.labels = m.Name(), m.Labels()
 	e.line = appendHead(e.line[:0], e.name, m)
 	_, _ = e.w.Write(e.line) // See flush.

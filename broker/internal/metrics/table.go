@@ -200,6 +200,9 @@ const (
 	brokerInfo
 	topicPartitions
 
+	clientInstances
+	clientInfo
+	clientPushesForwarded
 	dropped
 	numMetrics
 )
@@ -573,11 +576,18 @@ var metrics = [numMetrics]metric{
 	brokerInfo:      {"kafka_broker_info", []string{"id", "address"}, gauge, "A broker of the cluster, as clients reach it; always 1. The active controller tells it."},
 	topicPartitions: {"kafka_topic_partitions", []string{"topic"}, gauge, "Partitions of the topic. The active controller tells it."},
 
+	clientInstances: {"kafka.server:type=client-metrics#instance-count", nil, gauge, "Clients that ask this broker for subscriptions to their metrics, or push them."},
+	clientInfo: {
+		"moldau_client_info",
+		[]string{"client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "principal"},
+		gauge, "A client whose own metrics are shown, under names that begin with kafka_client_; always 1.",
+	},
+	clientPushesForwarded: {"moldau_client_pushes_forwarded_total", []string{"result"}, counter, "Pushes of clients' metrics for moldau.telemetry.otlp.url: sent or lost."},
 	dropped: {
 		"moldau_metrics_dropped",
 		[]string{"what"},
 		gauge,
-		"Topics, partitions and groups that have no series of their own, because of moldau.metrics.max.topics, .partitions and .groups.",
+		"Topics, partitions, groups and metrics of clients that have no series of their own, because of moldau.metrics.max.*.",
 	},
 }
 

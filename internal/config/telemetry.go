@@ -1,0 +1,59 @@
+package config
+
+import (
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+)
+
+// TelemetrySettings say what a broker does with the metrics that clients push (KIP-714).
+type TelemetrySettings struct {
+	TelemetryMaxBytes      int               // telemetry.max.bytes
+	MetricsMaxClientSeries int               // moldau.metrics.max.client.series
+	TelemetryURL           string            // moldau.telemetry.otlp.url; empty is none.
+	TelemetryHeaders       map[string]string // moldau.telemetry.otlp.headers, by name; they are secrets.
+}
+
+func (b *Broker) setTelemetry(v values) error {
+	b.TelemetrySettings = TelemetrySettings{
+		TelemetryMaxBytes: v.int("telemetry.max.bytes"), MetricsMaxClientSeries: v.int("moldau.metrics.max.client.series"),
+		TelemetryURL: v.text("moldau.telemetry.otlp.url"), TelemetryHeaders: map[string]string{},
+	}
+	const key = "moldau.telemetry.otlp.headers"
+	headers, _ := b.Value(key)
+	for pair := range strings.FieldsFuncSeq(headers, func(r rune) bool { return r == ',' }) {
+		name, escaped, ok := strings.Cut(pair, "=")
+		value, err := url.PathUnescape(escaped)
+		if name = strings.TrimSpace(name); !ok || name == "" || err != nil {
+			return of(messageError("%s: expected name=value with commas between, and %%2C and %%25 for a comma and a %% in a value", key), key)
+		}
+		b.TelemetryHeaders[name] = strings.TrimSpace(value)
+	}
+	return nil
+}
+
+// ClientMetrics is a subscription to metrics of clients.
+type ClientMetrics struct {
+	MetricPrefixes []string                  // metrics
+	PushInterval   time.Duration             // interval.ms
+	ClientPatterns map[string]*regexp.Regexp // match: see ParseClientMatch.
+}
+
+// ResolveClientMetrics reads the values of a subscription; what is not set has its default. The error
+// is about a value that cannot be parsed.
+func ResolveClientMetrics(subscription map[string]string) (*ClientMetrics, error) {
+	parsed, err := clientMetricsDef.parseAll(subscription)
+	if err != nil {
+		return nil, err
+	}
+	v := values(parsed)
+	for _, k := range clientMetricsDef.keys {
+		if v[k.Name] == nil {
+			v[k.Name] = k.Default
+		}
+	}
+	s := &ClientMetrics{MetricPrefixes: v.list("metrics"), PushInterval: v.duration("interval.ms", time.Millisecond)}
+	s.ClientPatterns, err = ParseClientMatch(v.list("match"))
+	return s, err
+}
