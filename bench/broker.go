@@ -56,14 +56,18 @@ var kafkaDefaults = map[string]string{
 
 // newBroker makes a node that is alone in its cluster.
 func (i *installation) newBroker(ctx context.Context, kind string) (*broker, error) {
+	return i.newBrokerWith(ctx, kind, map[string]string{})
+}
+
+// newBrokerWith takes further properties, and adds to them.
+func (i *installation) newBrokerWith(ctx context.Context, kind string, properties map[string]string) (*broker, error) {
 	// Ports that no outgoing connection gets while the node restarts.
 	addrs, err := process.FreeAddresses(2)
 	if err != nil {
 		return nil, err
 	}
-	return i.newNode(ctx, kind, addrs[0], map[string]string{
-		"listeners": "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1], "controller.quorum.bootstrap.servers": addrs[1],
-	})
+	properties["listeners"], properties["controller.quorum.bootstrap.servers"] = "PLAINTEXT://"+addrs[0]+",CONTROLLER://"+addrs[1], addrs[1]
+	return i.newNode(ctx, kind, addrs[0], properties)
 }
 
 const clusterID = "bW9sZGF1LWJlbmNoLTAwMQ"

@@ -19,6 +19,7 @@ import (
 type options struct {
 	groups                 []string
 	rounds, kafkaSlow      int
+	members                int
 	compactionKeys         int
 	moldau, dir            string
 	results, page          string
@@ -85,6 +86,7 @@ func parse(args []string) (options, error) {
 	flags.IntVar(&o.rounds, "rounds", 5, "how often each row is measured on each broker")
 	flags.IntVar(&o.kafkaSlow, "kafka-slow-rounds", 1, "the same for Apache Kafka with 10,000 partitions, which takes some five minutes each")
 	flags.IntVar(&o.compactionKeys, "compaction-keys", 10_000_000, "how many keys are compacted; the row is named for the default")
+	flags.IntVar(&o.members, "members", 500, "how many members join at once; idle groups and queues grow with it, and the rows are named for the default")
 	flags.StringVar(&o.moldau, "moldau", "bin/moldau", "the `binary` of Moldau; it makes the load, too")
 	flags.StringVar(&o.dir, "dir", "bin/bench", "`folder` for the brokers' data")
 	flags.StringVar(&o.results, "results", "bench/results", "`folder` for what was measured")

@@ -61,7 +61,7 @@ func (s *suite) membersOf(ctx context.Context, kind string, round int) (err erro
 	defer end()
 	group, living := errgroup.WithContext(living)
 	for i := range classicGroups * membersEach {
-		m := &member{crowd: crowd, group: fmt.Sprintf("bench-%03d", i/membersEach)}
+		m := &member{crowd: crowd, reads: "orders", group: fmt.Sprintf("bench-%03d", i/membersEach)}
 		group.Go(func() error { return m.live(living) })
 	}
 	defer func() {
@@ -172,11 +172,15 @@ func (c *crowd) described(ctx context.Context) error {
 type member struct {
 	*crowd
 	group      string
+	reads      string // The topic.
 	conn       *bench.Conn
 	hangUp     context.CancelFunc
 	id         string
 	generation int32
 	joined     bool
+	// led are the members, if this one leads them; assigned are its own partitions.
+	led      []kmsg.JoinGroupResponseMember
+	assigned []int32
 	// counted is the life of the broker in which the member was counted as alive.
 	counted int64
 }
@@ -287,7 +291,7 @@ func (m *member) join() error {
 	req.Group, req.MemberID, req.ProtocolType = m.group, m.id, "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(sessionTimeout.Milliseconds()), int32(rebalanceTimeout.Milliseconds())
 	subscription := kmsg.NewConsumerMemberMetadata()
-	subscription.Topics = []string{"orders"}
+	subscription.Topics = []string{m.reads}
 	p := kmsg.NewJoinGroupRequestProtocol()
 	p.Name, p.Metadata = "range", subscription.AppendTo(nil)
 	req.Protocols = append(req.Protocols, p)
@@ -297,20 +301,26 @@ func (m *member) join() error {
 	if resp.MemberID != "" {
 		m.id = resp.MemberID
 	}
-	m.generation = resp.Generation
+	m.generation, m.led = resp.Generation, resp.Members
 	return kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// sync gets the assignment. The first member would compute it; what it says does
-// not matter here, and members that are given nothing have nothing to do.
+// sync gets the assignment. The leader gives each member one partition.
 func (m *member) sync() error {
 	req, resp := kmsg.NewPtrSyncGroupRequest(), kmsg.NewPtrSyncGroupResponse()
 	req.SetVersion(m.conn.Version(req))
 	req.Group, req.MemberID, req.Generation = m.group, m.id, m.generation
 	protocolType, protocol := "consumer", "range"
 	req.ProtocolType, req.Protocol = &protocolType, &protocol
+	for i, other := range m.led {
+		a := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: m.reads, Partitions: []int32{int32(i)}}}}
+		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: other.MemberID, MemberAssignment: a.AppendTo(nil)})
+	}
 	if err := m.conn.Do(req, resp); err != nil {
 		return err
+	}
+	if a := new(kmsg.ConsumerMemberAssignment); a.ReadFrom(resp.MemberAssignment) == nil && len(a.Topics) > 0 {
+		m.assigned = a.Topics[0].Partitions
 	}
 	return kerr.ErrorForCode(resp.ErrorCode)
 }

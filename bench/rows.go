@@ -18,6 +18,7 @@ const (
 	groupUnused       = "unused"
 	groupKeys         = "keys"
 	groupMembers      = "groups"
+	groupConsuming    = "consuming"
 	groupCluster      = "cluster"
 	groupReplicated   = "replicated"
 	groupFailover     = "failover"
@@ -83,6 +84,13 @@ var rows = []row{
 	{groupCompaction, "compaction-cpu", "compaction of 10 million keys, each twice with 100 B: broker CPU per GB", "s/GB", target{times: 1.5}},
 	{groupCompaction, "compaction-rss", "meanwhile, with log.cleaner.dedupe.buffer.size of 128 MiB: the most resident memory", "MiB", target{most: 192}},
 	{groupMembers, "groups-restart", "100 classic groups of 5 members: all stable after a restart of the broker", "s", target{times: 2}},
+	{groupConsuming, "join-classic", "500 members join a classic group, default timers: until each has its partition", "s", target{times: 2}},
+	{groupConsuming, "join-consumer", "the same, KIP-848", "s", target{times: 2}},
+	{groupConsuming, "join-classic-brisk", "the same, classic, with heartbeats every 100 ms and no initial delay", "s", target{times: 2}},
+	{groupConsuming, "join-consumer-brisk", "the same, KIP-848, with heartbeats and assignments every 100 ms", "s", target{times: 2}},
+	{groupConsuming, "share-1024", "share group, 8 consumers on 8 partitions, 500 records a fetch: records of 1 KiB accepted", "1/s", target{times: 2, higher: true}},
+	{groupConsuming, "share-100", "the same, 100 B", "1/s", target{times: 2, higher: true}},
+	{groupConsuming, "groups-idle", "1,000 idle groups of 5 members, half classic and half KIP-848: broker CPU", "% of a core", target{times: 3}},
 	{groupRegistry, "registry-ready", "10,000 schemas, one processor: exec until the last one is served", "ms", target{most: 300}},
 	{groupRegistry, "registry-reads", "with them: reads by id per CPU-second", "1/s", target{least: 20_000, higher: true}},
 	{groupRegistry, "registry-produce", "broker CPU to produce with schema ids checked, of that without: 1 KiB records, 64 KiB batches", "times", target{most: 1.2}},

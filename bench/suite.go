@@ -79,6 +79,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupPartitions, s.partitions},
 		{groupCompaction, s.compaction},
 		{groupMembers, s.members},
+		{groupConsuming, s.consuming},
 		{groupRegistry, s.registry},
 		{groupCluster, s.cluster},
 		{groupReplicated, s.replicated},

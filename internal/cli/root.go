@@ -126,18 +126,21 @@ line is wrong and nothing was done, 130 when it was interrupted.`,
 	add(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	addServices(root, env)
 	add(root, groupData, data.New(env)...)
-	add(root, groupCluster, withLocal(env, admin.New(env))...)
+	add(root, groupCluster, withOtherVerbs(env, admin.New(env))...)
 	add(root, groupCluster, bench.New(env)...)
 	cmdline.KafkaFlags(root)
 	markErrors(root)
 	return root
 }
 
-// withLocal gives the noun cluster the one verb that does more than speak the protocol.
-func withLocal(env *cmdline.Env, commands []*cobra.Command) []*cobra.Command {
+// withOtherVerbs gives nouns the verbs that do more than administer.
+func withOtherVerbs(env *cmdline.Env, commands []*cobra.Command) []*cobra.Command {
 	for _, cmd := range commands {
-		if cmd.Name() == "cluster" {
+		switch cmd.Name() {
+		case "cluster":
 			cmd.AddCommand(newLocal(env))
+		case "share":
+			cmd.AddCommand(data.NewShareConsume(env))
 		}
 	}
 	return commands

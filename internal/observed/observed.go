@@ -6,6 +6,7 @@
 //
 //	DescribeGroups     a request for one group: true   the group of the response: Group
 //	DescribeProducers  each topic of the request: Ask  each partition of the response: Partition
+//	                   the request, too: ShareGroup    with its Queue
 //
 // So the rights are those of these APIs: Describe on the group, Read on the topic. Times are
 // told as ages, in nanoseconds, so that the clocks of nodes and clients need not agree.
@@ -23,7 +24,7 @@ import (
 const Tag = 20_000
 
 // Put stores a value in the tagged field.
-func Put[T bool | Ask | Group | Partition](tags *kmsg.Tags, value T) {
+func Put[T bool | ShareGroup | Ask | Group | Partition](tags *kmsg.Tags, value T) {
 	text, _ := json.Marshal(value) // These types always can be.
 	tags.Set(Tag, text)
 }
@@ -32,7 +33,7 @@ func Put[T bool | Ask | Group | Partition](tags *kmsg.Tags, value T) {
 const maxAsk = 1 << 20
 
 // Get reads the tagged field; ok is false if it is not there, or holds something else.
-func Get[T bool | Ask | Group | Partition](tags *kmsg.Tags) (value T, ok bool) {
+func Get[T bool | ShareGroup | Ask | Group | Partition](tags *kmsg.Tags) (value T, ok bool) {
 	_, ask := any(value).(Ask)
 	tags.Each(func(tag uint32, text []byte) {
 		if tag == Tag && (!ask || len(text) <= maxAsk) {
@@ -130,6 +131,35 @@ type Partition struct {
 	Readers []Reader `json:"readers"`
 	// Crowded says that there are more readers than are remembered.
 	Crowded bool `json:"crowded"`
+	// Queue is nil unless a ShareGroup was asked about, and fetches from this leader.
+	Queue *Queue `json:"queue,omitempty"`
+}
+
+// ShareGroup names the group whose Queue is wanted.
+type ShareGroup string
+
+// Queue is what the leader of a partition knows of one share group.
+type Queue struct {
+	// Records from StartOffset to before EndOffset are in flight; at MaxInFlight no more are let in.
+	StartOffset int64 `json:"startOffset"`
+	EndOffset   int64 `json:"endOffset"`
+	MaxInFlight int64 `json:"maxInFlight"`
+	// Lag counts the offsets that are not done with, Acquired those that members have now.
+	Lag      int64 `json:"lag"`
+	Acquired int64 `json:"acquired"`
+	// Holder is the id of the member that has the record at StartOffset, if any, and Deliveries
+	// how often that has been delivered.
+	Holder     string `json:"holder"`
+	Deliveries int    `json:"deliveries"`
+	// Age is for how long this leader has counted what became of deliveries.
+	Age      time.Duration `json:"age"`
+	Accepted int64         `json:"accepted"`
+	Released int64         `json:"released"`
+	Rejected int64         `json:"rejected"`
+	Expired  int64         `json:"expired"`
+	// FetchedAgo and AcknowledgedAgo are Age if nobody has.
+	FetchedAgo      time.Duration `json:"fetchedAgo"`
+	AcknowledgedAgo time.Duration `json:"acknowledgedAgo"`
 }
 
 // Retention is how much a log keeps; a limit that is not above 0 is none.

@@ -3,25 +3,26 @@ package rest
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/web"
 )
 
-// describeGroups gives the consumer group of the path, or all if it has none.
-func (c *call) describeGroups() ([]kadm.DescribedGroup, error) {
+// describeGroups gives the group of the path, or all that consume if it has none.
+func (c *call) describeGroups() ([]*client.Group, error) {
 	name := c.r.PathValue("group")
-	described, err := c.admin().DescribeGroups(c.ctx, slices.DeleteFunc([]string{name}, func(s string) bool { return s == "" })...)
-	groups := slices.DeleteFunc(described.Sorted(), func(g kadm.DescribedGroup) bool {
-		return g.Err != nil || g.State == "Dead" || g.ProtocolType != "" && g.ProtocolType != "consumer"
+	groups, err := c.findGroups(name)
+	groups = slices.DeleteFunc(groups, func(g *client.Group) bool {
+		return g.State == "Dead" || g.Type == client.ClassicGroup && g.ProtocolType != "" && g.ProtocolType != "consumer"
 	})
-	if err = cmp.Or(err, described[name].Err); name != "" && len(groups) == 0 && (err == nil || errors.Is(err, kerr.GroupIDNotFound)) {
+	if name != "" && len(groups) == 0 && err == nil {
 		return nil, c.notFound()
 	}
 	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok {
@@ -30,24 +31,42 @@ func (c *call) describeGroups() ([]kadm.DescribedGroup, error) {
 	return groups, c.onGroup(err, kmsg.ACLOperationDescribe)
 }
 
+func (c *call) findGroups(name string) (groups []*client.Group, err error) {
+	if name != "" {
+		// This tells a missing right from a missing group, and needs only its coordinator.
+		g := &client.Group{Group: name, Type: client.ClassicGroup, State: "Dead"}
+		if err := client.DescribeGroups(c.ctx, c.id.Client(), g); err != nil || g.State != "Dead" {
+			return []*client.Group{g}, err
+		}
+	}
+	listed, err := client.ListGroups(c.ctx, c.id.Client())
+	for _, id := range slices.Sorted(maps.Keys(listed)) {
+		if name == "" || id == name {
+			groups = append(groups, listed[id])
+		}
+	}
+	return groups, cmp.Or(err, client.DescribeGroups(c.ctx, c.id.Client(), groups...))
+}
+
 func (c *call) groups() ([]object, error) {
 	groups, err := c.describeGroups()
-	return each(groups, func(g kadm.DescribedGroup) object {
+	return each(groups, func(g *client.Group) object {
 		at := place{"consumer-groups", g.Group}
 		return c.resource("KafkaConsumerGroup", at, object{
-			"consumer_group_id": g.Group, "is_simple": g.ProtocolType == "", "partition_assignor": g.Protocol,
-			"state": strings.ToUpper(strings.Replace(g.State, "Rebalance", "_Rebalance", 1)), "type": "CLASSIC", "is_mixed_consumer_group": false,
-			"coordinator": c.relatedBroker(g.Coordinator.NodeID), "consumers": c.related(at.and("consumers")), "lag_summary": c.related(at.and("lag-summary")),
+			"consumer_group_id": g.Group, "is_simple": g.ProtocolType == "", "partition_assignor": g.Assignor,
+			"state": strings.ToUpper(strings.NewReplacer("Rebalance", "_Rebalance", "Ready", "_Ready").Replace(g.State)), "type": strings.ToUpper(g.Type),
+			"is_mixed_consumer_group": slices.ContainsFunc(g.Members, func(m client.Member) bool { return m.Classic }),
+			"coordinator":             c.relatedBroker(g.Coordinator), "consumers": c.related(at.and("consumers")), "lag_summary": c.related(at.and("lag-summary")),
 		})
 	}), err
 }
 
-func (c *call) selectedMembers() ([]kadm.DescribedGroupMember, error) {
+func (c *call) selectedMembers() ([]client.Member, error) {
 	groups, err := c.describeGroups()
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(groups[0].Members, func(m kadm.DescribedGroupMember) bool { return !c.selects("consumer", m.MemberID) }), nil
+	return slices.DeleteFunc(groups[0].Members, func(m client.Member) bool { return !c.selects("consumer", m.MemberID) }), nil
 }
 
 // ofGroup makes a resource below the group of the path.
@@ -62,7 +81,7 @@ func (c *call) inGroup(below ...any) place {
 
 func (c *call) members() ([]object, error) {
 	members, err := c.selectedMembers()
-	return each(members, func(m kadm.DescribedGroupMember) object {
+	return each(members, func(m client.Member) object {
 		return c.ofGroup("KafkaConsumer", place{"consumers", m.MemberID}, object{
 			"consumer_id": m.MemberID, "instance_id": m.InstanceID, "client_id": m.ClientID, "assignments": c.related(c.inGroup("consumers", m.MemberID, "assignments")),
 		})
@@ -74,12 +93,12 @@ func (c *call) assignments() (found []object, err error) {
 	if len(members) != 1 {
 		return nil, cmp.Or(err, c.notFound())
 	}
-	for _, t := range (&kadm.DescribedGroup{Members: members}).AssignedPartitions().Sorted() {
-		for _, p := range t.Partitions {
-			if c.selects("topic", t.Topic) && c.selects("partition", p) {
-				found = append(found, c.ofGroup("KafkaConsumerAssignment", place{"consumers", members[0].MemberID, "assignments", t.Topic, "partitions", p}, object{
-					"consumer_id": members[0].MemberID, "topic_name": t.Topic, "partition_id": p,
-					"partition": c.related(place{"topics", t.Topic, "partitions", p}), "lag": c.related(c.inGroup("lags", t.Topic, "partitions", p)),
+	for _, topic := range slices.Sorted(maps.Keys(members[0].Assigned)) {
+		for _, p := range members[0].Assigned[topic] {
+			if c.selects("topic", topic) && c.selects("partition", p) {
+				found = append(found, c.ofGroup("KafkaConsumerAssignment", place{"consumers", members[0].MemberID, "assignments", topic, "partitions", p}, object{
+					"consumer_id": members[0].MemberID, "topic_name": topic, "partition_id": p,
+					"partition": c.related(place{"topics", topic, "partitions", p}), "lag": c.related(c.inGroup("lags", topic, "partitions", p)),
 				}))
 			}
 		}
@@ -87,27 +106,44 @@ func (c *call) assignments() (found []object, err error) {
 	return found, nil
 }
 
-// selectedLags are those of partitions with a committed offset, the largest first. Each has a Member.
-func (c *call) selectedLags() (found []kadm.GroupMemberLag, err error) {
-	if _, err := c.describeGroups(); err != nil {
+// partitionLag is how far a group is behind in a partition. Member is zero if nobody has it.
+type partitionLag struct {
+	kadm.Offset
+	End, Lag int64
+	Member   client.Member
+}
+
+// selectedLags are those of partitions in which the group has begun, the largest first.
+func (c *call) selectedLags() (found []partitionLag, err error) {
+	groups, err := c.describeGroups()
+	if err != nil {
 		return nil, err
 	}
-	lags, err := c.admin().Lag(c.ctx, c.r.PathValue("group"))
-	for _, lag := range lags[c.r.PathValue("group")].Lag.Sorted() {
-		if lag.Commit.At >= 0 && c.selects("topic", lag.Topic) && c.selects("partition", lag.Partition) {
-			lag.Member = cmp.Or(lag.Member, &kadm.DescribedGroupMember{})
-			found, err = append(found, lag), cmp.Or(err, lag.Err)
+	g := groups[0]
+	progress := client.FetchProgress(c.ctx, c.admin(), g)[g.Group]
+	if len(progress.Offsets) == 0 {
+		return nil, progress.Err
+	}
+	ends, err := c.admin().ListEndOffsets(c.ctx, slices.Collect(maps.Keys(progress.Offsets))...)
+	for _, o := range progress.Offsets.Sorted() {
+		end, listed := ends.Lookup(o.Topic, o.Partition)
+		if lag, ok := progress.Lag(o.Topic, o.Partition, end.Offset); ok && listed && c.selects("topic", o.Topic) && c.selects("partition", o.Partition) {
+			l := partitionLag{Offset: o.Offset, End: end.Offset, Lag: lag}
+			if i := slices.IndexFunc(g.Members, func(m client.Member) bool { return slices.Contains(m.Assigned[o.Topic], o.Partition) }); i >= 0 {
+				l.Member = g.Members[i]
+			}
+			found, err = append(found, l), cmp.Or(err, end.Err)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b kadm.GroupMemberLag) int { return cmp.Compare(b.Lag, a.Lag) })
-	return found, cmp.Or(err, lags.Error())
+	slices.SortStableFunc(found, func(a, b partitionLag) int { return cmp.Compare(b.Lag, a.Lag) })
+	return found, err
 }
 
 func (c *call) lags() ([]object, error) {
 	lags, err := c.selectedLags()
-	return each(lags, func(l kadm.GroupMemberLag) object {
+	return each(lags, func(l partitionLag) object {
 		return c.ofGroup("KafkaConsumerLag", place{"lags", l.Topic, "partitions", l.Partition}, object{
-			"topic_name": l.Topic, "partition_id": l.Partition, "current_offset": l.Commit.At, "log_end_offset": l.End.Offset, "lag": l.Lag,
+			"topic_name": l.Topic, "partition_id": l.Partition, "current_offset": l.At, "log_end_offset": l.End, "lag": l.Lag,
 			"consumer_id": l.Member.MemberID, "instance_id": l.Member.InstanceID, "client_id": l.Member.ClientID,
 		})
 	}), err

@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	otlp "go.opentelemetry.io/proto/otlp/metrics/v1"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
-	otlp "go.opentelemetry.io/proto/otlp/metrics/v1"
 
 	"moldau.dev/moldau/broker/internal/telemetry"
 	"moldau.dev/moldau/internal/compress"

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/sharestate"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -68,9 +70,28 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 		ids = append(ids, shown[i].ID)
 	}
 	commits, err := s.Groups.Commits(ctx, ids)
-	if err == nil {
-		writeLags(e, x.lags(s.Replicas, commits))
+	if err != nil {
+		return omitted, omittedPartitions
 	}
+	var shared []sharestate.Position
+	if s.Shares != nil {
+		// A share state that has outlived its group must not repeat the series of the name's next owner.
+		shared = slices.DeleteFunc(s.Shares.Positions(ctx), func(p sharestate.Position) bool {
+			_, taken := slices.BinarySearchFunc(commits, p.Group, func(c group.Commit, id string) int { return cmp.Compare(c.Group, id) })
+			return taken
+		})
+	}
+	omittedPartitions += max(0, len(shared)-left)
+	shared = shared[:min(len(shared), left)]
+	for _, p := range shared {
+		commits = append(commits, group.Commit{Group: p.Group, TopicPartition: p.TopicPartition, Offset: p.First})
+	}
+	lags := x.lags(s.Replicas, commits)
+	for i, p := range shared {
+		l := &lags[len(lags)-len(shared)+i]
+		l.records = max(0, l.records-p.Complete)
+	}
+	writeLags(e, lags)
 	return omitted, omittedPartitions
 }
 

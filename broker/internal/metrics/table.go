@@ -534,8 +534,8 @@ var metrics = [numMetrics]metric{
 	},
 	groupState:   {"moldau_group_state", []string{"group", "state"}, gauge, "The state that the group is in; always 1."},
 	groupMembers: {"moldau_group_members", []string{"group"}, gauge, "Members of the group."},
-	groupOffset:  groupPartition("offset", "Committed offset."),
-	groupLag:     groupPartition("lag", "Records between the committed offset and the high watermark."),
+	groupOffset:  groupPartition("offset", "Committed offset; of a share group, the first that it is not done with."),
+	groupLag:     groupPartition("lag", "Records between the committed offset and the high watermark, without those that a share group is done with."),
 	groupLagSeconds: groupPartition("lag_seconds",
 		"Age of the oldest record that is not committed, by its timestamp; 0 when there is none."),
 

@@ -63,7 +63,9 @@ func (m *Manager) SetSubscriptions(all []*config.ClientMetrics) { m.subscription
 //
 // Differs from Kafka: the APIs of client telemetry are advertised if there is a subscription or
 // moldau.telemetry.otlp.url is set; Kafka does so if a plug-in is loaded.
-func (m *Manager) Wanted() bool { return m.options.Forwarder != nil || len(*m.subscriptions.Load()) > 0 }
+func (m *Manager) Wanted() bool {
+	return m.options.Forwarder != nil || len(*m.subscriptions.Load()) > 0
+}
 
 // Subscribe tells a client what to push, and gives it an instance id if it has none. The error is
 // THROTTLING_QUOTA_EXCEEDED before its interval has passed, INVALID_REQUEST for another user's id.

@@ -19,7 +19,7 @@ import (
 // New gives the commands of this package.
 func New(env *cmdline.Env) []*cobra.Command {
 	return []*cobra.Command{
-		newTopics(env), newGroups(env), newTransactions(env), newConfigs(env),
+		newTopics(env), newGroups(env), newShare(env), newTransactions(env), newConfigs(env),
 		newUsers(env), newTokens(env), newACLs(env), newQuotas(env),
 		newCluster(env), newPartitions(env), newQuorum(env),
 	}
@@ -30,6 +30,8 @@ type tool struct {
 	env  *cmdline.Env
 	conn *cmdline.Connection
 	out  *cmdline.Output
+	// groupType is the only type of groups that the noun is about; empty is all.
+	groupType string
 }
 
 // newNoun makes the command of a noun, which has only children, and their tool.
@@ -114,6 +116,16 @@ func (s *session) finish(written error, f failures) error {
 		return written
 	}
 	return s.report(f)
+}
+
+// writeNames is what -q prints of a list.
+func writeNames[T any](env *cmdline.Env, things []T, name func(T) string) error {
+	for _, thing := range things {
+		if err := env.Printf("%s", name(thing)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // selection picks things by name or, with --regex, by regular expressions.

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -112,18 +111,4 @@ func pause(ctx context.Context, d time.Duration) error {
 	case <-time.After(d):
 		return nil
 	}
-}
-
-// committed asks what a group has committed.
-func (s *session) committed(ctx context.Context, name string) (kadm.OffsetResponses, error) {
-	var fetched kadm.OffsetResponses
-	err := s.patiently(ctx, func() error {
-		var err error
-		fetched, err = s.admin.FetchOffsets(ctx, name)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("offsets of group %q: %w", name, err)
-	}
-	return fetched, nil
 }

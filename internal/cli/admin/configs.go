@@ -36,10 +36,11 @@ func newConfigs(env *cmdline.Env) *cobra.Command {
   moldau configs get topic orders retention.ms
   moldau configs set topic orders retention.ms=604800000
   moldau configs set broker default log.retention.ms=86400000
-  moldau configs unset topic orders retention.ms`,
+  moldau configs unset topic orders retention.ms
+  moldau configs set client-metrics producers metrics=org.apache.kafka.producer. interval.ms=30000`,
 	}
 	t := newNoun(env, cmd)
-	cmd.AddCommand(t.newConfigsDescribe(), t.newConfigsGet(), t.newConfigsSet(), t.newConfigsUnset())
+	cmd.AddCommand(t.newConfigsDescribe(), t.newConfigsGet(), t.newConfigsSet(), t.newConfigsUnset(), t.newConfigsSubscriptions())
 	return cmd
 }
 

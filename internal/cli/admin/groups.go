@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,10 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 )
 
 func newGroups(env *cmdline.Env) *cobra.Command {
@@ -25,69 +23,33 @@ func newGroups(env *cmdline.Env) *cobra.Command {
 		Long: `List and describe consumer groups with their lag and members, move or remove their
 committed offsets, and delete them.
 
-Groups of the classic protocol, of KIP-848 (consumer) and share groups are shown.`,
+All of it works for every type: classic, consumer (KIP-848), share and streams.`,
 		Example: `  moldau groups list
   moldau groups describe billing
   moldau groups explain billing
   moldau groups reset billing --to-time 1h --dry-run
   moldau groups delete billing`,
 	}
-	t := newNoun(env, cmd)
-	cmd.AddCommand(
-		t.newGroupsList(), t.newGroupsDescribe(), t.newGroupsExplain(), t.newGroupsMembers(),
-		t.newGroupsReset(), t.newGroupsDelete(), t.newGroupsDeleteOffsets(),
-	)
-	namedBy(cmd, "group")
+	newNoun(env, cmd).addGroupVerbs(cmd)
 	return cmd
 }
 
-// Types of groups, as ListGroups names them in lower case.
-const (
-	typeClassic  = "classic"
-	typeConsumer = "consumer"
-	typeShare    = "share"
-)
-
-// group is a group and who is in it, in JSON.
-type group struct {
-	Group        string   `json:"group"`
-	Type         string   `json:"type"`
-	ProtocolType string   `json:"protocolType"`
-	State        string   `json:"state"`
-	Assignor     string   `json:"assignor"`
-	Coordinator  int32    `json:"coordinator"`
-	Members      []member `json:"members"`
+func (t *tool) addGroupVerbs(noun *cobra.Command) {
+	noun.AddCommand(
+		t.newGroupsList(), t.newGroupsDescribe(), t.newGroupsExplain(), t.newGroupsMembers(),
+		t.newGroupsReset(), t.newGroupsDelete(), t.newGroupsDeleteOffsets(),
+	)
+	namedBy(noun, "group")
 }
 
-// member is a member of a group in JSON.
-type member struct {
-	MemberID   string             `json:"memberId"`
-	InstanceID *string            `json:"groupInstanceId"`
-	ClientID   string             `json:"clientId"`
-	Host       string             `json:"host"`
-	Assigned   map[string][]int32 `json:"assigned"`
-}
+type group = client.Group
 
-// name is the shortest name that tells the member from others: the static one if
-// there is any.
-func (m *member) name() string { return cmp.Or(pointee(m.InstanceID), m.MemberID) }
-
-// count is the number of partitions the member has.
-func (m *member) count() int {
-	n := 0
-	for _, partitions := range m.Assigned {
-		n += len(partitions)
+// checkType refuses a group that the command's noun is not about.
+func (t *tool) checkType(g *group) error {
+	if t.groupType == "" || g.Type == t.groupType {
+		return nil
 	}
-	return n
-}
-
-// assignment writes what the member has: "orders:0,1 payments:3".
-func (m *member) assignment() string {
-	var topics []string
-	for _, topic := range slices.Sorted(maps.Keys(m.Assigned)) {
-		topics = append(topics, topic+":"+ids(m.Assigned[topic]))
-	}
-	return strings.Join(topics, " ")
+	return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a %s group", g.Group, g.Type, t.groupType), "'moldau groups' is for groups of every type")
 }
 
 // listGroups asks every broker for its groups. Members are not told.
@@ -95,37 +57,10 @@ func (s *session) listGroups(ctx context.Context) (map[string]*group, error) {
 	var groups map[string]*group
 	err := s.patiently(ctx, func() error {
 		var err error
-		groups, err = s.listGroupsOnce(ctx)
+		groups, err = client.ListGroups(ctx, s.client)
 		return err
 	})
 	return groups, err
-}
-
-func (s *session) listGroupsOnce(ctx context.Context) (map[string]*group, error) {
-	groups := map[string]*group{}
-	var failed []error
-	shards := s.client.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest())
-	for _, shard := range shards {
-		err := shard.Err
-		if err == nil {
-			resp := shard.Resp.(*kmsg.ListGroupsResponse)
-			err = kerr.ErrorForCode(resp.ErrorCode)
-			for _, g := range resp.Groups {
-				groups[g.Group] = &group{
-					Group: g.Group, Type: cmp.Or(strings.ToLower(g.GroupType), typeClassic), ProtocolType: g.ProtocolType, State: g.GroupState,
-					Coordinator: shard.Meta.NodeID, Members: []member{},
-				}
-			}
-		}
-		if err != nil {
-			failed = append(failed, err)
-		}
-	}
-	if len(failed) > 0 {
-		// A list that lacks the groups of a broker would be taken for the whole.
-		return nil, fmt.Errorf("list the groups of %d of %d brokers: %w", len(failed), len(shards), failed[0])
-	}
-	return groups, nil
 }
 
 // pickGroups asks for the groups that arguments mean, with their members.
@@ -140,106 +75,46 @@ func (s *session) pickGroups(ctx context.Context, sel *selection, args []string)
 	}
 	var picked []*group
 	for _, name := range names {
-		picked = append(picked, all[name])
+		if err := s.checkType(all[name]); err == nil {
+			picked = append(picked, all[name])
+		} else if !sel.regex {
+			failed = append(failed, err)
+		}
 	}
-	if err := s.patiently(ctx, func() error { return s.readMembers(ctx, picked) }); err != nil {
+	if err := s.readMembers(ctx, picked...); err != nil {
 		return nil, nil, err
 	}
 	return picked, failed, nil
 }
 
-// readMembers asks for the members of groups, by the request for their type.
-// Groups of a type this does not know keep what the list told.
-func (s *session) readMembers(ctx context.Context, groups []*group) error {
-	byType := map[string][]string{}
-	byName := map[string]*group{}
-	for _, g := range groups {
-		byType[g.Type] = append(byType[g.Type], g.Group)
-		byName[g.Group] = g
-	}
-	var failed []error
-	if names := byType[typeClassic]; len(names) > 0 {
-		described, err := s.admin.DescribeGroups(ctx, names...)
-		failed = append(failed, err)
-		for _, d := range described {
-			failed = append(failed, s.gone(d.Err, d.Group))
-			byName[d.Group].setClassic(d)
+func (s *session) readMembers(ctx context.Context, groups ...*group) error {
+	return s.patiently(ctx, func() error { return client.DescribeGroups(ctx, s.client, groups...) })
+}
+
+// progress asks how far groups have come, by their names.
+func (s *session) progress(ctx context.Context, groups ...*group) (all map[string]client.Progress, err error) {
+	err = s.patiently(ctx, func() (moves error) {
+		all = client.FetchProgress(ctx, s.admin, groups...)
+		for _, p := range all {
+			moves = cmp.Or(moves, onlyIf(coordinatorMoves, cmp.Or(p.Err, p.Offsets.Error())))
 		}
-	}
-	if names := byType[typeConsumer]; len(names) > 0 {
-		described, err := s.admin.DescribeConsumerGroups(ctx, names...)
-		failed = append(failed, err)
-		for _, d := range described {
-			failed = append(failed, s.gone(d.Err, d.Group))
-			byName[d.Group].setConsumer(d)
-		}
-	}
-	if names := byType[typeShare]; len(names) > 0 {
-		described, err := s.admin.DescribeShareGroups(ctx, names...)
-		failed = append(failed, err)
-		for _, d := range described {
-			failed = append(failed, s.gone(d.Err, d.GroupID))
-			byName[d.GroupID].setShare(d)
-		}
-	}
-	return errors.Join(failed...)
+		return moves
+	})
+	return all, err
 }
 
-// gone gives the error of a group, unless it has been deleted since it was listed.
-func (s *session) gone(err error, name string) error {
-	if err == nil || errors.Is(err, kerr.GroupIDNotFound) {
-		return nil
+// committed asks for the offsets of one group.
+func (s *session) committed(ctx context.Context, g *group) (kadm.OffsetResponses, error) {
+	all, err := s.progress(ctx, g)
+	if err = cmp.Or(err, all[g.Group].Err); err != nil {
+		return nil, fmt.Errorf("offsets of group %q: %w", g.Group, err)
 	}
-	return fmt.Errorf("describe group %q: %w", name, err)
-}
-
-func (g *group) setClassic(d kadm.DescribedGroup) {
-	if d.Err != nil {
-		return
-	}
-	g.State, g.ProtocolType, g.Assignor, g.Members = d.State, d.ProtocolType, d.Protocol, []member{}
-	for _, m := range d.Members {
-		assigned := map[string][]int32{}
-		if a, ok := m.Assigned.AsConsumer(); ok {
-			for _, topic := range a.Topics {
-				assigned[topic.Topic] = slices.Sorted(slices.Values(topic.Partitions))
-			}
-		}
-		g.Members = append(g.Members, member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, assigned})
-	}
-}
-
-func (g *group) setConsumer(d kadm.DescribedConsumerGroup) {
-	if d.Err != nil {
-		return
-	}
-	g.State, g.Assignor, g.Members = d.State, d.AssignorName, []member{}
-	for _, m := range d.Members {
-		g.Members = append(g.Members, member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, assignedOf(m.Assignment)})
-	}
-}
-
-func (g *group) setShare(d kadm.DescribedShareGroup) {
-	if d.Err != nil {
-		return
-	}
-	g.State, g.Assignor, g.Members = d.GroupState, d.Assignor, []member{}
-	for _, m := range d.Members {
-		g.Members = append(g.Members, member{m.MemberID, nil, m.ClientID, m.ClientHost, assignedOf(m.Assignment)})
-	}
-}
-
-func assignedOf(set kadm.TopicsSet) map[string][]int32 {
-	assigned := map[string][]int32{}
-	set.Each(func(topic string, partition int32) { assigned[topic] = append(assigned[topic], partition) })
-	for topic := range assigned {
-		slices.Sort(assigned[topic])
-	}
-	return assigned
+	return all[g.Group].Offsets, nil
 }
 
 // groupPartition is a partition of a group, in JSON. What a group has not
-// committed, or nobody consumes, is null.
+// committed, or nobody consumes, is null. Of a share group the committed offset is the start
+// offset, and the member the first of those that have the partition.
 type groupPartition struct {
 	Topic           string  `json:"topic"`
 	Partition       int32   `json:"partition"`
@@ -252,31 +127,23 @@ type groupPartition struct {
 	Host            *string `json:"host"`
 	Error           *string `json:"error,omitempty"`
 
-	member *member
+	members []*client.Member
 }
 
 // partitions says of groups how far they are, by group: what they have
 // committed, and what their members have.
 func (s *session) partitions(ctx context.Context, groups []*group) (map[string][]groupPartition, failures, error) {
 	var failed failures
-	names := make([]string, len(groups))
-	for i, g := range groups {
-		names[i] = g.Group
-	}
 	rows, topics := map[string][]groupPartition{}, map[string]bool{}
-	var all kadm.FetchOffsetsResponses
-	err := s.patiently(ctx, func() error {
-		all = s.admin.FetchManyOffsets(ctx, names...)
-		return onlyIf(coordinatorMoves, all.Error())
-	})
+	all, err := s.progress(ctx, groups...)
 	if err != nil {
 		return nil, nil, err
 	}
 	for name, fetched := range all {
-		if fetched.Err != nil && !errors.Is(fetched.Err, kerr.GroupIDNotFound) {
+		if fetched.Err != nil {
 			failed.add(cmdline.KafkaError(fetched.Err, ""), "offsets of group %q", name)
 		}
-		for _, o := range fetched.Fetched.Sorted() {
+		for _, o := range fetched.Offsets.Sorted() {
 			row := groupPartition{Topic: o.Topic, Partition: o.Partition, CommittedOffset: knownOrNil(o.At), Metadata: o.Metadata}
 			if o.Err != nil {
 				row.Error = errorText(cmdline.KafkaError(o.Err, ""))
@@ -294,7 +161,7 @@ func (s *session) partitions(ctx context.Context, groups []*group) (map[string][
 	if len(topics) == 0 {
 		return rows, failed, nil
 	}
-	names = slices.Sorted(maps.Keys(topics))
+	names := slices.Sorted(maps.Keys(topics))
 	ends, err := s.admin.ListEndOffsets(ctx, names...)
 	if partial(err) != nil {
 		return nil, nil, err
@@ -303,10 +170,11 @@ func (s *session) partitions(ctx context.Context, groups []*group) (map[string][
 	if partial(err) != nil {
 		return nil, nil, err
 	}
-	for name := range rows {
+	for _, g := range groups {
+		name := g.Group
 		rows[name] = addUncommitted(rows[name], ends)
 		for i := range rows[name] {
-			rows[name][i].setEnd(starts, ends)
+			rows[name][i].setEnd(g, all[name], starts, ends)
 		}
 	}
 	return rows, failed, nil
@@ -350,7 +218,9 @@ func addAssigned(rows []groupPartition, g *group) []groupPartition {
 				if at < 0 {
 					rows, at = append(rows, groupPartition{Topic: topic, Partition: p}), len(rows)
 				}
-				rows[at].member, rows[at].MemberID, rows[at].ClientID, rows[at].Host = m, &m.MemberID, &m.ClientID, &m.Host
+				if rows[at].members = append(rows[at].members, m); rows[at].MemberID == nil {
+					rows[at].MemberID, rows[at].ClientID, rows[at].Host = &m.MemberID, &m.ClientID, &m.Host
+				}
 			}
 		}
 	}
@@ -358,8 +228,9 @@ func addAssigned(rows []groupPartition, g *group) []groupPartition {
 }
 
 // setEnd says how far the partition goes, and how much of it the group has not
-// committed: all that there is, where it has committed nothing.
-func (r *groupPartition) setEnd(starts, ends kadm.ListedOffsets) {
+// committed: all that there is, where it has committed nothing. Where a share group will begin
+// is not known before it does.
+func (r *groupPartition) setEnd(g *group, progress client.Progress, starts, ends kadm.ListedOffsets) {
 	l, ok := ends.Lookup(r.Topic, r.Partition)
 	switch {
 	case !ok:
@@ -369,13 +240,10 @@ func (r *groupPartition) setEnd(starts, ends kadm.ListedOffsets) {
 		return
 	}
 	r.EndOffset = &l.Offset
-	from := r.CommittedOffset
-	if start, ok := starts.Lookup(r.Topic, r.Partition); from == nil && ok && start.Err == nil {
-		from = &start.Offset
-	}
-	if from != nil {
-		lag := max(0, l.Offset-*from)
+	if lag, ok := progress.Lag(r.Topic, r.Partition, l.Offset); ok {
 		r.Lag = &lag
+	} else if start, ok := starts.Lookup(r.Topic, r.Partition); ok && start.Err == nil && g.Type != client.ShareGroup {
+		r.Lag = new(max(0, l.Offset-start.Offset))
 	}
 }
 

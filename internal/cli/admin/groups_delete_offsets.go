@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 )
 
 func (t *tool) newGroupsDeleteOffsets() *cobra.Command {
@@ -59,8 +60,13 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 	if err != nil || len(failed) > 0 {
 		return firstOf(err, failed)
 	}
-	name := groups[0].Group
-	fetched, err := s.committed(ctx, name)
+	g, name := groups[0], groups[0].Group
+	for topic, partitions := range wanted {
+		if g.Type == client.ShareGroup && partitions != nil {
+			return cmdline.Usagef("a share group forgets only whole topics: give -t %s", topic)
+		}
+	}
+	fetched, err := s.committed(ctx, g)
 	if err != nil {
 		return err
 	}
@@ -77,13 +83,13 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 			"'moldau groups describe %s' shows what it has committed", name)
 	}
 	if !d.dryRun {
-		if err := d.confirm.Ask(ctx, "Remove %s of group %s?", cmdline.Count(len(rows), "committed offset"), name); err != nil {
+		if err := d.confirm.Ask(ctx, "Remove %s of group %s?", cmdline.Count(len(rows), offsetNoun(g)), name); err != nil {
 			return err
 		}
-		var responses kadm.DeleteOffsetsResponses
+		var errs partitionErrors
 		err := s.patiently(ctx, func() error {
 			var err error
-			responses, err = s.admin.DeleteOffsets(ctx, name, set)
+			errs, err = s.deleteOffsets(ctx, g, set)
 			return err
 		})
 		if err != nil {
@@ -92,7 +98,7 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 		for i := range rows {
 			r := &rows[i]
 			r.Status = "removed"
-			if err, _ := responses.Lookup(r.Topic, r.Partition); err != nil {
+			if err := errs[r.Topic][r.Partition]; err != nil {
 				err = cmdline.KafkaError(err, "")
 				r.Status, r.Error = statusFailed, errorText(err)
 				failed.add(err, "remove the offset of %s-%d", r.Topic, r.Partition)
@@ -100,7 +106,7 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 		}
 	}
 	return s.finish(s.out.Write(rows, func() error {
-		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">COMMITTED", "STATUS")
+		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g), "STATUS")
 		for _, r := range rows {
 			table.Row(r.Topic, r.Partition, r.Offset, s.status(r.Status))
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 )
 
 func (t *tool) newGroupsDescribe() *cobra.Command {
@@ -17,7 +18,8 @@ func (t *tool) newGroupsDescribe() *cobra.Command {
 		Long: `Show groups: state, coordinator and lag of the whole, and for each partition the
 committed offset, the end of the log, the lag between, and the member that has it.
 
-Where the group has committed nothing, COMMITTED is "-" and all records count.`,
+Where the group has committed nothing, COMMITTED is "-" and all records count.
+A share group has START in its place: below it every record is done with.`,
 		Example: `  moldau groups describe billing
   moldau groups describe billing --lag-only
   moldau groups describe -r 'billing-.*' -o json`,
@@ -80,20 +82,25 @@ func (d *groupsDescribe) run(ctx context.Context, s *session, args []string) err
 func (s *session) writeGroup(g describedGroup) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Group", s.env.Bold(g.Group))
-	facts.Add("Type", g.typeText())
+	facts.Add("Type", typeText(&g.group))
 	facts.Add("State", s.paintState(g.State))
 	facts.Add("Assignor", g.Assignor)
+	if g.Type != client.ClassicGroup {
+		facts.Add("Epoch", g.GroupEpoch)
+	}
 	facts.Add("Coordinator", g.Coordinator)
 	facts.Add("Members", len(g.Members))
 	facts.Add("Lag", number(g.Lag))
 	if err := facts.Write(); err != nil || len(g.Partitions) == 0 {
 		return err
 	}
-	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", "~MEMBER", "~CLIENT", "HOST")
+	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(&g.group), ">END", ">LAG", "~MEMBER", "~CLIENT", "HOST")
 	for _, p := range g.Partitions {
 		cells := []any{p.Topic, p.Partition, number(p.CommittedOffset), number(p.EndOffset), s.paintLag(p.Lag)}
-		if p.member != nil {
-			cells = append(cells, p.member.name(), p.member.ClientID, p.member.Host)
+		if n := len(p.members); n > 1 {
+			cells = append(cells, cmdline.Count(n, "member"))
+		} else if n == 1 {
+			cells = append(cells, p.members[0].Name(), *p.ClientID, *p.Host)
 		}
 		table.Row(cells...)
 	}
@@ -102,7 +109,7 @@ func (s *session) writeGroup(g describedGroup) error {
 
 // typeText writes the type with the protocol that the members of a classic group
 // speak among themselves.
-func (g *group) typeText() string {
+func typeText(g *group) string {
 	if g.ProtocolType == "" || g.ProtocolType == g.Type {
 		return g.Type
 	}

@@ -22,6 +22,7 @@ func (t *tool) newGroupsExplain() *cobra.Command {
 rebalances: nobody reads; a member is busy with one batch; one record stops it each
 time; rebalances without end; reads without commits; an open transaction; one
 partition or key gets most; a quota; too few members; retention is about to overtake.
+Of share groups also: locks run out; records are given back. Of streams groups: not ready.
 
 It needs Describe on the group and Read on its topics, and for retention
 DescribeConfigs on them. Apache Kafka's brokers do not tell what they see.`,

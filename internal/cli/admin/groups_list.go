@@ -30,13 +30,15 @@ records count.`,
 		RunE:              t.run(list.run),
 	}
 	cmd.Flags().StringSliceVar(&list.states, "state", nil, "only groups in one of these `states`, with commas between")
-	cmd.Flags().StringSliceVar(&list.types, "type", nil, "only groups of one of these `types`: classic, consumer, share, streams")
 	cmd.Flags().BoolVarP(&list.quiet, "quiet", "q", false, "names only, one a line")
 	complete := func(values ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
 	}
-	t.env.CompleteFlag(cmd, "state", complete("Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "Dead"))
-	t.env.CompleteFlag(cmd, "type", complete("classic", "consumer", "share", "streams"))
+	t.env.CompleteFlag(cmd, "state", complete("Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead"))
+	if t.groupType == "" {
+		cmd.Flags().StringSliceVar(&list.types, "type", nil, "only groups of one of these `types`: classic, consumer, share, streams")
+		t.env.CompleteFlag(cmd, "type", complete("classic", "consumer", "share", "streams"))
+	}
 	return cmd
 }
 
@@ -56,7 +58,7 @@ type listedGroup struct {
 	Coordinator  int32  `json:"coordinator"`
 }
 
-func (g *group) listed(partitions []groupPartition) listedGroup {
+func newListedGroup(g *group, partitions []groupPartition) listedGroup {
 	return listedGroup{
 		Group: g.Group, Type: g.Type, ProtocolType: g.ProtocolType, State: g.State, Members: len(g.Members),
 		Lag: knownOrNil(totalLag(partitions)), Coordinator: g.Coordinator,
@@ -76,19 +78,14 @@ func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	}
 	var groups []*group
 	for _, name := range names {
-		if g := all[name]; matches(l.states, g.State) && matches(l.types, g.Type) {
+		if g := all[name]; matches(l.states, g.State) && matches(l.types, g.Type) && s.checkType(g) == nil {
 			groups = append(groups, g)
 		}
 	}
 	if l.quiet {
-		for _, g := range groups {
-			if err := s.env.Printf("%s", g.Group); err != nil {
-				return err
-			}
-		}
-		return nil
+		return writeNames(s.env, groups, func(g *group) string { return g.Group })
 	}
-	if err := s.patiently(ctx, func() error { return s.readMembers(ctx, groups) }); err != nil {
+	if err := s.readMembers(ctx, groups...); err != nil {
 		return err
 	}
 	partitions, failed, err := s.partitions(ctx, groups)
@@ -97,7 +94,7 @@ func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	}
 	rows := []listedGroup{}
 	for _, g := range groups {
-		rows = append(rows, g.listed(partitions[g.Group]))
+		rows = append(rows, newListedGroup(g, partitions[g.Group]))
 	}
 	return s.finish(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~GROUP", "TYPE", "STATE", ">MEMBERS", ">LAG", ">COORDINATOR")

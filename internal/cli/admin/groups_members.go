@@ -1,11 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 )
 
 func (t *tool) newGroupsMembers() *cobra.Command {
@@ -13,6 +17,8 @@ func (t *tool) newGroupsMembers() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members NAME...",
 		Short: "Show the members of groups and what they consume",
+		Long: `Show the members of groups and what they consume. Where the coordinator is moving
+partitions, the target stands behind what a member has; in a streams group, its tasks.`,
 		Example: `  moldau groups members billing
   moldau groups members billing -o json | jq '.[].members[].host'`,
 		Args:              cmdline.Args(1, cmdline.Many),
@@ -35,9 +41,49 @@ func (m *groupsMembers) run(ctx context.Context, s *session, args []string) erro
 		for _, g := range groups {
 			for i := range g.Members {
 				m := &g.Members[i]
-				table.Row(g.Group, m.name(), m.ClientID, m.Host, m.count(), m.assignment())
+				table.Row(g.Group, m.Name(), m.ClientID, m.Host, partitionCount(m.Assigned), work(m))
 			}
 		}
 		return table.Write()
 	}), failed)
+}
+
+func partitionCount(a client.Assignment) (n int) {
+	for _, partitions := range a {
+		n += len(partitions)
+	}
+	return n
+}
+
+// work writes what a member has: "orders:0,1 payments:3; target orders:0".
+func work(m *client.Member) string {
+	text := assignmentText(m.Assigned)
+	if target := assignmentText(m.Target); m.Target != nil && target != text {
+		text += "; target " + cmp.Or(target, "nothing")
+	}
+	if t := m.Tasks; t != nil {
+		text += tasksText("active", t.Active) + tasksText("standby", t.Standby) + tasksText("warm-up", t.Warmup)
+	}
+	if m.Classic {
+		text += "; classic protocol"
+	}
+	return strings.TrimPrefix(text, "; ")
+}
+
+func assignmentText(a client.Assignment) string {
+	var topics []string
+	for _, topic := range sortedKeys(a) {
+		topics = append(topics, topic+":"+ids(a[topic]))
+	}
+	return strings.Join(topics, " ")
+}
+
+// tasksText names tasks as Kafka Streams does: "; active 0_1 0_2".
+func tasksText(role string, tasks client.Assignment) (text string) {
+	for _, subtopology := range sortedKeys(tasks) {
+		for _, p := range tasks[subtopology] {
+			text = fmt.Sprintf("%s %s_%d", cmp.Or(text, "; "+role), subtopology, p)
+		}
+	}
+	return text
 }

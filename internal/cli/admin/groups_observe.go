@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/lag"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/observed"
 	"moldau.dev/moldau/internal/record"
 )
@@ -31,6 +33,8 @@ type observation struct {
 	at         time.Time
 	topics     kadm.TopicDetails
 	partitions map[string]map[int32]*lag.Partition
+	clients    map[string]observed.Client // By member id.
+	starts     client.Progress            // Of a share group.
 }
 
 func untold(broker int32) error {
@@ -44,14 +48,25 @@ func (s *session) observe(ctx context.Context, g *group) (*observation, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &observation{Group: lag.Group{Group: seen, Name: g.Group, State: g.State}, at: s.env.Now(), partitions: map[string]map[int32]*lag.Partition{}}
+	o := &observation{
+		Group: lag.Group{Group: seen, Name: g.Group, State: g.State, Share: g.Type == client.ShareGroup}, at: s.env.Now(),
+		partitions: map[string]map[int32]*lag.Partition{}, clients: map[string]observed.Client{},
+	}
+	if o.Share {
+		all, err := s.progress(ctx, g)
+		if err = cmp.Or(err, all[g.Group].Err); err != nil {
+			return nil, err
+		}
+		o.starts = all[g.Group]
+		seen.Topics = append(seen.Topics, sortedKeys(o.starts.Offsets)...)
+	}
 	for topic := range seen.Commits {
 		o.partitions[topic] = map[int32]*lag.Partition{}
 	}
 	owners := map[place]*observed.Client{}
 	for _, m := range g.Members {
 		client := observed.NewClient(m.ClientID, m.Host)
-		o.Members = append(o.Members, client)
+		o.Members, o.clients[m.MemberID] = append(o.Members, client), client
 		for topic, partitions := range m.Assigned {
 			o.partitions[topic] = map[int32]*lag.Partition{}
 			for _, p := range partitions {
@@ -69,6 +84,9 @@ func (s *session) observe(ctx context.Context, g *group) (*observation, error) {
 		return nil, err
 	}
 	for _, t := range o.topics.Sorted() {
+		if errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
+			o.Missing = append(o.Missing, t.Topic)
+		}
 		for _, d := range t.Partitions.Sorted() {
 			p := &lag.Partition{Topic: t.Topic, Index: d.Partition, Committed: -1, Owner: owners[place{topic: t.Topic, partition: d.Partition}], Problem: "it has no leader"}
 			if d.Leader >= 0 {
@@ -76,6 +94,8 @@ func (s *session) observe(ctx context.Context, g *group) (*observation, error) {
 			}
 			if marks := seen.Commits[t.Topic][d.Partition]; len(marks) > 0 {
 				p.Committed = marks[len(marks)-1].Offset
+			} else if start, ok := o.starts.Offsets.Lookup(t.Topic, d.Partition); ok {
+				p.Committed = start.At
 			}
 			o.partitions[t.Topic][d.Partition], o.Partitions = p, append(o.Partitions, p)
 		}
@@ -96,7 +116,7 @@ func (s *session) observeGroup(ctx context.Context, g *group) (observed.Group, e
 		if seen, ok := observed.Get[observed.Group](&d.UnknownTags); ok {
 			return seen, nil
 		}
-		if d.ErrorCode != 0 && g.Type == typeClassic {
+		if d.ErrorCode != 0 && g.Type == client.ClassicGroup {
 			return observed.Group{}, cmdline.KafkaError(kerr.ErrorForCode(d.ErrorCode), "")
 		}
 	}
@@ -150,6 +170,9 @@ func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 		for broker, ask := range asks {
 			if requests[broker] == nil {
 				requests[broker] = kmsg.NewPtrDescribeProducersRequest()
+				if o.Share {
+					observed.Put(&requests[broker].UnknownTags, observed.ShareGroup(o.Name))
+				}
 			}
 			t := kmsg.DescribeProducersRequestTopic{Topic: topic, Partitions: sortedKeys(ask)}
 			observed.Put(&t.UnknownTags, ask)
@@ -178,6 +201,12 @@ func (o *observation) add(broker int32, topic string, answer *kmsg.DescribeProdu
 	}
 	if err == nil {
 		p.Partition, p.Problem = seen, ""
+		if seen.Queue != nil {
+			p.Committed, p.Holder = seen.Queue.StartOffset, o.clients[seen.Queue.Holder]
+		} else if o.Share {
+			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark) // None before it has begun.
+			p.StoredLag = &stored
+		}
 	}
 	p.Readers, p.Crowded, p.Growth = readers, crowded, growth
 	for _, producer := range answer.ActiveProducers {

@@ -3,6 +3,7 @@ package admin
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -119,10 +120,14 @@ type movedOffset struct {
 
 func (r *groupsReset) run(ctx context.Context, s *session, args []string) error {
 	name := args[0]
-	if err := s.mayReset(ctx, name); err != nil {
+	g, err := s.findGroup(ctx, name)
+	if err != nil {
 		return err
 	}
-	fetched, err := s.committed(ctx, name)
+	if err := s.mayReset(ctx, g); err != nil {
+		return err
+	}
+	fetched, err := s.committed(ctx, g)
 	if err != nil {
 		return err
 	}
@@ -131,38 +136,39 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 		return err
 	}
 	if r.dryRun {
-		return s.out.Write(rows, func() error { return s.movedTable(rows).WriteDone() })
+		return s.out.Write(rows, func() error { return s.movedTable(g, rows).WriteDone() })
 	}
 	if s.env.InIsTerminal() && s.env.ErrIsTerminal() && !s.out.JSON() {
-		if err := s.movedTable(rows).Write(); err != nil {
+		if err := s.movedTable(g, rows).Write(); err != nil {
 			return err
 		}
 	}
-	if err := r.confirm.Ask(ctx, "Move %s of group %s?", cmdline.Count(len(rows), "committed offset"), name); err != nil {
+	if err := r.confirm.Ask(ctx, "Move %s of group %s?", cmdline.Count(len(rows), offsetNoun(g)), name); err != nil {
 		return err
 	}
-	failed, err := s.move(ctx, name, rows)
+	failed, err := s.move(ctx, g, rows)
 	if err != nil {
 		return err
 	}
-	return s.finish(s.out.Write(rows, func() error { return s.movedTable(rows).WriteDone() }), failed)
+	return s.finish(s.out.Write(rows, func() error { return s.movedTable(g, rows).WriteDone() }), failed)
+}
+
+// findGroup gives a group as it is listed; if there is none, the one that a reset makes, without a state.
+func (s *session) findGroup(ctx context.Context, name string) (*group, error) {
+	all, err := s.listGroups(ctx)
+	return cmp.Or(all[name], &group{Group: name, Type: s.groupType}), err
 }
 
 // mayReset refuses to move the offsets of a group whose members would not know.
-func (s *session) mayReset(ctx context.Context, name string) error {
-	all, err := s.listGroups(ctx)
-	if err != nil {
+func (s *session) mayReset(ctx context.Context, g *group) error {
+	if err := s.checkType(g); err != nil || g.State == "" {
 		return err
 	}
-	g := all[name]
-	if g == nil {
-		return nil // Committing offsets makes the group.
-	}
-	if err := s.patiently(ctx, func() error { return s.readMembers(ctx, []*group{g}) }); err != nil {
+	if err := s.readMembers(ctx, g); err != nil {
 		return err
 	}
 	if len(g.Members) > 0 {
-		return fmt.Errorf("move the offsets of group %q: %w", name, s.busy(g))
+		return fmt.Errorf("move the offsets of group %q: %w", g.Group, s.busy(g))
 	}
 	return nil
 }
@@ -240,11 +246,16 @@ func (r *groupsReset) plan(ctx context.Context, s *session, name string, fetched
 func (r *groupsReset) given(ctx context.Context, s *session) (map[string]map[int32]int64, error) {
 	switch {
 	case r.mode == toGroup:
-		fetched, err := s.committed(ctx, r.group)
+		other, err := s.findGroup(ctx, r.group)
+		if err != nil {
+			return nil, err
+		}
+		fetched, err := s.committed(ctx, other)
 		if err != nil {
 			return nil, err
 		}
 		given := map[string]map[int32]int64{}
+		fetched.KeepFunc(func(o kadm.OffsetResponse) bool { return o.At >= 0 })
 		fetched.Each(func(o kadm.OffsetResponse) { give(given, o.Topic, o.Partition, o.At) })
 		if len(given) == 0 {
 			return nil, missingError{fmt.Sprintf("group %q has committed nothing", r.group)}
@@ -353,29 +364,25 @@ func (r *groupsReset) wanted(ctx context.Context, s *session, name string, fetch
 }
 
 // move commits the new offsets.
-func (s *session) move(ctx context.Context, name string, rows []movedOffset) (failures, error) {
+func (s *session) move(ctx context.Context, g *group, rows []movedOffset) (failures, error) {
 	offsets := kadm.Offsets{}
 	for _, r := range rows {
 		offsets.Add(kadm.Offset{Topic: r.Topic, Partition: r.Partition, At: r.Offset, LeaderEpoch: -1})
 	}
-	var responses kadm.OffsetResponses
-	err := s.patiently(ctx, func() error {
-		var err error
-		responses, err = s.admin.CommitOffsets(ctx, name, offsets)
-		if err != nil {
-			return err
-		}
-		return onlyIf(coordinatorMoves, responses.Error())
+	var errs partitionErrors
+	err := s.patiently(ctx, func() (err error) {
+		errs, err = s.setOffsets(ctx, g, offsets)
+		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("move the offsets of group %q: %w", name, err)
+		return nil, fmt.Errorf("move the offsets of group %q: %w", g.Group, err)
 	}
 	var failed failures
 	for i := range rows {
 		r := &rows[i]
 		r.Status = "moved"
-		if response, _ := responses.Lookup(r.Topic, r.Partition); response.Err != nil {
-			err := cmdline.KafkaError(response.Err, "")
+		if err := errs[r.Topic][r.Partition]; err != nil {
+			err = cmdline.KafkaError(err, "")
 			r.Status, r.Error = statusFailed, errorText(err)
 			failed.add(err, "move the offset of %s-%d", r.Topic, r.Partition)
 		}
@@ -383,8 +390,8 @@ func (s *session) move(ctx context.Context, name string, rows []movedOffset) (fa
 	return failed, nil
 }
 
-func (s *session) movedTable(rows []movedOffset) *cmdline.Table {
-	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">COMMITTED", ">NEW", ">LAG", "STATUS")
+func (s *session) movedTable(g *group, rows []movedOffset) *cmdline.Table {
+	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g), ">NEW", ">LAG", "STATUS")
 	for _, r := range rows {
 		table.Row(r.Topic, r.Partition, number(r.Before), r.Offset, r.Lag, s.status(r.Status))
 	}

@@ -78,7 +78,7 @@ func (v *Survey) takeGroups(ctx context.Context, s *session) error {
 				topics[r.Topic] = Progress{p.Position + *r.EndOffset - *r.Lag, p.Lag + *r.Lag}
 			}
 		}
-		v.Groups = append(v.Groups, SurveyedGroup{g.listed(partitions[g.Group]), topics})
+		v.Groups = append(v.Groups, SurveyedGroup{newListedGroup(g, partitions[g.Group]), topics})
 	}
 	return err
 }

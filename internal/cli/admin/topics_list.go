@@ -73,12 +73,7 @@ func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 	}
 	details = only(details, names)
 	if l.quiet {
-		for _, d := range details.Sorted() {
-			if err := s.env.Printf("%s", d.Topic); err != nil {
-				return err
-			}
-		}
-		return nil
+		return writeNames(s.env, details.Sorted(), func(d kadm.TopicDetail) string { return d.Topic })
 	}
 	logs, err := s.readLogs(ctx, details)
 	if err != nil {

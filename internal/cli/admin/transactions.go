@@ -167,12 +167,7 @@ func (l *transactionsList) run(ctx context.Context, s *session, args []string) e
 		return !matches(l.states, t.State) || l.olderThan > 0 && orUnknown(t.OpenForMs) < l.olderThan.Milliseconds()
 	})
 	if l.quiet {
-		for _, t := range rows {
-			if err := s.env.Printf("%s", t.TransactionalID); err != nil {
-				return err
-			}
-		}
-		return nil
+		return writeNames(s.env, rows, func(t transaction) string { return t.TransactionalID })
 	}
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TRANSACTIONAL ID", "STATE", ">OPEN FOR", ">TIMEOUT", ">PRODUCER", ">EPOCH", ">COORDINATOR")

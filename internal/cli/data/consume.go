@@ -21,29 +21,23 @@ import (
 
 // consumeCommand is the command line of consume.
 type consumeCommand struct {
-	env    *cmdline.Env
-	conn   *cmdline.Connection
-	output *cmdline.Output
+	printFlags
+	conn *cmdline.Connection
 
-	group          string
-	regex          bool
-	from, to       string
-	fromBeginning  bool
-	number         int64
-	follow         bool
-	partitions     *cmdline.Partitions
-	format         string
-	keySeparator   string
-	delimiter      string
-	keyAs, valueAs encoding
-	null           string
-	isolation      string
-	key            string
-	grep           string
-	expression     string
-	quiet          bool
+	group         string
+	groupProtocol string
+	regex         bool
+	from, to      string
+	fromBeginning bool
+	number        int64
+	follow        bool
+	partitions    *cmdline.Partitions
+	isolation     string
+	key           string
+	grep          string
+	expression    string
+	quiet         bool
 
-	flags interface{ Changed(string) bool }
 	// watchEvery is how often to look for new partitions and topics.
 	watchEvery time.Duration
 }
@@ -52,7 +46,7 @@ type consumeCommand struct {
 const watchEvery = 5 * time.Second
 
 func newConsume(env *cmdline.Env, watchEvery time.Duration) *cobra.Command {
-	c := &consumeCommand{env: env, keyAs: encodingText, valueAs: encodingText, watchEvery: watchEvery}
+	c := &consumeCommand{watchEvery: watchEvery}
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC...",
 		Short: "Read records of topics",
@@ -66,7 +60,8 @@ time, that is no longer printed; end is where it ends when the command starts.
 
 With -g the command is a member of a consumer group: it starts where the group
 has committed, and --from counts only where it has not. It commits what it has
-printed or passed over by --key, --grep or --filter.
+printed or passed over by --key, --grep or --filter. For a share group there is
+'moldau share consume'.
 
 Records of a partition come in their order, those of different partitions as
 they arrive. Standard output gets the records, standard error all the rest.
@@ -96,23 +91,16 @@ them as they are.`,
 		RunE: c.run,
 	}
 	c.conn = cmdline.NewConnection(env, cmd)
-	c.output = cmdline.NewOutput(env, cmd, formatText, formatFull, cmdline.FormatJSON, cmdline.FormatJSONL)
+	c.addFlags(env, cmd)
 	flags := cmd.Flags()
-	c.flags = flags
 	flags.StringVarP(&c.group, "group", "g", "", "consume as a member of this `group`")
+	flags.StringVar(&c.groupProtocol, "group-protocol", classicProtocol, "the `protocol` of -g: classic, or consumer, in which the broker assigns (KIP-848)")
 	flags.BoolVar(&c.regex, "regex", false, "take the arguments as regular expressions of whole names")
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at")
 	flags.StringVar(&c.to, "to", "", "the `position` to stop at")
 	flags.Int64VarP(&c.number, "number", "n", 0, "stop after this `number` of records")
 	flags.BoolVar(&c.follow, "follow", true, "wait for more at the end; --follow=false is --to end")
 	c.partitions = cmdline.NewPartitions(env, cmd)
-	flags.StringVarP(&c.format, "format", "f", "", "print each record in this `format`")
-	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "print the key before the value, and this `text` between them")
-	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` to print after each record (default \\n)")
-	cmdline.HideDefault(flags, "delimiter")
-	flags.Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
-	flags.Var(&c.valueAs, "value-as", "`encoding` to print values in, as for --key-as")
-	flags.StringVar(&c.null, "null", "null", "the `text` to print for a null key or value")
 	flags.StringVar(&c.isolation, "isolation", "read_uncommitted", "`level`: read_uncommitted, or read_committed without open and aborted transactions")
 	flags.StringVar(&c.key, "key", "", "only records with this key")
 	flags.StringVar(&c.expression, "filter", "", "only records of text or JSON for which an `expression` holds, as value.amount > 100")
@@ -125,7 +113,7 @@ them as they are.`,
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions([]string{"start", "end", "-10", "10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{"end"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("isolation", cobra.FixedCompletions([]string{"read_uncommitted", "read_committed"}, cobra.ShellCompDirectiveNoFileComp))
-	completeEncodings(cmd, "key-as", "value-as")
+	env.CompleteFlag(cmd, "group-protocol", cobra.FixedCompletions([]string{classicProtocol, consumerProtocol}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
 	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "") // Of kafka-console-consumer.
 	_ = flags.MarkHidden("from-beginning")
@@ -204,6 +192,9 @@ func (c *consumeCommand) parse(args []string) (*consumption, error) {
 	if c.flags.Changed("group") && c.group == "" {
 		return nil, cmdline.Usagef("-g: the name of the group is empty")
 	}
+	if c.groupProtocol != classicProtocol && (c.groupProtocol != consumerProtocol || c.group == "") {
+		return nil, cmdline.Usagef("--group-protocol %s: want classic or consumer, and a group with -g", c.groupProtocol)
+	}
 	if c.number < 0 || c.flags.Changed("number") && c.number == 0 {
 		return nil, cmdline.Usagef("-n %d: want a number of records, at least 1", c.number)
 	}
@@ -262,44 +253,6 @@ func (c *consumeCommand) parseFilter() (f filter, err error) {
 		}
 	}
 	return f, nil
-}
-
-func (c *consumeCommand) parsePrinter() (*printer, error) {
-	config := printerConfig{
-		output: c.output.Format(), keyAs: c.keyAs, valueAs: c.valueAs, null: c.null,
-		terminal: c.env.OutIsTerminal(), colored: c.env.Colored(), raw: c.valueAs == encodingRaw,
-	}
-	if config.output != formatText {
-		for _, flag := range []string{"format", "key-separator", "delimiter"} {
-			if c.flags.Changed(flag) {
-				return nil, cmdline.Usagef("--%s is about -o text, not -o %s", flag, config.output)
-			}
-		}
-		return newPrinter(c.env.Out, config), nil
-	}
-	delimiter, err := unescape(c.delimiter)
-	if err != nil {
-		return nil, cmdline.Usagef("-d: %w", err)
-	}
-	if c.flags.Changed("format") {
-		if c.flags.Changed("key-separator") || c.flags.Changed("delimiter") {
-			return nil, cmdline.Usagef("-f says all of the output: -K and -d do not go with it")
-		}
-		if config.format, err = parseFormat(c.format, c.keyAs, c.valueAs); err != nil {
-			return nil, cmdline.Usagef("-f: %w", err)
-		}
-		return newPrinter(c.env.Out, config), nil
-	}
-	config.format = &format{}
-	if c.flags.Changed("key-separator") {
-		separator, err := unescape(c.keySeparator)
-		if err != nil {
-			return nil, cmdline.Usagef("-K: %w", err)
-		}
-		config.format.pieces = append(config.format.pieces, piece{verb: 'k', as: c.keyAs}, piece{literal: separator})
-	}
-	config.format.pieces = append(config.format.pieces, piece{verb: 'v', as: c.valueAs}, piece{literal: delimiter})
-	return newPrinter(c.env.Out, config), nil
 }
 
 // directOptions are those of a client that reads partitions.

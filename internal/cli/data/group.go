@@ -2,21 +2,40 @@ package data
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 )
 
 // commitTimeout bounds the commit and the farewell of a member that ends.
 const commitTimeout = 3 * time.Second
 
+// The values of group.protocol.
+const (
+	classicProtocol  = client.ClassicGroup
+	consumerProtocol = client.ConsumerGroup
+)
+
 // consumeGroup reads as a member of the group.
 func (s *session) consumeGroup(ctx context.Context) (err error) {
-	client, err := s.command.conn.Client(ctx, append(s.command.directOptions(s.want), s.groupOptions()...)...)
+	opts := append(s.command.directOptions(s.want), s.groupOptions()...)
+	if s.command.groupProtocol == consumerProtocol {
+		// The client would fall back to the classic protocol without a word.
+		if err := served(ctx, s.client, kmsg.ConsumerGroupHeartbeat, "groups of the consumer protocol"); err != nil {
+			return err
+		}
+		opts, s.reader.settled, s.reader.assigned = append(opts, kgo.ServerSideBalancer()), s.settled, true
+	}
+	client, err := s.command.conn.Client(ctx, opts...)
 	if err != nil {
 		return err
 	}
@@ -35,6 +54,39 @@ func (s *session) consumeGroup(ctx context.Context) (err error) {
 	_ = client.LeaveGroupContext(farewell)
 	client.CloseAllowingRebalance()
 	return runErr
+}
+
+// served refuses what takes an API that the cluster does not offer.
+func served(ctx context.Context, cl *kgo.Client, key kmsg.Key, what string) error {
+	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, cl)
+	if err != nil || slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() && k.MaxVersion > 0 }) {
+		return err
+	}
+	return cmdline.WithHint(fmt.Errorf("the cluster has no %s", what), "upgrade its brokers; 'moldau cluster versions' shows what they speak")
+}
+
+// settled tells whether every partition has a member, and this one has read its own. Under KIP-848
+// they come bit by bit, and a first assignment may well be empty.
+func (s *session) settled(ctx context.Context) (bool, error) {
+	self, _ := s.reader.client.GroupMetadata()
+	g := &client.Group{Group: s.command.group, Type: client.ConsumerGroup}
+	if err := client.DescribeGroups(ctx, s.client, g); errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return false, cmdline.WithHint(err, "to stop at an end takes Describe on all topics of the group; -n does not")
+	}
+	s.reader.mu.Lock()
+	defer s.reader.mu.Unlock()
+	joined, seenTo := false, kadm.TopicsSet{}
+	for _, m := range g.Members {
+		joined = joined || m.MemberID == self
+		for topic, partitions := range m.Assigned {
+			for _, p := range partitions {
+				if cur := s.reader.cursors.all[partitionID{Topic: topic, Partition: p}]; m.MemberID != self || cur != nil && cur.done {
+					seenTo.Add(topic, p)
+				}
+			}
+		}
+	}
+	return joined && g.State == "Stable" && !slices.ContainsFunc(s.partitions, func(id partitionID) bool { return !seenTo.Lookup(id.Topic, id.Partition) }), nil
 }
 
 func (s *session) groupOptions() []kgo.Opt {

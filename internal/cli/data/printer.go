@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"io"
 	"regexp"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -140,6 +141,9 @@ func (f fullLine) append(dst []byte, r *kgo.Record) []byte {
 	dst = f.paint(dst, "\x1b[36m", func(dst []byte) []byte { return appendPlace(dst, r) })
 	dst = append(dst, ' ')
 	dst = f.paint(dst, "\x1b[2m", func(dst []byte) []byte { return appendTime(dst, r.Timestamp, timeUTC) })
+	if n := r.DeliveryCount(); n > 0 {
+		dst = strconv.AppendInt(append(dst, " delivery="...), int64(n), 10)
+	}
 	if r.Key != nil {
 		dst = append(dst, " key="...)
 		dst = f.paint(dst, "\x1b[1m", func(dst []byte) []byte { return f.text.append(dst, r.Key, f.keyAs) })

@@ -34,6 +34,8 @@ type reader struct {
 	// atEnd is called once, when all partitions have been read to where they
 	// ended at the start.
 	atEnd func()
+	// settled, if it is not nil, must also say that no more partitions are to come.
+	settled func(context.Context) (bool, error)
 
 	mu      sync.Mutex // Guards the fields below: a group's callbacks change them too. Held while printing.
 	cursors *cursors
@@ -50,7 +52,12 @@ var errStop = errors.New("done")
 func (r *reader) run(ctx context.Context) error {
 	for {
 		if r.finished() {
-			return nil
+			if r.settled == nil {
+				return nil
+			}
+			if done, err := r.settled(ctx); done || err != nil {
+				return err
+			}
 		}
 		fetches, err := r.poll(ctx)
 		if err != nil {

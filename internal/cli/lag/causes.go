@@ -31,25 +31,27 @@ type cause struct {
 
 // causes are in the order in which they exclude each other.
 func (q *inquiry) causes() []cause {
-	behind := func(holds func(*Partition) bool) func(*Partition) bool {
-		return func(p *Partition) bool { return p.waited() > q.tolerance && holds(p) }
-	}
 	restless := q.restless()
 	returns := len(q.Members) == 0 && q.settled <= q.tolerance && slices.ContainsFunc(q.Partitions, q.poisoned)
 	return []cause{
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailable},
 		{q.poisoned, q.poisonRecord},
-		{behind(func(*Partition) bool { return restless }), q.endlessRebalances},
+		{q.behind(func(*Partition) bool { return restless }), q.endlessRebalances},
 		{func(p *Partition) bool { return !returns && q.abandoned(p) }, q.nobodyReads},
-		{behind(q.heldBack), q.openTransaction},
-		{behind(q.throttled), q.quota},
-		{behind(q.busy), q.busyMember},
-		{behind(q.uncommitted), q.noCommits},
-		{behind(q.hot), q.skew},
-		{behind(q.outrun), q.tooFewMembers},
-		{behind(func(p *Partition) bool { return q.outflow(p) > 0 }), q.catchingUp},
-		{behind(func(*Partition) bool { return true }), q.unknown},
+		{q.behind(q.heldBack), q.openTransaction},
+		{q.behind(q.throttled), q.quota},
+		{q.behind(q.busy), q.busyMember},
+		{q.behind(q.uncommitted), q.noCommits},
+		{q.behind(q.hot), q.skew},
+		{q.behind(q.outrun), q.tooFewMembers},
+		{q.behind(func(p *Partition) bool { return q.outflow(p) > 0 }), q.catchingUp},
+		{q.behind(func(*Partition) bool { return true }), q.unknown},
 	}
+}
+
+// behind narrows a cause to the partitions in which a record has waited for too long.
+func (q *inquiry) behind(holds func(*Partition) bool) func(*Partition) bool {
+	return func(p *Partition) bool { return p.waited() > q.tolerance && holds(p) }
 }
 
 // endangered tells whether retention has overtaken the group, or is about to.
@@ -95,7 +97,9 @@ func tooSlow(e observed.Event) bool {
 	return e.Kind == observed.TooLate || strings.Contains(e.Reason, "poll timeout")
 }
 
-func (q *inquiry) rebalancing() bool { return strings.HasSuffix(q.State, "Rebalance") }
+func (q *inquiry) rebalancing() bool {
+	return strings.HasSuffix(q.State, "Rebalance") || q.State == "Assigning" || q.State == "Reconciling"
+}
 
 // restless tells whether one rebalance does not end, or many have not come to an end: the calm since
 // the last is no longer than calms between them were.

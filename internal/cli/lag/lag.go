@@ -26,7 +26,11 @@ const DefaultTolerance = 40 * time.Second
 type Group struct {
 	observed.Group
 	Name string
-	// State is as DescribeGroups names it.
+	// Share says that it is a share group.
+	Share bool
+	// Missing are topics that it wants, and that are not there.
+	Missing []string
+	// State is as ListGroups names it.
 	State   string
 	Members []observed.Client
 	// Partitions are all those of the topics that it reads.
@@ -42,6 +46,10 @@ type Partition struct {
 	Committed int64
 	// Owner is the member that it is assigned to; nil if there is none.
 	Owner *observed.Client
+	// StoredLag is that of a share group by its coordinator, for want of a Queue; else nil.
+	StoredLag *int64
+	// Holder is the client behind Queue.Holder; zero if it is not known.
+	Holder observed.Client
 	// Problem says why nothing is known of it; mostly empty.
 	Problem string
 	// Producer is the one whose transaction holds the last stable offset; TransactionalID is empty if
@@ -70,6 +78,9 @@ const (
 	Skew            Cause = "skew"
 	TooFewMembers   Cause = "too-few-members"
 	CatchingUp      Cause = "catching-up"
+	LocksExpire     Cause = "locks-expire"
+	Released        Cause = "released"
+	NotReady        Cause = "not-ready"
 	Unknown         Cause = "unknown"
 )
 
@@ -126,7 +137,13 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 		}
 	}
 	tell(where(g.Partitions, q.endangered), q.retention) // A danger, beside whatever leads to it.
-	for _, c := range q.causes() {
+	causes, verb := q.causes(), "commit"
+	if g.Share {
+		causes, verb = q.queueCauses(), "acknowledge"
+	} else if g.State == "NotReady" {
+		causes, e.Findings = nil, append(e.Findings, q.notReady())
+	}
+	for _, c := range causes {
 		tell(where(open, c.holds), c.words)
 		open = slices.DeleteFunc(open, c.holds)
 	}
@@ -138,7 +155,7 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 	case e.Lag == 0:
 		e.Sentence = "It keeps up: there is nothing to read."
 	default:
-		e.Sentence = fmt.Sprintf("It keeps up: %s to commit, none older than %s.", cmdline.Count(e.Lag, "record"), span(longestWait(open)))
+		e.Sentence = fmt.Sprintf("It keeps up: %s to %s, none older than %s.", cmdline.Count(e.Lag, "record"), verb, span(longestWait(open)))
 	}
 	return e
 }

@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -16,7 +17,13 @@ type traffic struct {
 // String names the partition as Kafka does.
 func (p *Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Index) }
 
-func (p *Partition) lag() int64 { return max(0, p.HighWatermark-p.Unread) }
+func (p *Partition) lag() int64 {
+	unread := max(0, p.HighWatermark-p.Unread)
+	if p.Queue != nil {
+		return min(unread, p.Queue.Lag)
+	}
+	return min(unread, *cmp.Or(p.StoredLag, &unread))
+}
 
 // position is where a member would begin.
 func (p *Partition) position() int64 { return max(p.Committed, p.LogStartOffset) }

@@ -56,6 +56,19 @@ func (*inquiry) unavailable(ps []*Partition) Finding {
 	}
 }
 
+// notReady is about a streams group, which gets no tasks until all topics fit its topology.
+func (q *inquiry) notReady() Finding {
+	f := Finding{
+		Cause: NotReady, Sentence: "No member gets tasks: the topics do not fit the topology.",
+		Evidence: append([]string{"the group is NotReady"}, latest(q.Events)...),
+		Cure:     "The application's log names the topic. Sources must be there, those that are joined need equally many partitions, and it must be allowed to create its internal topics.",
+	}
+	if len(q.Missing) > 0 {
+		f.Sentence = "No member gets tasks: the topology needs " + printable(strings.Join(q.Missing, ", ")) + ", which the cluster does not have."
+	}
+	return f
+}
+
 func (q *inquiry) poisonRecord(ps []*Partition) Finding {
 	p, who := ps[0], name(q.starters(ps[0])[0].Client)
 	f := Finding{
@@ -255,6 +268,9 @@ func (q *inquiry) who(p *Partition) string {
 }
 
 func (q *inquiry) commit(p *Partition) string {
+	if q.Share {
+		return deliveries(p)
+	}
 	if d := q.sinceCommit(p); d != forever {
 		return fmt.Sprintf("the commit moved to %d, %s ago", p.Committed, span(d))
 	}
@@ -263,6 +279,8 @@ func (q *inquiry) commit(p *Partition) string {
 
 func (q *inquiry) fetchAndCommit(p *Partition) string {
 	switch r := q.reader(p); {
+	case q.Share:
+		return deliveries(p)
 	case r != nil:
 		return fmt.Sprintf("%s last fetched at offset %d of %d, %s ago; %s", q.who(p), r.Last.Offset, p.HighWatermark, span(r.Last.Ago), q.commit(p))
 	case p.Crowded:

@@ -18,6 +18,10 @@ import (
 func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
 	seen := make(map[kafka.TopicPartition]bool)
+	var queues map[kafka.TopicPartition]*observed.Queue
+	if group, ok := observed.Get[observed.ShareGroup](&req.UnknownTags); ok && rc.Allows(kmsg.ACLOperationDescribe, request.Group(string(group))) {
+		queues = h.Shares.Observe(string(group))
+	}
 	for _, t := range req.Topics {
 		topic := kmsg.NewDescribeProducersResponseTopic()
 		topic.Topic = t.Topic
@@ -32,7 +36,7 @@ func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req
 				seen[tp] = true
 				answer := h.describeProducers(tp, refused)
 				if asked && refused == nil {
-					h.observe(rc, tp, kafka.Offset(ask[p]), &answer.UnknownTags)
+					h.observe(rc, tp, kafka.Offset(ask[p]), queues[tp], &answer.UnknownTags)
 				}
 				topic.Partitions = append(topic.Partitions, answer)
 			}
@@ -64,12 +68,16 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 //
 // Differs from Kafka: a client that asks for it in a tagged field is told who fetches from a
 // partition, for `moldau groups explain`.
-func (h *Handlers) observe(rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, tags *kmsg.Tags) {
+func (h *Handlers) observe(rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, tags *kmsg.Tags) {
 	r, err := h.Replicas.Replica(tp)
 	if err != nil || r.Log().Offline() != nil {
 		return
 	}
+	if queue != nil {
+		from = kafka.Offset(queue.StartOffset)
+	}
 	seen := r.Observe(from)
+	seen.Queue = queue
 	if !rc.Allows(kmsg.ACLOperationDescribeConfigs, request.Topic(tp.Topic)) {
 		seen.Retention = observed.Retention{}
 	}

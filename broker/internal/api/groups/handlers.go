@@ -93,7 +93,8 @@ func (h *Handlers) DescribeGroups(ctx context.Context, rc *request.Context, req 
 			}
 		}
 	}
-	if asked, _ := observed.Get[bool](&req.UnknownTags); asked && len(resp.Groups) == 1 && resp.Groups[0].ErrorCode == 0 {
+	// A group of another type is not found by this API, and observed all the same.
+	if asked, _ := observed.Get[bool](&req.UnknownTags); asked && len(resp.Groups) == 1 && len(ids) == 1 {
 		return resp, h.observe(ctx, rc, &resp.Groups[0])
 	}
 	return resp, nil

@@ -11,6 +11,7 @@ import { Badge, Bar, Facts, Link, Page, Shell, Show, Table } from "../ui";
 
 export interface GroupRow {
   group: string;
+  type: string;
   state: string;
   members: number;
   lag: Long | null;
@@ -18,12 +19,26 @@ export interface GroupRow {
   trend: number | null;
 }
 
+type Assignment = Record<string, number[]>;
+
+interface Member {
+  memberId: string;
+  groupInstanceId: string | null;
+  clientId: string;
+  host: string;
+  classic?: boolean;
+  assigned: Assignment;
+  target?: Assignment;
+  tasks?: Record<string, Assignment>;
+}
+
 export interface Described {
+  type: string;
   state: string;
   assignor: string;
   coordinator: number;
   lag: Long | null;
-  members: { memberId: string; groupInstanceId: string | null; clientId: string; host: string; assigned: Record<string, number[]> }[];
+  members: Member[];
   partitions: { topic: string; partition: number; committedOffset: Long | null; endOffset: Long | null; lag: Long | null; clientId: string | null }[];
 }
 
@@ -50,6 +65,7 @@ export function GroupList({ topic }: { topic?: string }) {
         empty={topic ? "No group that you may describe reads this topic." : "There are no groups, or none that you may describe."}
         columns={[
           ["Group", (g) => <Link to="groups" name={g.group} />, "name"],
+          ["Type", (g) => g.type],
           ["State", state],
           [">Members", (g) => number(g.members), "members"],
           [">Commits", (g) => rate(g.out), "out"],
@@ -80,6 +96,7 @@ export function Group({ name }: { name: string }) {
           <>
             <Facts
               of={{
+                Type: g.type,
                 State: state(g),
                 Lag: number(g.lag),
                 "Oldest unread": why?.waitedMs ? duration(why.waitedMs) : none,
@@ -97,7 +114,7 @@ export function Group({ name }: { name: string }) {
               columns={[
                 ["Client", (m) => <>{m.clientId}<small>{m.groupInstanceId ?? m.memberId}</small></>],
                 ["Host", (m) => m.host.replace("/", "")],
-                ["Partitions", (m) => Object.entries(m.assigned).map(([topic, numbers]) => <div class="long">{topic}: {numbers.join(", ")}</div>)],
+                ["Partitions", (m) => <Work of={m} />],
               ]}
             />
             {!!why?.events.length && (
@@ -111,6 +128,23 @@ export function Group({ name }: { name: string }) {
         )}
       </Show>
     </Page>
+  );
+}
+
+const lines = (a: Assignment) => Object.entries(a).map(([topic, numbers]) => `${topic}: ${numbers.join(", ")}`);
+
+function Work({ of: m }: { of: Member }) {
+  const target = lines(m.target ?? m.assigned).join("; ");
+  return (
+    <>
+      {lines(m.assigned).map((line) => <div class="long">{line}</div>)}
+      {target !== lines(m.assigned).join("; ") && <small class="long">is to have {target || "nothing"}</small>}
+      {Object.entries(m.tasks ?? {}).map(([role, tasks]) => {
+        const names = Object.entries(tasks).flatMap(([subtopology, numbers]) => numbers.map((n) => `${subtopology}_${n}`));
+        return names.length > 0 && <small class="long">{role} tasks: {names.join(", ")}</small>;
+      })}
+      {m.classic && <small>speaks the classic protocol</small>}
+    </>
   );
 }
 
@@ -128,6 +162,7 @@ function Why({ group, is }: { group: string; is: Explained }) {
               <a class="button" href={href(["groups", group, "reset"], { topic: `${f.topic}:${f.partition}`, to: "to-offset", value: String(BigInt(f.offset) + 1n) })}>Skip it</a>
             </div>
           )}
+          {f.cause === "released" && <div class="row"><Peek topic={f.topic} partition={f.partition} offset={f.offset} /></div>}
           <p><strong>What to do.</strong> {f.cure}</p>
           {f.command && <Shell of={f.command} />}
         </section>
@@ -147,8 +182,10 @@ function Offsets({ of: g }: { of: Described }) {
         columns={[
           ["Topic", (p) => <Link to="topics" name={p.topic} />],
           [">Partition", (p) => p.partition],
-          ["Member", (p) => p.clientId ?? none],
-          [">Committed", ({ committedOffset: at, ...p }) => (at != null && p.lag ? <a href={recordLink(p.topic, p.partition, at)}>{number(at)}</a> : number(at))],
+          g.type === "share"
+            ? [">Members", (p) => g.members.filter((m) => m.assigned[p.topic]?.includes(p.partition)).length]
+            : ["Member", (p) => p.clientId ?? none],
+          [g.type === "share" ? ">Start" : ">Committed", ({ committedOffset: at, ...p }) => (at != null && p.lag ? <a href={recordLink(p.topic, p.partition, at)}>{number(at)}</a> : number(at))],
           [">End", (p) => number(p.endOffset)],
           [">Lag", (p) => <Bar part={Number(p.lag)} whole={most}>{number(p.lag)}</Bar>],
         ]}

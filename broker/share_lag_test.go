@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/observed"
+)
+
+func TestLagOfAShareGroupIsTrue(t *testing.T) {
+	n := startNode(t, "moldau.http.listener=localhost:0", "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
+		"group.share.record.lock.duration.ms=60000")
+	n.createTopic("jobs", 1, nil)
+	n.produce("jobs", 0, 10)
+	admin := n.admin()
+	eventually(t, "the group is made", func() bool {
+		errs, err := admin.AlterShareGroupOffsets(t.Context(), "workers", offsetsOf("jobs", 0))
+		return err == nil && errs["jobs"][0] == nil
+	})
+	member := n.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
+	records := member.PollFetches(t.Context()).Records()
+	if len(records) != 10 {
+		t.Fatalf("%d records", len(records))
+	}
+	member.MarkAcks(kgo.AckAccept, records[0], records[1], records[5])
+	member.FlushAcks(t.Context())
+
+	req := kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "jobs", Partitions: []int32{0}}}}
+	observed.Put(&req.UnknownTags, observed.ShareGroup("workers"))
+	observed.Put(&req.Topics[0].UnknownTags, observed.Ask{})
+	resp, err := req.RequestWith(t.Context(), n.client().SeedBrokers()[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	seen, _ := observed.Get[observed.Partition](&resp.Topics[0].Partitions[0].UnknownTags)
+	if q := seen.Queue; q == nil || seen.Unread != 2 || q.Lag != 7 || q.Acquired != 7 || q.Accepted != 3 || q.Holder == "" {
+		t.Errorf("unread from %d: %+v", seen.Unread, q)
+	}
+
+	member.MarkAcks(kgo.AckRelease)
+	member.Close()
+	n.restart() // Nobody fetches now, which is when the lag matters most.
+	labels := []string{"group", "workers", "topic", "jobs", "partition", "0"}
+	var s *scrape
+	eventually(t, "the lag is shown", func() bool {
+		s = n.scrape()
+		return s.has("moldau_group_lag_seconds", labels...)
+	})
+	s.want(2, "moldau_group_offset", labels...)
+	s.want(7, "moldau_group_lag", labels...)
+}

@@ -1,0 +1,45 @@
+package clitest
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// stream sends the heartbeats of the only member of a streams group until it has a number of tasks;
+// with -1 it leaves.
+func stream(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 3 {
+		ts.Fatalf("usage: stream GROUP TOPIC TASKS")
+	}
+	tasks, err := strconv.Atoi(args[2])
+	ts.Check(err)
+	none := []kmsg.TaskIDs{}
+	req := &kmsg.StreamsGroupHeartbeatRequest{Group: args[0], MemberID: "member", MemberEpoch: -1, RebalanceTimeoutMillis: 60_000}
+	if tasks >= 0 {
+		req.MemberEpoch, req.ProcessID, req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = 0, new("process"), none, none, none
+		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
+			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: args[1:2]}},
+		}
+	}
+	ctx, client := producer(ts)
+	for ; ; time.Sleep(50 * time.Millisecond) {
+		coordinator := kadm.NewClient(client).FindGroupCoordinators(ctx, req.Group)[req.Group]
+		if kerr.IsRetriable(coordinator.Err) {
+			continue
+		}
+		resp, err := req.RequestWith(ctx, client.Broker(int(coordinator.NodeID)))
+		ts.Check(err)
+		if err = kerr.ErrorForCode(resp.ErrorCode); kerr.IsRetriable(err) {
+			continue
+		}
+		if ts.Check(err); tasks <= 0 || len(resp.ActiveTasks) > 0 && len(resp.ActiveTasks[0].Partitions) == tasks {
+			return
+		}
+		req.MemberEpoch, req.Topology = resp.MemberEpoch, nil
+	}
+}

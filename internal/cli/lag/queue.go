@@ -1,0 +1,100 @@
+package lag
+
+import (
+	"cmp"
+	"fmt"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+)
+
+// queueCauses are those of a share group. Its leaders know of each record who has it, so that
+// nothing need be guessed from fetches and commits.
+func (q *inquiry) queueCauses() []cause {
+	return []cause{
+		{func(p *Partition) bool { return p.Problem != "" }, q.unavailable},
+		{func(p *Partition) bool { return p.Owner == nil }, q.nobodyReads},
+		{q.behind(func(p *Partition) bool { return p.Queue == nil }), q.noFetches},
+		{q.behind(func(p *Partition) bool { return p.Queue.Deliveries > 1 && p.Queue.Expired > p.Queue.Released }), q.locksExpire},
+		{q.behind(func(p *Partition) bool { return p.Queue.Deliveries > 1 }), q.released},
+		{q.behind(q.held), q.heldRecord},
+		{q.behind(func(p *Partition) bool { return p.Queue.FetchedAgo > q.tolerance }), q.noFetches},
+		{q.behind(func(p *Partition) bool {
+			return p.Queue.Acquired == 0 && p.Queue.EndOffset == p.LastStableOffset && p.UnstableAge > q.tolerance
+		}), q.openTransaction},
+		{q.behind(func(p *Partition) bool {
+			return p.Queue.Accepted+p.Queue.Rejected > 0 && p.Queue.AcknowledgedAgo <= q.tolerance
+		}), q.backlog},
+		{q.behind(func(*Partition) bool { return true }), q.unknown},
+	}
+}
+
+// held tells whether a member has the oldest record, while nothing is acknowledged, or nearly all
+// that came after it has been.
+func (q *inquiry) held(p *Partition) bool {
+	done := p.HighWatermark - p.Queue.StartOffset - p.Queue.Lag
+	return p.Queue.Holder != "" && (p.Queue.AcknowledgedAgo > q.tolerance || done > 10*p.Queue.Acquired)
+}
+
+func (q *inquiry) noFetches(ps []*Partition) Finding {
+	return Finding{
+		Cause: BusyMember, Sentence: fmt.Sprintf("%s has %s, but does not fetch from it.", q.who(ps[0]), ps[0]),
+		Evidence: append(each(ps, deliveries), waiting(ps)),
+		Cure:     "Look at what the member waits for (a thread dump). It must also be allowed to read the topic, and reach its leader.",
+	}
+}
+
+func (q *inquiry) locksExpire(ps []*Partition) Finding {
+	return Finding{
+		Cause: LocksExpire, Sentence: fmt.Sprintf("Locks on records of %s run out before they are acknowledged, so that the work is done again.", names(ps)),
+		Evidence: append(each(ps, deliveries), waiting(ps)),
+		Cure:     "Take fewer at a time (max.poll.records with share.acquire.mode=record_limit), renew the locks, or give them more time.",
+		Command:  "moldau configs describe group " + cmdline.Word(q.Name) + " share.record.lock.duration.ms",
+	}
+}
+
+func (q *inquiry) released(ps []*Partition) Finding {
+	p := ps[0]
+	return Finding{
+		Cause: Released, Sentence: fmt.Sprintf("Members give record %d of %s back: it has been delivered %d times.", p.Queue.StartOffset, p, p.Queue.Deliveries),
+		Evidence: append(each(ps, deliveries), latest(q.departures)...),
+		Cure:     "Look at the record and at the members' logs. Reject what cannot succeed; by itself it is given up at share.delivery.count.limit.",
+		Command:  fmt.Sprintf("moldau consume %s -p %d --from %d -n 1 -o full", p.Topic, p.Index, p.Queue.StartOffset),
+	}
+}
+
+func (q *inquiry) heldRecord(ps []*Partition) Finding {
+	p := ps[0]
+	f := Finding{
+		Cause: BusyMember, Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.", name(cmp.Or(p.Holder, *p.Owner)), p.Queue.StartOffset, p),
+		Evidence: append(each(ps, deliveries), waiting(ps)),
+		Cure:     "Look at what the member waits for (a thread dump). Another gets the record when the lock runs out, unless it is renewed.",
+	}
+	if p.full() {
+		f.Cure += " Until then nobody gets new ones: raise share.partition.max.record.locks of the group."
+	}
+	return f
+}
+
+func (q *inquiry) backlog(ps []*Partition) Finding {
+	f := Finding{
+		Cause:    TooFewMembers,
+		Sentence: fmt.Sprintf("With %s it works on records that have waited for %s.", cmdline.Count(len(q.Members), "member"), span(longestWait(ps))),
+		Evidence: append(each(ps, deliveries), waiting(ps)),
+		Cure:     "If that time does not shrink, add members: a share group may have more of them than there are partitions.",
+	}
+	if ps[0].full() {
+		f.Cure += " Raise share.partition.max.record.locks of the group first, or they get nothing."
+	}
+	return f
+}
+
+func (p *Partition) full() bool { return p.Queue.EndOffset-p.Queue.StartOffset >= p.Queue.MaxInFlight }
+
+func deliveries(p *Partition) string {
+	s := p.Queue
+	if s == nil {
+		return fmt.Sprintf("the start offset is %d; no member fetches from its leader", p.Committed)
+	}
+	return fmt.Sprintf("from offset %d, %d of at most %d are in flight and %d with members; in %s: %d accepted, %d released, %d rejected, %d timed out",
+		s.StartOffset, s.EndOffset-s.StartOffset, s.MaxInFlight, s.Acquired, span(s.Age), s.Accepted, s.Released, s.Rejected, s.Expired)
+}
