@@ -48,6 +48,10 @@ var deviations = []deviation{
 		reason: "after a new assignment members are asked to come back sooner, so that partitions move in a second and not in ten",
 	},
 	{
+		scenario: "GetTelemetrySubscriptions.*", step: ".*", field: "DeltaTemporality", kafka: "true", moldau: "false",
+		reason: "cumulative sums are what Prometheus takes, and stay true when a push is lost",
+	},
+	{
 		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*", step: ".*", field: `.*\.ErrorMessage`, kafka: "null", moldau: "some words",
 		reason: "Kafka has no message for this error, Moldau says what is wrong",
 	},
