@@ -64,6 +64,9 @@ func (w *world) ends(ctx context.Context, adm *kadm.Client, listed kadm.TopicDet
 		return ends, nil
 	}
 	offsets, err := adm.ListEndOffsets(ctx, names...)
+	for err == nil && errors.Is(offsets.Error(), kerr.OffsetNotAvailable) { // What was recovered is still being synced.
+		offsets, err = adm.ListEndOffsets(ctx, names...)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("list end offsets: %w", err)
 	}

@@ -181,6 +181,13 @@ func TestListOffset(t *testing.T) {
 		if got, err := ask(LatestTimestamp, 2); err != nil || got.Offset != 20 || got.LeaderEpoch != 6 {
 			t.Errorf("a follower asks: %+v, %v", got, err)
 		}
+		if w.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
+			t.Error("the high watermark is known without the follower")
+		}
+		time.AfterFunc(time.Millisecond, func() { w.follow(2, 20) })
+		if !w.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
+			t.Error("the follower's fetch has not ended the wait")
+		}
 		w.change(metadata.PartitionChangeRecord{Leader: 2})
 		if _, err := ask(LatestTimestamp, -1); !errors.Is(err, kerr.NotLeaderForPartition) {
 			t.Errorf("follower answered: %v", err)

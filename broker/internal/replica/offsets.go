@@ -75,6 +75,17 @@ func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetAnsw
 	return answer, nil
 }
 
+// AwaitHighWatermark waits, on the caller's goroutine, until the partition has no more cause
+// to answer OFFSET_NOT_AVAILABLE, and tells whether that was so before the deadline.
+func (m *Manager) AwaitHighWatermark(ctx context.Context, tp kafka.TopicPartition, deadline time.Time) bool {
+	r, err := m.Replica(tp)
+	return err != nil || m.produces.Wait(ctx, deadline, func() bool {
+		r.mu.RLock()
+		defer r.mu.RUnlock()
+		return r.offsetNotAvailable() == nil
+	}, r)
+}
+
 // latest is the end of what whoever asks may see. unavailable is the answer where this
 // leader would have to know all that is committed.
 func (r *Replica) latest(q OffsetQuery) (latest OffsetAnswer, unavailable, err error) {

@@ -3,6 +3,7 @@ package data
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -38,13 +39,18 @@ var firstListOffsetsVersion = map[int64]int16{
 	replica.EarliestPendingUpload:  11,
 }
 
+// newLeaderWait is how long a request waits in all for new leaders to learn their high watermarks.
+const newLeaderWait = time.Second
+
 // ListOffsets finds offsets by timestamp.
 //
 // Differs from Kafka: a partition that is named twice has two answers, so that
-// there is one for each entry of the request.
-func (h *Handlers) ListOffsets(_ context.Context, rc *request.Context, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
+// there is one for each entry of the request. And a new leader, which mostly needs only a fetch of
+// each follower or one sync, is given a second before OFFSET_NOT_AVAILABLE is the answer: many tools
+// do not ask again.
+func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-	repeated := repeatedPartitions(req)
+	repeated, deadline := repeatedPartitions(req), time.Now().Add(newLeaderWait)
 	for _, t := range req.Topics {
 		if len(t.Partitions) == 0 {
 			continue
@@ -60,6 +66,10 @@ func (h *Handlers) ListOffsets(_ context.Context, rc *request.Context, req *kmsg
 			case repeated[tp]:
 				err = kerr.InvalidRequest
 			default:
+				answer, err = h.listOffset(req, tp, &p)
+			}
+			if errors.Is(err, kerr.OffsetNotAvailable) && time.Now().Before(deadline) {
+				rc.Wait(func() { h.Replicas.AwaitHighWatermark(ctx, tp, deadline) })
 				answer, err = h.listOffset(req, tp, &p)
 			}
 			topic.Partitions = append(topic.Partitions, h.offsetResponse(req.Version, tp, answer, err))
