@@ -184,7 +184,9 @@ func TestListOffset(t *testing.T) {
 		if w.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
 			t.Error("the high watermark is known without the follower")
 		}
-		time.AfterFunc(time.Millisecond, func() { w.follow(2, 20) })
+		time.AfterFunc(time.Millisecond, func() {
+			w.fetchAs(2, Wanted{TopicPartition: events, Offset: 20, CurrentLeaderEpoch: 6, LastFetchedEpoch: -1})
+		})
 		if !w.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
 			t.Error("the follower's fetch has not ended the wait")
 		}
