@@ -2,6 +2,7 @@ package console
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -69,6 +70,25 @@ func TestCommandsRunAndListsFollowAtOnce(t *testing.T) {
 	want("GET groups?topic=b", 200, `"total":0`)
 	want("POST topics/delete?arg=c", 200, "deleted")
 	want("GET topics", 200, `"total":2`, "!__consumer_offsets")
+}
+
+// Commands share a client, which here keeps its metadata for as long as it can.
+func TestCommandsDoNotGoByWhatTheirClientRemembers(t *testing.T) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(webtest.Start(t, web.Services{}, 1)[0].Kafka), kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	env := cmdline.NewEnv(nil, io.Discard, io.Discard)
+	env.Client = client
+	for i, step := range []struct {
+		verb string
+		want error
+	}{{"delete", admin.ErrMissing}, {"describe", admin.ErrMissing}, {"create", nil}, {"describe", nil}, {"delete", nil}, {"describe", admin.ErrMissing}} {
+		if err := execute(t.Context(), env, "topics "+step.verb, nil, []string{"t"}); !errors.Is(err, step.want) {
+			t.Fatalf("step %d, %s: %v, want %v", i, step.verb, err, step.want)
+		}
+	}
 }
 
 func TestOnlyTheTableRuns(t *testing.T) {

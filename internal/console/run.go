@@ -11,10 +11,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -57,7 +55,7 @@ func (c *console) run(r *http.Request, id *web.Identity) (any, error) {
 		if err := c.host.Writable(); err != nil {
 			return nil, err
 		}
-		defer c.changed(id)
+		defer c.surveys.outdate()
 	}
 	if conf := c.host.Config; name == "groups explain" && len(conf.MaskedFields) > 0 && !slices.Contains(conf.UnmaskedUsers, id.Principal) {
 		flags = append(flags, "--no-keys")
@@ -85,13 +83,6 @@ func (c *console) run(r *http.Request, id *web.Identity) (any, error) {
 		return output{result, problem}, nil
 	}
 	return nil, &web.Error{Code: codeOf(err), Message: problem}
-}
-
-// changed has the next request see a change. For some milliseconds a client answers from the
-// metadata that it had before.
-func (c *console) changed(id *web.Identity) {
-	time.Sleep(id.Client().OptValue(kgo.MetadataMinAge).(time.Duration))
-	c.surveys.outdate()
 }
 
 // flagsOf refuses what the table does not have.

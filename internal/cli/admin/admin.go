@@ -50,7 +50,7 @@ func namedBy(noun *cobra.Command, flag string) {
 type session struct {
 	*tool
 	client *kgo.Client
-	admin  *kadm.Client
+	admin  uncached
 }
 
 // run makes the function of a command that works with the cluster.
@@ -70,7 +70,7 @@ func (t *tool) run(f func(ctx context.Context, s *session, args []string) error)
 		}
 		admin := kadm.NewClient(client)
 		admin.SetTimeoutMillis(int32(timeout.Milliseconds()))
-		return t.conn.Explain(f(cmd.Context(), &session{tool: t, client: client, admin: admin}, args))
+		return t.conn.Explain(f(cmd.Context(), &session{tool: t, client: client, admin: uncached{admin, client}}, args))
 	}
 }
 
