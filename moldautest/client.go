@@ -1,6 +1,7 @@
 package moldautest
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -98,23 +99,14 @@ func awaitCoordinator(ctx context.Context, cl *kgo.Client) error {
 		if !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.CoordinatorLoadInProgress) && !errors.Is(err, kerr.NotCoordinator) {
 			return err
 		}
-		if pause(ctx) != nil {
+		if pause.For(ctx, retryPause) != nil {
 			return err
 		}
 	}
 }
 
-// pause waits a little before something is asked again.
-func pause(ctx context.Context) error {
-	timer := time.NewTimer(10 * time.Millisecond)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+// retryPause is the time before something is asked again.
+const retryPause = 10 * time.Millisecond
 
 func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
 	fail := func(err error) error { return fmt.Errorf("create topic %s: %w", t.name, err) }

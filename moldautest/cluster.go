@@ -1,6 +1,7 @@
 package moldautest
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"fmt"
 	"slices"
@@ -201,7 +202,7 @@ func (c *Cluster) await(what string, ask func(context.Context, *kgo.Client) (id 
 				found = c.brokers[id-1]
 				return nil
 			}
-			if pause(ctx) != nil {
+			if pause.For(ctx, retryPause) != nil {
 				return fmt.Errorf("there is no %s: %w", what, err)
 			}
 		}

@@ -1,6 +1,7 @@
 package moldautest
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"bytes"
 	"cmp"
 	"context"
@@ -97,7 +98,7 @@ func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Re
 		if failed == nil {
 			err, failed = nil, r.more(ctx)
 		}
-		if failed != nil && pause(ctx) == nil { // A leader may be changing.
+		if failed != nil && pause.For(ctx, retryPause) == nil { // A leader may be changing.
 			err = failed
 		}
 	}
@@ -130,7 +131,7 @@ func (r *reading) stableEnds(ctx context.Context) (map[int32]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	for ending := true; ; ending = r.anyEnding(ctx) && pause(ctx) == nil {
+	for ending := true; ; ending = r.anyEnding(ctx) && pause.For(ctx, retryPause) == nil {
 		stable, err := r.offsets(ctx, latest, readCommitted)
 		if err != nil {
 			return nil, err
@@ -181,7 +182,7 @@ func (r *reading) more(ctx context.Context) error {
 		return r.poll(ctx)
 	}
 	// The client may not know the topic yet, and would ask for it again when it pleases.
-	return pause(ctx)
+	return pause.For(ctx, retryPause)
 }
 
 func (r *reading) poll(ctx context.Context) error {

@@ -1,6 +1,7 @@
 package browse
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"cmp"
 	"errors"
 	"io"
@@ -204,7 +205,7 @@ func (r *Reader) mend(failures map[*partition]error) error {
 			p.next, p.end, p.keys = nearest[p.id], min(p.end, resolver.ends[p.id]), keyRun{}
 		}
 	}
-	if err := backOff(r.ctx); err != nil {
+	if err := pause.For(r.ctx, retryPause); err != nil {
 		return err
 	}
 	return r.describe()

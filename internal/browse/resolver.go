@@ -1,6 +1,7 @@
 package browse
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -91,7 +92,7 @@ func (r *Resolver) list(ctx context.Context, timestamp int64, partitions []kafka
 		if len(again) == 0 || time.Now().After(deadline) {
 			return nil, err
 		}
-		if err := backOff(ctx); err != nil {
+		if err := pause.For(ctx, retryPause); err != nil {
 			return nil, err
 		}
 		wanted = again
@@ -167,12 +168,5 @@ func (e *PartitionError) Error() string {
 
 func (e *PartitionError) Unwrap() error { return e.Err }
 
-// backOff waits between two attempts.
-func backOff(ctx context.Context) error {
-	select {
-	case <-time.After(100 * time.Millisecond):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+// retryPause is the time before something is asked again.
+const retryPause = 100 * time.Millisecond

@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -53,7 +54,7 @@ func (k *consumer) poll(c *call) (any, error) {
 				return written{}, err
 			}
 		}
-		if time.Now().After(deadline) || pause(c.ctx) != nil {
+		if time.Now().After(deadline) || pause.For(c.ctx, retryPause) != nil {
 			return []object{}, nil
 		}
 	}

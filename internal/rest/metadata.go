@@ -1,8 +1,8 @@
 package rest
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"cmp"
-	"context"
 	"errors"
 	"net/http"
 	"slices"
@@ -60,7 +60,7 @@ func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([
 		if err = kerr.UnknownTopicOrPartition; len(resp.Topics) == 1 {
 			err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 		}
-		if kerr.IsRetriable(err) && (attempt < 4 || req.AllowAutoTopicCreation && attempt < 40) && pause(c.ctx) == nil {
+		if kerr.IsRetriable(err) && (attempt < 4 || req.AllowAutoTopicCreation && attempt < 40) && pause.For(c.ctx, retryPause) == nil {
 			continue
 		}
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
@@ -78,13 +78,8 @@ func (c *call) byVersion(v2, v3 int) int {
 	return v2
 }
 
-func pause(ctx context.Context) error {
-	select {
-	case <-time.After(50 * time.Millisecond):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
-}
+// retryPause is the time before something is asked again.
+const retryPause = 50 * time.Millisecond
 
 func (c *call) topicMetadata() (*topicMetadata, error) {
 	topics, err := c.topicsMetadata(kmsg.MetadataRequest{}, kmsg.ACLOperationDescribe)

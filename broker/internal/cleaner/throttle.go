@@ -1,6 +1,7 @@
 package cleaner
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"sync"
 	"time"
@@ -19,16 +20,13 @@ const throttleStep = 300 * time.Millisecond
 
 // wait blocks until size more bytes are within the rate, in bytes a second, or ctx ends.
 func (t *throttle) wait(ctx context.Context, size int, rate func() float64) {
-	for pause := t.owe(size, rate()); pause >= time.Millisecond; pause = t.owe(0, rate()) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
+	d := t.owe(size, rate())
+	for d >= time.Millisecond && pause.For(ctx, d) == nil {
+		d = t.owe(0, rate())
 	}
 }
 
-func (t *throttle) owe(size int, rate float64) (pause time.Duration) {
+func (t *throttle) owe(size int, rate float64) time.Duration {
 	if !(rate >= 1) {
 		rate = 1
 	}

@@ -35,7 +35,7 @@ func RegisterController(ctx context.Context, o Options, incarnation kafka.UUID) 
 		if err == nil {
 			return nil
 		}
-		if !retriable(err) || !pause(ctx, &backoff) {
+		if !retriable(err) || !backOff(ctx, &backoff) {
 			return fmt.Errorf("register controller %d: %w", o.NodeID, err)
 		}
 	}

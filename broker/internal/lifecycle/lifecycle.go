@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -155,7 +156,7 @@ func (l *Lifecycle) Register(ctx context.Context) error {
 				"cause", "this node was stopped less than broker.session.timeout.ms ago, or another one has the same node.id")
 			again = true
 		}
-		if !pause(ctx, &backoff) {
+		if !backOff(ctx, &backoff) {
 			return l.giveUp(ctx, err)
 		}
 	}
@@ -219,17 +220,11 @@ func retriable(err error) bool {
 	return !errors.Is(err, context.Canceled)
 }
 
-// pause waits for the backoff and doubles it; false means that ctx has ended.
-func pause(ctx context.Context, backoff *time.Duration) bool {
-	timer := time.NewTimer(*backoff)
-	defer timer.Stop()
-	*backoff = min(2**backoff, maxRetryBackoff)
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+// backOff waits for the backoff and doubles it; false means that ctx has ended.
+func backOff(ctx context.Context, backoff *time.Duration) bool {
+	d := *backoff
+	*backoff = min(2*d, maxRetryBackoff)
+	return pause.For(ctx, d) == nil
 }
 
 // Unfence says that the broker is ready to serve, and returns when the controller
@@ -254,7 +249,7 @@ func (l *Lifecycle) Unfence(ctx context.Context) error {
 		case errors.Is(err, kerr.StaleBrokerEpoch):
 			return fmt.Errorf("unfence broker %d: %w", l.o.NodeID, err)
 		}
-		if !pause(ctx, &backoff) {
+		if !backOff(ctx, &backoff) {
 			return fmt.Errorf("unfence broker %d: %w", l.o.NodeID, errors.Join(ctx.Err(), err))
 		}
 	}
@@ -359,7 +354,7 @@ func (l *Lifecycle) ControlledShutdown(ctx context.Context) error {
 			_ = l.o.Metadata.WaitOffset(waitCtx, seen+1)
 			cancel()
 		}
-		if !pause(ctx, &backoff) {
+		if !backOff(ctx, &backoff) {
 			return fmt.Errorf("controlled shutdown of broker %d: %w", l.o.NodeID, errors.Join(ctx.Err(), err))
 		}
 	}

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"cmp"
 	"context"
 	"errors"
@@ -160,7 +161,7 @@ func patiently[Resp any](ctx context.Context, timeout time.Duration, ask func() 
 		if !errors.Is(err, errNoActiveController) {
 			return resp, err
 		}
-		if time.Now().After(until) || sleep(ctx, controllerBackoff) != nil {
+		if time.Now().After(until) || pause.For(ctx, controllerBackoff) != nil {
 			return resp, kafka.Errorf(kerr.RequestTimedOut, "No active controller was found in time.")
 		}
 	}

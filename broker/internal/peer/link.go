@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -127,7 +128,7 @@ func (l *link) connect() error {
 	}
 	ctx, cancel := context.WithDeadline(l.ctx, l.firstDeadline())
 	defer cancel()
-	if err := sleep(ctx, time.Until(l.attemptedAt.Add(backoff(l.attempts)))); err != nil {
+	if err := pause.For(ctx, time.Until(l.attemptedAt.Add(backoff(l.attempts)))); err != nil {
 		return err
 	}
 	ctx, cancelSetup := context.WithTimeout(ctx, min(o.SetupTimeout<<min(l.attempts, 10), o.SetupTimeoutMax))
@@ -167,19 +168,6 @@ func backoff(attempts int) time.Duration {
 	return min(reconnectBackoff<<min(attempts-1, 10), reconnectBackoffMax)
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
 
 func (l *link) adopt(conn net.Conn, setupUntil time.Time) error {
 	l.client.mu.Lock()

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"net"
@@ -16,7 +17,7 @@ import (
 const (
 	refusalsOfTheDead = 3
 	refusalPause      = 50 * time.Millisecond
-	refusalsPerPause  = 5 // Then the pause is longer by as much.
+	refusalsPerPause  = 5 // Then the wait is longer by as much.
 	// firstPause is before a process that was not reached, or closed its connection at once, is
 	// tried again, watchBackoffMax the longest such pause.
 	firstPause        = 5 * time.Millisecond
@@ -178,7 +179,7 @@ func (w *Watcher) Close() {
 
 // watch lives as long as the process is followed.
 func (w *Watcher) watch(ctx context.Context, p Process, address string) {
-	at, reached, refusals, pause := address, false, 0, firstPause
+	at, reached, refusals, wait := address, false, 0, firstPause
 	for {
 		dialing, cancel := context.WithTimeout(ctx, watchSetupTimeout)
 		conn, err := w.dial(dialing, "tcp", at)
@@ -193,24 +194,24 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 			lives.Stop()
 			w.doubt(ctx, p)
 			if time.Since(began) >= steadyConnection {
-				pause = firstPause
+				wait = firstPause
 				continue
 			}
-			pause = min(2*pause, watchBackoffMax)
+			wait = min(2*wait, watchBackoffMax)
 		case reached && errors.Is(err, syscall.ECONNRESET): // The listener was closed meanwhile.
-			pause = firstPause
+			wait = firstPause
 		case reached && errors.Is(err, syscall.ECONNREFUSED):
 			if refusals++; refusals >= refusalsOfTheDead {
 				w.gone(ctx, p)
 				at = address // It may come back elsewhere.
 			}
 			// It is needed for a moment only, and a controller may be away for days.
-			pause = min(refusalPause*time.Duration(1+refusals/refusalsPerPause), watchBackoffMax)
+			wait = min(refusalPause*time.Duration(1+refusals/refusalsPerPause), watchBackoffMax)
 		default:
 			w.trust(p) // Or rather: nothing is known.
-			at, refusals, pause = address, 0, min(2*pause, watchBackoffMax)
+			at, refusals, wait = address, 0, min(2*wait, watchBackoffMax)
 		}
-		if sleep(ctx, pause) != nil {
+		if pause.For(ctx, wait) != nil {
 			return
 		}
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"slices"
@@ -106,7 +107,7 @@ func (m *Manager) runISR(ctx context.Context) error {
 			wait = 0
 			continue
 		}
-		if wait.failed(); !pause(ctx, time.Duration(wait)) {
+		if wait.failed(); pause.For(ctx, time.Duration(wait)) != nil {
 			return nil
 		}
 	}
@@ -169,17 +170,6 @@ func (r *Replica) asksFor(change *partition.ISRChange) bool {
 	return r.core.Pending() == change
 }
 
-// pause waits and tells whether ctx still lives.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
-}
 
 func (m *Manager) alterRequest(changes map[*Replica]*partition.ISRChange) *kmsg.AlterPartitionRequest {
 	req := kmsg.NewPtrAlterPartitionRequest()

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"slices"
 	"sync"
@@ -160,7 +161,7 @@ func (m *Manager) runAssignments(ctx context.Context) error {
 			continue
 		}
 		m.assignments.add(replicas...)
-		if wait.failed(); !pause(ctx, time.Duration(wait)) {
+		if wait.failed(); pause.For(ctx, time.Duration(wait)) != nil {
 			return nil
 		}
 	}

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"bytes"
 	"context"
 	"errors"
@@ -100,7 +101,7 @@ func (l *metadataLog) run(ctx context.Context) {
 			result, _ := c.Tick(now)
 			return result
 		})
-		sleep(ctx, 500*time.Millisecond)
+		pause.For(ctx, 500*time.Millisecond)
 	}
 }
 
@@ -116,14 +117,6 @@ func (l *metadataLog) since(n int) ([]committed, chan struct{}) {
 	return l.batches[n:], l.grown
 }
 
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
-}
 
 // brokers is a cluster: real parts from the disk to the wire, of which disk and network
 // are in memory.
@@ -265,7 +258,7 @@ func ask[Resp any](b *broker, op func(*controller.Core, time.Time) controller.Re
 	out := b.dead || b.isolated
 	b.all.mu.Unlock()
 	if out {
-		sleep(b.ctx, 100*time.Millisecond)
+		pause.For(b.ctx, 100*time.Millisecond)
 		return resp, kerr.NotController
 	}
 	answer, err := b.all.controller.do(op)
@@ -380,7 +373,7 @@ func (b *broker) register() bool {
 			b.all.t.Errorf("broker %d: %v", b.id, err)
 			return false
 		}
-		sleep(b.ctx, time.Second)
+		pause.For(b.ctx, time.Second)
 	}
 	return false
 }
@@ -393,7 +386,7 @@ func (b *broker) heartbeat() {
 		req.CurrentMetadataOffset = int64(b.applied)
 		b.all.mu.Unlock()
 		_, _ = ask[*kmsg.BrokerHeartbeatResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.BrokerHeartbeat(now, req) })
-		sleep(b.ctx, time.Second)
+		pause.For(b.ctx, time.Second)
 	}
 }
 
@@ -405,13 +398,13 @@ func (b *broker) followMetadata() {
 		isolated := b.isolated
 		b.all.mu.Unlock()
 		if isolated {
-			sleep(b.ctx, 100*time.Millisecond)
+			pause.For(b.ctx, 100*time.Millisecond)
 			continue
 		}
 		if len(next) == 0 {
 			select {
 			case <-grown:
-				sleep(b.ctx, b.all.lag())
+				pause.For(b.ctx, b.all.lag())
 			case <-b.ctx.Done():
 			}
 			continue

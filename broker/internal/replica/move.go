@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"slices"
@@ -141,7 +142,7 @@ func (m *Manager) runMoves(ctx context.Context) error {
 func (mv move) run(ctx context.Context) {
 	for {
 		err := mv.try(ctx)
-		if err == nil || ctx.Err() != nil || !mv.future.Survives(err) || !pause(ctx, offlineRetry) {
+		if err == nil || ctx.Err() != nil || !mv.future.Survives(err) || pause.For(ctx, offlineRetry) != nil {
 			return
 		}
 	}
@@ -163,7 +164,7 @@ func (mv move) try(ctx context.Context) error {
 		defer m.assignments.withdraw(mv)
 	}
 	for known := false; !known; known = mv.isAssigned() {
-		pause(ctx, assignmentPoll)
+		_ = pause.For(ctx, assignmentPoll)
 		if err := mv.catchUp(ctx); err != nil {
 			return err
 		}
@@ -186,7 +187,7 @@ func (mv move) catchUp(ctx context.Context) error {
 			return err
 		}
 		if wait := throttle.wait(); wait > 0 && mv.future.Lag() > 0 {
-			pause(ctx, wait)
+			_ = pause.For(ctx, wait)
 			continue
 		}
 		size, caughtUp, err := mv.future.Copy()

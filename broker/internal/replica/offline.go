@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"maps"
 	"sync"
@@ -87,7 +88,7 @@ func (m *Manager) runOffline(ctx context.Context) error {
 			return nil
 		case <-m.offline.wake:
 		}
-		if !pause(ctx, offlineRetry) {
+		if pause.For(ctx, offlineRetry) != nil {
 			return nil
 		}
 		m.retryOffline()

@@ -1,6 +1,7 @@
 package transactions
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"sync"
 	"time"
@@ -82,7 +83,7 @@ func (s *Service) askCoordinator(ctx context.Context, a Addition) Failures {
 		asked := time.Now()
 		failures := s.additions.send(p.Leader, a.TransactionalID, a.Partitions, a).await(ctx)
 		if a.Version == txn.V1 || failures.count(kerr.ConcurrentTransactions) == 0 || time.Since(begun) >= c.AddPartitionsToTxnRetryBackoffMax ||
-			!sleep(ctx, c.AddPartitionsToTxnRetryBackoff-time.Since(asked)) {
+			pause.For(ctx, c.AddPartitionsToTxnRetryBackoff-time.Since(asked)) != nil {
 			return failures
 		}
 	}

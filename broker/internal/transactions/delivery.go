@@ -1,6 +1,7 @@
 package transactions
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func (s *Service) finish(ctx context.Context, tp kafka.TopicPartition, epoch kaf
 		}
 		leaderless := missing.count(kerr.LeaderNotAvailable)
 		s.Stats.Leaderless.Add(leaderless)
-		again := sleep(ctx, backoff)
+		again := pause.For(ctx, backoff) == nil
 		s.Stats.Leaderless.Add(-leaderless)
 		if !again {
 			return

@@ -1,6 +1,7 @@
 package transactions
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ const lateAfter = 5 * time.Minute
 // compaction until an operator aborts it (KIP-664).
 func (s *Service) watchOpen(ctx context.Context) {
 	var since map[opening]time.Time
-	for sleep(ctx, s.opts.Config().TransactionAbortTimedOutCleanupInterval/2) {
+	for pause.For(ctx, s.opts.Config().TransactionAbortTimedOutCleanupInterval/2) == nil {
 		now, before := time.Now(), since
 		since = map[opening]time.Time{}
 		suspects, late := map[opening]producerstate.Entry{}, map[kafka.TopicPartition]bool{}

@@ -212,12 +212,3 @@ func responseError(err error) error {
 	return coordinator.ResponseError(err)
 }
 
-// sleep tells whether the time has passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
-}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"net/netip"
@@ -212,7 +213,7 @@ func (s *session) finishACLs(ctx context.Context, asked []acl.Binding, verb stri
 			for {
 				has, err := readACLs(ctx, s.client.Broker(int(broker.NodeID)))
 				lags := slices.ContainsFunc(done, func(b acl.Binding) bool { return slices.Contains(has, b) != (verb == "add") })
-				if err != nil || !lags || pause(ctx, pollInterval) != nil {
+				if err != nil || !lags || pause.For(ctx, pollInterval) != nil {
 					return
 				}
 			}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,7 @@ func (s *session) awaitTopics(ctx context.Context, topics []string, what string,
 			return nil
 		}
 		progress.Update("waiting for %s to be %s", cmdline.Count(len(topics), "topic"), what)
-		if err := pause(ctx, pollInterval); err != nil {
+		if err := pause.For(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
@@ -87,7 +88,7 @@ func (s *session) patiently(ctx context.Context, f func() error) error {
 			return err
 		}
 		progress.Update("waiting for the coordinator: %v", err)
-		if err := pause(ctx, 2*pollInterval); err != nil {
+		if err := pause.For(ctx, 2*pollInterval); err != nil {
 			return err
 		}
 	}
@@ -105,14 +106,6 @@ func onlyIf(is func(error) bool, err error) error {
 	return nil
 }
 
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
 
 // committed asks what a group has committed.
 func (s *session) committed(ctx context.Context, name string) (kadm.OffsetResponses, error) {

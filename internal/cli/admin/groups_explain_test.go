@@ -3,6 +3,7 @@
 package admin
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -36,7 +37,7 @@ func (s stage) join(clientID string, opts ...kgo.Opt) *kgo.Client {
 		kgo.Balancers(kgo.RangeBalancer()), kgo.DisableAutoCommit())...)
 }
 
-func (s stage) sleep(d time.Duration) bool { return pause(s.ctx, d) == nil }
+func (s stage) sleep(d time.Duration) bool { return pause.For(s.ctx, d) == nil }
 
 // work reads and commits so many records a second, for so many seconds.
 func (s stage) work(cl *kgo.Client, records, seconds int) {

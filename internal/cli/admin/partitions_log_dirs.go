@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -109,7 +110,7 @@ func (s *session) startLogDirMoves(ctx context.Context, p *plannedPlace) error {
 	deadline := s.env.Now().Add(settleTimeout)
 	for _, m := range p.logDirMoves {
 		err := s.alterLogDir(ctx, &m, m.LogDir.To)
-		for errors.Is(err, kerr.ReplicaNotAvailable) && s.env.Now().Before(deadline) && pause(ctx, pollInterval) == nil {
+		for errors.Is(err, kerr.ReplicaNotAvailable) && s.env.Now().Before(deadline) && pause.For(ctx, pollInterval) == nil {
 			err = s.alterLogDir(ctx, &m, m.LogDir.To)
 		}
 		if err != nil {

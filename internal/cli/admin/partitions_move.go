@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"encoding/json"
 	"errors"
@@ -405,7 +406,7 @@ func (s *session) awaitMoved(ctx context.Context, moving map[place]bool, read fu
 				}
 				progress.Update("%d of %s moved, %s of %s still to copy", len(moving)-len(left), cmdline.Count(len(moving), "partition"), cmdline.Bytes(size-copied), cmdline.Bytes(size))
 			}
-			err = pause(ctx, 2*pollInterval)
+			err = pause.For(ctx, 2*pollInterval)
 		}
 		if err != nil {
 			progress.Done()

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -153,7 +154,7 @@ func (s *session) readQuorum(ctx context.Context) (*quorum, error) {
 		if time.Since(began) > electionTime {
 			return nil, cmdline.WithHint(errNoController, noControllerCure)
 		}
-		if err := pause(ctx, pollInterval); err != nil {
+		if err := pause.For(ctx, pollInterval); err != nil {
 			return nil, err
 		}
 	}
@@ -443,7 +444,7 @@ func (s *session) awaitQuorum(ctx context.Context) (*quorum, error) {
 		if err == nil || s.env.Now().After(deadline) {
 			return q, err
 		}
-		if err := pause(ctx, pollInterval); err != nil {
+		if err := pause.For(ctx, pollInterval); err != nil {
 			return nil, err
 		}
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"cmp"
 	"context"
 	"errors"
@@ -226,7 +227,7 @@ func (q *quotas) alter(ctx context.Context, s *session, entity kadm.ClientQuotaE
 	}
 	for deadline := s.env.Now().Add(settleTimeout); !q.dryRun && s.env.Now().Before(deadline); {
 		now, err := s.describeQuotas(ctx, entity, true)
-		if err != nil || !slices.ContainsFunc(changed, func(l listedQuota) bool { return slices.Contains(now, l) == remove }) || pause(ctx, pollInterval) != nil {
+		if err != nil || !slices.ContainsFunc(changed, func(l listedQuota) bool { return slices.Contains(now, l) == remove }) || pause.For(ctx, pollInterval) != nil {
 			break // It is done in any case.
 		}
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -271,7 +272,7 @@ func awaitListed[T any](ctx context.Context, s *session, list func(context.Conte
 	defer cancel()
 	for _, broker := range s.client.DiscoveredBrokers() {
 		for {
-			if listed, err := list(ctx, broker); err != nil || done(listed) || pause(ctx, pollInterval) != nil {
+			if listed, err := list(ctx, broker); err != nil || done(listed) || pause.For(ctx, pollInterval) != nil {
 				break
 			}
 		}

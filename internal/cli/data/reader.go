@@ -1,6 +1,7 @@
 package data
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +64,7 @@ func (r *reader) run(ctx context.Context) error {
 		}
 		if r.troubles.pace {
 			// The client asks again as soon as its errors are taken.
-			_ = pause(ctx, troublePause) // The next poll tells of ctx.
+			_ = pause.For(ctx, troublePause) // The next poll tells of ctx.
 		}
 		if fetches.Empty() && r.bounded {
 			r.probe(ctx)
@@ -315,7 +316,7 @@ type watcher struct {
 func (w *watcher) run(ctx context.Context, fail func(error)) {
 	missing, lost := 0, false
 	for {
-		if pause(ctx, w.every) != nil {
+		if pause.For(ctx, w.every) != nil {
 			return
 		}
 		topics, err := w.selector.list(ctx, w.admin)

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"bufio"
 	"context"
 	"errors"
@@ -157,7 +158,7 @@ func (s *sender) send(r *kgo.Record) error {
 // time-out does not do: it counts from the timestamp of a record, which may be years ago.
 func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stalled func(error)) {
 	last, since, told := int64(-1), time.Now(), ""
-	for pause(ctx, redrawEvery) == nil {
+	for pause.For(ctx, redrawEvery) == nil {
 		s.mu.Lock()
 		settled, failures := s.total.records+s.failures, s.failures
 		s.mu.Unlock()

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -44,22 +45,12 @@ func findTopics(ctx context.Context, admin *kadm.Client, names []string) (kadm.T
 		if try == unknownTopicTries {
 			return details, unknownTopic(ctx, admin, missing)
 		}
-		if err := pause(ctx, unknownTopicPause); err != nil {
+		if err := pause.For(ctx, unknownTopicPause); err != nil {
 			return nil, err
 		}
 	}
 }
 
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
-}
 
 // unknownTopicError says that a topic is not there.
 type unknownTopicError struct {
