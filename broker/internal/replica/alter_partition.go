@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/partition"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // Controller is what the leaders of partitions ask of the controller.
@@ -169,7 +169,6 @@ func (r *Replica) asksFor(change *partition.ISRChange) bool {
 	defer r.mu.RUnlock()
 	return r.core.Pending() == change
 }
-
 
 func (m *Manager) alterRequest(changes map[*Replica]*partition.ISRChange) *kmsg.AlterPartitionRequest {
 	req := kmsg.NewPtrAlterPartitionRequest()

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"slices"
 	"sync"
@@ -12,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // dirAssignments gathers which replicas lie in which log directory where the

@@ -1,7 +1,6 @@
 package replica_test
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"bytes"
 	"context"
 	"errors"
@@ -35,6 +34,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/simnet"
 	"moldau.dev/moldau/internal/vfs/memfs"
@@ -116,7 +116,6 @@ func (l *metadataLog) since(n int) ([]committed, chan struct{}) {
 	defer l.mu.Unlock()
 	return l.batches[n:], l.grown
 }
-
 
 // brokers is a cluster: real parts from the disk to the wire, of which disk and network
 // are in memory.

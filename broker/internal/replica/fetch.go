@@ -288,7 +288,7 @@ func (r *Replica) read(params FetchParams, w *Wanted, left int, minOne bool) (Fe
 	}
 	f.Records = slice
 	if params.Isolation == ReadCommitted && slice.Size > 0 {
-		if f.Aborted, err = r.Log().CollectAborted(w.Offset, slice.UpperBound); err != nil {
+		if f.Aborted, err = r.Log().AbortedIn(&slice, w.Offset); err != nil {
 			f.Records.Release()
 			return Fetched{}, err // Without them aborted records would show.
 		}

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // move takes a replica to another log directory of this node (KIP-113). The log is copied while

@@ -1,13 +1,13 @@
 package replica
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"maps"
 	"sync"
 	"time"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // offlineRetry is how often partitions without a log are tried again.

@@ -16,6 +16,8 @@ func (m *Manager) StartVerification(tp kafka.TopicPartition, v producerstate.Ver
 	if err != nil {
 		return producerstate.NoGuard, err
 	}
+	r.writing.RLock() // A log that is about to take this one's place must learn of the guard.
+	defer r.writing.RUnlock()
 	return r.Log().StartVerification(v)
 }
 

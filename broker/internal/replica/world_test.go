@@ -69,7 +69,7 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 	})
 }
 
-func newWorld(t testing.TB) *world {
+func newWorld(t testing.TB, moreDirs ...string) *world {
 	t.Helper()
 	disk := memfs.New()
 	w := &world{
@@ -83,7 +83,7 @@ func newWorld(t testing.TB) *world {
 	if err := checkpoint.WriteMetaProperties(w.fs, "/data", meta, time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	logs, err := storage.Open(t.Context(), storage.Options{FS: w.fs, Dirs: []string{"/data"}, ConfigFor: w.configFor, Now: w.now})
+	logs, err := storage.Open(t.Context(), storage.Options{FS: w.fs, Dirs: append([]string{"/data"}, moreDirs...), ConfigFor: w.configFor, Now: w.now})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func (s *Segment) LargestTimestamp() (TimestampOffset, error) {
 		}
 	}
 	if !ok {
-		if t, err = s.scanLargest(); err != nil {
+		if t, err = s.scanLargest(func(header) bool { return true }); err != nil {
 			return TimestampOffset{}, err
 		}
 	}
@@ -59,9 +59,8 @@ func (s *Segment) hasTimestamp(t TimestampOffset) (bool, error) {
 	return found && h.maxTimestamp == t.Timestamp, err
 }
 
-// scanLargest looks at every batch, for a segment without time index: a very
-// small one, or one without timestamps.
-func (s *Segment) scanLargest() (TimestampOffset, error) {
+// scanLargest looks at every batch that counts, where the time index does not tell.
+func (s *Segment) scanLargest(counts func(header) bool) (TimestampOffset, error) {
 	largest := TimestampOffset{Timestamp: record.NoTimestamp, Offset: s.base}
 	f, err := s.openLog()
 	if err != nil {
@@ -78,7 +77,7 @@ func (s *Segment) scanLargest() (TimestampOffset, error) {
 		if err != nil {
 			return largest, err
 		}
-		if h.maxTimestamp > largest.Timestamp {
+		if h.maxTimestamp > largest.Timestamp && counts(h) {
 			largest = TimestampOffset{Timestamp: h.maxTimestamp, Offset: h.lastOffset}
 		}
 	}
@@ -106,12 +105,24 @@ func (s *Segment) FindTimestamp(target int64, from kafka.Offset) (Found, bool, e
 	})
 }
 
-// FindLargest gives the first record that has the segment's largest timestamp.
+// FindLargest gives the first record that has the largest timestamp of the segment's records. That
+// is less than LargestTimestamp if compaction has emptied its batch.
 func (s *Segment) FindLargest() (Found, bool, error) {
 	largest, err := s.LargestTimestamp()
 	if err != nil || largest.Timestamp < 0 {
 		return Found{}, false, err
 	}
+	if found, ok, err := s.firstOf(largest); err != nil || ok {
+		return found, ok, err
+	}
+	largest, err = s.scanLargest(func(h header) bool { return h.magic != record.Magic || h.size > record.HeaderSize })
+	if err != nil || largest.Timestamp < 0 {
+		return Found{}, false, err
+	}
+	return s.firstOf(largest)
+}
+
+func (s *Segment) firstOf(largest TimestampOffset) (Found, bool, error) {
 	return s.firstRecord(largest.Offset, func(h *header) bool {
 		return h.maxTimestamp >= largest.Timestamp
 	}, func(_ kafka.Offset, timestamp int64) bool {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"sort"
 	"sync"
 
 	"moldau.dev/moldau/broker/internal/producerstate"
@@ -187,8 +188,9 @@ func (s *Segment) Aborted(dst []AbortedTxn, from, upTo kafka.Offset) (all []Abor
 	if err := s.loadTxnsLocked(); err != nil {
 		return dst, false, err
 	}
-	for _, t := range s.txns.entries {
-		if t.LastOffset >= from && t.FirstOffset < upTo {
+	first := sort.Search(len(s.txns.entries), func(i int) bool { return s.txns.entries[i].LastOffset >= from })
+	for _, t := range s.txns.entries[first:] {
+		if t.FirstOffset < upTo {
 			dst = append(dst, t)
 		}
 		if t.LastStableOffset >= upTo {
@@ -196,4 +198,31 @@ func (s *Segment) Aborted(dst []AbortedTxn, from, upTo kafka.Offset) (all []Abor
 		}
 	}
 	return dst, false, nil
+}
+
+// fewAborted is how many aborted transactions cost less in a response than to look where its records end.
+const fewAborted = 64
+
+// AbortedEnd gives the offset up to which the reader of a range, which is not empty, is told of aborted
+// transactions. UpperBound may be a gigabyte away, and no limit of a fetch counts them: where there may be
+// many, it reads the headers of the range.
+func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
+	txns := &s.seg.txns
+	txns.mu.Lock()
+	few := txns.loaded && (len(txns.entries) <= fewAborted || txns.entries[len(txns.entries)-fewAborted].LastOffset < s.BaseOffset)
+	txns.mu.Unlock()
+	limit, size := s.Position+int64(s.Size), s.seg.Size()
+	if few || limit >= size {
+		return s.UpperBound, nil
+	}
+	scan := s.seg.scan(s.seg.log.file, s.Position, size)
+	defer scan.release()
+	for scan.position < limit {
+		h, err := scan.next()
+		if err != nil {
+			return s.UpperBound, onlyIO(err) // What lies before damage can be read.
+		}
+		end = h.lastOffset + 1
+	}
+	return end, nil
 }

@@ -530,3 +530,26 @@ func TestConsumersGetPlaceholdersOnlyAtTheEnd(t *testing.T) {
 	}
 	w.close()
 }
+
+// A batch that has lost its records keeps their timestamp.
+func TestLargestTimestampIsThatOfARecord(t *testing.T) {
+	w := newTable(t)
+	put := func(key string, timestamp int64) {
+		b := record.NewBuilder(record.NewOptions(0))
+		b.Append(timestamp, []byte(key), []byte("v"))
+		w.append(b.Build())
+	}
+	put("a", 900)
+	put("a", 200)
+	put("b", 100)
+	w.roll()
+	commitAll(w.l)
+	w.must(w.clean(1000, nil))
+	for i, want := range []kafka.Offset{1, 1, 5} {
+		put("c", 100*int64(i+1))
+		if found, err := w.l.MaxTimestampOffset(); err != nil || found.Offset != want {
+			t.Errorf("%+v, %v; want offset %d", found, err, want)
+		}
+	}
+	w.close()
+}

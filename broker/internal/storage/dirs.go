@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"moldau.dev/moldau/broker/internal/checkpoint"
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/internal/kafka"
@@ -78,6 +80,20 @@ func (l *Log) OpenTransactions() []producerstate.Entry {
 // AbortedTxn is an aborted transaction whose records readers of committed data
 // skip.
 type AbortedTxn = producerstate.AbortedTxn
+
+// AbortedIn gives the aborted transactions that a reader of a slice, which is not empty, has to know
+// from an offset on. It is OFFSET_OUT_OF_RANGE if retention has taken their index since it was read.
+func (l *Log) AbortedIn(slice *Slice, from kafka.Offset) ([]AbortedTxn, error) {
+	end, err := slice.AbortedEnd()
+	if err != nil {
+		return nil, l.readError(err)
+	}
+	all, err := l.CollectAborted(from, end)
+	if err == nil && slice.SegmentBase < l.list()[0].BaseOffset() {
+		return nil, kafka.Errorf(kerr.OffsetOutOfRange, "offset %d of %v has just been deleted", from, l.tp)
+	}
+	return all, err
+}
 
 // CollectAborted gives the aborted transactions that overlap the offsets from
 // from to upTo, exclusive. It gives none for offsets that are gone.

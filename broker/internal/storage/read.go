@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"io/fs"
+	"slices"
 	"sort"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -156,23 +157,22 @@ func (l *Log) findTimestamp(timestamp int64) (Found, error) {
 }
 
 func (l *Log) findLargest() (Found, error) {
-	var best *segment.Segment
-	bestTimestamp := record.NoTimestamp
-	for _, s := range l.list() {
+	best := notFound
+	for _, s := range slices.Backward(l.list()) { // Mostly the last one has it, and no other is read.
 		largest, err := s.LargestTimestamp()
 		if err != nil {
 			return notFound, err
 		}
-		if largest.Timestamp > bestTimestamp {
-			best, bestTimestamp = s, largest.Timestamp
+		if largest.Timestamp < best.Timestamp {
+			continue
+		}
+		found, ok, err := s.FindLargest()
+		if err != nil {
+			return notFound, err
+		}
+		if ok && found.Timestamp >= best.Timestamp {
+			best = found
 		}
 	}
-	if best == nil {
-		return notFound, nil
-	}
-	found, ok, err := best.FindLargest()
-	if err != nil || !ok {
-		return notFound, err
-	}
-	return found, nil
+	return best, nil
 }
