@@ -38,11 +38,15 @@ type Cleaner struct {
 	throttle throttle
 	// wake says that a cleaning has ended, or the settings have changed.
 	wake chan struct{}
+	// rolled is when roll last began a segment of a log; it belongs to Run.
+	rolled map[*storage.Log]time.Time
 
 	mu          sync.Mutex // Guards the fields below; leaf lock.
 	cleaning    map[kafka.TopicPartition]bool
 	uncleanable map[*storage.Log]failure
-	stats       Stats
+	// lagged is when a replica of the log was last seen out of sync, within writeBackTime.
+	lagged map[*storage.Log]time.Time
+	stats  Stats
 }
 
 // failure is why a log was not cleaned, and when it is tried again.
@@ -66,8 +70,8 @@ const minBackoff = 10 * time.Millisecond
 // New gives a Cleaner that does nothing before Run.
 func New(o Options) *Cleaner {
 	return &Cleaner{
-		o: o, wake: make(chan struct{}, 1), stats: Stats{LastRun: time.Now()},
-		cleaning: map[kafka.TopicPartition]bool{}, uncleanable: map[*storage.Log]failure{},
+		o: o, wake: make(chan struct{}, 1), rolled: map[*storage.Log]time.Time{}, stats: Stats{LastRun: time.Now()},
+		cleaning: map[kafka.TopicPartition]bool{}, uncleanable: map[*storage.Log]failure{}, lagged: map[*storage.Log]time.Time{},
 	}
 }
 
@@ -137,11 +141,12 @@ func (c *Cleaner) survey() (due []candidate) {
 		if !l.Config().Cleanup.Compact {
 			continue
 		}
+		c.checkInSync(l)
 		if compacted[l] = true; !c.isFree(l) {
 			continue
 		}
 		backlog, err := l.Backlog()
-		if err == nil && backlog.RollDue && l.Roll() == nil {
+		if err == nil && backlog.RollDue && c.roll(l) {
 			backlog, err = l.Backlog()
 		}
 		if err != nil {
@@ -153,6 +158,7 @@ func (c *Cleaner) survey() (due []candidate) {
 			due = append(due, candidate{l, backlog})
 		}
 	}
+	maps.DeleteFunc(c.rolled, func(l *storage.Log, _ time.Time) bool { return !compacted[l] })
 	slices.SortFunc(due, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(b.DelayMs, a.DelayMs), cmp.Compare(b.DirtyRatio(), a.DirtyRatio()), a.log.TopicPartition().Compare(b.log.TopicPartition()))
 	})
@@ -160,7 +166,33 @@ func (c *Cleaner) survey() (due []candidate) {
 	defer c.mu.Unlock()
 	c.stats.Survey, c.stats.LastRun = found, time.Now()
 	maps.DeleteFunc(c.uncleanable, func(l *storage.Log, _ failure) bool { return !compacted[l] })
+	maps.DeleteFunc(c.lagged, func(_ *storage.Log, at time.Time) bool { return time.Since(at) >= writeBackTime })
 	return due
+}
+
+// roll begins a segment, at most once in max.compaction.lag.ms: nothing has waited longer then. Records
+// that are old when they come, from a mirror or a leader, would else have the log cleaned without a pause.
+func (c *Cleaner) roll(l *storage.Log) bool {
+	if time.Since(c.rolled[l]).Milliseconds() < l.Config().MaxCompactionLagMs || l.Roll() != nil {
+		return false
+	}
+	c.rolled[l] = time.Now()
+	return true
+}
+
+// writeBackTime is twice what Linux takes by default to write what nobody syncs.
+const writeBackTime = time.Minute
+
+// checkInSync tells whether all replicas have been in sync for writeBackTime, whenever it was called. One that has
+// just caught up loses in a power failure the very tombstones that were kept for it.
+func (c *Cleaner) checkInSync(l *storage.Log) bool {
+	inSync := c.o.InSync(l.TopicPartition())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !inSync {
+		c.lagged[l] = time.Now()
+	}
+	return time.Since(c.lagged[l]) >= writeBackTime
 }
 
 // isFree tells whether a cleaning of the log may begin.
@@ -186,7 +218,7 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 		return fmt.Errorf("get the memory of log.cleaner.dedupe.buffer.size: %w", err)
 	}
 	defer free()
-	logger, began, inSync := c.o.Logger.With("partition", tp.String()), time.Now(), c.o.InSync(tp)
+	logger, began, inSync := c.o.Logger.With("partition", tp.String()), time.Now(), c.checkInSync(l)
 	logger.Debug("Beginning cleaning of log", "dirtyBytes", backlog.DirtyBytes, "cleanBytes", backlog.CleanBytes)
 	rate := func() float64 { return c.o.Config().LogCleanerIOMaxBytesPerSecond }
 	done, err := l.Clean(ctx, storage.CleanOptions{

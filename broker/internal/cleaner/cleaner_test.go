@@ -27,6 +27,8 @@ type node struct {
 	fs       *faultfs.FS
 	settings atomic.Pointer[config.CleanerSettings]
 	lagging  atomic.Bool
+	// age is that of the records when they are written.
+	age time.Duration
 }
 
 func withNode(t *testing.T, test func(*node)) {
@@ -38,7 +40,7 @@ func withNode(t *testing.T, test func(*node)) {
 		})
 		topic := &config.Topic{
 			SegmentBytes: 1 << 20, SegmentMs: math.MaxInt32, SegmentIndexBytes: 1 << 20, FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64,
-			Cleanup: config.Cleanup{Compact: true}, MaxCompactionLagMs: 500,
+			Cleanup: config.Cleanup{Compact: true}, MaxCompactionLagMs: 500, TimestampBeforeMaxMs: math.MaxInt64,
 		}
 		logs, err := storage.Open(t.Context(), storage.Options{FS: n.fs, Dirs: []string{"/data"}, ConfigFor: func(string) *config.Topic { return topic }})
 		n.must(err)
@@ -84,7 +86,7 @@ func (n *node) write(partition int32, keys int, value []byte) *storage.Log {
 	}
 	b := record.NewBuilder(record.NewOptions(0))
 	for i := range 2 * keys {
-		b.Append(time.Now().UnixMilli(), fmt.Append(nil, i%keys), value)
+		b.Append(time.Now().Add(-n.age).UnixMilli(), fmt.Append(nil, i%keys), value)
 	}
 	_, err = l.AppendAsLeader(b.Build(), 0, producerstate.Append{Origin: record.Client})
 	n.must(err)
@@ -154,6 +156,9 @@ func TestTombstonesWaitForAReplicaThatIsAway(t *testing.T) {
 		n.want(l, "clean", 10)
 		n.lagging.Store(false)
 		n.write(0, 1, []byte("v"))
+		n.pass(time.Minute)
+		n.want(l, "clean", 10) // What it has fetched may not be on its disk yet.
+		n.write(0, 1, []byte("v"))
 		n.pass(time.Second)
 		n.want(l, "clean", 1)
 	})
@@ -181,5 +186,24 @@ func TestSwitchedOff(t *testing.T) {
 		l := n.write(0, 5, nil)
 		n.pass(time.Minute)
 		n.want(l, "paused", 10)
+	})
+}
+
+// A mirror, or a follower that catches up, appends records that are overdue from the start.
+func TestOldRecordsDoNotKeepTheCleanerBusy(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.age = time.Hour
+		n.set(func(s *config.CleanerSettings) { s.LogCleanerBackoff = minBackoff })
+		n.pass(0)
+		l := n.write(0, 5, []byte("v"))
+		for range 10 {
+			n.pass(minBackoff)
+			n.write(0, 5, []byte("v"))
+		}
+		if l.FirstDirtyOffset() != 10 {
+			n.t.Errorf("cleaned up to offset %d within max.compaction.lag.ms", l.FirstDirtyOffset())
+		}
+		n.pass(500 * time.Millisecond)
+		n.want(l, "clean", 5)
 	})
 }

@@ -1,10 +1,11 @@
 package cleaner
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"sync"
 	"time"
+
+	"moldau.dev/moldau/internal/pause"
 )
 
 // throttle paces all cleanings together. The zero value is ready to use.

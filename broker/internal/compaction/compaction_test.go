@@ -22,6 +22,7 @@ import (
 //	reset
 //	append [epoch=N]   a batch a line: [pN[/epoch]|tN[/epoch]] then key=value, key= (a tombstone), =value, commit or abort
 //	expire             forgets the producers
+//	copied             all is dirty, as on a replica that has fetched it
 //	clean [now=ms] [end=offset] [keys=N] [keep-deletes] [lost-index]   delete.retention.ms is 100
 //	assess dirty=offset stable=offset [now= ratio=percent min-lag= max-lag=]   a segment a line: base end size first largest
 //	group bytes=N
@@ -53,6 +54,8 @@ func TestTraces(t *testing.T) {
 				}
 			case "expire":
 				tr.producers.RemoveExpired(math.MaxInt64)
+			case "copied":
+				tr.dirty = 0
 			case "clean":
 				o := Options{
 					FirstDirtyOffset: tr.dirty, FirstUncleanableOffset: kafka.Offset(arg("end", int64(tr.end))), Producers: tr.producers.LastRecords(tr.end),

@@ -173,7 +173,7 @@ func (p *Pass) filterMarker(b record.Batch) (record.Batch, error) {
 		return b, err
 	}
 	producer, active := p.o.Producers[b.ProducerID()]
-	_, hasHorizon := b.DeleteHorizon()
+	_, hasHorizon := p.horizon(b)
 	switch {
 	case found && p.kept[b.ProducerID()]:
 		delete(p.kept, b.ProducerID())
@@ -218,10 +218,10 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 		hasTombstone = hasTombstone || value == nil
 		return true
 	}
-	o, keyless := optionsOf(b), p.keyless
-	kept, err := p.rewrite(b, o, stays)
+	keyless := p.keyless
+	kept, err := p.rewrite(b, optionsOf(b), stays)
 	// The horizon is the whole batch's: it waits until all its tombstones have done their work.
-	if err != nil || !hasTombstone || o.HasDeleteHorizon || b.NextOffset() > p.end {
+	if _, hasHorizon := p.horizon(b); err != nil || !hasTombstone || hasHorizon || b.NextOffset() > p.end {
 		return kept, err
 	}
 	p.keyless = keyless
@@ -262,11 +262,17 @@ func (p *Pass) empty(b record.Batch, o record.Options) record.Batch {
 	return p.builder.Build()
 }
 
-// isExpired tells whether the tombstones of a batch may go, or its marker. A dirty batch has its
-// horizon from the leader: here what it deletes has been readable until now.
+// horizon gives the delete horizon of a batch, if it counts. A dirty batch has its own from the
+// leader, or from a client: here what it deletes has been readable until now.
+func (p *Pass) horizon(b record.Batch) (horizonMs int64, ok bool) {
+	horizonMs, ok = b.DeleteHorizon()
+	return horizonMs, ok && b.NextOffset() <= p.o.FirstDirtyOffset
+}
+
+// isExpired tells whether the tombstones of a batch may go, or its marker.
 func (p *Pass) isExpired(b record.Batch) bool {
-	horizonMs, ok := b.DeleteHorizon()
-	return ok && horizonMs <= p.o.NowMs && !p.o.KeepsDeletes && b.NextOffset() <= p.o.FirstDirtyOffset
+	horizonMs, ok := p.horizon(b)
+	return ok && horizonMs <= p.o.NowMs && !p.o.KeepsDeletes
 }
 
 func (p *Pass) withHorizon(b record.Batch) record.Options {
