@@ -32,7 +32,7 @@ func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
 	producers := map[string]*kgo.Client{}
 	for id, versions := range map[string]*kversion.Versions{"v1": kversion.V3_5_0(), "v2": kversion.Stable()} {
 		producers[id] = c.client(kgo.TransactionalID(id), kgo.MaxVersions(versions), kgo.TransactionTimeout(5*time.Minute),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), quick)
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), kgo.RequestRetries(1000), kgo.RetryTimeout(3*time.Minute), quick)
 	}
 	var want []string
 	for round, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort, kgo.TryCommit} {

@@ -260,7 +260,7 @@ func compare(t *testing.T, before, after *world, grows func(topic string) bool) 
 }
 
 // compareCompacted compares a topic that the one who reads may have compacted
-// further: what is left must be of what was there, with the last record of each
+// further: what is left must be of what was there, with the last committed record of each
 // key.
 func compareCompacted(t *testing.T, before, after *world) {
 	t.Helper()
@@ -270,7 +270,10 @@ func compareCompacted(t *testing.T, before, after *world) {
 	}
 	was, last := map[int64]recordState{}, map[string]recordState{}
 	for _, r := range b.Records {
-		was[r.Offset], last[r.Key] = r, r
+		was[r.Offset] = r
+	}
+	for _, r := range withoutMarkers(b.Committed) { // Markers and aborted records may go.
+		last[r.Key] = r
 	}
 	for _, r := range a.Records {
 		if was[r.Offset] != r {
