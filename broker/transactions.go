@@ -15,7 +15,7 @@ func (n *Node) startTransactions(b *config.Broker) {
 		Config: func() *config.TransactionSettings { return &n.settings.broker().TransactionSettings },
 	})
 	n.run("transaction coordinator", n.transactions.Run)
-	n.metrics.Attach(func(s *metrics.Sources) { s.Transactions = &n.transactions.Stats })
+	n.metrics.Attach(func(s *metrics.Sources) { s.Transactions = n.transactions })
 }
 
 // configureProducers tells all logs what the configuration says of producers.

@@ -1,7 +1,6 @@
 package moldautest
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/simnet"
 )
 

@@ -1,7 +1,6 @@
 package moldautest
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"fmt"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/simnet"
 )
 

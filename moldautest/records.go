@@ -1,7 +1,6 @@
 package moldautest
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"bytes"
 	"cmp"
 	"context"
@@ -17,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/pause"
 )
 
 const (

@@ -165,7 +165,7 @@ func TestTransactionThatHangsAfterAPowerFailureIsAborted(t *testing.T) {
 		x.begin()
 		b.PowerFailure()
 		b.Start()
-		x.wantRead(hangingTime+time.Second, "behind")
+		x.wantRead(2*time.Second, "behind")
 	}, moldautest.WithTopic("t", 1, "flush.messages=1"))
 }
 

@@ -1,7 +1,6 @@
 package browse
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"cmp"
 	"errors"
 	"io"
@@ -15,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/compress"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // A partition is asked for firstFetchSize bytes, and for more while all of them are of use.

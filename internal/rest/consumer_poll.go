@@ -1,7 +1,6 @@
 package rest
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/browse"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/serde"
 	"moldau.dev/moldau/internal/web"
 )

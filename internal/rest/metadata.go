@@ -1,7 +1,6 @@
 package rest
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"cmp"
 	"errors"
 	"net/http"
@@ -15,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/web"
 )
 

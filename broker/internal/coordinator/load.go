@@ -74,6 +74,7 @@ func (p *partition[S, R]) loaded(now time.Time, l *loader[S, R], err error, begu
 		p.loadFailed(now, err)
 		return
 	}
+	p.rt.noteLoad(max(now.Sub(begun), 0))
 	p.loadBackoff = 0
 	p.state = active
 	p.shard, p.env = l.shard, l.env
@@ -87,6 +88,22 @@ func (p *partition[S, R]) loaded(now time.Time, l *loader[S, R], err error, begu
 		"bytes", l.bytes, "skipped", l.unknown, "took", now.Sub(begun))
 	_ = p.contain(func() { p.shard.Loaded(now) })
 	p.follow(now, nil, p.rt.image.Load())
+}
+
+func (rt *Runtime[S, R]) noteLoad(took time.Duration) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	rt.mu.loads++
+	rt.mu.loadTime += took
+	rt.mu.longestLoad = max(rt.mu.longestLoad, took)
+}
+
+// LoadTimes tells how long it has taken to load a partition, with the wait for its turn, since the
+// start; zeros before the first.
+func (rt *Runtime[S, R]) LoadTimes() (longest, mean time.Duration) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	return rt.mu.longestLoad, rt.mu.loadTime / time.Duration(max(rt.mu.loads, 1))
 }
 
 // routine is the level of what every partition says at each start and stop of the

@@ -71,6 +71,9 @@ type Runtime[S Shard[R], R any] struct {
 		partitions map[kafka.TopicPartition]*partition[S, R]
 		closed     bool
 		loaders    sync.WaitGroup
+		// So many loads have succeeded, in loadTime together.
+		loads                 int64
+		loadTime, longestLoad time.Duration
 	}
 }
 

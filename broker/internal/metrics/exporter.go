@@ -68,7 +68,7 @@ type Sources struct {
 	Quotas    *throttle.Manager
 	Servers   []*network.Server
 
-	Transactions *transactions.Stats
+	Transactions *transactions.Service
 }
 
 // Exporter writes the metrics of a node. It is safe for concurrent use.

@@ -124,6 +124,8 @@ const (
 	cleanerDeadThreads
 	openFiles
 
+	transactionLoadTimeMax
+	transactionLoadTimeAvg
 	transactionsCompleted
 	transactionsEnding
 	unknownDestinationQueueSize
@@ -401,6 +403,14 @@ var metrics = [numMetrics]metric{
 	cleanerDeadThreads:       {"kafka.log:type=LogCleaner,name=DeadThreadCount", nil, gauge, "Always 0: an error ends one cleaning, and makes its partition uncleanable."},
 	openFiles:                {"moldau_log_open_files", nil, gauge, "Files of logs that are open."},
 
+	transactionLoadTimeMax: {
+		mbean: "kafka.server:type=transaction-coordinator-metrics#partition-load-time-max", kind: gauge,
+		help: "Milliseconds that it has taken at most to load a partition of __transaction_state, since the start.",
+	},
+	transactionLoadTimeAvg: {
+		mbean: "kafka.server:type=transaction-coordinator-metrics#partition-load-time-avg", kind: gauge,
+		help: "Milliseconds that it has taken on average to load a partition of __transaction_state, since the start.",
+	},
 	transactionsCompleted: {
 		mbean: "moldau_transactions_completed_total", kind: counter, own: []string{"result"},
 		help: "Transactions whose markers this coordinator has delivered, by commit and abort.",

@@ -2,7 +2,11 @@ package metrics
 
 import "moldau.dev/moldau/broker/internal/transactions"
 
-func writeTransactions(e *exposition, s *transactions.Stats) {
+func writeTransactions(e *exposition, service *transactions.Service) {
+	longest, mean := service.LoadTimes()
+	e.single(transactionLoadTimeMax, float64(longest.Milliseconds()))
+	e.single(transactionLoadTimeAvg, float64(mean.Milliseconds()))
+	s := &service.Stats
 	e.begin(transactionsCompleted)
 	e.sample(float64(s.Commits.Load()), "commit")
 	e.sample(float64(s.Aborts.Load()), "abort")

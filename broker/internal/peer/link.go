@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/protocol"
 )
 
@@ -167,7 +167,6 @@ func backoff(attempts int) time.Duration {
 	}
 	return min(reconnectBackoff<<min(attempts-1, 10), reconnectBackoffMax)
 }
-
 
 func (l *link) adopt(conn net.Conn, setupUntil time.Time) error {
 	l.client.mu.Lock()

@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"net"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // How a Watcher finds out. Three refusals in a tenth of a second are no listener that is opened

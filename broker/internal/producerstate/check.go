@@ -119,8 +119,10 @@ func (m *Manager) checkData(b record.Batch, p *producer, origin record.Origin) e
 
 func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 	sequence := b.BaseSequence()
-	if v := m.verifications[b.ProducerID()]; v != nil {
-		if v.supportsEpochBump && sequence != 0 && p.n == 0 {
+	// A batch in the log tells best which is next: the lowest sequence that was verified may be that of
+	// a late repetition, from a transaction that has ended.
+	if v := m.verifications[b.ProducerID()]; v != nil && p.n == 0 {
+		if v.supportsEpochBump && sequence != 0 {
 			return kafka.Errorf(kerr.OutOfOrderSequenceNumber,
 				"Invalid sequence number for producer %d at offset %d in partition %v: %d (incoming seq. number). "+
 					"Expected sequence 0 for transactions v2 idempotent producer with no existing state.",

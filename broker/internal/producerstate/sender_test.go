@@ -55,3 +55,15 @@ func TestAMarkerMayDemandThatNothingHasChanged(t *testing.T) {
 		t.Errorf("after another batch: %v", err)
 	}
 }
+
+func TestALateBatchDoesNotHoldUpTheNextTransaction(t *testing.T) {
+	m := New(partition, nil)
+	m.Update(write{id: 1, transactional: true}.batch())
+	m.Update(end{id: 1, offset: 1, commit: true}.batch())
+	for _, sequence := range []int32{0, 1} { // The first is of the transaction that has ended.
+		_, err := m.StartVerification(Verification{ProducerID: 1, BaseSequence: sequence})
+		must(t, err)
+	}
+	_, err := m.Check(write{id: 1, sequence: 1, offset: 2, transactional: true}.batch(), record.Client)
+	must(t, err)
+}

@@ -1,7 +1,6 @@
 package transactions
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"sync"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // Addition is what a leader asks of a coordinator about partitions, which are sorted: to add them

@@ -1,19 +1,21 @@
 package transactions
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // opening names a transaction's part in a partition by its first record.
@@ -33,7 +35,7 @@ const lateAfter = 5 * time.Minute
 // compaction until an operator aborts it (KIP-664).
 func (s *Service) watchOpen(ctx context.Context) {
 	var since map[opening]time.Time
-	for pause.For(ctx, s.opts.Config().TransactionAbortTimedOutCleanupInterval/2) == nil {
+	for haste := s.awaitLook(ctx, 0); ctx.Err() == nil; haste = s.awaitLook(ctx, haste) {
 		now, before := time.Now(), since
 		since = map[opening]time.Time{}
 		suspects, late := map[opening]producerstate.Entry{}, map[kafka.TopicPartition]bool{}
@@ -54,6 +56,38 @@ func (s *Service) watchOpen(ctx context.Context) {
 		if err := s.endHanging(ctx, suspects); err != nil && len(late) > 0 && ctx.Err() == nil {
 			s.opts.Logger.Warn("Transactions are open for too long, and their coordinators cannot be asked", "partitions", len(late), "error", err,
 				"cure", "see moldau transactions find-hanging")
+		}
+	}
+}
+
+// maxHaste is how often the time between two looks is halved after an election: from 5 s to 0.3 s.
+const maxHaste = 4
+
+// awaitLook waits for the next look, and gives the haste of the one after. Writes are lost in crashes, which
+// elections follow: then it looks soon, since the time-out of what hangs is not known and may be short.
+func (s *Service) awaitLook(ctx context.Context, haste int) int {
+	usual := s.opts.Config().TransactionAbortTimedOutCleanupInterval / 2
+	select {
+	case <-s.elected:
+		_ = pause.For(ctx, usual>>maxHaste)
+		return maxHaste
+	case <-time.After(usual >> haste):
+	case <-ctx.Done():
+	}
+	return max(haste-1, 0)
+}
+
+// noteElections tells awaitLook of changes to coordinators, and to the partitions that this broker leads. There is
+// no haste without verification: then only time lets this broker hear of the coordinator that a batch is from.
+func (s *Service) noteElections(delta *metadata.Delta) {
+	concerns := func(c metadata.TopicChange) bool {
+		return c.New != nil && (c.New.Name == kafka.TransactionStateTopic ||
+			slices.ContainsFunc(c.Partitions, func(id int32) bool { return c.New.Partition(id).Leader == s.opts.NodeID }))
+	}
+	if s.opts.Config().TransactionPartitionVerificationEnable && slices.ContainsFunc(delta.Topics(), concerns) {
+		select {
+		case s.elected <- struct{}{}:
+		default:
 		}
 	}
 }

@@ -65,6 +65,7 @@ type Service struct {
 	markers   *courier[kafka.ProducerID, Markers]
 	additions *courier[string, Addition]
 	inquiries *peer.Client
+	elected   chan struct{} // Capacity 1: see noteElections.
 
 	mu      sync.Mutex // Guards stopped, and that nothing is added to tasks after it.
 	stopped bool
@@ -76,7 +77,7 @@ const maxLoops = 4
 
 // NewService gives a coordinator of no partition.
 func NewService(opts Options) *Service {
-	s := &Service{opts: opts}
+	s := &Service{opts: opts, elected: make(chan struct{}, 1)}
 	s.runtime = coordinator.New(coordinator.Options[*shard, txn.Record]{
 		Name: "TransactionCoordinator", Topic: kafka.TransactionStateTopic, DefaultPartitions: int32(opts.Config().TransactionStateLogNumPartitions),
 		NodeID: opts.NodeID, Log: replica.CoordinatorLog{Manager: opts.Replicas}, Codec: txn.Codec{}, NewShard: s.newShard, Logger: opts.Logger,
@@ -111,6 +112,7 @@ func (s *Service) Run(ctx context.Context) error {
 // Follow takes over new metadata, after the replicas.
 func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	s.runtime.Follow(delta, image)
+	s.noteElections(delta)
 	for _, c := range s.clients() {
 		c.Disconnect(func(node kafka.NodeID) bool { // Its partitions have other leaders, who are to be asked now.
 			b := image.Broker(node)
@@ -118,6 +120,9 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 		})
 	}
 }
+
+// LoadTimes is coordinator.Runtime's.
+func (s *Service) LoadTimes() (longest, mean time.Duration) { return s.runtime.LoadTimes() }
 
 func (s *Service) clients() []*peer.Client {
 	return []*peer.Client{s.markers.client, s.additions.client, s.inquiries}
@@ -211,4 +216,3 @@ func responseError(err error) error {
 	}
 	return coordinator.ResponseError(err)
 }
-

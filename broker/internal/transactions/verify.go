@@ -30,7 +30,7 @@ type Batch struct {
 }
 
 // Verify makes sure that the coordinator will send a marker to each partition of a write (KIP-890).
-// It does not block. done is called once, and may block: at once if the transaction is open in all
+// It waits for no more than an append does. done is called once, and may block: at once if the transaction is open in all
 // partitions, otherwise on another goroutine.
 func (s *Service) Verify(ctx context.Context, w *Write, done func()) {
 	unknown := s.startVerification(w)

@@ -161,7 +161,7 @@ func (t *Transaction) endedBy(req Request) bool {
 	if req.Version == V1 {
 		return t.complete() && t.Producer == req.Producer
 	}
-	return t.Committed(req.Producer) || t.State == CompleteAbort && t.follows(req.Producer)
+	return t.complete() && t.Version >= V2 && t.follows(req.Producer) // In V1 the epoch before is a fenced producer's.
 }
 
 // endAgain answers a client that has missed the end of its transaction.

@@ -110,7 +110,7 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	switch {
 	case t == nil:
 		return Result{Soft: true}
-	case t.State == Ongoing && timeLeft(now, t) <= 0:
+	case t.State == Ongoing && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs): // See timeLeft.
 		s.opts.Logger.Info("Rolling back an ongoing transaction due to timeout", "transactional.id", id, "transaction.timeout.ms", t.TimeoutMs)
 		return s.fence(now, id, t)
 	case s.markers[id] == markers{of: t, written: true}:
@@ -178,8 +178,9 @@ func (s *Shard) watch(now time.Time, id string, atLeast time.Duration) {
 	}
 }
 
+// timeLeft is at most the time-out. A start that still lies ahead after that is of a clock that was wrong.
 func timeLeft(now time.Time, t *Transaction) time.Duration {
-	return time.UnixMilli(t.StartMs + int64(t.TimeoutMs)).Sub(now)
+	return time.UnixMilli(min(t.StartMs, now.UnixMilli()) + int64(t.TimeoutMs)).Sub(now)
 }
 
 func (s *Shard) expireIDs(now time.Time) (r Result) {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"net/netip"
@@ -15,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // aclChange are the flags of the commands that change ACLs.

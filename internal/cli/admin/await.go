@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 const (
@@ -105,7 +105,6 @@ func onlyIf(is func(error) bool, err error) error {
 	}
 	return nil
 }
-
 
 // committed asks what a group has committed.
 func (s *session) committed(ctx context.Context, name string) (kadm.OffsetResponses, error) {

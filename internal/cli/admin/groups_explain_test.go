@@ -3,7 +3,6 @@
 package admin
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -20,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/lag"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/moldautest"
 )
 

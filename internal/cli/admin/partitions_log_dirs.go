@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // anyLogDir leaves it to the broker, in a plan.

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 func newQuorum(env *cmdline.Env) *cobra.Command {

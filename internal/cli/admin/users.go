@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/scram"
 )
 

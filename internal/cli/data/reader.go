@@ -1,7 +1,6 @@
 package data
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // reader polls records and prints those that are wanted, until every partition

@@ -1,7 +1,6 @@
 package data
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"bufio"
 	"context"
 	"errors"
@@ -17,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // defaultMaxBatch is what a batch may be at most where the topic cannot be asked

@@ -1,7 +1,6 @@
 package data
 
 import (
-	"moldau.dev/moldau/internal/pause"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // A broker may learn of a topic some time after the controller has created it,
@@ -50,7 +50,6 @@ func findTopics(ctx context.Context, admin *kadm.Client, names []string) (kadm.T
 		}
 	}
 }
-
 
 // unknownTopicError says that a topic is not there.
 type unknownTopicError struct {
