@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/simnet"
 )
 
@@ -201,7 +202,7 @@ func (c *Cluster) await(what string, ask func(context.Context, *kgo.Client) (id 
 				found = c.brokers[id-1]
 				return nil
 			}
-			if pause(ctx) != nil {
+			if pause.For(ctx, retryPause) != nil {
 				return fmt.Errorf("there is no %s: %w", what, err)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/browse"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/serde"
 	"moldau.dev/moldau/internal/web"
 )
@@ -53,7 +54,7 @@ func (k *consumer) poll(c *call) (any, error) {
 				return written{}, err
 			}
 		}
-		if time.Now().After(deadline) || pause(c.ctx) != nil {
+		if time.Now().After(deadline) || pause.For(c.ctx, retryPause) != nil {
 			return []object{}, nil
 		}
 	}

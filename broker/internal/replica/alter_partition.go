@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/partition"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // Controller is what the leaders of partitions ask of the controller.
@@ -106,7 +107,7 @@ func (m *Manager) runISR(ctx context.Context) error {
 			wait = 0
 			continue
 		}
-		if wait.failed(); !pause(ctx, time.Duration(wait)) {
+		if wait.failed(); pause.For(ctx, time.Duration(wait)) != nil {
 			return nil
 		}
 	}
@@ -167,18 +168,6 @@ func (r *Replica) asksFor(change *partition.ISRChange) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.core.Pending() == change
-}
-
-// pause waits and tells whether ctx still lives.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }
 
 func (m *Manager) alterRequest(changes map[*Replica]*partition.ISRChange) *kmsg.AlterPartitionRequest {

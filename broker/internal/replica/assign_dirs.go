@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // dirAssignments gathers which replicas lie in which log directory where the
@@ -160,7 +161,7 @@ func (m *Manager) runAssignments(ctx context.Context) error {
 			continue
 		}
 		m.assignments.add(replicas...)
-		if wait.failed(); !pause(ctx, time.Duration(wait)) {
+		if wait.failed(); pause.For(ctx, time.Duration(wait)) != nil {
 			return nil
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // offlineRetry is how often partitions without a log are tried again.
@@ -87,7 +88,7 @@ func (m *Manager) runOffline(ctx context.Context) error {
 			return nil
 		case <-m.offline.wake:
 		}
-		if !pause(ctx, offlineRetry) {
+		if pause.For(ctx, offlineRetry) != nil {
 			return nil
 		}
 		m.retryOffline()

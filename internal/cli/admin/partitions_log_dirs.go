@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // anyLogDir leaves it to the broker, in a plan.
@@ -109,7 +110,7 @@ func (s *session) startLogDirMoves(ctx context.Context, p *plannedPlace) error {
 	deadline := s.env.Now().Add(settleTimeout)
 	for _, m := range p.logDirMoves {
 		err := s.alterLogDir(ctx, &m, m.LogDir.To)
-		for errors.Is(err, kerr.ReplicaNotAvailable) && s.env.Now().Before(deadline) && pause(ctx, pollInterval) == nil {
+		for errors.Is(err, kerr.ReplicaNotAvailable) && s.env.Now().Before(deadline) && pause.For(ctx, pollInterval) == nil {
 			err = s.alterLogDir(ctx, &m, m.LogDir.To)
 		}
 		if err != nil {

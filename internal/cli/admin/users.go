@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/scram"
 )
 
@@ -271,7 +272,7 @@ func awaitListed[T any](ctx context.Context, s *session, list func(context.Conte
 	defer cancel()
 	for _, broker := range s.client.DiscoveredBrokers() {
 		for {
-			if listed, err := list(ctx, broker); err != nil || done(listed) || pause(ctx, pollInterval) != nil {
+			if listed, err := list(ctx, broker); err != nil || done(listed) || pause.For(ctx, pollInterval) != nil {
 				break
 			}
 		}

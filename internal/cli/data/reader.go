@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // reader polls records and prints those that are wanted, until every partition
@@ -63,7 +64,7 @@ func (r *reader) run(ctx context.Context) error {
 		}
 		if r.troubles.pace {
 			// The client asks again as soon as its errors are taken.
-			_ = pause(ctx, troublePause) // The next poll tells of ctx.
+			_ = pause.For(ctx, troublePause) // The next poll tells of ctx.
 		}
 		if fetches.Empty() && r.bounded {
 			r.probe(ctx)
@@ -315,7 +316,7 @@ type watcher struct {
 func (w *watcher) run(ctx context.Context, fail func(error)) {
 	missing, lost := 0, false
 	for {
-		if pause(ctx, w.every) != nil {
+		if pause.For(ctx, w.every) != nil {
 			return
 		}
 		topics, err := w.selector.list(ctx, w.admin)

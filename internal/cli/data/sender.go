@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // defaultMaxBatch is what a batch may be at most where the topic cannot be asked
@@ -157,7 +158,7 @@ func (s *sender) send(r *kgo.Record) error {
 // time-out does not do: it counts from the timestamp of a record, which may be years ago.
 func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stalled func(error)) {
 	last, since, told := int64(-1), time.Now(), ""
-	for pause(ctx, redrawEvery) == nil {
+	for pause.For(ctx, redrawEvery) == nil {
 		s.mu.Lock()
 		settled, failures := s.total.records+s.failures, s.failures
 		s.mu.Unlock()

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // A broker may learn of a topic some time after the controller has created it,
@@ -44,20 +45,9 @@ func findTopics(ctx context.Context, admin *kadm.Client, names []string) (kadm.T
 		if try == unknownTopicTries {
 			return details, unknownTopic(ctx, admin, missing)
 		}
-		if err := pause(ctx, unknownTopicPause); err != nil {
+		if err := pause.For(ctx, unknownTopicPause); err != nil {
 			return nil, err
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
 	}
 }
 
