@@ -33,7 +33,7 @@ type kerberosServer struct {
 	defaultRealm string
 	rules        []nameRule
 	skew         time.Duration
-	seen         replays
+	seen         *Replays
 }
 
 func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
@@ -42,7 +42,7 @@ func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
 			o.missing("the node's key", `useKeyTab=true storeKey=true keyTab="..." principal="kafka/HOST@REALM"`))
 	}
 	name, realm := types.ParseSPNString(entry["principal"])
-	s := &kerberosServer{keytab: entry["keyTab"], defaultRealm: realm, skew: 5 * time.Minute}
+	s := &kerberosServer{keytab: entry["keyTab"], defaultRealm: realm, skew: 5 * time.Minute, seen: cmp.Or(o.Replays, new(Replays))}
 	conf, err := readKrb5Conf(o.Kerberos.ConfFile)
 	if err == nil {
 		s.defaultRealm, s.skew = cmp.Or(conf.LibDefaults.DefaultRealm, realm), conf.LibDefaults.Clockskew
@@ -158,19 +158,20 @@ func (in *admission) answer(req *messages.APReq) error {
 	return err
 }
 
-// maxReplays bounds each half of replays. Only real tickets count: with more than 400 of them in a
+// maxReplays bounds each half of Replays. Only real tickets count: with more than 400 of them in a
 // second, for minutes, the oldest are forgotten early.
 const maxReplays = 1 << 18
 
-// replays remembers authenticators for as long as they would be taken (RFC 4120, 3.2.3).
-type replays struct {
+// Replays remembers authenticators for as long as they would be taken (RFC 4120, 3.2.3). The zero
+// value has none. It is safe for concurrent use.
+type Replays struct {
 	mu           sync.Mutex // Guards the fields below.
 	newer, older map[[16]byte]bool
 	since        time.Time // Of newer.
 }
 
 // add tells whether the authenticator is new.
-func (r *replays) add(authenticator []byte, keep time.Duration) bool {
+func (r *Replays) add(authenticator []byte, keep time.Duration) bool {
 	sum := sha256.Sum256(authenticator)
 	key := [16]byte(sum[:])
 	r.mu.Lock()

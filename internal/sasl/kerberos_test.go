@@ -77,6 +77,17 @@ func TestTickets(t *testing.T) {
 	}
 }
 
+func TestALoginIsNotReplayedAtAnotherListener(t *testing.T) {
+	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
+	o := options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+write(t, must(r.keys.Marshal()))+`"`)
+	o.Replays = new(Replays)
+	_, said := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(must(OpenServer(o, nil)))
+	again := must(OpenServer(o, nil)).Begin(netip.Addr{})
+	if again(t.Context(), said[0]).Refusal == nil {
+		t.Errorf("who has listened is %s", again(t.Context(), said[1]).outcome())
+	}
+}
+
 func TestTheLastMessageOfGSSAPI(t *testing.T) {
 	r := newRealm(t, etypeID.AES128_CTS_HMAC_SHA1_96)
 	for want, change := range map[string]func(offer, choice []byte) []byte{

@@ -27,6 +27,9 @@ type Options struct {
 	Mechanism string
 	// Listener is the one of a node whose settings these are; empty for a client's.
 	Listener string
+	// Replays is shared by the servers of a node, so that a login with GSSAPI that was overheard at one
+	// listener does not open another. With nil a server has its own.
+	Replays *Replays
 }
 
 // key gives the name under which a setting is to be written, for messages.

@@ -52,12 +52,14 @@ func write(t testing.TB, content []byte) string {
 type cluster struct {
 	credential scram.Credential
 	controller bool
+	secret     []byte
 }
 
 func clusterOf(m scram.Mechanism, salt []byte) cluster {
-	return cluster{credential: must(m.Derive("secret", salt, 5000))}
+	return cluster{credential: must(m.Derive("secret", salt, 5000)), secret: scram.NewSalt()}
 }
 
+func (c cluster) Secret() []byte                                         { return c.secret }
 func (c cluster) NeedsQuorum() bool                                      { return c.controller }
 func (c cluster) AnyCredential(scram.Mechanism) (scram.Credential, bool) { return c.credential, true }
 
@@ -150,6 +152,26 @@ func TestUnknownUsersLookLikeTheOthers(t *testing.T) {
 	}
 }
 
+func TestMadeUpSaltsTellNothing(t *testing.T) {
+	saltOf := func(users cluster, message string) string {
+		step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(), []byte(message))
+		return strings.Split(string(step.Answer), ",")[1]
+	}
+	const nobody = "n,,n=nobody,r=x"
+	users := clusterOf(scram.SHA256, scram.NewSalt())
+	told := saltOf(users, nobody)
+	if told == saltOf(users, nobody+",tokenauth=true") {
+		t.Error("a name that has the same salt as a token's id is known to be no user")
+	}
+	if told == saltOf(clusterOf(scram.SHA256, users.credential.Salt), nobody) {
+		t.Error("a stranger finds out at home whether a guess at a password is right")
+	}
+	users.secret = nil
+	if one, another := saltOf(users, nobody), saltOf(users, nobody); one == another {
+		t.Error("without a secret anybody can work out the salt")
+	}
+}
+
 func TestJAASConfig(t *testing.T) {
 	e, err := parseJAASConfig("a.B$C /* why */ REQUIRED\n user_a-b = \"x \\\"y\\\\;//\\101\\t\" 'user_a@b'='ü' on=true empty=\"\"; // end")
 	want := map[string]string{"user_a-b": "x \"y\\;//A\t", "user_a@b": "ü", "on": "true", "empty": ""}
@@ -166,7 +188,7 @@ func TestJAASFile(t *testing.T) {
 		Client { org.apache.zookeeper.server.auth.DigestLoginModule required; };`))
 	settings := must(config.ClientSASL(nil, "-Xmx1g -Djava.security.auth.login.config="+file))
 	for want, o := range map[string]Options{
-		"scram": {settings, "SCRAM-SHA-512", "L"}, "plain": {settings, Plain, "L"}, "inner": {settings, Plain, "INNER"}, "client": {settings, "SCRAM-SHA-256", ""},
+		"scram": {settings, "SCRAM-SHA-512", "L", nil}, "plain": {settings, Plain, "L", nil}, "inner": {settings, Plain, "INNER", nil}, "client": {settings, "SCRAM-SHA-256", "", nil},
 	} {
 		if entry, err := o.entry(); err != nil || entry["username"] != want {
 			t.Errorf("%v, %v, want %s", entry, err, want)

@@ -22,6 +22,10 @@ type Users interface {
 	Credential(m scram.Mechanism, user string) (scram.Credential, bool)
 	// AnyCredential gives that of some user, the same on all nodes.
 	AnyCredential(m scram.Mechanism) (scram.Credential, bool)
+	// Secret gives bytes that no stranger can guess, that are the same on all nodes and seldom change;
+	// nil while there are none. They must not follow from a password: anybody could try guesses at
+	// that against the salts that are made of them.
+	Secret() []byte
 	// Token gives the password and the owner of a delegation token; nil if there is none.
 	Token(id string) (password string, owner *Identity)
 	// NeedsQuorum tells that the server is that of a controller, which knows nobody until the other
@@ -35,7 +39,7 @@ type scramServer struct {
 	// configured go before users, and are in the JAAS entry of that key.
 	configured map[string]scram.Credential
 	key        string
-	// model is what decoys look like while there are no users.
+	// model is random. Decoys are made of it while the cluster has no users, or no secret.
 	model scram.Credential
 }
 
@@ -140,7 +144,8 @@ func (s *scramServer) user(name string) *account {
 // Differs from Kafka: a delegation token that has expired is refused. There it logs in until it is
 // swept away, and the connection is closed at its first request.
 func (s *scramServer) token(id string) *account {
-	a := &account{Credential: s.decoy(id), refusal: Refusal{User: id, Cure: "get a new one with moldau tokens create"}}
+	a := &account{Credential: s.model, refusal: Refusal{User: id, Cure: "get a new one with moldau tokens create"}}
+	a.Salt = scram.NewSalt() // Not the decoy of that name, by which to tell whether a user's salt is one.
 	switch password, owner := s.users.Token(id); {
 	case owner == nil:
 		a.refusal.Reason = "there is no such delegation token, or this node has no delegation.token.secret.key"
@@ -149,7 +154,7 @@ func (s *scramServer) token(id string) *account {
 	default:
 		a.refusal.Reason = "the password of the delegation token is wrong"
 		a.refusal.Cure = "it is the token's HMAC in base64, and all nodes need the same delegation.token.secret.key"
-		if credential, err := s.mechanism.Derive(password, scram.NewSalt(), scram.MinIterations); err == nil {
+		if credential, err := s.mechanism.Derive(password, a.Salt, scram.MinIterations); err == nil {
 			a.Credential, a.identity = credential, owner
 		}
 	}
@@ -166,7 +171,11 @@ func (s *scramServer) decoy(name string) scram.Credential {
 	if !ok {
 		model = s.model
 	}
-	secret := s.mechanism.HMAC(model.ServerKey, "decoy "+name)
+	key := s.users.Secret()
+	if key == nil {
+		key = s.model.ServerKey
+	}
+	secret := s.mechanism.HMAC(key, "decoy "+name)
 	random := sha3.SumSHAKE256(secret, max(len(model.Salt), 17))
 	salt := random[:len(model.Salt)]
 	if len(bytes.Trim(model.Salt, "0123456789abcdefghijklmnopqrstuvwxyz")) == 0 {

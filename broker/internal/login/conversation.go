@@ -213,7 +213,8 @@ func (c *conversation) refuse(r *network.Request, resp kmsg.Response, refusal *s
 	if c.report(r, refusal); c.raw && c.state == proving {
 		resp = nil
 	}
-	r.Dismiss(network.Response{Message: resp}, c.listener.settings.FailedDelay)
+	// From the request on: how long it took to find and to log the reason must not show.
+	r.Dismiss(network.Response{Message: resp}, c.listener.settings.FailedDelay-time.Since(r.ReceivedAt))
 }
 
 // report tells of the connection's first refusal, which is final.

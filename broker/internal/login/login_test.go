@@ -23,6 +23,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/simnet"
 )
 
@@ -60,7 +61,7 @@ func connect(t *testing.T, listener string) *world {
 	}
 	w := &world{t: t}
 	logger := slog.New(slog.NewTextHandler(&w.log, nil))
-	logins, err := Open(Options{Config: static.Broker, Image: metadata.EmptyImage, Logger: logger, Observe: func(e Event) { w.events = append(w.events, e) }})
+	logins, err := Open(Options{Config: static.Broker, Image: metadata.EmptyImage, Logger: logger, Observe: w.observe})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,6 +75,13 @@ func connect(t *testing.T, listener string) *world {
 		server.Shutdown(context.Background())
 	})
 	return w
+}
+
+// observe takes its time over the refusal of a stranger, which the client must not notice.
+func (w *world) observe(e Event) {
+	if w.events = append(w.events, e); e.Err != nil && !e.Again {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 func (w *world) Handle(_ context.Context, r *network.Request) {
@@ -218,6 +226,21 @@ func TestFramesAreSmallUntilTheLogin(t *testing.T) {
 			t.Errorf("not served: %s", &user.log)
 		}
 	})
+}
+
+func TestTheSecretOutlastsARestart(t *testing.T) {
+	secret := func(directory kafka.UUID) string {
+		delta := metadata.NewDelta(metadata.EmptyImage())
+		if err := delta.Replay(&metadata.RegisterBrokerRecord{IncarnationID: kafka.NewUUID(), LogDirs: []kafka.UUID{directory}}); err != nil {
+			t.Fatal(err)
+		}
+		image := delta.Apply(1, 1)
+		return string(users{image: func() *metadata.Image { return image }}.Secret())
+	}
+	directory := kafka.NewUUID()
+	if first := secret(directory); first != secret(directory) || first == secret(kafka.NewUUID()) {
+		t.Error("a cluster has no secret of its own that stays")
+	}
 }
 
 // A login may end anywhere: with the stream, or in a frame that says so.

@@ -43,10 +43,11 @@ type Event struct {
 var ErrExpired = errors.New("the client has not logged in again before its token's end or connections.max.reauth.ms: " +
 	"upgrade it to one that does (Kafka 2.2, librdkafka 2.2), and see that it renews tokens in time")
 
-// Logins are those at the listeners of one node, and its own at others. It never changes.
+// Logins are those at the listeners of one node, and its own at others. It is safe for concurrent use.
 type Logins struct {
 	o         Options
 	listeners []*listener
+	replays   sasl.Replays
 	// AtBrokers and AtControllers are how the node logs in there; nil where there is no SASL.
 	AtBrokers, AtControllers sasl.Client
 }
@@ -106,7 +107,7 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 	if err != nil {
 		return err
 	}
-	server, err := sasl.OpenServer(sasl.Options{SASL: settings, Mechanism: name, Listener: l.Name},
+	server, err := sasl.OpenServer(sasl.Options{SASL: settings, Mechanism: name, Listener: l.Name, Replays: &all.replays},
 		users{all.o.Image, all.o.Config.DelegationTokens.SecretKey, l.forController})
 	if err != nil {
 		return err

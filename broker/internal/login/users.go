@@ -25,6 +25,18 @@ func (u users) AnyCredential(m scram.Mechanism) (scram.Credential, bool) {
 	return credentialOf(u.image().FirstScramCredential(int8(m)))
 }
 
+// Secret is the id of a log directory of the first broker. It is random, outlasts restarts, and is
+// told only to who may describe the cluster, and so list its users.
+func (u users) Secret() []byte {
+	for b := range u.image().Brokers() {
+		if len(b.Directories) == 0 { // Before metadata.version 3.7.
+			return b.IncarnationID[:]
+		}
+		return b.Directories[0][:]
+	}
+	return nil
+}
+
 func credentialOf(r *metadata.UserScramCredentialRecord) (scram.Credential, bool) {
 	if r == nil {
 		return scram.Credential{}, false
