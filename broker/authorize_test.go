@@ -123,6 +123,30 @@ func TestRightsHoldAtABrokerOfAnotherController(t *testing.T) {
 	}
 }
 
+func TestAFetchSessionIsOnlyItsOwners(t *testing.T) {
+	n := startNode(t, guarded("max.incremental.fetch.session.cache.slots=1")...)
+	fetch := func(user string, replica, session, epoch int32) *kmsg.FetchResponse {
+		req := kmsg.NewPtrFetchRequest()
+		req.ReplicaState.ID, req.SessionID, req.SessionEpoch = replica, session, epoch
+		req.Topics = []kmsg.FetchRequestTopic{{TopicID: [16]byte{1}, Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
+		resp, err := req.RequestWith(t.Context(), n.client(comingAs(user)).SeedBrokers()[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp
+	}
+	id := fetch("root", -1, 0, 0).SessionID
+	if resp := fetch("alice", -1, id, 1); resp.ErrorCode != kerr.FetchSessionIDNotFound.Code {
+		t.Errorf("she goes on with his session: %+v", resp)
+	}
+	if fetch("alice", 2, 0, 0).SessionID != 0 {
+		t.Error("she takes its place, as a follower")
+	}
+	if fetch("alice", -1, id, -1); fetch("root", -1, id, 1).ErrorCode != 0 {
+		t.Error("she has closed it")
+	}
+}
+
 // Without a majority a controller cannot know whether the cluster has ACLs.
 func TestAControllerWithoutTheACLsServesOnlySuperUsers(t *testing.T) {
 	for settings, cure := range map[string]string{

@@ -3,6 +3,7 @@ package fetchsession
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,11 +30,16 @@ const evictionAge = 2 * time.Minute
 // partitions or not, until the smallest fetch takes more memory than the node has.
 const maxPartitions = 100_000
 
+// maxConsumed bounds the partitions of all consumers' sessions together: it takes no right to have some.
+const maxConsumed = 10 * maxPartitions
+
 // Cache holds the fetch sessions of a broker. It is safe for concurrent use.
 type Cache struct {
 	mu sync.Mutex
 	// slots is max.incremental.fetch.session.cache.slots.
-	slots    int
+	slots int
+	// consumed is maxConsumed, but in tests.
+	consumed int
 	sessions map[int32]*Session
 	// evictions counts sessions that lost their place.
 	evictions int64
@@ -41,7 +47,7 @@ type Cache struct {
 
 // NewCache returns a cache of that many sessions.
 func NewCache(slots int) *Cache {
-	return &Cache{slots: slots, sessions: make(map[int32]*Session)}
+	return &Cache{slots: slots, consumed: maxConsumed, sessions: make(map[int32]*Session)}
 }
 
 // Stats counts sessions, the partitions in them, and evictions so far.
@@ -57,6 +63,11 @@ func (c *Cache) Stats() (sessions, partitions int, evictions int64) {
 // Request is the part of a fetch request that sessions are about.
 type Request struct {
 	SessionID, Epoch int32
+	// Principal is who asks.
+	//
+	// Differs from Kafka: a fetch session is found only by the principal that has begun it, and is a
+	// follower's only with CLUSTER_ACTION. There who guesses its id can close it, or learn its topics.
+	Principal string
 	// UsesTopicIDs tells that partitions are named by topic id (version 13 and up).
 	UsesTopicIDs bool
 	// FromReplica tells that the fetcher is a follower: its session is privileged.
@@ -74,14 +85,14 @@ func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
 	f.cache, f.request = c, r
 	if r.Epoch == InitialEpoch || r.Epoch == FinalEpoch {
 		f.nameOnce()
-		c.close(r.SessionID)
+		if s := c.find(&r); s != nil {
+			c.close(s.id)
+		}
 		f.mayCreate = r.Epoch == InitialEpoch
 		return nil
 	}
-	c.mu.Lock()
-	s, ok := c.sessions[r.SessionID]
-	c.mu.Unlock()
-	if !ok {
+	s := c.find(&r)
+	if s == nil {
 		return kerr.FetchSessionIDNotFound
 	}
 	// Without the cache's lock: a session may have many partitions.
@@ -93,20 +104,56 @@ func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
 		c.close(s.id)
 		return nil
 	}
-	if f.size > maxPartitions {
+	if f.size > maxPartitions || r.hasLongName() || !c.use(s, f.size, now) {
 		c.close(s.id)
 		return kerr.FetchSessionIDNotFound
 	}
-	c.mu.Lock()
-	s.lastUsed, s.cachedSize = now, f.size
-	c.mu.Unlock()
 	return nil
 }
 
-func (c *Cache) close(id int32) {
-	if id == NoSession {
-		return
+// hasLongName tells whether a name is longer than any topic's, and so not to be kept.
+func (r *Request) hasLongName() bool {
+	const longest = 249
+	return !r.UsesTopicIDs && slices.ContainsFunc(r.Partitions, func(p Partition) bool { return len(p.Topic) > longest })
+}
+
+func (c *Cache) find(r *Request) *Session {
+	if r.SessionID == NoSession {
+		return nil
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s := c.sessions[r.SessionID]; s != nil && s.principal == r.Principal {
+		return s
+	}
+	return nil
+}
+
+// use notes that a session has so many partitions now, unless there is no room for them.
+func (c *Cache) use(s *Session, size int, now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.hasRoomLocked(s.privileged, size-s.cachedSize) {
+		return false
+	}
+	s.lastUsed, s.cachedSize = now, size
+	return true
+}
+
+// hasRoomLocked tells whether there may be n more partitions.
+func (c *Cache) hasRoomLocked(privileged bool, n int) bool {
+	if privileged || n <= 0 {
+		return true
+	}
+	for _, s := range c.sessions {
+		if !s.privileged {
+			n += s.cachedSize
+		}
+	}
+	return n <= c.consumed
+}
+
+func (c *Cache) close(id int32) {
 	c.mu.Lock()
 	s := c.sessions[id]
 	delete(c.sessions, id)
@@ -118,7 +165,7 @@ func (c *Cache) close(id int32) {
 
 // create gives the request a session if there is room; nil otherwise.
 func (c *Cache) create(r Request, now time.Time) *Session {
-	if len(r.Partitions) > maxPartitions {
+	if len(r.Partitions) > maxPartitions || r.hasLongName() {
 		return nil
 	}
 	var evicted *Session
@@ -129,8 +176,8 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 	}()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.sessions) >= c.slots {
-		if evicted = c.evictFor(r.FromReplica, len(r.Partitions), now); evicted == nil {
+	if len(c.sessions) >= c.slots || !c.hasRoomLocked(r.FromReplica, len(r.Partitions)) {
+		if evicted = c.evictFor(r.FromReplica, len(r.Partitions), now); evicted == nil || !c.hasRoomLocked(r.FromReplica, len(r.Partitions)) {
 			return nil
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -323,6 +324,30 @@ func TestAHighWatermarkIsToldAgainAfterADivergence(t *testing.T) {
 		}
 		if _, include, _ := f.Finish([]Result{{HighWatermark: 6, Redirected: redirected}}, now); !include[0] {
 			t.Fatalf("not told in epoch %d", epoch+1)
+		}
+	}
+}
+
+func TestWhatConsumersHaveKeptIsBounded(t *testing.T) {
+	c, long := NewCache(10), strings.Repeat("x", 250)
+	c.consumed = 3
+	open := func(r Request, at time.Time) int32 {
+		f, _ := begin(c, r, at)
+		id, _, _ := f.Finish(quiet(len(r.Partitions)), at)
+		return id
+	}
+	start(t, c, "a")
+	for what, more := range map[string][]Partition{"many partitions": wants("x", "y", "z"), "a long name": wants(long)} {
+		if open(Request{Partitions: more}, now) != NoSession {
+			t.Errorf("a session begins with %s", what)
+		}
+		if _, err := begin(c, Request{SessionID: start(t, c, "b"), Epoch: 1, Partitions: more}, now); !errors.Is(err, kerr.FetchSessionIDNotFound) {
+			t.Errorf("a session grows by %s: %v", what, err)
+		}
+	}
+	for _, follower := range []bool{false, true} { // The first takes the place of the idle one.
+		if open(Request{FromReplica: follower, Partitions: wants("x", "y", "z")}, now.Add(time.Hour)) == NoSession {
+			t.Errorf("follower %v: no session", follower)
 		}
 	}
 }

@@ -43,6 +43,7 @@ var toldNothing = Told{HighWatermark: kafka.UnknownOffset, LogStartOffset: kafka
 // Its lock and the cache's are not held together.
 type Session struct {
 	id           int32
+	principal    string
 	privileged   bool
 	usesTopicIDs bool
 	created      time.Time
@@ -72,7 +73,7 @@ type entry struct {
 
 func newSession(id int32, r Request, now time.Time) *Session {
 	s := &Session{
-		id: id, privileged: r.FromReplica, usesTopicIDs: r.UsesTopicIDs, created: now, lastUsed: now,
+		id: id, principal: r.Principal, privileged: r.FromReplica, usesTopicIDs: r.UsesTopicIDs, created: now, lastUsed: now,
 		cachedSize: len(r.Partitions), epoch: 1, byKey: make(map[Key]*entry, len(r.Partitions)),
 	}
 	s.root.prev, s.root.next = &s.root, &s.root

@@ -118,6 +118,7 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	f.response.version = f.req.Version
 	r.Release() // Waiting must not cost memory.
 	now := time.Now()
+	f.forbidden = f.fromReplica() && f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil
 	if err := h.Sessions.Begin(&f.session, f.sessionRequest(), now); err != nil {
 		f.throttle()
 		f.respondError(err)
@@ -164,8 +165,8 @@ func (f *fetching) replicaID() kafka.NodeID {
 
 func (f *fetching) sessionRequest() fetchsession.Request {
 	r := fetchsession.Request{
-		SessionID: f.req.SessionID, Epoch: f.req.SessionEpoch,
-		UsesTopicIDs: f.req.Version >= fetchTopicIDs, FromReplica: f.fromReplica(), Partitions: f.named,
+		SessionID: f.req.SessionID, Epoch: f.req.SessionEpoch, Principal: f.rc.Principal,
+		UsesTopicIDs: f.req.Version >= fetchTopicIDs, FromReplica: f.fromReplica() && !f.forbidden, Partitions: f.named,
 	}
 	for i := range f.req.Topics {
 		t := &f.req.Topics[i]
@@ -222,8 +223,8 @@ func (f *fetching) want(image *metadata.Image) {
 	partitions := f.session.Partitions()
 	f.fetch.Wanted = slices.Grow(f.fetch.Wanted[:0], len(partitions))[:len(partitions)]
 	var forbidden error
-	if f.fromReplica() && f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil {
-		f.forbidden, forbidden = true, kerr.TopicAuthorizationFailed // Not that of the cluster, as in Kafka.
+	if f.forbidden {
+		forbidden = kerr.TopicAuthorizationFailed // Not that of the cluster, as in Kafka.
 	}
 	var name string
 	var err error
