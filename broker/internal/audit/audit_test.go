@@ -119,7 +119,7 @@ func TestAFloodIsBoundedAndLeavesRoomForChanges(t *testing.T) {
 	w := newWorld(t)
 	const flood = 2 * maxRepeating
 	for i := range flood {
-		w.decide("User:a", kmsg.ACLOperationRead, fmt.Sprint(i, strings.Repeat("x", 2*maxText)), false)
+		w.decide("User:a", kmsg.ACLOperationRead, fmt.Sprint(i, strings.Repeat("x", 2*maxText)), true)
 	}
 	w.answer(&kmsg.DeleteGroupsRequest{Groups: []string{strings.Repeat("g", maxText)}}, nil)
 	if len(w.repeats) > maxRepeating || w.File.size > maxQueued {
@@ -129,6 +129,23 @@ func TestAFloodIsBoundedAndLeavesRoomForChanges(t *testing.T) {
 	got := w.take()
 	if kept := len(got) - 2; !strings.HasPrefix(got[kept], "change group g") || got[kept+1] != fmt.Sprint("lost ", flood-kept) {
 		t.Errorf("after %d lines: %.40q", kept, got[kept:])
+	}
+}
+
+func TestWhoIsRefusedCannotPushOutTheTrail(t *testing.T) {
+	w := newWorld(t)
+	for range 2 {
+		for i := range maxRefusals + 1000 {
+			w.decide("User:a", kmsg.ACLOperationRead, fmt.Sprint(i), false)
+			w.Login(Origin{Principal: fmt.Sprint("User:", i)}, errors.New("wrong"))
+		}
+		w.decide("User:b", kmsg.ACLOperationRead, "t", false)
+		w.File.Flush(t.Context(), w.file)
+		got := slices.Sorted(slices.Values(w.take()[2*maxRefusals:]))
+		if !slices.Equal(got, []string{"denied User:a various 1", "denied User:a various 999", "denied User:b t 1", "login various 1", "login various 999"}) {
+			t.Fatalf("%d more lines: %.200s", len(got), fmt.Sprint(got))
+		}
+		w.writeRepeats() // A quiet interval.
 	}
 }
 

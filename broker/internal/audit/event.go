@@ -61,11 +61,22 @@ type event struct {
 	action   acl.Action // Without what Origin has.
 	decision acl.Decision
 	failure  string
+	// various says that it stands for different refusals of one source.
+	various bool
 }
 
 // texts are those that a client chooses. They may be long.
 func (e *event) texts() [5]*string {
 	return [...]*string{&e.Principal, &e.ClientID, &e.Via, &e.action.Resource.Name, &e.failure}
+}
+
+// source gives a refusal without all that its client can choose.
+func (e *event) source() event {
+	s := event{Origin: Origin{Host: e.Host, Listener: e.Listener}, kind: e.kind, various: true}
+	if e.kind != kindLogin {
+		s.Principal = e.Principal
+	}
+	return s
 }
 
 // maxText is how many bytes of a name are recorded.
@@ -103,6 +114,10 @@ func (o Origin) line(kind string) Line {
 func (e event) line(count int64) Line {
 	l := e.Origin.line(e.kind)
 	l.Allowed, l.Count = new(e.decision.Allowed), count
+	if e.various {
+		l.What = "various"
+		return l
+	}
 	if e.kind == kindLogin {
 		l.Mechanism, l.Error = e.Via, e.failure
 		return l

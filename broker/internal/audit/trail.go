@@ -18,6 +18,10 @@ import (
 // maxRepeating bounds the events whose repeats are counted. Others are written each time.
 const maxRepeating = 10_000
 
+// maxRefusals bounds those of them that are refusals of one source; its further ones are counted
+// together. Else who has no right at all could push all that has happened out of file and topic.
+const maxRefusals = 100
+
 // Trail is the audit trail of one node. It is safe for concurrent use and never waits for I/O.
 // A nil Trail records no logins and no decisions.
 type Trail struct {
@@ -28,14 +32,16 @@ type Trail struct {
 	settings config.AuthorizerSettings
 	outlets  []*Outlet
 
-	mu sync.Mutex // Guards repeats and what it points to; leaf lock.
+	mu sync.Mutex // Guards the fields below and what they point to; leaf lock.
 	// repeats counts how often an event has happened since its last line.
 	repeats map[event]*int64
+	// refusals counts those in repeats, by event.source.
+	refusals map[event]int
 }
 
 // New returns the trail that the settings ask for, nil if none.
 func New(b *config.Broker, logger *slog.Logger) *Trail {
-	t := &Trail{node: b.NodeID, settings: b.AuthorizerSettings, repeats: map[event]*int64{}}
+	t := &Trail{node: b.NodeID, settings: b.AuthorizerSettings, repeats: map[event]*int64{}, refusals: map[event]int{}}
 	if b.AuditFile != "" {
 		t.File = t.newOutlet("file", logger)
 	}
@@ -97,16 +103,22 @@ func (t *Trail) record(e event) {
 	for _, text := range e.texts() {
 		*text = Clip(*text)
 	}
-	if t.settings.AuditRepeatInterval == 0 || !t.repeated(e) {
+	if t.settings.AuditRepeatInterval == 0 || !t.repeated(&e) {
 		t.write(e.line(1))
 	}
 }
 
-// repeated counts an event that has had a line lately, or notes that it gets one now.
-func (t *Trail) repeated(e event) bool {
+// repeated counts an event that has had a line lately, or notes that it gets one now. A refusal
+// too many becomes its source.
+func (t *Trail) repeated(e *event) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if count := t.repeats[e]; count != nil {
+	count := t.repeats[*e]
+	if count == nil && !e.decision.Allowed && t.refusals[e.source()] >= maxRefusals {
+		*e = e.source()
+		count = t.repeats[*e]
+	}
+	if count != nil {
 		*count++
 		return true
 	}
@@ -114,9 +126,16 @@ func (t *Trail) repeated(e event) bool {
 		for _, text := range e.texts() {
 			*text = strings.Clone(*text)
 		}
-		t.repeats[e] = new(int64)
+		t.repeats[*e] = new(int64)
+		t.countRefusalLocked(e)
 	}
 	return false
+}
+
+func (t *Trail) countRefusalLocked(e *event) {
+	if !e.decision.Allowed {
+		t.refusals[e.source()]++
+	}
 }
 
 // Run writes the counts of what repeats, until ctx ends.
@@ -134,11 +153,13 @@ func (t *Trail) Run(ctx context.Context) error {
 func (t *Trail) writeRepeats() {
 	counts := map[event]int64{}
 	t.mu.Lock()
+	clear(t.refusals)
 	for e, count := range t.repeats {
 		if *count == 0 {
 			delete(t.repeats, e)
 		} else {
 			counts[e], *count = *count, 0
+			t.countRefusalLocked(&e)
 		}
 	}
 	t.mu.Unlock()
