@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"moldau.dev/moldau/internal/pattern"
 )
 
 // Validate tells why a JSON document does not fit this JSON Schema; nil if it does. It gives up
@@ -37,10 +39,10 @@ func (s *Schema) Validate(document []byte) error {
 type validation struct {
 	budget
 	refAlone bool
-	patterns map[string]pattern
+	patterns map[string]program
 }
 
-type pattern struct {
+type program struct {
 	*regexp.Regexp
 	size int
 }
@@ -247,12 +249,12 @@ func (v *validation) match(expression, s string) (matches, known bool) {
 	p, ok := v.patterns[expression]
 	if !ok {
 		if parsed, err := syntax.Parse(expression, syntax.Perl); err == nil {
-			if p.size = programSize(parsed); v.spend(20 * (p.size + len(expression))) {
+			if p.size = pattern.Size(parsed); v.spend(20 * (p.size + len(expression))) {
 				p.Regexp, _ = regexp.Compile(expression) // It has been parsed.
 			}
 		}
 		if v.patterns == nil {
-			v.patterns = map[string]pattern{}
+			v.patterns = map[string]program{}
 		}
 		v.patterns[expression] = p
 	}
@@ -260,14 +262,6 @@ func (v *validation) match(expression, s string) (matches, known bool) {
 		return false, false
 	}
 	return p.MatchString(s), true
-}
-
-func programSize(r *syntax.Regexp) int {
-	size := 1 + len(r.Rune)
-	for _, sub := range r.Sub {
-		size += programSize(sub)
-	}
-	return size * max(1, r.Min, r.Max)
 }
 
 func (b *budget) rational(n *node) *big.Rat {

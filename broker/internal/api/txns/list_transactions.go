@@ -2,8 +2,6 @@ package txns
 
 import (
 	"context"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/transactions"
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pattern"
 )
 
 // ListTransactions lists the transactional ids that this broker coordinates, by state and producer
@@ -42,7 +41,8 @@ func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, re
 	}
 	resp.UnknownStateFilters = unknownStates(req.StateFilters)
 	for _, r := range listing.Records {
-		if named(r.TransactionalID) && rc.Allows(kmsg.ACLOperationDescribe, request.TransactionalID(r.TransactionalID)) {
+		// In this order: the time that a pattern takes tells of the id.
+		if rc.Allows(kmsg.ACLOperationDescribe, request.TransactionalID(r.TransactionalID)) && named(r.TransactionalID) {
 			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
 				TransactionalID: r.TransactionalID, ProducerID: int64(r.ID), TransactionState: r.State.String(),
 			})
@@ -52,16 +52,15 @@ func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, re
 }
 
 // matcher gives what tells whether a pattern (RE2) matches a whole id. Without one all match.
-func matcher(pattern *string) (func(id string) bool, error) {
-	if pattern == nil || *pattern == "" {
+func matcher(expression *string) (func(id string) bool, error) {
+	if expression == nil || *expression == "" {
 		return func(string) bool { return true }, nil
 	}
-	re, err := regexp.Compile(strings.ToValidUTF8(*pattern, "\ufffd")) // As Java reads it.
+	matches, err := pattern.Whole(*expression)
 	if err != nil {
 		return nil, kafka.Errorf(kerr.InvalidRegularExpression, "the pattern of transactional ids: %v", err)
 	}
-	re.Longest()
-	return func(id string) bool { return re.FindString(id) == id }, nil
+	return matches, nil
 }
 
 func unknownStates(names []string) (unknown []string) {

@@ -1,0 +1,48 @@
+// Package pattern bounds the regular expressions (RE2) that clients send. Each takes time in
+// proportion to its program, which x{1000} makes far larger than its text.
+//
+// Apache Kafka has no bound.
+package pattern
+
+import (
+	"errors"
+	"regexp"
+	"regexp/syntax"
+	"strings"
+)
+
+// maxSize bounds the bytes and the Size of what Whole takes.
+const maxSize = 16 << 10
+
+var errTooLarge = errors.New("it is too large: write it with fewer alternatives, or shorter repetitions")
+
+// Whole gives what tells whether an expression matches all of a name, or says what is wrong with it.
+//
+// Differs from Kafka: a regular expression of more than 16,384 bytes, or instructions, is refused.
+func Whole(expression string) (func(name string) bool, error) {
+	if len(expression) > maxSize {
+		return nil, errTooLarge
+	}
+	expression = strings.ToValidUTF8(expression, "\ufffd") // As Java reads it.
+	if parsed, err := syntax.Parse(expression, syntax.Perl); err == nil && Size(parsed) > maxSize {
+		return nil, errTooLarge
+	}
+	re, err := regexp.Compile(expression)
+	if err != nil {
+		return nil, err
+	}
+	re.Longest()
+	return func(name string) bool {
+		at := re.FindStringIndex(name)
+		return at != nil && at[1]-at[0] == len(name)
+	}, nil
+}
+
+// Size gives about how many instructions and characters the program of an expression has.
+func Size(r *syntax.Regexp) int {
+	size := 1 + len(r.Rune)
+	for _, sub := range r.Sub {
+		size += Size(sub)
+	}
+	return size * max(1, r.Min, r.Max)
+}
