@@ -6,7 +6,6 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -82,8 +81,8 @@ func addOverrides(cmd *cobra.Command, overrides *[]string) {
 // checkOverrides refuses what is no key=value.
 func checkOverrides(overrides []string) error {
 	for _, o := range overrides {
-		if !strings.Contains(o, "=") {
-			return cmdline.Usagef("--override %s: want key=value", o)
+		if _, _, ok := config.CutSetting(o); !ok {
+			return cmdline.Usagef("--override %s: want key=value", config.WithoutValue(o))
 		}
 	}
 	return nil

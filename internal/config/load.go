@@ -141,9 +141,9 @@ func (l *loader) gather() error {
 	}
 	l.environment()
 	for _, override := range l.src.Overrides {
-		name, value, ok := strings.Cut(override, "=")
-		if name = javaTrim(name); !ok || name == "" {
-			l.fail(fmt.Errorf("--override %q is not of the form key=value", override))
+		name, value, ok := CutSetting(override)
+		if !ok {
+			l.fail(fmt.Errorf("--override %q is not of the form key=value", WithoutValue(override)))
 			continue
 		}
 		l.set(name, javaTrim(value), originOverride)

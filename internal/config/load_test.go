@@ -482,3 +482,12 @@ func TestAnotherRegistryKeepsItsPort(t *testing.T) {
 		t.Error(h.RegistryListener, h.RESTListener, err)
 	}
 }
+
+func TestMalformedOverridesShowNoValue(t *testing.T) {
+	for _, override := range []string{"ssl.key.password:hush", "ssl.key.password hush==", "=hush"} {
+		_, warnings, err := Load(Sources{Overrides: []string{override}})
+		if told := fmt.Sprint(warnings, err); err == nil || strings.Contains(told, "hush") {
+			t.Errorf("%s: %s", override, told)
+		}
+	}
+}

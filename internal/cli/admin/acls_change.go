@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -45,7 +44,11 @@ func (t *tool) newACLsAdd(permission kmsg.ACLPermissionType) *cobra.Command {
 	}
 	c.addFlags(cmd)
 	cmd.RunE = t.run(func(ctx context.Context, s *session, args []string) error {
-		wanted, err := c.bindings(permission, aclPrincipal(args[0]), args[1])
+		principal := aclPrincipal(args[0])
+		if !strings.HasPrefix(principal, "User:") {
+			s.env.Notef("moldau: %s is nobody, unless brokers of Apache Kafka have a principal.builder.class: a user is User:NAME, also if the name has colons", principal)
+		}
+		wanted, err := c.bindings(permission, principal, args[1])
 		switch {
 		case err != nil:
 			return err
@@ -203,21 +206,8 @@ func (s *session) finishACLs(ctx context.Context, asked []acl.Binding, verb stri
 			done = append(done, b)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	var asking sync.WaitGroup
-	brokers, _ := s.admin.ListBrokers(ctx) // The change is made, whoever fails to confirm it.
-	for _, broker := range brokers {
-		asking.Go(func() {
-			for {
-				has, err := readACLs(ctx, s.client.Broker(int(broker.NodeID)))
-				lags := slices.ContainsFunc(done, func(b acl.Binding) bool { return slices.Contains(has, b) != (verb == "add") })
-				if err != nil || !lags || pause(ctx, pollInterval) != nil {
-					return
-				}
-			}
-		})
-	}
-	asking.Wait()
+	awaitListed(ctx, s, readACLs, func(has []acl.Binding) bool {
+		return !slices.ContainsFunc(done, func(b acl.Binding) bool { return slices.Contains(has, b) != (verb == "add") })
+	})
 	return s.finish(s.out.Write(listACLs(done), s.aclTable(done).WriteDone), failed)
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
@@ -69,6 +71,25 @@ func (s *session) awaitGone(ctx context.Context, topics []string) error {
 		}
 		return true
 	})
+}
+
+// awaitListed waits until every broker lists what the controller has done, so that the next client can
+// rely on it. One that cannot be asked, or lags, is no failure of this command. done is called concurrently.
+func awaitListed[T any](ctx context.Context, s *session, list func(context.Context, kmsg.Requestor) (T, error), done func(T) bool) {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	var asking sync.WaitGroup
+	brokers, _ := s.admin.ListBrokers(ctx) // The change is made, whoever fails to confirm it.
+	for _, broker := range brokers {
+		asking.Go(func() {
+			for {
+				if listed, err := list(ctx, s.client.Broker(int(broker.NodeID))); err != nil || done(listed) || pause(ctx, pollInterval) != nil {
+					return
+				}
+			}
+		})
+	}
+	asking.Wait()
 }
 
 // patiently repeats what fails because a coordinator is not there yet: the

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/config"
 )
 
 // resourceHelp tells how resources are named.
@@ -336,8 +337,8 @@ func parseChanges(args []string) ([]change, error) {
 		} else if removed, is := strings.CutSuffix(key, "-"); is {
 			key, op = removed, kmsg.IncrementalAlterConfigOpSubtract
 		}
-		if key = strings.TrimSpace(key); !ok || key == "" {
-			return nil, cmdline.Usagef("%q: want key=value, key+=value or key-=value", arg)
+		if key = strings.TrimSpace(key); !ok || key == "" || config.WithoutValue(key) != key {
+			return nil, cmdline.Usagef("%q: want key=value, key+=value or key-=value", config.WithoutValue(arg))
 		}
 		if seen[key] {
 			return nil, cmdline.Usagef("%s is given twice", key)

@@ -157,6 +157,12 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 		last = credential{user, m.String(), u.iterations}
 	}
 	awaitListed(ctx, s, credentials, func(all []credential) bool { return slices.Contains(all, last) })
+	all, _ := credentials(ctx, s.client) // Only for a note.
+	for _, c := range all {
+		if m, _ := scram.Parse(c.Mechanism); c.User == user && !slices.Contains(u.mechanisms, m) {
+			s.env.Notef("moldau: %s keeps the password for %v; 'moldau users delete --mechanism %[2]v' ends it", user, m)
+		}
+	}
 	return s.out.Write(result, func() error {
 		if u.generate {
 			return s.env.Printf("%s", password)
@@ -262,18 +268,4 @@ func (d *usersDelete) delete(ctx context.Context, s *session, c credential) (sta
 	}
 	awaitListed(ctx, s, credentials, func(all []credential) bool { return !slices.Contains(all, c) })
 	return "deleted", nil
-}
-
-// awaitListed waits until every broker lists what the controller has done, so that the next login can
-// rely on it. One that cannot be asked, or lags, is no failure of this command.
-func awaitListed[T any](ctx context.Context, s *session, list func(context.Context, kmsg.Requestor) (T, error), done func(T) bool) {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	for _, broker := range s.client.DiscoveredBrokers() {
-		for {
-			if listed, err := list(ctx, broker); err != nil || done(listed) || pause(ctx, pollInterval) != nil {
-				break
-			}
-		}
-	}
 }

@@ -142,14 +142,22 @@ func (f *folder) hosts(name string, given []string) []string {
 	if len(given) > 0 {
 		return given
 	}
-	if before, _ := ssl.ReadCertificates(f.path(name+".pem"), ""); len(before) > 0 && len(ssl.Hosts(before[0])) > 0 {
-		return ssl.Hosts(before[0])
+	if former := f.formerHosts(name); len(former) > 0 {
+		return former
 	}
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
 	if name != hosts[0] {
 		hosts = append(hosts, name)
 	}
 	return hosts
+}
+
+// formerHosts gives those of the certificate of that name, if there is one.
+func (f *folder) formerHosts(name string) []string {
+	if before, _ := ssl.ReadCertificates(f.path(name+".pem"), ""); len(before) > 0 {
+		return ssl.Hosts(before[0])
+	}
+	return nil
 }
 
 func check(s ssl.Subject) error {
@@ -168,6 +176,9 @@ func check(s ssl.Subject) error {
 func (f *folder) issue(s ssl.Subject, properties string) error {
 	if err := check(s); err != nil {
 		return err
+	}
+	if len(s.Hosts) == 0 && len(f.formerHosts(s.Name)) > 0 {
+		return cmdline.WithHint(fmt.Errorf("%s is a node's, whose key would be lost and whose rights the client would have", f.path(s.Name+".pem")), "choose another name")
 	}
 	a, err := f.authority()
 	if err != nil {

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/config"
 )
 
 // BrokersVariable is the environment variable that names brokers where neither
@@ -327,11 +329,11 @@ func (c *Connection) settings() (*settings, error) {
 		return nil, err
 	}
 	for _, pair := range c.pairs {
-		key, value, ok := strings.Cut(pair, "=")
+		key, value, ok := config.CutSetting(pair)
 		if !ok {
-			return nil, Usagef("-X %s: want key=value; %s", pair, c.listing())
+			return nil, Usagef("-X %s: want key=value; %s", config.WithoutValue(pair), c.listing())
 		}
-		values[strings.TrimSpace(key)] = strings.TrimSpace(value)
+		values[key] = strings.TrimSpace(value)
 	}
 	s := &settings{clientID: "moldau", requestTimeout: 30 * time.Second, apiTimeout: time.Minute, dialTimeout: 10 * time.Second}
 	for _, key := range sortedKeys(values) {

@@ -42,6 +42,8 @@ func Args(least, most int) cobra.PositionalArgs {
 			return nil
 		case cmd.HasAvailableSubCommands():
 			return unknownCommand(cmd, args[0])
+		case most == 0 && strings.Contains(strings.Join(args, ""), "="): // They may be the rest of a JAAS entry.
+			return WithHint(Usagef("%s takes no arguments, and got %d", title(cmd), n), "each key=value needs its flag, and quotes if it has spaces")
 		case most == 0:
 			return WithHint(Usagef("%s takes no arguments, and got %q", title(cmd), args), "'%s --help' explains it", cmd.CommandPath())
 		}
