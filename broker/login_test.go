@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"encoding/base64"
 	"errors"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/sasl"
 	"moldau.dev/moldau/internal/scram"
+	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // Two controllers, which need each other, and a broker speak nothing but SCRAM, also when they all
@@ -36,8 +38,8 @@ func TestClusterThatHasOnlySCRAM(t *testing.T) {
 	}
 	c.start(0, 1, 2)
 	as := func(auth franzscram.Auth) *kgo.Client { return c.client(kgo.SASL(auth.AsSha512Mechanism())) }
-	alice := as(franzscram.Auth{User: "alice", Pass: "secret"})
-	token, err := kmsg.NewPtrCreateDelegationTokenRequest().RequestWith(t.Context(), alice.Broker(3))
+	alice := c.nodes[2].client(kgo.SASL(franzscram.Auth{User: "alice", Pass: "secret"}.AsSha512Mechanism()))
+	token, err := kmsg.NewPtrCreateDelegationTokenRequest().RequestWith(t.Context(), alice.SeedBrokers()[0])
 	if err != nil || token.ErrorCode != 0 || token.PrincipalName != "alice" {
 		t.Fatalf("a token through the broker: %+v, %v", token, err)
 	}
@@ -50,7 +52,7 @@ func TestClusterThatHasOnlySCRAM(t *testing.T) {
 	}
 	c.start(0, 1, 2)
 	job := as(franzscram.Auth{User: token.TokenID, Pass: scram.TokenPassword(token.HMAC), IsToken: true})
-	if _, err := kadm.NewClient(job).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil {
+	if _, err := kadm.NewClient(job).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) { // It is sent again after an election.
 		t.Fatal(err)
 	}
 	for _, n := range c.nodes {
@@ -64,6 +66,37 @@ func TestClusterThatHasOnlySCRAM(t *testing.T) {
 	}
 	if err := as(franzscram.Auth{User: "alice", Pass: "wrong"}).Ping(t.Context()); !errors.Is(err, kerr.SaslAuthenticationFailed) {
 		t.Errorf("a wrong password: %v", err)
+	}
+}
+
+func TestAStrangersNamesFillNeitherLogNorMetrics(t *testing.T) {
+	n := prepareNodeOn(t, memfs.New(), guarded()...)
+	logged := logToFile(t, &n.cfg)
+	n.start()
+	conn, long := n.dial("PLAINTEXT"), strings.Repeat("x", 30_000)
+	greeting := kmsg.NewRequestFormatter(kmsg.FormatterClientID(long)).AppendRequest(nil,
+		&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: long, ClientSoftwareVersion: long}, 1)
+	var shown bytes.Buffer
+	for _, refused := range []bool{false, true} {
+		_, _ = conn.Write(greeting)
+		if _, err := readFrame(conn); (err != nil) != refused || n.metrics.Write(t.Context(), &shown) != nil {
+			t.Fatalf("to be refused: %v, and the error is %v", refused, err)
+		}
+	}
+	for where, text := range map[string]string{"log": logged(), "metrics": shown.String()} {
+		if !strings.Contains(text, long[:100]) || strings.Contains(text, long[:1000]) {
+			t.Errorf("%s: want just the beginning of the names", where)
+		}
+	}
+}
+
+// Else a stranger's text would reach the services of another broker, with the rights of this one.
+func TestOnlyWhatHasTheFormOfAVoucherIsRelayed(t *testing.T) {
+	n, mac := startNode(t), strings.Repeat("0", 32)
+	for _, text := range []string{"for-02-0a010203-" + mac, "for-2-0a010203-" + mac + " {}", "for-2-0a010203-" + mac + mac} {
+		if _, err := n.redeem(t.Context(), text); !errors.Is(err, kerr.InvalidRequest) {
+			t.Errorf("%s: %v", text, err)
+		}
 	}
 }
 

@@ -3,11 +3,14 @@ package broker
 import (
 	"errors"
 	"io"
+	"os"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/throttle"
@@ -82,6 +85,49 @@ func TestProducersAndConsumersAreThrottled(t *testing.T) {
 	fetch.SessionEpoch, fetch.Topics = 2, nil
 	if resp := askAnew[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
 		t.Fatalf("what was withheld does not come: %+v", resp)
+	}
+}
+
+func TestWhoHeedsNoThrottleIsNotRead(t *testing.T) {
+	for key, req := range map[string]kmsg.Request{
+		"producer_byte_rate": produceRequest("events", 0, batchAt(time.Now(), 10_000)), "request_percentage": kmsg.NewPtrDescribeClusterRequest(),
+	} {
+		n := startNode(t, longWindows...)
+		n.createTopic("events", 1, nil)
+		setDefaultQuota(t, n.admin(), "user", key, map[string]float64{"producer_byte_rate": 1, "request_percentage": 1e-12}[key])
+		conn := n.dial("PLAINTEXT")
+		_, _ = conn.Write(append(frameOf(req, 1), frameOf(kmsg.NewPtrApiVersionsRequest(), 2)...))
+		if _, err := readFrame(conn); err != nil {
+			t.Fatal(err)
+		}
+		_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) // The throttle lasts a quarter of an hour.
+		if _, err := readFrame(conn); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%s: the next request ends with %v", key, err)
+		}
+	}
+}
+
+func TestRequestTimeCountsUnlessTheRequestIsANodes(t *testing.T) {
+	n := startNode(t, guarded(longWindows...)...)
+	setDefaultQuota(t, kadm.NewClient(n.client(comingAs("root"))), "client-id", "request_percentage", 1e6)
+	follow := kmsg.NewPtrFetchRequest()
+	follow.ReplicaState.ID = 2
+	for id, test := range map[string]struct {
+		user   string
+		req    kmsg.Request
+		counts bool
+	}{
+		"client":      {"root", kmsg.NewPtrDescribeClusterRequest(), true},
+		"node":        {"root", kmsg.NewPtrWriteTxnMarkersRequest(), false},
+		"follower":    {"root", follow, false},
+		"no follower": {"alice", follow, true},
+		"impostor":    {"alice", kmsg.NewPtrWriteTxnMarkersRequest(), true},
+	} {
+		_, err := n.client(comingAs(test.user), kgo.ClientID(id)).SeedBrokers()[0].Request(t.Context(), test.req)
+		accounts, _ := n.quotas.Usage(throttle.Request)
+		if err != nil || slices.ContainsFunc(accounts, func(u throttle.Usage) bool { return u.ClientID == id }) != test.counts {
+			t.Errorf("%s: %v, %+v", id, err, accounts)
+		}
 	}
 }
 

@@ -83,7 +83,8 @@ func TestThreeNodesWithTLSBetweenThem(t *testing.T) {
 	c := newTestCluster(t, 3, staticVoters, a.settings()...)
 	c.start(0, 1, 2)
 	alice := kgo.DialTLSConfig(a.client(a.store("alice", time.Hour)))
-	if _, err := kadm.NewClient(c.client(alice)).CreateTopic(t.Context(), 3, 3, map[string]*string{"min.insync.replicas": new("3")}, "events"); err != nil {
+	_, err := kadm.NewClient(c.client(alice)).CreateTopic(t.Context(), 3, 3, map[string]*string{"min.insync.replicas": new("3")}, "events")
+	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) { // It is sent again after an election.
 		t.Fatal(err)
 	}
 	soon := kgo.MetadataMinAge(50 * time.Millisecond)

@@ -22,14 +22,15 @@ import (
 // broker's address, which ACLs and the audit trail must not take for theirs. The voucher is the
 // client's software version (KIP-511), which comes first on each connection.
 const (
-	voucherPrefix = "for-"
-	voucherForm   = voucherPrefix + "%d-%x-%x"
+	voucherPrefix   = "for-"
+	voucherForm     = voucherPrefix + "%d-%x-%x"
+	voucherMACBytes = 16
 )
 
 func (n *Node) voucher(from netip.Addr) string {
 	mac := hmac.New(sha256.New, []byte(n.relays.secret))
 	mac.Write(from.AsSlice())
-	return fmt.Sprintf(voucherForm, n.nodeID(), from.AsSlice(), mac.Sum(nil)[:16])
+	return fmt.Sprintf(voucherForm, n.nodeID(), from.AsSlice(), mac.Sum(nil)[:voucherMACBytes])
 }
 
 // redeem gives the address of a voucher, for which it asks the broker that has made it.
@@ -39,7 +40,7 @@ func (n *Node) redeem(ctx context.Context, voucher string) (netip.Addr, error) {
 	_, err := fmt.Sscanf(voucher, voucherForm, &issuer, &address, &mac)
 	from, valid := netip.AddrFromSlice(address)
 	switch {
-	case err != nil || !valid:
+	case err != nil || !valid || len(mac) != voucherMACBytes || voucher != fmt.Sprintf(voucherForm, issuer, address, mac):
 	case issuer != int32(n.nodeID()):
 		// Anybody may show one, and must not have this node open connections without end.
 		if err := n.relays.redeeming.Acquire(ctx, 1); err != nil {

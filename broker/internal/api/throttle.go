@@ -1,8 +1,10 @@
 package api
 
 import (
+	"errors"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
@@ -30,11 +32,14 @@ func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Du
 	return wait
 }
 
-// exempt tells whether a request counts to no quota.
+// exempt tells whether a request counts to no quota. At a broker each does whose client lacks the right.
 //
 // Differs from Kafka: no quota delays what only nodes may ask, such as a broker's heartbeat; nor the
 // ApiVersions of anonymous clients, which all are before they log in.
 func (a *API) exempt(rc *request.Context) bool {
+	if errors.Is(rc.Refused, kerr.ClusterAuthorizationFailed) && !rc.FromController {
+		return false
+	}
 	const batchedSince = 4 // KIP-890: from then on it is brokers that add partitions.
 	ofNodes := a.Access == kmsg.ACLOperationClusterAction || a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
 	return a.Quota == NoQuota || a.Listeners == Controller || ofNodes && rc.Refused == nil ||

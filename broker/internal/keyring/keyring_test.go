@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/simnet"
 	"moldau.dev/moldau/internal/ssl"
 )
 
@@ -68,4 +69,44 @@ func TestFilesAreFollowedAndExpiryIsToldOf(t *testing.T) {
 		os.WriteFile(file, renewed, 0o600)
 		after(time.Hour, "Loaded new")
 	})
+}
+
+func TestNodesCheckWhomTheyDial(t *testing.T) {
+	a, _ := ssl.NewAuthority("ca", time.Hour)
+	identity, _ := a.Issue(ssl.Subject{Name: "node", Hosts: []string{"localhost"}}, time.Hour)
+	for _, test := range []struct {
+		dialer                func(*Keyring, string, Dial) Dial
+		algorithm, host, want string
+	}{
+		{(*Keyring).Dialer, "https", "localhost", "User:CN=node"},
+		{(*Keyring).Dialer, "https", "other", "not other"},
+		{(*Keyring).Dialer, "", "other", "User:CN=node"},
+		{(*Keyring).AnonymousDialer, "https", "localhost", "User:ANONYMOUS"},
+	} {
+		static, _, _ := config.Load(config.Sources{Overrides: []string{
+			"listeners=SSL://localhost:1,CONTROLLER://localhost:2", "inter.broker.listener.name=SSL", identification + "=" + test.algorithm,
+			"ssl.client.auth=requested", "ssl.keystore.key=" + string(identity.PEM()), "ssl.truststore.certificates=" + string(a.CertificatePEM()),
+		}})
+		k, err := Open(static.Broker, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		wires, seen := simnet.New(), make(chan string)
+		l, _ := wires.Host(test.host).Listen(t.Context(), "tcp", ":1")
+		go func() {
+			raw, _ := l.Accept()
+			conn := k.Context("SSL")().Accept(raw)
+			_ = conn.Handshake()
+			principal, _ := k.Context("SSL")().Principal(conn.ConnectionState())
+			seen <- principal
+		}()
+		_, err = test.dialer(k, "SSL", wires.Host(test.host).DialContext)(t.Context(), "tcp", test.host+":1")
+		got := <-seen
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, test.want) {
+			t.Errorf("%s, want %s", got, test.want)
+		}
+	}
 }

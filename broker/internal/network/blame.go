@@ -11,13 +11,18 @@ import (
 // Blame logs what is wrong with a client, with all that helps to find it: its address, and
 // what it has told of itself. loglimit thins the lines out by address. More are further attributes.
 func (c *Conn) Blame(message, clientID string, reason error, more ...any) {
-	attrs := []any{"error", reason, "listener", c.Listener, "address", loglimit.Source(strings.TrimPrefix(c.ClientHost, "/")), "client.id", clientID}
+	attrs := []any{"error", reason, "listener", c.Listener, "address", loglimit.Source(strings.TrimPrefix(c.ClientHost, "/")), "client.id", clip(clientID)}
 	attrs = append(attrs, more...)
 	if software := c.Software(); software.Name != "" {
 		attrs = append(attrs, "software", software.Name+" "+software.Version)
 	}
 	c.server.options.Logger.Warn(message, append(attrs, "connection", c.ID)...) //nolint:sloglint // The callers have constants.
 }
+
+// maxNameBytes is how much is kept and shown of what a client calls itself, which takes no login.
+const maxNameBytes = 256
+
+func clip(name string) string { return strings.Clone(name[:min(len(name), maxNameBytes)]) }
 
 // logShort says that the limit of open files is too low, and the cure.
 func (s *Server) logShort(message string, attrs ...any) {

@@ -134,9 +134,9 @@ func (c *Conn) Software() ClientSoftware {
 	return ClientSoftware{}
 }
 
-// SetSoftware stores the name and version that the client gave in ApiVersions.
+// SetSoftware stores the name and version that the client gave in ApiVersions, up to 256 bytes of each.
 func (c *Conn) SetSoftware(name, version string) {
-	c.software.Store(&ClientSoftware{Name: name, Version: version})
+	c.software.Store(&ClientSoftware{Name: clip(name), Version: clip(version)})
 }
 
 // Principal is the authenticated user, at first User:ANONYMOUS.
