@@ -35,6 +35,11 @@ const indexPage = `<!DOCTYPE html>
 <a href="readyz">readiness</a> here. Kafka's clients have a port of their own.</p>
 `
 
+// consoleOff follows indexPage where there could be a console.
+const consoleOff = `<p>With <code>moldau.console.enable=true</code> (in a container, <code>KAFKA_MOLDAU_CONSOLE_ENABLE=true</code>) it serves its
+console too. Whoever reaches this port can then read and change all that they could on the port of Kafka's clients.</p>
+`
+
 // Handler serves what the node serves on moldau.http.listener, for a program that
 // has an HTTP server of its own: / says what there is, /healthz answers while the node works, /readyz
 // while clients may come, /metrics is for Prometheus, and with moldau.http.pprof
@@ -47,9 +52,13 @@ func (n *Node) Handler() http.Handler {
 		mux.Handle("/debug/", http.NotFoundHandler())
 	}
 	if !services || n.cfg.Services.Console == nil {
+		page := indexPage
+		if n.hasServices() && !services {
+			page += consoleOff
+		}
 		mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/html; charset=utf-8")
-			_, _ = io.WriteString(w, indexPage) // Whoever asked is gone otherwise.
+			_, _ = io.WriteString(w, page) // Whoever asked is gone otherwise.
 		})
 	}
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) { writeReport(w, r, n.healthy()) })

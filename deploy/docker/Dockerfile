@@ -4,8 +4,11 @@
 #   docker build -f deploy/docker/Dockerfile -t moldau .
 #   docker run -p 9092:9092 moldau
 #
-# Port 9080 has health, metrics, the console, /registry/ and /rest/. For the last two on their
-# usual ports: -e KAFKA_MOLDAU_REGISTRY_LISTENER=:8081 -e KAFKA_MOLDAU_REST_LISTENER=:8082
+# Port 9080 has health and metrics. These give access to the records, and so have to be asked for:
+#
+#   -e KAFKA_MOLDAU_CONSOLE_ENABLE=true       the console, /registry/ and /rest/, on 9080
+#   -e KAFKA_MOLDAU_REGISTRY_LISTENER=:8081   the schema registry on its usual port
+#   -e KAFKA_MOLDAU_REST_LISTENER=:8082       the REST proxy on its usual port
 #
 FROM golang:1.26 AS build
 WORKDIR /src

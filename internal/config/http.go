@@ -20,7 +20,8 @@ var httpKeys = []Key{
 	},
 	{
 		Name: "moldau.console.enable", Type: Boolean, Default: true, Importance: Medium, Own: true,
-		Doc: "Whether moldau.http.listener serves the console, /registry/ and /rest/. Without them it has only health and metrics.",
+		Doc: "Whether moldau.http.listener serves the console, /registry/ and /rest/. Without them it has only health and metrics. " +
+			"Unless this is set, it does so only if its host is localhost or a loopback address.",
 	},
 	{
 		Name: "moldau.registry.url", Type: String, Default: "", Valid: httpURL, Importance: Low, Own: true,
@@ -127,9 +128,12 @@ func httpSettings(v values, raw map[string]string) HTTP {
 		}
 		return v.text(key)
 	}
+	// Who opens the port for Prometheus does not mean to open the records.
+	host, _, _ := ParseHostPort(v.text("moldau.http.listener"))
+	_, chosen := raw["moldau.console.enable"]
 	h := HTTP{
 		RegistryListener: port("moldau.registry.listener"), RESTListener: port("moldau.rest.listener"),
-		ConsoleEnable:           v.bool("moldau.console.enable"),
+		ConsoleEnable:           v.bool("moldau.console.enable") && (chosen || isLoopback(host)),
 		RegistryURL:             v.text("moldau.registry.url"),
 		KafkaListener:           strings.ToUpper(v.text("moldau.http.kafka.listener")),
 		SSLEnable:               v.bool("moldau.http.ssl.enable"),

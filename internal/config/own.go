@@ -4,7 +4,7 @@ package config
 var ownKeys = []Key{
 	{
 		Name: "moldau.http.listener", Type: String, Default: "localhost:9080", Valid: hostPortText{}, Importance: Medium, Own: true,
-		Doc: "Where the node serves its console, /healthz, /readyz and /metrics over HTTP, as host:port. Empty serves nothing.",
+		Doc: "Where the node serves /healthz, /readyz and /metrics over HTTP, as host:port, and its console as moldau.console.enable says. Empty serves nothing.",
 	},
 	{
 		Name: "moldau.http.pprof", Type: Boolean, Default: false, Importance: Low, Own: true,

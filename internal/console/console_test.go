@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -35,7 +36,7 @@ func start(t *testing.T, settings ...string) func(request string, status int, te
 		if !strings.HasPrefix(parts[1], "/") {
 			parts[1] = "/api/v1/" + parts[1]
 		}
-		req, _ := http.NewRequest(parts[0], node.Console+parts[1], strings.NewReader(parts[2]))
+		req, _ := http.NewRequest(parts[0], fmt.Sprint("http://127.0.0.1:", node.HTTPAddr().(*net.TCPAddr).Port, parts[1]), strings.NewReader(parts[2]))
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
@@ -104,6 +105,15 @@ func TestOnlyTheTableRuns(t *testing.T) {
 			want("POST "+path, 403, "moldau.http.read.only")
 		}
 	}
+}
+
+func TestAPortThatIsOpenForPrometheusServesNoData(t *testing.T) {
+	want := start(t, "moldau.http.listener=0.0.0.0:0")
+	want("GET /metrics", 200)
+	want("GET /", 200, "moldau.console.enable=true")
+	want("GET topics", 404)
+	want("GET /rest/topics", 404, "!error_code")
+	start(t, "moldau.http.listener=0.0.0.0:0", "moldau.console.enable=true")("GET topics", 200)
 }
 
 func TestARefusalNamesTheACL(t *testing.T) {
