@@ -2,8 +2,11 @@ package record
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"iter"
+
+	"moldau.dev/moldau/internal/compress"
 )
 
 // Batches iterates over the batches of b, as Read cuts them off. A batch that
@@ -24,8 +27,12 @@ func Batches(b []byte) iter.Seq2[Batch, error] {
 	}
 }
 
+// maxHeaders bounds those of a record that is decoded: two bytes of a batch make one of forty.
+const maxHeaders = 1 << 20
+
 // Records iterates over the records of the batch, decompressing them if need
-// be to no more than maxDecompressed bytes (compress.ErrTooLarge beyond). The
+// be to no more than maxDecompressed bytes (compress.ErrTooLarge beyond, and for
+// a record with more than 2²⁰ headers). The
 // first error ends the iteration and comes with a zero Record; a malformed
 // record is a *CorruptError.
 //
@@ -48,6 +55,10 @@ func (b Batch) Records(maxDecompressed int) iter.Seq2[Record, error] {
 		for range b.Count() {
 			if reason := f.scan(payload, at); reason != "" {
 				yield(Record{}, corruptf(int64(HeaderSize+at), "%s", reason))
+				return
+			}
+			if f.headers > maxHeaders {
+				yield(Record{}, fmt.Errorf("a record with %d headers: %w", f.headers, compress.ErrTooLarge))
 				return
 			}
 			r := f.record(payload, headers)

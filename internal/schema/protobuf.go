@@ -147,6 +147,9 @@ func (l *protoLinker) decompile(descriptor []byte) (string, error) {
 }
 
 func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
+	if err := checkPunctuation(text); err != nil {
+		return nil, err
+	}
 	tree, err := parser.Parse(name, strings.NewReader(text), reporter.NewHandler(nil))
 	if err != nil {
 		return nil, err
@@ -173,6 +176,38 @@ func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
 	visit(file, settleMapEntries)
 	linked, err := l.link(file)
 	return &protoSchema{file: written, linked: linked}, err
+}
+
+// checkPunctuation goes before the parser, which takes hundreds of bytes for each sign, and thousands
+// for each bracket that is open.
+func checkPunctuation(text string) error {
+	for depth, signs := 0, 0; depth <= maxDepth && signs <= maxNodes; signs++ {
+		i := strings.IndexAny(text, `{}[]<>;,."'/`)
+		if i < 0 {
+			return nil
+		}
+		sign := text[i]
+		switch text = text[i+1:]; sign {
+		case '{', '[', '<':
+			depth++
+		case '}', ']', '>':
+			depth = max(0, depth-1)
+		case '"', '\'':
+			for i = 0; i < len(text) && text[i] != sign; i++ {
+				if text[i] == '\\' {
+					i++
+				}
+			}
+			text = text[min(i+1, len(text)):]
+		case '/':
+			if comment, ok := strings.CutPrefix(text, "*"); ok {
+				_, text, _ = strings.Cut(comment, "*/")
+			} else if strings.HasPrefix(text, "/") {
+				_, text, _ = strings.Cut(text, "\n")
+			}
+		}
+	}
+	return fmt.Errorf("%w: it may have %d levels of brackets and %d signs", ErrTooLarge, maxDepth, maxNodes)
 }
 
 // settleMapEntries puts the entries that the compiler has made last, since message indexes count only

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -150,6 +151,12 @@ func TestHostileSchemas(t *testing.T) {
 			t.Errorf("%s is taken", name)
 		}
 	}
+	for _, text := range []string{"option (a) = " + many(`{b:"\"}" /*}*/ a`, 5000), many(";", MaxSize)} {
+		if _, err := Parse(Source{Type: Protobuf, Text: text}); !errors.Is(err, ErrTooLarge) {
+			t.Errorf("%.40s reaches the parser: %v", text, err)
+		}
+	}
+	parse(t, Protobuf, "// it's "+many("{", 5000)+"\noption java_package = '"+many("{", 5000)+"';")
 	doubling := `{"$ref":"#/$defs/0","$defs":{"100":{}`
 	for i := range 100 {
 		doubling += fmt.Sprintf(`,"%d":{"anyOf":[{"$ref":"#/$defs/%d"},{"$ref":"#/$defs/%[2]d"}]}`, i, i+1)
