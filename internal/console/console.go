@@ -61,7 +61,7 @@ func api(serve func(*http.Request, *web.Identity) (any, error)) http.HandlerFunc
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		id := web.Who(r)
-		if id == nil || id.Forwarded {
+		if id == nil {
 			web.WriteError(w, web.ErrLogin)
 			return
 		}

@@ -160,13 +160,19 @@ func (r *registry) decide(c *call, at *snapshot) outcome {
 			r.working.leave()
 		}
 	}()
-	c.View = &catalog.View{State: at.State, Parse: func(source schema.Source) (*schema.Schema, error) {
+	work := func() error {
 		if late = c.ctx.Err(); late == nil && !working {
 			late = r.working.take(c.ctx)
 			working = late == nil
 		}
-		if late != nil {
-			return nil, late
+		return late
+	}
+	if len(c.body) > 0 && work() != nil { // Decoded, it may be a hundred times as large.
+		return outcome{base: at, err: errBusy}
+	}
+	c.View = &catalog.View{State: at.State, Parse: func(source schema.Source) (*schema.Schema, error) {
+		if err := work(); err != nil {
+			return nil, err
 		}
 		return r.parsed.parse(source)
 	}}

@@ -164,6 +164,16 @@ func TestRegistryWithoutRightsSaysWhichItNeeds(t *testing.T) {
 	expect(t, ask(node.Registry, "GET /subjects"), "super.users")
 }
 
+func TestAListDoesNotWriteOneReferenceOutWithoutEnd(t *testing.T) {
+	base := start(t, 1)[0].Registry
+	expect(t, ask(base, "POST /subjects/large/versions {\"schema\":`{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\""+strings.Repeat("a", 900_000)+"\"}`}"), "200")
+	for i := range 5 {
+		expect(t, ask(base, fmt.Sprint("POST /subjects/s", i, `/versions {"schema":"\"F\"","references":[{"name":"F","subject":"large","version":1}]}`)), "200")
+	}
+	expect(t, ask(base, "GET /schemas?format=resolved"), "limit=4")
+	expect(t, ask(base, "GET /schemas?format=resolved&limit=4"), "200 [{")
+}
+
 func TestReadOnlySwitch(t *testing.T) {
 	node := start(t, 1, "moldau.http.read.only=true")[0]
 	expect(t, ask(node.Registry, "POST /subjects/a/versions {\"schema\":`\"int\"`}"), "moldau.http.read.only")

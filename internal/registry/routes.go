@@ -108,12 +108,16 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if e, ok := errors.AsType[*catalog.Error](err); ok {
 		err = (*web.Error)(e)
 	}
-	switch text, bare := answer.(bareText); {
-	case err != nil:
+	if err != nil {
 		web.WriteError(w, err)
-	case bare:
-		_, _ = io.WriteString(w, string(text)) // Whoever asked is gone otherwise.
-	case answer == nil:
+		return
+	}
+	switch answer := answer.(type) {
+	case listing:
+		answer.write(w)
+	case bareText:
+		_, _ = io.WriteString(w, string(answer)) // Whoever asked is gone otherwise.
+	case nil:
 		w.WriteHeader(http.StatusNoContent)
 	default:
 		web.WriteJSON(w, http.StatusOK, answer)

@@ -1,7 +1,10 @@
 package registry
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
+	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -92,6 +95,30 @@ func (c *call) idsOfGUID() (any, error) {
 // maxListed bounds the schemas of one answer, as in Confluent's registry.
 const maxListed = 1000
 
+// maxFormatted bounds in bytes those that are printed for it: each may write the same reference out.
+const maxFormatted = 2 * schema.MaxSize
+
+// listing is sent one by one. Its texts are those of the state, which may have hundreds of MiB.
+type listing []*shown
+
+func (l listing) write(w io.Writer) {
+	var one bytes.Buffer
+	encoder := json.NewEncoder(&one)
+	encoder.SetEscapeHTML(false)
+	one.WriteByte('[')
+	for i, s := range l {
+		if i > 0 {
+			one.WriteByte(',')
+		}
+		_ = encoder.Encode(s) // It has been JSON.
+		one.Truncate(one.Len() - len("\n"))
+		if _, err := one.WriteTo(w); err != nil {
+			return
+		}
+	}
+	_, _ = w.Write(append(one.Bytes(), "]\n"...)) // Whoever asked is gone otherwise.
+}
+
 func (c *call) listSchemas() (any, error) {
 	var (
 		aliases  map[catalog.Subject][]catalog.Subject
@@ -113,11 +140,14 @@ func (c *call) listSchemas() (any, error) {
 		})...)
 	}
 	versions = page(c, versions)
-	list := make([]*shown, min(len(versions), maxListed))
+	list, size := make(listing, min(len(versions), maxListed)), 0
 	for i := range list {
 		s, err := c.show(versions[i], nil)
 		if err != nil {
 			return nil, err
+		}
+		if size += len(s.Schema); size > maxFormatted && i > 0 && c.query.Get("format") != "" {
+			return nil, catalog.Errorf(catalog.TooLarge, "In this format the schemas have more than %d bytes: ask for them in pages, this one with limit=%d", maxFormatted, i)
 		}
 		list[i], s.Aliases = s, aliases[s.Subject]
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"net/http"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -149,8 +148,8 @@ func (k *consumer) subscribe(c *call) (any, error) {
 	}
 	opts := []kgo.Opt{kgo.ConsumeTopics(body.Topics...)}
 	if body.Pattern != "" {
-		if _, err := regexp.Compile(body.Pattern); err != nil {
-			return nil, web.Errorf(http.StatusUnprocessableEntity, "topic_pattern is no regular expression: %v", err)
+		if _, err := serde.PatternSize(body.Pattern); err != nil {
+			return nil, web.Errorf(http.StatusUnprocessableEntity, "topic_pattern is wrong: %v", err)
 		}
 		opts = []kgo.Opt{kgo.ConsumeTopics("^(?:" + body.Pattern + ")$"), kgo.ConsumeRegex()}
 	}

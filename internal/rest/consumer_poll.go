@@ -118,13 +118,18 @@ func (k *consumer) deliver(c *call, from positions, revision int, deadline time.
 }
 
 type polledRecord struct {
-	Topic     string   `json:"topic"`
-	Key       any      `json:"key"`
-	Value     any      `json:"value"`
-	Partition int32    `json:"partition"`
-	Offset    int64    `json:"offset"`
-	Timestamp int64    `json:"timestamp"`
-	Headers   []object `json:"headers,omitempty"`
+	Topic     string         `json:"topic"`
+	Key       any            `json:"key"`
+	Value     any            `json:"value"`
+	Partition int32          `json:"partition"`
+	Offset    int64          `json:"offset"`
+	Timestamp int64          `json:"timestamp"`
+	Headers   []polledHeader `json:"headers,omitempty"`
+}
+
+type polledHeader struct {
+	Key   string `json:"key"`
+	Value []byte `json:"value"`
 }
 
 func (k *consumer) renderer(c *call) func(*kgo.Record) ([]byte, error) {
@@ -140,8 +145,8 @@ func (k *consumer) renderer(c *call) func(*kgo.Record) ([]byte, error) {
 				r.Offset, r.Topic, r.Partition, strings.ToLower(string(k.format)), shown.Value.Problem)
 		}
 		key, _ := k.embed(shown.Key) // Keys are often plain text beside values with a schema.
-		return serde.Marshal(polledRecord{r.Topic, key, value, r.Partition, r.Offset, r.Timestamp.UnixMilli(), each(shown.Headers, func(h kgo.RecordHeader) object {
-			return object{"key": h.Key, "value": h.Value}
+		return serde.Marshal(polledRecord{r.Topic, key, value, r.Partition, r.Offset, r.Timestamp.UnixMilli(), each(shown.Headers, func(h kgo.RecordHeader) polledHeader {
+			return polledHeader(h)
 		})}), nil
 	}
 }

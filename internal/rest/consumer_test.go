@@ -12,8 +12,7 @@ func TestConsumerWorksThroughAnyNode(t *testing.T) {
 	nodes := start(t, 3, "log.retention.ms=-1")
 	a, b, c := at(t, nodes[0].REST), at(t, nodes[1].REST), at(t, nodes[2].Console+"/rest")
 	a.create("t", 1)
-	b.await("GET /topics/t", 200)
-	c.await("GET /topics/t", 200)
+	awaitTopic(t, nodes)
 	a.sending("binary").want(`POST /topics/t {"records":[{"value":"MA==","timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},{"value":"MQ==","timestamp":5000},{"value":"ew=="},{"value":"Mw=="}]}`, 200)
 	create := `POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`
 	b.want(create, 200, b.base+instance)
@@ -27,6 +26,7 @@ func TestConsumerWorksThroughAnyNode(t *testing.T) {
 	c.want(poll, 422, "Offset 2 of t-0")
 	c.want("GET "+instance+"/offsets", 200, `"offset":2`)
 	b.want("POST "+instance+`/positions {"offsets":[{"topic":"t","partition":0,"offset":3}]}`, 204)
+	b.want("HEAD "+instance+"/records", 405) // It would lose them.
 	a.want(poll, 200, `"value":3`)
 	a.want("POST "+instance+`/offsets {"offsets":[{"topic":"t","partition":0,"offset":0,"metadata":"m"}]}`, 200)
 	a.want("GET "+instance+`/offsets {"partitions":[{"topic":"t","partition":0}]}`, 200, `"offset":1,"metadata":"m"`)

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -25,6 +26,8 @@ import (
 const (
 	// maxRecords bounds those of one request that is no stream.
 	maxRecords = 100_000
+	// maxHeaders bounds theirs together.
+	maxHeaders = 5 * maxRecords
 	// batchSize is about the largest record, in bytes, that fits a batch of the user's shared client.
 	batchSize = 999_000
 )
@@ -35,8 +38,9 @@ type producer struct {
 	topic     *topicMetadata
 	registry  *serde.Schemas
 	encodings map[schemaChoice]*partEncoding
-	// made is the bytes of keys and values that have not been sent yet.
-	made int64
+	// made is the bytes of keys and values that have not been sent yet, and headers the number of theirs.
+	made    int64
+	headers int
 }
 
 func (c *call) newProducer() (*producer, error) {
@@ -49,11 +53,9 @@ func (c *call) newProducer() (*producer, error) {
 
 // envelope is what records of both versions have beside key, value and partition.
 type envelope struct {
-	Headers bounded[struct {
-		Name, Key string // Confluent's word, and that of Strimzi's bridge.
-		Value     []byte
-	}] `json:"headers"`
-	Timestamp instant `json:"timestamp"`
+	// Headers are decoded record by record, and counted.
+	Headers   json.RawMessage `json:"headers"`
+	Timestamp instant         `json:"timestamp"`
 }
 
 // instant is a time of RFC 3339, or milliseconds since 1970.
@@ -71,7 +73,19 @@ func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05
 
 func (p *producer) record(e envelope, partition *int32) (*kgo.Record, error) {
 	r := &kgo.Record{Topic: *p.topic.Topic, Partition: client.AnyPartition, Timestamp: e.Timestamp.Time}
-	for _, h := range e.Headers {
+	var headers bounded[struct {
+		Name, Key string // Confluent's word, and that of Strimzi's bridge.
+		Value     []byte
+	}]
+	if e.Headers != nil && p.headers <= maxHeaders {
+		if err := json.Unmarshal(e.Headers, &headers); err != nil {
+			return nil, web.JSONError(err)
+		}
+	}
+	if p.headers += len(headers); p.headers > maxHeaders {
+		return nil, web.Errorf(http.StatusRequestEntityTooLarge, "The records have more than %d headers: send fewer at once", maxHeaders)
+	}
+	for _, h := range headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: cmp.Or(h.Name, h.Key), Value: h.Value})
 	}
 	if partition == nil {
@@ -215,7 +229,7 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 func (p *producer) send(records []*kgo.Record) []error {
 	ctx, cancel := context.WithTimeout(p.r.Context(), patience)
 	defer cancel()
-	p.made = 0
+	p.made, p.headers = 0, 0
 	var errs []error
 	if slices.ContainsFunc(records, func(r *kgo.Record) bool { return sizeOf(r) > batchSize }) {
 		errs = p.sendLarge(ctx, records)
@@ -225,12 +239,16 @@ func (p *producer) send(records []*kgo.Record) []error {
 		errs = produce(ctx, shared, records)
 		done(cmp.Or(errs...))
 	}
-	return each(errs, func(err error) error {
+	for i, err := range errs {
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) { // Who may write to no topic gets no producer id.
 			err = kerr.TopicAuthorizationFailed
 		}
-		return p.onTopic(err, *p.topic.Topic, kmsg.ACLOperationWrite)
-	})
+		if sentence := p.id.Refusals.Sentence(records[i], p.topic.TopicID, err); sentence != "" {
+			err = fmt.Errorf("%w Of its batch the broker says: %s", err, sentence)
+		}
+		errs[i] = p.onTopic(err, *p.topic.Topic, kmsg.ACLOperationWrite)
+	}
+	return errs
 }
 
 // sendLarge makes a batch of each record: the topic's max.message.bytes is for batches.

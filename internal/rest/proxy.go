@@ -23,6 +23,10 @@ import (
 // patience bounds a request that is no stream, so that its error is still in time.
 const patience = web.Timeout * 5 / 6
 
+// maxPlainBody bounds in bytes a body without records: decoded it is thirty times as large, and each
+// consumer instance keeps one.
+const maxPlainBody = 256 << 10
+
 // proxy is the REST proxy of a process.
 type proxy struct {
 	host      *web.Host
@@ -107,11 +111,19 @@ func (p *proxy) serve(route route, w http.ResponseWriter, r *http.Request) {
 }
 
 func (c *call) admit(route route) (err error) {
-	if c.id.Forwarded && c.r.PathValue("instance") == "" {
+	ofInstance := c.r.PathValue("instance") != ""
+	if c.id.Forwarded && !ofInstance {
 		return web.Errorf(http.StatusBadRequest, "Only requests for consumer instances are relayed")
 	}
-	if err := c.host.Writable(); err != nil && !strings.HasPrefix(route.pattern, http.MethodGet) {
+	// A poll moves an instance on, and commits.
+	if err := c.host.Writable(); err != nil && (ofInstance || !strings.HasPrefix(route.pattern, http.MethodGet)) {
 		return err
+	}
+	if ofInstance && c.r.Method == http.MethodHead {
+		return web.Errorf(http.StatusMethodNotAllowed, "A consumer instance takes no HEAD, which would lose its records: use GET")
+	}
+	if c.r.ContentLength > maxPlainBody && !route.produces() {
+		return web.Errorf(http.StatusRequestEntityTooLarge, "A request without records has at most %d bytes: send less at once", maxPlainBody)
 	}
 	if !strings.HasPrefix(c.r.URL.Path, "/v3/") {
 		return c.negotiate()

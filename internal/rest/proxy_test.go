@@ -2,6 +2,7 @@ package rest
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/registry"
 	"moldau.dev/moldau/internal/web"
@@ -108,6 +112,26 @@ func (u user) await(request string, status int, parts ...string) {
 func (u user) create(topic string, partitions int) {
 	u.t.Helper()
 	u.want(fmt.Sprintf(`POST %s/topics {"topic_name":%q,"partitions_count":%d}`, v3, topic, partitions), 201)
+}
+
+// awaitTopic waits until each of the nodes knows the topic t. Their proxies ask whichever they like.
+func awaitTopic(t *testing.T, nodes []*webtest.Node) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for _, node := range nodes {
+		client, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
+		defer client.Close()
+		for ; ; time.Sleep(10 * time.Millisecond) {
+			resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).RequestWith(ctx, client.SeedBrokers()[0])
+			if err != nil {
+				t.Fatal(err)
+			}
+			if resp.Topics[0].ErrorCode == 0 {
+				break
+			}
+		}
+	}
 }
 
 func field(document, name string) string {

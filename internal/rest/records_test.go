@@ -75,15 +75,28 @@ func TestBodiesHaveABound(t *testing.T) {
 	t.Parallel()
 	u := at(t, start(t, 1, "moldau.http.max.request.bytes=100000")[0].REST)
 	record := func(size int) string { return `{"value":{"type":"STRING","data":"` + strings.Repeat("x", size) + `"}}` }
-	u.want("POST /topics/t "+record(100_000), 413, "moldau.http.max.request.bytes")
+	for _, path := range []string{"/topics/t", "/topics/%2Fv3%2Fclusters%2Frecords"} { // The second only looks like a stream.
+		u.want("POST "+path+" "+record(100_000), 413, "moldau.http.max.request.bytes")
+	}
 	u.want("POST "+records+" "+strings.Repeat(record(90_000), 10)+strings.Repeat(record(10), 3000)+record(200_000), 200, `"offset":3009`, `"error_code":413`)
+}
+
+func TestSmallRequestsTakeLittleMemory(t *testing.T) {
+	t.Parallel()
+	u := at(t, start(t, 1)[0].REST)
+	u.with("X-Forwarded-Prefix", strings.Repeat("p", 2000)).want("GET "+v3, 431) // Each link repeats it.
+	u.want(`POST /consumers/g {"name":"i"}`, 200)
+	u.want("POST "+instance+`/subscription {"topic_pattern":"(abcdefgh){999}"}`, 422, "repetitions")
+	u.want("POST "+instance+`/assignments {"partitions":[{"topic":"`+strings.Repeat("t", 300_000)+`"}]}`, 413)
+	headers := `{"value":"","headers":[{}` + strings.Repeat(",{}", 99_999) + "]}"
+	u.want(`POST /topics/t {"records":[`+strings.Repeat(headers+",", 5)+headers+"]}", 413, "headers")
 }
 
 func TestStreamsResumeAtAnotherNode(t *testing.T) {
 	t.Parallel()
 	nodes := start(t, 2)
 	at(t, nodes[0].REST).create("t", 4)
-	at(t, nodes[1].REST).await("GET /topics/t", 200)
+	awaitTopic(t, nodes)
 	in, out := io.Pipe()
 	defer out.Close()
 	send := func(n int) { fmt.Fprintf(out, `{"partition_id":%d,"value":{"type":"STRING","data":"r%d"}}`, n%4, n) }

@@ -49,6 +49,7 @@ func TestUsersActAsThemselves(t *testing.T) {
 	nobody.want("GET /topics", 401, "40101")
 	nobody.as("eve").want("GET /topics", 401)
 	root.want("POST "+v3+`/topics {"topic_name":"t","replicas_assignments":{"0":[1],"1":[2]}}`, 201)
+	root.await("GET /topics/t/partitions/1/offsets", 200) // Broker 2 has it.
 	const send = `POST /topics/t {"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
 	root.want(send, 200)
 	root.want("GET "+records+"?key=k", 200) // From now on the index answers.
@@ -103,7 +104,7 @@ func TestReadOnlyRefusesEveryChange(t *testing.T) {
 	u := at(t, start(t, 1, "moldau.http.read.only=true")[0].REST)
 	for _, route := range routes() {
 		request := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.NewReplacer("{$}", "", "{cluster}", "-").Replace(route.pattern), "1")
-		if !strings.HasPrefix(request, "GET") {
+		if !strings.HasPrefix(request, "GET") || strings.Contains(request, "/instances/") {
 			u.want(request, 403, "moldau.http.read.only")
 		}
 	}

@@ -1,11 +1,20 @@
 package rest
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
 
 // route is one endpoint. A nil answer is 204.
 type route struct {
 	pattern string
 	serve   func(*call) (any, error)
+}
+
+// produces tells whether its body has records.
+func (r route) produces() bool {
+	return strings.HasPrefix(r.pattern, "POST /topics/") || strings.Contains(r.pattern, "{topic}/records")
 }
 
 func routes() []route {

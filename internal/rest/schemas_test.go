@@ -37,3 +37,37 @@ func TestRecordsWithSchemas(t *testing.T) {
 	u.want("POST "+v3+`/topics/masked/records {"value":{"schema_version":1,"data":{"who":{"Who":{"name":"secret"}}}}}`, 200, `"offset":0`)
 	u.want("GET "+v3+"/topics/masked/records?type=BINARY", 200, `"data":{"who":{"name":"***"}}`)
 }
+
+func TestSchemasDoNotLeadAroundMasks(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1, "moldau.http.masked.fields=t:value.card")[0]
+	u, schemas := at(t, node.REST), at(t, node.Registry)
+	with := func(field string) string {
+		return `{"type":"record","name":"R","fields":[{"name":"` + field + `","type":"string"}]}`
+	}
+	u.want("POST "+records+fmt.Sprintf(` {"value":{"type":"AVRO","schema":%q,"subject_name_strategy":"RECORD_NAME","data":{"card":"secret"}}}`, with("card")), 200, `"schema_id":1`)
+	u.want("GET "+records, 200, `{"card":"***"}`)
+	schemas.want(fmt.Sprintf(`POST /subjects/:.mine:t-value/versions {"schema":%q}`, with("harmless")), 200, `{"id":1}`)
+	u.want("GET "+records, 200, `"masked":true`, "!secret")
+}
+
+func TestWhatARegistryHoldsIsDecoded(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1)[0]
+	u, schemas := at(t, node.REST), at(t, node.Registry)
+	schemas.want(`PUT /config/:.c: {"validateNewSchemas":false}`, 200)
+	for subject, symbol := range map[string]string{"e": "OTHER", ":.c:e": "OWN"} {
+		schemas.want(fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, subject, `{"type":"enum","name":"E","symbols":["`+symbol+`"]}`), 200)
+	}
+	schemas.want(fmt.Sprintf(`POST /subjects/:.c:t-value/versions {"references":[{"name":"E","subject":"e","version":1}],"schema":%q}`,
+		`{"type":"record","name":"R","fields":[{"name":"old-name","type":"E"}]}`), 200, `{"id":2}`)
+	u.want(`POST /topics/t {"records":[{"value":"AAAAAAIA"}]}`, 200)
+	u.want("GET "+records, 200, `{"old-name":"OWN"}`)
+}
+
+func TestARefusedRecordHasTheBrokersWords(t *testing.T) {
+	t.Parallel()
+	u := at(t, start(t, 1)[0].REST)
+	u.want("POST "+v3+`/topics {"topic_name":"t","configs":[{"name":"confluent.value.schema.validation","value":true}]}`, 201)
+	u.want("POST "+records+` {"value":{"type":"STRING","data":"x"}}`, 200, "its value has no schema id")
+}

@@ -29,6 +29,8 @@ type avroType struct {
 	size  int64
 	// filling bounds the bytes that defaults add for one object of a document.
 	filling float64
+	// decimal bounds the bytes that one number of a document may become.
+	decimal float64
 }
 
 // parseAvro reads a schema that is known to be valid.
@@ -48,7 +50,7 @@ func (known avroNames) build(tree any, namespace string) *avroType {
 	t := &avroType{}
 	add := func(tree any) *avroType {
 		inner := known.build(tree, namespace)
-		t.types, t.filling = append(t.types, inner), max(t.filling, inner.filling)
+		t.types, t.filling, t.decimal = append(t.types, inner), max(t.filling, inner.filling), max(t.decimal, inner.decimal)
 		return inner
 	}
 	switch tree := tree.(type) {
@@ -61,7 +63,9 @@ func (known avroNames) build(tree any, namespace string) *avroType {
 			add(branch)
 		}
 	case map[string]any:
+		t.decimal = decimalSize(tree)
 		switch t.kind = as[string](tree["type"]); t.kind {
+		case "bytes":
 		case "array":
 			add(tree["items"])
 		case "map":
@@ -89,16 +93,28 @@ func (known avroNames) build(tree any, namespace string) *avroType {
 	return t
 }
 
+// decimalSize is the most bytes that a number has in a type; 0 if that is no decimal.
+func decimalSize(tree map[string]any) float64 {
+	const largest = 32 << 10 // The library's bound.
+	switch precision, limited := tree["precision"].(float64); {
+	case !strings.HasSuffix(as[string](tree["logicalType"]), "decimal"):
+		return 0
+	case limited && tree["logicalType"] == "decimal":
+		return max(precision/2, as[float64](tree["size"]))
+	}
+	return largest
+}
+
 func as[T any](v any) T {
 	t, _ := v.(T)
 	return t
 }
 
-// maxFilling bounds what defaults could add to a document.
+// maxFilling bounds what defaults and decimals could add to a document.
 const maxFilling = maxJSON
 
 func (s *avroSchema) encode(dst, document []byte) ([]byte, error) {
-	if s.root.filling*float64(1+bytes.Count(document, []byte("{"))) > maxFilling {
+	if s.root.filling*float64(1+bytes.Count(document, []byte("{")))+s.root.decimal*float64(bytes.Count(document, []byte(","))) > maxFilling {
 		return nil, errTooLarge
 	}
 	library, err := s.library()

@@ -178,19 +178,33 @@ func (m *meter) Visit(node *ast.Node) {
 
 // priceOfPattern is what a regular expression may cost for each byte of text.
 func (m *meter) priceOfPattern(node ast.Node) int {
-	const perInstruction, maxInstructions = 4, 2000
-	if literal, ok := node.(*ast.StringNode); ok {
-		parsed, err := syntax.Parse(literal.Value, syntax.Perl)
+	const perInstruction = 4
+	literal, ok := node.(*ast.StringNode)
+	if !ok {
+		m.refusal = errors.New("after matches comes a regular expression in quotes")
+		return 0
+	}
+	size, err := PatternSize(literal.Value)
+	if err != nil {
+		literal.Value, m.refusal = "", err // Even to compile it may be dear.
+	}
+	return perInstruction * size
+}
+
+// PatternSize gives about how many instructions a client's regular expression has, and an error if
+// it is none, or has more than 2,000.
+func PatternSize(pattern string) (int, error) {
+	const maxInstructions = 2000
+	if len(pattern) <= maxFilterSize {
+		parsed, err := syntax.Parse(pattern, syntax.Perl)
 		if err != nil {
-			return 0 // The compiler says what is wrong.
+			return 0, err
 		}
 		if n := instructions(parsed); n <= maxInstructions {
-			return perInstruction * n
+			return n, nil
 		}
-		literal.Value = "" // Even to compile it is dear.
 	}
-	m.refusal = errors.New("after matches comes a regular expression in quotes, without long repetitions")
-	return 0
+	return 0, errors.New("the regular expression is too large: write a shorter one, without long repetitions")
 }
 
 func instructions(re *syntax.Regexp) int {

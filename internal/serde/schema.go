@@ -2,6 +2,7 @@ package serde
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -46,6 +47,8 @@ const (
 	maxDepth            = 200
 )
 
+const anyName = "google.protobuf.Any"
+
 var errTooLarge = fmt.Errorf("it would grow beyond %d MiB, or is nested more than %d deep", maxJSON>>20, maxDepth)
 
 // Schema is a parsed schema. It is safe for concurrent use.
@@ -53,6 +56,9 @@ type Schema struct {
 	source *schema.Schema
 	avro   *avroSchema
 	types  *dynamicpb.Types // What a google.protobuf.Any may hold.
+	hasAny bool
+	// hash is that of its source.
+	hash [sha256.Size]byte
 }
 
 func parse(source schema.Source) (*Schema, error) {
@@ -67,7 +73,8 @@ func parse(source schema.Source) (*Schema, error) {
 	case Protobuf:
 		files := new(protoregistry.Files)
 		register(files, parsed.Descriptor())
-		s.types = dynamicpb.NewTypes(files)
+		_, missing := files.FindDescriptorByName(anyName)
+		s.types, s.hasAny = dynamicpb.NewTypes(files), missing == nil
 	}
 	return s, err
 }
@@ -171,6 +178,7 @@ func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, room *in
 		*room -= len(fields.Get(i).JSONName()) + longestName(fields.Get(i).Enum(), room)
 	}
 	var anyURL, anyValue []byte
+	seen := map[protowire.Number]bool{}
 	for len(b) > 0 && *room >= 0 && depth <= maxDepth {
 		number, wire, size := protowire.ConsumeField(b)
 		if size < 0 {
@@ -181,7 +189,20 @@ func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, room *in
 		if b = b[size:]; wire == protowire.BytesType {
 			value, _ = protowire.ConsumeBytes(value)
 		}
-		switch field := fields.ByNumber(number); {
+		field := fields.ByNumber(number)
+		if field == nil && s.hasAny { // Extensions are decoded inside an Any.
+			if extension, err := s.types.FindExtensionByNumber(message.FullName(), number); err == nil {
+				field = extension.TypeDescriptor()
+				*room -= len(field.FullName())
+			}
+		}
+		if s.hasAny && field != nil && field.Message() != nil && field.Cardinality() != protoreflect.Repeated {
+			if seen[number] { // The decoder would merge the two, and so make an Any that was not looked at.
+				return false
+			}
+			seen[number] = true
+		}
+		switch {
 		case field == nil:
 		case field.Enum() != nil:
 			*room -= len(value) * longestName(field.Enum(), room)
@@ -193,7 +214,7 @@ func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, room *in
 			anyValue = value
 		}
 	}
-	if message.FullName() == "google.protobuf.Any" {
+	if message.FullName() == anyName {
 		if inner, err := s.types.FindMessageByURL(string(anyURL)); err == nil {
 			*room -= len(anyValue)
 			return s.fits(inner.Descriptor(), anyValue, room, depth+1)

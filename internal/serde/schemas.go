@@ -24,6 +24,8 @@ const (
 	maxLookups = 256
 	lookupTime = 30 * time.Second
 	maxImports = 1000
+	// qualified has references name their context.
+	qualified = "?referenceFormat=qualified"
 )
 
 // Cache keeps schemas parsed, by their content, for all users. The zero value is empty; it is safe
@@ -47,6 +49,7 @@ func (c *Cache) parse(source schema.Source) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.hash = key
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.size += len(text); c.parsed == nil || c.size > cacheSize {
@@ -108,11 +111,12 @@ func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
 	if id.GUID != (schema.GUID{}) {
 		target = "/schemas/guids/" + id.String()
 	}
+	target += qualified
 	var st stored
-	if f.err = s.Ask(http.MethodGet, target+"?subject="+url.QueryEscape(subject), nil, &st); f.err != nil && subject != "" {
+	if f.err = s.Ask(http.MethodGet, target+"&subject="+url.QueryEscape(subject), nil, &st); f.err != nil && subject != "" {
 		f.err = s.Ask(http.MethodGet, target, nil, &st)
 	}
-	source := schema.Source{Type: cmp.Or(st.Type, schema.Avro), Text: st.Schema}
+	source := schema.Source{Type: cmp.Or(st.Type, schema.Avro), Text: st.Schema, Lax: true}
 	if f.err == nil {
 		f.err = s.addImports(&source, st, map[string]bool{})
 	}
@@ -132,7 +136,7 @@ func (s *Schemas) addImports(source *schema.Source, of stored, seen map[string]b
 			return fmt.Errorf("the schema refers to more than %d others", maxImports)
 		}
 		var st stored
-		if err := s.Ask(http.MethodGet, versionsOf(ref.Subject)+"/"+strconv.Itoa(ref.Version)+"?deleted=true", nil, &st); err != nil {
+		if err := s.Ask(http.MethodGet, versionsOf(ref.Subject)+"/"+strconv.Itoa(ref.Version)+qualified+"&deleted=true", nil, &st); err != nil {
 			return err
 		}
 		if err := s.addImports(source, st, seen); err != nil {

@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"moldau.dev/moldau/internal/schema"
 )
@@ -102,6 +104,32 @@ func TestFewBytesDoNotBecomeGigabytes(t *testing.T) {
 	_, s := viewOf(t, Avro, `{"type":"array","items":{"type":"record","name":"R","fields":[{"name":"s","type":"string","default":"`+long+`"}]}}`)
 	if _, err := s.Encode(1, []byte("[{}"+strings.Repeat(",{}", 100_000)+"]")); !errors.Is(err, errTooLarge) {
 		t.Errorf("defaults: %v", err)
+	}
+	_, s = viewOf(t, Avro, `{"type":"array","items":{"type":"bytes","logicalType":"decimal","precision":65000,"scale":60000}}`)
+	if _, err := s.Encode(1, []byte("[1"+strings.Repeat(",1", 1000)+"]")); !errors.Is(err, errTooLarge) {
+		t.Errorf("decimals: %v", err)
+	}
+}
+
+// Each Any is decoded from a copy of its bytes, and the library does not count how deep.
+func TestAnyInAnyHasABound(t *testing.T) {
+	_, s := viewOf(t, Protobuf, `import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 1; extensions 2; } extend M { optional google.protobuf.Any x = 2; }`)
+	in := func(number protowire.Number, parts ...[]byte) []byte {
+		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), slices.Concat(parts...))
+	}
+	url := in(1, []byte("/M"))
+	for name, wrap := range map[string]func([]byte) []byte{
+		"plainly":         func(b []byte) []byte { return in(1, url, in(2, b)) },
+		"in an extension": func(b []byte) []byte { return in(2, url, in(2, b)) },
+		"in two halves":   func(b []byte) []byte { return append(in(1, url), in(1, in(2, b))...) },
+	} {
+		var b []byte
+		for range 2 * maxDepth {
+			b = wrap(b)
+		}
+		if _, err := s.decode(append([]byte{0}, in(1, url, in(2, b))...), false); !errors.Is(err, errTooLarge) {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"unicode/utf8"
 
@@ -65,13 +66,14 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 		return &raw
 	}
 	d, framed := raw, b
-	for _, h := range r.Headers {
-		if h.Key == idHeader && len(b) <= maxDecoded && len(framed) == len(b) {
+	for _, h := range slices.Backward(r.Headers) { // The last one counts, as for deserializers and the broker's check.
+		if h.Key == idHeader && h.Value != nil && len(b) <= maxDecoded {
 			framed = slices.Concat(h.Value, b)
+			break
 		}
 	}
 	if id, payload, ok := schema.ReadID(framed); ok && id != (schema.ID{}) {
-		if err := v.decode(&d, id, r.Topic+"-"+name, payload, v.TaggedUnions && paths == nil); err != nil {
+		if err := v.decode(&d, id, r.Topic+"-"+name, payload, paths != nil); err != nil {
 			d.Problem = fmt.Sprintf("It begins as if it had the schema %v, but: %v", id, err)
 		}
 	} else if IsText(b) {
@@ -89,7 +91,7 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 	return &d
 }
 
-func (v *View) decode(d *Data, id schema.ID, subject string, payload []byte, taggedUnions bool) error {
+func (v *View) decode(d *Data, id schema.ID, subject string, payload []byte, masked bool) error {
 	if len(payload) > maxDecoded {
 		return fmt.Errorf("more than %d MiB are not decoded", maxDecoded>>20)
 	}
@@ -100,11 +102,29 @@ func (v *View) decode(d *Data, id schema.ID, subject string, payload []byte, tag
 	if err != nil {
 		return err
 	}
-	document, err := s.decode(payload, taggedUnions)
+	if masked && v.isAmbiguous(s, id, payload) {
+		return errors.New("the id stands for another schema in the default context")
+	}
+	document, err := s.decode(payload, v.TaggedUnions && !masked)
 	if err == nil {
 		d.Type, d.Bytes, d.Schema = s.Type(), document, id
 	}
 	return err
+}
+
+// isAmbiguous tells that the default context reads the payload by another schema. Whoever may register
+// can have any id in a context of their own, with names that no mask knows.
+func (v *View) isAmbiguous(s *Schema, id schema.ID, payload []byte) bool {
+	usual, err := v.Schemas.ByID(id, "")
+	if err != nil {
+		var refusal interface{ Status() int }
+		return !errors.As(err, &refusal) || refusal.Status() != http.StatusNotFound
+	}
+	if usual.hash == s.hash {
+		return false
+	}
+	_, err = usual.decode(payload, false)
+	return err == nil
 }
 
 // IsText tells UTF-8 without control characters other than tabs and ends of lines.

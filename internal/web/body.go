@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path"
 	"strings"
 	"time"
 )
@@ -20,9 +21,14 @@ const (
 	largeBodies = 4
 )
 
-// isStream tells the one request whose body has no end: REST's stream of records.
+// isStream tells the one request whose body has no end: REST's stream of records. It goes by the
+// segments that are routed, in which a %2F is no slash.
 func isStream(service Service, r *http.Request) bool {
-	return service == REST && r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/records") && strings.Contains(r.URL.Path, "/v3/clusters/")
+	if service != REST || r.Method != http.MethodPost {
+		return false
+	}
+	matches, _ := path.Match("/v3/clusters/*/topics/*/records", strings.TrimPrefix(path.Clean(r.URL.EscapedPath()), "/kafka")) // The pattern is valid.
+	return matches
 }
 
 // Body reads a request's body in pieces that are held in memory, such as the records of a stream.
@@ -74,7 +80,7 @@ func (b *Body) Release() {
 	b.read, b.held = 0, 0
 }
 
-// bufferBody reads the body, so that it can be read again to be forwarded.
+// bufferBody reads the body, so that it can be read again to be forwarded, and has a known length.
 func (h *Host) bufferBody(r *http.Request) (release func(), err error) {
 	if r.ContentLength == 0 {
 		return func() {}, nil
@@ -88,6 +94,7 @@ func (h *Host) bufferBody(r *http.Request) (release func(), err error) {
 		body.Release()
 		return nil, err
 	}
+	r.ContentLength = int64(len(all))
 	r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(all)), nil }
 	r.Body, err = r.GetBody()
 	return body.Release, err

@@ -29,6 +29,9 @@ func newGuard(c config.HTTP, names []string) guard {
 func (g guard) check(service Service, w http.ResponseWriter, r *http.Request) (answered bool, err error) {
 	header := w.Header()
 	header.Set("X-Content-Type-Options", "nosniff")
+	if len(r.Host)+len(r.Header.Get("X-Forwarded-Proto"))+len(r.Header.Get("X-Forwarded-Host"))+len(r.Header.Get("X-Forwarded-Prefix")) > maxBaseURL {
+		return false, Errorf(http.StatusRequestHeaderFieldsTooLarge, "Host and X-Forwarded-Proto, -Host and -Prefix have more than %d bytes: call this server by a shorter address", maxBaseURL)
+	}
 	if !fromBrowser(r) {
 		return false, nil // Containers call each other by names that nobody has configured.
 	}
@@ -92,6 +95,9 @@ func fromBrowser(r *http.Request) bool {
 	return has("Origin") || has("Sec-Fetch-Site") || has("Referer") || strings.HasPrefix(r.UserAgent(), "Mozilla/") ||
 		has("Accept-Language") && !has("Sec-Fetch-Mode")
 }
+
+// maxBaseURL bounds in bytes what BaseURL is made of: an answer may have it a hundred thousand times.
+const maxBaseURL = 512
 
 // BaseURL gives the address of a request's service as its client sees it, without a slash at the
 // end. It believes X-Forwarded-Proto, -Host and -Prefix: it is for links, not for decisions.

@@ -34,6 +34,8 @@ type Identity struct {
 	// Forwarded says that another broker has checked the login and relayed the request. Such an
 	// identity has no credentials, and so no clients.
 	Forwarded bool
+	// Refusals has what brokers have said to its producers.
+	Refusals client.Refusals
 
 	host        *Host
 	credentials credentials
@@ -65,6 +67,10 @@ func (id *Identity) Context() context.Context { return id.ctx }
 func (id *Identity) Client() *kgo.Client {
 	id.mu.Lock()
 	defer id.mu.Unlock()
+	return id.clientLocked()
+}
+
+func (id *Identity) clientLocked() *kgo.Client {
 	if id.shared == nil {
 		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx)) // The options are valid.
 	}

@@ -74,7 +74,7 @@ func (a *Answer) Decode(v any) error {
 	return &refusal
 }
 
-// Call asks a service, Here or on another broker, in somebody's name. target is path and query, and
+// Call asks a service, Here or (only REST) on another broker, in somebody's name. target is path and query, and
 // body JSON or nil. The error says that no answer came; the request may have had its effect.
 func (h *Host) Call(ctx context.Context, id *Identity, node int32, service Service, method, target string, body []byte) (*Answer, error) {
 	return h.send(ctx, id, node, call{Service: service, Method: method, Target: target, Header: http.Header{"Content-Type": {"application/json"}}, Body: body})
@@ -124,6 +124,9 @@ func (h *Host) Relayed(ctx context.Context, message []byte) (answer []byte, err 
 	var c call
 	if err := json.Unmarshal(message, &c); err != nil {
 		return nil, err
+	}
+	if c.Service != REST { // The others keep nothing that only one node has.
+		return nil, fmt.Errorf("requests of %.20q are not relayed", c.Service)
 	}
 	if err := h.enter(); err != nil {
 		return nil, err

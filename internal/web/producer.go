@@ -3,6 +3,8 @@ package web
 import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client"
 )
 
 // producer is the client that the requests of an identity share, whose lock guards it.
@@ -37,7 +39,7 @@ func (id *Identity) Producer(t *kmsg.MetadataResponseTopic) (_ *kgo.Client, done
 		stale, id.producer = p, nil
 	}
 	if id.producer == nil {
-		client, err := id.NewClient(kgo.MaxBufferedBytes(16 << 20))
+		client, err := id.NewClient(kgo.MaxBufferedBytes(16<<20), id.Refusals.Overhear(id.clientLocked().OptValue(kgo.Dialer).(client.Dial)))
 		if err != nil {
 			return nil, nil, err
 		}
