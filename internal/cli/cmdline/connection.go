@@ -57,13 +57,14 @@ type settings struct {
 	tls            func(host string) *tls.Config // Nil speaks plain text.
 	security       security
 	more           []kgo.Opt
+	values         map[string]string // The properties as they were given.
 }
 
 // NewConnection adds the flags that name a cluster to a command; its children
 // inherit them. Further properties are those only this command knows, such as a
 // producer's.
 func NewConnection(env *Env, cmd *cobra.Command, further ...Property) *Connection {
-	c := &Connection{env: env, properties: slices.Concat(clientProperties(), securityProperties(), loginProperties(), further)}
+	c := &Connection{env: env, properties: slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), further)}
 	flags := cmd.PersistentFlags()
 	flags.StringSliceVarP(&c.brokers, "brokers", "b", nil,
 		"`host:port` of one or more brokers, with commas between (default "+defaultBrokers+", or what $"+BrokersVariable+" says)")
@@ -166,6 +167,9 @@ func (c *Connection) transport(s *settings) []kgo.Opt {
 	}
 	return opts
 }
+
+// Dialer is that of Options, which has succeeded.
+func (c *Connection) Dialer() dialContext { return c.dials.dialer(c.resolved) }
 
 // Logger is where clients log, as -v says; nil for nowhere.
 func (c *Connection) Logger() kgo.Logger {
@@ -333,7 +337,7 @@ func (c *Connection) settings() (*settings, error) {
 		}
 		values[strings.TrimSpace(key)] = strings.TrimSpace(value)
 	}
-	s := &settings{clientID: "moldau", requestTimeout: 30 * time.Second, apiTimeout: time.Minute, dialTimeout: 10 * time.Second}
+	s := &settings{values: values, clientID: "moldau", requestTimeout: 30 * time.Second, apiTimeout: time.Minute, dialTimeout: 10 * time.Second}
 	for _, key := range sortedKeys(values) {
 		if err := c.set(s, key, values[key]); err != nil {
 			return nil, err
@@ -350,7 +354,7 @@ func (c *Connection) settings() (*settings, error) {
 	if err := s.security.resolve(s); err != nil {
 		return nil, AsUsage(err)
 	}
-	if s.security.credentials, err = login(values, c.env); err != nil {
+	if s.security.credentials, err = s.security.login(values, c.env); err != nil {
 		return nil, AsUsage(err)
 	}
 	c.resolved = s

@@ -97,7 +97,7 @@ var meanings = map[string]meaning{
 	"RESOURCE_NOT_FOUND":           {"there is no such thing", ""},
 	"POSITION_OUT_OF_RANGE":        {"the position is out of range", ""},
 	"INVALID_TIMESTAMP":            {"the timestamp is outside of what the topic takes", "message.timestamp.before.max.ms and message.timestamp.after.max.ms of the topic bound it"},
-	"INVALID_RECORD":               {"the broker refuses the record", "a compacted topic takes only records with a key, one with confluent.*.schema.validation only those with a schema's id"},
+	"INVALID_RECORD":               {"the broker refuses the record", "a compacted topic takes only records with a key, one with confluent.*.schema.validation only those with a schema's id, as --value-as schema writes them"},
 	"UNSTABLE_OFFSET_COMMIT":       {"offsets of an open transaction are pending", "try again"},
 	"FENCED_INSTANCE_ID":           {"another member has this group.instance.id", ""},
 	"GROUP_MAX_SIZE_REACHED":       {"the group is full", "group.max.size on the brokers bounds it"},

@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -35,7 +36,7 @@ func loginProperties() []Property {
 
 // login gives how a client with these properties logs in; nil is not at all. As Kafka's tools do,
 // it finds a JAAS file and krb5.conf in $KAFKA_OPTS.
-func login(properties map[string]string, env *Env) (sasl.Client, error) {
+func (p *security) login(properties map[string]string, env *Env) (sasl.Client, error) {
 	own := map[string]string{}
 	for name, value := range properties {
 		if strings.HasPrefix(name, "sasl.") {
@@ -56,7 +57,9 @@ func login(properties map[string]string, env *Env) (sasl.Client, error) {
 		return nil, err
 	}
 	settings.Kerberos.TicketCache = env.Getenv("KRB5CCNAME")
-	client, err := sasl.OpenClient(sasl.Options{SASL: settings, Mechanism: cmp.Or(own["sasl.mechanism"], sasl.GSSAPI)})
+	options := sasl.Options{SASL: settings, Mechanism: cmp.Or(own["sasl.mechanism"], sasl.GSSAPI)}
+	p.authorization = func(ctx context.Context) (string, error) { return sasl.Authorization(ctx, options) }
+	client, err := sasl.OpenClient(options)
 	if err != nil && own["sasl.mechanism"] == "" {
 		return nil, WithHint(fmt.Errorf("without sasl.mechanism it is GSSAPI, and %w", err), "set sasl.mechanism to %s", sasl.Mechanisms)
 	}

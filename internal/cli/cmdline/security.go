@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -14,6 +15,8 @@ type security struct {
 	protocol    string
 	ssl         sslKeys
 	credentials sasl.Mechanism
+	// authorization gives them for HTTP; nil if there are none.
+	authorization func(context.Context) (string, error)
 }
 
 // librdkafkaNames has what stands here for the properties that users of kcat know.

@@ -40,7 +40,7 @@ records without a key are only counted. The exit code is 1 if keys differ.`,
 	cmd.Flags().StringSliceVar(&c.rightBrokers, "right-brokers", nil, "`host:port` of another cluster that has RIGHT, and takes the same properties")
 	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
 	cmd.Flags().IntVarP(&c.limit, "number", "n", 20, "list at most this `number` of keys")
-	completeEncodings(cmd, "key-as")
+	completeEncodings(cmd, encodingNames(), "key-as")
 	return cmd
 }
 

@@ -36,6 +36,7 @@ type consumeCommand struct {
 	keySeparator   string
 	delimiter      string
 	keyAs, valueAs encoding
+	codec          *codec
 	null           string
 	isolation      string
 	key            string
@@ -91,6 +92,7 @@ them as they are.`,
   moldau consume events -f '%p@%o %d %k: %v\n'     # as you like it
   moldau consume --regex 'logs\..*' --grep ERROR   # of several topics
   moldau consume events -g billing -n 100          # a hundred for a group
+  moldau consume orders --value-as schema          # Avro or Protobuf, as JSON
   moldau consume events -o json | jq .value        # for programs`,
 		Args: cmdline.Args(1, cmdline.Many),
 		RunE: c.run,
@@ -110,12 +112,11 @@ them as they are.`,
 	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "print the key before the value, and this `text` between them")
 	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` to print after each record (default \\n)")
 	cmdline.HideDefault(flags, "delimiter")
-	flags.Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
-	flags.Var(&c.valueAs, "value-as", "`encoding` to print values in, as for --key-as")
+	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "to print keys in", "to print values in")
 	flags.StringVar(&c.null, "null", "null", "the `text` to print for a null key or value")
 	flags.StringVar(&c.isolation, "isolation", "read_uncommitted", "`level`: read_uncommitted, or read_committed without open and aborted transactions")
 	flags.StringVar(&c.key, "key", "", "only records with this key")
-	flags.StringVar(&c.expression, "filter", "", "only records of text or JSON for which an `expression` holds, as value.amount > 100")
+	flags.StringVar(&c.expression, "filter", "", "only records of text, JSON or the encoding schema for which an `expression` holds, as value.amount > 100")
 	flags.StringVar(&c.grep, "grep", "", "only records whose value matches this regular `expression`")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no notes and no summary")
 	// The flags were added above, so that these registrations cannot fail.
@@ -125,7 +126,6 @@ them as they are.`,
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions([]string{"start", "end", "-10", "10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{"end"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("isolation", cobra.FixedCompletions([]string{"read_uncommitted", "read_committed"}, cobra.ShellCompDirectiveNoFileComp))
-	completeEncodings(cmd, "key-as", "value-as")
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
 	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "") // Of kafka-console-consumer.
 	_ = flags.MarkHidden("from-beginning")
@@ -156,6 +156,7 @@ func (c *consumeCommand) run(cmd *cobra.Command, args []string) error {
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
+	c.codec.open(ctx)
 	client, err := c.conn.Client(ctx, c.directOptions(want)...)
 	if err != nil {
 		return err
@@ -421,7 +422,7 @@ func (s *session) consume(ctx context.Context, cancel context.CancelCauseFunc) e
 		return err
 	}
 	s.reader = &reader{
-		env: s.command.env, client: s.client, printer: s.want.printer, filter: s.want.filter, limit: s.command.number,
+		env: s.command.env, client: s.client, codec: s.command.codec, printer: s.want.printer, filter: s.want.filter, limit: s.command.number,
 		bounded: s.want.bounded, group: s.command.group != "", patience: patience, cursors: newCursors(),
 	}
 	if s.reader.group {

@@ -32,6 +32,8 @@ const (
 	encodingFloat   encoding = "float"
 	encodingDouble  encoding = "double"
 	encodingUUID    encoding = "uuid"
+	// encodingSchema is JSON on one line, which a codec makes of the bytes and back. Only its flags take it.
+	encodingSchema encoding = "schema"
 )
 
 var encodings = []encoding{
@@ -152,6 +154,12 @@ func (e encoding) parse(text []byte) ([]byte, error) {
 		return wrapParse(e, text)(hex.DecodeString(strings.TrimPrefix(string(text), "0x")))
 	case encodingBase64:
 		return wrapParse(e, text)(base64.StdEncoding.DecodeString(string(text)))
+	case encodingSchema:
+		var compact bytes.Buffer
+		if json.Compact(&compact, text) != nil {
+			return nil, fmt.Errorf("%s is not JSON, of which a schema makes the bytes", quoteShort(text))
+		}
+		return compact.Bytes(), nil
 	case encodingJSON:
 		if !json.Valid(text) {
 			return nil, fmt.Errorf("%s is not JSON", quoteShort(text))

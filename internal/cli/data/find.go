@@ -23,6 +23,7 @@ type findCommand struct {
 	output         *cmdline.Output
 	from           string
 	keyAs, valueAs encoding
+	codec          *codec
 	noCache        bool
 }
 
@@ -47,10 +48,8 @@ them the next search, for any key, reads only what is new or may have that key.`
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
 	flags := cmd.Flags()
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at, as for consume")
-	flags.Var(&c.keyAs, "key-as", "`encoding` of the key: "+encodingNames())
-	flags.Var(&c.valueAs, "value-as", "`encoding` to print values in, as for --key-as")
+	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "of the key", "to print values in")
 	flags.BoolVar(&c.noCache, "no-cache", false, "neither use nor leave anything in the cache folder")
-	completeEncodings(cmd, "key-as", "value-as")
 	return cmd
 }
 
@@ -59,6 +58,11 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 	from, fromErr := browse.ParsePosition(c.from, c.env.Now())
 	if err := errors.Join(keyErr, fromErr); err != nil {
 		return cmdline.AsUsage(err)
+	}
+	c.codec.open(ctx)
+	wanted := kgo.Record{Topic: topic, Key: append([]byte{}, key...)}
+	if err := c.codec.encode(&wanted); err != nil {
+		return err
 	}
 	browser := browse.New(0)
 	side, err := connectTo(ctx, browser, c.conn, topic)
@@ -76,7 +80,10 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 	p := newPrinter(c.env.Out, printerConfig{
 		output: c.output.Format(), keyAs: c.keyAs, valueAs: c.valueAs, null: "null", terminal: c.env.OutIsTerminal(), colored: c.env.Colored(),
 	})
-	reader, err := side.Conn.Open(ctx, browse.Query{Topic: topic, From: from, Key: append([]byte{}, key...), Render: func(r *kgo.Record) ([]byte, error) {
+	reader, err := side.Conn.Open(ctx, browse.Query{Topic: topic, From: from, Key: wanted.Key, Render: func(r *kgo.Record) ([]byte, error) {
+		if err := c.codec.decode(r); err != nil {
+			return nil, err
+		}
 		p.printed++
 		return p.append(nil, p.shown(r), p.printed), nil
 	}})

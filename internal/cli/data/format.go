@@ -139,7 +139,7 @@ func (t text) append(dst, b []byte, as encoding) []byte {
 	switch {
 	case b == nil:
 		return append(dst, t.null...)
-	case t.terminal && (as == encodingText || as == encodingJSON):
+	case t.terminal && (as == encodingText || as == encodingJSON || as == encodingSchema):
 		return appendPrintable(dst, as.append(nil, b))
 	default:
 		return as.append(dst, b)

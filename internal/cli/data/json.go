@@ -334,7 +334,7 @@ func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
 		dst = append(dst, `Base64":"`...)
 		dst = base64.StdEncoding.AppendEncode(dst, b)
 		return append(dst, '"')
-	case as == encodingJSON && isJSONContainer(b):
+	case (as == encodingJSON || as == encodingSchema) && isJSONContainer(b):
 		// Only objects and arrays: a number or a string would be read back as its
 		// text, and a document with spaces loses no more than these.
 		dst = append(dst, `":`...)
@@ -350,7 +350,7 @@ func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
 			return append(dst, text...)
 		}
 		return appendJSONString(dst, text) // NaN and the infinities.
-	case as == encodingText || as == encodingRaw || as == encodingJSON:
+	case as == encodingText || as == encodingRaw || as == encodingJSON || as == encodingSchema:
 		return appendJSONString(dst, b)
 	default:
 		dst = append(dst, '"')

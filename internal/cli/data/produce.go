@@ -39,6 +39,7 @@ type produceCommand struct {
 	keySeparator   string
 	key            string
 	keyAs, valueAs encoding
+	codec          *codec
 	headers        []string
 	partition      int32
 	timestamp      string
@@ -108,8 +109,7 @@ consumers get every record, or after any failure or an interrupt none.`,
 	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` that ends a record of lines (default \\n)")
 	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "the `text` between key and value")
 	flags.StringVarP(&c.key, "key", "k", "", "the key of all records")
-	flags.Var(&c.keyAs, "key-as", "`encoding` that keys are given in: "+encodingNames())
-	flags.Var(&c.valueAs, "value-as", "`encoding` that values are given in, as for --key-as")
+	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "that keys are given in", "that values are given in")
 	flags.StringArrayVarP(&c.headers, "header", "H", nil, "a header of all records, as `name=value` (repeatable)")
 	flags.Int32VarP(&c.partition, "partition", "p", anyPartition, "the `partition` of all records (default by key)")
 	cmdline.HideDefault(flags, "partition", "delimiter")
@@ -126,7 +126,6 @@ consumers get every record, or after any failure or an interrupt none.`,
 	_ = cmd.RegisterFlagCompletionFunc("input", cobra.FixedCompletions([]string{"lines", "json", "whole"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("acks", cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
-	completeEncodings(cmd, "key-as", "value-as")
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, toComplete string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -137,9 +136,9 @@ consumers get every record, or after any failure or an interrupt none.`,
 	return cmd
 }
 
-func completeEncodings(cmd *cobra.Command, flags ...string) {
+func completeEncodings(cmd *cobra.Command, names string, flags ...string) {
 	for _, flag := range flags {
-		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(strings.Split(encodingNames(), ", "), cobra.ShellCompDirectiveNoFileComp))
+		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(strings.Split(names, ", "), cobra.ShellCompDirectiveNoFileComp))
 	}
 }
 
@@ -189,12 +188,13 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 		out = c.env.Out
 	}
 	s := newSender(c.env, c.conn, stamp, newAckWriter(out, c.output.Format()))
-	s.create = c.create
+	s.create, s.codec = c.create, c.codec
+	c.codec.open(cmd.Context())
 	opts, err := c.options()
 	if err != nil {
 		return err
 	}
-	client, err := c.conn.Client(cmd.Context(), append(opts, s.options()...)...)
+	client, err := c.conn.Client(cmd.Context(), append(opts, s.options(c.conn.Dialer())...)...)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 type reader struct {
 	env     *cmdline.Env
 	client  *kgo.Client
+	codec   *codec
 	printer *printer
 	filter  filter
 	prober  *prober
@@ -157,6 +158,9 @@ func (r *reader) takePartition(p kgo.FetchTopicPartition) error {
 		r.cursors.advance(cur, record.Offset+1)
 		if !record.Attrs.IsControl() {
 			r.seen++
+			if err := r.codec.decode(record); err != nil {
+				return err
+			}
 			shown := r.printer.shown(record)
 			wanted, err := r.filter.holds(shown)
 			if wanted {

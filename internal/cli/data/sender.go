@@ -41,11 +41,13 @@ type stamp struct {
 // sender writes records to topics. One goroutine calls send and then finish; the
 // client calls done from its own.
 type sender struct {
-	env    *cmdline.Env
-	client *kgo.Client
-	admin  *kadm.Client
-	stamp  stamp
-	create bool
+	env      *cmdline.Env
+	client   *kgo.Client
+	admin    *kadm.Client
+	stamp    stamp
+	create   bool
+	codec    *codec
+	refusals client.Refusals
 	// explain makes errors of the connection readable.
 	explain func(error) error
 	retries retries
@@ -60,9 +62,10 @@ type sender struct {
 	writing context.Context
 	failed  chan struct{} // Closed with the first failure.
 
-	mu    sync.Mutex // Guards the fields below; no call to the client is made under it.
-	acks  ackWriter
-	total tally
+	mu       sync.Mutex // Guards the fields below; no call to the client is made under it.
+	acks     ackWriter
+	total    tally
+	topicIDs map[string][16]byte
 	// firstFailure is about the first record that brokers refused, of failures.
 	firstFailure error
 	failures     int64
@@ -98,22 +101,24 @@ func (l *limits) set(topic string, limit int32) {
 
 func newSender(env *cmdline.Env, conn *cmdline.Connection, stamp stamp, acks ackWriter) *sender {
 	return &sender{
-		env:     env,
-		stamp:   stamp,
-		explain: conn.Explain,
-		retries: retries{next: conn.Logger()},
-		line:    env.NewProgress(),
-		topics:  map[string]int{},
-		limits:  limits{byTopic: map[string]int32{}},
-		failed:  make(chan struct{}),
-		acks:    acks,
-		total:   tally{topics: map[string]bool{}},
+		env:      env,
+		stamp:    stamp,
+		explain:  conn.Explain,
+		retries:  retries{next: conn.Logger()},
+		line:     env.NewProgress(),
+		topics:   map[string]int{},
+		limits:   limits{byTopic: map[string]int32{}},
+		failed:   make(chan struct{}),
+		acks:     acks,
+		topicIDs: map[string][16]byte{},
+		total:    tally{topics: map[string]bool{}},
 	}
 }
 
 // options are what the client must know of its sender.
-func (s *sender) options() []kgo.Opt {
+func (s *sender) options(dial client.Dial) []kgo.Opt {
 	return []kgo.Opt{
+		s.refusals.Overhear(dial),
 		kgo.WithLogger(&s.retries),
 		kgo.RecordPartitioner(client.NewPartitioner()),
 		kgo.ProducerBatchMaxBytesFn(s.limits.get),
@@ -222,7 +227,7 @@ func (s *sender) apply(r *kgo.Record) error {
 	if len(s.stamp.headers) > 0 {
 		r.Headers = append(r.Headers[:len(r.Headers):len(r.Headers)], s.stamp.headers...)
 	}
-	return nil
+	return s.codec.encode(r)
 }
 
 // meet learns of a topic what there is to know before its first record.
@@ -244,7 +249,9 @@ func (s *sender) meet(ctx context.Context, topic string) (partitions int, err er
 		return 0, err
 	}
 	s.limits.set(topic, s.maxMessageBytes(ctx, topic))
-	s.topics[topic] = len(details[topic].Partitions)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.topics[topic], s.topicIDs[topic] = len(details[topic].Partitions), details[topic].ID
 	return s.topics[topic], nil
 }
 
@@ -274,7 +281,7 @@ func (s *sender) done(number int64, r *kgo.Record, err error) {
 	if err != nil {
 		s.failures++
 		if s.firstFailure == nil {
-			s.firstFailure = s.refusal(number, r, err)
+			s.firstFailure = s.refusalLocked(number, r, err)
 			close(s.failed)
 		}
 		return
@@ -344,16 +351,18 @@ func hintOf(err error) string {
 	return hint
 }
 
-// refusal says why a record was refused, and the cure.
-func (s *sender) refusal(number int64, r *kgo.Record, err error) error {
+// refusalLocked says why a record was refused, and the cure.
+func (s *sender) refusalLocked(number int64, r *kgo.Record, err error) error {
 	where := fmt.Sprintf("record %d to %s", number, r.Topic)
 	size := recordSize(r)
-	switch {
+	switch sentence := s.refusals.Sentence(r, s.topicIDs[r.Topic], err); {
 	case errors.Is(err, kerr.MessageTooLarge):
 		limit := s.limits.get(r.Topic)
 		text := fmt.Sprintf("%s are more than the topic takes: max.message.bytes is %d", cmdline.Bytes(size), limit)
 		return cmdline.WithHint(fmt.Errorf("%s: %w", where, cmdline.KafkaError(kerr.MessageTooLarge, text)),
 			"'moldau configs set topic %s max.message.bytes=%d' lets it in", r.Topic, size+batchOverhead)
+	case sentence != "":
+		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, "the broker refuses the batch that begins with it: "+sentence))
 	default:
 		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, ""))
 	}

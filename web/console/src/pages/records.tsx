@@ -1,6 +1,6 @@
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { onChange } from "../api";
-import { type Command, command, word } from "../command";
+import { command } from "../command";
 import { Ask, Field } from "../form";
 import { count, instant, number, time } from "../format";
 import { brief, lineBytes, recordLink, topicURL } from "../record";
@@ -34,9 +34,10 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
   if (live) summary = `${count(read.matched, "record")} so far${read.matched > keep ? `; ${number(read.matched - keep)} have scrolled out` : ""}.`;
   const flags = { from: query.from === "earliest" ? "" : query.from, partitions: partition, filter, "isolation-level": isolation };
   const all = topicURL(topic, "records", { ...query, text: "", format: "ndjson" });
-  let same: Command | string = command("consume", [topic], { ...flags, key, to: !live && "end" });
-  if (key && !(live || since || filter || partition)) same = command("find", [topic, key]);
-  if (filter && read.records.some((r) => r.value?.schema_id)) same = `curl ${word(new URL(all, location.href).href)}`; // consume knows no schemas.
+  const encoding = (part: "key" | "value") => read.records.some((r) => /AVRO|PROTOBUF|SCHEMA/.test(r[part]?.type ?? "")) && "schema";
+  const decoded = { "key-as": !key && encoding("key"), "value-as": encoding("value") };
+  let same = command("consume", [topic], { ...flags, key, to: !live && "end", ...decoded });
+  if (key && !(live || since || filter || partition)) same = command("find", [topic, key], decoded);
   return (
     <>
       <Ask submit="Search" also={{ cursor: "" }}>

@@ -16,7 +16,7 @@ interface Version extends Reference {
   id: number;
   schemaType?: string;
   schema: string;
-  references?: Reference[];
+  references?: (Reference & { name: string })[];
 }
 
 const levels = ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"];
@@ -24,6 +24,7 @@ const levels = ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIV
 const registry = (path: (string | number)[], query?: Query) => url(["registry", ...path], query);
 const textOf = (v: Version) => (v.schemaType === "PROTOBUF" ? v.schema.trim() : indent(v.schema));
 const body = (v: Values, like?: Version) => ({ schema: v.schema, schemaType: v.type, references: like?.references });
+const flags = (v: Values, like?: Version) => ({ type: v.type, reference: like?.references?.map((r) => `${r.name}=${r.subject}@${r.version}`) });
 
 const References = (p: { label: string; of: Reference[] }) => (
   <>
@@ -70,7 +71,7 @@ function Register({ like }: { like?: Version }) {
       name="register"
       title="Register a schema"
       submit="Register"
-      command={(v) => command("schemas register", [v.subject, "FILE"], { type: v.type })}
+      command={(v) => command("schemas register", [v.subject, "FILE"], flags(v, like))}
       perform={async (v) => void (await request(registry(["subjects", v.subject, "versions"]), "POST", body(v, like)))}
       then={(v) => href(["schemas", v.subject])}
     >
@@ -89,7 +90,7 @@ function Check({ like }: { like: Version }) {
     return "It is compatible.";
   };
   return (
-    <Form title="Try a change" submit="Check" cancel={closed()} command={(v) => command("schemas check", [like.subject, "FILE"], { type: v.type })} perform={check}>
+    <Form title="Try a change" submit="Check" cancel={closed()} command={(v) => command("schemas check", [like.subject, "FILE"], flags(v, like))} perform={check}>
       <SchemaFields like={like} />
     </Form>
   );

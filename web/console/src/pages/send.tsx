@@ -1,5 +1,5 @@
 import { type Long, request } from "../api";
-import { command, line, word } from "../command";
+import { command, line } from "../command";
 import { Action, Field, type Values } from "../form";
 import { lines } from "../format";
 import { type Datum, type KafkaRecord, type Place, partly, recordURL, topicURL } from "../record";
@@ -41,7 +41,10 @@ export function Send({ topic, like }: { topic: string; like?: KafkaRecord }) {
     if ([key, value].every((d) => !d || d.type === "STRING") && key?.data !== "" && (key || value) && !kept.length && headers.every((h) => h.value !== null)) {
       return command("produce", value ? [v.topic, value.data] : [v.topic], { key: key?.data, tombstone: !value, header: lines(v.headers), partition: v.partition });
     }
-    return `curl --json ${word(JSON.stringify(record(v)))} ${word(new URL(topicURL(v.topic, "records"), location.href).href)}`;
+    const field = (name: string, d: typeof key) => ({ [d?.type === "BINARY" ? `${name}Base64` : name]: d && d.data });
+    const encoding = (d: typeof key) => !!d && !d.type && (d.schema_id ? `schema:${d.schema_id}` : "schema");
+    const whole = { ...field("key", key), ...field("value", value), headers: headers.length ? headers.map((h) => ({ key: h.name, valueBase64: h.value })) : undefined };
+    return command("produce", [v.topic, JSON.stringify(whole)], { input: "json", "key-as": encoding(key), "value-as": encoding(value), partition: v.partition });
   };
   const headers = like?.headers.filter(isLine).map((h) => (h.value === null ? h.name : `${h.name}=${h.text ?? ""}`));
   return (
