@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/compress"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // A partition is asked for firstFetchSize bytes, and for more while all of them are of use.
@@ -204,7 +205,7 @@ func (r *Reader) mend(failures map[*partition]error) error {
 			p.next, p.end, p.keys = nearest[p.id], min(p.end, resolver.ends[p.id]), keyRun{}
 		}
 	}
-	if err := backOff(r.ctx); err != nil {
+	if err := pause.For(r.ctx, retryPause); err != nil {
 		return err
 	}
 	return r.describe()

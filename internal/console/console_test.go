@@ -2,9 +2,11 @@ package console
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -34,7 +36,7 @@ func start(t *testing.T, settings ...string) func(request string, status int, te
 		if !strings.HasPrefix(parts[1], "/") {
 			parts[1] = "/api/v1/" + parts[1]
 		}
-		req, _ := http.NewRequest(parts[0], node.Console+parts[1], strings.NewReader(parts[2]))
+		req, _ := http.NewRequest(parts[0], fmt.Sprint("http://127.0.0.1:", node.HTTPAddr().(*net.TCPAddr).Port, parts[1]), strings.NewReader(parts[2]))
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
@@ -71,6 +73,25 @@ func TestCommandsRunAndListsFollowAtOnce(t *testing.T) {
 	want("GET topics", 200, `"total":2`, "!__consumer_offsets")
 }
 
+// Commands share a client, which here keeps its metadata for as long as it can.
+func TestCommandsDoNotGoByWhatTheirClientRemembers(t *testing.T) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(webtest.Start(t, web.Services{}, 1)[0].Kafka), kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	env := cmdline.NewEnv(nil, io.Discard, io.Discard)
+	env.Client = client
+	for i, step := range []struct {
+		verb string
+		want error
+	}{{"delete", admin.ErrMissing}, {"describe", admin.ErrMissing}, {"create", nil}, {"describe", nil}, {"delete", nil}, {"describe", admin.ErrMissing}} {
+		if err := execute(t.Context(), env, "topics "+step.verb, nil, []string{"t"}); !errors.Is(err, step.want) {
+			t.Fatalf("step %d, %s: %v, want %v", i, step.verb, err, step.want)
+		}
+	}
+}
+
 func TestOnlyTheTableRuns(t *testing.T) {
 	want := start(t, "moldau.http.read.only=true")
 	want("POST quorum/remove?arg=1", 404)
@@ -84,6 +105,15 @@ func TestOnlyTheTableRuns(t *testing.T) {
 			want("POST "+path, 403, "moldau.http.read.only")
 		}
 	}
+}
+
+func TestAPortThatIsOpenForPrometheusServesNoData(t *testing.T) {
+	want := start(t, "moldau.http.listener=0.0.0.0:0")
+	want("GET /metrics", 200)
+	want("GET /", 200, "moldau.console.enable=true")
+	want("GET topics", 404)
+	want("GET /rest/topics", 404, "!error_code")
+	start(t, "moldau.http.listener=0.0.0.0:0", "moldau.console.enable=true")("GET topics", 200)
 }
 
 func TestARefusalNamesTheACL(t *testing.T) {

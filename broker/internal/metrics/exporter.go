@@ -71,7 +71,7 @@ type Sources struct {
 	Telemetry *telemetry.Manager
 	Servers   []*network.Server
 
-	Transactions *transactions.Stats
+	Transactions *transactions.Service
 	Shares       *shares.Service
 }
 

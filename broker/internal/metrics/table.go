@@ -142,6 +142,8 @@ const (
 	inFlightBatches
 	acquisitionLockTimeouts
 
+	transactionLoadTimeMax
+	transactionLoadTimeAvg
 	transactionsCompleted
 	transactionsEnding
 	unknownDestinationQueueSize
@@ -485,6 +487,14 @@ var metrics = [numMetrics]metric{
 		help: "Records whose locks have expired since the share partition was loaded.",
 	},
 
+	transactionLoadTimeMax: {
+		mbean: "kafka.server:type=transaction-coordinator-metrics#partition-load-time-max", kind: gauge,
+		help: "Milliseconds that it has taken at most to load a partition of __transaction_state, since the start.",
+	},
+	transactionLoadTimeAvg: {
+		mbean: "kafka.server:type=transaction-coordinator-metrics#partition-load-time-avg", kind: gauge,
+		help: "Milliseconds that it has taken on average to load a partition of __transaction_state, since the start.",
+	},
 	transactionsCompleted: {
 		mbean: "moldau_transactions_completed_total", kind: counter, own: []string{"result"},
 		help: "Transactions whose markers this coordinator has delivered, by commit and abort.",

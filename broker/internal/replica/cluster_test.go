@@ -34,6 +34,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/simnet"
 	"moldau.dev/moldau/internal/vfs/memfs"
@@ -100,7 +101,7 @@ func (l *metadataLog) run(ctx context.Context) {
 			result, _ := c.Tick(now)
 			return result
 		})
-		sleep(ctx, 500*time.Millisecond)
+		pause.For(ctx, 500*time.Millisecond)
 	}
 }
 
@@ -114,15 +115,6 @@ func (l *metadataLog) since(n int) ([]committed, chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.batches[n:], l.grown
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
 }
 
 // brokers is a cluster: real parts from the disk to the wire, of which disk and network
@@ -265,7 +257,7 @@ func ask[Resp any](b *broker, op func(*controller.Core, time.Time) controller.Re
 	out := b.dead || b.isolated
 	b.all.mu.Unlock()
 	if out {
-		sleep(b.ctx, 100*time.Millisecond)
+		pause.For(b.ctx, 100*time.Millisecond)
 		return resp, kerr.NotController
 	}
 	answer, err := b.all.controller.do(op)
@@ -380,7 +372,7 @@ func (b *broker) register() bool {
 			b.all.t.Errorf("broker %d: %v", b.id, err)
 			return false
 		}
-		sleep(b.ctx, time.Second)
+		pause.For(b.ctx, time.Second)
 	}
 	return false
 }
@@ -393,7 +385,7 @@ func (b *broker) heartbeat() {
 		req.CurrentMetadataOffset = int64(b.applied)
 		b.all.mu.Unlock()
 		_, _ = ask[*kmsg.BrokerHeartbeatResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.BrokerHeartbeat(now, req) })
-		sleep(b.ctx, time.Second)
+		pause.For(b.ctx, time.Second)
 	}
 }
 
@@ -405,13 +397,13 @@ func (b *broker) followMetadata() {
 		isolated := b.isolated
 		b.all.mu.Unlock()
 		if isolated {
-			sleep(b.ctx, 100*time.Millisecond)
+			pause.For(b.ctx, 100*time.Millisecond)
 			continue
 		}
 		if len(next) == 0 {
 			select {
 			case <-grown:
-				sleep(b.ctx, b.all.lag())
+				pause.For(b.ctx, b.all.lag())
 			case <-b.ctx.Done():
 			}
 			continue

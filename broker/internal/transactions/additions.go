@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // Addition is what a leader asks of a coordinator about partitions, which are sorted: to add them
@@ -82,7 +83,7 @@ func (s *Service) askCoordinator(ctx context.Context, a Addition) Failures {
 		asked := time.Now()
 		failures := s.additions.send(p.Leader, a.TransactionalID, a.Partitions, a).await(ctx)
 		if a.Version == txn.V1 || failures.count(kerr.ConcurrentTransactions) == 0 || time.Since(begun) >= c.AddPartitionsToTxnRetryBackoffMax ||
-			!sleep(ctx, c.AddPartitionsToTxnRetryBackoff-time.Since(asked)) {
+			pause.For(ctx, c.AddPartitionsToTxnRetryBackoff-time.Since(asked)) != nil {
 			return failures
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // shard is a txn.Shard with what waits for it. It belongs to its event loop.
@@ -94,7 +95,7 @@ func (s *Service) finish(ctx context.Context, tp kafka.TopicPartition, epoch kaf
 		}
 		leaderless := missing.count(kerr.LeaderNotAvailable)
 		s.Stats.Leaderless.Add(leaderless)
-		again := sleep(ctx, backoff)
+		again := pause.For(ctx, backoff) == nil
 		s.Stats.Leaderless.Add(-leaderless)
 		if !again {
 			return

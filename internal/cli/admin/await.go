@@ -3,12 +3,15 @@ package admin
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 const (
@@ -39,7 +42,7 @@ func (s *session) awaitTopics(ctx context.Context, topics []string, what string,
 			return nil
 		}
 		progress.Update("waiting for %s to be %s", cmdline.Count(len(topics), "topic"), what)
-		if err := pause(ctx, pollInterval); err != nil {
+		if err := pause.For(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
@@ -70,6 +73,25 @@ func (s *session) awaitGone(ctx context.Context, topics []string) error {
 	})
 }
 
+// awaitListed waits until every broker lists what the controller has done, so that the next client can
+// rely on it. One that cannot be asked, or lags, is no failure of this command. done is called concurrently.
+func awaitListed[T any](ctx context.Context, s *session, list func(context.Context, kmsg.Requestor) (T, error), done func(T) bool) {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	var asking sync.WaitGroup
+	brokers, _ := s.admin.ListBrokers(ctx) // The change is made, whoever fails to confirm it.
+	for _, broker := range brokers {
+		asking.Go(func() {
+			for {
+				if listed, err := list(ctx, s.client.Broker(int(broker.NodeID))); err != nil || done(listed) || pause.For(ctx, pollInterval) != nil {
+					return
+				}
+			}
+		})
+	}
+	asking.Wait()
+}
+
 // patiently repeats what fails because a coordinator is not there yet: the
 // offsets topic is created when the first group needs it, and read after a start. It
 // also waits for a transaction that is being ended.
@@ -86,7 +108,7 @@ func (s *session) patiently(ctx context.Context, f func() error) error {
 			return err
 		}
 		progress.Update("waiting for the coordinator: %v", err)
-		if err := pause(ctx, 2*pollInterval); err != nil {
+		if err := pause.For(ctx, 2*pollInterval); err != nil {
 			return err
 		}
 	}
@@ -102,13 +124,4 @@ func onlyIf(is func(error) bool, err error) error {
 		return err
 	}
 	return nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/lag"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -36,7 +37,7 @@ func (s stage) join(clientID string, opts ...kgo.Opt) *kgo.Client {
 		kgo.Balancers(kgo.RangeBalancer()), kgo.DisableAutoCommit())...)
 }
 
-func (s stage) sleep(d time.Duration) bool { return pause(s.ctx, d) == nil }
+func (s stage) sleep(d time.Duration) bool { return pause.For(s.ctx, d) == nil }
 
 // work reads and commits so many records a second, for so many seconds.
 func (s stage) work(cl *kgo.Client, records, seconds int) {

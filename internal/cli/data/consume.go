@@ -86,12 +86,13 @@ them as they are.`,
   moldau consume events -f '%p@%o %d %k: %v\n'     # as you like it
   moldau consume --regex 'logs\..*' --grep ERROR   # of several topics
   moldau consume events -g billing -n 100          # a hundred for a group
+  moldau consume orders --value-as schema          # Avro or Protobuf, as JSON
   moldau consume events -o json | jq .value        # for programs`,
 		Args: cmdline.Args(1, cmdline.Many),
 		RunE: c.run,
 	}
 	c.conn = cmdline.NewConnection(env, cmd)
-	c.addFlags(env, cmd)
+	c.addFlags(env, cmd, c.conn)
 	flags := cmd.Flags()
 	flags.StringVarP(&c.group, "group", "g", "", "consume as a member of this `group`")
 	flags.StringVar(&c.groupProtocol, "group-protocol", classicProtocol, "the `protocol` of -g: classic, or consumer, in which the broker assigns (KIP-848)")
@@ -103,7 +104,7 @@ them as they are.`,
 	c.partitions = cmdline.NewPartitions(env, cmd)
 	flags.StringVar(&c.isolation, "isolation", "read_uncommitted", "`level`: read_uncommitted, or read_committed without open and aborted transactions")
 	flags.StringVar(&c.key, "key", "", "only records with this key")
-	flags.StringVar(&c.expression, "filter", "", "only records of text or JSON for which an `expression` holds, as value.amount > 100")
+	flags.StringVar(&c.expression, "filter", "", "only records of text, JSON or the encoding schema for which an `expression` holds, as value.amount > 100")
 	flags.StringVar(&c.grep, "grep", "", "only records whose value matches this regular `expression`")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no notes and no summary")
 	// The flags were added above, so that these registrations cannot fail.
@@ -144,6 +145,7 @@ func (c *consumeCommand) run(cmd *cobra.Command, args []string) error {
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
+	c.codec.open(ctx)
 	client, err := c.conn.Client(ctx, c.directOptions(want)...)
 	if err != nil {
 		return err
@@ -374,7 +376,7 @@ func (s *session) consume(ctx context.Context, cancel context.CancelCauseFunc) e
 		return err
 	}
 	s.reader = &reader{
-		env: s.command.env, client: s.client, printer: s.want.printer, filter: s.want.filter, limit: s.command.number,
+		env: s.command.env, client: s.client, codec: s.command.codec, printer: s.want.printer, filter: s.want.filter, limit: s.command.number,
 		bounded: s.want.bounded, group: s.command.group != "", patience: patience, cursors: newCursors(),
 	}
 	if s.reader.group {

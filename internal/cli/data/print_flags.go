@@ -17,9 +17,10 @@ type printFlags struct {
 	delimiter      string
 	keyAs, valueAs encoding
 	null           string
+	codec          *codec
 }
 
-func (c *printFlags) addFlags(env *cmdline.Env, cmd *cobra.Command) {
+func (c *printFlags) addFlags(env *cmdline.Env, cmd *cobra.Command, conn *cmdline.Connection) {
 	flags := cmd.Flags()
 	c.env, c.flags, c.keyAs, c.valueAs = env, flags, encodingText, encodingText
 	c.output = cmdline.NewOutput(env, cmd, formatText, formatFull, cmdline.FormatJSON, cmdline.FormatJSONL)
@@ -27,10 +28,8 @@ func (c *printFlags) addFlags(env *cmdline.Env, cmd *cobra.Command) {
 	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "print the key before the value, and this `text` between them")
 	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` to print after each record (default \\n)")
 	cmdline.HideDefault(flags, "delimiter")
-	flags.Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
-	flags.Var(&c.valueAs, "value-as", "`encoding` to print values in, as for --key-as")
+	c.codec = newCodec(cmd, conn, &c.keyAs, &c.valueAs, "to print keys in", "to print values in")
 	flags.StringVar(&c.null, "null", "null", "the `text` to print for a null key or value")
-	completeEncodings(cmd, "key-as", "value-as")
 }
 
 func (c *printFlags) parsePrinter() (*printer, error) {

@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // reader polls records and prints those that are wanted, until every partition
@@ -20,6 +21,7 @@ import (
 type reader struct {
 	env     *cmdline.Env
 	client  *kgo.Client
+	codec   *codec
 	printer *printer
 	filter  filter
 	prober  *prober
@@ -70,7 +72,7 @@ func (r *reader) run(ctx context.Context) error {
 		}
 		if r.troubles.pace {
 			// The client asks again as soon as its errors are taken.
-			_ = pause(ctx, troublePause) // The next poll tells of ctx.
+			_ = pause.For(ctx, troublePause) // The next poll tells of ctx.
 		}
 		if fetches.Empty() && r.bounded {
 			r.probe(ctx)
@@ -164,6 +166,9 @@ func (r *reader) takePartition(p kgo.FetchTopicPartition) error {
 		r.cursors.advance(cur, record.Offset+1)
 		if !record.Attrs.IsControl() {
 			r.seen++
+			if err := r.codec.decode(record); err != nil {
+				return err
+			}
 			shown := r.printer.shown(record)
 			wanted, err := r.filter.holds(shown)
 			if wanted {
@@ -322,7 +327,7 @@ type watcher struct {
 func (w *watcher) run(ctx context.Context, fail func(error)) {
 	missing, lost := 0, false
 	for {
-		if pause(ctx, w.every) != nil {
+		if pause.For(ctx, w.every) != nil {
 			return
 		}
 		topics, err := w.selector.list(ctx, w.admin)

@@ -56,7 +56,7 @@ delivery count, which grows with --ack release too: at its limit a record is giv
 		},
 	}
 	c.conn = cmdline.NewConnection(env, cmd)
-	c.addFlags(env, cmd)
+	c.addFlags(env, cmd, c.conn)
 	flags := cmd.Flags()
 	flags.Int64VarP(&c.number, "number", "n", 0, "stop after this `number` of records")
 	flags.StringVar(&c.ack, "ack", "accept", "`what` to do with a printed record: accept, release (deliver it again) or reject (give it up)")
