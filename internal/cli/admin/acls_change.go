@@ -13,7 +13,6 @@ import (
 
 	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/pause"
 )
 
 // aclChange are the flags of the commands that change ACLs.

@@ -84,7 +84,7 @@ func awaitListed[T any](ctx context.Context, s *session, list func(context.Conte
 	for _, broker := range brokers {
 		asking.Go(func() {
 			for {
-				if listed, err := list(ctx, s.client.Broker(int(broker.NodeID))); err != nil || done(listed) || pause(ctx, pollInterval) != nil {
+				if listed, err := list(ctx, s.client.Broker(int(broker.NodeID))); err != nil || done(listed) || pause.For(ctx, pollInterval) != nil {
 					return
 				}
 			}
