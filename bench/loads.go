@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 )
 
@@ -97,15 +98,21 @@ func (s *suite) endToEnd(ctx context.Context, b *broker, round int) error {
 // transactions measures what large ones take of the throughput, and how many small ones are done.
 func (s *suite) transactions(ctx context.Context, b *broker, round int) error {
 	flags := map[string][]string{"exactly-once": {"--transaction", "100ms"}}
-	throughput := map[string]float64{}
-	for _, name := range order(round, []string{"at-least-once", "exactly-once"}) {
-		r, err := s.load(ctx, b, name, round, append([]string{"produce", "--bytes", produced, "--warmup", loadWarmup}, flags[name]...)...)
-		if err != nil {
-			return err
+	// In many short turns whose files go at once: the machine's speed changes by more than is to be measured.
+	short := []string{"produce", "-d", "500ms", "--warmup", "200ms", "--config", "file.delete.delay.ms=0"}
+	var percents []float64
+	for turn := range 9 {
+		throughput := map[string]float64{}
+		for _, name := range order(turn, []string{"at-least-once", "exactly-once"}) {
+			r, err := s.loadAtOnce(ctx, []*broker{b}, s.options.loadCore, name, round, slices.Concat(short, flags[name])...)
+			if err != nil {
+				return err
+			}
+			throughput[name] = r.BytesPerSecond()
 		}
-		throughput[name] = r.BytesPerSecond()
+		percents = append(percents, 100*throughput["exactly-once"]/throughput["at-least-once"])
 	}
-	s.note(measurement{Metric: "exactly-once", Broker: b.kind, Round: round, Value: 100 * throughput["exactly-once"] / throughput["at-least-once"]})
+	s.note(measurement{Metric: "exactly-once", Broker: b.kind, Round: round, Value: middleOf(percents)})
 	r, err := s.load(ctx, b, groupTransactions, round, "requests", "-c", "64", "--transaction", "0s", "-d", s.options.seconds.String(), "--warmup", loadWarmup)
 	if err != nil {
 		return err

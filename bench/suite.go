@@ -251,6 +251,14 @@ func (s *suite) load(ctx context.Context, b *broker, name string, round int, arg
 
 // loadOn is load for the brokers of one cluster, on that processor or anywhere.
 func (s *suite) loadOn(ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string) (*bench.Result, error) {
+	if err := touchMemory(written); err != nil {
+		return nil, err
+	}
+	return s.loadAtOnce(ctx, brokers, pin, name, round, args...)
+}
+
+// loadAtOnce is loadOn for a load that writes to the memory which the one before has just left.
+func (s *suite) loadAtOnce(ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string) (*bench.Result, error) {
 	b := brokers[0]
 	args = append([]string{"bench", args[0], "-b", b.addr, "-o", "json"}, args[1:]...)
 	for _, each := range brokers {
@@ -259,10 +267,7 @@ func (s *suite) loadOn(ctx context.Context, brokers []*broker, pin int, name str
 	cmd := exec.CommandContext(ctx, s.options.moldau, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := touchMemory(written)
-	if err == nil {
-		err = startPinned(cmd, pin)
-	}
+	err := startPinned(cmd, pin)
 	if err == nil {
 		err = cmd.Wait()
 	}
