@@ -186,6 +186,9 @@ func (r *reading) run() error {
 			} else if time.Since(began) > max(pageTime, r.wait) {
 				return nil
 			}
+			if r.endless && atEnd {
+				time.Sleep(liveLinger)
+			}
 		}
 		record, err := r.reader.Next(patience)
 		if record != nil {
@@ -198,6 +201,9 @@ func (r *reading) run() error {
 		}
 	}
 }
+
+// liveLinger lets records gather for half a frame of a screen: a fetch and a packet for each cost broker and browser more than the records do.
+const liveLinger = 8 * time.Millisecond
 
 func (r *reading) progress() progress {
 	return progress{Cursor: r.reader.Cursor(), End: r.reader.Remaining() == 0, Scanned: r.reader.Scanned(), Remaining: r.reader.Remaining()}
