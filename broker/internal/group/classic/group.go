@@ -86,12 +86,8 @@ type Group struct {
 	// subscribed are the topics of a consumer group; nil when not known.
 	subscribed map[string]struct{}
 
-	// extending says that the join timer is that of an initial rebalance, which
-	// waits initialRemaining more at most if memberAdded.
-	extending        bool
-	memberAdded      bool
-	initialDelay     time.Duration
-	initialRemaining time.Duration
+	// gathersUntil is when an initial rebalance ends although members keep coming; zero after it.
+	gathersUntil time.Time
 
 	// history, and what the last generation with members subscribed to, are only for Observe.
 	history        observed.History

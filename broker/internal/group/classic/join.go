@@ -164,7 +164,7 @@ func (g *Group) addMember(now time.Time, c Client, req *kmsg.JoinGroupRequest, p
 		protocols: protocols, assignment: []byte{}, join: reply, isNew: true,
 	}
 	if g.state == PreparingRebalance && g.previousState == Empty {
-		g.memberAdded = true
+		g.gather(now)
 	}
 	g.add(m, req.ProtocolType)
 	g.note(now, observed.Joined, m, nil)

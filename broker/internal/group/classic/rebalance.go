@@ -46,10 +46,8 @@ func (g *Group) prepareRebalance(now time.Time, why string, args ...any) *Store 
 	if g.state == Empty {
 		// A new group is likely to see more members at once, and a rebalance for
 		// each of them would be a waste (KIP-134).
-		g.extending, g.memberAdded = true, false
-		g.initialDelay = g.env.InitialRebalanceDelay
-		g.initialRemaining = max(g.rebalanceTimeout()-g.initialDelay, 0)
-		g.setJoinTimer(now, g.initialDelay)
+		g.gathersUntil = now.Add(max(g.rebalanceTimeout(), g.env.InitialRebalanceDelay))
+		g.gather(now)
 		g.enter(now, PreparingRebalance)
 		return nil
 	}
@@ -59,6 +57,16 @@ func (g *Group) prepareRebalance(now time.Time, why string, args ...any) *Store 
 	}
 	g.setJoinTimer(now, g.rebalanceTimeout())
 	return nil
+}
+
+// gather has an initial rebalance wait for another member.
+//
+// Differs from Kafka: a new group begins group.initial.rebalance.delay.ms after its last member has come. Kafka counts
+// in whole periods of that length, so that members which start together wait twice as long.
+func (g *Group) gather(now time.Time) {
+	if !g.gathersUntil.IsZero() {
+		g.setJoinTimer(now, min(g.env.InitialRebalanceDelay, g.gathersUntil.Sub(now)))
+	}
 }
 
 func (g *Group) setJoinTimer(now time.Time, after time.Duration) {
@@ -78,17 +86,9 @@ func (g *Group) maybeCompleteJoin(now time.Time) *Store {
 	return nil
 }
 
-// expireJoin ends the join phase, unless it is the first one and members keep coming.
+// expireJoin ends the join phase.
 func (g *Group) expireJoin(now time.Time) *Store {
 	if g.state != PreparingRebalance {
-		return nil
-	}
-	if g.extending && g.memberAdded && g.initialRemaining > 0 {
-		g.memberAdded = false
-		delay := min(g.env.InitialRebalanceDelay, g.initialRemaining)
-		g.initialRemaining = max(g.initialRemaining-g.initialDelay, 0)
-		g.initialDelay = delay
-		g.setJoinTimer(now, delay)
 		return nil
 	}
 	return g.completeJoinPhase(now)
@@ -97,7 +97,7 @@ func (g *Group) expireJoin(now time.Time) *Store {
 // completeJoinPhase begins the next generation with the members that have
 // joined, and the static ones.
 func (g *Group) completeJoinPhase(now time.Time) *Store {
-	g.extending = false
+	g.gathersUntil = time.Time{}
 	g.cancelTimer(JoinTimer)
 	for _, m := range append([]*member(nil), g.order...) {
 		if m.join == nil && m.instanceID == nil {
