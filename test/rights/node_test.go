@@ -51,8 +51,10 @@ func newNode(t *testing.T, at []string) *node {
 		"controller.listener.names":      "CONTROLLER,C", "sasl.enabled.mechanisms": "PLAIN", "delegation.token.secret.key": "secret",
 		"listener.name.b.plain.sasl.jaas.config": jaas + ";", "listener.name.c.plain.sasl.jaas.config": jaas + ";",
 		"authorizer.class.name": config.StandardAuthorizer, "super.users": "User:ANONYMOUS;User:" + root,
-		"share.coordinator.state.topic.num.partitions": "1",
-		"group.share.session.timeout.ms":               "1700000", "group.share.max.session.timeout.ms": "1700000", "group.streams.initial.rebalance.delay.ms": "0",
+		"share.coordinator.state.topic.num.partitions": "1", "share.coordinator.state.topic.replication.factor": "1", "share.coordinator.state.topic.min.isr": "1",
+		"group.consumer.session.timeout.ms": "1700000", "group.consumer.max.session.timeout.ms": "1700000", "group.consumer.assignment.interval.ms": "0",
+		"group.share.assignment.interval.ms": "0", "group.streams.assignment.interval.ms": "0",
+		"group.share.session.timeout.ms": "1700000", "group.share.max.session.timeout.ms": "1700000", "group.streams.initial.rebalance.delay.ms": "0",
 		"group.streams.session.timeout.ms": "1700000", "group.streams.max.session.timeout.ms": "1700000",
 		"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1",
 		"transaction.state.log.num.partitions": "1", "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1",
@@ -119,14 +121,21 @@ func (n *node) exchange(who, at string, frame []byte) []byte {
 
 // until has root ask until the answer has no error, and has that text.
 func (n *node) until(at string, req kmsg.Request, text string) kmsg.Response {
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
-		resp := n.ask(root, at, req)
+	return n.repeat(root, at, req, func(resp kmsg.Response) bool {
 		told := summary(resp)
-		if !strings.Contains(told, "!") && strings.Contains(told, text) {
+		return !strings.Contains(told, "!") && strings.Contains(told, text)
+	})
+}
+
+// repeat has a user ask until the answer is good.
+func (n *node) repeat(who, at string, req kmsg.Request, good func(kmsg.Response) bool) kmsg.Response {
+	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
+		resp := n.ask(who, at, req)
+		if good(resp) {
 			return resp
 		}
 		if time.Now().After(deadline) {
-			n.t.Fatalf("%s: %s", protocol.KeyName(req.Key()), told)
+			n.t.Fatalf("%s: %s", protocol.KeyName(req.Key()), summary(resp))
 		}
 	}
 }

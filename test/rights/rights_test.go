@@ -107,6 +107,7 @@ func runMatrix(n *node) *matrix {
 	for _, d := range differences {
 		n.t.Error(d)
 	}
+	m.checkRegularExpressions()
 	n.t.Logf("%d requests of %d users", m.requests, len(n.users))
 	return m
 }
@@ -119,11 +120,11 @@ func (m *matrix) run(d *datadriven.TestData) string {
 		for _, version := range argument(d, "v", "0") {
 			switch {
 			case d.HasArg("prepare"):
-				if resp, ok := m.until(at, m.request(d, version), "").(*kmsg.InitProducerIDResponse); ok {
+				if resp, ok := m.until(at, m.request(d, root, version), "").(*kmsg.InitProducerIDResponse); ok {
 					m.values = append(m.values, "$producer", fmt.Sprint(resp.ProducerID), "$epoch", fmt.Sprint(resp.ProducerEpoch))
 				}
 			case d.HasArg("root"):
-				ways.add(at+" v"+version, "  "+summary(m.ask(root, at, m.request(d, version)))+"\n")
+				ways.add(at+" v"+version, "  "+summary(m.ask(root, at, m.request(d, root, version)))+"\n")
 			default:
 				answers := m.askAll(d, at, version)
 				if ways.add(at+" v"+version, answers); d.HasArg("alike") && m.denials != nil {
@@ -141,7 +142,7 @@ func (m *matrix) askAll(d *datadriven.TestData, at, version string) string {
 	var all grouping
 	answers := map[*user]string{}
 	for _, u := range m.users {
-		req := m.request(d, version)
+		req := m.request(d, u.name, version)
 		resp, logged := m.askAndLook(u.name, at, req)
 		if answers[u] = summary(resp); !logged && refusal.MatchString(answers[u]) && !d.HasArg("incurable") {
 			answers[u] += ", and the log has no cure"
@@ -170,12 +171,12 @@ func (m *matrix) askAndLook(who, at string, req kmsg.Request) (resp kmsg.Respons
 	return m.ask(who, at, req), m.denials() > before
 }
 
-func (m *matrix) request(d *datadriven.TestData, version string) kmsg.Request {
+func (m *matrix) request(d *datadriven.TestData, who, version string) kmsg.Request {
 	if m.doomed == "" && strings.Contains(d.Input, "$doomed") {
 		m.doomed = m.newName()
 		m.doomedID = m.createTopic(m.doomed)
 	}
-	text := strings.NewReplacer(append(m.values, "$doomedID", numbers(m.doomedID), "$doomed", m.doomed, "$new", m.newName())...).Replace(d.Input)
+	text := strings.NewReplacer(append(m.values, "$doomedID", numbers(m.doomedID), "$doomed", m.doomed, "$user", who, "$new", m.newName())...).Replace(d.Input)
 	for key := range int16(kmsg.MaxKey + 1) {
 		if protocol.KeyName(key) != d.Cmd {
 			continue

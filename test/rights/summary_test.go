@@ -17,7 +17,7 @@ import (
 var (
 	// naming are the fields that say what an element is about.
 	naming = []string{
-		"Topic", "Group", "Key", "TransactionalID", "PrincipalName", "ResourceType", "ResourceName", "ResourcePatternType",
+		"Topic", "Group", "GroupID", "Key", "TransactionalID", "PrincipalName", "ResourceType", "ResourceName", "ResourcePatternType",
 		"Principal", "Host", "Operation", "PermissionType",
 	}
 	// bulky are the lists of which it only counts whether they are shown.

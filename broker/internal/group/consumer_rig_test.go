@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -32,6 +33,8 @@ type consumerRig struct {
 	stored  []Record
 	pending []decided
 	queries []*consumer.Query
+	// errors is the log, which has the panics that were contained.
+	errors strings.Builder
 }
 
 type decided struct {
@@ -66,7 +69,8 @@ func (r *consumerRig) nextID() string {
 
 // replayed gives a shard that has read these records from their bytes.
 func (r *consumerRig) replayed(records []Record) *Shard {
-	s := newShard(func() Config { return ConfigOf(r.broker) }, discard(), coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}, r.nextID)
+	log := slog.New(slog.NewTextHandler(&r.errors, &slog.HandlerOptions{Level: slog.LevelError}))
+	s := newShard(func() Config { return ConfigOf(r.broker) }, log, coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}, r.nextID)
 	s.newMemberID = r.nextID
 	for _, record := range records {
 		read, err := codec{}.Decode(codec{}.Encode(record))
@@ -197,7 +201,8 @@ func (r *consumerRig) topic(name string, id kafka.UUID, partitions int) {
 // resolve does the work of the background threads, for clients that may not know of secrets.
 func (r *consumerRig) resolve() {
 	for _, q := range r.queries {
-		res, err := r.resolved(r.now, q, q.Resolve(func(topic string) bool { return !strings.Contains(topic, "secret") }, func() bool { return true }))
+		q.Resolve(func(topic string) bool { return !strings.Contains(topic, "secret") }, func() bool { return false })
+		res, err := r.resolved(r.now, q)
 		r.submit(res, err, func(error) {})
 	}
 	r.queries = nil

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/group/classic"
 	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
 )
 
@@ -38,7 +39,10 @@ func TestConsumerSimulation(t *testing.T) {
 	for seed := range *consumerSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := &consumerWorld{t: t, Rand: rand.New(rand.NewPCG(seed, 0)), deleted: map[string]bool{}}
-			w.consumerRig = newConsumerRig(map[string]string{"group.consumer.migration.policy": w.oneOf("bidirectional", "bidirectional", "upgrade")})
+			w.consumerRig = newConsumerRig(map[string]string{
+				"group.consumer.migration.policy":   w.oneOf("bidirectional", "bidirectional", "upgrade"),
+				"group.consumer.session.timeout.ms": w.oneOf("6000", "45000"), "group.consumer.min.session.timeout.ms": "6000",
+			})
 			w.classics = 4 * w.IntN(3)
 			w.topic("t0", idOfName("t0"), 6)
 			for range 100 + w.IntN(900) {
@@ -48,6 +52,9 @@ func TestConsumerSimulation(t *testing.T) {
 			w.heal()
 			w.checkLog()
 			w.checkNothingIsLeft()
+			if w.errors.Len() > 0 {
+				w.fail("the coordinator has logged %s", &w.errors)
+			}
 		})
 	}
 }
@@ -85,7 +92,7 @@ func (w *consumerWorld) fail(format string, args ...any) {
 	for _, c := range w.consumers {
 		fmt.Fprintf(&b, "%q, classic %t, static %t, of %v %q has %s in epoch %d\n", c.id, c.classic, c.instance != nil, c.topics, c.regex, showPartitions(c.owned), c.epoch)
 	}
-	w.t.Fatalf("%s, after\n%s", fmt.Sprintf(format, args...), &b)
+	w.t.Fatalf("violation: %s, after\n%s", fmt.Sprintf(format, args...), &b)
 }
 
 func (w *consumerWorld) oneOf(words ...string) string { return words[w.IntN(len(words))] }
@@ -123,6 +130,7 @@ func (w *consumerWorld) trouble() {
 	case n < 197:
 		w.changeTopic()
 	case n < 198:
+		w.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: new(w.oneOf("6000", "20000", "60000"))})
 		w.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.assignment.interval.ms", Value: new(w.oneOf("0", "1000", "9000"))})
 	default:
 		w.checkLog()
@@ -182,7 +190,16 @@ func (w *consumerWorld) checkOwners() {
 				w.fail("%s and %s both own %s", other, c.id, showPartitions(modern.Assignment{p}))
 			}
 			owners[p] = c.id
+			w.checkCommit(c, p)
 		}
+	}
+}
+
+// checkCommit sees that a member may commit what it owns, in the epoch it knows (KIP-1251).
+func (w *consumerWorld) checkCommit(c *modelConsumer, p modern.Partition) {
+	record := OffsetCommit{Key: offset.Key{Partition: p.Index}, Value: &offset.Committed{TopicID: p.TopicID}}
+	if err := w.validateCommit("g", modern.Commit{MemberID: c.id, MemberEpoch: c.epoch, Version: 9}, []Record{record}); err != nil && !c.classic {
+		w.fail("%s may not commit %s: %v", c.id, showPartitions(modern.Assignment{p}), err)
 	}
 }
 

@@ -42,11 +42,11 @@ type Options struct {
 // other error. Requests are not authorised here, and topics of requests must
 // exist. Safe for concurrent use; Run must be running.
 type Service struct {
-	opts        Options
-	runtime     *coordinator.Runtime[*Shard, Record]
-	resolutions chan resolution
-	shareJobs   chan *share.Job
-	rebalances  map[*modern.Kind]*atomic.Int64
+	opts       Options
+	runtime    *coordinator.Runtime[*Shard, Record]
+	resolver   *resolver
+	shareJobs  chan *share.Job
+	rebalances map[*modern.Kind]*atomic.Int64
 }
 
 // NewService gives a coordinator of no partition.
@@ -59,7 +59,7 @@ func NewService(opts Options) *Service {
 	for _, kind := range kinds {
 		rebalances[kind] = new(atomic.Int64)
 	}
-	return &Service{opts: opts, shareJobs: make(chan *share.Job, maxWaitingShareJobs), rebalances: rebalances, resolutions: make(chan resolution, maxResolutions), runtime: coordinator.New(coordinator.Options[*Shard, Record]{
+	return &Service{opts: opts, shareJobs: make(chan *share.Job, maxWaitingShareJobs), rebalances: rebalances, resolver: newResolver(), runtime: coordinator.New(coordinator.Options[*Shard, Record]{
 		Name:              "GroupCoordinator",
 		Topic:             kafka.ConsumerOffsetsTopic,
 		DefaultPartitions: c.Partitions,
@@ -82,7 +82,7 @@ func (s *Service) Run(ctx context.Context) error {
 	var background sync.WaitGroup
 	defer background.Wait()
 	for range s.opts.Config().BackgroundThreads {
-		background.Go(func() { s.resolve(ctx) })
+		background.Go(func() { s.resolver.run(ctx, s.storeResolved) })
 	}
 	background.Go(func() { s.runShareJobs(ctx) })
 	return s.runtime.Run(ctx)

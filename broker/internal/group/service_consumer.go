@@ -2,7 +2,9 @@ package group
 
 import (
 	"context"
+	"errors"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/consumer"
@@ -34,43 +36,20 @@ func (s *Service) ConsumerGroupHeartbeat(
 		return refused
 	}
 	if query != nil {
-		offer(s.resolutions, resolution{query, rights()})
+		s.resolver.add(resolution{query, rights()})
 	}
 	return resp
 }
 
 func newMemberID() string { return kafka.NewUUID().String() }
 
-// resolution is a regular expression that waits for a background thread.
-type resolution struct {
-	*consumer.Query
-	visible func(topic string) bool
-}
-
-// maxResolutions bounds those that wait. One that finds no room is asked for again.
-const maxResolutions = 1024
-
-// resolve is a background thread: with many topics a regular expression takes too long for an event loop.
-func (s *Service) resolve(ctx context.Context) {
-	running := func() bool { return ctx.Err() == nil }
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case r := <-s.resolutions:
-			topics := r.Resolve(r.visible, running)
-			if !running() {
-				return
-			}
-			s.runtime.Submit(s.runtime.PartitionOf(r.Group), func(shard *Shard, now now) (result, error) {
-				return shard.resolved(now, r.Query, topics)
-			}, func(err error) {
-				if err != nil {
-					s.opts.Logger.Info("Could not store the topics of a regular expression; it is resolved again", "group", r.Group, "error", err)
-				}
-			})
+// storeResolved hands a query back to its group. If that fails, the next heartbeat asks again.
+func (s *Service) storeResolved(q *consumer.Query, done func()) {
+	s.runtime.Submit(s.runtime.PartitionOf(q.Group), func(shard *Shard, now now) (result, error) { return shard.resolved(now, q) }, func(err error) {
+		if done(); errors.Is(err, kerr.MessageTooLarge) {
+			s.opts.Logger.Warn("A regular expression matches more topics than can be stored", "group", q.Group, "error", err)
 		}
-	}
+	})
 }
 
 // ConsumerGroupDescribe serves the API for distinct ids.

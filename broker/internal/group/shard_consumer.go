@@ -31,20 +31,20 @@ func (s *Shard) consumerHeartbeat(now time.Time, h consumer.Heartbeat, resp *kms
 	if upgrade {
 		s.log.Info("Upgrading a classic group to a consumer group", "group", h.Group, "members", old.Size())
 		old.Release(kerr.RebalanceInProgress)
-		s.draft.Done = func(now time.Time, _ error) {
+		s.afterwards(func(now time.Time, _ error) {
 			if s.has(old.Group) {
 				old.Resume(now)
 			}
-		}
+		})
 	}
 	return g.Query(now, h.MemberID), nil
 }
 
 // resolved takes the topics that a regular expression stands for.
-func (s *Shard) resolved(now time.Time, q *consumer.Query, topics []string) (result, error) {
+func (s *Shard) resolved(now time.Time, q *consumer.Query) (result, error) {
 	return s.decide(func() error {
 		if g := s.consumers(q.Group); g != nil {
-			g.Answer(now, q, topics)
+			g.Answer(now, q)
 		}
 		return nil
 	})
@@ -55,7 +55,7 @@ func (s *Shard) downgrade(now time.Time, id string, roster classic.Roster) (prot
 	s.log.Info("Downgrading a consumer group to a classic group", "group", id, "members", len(roster.Members))
 	g, value := classic.FromRoster(now, id, roster, s.env)
 	s.write(append(s.groups[id].tombstones(), Metadata{Group: id, Value: value, live: g})...)
-	s.draft.Done = func(_ time.Time, err error) { s.takenBack(g, err) }
+	s.afterwards(func(_ time.Time, err error) { s.takenBack(g, err) })
 	return g.Roster().Protocol
 }
 
@@ -70,15 +70,11 @@ func (s *Shard) consumers(id string) *consumer.Group {
 func replying[Resp any](s *Shard, reply func(Resp), f func() (Resp, error)) (result, error) {
 	return s.decide(func() error {
 		resp, err := f()
-		before := s.draft.Done
-		s.draft.Done = func(now time.Time, err error) {
-			if before != nil {
-				before(now, err)
-			}
+		s.afterwards(func(_ time.Time, err error) {
 			if err == nil {
 				reply(resp)
 			}
-		}
+		})
 		return err
 	})
 }

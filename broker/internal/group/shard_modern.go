@@ -73,6 +73,17 @@ func (s *Shard) write(records ...Record) {
 	s.draft.Records = append(s.draft.Records, records...)
 }
 
+// afterwards has f told what becomes of the decision that is being made, unless it ends in an error.
+func (s *Shard) afterwards(f func(now time.Time, err error)) {
+	before := s.draft.Done
+	s.draft.Done = func(now time.Time, err error) {
+		if before != nil {
+			before(now, err)
+		}
+		f(now, err)
+	}
+}
+
 func (s *Shard) writeModern(r modern.Record) {
 	g, _ := s.groups[r.Group].(modernGroup)
 	if kind := kindOf(r.Type); r.Type == kind.Metadata && r.Value != nil && s.rebalances != nil {
@@ -125,12 +136,14 @@ func (s *Shard) expireModern(now time.Time, key coordinator.TimerKey) result {
 		if g, ok := s.groups[key.ID].(modernGroup); ok {
 			g.Expire(now, key)
 		}
+		// With its session a member is gone, unless that is taken back. Its other timer may have weeks to run.
+		s.afterwards(func(_ time.Time, err error) {
+			if key.Kind == modern.SessionTimer && err == nil && !s.timers.Armed(key) {
+				s.timers.Cancel(coordinator.TimerKey{ID: key.ID, Kind: modern.RebalanceTimer, Member: key.Member})
+			}
+		})
 		return nil
 	})
-	if key.Kind == modern.SessionTimer { // The member is gone, or this is tried again; the other timer may have weeks to run.
-		key.Kind = modern.RebalanceTimer
-		s.timers.Cancel(key)
-	}
 	return r
 }
 

@@ -24,6 +24,8 @@ type bug struct {
 
 var cores = []string{"./cores", "-seeds=0:5000"}
 
+var consumers = []string{"../group", "-run=TestConsumerSimulation", "-consumer-seeds=3000"}
+
 func nodes(faults string) []string { return []string{"./nodes", "-seeds=0:60", "-faults=" + faults} }
 
 const (
@@ -60,11 +62,16 @@ var bugs = []bug{
 	{"append where logs diverge", "fetcher/fetcher.go", "case diverging:", "case false:", cores, "no progress"},
 	{"leave the ELR out of snapshots", "metadata/topic.go", "r.ELR = p.ELR", "", cores, "images differ"},
 	{"forget where an epoch began", "leaderepoch/cache.go", "c.entries[n-1].Epoch > entry.Epoch", "c.entries[n-1].Epoch >= entry.Epoch", cores, "leader epochs are wrong"},
+
+	{"take silence for a revocation", "group/consumer/reconcile.go", "!r.given || r.partitions", "r.partitions", consumers, "both own|may not commit"},
+	{"hand out what is being revoked", "group/consumer/reconcile.go", "!own && g.owners[p] > 0", "!own && false", consumers, "both own"},
+	{"forget at an upgrade what members own", "group/consumer/migration.go", "claim(i, s.owned)", "", consumers, "both own"},
+	{"overlook new partitions", "group/modern/env.go", "delete(e.hashes, change.Old.Name)", "", consumers, "no progress|the coordinator has"},
 }
 
 // TestPlantedBugsAreCaught compiles each bug into a simulation, and leaves the source as it is.
 func TestPlantedBugsAreCaught(t *testing.T) {
-	caught := regexp.MustCompile(`--- FAIL: TestSeeds/(\d+).*\n.*violation: (.*)`)
+	caught := regexp.MustCompile(`--- FAIL: Test\w+/(\d+).*\n.*violation: (.*)`)
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			args := append([]string{"test", "-overlay", b.overlay(t), "-tags=synctests", "-vet=off", "-failfast", "-run=TestSeeds"}, b.simulation...)

@@ -157,9 +157,9 @@ public class Clients {
         adminConfigs();
         adminOffsets();
         adminCluster();
+        adminSecurity();
         transactions();
         shareGroups();
-        refused();
         if (System.getenv("MOLDAU_RESTART") != null) restarts();
         System.exit(failed > 0 ? 1 : 0);
     }
@@ -1088,8 +1088,7 @@ public class Clients {
         });
     }
 
-    /** What the node does not have yet must fail at once and for good, not hang. */
-    static void refused() {
+    static void adminSecurity() {
         test("admin: client quotas", topic -> {
             try (Admin a = admin()) {
                 var entity = new ClientQuotaEntity(Map.of(ClientQuotaEntity.CLIENT_ID, topic));
@@ -1100,21 +1099,13 @@ public class Clients {
                 }
             }
         });
-        test("refused: ACLs without an authorizer, delegation tokens without a login", topic -> {
+        test("admin: no ACLs without an authorizer, no delegation tokens without a login", topic -> {
             try (Admin a = admin()) {
-                refusedAtOnce(() -> get(a.describeAcls(AclBindingFilter.ANY).values()));
+                fails(SecurityDisabledException.class, () -> get(a.describeAcls(AclBindingFilter.ANY).values()));
                 equal(get(a.describeUserScramCredentials().all()).size(), 0, "users of SCRAM");
-                refusedAtOnce(() -> get(a.createDelegationToken().delegationToken()));
+                fails(UnsupportedByAuthenticationException.class, () -> get(a.createDelegationToken().delegationToken()));
             }
         });
-    }
-
-    static void refusedAtOnce(Callable<?> f) {
-        long start = System.nanoTime();
-        Throwable e = fails(Throwable.class, f);
-        check(!(e instanceof AssertionError) && !(e instanceof org.apache.kafka.common.errors.TimeoutException), "not refused: " + e);
-        check(System.nanoTime() - start < 5_000_000_000L, "refused only after 5 s: " + e);
-        if (System.getenv("TRACE") != null) System.out.println("   " + e);
     }
 
     static KafkaShareConsumer<String, String> sharer(String topic, Object... kv) {

@@ -6,20 +6,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/observed"
 	"moldau.dev/moldau/internal/pattern"
 )
 
-const (
-	// resolvingTimer runs while a regular expression is being resolved, for resolvingTimeout at most.
-	resolvingTimer   = modern.OwnTimers
-	resolvingTimeout = 10 * time.Second
-	// minResolvedAge is how long an outcome lasts although topics come and go.
-	minResolvedAge = time.Second
-)
+// minResolvedAge is how long an outcome lasts although topics come and go.
+const minResolvedAge = time.Second
 
 func checkRegex(regex string) error {
 	if regex == "" {
@@ -35,10 +29,13 @@ func checkRegex(regex string) error {
 type Query struct {
 	Group, Regex string
 	image        *metadata.Image
+	// topics are those that were found before the one named next.
+	topics []string
+	next   string
 }
 
-// Query gives the member's regular expression if it is time to resolve it, or nil. If no Answer
-// comes, it is given again later.
+// Query gives the member's regular expression if it is time to resolve it, or nil. It does so
+// again and again until an Answer comes.
 //
 // Differs from Kafka: a regular expression is resolved with the rights of a member that subscribes to
 // it, and a second after the last time if there are new topics. There it is any member, and ten seconds.
@@ -56,42 +53,40 @@ func (g *Group) Query(now time.Time, memberID string) *Query {
 			return nil
 		}
 	}
-	if g.Env.Timers.Armed(g.Timer(resolvingTimer, m.Regex)) {
-		return nil
-	}
-	g.SetTimer(resolvingTimer, m.Regex, now, resolvingTimeout)
-	return &Query{g.ID, m.Regex, g.Env.Image}
+	return &Query{Group: g.ID, Regex: m.Regex, image: g.Env.Image}
 }
 
-// Resolve gives the topics whose whole name matches, and that are visible. It may take long, and
-// touches no group; it gives up, with what it has, once it is not wanted.
-func (q *Query) Resolve(visible func(topic string) bool, wanted func() bool) (topics []string) {
-	matches, err := pattern.Whole(q.Regex)
+// Resolve looks for the topics whose whole name matches, and that are visible. That may take long, and
+// touches no group. After each topic it asks whether to pause; it goes on there with the next call.
+func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (done bool) {
+	matches, err := pattern.Whole(q.Regex) // Not kept: a program can take a megabyte.
 	if err != nil {
-		return nil // Only Kafka's RE2 has understood it.
+		return true // Only Kafka's RE2 has understood it.
 	}
-	for t := range q.image.Topics() {
-		if !wanted() {
-			break
+	paused := false
+	for t := range q.image.TopicsFrom(q.next) {
+		if paused {
+			q.next = t.Name
+			return false
 		}
 		if matches(t.Name) && visible(t.Name) {
-			topics = append(topics, t.Name)
+			q.topics = append(q.topics, t.Name)
 		}
+		paused = pause()
 	}
-	return topics
+	return true
 }
 
-// Answer stores what Resolve has given.
-func (g *Group) Answer(now time.Time, q *Query, topics []string) {
-	g.Env.Timers.Cancel(g.Timer(resolvingTimer, q.Regex)) // Without it one only asks again.
+// Answer stores what Resolve has found.
+func (g *Group) Answer(now time.Time, q *Query) {
 	old := g.resolved[q.Regex]
 	if g.regexes[q.Regex] == 0 || old != nil && old.Version > q.image.Offset() && old.Version <= g.Env.Image.Offset() {
 		return
 	}
-	g.Write(regexType, q.Regex, &Resolved{Topics: topics, Version: q.image.Offset(), Timestamp: now.UnixMilli()})
+	g.Write(regexType, q.Regex, &Resolved{Topics: q.topics, Version: q.image.Offset(), Timestamp: now.UnixMilli()})
 	// One that matches nothing may have replaced one that did: see update.
 	leftOver := func(id string) bool { return g.Members[id].Regex == q.Regex && len(g.wanted(id)) < len(g.target(id)) }
-	if !slices.Equal(old.topics(), topics) || g.Hash() != g.MetadataHash || old == nil && slices.ContainsFunc(g.MemberIDs(), leftOver) {
+	if !slices.Equal(old.topics(), q.topics) || g.Hash() != g.MetadataHash || old == nil && slices.ContainsFunc(g.MemberIDs(), leftOver) {
 		g.bump(now, "a regular expression matches other topics")
 	}
 }

@@ -4,6 +4,7 @@ package nodes
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"sync"
 	"testing"
@@ -19,11 +20,29 @@ import (
 // ownership is who consumes which partition, by what the clients tell their applications.
 type ownership struct {
 	*cluster
+	partitions int
+
 	guard  sync.Mutex
 	owners map[int32]string
 }
 
-const widePartitions = 12
+func newOwnership(t *testing.T, partitions int) *ownership {
+	c := startCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond})
+	_, err := c.admin.CreateTopic(c.ctx, int32(partitions), 3, nil, "wide")
+	c.must(err)
+	return &ownership{cluster: c, partitions: partitions, owners: map[int32]string{}}
+}
+
+// failOver kills the coordinator in the middle of a change.
+func (o *ownership) failOver(then condition) {
+	time.Sleep(100 * time.Millisecond)
+	old := o.leader(kafka.ConsumerOffsetsTopic, 0)
+	old.kill()
+	time.Sleep(2 * time.Second)
+	old.release()
+	o.await(recovered...)
+	o.await(then)
+}
 
 func (o *ownership) member(name string, opts ...kgo.Opt) *kgo.Client {
 	each := func(f func(partition int32)) func(context.Context, *kgo.Client, map[string][]int32) {
@@ -65,8 +84,8 @@ func (o *ownership) shared(groupType string, members int) condition {
 		for _, name := range o.owners {
 			counts[name]++
 		}
-		for p := range int32(widePartitions) {
-			if counts[o.owners[p]] != widePartitions/members {
+		for p := range int32(o.partitions) {
+			if counts[o.owners[p]] != o.partitions/members {
 				return fmt.Errorf("the owners are %v", o.owners)
 			}
 		}
@@ -76,29 +95,36 @@ func (o *ownership) shared(groupType string, members int) condition {
 
 func TestGroupChangesItsProtocolWhileCoordinatorsDie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond})
-		_, err := c.admin.CreateTopic(c.ctx, widePartitions, 3, nil, "wide")
-		c.must(err)
-		o := &ownership{cluster: c, owners: map[int32]string{}}
-		failOver := func(then condition) {
-			time.Sleep(100 * time.Millisecond) // The change has begun.
-			old := c.leader(kafka.ConsumerOffsetsTopic, 0)
-			old.kill()
-			time.Sleep(2 * time.Second)
-			old.release()
-			c.await(recovered...)
-			c.await(then)
-		}
+		o := newOwnership(t, 12)
 		o.member("classic 1")
 		o.member("classic 2")
-		c.await(o.shared("classic", 2))
+		o.await(o.shared("classic", 2))
 		named := o.member("by name", kgo.ServerSideBalancer())
-		failOver(o.shared("consumer", 3))
+		o.failOver(o.shared("consumer", 3))
 		matched := o.member("by pattern", kgo.ServerSideBalancer(), kgo.ConsumeTopics("wi.e"), kgo.ConsumeRegex())
-		failOver(o.shared("consumer", 4))
+		o.failOver(o.shared("consumer", 4))
 		named.LeaveGroup()
-		failOver(o.shared("consumer", 3))
+		o.failOver(o.shared("consumer", 3))
 		matched.LeaveGroup()
-		failOver(o.shared("classic", 2))
+		o.failOver(o.shared("classic", 2))
+	})
+}
+
+var stormMembers = flag.Int("members", 40, "the size of the group of TestStormOfMembersWhileCoordinatorsDie, an even number")
+
+func TestStormOfMembersWhileCoordinatorsDie(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := *stormMembers
+		o := newOwnership(t, n)
+		members := []*kgo.Client{o.member("first", kgo.ServerSideBalancer())}
+		o.await(o.shared("consumer", 1))
+		for i := 1; i < n; i++ {
+			members = append(members, o.member(fmt.Sprint(i), kgo.ServerSideBalancer()))
+		}
+		o.failOver(o.shared("consumer", n))
+		for _, m := range members[:n/2] {
+			o.running.Go(m.LeaveGroup)
+		}
+		o.failOver(o.shared("consumer", n/2))
 	})
 }
