@@ -1,7 +1,6 @@
 package shares
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -22,8 +21,9 @@ type receipt struct {
 }
 
 func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response) {
-	receipts := make([]receipt, len(req.Named))
-	for i, n := range req.Named {
+	named := joined(req.Named)
+	receipts := make([]receipt, len(named))
+	for i, n := range named {
 		r := &receipts[i]
 		if r.name, r.err = s.readable(req, n.Partition); r.err == nil && len(n.Acknowledgements) > 0 {
 			r.err = s.apply(req, n, r)
@@ -36,14 +36,27 @@ func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response)
 		if r.p != nil {
 			r.err = r.await(ctx)
 		}
-		o := resp.of(req.Named[i].Partition, r.name)
-		o.AcknowledgeErr = cmp.Or(o.AcknowledgeErr, r.err)
+		resp.of(named[i].Partition, r.name).AcknowledgeErr = r.err
 		stats := s.opts.Replicas.StatsFor(r.name.Topic)
 		if stats.ShareAcknowledgements.Add(1); r.err != nil {
 			stats.FailedShareAcknowledgements.Add(1)
 		}
 	}
 	resp.Waited += time.Since(begun)
+}
+
+// joined names each partition once: it gets one answer, and each naming costs a walk through all
+// that is in flight.
+func joined(all []Named) (once []Named) {
+	index := map[Partition]int{}
+	for _, n := range all {
+		if i, ok := index[n.Partition]; ok {
+			once[i].Acknowledgements = append(once[i].Acknowledgements, n.Acknowledgements...)
+		} else {
+			index[n.Partition], once = len(once), append(once, n)
+		}
+	}
+	return once
 }
 
 func (s *Service) apply(req *Request, n Named, r *receipt) error {

@@ -2,7 +2,7 @@
 // around packages sharepartition and sharestate. Who is a member is the group coordinator's matter.
 //
 // As a leader, Service keeps the members' sessions (session.go), and a share partition for what they
-// read (partition.go), from which requests acquire (fetch.go) and to which they acknowledge
+// read (partition.go, load.go), from which requests acquire (fetch.go) and to which they acknowledge
 // (acknowledge.go). What a group gives up goes to its dead-letter queue (dead_letters.go). The
 // Persister takes requests about stored state to the broker whose Coordinator has it: in batches,
 // or by a call if that is this one.

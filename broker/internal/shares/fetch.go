@@ -65,12 +65,13 @@ func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline
 // sources gives the partitions of a session, each time with another one first.
 func (s *Service) sources(sn *session, req *Request) []source {
 	s.mu.Lock()
-	entries := sn.entries
+	entries, turn := sn.entries, sn.turn
+	sn.turn++
 	s.mu.Unlock()
 	sources := make([]source, len(entries))
 	for i := range sources {
 		src := &sources[i]
-		src.entry = entries[(int(req.Epoch)+i)%len(entries)]
+		src.entry = entries[(turn+i)%len(entries)]
 		src.name, src.err = s.readable(req, src.entry.Partition)
 	}
 	s.mu.Lock()
@@ -180,6 +181,9 @@ func (f *fetching) acquireLocked(src *source, got *replica.Fetched) {
 	src.acquired = p.core.Acquire(now, f.Demand, func(yield func(sharepartition.LogBatch) bool) {
 		err = got.Records.Extents(func(e segment.Extent) bool {
 			seen = append(seen, e)
+			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First { // Else the work is quadratic.
+				got.Aborted = got.Aborted[1:]
+			}
 			return yield(sharepartition.LogBatch{First: e.First, End: e.End, Void: !e.HasData || aborted(e, got.Aborted)})
 		})
 	})

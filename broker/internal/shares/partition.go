@@ -13,7 +13,6 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/sharepartition"
 	"moldau.dev/moldau/broker/internal/sharestate"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -201,63 +200,6 @@ func (p *partition) retire(tickets int) {
 	}
 }
 
-// load reads the stored state, and begins from it unless it is what this partition has written.
-//
-// Differs from Kafka: where share.auto.offset.reset has a share partition begin is stored before
-// anything is delivered. There the next leader chooses again, and with latest skips records.
-func (p *partition) load(tickets int) error {
-	begun, core := time.Now(), p.core
-	stored, err := p.persist(kmsg.ReadShareGroupState, sharestate.State{})
-	if err != nil {
-		return err
-	}
-	settings, isolation := p.configuration()
-	if core == nil || stored.StateEpoch != p.stateEpoch || stored.StartOffset != p.storedStart {
-		if p.stateEpoch = stored.StateEpoch; stored.StartOffset < 0 {
-			if stored.StartOffset, err = p.chooseStart(); err != nil {
-				return err
-			}
-		}
-		core, p.storedStart = sharepartition.New(settings, stored), stored.StartOffset
-		p.Stats.LoadTime.Observe(time.Since(begun))
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.confirmed = tickets; core != p.core {
-		p.core, p.isolation, p.activity = core, isolation, Activity{LoadedAt: time.Now()}
-		p.progressedLocked()
-	}
-	p.waiting.wakeAll()
-	return nil
-}
-
-// chooseStart stores and gives the offset that share.auto.offset.reset means now.
-func (p *partition) chooseStart() (start kafka.Offset, err error) {
-	timestamps := []int64{replica.LatestTimestamp}
-	switch reset, back, _ := config.ParseOffsetReset(p.opts.GroupConfig(p.key.Group).ShareAutoOffsetReset); reset {
-	case config.ResetEarliest:
-		timestamps[0] = replica.EarliestTimestamp
-	case config.ResetByDuration: // The latest stands if no record is that young.
-		timestamps = append(timestamps, max(0, time.Now().Add(-back).UnixMilli()))
-	}
-	for _, timestamp := range timestamps {
-		var found replica.OffsetAnswer
-		retry(p.life, func() bool {
-			found, err = p.opts.Replicas.ListOffset(p.replica.TopicPartition(),
-				replica.OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: p.leaderEpoch, Replica: kafka.NoNode})
-			return !errors.Is(err, kerr.OffsetNotAvailable)
-		})
-		if err != nil {
-			return 0, err
-		}
-		if found.Offset >= 0 {
-			start = found.Offset
-		}
-	}
-	_, err = p.persist(kmsg.WriteShareGroupState, sharestate.State{StartOffset: start})
-	return start, err
-}
-
 // save lets locks expire, and writes all that was decided since the last write.
 func (p *partition) save() error {
 	p.lock()
@@ -312,7 +254,11 @@ func (p *partition) plan(timer *time.Timer) (idle bool) {
 
 // persist asks the coordinator until there is one that answers. The error is one for consumers.
 func (p *partition) persist(api kmsg.Key, state sharestate.State) (sharestate.State, error) {
-	state.StateEpoch, state.LeaderEpoch = p.stateEpoch, p.leaderEpoch
+	return p.persistAs(p.leaderEpoch, api, state)
+}
+
+func (p *partition) persistAs(leaderEpoch kafka.LeaderEpoch, api kmsg.Key, state sharestate.State) (sharestate.State, error) {
+	state.StateEpoch, state.LeaderEpoch = p.stateEpoch, leaderEpoch
 	for {
 		a := p.persister.ask(p.life, sharestate.Request{API: api, Key: p.key, State: state})[0]
 		switch {

@@ -64,7 +64,7 @@ type member struct {
 
 func newWorld(t *testing.T, settings []string) *world {
 	w := &world{t: t, members: map[string]*member{}}
-	w.Broker = moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithConfig(settings...), moldautest.WithTopic("t", 1))
+	w.Broker = moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithConfig(settings...), moldautest.WithTopic("t", 2))
 	w.topicID = w.ask(&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).(*kmsg.MetadataResponse).Topics[0].TopicID
 	w.ask(&kmsg.FindCoordinatorRequest{CoordinatorType: 2, CoordinatorKeys: []string{"g:" + kafka.UUID(w.topicID).String() + ":0"}})
 	time.Sleep(time.Second)
@@ -132,8 +132,8 @@ func (w *world) do(step string, words []string) string {
 		d, err := time.ParseDuration(words[0])
 		w.must(err)
 		time.Sleep(d)
-	case "crash":
-		w.Kill()
+	case "crash", "restart", "power-failure":
+		map[string]func(){"crash": w.Kill, "restart": w.Stop, "power-failure": w.PowerFailure}[step]()
 		w.Start()
 		clear(w.members)
 		time.Sleep(time.Second)
@@ -146,8 +146,12 @@ func (w *world) do(step string, words []string) string {
 }
 
 func (w *world) fetchRequest(words []string) *kmsg.ShareFetchRequest {
-	var p kmsg.ShareFetchRequestTopicPartition
+	named := []kmsg.ShareFetchRequestTopicPartition{{}}
 	for _, word := range words {
+		if word == "and" { // The partition is named again.
+			named = append(named, kmsg.ShareFetchRequestTopicPartition{})
+		}
+		p := &named[len(named)-1]
 		var a kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
 		if _, err := fmt.Sscanf(word, "%d-%d:%s", &a.FirstOffset, &a.LastOffset, &word); err == nil {
 			a.AcknowledgeTypes = []int8{int8(slices.Index([]string{"gap", "accept", "release", "reject", "renew"}, word))}
@@ -157,13 +161,13 @@ func (w *world) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 	req := &kmsg.ShareFetchRequest{
 		GroupID: new("g"), MemberID: &words[0], ShareSessionEpoch: number(words, "epoch", w.member(words[0]).epoch),
 		IsRenewAck: strings.HasSuffix(words[len(words)-1], "renew"), BatchSize: 500,
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: w.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{p}}},
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: w.topicID, Partitions: named}},
 	}
 	if !req.IsRenewAck {
 		req.MaxWaitMillis, req.MaxRecords = 1000*number(words, "wait", 1), number(words, "max", 500)
 		req.MinBytes, req.MaxBytes = number(words, "min-bytes", 1), number(words, "max-bytes", 1<<20)
 	}
-	for i := range number(words, "unknown", 0) {
+	for i := range number(words, "others", 0) {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: i + 1})
 	}
 	return req
@@ -181,18 +185,22 @@ func (m *member) fetch(req *kmsg.ShareFetchRequest) string {
 		m.epoch = req.ShareSessionEpoch + 1
 	}
 	for _, t := range resp.Topics {
-		p := t.Partitions[0]
-		if told += failure(p.ErrorCode); p.AcknowledgeErrorCode != 0 {
-			told += " not acknowledged: " + failure(p.AcknowledgeErrorCode)
-		}
-		for _, a := range p.AcquiredRecords {
-			told += fmt.Sprintf(" %d-%d/%d", a.FirstOffset, a.LastOffset, a.DeliveryCount)
-		}
-		for b, err := range record.Batches(p.Records) {
-			if err != nil {
-				return err.Error()
+		for _, p := range t.Partitions {
+			if p.Partition > 0 && len(p.AcquiredRecords) > 0 {
+				told += fmt.Sprintf(" partition %d:", p.Partition)
 			}
-			told += fmt.Sprintf(" [%d-%d]", b.BaseOffset(), b.LastOffset())
+			if told += failure(p.ErrorCode); p.AcknowledgeErrorCode != 0 {
+				told += " not acknowledged: " + failure(p.AcknowledgeErrorCode)
+			}
+			for _, a := range p.AcquiredRecords {
+				told += fmt.Sprintf(" %d-%d/%d", a.FirstOffset, a.LastOffset, a.DeliveryCount)
+			}
+			for b, err := range record.Batches(p.Records) {
+				if err != nil {
+					return err.Error()
+				}
+				told += fmt.Sprintf(" [%d-%d]", b.BaseOffset(), b.LastOffset())
+			}
 		}
 	}
 	if told = cmp.Or(strings.TrimSpace(told), "nothing"); resp.ThrottleMillis > 0 {
@@ -215,11 +223,11 @@ func (w *world) useTopic(step string, words []string) (told string) {
 			w.produced++
 		}
 		return failure(w.ask(&kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{
-			TopicID: w.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}},
+			TopicID: w.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: number(words, "partition", 0), Records: b.Build()}},
 		}}}).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
 	case "begin":
 		if w.transactor == nil {
-			w.transactor = w.Client(kgo.TransactionalID("x"))
+			w.transactor = w.Client(kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		}
 		w.must(w.transactor.BeginTransaction())
 		w.must(w.transactor.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr())
@@ -254,7 +262,7 @@ func (w *world) operate(step string, words []string) string {
 	case "initialize":
 		return failure(w.ask(&kmsg.InitializeShareGroupStateRequest{GroupID: "g", Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
 			TopicID: w.topicID, Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{
-				StateEpoch: number(words, "epoch", 2), StartOffset: int64(number(words, "start", 0)),
+				Partition: number(words, "partition", 0), StateEpoch: number(words, "epoch", 2), StartOffset: int64(number(words, "start", 0)),
 			}},
 		}}}).(*kmsg.InitializeShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
 	case "stored":

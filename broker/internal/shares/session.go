@@ -23,6 +23,8 @@ type Member struct{ Group, ID string }
 type session struct {
 	Member
 	epoch int32
+	// turn counts its fetches. The epoch will not do: with a ShareAcknowledge after each it is always even.
+	turn int
 	// entries is only appended to or replaced, so that a fetch can keep it.
 	entries []*entry
 	byName  map[Partition]*entry

@@ -5,7 +5,7 @@
 // deletes a State; the leader of the partition reads it, which fences the leaders before, and
 // writes what has changed.
 //
-// What always holds: within a state epoch the start offset never goes back, and a record keeps the
+// What always holds: between initializations the start offset never goes back, and a record keeps the
 // highest delivery count, and of that the highest state, that was ever written. So a write may be
 // repeated or overtaken. The topic is not compacted: each state is its last snapshot and the updates
 // after it, and nothing below Shard.OldestNeeded matters.

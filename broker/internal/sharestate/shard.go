@@ -151,7 +151,7 @@ func (s *Shard) check(req Request, old *stored) error {
 	case req.Key.Partition < 0, ofLeader && req.LeaderEpoch < 0, hasStateEpoch && req.StateEpoch < 0:
 		return kafka.Errorf(kerr.InvalidRequest, "partition, leader epoch and state epoch must not be negative")
 	case ofLeader && old == nil:
-		return kafka.Errorf(kerr.InvalidRequest, "the share group has no state for this partition: a member must subscribe to its topic first")
+		return kafka.Errorf(kerr.InvalidRequest, "the share group has no state for this partition: subscribe to its topic first or, if the state was lost, reset the group's offsets")
 	case ofLeader && req.LeaderEpoch < old.newestLeader:
 		return kafka.Errorf(kerr.FencedLeaderEpoch, "the leader of epoch %d has taken the share partition over", old.newestLeader)
 	// Differs from Kafka: a write of share state with too high a state epoch is fenced, too. It is for a
@@ -174,7 +174,7 @@ func initialize(now time.Time, req Request, old *stored) []Record {
 		v.DeliveryCompleteCount = -1
 	}
 	if old != nil {
-		if old.StateEpoch == req.StateEpoch && (req.StartOffset < 0 || req.StartOffset == old.StartOffset) {
+		if old.StateEpoch == req.StateEpoch && (req.StartOffset < 0 || req.StartOffset == old.StartOffset && len(old.StateBatches) == 0) {
 			return nil
 		}
 		v.SnapshotEpoch = old.SnapshotEpoch + 1

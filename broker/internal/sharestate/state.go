@@ -69,6 +69,30 @@ type State struct {
 	StateBatches []Batch
 }
 
+// End is the offset from which it says nothing.
+func (s State) End() kafka.Offset {
+	end := s.StartOffset
+	for _, b := range s.StateBatches {
+		end = max(end, b.LastOffset+1)
+	}
+	return end
+}
+
+// Below gives what it says of the offsets below end.
+func (s State) Below(end kafka.Offset) State {
+	batches := Combine(s.StartOffset, s.StateBatches)
+	s.StartOffset, s.StateBatches, s.DeliveryCompleteCount = min(s.StartOffset, end), nil, 0
+	for _, b := range batches {
+		if b.LastOffset = min(b.LastOffset, end-1); b.Len() <= 0 {
+			break
+		}
+		if s.StateBatches = append(s.StateBatches, b); b.DeliveryState.Complete() {
+			s.DeliveryCompleteCount += int32(b.Len())
+		}
+	}
+	return s
+}
+
 // Combine gives what batches in any order say of the offsets from start on: sorted, without
 // overlaps, equal neighbours joined. It takes O(n log n).
 func Combine(start kafka.Offset, batches []Batch) []Batch {

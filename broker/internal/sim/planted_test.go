@@ -50,6 +50,8 @@ var bugs = []bug{
 	{"commit what is fenced", "txn/requests.go", "t.decided(now, Abort, V2)", "t.decided(now, Commit, V2)", nodes("kill"), "aborted read|zombie"},
 	{"forget transactions at a failover", "txn/shard.go", "return t.State == Ongoing || t.ending()", "return false", nodes("kill"), "stuck last stable offset|got nothing done|UNSTABLE"},
 	{"take a refused marker for written", "transactions/markers.go", "failures[i].add(tp, err)", "_ = err", nodes("restart,reassignment"), "torn transaction|lost write|aborted read|zombie"},
+	{"confirm acknowledgements early", "shares/acknowledge.go", "r.core.IsSaved(r.version),", "true,", nodes("kill,partition"), "delivers it again"},
+	{"forget dead letters at a failover", "sharepartition/partition.go", "f.state = b.DeliveryState", "f.state = sharestate.Archived", nodes("kill,restart storm"), "share group has lost"},
 
 	{"expand the ISR too soon", "partition/isr.go", " || f.logEndOffset < highWatermark", "", cores, incomplete},
 	{"expand the ISR before the epoch's start", "partition/isr.go", " || f.logEndOffset < p.epochStart", "", cores, incomplete},
