@@ -64,6 +64,10 @@ var deviations = []deviation{
 		reason: "a member whose partitions are being initialized is asked to come back sooner, so that a new group begins after a second and not after five",
 	},
 	{
+		scenario: "Share groups: members.*", step: "heartbeat 1, in epoch 3", field: "Assignment.*", kafka: ".*", moldau: ".*",
+		reason: "a member that has missed an answer is told its partitions again: otherwise nobody reads them",
+	},
+	{
 		scenario: "Streams groups: .*", step: ".*the answer was lost", field: "(Active|Standby|Warmup)Tasks.*", kafka: ".*", moldau: ".*",
 		reason: "a member that reports other tasks than it is to have is told them again: otherwise nobody runs them after a lost answer",
 	},

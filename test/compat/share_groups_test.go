@@ -17,6 +17,7 @@ func shareAndStreamsScenarios() []scenario {
 		{name: "Streams groups: wrong heartbeats", run: streamsErrors},
 		{name: "Streams groups: topics, tasks and offsets", run: func(c *client) { streamsLife(c, 0); streamsLife(c, 1) }},
 		{name: "Streams groups: static members and statuses", run: streamsStatic},
+		{name: "Streams groups: sizes of internal topics", run: streamsSizes},
 	}
 }
 

@@ -173,3 +173,33 @@ func streamsStatic(c *client) {
 	a.describe("not ready")
 	a.beat("leave", "a", -1)
 }
+
+// streamsSizes has a repartition topic with two writers, one with a size of its own, one that is joined
+// with a source, and one behind that. The ids are such that the order of Kafka's hash map decides.
+func streamsSizes(c *client) {
+	a := c.application("streams-sizes", 1)
+	const narrow, wide, merged, fixed, joined, behind, changelog = "sizes-1", "sizes-3", "sizes-merged", "sizes-fixed", "sizes-joined", "sizes-behind", "sizes-changelog"
+	c.create(narrow, 1)
+	c.create(wide, 3)
+	c.awaitMetadata(wide)
+	a.subtopologies = func() []subtopology {
+		return []subtopology{
+			{SubtopologyID: "10", SourceTopics: []string{a.name}, RepartitionSinkTopics: []string{fixed, merged}},
+			{SubtopologyID: "2", SourceTopics: []string{wide}, RepartitionSinkTopics: []string{joined, merged}},
+			{
+				SubtopologyID: "3", SourceTopics: []string{narrow}, RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: joined}}, RepartitionSinkTopics: []string{behind},
+				CopartitionGroups: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{SourceTopics: []int16{0}, RepartitionSourceTopics: []int16{0}}},
+			},
+			{
+				SubtopologyID: "4", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: behind}, {Topic: fixed, NumPartitions: 4}, {Topic: merged}},
+				StateChangelogTopics: []kmsg.TopicInfo{{Topic: changelog}},
+			},
+		}
+	}
+	a.beat("join", "a", 0)
+	c.awaitTopic(changelog, 4)
+	c.awaitMetadata(changelog)
+	a.beat("the topics are there", "a", 2)
+	a.describe("stable")
+	a.beat("leave", "a", -1)
+}

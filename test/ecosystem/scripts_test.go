@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,6 +32,7 @@ func handover(s stage) {
 	}}}).RequestWith(s.Context(), cl)
 	s.must(err)
 	s.must(kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+	warmedUp := false
 	// await takes, for each member, how many active, standby and warm-up tasks it has.
 	await := func(want ...[3]int) {
 		s.eventually(func(ctx context.Context) error {
@@ -45,6 +47,7 @@ func handover(s stage) {
 						got[i][role] += len(ids.Partitions)
 					}
 				}
+				warmedUp = warmedUp || len(m.Assignment.WarmupTasks) > 0
 			}
 			if resp.Groups[0].State != "Stable" || !slices.Equal(got, want) {
 				return fmt.Errorf("tasks are %v, not %v: %+v", got, want, resp.Groups[0])
@@ -59,12 +62,39 @@ func handover(s stage) {
 		await([3]int{4})
 		s.java("Count", s.Addr(), s.TempDir(), name, "streams")
 		await([3]int{2, 1}, [3]int{2, 1})
+		if warmedUp != (s.kind == "moldau") { // Apache Kafka has only the setting.
+			s.Errorf("a warm-up task was seen: %v", warmedUp)
+		}
 		s.restartBroker()
 		counts.await(counts.awaitOpen() + 200)
 		await([3]int{2, 1}, [3]int{2, 1})
 		kill()
 		await([3]int{4})
 	})
+}
+
+// joins has the broker work out the internal topics of an application that needs all kinds of them.
+func joins(s stage) {
+	s.createTopics("joins-left", "joins-global", "joins-out")
+	cl := s.client()
+	admin := kadm.NewClient(cl)
+	_, err := admin.CreateTopic(s.Context(), 3, 1, nil, "joins-wide")
+	s.must(err)
+	for _, topic := range []string{"joins-global", "joins-wide", "joins-left"} {
+		s.must(cl.ProduceSync(s.Context(), &kgo.Record{Topic: topic, Key: []byte("k"), Value: []byte("k")}).FirstErr())
+	}
+	s.java("Joins", s.Addr(), s.TempDir())
+	s.counter("joins-out").await(4)
+	topics, err := admin.ListTopics(s.Context())
+	s.must(err)
+	for name, want := range map[string]int{
+		"rekeyed-repartition": 3, "fixed-repartition": 1, "days-changelog": 1, "rows-changelog": 2,
+		"foreign-subscription-registration-topic": 3, "foreign-subscription-store-changelog": 3, "foreign-subscription-response-topic": 2,
+	} {
+		if got := len(topics["joins-"+name].Partitions); got != want {
+			s.Errorf("%s has %d partitions, want %d; there are %v", name, got, want, topics.Names())
+		}
+	}
 }
 
 // countWords sends words to the application of that name while something happens to it, and sees each counted once.

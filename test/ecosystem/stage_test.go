@@ -44,6 +44,7 @@ func TestEcosystem(t *testing.T) {
 			t.Run("streams in a classic group", func(t *testing.T) { streams(stage{t, b}, "classic") })
 			t.Run("streams in a streams group", func(t *testing.T) { streams(stage{t, b}, "streams") })
 			t.Run("streams handed over", func(t *testing.T) { handover(stage{t, b}) })
+			t.Run("streams with joins", func(t *testing.T) { joins(stage{t, b}) })
 			t.Run("connect", func(t *testing.T) { connect(stage{t, b}) })
 			t.Run("registry", func(t *testing.T) { schemaRegistry(stage{t, b}) })
 		})

@@ -3,6 +3,7 @@ package exchange
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -101,6 +102,8 @@ type scenario struct {
 	dirs int
 	// release is the release of Apache Kafka whose features the folder has.
 	release string
+	// properties are further settings of both brokers.
+	properties map[string]string
 }
 
 func newChain(t *testing.T, c scenario) *chain {
@@ -116,6 +119,7 @@ func newChain(t *testing.T, c scenario) *chain {
 		// Apache Kafka lets a broker that was killed come back when its session is over.
 		"broker.heartbeat.interval.ms": "500", "broker.session.timeout.ms": "3000",
 	}
+	maps.Copy(properties, c.properties)
 	if c.snapshots {
 		properties["metadata.log.max.record.bytes.between.snapshots"] = "3000"
 	}
@@ -201,7 +205,7 @@ func (ch *chain) compareWithLast(now *world) {
 // Kafka those of the classes count that read the folder: others warn of all sorts
 // of things while it starts.
 var troubles = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|UnifiedLog|LocalLog|ProducerStateManager|KafkaMetadataLog|KafkaRaft|Recording|Snapshot|` +
-	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|TransactionState|OffsetIndex|TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)
+	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|ShareCoordinatorShard|TransactionState|OffsetIndex|TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)
 
 // harmless is that Moldau leaves small segments without index files; what it says
 // of settings without effect; and that, after a kill,

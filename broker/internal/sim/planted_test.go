@@ -28,6 +28,8 @@ var consumers = []string{"../group", "-run=TestConsumerSimulation", "-consumer-s
 
 func nodes(faults string) []string { return []string{"./nodes", "-seeds=0:60", "-faults=" + faults} }
 
+func groups(kind string) []string { return []string{"../group/" + kind, "-seeds=500"} }
+
 const (
 	lost       = "lost|acknowledged with offset|went back"
 	incomplete = "electable and incomplete|committed records are lost"
@@ -52,6 +54,12 @@ var bugs = []bug{
 	{"take a refused marker for written", "transactions/markers.go", "failures[i].add(tp, err)", "_ = err", nodes("restart,reassignment"), "torn transaction|lost write|aborted read|zombie"},
 	{"confirm acknowledgements early", "shares/acknowledge.go", "r.core.IsSaved(r.version),", "true,", nodes("kill,partition"), "delivers it again"},
 	{"forget dead letters at a failover", "sharepartition/partition.go", "f.state = b.DeliveryState", "f.state = sharestate.Archived", nodes("kill,restart storm"), "share group has lost"},
+
+	{"run a task that another still runs", "group/streams/reconcile.go", ", will == active && taken(claim{task: t, running: true})", "", groups("streams"), "have .* active"},
+	{"give two threads one folder", "group/streams/reconcile.go", "taken(claim{task: t, processID: g.Members[id].ProcessID}), ", "", groups("streams"), "have .* in process"},
+	{"tell where tasks once were", "group/streams/endpoints.go", "l.current != c || ", "", groups("streams"), "sends queries"},
+	{"assign before there is share state", "group/share/group.go", "assign(members, g.Initialized())", "assign(members, union(g.Initialized(), g.deleting(), flatten(g.state.Initializing)))", groups("share"), "whose state"},
+	{"tell a share consumer only once", "group/share/group.go", " || req.MemberEpoch != before.MemberEpoch", "", groups("share"), "subscribes to|not all is assigned"},
 
 	{"expand the ISR too soon", "partition/isr.go", " || f.logEndOffset < highWatermark", "", cores, incomplete},
 	{"expand the ISR before the epoch's start", "partition/isr.go", " || f.logEndOffset < p.epochStart", "", cores, incomplete},

@@ -21,6 +21,8 @@ type Group struct {
 	// job is the latest; no other begins before busyUntil.
 	job       *Job
 	busyUntil time.Time
+	// stateEpoch is the latest in which state may have been made.
+	stateEpoch int32
 	// settled is when all subscribed partitions were last found initialized and assigned.
 	settled moment
 }
@@ -52,6 +54,7 @@ func (g *Group) Loaded(now time.Time) {
 	for _, id := range g.MemberIDs() {
 		g.SetTimer(modern.SessionTimer, id, now, g.Config().ShareSessionTimeout)
 	}
+	g.stateEpoch = g.Epoch
 	if len(g.state.Deleting) > 0 { // The coordinator before may still be at it, and no epoch fences a deletion.
 		g.busyUntil = now.Add(g.jobTimeout())
 	}
@@ -109,7 +112,9 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 		interval = min(interval, soon)
 	}
 	resp.MemberEpoch, resp.HeartbeatIntervalMillis = after.MemberEpoch, int32(interval.Milliseconds())
-	if req.SubscribedTopicNames != nil || !slices.Equal(before.Partitions, after.Partitions) {
+	// Differs from Kafka: a member of a share group that comes with its previous epoch is told its partitions again.
+	// Kafka tells them once; if that answer is lost and the request repeated, nobody may read them until they move.
+	if req.SubscribedTopicNames != nil || req.MemberEpoch != before.MemberEpoch || !slices.Equal(before.Partitions, after.Partitions) {
 		resp.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
 		for topicID, indexes := range after.Partitions.Topics() {
 			resp.Assignment.TopicPartitions = append(resp.Assignment.TopicPartitions,

@@ -32,8 +32,9 @@ type persister struct {
 	mu     sync.Mutex // Guards all.
 	states map[modern.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition
 	// delay is how long it takes to answer. With mute it does what it is asked, and answers with an error for odd partitions.
-	delay time.Duration
-	mute  bool
+	// With deaf it does not even delete these.
+	delay      time.Duration
+	mute, deaf bool
 }
 
 func run(t *testing.T, play func(*grouptest.Stage, *persister), settings ...string) {
@@ -41,10 +42,10 @@ func run(t *testing.T, play func(*grouptest.Stage, *persister), settings ...stri
 	grouptest.Run(t, grouptest.Options{Kind: share.Kind, Persister: p, Settings: settings}, func(s *grouptest.Stage) { play(s, p) })
 }
 
-func (p *persister) behave(delay time.Duration, mute bool) {
+func (p *persister) behave(delay time.Duration, mute, deaf bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.delay, p.mute = delay, mute
+	p.delay, p.mute, p.deaf = delay, mute || deaf, deaf
 }
 
 func (p *persister) stored() map[modern.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition {
@@ -93,7 +94,9 @@ func (p *persister) Delete(ctx context.Context, req *kmsg.DeleteShareGroupStateR
 	for _, t := range req.Topics {
 		rt := kmsg.DeleteShareGroupStateResponseTopic{TopicID: t.TopicID}
 		for _, doomed := range t.Partitions {
-			delete(p.states, modern.Partition{TopicID: t.TopicID, Index: doomed.Partition})
+			if !p.deaf || p.codeLocked(doomed.Partition) == 0 {
+				delete(p.states, modern.Partition{TopicID: t.TopicID, Index: doomed.Partition})
+			}
 			rt.Partitions = append(rt.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: doomed.Partition, ErrorCode: p.codeLocked(doomed.Partition)})
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -109,7 +112,7 @@ func TestAGroupLivesAsOnApacheKafka(t *testing.T) {
 		s.Must(err)
 		s.Change(&metadata.TopicRecord{Name: "sa", TopicID: id})
 		s.Topic("sa", 1)
-		p.behave(2*time.Second, false) // Kafka had the state topic to create.
+		p.behave(2*time.Second, false, false) // Kafka had the state topic to create.
 		s.Capture("testdata/kafka.capture", "AssignmentTimestamp|HeartbeatIntervalMillis", func(c group.Client, req kmsg.Request) kmsg.Response {
 			switch ctx := s.T.Context(); req := req.(type) {
 			case *kmsg.ShareGroupHeartbeatRequest:
@@ -130,9 +133,9 @@ func TestAGroupLivesAsOnApacheKafka(t *testing.T) {
 // TestScripts knows, beside the directives of grouptest:
 //
 //	beat MEMBER epoch= [topics=()]
-//	persister [slow] [mute]   how it behaves from now on
-//	states                    what it has
-//	alter topic= offset=      of partition 0
+//	persister [slow] [mute|deaf]   how it behaves from now on
+//	states                         what it has
+//	alter topic= offset=           of partition 0
 //	delete-offsets
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
@@ -145,7 +148,7 @@ func TestScripts(t *testing.T) {
 				case "beat":
 					return beat(s, d)
 				case "persister":
-					p.behave(map[bool]time.Duration{true: 10 * time.Second}[d.HasArg("slow")], d.HasArg("mute"))
+					p.behave(map[bool]time.Duration{true: 10 * time.Second}[d.HasArg("slow")], d.HasArg("mute"), d.HasArg("deaf"))
 				case "states":
 					states := p.stored()
 					for _, key := range slices.SortedFunc(maps.Keys(states), modern.Partition.Compare) {
@@ -156,7 +159,7 @@ func TestScripts(t *testing.T) {
 					var offset int64
 					d.ScanArgs(s.T, "topic", &topic)
 					d.ScanArgs(s.T, "offset", &offset)
-					return told(s.AlterShareOffsets(s.T.Context(), "g", map[modern.Partition]int64{{TopicID: s.Image.Topic(topic).ID}: offset}))
+					return told(s.AlterShareOffsets(s.T.Context(), "g", map[modern.Partition]int64{{TopicID: cmp.Or(s.Image.Topic(topic), &metadata.Topic{}).ID}: offset}))
 				case "delete-offsets":
 					return told(s.DeleteShareOffsets(s.T.Context(), "g", everything))
 				default:

@@ -41,11 +41,11 @@ type simulation struct {
 	epochs map[modern.Partition]int32
 }
 
-// TestSimulation lets consumers, operators and topics come and go while answers and writes are lost, the
+// TestSeeds lets consumers, operators and topics come and go while answers and writes are lost, the
 // share coordinator is slow or mute, and the group coordinator moves. Whatever is assigned has state, and
 // that is never made anew under a member; after healing every partition has a consumer and every
 // consumer a partition; a deleted group leaves no state.
-func TestSimulation(t *testing.T) {
+func TestSeeds(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			run(t, func(stage *grouptest.Stage, p *persister) {
@@ -63,7 +63,7 @@ func TestSimulation(t *testing.T) {
 				s.Must(kerr.ErrorForCode(s.DeleteGroups(s.T.Context(), []string{"g"})[0].ErrorCode))
 				for left := range p.stored() {
 					if s.Image.TopicByID(left.TopicID) != nil {
-						s.T.Fatalf("the state of %v is left", left)
+						s.T.Fatalf("violation: the state of %v is left", left)
 					}
 				}
 			})
@@ -88,13 +88,13 @@ func (s *simulation) step() {
 	case n < 84:
 		s.DeleteTopic(topics[topic])
 	case n < 89:
-		s.persister.behave(time.Duration(s.IntN(3)*s.IntN(20))*time.Second, s.IntN(4) == 0)
+		s.persister.behave(time.Duration(s.IntN(3)*s.IntN(20))*time.Second, s.IntN(6) == 0, s.IntN(6) == 0)
 	case n < 92:
 		s.Log.FailAppends(kerr.NotEnoughReplicas)
 	case n < 96:
 		before := s.describe()
 		if s.Failover(s.Float64()); !reflect.DeepEqual(s.describe(), before) {
-			s.T.Fatalf("the group was\n%+v\nand after a failover is\n%+v", before, s.describe())
+			s.T.Fatalf("violation: the group was\n%+v\nand after a failover is\n%+v", before, s.describe())
 		}
 	default:
 		s.stopAll()
@@ -125,6 +125,9 @@ func (s *simulation) beat(c *consumer, lost bool) {
 	if !c.sure {
 		req.SubscribedTopicNames = c.topics
 	}
+	if s.IntN(8) == 0 { // The connection breaks, and the client's lower layer sends the same again.
+		s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, req)
+	}
 	resp := s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, req)
 	switch c.sure = false; {
 	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code:
@@ -154,7 +157,7 @@ func (s *simulation) checkStates() {
 			for _, index := range t.Partitions {
 				p := modern.Partition{TopicID: t.TopicID, Index: index}
 				if state, ok := states[p]; !ok || s.epochs[p] != 0 && s.epochs[p] != state.StateEpoch {
-					s.T.Fatalf("%s has %s-%d, whose state was of epoch %d and is %+v", m.MemberID, t.Topic, index, s.epochs[p], state)
+					s.T.Fatalf("violation: %s has %s-%d, whose state was of epoch %d and is %+v", m.MemberID, t.Topic, index, s.epochs[p], state)
 				}
 				s.epochs[p] = states[p].StateEpoch
 			}
@@ -164,7 +167,7 @@ func (s *simulation) checkStates() {
 
 func (s *simulation) heal() {
 	s.Log.EndFailures()
-	s.persister.behave(0, false)
+	s.persister.behave(0, false, false)
 	s.operators.Wait()
 	for _, topic := range topics {
 		s.Topic(topic, 1)
@@ -179,7 +182,7 @@ func (s *simulation) heal() {
 	var got, want []modern.Partition
 	for _, c := range s.consumers {
 		if len(c.has) == 0 || slices.ContainsFunc(c.has, func(p modern.Partition) bool { return !slices.Contains(c.topics, s.Image.TopicByID(p.TopicID).Name) }) {
-			s.T.Fatalf("%s subscribes to %v and has %v", c.id, c.topics, c.has)
+			s.T.Fatalf("violation: %s subscribes to %v and has %v", c.id, c.topics, c.has)
 		}
 		got = append(got, c.has...)
 		for _, name := range c.topics {
@@ -189,6 +192,6 @@ func (s *simulation) heal() {
 		}
 	}
 	if !slices.Equal(modern.NewAssignment(got), modern.NewAssignment(want)) {
-		s.T.Fatalf("not all is assigned: %+v", s.describe())
+		s.T.Fatalf("violation: not all is assigned: %+v", s.describe())
 	}
 }

@@ -60,23 +60,33 @@ func (g *Group) initialize(now time.Time, partitions modern.Assignment) *Job {
 	return g.beginAt(now, offsets)
 }
 
-// AlterOffsets begins to put partitions, which must exist, at these offsets. The errors are
-// NON_EMPTY_GROUP, and COORDINATOR_LOAD_IN_PROGRESS while another job runs.
+// AlterOffsets begins to put partitions at these offsets. The errors are NON_EMPTY_GROUP, and
+// COORDINATOR_LOAD_IN_PROGRESS while another job runs or if the shard does not know a topic.
 func (g *Group) AlterOffsets(now time.Time, offsets map[modern.Partition]int64) (*Job, error) {
 	if err := g.validateIdle(now); err != nil || len(offsets) == 0 {
 		return nil, err
 	}
+	for p := range offsets {
+		if g.Env.Image.TopicByID(p.TopicID) == nil {
+			return nil, kafka.Errorf(kerr.CoordinatorLoadInProgress, "Topic %v has just been created or deleted; try again.", p.TopicID)
+		}
+	}
 	return g.beginAt(now, offsets), nil
 }
 
+// beginAt gives each job a state epoch of its own. An earlier one that arrives late is then fenced, and
+// this one is not taken for its repetition.
 func (g *Group) beginAt(now time.Time, offsets map[modern.Partition]int64) *Job {
-	partitions, initializing := modern.NewAssignment(slices.Collect(maps.Keys(offsets))), flatten(g.state.Initializing)
-	if slices.ContainsFunc(partitions, initializing.Has) {
-		g.bump() // An earlier attempt may still arrive. In the same epoch it would wipe out what was acknowledged since.
+	if g.stateEpoch >= g.Epoch {
+		g.bump()
 		g.RestIfEmpty()
 	}
+	g.stateEpoch = g.Epoch
+	partitions := modern.NewAssignment(slices.Collect(maps.Keys(offsets)))
 	revived := topicsOf(partitions)
-	g.writeState(union(initializing, partitions), g.Initialized(), slices.DeleteFunc(g.deleting(), func(p modern.Partition) bool { return revived[p.TopicID] }))
+	deleting := slices.DeleteFunc(g.deleting(), func(p modern.Partition) bool { return revived[p.TopicID] })
+	remains := without(g.deleting(), deleting) // Of a deletion that has failed: they stay named, for the next.
+	g.writeState(union(flatten(g.state.Initializing), partitions, remains), g.Initialized(), deleting)
 	return g.begin(now, &Job{Partitions: partitions, StartOffsets: offsets, StateEpoch: g.Epoch})
 }
 

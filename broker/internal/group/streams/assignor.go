@@ -81,28 +81,54 @@ func (a *assignor) offer(t task, to []*worker, fits func(*worker) bool) {
 	}
 }
 
-// assignStandby prefers who has the state, while it has fewer tasks than is fair.
+// assignStandby prefers who has kept up with the state, then who has an old one on disk and fewer tasks than is fair.
 //
 // Differs from Kafka: the copies of a task are spread over the values of streams.rack.aware.assignment.tags.
 // Kafka 4.4 asks members for these tags, but its assignor does not look at them.
 func (a *assignor) assignStandby(stateful []task, standbys, fair int) {
-	for _, strangers := range []bool{false, true} {
+	familiar, anybody := func(t task) []*worker { return a.familiar[t] }, func(task) []*worker { return a.workers }
+	fill := func(among func(task) []*worker, fits func(*worker, task) bool) {
 		for _, t := range stateful {
-			free := func(w *worker) bool { return a.holderIn(w.process, t) == nil }
-			order := func(v, w *worker) int { return cmp.Or(cmp.Compare(a.crowding(t, v), a.crowding(t, w)), byLoad(v, w)) }
 			for len(a.holders[t]) <= standbys {
-				best := first(a.workers, free, order)
-				if !strangers {
-					least := a.crowding(t, best)
-					best = first(a.familiar[t], func(w *worker) bool { return free(w) && len(w.gets) < fair && a.crowding(t, w) == least }, byLoad)
-				}
-				if best == nil {
+				w := a.standbyFor(t, among(t), func(w *worker) bool { return fits(w, t) })
+				if w == nil {
 					break
 				}
-				a.give(t, best, standby)
+				a.give(t, w, standby)
 			}
 		}
 	}
+	fill(familiar, func(w *worker, t task) bool { return w.had[t] != "" })
+	fill(familiar, func(w *worker, _ task) bool { return len(w.gets) < fair })
+	fill(anybody, func(*worker, task) bool { return true })
+	a.level(stateful, familiar)
+	a.level(stateful, anybody)
+}
+
+// level moves standbys as long as one is better off elsewhere. Each move lessens the crowding, or else
+// the sum of the squares of the members' loads: so it ends, and the next assignment finds nothing to move.
+func (a *assignor) level(stateful []task, among func(task) []*worker) {
+	for moved := true; moved; {
+		moved = false
+		for _, t := range stateful {
+			for _, from := range slices.Clone(a.holders[t][1:]) {
+				a.takeBack(t, from)
+				to := a.standbyFor(t, among(t), func(w *worker) bool { return a.byCost(t, w, from) < 0 })
+				a.give(t, cmp.Or(to, from), standby)
+				moved = moved || to != nil
+			}
+		}
+	}
+}
+
+// standbyFor gives the best of those who fit and whose process does not get the task, or nil.
+func (a *assignor) standbyFor(t task, among []*worker, fits func(*worker) bool) *worker {
+	return first(among, func(w *worker) bool { return fits(w) && a.holderIn(w.process, t) == nil },
+		func(v, w *worker) int { return cmp.Or(a.byCost(t, v, w), byLoad(v, w)) })
+}
+
+func (a *assignor) byCost(t task, v, w *worker) int {
+	return cmp.Or(cmp.Compare(a.crowding(t, v), a.crowding(t, w)), cmp.Compare(len(v.gets), len(w.gets)))
 }
 
 // crowding counts how often a worker is in a zone with one who gets the task.
@@ -124,6 +150,12 @@ func (a *assignor) holderIn(p *process, t task) *worker {
 func (a *assignor) give(t task, w *worker, r role) {
 	w.gets[t], a.holders[t] = r, append(a.holders[t], w)
 	w.process.tasks++
+}
+
+func (a *assignor) takeBack(t task, w *worker) {
+	delete(w.gets, t)
+	a.holders[t] = slices.DeleteFunc(a.holders[t], func(holder *worker) bool { return holder == w })
+	w.process.tasks--
 }
 
 // first gives the first in that order of those who fit, or nil.

@@ -60,35 +60,3 @@ func describeOffsets(offsets map[task]int64) (list []kmsg.TaskOffset) {
 	}
 	return list
 }
-
-// endpoints tells a member, for interactive queries, where each partition is read. Its own come last, as in Kafka.
-func (g *Group) endpoints(asking string) []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint {
-	type topicPartitions = kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition
-	l, topics := g.layout(), map[string][]string{}
-	for _, s := range g.topology.Subtopologies {
-		topics[s.SubtopologyID] = inputs(&s)
-	}
-	read := func(list []kmsg.TaskIDs) (all []topicPartitions) {
-		for _, ids := range list {
-			for _, topic := range topics[ids.SubtopologyID] {
-				if n, _ := slices.BinarySearch(ids.Partitions, l.partitions[topic]); n > 0 {
-					all = append(all, topicPartitions{Topic: topic, Partitions: ids.Partitions[:n]})
-				}
-			}
-		}
-		return all
-	}
-	list := []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{}
-	for _, id := range append(slices.DeleteFunc(g.MemberIDs(), func(id string) bool { return id == asking }), asking) {
-		e, assigned := g.Members[id].UserEndpoint, g.current(id).Assigned
-		if e == nil {
-			continue
-		}
-		at := kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{UserEndpoint: kmsg.Endpoint{Host: e.Host, Port: e.Port}, ActivePartitions: read(assigned.ids(active))}
-		for _, p := range read(assigned.ids(standby, warmup)) {
-			at.StandbyPartitions = append(at.StandbyPartitions, kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition(p))
-		}
-		list = append(list, at)
-	}
-	return list
-}

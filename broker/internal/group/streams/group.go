@@ -27,7 +27,10 @@ type Group struct {
 	claims map[claim]int
 
 	// The rest is not in the log.
-	reports map[string]*report
+	reports  map[string]*report
+	listings map[string]listing
+	// gathering says that the delayTimer has yet to fire.
+	gathering bool
 	// shutdownBy is the member that has asked all to stop.
 	shutdownBy string
 	// endpointEpoch rises with the next heartbeat after endpointsMoved.
@@ -39,8 +42,9 @@ type Group struct {
 type topology struct {
 	Topology
 	stored bool
-	// required are the topics that must exist; readers has the subtopology of each input.
+	// required are the topics that must exist; inputs are by subtopology, and readers is the reverse.
 	required []string
+	inputs   map[string][]string
 	readers  map[string]string
 	// layout is for the topics with that hash.
 	layout *layout
@@ -50,7 +54,7 @@ type topology struct {
 func newGroup(k *modern.Kind, id string, env *modern.Env) modern.Group {
 	return &Group{
 		Base: modern.NewBase[*member, tasks, *current](k, id, env), metadata: newGroupMetadata(), topology: &topology{},
-		claims: map[claim]int{}, reports: map[string]*report{},
+		claims: map[claim]int{}, reports: map[string]*report{}, listings: map[string]listing{},
 	}
 }
 
@@ -61,13 +65,14 @@ func (g *Group) Replay(r modern.Record) {
 		coordinator.Assign(j, &g.metadata, r.Value.(*groupMetadata))
 		g.ReplayEpoch(g.metadata.Epoch, g.metadata.MetadataHash)
 	case topologyType:
-		t := &topology{readers: map[string]string{}}
+		t := &topology{inputs: map[string][]string{}, readers: map[string]string{}}
 		if v, ok := r.Value.(*storedTopology); ok {
 			t.Topology, t.stored = Topology(*v), true
 		}
 		for _, s := range t.Subtopologies {
 			t.required = append(t.required, names(s.StateChangelogTopics)...)
-			for _, topic := range inputs(&s) {
+			t.inputs[s.SubtopologyID] = inputs(&s)
+			for _, topic := range t.inputs[s.SubtopologyID] {
 				t.required, t.readers[topic] = append(t.required, topic), s.SubtopologyID
 			}
 		}
@@ -152,7 +157,7 @@ func (g *Group) bump(now time.Time, next groupMetadata, reason string) {
 func (g *Group) assign(now time.Time) (delayed *Status) {
 	config := g.Config()
 	switch {
-	case g.Env.Timers.Armed(g.Timer(delayTimer, "")):
+	case g.gathering:
 		return status(AssignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
 	case g.Epoch <= g.AssignmentEpoch:
 		return nil
@@ -184,9 +189,12 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 // Expire is modern.Group's.
 func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	switch id := key.Member; {
-	case key.Kind == delayTimer && g.Size() > 0:
-		g.refresh(now, "")
-		g.assign(now)
+	case key.Kind == delayTimer && g.gathering:
+		// Once only: if this cannot be stored the next heartbeat tries again, and its member hears why not.
+		if g.gathering = false; g.Size() > 0 {
+			g.refresh(now, "")
+			g.assign(now)
+		}
 	case g.Members[id] == nil:
 	case key.Kind == modern.SessionTimer:
 		g.Env.Logger.Info("Removed a member whose session has expired", "group", g.ID, "member", id)
@@ -200,10 +208,16 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 func (g *Group) remove(now time.Time, id string, why observed.Kind) {
 	g.note(now, why, id)
 	g.endpointsMoved = g.endpointsMoved || g.Members[id].UserEndpoint != nil
-	delete(g.reports, id)
 	g.WriteRemoval(id)
+	g.forgetStrangers()
 	g.bump(now, *g.metadata, "a member "+string(why))
 	g.RestIfEmpty()
+}
+
+// forgetStrangers drops what is known of those who have left, were replaced, or could not be stored.
+func (g *Group) forgetStrangers() {
+	maps.DeleteFunc(g.reports, func(id string, _ *report) bool { return g.Members[id] == nil })
+	maps.DeleteFunc(g.listings, func(id string, _ listing) bool { return g.Members[id] == nil })
 }
 
 func (g *Group) note(now time.Time, event observed.Kind, id string) {

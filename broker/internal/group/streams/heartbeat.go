@@ -20,17 +20,25 @@ type (
 	response = kmsg.StreamsGroupHeartbeatResponse
 )
 
-// maxListed bounds the tasks, offsets and tags of one heartbeat, which the coordinator walks while other groups wait.
-const maxListed = 200_000
+// Bounds of what the coordinator walks while other groups wait.
+const (
+	// maxListed is for the tasks and offsets of one heartbeat.
+	maxListed = 200_000
+	// maxTags is for a member's, which are compared at each heartbeat. Kafka Streams allows 5.
+	maxTags = 100
+	// maxIDSize is for those of subtopologies and processes, which are hashed for each task. Kafka Streams has numbers and UUIDs.
+	maxIDSize = 255
+)
 
 // Validate refuses, with INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY, a heartbeat that no group would take.
 func Validate(req *request) error {
 	if err := modern.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
 		return err
 	}
-	lists, listed := slices.Concat(req.ActiveTasks, req.StandbyTasks, req.WarmupTasks), len(req.TaskOffsets)+len(req.TaskEndOffsets)+len(req.ClientTags)
+	lists, listed := slices.Concat(req.ActiveTasks, req.StandbyTasks, req.WarmupTasks), len(req.TaskOffsets)+len(req.TaskEndOffsets)
+	idSize := len(*cmp.Or(req.ProcessID, new("")))
 	for _, ids := range lists {
-		listed += 1 + len(ids.Partitions)
+		listed, idSize = listed+1+len(ids.Partitions), max(idSize, len(ids.SubtopologyID))
 	}
 	switch joins, silent := req.MemberEpoch == modern.JoinEpoch, req.ActiveTasks == nil; {
 	case req.MemberEpoch < modern.AwayEpoch:
@@ -40,7 +48,9 @@ func Validate(req *request) error {
 	case silent != (req.StandbyTasks == nil) || silent != (req.WarmupTasks == nil):
 		return modern.Invalid("Active, standby and warm-up tasks are told together or not at all.")
 	case listed > maxListed:
-		return modern.Invalid("A heartbeat may list %d tasks, offsets and tags; start more instances.", maxListed)
+		return modern.Invalid("A heartbeat may list %d tasks and offsets; start more instances.", maxListed)
+	case len(req.ClientTags) > maxTags || idSize > maxIDSize:
+		return modern.Invalid("A member may have %d tags, and the ids of its process and its subtopologies %d bytes each.", maxTags, maxIDSize)
 	case joins != (req.Topology != nil):
 		return modern.Invalid("A member sends its topology when it joins, and only then.")
 	case !joins:
@@ -77,7 +87,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	}
 	config, before := g.Config(), g.current(id)
 	if g.reports[id] == nil {
-		maps.DeleteFunc(g.reports, func(id string, _ *report) bool { return g.Members[id] == nil }) // Replaced, or never stored.
+		g.forgetStrangers()
 		g.reports[id] = &report{warming: map[task]time.Time{}}
 	}
 	g.reports[id].hear(now, req, g.layout(), before.Assigned)
@@ -86,6 +96,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	}
 	g.refresh(now, reason)
 	if delay := config.StreamsInitialRebalanceDelay; wasEmpty && delay > 0 {
+		g.gathering = true
 		g.SetTimer(delayTimer, "", now, delay)
 	}
 	resp.Status = g.statuses(req, g.assign(now))
@@ -141,7 +152,7 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 
 func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	switch t := g.topology; {
-	case t.stored && req.Topology.Epoch >= t.Epoch && !modern.Same(copyOf(req.Topology), copyOf(&t.Topology)):
+	case t.stored && req.Topology.Epoch >= t.Epoch && !slices.Equal(encode(req.Topology), encode(&t.Topology)):
 		return modern.Invalid("Group %s has another topology, and that cannot be changed. Stop all instances and run one with "+
 			"group.protocol=classic, which keeps the offsets; or choose a new application.id.", g.ID)
 	case holder == "" && g.Members[req.MemberID] == nil:

@@ -100,6 +100,9 @@ func (l *layout) width(topic string) int32 { return cmp.Or(l.partitions[topic], 
 
 // copartition gives topics that are joined one number of partitions: that of those whose number
 // is not ours to choose, or else the largest.
+//
+// Differs from Kafka: where a streams group joins only repartition topics, Kafka gives them the size of any
+// other repartition topic of the topology that has one set, and stops the application if two of those differ.
 func (l *layout) copartition(s *subtopology, c copartition) (obstacle *Status) {
 	var given, free []string
 	for _, i := range c.SourceTopics {

@@ -213,11 +213,16 @@ func (v *storedTopology) Code(c *flex.Codec) {
 	c.Tags()
 }
 
-// copyOf gives a topology that shares nothing with a request, its subtopologies sorted.
-func copyOf(t *Topology) *storedTopology {
+// encode gives the same bytes for topologies that differ only in the order of their subtopologies.
+func encode(t *Topology) []byte {
 	encoder := flex.Encoder(nil)
 	(&storedTopology{Epoch: t.Epoch, Subtopologies: byID(t.Subtopologies)}).Code(&encoder)
-	decoder, stored := flex.Decoder(encoder.Buffer()), &storedTopology{}
+	return encoder.Buffer()
+}
+
+// copyOf gives a topology that shares nothing with a request.
+func copyOf(t *Topology) *storedTopology {
+	decoder, stored := flex.Decoder(encode(t)), &storedTopology{}
 	stored.Code(&decoder)
 	return stored
 }

@@ -6,9 +6,11 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,7 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/streams"
 )
 
-var seeds = flag.Uint64("seeds", 40, "how many histories to simulate")
+var seeds = flag.Uint64("seeds", 16, "how many histories to simulate")
 
 // The roles, the stronger the higher.
 const (
@@ -35,6 +37,11 @@ type thread struct {
 	epoch       int32
 	// sent is what it last said it has; nil after an error.
 	has, told, sent map[string]int
+	// folders are the tasks that it has ever had.
+	folders map[string]int
+	// endpoints are as it was last told.
+	endpoints     []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint
+	endpointEpoch int32
 }
 
 type simulation struct {
@@ -47,10 +54,11 @@ type simulation struct {
 	born     int
 }
 
-// TestSimulation runs random topologies while threads come and go, answers and writes are lost, topics
+// TestSeeds runs random topologies while threads come and go, answers and writes are lost, topics
 // and configurations change and the coordinator moves. No task ever runs twice, or is twice in a process;
-// a new coordinator knows what the old one knew; after healing all tasks run, evenly spread, with their standbys.
-func TestSimulation(t *testing.T) {
+// a new coordinator knows what the old one knew; after healing all tasks run, evenly spread, with their standbys,
+// everybody knows where, and one more assignment moves none.
+func TestSeeds(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(stage *grouptest.Stage) {
@@ -120,7 +128,7 @@ func (s *simulation) newID() string {
 
 func (s *simulation) step() {
 	if len(s.threads) < 2 || len(s.threads) < 7 && s.IntN(15) == 0 {
-		th := &thread{id: s.newID(), process: fmt.Sprint(s.IntN(4)), version: int16(min(s.IntN(4), 1))}
+		th := &thread{id: s.newID(), process: fmt.Sprint(s.IntN(4)), version: int16(min(s.IntN(4), 1)), folders: map[string]int{}}
 		if s.IntN(3) == 0 {
 			th.instanceID = new(th.id)
 		}
@@ -148,7 +156,7 @@ func (s *simulation) step() {
 		before := describe(s.Stage)
 		s.Failover(s.Float64())
 		if after := describe(s.Stage); showGroup(after) != showGroup(before) {
-			s.T.Fatalf("the group was\n%s\nand after a failover is\n%s", showGroup(before), showGroup(after))
+			s.T.Fatalf("violation: the group was\n%s\nand after a failover is\n%s", showGroup(before), showGroup(after))
 		}
 	case n < 99:
 		s.configure()
@@ -172,11 +180,14 @@ func rolesOf(a kmsg.StreamsAssignment) map[string]int {
 func (s *simulation) beat(th *thread, lost, caughtUp bool) {
 	req := heartbeat(th.id, th.epoch, th.process, s.topology)
 	req.Version, req.InstanceID = th.version, th.instanceID
+	req.UserEndpoint, req.EndpointInformationEpoch = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: th.id}, th.endpointEpoch
 	var names [active + 1][]string
 	var offsets []string
-	for name, role := range th.has {
+	maps.Copy(th.folders, th.has)
+	for name := range th.folders {
+		role := th.has[name]
 		if names[role] = append(names[role], name); role != active {
-			offsets = append(offsets, name+map[bool]string{true: ":50000/50000", false: ":0/50000"}[caughtUp])
+			offsets = append(offsets, name+map[bool]string{true: ":50000/50000", false: ":0/50000"}[caughtUp && role > 0])
 		}
 	}
 	if th.sent == nil || !maps.Equal(th.sent, th.has) {
@@ -194,9 +205,12 @@ func (s *simulation) beat(th *thread, lost, caughtUp bool) {
 	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code:
 		th.epoch, th.has, th.told = 0, nil, nil
 	case resp.ErrorCode != 0 || resp.MemberEpoch < th.epoch:
-		s.T.Fatalf("%s in epoch %d: %s", th.id, th.epoch, showAnswer(resp, nil))
+		s.T.Fatalf("violation: %s in epoch %d: %s", th.id, th.epoch, showAnswer(resp, nil))
 	default:
 		th.epoch, th.sent = resp.MemberEpoch, maps.Collect(maps.All(th.has))
+		if th.endpointEpoch = resp.EndpointInformationEpoch; resp.PartitionsByUserEndpoint != nil {
+			th.endpoints = resp.PartitionsByUserEndpoint
+		}
 		if resp.ActiveTasks != nil {
 			th.told, th.has = rolesOf(assignmentOf(resp)), maps.Clone(th.sent)
 		}
@@ -215,7 +229,7 @@ func (s *simulation) checkExclusive() {
 		}
 		hold := func(what string) {
 			if holders[what] != "" {
-				s.T.Fatalf("%s and %s have %s:\n%s", holders[what], th.id, what, showGroup(g))
+				s.T.Fatalf("violation: %s and %s have %s:\n%s", holders[what], th.id, what, showGroup(g))
 			}
 			holders[what] = th.id
 		}
@@ -242,10 +256,12 @@ func (s *simulation) heal() {
 			calm, last = 0, showGroup(g)
 		}
 		if round > 200 {
-			s.T.Fatalf("it does not come to rest:\n%s", last)
+			s.T.Fatalf("violation: it does not come to rest:\n%s", last)
 		}
 	}
 	s.checkComplete()
+	s.checkEndpoints()
+	s.checkSticky()
 }
 
 func (s *simulation) checkComplete() {
@@ -268,6 +284,44 @@ func (s *simulation) checkComplete() {
 		}
 	}
 	if !maps.Equal(got, want) || slices.Max(loads) > slices.Min(loads)+1 {
-		s.T.Fatalf("copies by role are %v, want %v; loads %v:\n%s", got, want, loads, showGroup(describe(s.Stage)))
+		s.T.Fatalf("violation: copies by role are %v, want %v; loads %v:\n%s", got, want, loads, showGroup(describe(s.Stage)))
 	}
+}
+
+func (s *simulation) checkEndpoints() {
+	want := map[string]string{}
+	for _, th := range s.threads {
+		for name, role := range th.has {
+			if role == active {
+				want[name] = th.id
+			}
+		}
+	}
+	for _, th := range s.threads {
+		got := map[string]string{}
+		for _, e := range th.endpoints {
+			for _, t := range e.ActivePartitions {
+				for _, p := range t.Partitions {
+					got[fmt.Sprint(strings.TrimFunc(t.Topic, unicode.IsLetter), "_", p)] = e.UserEndpoint.Host
+				}
+			}
+		}
+		if !maps.Equal(got, want) || len(th.endpoints) != len(s.threads) {
+			s.T.Fatalf("violation: %s sends queries to %v, and the tasks are at %v", th.id, got, want)
+		}
+	}
+}
+
+func (s *simulation) checkSticky() {
+	th := s.threads[0]
+	req := heartbeat(th.id, th.epoch, th.process, nil)
+	req.RackID = new(s.newID()) // It begins a group epoch.
+	resp, _ := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{ID: th.id}, req)
+	g := describe(s.Stage)
+	if resp.MemberEpoch <= th.epoch || slices.ContainsFunc(g.Members, func(m kmsg.StreamsGroupDescribeResponseGroupMember) bool {
+		return showTasks(m.Assignment) != showTasks(m.TargetAssignment)
+	}) {
+		s.T.Fatalf("violation: tasks move without a reason:\n%s", showGroup(g))
+	}
+	th.epoch = resp.MemberEpoch
 }

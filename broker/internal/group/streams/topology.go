@@ -19,10 +19,11 @@ type (
 	copartition = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
 )
 
-// Bounds of a topology. Working out its partitions may take their product in steps.
+// Bounds of a topology. Working out its partitions may take the product of the first two in steps.
 const (
 	maxSubtopologies = 1000
 	maxTopics        = 10_000
+	maxTopologySize  = 4 << 20
 )
 
 // Topics gives all topics that a topology names, sorted, each once; none for nil.
@@ -75,14 +76,14 @@ func ValidateTopics(topics []string) error {
 // validateTopology refuses what could not run whichever topics there are.
 //
 // Differs from Kafka: a topology that Kafka Streams cannot have built (a subtopology or an input twice, an index
-// or a number out of range), or that has more than 1,000 subtopologies or 10,000 topics, is refused at once
+// or a number out of range), or that has more than 1,000 subtopologies, 10,000 topics or 4 MiB, is refused at once
 // with STREAMS_INVALID_TOPOLOGY. Kafka takes it, or answers UNKNOWN_SERVER_ERROR.
 func validateTopology(t *Topology) error {
 	switch {
 	case t.Epoch < 0:
 		return invalidTopology("The topology epoch is %d; it begins at 0.", t.Epoch)
-	case len(t.Subtopologies) > maxSubtopologies || len(mentions(t)) > maxTopics:
-		return invalidTopology("A topology may have %d subtopologies and name %d topics; split the application.", maxSubtopologies, maxTopics)
+	case len(t.Subtopologies) > maxSubtopologies || len(mentions(t)) > maxTopics || len(encode(t)) > maxTopologySize:
+		return invalidTopology("A topology may have %d subtopologies, name %d topics and take %d bytes; split the application.", maxSubtopologies, maxTopics, maxTopologySize)
 	}
 	ids, read := map[string]bool{}, map[string]bool{}
 	for _, s := range t.Subtopologies {
@@ -114,6 +115,9 @@ func validateTopology(t *Topology) error {
 func validateSubtopology(s *subtopology) error {
 	if len(s.SourceTopicRegex) > 0 {
 		return kafka.Errorf(kerr.InvalidRequest, "Streams groups take no patterns for source topics; name the topics, or use group.protocol=classic.")
+	}
+	if len(s.SubtopologyID) > maxIDSize || len(s.CopartitionGroups) > maxTopics {
+		return invalidTopology("A subtopology may have an id of %d bytes, and %d copartition groups.", maxIDSize, maxTopics)
 	}
 	if len(inputs(s)) == 0 {
 		return invalidTopology("Subtopology %s reads no topic.", s.SubtopologyID)

@@ -1,0 +1,128 @@
+package streams_test
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/group/grouptest"
+	"moldau.dev/moldau/broker/internal/group/streams"
+)
+
+func join(id string, subtopologies ...subtopology) *kmsg.StreamsGroupHeartbeatRequest {
+	req := heartbeat(id, 0, id, &streams.Topology{Subtopologies: subtopologies})
+	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(nil), parseTasks(nil), parseTasks(nil)
+	return req
+}
+
+func TestWhatWouldKeepOtherGroupsWaitingIsRefused(t *testing.T) {
+	type request = kmsg.StreamsGroupHeartbeatRequest
+	long := strings.Repeat("x", math.MaxInt16)
+	for name, change := range map[string]func(*request, *subtopology){
+		"a long id of a subtopology": func(_ *request, s *subtopology) { s.SubtopologyID = long },
+		"a long id of a process":     func(r *request, _ *subtopology) { r.ProcessID = &long },
+		"a long id of a task": func(r *request, _ *subtopology) {
+			r.MemberEpoch, r.Topology, r.ActiveTasks = 1, nil, []kmsg.TaskIDs{{SubtopologyID: long}}
+		},
+		"many tags": func(r *request, _ *subtopology) {
+			r.ClientTags = make([]kmsg.StreamsGroupHeartbeatRequestClientTag, 1000)
+		},
+		"many offsets":            func(r *request, _ *subtopology) { r.TaskOffsets = make([]kmsg.TaskOffset, 200_001) },
+		"many topics":             func(_ *request, s *subtopology) { s.RepartitionSinkTopics = make([]string, 10_000) },
+		"many copartition groups": func(_ *request, s *subtopology) { s.CopartitionGroups = make([]copartition, 300_000) },
+		"large configs": func(_ *request, s *subtopology) {
+			s.StateChangelogTopics = []kmsg.TopicInfo{{Topic: "log", Configs: slices.Repeat([]kmsg.TopicInfoConfig{{Value: long}}, 200)}}
+		},
+	} {
+		req := join("a", subtopology{SourceTopics: []string{"x"}})
+		if err := streams.Validate(req); err != nil {
+			t.Fatal(err)
+		}
+		if change(req, &req.Topology.Subtopologies[0]); streams.Validate(req) == nil {
+			t.Errorf("%s: it is taken", name)
+		}
+	}
+}
+
+func TestMembersLearnThatTheirAssignmentCannotBeStored(t *testing.T) {
+	grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(s *grouptest.Stage) {
+		s.Topic("x", 300)
+		s.Log.SetMaxBatchSize(1000)
+		resp, _ := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, join("a", subtopology{SourceTopics: []string{"x"}}))
+		time.Sleep(5 * time.Second)
+		told := showAnswer(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, heartbeat("a", resp.MemberEpoch, "", nil)))
+		if !strings.Contains(told, "max.message.bytes") {
+			s.T.Errorf("the member is told %s", told)
+		}
+	})
+}
+
+// FuzzTopology wires a few topics in any way: in circles, as source and changelog at once, joined with what is not
+// there. Such a topology is refused, or its group says why it waits, or it runs; and a new coordinator agrees.
+func FuzzTopology(f *testing.F) {
+	for _, seed := range []string{"<0>4;~4=5", "<0~4>4=4", "<0=0=1", "<0=4;<1=4", "~4#3>5;~5>4", "<0<1j0j1", "<0j7", "<0~4>4j0k0k0", "~4#0=5", "~4#1=5", "<0>1;~1=0", ";", ""} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, wiring string) {
+		options := grouptest.Options{Kind: streams.Kind, Settings: []string{"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"}}
+		grouptest.Run(t, options, func(s *grouptest.Stage) {
+			for i := range int32(4) {
+				s.Topic(fmt.Sprint("t", i), 1+i%3)
+			}
+			req := join("a", wire(wiring)...)
+			resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, req)
+			if resp.ErrorCode == kerr.StreamsInvalidTopology.Code {
+				return
+			}
+			for _, topic := range missing {
+				s.Topic(topic.Topic, min(topic.NumPartitions, 10))
+			}
+			resp, missing = s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, req)
+			before := describe(s)
+			s.Failover(1)
+			s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, req)
+			runs := before.State == "Stable" && len(resp.ActiveTasks) == len(req.Topology.Subtopologies)
+			if after := describe(s); resp.ErrorCode != 0 || missing != nil || runs == (len(resp.Status) > 0) || showGroup(after) != showGroup(before) {
+				s.T.Errorf("%s\n%s\nand after a failover %s", showAnswer(resp, missing), showGroup(before), showGroup(after))
+			}
+		})
+	})
+}
+
+// wire reads subtopologies between semicolons: signs, each with the digit of a topic, an index or a size.
+func wire(wiring string) (all []subtopology) {
+	for text := range strings.SplitSeq(wiring, ";") {
+		s, joined := subtopology{SubtopologyID: fmt.Sprint(len(all))}, copartition{}
+		for i := 1; i < len(text); i++ {
+			n := int16(text[i] % 8)
+			switch topic := fmt.Sprint("t", n); text[i-1] {
+			case '<':
+				s.SourceTopics = append(s.SourceTopics, topic)
+			case '>':
+				s.RepartitionSinkTopics = append(s.RepartitionSinkTopics, topic)
+			case '~':
+				s.RepartitionSourceTopics = append(s.RepartitionSourceTopics, kmsg.TopicInfo{Topic: topic})
+			case '=':
+				s.StateChangelogTopics = append(s.StateChangelogTopics, kmsg.TopicInfo{Topic: topic})
+			case '#':
+				for j := range s.RepartitionSourceTopics {
+					s.RepartitionSourceTopics[j].NumPartitions = [...]int32{math.MaxInt32, -1, 2, 3}[n%4]
+				}
+			case 'j':
+				joined.SourceTopics = append(joined.SourceTopics, n)
+			case 'k':
+				joined.RepartitionSourceTopics = append(joined.RepartitionSourceTopics, n)
+			}
+		}
+		s.CopartitionGroups = []copartition{joined}
+		all = append(all, s)
+	}
+	return all
+}
