@@ -18,7 +18,7 @@ import (
 )
 
 func TestRecordsWithSchemas(t *testing.T) {
-	node := webtest.Start(t, web.Services{Registry: registry.Open}, 1)[0]
+	node := webtest.Start(t, web.Services{Registry: registry.Open}, 1, "group.share.assignment.interval.ms=0", "share.coordinator.state.topic.num.partitions=1")[0]
 	for _, step := range []struct{ line, in, want string }{
 		{"topics create t -c confluent.value.schema.validation=true", "", "created"},
 		{"produce t x", "", "failed.*its value has no schema id.*INVALID_RECORD"},
@@ -34,6 +34,9 @@ func TestRecordsWithSchemas(t *testing.T) {
 		{"consume t --from 1 -n 1", "", `(?m)^\x00{4}\x01\x02\x04\n`},
 		{`find t "a" --no-cache --key-as schema --value-as schema`, "", `(?m)^t-0@0 .* key="a" {"n":9007199254740993}\n$`},
 		{"consume t --to end --value-as schema --registry " + node.REST, "", "failed: t-0@0: value: .*schema 1"},
+		{"share reset q -t t --to-earliest -y", "", "moved"},
+		{"share consume q t -n 1 --value-as schema --registry " + node.REST, "", "failed: t-0@0: value: .*schema 1"},
+		{"share consume q t -n 1 --value-as schema -o full", "", `delivery=2 .* {"n":9007199254740993}\n`},
 	} {
 		var out strings.Builder
 		env, root := cmdline.NewEnv(strings.NewReader(step.in), &out, &out), &cobra.Command{SilenceErrors: true, SilenceUsage: true}
@@ -41,6 +44,8 @@ func TestRecordsWithSchemas(t *testing.T) {
 			return map[string]string{cmdline.BrokersVariable: node.Kafka, "MOLDAU_REGISTRY": node.Registry}[name]
 		}
 		root.AddCommand(append(append(admin.New(env), data.New(env)...), schemas.New(env))...)
+		share, _, _ := root.Find([]string{"share"})
+		share.AddCommand(data.NewShareConsume(env))
 		root.SetArgs(strings.Fields(step.line))
 		if err := root.ExecuteContext(t.Context()); err != nil {
 			fmt.Fprint(&out, "failed: ", err)

@@ -114,7 +114,8 @@ func shop(t *testing.T) *node {
 	n := start(t, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEOPLE:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-512",
 		"listener.name.people.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS;User:admin",
-		"moldau.http.masked.fields=payments:value.card", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
+		"moldau.http.masked.fields=payments:value.card", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+		"share.coordinator.state.topic.num.partitions=1")
 	n.moldau("users set admin", "topics create orders -p 3", "topics create clicks oddities payments", "topics create mirror -p 3 -c retention.ms=86400000")
 	records := []*kgo.Record{
 		{Topic: "oddities", Key: []byte("gone"), Headers: []kgo.RecordHeader{{Key: "none"}, {Key: "blank", Value: []byte{}}, {Key: "bytes", Value: []byte{0xff}}}},
@@ -147,8 +148,11 @@ func shop(t *testing.T) *node {
 		member.Close()
 	}
 	n.tick("clicks", 2)
-	reader := n.connect(kgo.ClientID("counter"), kgo.ConsumerGroup("analytics"), kgo.ConsumeTopics("clicks"), kgo.AutoCommitInterval(time.Second))
+	reader := n.connect(kgo.ClientID("counter"), kgo.ConsumerGroup("analytics"), kgo.ConsumeTopics("clicks"), kgo.AutoCommitInterval(time.Second), kgo.ServerSideBalancer())
 	n.meanwhile(func(ctx context.Context) { reader.PollFetches(ctx) })
+	n.moldau("share reset packers -t mirror --to-offset 15 -y")
+	worker := n.connect(kgo.ClientID("archiver"), kgo.ShareGroup("archive"), kgo.ConsumeTopics("clicks"))
+	n.meanwhile(func(ctx context.Context) { worker.PollFetches(ctx) })
 	writer := n.connect(kgo.TransactionalID("payments-7"), kgo.TransactionTimeout(15*time.Minute))
 	n.must(writer.BeginTransaction())
 	n.must(writer.ProduceSync(t.Context(), &kgo.Record{Topic: "payments", Value: []byte("{}")}).FirstErr())

@@ -77,3 +77,14 @@ func TestNoClientWaitsForTheReceiver(t *testing.T) {
 		want(t, m.Snapshot().Lost, 2)
 	}
 }
+
+func TestOnePushCannotFillTheQueue(t *testing.T) {
+	var data otlp.MetricsData
+	for i := range 10_000 {
+		scopes := []*otlp.ScopeMetrics{{Metrics: []*otlp.Metric{{Name: "org.", Data: &otlp.Metric_Gauge{}}}}}
+		data.ResourceMetrics = append(data.ResourceMetrics, &otlp.ResourceMetrics{SchemaUrl: fmt.Sprint(i), ScopeMetrics: scopes})
+	}
+	_, f := forwarding(nil)
+	f.add(&data, &Client{ID: strings.Repeat("x", 160)})
+	want(t, []int64{f.queuedBytes.Load(), f.lost.Load()}, []int64{0, 1})
+}

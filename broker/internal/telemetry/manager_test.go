@@ -3,6 +3,7 @@ package telemetry
 import (
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	common "go.opentelemetry.io/proto/otlp/common/v1"
 	otlp "go.opentelemetry.io/proto/otlp/metrics/v1"
 	resource "go.opentelemetry.io/proto/otlp/resource/v1"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"moldau.dev/moldau/internal/compress"
@@ -186,5 +188,35 @@ func TestSeriesAndInstancesAreBounded(t *testing.T) {
 		first.push(gauges(maxSeriesEach+10), "NONE")
 		s := m.Snapshot()
 		want(t, []int{s.Instances, len(s.Reports), s.Omitted, m.series}, []int{maxInstances, 2, 13, maxSeriesEach + 5})
+	})
+}
+
+// Compressed, each of these is a request of some hundred bytes.
+func TestEmptyMessagesCostNoMemory(t *testing.T) {
+	for name, path := range map[string][]protowire.Number{"resources": nil, "points of a histogram": {10, 2, 2, 1}} {
+		payload := []byte(strings.Repeat("\x0a\x00", 500_000))
+		for _, field := range path {
+			payload = protowire.AppendBytes(protowire.AppendTag(nil, field, protowire.BytesType), payload)
+		}
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		newPusher(t, newManager(10, nil)).push(string(payload), "TELEMETRY_TOO_LARGE")
+		if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 10<<20 {
+			t.Errorf("%s: %d MiB", name, (after.TotalAlloc-before.TotalAlloc)>>20)
+		}
+	}
+}
+
+func TestPushesOfOthersDoNotHoldUpAConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, began := newManager(10, nil), time.Now()
+		m.decoding <- struct{}{}
+		time.AfterFunc(time.Second, func() { <-m.decoding })
+		p := newPusher(t, m)
+		p.push(gauges(1), "THROTTLING_QUOTA_EXCEEDED")
+		want(t, time.Since(began), 50*time.Millisecond)
+		time.Sleep(time.Second)
+		p.ask("NONE")
+		p.push(gauges(1), "NONE")
 	})
 }

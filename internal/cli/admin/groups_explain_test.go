@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -30,10 +31,12 @@ type stage struct {
 	ctx     context.Context
 	cluster *moldautest.Cluster
 	name    string
+	// protocol are the options of members that make the group's type.
+	protocol []kgo.Opt
 }
 
 func (s stage) join(clientID string, opts ...kgo.Opt) *kgo.Client {
-	return s.cluster.Client(append(opts, kgo.ClientID(clientID), kgo.ConsumerGroup(s.name), kgo.ConsumeTopics(s.name),
+	return s.cluster.Client(append(slices.Concat(opts, s.protocol), kgo.ClientID(clientID), kgo.ConsumerGroup(s.name), kgo.ConsumeTopics(s.name),
 		kgo.Balancers(kgo.RangeBalancer()), kgo.DisableAutoCommit())...)
 }
 
@@ -54,10 +57,13 @@ func (s stage) must(err error) {
 
 const plenty = 10_000
 
-var plays = map[lag.Cause]struct {
+// repertoire has for each cause what brings it about, and words of the sentence that tells it.
+type repertoire map[lag.Cause]struct {
 	says string
 	play func(stage)
-}{
+}
+
+var plays = repertoire{
 	"healthy": {"It keeps up", func(s stage) { s.work(s.join("worker"), plenty, plenty) }},
 	lag.NobodyReads: {"since the last member, worker at", func(s stage) {
 		cl := s.join("worker")
@@ -128,6 +134,45 @@ var plays = map[lag.Cause]struct {
 	}},
 }
 
+// serve is a member of a share group, which takes so many records at a time, and has handle acknowledge them.
+func (s stage) serve(records int32, handle func(*kgo.Client)) {
+	cl := s.cluster.Client(kgo.ClientID("worker"), kgo.ShareGroup(s.name), kgo.ConsumeTopics(s.name), kgo.ShareMaxRecords(records), kgo.ShareMaxRecordsStrict(),
+		kgo.FetchMaxWait(500*time.Millisecond), kgo.ConnIdleTimeout(10*time.Minute))
+	defer cl.Close()
+	for s.ctx.Err() == nil {
+		cl.PollFetches(s.ctx)
+		handle(cl)
+	}
+}
+
+func (s stage) after(d time.Duration, ack kgo.AckStatus) func(*kgo.Client) {
+	return func(cl *kgo.Client) {
+		s.sleep(d)
+		cl.MarkAcks(ack)
+	}
+}
+
+var sharePlays = repertoire{
+	"healthy":         {"It keeps up", func(s stage) { s.serve(500, s.after(time.Second, kgo.AckAccept)) }},
+	lag.TooFewMembers: {"With 1 member it works on", func(s stage) { s.serve(4, s.after(time.Second, kgo.AckAccept)) }},
+	lag.LocksExpire:   {"run out before they are acknowledged", func(s stage) { s.serve(500, s.after(32*time.Second, kgo.AckAccept)) }},
+	lag.Released:      {"back", func(s stage) { s.serve(4, s.after(time.Second, kgo.AckRelease)) }},
+	lag.BusyMember: {"does not fetch", func(s stage) {
+		began := time.Now()
+		s.serve(500, func(cl *kgo.Client) {
+			if cl.MarkAcks(kgo.AckAccept); time.Since(began) > 20*time.Second {
+				s.sleep(time.Hour)
+			}
+		})
+	}},
+	lag.NobodyReads: {"since the last member, worker at", func(s stage) {
+		var cancel context.CancelFunc
+		s.ctx, cancel = context.WithTimeout(s.ctx, 20*time.Second)
+		defer cancel()
+		s.serve(500, s.after(time.Second, kgo.AckAccept))
+	}},
+}
+
 func (s stage) feed(producer *kgo.Client) {
 	for s.sleep(time.Second) {
 		for i := range int32(20) {
@@ -143,6 +188,16 @@ func (s stage) feed(producer *kgo.Client) {
 // TestEachCauseOfLagIsNamed has real clients misbehave for some minutes of a bubble's time, on three
 // nodes. The tag has them wait in ways that a bubble understands: `make sim` runs it.
 func TestEachCauseOfLagIsNamed(t *testing.T) {
+	t.Run("classic", func(t *testing.T) { perform(t, plays) })
+	t.Run("consumer", func(t *testing.T) {
+		plays := maps.Clone(plays)
+		delete(plays, lag.Rebalances) // Only in the classic protocol does a member say why it leaves.
+		perform(t, plays, kgo.ServerSideBalancer())
+	})
+	t.Run("share", func(t *testing.T) { perform(t, sharePlays) })
+}
+
+func perform(t *testing.T, plays repertoire, protocol ...kgo.Opt) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork())
 		producer := cluster.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -154,7 +209,7 @@ func TestEachCauseOfLagIsNamed(t *testing.T) {
 		defer players.Wait()
 		defer cancel()
 		for cause, p := range plays {
-			s := stage{t, ctx, cluster, string(cause)}
+			s := stage{t, ctx, cluster, string(cause), protocol}
 			players.Go(func() { s.feed(producer) })
 			players.Go(func() { p.play(s) })
 		}

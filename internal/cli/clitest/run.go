@@ -80,7 +80,7 @@ var update = flag.Bool("update", false, "write what the commands print into the 
 //	hang TOPIC                     the same past all coordinators, as soon as brokers do not verify it
 //	join GROUP TOPIC...            consume in a group, until leave or the end; returns with partitions assigned
 //	leave GROUP                    end that member
-//	stream GROUP TOPIC TASKS       be the member of a streams group until it has so many tasks; -1 leaves
+//	stream GROUP TOPIC,... TASKS   be the member of a streams group until it has so many tasks; -1 leaves
 //	exits CODE COMMAND...          run a command, which must exit with that code
 //	capture NAME PATTERN           set a variable to what the first group of the pattern finds in standard output
 //	crash NODE                     end a node of several as kill -9 does

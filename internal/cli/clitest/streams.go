@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -14,7 +15,7 @@ import (
 // with -1 it leaves.
 func stream(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
-		ts.Fatalf("usage: stream GROUP TOPIC TASKS")
+		ts.Fatalf("usage: stream GROUP TOPIC,... TASKS")
 	}
 	tasks, err := strconv.Atoi(args[2])
 	ts.Check(err)
@@ -23,7 +24,7 @@ func stream(ts *testscript.TestScript, neg bool, args []string) {
 	if tasks >= 0 {
 		req.MemberEpoch, req.ProcessID, req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = 0, new("process"), none, none, none
 		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
-			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: args[1:2]}},
+			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: strings.Split(args[1], ",")}},
 		}
 	}
 	ctx, client := producer(ts)

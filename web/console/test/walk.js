@@ -183,7 +183,7 @@ const steps = {
     await open("Groups");
     await check("groups");
     await use("analytics");
-    await see("It keeps up", "counter");
+    await see("It keeps up", "counter", /^consumer$/);
     await check("healthy");
     await open("Groups", "billing");
     await see("Record 12 of orders-1", "order-37");
@@ -201,6 +201,23 @@ const steps = {
     await act("Delete", { "Type billing to confirm": "billing" }, "Delete the group");
     await at("Groups");
     await miss("billing");
+  },
+
+  async queues() {
+    await open("Groups", "archive");
+    await see(/^share$/, /^Start$/, "It keeps up", "archiver", "clicks: 0");
+    await check("queue");
+    await open("Groups", "packers");
+    await see("Nobody reads");
+    await use("Reset offsets");
+    await use("Preview");
+    await see("45 records will be read again");
+    await use("Move the offsets");
+    await at("packers");
+    assert.equal(JSON.parse(shell("moldau share describe packers -o json"))[0].lag, 59);
+    await act("Delete", { "Type packers to confirm": "packers" }, "Delete the group");
+    await at("Groups");
+    await miss("packers");
   },
 
   async schemas() {

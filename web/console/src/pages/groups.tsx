@@ -89,7 +89,7 @@ export function Group({ name }: { name: string }) {
   return (
     <Page title={name} up={["Groups", href(["groups"])]} actions={actions}>
       <Action name="delete" title="Delete the group" confirm={name} command={() => command("groups delete", [name])} then={() => href(["groups"])}>
-        <p>Its committed offsets go with it. Consumers that come back start where their auto.offset.reset says.</p>
+        <p>Its offsets go with it. Consumers that come back start where {described.data?.[0].type === "share" ? "the group's share." : "their "}auto.offset.reset says.</p>
       </Action>
       <Show of={described}>
         {([g]) => (
