@@ -16,8 +16,12 @@ import (
 	"moldau.dev/moldau/internal/record"
 )
 
-// decodeRecord tells what a record of one of the cluster's own topics means; nil
+// Decode tells what a record of one of the cluster's own topics means, without secrets; nil
 // for other topics. With an error the record is to be shown as it is.
+func Decode(topic string, key, value []byte) (*Decoded, error) {
+	return decodeRecord(topic, key, value, false)
+}
+
 func decodeRecord(topic string, key, value []byte, secrets bool) (*Decoded, error) {
 	if topic == kafka.ClusterMetadataTopic {
 		return decodeMetadata(value, secrets)

@@ -33,9 +33,9 @@ func TestRecordsWithSchemas(t *testing.T) {
 		{"consume t --to end --value-as schema --filter value.n==3 -o jsonl", "", `"value":{"n":3}}\n1 record`},
 		{"consume t --from 1 -n 1", "", `(?m)^\x00{4}\x01\x02\x04\n`},
 		{`find t "a" --no-cache --key-as schema --value-as schema`, "", `(?m)^t-0@0 .* key="a" {"n":9007199254740993}\n$`},
-		{"consume t --to end --value-as schema --registry " + node.REST, "", "failed: t-0@0: value: .*schema 1"},
+		{"consume t --to end --value-as schema --registry " + node.Registry + "/nowhere", "", "failed: t-0@0: value: .*schema 1"},
 		{"share reset q -t t --to-earliest -y", "", "moved"},
-		{"share consume q t -n 1 --value-as schema --registry " + node.REST, "", "failed: t-0@0: value: .*schema 1"},
+		{"share consume q t -n 1 --value-as schema --registry " + node.Registry + "/nowhere", "", "failed: t-0@0: value: .*schema 1"},
 		{"share consume q t -n 1 --value-as schema -o full", "", `delivery=2 .* {"n":9007199254740993}\n`},
 	} {
 		var out strings.Builder

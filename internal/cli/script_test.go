@@ -40,7 +40,7 @@ func TestClusterScripts(t *testing.T) {
 func startNode(t *testing.T) clitest.Cluster {
 	node, err := broker.Start(t.Context(), broker.Config{Overrides: []string{
 		"node.id=1", "log.dirs=" + t.TempDir(), "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
-		"moldau.http.listener=", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4",
+		"moldau.http.listener=", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4", "share.coordinator.state.topic.num.partitions=2",
 		"offsets.topic.replication.factor=3",                                   // As a configuration for production has it.
 		"transaction.abort.timed.out.transaction.cleanup.interval.ms=86400000", // What hangs is left to the scripts.
 		// The records of the scripts are from 2020, which retention takes for old.

@@ -218,7 +218,7 @@ func (d *description) streams(ctx context.Context, names []string) error {
 				tasks := &Tasks{tasksOf(m.Assignment.ActiveTasks), tasksOf(m.Assignment.StandbyTasks), tasksOf(m.Assignment.WarmupTasks)}
 				g.Members = append(g.Members, Member{
 					MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, MemberEpoch: m.MemberEpoch, Classic: m.IsClassic,
-					Tasks: tasks, Assigned: inputOf(told.Topology, tasks.Active), Target: inputOf(told.Topology, tasksOf(m.TargetAssignment.ActiveTasks)),
+					Tasks: tasks, Assigned: d.inputOf(ctx, told.Topology, tasks.Active), Target: d.inputOf(ctx, told.Topology, tasksOf(m.TargetAssignment.ActiveTasks)),
 				})
 			}
 		}
@@ -248,18 +248,25 @@ func tasksOf(told []kmsg.TaskIDs) Assignment {
 	return a
 }
 
-// inputOf gives the partitions that tasks read: a task has the one of its number, of each source.
-func inputOf(topology *kmsg.StreamsGroupDescribeResponseGroupTopology, tasks Assignment) Assignment {
+// inputOf gives the partitions that tasks read: a task has the one of its number, of each source
+// that has so many.
+func (d *description) inputOf(ctx context.Context, topology *kmsg.StreamsGroupDescribeResponseGroupTopology, tasks Assignment) Assignment {
 	a := Assignment{}
 	if topology == nil {
 		return a
 	}
 	for _, sub := range topology.Subtopologies {
-		for _, topic := range sub.SourceTopics {
-			a.add(topic, tasks[sub.SubtopologyID])
-		}
+		sources, numbers := slices.Clone(sub.SourceTopics), tasks[sub.SubtopologyID]
 		for _, t := range sub.RepartitionSourceTopics {
-			a.add(t.Topic, tasks[sub.SubtopologyID])
+			sources = append(sources, t.Topic)
+		}
+		var topics kadm.TopicDetails
+		if len(sources) > 1 && len(numbers) > 0 {
+			topics, _ = d.admin.ListTopics(ctx, sources...) // From the client's cache. Without it all are taken to be alike.
+		}
+		for _, topic := range sources {
+			n := int32(len(topics[topic].Partitions))
+			a.add(topic, slices.DeleteFunc(slices.Clone(numbers), func(p int32) bool { return n > 0 && p >= n }))
 		}
 	}
 	return a

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Progress is how far a group has come.
@@ -20,7 +21,7 @@ type Progress struct {
 }
 
 // FetchProgress asks how far groups of any type have come, and gives it by their names.
-func FetchProgress(ctx context.Context, admin *kadm.Client, groups ...*Group) map[string]Progress {
+func FetchProgress(ctx context.Context, cl *kgo.Client, groups ...*Group) map[string]Progress {
 	var committing, sharing []string
 	for _, g := range groups {
 		if g.Type == ShareGroup {
@@ -29,7 +30,7 @@ func FetchProgress(ctx context.Context, admin *kadm.Client, groups ...*Group) ma
 			committing = append(committing, g.Group)
 		}
 	}
-	all := map[string]Progress{}
+	all, admin := map[string]Progress{}, kadm.NewClient(cl)
 	for name, fetched := range admin.FetchManyOffsets(ctx, committing...) {
 		all[name] = Progress{Offsets: fetched.Fetched, Err: unlessGone(fetched.Err)}
 	}

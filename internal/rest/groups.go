@@ -120,14 +120,18 @@ func (c *call) selectedLags() (found []partitionLag, err error) {
 		return nil, err
 	}
 	g := groups[0]
-	progress := client.FetchProgress(c.ctx, c.admin(), g)[g.Group]
+	progress := client.FetchProgress(c.ctx, c.id.Client(), g)[g.Group]
 	if len(progress.Offsets) == 0 {
 		return nil, progress.Err
 	}
 	ends, err := c.admin().ListEndOffsets(c.ctx, slices.Collect(maps.Keys(progress.Offsets))...)
 	for _, o := range progress.Offsets.Sorted() {
+		if !c.selects("topic", o.Topic) || !c.selects("partition", o.Partition) {
+			continue
+		}
+		err = cmp.Or(err, o.Err) // Else a sum without it would pass for the whole.
 		end, listed := ends.Lookup(o.Topic, o.Partition)
-		if lag, ok := progress.Lag(o.Topic, o.Partition, end.Offset); ok && listed && c.selects("topic", o.Topic) && c.selects("partition", o.Partition) {
+		if lag, ok := progress.Lag(o.Topic, o.Partition, end.Offset); ok && listed {
 			l := partitionLag{Offset: o.Offset, End: end.Offset, Lag: lag}
 			if i := slices.IndexFunc(g.Members, func(m client.Member) bool { return slices.Contains(m.Assigned[o.Topic], o.Partition) }); i >= 0 {
 				l.Member = g.Members[i]

@@ -21,12 +21,15 @@ import (
 
 	"moldau.dev/moldau/internal/compress"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 )
 
 const (
 	// What waits for the receiver; a push beyond is lost.
 	maxQueuedBytes  = 16 << 20
 	maxQueuedPushes = 4096
+	// maxResources bounds those of a push, each of which grows by the broker's attributes. A client is one.
+	maxResources = 64
 	// batchBytes is the size from which a request takes no further push.
 	batchBytes = 1 << 20
 
@@ -68,15 +71,30 @@ func NewForwarder(r Receiver, logger *slog.Logger) *Forwarder {
 
 // add changes data, and never waits. One goroutine at a time calls it.
 func (f *Forwarder) add(data *otlp.MetricsData, c *Client) {
+	if data.ResourceMetrics = merge(data.ResourceMetrics); len(data.ResourceMetrics) > maxResources {
+		f.lost.Add(1)
+		return
+	}
 	f.attribute(data, c)
-	if len(f.queue) < cap(f.queue) && f.queuedBytes.Load()+int64(proto.Size(data)) <= maxQueuedBytes {
-		if encoded, err := proto.Marshal(data); err == nil {
-			f.queuedBytes.Add(int64(len(encoded)))
-			f.queue <- encoded
-			return
+	encoded, err := proto.Marshal(data)
+	if err != nil || len(f.queue) == cap(f.queue) || f.queuedBytes.Load()+int64(len(encoded)) > maxQueuedBytes {
+		f.lost.Add(1)
+		return
+	}
+	f.queuedBytes.Add(int64(len(encoded)))
+	f.queue <- encoded
+}
+
+// merge makes one of equal resources in a row: Java's client repeats its own for each metric.
+func merge(resources []*otlp.ResourceMetrics) (merged []*otlp.ResourceMetrics) {
+	for _, r := range resources {
+		if n := len(merged) - 1; n >= 0 && merged[n].SchemaUrl == r.SchemaUrl && proto.Equal(merged[n].Resource, r.Resource) {
+			merged[n].ScopeMetrics = append(merged[n].ScopeMetrics, r.ScopeMetrics...)
+		} else {
+			merged = append(merged, r)
 		}
 	}
-	f.lost.Add(1)
+	return merged
 }
 
 // attribute says at each resource who has pushed it, in place of what the client says of that.
@@ -90,23 +108,13 @@ func (f *Forwarder) attribute(data *otlp.MetricsData, c *Client) {
 		value := &common.AnyValue_StringValue{StringValue: strings.ToValidUTF8(own[key], "\uFFFD")}
 		added = append(added, &common.KeyValue{Key: key, Value: &common.AnyValue{Value: value}})
 	}
-	// Java's client repeats its resource for each metric.
-	var merged []*otlp.ResourceMetrics
 	for _, r := range data.ResourceMetrics {
-		if n := len(merged) - 1; n >= 0 && merged[n].SchemaUrl == r.SchemaUrl && proto.Equal(merged[n].Resource, r.Resource) {
-			merged[n].ScopeMetrics = append(merged[n].ScopeMetrics, r.ScopeMetrics...)
-		} else {
-			merged = append(merged, r)
-		}
-	}
-	for _, r := range merged {
 		said := slices.DeleteFunc(r.Resource.GetAttributes(), func(a *common.KeyValue) bool {
 			_, taken := own[a.Key]
 			return taken
 		})
 		r.Resource = &resource.Resource{Attributes: append(said, added...)}
 	}
-	data.ResourceMetrics = merged
 }
 
 // Run posts until ctx ends; what is queued then is lost. It returns nil.
@@ -145,13 +153,8 @@ func (f *Forwarder) deliver(ctx context.Context, batch []byte) error {
 	}
 	for attempt := 0; ; attempt++ {
 		after, again, err := f.post(ctx, body)
-		if !again || attempt == postAttempts-1 {
+		if !again || attempt == postAttempts-1 || pause.For(ctx, min(max(after, firstBackoff<<attempt), maxBackoff)) != nil {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(min(max(after, firstBackoff<<attempt), maxBackoff)):
 		}
 	}
 }

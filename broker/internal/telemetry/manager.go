@@ -20,8 +20,11 @@ import (
 const (
 	// maxInstances is Kafka's bound.
 	maxInstances = 16384
-	// maxSeriesEach keeps one client from taking the room of all.
+	// maxSeriesEach keeps one instance from taking the room of all.
 	maxSeriesEach = 2000
+	// maxWait is how long a push waits for those of others: behind it on its connection are the
+	// client's records.
+	maxWait = 50 * time.Millisecond
 )
 
 // Options are what a Manager is made of.
@@ -40,7 +43,7 @@ type Options struct {
 type Manager struct {
 	options       Options
 	subscriptions atomic.Pointer[[]*config.ClientMetrics]
-	// decoding lets one push in at a time: decoded, it may take a hundred times its size.
+	// decoding lets one push in at a time: decoded, it may take twenty times its size.
 	decoding chan struct{}
 
 	mu        sync.Mutex // Guards the fields below and the instances; leaf lock.
@@ -87,8 +90,8 @@ func (m *Manager) Subscribe(c Client) (*kmsg.GetTelemetrySubscriptionsResponse, 
 	}, nil
 }
 
-// Push takes a client's metrics in, and keeps nothing of the request's memory. It waits only for
-// other pushes to be decoded. The errors are those of KIP-714, and that of ctx.
+// Push takes a client's metrics in, and keeps nothing of the request's memory. It waits only
+// briefly, for other pushes to be decoded. The errors are those of KIP-714, and that of ctx.
 func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryRequest) error {
 	if c.InstanceID.IsZero() || c.InstanceID == (kafka.UUID{15: 1}) { // Kafka reserves both.
 		return kerr.InvalidRequest
@@ -100,6 +103,8 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 	select {
 	case m.decoding <- struct{}{}:
 		defer func() { <-m.decoding }()
+	case <-time.After(maxWait):
+		return kerr.ThrottlingQuotaExceeded // The client is back after its interval.
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -1,29 +1,22 @@
 package telemetry
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	common "go.opentelemetry.io/proto/otlp/common/v1"
 	otlp "go.opentelemetry.io/proto/otlp/metrics/v1"
-	"google.golang.org/protobuf/proto"
-
-	"moldau.dev/moldau/internal/compress"
 )
 
 // Prefix begins the name of every Series, and of none of the broker's own metrics.
 const Prefix = "kafka_client_"
 
-// Bounds of one series, of what the client has said; and of how deep a push nests.
+// Bounds of one series, of what the client has said.
 const (
 	maxLabels      = 16
 	maxSeriesBytes = 1024
-	maxDepth       = 16
 )
 
 // Series is one value of a client, in the terms of Prometheus.
@@ -34,35 +27,6 @@ type Series struct {
 	Value          float64
 	// Counter says that the value only grows.
 	Counter bool
-}
-
-// decode gives of a push what the subscription wants.
-func decode(req *kmsg.PushTelemetryRequest, s *subscription, maxBytes int) (*otlp.MetricsData, error) {
-	var plain []byte
-	var err error
-	if len(req.Metrics) > maxBytes {
-		err = compress.ErrTooLarge
-	} else if len(req.Metrics) > 0 && len(s.prefixes) > 0 {
-		plain, err = compress.Decompress(nil, compress.Codec(req.CompressionType), req.Metrics, maxBytes)
-	}
-	if errors.Is(err, compress.ErrTooLarge) {
-		return nil, fmt.Errorf("they are more than %d bytes; subscribe to fewer, or raise telemetry.max.bytes: %w", maxBytes, kerr.TelemetryTooLarge)
-	}
-	data := new(otlp.MetricsData)
-	if err == nil {
-		err = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxDepth}.Unmarshal(plain, data)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("they are no OTLP (%w); upgrade the client, or set enable.metrics.push=false in it: %w", err, kerr.InvalidRecord)
-	}
-	data.ResourceMetrics = slices.DeleteFunc(data.ResourceMetrics, func(r *otlp.ResourceMetrics) bool {
-		r.ScopeMetrics = slices.DeleteFunc(r.ScopeMetrics, func(scope *otlp.ScopeMetrics) bool {
-			scope.Metrics = slices.DeleteFunc(scope.Metrics, func(m *otlp.Metric) bool { return m.Data == nil || !s.wants(m.Name) })
-			return len(scope.Metrics) == 0
-		})
-		return len(r.ScopeMetrics) == 0
-	})
-	return data, nil
 }
 
 // seriesOf makes series of the first points, at most limit, of gauges and sums, which are all that

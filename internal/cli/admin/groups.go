@@ -94,7 +94,7 @@ func (s *session) readMembers(ctx context.Context, groups ...*group) error {
 // progress asks how far groups have come, by their names.
 func (s *session) progress(ctx context.Context, groups ...*group) (all map[string]client.Progress, err error) {
 	err = s.patiently(ctx, func() (moves error) {
-		all = client.FetchProgress(ctx, s.admin.Client, groups...)
+		all = client.FetchProgress(ctx, s.client, groups...)
 		for _, p := range all {
 			moves = cmp.Or(moves, onlyIf(coordinatorMoves, cmp.Or(p.Err, p.Offsets.Error())))
 		}

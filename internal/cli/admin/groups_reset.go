@@ -254,6 +254,9 @@ func (r *groupsReset) given(ctx context.Context, s *session) (map[string]map[int
 		if err != nil {
 			return nil, err
 		}
+		if err := fetched.Error(); err != nil {
+			return nil, fmt.Errorf("offsets of group %q: %w", r.group, err)
+		}
 		given := map[string]map[int32]int64{}
 		fetched.KeepFunc(func(o kadm.OffsetResponse) bool { return o.At >= 0 })
 		fetched.Each(func(o kadm.OffsetResponse) { give(given, o.Topic, o.Partition, o.At) })

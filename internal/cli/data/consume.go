@@ -76,9 +76,9 @@ Format (-f):
 ` + formatHelp + `
 
 Bytes that would do something to a terminal are shown there as \x1b and the like,
-and written as they are elsewhere. Records of __consumer_offsets and
-__transaction_state are shown as JSON of what they mean; --value-as raw shows
-them as they are.`,
+and written as they are elsewhere. Records of __consumer_offsets,
+__transaction_state and __share_group_state are shown as JSON of what they mean;
+--value-as raw shows them as they are.`,
 		Example: `  moldau consume events                            # all there is, and what comes
   moldau consume events --from end                 # only what comes
   moldau consume events --from -10 --to end        # the last ten of each partition

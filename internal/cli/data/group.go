@@ -53,7 +53,19 @@ func (s *session) consumeGroup(ctx context.Context) (err error) {
 	// It ends the session at once rather than after its time-out.
 	_ = client.LeaveGroupContext(farewell)
 	client.CloseAllowingRebalance()
-	return runErr
+	return s.explainType(ctx, runErr)
+}
+
+// explainType says so if the member was refused because the name is that of another type of group.
+func (s *session) explainType(ctx context.Context, err error) error {
+	if !errors.Is(err, kerr.InconsistentGroupProtocol) && !errors.Is(err, kerr.GroupIDNotFound) {
+		return err
+	}
+	groups, _ := client.ListGroups(ctx, s.client) // Else the refusal stands as it is.
+	if g := groups[s.command.group]; g != nil && (g.Type == client.ShareGroup || g.Type == client.StreamsGroup) {
+		return cmdline.WithHint(fmt.Errorf("%q is a %s group", g.Group, g.Type), "take another name; a share group is joined with 'moldau share consume'")
+	}
+	return err
 }
 
 // served refuses what takes an API that the cluster does not offer.
@@ -62,7 +74,7 @@ func served(ctx context.Context, cl *kgo.Client, key kmsg.Key, what string) erro
 	if err != nil || slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() && k.MaxVersion > 0 }) {
 		return err
 	}
-	return cmdline.WithHint(fmt.Errorf("the cluster has no %s", what), "upgrade its brokers; 'moldau cluster versions' shows what they speak")
+	return cmdline.WithHint(fmt.Errorf("the cluster has no %s", what), "upgrade its brokers; 'moldau cluster api-versions' shows what they speak")
 }
 
 // settled tells whether every partition has a member, and this one has read its own. Under KIP-848

@@ -3,29 +3,38 @@ package data
 import (
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/offline"
+	"moldau.dev/moldau/internal/kafka"
 )
 
-// Kafka's topics whose records consume shows as what they mean. Others of the
-// kind (__share_group_state) are shown as bytes.
+// Kafka's topics whose records consume shows as what they mean.
 const (
-	consumerOffsets  = "__consumer_offsets"
-	transactionState = "__transaction_state"
+	consumerOffsets  = kafka.ConsumerOffsetsTopic
+	transactionState = kafka.TransactionStateTopic
+	shareGroupState  = kafka.ShareGroupStateTopic
 )
 
-func isInternal(topic string) bool { return topic == consumerOffsets || topic == transactionState }
+func isInternal(topic string) bool {
+	return topic == consumerOffsets || topic == transactionState || topic == shareGroupState
+}
 
 // decodeInternal gives a record of an internal topic with key and value as JSON
 // documents. What it does not know stays as it is.
 func decodeInternal(r *kgo.Record) *kgo.Record {
 	decoded := *r
 	var key, value any
-	if r.Topic == consumerOffsets {
+	switch r.Topic {
+	case consumerOffsets:
 		key, value = decodeOffsetsRecord(r)
-	} else {
+	case transactionState:
 		key, value = decodeTransactionRecord(r)
+	default:
+		key, value = decodeAsDumped(r)
 	}
 	if key == nil {
 		return r
@@ -35,6 +44,15 @@ func decodeInternal(r *kgo.Record) *kgo.Record {
 		decoded.Value = document(value)
 	}
 	return &decoded
+}
+
+// decodeAsDumped gives a record with Kafka's names for its type and fields, as `moldau log dump` does.
+func decodeAsDumped(r *kgo.Record) (key, value any) {
+	d, err := offline.Decode(r.Topic, r.Key, r.Value)
+	if err != nil {
+		return nil, nil
+	}
+	return json.RawMessage(fmt.Appendf(nil, `{"type":%q,%s`, d.Name, d.Key[len("{"):])), d.Data
 }
 
 // document is v as JSON. What is given to it cannot fail to be that.
@@ -114,6 +132,8 @@ func decodeOffsetsRecord(r *kgo.Record) (key, value any) {
 		if v.ReadFrom(r.Value) == nil {
 			value = newGroupValue(&v)
 		}
+	default:
+		return decodeAsDumped(r)
 	}
 	return key, value
 }

@@ -3,9 +3,9 @@ package data
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os/signal"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -17,6 +17,15 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
+)
+
+const (
+	// shareAtOnce bounds the records of one fetch.
+	shareAtOnce = 500
+	// shareMaxWait is short because brokers are asked in turn: one without records holds up the others.
+	shareMaxWait = 100 * time.Millisecond
+	// shareLookEvery is how often a member without records looks whether to stop.
+	shareLookEvery = 250 * time.Millisecond
 )
 
 // shareCommand is the command line of share consume.
@@ -37,10 +46,12 @@ func NewShareConsume(env *cmdline.Env) *cobra.Command {
 		Short: "Take records from a queue, as a member of a share group",
 		Long: `Take records as a member of a share group, print them, and then acknowledge them, until
 interrupted. -n or --idle stop. What was taken and not printed goes back to the group.
+What a pipe has taken counts as printed: use -n, not head.
 
 A new group gets only the records that come from now on; 'moldau share reset' makes one
 that starts elsewhere. Output is as that of 'moldau consume'; -o full also tells the
-delivery count, which grows with --ack release too: at its limit a record is given up.`,
+delivery count. It grows with --ack release too, and at its limit a record is given up:
+so that stops after one fetch.`,
 		Example: `  moldau share consume workers jobs                     # run it twice: they share the work
   moldau share consume workers jobs --idle 10s          # until the queue is empty
   moldau share consume workers jobs -n 1 --ack reject   # give one up`,
@@ -60,7 +71,7 @@ delivery count, which grows with --ack release too: at its limit a record is giv
 	flags := cmd.Flags()
 	flags.Int64VarP(&c.number, "number", "n", 0, "stop after this `number` of records")
 	flags.StringVar(&c.ack, "ack", "accept", "`what` to do with a printed record: accept, release (deliver it again) or reject (give it up)")
-	flags.DurationVar(&c.idle, "idle", 0, "stop when no record has come for so `long`; joining may take a heartbeat's interval of it, mostly 5s")
+	flags.DurationVar(&c.idle, "idle", 0, "stop when the brokers have had no record for so `long`")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no notes and no summary")
 	env.CompleteFlag(cmd, "ack", cobra.FixedCompletions([]string{"accept", "release", "reject"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
@@ -90,10 +101,12 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 		return err
 	}
 	signal.Ignore(syscall.SIGPIPE) // See consume.
+	c.codec.open(ctx)
+	quiet := &lull{heard: time.Now()}
 	var refused atomic.Pointer[error]
-	// Taking a record counts as a delivery, so none is taken ahead.
-	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(), kgo.ShareMaxRecords(c.atOnce()),
-		kgo.FetchMaxWait(250*time.Millisecond), kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}),
+	// Taking a record counts as a delivery, so there is no fetch ahead, and none for more than -n.
+	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(), kgo.ShareMaxRecords(int32(min(cmp.Or(c.number, shareAtOnce), shareAtOnce))),
+		kgo.FetchMaxWait(shareMaxWait), kgo.WithHooks(quiet), kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			if err := results.Error(); err != nil {
 				refused.Store(&err)
@@ -103,7 +116,7 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 		return err
 	}
 	defer member.Close()
-	err = c.consume(ctx, &reader{env: c.env, client: member, printer: printer}, ack)
+	err = c.consume(ctx, &reader{env: c.env, client: member, codec: c.codec, printer: printer, patience: patience}, ack, quiet)
 	farewell, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
 	unsent := member.FlushAcks(farewell)
@@ -117,15 +130,6 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 		c.env.Notef("%s from %s", cmdline.Count(printer.printed, "record"), selector{names: topics}.describe())
 	}
 	return nil
-}
-
-// atOnce is how many records are taken with one fetch: of few, not one too many.
-func (c *shareCommand) atOnce() int32 {
-	const most = 500
-	if c.number == 0 {
-		return most
-	}
-	return int32(min(most, 1+c.number/1000))
 }
 
 // check says what a member would wait for in vain.
@@ -144,7 +148,7 @@ func (c *shareCommand) check(ctx context.Context, group string, topics []string)
 	groups, err := client.ListGroups(ctx, cl)
 	switch g := groups[group]; {
 	case g != nil && g.Type != client.ShareGroup:
-		return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a share group", group, g.Type), "take another name")
+		return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a share group", group, g.Type), "groups of all types have one space of names: take another")
 	case g == nil && err == nil && !c.quiet: // Without the list it goes on all the same.
 		c.env.Notef("group %s is new: by default it gets only what comes from now on; 'moldau share reset' starts it elsewhere", group)
 	}
@@ -152,32 +156,80 @@ func (c *shareCommand) check(ctx context.Context, group string, topics []string)
 }
 
 // consume ends with an error; see isEnd.
-func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus) error {
-	for last := time.Now(); c.number == 0 || r.printer.printed < c.number; {
-		polling, cancel := ctx, context.CancelFunc(func() {})
-		if c.idle > 0 {
-			polling, cancel = context.WithDeadline(ctx, last.Add(c.idle))
-		}
+func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus, quiet *lull) error {
+	for c.number == 0 || r.printer.printed < c.number {
+		polling, cancel := context.WithTimeout(ctx, shareLookEvery)
 		fetches := r.client.PollRecords(polling, int(max(0, c.number-r.printer.printed)))
 		cancel()
-		var err error
-		for record := range fetches.RecordsAll() {
-			err = cmp.Or(err, r.printer.print(r.printer.shown(record)))
-		}
-		// Only what has been written may be acknowledged.
-		if err = cmp.Or(err, r.printer.flush()); err != nil {
-			r.client.MarkAcks(kgo.AckRelease)
+		if err := cmp.Or(r.deliver(fetches.Records(), ack), r.failure(fetches), ctx.Err()); err != nil {
 			return err
 		}
-		r.client.MarkAcks(ack)
-		if err := cmp.Or(r.failure(fetches), ctx.Err()); err != nil {
-			return err
-		}
-		if !fetches.Empty() {
-			last = time.Now()
-		} else if errors.Is(polling.Err(), context.DeadlineExceeded) {
-			break
+		switch empty, silent := quiet.lengths(); {
+		case !fetches.Empty() && ack == kgo.AckRelease:
+			return errStop // The same records would come again and again, until they are given up.
+		case !fetches.Empty():
+			quiet.begin()
+		case c.idle > 0 && empty >= c.idle:
+			return errStop
+		case c.idle > 0 && silent >= c.idle+r.patience:
+			return cmdline.WithHint(fmt.Errorf("no broker has said for %v whether the queue is empty", silent.Round(time.Second)),
+				"'moldau cluster status' shows whether they are there, 'moldau share members' whether members get partitions")
 		}
 	}
 	return errStop
+}
+
+// deliver prints records of a share group, and acknowledges those that have been written. The client
+// releases the others when it is closed.
+func (r *reader) deliver(records []*kgo.Record, ack kgo.AckStatus) (err error) {
+	for i, record := range records {
+		if err = r.codec.decode(record); err == nil {
+			err = r.printer.print(r.printer.shown(record))
+		}
+		if err != nil {
+			records = records[:i]
+			break
+		}
+	}
+	if err := r.printer.flush(); err != nil {
+		return err
+	}
+	for _, record := range records {
+		record.Ack(ack)
+	}
+	return err
+}
+
+// lull is the time since a member's last record. As a hook of its client it tells a queue that is
+// empty from one that has not been asked: while the member joins, or the brokers are down.
+type lull struct {
+	mu sync.Mutex // Guards the fields below; leaf lock.
+	// heard is when the lull began, or a fetch was last answered. first is the first answer in it.
+	heard, first time.Time
+	// empty ends at the answer before the last, whose records may be on their way to the poll.
+	empty time.Duration
+}
+
+func (l *lull) begin() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.heard, l.first, l.empty = time.Now(), time.Time{}, 0
+}
+
+// OnBrokerE2E is the hook.
+func (l *lull) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
+	if key != kmsg.ShareFetch.Int16() || e2e.Err() != nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.first = cmp.Or(l.first, time.Now())
+	l.empty, l.heard = l.heard.Sub(l.first), time.Now()
+}
+
+// lengths tells for how long fetches have come back empty, and for how long none has come back.
+func (l *lull) lengths() (empty, silent time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.empty, time.Since(l.heard)
 }

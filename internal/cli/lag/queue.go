@@ -3,6 +3,7 @@ package lag
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
@@ -12,7 +13,8 @@ import (
 func (q *inquiry) queueCauses() []cause {
 	return []cause{
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailable},
-		{func(p *Partition) bool { return p.Owner == nil }, q.nobodyReads},
+		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.nobodyReads},
+		{q.behind(func(p *Partition) bool { return p.Owner == nil }), q.unknown}, // It is about to be assigned.
 		{q.behind(func(p *Partition) bool { return p.Queue == nil }), q.noFetches},
 		{q.behind(func(p *Partition) bool { return p.Queue.Deliveries > 1 && p.Queue.Expired > p.Queue.Released }), q.locksExpire},
 		{q.behind(func(p *Partition) bool { return p.Queue.Deliveries > 1 }), q.released},
@@ -26,6 +28,10 @@ func (q *inquiry) queueCauses() []cause {
 		}), q.backlog},
 		{q.behind(func(*Partition) bool { return true }), q.unknown},
 	}
+}
+
+func (q *inquiry) subscribes(topic string) bool {
+	return len(q.Members) > 0 && slices.Contains(q.Topics, topic)
 }
 
 // held tells whether a member has the oldest record, while nothing is acknowledged, or nearly all

@@ -23,7 +23,7 @@ func TestWhyAShareGroupLags(t *testing.T) {
 			p.Queue.Holder, p.Holder, p.Queue.Acquired, p.Queue.Lag = "m", observed.NewClient("x", "h"), 1, 1
 		},
 		"An open transaction": func(_ *Group, p *Partition) { p.LastStableOffset, p.UnstableAge = 10, time.Hour },
-		"It is behind,":       func(g *Group, p *Partition) { g.Topics, p.Owner, p.Queue = []string{"jobs"}, nil, nil }, // It has just joined.
+		"It is behind in":     func(g *Group, p *Partition) { g.Topics, p.Owner, p.Queue = []string{"jobs"}, nil, nil }, // It has just joined.
 		"It is behind":        func(_ *Group, p *Partition) { p.Queue.Accepted = 0 },
 	} {
 		member := observed.NewClient("w", "h")

@@ -29,6 +29,9 @@ func (q *inquiry) retention(ps []*Partition) Finding {
 		f.Evidence = []string{fmt.Sprintf("%s starts at offset %d; the group has committed %d", p, p.LogStartOffset, p.Committed)}
 		f.Cure = "They are gone. With auto.offset.reset=latest members would skip the rest too: move the group to what is left, and raise the retention."
 		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest", cmdline.Word(q.Name), p.Topic, p.Index)
+		if q.Share { // A reset would have it do again what it has done.
+			f.Cure, f.Command = "They are gone, and the group goes on with what is left. Raise the retention.", ""
+		}
 	case p.expiresByTime():
 		when := "at any moment"
 		if left > 0 {
@@ -122,7 +125,7 @@ func (q *inquiry) endlessRebalances(ps []*Partition) Finding {
 	switch {
 	case tooSlow(most):
 	case most.Kind == observed.SessionEnded:
-		f.Cure = "The member is killed, paused or cut off: look at its host, or raise session.timeout.ms."
+		f.Cure = "The member is killed, paused or cut off: look at its host, or raise session.timeout.ms (outside of classic groups a setting of the group)."
 	case most.Kind.Departure():
 		f.Cure = "Look in the member's log for why it leaves; max.poll.interval.ms may be too short. With group.instance.id a restart needs no rebalance."
 	default:
