@@ -1187,7 +1187,31 @@ public class Clients {
         });
     }
 
+    static void restartNode() throws Exception {
+        equal(new ProcessBuilder("sh", "-c", System.getenv("MOLDAU_RESTART")).inheritIO().start().waitFor(), 0, "exit code of the restart");
+    }
+
     static void restarts() {
+        test("share group: a restart while records are held", topic -> {
+            create(topic, 2);
+            shareFromStart(topic);
+            produce(topic, 600, 2);
+            Set<String> got = new HashSet<>(), confirmed = new HashSet<>();
+            try (var c = sharer(topic, "share.acquire.mode", "record_limit", "max.poll.records", "50")) {
+                eventually("some are confirmed", () -> {
+                    c.poll(Duration.ofMillis(100)).forEach(r -> confirmed.add(r.value()));
+                    confirm(c);
+                    return confirmed.size() >= 100;
+                });
+                eventually("others are held", () -> !c.poll(Duration.ofMillis(100)).isEmpty());
+                restartNode();
+                eventually("these come again, and the rest", () -> {
+                    c.poll(Duration.ofMillis(100)).forEach(r -> got.add(r.value()));
+                    check(got.stream().noneMatch(confirmed::contains), "a confirmed record came again");
+                    return got.size() + confirmed.size() == 600;
+                });
+            }
+        });
         test("restart in the middle of producing and consuming", topic -> {
             create(topic, 3);
             int n = 20000;
@@ -1199,7 +1223,7 @@ public class Clients {
                     if (i == n / 4) {
                         eventually("the group reads", () -> !m.records.isEmpty());
                         restart = pool.submit(() -> {
-                            equal(new ProcessBuilder("sh", "-c", System.getenv("MOLDAU_RESTART")).inheritIO().start().waitFor(), 0, "exit code of the restart");
+                            restartNode();
                             return null;
                         });
                     }
