@@ -52,7 +52,7 @@ var deviations = []deviation{
 		reason: "cumulative sums are what Prometheus takes, and stay true when a push is lost",
 	},
 	{
-		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*", step: ".*", field: `.*\.ErrorMessage`, kafka: "null", moldau: "some words",
+		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*|ShareFetch: sessions.*", step: ".*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "some words",
 		reason: "Kafka has no message for this error, Moldau says what is wrong",
 	},
 	{

@@ -288,7 +288,7 @@ func (s *strike) clockJump() {
 // reassignment also changes its mind, and cancels.
 func (s *strike) reassignment() {
 	for pause(s.during, s.UpTo(time.Second)) {
-		topic, partition := sim.Pick(s.Dice, keptTopic, trimmedTopic, balancesTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic), s.Int32N(partitions)
+		topic, partition := sim.Pick(s.Dice, keptTopic, trimmedTopic, balancesTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, kafka.ShareGroupStateTopic), s.Int32N(partitions)
 		var replicas []int32
 		for _, m := range sim.Some(s.Dice, sim.Pick(s.Dice, 0, 2, 3, 3, 3), s.brokers) {
 			replicas = append(replicas, int32(m.id))
