@@ -147,6 +147,9 @@ func (m *matrix) askAll(d *datadriven.TestData, at, version string) string {
 		if answers[u] = summary(resp); !logged && refusal.MatchString(answers[u]) && !d.HasArg("incurable") {
 			answers[u] += ", and the log has no cure"
 		}
+		if d.HasArg("without-ids") {
+			answers[u] = strings.ReplaceAll(answers[u], " #", "")
+		}
 		if answers[u] != answers[u.like] {
 			all.add(u.has, answers[u])
 		}

@@ -128,6 +128,8 @@ func (h *Handlers) readable(rc *request.Context, name string) (*metadata.Topic, 
 }
 
 // AlterShareGroupOffsets serves the API.
+//
+// Differs from Kafka: its AlterShareGroupOffsets tells the id of a topic, and so that it exists, to who has no right on it.
 func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Context, req *kmsg.AlterShareGroupOffsetsRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
 	if err := h.mayShare(rc, kmsg.ACLOperationRead, req.GroupID); err != nil {
 		return nil, err
