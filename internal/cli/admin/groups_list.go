@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 )
 
 func (t *tool) newGroupsList() *cobra.Command {
@@ -37,10 +38,12 @@ records count.`,
 	t.env.CompleteFlag(cmd, "state", complete("Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead"))
 	if t.groupType == "" {
 		cmd.Flags().StringSliceVar(&list.types, "type", nil, "only groups of one of these `types`: classic, consumer, share, streams")
-		t.env.CompleteFlag(cmd, "type", complete("classic", "consumer", "share", "streams"))
+		t.env.CompleteFlag(cmd, "type", complete(groupTypes...))
 	}
 	return cmd
 }
+
+var groupTypes = []string{client.ClassicGroup, client.ConsumerGroup, client.ShareGroup, client.StreamsGroup}
 
 type groupsList struct {
 	states, types []string
@@ -66,6 +69,11 @@ func newListedGroup(g *group, partitions []groupPartition) listedGroup {
 }
 
 func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
+	for _, t := range l.types {
+		if !matches(groupTypes, t) {
+			return cmdline.Usagef("--type %s: want %s", t, strings.Join(groupTypes, ", "))
+		}
+	}
 	all, err := s.listGroups(ctx)
 	if err != nil {
 		return err

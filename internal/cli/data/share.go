@@ -45,8 +45,8 @@ func NewShareConsume(env *cmdline.Env) *cobra.Command {
 		Use:   "consume GROUP TOPIC...",
 		Short: "Take records from a queue, as a member of a share group",
 		Long: `Take records as a member of a share group, print them, and then acknowledge them, until
-interrupted. -n or --idle stop. What was taken and not printed goes back to the group.
-What a pipe has taken counts as printed: use -n, not head.
+interrupted. -n or --idle stop. What was taken and not printed goes back to the group,
+with one delivery more. What a pipe has taken counts as printed: use -n, not head.
 
 A new group gets only the records that come from now on; 'moldau share reset' makes one
 that starts elsewhere. Output is as that of 'moldau consume'; -o full also tells the
@@ -104,7 +104,7 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 	c.codec.open(ctx)
 	quiet := &lull{heard: time.Now()}
 	var refused atomic.Pointer[error]
-	// Taking a record counts as a delivery, so there is no fetch ahead, and none for more than -n.
+	// Taking a record counts as a delivery, so the client fetches only during a poll, and for no more than -n.
 	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(), kgo.ShareMaxRecords(int32(min(cmp.Or(c.number, shareAtOnce), shareAtOnce))),
 		kgo.FetchMaxWait(shareMaxWait), kgo.WithHooks(quiet), kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
