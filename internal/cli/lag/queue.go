@@ -15,11 +15,10 @@ func (q *inquiry) queueCauses() []cause {
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailable},
 		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.nobodyReads},
 		{q.behind(func(p *Partition) bool { return p.Owner == nil }), q.unknown}, // It is about to be assigned.
-		{q.behind(func(p *Partition) bool { return p.Queue == nil }), q.noFetches},
-		{q.behind(func(p *Partition) bool { return p.Queue.Deliveries > 1 && p.Queue.Expired > p.Queue.Released }), q.locksExpire},
-		{q.behind(func(p *Partition) bool { return p.Queue.Deliveries > 1 }), q.released},
+		{q.behind(func(p *Partition) bool { return p.redelivers() && p.Queue.Expired > p.Queue.Released }), q.locksExpire},
+		{q.behind((*Partition).redelivers), q.released},
 		{q.behind(q.held), q.heldRecord},
-		{q.behind(func(p *Partition) bool { return p.Queue.FetchedAgo > q.tolerance }), q.noFetches},
+		{q.behind(func(p *Partition) bool { return p.Queue == nil || p.Queue.FetchedAgo > q.tolerance }), q.noFetches},
 		{q.behind(func(p *Partition) bool {
 			return p.Queue.Acquired == 0 && p.Queue.EndOffset == p.LastStableOffset && p.UnstableAge > q.tolerance
 		}), q.openTransaction},
@@ -34,9 +33,19 @@ func (q *inquiry) subscribes(topic string) bool {
 	return len(q.Members) > 0 && slices.Contains(q.Topics, topic)
 }
 
+// redelivers tells whether the oldest record has come back, or most do: then the oldest may just
+// have been given up.
+func (p *Partition) redelivers() bool {
+	s := p.Queue
+	return s != nil && (s.Deliveries > 1 || s.Expired+s.Released > s.Accepted+s.Rejected)
+}
+
 // held tells whether a member has the oldest record, while nothing is acknowledged, or nearly all
 // that came after it has been.
 func (q *inquiry) held(p *Partition) bool {
+	if p.Queue == nil {
+		return false
+	}
 	done := p.HighWatermark - p.Queue.StartOffset - p.Queue.Lag
 	return p.Queue.Holder != "" && (p.Queue.AcknowledgedAgo > q.tolerance || done > 10*p.Queue.Acquired)
 }
@@ -59,9 +68,12 @@ func (q *inquiry) locksExpire(ps []*Partition) Finding {
 }
 
 func (q *inquiry) released(ps []*Partition) Finding {
-	p := ps[0]
+	p, sentence := ps[0], fmt.Sprintf("Members give most records of %s back.", names(ps))
+	if p.Queue.Deliveries > 1 {
+		sentence = fmt.Sprintf("Members give record %d of %s back: it has been delivered %d times.", p.Queue.StartOffset, p, p.Queue.Deliveries)
+	}
 	return Finding{
-		Cause: Released, Sentence: fmt.Sprintf("Members give record %d of %s back: it has been delivered %d times.", p.Queue.StartOffset, p, p.Queue.Deliveries),
+		Cause: Released, Sentence: sentence,
 		Evidence: append(each(ps, deliveries), latest(q.departures)...),
 		Cure:     "Look at the record and at the members' logs. Reject what cannot succeed; by itself it is given up at share.delivery.count.limit.",
 		Command:  fmt.Sprintf("moldau consume %s -p %d --from %d -n 1 -o full", p.Topic, p.Index, p.Queue.StartOffset),

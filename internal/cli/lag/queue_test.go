@@ -18,6 +18,7 @@ func TestWhyAShareGroupLags(t *testing.T) {
 		"w at h has jobs-0":                      func(_ *Group, p *Partition) { p.Queue.FetchedAgo = time.Hour },
 		"Locks on records of jobs-0":             func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Expired = 2, 5 },
 		"Members give record 10":                 func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Released = 3, 2 },
+		"Members give most":                      func(_ *Group, p *Partition) { p.Queue.Released = 80 },
 		"w at h holds record 10":                 func(_ *Group, p *Partition) { p.Queue.Holder, p.Queue.AcknowledgedAgo = "m", time.Hour },
 		"x at h holds record 10": func(_ *Group, p *Partition) {
 			p.Queue.Holder, p.Holder, p.Queue.Acquired, p.Queue.Lag = "m", observed.NewClient("x", "h"), 1, 1
