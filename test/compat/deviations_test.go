@@ -48,6 +48,10 @@ var deviations = []deviation{
 		reason: "after a new assignment members are asked to come back sooner, so that partitions move in a second and not in ten",
 	},
 	{
+		scenario: "ShareFetch: .*", step: ".*", field: `.*CurrentLeader\.Leader(ID|Epoch)`, kafka: "0", moldau: "-1",
+		reason: "beside an error, franz-go takes zeros for the advice to go to broker 0, and reads the partition no more",
+	},
+	{
 		scenario: "GetTelemetrySubscriptions.*", step: ".*", field: "DeltaTemporality", kafka: "true", moldau: "false",
 		reason: "cumulative sums are what Prometheus takes, and stay true when a push is lost",
 	},

@@ -233,6 +233,10 @@ func perform(t *testing.T, plays repertoire, protocol ...kgo.Opt) {
 			if len(g.Findings) > 0 {
 				got = g.Findings[0].Cause
 			}
+			// A refused acknowledgement must not end a member's session with a leader.
+			if want == lag.LocksExpire && strings.Contains(g.text(env), "no member fetches") {
+				t.Errorf("%s: the member has lost a partition", want)
+			}
 			if got != want || !strings.Contains(g.Sentence, plays[want].says) {
 				t.Errorf("%s is taken for %s: %q, want %q in it", want, got, g.Sentence, plays[want].says)
 			}

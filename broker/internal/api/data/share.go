@@ -101,14 +101,21 @@ func byTopic(all []shares.Outcome) (topics [][]shares.Outcome) {
 	return topics
 }
 
-// shareLeader names the leader to who has asked another broker, and adds it to hints; else it gives
-// zeros, as Kafka does.
+// shareLeader names the leader to who has asked another broker, and adds it to hints. Without an error
+// it gives zeros, as Kafka does.
+//
+// Differs from Kafka: beside other errors of a share partition the current leader is -1, not 0. franz-go
+// would go to broker 0, and read the partition no more after one acknowledgement that came too late.
 func (h *Handlers) shareLeader(rc *request.Context, o *shares.Outcome, hints *[]node) (id, leaderEpoch int32) {
-	if err := errors.Join(o.FetchErr, o.AcknowledgeErr); !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.FencedLeaderEpoch) {
+	err := errors.Join(o.FetchErr, o.AcknowledgeErr)
+	if err == nil {
 		return 0, 0
 	}
 	leader, epoch, ok := h.leaderHint(o.Name, rc)
-	if ok && !slices.ContainsFunc(*hints, func(n node) bool { return n.id == leader.id }) {
+	if !ok || !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.FencedLeaderEpoch) {
+		return -1, -1
+	}
+	if !slices.ContainsFunc(*hints, func(n node) bool { return n.id == leader.id }) {
 		*hints = append(*hints, leader)
 	}
 	return int32(leader.id), int32(epoch)
