@@ -68,6 +68,10 @@ var deviations = []deviation{
 		reason: "a member whose partitions are being initialized is asked to come back sooner, so that a new group begins after a second and not after five",
 	},
 	{
+		scenario: "Share groups: members.*", step: ".* member id", field: "ErrorMessage", kafka: "null", moldau: "some words",
+		reason: "Kafka has no message for this error, Moldau says what is wrong",
+	},
+	{
 		scenario: "Share groups: members.*", step: "heartbeat 1, in epoch 3", field: "Assignment.*", kafka: ".*", moldau: ".*",
 		reason: "a member that has missed an answer is told its partitions again: otherwise nobody reads them",
 	},

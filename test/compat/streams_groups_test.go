@@ -90,6 +90,9 @@ func streamsErrors(c *client) {
 	c.ask("a classic member", join(a.name, "", "range"))
 	a.beat("leave", "a", -1)
 	c.ask("a classic member takes over", join(a.name, "", "range"))
+	c.until("that is committed, which its answer has not waited for", describe(a.name), func(r kmsg.Response) bool {
+		return r.(*kmsg.DescribeGroupsResponse).Groups[0].State == "Empty"
+	})
 	a.describe("a classic group")
 	a.beat("and back", "a", 0)
 	a.beat("leave at last", "a", -1)

@@ -36,7 +36,8 @@ func handover(s stage) {
 	// await takes, for each member, how many active, standby and warm-up tasks it has.
 	await := func(want ...[3]int) {
 		s.eventually(func(ctx context.Context) error {
-			resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(ctx, cl.SeedBrokers()[0])
+			coordinator := kadm.NewClient(cl).FindGroupCoordinators(ctx, name)[name].NodeID
+			resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(ctx, cl.Broker(int(coordinator)))
 			if err != nil {
 				return err
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/test/apachekafka"
 	"moldau.dev/moldau/test/moldau"
 )
@@ -49,6 +50,10 @@ func TestEcosystem(t *testing.T) {
 			t.Run("registry", func(t *testing.T) { schemaRegistry(stage{t, b}) })
 		})
 	}
+	t.Run("three nodes", func(t *testing.T) {
+		cluster := moldautest.StartCluster(t, 3, moldautest.WithConfig("group.streams.heartbeat.interval.ms=1000", "group.streams.min.heartbeat.interval.ms=1000"))
+		handover(stage{t, &broker{kind: "moldau", cluster: cluster}})
+	})
 }
 
 // broker is a node of either kind, whose cleaner is eager.
@@ -56,6 +61,15 @@ type broker struct {
 	*apachekafka.Node
 	kind string
 	kill func()
+	// cluster, if it is set, stands in for the node.
+	cluster *moldautest.Cluster
+}
+
+func (b *broker) Addr() string {
+	if b.cluster != nil {
+		return b.cluster.Addr()
+	}
+	return b.Node.Addr()
 }
 
 func newBroker(t *testing.T, kind string) *broker {
@@ -90,8 +104,15 @@ func (s stage) must(err error) {
 	}
 }
 
-// restartBroker kills it, and waits until it serves again.
+// restartBroker kills it, and waits until it serves again. Of a cluster it is the coordinator of all groups, and another takes over.
 func (s stage) restartBroker() {
+	if s.cluster != nil {
+		coordinator := s.cluster.Leader(kafka.ConsumerOffsetsTopic, 0)
+		coordinator.Kill()
+		s.cluster.Leader(kafka.ConsumerOffsetsTopic, 0)
+		coordinator.Start()
+		return
+	}
 	s.kill()
 	ctx, cancel := context.WithTimeout(s.Context(), patience)
 	defer cancel()
@@ -145,14 +166,14 @@ func (s stage) freeAddress() string {
 }
 
 func (s stage) client(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(s.Addr()), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(s.Addr(), ",")...), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
 	s.must(err)
 	s.Cleanup(cl.Close)
 	return cl
 }
 
 func (s stage) createTopics(topics ...string) {
-	created, err := kadm.NewClient(s.client()).CreateTopics(s.Context(), 2, 1, nil, topics...)
+	created, err := kadm.NewClient(s.client()).CreateTopics(s.Context(), 2, -1, nil, topics...)
 	s.must(errors.Join(err, created.Error()))
 }
 

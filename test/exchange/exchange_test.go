@@ -197,7 +197,9 @@ func (ch *chain) compareWithLast(now *world) {
 	if ch.kill {
 		forgetDeletion(ch.last, now)
 	}
-	compareCompacted(ch.t, ch.last, now)
+	if ch.last.Topics[compactedTopic] != nil {
+		compareCompacted(ch.t, ch.last, now)
+	}
 	compare(ch.t, ch.last, now, func(topic string) bool { return strings.HasPrefix(topic, "__") || topic == openTxnTopic })
 }
 

@@ -82,7 +82,9 @@ func (g *groups) begin(ctx context.Context) {
 	created, err := g.adm.CreateTopic(ctx, 3, 1, nil, "jobs")
 	check(g.t, err, "create the topic")
 	g.topicID = created.ID
-	captureOffsets(ctx, g.t, g.adm, &world{}) // To ask creates their topic.
+	for kind, key := range map[int8]string{0: "share", 2: fmt.Sprintf("share:%v:0", mkafka.UUID(created.ID))} { // To ask creates their topics.
+		ask(ctx, g, &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKeys: []string{key}}, func(r *kmsg.FindCoordinatorResponse) int16 { return r.Coordinators[0].ErrorCode })
+	}
 	ask(ctx, g, &kmsg.AlterShareGroupOffsetsRequest{GroupID: "share", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
 		{Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 0}, {Partition: 1}, {Partition: 2}}},
 	}}, func(r *kmsg.AlterShareGroupOffsetsResponse) int16 {

@@ -31,9 +31,7 @@ func (s *Service) ConsumerGroupHeartbeat(
 		})
 	}
 	if err != nil {
-		refused := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
-		refused.ErrorCode, refused.ErrorMessage = s.explain(kmsg.ConsumerGroupHeartbeat, err)
-		return refused
+		return refuseInWords[*kmsg.ConsumerGroupHeartbeatResponse](s, req, err)
 	}
 	if query != nil {
 		s.resolver.add(resolution{query, rights()})

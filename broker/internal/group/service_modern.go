@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/protocol"
 )
 
 // decide runs op within Shard.decide of the group's shard, and waits until what it has written
@@ -25,6 +26,14 @@ func (s *Service) explain(api kmsg.Key, err error) (code int16, message *string)
 		message = &said.Message
 	}
 	return s.code(api, err).Code, message
+}
+
+// refuseInWords is refuse with the error's message, if it has one.
+func refuseInWords[Resp kmsg.Response](s *Service, req kmsg.Request, err error) Resp {
+	if _, said := errors.AsType[*kafka.Error](err); said {
+		return protocol.ErrorResponse(req, errorOf(s.explain(kmsg.Key(req.Key()), err))).(Resp)
+	}
+	return refuse[Resp](s, req, err)
 }
 
 // describe gives for each id what one says of the committed group of that kind, or what failed

@@ -41,9 +41,7 @@ func (s *Service) ShareGroupHeartbeat(ctx context.Context, c Client, req *kmsg.S
 		})
 	}
 	if err != nil {
-		refused := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
-		refused.ErrorCode, refused.ErrorMessage = s.explain(kmsg.ShareGroupHeartbeat, err)
-		return refused
+		return refuseInWords[*kmsg.ShareGroupHeartbeatResponse](s, req, err)
 	}
 	return resp
 }

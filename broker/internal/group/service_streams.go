@@ -23,9 +23,7 @@ func (s *Service) StreamsGroupHeartbeat(ctx context.Context, c Client, req *kmsg
 		})
 	}
 	if err != nil {
-		refused := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
-		refused.ErrorCode, refused.ErrorMessage = s.explain(kmsg.StreamsGroupHeartbeat, err)
-		return refused, nil
+		return refuseInWords[*kmsg.StreamsGroupHeartbeatResponse](s, req, err), nil
 	}
 	return resp, topics
 }

@@ -4,28 +4,18 @@ import (
 	"context"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 )
-
-// checkConsumerProtocol refuses the APIs of KIP-848 where an operator has turned them off.
-func (h *Handlers) checkConsumerProtocol() error {
-	if !h.Groups.Offers("consumer") {
-		return kafka.Errorf(kerr.UnsupportedVersion, "Consumer groups are switched off; add consumer to group.coordinator.rebalance.protocols.")
-	}
-	return h.needs(metadata.FeatureGroupVersion)
-}
 
 // ConsumerGroupHeartbeat serves the API.
 func (h *Handlers) ConsumerGroupHeartbeat(
 	ctx context.Context, rc *request.Context, req *kmsg.ConsumerGroupHeartbeatRequest,
 ) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
-	if err := h.checkConsumerProtocol(); err != nil {
+	if err := h.offers("consumer", metadata.FeatureGroupVersion); err != nil {
 		return nil, err
 	}
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
@@ -44,7 +34,7 @@ func (h *Handlers) ConsumerGroupHeartbeat(
 func (h *Handlers) ConsumerGroupDescribe(
 	ctx context.Context, rc *request.Context, req *kmsg.ConsumerGroupDescribeRequest,
 ) (*kmsg.ConsumerGroupDescribeResponse, error) {
-	if err := h.checkConsumerProtocol(); err != nil {
+	if err := h.offers("consumer", metadata.FeatureGroupVersion); err != nil {
 		return nil, err
 	}
 	refused := func(id string, err error) kmsg.ConsumerGroupDescribeResponseGroup {

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -16,6 +17,14 @@ func (h *Handlers) needs(feature string) error {
 		return kafka.Errorf(kerr.UnsupportedVersion, "This type of group is switched off; raise the feature %s to 1.", feature)
 	}
 	return nil
+}
+
+// offers is needs for a type of groups that a broker's configuration can switch off, too.
+func (h *Handlers) offers(groupType group.Type, feature string) error {
+	if !h.Groups.Offers(groupType) {
+		return kafka.Errorf(kerr.UnsupportedVersion, "This type of group is switched off; add %s to group.coordinator.rebalance.protocols.", groupType)
+	}
+	return h.needs(feature)
 }
 
 // mayKnow gives TOPIC_AUTHORIZATION_FAILED unless the client may describe all the topics.

@@ -5,26 +5,17 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/group/streams"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 )
 
-func (h *Handlers) needsStreams() error {
-	if !h.Groups.Offers("streams") {
-		return kafka.Errorf(kerr.UnsupportedVersion, "Streams groups are switched off; add streams to group.coordinator.rebalance.protocols.")
-	}
-	return h.needs(metadata.FeatureStreamsVersion)
-}
-
 // StreamsGroupHeartbeat serves the API, and has the group's internal topics created in the client's name.
 func (h *Handlers) StreamsGroupHeartbeat(ctx context.Context, rc *request.Context, req *kmsg.StreamsGroupHeartbeatRequest) (*kmsg.StreamsGroupHeartbeatResponse, error) {
-	if err := h.needsStreams(); err != nil {
+	if err := h.offers("streams", metadata.FeatureStreamsVersion); err != nil {
 		return nil, err
 	}
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
@@ -66,7 +57,7 @@ const descriptionNotStored = 1
 
 // StreamsGroupDescribe serves the API.
 func (h *Handlers) StreamsGroupDescribe(ctx context.Context, rc *request.Context, req *kmsg.StreamsGroupDescribeRequest) (*kmsg.StreamsGroupDescribeResponse, error) {
-	if err := h.needsStreams(); err != nil {
+	if err := h.offers("streams", metadata.FeatureStreamsVersion); err != nil {
 		return nil, err
 	}
 	refused := func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {
