@@ -148,6 +148,10 @@ func (g *groups) beat(ctx context.Context, m *heartbeats) {
 	if m.streams.MemberEpoch, m.streams.Topology = streams.MemberEpoch, nil; streams.ActiveTasks != nil {
 		m.streams.ActiveTasks, m.streams.StandbyTasks = streams.ActiveTasks, streams.StandbyTasks
 	}
+	// Kafka describes the sizes of internal topics only when it has written something since it worked them out.
+	ask(ctx, g, &kmsg.OffsetCommitRequest{Group: "streams", MemberID: streams.MemberID, Generation: streams.MemberEpoch, Topics: []kmsg.OffsetCommitRequestTopic{
+		{Topic: "jobs", TopicID: g.topicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}},
+	}}, func(r *kmsg.OffsetCommitResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
 }
 
 // unordered prints JSON with its lists sorted: Kafka has them in the order of its hash maps.
