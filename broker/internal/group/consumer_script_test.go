@@ -255,3 +255,31 @@ func TestIdleConsumerHeartbeatAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+// All names are sorted whenever one comes or goes, while other groups wait.
+func TestMembersCannotPileUpNamesOfTopics(t *testing.T) {
+	names := func(prefix string) (topics []string) {
+		for i := range 26_000 {
+			topics = append(topics, fmt.Sprint(prefix, i))
+		}
+		return topics
+	}
+	join := func(id string, topics []string) kmsg.Request {
+		return &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: id, SubscribedTopicNames: topics, Topics: reportOf(nil)}
+	}
+	t1, t2 := names("t"), names("u")
+	for name, requests := range map[string][]kmsg.Request{
+		"heartbeat": {join("a", t1), join("b", t1), join("c", t2)},
+		"JoinGroup": {join("a", t1), classicJoin(3, "", t2, nil)},
+		"upgrade":   {classicJoin(3, "", t1, nil), classicJoin(3, "", t2, nil), join("a", []string{})},
+	} {
+		r := newConsumerRig(nil)
+		for _, req := range requests {
+			r.ask("", req, nil)
+			r.storeAll()
+		}
+		if n := r.groups["g"].size(); n != len(requests)-1 {
+			t.Errorf("%s: %d members; all but the last should be", name, n)
+		}
+	}
+}

@@ -42,6 +42,9 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 	if !ok {
 		return nil, kerr.InconsistentGroupProtocol
 	}
+	if err := g.AdmitTopics(s.topics); err != nil {
+		return nil, err
+	}
 	m := g.said(id, client, req.InstanceID, s.rack)
 	m.Topics, m.Regex, m.RebalanceTimeoutMs, m.Classic = s.topics, "", req.RebalanceTimeoutMillis, &Classic{req.SessionTimeoutMillis, protocols}
 	if req.Version == 0 || m.RebalanceTimeoutMs == -1 {

@@ -121,7 +121,7 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 // Differs from Kafka: a static member may join again under its member id, as it does when it was
 // fenced or the answer was lost. There it gets UNRELEASED_INSTANCE_ID, which ends a consumer.
 func (g *Group) accept(now time.Time, h Heartbeat) error {
-	if err := g.checkRoom(h.MemberID, h.InstanceID); err != nil {
+	if err := cmp.Or(g.checkRoom(h.MemberID, h.InstanceID), g.AdmitTopics(h.SubscribedTopicNames)); err != nil {
 		return err
 	}
 	if h.MemberEpoch != modern.JoinEpoch {

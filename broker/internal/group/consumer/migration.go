@@ -18,7 +18,7 @@ func (g *Group) allows(direction string) bool {
 	return policy == direction || policy == "bidirectional"
 }
 
-// Upgrade makes a new group of the members of a classic one, or gives GROUP_ID_NOT_FOUND with the reason.
+// Upgrade makes a new group of the members of a classic one, or says why not.
 //
 // Differs from Kafka: when a classic group becomes a consumer group in the middle of a cooperative
 // rebalance, a member keeps what it has said that it owns. There that may be given to another at once.
@@ -51,6 +51,9 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 		s, ok := g.readSubscription(m.Protocols[max(chosen, 0)].Metadata)
 		if !ok {
 			return g.noUpgrade(malformedProtocol)
+		}
+		if err := g.AdmitTopics(s.topics); err != nil {
+			return err
 		}
 		claim(i, s.owned)
 		parts[i] = modern.NewAssignment(parts[i])

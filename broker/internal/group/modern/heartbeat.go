@@ -39,6 +39,26 @@ func (b *Base[M, T, C]) Admit(maxSize int) error {
 	return nil
 }
 
+// maxTopics bounds the names that a group subscribes to. They need not be those of topics, and
+// are all sorted when one comes or goes, while other groups wait.
+const maxTopics = 50_000
+
+// AdmitTopics gives INVALID_REQUEST if there is no room for those of the distinct names that are new.
+//
+// Differs from Kafka: outside of classic groups, the members of a group name at most 50,000 topics together.
+func (b *Base[M, T, C]) AdmitTopics(names []string) error {
+	n := len(b.subscribers)
+	for _, name := range names {
+		if b.Subscribed(name) {
+			continue
+		}
+		if n++; n > maxTopics {
+			return Invalid("Group %s would subscribe to more than %d topics. Spread them over several groups.", b.ID, maxTopics)
+		}
+	}
+	return nil
+}
+
 // RestIfEmpty lets the target of a group without members catch up, so that the next one need not wait.
 func (b *Base[M, T, C]) RestIfEmpty() {
 	if b.Size() == 0 {
