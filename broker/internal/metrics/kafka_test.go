@@ -11,7 +11,7 @@ import (
 
 // listed reads a list that was taken from the JMX of a running Apache Kafka 4.4.0,
 // with * for the values of keys and the names of attributes behind #. Those of
-// partitions, of fetchers, of throttles, of transactions, of share groups, of a recovery, of the log cleaner, of the authorizer, of the request handlers, and the averages and rates of the
+// partitions, of fetchers, of throttles, of transactions, of share groups, of client telemetry, of a recovery, of the log cleaner, of the authorizer, of the request handlers, and the averages and rates of the
 // quorum, which that node did not show, are from its source.
 func listed(t *testing.T, name string) []string {
 	t.Helper()

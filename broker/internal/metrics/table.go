@@ -459,7 +459,7 @@ var metrics = [numMetrics]metric{
 		help: "Records that requests have had this share coordinator write.",
 	},
 	deadLetters: {
-		mbean: "kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueRecordCount", kind: counter,
+		mbean: "kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueRecordCount", kind: gauge,
 		help: "Records written to dead-letter queues, of all groups.",
 	},
 	deadLetterProduces: {
@@ -648,7 +648,7 @@ func groupsByState(groupType string) metric {
 }
 
 func groupRebalances(groupType string) metric {
-	return metric{"kafka.server:type=group-coordinator-metrics#" + groupType + "-group-rebalance-count", nil, counter, "New epochs of " + groupType + " groups."}
+	return metric{"kafka.server:type=group-coordinator-metrics#" + groupType + "-group-rebalance-count", nil, gauge, "New epochs of " + groupType + " groups since the start."}
 }
 
 func groupPartition(name, help string) metric {

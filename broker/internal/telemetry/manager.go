@@ -113,12 +113,9 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 		m.options.Logger.Warn("Refusing the metrics of a client", "client", c.ID, "address", c.Address, "software", c.SoftwareName, "error", err)
 		return err
 	}
-	if len(data.ResourceMetrics) == 0 {
-		return nil
-	}
 	series, omitted := seriesOf(data, &c, min(maxSeriesEach, m.options.MaxSeries))
 	m.keep(c.InstanceID, series, omitted)
-	if f := m.options.Forwarder; f != nil {
+	if f := m.options.Forwarder; f != nil && len(data.ResourceMetrics) > 0 {
 		f.add(data, &c)
 	}
 	return nil
@@ -156,17 +153,28 @@ func (m *Manager) admit(c *Client, decide func(*pace, time.Time) error) (subscri
 	return s, err
 }
 
+// keep replaces an instance's series, but for counters of which the push says nothing: franz-go
+// leaves out those that have not grown.
 func (m *Manager) keep(id kafka.UUID, series []Series, omitted int) {
+	pushed := map[string]bool{}
+	for _, s := range series {
+		pushed[s.Name] = true
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if in := m.instances[id]; in != nil {
+		for _, s := range in.Series {
+			if s.Counter && !pushed[s.Name] {
+				series = append(series, s)
+			}
+		}
 		m.setSeriesLocked(in, series, omitted)
 	}
 }
 
 func (m *Manager) setSeriesLocked(in *instance, series []Series, omitted int) {
 	m.series -= len(in.Series)
-	n := min(len(series), m.options.MaxSeries-m.series)
+	n := min(len(series), maxSeriesEach, m.options.MaxSeries-m.series)
 	in.Series, in.Omitted = slices.Concat(series[:n]), omitted+len(series)-n // A copy lets go of the rest.
 	m.series += n
 }

@@ -220,3 +220,22 @@ func TestPushesOfOthersDoNotHoldUpAConnection(t *testing.T) {
 		p.push(gauges(1), "NONE")
 	})
 }
+
+func TestCountersOutliveAPushWithoutThemAndGaugesDoNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var data otlp.MetricsData
+		proto.Unmarshal([]byte(gauge("org.total")), &data)
+		metric := data.ResourceMetrics[0].ScopeMetrics[0].Metrics[0]
+		metric.Data = &otlp.Metric_Sum{Sum: &otlp.Sum{
+			DataPoints: metric.GetGauge().DataPoints, IsMonotonic: true, AggregationTemporality: otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_CUMULATIVE,
+		}}
+		counter, _ := proto.Marshal(&data)
+		p, got := newPusher(t, newManager(10, nil)), []int{}
+		for _, payload := range []string{string(counter) + gauges(3), gauges(2), "", string(counter)} {
+			p.push(payload, "NONE")
+			got = append(got, p.m.series)
+			time.Sleep(time.Second)
+		}
+		want(t, got, []int{4, 3, 1, 1})
+	})
+}

@@ -52,6 +52,10 @@ func subscribe(c *Client, all []*config.ClientMetrics) subscription {
 	slices.Sort(s.prefixes)
 	if s.prefixes = slices.Compact(s.prefixes); slices.Contains(s.prefixes, allMetrics) {
 		s.prefixes = []string{allMetrics}
+		// Differs from Kafka: franz-go is asked for all metrics by the empty prefix; for a star it pushes none.
+		if c.SoftwareName == "kgo" {
+			s.prefixes = []string{""}
+		}
 	}
 	sum := crc32.Checksum(fmt.Appendf(nil, "[%s]%d", strings.Join(s.prefixes, ", "), s.interval.Milliseconds()), crc32.MakeTable(crc32.Castagnoli))
 	for word := range slices.Chunk(c.InstanceID[:], 4) {
