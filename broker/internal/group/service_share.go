@@ -31,11 +31,11 @@ func (s *Service) ShareGroupHeartbeat(ctx context.Context, c Client, req *kmsg.S
 			}
 			job, err := g.Heartbeat(at, c.ID, c.Host, req, resp)
 			if job != nil {
-				shard.draft.Done = func(_ now, err error) {
+				shard.afterwards(func(_ now, err error) {
 					if err != nil || !offer(s.shareJobs, job) {
 						g.Abandon(job)
 					}
-				}
+				})
 			}
 			return err
 		})
@@ -130,11 +130,11 @@ func (s *Service) changeShareState(ctx context.Context, api kmsg.Key, id string,
 			return err
 		}
 		job, err = begin(g, at)
-		shard.draft.Done = func(_ now, err error) {
+		shard.afterwards(func(_ now, err error) {
 			if err != nil && job != nil {
 				g.Abandon(job)
 			}
-		}
+		})
 		return err
 	})
 	if err == nil && job != nil {

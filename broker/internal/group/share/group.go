@@ -61,6 +61,9 @@ func (g *Group) Loaded(now time.Time) {
 	g.NoteState(now, g.State(), "")
 }
 
+// maxTopics bounds a subscription, which the coordinator walks while other groups wait. The state of more does not fit into a batch.
+const maxTopics = 50_000
+
 // Validate refuses, with INVALID_REQUEST, a heartbeat that no group would take.
 func Validate(req *kmsg.ShareGroupHeartbeatRequest) error {
 	const uuidLength = 36
@@ -69,6 +72,8 @@ func Validate(req *kmsg.ShareGroupHeartbeatRequest) error {
 		return modern.Invalid("A member id has at most %d characters.", uuidLength)
 	case req.MemberEpoch == modern.JoinEpoch && len(req.SubscribedTopicNames) == 0:
 		return modern.Invalid("A member that joins must subscribe to a topic.")
+	case len(req.SubscribedTopicNames) > maxTopics:
+		return modern.Invalid("A member may subscribe to %d topics; spread them over several groups.", maxTopics)
 	case req.MemberEpoch < modern.LeaveEpoch:
 		return modern.Invalid("The member epoch is %d; share groups have none below -1.", req.MemberEpoch)
 	}

@@ -130,6 +130,14 @@ func TestAGroupLivesAsOnApacheKafka(t *testing.T) {
 	})
 }
 
+func TestAHugeSubscriptionDoesNotReachTheCoordinator(t *testing.T) {
+	for n, want := range map[int]int16{50_000: 0, 50_001: kerr.InvalidRequest.Code} {
+		if err := share.Validate(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "a", SubscribedTopicNames: make([]string, n)}); protocol.Code(err) != want {
+			t.Errorf("%d topics: %v", n, err)
+		}
+	}
+}
+
 // TestScripts knows, beside the directives of grouptest:
 //
 //	beat MEMBER epoch= [topics=()]
