@@ -43,9 +43,9 @@ func (b *Base[M, T, C]) Admit(maxSize int) error {
 // are all sorted when one comes or goes, while other groups wait.
 const maxTopics = 50_000
 
-// AdmitTopics gives INVALID_REQUEST if there is no room for those of the distinct names that are new.
+// AdmitTopics gives INVALID_REQUEST if there is no room for those of the names that are new.
 //
-// Differs from Kafka: outside of classic groups, the members of a group name at most 50,000 topics together.
+// Differs from Kafka: the members of a consumer or share group name at most 50,000 topics together.
 func (b *Base[M, T, C]) AdmitTopics(names []string) error {
 	n := len(b.subscribers)
 	for _, name := range names {

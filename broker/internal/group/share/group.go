@@ -97,6 +97,9 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 		resp.MemberEpoch = modern.LeaveEpoch
 		return nil, nil
 	}
+	if err := g.AdmitTopics(req.SubscribedTopicNames); err != nil {
+		return nil, err
+	}
 	subscribed := g.update(now, clientID, clientHost, req)
 	uninitialized, unassigned := g.pending()
 	if subscribed || g.Hash() != g.MetadataHash || unassigned && g.Epoch == g.AssignmentEpoch {
