@@ -21,8 +21,8 @@ func (h *Handlers) StreamsGroupHeartbeat(ctx context.Context, rc *request.Contex
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
 	}
-	topics := streams.Topics(req.Topology)
-	if err := streams.ValidateTopics(topics); err != nil {
+	topics, err := streams.Topics(req.Topology)
+	if err != nil {
 		return nil, err
 	}
 	if err := mayKnow(rc, topics); err != nil {

@@ -102,7 +102,9 @@ func (s *simulation) drawTopology() {
 }
 
 func (s *simulation) resetTopics() {
-	for _, topic := range streams.Topics(s.topology) {
+	topics, err := streams.Topics(s.topology)
+	s.Must(err)
+	for _, topic := range topics {
 		if n := s.sources[topic]; n > 0 {
 			s.Topic(topic, n)
 		} else {

@@ -26,19 +26,31 @@ const (
 	maxTopologySize  = 4 << 20
 )
 
-// Topics gives all topics that a topology names, sorted, each once; none for nil.
-func Topics(t *Topology) []string {
+// Topics gives all topics that a topology names, sorted, each once; none for nil. It refuses, with
+// STREAMS_INVALID_TOPOLOGY, too many, and names that no topology may have.
+func Topics(t *Topology) (topics []string, err error) {
 	if t == nil {
-		return nil
+		return nil, nil
 	}
-	return distinct(mentions(t))
-}
-
-func mentions(t *Topology) (topics []string) {
+	if err := validateCounts(t); err != nil {
+		return nil, err
+	}
 	for _, s := range t.Subtopologies {
 		topics = append(topics, slices.Concat(inputs(&s), s.RepartitionSinkTopics, names(s.StateChangelogTopics))...)
 	}
-	return topics
+	return distinct(topics), validateNames(topics)
+}
+
+// validateCounts allocates nothing, and comes before all that does.
+func validateCounts(t *Topology) error {
+	n := 0
+	for _, s := range t.Subtopologies {
+		n += len(s.SourceTopics) + len(s.RepartitionSourceTopics) + len(s.RepartitionSinkTopics) + len(s.StateChangelogTopics)
+	}
+	if len(t.Subtopologies) > maxSubtopologies || n > maxTopics {
+		return invalidTopology("A topology may have %d subtopologies and name %d topics; split the application.", maxSubtopologies, maxTopics)
+	}
+	return nil
 }
 
 // inputs are the topics of which task n of a subtopology reads partition n.
@@ -60,8 +72,7 @@ func invalidTopology(format string, args ...any) error {
 	return kafka.Errorf(kerr.StreamsInvalidTopology, format, args...)
 }
 
-// ValidateTopics refuses, with STREAMS_INVALID_TOPOLOGY, names that no topology may have.
-func ValidateTopics(topics []string) error {
+func validateNames(topics []string) error {
 	for _, topic := range topics {
 		if kafka.IsInternalTopic(topic) {
 			return invalidTopology("Topic %s is the cluster's own; take it out of the topology.", topic)
@@ -79,11 +90,13 @@ func ValidateTopics(topics []string) error {
 // or a number out of range), or that has more than 1,000 subtopologies, 10,000 topics or 4 MiB, is refused at once
 // with STREAMS_INVALID_TOPOLOGY. Kafka takes it, or answers UNKNOWN_SERVER_ERROR.
 func validateTopology(t *Topology) error {
-	switch {
+	switch err := validateCounts(t); {
+	case err != nil:
+		return err
 	case t.Epoch < 0:
 		return invalidTopology("The topology epoch is %d; it begins at 0.", t.Epoch)
-	case len(t.Subtopologies) > maxSubtopologies || len(mentions(t)) > maxTopics || len(encode(t)) > maxTopologySize:
-		return invalidTopology("A topology may have %d subtopologies, name %d topics and take %d bytes; split the application.", maxSubtopologies, maxTopics, maxTopologySize)
+	case len(encode(t)) > maxTopologySize:
+		return invalidTopology("A topology may take %d bytes; split the application.", maxTopologySize)
 	}
 	ids, read := map[string]bool{}, map[string]bool{}
 	for _, s := range t.Subtopologies {
