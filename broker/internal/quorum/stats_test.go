@@ -24,10 +24,14 @@ func TestStatsOfLeaderAndFollowers(t *testing.T) {
 		leader := n.leader(t)
 		mustDo(t, leader, setConfig("a", "1"))
 		time.Sleep(time.Minute)
+		votes := 0
 		for _, v := range simVoters() {
 			q := n.node(v.ID)
 			s := q.Stats()
-			if s.Vote != leader.o.NodeID || s.MetadataErrors != 0 || time.Since(s.LastApplied) > time.Second {
+			if s.Vote == leader.o.NodeID {
+				votes++
+			}
+			if s.MetadataErrors != 0 || time.Since(s.LastApplied) > time.Second {
 				t.Errorf("node %d: %+v", v.ID, s)
 			}
 			if q == leader {
@@ -42,6 +46,9 @@ func TestStatsOfLeaderAndFollowers(t *testing.T) {
 				t.Errorf("follower %d: %+v", v.ID, s)
 			}
 			n.stop(t, q)
+		}
+		if votes < 2 { // The third may have been a candidate in the same epoch.
+			t.Errorf("the leader has %d votes", votes)
 		}
 	})
 }
