@@ -166,3 +166,16 @@ func fieldsRead(t *testing.T) map[string]bool {
 	}
 	return read
 }
+
+// groupWith sets each key of a group to the first of the values that it takes.
+func groupWith(values ...string) map[string]string {
+	own := map[string]string{}
+	for _, k := range config.GroupKeys().Keys() {
+		for _, value := range slices.Backward(values) {
+			if _, err := k.Parse(value); err == nil {
+				own[k.Name] = value
+			}
+		}
+	}
+	return own
+}

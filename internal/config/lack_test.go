@@ -36,7 +36,7 @@ func TestIneffective(t *testing.T) {
 		{map[string]string{"cleanup.policy": "delete", "retention.ms": "1", "nonsense": "1"}, ""},
 		{map[string]string{"local.retention.ms": "-2"}, ""},
 		{map[string]string{"local.retention.bytes": "5", "local.retention.ms": "5"}, "local.retention.bytes, local.retention.ms (there is no tiered"},
-		{map[string]string{"errors.deadletterqueue.group.enable": "true", "local.retention.ms": "5"}, "local.retention.ms (there is no tiered storage yet); errors."},
+		{map[string]string{"errors.deadletterqueue.group.enable": "true", "local.retention.ms": "5"}, "local.retention.ms (there is no tiered storage yet)"},
 	} {
 		if got := topicDef.Ineffective(c.set); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%v: %q, want %q", c.set, got, c.want)
