@@ -24,11 +24,11 @@ var disk = map[string][]string{
 
 // besideTheDoor tells what need not go through vfs: the door itself, the command
 // line and its benchmark, which read what their user names, server.properties,
-// which is no part of a data folder, and a package for tests.
+// which is no part of a data folder, and packages for tests.
 func besideTheDoor(file, function string) bool {
 	switch {
 	case strings.HasPrefix(file, "internal/vfs/"), strings.HasPrefix(file, "internal/cli/"), strings.HasPrefix(file, "internal/docs/"),
-		strings.HasPrefix(file, "internal/bench/"):
+		strings.HasPrefix(file, "internal/bench/"), strings.HasPrefix(file, "broker/internal/group/grouptest/"):
 		return true
 	case strings.HasPrefix(file, "internal/sasl/"): // What server.properties names: JAAS, keytabs, krb5.conf.
 		return function == "os.ReadFile" || function == "os.ReadDir"

@@ -18,7 +18,7 @@ var groupCoordinatorKeys = []Key{
 	},
 	{
 		Name: "group.coordinator.background.threads", Type: Int, Default: int32(2), Valid: atLeast(1),
-		Doc: "How many threads compute assignments and the like beside the group coordinator's own.",
+		Doc: "How many threads resolve regular expressions beside the group coordinator's own.",
 	},
 	{
 		Name: "group.coordinator.append.linger.ms", Type: Int, Default: int32(-1), Valid: atLeast(-1), Importance: Medium,
