@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/internal/sasl"
 	"moldau.dev/moldau/test/apachekafka"
+	process "moldau.dev/moldau/test/moldau"
 )
 
 const (
@@ -42,6 +43,10 @@ func startBoth(t *testing.T, install *apachekafka.Install, suffixes ...string) (
 // startBothWith takes other settings, and the login that they ask for, or nil.
 func startBothWith(t *testing.T, install *apachekafka.Install, settings map[string]string, login sasl.Client, suffixes ...string) (kafka, moldau *node) {
 	t.Helper()
+	binary, err := process.Build(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	dir := t.TempDir()
@@ -70,10 +75,6 @@ func startBothWith(t *testing.T, install *apachekafka.Install, settings map[stri
 	}
 	stopKafka := sync.OnceFunc(func() { stop(t, "Apache Kafka", running.Stop, running.Output) })
 	t.Cleanup(stopKafka)
-	binary := filepath.Join(dir, "moldau.bin")
-	if out, err := exec.CommandContext(ctx, "go", "build", "-o", binary, "../../cmd/moldau").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
 	stopMoldau := startMoldau(ctx, t, binary, moldauNode.PropertiesFile())
 	both := func(name string, n *apachekafka.Node) *node {
 		met, err := meet(t.Context(), name, n.Addr(), false, login)

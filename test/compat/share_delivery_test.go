@@ -109,8 +109,15 @@ func shareDelivery(c *client) {
 			x.do(fmt.Sprintf("%q acknowledges in epoch %d", x.member, x.epoch), x.acknowledge(acked(0, 0, accept)))
 		}
 		for i, acks := range [][]shareAck{
-			{acked(8, 11, accept)}, {acked(4000, 4000, accept)}, {acked(1, 3, accept, accept)}, {acked(1, 1, 9)}, {acked(1, 1)},
-			{acked(1, 1, renew)}, {acked(2, 1, accept)}, {acked(3, 3, accept), acked(1, 1, accept)}, nil,
+			{acked(8, 11, accept)},
+			{acked(4000, 4000, accept)},
+			{acked(1, 3, accept, accept)},
+			{acked(1, 1, 9)},
+			{acked(1, 1)},
+			{acked(1, 1, renew)},
+			{acked(2, 1, accept)},
+			{acked(3, 3, accept), acked(1, 1, accept)},
+			nil,
 		} {
 			a.do(fmt.Sprint("wrong acknowledgement ", i), a.acknowledge(acks...))
 		}

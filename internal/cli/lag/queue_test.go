@@ -12,7 +12,7 @@ func TestWhyAShareGroupLags(t *testing.T) {
 	for sentence, change := range map[string]func(*Group, *Partition){
 		"With 1 member it works on":              func(*Group, *Partition) {},
 		"It keeps up: 90 records to acknowledge": func(_ *Group, p *Partition) { p.UnreadAge = time.Second },
-		"It keeps up: there is noth":             func(_ *Group, p *Partition) { p.Queue.Lag = 0 },
+		"It keeps up: there is nothing":          func(_ *Group, p *Partition) { p.Queue.Lag = 0 },
 		"Nobody reads":                           func(g *Group, p *Partition) { g.Members, p.Owner, p.Queue = nil, nil, nil },
 		"w at h has jobs-0, but":                 func(_ *Group, p *Partition) { p.Queue = nil },
 		"w at h has jobs-0":                      func(_ *Group, p *Partition) { p.Queue.FetchedAgo = time.Hour },
