@@ -1,7 +1,11 @@
 package broker
 
 import (
+	"context"
+	"fmt"
+
 	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/config"
 )
 
@@ -31,4 +35,17 @@ func (n *Node) beginStop() {
 func (n *Node) Parts() (parts metrics.Sources) {
 	n.metrics.Attach(func(s *metrics.Sources) { parts = *s })
 	return parts
+}
+
+// showGroups adds the groups to the metrics, with a way to the leaders that know their lag.
+func (n *Node) showGroups(b *config.Broker) {
+	o := n.brokerPeers(b)
+	o.ClientID = fmt.Sprint("lag-client-", b.NodeID)
+	brokers := peer.New(o)
+	n.run("lag client", func(ctx context.Context) error {
+		<-ctx.Done()
+		brokers.Close()
+		return nil
+	})
+	n.metrics.Attach(func(s *metrics.Sources) { s.Groups, s.Brokers = n.groups, brokers })
 }

@@ -410,3 +410,36 @@ func TestMetricsAreServedWhileTheNodeStops(t *testing.T) {
 		t.Errorf("%+v", n.ready())
 	}
 }
+
+func TestLagOfPartitionsThatOthersLead(t *testing.T) {
+	c := newTestCluster(t, 3, staticVoters, "offsets.topic.num.partitions=1", "moldau.http.listener=localhost:0")
+	c.start(0, 1, 2)
+	cl := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	admin, offsets := kadm.NewClient(cl), kadm.Offsets{}
+	if _, err := admin.CreateTopic(t.Context(), 3, 1, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	for p := range int32(3) {
+		for hours := range time.Duration(3) {
+			if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Timestamp: time.Now().Add((hours - 3) * time.Hour)}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		offsets.AddOffset("t", p, int64(p), -1)
+	}
+	eventually(t, "the offsets are committed", func() bool { return admin.CommitAllOffsets(t.Context(), "g", offsets) == nil })
+	var s *scrape
+	eventually(t, "one node shows all partitions", func() bool {
+		return slices.ContainsFunc(c.nodes, func(n *testNode) bool {
+			s = n.scrape()
+			return len(s.values("moldau_group_lag_seconds", "partition")) == 3
+		})
+	})
+	for partition, want := range map[string]int{"0": 3, "1": 2, "2": 1} {
+		labels := []string{"group", "g", "topic", "t", "partition", partition}
+		s.want(float64(want), "moldau_group_lag", labels...)
+		if age := s.value("moldau_group_lag_seconds", labels...); int(age/3600) != want {
+			t.Errorf("partition %s is %v s behind, want %d h", partition, age, want)
+		}
+	}
+}

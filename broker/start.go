@@ -320,7 +320,7 @@ func (n *Node) startGroups(_ context.Context, static *config.Static) error {
 		Config: func() group.Config { return group.ConfigOf(n.settings.broker()) }, SharePersister: n.shares.Persister(),
 	})
 	n.run("group coordinator", n.groups.Run)
-	n.metrics.Attach(func(s *metrics.Sources) { s.Groups = n.groups })
+	n.showGroups(static.Broker)
 	n.startTransactions(static.Broker)
 	n.follower.attach()
 	n.logs.ReportStrays()

@@ -1,19 +1,21 @@
 // Package observed is what a broker has seen of consumers and Kafka's protocol has no field for:
 // who fetches from a partition, what has happened to a group, and how its commits move.
 //
-// It travels as JSON in one tagged field (KIP-482) of two APIs, and only to a client that sets
+// It travels as JSON in one tagged field (KIP-482) of three APIs, and only to a client that sets
 // that field in its request. Apache Kafka passes over a tag that it does not know.
 //
 //	DescribeGroups     a request for one group: true   the group of the response: Group
 //	DescribeProducers  each topic of the request: Ask  each partition of the response: Partition
 //	                   the request, too: ShareGroup    with its Queue
+//	ListOffsets        each partition: Offsets         each partition of the response: Timestamps
 //
-// So the rights are those of these APIs: Describe on the group, Read on the topic. Times are
-// told as ages, in nanoseconds, so that the clocks of nodes and clients need not agree.
+// So the rights are those of these APIs: Describe on the group, Read or Describe on the topic. Times
+// but those of records are told as ages, in nanoseconds, so that the clocks of nodes and clients need not agree.
 package observed
 
 import (
 	"encoding/json"
+	"math"
 	"strings"
 	"time"
 
@@ -23,20 +25,29 @@ import (
 // Tag is the number of the tagged field, far above those that Kafka hands out, which grow from 0.
 const Tag = 20_000
 
+// Value is what the tagged field can hold.
+type Value interface {
+	bool | ShareGroup | Ask | Group | Partition | Offsets | Timestamps
+}
+
 // Put stores a value in the tagged field.
-func Put[T bool | ShareGroup | Ask | Group | Partition](tags *kmsg.Tags, value T) {
+func Put[T Value](tags *kmsg.Tags, value T) {
 	text, _ := json.Marshal(value) // These types always can be.
 	tags.Set(Tag, text)
 }
 
-// maxAsk bounds the bytes of an Ask: room for 30,000 partitions of one topic.
+// maxAsk bounds the bytes of an Ask and of Offsets: room for 30,000 partitions of one topic.
 const maxAsk = 1 << 20
 
 // Get reads the tagged field; ok is false if it is not there, or holds something else.
-func Get[T bool | ShareGroup | Ask | Group | Partition](tags *kmsg.Tags) (value T, ok bool) {
-	_, ask := any(value).(Ask)
+func Get[T Value](tags *kmsg.Tags) (value T, ok bool) {
+	most := math.MaxInt
+	switch any(value).(type) {
+	case Ask, Offsets:
+		most = maxAsk
+	}
 	tags.Each(func(tag uint32, text []byte) {
-		if tag == Tag && (!ask || len(text) <= maxAsk) {
+		if tag == Tag && len(text) <= most {
 			ok = json.Unmarshal(text, &value) == nil
 		}
 	})
@@ -111,6 +122,12 @@ func (k Kind) Departure() bool {
 
 // Ask has, by partition, the offset from which a group has yet to read; without one, the log's start.
 type Ask map[int32]int64
+
+// Offsets are those of one partition from which groups have yet to read.
+type Offsets []int64
+
+// Timestamps has, by offset, the timestamp (ms) of the first batch that is left from there on, if it has one.
+type Timestamps map[int64]int64
 
 // Partition is what one replica has seen of its consumers.
 type Partition struct {

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/lifecycle"
 	"moldau.dev/moldau/broker/internal/loader"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/shares"
@@ -65,6 +66,7 @@ type Sources struct {
 	Cleaner   *cleaner.Cleaner
 	Replicas  *replica.Manager
 	Groups    *group.Service
+	Brokers   *peer.Client // Comes with Groups.
 	Sessions  *fetchsession.Cache
 	Keyring   *keyring.Keyring
 	Quotas    *throttle.Manager
@@ -88,7 +90,6 @@ type Exporter struct {
 	sources   Sources
 
 	writing sync.Mutex // Held by Write: one at a time bounds what scrapes cost. Guards the fields below.
-	lag     lagMemory
 	cluster clusterCounts
 	raft    raftMemory
 	process prometheus.Gatherer // Made at the first Write.
@@ -137,7 +138,7 @@ func (x *Exporter) attached() Sources {
 	return x.sources
 }
 
-// patience bounds the wait for the group coordinator: without it, everything else
+// patience bounds the wait for the group coordinator and for leaders: without them, everything else
 // is shown.
 const patience = 3 * time.Second
 

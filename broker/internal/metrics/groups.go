@@ -5,12 +5,9 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"time"
 
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/sharestate"
-	"moldau.dev/moldau/internal/kafka"
 )
 
 // classicStates are the gauges of the states of classic groups.
@@ -86,7 +83,7 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 	for _, p := range shared {
 		commits = append(commits, group.Commit{Group: p.Group, TopicPartition: p.TopicPartition, Offset: p.First})
 	}
-	lags := x.lags(s.Replicas, commits)
+	lags := x.lags(ctx, s, commits)
 	for i, p := range shared {
 		l := &lags[len(lags)-len(shared)+i]
 		l.records = max(0, l.records-p.Complete)
@@ -129,87 +126,4 @@ func writeGroupCounts(e *exposition, s *group.Snapshot, service *group.Service) 
 	e.sample(float64(s.Active), "active")
 	e.sample(float64(s.Loading), "loading")
 	e.sample(float64(s.Failed), "failed")
-}
-
-// lag is how far a group is behind in one partition.
-type lag struct {
-	*group.Commit
-	partition string // The number as text.
-	// known says that the partition is led here, so that records can be counted.
-	known   bool
-	records int64
-	// aged says that age is known, too.
-	aged bool
-	age  time.Duration
-}
-
-// lagMemory remembers, from one scrape to the next, the timestamps of the first
-// records that groups have not committed: as long as a group stands still, they
-// are not read again.
-type lagMemory map[lagKey]lagMark
-
-type lagKey struct {
-	group string
-	tp    kafka.TopicPartition
-}
-
-type lagMark struct {
-	offset    kafka.Offset
-	timestamp int64
-}
-
-// lags compares committed offsets with the logs.
-func (x *Exporter) lags(replicas *replica.Manager, commits []group.Commit) []lag {
-	nowMs := x.options.Now().UnixMilli()
-	seen := make(lagMemory)
-	all := make([]lag, len(commits))
-	for i := range commits {
-		c := &commits[i]
-		l := &all[i]
-		*l = lag{Commit: c, partition: itoa(int(c.TopicPartition.Partition))}
-		r, err := replicas.Replica(c.TopicPartition)
-		if err != nil {
-			continue
-		}
-		if _, _, leads := r.Leadership(); !leads {
-			continue // How far the records go is known to the leader.
-		}
-		l.known = true
-		l.records = max(0, int64(r.Log().HighWatermark()-c.Offset))
-		if l.records == 0 {
-			l.aged = true
-			continue
-		}
-		// What retention has deleted cannot be read any more.
-		first := max(c.Offset, r.Log().LogStartOffset())
-		key := lagKey{c.Group, c.TopicPartition}
-		mark, ok := x.lag[key]
-		if !ok || mark.offset != first {
-			timestamp, err := r.Log().TimestampAt(first)
-			if err != nil {
-				continue
-			}
-			mark = lagMark{first, timestamp}
-		}
-		seen[key] = mark
-		if mark.timestamp >= 0 {
-			l.aged, l.age = true, time.Duration(max(0, nowMs-mark.timestamp))*time.Millisecond
-		}
-	}
-	x.lag = seen
-	return all
-}
-
-func writeLags(e *exposition, all []lag) {
-	each := func(which id, value func(l *lag) (float64, bool)) {
-		e.begin(which)
-		for i := range all {
-			if v, ok := value(&all[i]); ok {
-				e.sample(v, all[i].Group, all[i].TopicPartition.Topic, all[i].partition)
-			}
-		}
-	}
-	each(groupOffset, func(l *lag) (float64, bool) { return float64(l.Offset), true })
-	each(groupLag, func(l *lag) (float64, bool) { return float64(l.records), l.known })
-	each(groupLagSeconds, func(l *lag) (float64, bool) { return l.age.Seconds(), l.aged })
 }

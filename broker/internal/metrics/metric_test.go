@@ -135,7 +135,8 @@ The first by name are shown, so that series do not come and go. ` + "`moldau_met
 - **ErrorsPerSec** counts every error code in a response, as Kafka does: one per partition in a produce or fetch, NONE included.
 - **Lag** is the number of records from the committed offset to the high watermark, and in seconds the age of the oldest
   of them by its timestamp, which is the producer's unless message.timestamp.type is LogAppendTime; of a batch, its first
-  record counts. A lag of 0 is 0 seconds old. Partitions that another broker leads have no lag here, and show none.
+  record counts. A lag of 0 is 0 seconds old. A group's coordinator shows it, and asks the leaders at each scrape;
+  one that does not answer within 3 s leaves a gap, and one that is Apache Kafka tells no age.
 - **Records out** are not counted, as in Kafka: records leave the broker without being looked at. What groups have read is
   ` + "`rate(moldau_group_offset[5m])`" + `.
 

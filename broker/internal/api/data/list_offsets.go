@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/observed"
 )
 
 // The wire's isolation levels.
@@ -42,6 +43,9 @@ var firstListOffsetsVersion = map[int64]int16{
 // newLeaderWait is how long a request waits in all for new leaders to learn their high watermarks.
 const newLeaderWait = time.Second
 
+// maxTimestamps bounds the reads that one request causes by observed.Offsets.
+const maxTimestamps = 20_000
+
 // ListOffsets finds offsets by timestamp.
 //
 // Differs from Kafka: a partition that is named twice has two answers, so that
@@ -50,7 +54,7 @@ const newLeaderWait = time.Second
 // do not ask again.
 func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-	repeated, deadline := repeatedPartitions(req), time.Now().Add(newLeaderWait)
+	repeated, deadline, reads := repeatedPartitions(req), time.Now().Add(newLeaderWait), maxTimestamps
 	for _, t := range req.Topics {
 		if len(t.Partitions) == 0 {
 			continue
@@ -72,7 +76,13 @@ func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *km
 				rc.Wait(func() { h.Replicas.AwaitHighWatermark(ctx, tp, deadline) })
 				answer, err = h.listOffset(req, tp, &p)
 			}
-			topic.Partitions = append(topic.Partitions, h.offsetResponse(req.Version, tp, answer, err))
+			partition := h.offsetResponse(req.Version, tp, answer, err)
+			if offsets, asked := observed.Get[observed.Offsets](&p.UnknownTags); asked && err == nil {
+				offsets = offsets[:min(len(offsets), reads)]
+				reads -= len(offsets)
+				observed.Put(&partition.UnknownTags, h.Replicas.Timestamps(tp, offsets))
+			}
+			topic.Partitions = append(topic.Partitions, partition)
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}

@@ -1,0 +1,136 @@
+package metrics
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/observed"
+)
+
+// lag is how far a group is behind in one partition.
+type lag struct {
+	*group.Commit
+	partition string // The number as text.
+	// known says that the leader has answered, so that records can be counted.
+	known   bool
+	records int64
+	// aged says that age is known, too.
+	aged bool
+	age  time.Duration
+}
+
+// tail is what the leader of a partition tells of its records from some offsets on.
+type tail struct {
+	from          observed.Offsets
+	known         bool
+	highWatermark kafka.Offset
+	timestamps    observed.Timestamps
+}
+
+type tails map[kafka.TopicPartition]*tail
+
+// lags compares committed offsets with the logs, wherever they are led.
+func (x *Exporter) lags(ctx context.Context, s *Sources, commits []group.Commit) []lag {
+	wanted := tails{}
+	for i := range commits {
+		tp := commits[i].TopicPartition
+		if wanted[tp] == nil {
+			wanted[tp] = new(tail)
+		}
+		wanted[tp].from = append(wanted[tp].from, int64(commits[i].Offset))
+	}
+	x.findTails(ctx, s, wanted)
+	nowMs, all := x.options.Now().UnixMilli(), make([]lag, len(commits))
+	for i := range commits {
+		c := &commits[i]
+		t := wanted[c.TopicPartition]
+		l := lag{Commit: c, partition: itoa(int(c.TopicPartition.Partition)), known: t.known, records: max(0, int64(t.highWatermark-c.Offset))}
+		if l.records == 0 {
+			l.aged = t.known
+		} else if timestamp, ok := t.timestamps[int64(c.Offset)]; ok {
+			l.aged, l.age = true, time.Duration(max(0, nowMs-timestamp))*time.Millisecond
+		}
+		all[i] = l
+	}
+	return all
+}
+
+// findTails asks all leaders at once, until ctx ends.
+func (x *Exporter) findTails(ctx context.Context, s *Sources, wanted tails) {
+	image, byLeader := s.Metadata.Image(), map[kafka.NodeID]tails{}
+	for tp, t := range wanted {
+		if p := image.Partition(tp); p != nil && p.Leader != kafka.NoNode {
+			if byLeader[p.Leader] == nil {
+				byLeader[p.Leader] = tails{}
+			}
+			byLeader[p.Leader][tp] = t
+		}
+	}
+	var asking sync.WaitGroup
+	for leader, led := range byLeader {
+		if leader == x.options.NodeID {
+			asking.Go(func() { led.read(s.Replicas) })
+		} else {
+			asking.Go(func() { led.ask(ctx, s.Brokers, leader) })
+		}
+	}
+	asking.Wait()
+}
+
+func (all tails) read(replicas *replica.Manager) {
+	for tp, t := range all {
+		if r, err := replicas.Replica(tp); err == nil {
+			t.known, t.highWatermark = true, r.Log().HighWatermark()
+			t.timestamps = replicas.Timestamps(tp, t.from)
+		}
+	}
+}
+
+// ask takes one ListOffsets. A leader that is Apache Kafka tells no timestamps.
+func (all tails) ask(ctx context.Context, brokers *peer.Client, leader kafka.NodeID) {
+	byTopic := map[string][]kmsg.ListOffsetsRequestTopicPartition{}
+	for tp, t := range all {
+		p := kmsg.NewListOffsetsRequestTopicPartition()
+		p.Partition, p.Timestamp = tp.Partition, replica.LatestTimestamp
+		observed.Put(&p.UnknownTags, t.from)
+		byTopic[tp.Topic] = append(byTopic[tp.Topic], p)
+	}
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Version = 7 // Of Kafka 3.0, with tagged fields.
+	for topic, partitions := range byTopic {
+		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: topic, Partitions: partitions})
+	}
+	resp, err := brokers.Do(ctx, leader, req)
+	if err != nil {
+		return // Its series are missing, as those of the node itself are.
+	}
+	for _, topic := range resp.(*kmsg.ListOffsetsResponse).Topics {
+		for _, p := range topic.Partitions {
+			if t := all[kafka.TopicPartition{Topic: topic.Topic, Partition: p.Partition}]; t != nil && p.ErrorCode == 0 {
+				t.known, t.highWatermark = true, kafka.Offset(p.Offset)
+				t.timestamps, _ = observed.Get[observed.Timestamps](&p.UnknownTags)
+			}
+		}
+	}
+}
+
+func writeLags(e *exposition, all []lag) {
+	each := func(which id, value func(l *lag) (float64, bool)) {
+		e.begin(which)
+		for i := range all {
+			if v, ok := value(&all[i]); ok {
+				e.sample(v, all[i].Group, all[i].TopicPartition.Topic, all[i].partition)
+			}
+		}
+	}
+	each(groupOffset, func(l *lag) (float64, bool) { return float64(l.Offset), true })
+	each(groupLag, func(l *lag) (float64, bool) { return float64(l.records), l.known })
+	each(groupLagSeconds, func(l *lag) (float64, bool) { return l.age.Seconds(), l.aged })
+}
