@@ -479,11 +479,11 @@ func (s *Segment) SyncIndexes() error {
 	return s.sync(&s.timeFile, TimeIndexSuffix)
 }
 
-// sync makes one of the files durable, if there is one.
+// sync makes one of the files durable, if there is one. What has replaced a segment is durable.
 func (s *Segment) sync(h *handle, suffix string) error {
 	return h.bytes.Sync(s.dir.disk, func() error {
 		_, err := s.open(h, suffix, 0)
-		if errors.Is(err, fs.ErrNotExist) && (h != &s.log || s.Size() == 0) {
+		if errors.Is(err, errReplaced) || errors.Is(err, fs.ErrNotExist) && (h != &s.log || s.Size() == 0) {
 			return nil
 		}
 		if err != nil {

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -442,5 +443,14 @@ func TestTornTransactionIndex(t *testing.T) {
 		if info, err := fsys.Stat("/" + FileName(0, TxnIndexSuffix)); err != nil || info.Size() != int64(len(b)) {
 			t.Errorf("the file: %v, %v, want %d bytes", info, err, len(b))
 		}
+	}
+}
+
+// A flusher may still have a segment on its list that compaction has replaced.
+func TestSyncOfAReplacedSegmentDoesNotFailTheDisk(t *testing.T) {
+	s := newTestSegment(t, memfs.New(), 0, 10)
+	s.Retire()
+	if err := errors.Join(s.Sync(), s.SyncIndexes()); err != nil {
+		t.Error(err)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -50,6 +52,7 @@ func (w table) on(mem *memfs.FS) *table {
 	c := topicConfig(700)
 	c.Cleanup, c.IndexIntervalBytes, c.MaxCompactionLagMs = config.Cleanup{Compact: true}, 100, math.MaxInt64
 	w.mem, w.fs = mem, faultfs.New(mem)
+	w.fs.SetHook(dawdle)
 	var err error
 	w.m, err = Open(context.Background(), testOptions(w.fs, c, "/data", "/other"))
 	w.must(err)
@@ -59,6 +62,13 @@ func (w table) on(mem *memfs.FS) *table {
 	}
 	w.must(w.l.Offline())
 	return &w
+}
+
+// dawdle lets the flusher and the test overtake each other at any operation of the disk.
+func dawdle(faultfs.Op) {
+	for range rand.IntN(2) * rand.IntN(16) {
+		runtime.Gosched()
+	}
 }
 
 func (w *table) must(err error) {
