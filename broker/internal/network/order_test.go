@@ -89,6 +89,7 @@ func TestOrderUnderRaces(t *testing.T) {
 				r.RespondNothing()
 			}
 		})
+		t.Cleanup(answering.Wait) // After the server's end: it may handle requests of clients that are gone until then.
 		_, address := w.start(t, Options{Handler: handler, Observer: newCounters()})
 		var clients sync.WaitGroup
 		clients.Go(func() {
@@ -126,7 +127,6 @@ func TestOrderUnderRaces(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		answering.Wait()
 	})
 }
 
