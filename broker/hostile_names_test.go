@@ -19,6 +19,9 @@ import (
 // different ones as a few hundred kilobytes can name, or again and again for one that there is,
 // with all that can be said of it. The answer may have a hundred megabytes, but not the node.
 func TestLargeAnswersTakeLittleMemory(t *testing.T) {
+	if raceEnabled {
+		t.Skip("the bound is that of the binary: with the race detector things are larger, and pools drop what they are given")
+	}
 	const things = 30_000
 	n := startNodeOn(t, memfs.New(), "auto.create.topics.enable=false")
 	n.createTopic("t", 2, nil)
