@@ -68,7 +68,8 @@ func createTopics(c *client) {
 		{"a name too long", strings.Repeat("x", 250), nil},
 		{"the longest name", strings.Repeat("x", 249), nil},
 		{"the metadata topic", "__cluster_metadata", nil},
-		{"an internal topic", "__share_group_state", nil},
+		// As many as are configured: Apache Kafka places keys by that number, whatever the topic has.
+		{"an internal topic", "__share_group_state", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 4 }},
 		{"partitions 0", "c-1", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 0 }},
 		{"partitions -1", "c-2", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = -1 }},
 		{"partitions -2", "c-3", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = -2 }},

@@ -98,12 +98,16 @@ func TestAnswersAreApacheKafkas(t *testing.T) {
 		})
 	}
 	t.Run("Left", func(t *testing.T) { results = append(results, compareLeft(t, kafka, moldau)) })
-	t.Run("Transactions", func(t *testing.T) { results = append(results, compareTransactions(t, install)...) })
-	t.Run("ShareAndStreams", func(t *testing.T) { results = append(results, compareShareAndStreams(t, install)...) })
+	// The others count on __transaction_state not being there, and on logs without topic ids, which differ.
+	coordinators := slices.Concat(transactionScenarios(), shareDeliveryScenarios(), consumerGroupScenarios())
+	t.Run("Coordinators", func(t *testing.T) { results = append(results, compareApart(t, install, settings, coordinators)...) })
+	t.Run("ShareAndStreams", func(t *testing.T) {
+		results = append(results, compareApart(t, install, promptSettings(), shareAndStreamsScenarios())...)
+	})
 	t.Run("Files", func(t *testing.T) { results = append(results, compareFiles(t, install)...) })
 	t.Run("Logins", func(t *testing.T) { results = append(results, compareLogins(t, install)...) })
 	t.Run("AlterReplicaLogDirs", func(t *testing.T) { results = append(results, compareMoves(t, install)) })
-	if len(results) < len(all)+2+len(shareAndStreamsScenarios())+len(fileScenarios())+len(loginScenarios())+len(transactionScenarios())+len(shareDeliveryScenarios()) {
+	if len(results) < len(all)+2+len(shareAndStreamsScenarios())+len(fileScenarios())+len(loginScenarios())+len(coordinators) {
 		return // Only some were asked for.
 	}
 	for i := range deviations {
@@ -123,6 +127,16 @@ func TestAnswersAreApacheKafkas(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// compareApart runs scenarios on two new brokers.
+func compareApart(t *testing.T, install *apachekafka.Install, settings map[string]string, scenarios []scenario) (results []result) {
+	t.Helper()
+	kafka, moldau := startBothWith(t, install, settings, nil)
+	for _, s := range scenarios {
+		t.Run(s.name, func(t *testing.T) { results = append(results, compare(t, s, kafka, moldau)) })
+	}
+	return results
 }
 
 // compare runs a scenario on both brokers and compares all that came back.

@@ -28,8 +28,8 @@ var deviations = []deviation{
 		reason: "the file comes with the first batch of an epoch, an empty log has none",
 	},
 	{
-		scenario: "Files: what all scenarios have left", step: `(delete|delete-both|list-empty)-0(/leader-epoch-checkpoint)?`, field: `leader-epoch-checkpoint|0 \d`, kafka: "8 bytes|there", moldau: "4 bytes|-",
-		reason: "an epoch of which no record is left is forgotten when the broker stops leading",
+		scenario: "Files: what all scenarios have left", step: `(delete|delete-both|list-empty)-0(/.*snapshot)?`, field: `.*snapshot|file|version`, kafka: "-|missing", moldau: "-|there|1",
+		reason: "a log of which all records are deleted gets a snapshot of its producers at a stop like any other",
 	},
 	{
 		scenario: "Files: deleted records", step: `deleted-0(/000000000000000000[02]0\.(log|index))?`, field: ".*", kafka: ".*", moldau: "-|missing",
@@ -116,7 +116,7 @@ var deviations = []deviation{
 		reason: "to a duplicate Kafka answers the batch's largest timestamp as the append time, although the topic has CreateTime; with Moldau the client keeps its records' own timestamps",
 	},
 	{
-		scenario: "Every API.*", step: "Produce v.*", field: `.*\.ErrorMessage`, kafka: "null", moldau: "some words",
+		scenario: "Every API.*", step: "(Produce|ShareGroupHeartbeat|ShareFetch|ShareAcknowledge) v.*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "some words",
 		reason: "Kafka has no message for this error, Moldau says what is wrong",
 	},
 	{
@@ -202,10 +202,6 @@ var deviations = []deviation{
 	{
 		scenario: "DescribeTopicPartitions", step: "invalid", field: ".*", kafka: ".*", moldau: ".*",
 		reason: "Kafka answers UNKNOWN_SERVER_ERROR for all topics if one name is empty, Moldau answers for each",
-	},
-	{
-		scenario: "FindCoordinator", step: "share key.*", field: `.*\.ErrorMessage`, kafka: `""`, moldau: "some words",
-		reason: "Kafka has no message for this error, Moldau says what is wrong",
 	},
 	{
 		scenario: "DescribeGroups and ListGroups", step: "describe a group twice.*", field: `Groups(\[1\].*)?`, kafka: ".*", moldau: "1|-",

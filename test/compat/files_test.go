@@ -417,6 +417,8 @@ func offsetsRecord(key, value []byte) string {
 		}
 		sortBy(v.Members, func(m kmsg.GroupMetadataValueMember) string { return m.MemberID }) // Kafka's order is that of a hash map.
 		value = v.AppendTo(nil)
+	case (kind == 6 || kind == 12 || kind == 20) && len(value) == 17: // An assignment's epoch, and in a tag its time.
+		value = value[:9]
 	}
 	return fmt.Sprintf("key %q value %q", key, value)
 }

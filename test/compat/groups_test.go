@@ -9,7 +9,7 @@ import (
 )
 
 func groupScenarios() []scenario {
-	return append([]scenario{
+	return []scenario{
 		{name: "JoinGroup: errors", run: joinErrors},
 		{name: "Groups: one member in every version", run: groupVersions},
 		{name: "Groups: the life of a group of two", run: groupLife},
@@ -23,7 +23,7 @@ func groupScenarios() []scenario {
 		{name: "OffsetDelete: topics that members subscribe to", run: offsetDeleteSubscribed},
 		{name: "DescribeGroups and ListGroups", run: describeGroups},
 		{name: "DeleteGroups", run: deleteGroups},
-	}, consumerGroupScenarios()...)
+	}
 }
 
 // coordinator waits until groups can be used.

@@ -28,7 +28,11 @@ const (
 // settings are those of both brokers.
 var settings = map[string]string{
 	"quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()), "controller.quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()),
-	"log.retention.check.interval.ms": "3600000", "log.segment.delete.delay.ms": "0",
+	// Neither members expire nor does retention run while scenarios do, however slow the machine is.
+	"group.consumer.session.timeout.ms": "1700000", "group.consumer.max.session.timeout.ms": "1700000",
+	"group.share.session.timeout.ms": "1700000", "group.share.max.session.timeout.ms": "1700000",
+	"group.streams.session.timeout.ms": "1700000", "group.streams.max.session.timeout.ms": "1700000",
+	"log.initial.task.delay.ms": "3600000", "log.retention.check.interval.ms": "3600000", "log.segment.delete.delay.ms": "0",
 	"transaction.abort.timed.out.transaction.cleanup.interval.ms": "200",
 	"group.min.session.timeout.ms":                                "100", "alter.log.dirs.replication.quota.window.size.seconds": "600", "num.replica.alter.log.dirs.threads": "1",
 }

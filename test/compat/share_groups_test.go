@@ -2,13 +2,11 @@ package compat
 
 import (
 	"fmt"
+	"maps"
 	"strings"
-	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"moldau.dev/moldau/test/apachekafka"
 )
 
 func shareAndStreamsScenarios() []scenario {
@@ -21,20 +19,14 @@ func shareAndStreamsScenarios() []scenario {
 	}
 }
 
-// promptSettings make assignments independent of the clock, and let members outlast any scenario.
-var promptSettings = map[string]string{
-	"group.share.assignment.interval.ms": "0", "group.share.session.timeout.ms": "1700000", "group.share.max.session.timeout.ms": "1700000",
-	"group.streams.assignment.interval.ms": "0", "group.streams.session.timeout.ms": "1700000", "group.streams.max.session.timeout.ms": "1700000",
-	"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
-}
-
-func compareShareAndStreams(t *testing.T, install *apachekafka.Install) (results []result) {
-	t.Helper()
-	kafka, moldau := startBothWith(t, install, promptSettings, nil)
-	for _, s := range shareAndStreamsScenarios() {
-		results = append(results, compare(t, s, kafka, moldau))
+// promptSettings are settings with assignments that do not depend on the clock.
+func promptSettings() map[string]string {
+	prompt := map[string]string{
+		"group.share.assignment.interval.ms": "0", "group.streams.assignment.interval.ms": "0",
+		"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
 	}
-	return results
+	maps.Copy(prompt, settings)
+	return prompt
 }
 
 // awaitMetadata returns when all parts of the broker have the metadata so far: a later topic is there.

@@ -3,13 +3,10 @@ package compat
 import (
 	"fmt"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"moldau.dev/moldau/test/apachekafka"
 )
 
 func transactionScenarios() []scenario {
@@ -22,16 +19,6 @@ func transactionScenarios() []scenario {
 		{name: "Transactions: torn by what is late", run: tornTransactions},
 		{name: "Transactions: an upgrade while one is open", run: transactionUpgrade},
 	}
-}
-
-// compareTransactions runs them on two new brokers: other scenarios count on __transaction_state not being there.
-func compareTransactions(t *testing.T, install *apachekafka.Install) (results []result) {
-	t.Helper()
-	kafka, moldau := startBoth(t, install)
-	for _, s := range append(transactionScenarios(), shareDeliveryScenarios()...) {
-		t.Run(s.name, func(t *testing.T) { results = append(results, compare(t, s, kafka, moldau)) })
-	}
-	return results
 }
 
 // transactor is a transactional producer. Its transactional id is also the name of its group, and of
