@@ -18,7 +18,8 @@
 //     snapshot and a longer replay, never a wrong state.
 //   - At most one transaction per producer is open. Unstable.FirstOffset is at or
 //     below the first record of every transaction that is open, or whose marker
-//     is not yet below the high watermark.
+//     is not yet below the high watermark. A commit before the snapshot is left out: it
+//     is the coordinator's decision, and comes again if it is truncated.
 //   - A producer with an open transaction is never forgotten.
 //
 // A partition without such producers costs a few words and no map. A Manager is

@@ -190,6 +190,17 @@ func (m *Manager) Unstable() *Unstable {
 	return m.unstable
 }
 
+// NoteUnreplicated tells of aborted transactions whose markers, in this order, may not be committed:
+// snapshots do not know them. They count as one, since there may be as many as the log has.
+func (m *Manager) NoteUnreplicated(aborted []AbortedTxn) {
+	if len(aborted) == 0 {
+		return
+	}
+	first := slices.MinFunc(aborted, func(a, b AbortedTxn) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+	m.unreplicated.put(txn{producerID: first.ProducerID, firstOffset: first.FirstOffset, lastOffset: aborted[len(aborted)-1].LastOffset})
+	m.unstable = nil
+}
+
 // FirstUndecidedOffset is the start of the oldest open transaction; false if
 // there is none.
 func (m *Manager) FirstUndecidedOffset() (kafka.Offset, bool) {

@@ -39,8 +39,7 @@ func ParseSnapshotFileName(name string) (kafka.Offset, bool) {
 // It returns MapEndOffset: the caller replays the batches from there to
 // logEndOffset and calls SetMapEndOffset(logEndOffset). The state is kept if it
 // ends at logEndOffset already, or later without any producer. Transactions that ended before the snapshot
-// are no longer seen as unreplicated, since a log is never truncated below its
-// high watermark.
+// are no longer seen as unreplicated: see NoteUnreplicated.
 func (m *Manager) Load(fsys vfs.FS, dir string, logStartOffset, logEndOffset kafka.Offset, nowMs int64) (kafka.Offset, error) {
 	if err := m.listSnapshots(fsys, dir); err != nil {
 		return m.mapEnd, err

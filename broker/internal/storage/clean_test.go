@@ -447,6 +447,44 @@ func TestCleanedRecordsAreTruncatedOrDeleted(t *testing.T) {
 	}
 }
 
+// A leader that does not know it is deposed takes a transaction for hanging that its successor has committed.
+func TestAbortThatIsNotCommittedDecidesNothing(t *testing.T) {
+	for name, forget := range map[string]func(*table) *table{
+		"restart":    func(w *table) *table { w.close(); return w.on(w.mem) },
+		"truncation": func(w *table) *table { w.must(w.l.TruncateTo(3)); return w },
+		"crash": func(w *table) *table {
+			defer w.close()
+			w.must(w.l.dir.writeRecoveryPoints())
+			return w.on(w.mem.CrashClone(memfs.CrashOptions{KeepPercent: 100}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newTable(t)
+			w.put(0, "a")
+			w.put(2, "a")
+			w.roll()
+			commitAll(w.l)
+			w.end(2, false)
+			w.roll()
+			w.put(0, "b")
+			mustSync(t, w.l)
+			w = forget(w)
+			if w.l.SetHighWatermark(2); w.l.LastStableOffset() != 1 {
+				t.Errorf("the last stable offset is %d, want 1", w.l.LastStableOffset())
+			}
+			w.must(w.clean(1000, nil))
+			w.must(w.l.TruncateTo(2))
+			w.cutModel()
+			w.end(2, true)
+			if commitAll(w.l); w.l.LastStableOffset() != 3 {
+				t.Errorf("the last stable offset is %d after the commit, want 3", w.l.LastStableOffset())
+			}
+			w.check()
+			w.checkTidy()
+		})
+	}
+}
+
 func TestDamageIsNotCleanedAway(t *testing.T) {
 	for _, position := range []int{7, 16, 70} { // The offset, the magic, a record.
 		w := newTable(t).dirty()

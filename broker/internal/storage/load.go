@@ -124,10 +124,9 @@ func (l *loader) load() error {
 	l.setOffsets(end)
 	l.epochs.TruncateFromEnd(end)
 	l.epochs.TruncateFromStart(l.LogStartOffset())
-	if err := errors.Join(l.checkEpochs(), l.active().CloseFiles()); err != nil {
+	if err := errors.Join(l.checkEpochs(), l.restoreUnstableLocked(), l.active().CloseFiles()); err != nil {
 		return err
 	}
-	l.updateUnstableLocked()
 	if took := time.Since(started); took > slowLoad {
 		l.logger.Info("Opening the log took long", "logEndOffset", int64(end), "took", took)
 	}

@@ -1,8 +1,11 @@
 package storage
 
 import (
+	"errors"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/segment"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -88,6 +91,20 @@ func (l *Log) setHighWatermarkLocking(offset kafka.Offset) kafka.Offset {
 func (l *Log) updateUnstableLocked() {
 	l.producers.OnHighWatermark(l.HighWatermark())
 	l.unstable.Store(l.producers.Unstable())
+}
+
+// restoreUnstableLocked is updateUnstableLocked for producers that were loaded. An abort counts only when
+// it is committed: it may be that of a deposed leader, which has taken a committed transaction for hanging.
+func (l *Log) restoreUnstableLocked() error {
+	if high, end := l.HighWatermark(), l.LogEndOffset(); high < end {
+		aborted, err := l.abortedTxns(high, end)
+		if _, corrupt := errors.AsType[*segment.CorruptError](err); err != nil && !corrupt { // Readers and the cleaner meet that themselves.
+			return err
+		}
+		l.producers.NoteUnreplicated(aborted)
+	}
+	l.updateUnstableLocked()
+	return nil
 }
 
 // IncrementLogStartOffset moves the log start offset up to offset, at most to

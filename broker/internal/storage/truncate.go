@@ -227,9 +227,8 @@ func (l *Log) cutFilesLocked() error {
 	if err := l.replayProducers(from, end); err != nil {
 		return err
 	}
-	l.updateUnstableLocked()
 	l.names.Changed(l.dir.disk)
-	return nil
+	return l.restoreUnstableLocked()
 }
 
 func (l *Log) endTruncationLocked() {
