@@ -115,6 +115,30 @@ func TestTransactionEndsAtItsTimeoutWhoeverIsKilled(t *testing.T) {
 	}
 }
 
+// The record of an abort may be longer than that of the open transaction.
+func TestTransactionThatFillsItsRecordEndsAtItsTimeout(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
+		x := &transacting{t: t}
+		cl, open := b.Client(kgo.MaxVersions(kversion.V3_5_0())), ""
+		for id := "x"; ; id += "x" {
+			p, err := (&kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1}).RequestWith(t.Context(), cl)
+			x.must(err)
+			added, err := (&kmsg.AddPartitionsToTxnRequest{
+				TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
+				Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}},
+			}).RequestWith(t.Context(), cl)
+			if x.must(err); added.Topics[0].Partitions[0].ErrorCode != 0 {
+				break
+			}
+			open = id
+		}
+		time.Sleep(2 * time.Second)
+		if described, err := kadm.NewClient(cl).DescribeTransactions(t.Context(), open); err != nil || described[open].State != "CompleteAbort" {
+			t.Errorf("%+v, %v", described, err)
+		}
+	}, moldautest.WithTopic("t", 1), moldautest.WithConfig("message.max.bytes=200", "transaction.state.log.num.partitions=1"))
+}
+
 func TestTransactionMarkersOutliveTheirCoordinator(t *testing.T) {
 	onThreeBrokers(t, func(x *transacting) {
 		x.begin()

@@ -79,7 +79,7 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 	alone := producer != NoProducer // A batch belongs to one producer.
 	whole := r.Atomic || alone
 	encoded, size := p.encode(r.Records)
-	if err := p.checkSize(now, encoded, size, whole); err != nil {
+	if err := p.checkSize(now, encoded, size, r.Reserve, whole); err != nil {
 		p.complete(now, w, err)
 		return
 	}
@@ -131,19 +131,19 @@ func (p *partition[S, R]) encode(records []R) (encoded []keyValue, size int) {
 // checkSize refuses records that the log will not take in any batch: all
 // together if they are whole, otherwise each. When they are appended, those who
 // share the batch would pay for it too.
-func (p *partition[S, R]) checkSize(now time.Time, records []keyValue, size int, whole bool) error {
+func (p *partition[S, R]) checkSize(now time.Time, records []keyValue, size, reserve int, whole bool) error {
 	limit := p.rt.opts.Log.MaxBatchSize(p.tp)
-	if limit <= 0 || record.HeaderSize+size <= limit {
+	if limit <= 0 || record.HeaderSize+size+reserve <= limit {
 		return nil // without a limit the log is not here any more, and says so.
 	}
 	if whole {
-		return p.checkBatch(now, records, limit)
+		return p.checkBatch(now, records, reserve, limit)
 	}
 	for i := range records {
-		if record.HeaderSize+records[i].size() <= limit {
+		if record.HeaderSize+records[i].size()+reserve <= limit {
 			continue
 		}
-		if err := p.checkBatch(now, records[i:i+1], limit); err != nil {
+		if err := p.checkBatch(now, records[i:i+1], reserve, limit); err != nil {
 			return err
 		}
 	}
@@ -151,14 +151,14 @@ func (p *partition[S, R]) checkSize(now time.Time, records []keyValue, size int,
 }
 
 // checkBatch makes the batch to see how large it is, compressed as it will be.
-func (p *partition[S, R]) checkBatch(now time.Time, records []keyValue, limit int) error {
+func (p *partition[S, R]) checkBatch(now time.Time, records []keyValue, reserve, limit int) error {
 	o := record.NewOptions(p.lastWritten)
 	o.Codec = p.rt.settings().Compression
 	builder := record.NewBuilder(o)
 	for _, kv := range records {
 		builder.Append(now.UnixMilli(), kv.key, kv.value)
 	}
-	if size := builder.Build().Size(); size > limit {
+	if size := builder.Build().Size() + reserve; size > limit {
 		return kafka.Errorf(kerr.MessageTooLarge, "what is to be stored needs a batch of %d bytes, %s takes %d: raise its max.message.bytes",
 			size, p.tp.Topic, limit)
 	}

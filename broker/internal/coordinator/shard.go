@@ -76,6 +76,8 @@ type Result[R any] struct {
 	Soft    bool
 	// Atomic keeps all records in one batch.
 	Atomic bool
+	// Reserve refuses records that would not fit into a batch if they were longer by that many bytes.
+	Reserve int
 	// Producer makes the batch part of that transaction if it is set and not
 	// NoProducer; such a batch is atomic and appended at once.
 	Producer *Producer

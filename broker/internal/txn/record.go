@@ -23,6 +23,9 @@ type Record struct {
 	ValueVersion int16
 }
 
+// maxGrowth is by how many bytes the record that ends a transaction may be longer than the one before: by its tags.
+const maxGrowth = 32
+
 // Codec is the coordinator.Codec of Record.
 type Codec struct{}
 

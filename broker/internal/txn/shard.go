@@ -143,7 +143,11 @@ func (s *Shard) write(id string, t *Transaction) Result {
 	if s.level >= 1 || t.Version >= V2 { // Version 0 would lose what V2 needs after a failover.
 		r.ValueVersion = 1
 	}
-	return Result{Records: []Record{r}, Done: s.whenCommitted(id, t)}
+	result := Result{Records: []Record{r}, Done: s.whenCommitted(id, t)}
+	if t.State == Ongoing { // Or the transaction might never end.
+		result.Reserve = maxGrowth
+	}
+	return result
 }
 
 // whenCommitted gives what follows the write of t, whatever has become of it.
