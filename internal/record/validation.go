@@ -53,6 +53,10 @@ const ProducerCodec compress.Codec = -1
 // decompress to.
 const DefaultMaxDecompressed = 128 << 20
 
+// MaxStoredDecompressed is that bound for a batch in a log. Compaction gives it another base
+// timestamp, which makes a record of 7 bytes one of up to 16.
+const MaxStoredDecompressed = 3 * DefaultMaxDecompressed
+
 // maxRecordErrors bounds how many complaints one refused batch can cause.
 // Differs from Kafka: there the list is as long as the batch.
 const maxRecordErrors = 1000
@@ -332,7 +336,7 @@ type check struct {
 //
 // Differs from Kafka: the sizes within a record must fit the record's size in
 // compressed batches too, where Kafka skips over them unchecked, and null has
-// the length -1 only.
+// the length -1 only. A record with more than 2²⁰ headers is refused: it could not be compacted.
 func (c *check) records() error {
 	var (
 		f        frame
@@ -348,6 +352,9 @@ func (c *check) records() error {
 		}
 		if f.size > largest {
 			return c.v.refuse(kerr.InvalidRecord, "Invalid record size: %d exceeds the configured maximum record size of %d", f.size, largest)
+		}
+		if f.headers > maxHeaders {
+			return c.v.refuse(kerr.InvalidRecord, "Invalid number of record headers: %d exceeds the maximum of %d", f.headers, maxHeaders)
 		}
 		at = f.end
 		if f.offsetDelta != i {

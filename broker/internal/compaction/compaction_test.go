@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/internal/compress"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
@@ -223,5 +224,24 @@ func BenchmarkPass(b *testing.B) {
 		for _, batch := range batches {
 			p.Filter(batch)
 		}
+	}
+}
+
+// Timestamps count from the delete horizon, which makes records longer than their producer could.
+func TestBatchThatHasGrownIsCleanedAgain(t *testing.T) {
+	build := func(codec compress.Codec, horizonMs int64, value []byte) record.Batch {
+		o := record.NewOptions(0)
+		o.Codec, o.HasDeleteHorizon, o.DeleteHorizonMs = codec, horizonMs > 0, horizonMs
+		b := record.NewBuilder(o)
+		b.Append(0, []byte{}, value)
+		return b.Build()
+	}
+	least, most := len(build(compress.None, 0, nil).Payload()), len(build(compress.None, math.MaxInt64, nil).Payload())
+	if record.DefaultMaxDecompressed/least*most > record.MaxStoredDecompressed {
+		t.Errorf("a record of %d bytes grows to %d", least, most)
+	}
+	p := NewPass(Options{FirstUncleanableOffset: 1, Memory: make([]byte, MinMemory)})
+	if _, err := p.Index(build(compress.Zstd, math.MaxInt64, make([]byte, record.DefaultMaxDecompressed-least-8))); err != nil {
+		t.Error(err)
 	}
 }

@@ -77,7 +77,7 @@ func (p *Pass) Index(b record.Batch) (more bool, err error) {
 	if b.IsTransactional() {
 		p.indexed[b.ProducerID()] = true
 	}
-	for r, err := range b.Records(record.DefaultMaxDecompressed) {
+	for r, err := range b.Records(record.MaxStoredDecompressed) {
 		if err != nil {
 			return false, err
 		}
@@ -105,7 +105,7 @@ func (p *Pass) checkMarker(b record.Batch) error {
 
 // readMarker gives how a control batch ends a transaction, if it does.
 func readMarker(b record.Batch) (marker record.ControlType, found bool, err error) {
-	for r, err := range b.Records(record.DefaultMaxDecompressed) {
+	for r, err := range b.Records(record.MaxStoredDecompressed) {
 		if err == nil {
 			marker, err = record.ParseControlKey(r.Key)
 		}
@@ -232,7 +232,7 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 func (p *Pass) rewrite(b record.Batch, o record.Options, stays func(offset kafka.Offset, key, value []byte) bool) (record.Batch, error) {
 	p.builder.Reset(o)
 	next, last := b.BaseOffset(), b.LastOffset()
-	for r, err := range b.Records(record.DefaultMaxDecompressed) {
+	for r, err := range b.Records(record.MaxStoredDecompressed) {
 		if err != nil {
 			return nil, err
 		}
