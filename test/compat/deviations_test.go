@@ -28,8 +28,8 @@ var deviations = []deviation{
 		reason: "the file comes with the first batch of an epoch, an empty log has none",
 	},
 	{
-		scenario: "Files: what all scenarios have left", step: `(delete|delete-both|list-empty)-0(/.*snapshot)?`, field: `.*snapshot|file|version`, kafka: "-|missing", moldau: "-|there|1",
-		reason: "a log of which all records are deleted gets a snapshot of its producers at a stop like any other",
+		scenario: "Files: what all scenarios have left", step: `(delete|delete-both|list-empty)-0(/leader-epoch-checkpoint)?`, field: `leader-epoch-checkpoint|0 \d`, kafka: "8 bytes|there", moldau: "4 bytes|-",
+		reason: "an epoch of which no record is left is forgotten when the broker stops leading",
 	},
 	{
 		scenario: "Files: deleted records", step: `deleted-0(/000000000000000000[02]0\.(log|index))?`, field: ".*", kafka: ".*", moldau: "-|missing",
