@@ -229,7 +229,7 @@ func DescribeBrokerDefaults(static *Static, dynDefault map[string]string) []Entr
 // which nobody can tell who may do what; there they are hidden like every key of a plug-in.
 func (d *describer) brokerEntry(name string, value *string) Entry {
 	e := Entry{Name: name, Value: value, ReadOnly: true, Sensitive: name != SuperUsersKey && name != AllowIfNoACLKey}
-	if k, ok := d.describedKey(name); ok {
+	if k, ok := describedKey(name); ok {
 		e.Type, e.Sensitive = k.Type, k.Sensitive()
 		if k.Name == name {
 			e.Doc = k.doc(d.broker.values[name])
@@ -245,9 +245,26 @@ func (d *describer) brokerEntry(name string, value *string) Entry {
 	return e.finish()
 }
 
+// IsPublic tells whether the value of a key is known to be no secret.
+func IsPublic(of kmsg.ConfigResourceType, name string) bool {
+	lookup := describedKey
+	switch of {
+	case kmsg.ConfigResourceTypeBrokerLogger:
+		return true
+	case kmsg.ConfigResourceTypeTopic:
+		lookup = topicDef.Lookup
+	case kmsg.ConfigResourceTypeGroupConfig:
+		lookup = groupDef.Lookup
+	case kmsg.ConfigResourceTypeClientMetrics:
+		lookup = clientMetricsDef.Lookup
+	}
+	k, known := lookup(name)
+	return known && !k.Sensitive()
+}
+
 // describedKey finds the key that gives a name its type: the key itself, or
 // for an override of a listener the key that is overridden.
-func (d *describer) describedKey(name string) (*Key, bool) {
+func describedKey(name string) (*Key, bool) {
 	if k, ok := staticKey(name); ok {
 		return k, true
 	}

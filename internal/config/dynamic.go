@@ -21,6 +21,16 @@ func dynamicKey(name string) (*Key, bool) {
 // Differs from Kafka: a change that would have no effect is refused.
 var needsRestart = []string{"listeners", "listener.security.protocol.map", "cordoned.log.dirs"}
 
+// isStartOnly tells of a key that Kafka's table lacks, so that it takes any dynamic value, that it
+// is only read at the start.
+//
+// Differs from Kafka: a new dynamic value of super.users or allow.everyone.if.no.acl.found is refused,
+// and an old one is not described. There they are taken and shown, and the file's stay in force.
+func isStartOnly(name string) bool {
+	_, own := ownDef.Lookup(name)
+	return own || name == SuperUsersKey || name == AllowIfNoACLKey
+}
+
 // isReadOnly tells of a known key that it needs a restart. Unknown keys may be
 // set: they are for plug-ins.
 func isReadOnly(name string) bool {

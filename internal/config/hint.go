@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -76,6 +77,53 @@ func (l *loader) unknown(name string) {
 	default:
 		l.warn("%s%s is not a known configuration and has no effect%s", name, where, meant(name))
 	}
+}
+
+// idleOverrides warns of what is meant for a listener and reaches none: it stays more open than its
+// operator believes.
+func (l *loader) idleOverrides(b *Broker) {
+	listeners := append(slices.Collect(maps.Keys(b.ListenerProtocols)), "HTTP")
+	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
+		if why := whyIdle(name, listeners); why != "" {
+			l.warn("%s (%s) has no effect: %s", name, l.origins[name], why)
+		}
+	}
+}
+
+// whyIdle is empty for a name that has an effect, or is not meant for a listener.
+func whyIdle(name string, listeners []string) string {
+	const jaas, forMechanism = "sasl.jaas.config", "it counts only as listener.name.<listener>.<mechanism>.sasl.jaas.config"
+	rest, override := strings.CutPrefix(name, "listener.name.")
+	switch {
+	case name == jaas:
+		return forMechanism
+	case !override:
+		return ""
+	case name != strings.ToLower(name):
+		return "write it in small letters"
+	}
+	why := "it names none of the listeners of listener.security.protocol.map"
+	for _, listener := range listeners {
+		key, ok := strings.CutPrefix(rest, strings.ToLower(listener)+".")
+		_, known := staticKey(key)
+		switch {
+		case !ok:
+		case key == jaas:
+			why = forMechanism
+		case known || ofMechanism(key):
+			return ""
+		default:
+			why = key + " is not a known configuration" + meant(key)
+		}
+	}
+	return why
+}
+
+// ofMechanism tells whether a name is a key of logins behind the name of a mechanism.
+func ofMechanism(name string) bool {
+	mechanism, key, _ := strings.Cut(name, ".")
+	_, known := staticKey(key)
+	return known && !strings.HasPrefix(key, "ssl.") && slices.Contains([]string{"plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"}, mechanism)
 }
 
 // nearly tells of a name with a free prefix that it is a typing error.

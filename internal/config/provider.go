@@ -48,6 +48,15 @@ func (l *loader) resolveProviders() {
 	}
 }
 
+// ResolveProviders does the same to the properties of a client, and takes the providers' own away.
+// Of src it uses Environ and ReadFile, which must be set.
+func ResolveProviders(properties map[string]string, src Sources) error {
+	l := &loader{src: src, explicit: properties, wrong: map[string]bool{}}
+	l.resolveProviders()
+	maps.DeleteFunc(properties, func(key, _ string) bool { return strings.HasPrefix(key, "config.providers") })
+	return errors.Join(l.errs...)
+}
+
 // errNoProvider is that of values that name a provider which has been complained about.
 var errNoProvider = errors.New("no such provider")
 

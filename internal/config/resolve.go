@@ -38,7 +38,7 @@ func usable(dynamic map[string]string, perBroker bool) map[string]string {
 			if _, err := k.Parse(raw); err != nil {
 				continue
 			}
-		} else if isReadOnly(name) {
+		} else if isReadOnly(name) || isStartOnly(name) {
 			continue
 		}
 		if !listener && securityFiles[name] || !perBroker && perBrokerOnly(name) {

@@ -46,6 +46,7 @@ func (l *loader) oddities(b *Broker) {
 			l.warn("super.users takes %q for one user: put semicolons between several", user)
 		}
 	}
+	l.idleOverrides(b)
 	for _, a := range b.AdvertisedListeners {
 		if a.Derived {
 			l.warn("listener %s is on all interfaces and advertised.listeners is not set: clients on other machines are told %s", a.Name, a.Address())

@@ -266,13 +266,19 @@ func ValidateBroker(static *Static, dynDefault, dynBroker map[string]string, per
 	if err := ValidateBrokerDynamic(perBroker, next); err != nil {
 		return err
 	}
-	v, raw := static.values.clone(), maps.Clone(static.explicit)
+	v, raw, before := static.values.clone(), maps.Clone(static.explicit), dynDefault
 	if perBroker {
+		before = dynBroker
 		overlay(v, raw, usable(dynDefault, false))
 		overlay(v, raw, usable(next, true))
 	} else {
 		overlay(v, raw, usable(next, false))
 		overlay(v, raw, usable(dynBroker, true))
+	}
+	for _, name := range slices.Sorted(maps.Keys(next)) {
+		if was, set := before[name]; isStartOnly(name) && (!set || was != next[name]) {
+			return refusal("Invalid dynamic configuration: "+onlyAtTheStart, name)
+		}
 	}
 	b, errs := newBroker(v, raw)
 	if len(errs) > 0 {
@@ -336,6 +342,8 @@ func checkChange(from, to *Broker) error {
 	return checkNeedsRestart(from, to)
 }
 
+const onlyAtTheStart = "%s is only read at the start: change it in server.properties and restart the node"
+
 // checkNeedsRestart refuses what would have no effect.
 func checkNeedsRestart(from, to *Broker) error {
 	for name, raw := range to.raw {
@@ -346,7 +354,7 @@ func checkNeedsRestart(from, to *Broker) error {
 	for _, key := range needsRestart {
 		was, _ := from.Value(key)
 		if now, _ := to.Value(key); now != was {
-			return messageError("%s is only read at the start: change it in server.properties and restart the node", key)
+			return messageError(onlyAtTheStart, key)
 		}
 	}
 	return nil

@@ -80,6 +80,30 @@ func TestAlterAsKafka(t *testing.T) {
 	}
 }
 
+// Who takes a super user away, or switches the audit trail on, must not be told that it is done.
+func TestWhatIsOnlyReadAtTheStartDoesNotSeemToChange(t *testing.T) {
+	static, _, err := Load(Sources{Overrides: []string{"super.users=User:a"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, value := range map[string]string{SuperUsersKey: "User:b", AllowIfNoACLKey: "false", "moldau.audit.file": "audit"} {
+		set := map[string]string{name: value}
+		for _, perBroker := range []bool{true, false} {
+			if got := answer(ValidateBroker(static, nil, nil, perBroker, set)); !strings.Contains(got, name+" is only read at the start") {
+				t.Errorf("%s: %s", name, got)
+			}
+			if err := ValidateBroker(static, set, set, perBroker, set); err != nil {
+				t.Errorf("%s, which Apache Kafka has stored, is in the way of other changes: %v", name, err)
+			}
+		}
+		for _, e := range DescribeBroker(static, set, set) {
+			if e.Name == name && (e.Source == sourceBroker || e.Value != nil && *e.Value == value) {
+				t.Errorf("%s is described as if it were in force", name)
+			}
+		}
+	}
+}
+
 func alter(static *Static, state map[string]map[string]string, resource string, next map[string]string) error {
 	dynDefault, dynBroker := state["broker "], state["broker 1"]
 	b := ResolveBroker(static, dynDefault, dynBroker)
