@@ -207,7 +207,7 @@ func TestTheAuditTrailHasWhatWasDoneAndNothingHasSecrets(t *testing.T) {
 
 	want := map[string]bool{
 		"login User:mallory PLAIN": true, "login User:alice PLAIN": true, "denied User:alice CreateTopics hers": true,
-		"change User:root CreateTopics topic his": true, "change User:root AlterUserScramCredentials user bob: SET password": true,
+		"change User:root CreateTopics topic his": true, "change User:root AlterUserScramCredentials user bob: SET password for SCRAM-SHA-256": true,
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

@@ -165,6 +165,57 @@ func TestChangesShowNoSecrets(t *testing.T) {
 		"change broker: SET of.a.plugin 0", "change topic t REQUEST_TIMED_OUT 0")
 }
 
+// A controller that loses its office, or whose client hangs up, may have made the change.
+func TestAChangeThatMayHaveHappenedIsRecorded(t *testing.T) {
+	w := newWorld(t)
+	for _, err := range []error{context.Canceled, kerr.NotController, kerr.TopicDeletionDisabled} {
+		w.answer(&kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}, err)
+	}
+	w.answer(&kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, kerr.CoordinatorNotAvailable)
+	w.File.Flush(t.Context(), w.file)
+	w.want("change topic t UNKNOWN_SERVER_ERROR 0", "change topic t NOT_CONTROLLER 0", "change group g COORDINATOR_NOT_AVAILABLE 0")
+}
+
+func TestChangesSayWhatWasChanged(t *testing.T) {
+	w := newWorld(t)
+	configure := func(kind kmsg.ConfigResourceType, name string) kmsg.Request {
+		return &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kind, ResourceName: "1", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: new("7")}},
+		}}}
+	}
+	markers := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+		ProducerID: 7, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{2}}},
+	}}}
+	for want, req := range map[string]kmsg.Request{
+		"broker 1: SET listener.name.a.ssl.client.auth=7":   configure(kmsg.ConfigResourceTypeBroker, "listener.name.a.ssl.client.auth"),
+		"broker 1: SET listener.name.a.ssl.key.password":    configure(kmsg.ConfigResourceTypeBroker, "listener.name.a.ssl.key.password"),
+		"broker 1: SET leader.replication.throttled.rate=7": configure(kmsg.ConfigResourceTypeBroker, "leader.replication.throttled.rate"),
+		"broker-logger 1: SET root=7":                       configure(kmsg.ConfigResourceTypeBrokerLogger, "root"),
+		"group-config 1: SET share.isolation.level=7":       configure(kmsg.ConfigResourceTypeGroupConfig, "share.isolation.level"),
+		"client-metrics 1: SET interval.ms=7":               configure(kmsg.ConfigResourceTypeClientMetrics, "interval.ms"),
+		"quotas of user=a: SET producer_byte_rate=1000000, DELETE request_percentage": &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
+			Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: new("a")}},
+			Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1e6}, {Key: "request_percentage", Remove: true}},
+		}}},
+		"user a: SET password for SCRAM-SHA-512": &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "a", Mechanism: 2}}},
+		"partition t-2 of group g to offset 7": &kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+			Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 2, StartOffset: 7}},
+		}}},
+		"topic t of group g": &kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}}},
+		"partition t-2: ABORT the transaction of producer 7": markers,
+	} {
+		w.answer(req, kerr.ClusterAuthorizationFailed)
+		w.answer(req, kerr.RequestTimedOut)
+		w.File.Flush(t.Context(), w.file)
+		w.want("change " + want + " REQUEST_TIMED_OUT 0")
+	}
+	w.Changes(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
+		return protocol.ErrorResponse(markers, nil)
+	})(t.Context(), &request.Context{ClientID: "broker-1-txn-marker-sender"}, markers)
+	w.File.Flush(t.Context(), w.file)
+	w.want()
+}
+
 // Whichever operation fails, the files end with the newest lines, whole and in order, within their bound.
 func TestFilesOutliveAnyError(t *testing.T) {
 	for n, hit := 1, true; hit; n++ {
