@@ -2,6 +2,9 @@ module moldau.dev/moldau
 
 go 1.26.0
 
+// Java takes certificates with such a serial number, and one in a trust store would keep a node from starting.
+godebug x509negativeserial=1
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/bufbuild/protocompile v0.14.1

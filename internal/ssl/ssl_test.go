@@ -61,6 +61,7 @@ func TestStoresOfKeytoolAndOpenSSL(t *testing.T) {
 		"PKCS12 that is called JKS":        {"keystore.type=JKS", "keystore.location=openssl.p12", "truststore.location=trust.p12"},
 		"one PKCS12 for both":              {"keystore.location=both.p12", "truststore.location=both.p12"},
 		"JKS":                              {"keystore.location=key.jks", "key.password=keypass", "truststore.location=trust.jks"},
+		"a negative serial number":         {"keystore.location=pkcs1.pem", "truststore.location=negative.pem"},
 		"JKS trusted without its password": {"keystore.location=pkcs1.pem", "truststore.location=trust.jks", "truststore.password="},
 	} {
 		c, err := load(append([]string{"client.auth=required", "truststore.location=ca.pem", "keystore.password=storepass", "truststore.password=storepass"}, settings...)...)
