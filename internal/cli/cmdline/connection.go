@@ -367,13 +367,13 @@ func (c *Connection) settings() (*settings, error) {
 func (c *Connection) readFile() (map[string]string, error) {
 	values := map[string]string{}
 	if c.file != "" {
-		return values, readProperties("--command-config", c.file, values)
+		return values, c.readProperties("--command-config", c.file, values)
 	}
 	file := c.env.Getenv(ConfigVariable)
 	if file == "" {
 		return values, nil
 	}
-	err := readProperties("$"+ConfigVariable, file, values)
+	err := c.readProperties("$"+ConfigVariable, file, values)
 	if c.env.Getenv(BrokersVariable) != "" {
 		delete(values, "bootstrap.servers")
 	}
@@ -449,12 +449,25 @@ func (c *Connection) listing() string {
 }
 
 // readProperties reads a file that was named by origin, a flag or a variable.
-func readProperties(origin, file string, values map[string]string) error {
+func (c *Connection) readProperties(origin, file string, values map[string]string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return Usagef("%s: %w", origin, err)
 	}
-	return parseProperties(origin+" "+file, text, values)
+	if err := parseProperties(origin+" "+file, text, values); err != nil {
+		return err
+	}
+	var idle []string
+	for _, name := range strings.Fields(javaNames) {
+		if _, set := values[name]; set && !slices.ContainsFunc(c.properties, func(p Property) bool { return p.Name == name }) {
+			idle = append(idle, name)
+			delete(values, name)
+		}
+	}
+	if slices.Sort(idle); len(idle) > 0 {
+		c.env.Notef("%s: passed over here: %s", file, strings.Join(idle, ", "))
+	}
+	return nil
 }
 
 // dialContext is the signature of a dialer.
