@@ -136,6 +136,9 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 		return cmdline.Usagef("--iterations %d: want from %d to %d", u.iterations, scram.MinIterations, scram.MaxIterations)
 	}
 	user, password := args[0], rand.Text()
+	if name, principal := strings.CutPrefix(user, "User:"); principal {
+		s.env.Notef("moldau: User: becomes a part of the name that logs in; the user whom ACLs call %s is %s", user, name)
+	}
 	result := map[string]string{"user": user}
 	if u.generate {
 		result["password"] = password
