@@ -18,6 +18,8 @@ type modelConsumer struct {
 	version            int16
 	instance, assignor *string
 	timeoutMs          int32
+	sessionMs          int32
+	protocols          []string
 	topics             []string
 	regex              string
 
@@ -34,6 +36,9 @@ type modelConsumer struct {
 
 func (c *modelConsumer) send(req kmsg.Request, answer func(kmsg.Response)) {
 	c.waiting = true
+	if c.classic && c.w.loses() { // The connection breaks, and a lower layer of the client sends the same again.
+		c.w.ask("c", req, nil)
+	}
 	c.w.ask("c", req, func(resp kmsg.Response) {
 		if c.waiting = false; c.w.loses() {
 			c.unsure = true
@@ -119,8 +124,8 @@ func (c *modelConsumer) join() {
 	if c.follow(); c.eager {
 		c.abandon()
 	}
-	req := classicJoin(c.version, c.id, c.topics, c.owned)
-	req.InstanceID, req.RebalanceTimeoutMillis, c.unsure = c.instance, c.timeoutMs, false
+	req := classicJoin(c.version, c.id, c.topics, c.owned, c.protocols...)
+	req.InstanceID, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis, c.unsure = c.instance, c.timeoutMs, c.sessionMs, false
 	c.send(req, func(r kmsg.Response) {
 		resp := r.(*kmsg.JoinGroupResponse)
 		if resp.ErrorCode == kerr.MemberIDRequired.Code {
@@ -134,6 +139,7 @@ func (c *modelConsumer) join() {
 
 func (c *modelConsumer) sync() {
 	req := &kmsg.SyncGroupRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, Generation: c.epoch, GroupAssignment: c.lead(c.joined.Members)}
+	req.ProtocolType, req.Protocol = c.joined.ProtocolType, c.joined.Protocol
 	c.joined = nil
 	c.send(req, func(r kmsg.Response) {
 		if resp := r.(*kmsg.SyncGroupResponse); !c.failed(resp.ErrorCode) {
@@ -198,15 +204,19 @@ func assignedIn(resp *kmsg.ConsumerGroupHeartbeatResponse) (a modern.Assignment)
 	return a
 }
 
-func classicJoin(version int16, id string, topics []string, owned modern.Assignment) *kmsg.JoinGroupRequest {
+func classicJoin(version int16, id string, topics []string, owned modern.Assignment, protocols ...string) *kmsg.JoinGroupRequest {
 	s := kmsg.ConsumerMemberMetadata{Version: 1 + version%3, Topics: topics}
 	for id, indexes := range owned.Topics() {
 		s.OwnedPartitions = append(s.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: nameOfID(id), Partitions: indexes})
 	}
-	return &kmsg.JoinGroupRequest{
-		Version: version, Group: "g", MemberID: id, ProtocolType: "consumer", SessionTimeoutMillis: 30_000, RebalanceTimeoutMillis: 60_000,
-		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "turns", Metadata: s.AppendTo(nil)}},
+	req := &kmsg.JoinGroupRequest{Version: version, Group: "g", MemberID: id, ProtocolType: "consumer", SessionTimeoutMillis: 30_000, RebalanceTimeoutMillis: 60_000}
+	if len(protocols) == 0 {
+		protocols = []string{"turns"}
 	}
+	for _, name := range protocols {
+		req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: name, Metadata: s.AppendTo(nil)})
+	}
+	return req
 }
 
 func classicAssignment(a modern.Assignment) []byte {

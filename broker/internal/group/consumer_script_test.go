@@ -21,7 +21,8 @@ import (
 // TestConsumerScripts runs testdata/consumer. A member has the epoch of its last answer, unless epoch= says another.
 //
 //	join|beat|leave a [topics=] [regex=] [instance=] [assignor=] [timeout=ms] [owns=(t-0,t-1)]
-//	classic a [owns=] | sync a [assign=] | heartbeat a    the classic protocol, for topic t
+//	classic a [owns=] [protocols=]                        the classic protocol, for topic t
+//	sync a [assign=] [protocol=] | heartbeat a
 //	commit a t-0 [txn] [version=9] | fetch a | delete
 //	topic t 3 | set KEY VALUE | broker KEY VALUE          metadata, and settings of group and broker
 //	advance 3s | resolve [lost] | failover
@@ -71,11 +72,15 @@ func (s *consumerScript) command(t *testing.T) {
 	case "leave":
 		send(s.heartbeatRequest(who, modern.LeaveEpoch))
 	case "classic":
-		send(classicJoin(3, s.classicIDs[who], []string{"t"}, s.partitions(s.list("owns"))))
+		send(classicJoin(3, s.classicIDs[who], []string{"t"}, s.partitions(s.list("owns")), s.list("protocols")...))
 	case "sync":
-		send(&kmsg.SyncGroupRequest{Group: "g", MemberID: s.classicIDs[who], Generation: epoch, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
+		req := &kmsg.SyncGroupRequest{Group: "g", MemberID: s.classicIDs[who], Generation: epoch, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
 			{MemberID: s.classicIDs[who], MemberAssignment: classicAssignment(s.partitions(s.list("assign")))},
-		}})
+		}}
+		if named := s.list("protocol"); len(named) > 0 {
+			req.Protocol = &named[0]
+		}
+		send(req)
 	case "heartbeat":
 		send(&kmsg.HeartbeatRequest{Group: "g", MemberID: s.classicIDs[who], Generation: epoch})
 	case "commit":

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/broker/internal/group/classic"
 	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/offset"
@@ -27,8 +29,11 @@ type consumerWorld struct {
 	consumers []*modelConsumer
 	// classics is how many of ten new consumers speak that protocol.
 	classics int
+	// most is how many consumers there may be.
+	most     int
+	settings map[string]string
 	healed   bool
-	deleted  map[string]bool
+	deleted  map[string]byte
 	// leaderBehind says that the leader of a classic group has reason to assign again.
 	leaderBehind bool
 }
@@ -38,12 +43,14 @@ type consumerWorld struct {
 func TestConsumerSimulation(t *testing.T) {
 	for seed := range *consumerSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := &consumerWorld{t: t, Rand: rand.New(rand.NewPCG(seed, 0)), deleted: map[string]bool{}}
-			w.consumerRig = newConsumerRig(map[string]string{
-				"group.consumer.migration.policy":   w.oneOf("bidirectional", "bidirectional", "upgrade"),
+			w := &consumerWorld{t: t, Rand: rand.New(rand.NewPCG(seed, 0)), deleted: map[string]byte{}}
+			w.settings = map[string]string{
+				"group.consumer.migration.policy": w.oneOf("bidirectional", "bidirectional", "upgrade"),
+				"group.consumer.assignors":        w.oneOf("uniform,range", "range,uniform"), "group.initial.rebalance.delay.ms": w.oneOf("0", "3000"),
 				"group.consumer.session.timeout.ms": w.oneOf("6000", "45000"), "group.consumer.min.session.timeout.ms": "6000",
-			})
-			w.classics = 4 * w.IntN(3)
+			}
+			w.consumerRig = newConsumerRig(w.settings)
+			w.classics, w.most = 4*w.IntN(3), 2+w.IntN(8)
 			w.topic("t0", idOfName("t0"), 6)
 			for range 100 + w.IntN(900) {
 				w.trouble()
@@ -105,8 +112,18 @@ func (w *consumerWorld) trouble() {
 	}
 	i, some := w.IntN(len(w.consumers)), w.IntN(len(w.pending)+1)
 	switch c, n := w.consumers[i], w.IntN(200); {
-	case n < 90:
+	case n < 87:
 		c.step()
+	case n < 88: // An operator puts it out.
+		out := kmsg.LeaveGroupRequestMember{MemberID: c.id}
+		if c.instance != nil {
+			out = kmsg.LeaveGroupRequestMember{InstanceID: c.instance}
+		}
+		w.ask("operator", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{out}}, nil)
+	case n < 89:
+		w.ask("operator", &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, nil)
+	case n < 90:
+		w.advance(time.Duration(w.IntN(40)) * time.Second)
 	case n < 110:
 		c.follow()
 	case n < 150:
@@ -119,7 +136,7 @@ func (w *consumerWorld) trouble() {
 		w.advance(time.Duration(w.IntN(3000)) * time.Millisecond)
 	case n < 180:
 		w.resolve()
-	case n < 186 && len(w.consumers) < 5:
+	case n < 186 && len(w.consumers) < w.most:
 		w.start()
 	case n < 192:
 		if w.consumers = slices.Delete(w.consumers, i, i+1); n < 191 {
@@ -134,13 +151,23 @@ func (w *consumerWorld) trouble() {
 		w.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.assignment.interval.ms", Value: new(w.oneOf("0", "1000", "9000"))})
 	default:
 		w.checkLog()
+		w.setPolicy(w.oneOf("bidirectional", "bidirectional", "upgrade", "downgrade"))
 		w.stored = w.compacted(func() bool { return w.IntN(3) == 0 })
 		w.failover(some)
+		for _, c := range w.consumers { // Its sync finds no coordinator.
+			c.joined, c.unsure = nil, c.unsure || c.joined != nil
+		}
 	}
 }
 
+func (w *consumerWorld) setPolicy(policy string) {
+	w.settings["group.consumer.migration.policy"] = policy
+	w.configure(w.settings)
+}
+
 func (w *consumerWorld) start() {
-	c := &modelConsumer{w: w, classic: w.IntN(10) < w.classics, eager: w.IntN(2) == 0, version: int16(w.IntN(10)), timeoutMs: 5000 + w.Int32N(60_000)}
+	c := &modelConsumer{w: w, classic: w.IntN(10) < w.classics, eager: w.IntN(2) == 0, version: int16(w.IntN(10)), timeoutMs: 5000 + w.Int32N(60_000), sessionMs: 6000 + w.Int32N(50_000)}
+	c.protocols = strings.Fields(w.oneOf("turns other", "turns other", "other turns"))
 	if !c.classic {
 		c.id = "m" + w.nextID()
 	}
@@ -165,12 +192,14 @@ func (w *consumerWorld) subscribe(c *modelConsumer) {
 func (w *consumerWorld) changeTopic() {
 	name := w.oneOf("t0", "t1", "t2", "u0")
 	switch t := w.image.Topic(name); {
-	case w.deleted[name]:
+	case w.deleted[name] > 0 && w.classics > 0: // The model's classic members take a name for an id.
 	case t == nil:
-		w.topic(name, idOfName(name), 1+w.IntN(5))
+		id := idOfName(name)
+		id[len(id)-1] = w.deleted[name]
+		w.topic(name, id, 1+w.IntN(5))
 	case w.IntN(5) == 0:
 		w.topic(name, t.ID, 0)
-		w.deleted[name] = true
+		w.deleted[name]++
 	default:
 		w.topic(name, t.ID, t.NumPartitions()+1)
 	}
@@ -238,6 +267,7 @@ func (w *consumerWorld) checkLog() {
 // heal lets all go well for longer than the dead are waited for.
 func (w *consumerWorld) heal() {
 	w.healed = true
+	w.setPolicy(w.oneOf("bidirectional", "upgrade"))
 	for second := range 300 {
 		_, isClassic := w.groups["g"].(classicGroup)
 		again := isClassic && w.leaderBehind && second >= 200 && second%20 == 0

@@ -64,6 +64,8 @@ type Group struct {
 	stateTime time.Time
 	// generation counts the rebalances.
 	generation int32
+	// downgradedIn is the generation in which it was made of a consumer group, or 0.
+	downgradedIn int32
 	// protocolType is empty before the first member and for simple groups, which
 	// only store offsets. protocol is set from CompletingRebalance on.
 	protocolType, protocol string

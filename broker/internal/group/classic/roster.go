@@ -74,6 +74,7 @@ func FromRoster(now time.Time, id string, r Roster, env *Env) (*Group, *kmsg.Gro
 		}, r.ProtocolType)
 	}
 	g.state, g.generation, g.protocol = Stable, r.Generation, g.selectProtocol()
+	g.downgradedIn = g.generation
 	g.subscribed = g.subscriptions()
 	g.lastSubscribed = g.subscribed
 	g.StartSessions(now)

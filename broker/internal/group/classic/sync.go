@@ -45,10 +45,18 @@ func (g *Group) validateSync(req *kmsg.SyncGroupRequest) *kerr.Error {
 	if req.Generation != g.generation {
 		return kerr.IllegalGeneration
 	}
-	if inconsistent(req.ProtocolType, g.protocolType) || inconsistent(req.Protocol, g.protocol) {
+	if inconsistent(req.ProtocolType, g.protocolType) {
 		return kerr.InconsistentGroupProtocol
 	}
-	return nil
+	if !inconsistent(req.Protocol, g.protocol) {
+		return nil
+	}
+	// Differs from Kafka: a member whose join a consumer group has answered, with another protocol than the classic
+	// group has chosen since, is told to join again. There that is INCONSISTENT_GROUP_PROTOCOL, which ends a consumer.
+	if g.generation == g.downgradedIn {
+		return kerr.RebalanceInProgress
+	}
+	return kerr.InconsistentGroupProtocol
 }
 
 // inconsistent tells whether both sides name a protocol, and not the same.

@@ -63,14 +63,18 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 }
 
 // ClassicSync decides a SyncGroup.
+//
+// Differs from Kafka: a classic member of a consumer group may sync in any of its protocols, since the classic group
+// that has answered its join may have chosen another than its first. There that is INCONSISTENT_GROUP_PROTOCOL, which ends a consumer.
 func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 	id := req.MemberID
 	if err := g.identifyClassic(id, req.InstanceID, req.Generation); err != nil {
 		return nil, err
 	}
-	protocol, c := g.Members[id].Classic.Protocols[0], g.current(id)
+	protocols, c := g.Members[id].Classic.Protocols, g.current(id)
+	named := slices.IndexFunc(protocols, func(p classic.Protocol) bool { return req.Protocol == nil || *req.Protocol == p.Name })
 	switch {
-	case req.ProtocolType != nil && *req.ProtocolType != classic.ConsumerProtocolType, req.Protocol != nil && *req.Protocol != protocol.Name:
+	case req.ProtocolType != nil && *req.ProtocolType != classic.ConsumerProtocolType, named < 0:
 		return nil, kerr.InconsistentGroupProtocol
 	case c.MemberEpoch < g.AssignmentEpoch && c.State != Unrevoked:
 		return nil, g.callToJoin(now, id)
@@ -78,7 +82,7 @@ func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.Sy
 	g.Env.Timers.Cancel(g.Timer(modern.RebalanceTimer, id)) // If it is needed, the next heartbeat sets it.
 	g.heard(now, id)
 	resp := kmsg.NewPtrSyncGroupResponse()
-	resp.ProtocolType, resp.Protocol, resp.MemberAssignment = req.ProtocolType, req.Protocol, g.writeAssignment(c.Assigned.Partitions(), protocol)
+	resp.ProtocolType, resp.Protocol, resp.MemberAssignment = req.ProtocolType, req.Protocol, g.writeAssignment(c.Assigned.Partitions(), protocols[named])
 	return resp, nil
 }
 
