@@ -163,9 +163,13 @@ func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 		return kafka.Errorf(kerr.UnreleasedInstanceID, "Member %s still has instance id %s; it must leave, or its session expire.", holder, *req.InstanceID)
 	}
 	m, target, c := g.Members[holder], g.Targets[holder], *g.current(holder)
-	c.MemberEpoch, c.PreviousMemberEpoch = modern.JoinEpoch, modern.JoinEpoch
 	g.note(now, observed.Restarted, holder)
 	g.WriteRemoval(holder)
+	// If it is in another process now, a thread that has come before it may have the folder of one of its tasks.
+	c.MemberEpoch, c.PreviousMemberEpoch, c.Assigned = modern.JoinEpoch, modern.JoinEpoch, maps.Clone(c.Assigned)
+	maps.DeleteFunc(c.Assigned, func(t task, _ role) bool {
+		return g.claims[claim{task: t, processID: *cmp.Or(req.ProcessID, &m.ProcessID)}] > 0
+	})
 	g.Write(memberType, req.MemberID, m)
 	g.Write(targetType, req.MemberID, target)
 	g.Write(currentType, req.MemberID, &c)

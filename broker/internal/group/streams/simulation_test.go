@@ -149,7 +149,9 @@ func (s *simulation) step() {
 			th.epoch = -2
 		}
 		s.beat(th, true, false)
-		th.id, th.epoch = s.newID(), 0
+		if th.id, th.epoch = s.newID(), 0; n < 87 { // Its folder is gone, and with it the id of its process.
+			th.process, th.folders = fmt.Sprint(s.IntN(4)), map[string]int{}
+		}
 	case n < 92:
 		s.threads = slices.Delete(s.threads, i, i+1)
 	case n < 95:
