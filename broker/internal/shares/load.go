@@ -53,7 +53,9 @@ func (p *partition) load(tickets int) error {
 
 // divergence gives the offset from which the stored state is about records that the log has lost, and
 // may have replaced since. That takes the epoch of the leader who wrote it, which this one's first
-// read overwrites. Epoch 0 tells nothing: an operator's reset has it, too.
+// read overwrites. Epoch 0 tells nothing: an operator's reset has it, too. Nor does another tell more than
+// that it was not this leader: a broker of Apache Kafka writes the epoch of its first fetch for as long as
+// it leads, also after a reassignment has raised that.
 func (p *partition) divergence() (kafka.Offset, error) {
 	const nowhere = math.MaxInt64
 	if p.core != nil {
@@ -65,8 +67,16 @@ func (p *partition) divergence() (kafka.Offset, error) {
 	}
 	// In that leader's name, so that it is fenced if another has come between.
 	stored, err := p.persistAs(last.LeaderEpoch, kmsg.ReadShareGroupState, sharestate.State{})
-	if _, end := p.replica.Log().EndOffsetForEpoch(last.LeaderEpoch); err == nil && end >= 0 && stored.End() > end {
+	_, end := p.replica.Log().EndOffsetForEpoch(last.LeaderEpoch)
+	_, begun := p.replica.Log().EndOffsetForEpoch(p.leaderEpoch - 1)
+	switch {
+	case err != nil || end < 0 || stored.End() <= end:
+	case stored.End() > begun:
 		return end, nil
+	default:
+		p.opts.Logger.Warn("A share group may have passed over records", "group", p.key.Group,
+			"partition", p.replica.TopicPartition().String(), "from", int64(end), "to", int64(stored.End()),
+			"cure", "none if Apache Kafka has led the partition; if its log has lost records, reset the group to the offset in from")
 	}
 	return nowhere, err
 }

@@ -265,6 +265,14 @@ func (w *world) operate(step string, words []string) string {
 				Partition: number(words, "partition", 0), StateEpoch: number(words, "epoch", 2), StartOffset: int64(number(words, "start", 0)),
 			}},
 		}}}).(*kmsg.InitializeShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
+	case "lead": // As Apache Kafka does it: in the leader epoch of its first fetch, whatever has come since.
+		epoch := number(words, "epoch", 0)
+		w.ask(&kmsg.ReadShareGroupStateRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateRequestTopic{{
+			TopicID: w.topicID, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: epoch}},
+		}}})
+		return failure(w.ask(&kmsg.WriteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.WriteShareGroupStateRequestTopic{{
+			TopicID: w.topicID, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{StateEpoch: 2, LeaderEpoch: epoch, StartOffset: int64(number(words, "start", 0))}},
+		}}}).(*kmsg.WriteShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
 	case "stored":
 		p := w.ask(&kmsg.ReadShareGroupStateSummaryRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
 			TopicID: w.topicID, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{}},
