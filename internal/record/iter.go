@@ -40,8 +40,18 @@ const maxHeaders = 1 << 20
 // Record.Clone. Of an uncompressed batch, key and value (not the slice of
 // headers) alias the batch's own memory. Breaking out of the loop is fine.
 func (b Batch) Records(maxDecompressed int) iter.Seq2[Record, error] {
+	return b.records(Batch.unpack, maxDecompressed)
+}
+
+// RecordsInTurn is Records for work of which clients can cause any amount at a time. It waits at the
+// gate that bounds the memory of decompressed batches, so the body of the loop must not wait.
+func (b Batch) RecordsInTurn(maxDecompressed int) iter.Seq2[Record, error] {
+	return b.records(Batch.unpackGated, maxDecompressed)
+}
+
+func (b Batch) records(unpack func(Batch, int) ([]byte, *scratch, error), maxDecompressed int) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		payload, scratch, err := b.unpack(maxDecompressed)
+		payload, scratch, err := unpack(b, maxDecompressed)
 		defer scratch.release()
 		if err != nil {
 			yield(Record{}, err)

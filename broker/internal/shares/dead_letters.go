@@ -33,7 +33,9 @@ type burial struct {
 	written, next kafka.Offset
 	queue         *metadata.Topic
 	maxBatchSize  int
-	letters       record.Builder
+	// letters are the next to be written; full says that the one for next does not fit.
+	letters record.Builder
+	full    bool
 }
 
 // bury blocks until each record is in the queue at least once, or never will be, or the partition ends.
@@ -71,18 +73,26 @@ func (b *burial) attempt(dead []sharepartition.DeadLetters) error {
 	if err := b.findQueue(group.DeadLetterQueueTopicName); err != nil {
 		return err
 	}
+	defer func() { b.letters = record.Builder{} }() // The next attempt may be long in coming.
 	b.dead = dead
-	b.letters.Reset(record.NewOptions(0))
-	for b.seek(b.written); len(b.dead) > 0 && group.DeadLetterQueueCopyRecordEnable; {
-		if err := b.copyBatch(); err != nil {
+	for b.seek(b.written); len(b.dead) > 0; {
+		b.letters.Reset(record.NewOptions(0))
+		for b.full = false; b.collects(); {
+			if !group.DeadLetterQueueCopyRecordEnable {
+				b.add(nil, nil)
+			} else if err := b.copyBatch(); err != nil {
+				return err
+			}
+		}
+		if err := b.flush(); err != nil {
 			return err
 		}
 	}
-	if err := b.addBare(dead[len(dead)-1].LastOffset + 1); err != nil {
-		return err
-	}
-	return b.flush()
+	return nil
 }
+
+// collects tells whether there is a next record, and there may be room for its letter.
+func (b *burial) collects() bool { return len(b.dead) > 0 && !b.full }
 
 func (b *burial) findQueue(name string) error {
 	broker := b.opts.Config()
@@ -121,7 +131,8 @@ func (b *burial) seek(offset kafka.Offset) {
 }
 
 // copyBatch adds letters with key and value for the batch that has the next record. What the log has
-// lost, or what cannot be unpacked, gets a letter without.
+// lost, or what cannot be unpacked, gets a letter without. A batch whose letters do not fit is unpacked
+// again for the rest: kept while the queue is waited for, it would be one for each share partition.
 func (b *burial) copyBatch() error {
 	got, err := b.replica.ReadAsLeader(b.leaderEpoch, replica.ReadUncommitted, b.next, 0)
 	if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) && !errors.Is(err, kerr.CorruptMessage) {
@@ -136,32 +147,30 @@ func (b *burial) copyBatch() error {
 	case err != nil && b.next >= b.replica.Log().HighWatermark() && b.next < b.replica.Log().LogEndOffset():
 		return kerr.OffsetNotAvailable // The leader before has known more.
 	case err != nil:
-		return b.addBare(b.next + 1)
+		b.add(nil, nil)
+		return nil
 	}
-	for r, unreadable := range batch.Records(maxUnpacked) {
-		if unreadable != nil || len(b.dead) == 0 {
+	for r, unreadable := range batch.RecordsInTurn(maxUnpacked) {
+		if unreadable != nil || !b.collects() {
 			break
 		}
-		if err = b.addBare(batch.Offset(&r)); err == nil && len(b.dead) > 0 && b.next == batch.Offset(&r) {
-			err = b.add(r.Key, r.Value)
-		}
-		if err != nil {
-			return err
+		if b.addBare(batch.Offset(&r)); b.collects() && b.next == batch.Offset(&r) {
+			b.add(r.Key, r.Value)
 		}
 	}
-	return b.addBare(batch.NextOffset())
+	b.addBare(batch.NextOffset())
+	return nil
 }
 
 // addBare adds letters with nothing but headers for the records below end.
-func (b *burial) addBare(end kafka.Offset) (err error) {
-	for err == nil && len(b.dead) > 0 && b.next < end {
-		err = b.add(nil, nil)
+func (b *burial) addBare(end kafka.Offset) {
+	for b.collects() && b.next < end {
+		b.add(nil, nil)
 	}
-	return err
 }
 
-// add adds the letter for the next record; without key and value if the queue does not take so much.
-func (b *burial) add(key, value []byte) error {
+// add adds the letter for the next record, if there is room; without key and value if the queue does not take so much.
+func (b *burial) add(key, value []byte) {
 	const framing = 80 // Bounds the lengths and deltas of a record with six headers.
 	cause := "Offset delivery count exceeded the threshold."
 	if b.dead[0].Rejected {
@@ -181,21 +190,15 @@ func (b *burial) add(key, value []byte) error {
 	if record.HeaderSize+size+len(key)+len(value) > b.maxBatchSize {
 		key, value = nil, nil
 	}
-	if b.letters.Len()+size+len(key)+len(value) > min(b.maxBatchSize, deadLetterChunk) {
-		if err := b.flush(); err != nil {
-			return err
-		}
+	if b.full = b.letters.Count() > 0 && b.letters.Len()+size+len(key)+len(value) > min(b.maxBatchSize, deadLetterChunk); b.full {
+		return
 	}
 	b.letters.Append(time.Now().UnixMilli(), key, value, headers...)
 	b.seek(b.next + 1)
-	return nil
 }
 
 func (b *burial) flush() error {
 	n := b.letters.Count()
-	if n == 0 {
-		return nil
-	}
 	b.Stats.DeadLetterProduces.Add(1)
 	if err := b.produce(b.letters.Build().Clone()); err != nil {
 		b.Stats.FailedDeadLetterProduces.Add(1)
@@ -203,7 +206,6 @@ func (b *burial) flush() error {
 	}
 	b.Stats.DeadLetters.Add(int64(n))
 	b.written = b.next
-	b.letters.Reset(record.NewOptions(0))
 	return nil
 }
 
