@@ -23,8 +23,10 @@ type offsetModel struct {
 }
 
 type outcome struct {
-	deliveries        int16
-	finished, givenUp bool
+	deliveries int16
+	finished   bool
+	// givenUp says that it is owed a dead letter.
+	givenUp bool
 }
 
 // history is a world beside a naive model of it.
@@ -36,6 +38,8 @@ type history struct {
 	logStart kafka.Offset
 	// commit and answer are the two halves of the write that is under way.
 	commit, answer func()
+	// written are the writes so far; a copy of any may still arrive.
+	written []sharestate.State
 }
 
 // No record has two holders, comes again after its end was saved, or has a wrong count; none is
@@ -44,7 +48,7 @@ func TestRandomHistories(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			d := rand.New(rand.NewPCG(seed, 0))
-			h := history{t: t, Rand: d, world: newWorld(Config{time.Duration(1+d.IntN(30)) * time.Second, int16(2 + d.IntN(6)), 5 + d.IntN(60), true, d.IntN(2) == 0})}
+			h := history{t: t, Rand: d, world: newWorld(drawConfig(d))}
 			steps := []func(){h.produce, h.fetch, h.fetch, h.acknowledge, h.acknowledge, h.write, h.write, h.write, h.bury, h.wait, h.trouble}
 			for range 500 {
 				steps[d.IntN(len(steps))]()
@@ -61,6 +65,10 @@ func TestRandomHistories(t *testing.T) {
 			h.check()
 		})
 	}
+}
+
+func drawConfig(d *rand.Rand) Config {
+	return Config{time.Duration(1+d.IntN(30)) * time.Second, int16(2 + d.IntN(6)), 5 + d.IntN(60), true, d.IntN(2) == 0}
 }
 
 func (h *history) member() string { return string(rune('a' + h.IntN(3))) }
@@ -121,8 +129,8 @@ func (h *history) settle(o *offsetModel, kind int8) {
 	}
 	o.holder = ""
 	o.now.deliveries++
-	o.now.givenUp = kind == Reject || kind == Release && o.now.deliveries == h.Config.DeliveryCountLimit
-	o.now.finished = kind != Release || o.now.givenUp
+	o.now.finished = kind != Release || o.now.deliveries >= h.Config.DeliveryCountLimit
+	o.now.givenUp = o.now.finished && (kind == Reject || kind == Release) && h.Config.HasDeadLetterQueue
 }
 
 func (h *history) released(n int, due func(*offsetModel) bool) {
@@ -154,6 +162,7 @@ func (h *history) write() {
 		update, version, then := h.Unsaved(), h.Version(), slices.Clone(h.offsets)
 		h.answer, h.commit = func() { h.Saved(version) }, func() {
 			h.store(update)
+			h.written = append(h.written, update)
 			for i := range then {
 				h.offsets[i].stored = then[i].now
 			}
@@ -173,7 +182,7 @@ func (h *history) bury() {
 	h.Archive(dead)
 }
 
-// trouble is the end of a member or of the leader, compaction, or retention.
+// trouble is the end of a member or of the leader, compaction, retention, another configuration, or a late write.
 func (h *history) trouble() {
 	var lost LogBatch
 	switch kind := h.IntN(10); {
@@ -192,6 +201,10 @@ func (h *history) trouble() {
 	case kind == 7:
 		h.logStart = max(h.logStart, kafka.Offset(h.IntN(len(h.offsets)+1)))
 		lost.End = h.logStart
+	case kind == 8:
+		h.Config = drawConfig(h.Rand)
+	case kind == 9 && len(h.written) > 0:
+		h.store(h.written[h.IntN(len(h.written))])
 	}
 	for at := lost.First; at < lost.End; at++ {
 		h.offsets[at].gone = true
@@ -201,7 +214,7 @@ func (h *history) trouble() {
 func (h *history) check() {
 	complete := func(first, end kafka.Offset) {
 		for at := first; at < end; at++ {
-			if o := &h.offsets[at]; o.holder != "" || !o.gone && !o.now.finished || o.now.givenUp && h.Config.HasDeadLetterQueue && !o.buried {
+			if o := &h.offsets[at]; o.holder != "" || !o.gone && !o.now.finished || o.now.givenUp && !o.buried {
 				h.t.Fatalf("%d is skipped: %+v", at, *o)
 			}
 		}
