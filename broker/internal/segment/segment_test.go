@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/internal/compress"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/vfs"
@@ -442,5 +445,29 @@ func TestTornTransactionIndex(t *testing.T) {
 		if info, err := fsys.Stat("/" + FileName(0, TxnIndexSuffix)); err != nil || info.Size() != int64(len(b)) {
 			t.Errorf("the file: %v, %v, want %d bytes", info, err, len(b))
 		}
+	}
+}
+
+// Each connection can have one under way, in a batch that is a thousandth of its records.
+func TestLookupsShareTheMemoryForLargeBatches(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	const size = 8 << 20
+	s, o := newTestSegment(t, memfs.New(), 0, 0), record.NewOptions(0)
+	o.Codec = compress.Zstd
+	b := record.NewBuilder(o)
+	b.Append(7, nil, make([]byte, size))
+	if err := s.Append(b.Build(), testLimits); err != nil {
+		t.Fatal(err)
+	}
+	var before, after runtime.MemStats
+	for range 3 { // The first two make the memory.
+		runtime.ReadMemStats(&before)
+		if _, ok, err := s.FindTimestamp(7, 0); err != nil || !ok {
+			t.Fatal(ok, err)
+		}
+		runtime.ReadMemStats(&after)
+	}
+	if took := after.TotalAlloc - before.TotalAlloc; took >= size {
+		t.Errorf("a lookup takes %d bytes of its own", took)
 	}
 }

@@ -182,7 +182,7 @@ func firstInBatch(h header, b []byte, fits func(kafka.Offset, int64) bool) (Foun
 	if err := batch.Check(); err != nil {
 		return Found{}, false, err
 	}
-	for r, err := range batch.Records(record.DefaultMaxDecompressed) {
+	for r, err := range batch.RecordsInTurn(record.DefaultMaxDecompressed) {
 		if err != nil {
 			return Found{}, false, err
 		}
