@@ -27,7 +27,8 @@ func (p *partition) load(tickets int) error {
 		return err
 	}
 	settings, isolation := p.configuration()
-	if core == nil || stored.StateEpoch != p.stateEpoch || stored.StartOffset != p.storedStart {
+	// A group that was deleted and made again can have the state epoch and the start offset of the one before.
+	if core == nil || stored.StateEpoch != p.stateEpoch || stored.StartOffset != p.storedStart || countComplete(stored) < p.storedComplete {
 		p.stateEpoch = stored.StateEpoch
 		switch end := min(diverging, p.replica.Log().LogEndOffset()); {
 		case stored.StartOffset < 0:
@@ -38,7 +39,7 @@ func (p *partition) load(tickets int) error {
 		if err != nil {
 			return err
 		}
-		core, p.storedStart = sharepartition.New(settings, stored), stored.StartOffset
+		core, p.storedStart, p.storedComplete = sharepartition.New(settings, stored), stored.StartOffset, countComplete(stored)
 		p.Stats.LoadTime.Observe(time.Since(begun))
 	}
 	p.mu.Lock()
@@ -50,6 +51,9 @@ func (p *partition) load(tickets int) error {
 	p.waiting.wakeAll()
 	return nil
 }
+
+// countComplete goes by the batches: ReadShareGroupState does not tell the number.
+func countComplete(s sharestate.State) int32 { return s.Below(s.End()).DeliveryCompleteCount }
 
 // divergence gives the offset from which the stored state is about records that the log has lost, and
 // may have replaced since. That takes the epoch of the leader who wrote it, which this one's first

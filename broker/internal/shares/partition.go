@@ -32,9 +32,9 @@ type partition struct {
 
 	// users counts the sessions that have it, tickets those that ever had. Service.mu guards both.
 	users, tickets int
-	// stateEpoch and storedStart are what the coordinator has. They are the goroutine's.
-	stateEpoch  int32
-	storedStart kafka.Offset
+	// stateEpoch, storedStart and storedComplete are what the coordinator has. They are the goroutine's.
+	stateEpoch, storedComplete int32
+	storedStart                kafka.Offset
 
 	// mu guards the fields below. Headers of batches are read under it: who comes next is to go on after them.
 	mu sync.Mutex
@@ -213,7 +213,7 @@ func (p *partition) save() error {
 	if _, err := p.persist(kmsg.WriteShareGroupState, update); err != nil {
 		return err
 	}
-	p.storedStart = update.StartOffset
+	p.storedStart, p.storedComplete = update.StartOffset, update.DeliveryCompleteCount
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.core.Saved(version)

@@ -273,6 +273,10 @@ func (w *world) operate(step string, words []string) string {
 		return failure(w.ask(&kmsg.WriteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.WriteShareGroupStateRequestTopic{{
 			TopicID: w.topicID, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{StateEpoch: 2, LeaderEpoch: epoch, StartOffset: int64(number(words, "start", 0))}},
 		}}}).(*kmsg.WriteShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
+	case "forget":
+		return failure(w.ask(&kmsg.DeleteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
+			TopicID: w.topicID, Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{}},
+		}}}).(*kmsg.DeleteShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
 	case "stored":
 		p := w.ask(&kmsg.ReadShareGroupStateSummaryRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
 			TopicID: w.topicID, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{}},
