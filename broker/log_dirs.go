@@ -217,7 +217,7 @@ func (d *logDirs) previousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	previous := checkpoint.NoBrokerEpoch
 	for i, path := range paths {
 		epoch, clean, err := checkpoint.ReadCleanShutdown(d.fs, path)
-		if err != nil || !clean || i > 0 && epoch != previous || !d.complete(path) {
+		if err != nil || !clean || i > 0 && epoch != previous || !d.complete(path, paths) {
 			return checkpoint.NoBrokerEpoch
 		}
 		previous = epoch
@@ -225,15 +225,17 @@ func (d *logDirs) previousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	return previous
 }
 
-// complete tells whether a log directory still has the folders that had records when it was shut
-// down. If not, its replicas must not stay eligible to lead (KIP-966).
-func (d *logDirs) complete(path string) bool {
+// complete tells whether the partitions that had records in a log directory when it was shut down
+// still have their folders. If not, its replicas must not stay eligible to lead (KIP-966). One that
+// was on its way there has its folder in another of all.
+func (d *logDirs) complete(path string, all []string) bool {
 	points, err := checkpoint.ReadOffsets(d.fs, filepath.Join(path, checkpoint.RecoveryPointFile))
 	for tp, point := range points {
-		if point == 0 {
-			continue
+		hasFolder := func(dir string) bool {
+			there, _ := vfs.Exists(d.fs, filepath.Join(dir, tp.String()))
+			return there
 		}
-		if there, _ := vfs.Exists(d.fs, filepath.Join(path, tp.String())); !there {
+		if point > 0 && !hasFolder(path) && !slices.ContainsFunc(all, hasFolder) {
 			return false
 		}
 	}

@@ -96,6 +96,19 @@ func TestThrottledMoveIsCancelledOrGoesOnAfterARestart(t *testing.T) {
 	checkDense(t, moved.Topic, n.consume(moved.Topic, 500), 500)
 }
 
+// The checkpoints of the destination name the partition, which has no folder of that name there.
+func TestShutdownDuringAMoveIsClean(t *testing.T) {
+	n, _ := withThreeDisks(t)
+	n.throttleMoves(0)
+	n.alterLogDir("/a", nil)
+	n.awaitIn("/b", "/a begun=true behind=true")
+	dirs, want := n.dirs, n.lifecycle.BrokerEpoch()
+	n.stop()
+	if got := dirs.previousBrokerEpoch([]string{"/a", "/b", "/c"}); got != want {
+		t.Errorf("the previous broker epoch is %d, want %d", got, want)
+	}
+}
+
 // The disk goes wrong at the last moment, when the controller has been told of the new directory.
 func TestMoveMeetsABadDisk(t *testing.T) {
 	writes := []faultfs.Kind{faultfs.Write, faultfs.Create}
