@@ -43,7 +43,7 @@ func (m *Manager) disownOffline(ctx context.Context) {
 	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
 	for tp := range m.offline.all() {
 		p := image.Partition(tp)
-		if p == nil || len(p.Replicas) == 1 || !slices.Contains(p.ISR, self) || p.Leader == kafka.NoNode || len(lost.Topics) == maxAssignments {
+		if p == nil || len(p.Replicas) == 1 || !isCountedOn(p, self) || len(lost.Topics) == maxAssignments {
 			continue
 		}
 		lost.Topics = append(lost.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{
@@ -55,4 +55,14 @@ func (m *Manager) disownOffline(ctx context.Context) {
 		req.Directories = append(req.Directories, lost)
 		_, _ = m.options.Controller.AssignReplicasToDirs(ctx, req) // The metadata tell whether to say it again.
 	}
+}
+
+// isCountedOn tells whether a partition needs a node's replica to commit, or would fall back on it as
+// its last known leader: by then a restart may have had the node forget that the log is lost.
+func isCountedOn(p *metadata.Partition, id kafka.NodeID) bool {
+	if p.Leader != kafka.NoNode {
+		return slices.Contains(p.ISR, id)
+	}
+	dir, _ := p.Directory(id)
+	return dir != kafka.LostDirectory && slices.Contains(p.LastKnownELR, id)
 }

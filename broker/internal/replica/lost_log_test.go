@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/checkpoint"
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -25,6 +26,14 @@ func afterEachLoss(t *testing.T, test func(all *brokers, lose func(*broker) *mem
 		"disk replaced": func(b *broker) *memfs.FS { return nthDisk(b.all.t, b.id, 2) },
 		"folder removed": func(b *broker) *memfs.FS {
 			if err := b.disk.RemoveAll("/data/" + events.String()); err != nil {
+				b.all.t.Fatal(err)
+			}
+			return b.disk
+		},
+		"folder removed after a crash": func(b *broker) *memfs.FS {
+			// Nothing was synced: only the high watermark tells of records.
+			if err := errors.Join(b.disk.RemoveAll("/data/"+events.String()), checkpoint.RemoveCleanShutdown(b.disk, "/data"),
+				checkpoint.WriteOffsets(b.disk, "/data/"+checkpoint.RecoveryPointFile, nil)); err != nil {
 				b.all.t.Fatal(err)
 			}
 			return b.disk
@@ -70,6 +79,26 @@ func TestLastLeaderDoesNotLeadWithoutItsLog(t *testing.T) {
 		all.start(2, were[1].disk)
 		all.start(3, lose(were[2]))
 		time.Sleep(time.Minute)
+		all.electUnclean()
+	})
+}
+
+// The checkpoints that tell of the loss are written anew, while another replica is waited for.
+func TestLossOfALogOutlastsARestart(t *testing.T) {
+	afterEachLoss(t, func(all *brokers, lose func(*broker) *memfs.FS) {
+		were := all.live()
+		for _, b := range were {
+			b.leave()
+		}
+		disk := lose(were[2])
+		all.start(3, disk)
+		time.Sleep(15 * time.Second)
+		all.live()[0].leave()
+		all.start(3, disk)
+		time.Sleep(15 * time.Second)
+		all.start(1, were[0].disk)
+		all.start(2, were[1].disk)
+		time.Sleep(15 * time.Second)
 		all.electUnclean()
 	})
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"io/fs"
 	"path/filepath"
 
 	"moldau.dev/moldau/broker/internal/checkpoint"
@@ -196,8 +197,8 @@ func (d *logDir) forgetDeleted(tp kafka.TopicPartition) error {
 }
 
 // noteOutdated takes note of the partitions that the checkpoints name and that
-// have no log in the directory.
-func (m *Manager) noteOutdated(d *logDir, c checkpoints) {
+// have no log in the directory, which has these entries.
+func (m *Manager) noteOutdated(d *logDir, c checkpoints, entries []fs.DirEntry) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for tp := range c.cleaned {
@@ -208,8 +209,17 @@ func (m *Manager) noteOutdated(d *logDir, c checkpoints) {
 	for _, offsets := range []map[kafka.TopicPartition]kafka.Offset{c.recoveryPoint, c.logStart, c.highWatermark} {
 		for tp := range offsets {
 			if l := m.logs[tp]; l == nil || l.dir != d {
-				d.outdated[tp], d.gone[tp] = true, c.recoveryPoint[tp]
+				d.outdated[tp], d.gone[tp] = true, max(c.recoveryPoint[tp], c.highWatermark[tp])
 			}
+		}
+	}
+	if d.clean {
+		return
+	}
+	// After a crash the checkpoints may be about a folder that has another name.
+	for _, entry := range entries {
+		if tp, state, ok := ParseFolderName(entry.Name()); ok && (state == FolderDeleted || state == FolderFuture) {
+			delete(d.gone, tp)
 		}
 	}
 }

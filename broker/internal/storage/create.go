@@ -48,17 +48,17 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 		return l, err
 	}
 	for _, d := range m.dirs {
-		if point := d.gone[tp]; point > 0 {
+		if end := d.gone[tp]; end > 0 {
 			delete(d.gone, tp)
 			m.env.logger.Error("The folder of a partition that had records is gone: it begins empty",
-				"partition", tp.String(), "dir", d.path, "recoveryPoint", int64(point))
+				"partition", tp.String(), "dir", d.path, "offset", int64(end))
 		}
 	}
 	return m.create(tp, topicID, dirID)
 }
 
 // Lost tells whether a log that was in the directory with that id is known to be gone: that
-// directory is none of this node's any more, or the folder was removed after a clean shutdown.
+// directory is none of this node's any more, or a checkpoint tells of records whose folder is not there.
 func (m *Manager) Lost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool {
 	m.creating.Lock()
 	defer m.creating.Unlock()
@@ -68,7 +68,7 @@ func (m *Manager) Lost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool 
 	}
 	known := isReserved(dirID) && dirID != kafka.LostDirectory
 	for _, d := range m.dirs {
-		if d.clean && d.gone[tp] > 0 {
+		if d.gone[tp] > 0 {
 			return true
 		}
 		known = known || d.id == dirID

@@ -82,7 +82,7 @@ type logDir struct {
 	flushingEpochs sync.Mutex // Serialises flushEpochs; below checkpointing.
 
 	// outdated are the partitions without a log here that the checkpoint files may still
-	// name, and gone the recovery points of those that they named at the start; guarded by
+	// name, and gone up to where those had records that they named at the start; guarded by
 	// Manager.creating.
 	outdated map[kafka.TopicPartition]bool
 	gone     map[kafka.TopicPartition]kafka.Offset

@@ -280,6 +280,38 @@ func TestFutureIsNotTakenForALogThatIsOutOfReach(t *testing.T) {
 	}
 }
 
+func TestLogIsLostAfterACrashUnlessItWasDeleted(t *testing.T) {
+	for name, test := range map[string]struct {
+		remove func(*Manager, vfs.FS, *Log) error
+		lost   bool
+	}{
+		"deleted": {func(m *Manager, _ vfs.FS, _ *Log) error { return m.Delete(testPartition) }, false},
+		"removed": {func(_ *Manager, fs vfs.FS, l *Log) error { return fs.RemoveAll(l.Dir()) }, true},
+		"removed while it moved": {func(m *Manager, fs vfs.FS, l *Log) error {
+			_, err := m.Move(testPartition, "/b")
+			return errors.Join(err, fs.RemoveAll(l.Dir()))
+		}, true},
+		"between the renames of a move": {func(m *Manager, fs vfs.FS, l *Log) error {
+			f := mustMove(t, m, "/b")
+			_, _, err := f.Copy()
+			return errors.Join(err, f.Sync(t.Context()), fs.Rename(l.Dir(), "/a/"+transitName(testPartition, deleteSuffix)))
+		}, false},
+	} {
+		fs := memfs.New()
+		m, l := openMoving(t, fs)
+		mustAppend(t, l, newBatch(1, 10, 1))
+		l.SetHighWatermark(1)
+		m.checkpointHighWatermarks()
+		must(t, test.remove(m, fs, l))
+		after := mustOpen(t, testOptions(fs.CrashClone(memfs.CrashOptions{KeepPercent: 100}), crashConfig(), "/a", "/b", "/c"))
+		if lost := after.Lost(testPartition, movedTopic, kafka.UUID{}); lost != test.lost {
+			t.Errorf("%s: lost is %t", name, lost)
+		}
+		mustClose(t, after)
+		_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch) // It may miss the folder.
+	}
+}
+
 func TestFutureGoesWithItsLog(t *testing.T) {
 	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{"": (*Manager).Delete, "/a-stray": (*Manager).SetAside} {
 		fs := memfs.New()

@@ -309,7 +309,7 @@ func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	m.noteOutdated(d, known)
+	m.noteOutdated(d, known, entries)
 	d.checkpointCleaned()
 	return nil
 }
