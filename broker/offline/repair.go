@@ -31,8 +31,13 @@ type Repair struct {
 	Dir       string `json:"dir"`
 	// Segments are the files that are written anew.
 	Segments []*SegmentRepair `json:"segments"`
+	// Replicas are the partition's by the node's copy of the metadata; none if that was not found.
+	Replicas []kafka.NodeID `json:"replicas,omitempty"`
+	// DespiteReplicas has Apply do without records that other replicas may have.
+	DespiteReplicas bool `json:"-"`
 
 	fs       vfs.FS
+	tp       kafka.TopicPartition
 	orphans  []string // Indexes whose records are lost.
 	metadata bool
 }
@@ -48,6 +53,12 @@ func (r *Repair) checkMetadata() error {
 		}
 	}
 	return nil
+}
+
+// Diverges tells whether the repair would leave this replica without records that others may have.
+// Nobody would notice: it has all offsets, is in sync, and consumers miss them whenever it leads.
+func (r *Repair) Diverges() bool {
+	return len(r.Replicas) > 1 && slices.ContainsFunc(r.Segments, func(s *SegmentRepair) bool { return len(s.Lost) > 0 })
 }
 
 // SegmentRepair is what is done for one segment.
@@ -144,11 +155,36 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 			}
 		}
 	}
-	return all, nil
+	return all, findReplicas(ctx, fsys, dirs, all)
+}
+
+// findReplicas fills in Replicas if the metadata is in one of dirs, or beside a damaged folder, and
+// can be read.
+func findReplicas(ctx context.Context, fsys vfs.FS, dirs []string, all []*Repair) error {
+	if len(all) == 0 {
+		return nil
+	}
+	for _, r := range all {
+		dirs = append(slices.Clip(dirs), filepath.Dir(r.Dir))
+	}
+	var l *loaded
+	if f, err := findMetadata(fsys, dirs); err == nil {
+		m := metadataReader{fs: fsys, folder: f, report: func(*Finding) {}}
+		l, _ = m.load(ctx) // It may be what is to be repaired.
+	}
+	if l == nil {
+		return ctx.Err()
+	}
+	for _, r := range all {
+		if p := l.image.Partition(r.tp); p != nil {
+			r.Replicas = p.Replicas
+		}
+	}
+	return nil
 }
 
 func (f *folder) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, error) {
-	r := &Repair{Partition: f.tp.String(), Dir: f.path, fs: fsys, Segments: []*SegmentRepair{}, metadata: f.isMetadata()}
+	r := &Repair{Partition: f.tp.String(), Dir: f.path, fs: fsys, tp: f.tp, Segments: []*SegmentRepair{}, metadata: f.isMetadata()}
 	for _, path := range f.orphans {
 		info, err := fsys.Stat(path)
 		if err != nil {
@@ -360,6 +396,10 @@ func (s *segmentRepairer) follow(b record.Batch, end int64) {
 func (r *Repair) Apply() (err error) {
 	if err := r.checkMetadata(); err != nil {
 		return err
+	}
+	if r.Diverges() && !r.DespiteReplicas {
+		return fmt.Errorf("%s has other replicas, whose records this one would lack for ever: move %s out of its log directory and start the node, "+
+			"which copies the partition again; only if the others have lost them, too, repair it with --despite-replicas", r.Partition, r.Dir)
 	}
 	lock, err := r.fs.Lock(filepath.Join(filepath.Dir(r.Dir), lockFile))
 	if errors.Is(err, vfs.ErrLocked) {

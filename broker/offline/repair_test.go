@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/segment"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
@@ -124,6 +125,30 @@ func TestRepairKeepsAllThatCanBeRead(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestRepairLeavesNoHoleInOneOfSeveralReplicas(t *testing.T) {
+	for _, dir := range []string{testDir, testFolder} {
+		w := newWorld(t)
+		change := metadata.NewPartitionChange(2, 0, testTopicID)
+		change.Replicas, change.Directories = []kafka.NodeID{1, 2}, []kafka.UUID{testDirectory, {2}}
+		w.edit(metaFolder+"/"+segment.FileName(0, segment.LogSuffix), func(b []byte) []byte { return append(b, metadataBatches(5, change)...) })
+		path := w.file(1, segment.LogSuffix)
+		w.edit(path, func(b []byte) []byte { b[1000] ^= 1; return b })
+		if len(w.repair()) != 1 {
+			t.Fatal("a flipped bit is not turned back")
+		}
+		w.edit(path, func(b []byte) []byte { clear(b[1000:3000]); return b })
+		damaged := w.read(path)
+		repairs, err := findRepairs(t.Context(), w.fs, []string{dir})
+		w.must(err)
+		if err := repairs[0].Apply(); err == nil || !bytes.Equal(w.read(path), damaged) {
+			t.Fatalf("in %s records are given up that another replica has: %v", dir, err)
+		}
+		repairs[0].DespiteReplicas = true
+		w.must(repairs[0].Apply())
+		w.readEvents()
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 func newRepair(env *cmdline.Env) *cobra.Command {
-	var dryRun bool
+	var dryRun, despiteReplicas bool
 	cmd := &cobra.Command{
 		Use:   "repair DIR...",
 		Short: "Bring damaged partitions of a stopped node back",
@@ -27,7 +27,9 @@ remove it when nobody misses anything.
 The cluster's metadata are mended only if no record is lost.
 
 With other replicas there is a better way: move the partition's folder away and start
-the node, which copies the partition again.`,
+the node, which copies the partition again. A repair that loses records of such a
+partition is refused, since this replica alone would lack them. The metadata tell which
+these are: of several log directories give also the one with __cluster_metadata-0.`,
 		Example: `  moldau log repair --dry-run /var/lib/moldau
   moldau log repair /var/lib/moldau/events-0`,
 		Args:              cmdline.Args(1, cmdline.Many),
@@ -35,6 +37,7 @@ the node, which copies the partition again.`,
 	}
 	output := cmdline.NewOutput(env, cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be done, and do nothing")
+	cmd.Flags().BoolVar(&despiteReplicas, "despite-replicas", false, "do without lost records also where other replicas may have them")
 	confirm := cmdline.NewConfirmation(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		repairs, err := offline.FindRepairs(cmd.Context(), args)
@@ -51,6 +54,7 @@ the node, which copies the partition again.`,
 			return err
 		}
 		for _, r := range repairs {
+			r.DespiteReplicas = despiteReplicas
 			if err := r.Apply(); err != nil {
 				return err
 			}
@@ -71,6 +75,11 @@ func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 		}
 		for _, s := range r.Segments {
 			if err := env.Printf("  %s: %s", filepath.Base(s.File), repairText(env, s)); err != nil {
+				return err
+			}
+		}
+		if r.Diverges() {
+			if err := env.Printf("  %s", env.Warn("other replicas may have these records: move the folder away instead")); err != nil {
 				return err
 			}
 		}
