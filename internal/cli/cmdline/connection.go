@@ -218,7 +218,8 @@ func (c *Connection) Direct(address string) (*kgo.Client, error) {
 }
 
 // ping asks a broker for its metadata. An HTTP server would wait for the end of a line
-// as long as the client for an answer: where there is none, it is asked in its language.
+// as long as the client for an answer: where there is none, it is asked in its language. A node
+// that starts takes connections, too, and answers when it is ready: the person is told meanwhile.
 func (c *Connection) ping(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -234,14 +235,19 @@ func (c *Connection) ping(ctx context.Context, client *kgo.Client) error {
 	// it, as the caller does after an error, ends that.
 	answer := make(chan error, 1)
 	go func() { answer <- client.Ping(ctx) }()
-	select {
-	case err := <-answer:
-		if closed := (*kgo.ErrFirstReadEOF)(nil); errors.As(err, &closed) && atController(ctx, client) {
-			return &controllerError{strings.Join(c.resolved.seeds, ",")}
+	long := time.After(longSilence)
+	for {
+		select {
+		case err := <-answer:
+			if closed := (*kgo.ErrFirstReadEOF)(nil); errors.As(err, &closed) && atController(ctx, client) {
+				return &controllerError{strings.Join(c.resolved.seeds, ",")}
+			}
+			return err
+		case <-long:
+			c.env.Notef("moldau: no answer from %s yet. A node that starts may wait for a majority of the controllers: its log and /readyz say so", c.address())
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }
 
@@ -272,8 +278,9 @@ func introduction() kmsg.Request {
 	return who
 }
 
-// silence is how long a broker may take for its first answer before it may be none.
-const silence = time.Second
+// silence is how long a broker may take for its first answer before it may be none, longSilence
+// before a person wonders.
+const silence, longSilence = time.Second, 3 * time.Second
 
 // httpError says that an HTTP server listens where a broker should.
 type httpError struct{ address string }

@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"bytes"
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -20,10 +21,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // connect parses flags as a command does and gives its Connection.
@@ -165,6 +168,24 @@ func TestErrorsNameCauseAndCure(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSilenceIsToldLongBeforeTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, notes := connect(t, "-b", "127.0.0.1:1", "-X", "security.protocol=SSL"), new(bytes.Buffer)
+		c.env.Err = notes
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_, err := c.Client(ctx, kgo.Dialer(func(context.Context, string, string) (net.Conn, error) {
+			ours, theirs := net.Pipe()
+			go drain(theirs)
+			context.AfterFunc(ctx, func() { _ = theirs.Close() })
+			return ours, nil
+		}))
+		if err == nil || strings.Count(notes.String(), "no answer from 127.0.0.1:1 yet") != 1 {
+			t.Errorf("%v, after the notes %q", err, notes)
+		}
+	})
 }
 
 func TestDialCauses(t *testing.T) {
