@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
@@ -32,7 +33,7 @@ func newLocal(env *cmdline.Env) *cobra.Command {
 which replicate to each other. Kill one of them and see what happens; Enter starts it again.
 
 Each node has its folder with its server.properties, data and log below --dir. The same
-command goes on with them the next time.`,
+command goes on with them the next time. A node whose data was removed joins the others anew.`,
 		Example: `  moldau cluster local
   moldau cluster local --nodes 5 --dir /tmp/five --port 19092`,
 		Args: cmdline.Args(0, 0),
@@ -78,7 +79,9 @@ type localNode struct {
 	dir  string
 	http string
 	// kafka is where clients reach it.
-	kafka  string
+	kafka string
+	// data is the log directory that has its metadata.
+	data   string
 	cmd    *exec.Cmd
 	exited chan struct{}
 }
@@ -147,7 +150,7 @@ func (l *local) find() error {
 	for id := 1; id <= maxLocalNodes; id++ {
 		n := &localNode{id: id, dir: filepath.Join(dir, fmt.Sprint("node-", id))}
 		if _, err := os.Stat(n.file()); err != nil {
-			break
+			continue // Those after it are still a cluster, on top of which no new one may be made.
 		}
 		static, _, err := config.Load(config.Sources{File: n.file()})
 		if err != nil {
@@ -158,6 +161,7 @@ func (l *local) find() error {
 			return fmt.Errorf("%s is not of a broker", n.file())
 		}
 		n.kafka, n.http = fmt.Sprintf("%s:%d", b.AdvertisedListeners[0].Host, b.AdvertisedListeners[0].Port), b.HTTPListener
+		n.data = b.MetadataDir
 		l.nodes = append(l.nodes, n)
 	}
 	if len(l.nodes) > 0 && (l.counted && l.count != len(l.nodes) || l.placed || len(l.overrides) > 0) {
@@ -181,8 +185,9 @@ func (l *local) create(ctx context.Context) error {
 				return errors.New("there are not enough free ports")
 			}
 		}
+		dir := filepath.Join(l.dir, fmt.Sprint("node-", id))
 		l.nodes = append(l.nodes, &localNode{
-			id: id, dir: filepath.Join(l.dir, fmt.Sprint("node-", id)),
+			id: id, dir: dir, data: filepath.Join(dir, "data"),
 			kafka: fmt.Sprint("localhost:", port), http: fmt.Sprint("localhost:", port-usualPort+usualHTTP),
 		})
 		controller := fmt.Sprint("localhost:", port+1)
@@ -237,7 +242,7 @@ func (n *localNode) write(count int, controllers, overrides []string) error {
 		fmt.Sprint("node.id=", n.id), "process.roles=broker,controller",
 		"listeners=PLAINTEXT://" + n.kafka + ",CONTROLLER://" + controllers[n.id-1], "controller.listener.names=CONTROLLER",
 		"controller.quorum.bootstrap.servers=" + strings.Join(controllers, ","),
-		"log.dirs=" + filepath.Join(n.dir, "data"), "moldau.http.listener=" + n.http, fmt.Sprint("broker.rack=rack-", n.id),
+		"log.dirs=" + n.data, "moldau.http.listener=" + n.http, fmt.Sprint("broker.rack=rack-", n.id),
 		fmt.Sprint("default.replication.factor=", min(count, 3)), fmt.Sprint("min.insync.replicas=", max(1, min(count, 3)-1)),
 		"group.initial.rebalance.delay.ms=0",
 	}, overrides)
@@ -252,7 +257,11 @@ func (l *local) start(ctx context.Context, ended chan<- *localNode) error {
 		if !n.down() {
 			continue
 		}
-		if err := n.launch(ended); err != nil {
+		flags, err := l.formatWiped(ctx, n)
+		if err == nil {
+			err = n.launch(ended, flags)
+		}
+		if err != nil {
 			return err
 		}
 		started = append(started, n)
@@ -267,8 +276,37 @@ func (l *local) start(ctx context.Context, ended chan<- *localNode) error {
 	return nil
 }
 
+// formatWiped treats a node whose data is gone as one with a new disk, and gives the flags with
+// which it takes over the vote of the old one.
+func (l *local) formatWiped(ctx context.Context, n *localNode) (flags []string, err error) {
+	if _, err := n.clusterID(); !errors.Is(err, fs.ErrNotExist) {
+		return nil, nil // Its start tells what else is wrong.
+	}
+	o, kept := broker.FormatOptions{NoInitialControllers: true}, 0
+	for _, other := range l.nodes {
+		if id, err := other.clusterID(); err == nil {
+			o.ClusterID, kept = id, kept+1
+		}
+	}
+	if kept <= len(l.nodes)/2 {
+		return nil, cmdline.WithHint(fmt.Errorf("the data of node %d is gone, and no majority of the nodes has the metadata", n.id), "remove %s to begin a new cluster", l.dir)
+	}
+	l.env.Notef("The data of node %d is gone: it joins anew, and copies its replicas from the others", n.id)
+	_, err = broker.Format(ctx, broker.Config{File: n.file()}, o)
+	return []string{"--override", "controller.quorum.auto.join.enable=true"}, err
+}
+
+func (n *localNode) clusterID() (string, error) {
+	text, err := os.ReadFile(filepath.Join(n.data, "meta.properties"))
+	if err != nil {
+		return "", err
+	}
+	meta, err := config.ReadProperties(text)
+	return meta["cluster.id"], err
+}
+
 // launch starts this program anew as the node, and tells ended of its end.
-func (n *localNode) launch(ended chan<- *localNode) error {
+func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
@@ -279,7 +317,7 @@ func (n *localNode) launch(ended chan<- *localNode) error {
 	}
 	defer func() { _ = log.Close() }() // The process has its own.
 	// It ends by a signal of ours, and not with the context, which would kill it.
-	cmd := exec.Command(program, "start", n.file()) //nolint:noctx // As above.
+	cmd := exec.Command(program, append([]string{"start", n.file()}, flags...)...) //nolint:noctx // As above.
 	cmd.Args[0] = os.Args[0]
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, apart()
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { // They would be settings.
