@@ -21,7 +21,7 @@ var logKeys = []Key{
 	},
 	{
 		Name: "cordoned.log.dirs", Type: List, Default: []string{}, Valid: listOf{empty: true, null: true}, Importance: Medium, Dynamic: PerBroker,
-		Doc: "Log directories, separated by commas, that get no new partitions; * for all of them.",
+		Doc: "Log directories, separated by commas, that get no new partitions; * for all of them. It is not supported yet: the node does not start with any.",
 	},
 	{
 		Name: "log.segment.bytes", Type: Int, Default: int32(1073741824), Valid: atLeast(1048576), Dynamic: ClusterWide,
