@@ -72,7 +72,11 @@ func (t *tool) run(f func(ctx context.Context, s *session, args []string) error)
 		}
 		admin := kadm.NewClient(client)
 		admin.SetTimeoutMillis(int32(timeout.Milliseconds()))
-		return t.conn.Explain(f(cmd.Context(), &session{tool: t, client: client, admin: uncached{admin, client}}, args))
+		s := &session{tool: t, client: client, admin: uncached{admin, client}}
+		if t.env.Client == nil { // Else nobody reads along.
+			defer s.watchController(cmd.Context())()
+		}
+		return t.conn.Explain(f(cmd.Context(), s, args))
 	}
 }
 

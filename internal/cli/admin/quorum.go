@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -157,6 +158,25 @@ func (s *session) readQuorum(ctx context.Context) (*quorum, error) {
 		if err := pause.For(ctx, pollInterval); err != nil {
 			return nil, err
 		}
+	}
+}
+
+// watchController tells a person whose command takes long if there is no active controller, for
+// which brokers wait a minute without a word.
+func (s *session) watchController(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		if pause.For(ctx, electionTime) != nil {
+			return
+		}
+		if _, err := s.readQuorum(ctx); errors.Is(err, errNoController) && ctx.Err() == nil {
+			s.env.Notef("moldau: still waiting, and %v: %s", err, noControllerCure)
+		}
+	})
+	return func() {
+		cancel()
+		watching.Wait()
 	}
 }
 
