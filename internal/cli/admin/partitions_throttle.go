@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -131,9 +132,15 @@ func (s *session) removeAllThrottles(ctx context.Context) error {
 	for name := range metadata.Topics {
 		t[resource{kmsg.ConfigResourceTypeTopic, name}] = map[string][]string{leaderReplicasKey: nil, followerReplicasKey: nil}
 	}
+	rates := map[string][]string{leaderRateKey: nil, followerRateKey: nil, logDirsRateKey: nil}
 	for _, b := range metadata.Brokers {
-		t[brokerResource(b.NodeID)] = map[string][]string{leaderRateKey: nil, followerRateKey: nil, logDirsRateKey: nil}
+		t[brokerResource(b.NodeID)] = rates
 	}
+	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) { // For those that are down.
+		for _, broker := range p.Replicas {
+			t[brokerResource(broker)] = rates
+		}
+	})
 	return s.alterThrottles(ctx, kmsg.IncrementalAlterConfigOpDelete, t)
 }
 
@@ -146,6 +153,9 @@ func (s *session) alterThrottles(ctx context.Context, op kmsg.IncrementalAlterCo
 	changes := map[resource][]change{}
 	for r, keys := range t {
 		if r.kind == kmsg.ConfigResourceTypeBroker && !slices.ContainsFunc(metadata.Brokers.NodeIDs(), func(id int32) bool { return brokerResource(id) == r }) {
+			if len(keys) > 0 {
+				s.env.Notef("moldau: %v is down, and keeps its throttle as it is: 'moldau partitions throttle' changes it when it is back", r)
+			}
 			continue
 		}
 		for key, values := range keys {

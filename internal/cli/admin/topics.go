@@ -65,8 +65,9 @@ type leaderLog struct {
 
 // readLogs asks for the offsets and sizes of topics' partitions.
 func (s *session) readLogs(ctx context.Context, details kadm.TopicDetails) (*logs, error) {
-	names := details.Names()
-	if len(names) == 0 {
+	names, led := details.Names(), false
+	details.EachPartition(func(p kadm.PartitionDetail) { led = led || p.Leader >= 0 })
+	if !led { // Nobody could answer, and what else is known of them is needed most now.
 		return &logs{}, nil
 	}
 	starts, err := s.admin.ListStartOffsets(ctx, names...)
