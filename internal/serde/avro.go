@@ -19,6 +19,8 @@ import (
 type avroSchema struct {
 	root    *avroType
 	library func() (*avro.Schema, error)
+	// hasChoice says that a union in it has more to choose from than null and one other type.
+	hasChoice bool
 }
 
 type avroType struct {
@@ -27,11 +29,16 @@ type avroType struct {
 	names []string
 	types []*avroType
 	size  int64
+	// index has the place of each of names.
+	index map[string]int
 	// filling bounds the bytes that defaults add for one object of a document.
 	filling float64
 	// decimal bounds the bytes that one number of a document may become.
 	decimal float64
 }
+
+// String gives its name as a branch of a union.
+func (t *avroType) String() string { return cmp.Or(t.name, t.kind) }
 
 // parseAvro reads a schema that is known to be valid.
 func parseAvro(text string) (*avroSchema, error) {
@@ -39,9 +46,30 @@ func parseAvro(text string) (*avroSchema, error) {
 	if err := json.Unmarshal([]byte(text), &tree); err != nil {
 		return nil, err
 	}
-	return &avroSchema{avroNames{}.build(tree, ""), sync.OnceValues(func() (*avro.Schema, error) {
-		return avro.Parse(text, avro.WithLaxNames(nil))
+	root := avroNames{}.build(tree, "")
+	return &avroSchema{root: root, hasChoice: root.hasChoice(map[*avroType]bool{}), library: sync.OnceValues(func() (*avro.Schema, error) {
+		if library, err := avro.Parse(text, avro.WithLaxNames(nil)); err == nil {
+			return library, nil
+		}
+		var tree any // Anew, so that it is not kept.
+		_ = json.Unmarshal([]byte(text), &tree)
+		return avro.Parse(string(Marshal(essentials(tree))), avro.WithLaxNames(nil))
 	})}, nil
+}
+
+// essentials removes, in place, defaults and logical types. The library refuses a schema in which
+// one is wrong; registries hold such schemas, and Apache Avro writes by them.
+func essentials(tree any) any {
+	for _, key := range []string{"default", "logicalType", "precision", "scale"} {
+		delete(as[map[string]any](tree), key)
+	}
+	for _, member := range as[map[string]any](tree) {
+		essentials(member)
+	}
+	for _, item := range as[[]any](tree) {
+		essentials(item)
+	}
+	return tree
 }
 
 type avroNames map[string]*avroType
@@ -77,10 +105,12 @@ func (known avroNames) build(tree any, namespace string) *avroType {
 			if t.name = as[string](tree["name"]); namespace != "" { // Resolved has no dots in names.
 				t.name = namespace + "." + t.name
 			}
-			known[t.name], t.size = t, int64(as[float64](tree["size"]))
+			known[t.name], t.size, t.index = t, int64(as[float64](tree["size"])), map[string]int{}
 			for _, part := range as[[]any](tree[map[string]string{"enum": "symbols", "record": "fields", "error": "fields"}[t.kind]]) {
 				field, isField := part.(map[string]any)
-				if t.names = append(t.names, as[string](part)+as[string](field["name"])); isField {
+				name := as[string](part) + as[string](field["name"])
+				t.index[name] = len(t.names)
+				if t.names = append(t.names, name); isField {
 					inner := add(field["type"])
 					value, _ := json.Marshal(field["default"]) // It has been JSON.
 					t.filling = min(t.filling+float64(len(value))+float64(bytes.Count(value, []byte("{")))*inner.filling, maxFilling+1)
@@ -120,6 +150,11 @@ func (s *avroSchema) encode(dst, document []byte) ([]byte, error) {
 	library, err := s.library()
 	if err != nil {
 		return nil, err
+	}
+	if s.hasChoice {
+		if document, err = nameBranches(s.root, document); err != nil {
+			return nil, err
+		}
 	}
 	var value any
 	if err := library.DecodeJSON(document, &value, avro.TaggedUnions()); err != nil {
@@ -205,7 +240,7 @@ func (r *avroReader) value(t *avroType, depth int) {
 		})
 	case "union":
 		if i, ok := r.index(len(t.types)); ok && r.tagged && t.types[i].kind != "null" {
-			r.object([]string{cmp.Or(t.types[i].name, t.types[i].kind)}, t.types[i:i+1], depth)
+			r.object([]string{t.types[i].String()}, t.types[i:i+1], depth)
 		} else if ok {
 			r.value(t.types[i], depth+1)
 		}

@@ -99,7 +99,7 @@ func (s *Schema) Type() Type {
 func (s *Schema) Name() string { return s.source.Name() }
 
 // Encode gives a JSON document as a key or value with the id in front. Of Protobuf it is the first
-// message; the unions of Avro may name their branch or not.
+// message; the unions of Avro need to name their branch only where several fit.
 func (s *Schema) Encode(id int32, document []byte) ([]byte, error) {
 	if len(document) > maxDecoded {
 		return nil, fmt.Errorf("more than %d MiB are not encoded: send them as BINARY", maxDecoded>>20)

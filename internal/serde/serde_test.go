@@ -63,6 +63,43 @@ func TestDocumentsComeBackAsTheyWere(t *testing.T) {
 	}
 }
 
+func TestAUnionWithoutItsBranchIsNotGuessed(t *testing.T) {
+	record := func(name, field string) string {
+		return `{"type":"record","name":"a.` + name + `","fields":[{"name":"` + field + `","type":["null","long"],"default":null}]}`
+	}
+	events := `["null",` + record("Paid", "sum") + "," + record("Sent", "id") + "," + record("Lost", "id") + "]"
+	for _, test := range [][3]string{
+		{events, `{"sum":9007199254740993}`, `{"a.Paid":{"sum":{"long":9007199254740993}}}`},
+		{events, `{"Lost":{"id":1}}`, `{"a.Lost":{"id":{"long":1}}}`},
+		{events, `{"id":1}`, `fits a.Sent and a.Lost`},
+		{events, `{"other":1}`, `fits no branch`},
+		{events, `null`, `null`},
+		{`{"type":"array","items":[` + record("Paid", "sum") + "," + record("Sent", "id") + "]}", `[{"id":1}]`, `[{"a.Sent":{"id":{"long":1}}}]`},
+		{`{"type":"map","values":["long","double","string"]}`, `{"a":0.5}`, `{"a":{"double":0.5}}`},
+		{`["float","double"]`, `0.1`, `fits float and double`},
+		{`["string","bytes"]`, `"ÿ"`, `fits string and bytes`},
+		{`[{"type":"enum","name":"E","symbols":["X"]},"string"]`, `"Y"`, `{"string":"Y"}`},
+	} {
+		_, s := viewOf(t, Avro, test[0])
+		got, err := s.Encode(1, []byte(test[1]))
+		if err == nil {
+			got, err = s.decode(got[5:], true)
+		}
+		if err == nil && string(got) != test[2] || err != nil && !strings.Contains(err.Error(), test[2]) {
+			t.Errorf("%s: %s %v, want %s", test[1], got, err, test[2])
+		}
+	}
+}
+
+func TestWhatApacheAvroPassesOverDoesNotHinderWriting(t *testing.T) {
+	for _, field := range []string{`"type":"bytes","default":null`, `"type":{"type":"bytes","logicalType":"decimal","precision":0,"scale":"2"}`} {
+		_, s := viewOf(t, Avro, `{"type":"record","name":"R","fields":[{"name":"b",`+field+`}]}`)
+		if b, err := s.Encode(1, []byte(`{"b":"x"}`)); err != nil || string(b[5:]) != "\x02x" {
+			t.Errorf("%s: %q %v", field, b, err)
+		}
+	}
+}
+
 func FuzzView(f *testing.F) {
 	var views []*View
 	for _, sample := range samples {
