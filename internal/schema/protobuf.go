@@ -223,11 +223,29 @@ func settleMapEntries(m *descriptorpb.DescriptorProto) {
 	}
 }
 
+// renameMapEntries calls the entries as protoc does, which the linker insists on. Confluent's Java
+// library has labelEntry for LabelEntry.
+func renameMapEntries(m *descriptorpb.DescriptorProto) {
+	entries := map[string]*descriptorpb.DescriptorProto{}
+	for _, nested := range m.NestedType {
+		if nested.GetOptions().GetMapEntry() {
+			entries[nested.GetName()] = nested
+		}
+	}
+	for _, f := range m.Field {
+		start := strings.LastIndexByte(f.GetTypeName(), '.') + 1
+		if name, usual := f.GetTypeName()[start:], jsonName("_"+f.GetName())+"Entry"; entries[name] != nil && strings.EqualFold(name, usual) {
+			entries[name].Name, f.TypeName = &usual, new(f.GetTypeName()[:start]+usual)
+		}
+	}
+}
+
 // link takes options that nobody has declared, as Confluent's registry does: they stay in the text only.
 func (l *protoLinker) link(file *descriptorpb.FileDescriptorProto) (linker.Result, error) {
 	if longest := len(file.GetPackage()) + longestName(file.ProtoReflect()); longest > maxName {
 		return nil, fmt.Errorf("a full name has %d bytes, and may have %d", longest, maxName)
 	}
+	visit(file, renameMapEntries)
 	var imports linker.Files
 	for _, name := range file.Dependency {
 		imported, err := l.load(name)

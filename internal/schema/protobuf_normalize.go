@@ -20,7 +20,8 @@ func (s *protoSchema) normalize(e *element, scope string) *element {
 		n.label, scope = strings.TrimPrefix(e.label, `syntax = "proto2"`), e.name
 	case "message", "group", "service":
 		scope = qualify(scope, e.name)
-		if m, ok := s.find(scope).(protoreflect.MessageDescriptor); ok && m.IsMapEntry() {
+		found := s.find(scope) // Nil for an entry that has been renamed.
+		if m, ok := found.(protoreflect.MessageDescriptor); found == nil || ok && m.IsMapEntry() {
 			return nil
 		}
 	case "extend":

@@ -108,6 +108,15 @@ func TestWhatOlderRegistriesTookStaysReadable(t *testing.T) {
 	}
 }
 
+// Confluent's Java serializer sends this for a schema that it has read from a text with a map.
+func TestAMapWhoseEntryIsNotCalledAsByProtoc(t *testing.T) {
+	written := parse(t, Protobuf, `syntax="proto3"; message M { map<string,bool> label = 1; }`)
+	sent := parse(t, Protobuf, `syntax="proto3"; message M { repeated .M.labelEntry label = 1; message labelEntry { option map_entry = true; string key = 1; bool value = 2; } }`)
+	if sent.Normalized() != written.Normalized() || Check(sent, written, "") != nil || !strings.Contains(sent.Text(), "message labelEntry") {
+		t.Errorf("%s\n%s\n%v", sent.Text(), sent.Normalized(), Check(sent, written, ""))
+	}
+}
+
 func TestWellKnownImports(t *testing.T) {
 	for line := range strings.Lines(wellKnown) {
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "-- "); ok {
