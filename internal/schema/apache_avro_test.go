@@ -12,7 +12,7 @@ import (
 
 // apacheAvroDigest is the SHA-256 of what testdata/avro/Oracle.java answers to the generated pairs.
 // `make schemas` asks it again, and shows where the answers differ.
-const apacheAvroDigest = "83944d0f961d60325117f1b6d88cf89b4eeb5f30bf94e85fadbc987ff9702628"
+const apacheAvroDigest = "a5a8df69ed3e951e507c4ddf7c2329ecac0c097d4528f76bc5fcebc54f10754c"
 
 func TestTextAndCompatibilityAreApacheAvros(t *testing.T) {
 	t.Parallel()
@@ -24,7 +24,8 @@ func TestTextAndCompatibilityAreApacheAvros(t *testing.T) {
 		y, errY := Parse(Source{Text: b})
 		texts, verdict := "", "invalid"
 		if errX == nil && errY == nil {
-			texts, verdict = x.Text()+"\t"+y.Text()+"\t", fmt.Sprint(Check(x, y, "") == nil, "\t", Check(y, x, "") == nil)
+			texts = fmt.Sprint(x.Text(), "\t", y.Text(), "\t", x.CheckDefaults() == nil, "\t", y.CheckDefaults() == nil, "\t")
+			verdict = fmt.Sprint(Check(x, y, "") == nil, "\t", Check(y, x, "") == nil)
 		}
 		pairs, ours = append(pairs, a+"\t"+b+"\n"), append(ours, texts+verdict+"\n")
 		verdicts[verdict]++

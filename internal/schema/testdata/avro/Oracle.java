@@ -3,7 +3,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.io.*;
 import org.apache.avro.*;
 
-/** Reads lines of two schemas with a tab between; writes their texts, and whether each reads the other. */
+/** Reads lines of two schemas with a tab between; writes their texts, whether their defaults fit, and whether each reads the other. */
 public class Oracle {
     public static void main(String[] args) {
         try (var out = new PrintWriter(new OutputStreamWriter(System.out, UTF_8))) {
@@ -19,7 +19,15 @@ public class Oracle {
         } catch (RuntimeException e) {
             return "invalid";
         }
-        return a + "\t" + b + "\t" + reads(a, b) + "\t" + reads(b, a);
+        return a + "\t" + b + "\t" + fits(pair[0]) + "\t" + fits(pair[1]) + "\t" + reads(a, b) + "\t" + reads(b, a);
+    }
+
+    static boolean fits(String text) {
+        try {
+            return new Schema.Parser().parse(text) != null;
+        } catch (RuntimeException e) {
+            return false;
+        }
     }
 
     static boolean reads(Schema reader, Schema writer) {
