@@ -81,12 +81,7 @@ func (c *call) qualify(subject string) catalog.Subject {
 	return catalog.Subject(subject).In(cmp.Or(c.context, catalog.DefaultContext))
 }
 
-func (c *call) prefix() catalog.Subject {
-	if !c.query.Has("subjectPrefix") {
-		return catalog.Subject("").In(cmp.Or(c.context, catalog.AnyContext))
-	}
-	return c.qualify(c.query.Get("subjectPrefix"))
-}
+func (c *call) prefix() catalog.Subject { return c.qualify(c.query.Get("subjectPrefix")) }
 
 func (c *call) flag(name string) bool { return strings.EqualFold(c.query.Get(name), "true") }
 

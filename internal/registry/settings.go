@@ -50,6 +50,11 @@ func (c *call) setMode() (any, error) {
 	if err := c.decode(&body); err != nil {
 		return nil, err
 	}
+	var members map[string]json.RawMessage
+	if c.decode(&members) == nil && string(members["mode"]) == "null" {
+		_, _ = c.DeleteMode(c.subject) // It fails if there is none.
+		return members, nil
+	}
 	mode := catalog.Mode(strings.ToUpper(string(body.Mode)))
 	if mode == catalog.Import {
 		// Ids belong to all subjects: to choose them is not for the owner of one.

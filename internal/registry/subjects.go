@@ -1,6 +1,8 @@
 package registry
 
 import (
+	"cmp"
+	"errors"
 	"slices"
 
 	"moldau.dev/moldau/internal/registry/catalog"
@@ -12,7 +14,11 @@ func (c *call) visible(subjects []catalog.Subject) []catalog.Subject {
 }
 
 func (c *call) listSubjects() (any, error) {
-	return page(c, c.visible(c.Subjects(c.prefix(), c.filter()))), nil
+	prefix := c.prefix()
+	if !c.query.Has("subjectPrefix") { // Unlike the list of schemas, this one is of all contexts then.
+		prefix = catalog.Subject("").In(cmp.Or(c.context, catalog.AnyContext))
+	}
+	return page(c, c.visible(c.Subjects(prefix, c.filter()))), nil
 }
 
 func (c *call) numbers(versions []*catalog.Version, err error) (any, error) {
@@ -131,6 +137,9 @@ func (c *call) check() (any, error) {
 		return nil, err
 	}
 	objections, err := c.Check(c.subject, number, p)
+	if e, ok := errors.AsType[*catalog.Error](err); ok && e.Code == catalog.InvalidSchema && c.flag("verbose") {
+		objections, err = []string{e.Message}, nil
+	}
 	answer := object{"is_compatible": len(objections) == 0}
 	if c.flag("verbose") {
 		answer["messages"] = append([]string{}, objections...)

@@ -58,7 +58,8 @@ func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error
 	if c.parsed, err = v.parseProposal(subject, p, previous); err != nil {
 		return nil, err
 	}
-	if c.given.Schema = c.parsed.Text(); p.Normalize || isTrue(c.config.Normalize) {
+	// An import copies what an id stands for elsewhere, so its text stays.
+	if c.given.Schema = c.parsed.Text(); (p.Normalize || isTrue(c.config.Normalize)) && v.Mode(subject) != Import {
 		c.given.Schema = c.parsed.Normalized()
 		slices.SortStableFunc(c.given.References, func(a, b Reference) int {
 			return cmp.Or(cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
@@ -101,7 +102,12 @@ func (v *View) validate(subject Subject, c *candidate) error {
 		return err
 	}
 	lax := v.Mode(subject) == Import || c.config.ValidateNewSchemas != nil && !*c.config.ValidateNewSchemas
-	_, err = v.Parse(schema.Source{Type: c.given.Type, Text: c.given.Schema, Imports: imports, Lax: lax})
+	parsed, err := v.Parse(schema.Source{Type: c.given.Type, Text: c.given.Schema, Imports: imports, Lax: lax})
+	if err == nil && !lax {
+		if err = parsed.CheckDefaults(); err != nil {
+			err = fmt.Errorf("%w. Older registries took this, and so does a subject whose validateNewSchemas is false", err)
+		}
+	}
 	return invalid(c.given.Type, err)
 }
 
@@ -132,7 +138,13 @@ func (v *View) Lookup(subject Subject, p Proposal, f Filter) (*Version, error) {
 }
 
 // match gives the newest version with one of the contents, which differ in metadata and rules only.
+// One that is just the first goes before those that also have their number: a serializer keeps its id.
 func (v *View) match(versions []*Version, contents ...Content) *Version {
+	for _, version := range slices.Backward(versions) {
+		if version.equal(contents[0]) {
+			return version
+		}
+	}
 	for _, spell := range []func(*Version) Content{func(old *Version) Content { return old.Content }, func(old *Version) Content { return v.respell(old, contents[0]) }} {
 		for _, c := range contents {
 			number := c.Metadata.Property(versionProperty)
@@ -237,7 +249,7 @@ func (v *View) placeNext(version *Version, p Proposal, c *candidate) error {
 	if len(live) > 0 {
 		numbered = cmp.Or(numbered, live[len(live)-1].Metadata)
 	}
-	if p.Version != 0 || numbered.Property(versionProperty) != "" {
+	if p.Version != 0 || len(p.AddTags)+len(p.RemoveTags) > 0 || numbered.Property(versionProperty) != "" {
 		version.Metadata = version.Metadata.withVersion(Text(fmt.Sprint(version.Version)))
 	}
 	context := version.Subject.Context()
