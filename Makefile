@@ -80,8 +80,8 @@ cross: ## compile for every platform
 	  echo "build $$p"; CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} $(GO) build -trimpath -o /dev/null ./cmd/moldau || exit 1; done
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath ./...
 
-fuzz: ## every fuzz target for FUZZTIME
-	@for t in $$(grep -roE '^func Fuzz[A-Za-z0-9]+' --include='*_test.go' broker internal | sed 's/:func /:/'); do \
+fuzz: ## every fuzz target, or those below the folders FUZZED, for FUZZTIME
+	@for t in $$(grep -roE '^func Fuzz[A-Za-z0-9]+' --include='*_test.go' $(or $(FUZZED),broker internal) | sed 's/:func /:/'); do \
 	  echo "fuzz $$t for $(FUZZTIME)"; \
 	  $(GO) test -run '^$$' -fuzz "^$${t#*:}\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 2s "./$$(dirname $$t)" || exit 1; done
 
