@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -166,6 +167,9 @@ func (n *schemaNode) readRate(ctx context.Context, d time.Duration) (float64, er
 
 // checkingCost produces the same batches of 64 records of 1 KiB, half of each random, to both topics in turns.
 func (n *schemaNode) checkingCost(ctx context.Context, codec compress.Codec) (float64, error) {
+	if err := settle(); err != nil {
+		return 0, err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conn, err := bench.Dial(ctx, n.addr)
@@ -180,7 +184,7 @@ func (n *schemaNode) checkingCost(ctx context.Context, codec compress.Codec) (fl
 		batch.Append(time.Now().UnixMilli(), nil, value)
 	}
 	partitions, cpu := []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}, map[string]float64{}
-	for _, topic := range []string{"checked", "unchecked", "unchecked", "checked"} {
+	for _, topic := range slices.Repeat([]string{"checked", "unchecked", "unchecked", "checked"}, 3) {
 		req := kmsg.ProduceRequest{Version: 12, Acks: -1, TimeoutMillis: 10_000, Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: partitions}}}
 		seconds, err := n.cpuOf(func() (err error) {
 			for i := 0; i < checkedBatches && err == nil; i++ {
