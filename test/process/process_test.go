@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -56,19 +57,22 @@ func stop(t *testing.T, p *moldau.Process) {
 
 // SIGHUP comes when the terminal is closed that a node was started in.
 func TestSignalsStopCleanly(t *testing.T) {
-	for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt, syscall.SIGHUP} {
+	// Under nohup the node would inherit that it is ignored; what is handled here is not inherited.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	defer signal.Reset(syscall.SIGHUP)
+	for _, ending := range []os.Signal{syscall.SIGTERM, os.Interrupt, syscall.SIGHUP} {
 		dir := t.TempDir()
 		p := start(t, dir)
-		p.Signal(signal)
+		p.Signal(ending)
 		if code := p.ExitCode(); code != 0 {
-			t.Errorf("exit code %d after %v\n%s", code, signal, p.Output())
+			t.Errorf("exit code %d after %v\n%s", code, ending, p.Output())
 		}
 		if _, err := os.Stat(filepath.Join(dir, ".kafka_cleanshutdown")); err != nil {
-			t.Errorf("no marker of a clean shutdown after %v: %v", signal, err)
+			t.Errorf("no marker of a clean shutdown after %v: %v", ending, err)
 		}
 		lines := strings.Split(strings.TrimSpace(p.Output()), "\n")
 		if last := lines[len(lines)-1]; !strings.Contains(last, "msg=Stopped") {
-			t.Errorf("the last line after %v is %s", signal, last)
+			t.Errorf("the last line after %v is %s", ending, last)
 		}
 	}
 }
