@@ -64,20 +64,29 @@ func attackProcess(addrs []string) int {
 	a.random.Store(*seed)
 	bombs()
 	fmt.Println()
-	ctx, cancel := context.WithTimeout(context.Background(), *duration)
-	defer cancel()
-	var wg sync.WaitGroup
-	for _, kind := range chosen() {
-		for range kind.connections {
-			wg.Go(func() { a.keepAttacking(ctx, kind) })
-		}
+	a.attackFor(*duration, chosen())
+	// On a busy machine some have not had their turn in a short run.
+	for range 10 {
+		a.attackFor(4*time.Second, slices.DeleteFunc(chosen(), func(kind attack) bool { return a.counts[kind.name] > 0 }))
 	}
-	wg.Wait()
 	if err := json.NewEncoder(os.Stdout).Encode(a.counts); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return 0
+}
+
+// attackFor attacks in these ways at once; without any it returns at once.
+func (a *attacker) attackFor(d time.Duration, kinds []attack) {
+	ctx, cancel := context.WithTimeout(context.Background(), d)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, kind := range kinds {
+		for range kind.connections {
+			wg.Go(func() { a.keepAttacking(ctx, kind) })
+		}
+	}
+	wg.Wait()
 }
 
 // keepAttacking opens one connection after the other.
