@@ -89,8 +89,7 @@ func TestOrderUnderRaces(t *testing.T) {
 				r.RespondNothing()
 			}
 		})
-		t.Cleanup(answering.Wait) // After the server's end: it may handle requests of clients that are gone until then.
-		_, address := w.start(t, Options{Handler: handler, Observer: newCounters()})
+		s, address := w.start(t, Options{Handler: handler, Observer: newCounters()})
 		var clients sync.WaitGroup
 		clients.Go(func() {
 			for range 50 {
@@ -127,6 +126,11 @@ func TestOrderUnderRaces(t *testing.T) {
 			})
 		}
 		clients.Wait()
+		// Until its end the server may handle requests of clients that are gone.
+		if err := s.Shutdown(t.Context()); err != nil {
+			t.Error(err)
+		}
+		answering.Wait()
 	})
 }
 
