@@ -57,6 +57,9 @@ func (f *follower) attach() {
 func (f *follower) apply(delta *metadata.Delta, image *metadata.Image, topics []string, all bool) {
 	n := f.node
 	n.replicas.SetQuotas(n.settings.broker().QuotaSettings) // Before the replicas begin that they are for.
+	if all || len(topics) > 0 {
+		n.replicas.RaiseMinISR(n.settings.topic)
+	}
 	n.replicas.Apply(delta, image)
 	if all {
 		n.replicas.UpdateConfigs(nil, n.settings.topic)

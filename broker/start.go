@@ -284,7 +284,7 @@ func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 	leaders.RequestTimeout = b.ReplicaSocketTimeout
 	n.replicas = replica.New(replica.Options{
 		NodeID: b.NodeID, Logs: logs, Logger: n.logger, ReplicaLagTimeMax: b.ReplicaLagTimeMax,
-		Controller: n.controller, BrokerEpoch: n.lifecycle.BrokerEpoch,
+		Controller: n.controller, BrokerEpoch: n.lifecycle.BrokerEpoch, OnLogReport: n.lifecycle.Wake,
 		ReplicationWindows:  quota.Windows{Number: b.ReplicationQuotaWindowNum, Size: b.ReplicationQuotaWindowSize},
 		AlterLogDirsWindows: quota.Windows{Number: b.AlterLogDirsReplicationQuotaWindowNum, Size: b.AlterLogDirsReplicationQuotaWindowSize},
 		AlterLogDirsThreads: cmp.Or(b.NumReplicaAlterLogDirsThreads, len(b.LogDirs)),
@@ -294,6 +294,7 @@ func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 			MaxBytes: b.ReplicaFetchResponseMaxBytes, PartitionMaxBytes: b.ReplicaFetchMaxBytes, Backoff: b.ReplicaFetchBackoff,
 		},
 	})
+	n.lifecycle.ReportLogs(n.replicas.LogReports)
 	n.run("replica manager", n.replicas.Run)
 	n.metrics.Attach(func(s *metrics.Sources) { s.Logs, s.Replicas = n.logs, n.replicas })
 	return nil

@@ -409,6 +409,9 @@ func (r *Repair) Apply() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
+	if err := storage.RemoveLosslessFile(r.fs, r.Dir); err != nil { // A repair may drop records.
+		return err
+	}
 	for _, s := range r.Segments {
 		if err := s.apply(r.fs); err != nil {
 			return fmt.Errorf("repair %s: %w", s.File, err)

@@ -50,7 +50,7 @@ func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Resu
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return Result{Records: records, Response: resp}
+	return Result{Records: append(records, c.restoreMinISR(records)...), Response: resp}
 }
 
 // alterPartition gives the record of one partition's change, if anything
@@ -72,8 +72,10 @@ func (c *Core) alterPartition(
 		return nil, err
 	}
 	p := c.newPartitionChange(topic, req.Partition, partition)
-	if c.uncleanElectionEnabled(topic.Name) {
-		p.election = electUnclean
+	if state := c.brokers[broker]; state == nil || state.metadataOffset < c.minISROffset {
+		// The leader learns of the new ISR from the response, and may still apply a lower min.insync.replicas to it.
+		// It could then commit without the replicas that are left out, so they must not be eligible.
+		p.minISR = 1
 	}
 	p.isr = make([]kafka.NodeID, len(isr))
 	for i, member := range isr {

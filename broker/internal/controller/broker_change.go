@@ -32,10 +32,7 @@ func (c *Core) partitionChanges(change leadershipChange, concern func(*metadata.
 				continue
 			}
 			p := c.newPartitionChange(topic, id, partition)
-			p.acceptable = c.acceptor(p.directories, live)
-			if c.uncleanElectionEnabled(topic.Name) {
-				p.election = electUnclean
-			}
+			p.live = live
 			p.uncleanShutdown = change.unclean
 			p.isr = without(partition.ISR, change.remove, change.unclean)
 			if r := p.record(); r != nil {
@@ -92,7 +89,7 @@ func (c *Core) removeIncarnation(id kafka.NodeID, clean bool, directories []kafk
 	back := metadata.Broker{Directories: directories}
 	doubted := func(p *metadata.Partition) bool {
 		dir, _ := p.Directory(id)
-		return c.image.ELREnabled() && (!clean || !back.HasOnlineDirectory(dir))
+		return c.tracksELR(p) && (!clean || !back.HasOnlineDirectory(dir))
 	}
 	return slices.Concat(
 		c.partitionChanges(leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: id},

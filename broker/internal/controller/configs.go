@@ -61,27 +61,42 @@ func (change *configChange) next() map[string]string {
 	return next
 }
 
-// records gives the records of the change, and those that follow from it.
-func (c *Core) configRecords(change *configChange) []metadata.Record {
+// records returns the records of the change.
+func (change *configChange) records() []metadata.Record {
 	var records []metadata.Record
 	for _, r := range slices.Concat(change.altered, change.implied) {
 		records = append(records, r)
 	}
-	if !c.image.ELREnabled() {
-		return records
-	}
-	for _, r := range slices.Concat(change.altered, change.implied) {
-		if r.Name != minInSyncReplicas {
-			continue
-		}
-		// The eligible leader replicas were chosen by the old minimum.
-		clear := &metadata.ClearElrRecord{}
-		if r.ResourceType == metadata.ResourceTopic {
-			clear.TopicName = r.ResourceName
-		}
-		records = append(records, clear)
-	}
 	return records
+}
+
+// configResult returns the Result of a request that alters configs.
+func (c *Core) configResult(records []metadata.Record, response any, validateOnly bool) Result {
+	result := Result{Records: records, Response: response, Atomic: true}.bounded()
+	if validateOnly {
+		result.Records = nil
+	}
+	result.Records = c.withMinISRChanges(result.Records)
+	return result
+}
+
+// withMinISRChanges puts in front of config records the partition changes that a new min.insync.replicas requires.
+// Where the ISR now reaches the minimum, the leader starts to commit, so the ELR is no longer complete.
+//
+// Differs from Kafka: any change of min.insync.replicas clears the ELR of all affected partitions there. A partition
+// without a leader then has no replica left that may be elected, although nothing can have been committed to it.
+func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
+	if !slices.ContainsFunc(configs, func(r metadata.Record) bool {
+		config, ok := r.(*metadata.ConfigRecord)
+		return ok && config.Name == minInSyncReplicas
+	}) {
+		return configs
+	}
+	next := c.after(configs...)
+	unchanged := leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: kafka.NoNode}
+	return append(next.partitionChanges(unchanged, func(p *metadata.Partition) bool {
+		return p.Leader != kafka.NoNode && len(p.ELR)+len(p.LastKnownELR) > 0
+	}), configs...)
 }
 
 // maxConfigValueSize bounds values, which the log stores with 16-bit lengths.
@@ -242,18 +257,14 @@ func (c *Core) IncrementalAlterConfigs(_ time.Time, req *kmsg.IncrementalAlterCo
 			err = c.checkConfigChange(&change)
 		}
 		if err == nil {
-			records = append(records, c.configRecords(&change)...)
+			records = append(records, change.records()...)
 		}
 		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
 		rr.ErrorCode, rr.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		resp.Resources = append(resp.Resources, rr)
 	}
-	result := Result{Records: records, Response: resp, Atomic: true}.bounded()
-	if req.ValidateOnly {
-		result.Records = nil
-	}
-	return result
+	return c.configResult(records, resp, req.ValidateOnly)
 }
 
 func resourceOf(t kmsg.ConfigResourceType, name string) metadata.ConfigResource {
@@ -352,18 +363,14 @@ func (c *Core) AlterConfigs(_ time.Time, req *kmsg.AlterConfigsRequest) Result {
 			err = c.checkConfigChange(&change)
 		}
 		if err == nil {
-			records = append(records, c.configRecords(&change)...)
+			records = append(records, change.records()...)
 		}
 		rr := kmsg.NewAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
 		rr.ErrorCode, rr.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		resp.Resources = append(resp.Resources, rr)
 	}
-	result := Result{Records: records, Response: resp, Atomic: true}.bounded()
-	if req.ValidateOnly {
-		result.Records = nil
-	}
-	return result
+	return c.configResult(records, resp, req.ValidateOnly)
 }
 
 // replace makes the given configs all there are.

@@ -89,6 +89,10 @@ type Core struct {
 	nextRebalance       time.Time
 	nextUncleanElection time.Time
 	nextTokenSweep      time.Time
+	// nextRecoveryLog is when each reason for which partitions have no leader is logged again.
+	nextRecoveryLog map[wait]time.Time
+	// minISROffset is an offset of the metadata log after which min.insync.replicas has not been changed.
+	minISROffset kafka.Offset
 }
 
 // New returns a Core that knows of nothing yet.
@@ -135,8 +139,14 @@ func (c *Core) Replay(records ...metadata.Record) error {
 			return fmt.Errorf("controller: %w", err)
 		}
 		c.indexToken(record)
-		if r, ok := record.(*metadata.ConfigRecord); ok && r.Name == uncleanLeaderElectionEnable {
+		switch r, ok := record.(*metadata.ConfigRecord); {
+		case !ok:
+		case r.Name == uncleanLeaderElectionEnable:
 			c.nextUncleanElection = time.Time{}
+		case r.Name == minInSyncReplicas && r.ResourceType == metadata.ResourceTopic && c.image.Topic(r.ResourceName) == nil:
+			// The topic is being created, so no leader has seen another value.
+		case r.Name == minInSyncReplicas:
+			c.minISROffset = c.nextOffset + kafka.Offset(len(records)) - 1
 		}
 	}
 	next := d.Apply(c.image.Offset(), c.image.Epoch())
@@ -197,6 +207,7 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 			state.lastContact = now
 		}
 	}
+	c.nextRecoveryLog, c.minISROffset = map[wait]time.Time{}, c.nextOffset-1
 	c.nextRebalance = now.Add(c.rebalanceInterval())
 	c.nextUncleanElection = now.Add(c.uncleanElectionInterval())
 

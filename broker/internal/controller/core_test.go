@@ -68,10 +68,10 @@ func (b *bench) do(op func() Result) Result {
 		if err := d.Replay(decoded); err != nil {
 			b.t.Fatalf("%s: %v", show(r), err)
 		}
-		if err := b.core.Replay(r); err != nil {
-			b.t.Fatal(err)
-		}
 		b.next++
+	}
+	if err := b.core.Replay(result.Records...); err != nil {
+		b.t.Fatal(err)
 	}
 	b.image = d.Apply(b.next-1, 1)
 	if !b.image.Equal(b.core.Image()) {

@@ -152,7 +152,7 @@ func (c *Core) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) ([]metadata.Rec
 	if err := change.alter(ops); err != nil {
 		return nil, err
 	}
-	return c.configRecords(&change), c.checkConfigChange(&change)
+	return change.records(), c.checkConfigChange(&change)
 }
 
 // newAssignment is where a new partition goes.

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -27,6 +28,16 @@ type brokerState struct {
 	// shutdownOffset is the offset that every active broker has to reach before
 	// this one may stop; -1 outside of a controlled shutdown.
 	shutdownOffset kafka.Offset
+	// reports are the log reports of the last heartbeat. lacksLogReports is set if that heartbeat had no such field.
+	reports         map[logreport.Key]*logreport.Report
+	lacksLogReports bool
+}
+
+func (s *brokerState) setLogReports(reports []logreport.Report, supported bool) {
+	s.reports, s.lacksLogReports = make(map[logreport.Key]*logreport.Report, len(reports)), !supported
+	for i := range reports {
+		s.reports[reports[i].Key] = &reports[i]
+	}
 }
 
 // brokerState gives the soft state of a registered broker, new if there is none
@@ -89,7 +100,12 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	if err != nil {
 		return Result{Err: err}
 	}
+	reports, supported, err := logreport.Extract(req)
+	if err != nil {
+		return refuse(kerr.InvalidRequest, "%v", err)
+	}
 	state := c.brokerState(b)
+	state.setLogReports(reports, supported)
 	state.lastContact = now
 	current, next := c.nextControlState(b, state, req)
 
@@ -108,6 +124,9 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	}
 	if len(req.OfflineLogDirs) > 0 {
 		records = append(records, c.after(records...).offlineDirectories(b, req.OfflineLogDirs)...)
+	}
+	if len(reports) > 0 {
+		records = append(records, c.after(records...).applyLogReports(b.ID, reports)...)
 	}
 	records = append(records, c.cordonDirectories(b, req.CordonedLogDirs)...)
 

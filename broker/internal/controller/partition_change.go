@@ -11,13 +11,13 @@ import (
 type election int8
 
 const (
-	// electOnline keeps the leader while it may lead, and otherwise takes the
-	// first replica that is in sync.
+	// electOnline keeps the leader while it may lead, and otherwise takes the first replica that is in sync. If there
+	// is none, it takes the most complete replica as soon as that loses no acknowledged record (see recovery).
 	electOnline election = iota
 	// electPreferred is like electOnline, but tries the first replica before the
 	// leader of now.
 	electPreferred
-	// electUnclean is like electOnline, but takes any live replica rather than none.
+	// electUnclean is like electOnline, but takes the most complete live replica without waiting for the others.
 	electUnclean
 )
 
@@ -26,68 +26,73 @@ const (
 // the eligible leader replicas (KIP-966), and elects a leader where the one of
 // now may not lead.
 type partitionChange struct {
+	core      *Core
 	partition *metadata.Partition
+	topic     string
 	topicID   kafka.UUID
 	id        int32
 	version   metadata.MetadataVersion
 	election  election
-	// acceptable tells whether a broker is live and may lead. It is asked for
-	// replicas only; their log directories are checked besides.
-	acceptable func(kafka.NodeID) bool
+	// live reports whether a broker is active once this change is made.
+	live       func(kafka.NodeID) bool
 	minISR     int
 	elrEnabled bool
 	// uncleanShutdown names a broker whose replicas may have lost data;
 	// kafka.NoNode for none.
 	uncleanShutdown kafka.NodeID
-	// defaultDirectory gives the directory of a replica that is new.
-	defaultDirectory func(kafka.NodeID) kafka.UUID
 
 	// The wanted state; newPartitionChange sets all to the state of now.
-	isr, replicas, removing, adding, elr []kafka.NodeID
-	recovery                             metadata.LeaderRecoveryState
-	directories                          map[kafka.NodeID]kafka.UUID
+	isr, replicas, removing, adding []kafka.NodeID
+	elr, lastKnownELR, formerISR    []kafka.NodeID
+	recovery                        metadata.LeaderRecoveryState
+	directories                     map[kafka.NodeID]kafka.UUID
 }
 
 // newPartitionChange starts from the state of now, so that record gives nil
 // unless a leader has to be elected.
 func (c *Core) newPartitionChange(topic *metadata.Topic, id int32, partition *metadata.Partition) *partitionChange {
 	p := &partitionChange{
-		partition:        partition,
-		topicID:          topic.ID,
-		id:               id,
-		version:          c.version(),
-		election:         electOnline,
-		minISR:           c.effectiveMinISR(topic),
-		elrEnabled:       c.image.ELREnabled(),
-		uncleanShutdown:  kafka.NoNode,
-		defaultDirectory: c.defaultDirectory,
-		isr:              partition.ISR,
-		replicas:         partition.Replicas,
-		removing:         partition.RemovingReplicas,
-		adding:           partition.AddingReplicas,
-		elr:              partition.ELR,
-		recovery:         partition.LeaderRecoveryState,
-		directories:      map[kafka.NodeID]kafka.UUID{},
+		core:            c,
+		partition:       partition,
+		topic:           topic.Name,
+		topicID:         topic.ID,
+		id:              id,
+		version:         c.version(),
+		election:        electOnline,
+		minISR:          c.effectiveMinISR(topic),
+		live:            c.isActive,
+		elrEnabled:      c.tracksELR(partition),
+		uncleanShutdown: kafka.NoNode,
+		isr:             partition.ISR,
+		replicas:        partition.Replicas,
+		removing:        partition.RemovingReplicas,
+		adding:          partition.AddingReplicas,
+		elr:             partition.ELR,
+		lastKnownELR:    partition.LastKnownELR,
+		formerISR:       partition.FormerISR,
+		recovery:        partition.LeaderRecoveryState,
+		directories:     map[kafka.NodeID]kafka.UUID{},
 	}
 	for i, replica := range partition.Replicas {
 		p.directories[replica] = partition.Directories[i]
 	}
-	p.acceptable = c.acceptor(p.directories, c.isActive)
+	if c.uncleanElectionEnabled(topic.Name) {
+		p.election = electUnclean
+	}
 	return p
 }
 
-// acceptor tells whether a broker may lead a partition with its replicas in these
-// directories: it is live and the replica's log directory is online. It sees what
-// changes in them later.
-func (c *Core) acceptor(directories map[kafka.NodeID]kafka.UUID, live func(kafka.NodeID) bool) func(kafka.NodeID) bool {
-	return func(id kafka.NodeID) bool {
-		if !live(id) {
-			return false
-		}
-		broker := c.image.Broker(id)
-		dir, isReplica := directories[id]
-		return broker != nil && isReplica && broker.HasOnlineDirectory(dir)
-	}
+// tracksELR reports whether eligible leader replicas are maintained for the partition. A partition without an ISR
+// keeps them even if the feature has been switched off, because it has no other way to get a leader.
+func (c *Core) tracksELR(partition *metadata.Partition) bool {
+	return c.image.ELREnabled() || len(partition.ISR) == 0
+}
+
+// acceptable reports whether a broker may lead: it is live, and the log directory of its replica is online.
+func (p *partitionChange) acceptable(id kafka.NodeID) bool {
+	broker := p.core.image.Broker(id)
+	dir, isReplica := p.directories[id]
+	return p.live(id) && broker != nil && isReplica && broker.HasOnlineDirectory(dir)
 }
 
 // record gives the record that makes the change, or nil if nothing changes.
@@ -110,7 +115,6 @@ func (p *partitionChange) record() *metadata.PartitionChangeRecord {
 		// Brokers of before 3.6 rely on it (KAFKA-15021).
 		r.Leader = p.partition.Leader
 	}
-	p.setLastKnownLeader(r)
 	p.setAssignment(r)
 	if p.recovery != p.partition.LeaderRecoveryState {
 		r.LeaderRecoveryState = p.recovery
@@ -122,33 +126,39 @@ func (p *partitionChange) record() *metadata.PartitionChangeRecord {
 }
 
 func isNoOp(r *metadata.PartitionChangeRecord) bool {
-	return r.ISR == nil && r.ELR == nil && r.LastKnownELR == nil && r.Leader == metadata.LeaderUnchanged &&
+	return r.ISR == nil && r.ELR == nil && r.LastKnownELR == nil && r.FormerISR == nil &&
+		r.Leader == metadata.LeaderUnchanged &&
 		r.Replicas == nil && r.RemovingReplicas == nil && r.AddingReplicas == nil &&
 		r.LeaderRecoveryState == metadata.RecoveryUnchanged && r.Directories == nil
 }
 
-// updateELR moves members that leave the ISR while it is below the minimum to
-// the eligible leader replicas: they have all that is committed, since nothing
-// can be committed meanwhile.
+// updateELR tracks the replicas that leave the ISR. While the ISR is below the minimum nothing can be committed, so
+// they keep all committed records and join the ELR. A replica that has crashed joins the last known ELR instead. Once
+// the ISR reaches the minimum, the leader commits without them, and they move on to the former ISR.
 //
-// Differs from Kafka: what a reassignment takes out of the replicas leaves the
-// eligible leader replicas too, instead of staying there as a stranger.
+// Differs from Kafka: a replica that a reassignment removes also leaves the eligible leader replicas.
 func (p *partitionChange) updateELR() {
 	if !p.elrEnabled {
 		return
 	}
+	left := union(p.elr, p.partition.ISR)
+	p.elr = p.outsideISR(without(left, p.uncleanShutdown))
+	slices.Sort(p.elr)
+	p.lastKnownELR = p.outsideISR(union(p.lastKnownELR, without(left, p.elr...)))
 	if len(p.isr) >= p.minISR {
-		p.elr = nil
-		return
+		p.clearELR()
 	}
-	var elr []kafka.NodeID
-	for _, replica := range slices.Concat(p.elr, p.partition.ISR) {
-		if !slices.Contains(p.isr, replica) && !slices.Contains(elr, replica) && replica != p.uncleanShutdown && slices.Contains(p.replicas, replica) {
-			elr = append(elr, replica)
-		}
-	}
-	slices.Sort(elr)
-	p.elr = elr
+}
+
+// outsideISR returns the nodes of list that are replicas and are not in the wanted ISR.
+func (p *partitionChange) outsideISR(list []kafka.NodeID) []kafka.NodeID {
+	return filter(without(list, p.isr...), func(id kafka.NodeID) bool { return slices.Contains(p.replicas, id) })
+}
+
+// clearELR moves the ELR and the last known ELR to the former ISR.
+func (p *partitionChange) clearELR() {
+	p.formerISR = union(p.formerISR, p.lastKnownELR, p.elr)
+	p.elr, p.lastKnownELR = nil, nil
 }
 
 func (p *partitionChange) elect(r *metadata.PartitionChangeRecord) {
@@ -156,21 +166,25 @@ func (p *partitionChange) elect(r *metadata.PartitionChangeRecord) {
 	if leader == p.partition.Leader {
 		return
 	}
-	if slices.Contains(p.elr, leader) {
+	r.Leader = leader
+	switch {
+	case leader == kafka.NoNode:
+		// Apache Kafka's controllers look for the last leader here, should they take this metadata over.
+		p.lastKnownELR = union([]kafka.NodeID{p.partition.Leader}, p.lastKnownELR)
+	case unclean:
+		// The new leader may lack committed records. The other replicas must follow it, so none of them is eligible.
 		p.isr = []kafka.NodeID{leader}
-		p.elr = without(p.elr, leader)
+		r.ISR = p.isr
+		p.clearELR()
+		if p.partition.LeaderRecoveryState != metadata.LeaderRecovering {
+			r.LeaderRecoveryState = metadata.LeaderRecovering
+		}
+	case slices.Contains(p.elr, leader):
+		p.isr = []kafka.NodeID{leader}
 		if len(p.isr) >= p.minISR {
 			// Differs from Kafka: where the minimum has become smaller meanwhile,
 			// the new leader may commit alone, and the others are not eligible.
-			p.elr = nil
-		}
-	}
-	r.Leader = leader
-	if unclean {
-		// The new leader may lack committed records: the others must follow it.
-		r.ISR = []kafka.NodeID{leader}
-		if p.partition.LeaderRecoveryState != metadata.LeaderRecovering {
-			r.LeaderRecoveryState = metadata.LeaderRecovering
+			p.clearELR()
 		}
 	}
 }
@@ -185,15 +199,18 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 			return replica, false
 		}
 	}
-	if last, ok := p.lastKnownLeader(); ok {
-		return last, true
+	recovery, leader := p.newRecovery(), kafka.NoNode
+	switch {
+	case p.election == electUnclean:
+		leader = recovery.uncleanLeader()
+	case p.elrEnabled && len(p.isr) == 0:
+		leader, _ = recovery.safeLeader()
 	}
-	if p.election == electUnclean {
-		if i := slices.IndexFunc(p.replicas, p.acceptable); i >= 0 {
-			return p.replicas[i], true
-		}
+	if leader != kafka.NoNode && len(p.replicas) > 1 {
+		p.core.log.Info("Electing the most complete replica", "partition", describe(p.topic, p.id), "leader", leader,
+			"logs", recovery.String(), "unclean", p.election == electUnclean)
 	}
-	return kafka.NoNode, false
+	return leader, leader != kafka.NoNode
 }
 
 // eligible tells whether the replica has all committed records and may lead.
@@ -202,37 +219,27 @@ func (p *partitionChange) eligible(replica kafka.NodeID) bool {
 	return inSync && p.acceptable(replica)
 }
 
-// lastKnownLeader gives the leader of before all others were lost: when no
-// replica is known to be complete, it is the best guess (KIP-966's balanced
-// recovery).
-func (p *partitionChange) lastKnownLeader() (kafka.NodeID, bool) {
-	if !p.elrEnabled || len(p.elr) > 0 || len(p.isr) > 0 || len(p.partition.LastKnownELR) != 1 {
-		return kafka.NoNode, false
-	}
-	last := p.partition.LastKnownELR[0]
-	return last, p.acceptable(last)
-}
-
+// setELR writes the ELR, the last known ELR and the former ISR into the record where they change.
 func (p *partitionChange) setELR(r *metadata.PartitionChangeRecord) {
-	if r.ISR != nil || !p.elrEnabled {
-		// After an unclean election nobody is known to be complete.
-		p.elr = nil
+	leader := r.Leader
+	if leader == metadata.LeaderUnchanged {
+		leader = p.partition.Leader
 	}
-	if !slices.Equal(p.elr, p.partition.ELR) {
-		r.ELR = notNil(p.elr)
+	if !p.elrEnabled || !p.core.image.ELREnabled() && leader != kafka.NoNode {
+		p.elr, p.lastKnownELR, p.formerISR = nil, nil, nil
 	}
-}
-
-// setLastKnownLeader remembers the leader when the partition loses it, and
-// forgets it when there is one again.
-func (p *partitionChange) setLastKnownLeader(r *metadata.PartitionChangeRecord) {
-	switch {
-	case !p.elrEnabled:
-	case r.Leader == kafka.NoNode && len(p.partition.LastKnownELR) == 0:
-		r.LastKnownELR = []kafka.NodeID{p.partition.Leader}
-	case r.Leader >= 0 && len(p.partition.LastKnownELR) > 0:
-		r.LastKnownELR = []kafka.NodeID{}
+	if p.core.lacksLogReports(leader) {
+		p.formerISR = nil // This leader would never report that it has synced its log.
 	}
+	changed := func(wanted, current []kafka.NodeID) []kafka.NodeID {
+		if wanted = p.outsideISR(wanted); !slices.Equal(wanted, current) {
+			return notNil(wanted)
+		}
+		return nil
+	}
+	r.ELR = changed(p.elr, p.partition.ELR)
+	r.LastKnownELR = changed(p.lastKnownELR, p.partition.LastKnownELR)
+	r.FormerISR = changed(p.formerISR, p.partition.FormerISR)
 }
 
 func (p *partitionChange) setAssignment(r *metadata.PartitionChangeRecord) {
@@ -242,7 +249,7 @@ func (p *partitionChange) setAssignment(r *metadata.PartitionChangeRecord) {
 			for i, replica := range p.replicas {
 				dir, ok := p.directories[replica]
 				if !ok {
-					dir = p.defaultDirectory(replica)
+					dir = p.core.defaultDirectory(replica)
 				}
 				dirs[i] = dir
 			}
@@ -287,6 +294,20 @@ func without(list []kafka.NodeID, nodes ...kafka.NodeID) []kafka.NodeID {
 		}
 	}
 	return kept
+}
+
+// filter returns the nodes of list for which keep is true.
+func filter(list []kafka.NodeID, keep func(kafka.NodeID) bool) []kafka.NodeID {
+	return slices.DeleteFunc(slices.Clone(list), not(keep))
+}
+
+// union returns each node of the lists once, in the order of first appearance.
+func union(lists ...[]kafka.NodeID) []kafka.NodeID {
+	var all []kafka.NodeID
+	for _, list := range lists {
+		all = append(all, without(list, all...)...)
+	}
+	return all
 }
 
 func containsAll(list, nodes []kafka.NodeID) bool {

@@ -116,10 +116,9 @@ func (c *Core) cancelReassignment(topic *metadata.Topic, p *partitionChange) err
 			return kafka.Errorf(kerr.InvalidReplicaAssignment,
 				"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.", topic.Name, p.id)
 		}
-		p.isr = p.replicas[:1]
-	}
-	if unclean {
-		p.election = electUnclean
+		if !p.elrEnabled { // Otherwise the ISR stays empty, and the most complete replica is elected.
+			p.isr = p.replicas[:1]
+		}
 	}
 	return nil
 }

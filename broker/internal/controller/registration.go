@@ -186,8 +186,11 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 	if b == nil {
 		return refuse(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
 	}
-	records := c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID}, inISROrELR(b.ID))
-	records = append(records, &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch})
+	unregister := &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}
+	// Partitions without a leader stop waiting for the broker.
+	records := c.after(unregister).partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID},
+		func(p *metadata.Partition) bool { return inISROrELR(b.ID)(p) || p.Leader == kafka.NoNode })
+	records = append(records, unregister)
 	delete(c.brokers, b.ID)
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
 	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // As in Apache Kafka.

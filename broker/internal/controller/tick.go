@@ -35,6 +35,7 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 	if records := c.expireSession(now); records != nil {
 		return Result{Records: records}, now
 	}
+	c.logWaitingRecoveries(now)
 	if !now.Before(c.nextUncleanElection) {
 		records := c.electUncleanLeaders()
 		if len(records) < maxElectionsPerTick {
@@ -84,7 +85,7 @@ func (c *Core) balanceLeaders() []metadata.Record {
 	return c.electEverywhere(func(_ *metadata.Topic, p *metadata.Partition) bool { return !p.HasPreferredLeader() }, electPreferred)
 }
 
-// electUncleanLeaders elects a live replica for partitions without a leader
+// electUncleanLeaders elects the most complete live replica for partitions without a leader
 // whose topic allows that records are lost.
 func (c *Core) electUncleanLeaders() []metadata.Record {
 	return c.electEverywhere(func(topic *metadata.Topic, p *metadata.Partition) bool {

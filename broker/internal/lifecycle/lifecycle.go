@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
@@ -83,6 +84,8 @@ type Lifecycle struct {
 	lost    error      // The refusal by which the registration was lost.
 	refusal error      // What the last attempt to register came to.
 	offline []kafka.UUID
+	// logReports returns the reports for the next heartbeat; nil until the logs are open.
+	logReports func() []logreport.Report
 
 	wake chan struct{} // Capacity 1: heartbeat now.
 	// beating holds a token while a heartbeat is under way. One at a time, or one
@@ -322,6 +325,18 @@ func (l *Lifecycle) SetOfflineDirs(dirs []kafka.UUID) {
 	l.mu.Lock()
 	l.offline = dirs
 	l.mu.Unlock()
+	l.Wake()
+}
+
+// ReportLogs makes every later heartbeat carry what reports returns. That function must not block.
+func (l *Lifecycle) ReportLogs(reports func() []logreport.Report) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.logReports = reports
+}
+
+// Wake makes Run send a heartbeat now instead of at the next interval. It does not block.
+func (l *Lifecycle) Wake() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -380,7 +395,11 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	for _, dir := range l.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, dir)
 	}
+	logReports := l.logReports
 	l.mu.Unlock()
+	if logReports != nil {
+		logreport.Attach(req, logReports())
+	}
 	resp, err := l.o.Controller.BrokerHeartbeat(ctx, req)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -74,7 +74,13 @@ type PartitionRecord struct {
 	// ELR holds the eligible leader replicas, LastKnownELR those before the
 	// last unclean shutdowns; nil when there are none. From version 2.
 	ELR, LastKnownELR []kafka.NodeID
+	// FormerISR is Partition.FormerISR; nil when it is empty.
+	FormerISR []kafka.NodeID
 }
+
+// formerISRTag is the tagged field of FormerISR, which Apache Kafka does not know and skips. It is far above Kafka's
+// own tags, which count from 0.
+const formerISRTag = 0x4d46
 
 // Key gives KeyPartition.
 func (*PartitionRecord) Key() int16 { return KeyPartition }
@@ -112,6 +118,7 @@ func (r *PartitionRecord) code(c *codec) {
 			flex.Tagged(2, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }),
 		)
 	}
+	known = append(known, flex.Tagged(formerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
 	c.Tags(known...)
 }
 
@@ -135,6 +142,7 @@ type PartitionChangeRecord struct {
 	LeaderRecoveryState LeaderRecoveryState
 	ELR, LastKnownELR   []kafka.NodeID // From version 2.
 	Directories         []kafka.UUID   // From version 1.
+	FormerISR           []kafka.NodeID // See Partition.FormerISR.
 }
 
 // NewPartitionChange returns a record that changes nothing yet.
@@ -184,6 +192,7 @@ func (r *PartitionChangeRecord) code(c *codec) {
 	if c.version >= 1 {
 		known = append(known, flex.Tagged(8, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }))
 	}
+	known = append(known, flex.Tagged(formerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
 	c.Tags(known...)
 }
 

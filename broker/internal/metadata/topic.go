@@ -42,8 +42,13 @@ type Partition struct {
 	AddingReplicas   []kafka.NodeID
 	// ELR holds the eligible leader replicas: no longer in the ISR, but known
 	// to have all committed data (KIP-966).
-	ELR                 []kafka.NodeID
-	LastKnownELR        []kafka.NodeID
+	ELR []kafka.NodeID
+	// LastKnownELR holds the replicas that had all committed data until they crashed, and the last leader of a
+	// partition that has none. They may have lost records that were not synced (KIP-966).
+	LastKnownELR []kafka.NodeID
+	// FormerISR holds the replicas that have left the three lists above since a leader last synced its log. After a
+	// power failure, they may have the only copy of records that they acknowledged. Apache Kafka has no such list.
+	FormerISR           []kafka.NodeID
 	Leader              kafka.NodeID // kafka.NoNode when there is none.
 	LeaderRecoveryState LeaderRecoveryState
 	LeaderEpoch         kafka.LeaderEpoch
@@ -52,6 +57,12 @@ type Partition struct {
 
 // HasReplica tells whether the node is one of the replicas.
 func (p *Partition) HasReplica(node kafka.NodeID) bool { return slices.Contains(p.Replicas, node) }
+
+// RecoveryCandidates returns the replicas outside the ISR that may have acknowledged records which all others lack:
+// the ELR, the last known ELR and the former ISR, sorted by ID.
+func (p *Partition) RecoveryCandidates() []kafka.NodeID {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.ELR, p.LastKnownELR, p.FormerISR))))
+}
 
 // loses tells whether a replica of p is none in next.
 func (p *Partition) loses(next *Partition) bool {
@@ -92,6 +103,7 @@ func PartitionOf(r *PartitionRecord) (*Partition, error) {
 		AddingReplicas:      r.AddingReplicas,
 		ELR:                 r.ELR,
 		LastKnownELR:        r.LastKnownELR,
+		FormerISR:           r.FormerISR,
 		Leader:              r.Leader,
 		LeaderRecoveryState: r.LeaderRecoveryState,
 		LeaderEpoch:         r.LeaderEpoch,
@@ -125,6 +137,7 @@ func (p *Partition) Merge(r *PartitionChangeRecord) (*Partition, error) {
 		{&next.AddingReplicas, r.AddingReplicas},
 		{&next.ELR, r.ELR},
 		{&next.LastKnownELR, r.LastKnownELR},
+		{&next.FormerISR, r.FormerISR},
 	} {
 		if f.from != nil {
 			*f.to = f.from
@@ -172,6 +185,9 @@ func (p *Partition) Record(topicID kafka.UUID, id int32, v MetadataVersion) *Par
 	if v.ELRSupported() && len(p.LastKnownELR) > 0 {
 		r.LastKnownELR = p.LastKnownELR
 	}
+	if len(p.FormerISR) > 0 {
+		r.FormerISR = p.FormerISR
+	}
 	return r
 }
 
@@ -182,6 +198,7 @@ func (p *Partition) Equal(q *Partition) bool {
 		p.LeaderRecoveryState == q.LeaderRecoveryState &&
 		slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.Directories, q.Directories) &&
 		slices.Equal(p.ISR, q.ISR) && slices.Equal(p.ELR, q.ELR) && slices.Equal(p.LastKnownELR, q.LastKnownELR) &&
+		slices.Equal(p.FormerISR, q.FormerISR) &&
 		slices.Equal(p.AddingReplicas, q.AddingReplicas) && slices.Equal(p.RemovingReplicas, q.RemovingReplicas)
 }
 

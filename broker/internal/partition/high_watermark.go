@@ -30,7 +30,7 @@ func (p *Partition) HighWatermark(logEndOffset kafka.Offset, limits Limits, now 
 	offset = logEndOffset
 	for i := range p.followers {
 		f := &p.followers[i]
-		if !p.holdsBack(f, logEndOffset, limits, now) {
+		if !p.holdsBack(f, now) {
 			continue
 		}
 		if f.logEndOffset == kafka.UnknownOffset {
@@ -42,19 +42,15 @@ func (p *Partition) HighWatermark(logEndOffset kafka.Offset, limits Limits, now 
 }
 
 // WaitsFor tells whether nothing is committed before that follower has it.
-func (p *Partition) WaitsFor(id kafka.NodeID, logEndOffset kafka.Offset, limits Limits, now time.Time) bool {
+func (p *Partition) WaitsFor(id kafka.NodeID, now time.Time) bool {
 	f := p.follower(id)
-	return f != nil && p.holdsBack(f, logEndOffset, limits, now)
+	return f != nil && p.holdsBack(f, now)
 }
 
-// holdsBack tells whether the high watermark waits for the follower: those of
-// the maximal ISR, and those that are caught up and may join. Without the
-// latter a follower could never catch up with a leader that is always written to.
-func (p *Partition) holdsBack(f *follower, leaderEnd kafka.Offset, limits Limits, now time.Time) bool {
-	if p.inMaximalISR(f.id) {
-		return true
-	}
-	return f.caughtUp(leaderEnd, limits.ReplicaLagTimeMax, now) && limits.Eligible(f.id, f.brokerEpoch)
+// holdsBack reports whether the high watermark waits for the follower. It waits for the maximal ISR, and for one
+// fetch of a follower that is joining (see BeginJoin).
+func (p *Partition) holdsBack(f *follower, now time.Time) bool {
+	return p.inMaximalISR(f.id) || now.Before(f.joinBy)
 }
 
 // maximalISR is the committed ISR plus the replicas that a change in flight adds.

@@ -26,10 +26,16 @@ type follower struct {
 	// rests says that it had everything and fetches again when there is more: until then
 	// lastCaughtUp falls behind.
 	rests bool
+	// joinBy is how long the high watermark waits for a follower that is about to join the ISR. See BeginJoin.
+	joinBy time.Time
+	// roundTrip is the time between the last two fetches if the last one asked for no less than the leader had at
+	// the one before. Otherwise the follower is further behind, and roundTrip is negative.
+	roundTrip time.Duration
 }
 
 func newFollower(id kafka.NodeID, inISR bool, now time.Time) follower {
 	f := follower{id: id, logEndOffset: kafka.UnknownOffset, logStartOffset: kafka.UnknownOffset, brokerEpoch: -1}
+	f.roundTrip = -1
 	if inISR {
 		f.lastCaughtUp = now
 	}
@@ -86,7 +92,13 @@ func (p *Partition) FollowerFetched(f Fetch, leaderEnd kafka.Offset, now time.Ti
 	if state == nil || f.LeaderEpoch != p.registration.LeaderEpoch {
 		return
 	}
-	state.wake(now)
+	if p.inMaximalISR(f.Replica) {
+		state.wake(now) // A follower that has left the ISR may have been away for any time.
+	}
+	state.roundTrip = -1
+	if f.Offset >= state.leaderEndAtLastFetch && !state.lastFetch.IsZero() {
+		state.roundTrip = now.Sub(state.lastFetch)
+	}
 	switch {
 	case f.Offset >= leaderEnd:
 		state.lastCaughtUp = now
@@ -130,7 +142,36 @@ func (p *Partition) ProposeExpand(id kafka.NodeID, highWatermark kafka.Offset, l
 	if !limits.Eligible(id, f.brokerEpoch) || f.logEndOffset < highWatermark || f.logEndOffset < p.epochStart {
 		return nil
 	}
+	f.joinBy = time.Time{}
 	return p.propose(append(slices.Clone(p.registration.ISR), id))
+}
+
+const (
+	// maxJoinRoundTrip is the longest time between two fetches of a follower for which BeginJoin waits.
+	maxJoinRoundTrip = 500 * time.Millisecond
+	// joinSlack is what BeginJoin allows beyond two round trips, for scheduling delays.
+	joinSlack = 50 * time.Millisecond
+)
+
+// BeginJoin lets a follower join the ISR of a leader that is written to without pause. Such a follower is always one
+// fetch behind the high watermark, so the high watermark waits for its next fetch. BeginJoin is called after a fetch
+// for which ProposeExpand has returned nil. It returns the longest time that this takes, after which the caller must
+// compute the high watermark again. It returns 0 if the follower is not waited for.
+//
+// Differs from Kafka: there a follower outside the ISR holds up acks=all for up to replica.lag.time.max.ms after it
+// was last caught up. Here it must be one fetch behind, and has two of its own round trips to fetch again.
+func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) time.Duration {
+	f := p.follower(id)
+	if f == nil || p.inMaximalISR(id) {
+		return 0
+	}
+	f.joinBy = time.Time{}
+	if p.pending != nil || f.roundTrip < 0 || f.roundTrip > maxJoinRoundTrip || !limits.Eligible(id, f.brokerEpoch) {
+		return 0
+	}
+	wait := 2*f.roundTrip + joinSlack
+	f.joinBy = now.Add(wait)
+	return wait
 }
 
 // ProposeShrink asks for every follower to leave that has been behind for longer

@@ -27,6 +27,7 @@ import (
 	"moldau.dev/moldau/broker/internal/checkpoint"
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/fetchsession"
+	"moldau.dev/moldau/broker/internal/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
@@ -384,6 +385,7 @@ func (b *broker) heartbeat() {
 		b.all.mu.Lock()
 		req.CurrentMetadataOffset = int64(b.applied)
 		b.all.mu.Unlock()
+		logreport.Attach(req, b.manager().LogReports())
 		_, _ = ask[*kmsg.BrokerHeartbeatResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.BrokerHeartbeat(now, req) })
 		pause.For(b.ctx, time.Second)
 	}

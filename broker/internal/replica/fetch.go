@@ -428,7 +428,11 @@ func (r *Replica) followerFetched(params FetchParams, w *Wanted, got *Fetched, n
 		Offset: w.Offset, LogStartOffset: w.LogStartOffset, Rests: got.rests,
 	}, got.leaderEnd, now)
 	r.manager.isr.add(r, r.core.ProposeExpand(params.Replica, r.Log().HighWatermark(), r.limits()))
+	wait := r.core.BeginJoin(params.Replica, r.limits(), now)
 	r.mu.Unlock()
+	if wait > 0 {
+		time.AfterFunc(wait, r.advance) // In case the follower does not fetch again.
+	}
 	r.advance()
 	r.manager.deletes.Check(r)
 }

@@ -31,7 +31,7 @@ func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metada
 		return logs.Resume(tp, topicID, dir)
 	case p.Leader == self || p.Leader == kafka.NoNode:
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is in none of log.dirs any more, and no other replica leads that it could be copied from: "+
-			"bring back its disk or folder; or start the other replicas and, if none is elected, run moldau partitions elect --unclean", tp)
+			"start the other replicas, or bring back its disk; 'moldau cluster status' shows what the partition waits for", tp)
 	}
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
@@ -57,12 +57,12 @@ func (m *Manager) disownOffline(ctx context.Context) {
 	}
 }
 
-// isCountedOn tells whether a partition needs a node's replica to commit, or would fall back on it as
-// its last known leader: by then a restart may have had the node forget that the log is lost.
+// isCountedOn reports whether a partition needs a node's replica to commit, or may fall back on it for a leader. By
+// then a restart may have made the node forget that the log is lost.
 func isCountedOn(p *metadata.Partition, id kafka.NodeID) bool {
 	if p.Leader != kafka.NoNode {
 		return slices.Contains(p.ISR, id)
 	}
 	dir, _ := p.Directory(id)
-	return dir != kafka.LostDirectory && slices.Contains(p.LastKnownELR, id)
+	return dir != kafka.LostDirectory && slices.Contains(p.RecoveryCandidates(), id)
 }

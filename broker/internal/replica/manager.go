@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/broker/internal/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/partition"
 	"moldau.dev/moldau/broker/internal/purgatory"
@@ -31,6 +32,8 @@ type Options struct {
 	Controller Controller
 	// BrokerEpoch gives the epoch of this broker's registration.
 	BrokerEpoch func() kafka.BrokerEpoch
+	// OnLogReport, if not nil, is called when LogReports has a new report. It must not block.
+	OnLogReport func()
 	// Fetch is how the partitions are fetched that this node follows.
 	Fetch FetchOptions
 	// ReplicationWindows and AlterLogDirsWindows are those of the quotas.
@@ -60,6 +63,8 @@ type Manager struct {
 
 	assignments *dirAssignments
 	offline     *offlinePartitions
+	reports     logReports
+	lossless    *losslessMarks
 	fetchers    *fetchers
 	throttles   throttles
 	moves       *moves
@@ -78,6 +83,7 @@ func New(options Options) *Manager {
 
 		assignments: newDirAssignments(),
 		offline:     newOfflinePartitions(),
+		lossless:    newLosslessMarks(),
 		moves:       newMoves(),
 		throttles: throttles{
 			leader: newThrottle(options.ReplicationWindows), follower: newThrottle(options.ReplicationWindows), alterLogDirs: newThrottle(options.AlterLogDirsWindows),
@@ -99,6 +105,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	group.Go(func() error { return m.runAssignments(ctx) })
 	group.Go(func() error { return m.runOffline(ctx) })
 	group.Go(func() error { return m.runMoves(ctx) })
+	group.Go(func() error { return m.runLosslessMarks(ctx) })
 	err := group.Wait()
 	m.fetchers.close()
 	return err
@@ -229,6 +236,12 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 		m.assignments.add(r) // It may have been disowned just before it could be opened.
 	}
 	m.noteOffline(tp, isNew, err)
+	if err != nil {
+		m.reportOffline(tp, topic.ID, p)
+		return
+	}
+	m.reportLog(r, p)
+	m.lossless.check(r)
 }
 
 func registrationOf(p *metadata.Partition) partition.Registration {
@@ -270,6 +283,7 @@ func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.
 // remove stops hosting a partition and deletes its log.
 func (m *Manager) remove(tp kafka.TopicPartition, topicID kafka.UUID) {
 	m.offline.set(tp, false, false)
+	m.reports.remove(logreport.Key{TopicID: topicID, Partition: tp.Partition})
 	m.mu.Lock()
 	r, ok := m.replicas[tp]
 	if ok && r.topicID == topicID {
@@ -321,10 +335,26 @@ func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *c
 	for _, r := range m.All() {
 		topic := r.Log().TopicPartition().Topic
 		if topics == nil || slices.Contains(topics, topic) {
-			r.writing.RLock()
-			r.Log().UpdateConfig(configFor(topic))
-			r.writing.RUnlock()
-			r.reconsider()
+			r.updateConfig(configFor(topic))
 		}
 	}
+}
+
+// RaiseMinISR is UpdateConfigs for the logs whose min.insync.replicas rises. It must be called before Apply, and
+// UpdateConfigs after it. Otherwise a leader could for a moment combine the smaller ISR of one metadata version with
+// the lower minimum of another, and commit records that the eligible leader replicas lack.
+func (m *Manager) RaiseMinISR(configFor func(topic string) *config.Topic) {
+	for _, r := range m.All() {
+		if c := configFor(r.TopicPartition().Topic); c.MinInSyncReplicas > r.Log().Config().MinInSyncReplicas {
+			r.updateConfig(c)
+		}
+	}
+}
+
+func (r *Replica) updateConfig(c *config.Topic) {
+	r.writing.RLock()
+	r.Log().UpdateConfig(c)
+	r.writing.RUnlock()
+	r.reconsider()
+	r.manager.lossless.check(r)
 }

@@ -221,7 +221,8 @@ func (mv move) replaceLog(ctx context.Context) error {
 		return err
 	}
 	next.OnDurableEnd(r.reconsider)
-	r.mu.Lock() // The high watermark moves under it.
+	defer r.manager.lossless.check(r) // The copy has no mark yet.
+	r.mu.Lock()                       // The high watermark moves under it.
 	defer r.mu.Unlock()
 	next.SetHighWatermark(r.Log().HighWatermark())
 	r.log.Store(next)

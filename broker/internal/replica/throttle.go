@@ -84,7 +84,7 @@ func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 // either, since the high watermark waits for it already.
 func (r *Replica) fetchEndLocked(params FetchParams, w *Wanted) kafka.Offset {
 	end := r.ReadEnd(params.Isolation)
-	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, end, r.limits(), r.manager.now()) && t.wait() > 0 {
+	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, r.manager.now()) && t.wait() > 0 {
 		return min(end, w.Offset)
 	}
 	return end

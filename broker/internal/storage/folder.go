@@ -73,6 +73,7 @@ type folder struct {
 	segments          []segmentFiles // In order.
 	snapshots         []kafka.Offset // The producer snapshots.
 	partitionMetadata bool
+	lossless          bool // LosslessFile is there.
 	// missing are the base offsets of segments whose indexes have entries, but whose .log
 	// file is gone or empty.
 	missing []kafka.Offset
@@ -138,6 +139,7 @@ func listFolder(e *env, path string) (f folder, unfinished bool, err error) {
 		base, suffix, ok := segment.ParseFileName(name)
 		if !ok {
 			f.partitionMetadata = f.partitionMetadata || name == checkpoint.PartitionMetadataFile
+			f.lossless = f.lossless || name == LosslessFile
 			continue
 		}
 		if base != current.base {

@@ -85,6 +85,7 @@ func (l *loader) load() error {
 	if l.folder, err = scanFolder(l.dir, l.Dir()); err != nil {
 		return err
 	}
+	l.lossless.Store(l.folder.lossless)
 	if l.known.cleaned > 0 || l.Config().Cleanup.Compact {
 		// Apache Kafka's followers have gaps between segments wherever their leaders had some.
 		l.known.cleaned = max(l.known.cleaned, l.known.recoveryPoint)

@@ -65,6 +65,8 @@ type Log struct {
 	closed, deleted atomic.Bool
 	// future says that the log is that of a Future: it starts where the one does that it copies.
 	future atomic.Bool
+	// lossless is set while the directory may hold LosslessFile. See Log.IsLossless.
+	lossless atomic.Bool
 
 	mu        sync.Mutex // Guards what follows and all changes; below Manager.mu.
 	producers *producerstate.Manager

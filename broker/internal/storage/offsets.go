@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/leaderepoch"
 	"moldau.dev/moldau/broker/internal/segment"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -37,7 +38,7 @@ func (l *Log) RecoveryPoint() kafka.Offset { return kafka.Offset(l.recovery.Load
 func (l *Log) DurableEnd() kafka.Offset {
 	// In this order: a sync meanwhile gives an end that is too low rather than too high.
 	synced, end := l.RecoveryPoint(), l.LogEndOffset()
-	if int64(end-synced) >= l.Config().FlushMessages || l.Offline() != nil {
+	if int64(end-synced) >= l.flushMessages() || l.Offline() != nil {
 		return synced
 	}
 	return end
@@ -46,7 +47,7 @@ func (l *Log) DurableEnd() kafka.Offset {
 // syncIfDue asks for a sync if flush.messages does, which must be looked at whenever
 // the log grows or the setting changes: DurableEnd counts on it.
 func (l *Log) syncIfDue() {
-	if end := l.LogEndOffset(); int64(end-l.RecoveryPoint()) >= l.Config().FlushMessages {
+	if end := l.LogEndOffset(); int64(end-l.RecoveryPoint()) >= l.flushMessages() {
 		l.requestSync(end)
 	}
 }
@@ -180,6 +181,9 @@ func (l *Log) Follow(epoch kafka.LeaderEpoch) {
 	l.leaderEpoch = max(l.leaderEpoch, epoch)
 	l.epochs.TruncateFromEnd(l.LogEndOffset())
 }
+
+// Epochs returns the leader epochs that the log knows, in rising order. The last one may have no record yet.
+func (l *Log) Epochs() []leaderepoch.Entry { return l.epochs.Entries() }
 
 // LastEpoch is the leader epoch of the last record, kafka.NoLeaderEpoch if there is none.
 func (l *Log) LastEpoch() kafka.LeaderEpoch {

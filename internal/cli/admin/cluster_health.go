@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -111,6 +112,9 @@ type troubledPartition struct {
 	Replicas  []int32 `json:"replicas"`
 	ISR       []int32 `json:"isr"`
 	State     string  `json:"state"`
+	// WaitingFor lists the unavailable replicas that may have acknowledged records which the others lack. It is set
+	// only for a partition without a leader.
+	WaitingFor []int32 `json:"waitingFor,omitempty"`
 }
 
 // States of partitions, the worst first.
@@ -139,7 +143,42 @@ func (s *session) readHealth(ctx context.Context, o *overview) *clusterHealth {
 			}
 		}
 	}
-	return o.clusterHealth(s.readDisks(ctx))
+	h := o.clusterHealth(s.readDisks(ctx))
+	s.readAwaitedReplicas(ctx, h.troubled)
+	return h
+}
+
+// readAwaitedReplicas fills in WaitingFor. A cluster older than Kafka 3.8 does not provide the information.
+func (s *session) readAwaitedReplicas(ctx context.Context, troubled []troubledPartition) {
+	req, leaderless := kmsg.NewPtrDescribeTopicPartitionsRequest(), map[place]*troubledPartition{}
+	for i := range troubled {
+		if p := &troubled[i]; p.Leader < 0 {
+			leaderless[place{topic: p.Topic, partition: p.Partition}] = p
+			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.Topic {
+				req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: p.Topic})
+			}
+		}
+	}
+	for len(req.Topics) > 0 {
+		resp, err := askAny(ctx, s.client, req, (*kmsg.DescribeTopicPartitionsRequest).RequestWith)
+		if err != nil {
+			return
+		}
+		for _, t := range resp.Topics {
+			for _, described := range t.Partitions {
+				if p := leaderless[place{topic: pointee(t.Topic), partition: described.Partition}]; p != nil {
+					p.WaitingFor = slices.DeleteFunc(slices.Clone(described.OfflineReplicas), func(id int32) bool {
+						return !slices.Contains(described.EligibleLeaderReplicas, id) && !slices.Contains(described.LastKnownELR, id)
+					})
+				}
+			}
+		}
+		if resp.NextCursor == nil {
+			return
+		}
+		next := resp.NextCursor
+		req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: next.Topic, Partition: next.Partition}
+	}
 }
 
 const minISR = "min.insync.replicas"
@@ -212,7 +251,9 @@ func (o *overview) clusterHealth(d disks) *clusterHealth {
 			default:
 				continue
 			}
-			h.troubled = append(h.troubled, troubledPartition{t.Topic, p.Partition, p.Leader, list(p.Replicas), list(p.ISR), state})
+			h.troubled = append(h.troubled, troubledPartition{
+				Topic: t.Topic, Partition: p.Partition, Leader: p.Leader, Replicas: list(p.Replicas), ISR: list(p.ISR), State: state,
+			})
 		}
 	}
 	// A cluster that does not tell of its quorum, as before KRaft, may have one.
@@ -233,11 +274,23 @@ func (h *clusterHealth) err() error {
 	cure := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
 	if h.leaderless {
 		cure = noControllerCure
+	} else if awaited := h.awaited(); len(awaited) > 0 {
+		cure = fmt.Sprintf("partitions are waiting for broker %s, which may have acknowledged records that the other replicas lack;\n"+
+			"bring it back, or accept the loss of these records with 'moldau partitions elect --unclean'", ids(awaited))
 	} else if len(h.FullLogDirs) > 0 {
 		cure = "a broker with a full disk goes on to serve reads, and takes writes again by itself when there is space: delete topics or records,\n" +
 			"lower retention.ms or retention.bytes, or enlarge the disk"
 	}
 	return cmdline.WithHint(errors.New("the cluster is not well: "+strings.Join(h.wrong(), ", ")), "%s", cure)
+}
+
+// awaited returns the brokers that partitions without a leader are waiting for.
+func (h *clusterHealth) awaited() (brokers []int32) {
+	for _, p := range h.troubled {
+		brokers = append(brokers, p.WaitingFor...)
+	}
+	slices.Sort(brokers)
+	return slices.Compact(brokers)
 }
 
 // text says in one line how well the cluster is.

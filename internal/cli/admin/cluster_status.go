@@ -109,6 +109,8 @@ func (s *session) writeTroubled(troubled []troubledPartition) error {
 		state := s.env.Bad(p.State)
 		if p.State == stateUnderReplicated {
 			state = s.env.Warn(p.State)
+		} else if len(p.WaitingFor) > 0 {
+			state = s.env.Bad(p.State + ", waiting for broker " + ids(p.WaitingFor))
 		}
 		table.Row(p.Topic, p.Partition, known(int64(p.Leader)), ids(p.Replicas), ids(p.ISR), state)
 	}

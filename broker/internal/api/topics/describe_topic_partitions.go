@@ -114,6 +114,15 @@ func describeTopic(image *metadata.Image, rc *request.Context, name string, star
 		}
 		p.Replicas, p.ISR = int32s(partition.Replicas), int32s(partition.ISR)
 		p.EligibleLeaderReplicas, p.LastKnownELR = int32s(partition.ELR), int32s(partition.LastKnownELR)
+		if partition.Leader == kafka.NoNode {
+			// Differs from Kafka: the last known ELR of a partition without a leader lists every replica that its
+			// election may wait for. Kafka lists only the last leader.
+			for _, id := range partition.RecoveryCandidates() {
+				if !slices.Contains(partition.LastKnownELR, id) && !slices.Contains(partition.ELR, id) {
+					p.LastKnownELR = append(p.LastKnownELR, int32(id))
+				}
+			}
+		}
 		p.OfflineReplicas = offlineReplicas(image, rc.Listener, partition)
 		t.Partitions = append(t.Partitions, p)
 	}

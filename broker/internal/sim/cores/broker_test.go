@@ -7,6 +7,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/fetcher"
+	"moldau.dev/moldau/broker/internal/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -72,6 +73,7 @@ func (b *broker) register() {
 func (b *broker) heartbeat() {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantShutdown = int32(b.id), int64(b.epoch), int64(b.image.Offset()), b.leaving
+	logreport.Attach(req, b.logReports())
 	b.world.quorum.publish(b)
 	ask(b.world.quorum, b.process, (*controller.Core).BrokerHeartbeat, req, func(resp *kmsg.BrokerHeartbeatResponse) {
 		b.after(700*time.Millisecond, b.heartbeat)
@@ -79,9 +81,57 @@ func (b *broker) heartbeat() {
 		known := b.image.Broker(b.id)
 		if resp != nil && resp.ShouldShutdown || known != nil && known.Epoch > b.epoch {
 			b.cleanEpoch = b.epoch
+			for _, l := range b.logs {
+				if l != nil {
+					l.synced = l.end()
+				}
+			}
 			b.end()
 		}
 	})
+}
+
+// logReports describes the logs as package replica does. A leader syncs its log when it has a former ISR.
+func (b *broker) logReports() (reports []logreport.Report) {
+	for i, tp := range partitions {
+		p, l := b.image.Partition(tp), b.logs[i]
+		if p == nil || !p.HasReplica(b.id) || b.image.Offset() < kafka.Offset(b.epoch) {
+			continue
+		}
+		report := logreport.Report{
+			Key: logreport.Key{TopicID: b.image.Topic(tp.Topic).ID, Partition: tp.Partition}, PartitionEpoch: p.PartitionEpoch,
+		}
+		switch {
+		case p.Leader == b.id && len(p.FormerISR) > 0 && l != nil:
+			l.synced, report.State = l.end(), logreport.Synced
+		case p.Leader != kafka.NoNode:
+			continue
+		case l == nil:
+			report.State = logreport.Lost
+		default:
+			l.describe(&report)
+		}
+		reports = append(reports, report)
+	}
+	return reports
+}
+
+// isMisplaced reports whether the metadata has the replica on a disk that the broker does not have any more.
+func (b *broker) isMisplaced(p *metadata.Partition) bool {
+	dir, isReplica := p.Directory(b.id)
+	return isReplica && dir != b.directoryID
+}
+
+// assignDirectory tells the controller of a log that was created again after its disk was replaced.
+func (b *broker) assignDirectory(tp kafka.TopicPartition) {
+	req := &kmsg.AssignReplicasToDirsRequest{BrokerID: int32(b.id), BrokerEpoch: int64(b.epoch)}
+	req.Directories = []kmsg.AssignReplicasToDirsRequestDirectory{{
+		ID: b.directoryID, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
+			TopicID:    b.image.Topic(tp.Topic).ID,
+			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: tp.Partition}},
+		}},
+	}}
+	ask(b.world.quorum, b.process, (*controller.Core).AssignReplicasToDirs, req, func(*kmsg.AssignReplicasToDirsResponse) {})
 }
 
 // end ends the process; another one starts later.
@@ -105,9 +155,12 @@ func (b *broker) apply() {
 	}
 	for i, tp := range partitions {
 		leader, p := kafka.NoNode, b.image.Partition(tp)
-		if p == nil || !p.HasReplica(b.id) {
+		switch {
+		case p == nil || !p.HasReplica(b.id):
 			b.drop(i)
-		} else {
+		case b.logs[i] == nil && b.isMisplaced(p) && (p.Leader == kafka.NoNode || p.Leader == b.id):
+			// A lost log is created again only when there is a leader to copy it from.
+		default:
 			b.host(i).update(p)
 			leader = p.Leader
 		}
@@ -122,9 +175,12 @@ func (b *broker) apply() {
 }
 
 func (b *broker) tick() {
-	for _, r := range b.replicas {
+	for i, r := range b.replicas {
 		if r != nil && r.core.IsLeader() {
 			r.lead()
+		}
+		if r != nil && b.isMisplaced(b.image.Partition(partitions[i])) {
+			b.assignDirectory(partitions[i])
 		}
 	}
 	for _, leader := range b.world.brokers {

@@ -3,6 +3,7 @@ package cores
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/sim"
@@ -28,8 +29,12 @@ func (w *world) metadataCommitted(before *metadata.Image) {
 	}
 	for i, tp := range partitions {
 		if p := w.quorum.image.Partition(tp); p != before.Partition(tp) {
-			w.note("%v: leader %d, epochs %d/%d, replicas %v +%v -%v, ISR %v, ELR %v, last known %v",
-				tp, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.AddingReplicas, p.RemovingReplicas, p.ISR, p.ELR, p.LastKnownELR)
+			w.note("%v: leader %d, epochs %d/%d, replicas %v +%v -%v, ISR %v, ELR %v, last known %v, former %v",
+				tp, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.AddingReplicas, p.RemovingReplicas, p.ISR, p.ELR,
+				p.LastKnownELR, p.FormerISR)
+			if old := before.Partition(tp); old != nil && !slices.Equal(old.Replicas, p.Replicas) {
+				w.forgetDestroyed(i)
+			}
 		}
 		w.checkElectable(i)
 	}
@@ -42,9 +47,9 @@ func (w *world) recordsCommitted(r *replica) {
 	w.lastCommit[r.index] = w.elapsed
 	l := sim.Leader{
 		Partition: sim.Partition{TopicPartition: tp}, Node: r.broker.id, LeaderEpoch: r.core.LeaderEpoch(), HighWatermark: r.highWatermark, LogEndOffset: r.end(),
-		Unclean: tp.Topic == uncleanTopic,
+		Unclean: tp.Topic == uncleanTopic || w.destroyed[r.index],
 	}
-	if w.check(w.witness.Leader(l)); l.Unclean {
+	if w.check(w.witness.Leader(l)); tp.Topic == uncleanTopic {
 		return
 	}
 	both := min(len(known), int(r.highWatermark))
@@ -52,7 +57,66 @@ func (w *world) recordsCommitted(r *replica) {
 		w.check(fmt.Errorf("committed records are lost: %d commits others of %v below offset %d", l.Node, tp, both))
 	}
 	w.committed[r.index] = append(known, r.entries[both:r.highWatermark]...) //nolint:gocritic // It is the same slice.
+	for _, id := range r.core.Registration().ISR {
+		w.acknowledge(id, r.index)
+	}
 	w.checkElectable(r.index)
+}
+
+// acknowledge notes that a replica in the ISR is relied on for the committed records that it has.
+func (w *world) acknowledge(id kafka.NodeID, i int) {
+	l, committed := w.brokers[id-1].logs[i], w.committed[i]
+	for l != nil && int(l.acknowledged) < min(len(l.entries), len(committed)) &&
+		l.entries[l.acknowledged] == committed[l.acknowledged] {
+		l.acknowledged++
+	}
+}
+
+// forgetDestroyed stops expecting the committed records that no replica which acknowledged them has on its disk any
+// more. No election can bring them back. Every other committed record must survive.
+func (w *world) forgetDestroyed(i int) {
+	survived := 0
+	for _, id := range w.quorum.image.Partition(partitions[i]).Replicas {
+		if l := w.brokers[id-1].logs[i]; l != nil {
+			survived = max(survived, int(l.acknowledged))
+		}
+	}
+	if survived >= len(w.committed[i]) {
+		return
+	}
+	w.note("%v has %d of its %d committed records left", partitions[i], survived, len(w.committed[i]))
+	w.committed[i], w.destroyed[i] = w.committed[i][:survived], true
+	for _, b := range w.brokers {
+		if l := b.logs[i]; l != nil {
+			l.acknowledged = min(l.acknowledged, kafka.Offset(survived))
+		}
+	}
+}
+
+// commitBound is how long records may stay uncommitted that the whole ISR has. It leaves room for a follower that is
+// joining, and is shorter than replica.lag.time.max.ms.
+const commitBound = 1500 * time.Millisecond
+
+// commitsPromptly checks that a leader with a healthy ISR does not wait for a replica outside it.
+func (r *replica) commitsPromptly() error {
+	registration, now := r.core.Registration(), r.broker.now()
+	healthy := r.core.IsLeader() && r.core.Pending() == nil && r.core.CheckEnoughReplicas(r.limits.MinInSyncReplicas) == nil
+	replicated := r.end()
+	for _, id := range registration.ISR {
+		if id != r.broker.id {
+			replicated = min(replicated, r.fetched[id])
+		}
+	}
+	switch {
+	case !healthy:
+		r.replicated = 0
+	case r.highWatermark >= r.replicated || replicated < r.replicated:
+		r.replicated, r.replicatedAt = replicated, now
+	case now.Sub(r.replicatedAt) > commitBound:
+		return fmt.Errorf("slow commit: the ISR %v of %v has had offset %d for %v",
+			registration.ISR, partitions[r.index], r.replicated, now.Sub(r.replicatedAt))
+	}
+	return nil
 }
 
 // checkElectable demands all committed records of whoever may be elected cleanly, but for a broker that
@@ -63,6 +127,9 @@ func (w *world) checkElectable(i int) {
 		return
 	}
 	p := image.Partition(partitions[i])
+	for _, id := range p.ISR {
+		w.acknowledge(id, i)
+	}
 	for _, id := range slices.Concat(p.ISR, p.ELR) {
 		b := w.brokers[id-1]
 		l := b.logs[i]

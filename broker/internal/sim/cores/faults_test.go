@@ -1,6 +1,7 @@
 package cores
 
 import (
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -29,6 +30,9 @@ var faults = []fault{
 	{"some ways cut", func(w *world, b *broker) { w.cut(b, 3) }},
 	{"reassignment", (*world).reassign},
 	{"election", (*world).elect},
+	{"full outage", (*world).outage},
+	{"disk replacement", (*world).replaceDisk},
+	{"min.insync.replicas", (*world).changeMinISR},
 }
 
 func (w *world) anyDuration() time.Duration {
@@ -39,24 +43,62 @@ func (w *world) orController(b *broker) *process {
 	return sim.Pick(w.Dice, b.process, b.process, w.quorum.process)
 }
 
-// crash loses any part of the logs unless they are durable. Kafka's promise holds for one such loss at a time.
-func (w *world) crash(b *broker) {
-	if !w.durable {
-		if w.damaged && w.inSync() != nil {
-			return
-		}
-		w.damaged, b.lostEpoch = true, b.epoch
+// outage crashes all brokers, and perhaps the controller. They return in any order.
+func (w *world) outage(victim *broker) {
+	if w.OneIn(3) {
+		w.replaceDisk(victim)
 	}
-	loses := !w.durable && b.epoch >= 0 // Before its registration it has written nothing.
+	for _, b := range sim.Some(w.Dice, len(w.brokers), w.brokers) {
+		if !b.dead {
+			w.crash(b)
+		}
+	}
+	if w.OneIn(2) {
+		w.quorum.failOver()
+	}
+}
+
+// replaceDisk has a broker return with an empty disk. All replicas must be in sync, and the broker must not have the
+// only one of any partition. Otherwise only an operator could give the partition a leader again.
+func (w *world) replaceDisk(b *broker) {
+	hasOnlyReplica := slices.ContainsFunc(partitions[:], func(tp kafka.TopicPartition) bool {
+		return slices.Equal(w.quorum.core.Image().Partition(tp).Replicas, []kafka.NodeID{b.id})
+	})
+	if w.inSync() != nil || hasOnlyReplica {
+		return
+	}
+	w.note("%d gets a new disk", b.id)
+	b.directoryID, b.logs, b.cleanEpoch, b.lostEpoch = w.newUUID(), [len(partitions)]*log{}, -1, b.epoch
+	w.crash(b)
+}
+
+// changeMinISR sets min.insync.replicas of the kept topic or of the cluster, perhaps to the value that it has.
+func (w *world) changeMinISR(*broker) {
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: keptTopic}
+	if w.OneIn(4) {
+		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, ""
+	}
+	value := sim.Pick(w.Dice, "1", "2", "3")
+	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: minInSyncReplicas, Value: &value}}
+	w.note("min.insync.replicas of %q is to be %s", r.ResourceName, value)
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
+	ask(w.quorum, w.operator, (*controller.Core).IncrementalAlterConfigs, req, func(*kmsg.IncrementalAlterConfigsResponse) {})
+}
+
+// crash loses any part of the logs that was not synced, unless they are durable.
+func (w *world) crash(b *broker) {
 	w.note("%d has crashed", b.id)
-	for _, l := range b.logs {
-		if l == nil {
-			continue
+	if !w.durable {
+		b.lostEpoch = max(b.lostEpoch, b.epoch)
+	}
+	for i, l := range b.logs {
+		if l != nil {
+			l.highWatermark = kafka.Offset(w.IntN(int(l.highWatermark) + 1)) // Its checkpoint is older.
+			if !w.durable && !w.OneIn(4) {
+				l.truncate(l.synced + kafka.Offset(w.IntN(int(l.end()-l.synced)+1)))
+			}
 		}
-		l.highWatermark = kafka.Offset(w.IntN(int(l.highWatermark) + 1)) // Its checkpoint is older.
-		if loses {
-			l.truncate(kafka.Offset(w.IntN(len(l.entries) + 1)))
-		}
+		w.forgetDestroyed(i)
 	}
 	b.end()
 	if w.OneIn(2) {
@@ -87,9 +129,6 @@ func (w *world) cut(b *broker, oneIn int) {
 // reassign cancels when it chooses no replicas.
 func (w *world) reassign(*broker) {
 	tp, n := sim.Pick(w.Dice, partitions[:]...), w.IntN(4)
-	if n == 1 && !w.durable {
-		n = 3
-	}
 	p := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: tp.Partition}
 	for _, b := range sim.Some(w.Dice, n, w.brokers) {
 		p.Replicas = append(p.Replicas, int32(b.id))

@@ -121,10 +121,15 @@ func (b *broker) read(follower *broker, w *fetcher.Partition) fetched {
 	if epoch, end := r.epochs.EndOffsetFor(w.LastFetchedEpoch, r.end()); w.LogEndOffset > 0 && (epoch < w.LastFetchedEpoch || end < w.LogEndOffset) {
 		return fetched{key: w.Key, diverging: true, divergingEpoch: epoch, divergingEnd: end}
 	}
-	r.core.FollowerFetched(partition.Fetch{Replica: follower.id, BrokerEpoch: follower.epoch, LeaderEpoch: w.LeaderEpoch, Offset: w.LogEndOffset}, r.end(), b.now())
+	r.fetched[follower.id] = w.LogEndOffset
+	r.core.FollowerFetched(partition.Fetch{
+		Replica: follower.id, BrokerEpoch: follower.epoch, LeaderEpoch: w.LeaderEpoch, Offset: w.LogEndOffset,
+		Rests: w.LogEndOffset == r.end(),
+	}, r.end(), b.now())
 	if r.core.ProposeExpand(follower.id, r.highWatermark, r.limits) != nil {
 		r.alter()
 	}
+	r.core.BeginJoin(follower.id, r.limits, b.now())
 	r.advance()
 	end := min(r.end(), w.LogEndOffset+1+kafka.Offset(b.world.IntN(30)))
 	return fetched{key: w.Key, entries: r.entries[w.LogEndOffset:end], highWatermark: r.highWatermark}

@@ -1,6 +1,8 @@
 package cores
 
 import (
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -9,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/fetcher"
 	"moldau.dev/moldau/broker/internal/leaderepoch"
+	"moldau.dev/moldau/broker/internal/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/partition"
 	"moldau.dev/moldau/internal/kafka"
@@ -22,6 +25,11 @@ type replica struct {
 	limits partition.Limits
 	// altering says that an AlterPartition is on its way.
 	altering bool
+	// fetched is how far each follower has fetched in this leader epoch. The whole ISR has had the records up to
+	// replicated since replicatedAt.
+	fetched      [maxBrokers + 1]kafka.Offset
+	replicated   kafka.Offset
+	replicatedAt time.Time
 }
 
 func (b *broker) host(i int) *replica {
@@ -31,7 +39,7 @@ func (b *broker) host(i int) *replica {
 	if b.replicas[i] == nil {
 		b.replicas[i] = &replica{
 			log: b.logs[i], broker: b, index: i, core: partition.New(b.id),
-			limits: partition.Limits{MinInSyncReplicas: b.world.minISR(partitions[i].Topic), ReplicaLagTimeMax: 2 * time.Second, Eligible: b.eligible},
+			limits: partition.Limits{ReplicaLagTimeMax: 2 * time.Second, Eligible: b.eligible},
 		}
 	}
 	return b.replicas[i]
@@ -51,7 +59,12 @@ func (r *replica) update(p *metadata.Partition) {
 	}
 	if r.core.BeginsEpoch(registration) && p.Leader == r.broker.id {
 		r.epochs.Assign(p.LeaderEpoch, r.end())
+		clear(r.fetched[:])
+	} else if p.Leader != r.broker.id {
+		r.epochs.TruncateFromEnd(r.end())
 	}
+	r.limits.MinInSyncReplicas, _ = strconv.Atoi(r.broker.image.TopicConfig(partitions[r.index].Topic)[minInSyncReplicas])
+	r.lossless = r.lossless || r.broker.world.durable && slices.Contains(p.ISR, r.broker.id)
 	r.core.Update(registration, r.end(), r.broker.now())
 	r.advance()
 }
@@ -72,6 +85,7 @@ func (r *replica) advance() {
 		r.highWatermark = next
 		r.broker.world.recordsCommitted(r)
 	}
+	r.broker.world.check(r.commitsPromptly())
 }
 
 // alter asks for the change of the ISR that is pending, for the first time or again.
@@ -113,6 +127,11 @@ type log struct {
 	entries       []entry
 	epochs        *leaderepoch.Cache
 	highWatermark kafka.Offset
+	// synced is how much of the log survives every crash, and acknowledged how much of it the replica has held while
+	// it was in the ISR and the records were committed.
+	synced, acknowledged kafka.Offset
+	// lossless is storage.Log.IsLossless.
+	lossless bool
 }
 
 type entry struct {
@@ -132,7 +151,21 @@ func (l *log) append(entries ...entry) {
 // truncate leaves the entries alone that answers on their way refer to.
 func (l *log) truncate(end kafka.Offset) {
 	l.entries, l.highWatermark = l.entries[:end:end], min(l.highWatermark, end)
+	l.synced, l.acknowledged = min(l.synced, end), min(l.acknowledged, end)
 	l.epochs.TruncateFromEnd(end)
+}
+
+func (l *log) describe(report *logreport.Report) {
+	report.State, report.LogEndOffset = logreport.Readable, l.end()
+	if l.lossless {
+		report.State = logreport.Lossless
+	}
+	for _, e := range l.epochs.Entries() {
+		if e.StartOffset < l.end() {
+			report.Epochs = append(report.Epochs, logreport.Epoch{LeaderEpoch: e.Epoch, StartOffset: e.StartOffset})
+		}
+	}
+	report.Epochs = report.Epochs[max(len(report.Epochs)-logreport.MaxEpochs, 0):]
 }
 
 func (l *log) state() fetcher.State {

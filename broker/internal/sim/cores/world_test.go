@@ -21,9 +21,10 @@ import (
 )
 
 const (
-	clusterID  = "MoldauSimulation00001A"
-	maxBrokers = 5
-	keptTopic  = "kept"
+	clusterID         = "MoldauSimulation00001A"
+	maxBrokers        = 5
+	keptTopic         = "kept"
+	minInSyncReplicas = "min.insync.replicas"
 	// uncleanTopic is the one that may lose records.
 	uncleanTopic = "unclean"
 	// recoveryBound has room for the last faults to end, and for clocks that were set back.
@@ -91,17 +92,19 @@ type world struct {
 	t      *testing.T
 	trace  io.Writer // nil for none.
 	config *config.Static
-	// durable says that no crash loses records; damaged that one has.
-	durable, damaged bool
-	keptMinISR       int
-	producing        bool
+	// durable says that no crash loses records.
+	durable    bool
+	keptMinISR int
+	producing  bool
 
 	operator *process
 	quorum   *quorum
 	brokers  []*broker
 
-	witness    *sim.Witness
-	committed  [len(partitions)][]entry
+	witness   *sim.Witness
+	committed [len(partitions)][]entry
+	// destroyed says that crashes have taken committed records from every replica that had acknowledged them.
+	destroyed  [len(partitions)]bool
 	lastCommit [len(partitions)]time.Duration
 }
 
@@ -109,7 +112,7 @@ func liveThrough(t *testing.T, static *config.Static, seed uint64, trace io.Writ
 	t.Helper()
 	w := &world{loop: &loop{Dice: sim.NewDice(seed)}, t: t, trace: trace, config: static, witness: sim.NewWitness(), producing: true}
 	w.keptMinISR = sim.Pick(w.Dice, 1, 2, 2, 2, 3)
-	w.durable = w.keptMinISR == 1 || w.OneIn(2)
+	w.durable = w.OneIn(3)
 	w.note("durable %t, min.insync.replicas %d", w.durable, w.keptMinISR)
 	w.build()
 

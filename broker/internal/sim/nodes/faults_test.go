@@ -50,6 +50,8 @@ func faults(l layout) []fault {
 		{"disk error", weakens, (*strike).diskError},
 		{"full disk", weakens, (*strike).fullDisk},
 		{"new disk", loses, (*strike).newDisk},
+		{"full outage", loses, (*strike).fullOutage},
+		{"min.insync.replicas", harmless, (*strike).changeMinISR},
 		{"pause", harmless, (*strike).silence},
 		{"partition", harmless, (*strike).partition},
 		{"one-way partition", harmless, (*strike).oneWayPartition},
@@ -205,6 +207,35 @@ func (s *strike) cutPower(machines ...*machine) {
 		pause(s.ctx, s.UpTo(time.Second))
 		heal[m]()
 		m.release()
+	}
+}
+
+// fullOutage kills every node. The victim also loses what it had not synced, or its whole disk. The nodes return in
+// any order, and some only after the others have given up on them.
+func (s *strike) fullOutage() {
+	s.midway(func() {
+		for _, m := range s.machines {
+			m.kill()
+		}
+	}, s.machines...)
+	if !s.victim.isController && s.OneIn(2) {
+		s.victim.insertDisk(broker.FormatOptions{})
+	} else {
+		s.victim.loseCache(memfs.CrashOptions{Seed: s.Uint64(), KeepPercent: sim.Pick(s.Dice, 0, 50), TearPercent: 20})
+	}
+	<-s.during.Done()
+	for _, m := range sim.Some(s.Dice, len(s.machines), s.machines) {
+		pause(s.ctx, s.UpTo(sim.Pick(s.Dice, time.Second, 2*sessionTimeout)))
+		m.release()
+	}
+}
+
+// changeMinISR keeps setting min.insync.replicas to 2, so that the changes meet whatever outage is under way. A
+// lower value would void the promise that the checks rely on.
+func (s *strike) changeMinISR() {
+	config := []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}}
+	for pause(s.during, s.UpTo(time.Second)) {
+		_, _ = s.admin.AlterBrokerConfigs(s.during, config)
 	}
 }
 

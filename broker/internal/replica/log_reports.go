@@ -1,0 +1,128 @@
+package replica
+
+import (
+	"slices"
+	"sync"
+
+	"moldau.dev/moldau/broker/internal/logreport"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// logReports holds what the controller needs to know about this node's logs, at most one report for each partition.
+type logReports struct {
+	mu      sync.Mutex // Guards reports; leaf lock.
+	reports map[logreport.Key]*logReport
+}
+
+type logReport struct {
+	logreport.Report
+	// ready is false while the sync that the report announces is still under way.
+	ready bool
+}
+
+// put stores the report and reports whether it is new.
+func (l *logReports) put(report *logReport) (isNew bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if old := l.reports[report.Key]; old != nil && old.PartitionEpoch == report.PartitionEpoch && old.State == report.State {
+		return false
+	}
+	if l.reports == nil {
+		l.reports = map[logreport.Key]*logReport{}
+	}
+	l.reports[report.Key] = report
+	return true
+}
+
+func (l *logReports) remove(key logreport.Key) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.reports, key)
+}
+
+// LogReports returns the reports that belong into the next heartbeat. There is one for each replicated partition
+// without a leader, and one for each partition with a former ISR that this node leads and has synced.
+func (m *Manager) LogReports() []logreport.Report {
+	m.reports.mu.Lock()
+	defer m.reports.mu.Unlock()
+	var ready []logreport.Report
+	for _, report := range m.reports.reports {
+		if report.ready {
+			ready = append(ready, report.Report)
+		}
+	}
+	return ready
+}
+
+// publish adds a stored report to LogReports.
+func (m *Manager) publish(report *logReport) {
+	m.reports.mu.Lock()
+	report.ready = true
+	m.reports.mu.Unlock()
+	if m.options.OnLogReport != nil {
+		m.options.OnLogReport()
+	}
+}
+
+func newLogReport(topicID kafka.UUID, partition int32, p *metadata.Partition) *logReport {
+	key := logreport.Key{TopicID: topicID, Partition: partition}
+	return &logReport{Report: logreport.Report{Key: key, PartitionEpoch: p.PartitionEpoch}}
+}
+
+// needsLogReports reports whether the controller compares the logs of the partition to elect a leader.
+func needsLogReports(p *metadata.Partition) bool {
+	return p.Leader == kafka.NoNode && len(p.Replicas) > 1
+}
+
+// reportLog updates the report of a replica that has just applied p. Without a leader the log is fenced, so its end
+// does not move until the next change of the partition.
+func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
+	log, report := r.Log(), newLogReport(r.topicID, r.TopicPartition().Partition, p)
+	switch {
+	case p.Leader == m.options.NodeID && len(p.FormerISR) > 0:
+		if report.State = logreport.Synced; m.reports.put(report) {
+			log.OnFlushed(func(err error) {
+				if err == nil { // Otherwise this node is about to lose the leadership.
+					m.publish(report)
+				}
+			})
+		}
+		return
+	case !needsLogReports(p):
+		m.reports.remove(report.Key)
+		return
+	case log.Offline() != nil:
+		report.State = logreport.Offline
+	case log.IsLossless():
+		report.State = logreport.Lossless
+	default:
+		report.State = logreport.Readable
+	}
+	report.LogEndOffset = log.LogEndOffset()
+	for _, e := range log.Epochs() {
+		if e.StartOffset < report.LogEndOffset {
+			report.Epochs = append(report.Epochs, logreport.Epoch{LeaderEpoch: e.Epoch, StartOffset: e.StartOffset})
+		}
+	}
+	report.Epochs = slices.Clone(report.Epochs[max(len(report.Epochs)-logreport.MaxEpochs, 0):])
+	if m.reports.put(report) {
+		m.publish(report)
+	}
+}
+
+// reportOffline is reportLog for a replica whose log cannot be opened.
+func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition) {
+	report := newLogReport(topicID, tp.Partition, p)
+	if !needsLogReports(p) {
+		m.reports.remove(report.Key)
+		return
+	}
+	report.State = logreport.Offline
+	if dir, _ := p.Directory(m.options.NodeID); m.options.Logs.Lost(tp, topicID, dir) {
+		report.State = logreport.Lost
+	}
+	if m.reports.put(report) {
+		m.publish(report)
+	}
+}

@@ -1,0 +1,61 @@
+package storage
+
+import (
+	"context"
+	"path/filepath"
+
+	"moldau.dev/moldau/internal/vfs"
+)
+
+// LosslessFile is the empty file that marks a partition's directory as lossless. Apache Kafka ignores it.
+const LosslessFile = "moldau.lossless"
+
+// IsLossless reports whether the log is marked as having every record that this replica has acknowledged, even after
+// a power failure. While the mark is set, DurableEnd never passes a record that is not on disk.
+//
+// The mark is stored with the log because the configuration does not prove this: flush.messages=1 may have been set
+// after the crash, and the directory may have been lost and created again.
+func (l *Log) IsLossless() bool { return l.lossless.Load() }
+
+// MarkLossless syncs the log and sets the mark. The caller must know that the log has lost no acknowledged record so
+// far. It returns the errors of Flush. It must not run at the same time as UnmarkLossless.
+func (l *Log) MarkLossless(ctx context.Context) error {
+	l.lossless.Store(true) // First, so that nothing is acknowledged unsynced between the sync and the file.
+	if err := l.Flush(ctx, l.LogEndOffset()); err != nil {
+		l.lossless.Store(false)
+		l.tellDurableEnd()
+		return err
+	}
+	l.dir.renaming.RLock()
+	defer l.dir.renaming.RUnlock()
+	return l.ioError("mark as lossless", vfs.WriteFileAtomic(l.dir.disk, filepath.Join(l.Dir(), LosslessFile), nil))
+}
+
+// UnmarkLossless removes the mark durably. From then on flush.messages alone decides when the log is synced.
+func (l *Log) UnmarkLossless() error {
+	l.dir.renaming.RLock()
+	err := RemoveLosslessFile(l.dir.disk, l.Dir())
+	l.dir.renaming.RUnlock()
+	if err != nil {
+		return l.ioError("remove the lossless mark of", err)
+	}
+	l.lossless.Store(false)
+	l.tellDurableEnd()
+	return nil
+}
+
+// RemoveLosslessFile durably removes the mark from a partition's directory, if it has one.
+func RemoveLosslessFile(fsys vfs.FS, dir string) error {
+	if err := vfs.RemoveIfExists(fsys, filepath.Join(dir, LosslessFile)); err != nil {
+		return err
+	}
+	return fsys.SyncDir(dir)
+}
+
+// flushMessages returns the value of flush.messages that is in force.
+func (l *Log) flushMessages() int64 {
+	if l.IsLossless() {
+		return 1
+	}
+	return l.Config().FlushMessages
+}
