@@ -143,8 +143,8 @@ func (c *Core) Replay(records ...metadata.Record) error {
 		case !ok:
 		case r.Name == uncleanLeaderElectionEnable:
 			c.nextUncleanElection = time.Time{}
-		case r.Name == minInSyncReplicas && r.ResourceType == metadata.ResourceTopic && c.image.Topic(r.ResourceName) == nil:
-			// The topic is being created, so no leader has seen another value.
+		case r.ResourceType == metadata.ResourceTopic && c.image.Topic(r.ResourceName) == nil:
+			// The topic is being created, so no leader has seen another min.insync.replicas.
 		case r.Name == minInSyncReplicas:
 			c.minISROffset = c.nextOffset + kafka.Offset(len(records)) - 1
 		}

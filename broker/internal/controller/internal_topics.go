@@ -44,7 +44,8 @@ func (c *Core) internalReplicas(topic string, replicationFactor int) int {
 		say = c.log.Info // A node without a configuration is meant to be alone.
 	}
 	say("An internal topic gets fewer replicas than its replication factor, since there are too few brokers", "topic", topic,
-		"replicas", brokers, "replicationFactor", replicationFactor, "hint", "start more brokers: the topic grows as they join")
+		"replicas", brokers, "replicationFactor", replicationFactor,
+		"hint", "start more brokers: the topic grows as they join")
 	return brokers
 }
 
@@ -129,8 +130,9 @@ func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int, j
 	grown := c.after(records...)
 	if minISR := c.effectiveMinISR(topic); grown.effectiveMinISR(grown.image.Topic(topic.Name)) > minISR {
 		c.log.Warn("An internal topic keeps its lower min.insync.replicas while it grows", "topic", topic.Name,
-			"min.insync.replicas", minISR, "hint", "it is raised when three replicas are in sync, if the cluster has several "+
-				"controllers or a default.replication.factor above 1; otherwise raise it when the new brokers are there to stay")
+			"min.insync.replicas", minISR,
+			"hint", "with several controllers or a default.replication.factor above 1, it is raised automatically; "+
+				"otherwise raise it when the new brokers are there to stay")
 		records = slices.Insert(records, 0, topicMinISRRecord(topic.Name, new(strconv.Itoa(minISR))))
 	}
 	return records

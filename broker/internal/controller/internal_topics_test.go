@@ -12,7 +12,8 @@ import (
 // after each step that the log accepts writes.
 func grownTransactionLog(t *testing.T, brokers int32, overrides ...string) *bench {
 	t.Helper()
-	b := newBench(t, append(overrides, "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2")...)
+	overrides = append(overrides, "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2")
+	b := newBench(t, overrides...)
 	b.start(1)
 	b.operations()["create-topics"](`{"Topics": [{"Topic": "__transaction_state", "NumPartitions": 2,
 		"ReplicationFactor": 3, "Configs": [{"Name": "min.insync.replicas", "Value": "2"}]}]}`)
@@ -22,13 +23,14 @@ func grownTransactionLog(t *testing.T, brokers int32, overrides ...string) *benc
 		b.expectWritableTransactionLog()
 		topic := b.image.Topic(kafka.TransactionStateTopic)
 		for index, p := range topic.Partitions() {
+			change := []kmsg.AlterPartitionRequestTopicPartition{{
+				Partition: index, LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.PartitionEpoch),
+				NewISR: int32s(p.Replicas),
+			}}
 			b.do(func() Result {
 				return b.core.AlterPartition(b.now, &kmsg.AlterPartitionRequest{
 					Version: 2, BrokerID: int32(p.Leader), BrokerEpoch: int64(b.image.Broker(p.Leader).Epoch),
-					Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: topic.ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{{
-						Partition: index, LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.PartitionEpoch),
-						NewISR: int32s(p.Replicas),
-					}}}},
+					Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: topic.ID, Partitions: change}},
 				})
 			})
 			b.expectWritableTransactionLog()

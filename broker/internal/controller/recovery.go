@@ -53,8 +53,8 @@ type wait struct {
 func (p *partitionChange) newRecovery() *recovery {
 	return &recovery{
 		replicas: p.replicas, members: union(p.lastKnownELR, p.elr), formerISR: p.formerISR,
-		live: p.live, acceptable: p.acceptable,
-		core: p.core, key: logreport.Key{TopicID: p.topicID, Partition: p.id}, partitionEpoch: p.partition.PartitionEpoch,
+		live: p.live, acceptable: p.acceptable, core: p.core,
+		key: logreport.Key{TopicID: p.topicID, Partition: p.id}, partitionEpoch: p.partition.PartitionEpoch,
 	}
 }
 
@@ -237,8 +237,8 @@ func (c *Core) logWaitingRecoveries(now time.Time) {
 			c.nextRecoveryLog[w] = now.Add(recoveryLogInterval)
 			c.log.Warn("Partitions have no leader and are waiting for a broker", "broker", w.broker, "reason", w.reason,
 				"partitions", len(partitions), "first", slices.Min(partitions),
-				"hint", "bring the broker or its disk back; if that is impossible, 'moldau partitions elect --unclean' "+
-					"elects the most complete live replica, and acknowledged records may be lost")
+				"hint", "bring the broker or its disk back; if that is impossible, accept the loss of the records "+
+					"that only it has with 'moldau partitions elect --unclean'")
 		}
 	}
 }

@@ -35,7 +35,8 @@ func newOutage(t *testing.T, minISR int) *outage {
 func logOf(state logreport.State, end kafka.Offset, epochs ...int) logreport.Report {
 	r := logreport.Report{State: state, LogEndOffset: end}
 	for pair := range slices.Chunk(epochs, 2) {
-		r.Epochs = append(r.Epochs, logreport.Epoch{LeaderEpoch: kafka.LeaderEpoch(pair[0]), StartOffset: kafka.Offset(pair[1])})
+		epoch := logreport.Epoch{LeaderEpoch: kafka.LeaderEpoch(pair[0]), StartOffset: kafka.Offset(pair[1])}
+		r.Epochs = append(r.Epochs, epoch)
 	}
 	return r
 }
@@ -55,7 +56,9 @@ func (o *outage) settle() {
 			if p.Leader == kafka.NodeID(id) {
 				report.State = logreport.Synced
 			}
-			o.heartbeat(id, func(req *kmsg.BrokerHeartbeatRequest) { logreport.Attach(req, []logreport.Report{report}) })
+			o.heartbeat(id, func(req *kmsg.BrokerHeartbeatRequest) {
+				logreport.Attach(req, []logreport.Report{report})
+			})
 		}
 	}
 }
@@ -207,7 +210,8 @@ func TestRecoveryLogsWhatItWaitsFor(t *testing.T) {
 
 func TestConfigChangesKeepWhatIsKnownWithoutALeader(t *testing.T) {
 	set := func(resource, value string) string {
-		return `{"Resources": [{` + resource + `, "Configs": [{"Name": "min.insync.replicas", "Value": "` + value + `"}]}]}`
+		return fmt.Sprintf(`{"Resources": [{%s, "Configs": [{"Name": "min.insync.replicas", "Value": %q}]}]}`,
+			resource, value)
 	}
 	const topic, cluster = `"ResourceType": "TOPIC", "ResourceName": "t"`, `"ResourceType": "BROKER"`
 	for name, change := range map[string][2]string{

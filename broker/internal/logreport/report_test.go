@@ -26,8 +26,9 @@ func TestCompareAndContains(t *testing.T) {
 		"empty":                   {Report{}, -1, false},
 		"all deleted, and longer": {Report{LogEndOffset: 200}, 1, true},
 	} {
-		if order, contains := test.log.Compare(&base), test.log.Contains(&base); order != test.order || contains != test.contains {
-			t.Errorf("%s: Compare is %d and Contains is %t, want %d and %t", name, order, contains, test.order, test.contains)
+		order, contains := test.log.Compare(&base), test.log.Contains(&base)
+		if order != test.order || contains != test.contains {
+			t.Errorf("%s: got %d and %t, want %d and %t", name, order, contains, test.order, test.contains)
 		}
 	}
 }
@@ -45,7 +46,7 @@ func TestHeartbeatShowsWhetherReportsAreSupported(t *testing.T) {
 
 func FuzzExtract(f *testing.F) {
 	c := flex.Encoder(nil)
-	code(&c, &[]Report{{Key: Key{Partition: 3}, PartitionEpoch: 7, State: Lossless, LogEndOffset: 9, Epochs: []Epoch{{1, 4}}}})
+	code(&c, &[]Report{{PartitionEpoch: 7, State: Lossless, LogEndOffset: 9, Epochs: []Epoch{{1, 4}}}})
 	f.Add(c.Buffer())
 	f.Add([]byte{0xff, 0xff, 0xff, 0x7f})
 	f.Fuzz(func(t *testing.T, field []byte) {

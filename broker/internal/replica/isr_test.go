@@ -153,23 +153,48 @@ func TestUncleanLeaderAsksForTheEndOfRecovery(t *testing.T) {
 	})
 }
 
-// TestHighWatermarkDoesNotWaitForALateOutsider: a replica that is about to join
-// holds the high watermark back only while it keeps up.
-func TestHighWatermarkDoesNotWaitForALateOutsider(t *testing.T) {
+func TestFollowerThatReturnsFarBehindDelaysNoProducer(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.controller.refusal = kerr.IneligibleReplica.Code
 		r := w.create(1, 2)
+		w.follow(2, 0) // It has every record, and is idle.
 		w.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
+		w.append(r, 100, AcksLeader)
+		time.Sleep(time.Second)
 		w.follow(2, 0)
-		answer := w.await(w.append(r, 1, AcksAll), time.Hour)
-		if answer().answered {
-			t.Fatal("the high watermark passed a replica that is about to join")
-		}
-		time.Sleep(46 * time.Second)
-		if p := answer(); !p.acknowledged {
+		if p := w.await(w.append(r, 1, AcksAll), time.Hour)(); !p.acknowledged {
 			t.Fatalf("%+v", p)
 		}
 	})
+}
+
+// A follower that is one fetch behind a busy leader can only join if the high watermark waits for its next fetch.
+func TestHighWatermarkWaitsForOneFetchOfAJoiningFollower(t *testing.T) {
+	for _, fetchesAgain := range []bool{true, false} {
+		inWorld(t, func(t *testing.T, w *world) {
+			r := w.create(1, 2)
+			w.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
+			w.append(r, 10, AcksLeader)
+			w.follow(2, 0)
+			w.append(r, 10, AcksLeader)
+			time.Sleep(5 * time.Millisecond)
+			w.follow(2, 10)
+			produce := w.await(w.append(r, 1, AcksAll), time.Hour)
+			if produce().acknowledged {
+				t.Fatal("the high watermark did not wait for the follower")
+			}
+			if fetchesAgain {
+				w.follow(2, 20)
+				if len(w.controller.asked()) == 0 {
+					t.Fatal("the follower does not join")
+				}
+				return
+			}
+			time.Sleep(60 * time.Millisecond) // Two round trips and the slack.
+			if p := produce(); !p.acknowledged {
+				t.Fatalf("%+v", p)
+			}
+		})
+	}
 }
 
 func TestDeleteRecordsWaitsForLiveReplicas(t *testing.T) {

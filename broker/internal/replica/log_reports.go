@@ -25,7 +25,8 @@ type logReport struct {
 func (l *logReports) put(report *logReport) (isNew bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if old := l.reports[report.Key]; old != nil && old.PartitionEpoch == report.PartitionEpoch && old.State == report.State {
+	old := l.reports[report.Key]
+	if old != nil && old.PartitionEpoch == report.PartitionEpoch && old.State == report.State {
 		return false
 	}
 	if l.reports == nil {

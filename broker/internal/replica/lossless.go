@@ -79,8 +79,8 @@ func (m *Manager) runLosslessMarks(ctx context.Context) error {
 			} else if err == nil {
 				m.lossless.check(r) // The configuration may have changed again.
 			} else if !r.isRetired() {
-				m.options.Logger.Warn("Updating the lossless mark of a log failed", "partition", r.TopicPartition().String(),
-					"error", err)
+				m.options.Logger.Warn("Updating the lossless mark of a log failed",
+					"partition", r.TopicPartition().String(), "error", err)
 			}
 		}
 	}

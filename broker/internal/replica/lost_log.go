@@ -31,7 +31,7 @@ func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metada
 		return logs.Resume(tp, topicID, dir)
 	case p.Leader == self || p.Leader == kafka.NoNode:
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is in none of log.dirs any more, and no other replica leads that it could be copied from: "+
-			"start the other replicas, or bring back its disk; 'moldau cluster status' shows what the partition waits for", tp)
+			"start the other replicas or bring back its disk; 'moldau cluster status' shows what is missing", tp)
 	}
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }

@@ -408,12 +408,19 @@ func (s *sim) settle() {
 	if s.r.Log().HighWatermark() != s.r.Log().LogEndOffset() || len(s.produces) > 0 {
 		s.fatalf("all is quiet, and %d produces wait", len(s.produces))
 	}
+	if s.r.Log().IsLossless() && s.flushMessages != 1 {
+		s.fatalf("the log is still marked as lossless")
+	}
 	s.hold(true)
 }
 
 // durable is how far records may be acknowledged without the followers.
 func (s *sim) durable() kafka.Offset {
-	if end := s.r.Log().LogEndOffset(); int64(end-s.r.Log().RecoveryPoint()) < s.flushMessages {
+	flushMessages := s.flushMessages
+	if s.r.Log().IsLossless() { // A higher flush.messages applies once the removal of the mark is on disk.
+		flushMessages = 1
+	}
+	if end := s.r.Log().LogEndOffset(); int64(end-s.r.Log().RecoveryPoint()) < flushMessages {
 		return end
 	}
 	return s.r.Log().RecoveryPoint()
@@ -498,6 +505,9 @@ func (s *sim) checkPowerFailure() {
 	left := kafka.Offset(0)
 	if log, ok := logs.Log(events); ok {
 		left = log.LogEndOffset()
+		if log.IsLossless() && left < s.committed {
+			s.fatalf("a log that is marked as lossless ends at %d, and %d records were acknowledged", left, s.committed)
+		}
 	}
 	if lost := int64(s.committed - left); lost > s.atRisk {
 		s.fatalf("a power failure takes %d records that were acknowledged, at most %d may go", lost, s.atRisk)

@@ -68,7 +68,31 @@ var bugs = []bug{
 	{"reuse an epoch", "metadata/topic.go", "next.LeaderEpoch++", "", cores, "two leaders"},
 	{"ignore the partition epoch", "controller/alter_partition.go", "req.PartitionEpoch < int32(p.PartitionEpoch)", "false", cores, incomplete},
 	{"take a crash for a clean shutdown", "controller/broker_change.go", "!clean || ", "", cores, incomplete},
-	{"elect uncleanly unasked", "controller/partition_change.go", "if p.election == electUnclean {", "if true {", cores, incomplete},
+	{
+		"elect uncleanly unasked", "controller/partition_change.go",
+		"case p.election == electUnclean:", "case true:", cores, incomplete,
+	},
+	{"elect the shortest log", "controller/recovery.go", "order > 0 ||", "order < 0 ||", cores, incomplete},
+	{
+		"do not wait for the former ISR", "controller/recovery.go",
+		" || slices.Contains(r.formerISR, id)", "", cores, incomplete,
+	},
+	{
+		"take a crashed log for lossless", "controller/recovery.go",
+		"== logreport.Lossless", "!= logreport.Lost", cores, incomplete,
+	},
+	{
+		"keep the ELR under a lower min ISR", "controller/configs.go",
+		"len(p.LastKnownELR) > 0", "len(p.LastKnownELR) < 0", cores, incomplete,
+	},
+	{
+		"assume that leaders know the min ISR", "controller/alter_partition.go",
+		"p.minISR = 1", "", cores, incomplete,
+	},
+	{
+		"wait for a follower outside the ISR", "partition/high_watermark.go",
+		"now.Before(f.joinBy)", "now.Sub(f.lastFetch) < 2*time.Second", cores, "slow commit",
+	},
 	{"append where logs diverge", "fetcher/fetcher.go", "case diverging:", "case false:", cores, "no progress"},
 	{"leave the ELR out of snapshots", "metadata/topic.go", "r.ELR = p.ELR", "", cores, "images differ"},
 	{"forget where an epoch began", "leaderepoch/cache.go", "c.entries[n-1].Epoch > entry.Epoch", "c.entries[n-1].Epoch >= entry.Epoch", cores, "leader epochs are wrong"},

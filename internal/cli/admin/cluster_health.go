@@ -167,8 +167,9 @@ func (s *session) readAwaitedReplicas(ctx context.Context, troubled []troubledPa
 		for _, t := range resp.Topics {
 			for _, described := range t.Partitions {
 				if p := leaderless[place{topic: pointee(t.Topic), partition: described.Partition}]; p != nil {
+					candidates := slices.Concat(described.EligibleLeaderReplicas, described.LastKnownELR)
 					p.WaitingFor = slices.DeleteFunc(slices.Clone(described.OfflineReplicas), func(id int32) bool {
-						return !slices.Contains(described.EligibleLeaderReplicas, id) && !slices.Contains(described.LastKnownELR, id)
+						return !slices.Contains(candidates, id)
 					})
 				}
 			}
@@ -252,7 +253,8 @@ func (o *overview) clusterHealth(d disks) *clusterHealth {
 				continue
 			}
 			h.troubled = append(h.troubled, troubledPartition{
-				Topic: t.Topic, Partition: p.Partition, Leader: p.Leader, Replicas: list(p.Replicas), ISR: list(p.ISR), State: state,
+				Topic: t.Topic, Partition: p.Partition, Leader: p.Leader, State: state,
+				Replicas: list(p.Replicas), ISR: list(p.ISR),
 			})
 		}
 	}
@@ -271,17 +273,17 @@ func (h *clusterHealth) err() error {
 	if h.Healthy {
 		return nil
 	}
-	cure := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
+	hint := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
 	if h.leaderless {
-		cure = noControllerCure
+		hint = noControllerCure
 	} else if awaited := h.awaited(); len(awaited) > 0 {
-		cure = fmt.Sprintf("partitions are waiting for broker %s, which may have acknowledged records that the other replicas lack;\n"+
-			"bring it back, or accept the loss of these records with 'moldau partitions elect --unclean'", ids(awaited))
+		hint = "partitions are waiting for broker " + ids(awaited) + ", which may have the only copy of some records;\n" +
+			"bring it back, or accept the loss of these records with 'moldau partitions elect --unclean'"
 	} else if len(h.FullLogDirs) > 0 {
-		cure = "a broker with a full disk goes on to serve reads, and takes writes again by itself when there is space: delete topics or records,\n" +
+		hint = "a broker with a full disk goes on to serve reads, and takes writes again by itself when there is space: delete topics or records,\n" +
 			"lower retention.ms or retention.bytes, or enlarge the disk"
 	}
-	return cmdline.WithHint(errors.New("the cluster is not well: "+strings.Join(h.wrong(), ", ")), "%s", cure)
+	return cmdline.WithHint(errors.New("the cluster is not well: "+strings.Join(h.wrong(), ", ")), "%s", hint)
 }
 
 // awaited returns the brokers that partitions without a leader are waiting for.

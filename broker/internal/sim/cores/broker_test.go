@@ -99,7 +99,8 @@ func (b *broker) logReports() (reports []logreport.Report) {
 			continue
 		}
 		report := logreport.Report{
-			Key: logreport.Key{TopicID: b.image.Topic(tp.Topic).ID, Partition: tp.Partition}, PartitionEpoch: p.PartitionEpoch,
+			Key:            logreport.Key{TopicID: b.image.Topic(tp.Topic).ID, Partition: tp.Partition},
+			PartitionEpoch: p.PartitionEpoch,
 		}
 		switch {
 		case p.Leader == b.id && len(p.FormerISR) > 0 && l != nil:
@@ -131,7 +132,8 @@ func (b *broker) assignDirectory(tp kafka.TopicPartition) {
 			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: tp.Partition}},
 		}},
 	}}
-	ask(b.world.quorum, b.process, (*controller.Core).AssignReplicasToDirs, req, func(*kmsg.AssignReplicasToDirsResponse) {})
+	ask(b.world.quorum, b.process, (*controller.Core).AssignReplicasToDirs, req,
+		func(*kmsg.AssignReplicasToDirsResponse) {})
 }
 
 // end ends the process; another one starts later.

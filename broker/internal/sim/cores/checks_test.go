@@ -30,8 +30,8 @@ func (w *world) metadataCommitted(before *metadata.Image) {
 	for i, tp := range partitions {
 		if p := w.quorum.image.Partition(tp); p != before.Partition(tp) {
 			w.note("%v: leader %d, epochs %d/%d, replicas %v +%v -%v, ISR %v, ELR %v, last known %v, former %v",
-				tp, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.AddingReplicas, p.RemovingReplicas, p.ISR, p.ELR,
-				p.LastKnownELR, p.FormerISR)
+				tp, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.AddingReplicas, p.RemovingReplicas,
+				p.ISR, p.ELR, p.LastKnownELR, p.FormerISR)
 			if old := before.Partition(tp); old != nil && !slices.Equal(old.Replicas, p.Replicas) {
 				w.forgetDestroyed(i)
 			}
@@ -100,7 +100,8 @@ const commitBound = 1500 * time.Millisecond
 // commitsPromptly checks that a leader with a healthy ISR does not wait for a replica outside it.
 func (r *replica) commitsPromptly() error {
 	registration, now := r.core.Registration(), r.broker.now()
-	healthy := r.core.IsLeader() && r.core.Pending() == nil && r.core.CheckEnoughReplicas(r.limits.MinInSyncReplicas) == nil
+	healthy := r.core.IsLeader() && r.core.Pending() == nil &&
+		r.core.CheckEnoughReplicas(r.limits.MinInSyncReplicas) == nil
 	replicated := r.end()
 	for _, id := range registration.ISR {
 		if id != r.broker.id {

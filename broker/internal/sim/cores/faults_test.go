@@ -74,7 +74,8 @@ func (w *world) replaceDisk(b *broker) {
 
 // changeMinISR sets min.insync.replicas of the kept topic or of the cluster, perhaps to the value that it has.
 func (w *world) changeMinISR(*broker) {
-	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: keptTopic}
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic}
+	r.ResourceName = keptTopic
 	if w.OneIn(4) {
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, ""
 	}
@@ -82,7 +83,8 @@ func (w *world) changeMinISR(*broker) {
 	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: minInSyncReplicas, Value: &value}}
 	w.note("min.insync.replicas of %q is to be %s", r.ResourceName, value)
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
-	ask(w.quorum, w.operator, (*controller.Core).IncrementalAlterConfigs, req, func(*kmsg.IncrementalAlterConfigsResponse) {})
+	ask(w.quorum, w.operator, (*controller.Core).IncrementalAlterConfigs, req,
+		func(*kmsg.IncrementalAlterConfigsResponse) {})
 }
 
 // crash loses any part of the logs that was not synced, unless they are durable.

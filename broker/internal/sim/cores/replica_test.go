@@ -63,7 +63,8 @@ func (r *replica) update(p *metadata.Partition) {
 	} else if p.Leader != r.broker.id {
 		r.epochs.TruncateFromEnd(r.end())
 	}
-	r.limits.MinInSyncReplicas, _ = strconv.Atoi(r.broker.image.TopicConfig(partitions[r.index].Topic)[minInSyncReplicas])
+	configs := r.broker.image.TopicConfig(partitions[r.index].Topic)
+	r.limits.MinInSyncReplicas, _ = strconv.Atoi(configs[minInSyncReplicas])
 	r.lossless = r.lossless || r.broker.world.durable && slices.Contains(p.ISR, r.broker.id)
 	r.core.Update(registration, r.end(), r.broker.now())
 	r.advance()
