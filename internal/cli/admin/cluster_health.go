@@ -273,18 +273,20 @@ func (h *clusterHealth) err() error {
 	if h.Healthy {
 		return nil
 	}
-	hint := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
+	cure := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
 	if h.leaderless {
-		hint = noControllerCure
+		cure = noControllerCure
 	} else if awaited := h.awaited(); len(awaited) > 0 {
-		hint = "partitions are waiting for broker " + ids(awaited) + ", which may have the only copy of some records;\n" +
-			"bring it back, or accept the loss of these records with 'moldau partitions elect --unclean'"
+		cure = fmt.Sprintf(awaitedHint, ids(awaited))
 	} else if len(h.FullLogDirs) > 0 {
-		hint = "a broker with a full disk goes on to serve reads, and takes writes again by itself when there is space: delete topics or records,\n" +
+		cure = "a broker with a full disk goes on to serve reads, and takes writes again by itself when there is space: delete topics or records,\n" +
 			"lower retention.ms or retention.bytes, or enlarge the disk"
 	}
-	return cmdline.WithHint(errors.New("the cluster is not well: "+strings.Join(h.wrong(), ", ")), "%s", hint)
+	return cmdline.WithHint(errors.New("the cluster is not well: "+strings.Join(h.wrong(), ", ")), "%s", cure)
 }
+
+const awaitedHint = "partitions are waiting for broker %s, which may have the only copy of some records;\n" +
+	"bring it back, or accept the loss of these records with 'moldau partitions elect --unclean'"
 
 // awaited returns the brokers that partitions without a leader are waiting for.
 func (h *clusterHealth) awaited() (brokers []int32) {

@@ -76,9 +76,13 @@ func (w *world) acknowledge(id kafka.NodeID, i int) {
 // more. No election can bring them back. Every other committed record must survive.
 func (w *world) forgetDestroyed(i int) {
 	survived := 0
-	for _, id := range w.quorum.image.Partition(partitions[i]).Replicas {
-		if l := w.brokers[id-1].logs[i]; l != nil {
+	for _, b := range w.brokers {
+		switch l := b.logs[i]; {
+		case l == nil:
+		case w.quorum.image.Partition(partitions[i]).HasReplica(b.id):
 			survived = max(survived, int(l.acknowledged))
+		default:
+			l.acknowledged = 0 // The log is about to be deleted.
 		}
 	}
 	if survived >= len(w.committed[i]) {

@@ -1,7 +1,6 @@
 package cores
 
 import (
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -58,13 +57,10 @@ func (w *world) outage(victim *broker) {
 	}
 }
 
-// replaceDisk has a broker return with an empty disk. All replicas must be in sync, and the broker must not have the
-// only one of any partition. Otherwise only an operator could give the partition a leader again.
+// replaceDisk has a broker return with an empty disk. All replicas must be in sync before. Otherwise the broker may
+// have the only complete log, and only an operator could give the partition a leader again.
 func (w *world) replaceDisk(b *broker) {
-	hasOnlyReplica := slices.ContainsFunc(partitions[:], func(tp kafka.TopicPartition) bool {
-		return slices.Equal(w.quorum.core.Image().Partition(tp).Replicas, []kafka.NodeID{b.id})
-	})
-	if w.inSync() != nil || hasOnlyReplica {
+	if !w.replacesDisks || w.inSync() != nil {
 		return
 	}
 	w.note("%d gets a new disk", b.id)
@@ -131,6 +127,9 @@ func (w *world) cut(b *broker, oneIn int) {
 // reassign cancels when it chooses no replicas.
 func (w *world) reassign(*broker) {
 	tp, n := sim.Pick(w.Dice, partitions[:]...), w.IntN(4)
+	if n == 1 && w.replacesDisks {
+		n = 3
+	}
 	p := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: tp.Partition}
 	for _, b := range sim.Some(w.Dice, n, w.brokers) {
 		p.Replicas = append(p.Replicas, int32(b.id))

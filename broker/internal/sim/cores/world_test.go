@@ -93,9 +93,11 @@ type world struct {
 	trace  io.Writer // nil for none.
 	config *config.Static
 	// durable says that no crash loses records.
-	durable    bool
-	keptMinISR int
-	producing  bool
+	durable bool
+	// replacesDisks says that disks are replaced. Then no partition is moved to a single replica.
+	replacesDisks bool
+	keptMinISR    int
+	producing     bool
 
 	operator *process
 	quorum   *quorum
@@ -112,7 +114,7 @@ func liveThrough(t *testing.T, static *config.Static, seed uint64, trace io.Writ
 	t.Helper()
 	w := &world{loop: &loop{Dice: sim.NewDice(seed)}, t: t, trace: trace, config: static, witness: sim.NewWitness(), producing: true}
 	w.keptMinISR = sim.Pick(w.Dice, 1, 2, 2, 2, 3)
-	w.durable = w.OneIn(3)
+	w.durable, w.replacesDisks = w.OneIn(3), w.OneIn(2)
 	w.note("durable %t, min.insync.replicas %d", w.durable, w.keptMinISR)
 	w.build()
 
