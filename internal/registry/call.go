@@ -42,15 +42,42 @@ type call struct {
 const maxBody = schema.MaxSize
 
 func (c *call) answer() (any, error) {
-	if c.subject = c.qualify(c.segment("{subject}")); slices.Contains(c.route.path, "subjects") {
+	if c.subject = c.pathSubject(); slices.Contains(c.route.path, "subjects") {
 		c.subject = c.Unalias(c.subject)
 	}
 	if c.route.needs != none {
-		if err := c.authorize(c.subject, c.route.needs); err != nil {
+		if err := c.authorizeSubject(c.route.needs); err != nil {
 			return nil, err
 		}
 	}
 	return c.route.handle(c)
+}
+
+// pathSubject returns the subject as the path names it, which may be an alias.
+func (c *call) pathSubject() catalog.Subject { return c.qualify(c.segment("{subject}")) }
+
+// authorizeSubject checks a permission on c.subject.
+func (c *call) authorizeSubject(op kmsg.ACLOperation) error {
+	if c.subject != c.pathSubject() {
+		return c.authorizeUnnamed(c.subject, op, "the subject that this alias refers to")
+	}
+	return c.authorize(c.subject, op)
+}
+
+// authorizeUnnamed is authorize for a subject that the registry has looked up and that the request does not name.
+// Unless the caller may describe the subject's topic, the error contains description instead of the name.
+func (c *call) authorizeUnnamed(subject catalog.Subject, op kmsg.ACLOperation, description string) error {
+	err := c.authorize(subject, op)
+	if err == nil || subject.Name() == "" ||
+		c.who.May(c.ctx, kmsg.ACLResourceTypeTopic, subject.Topic(), kmsg.ACLOperationDescribe) {
+		return err
+	}
+	refusal := web.AsError(err)
+	if refusal.Status() != http.StatusForbidden {
+		return err
+	}
+	return web.Errorf(refusal.Code, "%s lacks the ACL %v on the topic of %s: ask an administrator for it",
+		c.who.Principal, op, description)
 }
 
 // authorize checks a right on a subject's topic, or on the cluster for a context. To look, it is

@@ -145,6 +145,9 @@ func (i *inspection) fault(id schema.ID, name string) string {
 		return fmt.Sprintf("%s has the schema id %v, which the registry does not know: check the producer's schema.registry.url", i.part, id)
 	case name == "":
 		return fmt.Sprintf("%s has schema %v, and no record name in it, which the topic's subject name strategy needs", i.part, id)
+	case i.strategy != config.TopicNameStrategy: // The subject contains the record name, which is part of the schema.
+		return fmt.Sprintf("%s has schema %v, which is not registered under the subject for its record name: "+
+			"register it there", i.part, id)
 	}
 	return fmt.Sprintf("%s has schema %v, which is no version of %s: register it there, or produce to the topic that it belongs to", i.part, id, subject)
 }

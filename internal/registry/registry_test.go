@@ -180,14 +180,26 @@ func TestReadOnlySwitch(t *testing.T) {
 	expect(t, ask(node.Registry, "POST /compatibility/subjects/a/versions {\"schema\":`\"int\"`}"), "200")
 }
 
-func TestASubjectCountsAsItsTopic(t *testing.T) {
-	node := start(t, 1, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:root;User:ANONYMOUS",
+// startSecured starts a node with an authorizer. It returns the registry's URLs for a super user and for alice, who has
+// no ACLs, and a function that allows alice operations on a topic.
+func startSecured(t *testing.T) (node *webtest.Node, root, alice string, allow func(string, ...kmsg.ACLOperation)) {
+	node = start(t, 1, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:root;User:ANONYMOUS",
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		`listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="root" password="p" user_root="p" user_alice="p";`)[0]
-	root, alice := strings.Replace(node.Registry, "//", "//root:p@", 1), strings.Replace(node.Registry, "//", "//alice:p@", 1)
+	root = strings.Replace(node.Registry, "//", "//root:p@", 1)
+	alice = strings.Replace(node.Registry, "//", "//alice:p@", 1)
 	admin := kadm.NewClient(connect(t, node, kgo.SASL(plain.Auth{User: "root", Pass: "p"}.AsMechanism())))
-	must(admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).Operations(write, configure)))
+	return node, root, alice, func(topic string, operations ...kmsg.ACLOperation) {
+		acls := kadm.NewACLs().Allow("User:alice").Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral)
+		must(admin.CreateACLs(t.Context(), acls.Operations(operations...)))
+	}
+}
+
+func TestASubjectCountsAsItsTopic(t *testing.T) {
+	node, root, alice, allow := startSecured(t)
+	allow("orders", write, configure)
 	await(t, "the ACLs", func() bool {
 		return strings.HasPrefix(ask(alice, `PUT /config/orders-key {"alias":"wages-value"}`), "200")
 	})
@@ -198,9 +210,9 @@ func TestASubjectCountsAsItsTopic(t *testing.T) {
 		{"GET /schemas/ids/2", "200"},
 		{"GET /subjects", `["orders-value"]`},
 		{"GET /schemas?aliases=true&subjectPrefix=orders-key", "[]"},
-		{"GET /schemas/ids/1", "READ on topic wages"},
+		{"GET /schemas/ids/1", "READ on the topic of a subject that has this schema"},
 		{"GET /schemas/ids/1/subjects", "403"},
-		{"GET /subjects/orders-key/versions/1", "READ on topic wages"},
+		{"GET /subjects/orders-key/versions/1", "READ on the topic of the subject that this alias refers to"},
 		{`POST /subjects/wages-value/versions {"schema":"\"long\""}`, "WRITE on topic wages"},
 		{`POST /subjects/orders-value/versions {"schema":"\"int\"","references":[{"name":"w","subject":"wages-value","version":1}]}`, "READ on topic wages"},
 		{"DELETE /subjects/orders-value", "DELETE on topic orders"},
@@ -261,8 +273,9 @@ func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
 	expect(t, produce("orders", append([]byte{1}, guid[:]...), []byte("x")), "code 0")
 	expect(t, produce("orders", id(2), id(1)), "code 87")
 	expect(t, produce("keys", nil, nil, id(1)), "code 87 [1] Record 1: its key has schema 1, which is no version of keys-key")
-	expect(t, produce("named", nil, id(2, 2, 2), id(2, 0)), "code 87 [1] Record 1: its value has schema 2, which is no version of p.A")
-	expect(t, produce("both", nil, id(2, 0), id(2, 2, 2)), "code 87 [1] Record 1: its value has schema 2, which is no version of both-p.B")
+	const unregistered = "code 87 [1] Record 1: its value has schema 2, which is not registered under the subject for"
+	expect(t, produce("named", nil, id(2, 2, 2), id(2, 0)), unregistered)
+	expect(t, produce("both", nil, id(2, 0), id(2, 2, 2)), unregistered)
 	expect(t, produce("counted", nil, []byte("x"), nil, []byte("y")), "code 0")
 	expect(t, ask(nodes[0].Console, "GET /metrics"), `moldau_schema_invalid_records_total{topic="counted"} 2`)
 }

@@ -17,13 +17,12 @@ import (
 // uses gives the versions with the id of the path that the caller may read: at least one, and no
 // more than most unless that is 0.
 func (c *call) uses(most int) (visible []*catalog.Version, _ error) {
-	number, err := strconv.ParseInt(c.segment("{id}"), 10, 32)
-	guid, ok := schema.ParseGUID(c.segment("{guid}"))
-	if err != nil && !ok {
+	id, ok := parseID(c.segment("{id}"), c.segment("{guid}"))
+	if !ok {
 		return nil, statusError(http.StatusNotFound)
 	}
 	var hidden *catalog.Version
-	for v := range c.Uses(schema.ID{Number: int32(number), GUID: guid}, c.askedSubject()) {
+	for v := range c.Uses(id, c.askedSubject()) {
 		if !c.sees(v.Subject) {
 			hidden = cmp.Or(hidden, v)
 		} else if visible = append(visible, v); len(visible) == most {
@@ -34,9 +33,23 @@ func (c *call) uses(most int) (visible []*catalog.Version, _ error) {
 	case len(visible) > 0:
 		return visible, nil
 	case hidden != nil:
-		return []*catalog.Version{hidden}, c.authorize(hidden.Subject, read)
+		return []*catalog.Version{hidden}, c.authorizeUse(hidden)
 	}
 	return nil, catalog.Errorf(catalog.SchemaNotFound, "Schema %.40s not found", c.path[2])
+}
+
+// parseID reports whether number is a schema ID or guid is a GUID, and returns it.
+func parseID(number, guid string) (schema.ID, bool) {
+	if parsed, ok := schema.ParseGUID(guid); ok {
+		return schema.ID{GUID: parsed}, true
+	}
+	parsed, err := strconv.ParseInt(number, 10, 32)
+	return schema.ID{Number: int32(parsed)}, err == nil
+}
+
+// authorizeUse checks that the caller may read a version that it has asked for by ID.
+func (c *call) authorizeUse(v *catalog.Version) error {
+	return c.authorizeUnnamed(v.Subject, read, "a subject that has this schema")
 }
 
 func (c *call) askedSubject() catalog.Subject { return c.Unalias(c.qualify(c.query.Get("subject"))) }
@@ -149,7 +162,7 @@ func (c *call) listSchemas() (any, error) {
 		if size += len(s.Schema); size > maxFormatted && i > 0 && c.query.Get("format") != "" {
 			return nil, catalog.Errorf(catalog.TooLarge, "In this format the schemas have more than %d bytes: ask for them in pages, this one with limit=%d", maxFormatted, i)
 		}
-		list[i], s.Aliases = s, aliases[s.Subject]
+		list[i], s.Aliases = s, c.visible(slices.Clone(aliases[s.Subject]))
 	}
 	return list, nil
 }

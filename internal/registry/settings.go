@@ -2,10 +2,15 @@ package registry
 
 import (
 	"encoding/json"
+	"maps"
+	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/internal/registry/catalog"
+	"moldau.dev/moldau/internal/web"
 )
 
 // config leaves out for old clients what version 8 has added.
@@ -77,9 +82,45 @@ func (c *call) deleteMode() (any, error) {
 	return modeBody{mode}, err
 }
 
+// listContexts lists the default context and those in which the caller may read a subject. A caller who may read the
+// settings of contexts gets all of them.
 func (c *call) listContexts() (any, error) {
+	if c.query.Has("schemaId") {
+		return c.contextsOfID(c.query.Get("schemaId"))
+	}
+	contexts := c.Contexts()
+	if !c.who.May(c.ctx, kmsg.ACLResourceTypeCluster, web.ClusterName, inspect) {
+		visible := map[string]bool{catalog.DefaultContext: true}
+		for _, subject := range c.Subjects(catalog.Subject("").In(catalog.AnyContext), catalog.All) {
+			visible[subject.Context()] = visible[subject.Context()] || c.sees(subject)
+		}
+		contexts = slices.DeleteFunc(contexts, func(context string) bool { return !visible[context] })
+	}
 	prefix := contextName(c.query.Get("contextPrefix"))
-	return page(c, slices.DeleteFunc(c.Contexts(), func(context string) bool { return !strings.HasPrefix(context, prefix) })), nil
+	return page(c, slices.DeleteFunc(contexts, func(name string) bool { return !strings.HasPrefix(name, prefix) })), nil
+}
+
+// contextsOfID lists all contexts that have a schema with the given ID or GUID. Field masks rely on this list being
+// complete, so it fails if the caller may not read the schema in one of them.
+func (c *call) contextsOfID(text string) (any, error) {
+	id, ok := parseID(text, text)
+	if !ok {
+		return nil, web.Errorf(http.StatusBadRequest, "The parameter schemaId must be a schema ID or a GUID")
+	}
+	// uses has one version for each context, and a readable one if there is any.
+	uses := map[string]*catalog.Version{}
+	for v := range c.UsesInAllContexts(id) {
+		if context := v.Subject.Context(); uses[context] == nil || !c.sees(uses[context].Subject) {
+			uses[context] = v
+		}
+	}
+	contexts := slices.Sorted(maps.Keys(uses))
+	for _, context := range contexts {
+		if err := c.authorizeUse(uses[context]); err != nil {
+			return nil, err
+		}
+	}
+	return page(c, contexts), nil
 }
 
 func (c *call) deleteContext() (any, error) {

@@ -64,7 +64,9 @@ func (c *call) referencedBy() (any, error) {
 	}
 	var ids []int32
 	for _, from := range c.Referring(v.Subject, v.Version, c.filter()) {
-		ids = append(ids, from.ID)
+		if c.sees(from.Subject) {
+			ids = append(ids, from.ID)
+		}
 	}
 	slices.Sort(ids)
 	return page(c, slices.Compact(ids)), nil
@@ -82,7 +84,7 @@ func (c *call) proposal() (catalog.Proposal, error) {
 		}
 	}
 	if p.Force {
-		return p, c.authorize(c.subject, configure)
+		return p, c.authorizeSubject(configure)
 	}
 	return p, nil
 }

@@ -116,6 +116,22 @@ func (s *State) Uses(id schema.ID, subject Subject) iter.Seq[*Version] {
 	}
 }
 
+// UsesInAllContexts returns the versions of all contexts that have an ID, including the soft-deleted ones.
+func (s *State) UsesInAllContexts(id schema.ID) iter.Seq[*Version] {
+	if id.GUID != (schema.GUID{}) {
+		return s.Uses(id, "")
+	}
+	return func(yield func(*Version) bool) {
+		for _, context := range s.Contexts() {
+			for _, k := range s.ids[contextID{context, id.Number}] {
+				if !yield(s.at(k)) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // HighestID gives the highest id that a context has ever had.
 func (s *State) HighestID(context string) int32 { return s.highestIDs[context] }
 

@@ -1,0 +1,91 @@
+package registry
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// TestNoRouteRevealsSecretNames calls every route with every parameter that the caller could guess. All names that the
+// caller must not learn contain "secret", and no request does.
+func TestNoRouteRevealsSecretNames(t *testing.T) {
+	_, root, alice, allow := startSecured(t)
+	const (
+		record    = `{"schema":"{\"type\":\"record\",\"name\":\"Secret\",\"fields\":[]}"}`
+		referring = `{"schema":"[\"int\",\"F\"]","references":[{"name":"F","subject":"own-value","version":1}]}`
+	)
+	registered := ask(root, "8 POST /subjects/secret-value/versions "+record)
+	guid := regexp.MustCompile(`[-0-9a-f]{36}`).FindString(registered)
+	for _, request := range []string{
+		`POST /subjects/own-value/versions {"schema":"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1}"}`,
+		"POST /subjects/secret-key/versions " + referring,
+		"POST /subjects/:.secret:secret-value/versions " + record,
+		"POST /subjects/:.known:secret-value/versions " + record,
+		`PUT /config/:.secret-empty: {"compatibility":"NONE"}`,
+		`PUT /config/alias {"alias":"secret-value"}`,
+		`PUT /config/secret-alias {"alias":"own-value"}`,
+	} {
+		expect(t, ask(root, request), "200 ")
+	}
+	placeholders := map[string][]string{
+		"{id}": {"1", "2", "3"}, "{guid}": {guid}, "{version}": {"1"}, "{context}": {".known"},
+		"{subject}": {"alias", "own-value", ":.known:"},
+	}
+	queries := []string{
+		"", "?subject=alias&subjectPrefix=:*:&aliases=true&deleted=true&verbose=true&force=true&defaultToGlobal=true",
+		"?schemaId=1",
+	}
+	callAllRoutes := func() {
+		for _, route := range routes() {
+			for _, path := range expand([]string{"", "/contexts/.known"}, route.path, placeholders) {
+				for _, query := range queries {
+					request := "8 " + route.method + " " + path + query + ` {"schema":"\"int\""}`
+					if answer := ask(alice, request); strings.Contains(strings.ToLower(answer), "secret") {
+						t.Errorf("%s: %s", request, answer)
+					}
+				}
+			}
+		}
+	}
+	callAllRoutes()
+	expect(t, ask(alice, "GET /contexts"), `["."]`)
+	expect(t, ask(root, "GET /contexts"), `[".",".known",".secret",".secret-empty"]`)
+
+	// A permission on one topic reveals nothing about the others.
+	allow("own", read)
+	await(t, "the ACL", func() bool { return strings.Contains(ask(alice, "GET /subjects"), "own-value") })
+	callAllRoutes()
+	expect(t, ask(alice, "GET /subjects/own-value/versions/1/referencedby"), "200 []")
+	expect(t, ask(root, "POST /subjects/:.known:own-value/versions "+record), `{"id":1}`)
+	expect(t, ask(alice, "GET /contexts"), `[".",".known"]`)
+	expect(t, ask(alice, "GET /contexts?schemaId=2"), `200 ["."]`)
+	expect(t, ask(alice, "GET /contexts?schemaId=1"), "403 ")
+	expect(t, ask(root, "GET /contexts?schemaId="+guid), `[".",".known",".secret"]`)
+
+	// A caller who may describe the topic learns which ACL is missing.
+	allow("secret", kmsg.ACLOperationDescribe)
+	await(t, "the ACL", func() bool { return strings.Contains(ask(alice, "GET /schemas/ids/1"), "on topic secret") })
+}
+
+// expand appends the segments to each of the paths, with all combinations of values for the placeholders.
+func expand(paths, segments []string, placeholders map[string][]string) []string {
+	for _, segment := range segments {
+		values := []string{segment}
+		if strings.HasPrefix(segment, "{") {
+			values = placeholders[segment]
+		}
+		if len(values) == 0 {
+			panic("add values for the placeholder " + segment)
+		}
+		var longer []string
+		for _, path := range paths {
+			for _, value := range values {
+				longer = append(longer, path+"/"+value)
+			}
+		}
+		paths = longer
+	}
+	return paths
+}
