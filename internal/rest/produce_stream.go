@@ -3,6 +3,7 @@ package rest
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -53,7 +54,11 @@ func (c *call) produceStream() (any, error) {
 			c.w.Header().Set("Connection", "close")
 			return nil, web.JSONError(err)
 		}
+		// A stream has no deadline as a whole, so each group of records gets the time of one request.
+		ctx, cancel := context.WithTimeout(c.r.Context(), patience)
+		c.ctx = ctx
 		reports := p.deliver(entries)
+		cancel()
 		if err != nil && !errors.Is(err, io.EOF) {
 			reports = append(reports, failure(web.JSONError(err)))
 		}

@@ -144,10 +144,10 @@ func (p *producer) findSchema(e *partEncoding, choice schemaChoice) (err error) 
 	if id != 0 {
 		e.schema, err = p.registry.ByID(schema.ID{Number: id}, subject)
 	} else if choice.Text != "" {
-		if err = p.compute(func() (err error) {
-			e.schema, err = p.registry.Parse(e.kind, choice.Text)
-			return err
-		}); err != nil {
+		if late := p.compute(func() { e.schema, err = p.registry.Parse(e.kind, choice.Text) }); late != nil {
+			return late
+		}
+		if err != nil {
 			err = web.Errorf(http.StatusUnprocessableEntity, "%v", err)
 		}
 	}
@@ -185,15 +185,6 @@ func (p *producer) findSchema(e *partEncoding, choice schemaChoice) (err error) 
 	return err
 }
 
-// compute does work whose cost a client's schema decides, on a share of the processors.
-func (p *producer) compute(work func() error) error {
-	if err := p.encoders.Acquire(p.r.Context(), 1); err != nil {
-		return err
-	}
-	defer p.encoders.Release(1)
-	return work()
-}
-
 func isNull(data json.RawMessage) bool { return len(data) == 0 || string(data) == "null" }
 
 // encode gives the bytes of a key or value that is not null.
@@ -208,10 +199,10 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 			b, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(text, "="))
 		}
 	default:
-		if err := p.compute(func() (err error) {
-			b, err = e.schema.Encode(e.version.ID, data)
-			return err
-		}); err != nil {
+		if late := p.compute(func() { b, err = e.schema.Encode(e.version.ID, data) }); late != nil {
+			return nil, late
+		}
+		if err != nil {
 			return nil, web.Errorf(p.byVersion(42203, http.StatusBadRequest), "The %s does not fit schema %d: %v", e.part, e.version.ID, err)
 		}
 	}

@@ -125,6 +125,13 @@ func (c *call) admit(route route) (err error) {
 	if c.r.ContentLength > maxPlainBody && !route.produces() {
 		return web.Errorf(http.StatusRequestEntityTooLarge, "A request without records has at most %d bytes: send less at once", maxPlainBody)
 	}
+	// The cluster checks this permission too, but only after filters and schemas have been compiled and records have
+	// been encoded. A search by key may be answered from the index without asking the cluster at all.
+	if op, ok := route.recordOperation(); ok {
+		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, c.r.PathValue("topic"), op); err != nil {
+			return err
+		}
+	}
 	if !strings.HasPrefix(c.r.URL.Path, "/v3/") {
 		return c.negotiate()
 	}
@@ -134,6 +141,17 @@ func (c *call) admit(route route) (err error) {
 	if named := c.r.PathValue("cluster"); named != "" && named != "-" && named != c.clusterID {
 		return web.Errorf(http.StatusNotFound, "Cluster %s cannot be found: this is %s, for which - stands as well", named, c.clusterID)
 	}
+	return nil
+}
+
+// compute runs work whose cost depends on a client's schema or filter, on the proxy's share of the CPUs. It returns an
+// error, and does not run work, if the client has left or the request's time is up.
+func (c *call) compute(work func()) error {
+	if c.encoders.Acquire(c.ctx, 1) != nil {
+		return web.Errorf(50003, "The request was not processed in time: send fewer records at once, or try again")
+	}
+	defer c.encoders.Release(1)
+	work()
 	return nil
 }
 

@@ -68,10 +68,6 @@ func (c *call) read() (any, error) {
 	if err := r.parse(c.parameters()); err != nil {
 		return nil, err
 	}
-	// The index of keys may answer without any fetch that the cluster could refuse.
-	if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, r.query.Topic, kmsg.ACLOperationRead); err != nil {
-		return nil, err
-	}
 	conn, err := c.connect()
 	if err != nil {
 		return nil, err
@@ -129,8 +125,8 @@ func (r *reading) parse(q *parameters) (err error) {
 	if r.query.Key != nil && view.Mask["key"] != nil {
 		return masked(r.query.Topic)
 	}
-	r.query.Render = newRenderer(q, view)
-	return q.err
+	r.query.Render, err = r.newRenderer(q, view)
+	return cmp.Or(err, q.err)
 }
 
 func (c *call) view(topic string) serde.View {
@@ -141,24 +137,26 @@ func masked(topic string) error {
 	return web.Errorf(40306, "This would tell what is masked in %s: it is for those in moldau.http.unmasked.users", topic)
 }
 
-func newRenderer(q *parameters, view serde.View) func(*kgo.Record) ([]byte, error) {
+func (c *call) newRenderer(q *parameters, view serde.View) (func(*kgo.Record) ([]byte, error), error) {
 	var filter *serde.Filter
 	if text := q.Get("filter"); text != "" {
-		var err error
-		filter, err = serde.NewFilter(text)
-		q.check("filter", err)
+		var invalid error
+		if err := c.compute(func() { filter, invalid = serde.NewFilter(text) }); err != nil {
+			return nil, err
+		}
+		q.check("filter", invalid)
 	}
 	style := style{maxBytes: cmp.Or(q.number("max_bytes", 0), math.MaxInt), asText: q.flag("text")}
 	shown := view
 	shown.Raw = q.choice("type", "AUTO", string(serde.Binary)) == string(serde.Binary)
 	return func(r *kgo.Record) ([]byte, error) {
 		if filter != nil {
-			if matches, err := filter.Matches(view.Show(r)); !matches {
+			if matches, err := filter.Matches(c.r.Context(), view.Show(r)); !matches {
 				return nil, err
 			}
 		}
 		return serde.Marshal(style.record(shown.Show(r))), nil
-	}
+	}, nil
 }
 
 func (r *reading) run() error {
@@ -274,6 +272,9 @@ func (c *call) compare() (any, error) {
 	}
 	for _, topic := range []string{left, right} {
 		if err := cmp.Or(q.err, c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationDescribeConfigs)); err != nil {
+			return nil, err
+		}
+		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationRead); err != nil {
 			return nil, err
 		}
 		if mask := c.view(topic).Mask; mask["key"] != nil || mask["value"] != nil {

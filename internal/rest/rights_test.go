@@ -38,12 +38,37 @@ func from(t *testing.T, node *webtest.Node, address string) user {
 	return at(t, server.URL+"/rest")
 }
 
+// startSecured starts n nodes with an authorizer, the super user root, and the users alice and bob, who have no ACLs.
+func startSecured(t *testing.T, n int, settings ...string) []*webtest.Node {
+	t.Helper()
+	return start(t, n, append(settings,
+		authorizer, "super.users=User:root;User:ANONYMOUS", "moldau.http.kafka.listener=PLAINTEXT",
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT", "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required "+
+			`username="root" password="secret" user_root="secret" user_alice="secret" user_bob="secret";`)...)
+}
+
+// A request that is both unauthorized and malformed must get 403. Any other status shows that it was parsed first.
+func TestRecordRoutesAuthorizeBeforeParsing(t *testing.T) {
+	t.Parallel()
+	u := at(t, startSecured(t, 1)[0].REST)
+	root, alice := u.as("root"), u.as("alice")
+	root.create("t", 1)
+	root.allow("User:alice", "DESCRIBE", "TOPIC", "t", "*")
+	root.allow("User:alice", "DESCRIBE_CONFIGS", "TOPIC", "t", "*")
+	alice.await("GET "+v3+"/topics/t/configs", 200)
+	placeholders := strings.NewReplacer("{cluster}", "-", "{topic}", "t", "{partition}", "0")
+	for _, route := range routes() {
+		if route.produces() || strings.HasSuffix(route.pattern, "/compare") {
+			alice.want(placeholders.Replace(route.pattern)+"?with=t&filter=( {", 403, "moldau acls allow User:alice")
+		}
+	}
+}
+
 func TestUsersActAsThemselves(t *testing.T) {
 	t.Parallel()
-	nodes := start(t, 2, authorizer, "super.users=User:root;User:ANONYMOUS", "moldau.http.kafka.listener=PLAINTEXT",
-		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
-		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		`listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="root" password="secret" user_root="secret" user_alice="secret" user_bob="secret";`)
+	nodes := startSecured(t, 2)
 	nobody := at(t, nodes[0].REST).sending("json")
 	root, alice := nobody.as("root"), nobody.as("alice")
 	nobody.want("GET /topics", 401, "40101")

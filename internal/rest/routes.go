@@ -17,6 +17,15 @@ func (r route) produces() bool {
 	return strings.HasPrefix(r.pattern, "POST /topics/") || strings.Contains(r.pattern, "{topic}/records")
 }
 
+// recordOperation returns the permission that the route needs on the topic of its path to read or write records.
+// It reports false for all other routes.
+func (r route) recordOperation() (kmsg.ACLOperation, bool) {
+	if strings.HasPrefix(r.pattern, "GET ") {
+		return kmsg.ACLOperationRead, strings.HasSuffix(r.pattern, "{topic}/records")
+	}
+	return kmsg.ACLOperationWrite, r.produces()
+}
+
 func routes() []route {
 	const (
 		instance  = "/consumers/{group}/instances/{instance}"

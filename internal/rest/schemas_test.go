@@ -1,8 +1,13 @@
 package rest
 
 import (
+	"encoding/base64"
 	"fmt"
+	"regexp"
+	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/schema"
 )
 
 func TestRecordsWithSchemas(t *testing.T) {
@@ -70,4 +75,60 @@ func TestARefusedRecordHasTheBrokersWords(t *testing.T) {
 	u := at(t, start(t, 1)[0].REST)
 	u.want("POST "+v3+`/topics {"topic_name":"t","configs":[{"name":"confluent.value.schema.validation","value":true}]}`, 201)
 	u.want("POST "+records+` {"value":{"type":"STRING","data":"x"}}`, 200, "its value has no schema id")
+}
+
+// In each case, a user who may read and write the masked topic registers a schema with the ID of the record, in which
+// the masked field has another name.
+func TestNoContextRemovesAMask(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ original, forged string }{
+		"a context that sorts first":          {":.prod:t-value", ":.a:t-value"},
+		"the default context":                 {":.prod:t-value", "t-value"},
+		"an original that the user can't see": {":.prod:shop.Payment", "t-value"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			node := startSecured(t, 1, "moldau.http.masked.fields=t:value.card")[0]
+			register := func(user, subject, field string) {
+				text := `{"type":"record","name":"R","fields":[{"name":"` + field + `","type":"string"}]}`
+				request := fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, subject, text)
+				at(t, node.Registry).as(user).await(request, 200, `{"id":1}`)
+			}
+			root, alice := at(t, node.REST).as("root"), at(t, node.REST).as("alice")
+			root.allow("User:alice", "READ", "TOPIC", "t", "*")
+			root.allow("User:alice", "WRITE", "TOPIC", "t", "*")
+			register("root", test.original, "card")
+			value := base64.StdEncoding.EncodeToString([]byte("\x00\x00\x00\x00\x01\x0csecret"))
+			root.want(fmt.Sprintf(`POST /topics/t {"records":[{"value":%q}]}`, value), 200)
+			if strings.HasSuffix(test.original, "t-value") {
+				alice.await("GET "+records, 200, `{"card":"***"}`)
+			}
+			register("alice", test.forged, "harmless")
+			alice.want("GET "+records, 200, `"data":"***"`, "another context", "!secret")
+			alice.want("GET "+records+"?type=BINARY", 200, `"data":"***"`)
+			alice.want("GET "+records+"?filter=value.harmless!=nil", 200, `"data":[]`)
+		})
+	}
+}
+
+// Two schemas with the same text and references have the same GUID, but each resolves them in its own context.
+func TestNoReferenceRemovesAMask(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1, "moldau.http.masked.fields=t:value.card")[0]
+	u, schemas := at(t, node.REST), at(t, node.Registry).with("Confluent-Accept-Unknown-Properties", "true")
+	register := func(context, name string) (guid string) {
+		text := `{"type":"record","name":"R","fields":[{"name":"` + name + `","type":"string"}]}`
+		schemas.want(fmt.Sprintf(`POST /subjects/:%s:r/versions {"schema":%q}`, context, text), 200)
+		const referring = `{"schema":"[\"R\"]","references":[{"name":"R","subject":"r","version":1}]}`
+		registered := schemas.want("POST /subjects/:"+context+":t-value/versions "+referring, 200)
+		return regexp.MustCompile(`[-0-9a-f]{36}`).FindString(registered)
+	}
+	guid, _ := schema.ParseGUID(register(".prod", "card"))
+	value := base64.StdEncoding.EncodeToString([]byte("\x01" + string(guid[:]) + "\x00\x0csecret"))
+	u.want(fmt.Sprintf(`POST /topics/t {"records":[{"value":%q}]}`, value), 200)
+	u.want("GET "+records, 200, `{"card":"***"}`)
+	if forged := register(".a", "harmless"); forged != guid.String() {
+		t.Fatalf("the GUIDs %s and %s differ", forged, guid)
+	}
+	u.want("GET "+records, 200, `"data":"***"`, "!secret")
 }

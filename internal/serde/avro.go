@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -40,12 +41,13 @@ type avroType struct {
 // String gives its name as a branch of a union.
 func (t *avroType) String() string { return cmp.Or(t.name, t.kind) }
 
-// parseAvro reads a schema that is known to be valid.
-func parseAvro(text string) (*avroSchema, error) {
+// parseAvro reads a schema that is known to be valid, and adds the aliases of its fields to aliases.
+func parseAvro(text string, aliases aliases) (*avroSchema, error) {
 	var tree any
 	if err := json.Unmarshal([]byte(text), &tree); err != nil {
 		return nil, err
 	}
+	aliases.addAvro(tree)
 	root := avroNames{}.build(tree, "")
 	return &avroSchema{root: root, hasChoice: root.hasChoice(map[*avroType]bool{}), library: sync.OnceValues(func() (*avro.Schema, error) {
 		if library, err := avro.Parse(text, avro.WithLaxNames(nil)); err == nil {
@@ -55,6 +57,22 @@ func parseAvro(text string) (*avroSchema, error) {
 		_ = json.Unmarshal([]byte(text), &tree)
 		return avro.Parse(string(Marshal(essentials(tree))), avro.WithLaxNames(nil))
 	})}, nil
+}
+
+// addAvro adds the aliases of all fields in the JSON tree of a schema.
+func (a aliases) addAvro(tree any) {
+	for _, field := range as[[]any](as[map[string]any](tree)["fields"]) {
+		field := as[map[string]any](field)
+		for _, other := range as[[]any](field["aliases"]) {
+			a.add(as[string](field["name"]), as[string](other))
+		}
+	}
+	for _, member := range as[map[string]any](tree) {
+		a.addAvro(member)
+	}
+	for _, item := range as[[]any](tree) {
+		a.addAvro(item)
+	}
 }
 
 // essentials removes, in place, defaults and logical types. The library refuses a schema in which
@@ -160,11 +178,24 @@ func (s *avroSchema) encode(dst, document []byte) ([]byte, error) {
 	if err := library.DecodeJSON(document, &value, avro.TaggedUnions()); err != nil {
 		return nil, err
 	}
-	return library.AppendEncode(dst, value)
+	out, err := library.AppendEncode(dst, value)
+	if err != nil || !s.isBareBytes() {
+		return out, err
+	}
+	_, prefixSize := binary.Varint(out[len(dst):])
+	return slices.Delete(out, len(dst), len(dst)+prefixSize), nil
 }
+
+// isBareBytes reports whether the top-level type is bytes, with or without a logical type. Confluent's serializers
+// write such a value without Avro's length prefix (AbstractKafkaAvroSerializer).
+func (s *avroSchema) isBareBytes() bool { return s.root.kind == "bytes" }
 
 func (s *avroSchema) decode(payload []byte, taggedUnions bool) ([]byte, error) {
 	r := avroReader{in: payload, tagged: taggedUnions}
+	if s.isBareBytes() {
+		r.latin1(payload)
+		return r.out, nil
+	}
 	if r.value(s.root, 0); len(r.in) > 0 {
 		r.fail(errors.New("bytes are left over"))
 	}

@@ -1,6 +1,7 @@
 package serde
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,11 +11,20 @@ import (
 
 	"github.com/expr-lang/expr"
 	"github.com/expr-lang/expr/ast"
+	"github.com/expr-lang/expr/checker"
+	"github.com/expr-lang/expr/compiler"
+	"github.com/expr-lang/expr/conf"
+	"github.com/expr-lang/expr/parser"
 	"github.com/expr-lang/expr/vm"
+
+	"moldau.dev/moldau/internal/pattern"
 )
 
 const (
-	maxFilterSize = 2000
+	// maxFilterSize bounds the text of a filter in bytes, and maxExpandedSize its syntax tree (see sizer).
+	maxFilterSize, maxExpandedSize = 2000, 4000
+	// maxPatternsSize bounds the sum of pattern.Size over the regular expressions of one filter.
+	maxPatternsSize = 64 << 10
 	// budget is what a filter may spend on one record, in units of about a nanosecond: stepCost for
 	// each operand and each element in it, and one for each byte.
 	budget, stepCost = 50_000_000, 100
@@ -31,27 +41,75 @@ type Filter struct {
 	program *vm.Program
 	machine vm.VM
 	// uses has the variables that are worth making.
-	uses    map[string]bool
-	refusal error
-	left    int
+	uses map[string]bool
+	// left is the remaining budget of the current call of Matches, and done the Done channel of its context.
+	left int
+	done <-chan struct{}
 }
 
-// NewFilter compiles a filter. The error is for the person who wrote it.
+// NewFilter compiles a filter, with a bounded amount of work. The error is for the person who wrote it.
+//
+// It runs the steps of expr.Compile separately, because that function checks types before it shows the tree to a
+// visitor. The type check already takes exponential time for some trees, and it compiles regular expressions.
 func NewFilter(text string) (*Filter, error) {
 	if len(text) > maxFilterSize {
 		return nil, fmt.Errorf("a filter has at most %d bytes", maxFilterSize)
 	}
-	f := &Filter{uses: map[string]bool{}}
-	program, err := expr.Compile(text, expr.Patch((*meter)(f)), expr.Function("spend", f.spend), expr.Optimize(false))
-	if f.program = program; f.refusal != nil {
-		return nil, f.refusal
+	if err := checkExpandedSize(text); err != nil {
+		return nil, err
 	}
-	return f, err
+	tree, err := parser.Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	m := meter{uses: map[string]bool{}, metered: map[ast.Node]bool{}}
+	if ast.Walk(&tree.Node, &m); m.refusal != nil {
+		return nil, m.refusal
+	}
+	f, config := &Filter{uses: m.uses}, conf.CreateNew()
+	expr.Optimize(false)(config)
+	expr.Function("spend", f.spend)(config)
+	if _, err := new(checker.Checker).PatchAndCheck(tree, config); err != nil {
+		return nil, err
+	}
+	if f.program, err = compiler.Compile(tree, config); err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
-// Matches tells whether the filter gives true for a record. One that lacks a field, or has it of
-// another type, does not match. The only error is ErrBudget.
-func (f *Filter) Matches(r Record) (bool, error) {
+// checkExpandedSize returns an error if text is not an expression, or if its tree exceeds maxExpandedSize.
+func checkExpandedSize(text string) error {
+	tree, err := parser.Parse(text)
+	if err != nil {
+		return err
+	}
+	var size sizer
+	if ast.Walk(&tree.Node, &size); size > maxExpandedSize {
+		return errors.New("the filter is too complex: nest fewer ?: operators and chained comparisons")
+	}
+	return nil
+}
+
+// sizer counts the nodes and the string bytes that a walk over a syntax tree visits.
+//
+// The parser uses the node of x twice in "x ?: y" and in "a < x < b", so each level of nesting can double the count.
+// A walk cannot be aborted. Beyond maxExpandedSize, sizer therefore replaces each visited node with a leaf, so that no
+// subtree is walked again. The tree is unusable afterwards.
+type sizer int
+
+func (s *sizer) Visit(node *ast.Node) {
+	if literal, ok := (*node).(*ast.StringNode); ok {
+		*s += sizer(len(literal.Value))
+	}
+	if *s++; *s > maxExpandedSize {
+		*node = &ast.NilNode{}
+	}
+}
+
+// Matches reports whether the filter is true for a record. A record that lacks a field, or has it with
+// another type, does not match. The error is ErrBudget, or that of ctx, whose end stops the evaluation.
+func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
 	env := map[string]any{"partition": int(r.Partition), "offset": int(r.Offset), "timestamp": int(r.Timestamp.UnixMilli())}
 	if f.uses["key"] {
 		env["key"] = withNumbers(r.Key.tree())
@@ -69,7 +127,11 @@ func (f *Filter) Matches(r Record) (bool, error) {
 		env["headers"] = headers
 	}
 	f.left = budget + 4*len(r.Record.Value) // However large it is, it can be searched.
+	f.done = ctx.Done()
 	result, err := f.machine.Run(f.program, env)
+	if err := ctx.Err(); err != nil {
+		return false, err
+	}
 	if f.left < 0 || err != nil && strings.HasPrefix(err.Error(), "memory budget") { // The library's own has no type.
 		return false, fmt.Errorf("offset %d of partition %d: %w", r.Offset, r.Partition, ErrBudget)
 	}
@@ -99,6 +161,11 @@ func withNumbers(tree any) any {
 
 // spend takes a value and a price for each of its bytes, and gives the value if the budget lasts.
 func (f *Filter) spend(arguments ...any) (any, error) {
+	select {
+	case <-f.done:
+		return nil, context.Canceled
+	default:
+	}
 	if f.charge(arguments[0], as[int](arguments[1])); f.left < 0 {
 		return nil, ErrBudget
 	}
@@ -126,11 +193,23 @@ func (f *Filter) charge(value any, price int) {
 
 // meter rewrites an expression so that every operand passes spend, and refuses what could grow.
 // The library bounds only memory, not time.
-type meter Filter
+type meter struct {
+	uses map[string]bool
+	// metered has the nodes that need no further rewriting. A node that the parser shares is visited more than once.
+	metered      map[ast.Node]bool
+	patternsSize int
+	refusal      error
+}
 
 func (m *meter) Visit(node *ast.Node) {
+	if m.metered[*node] {
+		return
+	}
+	m.metered[*node] = true
 	spend := func(operand *ast.Node, price int) {
-		*operand = &ast.CallNode{Callee: &ast.IdentifierNode{Value: "spend"}, Arguments: []ast.Node{*operand, &ast.IntegerNode{Value: price}}}
+		callee := &ast.IdentifierNode{Value: "spend"}
+		*operand = &ast.CallNode{Callee: callee, Arguments: []ast.Node{*operand, &ast.IntegerNode{Value: price}}}
+		m.metered[callee], m.metered[*operand] = true, true
 	}
 	switch n := (*node).(type) {
 	case *ast.IdentifierNode:
@@ -169,7 +248,9 @@ func (m *meter) Visit(node *ast.Node) {
 	case *ast.SliceNode:
 		spend(&n.Node, 1)
 	case *ast.ArrayNode:
-		spend(node, 1)
+		for i := range n.Nodes {
+			spend(&n.Nodes[i], 1)
+		}
 	case *ast.NilNode, *ast.BoolNode, *ast.IntegerNode, *ast.FloatNode, *ast.StringNode, *ast.ChainNode, *ast.PredicateNode, *ast.PointerNode:
 	default:
 		m.refusal = fmt.Errorf("a filter is one condition, without variables or objects of its own, and has only these functions: %s", functions)
@@ -184,27 +265,31 @@ func (m *meter) priceOfPattern(node ast.Node) int {
 		m.refusal = errors.New("after matches comes a regular expression in quotes")
 		return 0
 	}
-	size, err := PatternSize(literal.Value)
+	parsed, err := ParsePattern(literal.Value)
 	if err != nil {
-		literal.Value, m.refusal = "", err // Even to compile it may be dear.
+		m.refusal = err
+		return 0
 	}
-	return perInstruction * size
+	if m.patternsSize += pattern.Size(parsed); m.patternsSize > maxPatternsSize {
+		m.refusal = errors.New("the regular expressions of the filter are too large together: use fewer of them")
+	}
+	return perInstruction * instructions(parsed)
 }
 
-// PatternSize gives about how many instructions a client's regular expression has, and an error if
-// it is none, or has more than 2,000.
-func PatternSize(pattern string) (int, error) {
+// ParsePattern parses a client's regular expression. It returns an error if the expression is invalid, has more
+// than about 2,000 instructions, or repeats large character classes so often that compiling it would be expensive.
+func ParsePattern(text string) (*syntax.Regexp, error) {
 	const maxInstructions = 2000
-	if len(pattern) <= maxFilterSize {
-		parsed, err := syntax.Parse(pattern, syntax.Perl)
+	if len(text) <= maxFilterSize {
+		parsed, err := syntax.Parse(text, syntax.Perl)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		if n := instructions(parsed); n <= maxInstructions {
-			return n, nil
+		if instructions(parsed) <= maxInstructions && pattern.Size(parsed) <= maxPatternsSize {
+			return parsed, nil
 		}
 	}
-	return 0, errors.New("the regular expression is too large: write a shorter one, without long repetitions")
+	return nil, errors.New("the regular expression is too large: write a shorter one, without long repetitions")
 }
 
 func instructions(re *syntax.Regexp) int {

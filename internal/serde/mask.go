@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -31,8 +32,24 @@ func MaskOf(c config.HTTP, principal, topic string) Mask {
 	return mask
 }
 
+// aliases has the other names that a schema declares for its fields. A mask matches those names too.
+type aliases map[alias]bool
+
+// alias is the name of a field in JSON and another name of that field, both normalized.
+type alias struct{ shown, other string }
+
+func (a aliases) add(shown, other string) {
+	if shown, other = normalizeName(shown), normalizeName(other); shown != other {
+		a[alias{shown, other}] = true
+	}
+}
+
+func normalizeName(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+
+func isWildcard(pattern string) bool { return pattern == "*" || pattern == "**" }
+
 func namesMatch(pattern, name string) bool {
-	return pattern == "*" || pattern == "**" || strings.EqualFold(strings.ReplaceAll(pattern, "_", ""), strings.ReplaceAll(name, "_", ""))
+	return isWildcard(pattern) || normalizeName(pattern) == normalizeName(name)
 }
 
 func (m Mask) headers(headers []kgo.RecordHeader) []kgo.RecordHeader {
@@ -48,29 +65,42 @@ func (m Mask) headers(headers []kgo.RecordHeader) []kgo.RecordHeader {
 	return headers
 }
 
-func (d *Data) mask(paths [][]string) {
+// hide replaces all of d.
+func (d *Data) hide() { *d = Data{Type: String, Bytes: []byte(hidden), Size: d.Size, Masked: true} }
+
+func (d *Data) mask(paths [][]string, aliases aliases) {
 	if !d.IsJSON() || slices.ContainsFunc(paths, func(p []string) bool { return len(p) == 0 }) {
-		*d = Data{Type: String, Bytes: []byte(hidden), Size: d.Size, Masked: true}
+		d.hide()
 		return
 	}
-	m := masker{in: json.NewDecoder(bytes.NewReader(d.Bytes))}
+	m := masker{in: json.NewDecoder(bytes.NewReader(d.Bytes)), aliases: aliases}
 	m.in.UseNumber()
-	if m.value(paths, 0); m.masked {
+	if m.value(selection{paths: paths, named: true}, 0); m.masked {
 		d.Bytes, d.Masked = m.out, true
 	}
+}
+
+// selection is the part of a mask that applies to one value of a document.
+type selection struct {
+	// paths are relative to the value. An empty path hides all of it.
+	paths [][]string
+	// named is set if a path reaches the value by its name rather than by a wildcard. The mask then expects an object.
+	// A scalar in its place is hidden, because it may hold the masked field in an encoding such as Base64.
+	named bool
 }
 
 // masker copies a valid document token by token, so that its order stays, and a name that an
 // object has twice is seen twice.
 type masker struct {
-	in     *json.Decoder
-	out    []byte
-	masked bool
+	in      *json.Decoder
+	aliases aliases
+	out     []byte
+	masked  bool
 }
 
-func (m *masker) value(paths [][]string, depth int) {
-	hide := depth > maxDepth || slices.ContainsFunc(paths, func(p []string) bool { return len(p) == 0 })
-	if hide || len(paths) == 0 {
+func (m *masker) value(s selection, depth int) {
+	hide := depth > maxDepth || slices.ContainsFunc(s.paths, func(p []string) bool { return len(p) == 0 })
+	if hide || len(s.paths) == 0 {
 		var whole json.RawMessage
 		if m.in.Decode(&whole) != nil || hide {
 			whole, m.masked = appendString(nil, hidden), true
@@ -82,7 +112,10 @@ func (m *masker) value(paths [][]string, depth int) {
 	opening, nested := token.(json.Delim)
 	if !nested {
 		// The field may be in a document that is kept as a string.
-		if text := strings.TrimSpace(as[string](token)); strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") {
+		text := strings.TrimLeftFunc(as[string](token), func(r rune) bool {
+			return unicode.IsSpace(r) || r == '"' || r == '\\' || r == '\ufeff'
+		})
+		if s.named && token != nil || strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") {
 			token, m.masked = hidden, true
 		}
 		m.out = append(m.out, Marshal(token)...)
@@ -91,10 +124,11 @@ func (m *masker) value(paths [][]string, depth int) {
 	m.out = append(m.out, byte(opening))
 	for comma := ""; m.in.More(); comma = "," {
 		m.out = append(m.out, comma...)
-		inner := paths
+		inner := s
 		if opening == '{' {
 			name, _ := m.in.Token()
-			m.out, inner = append(appendString(m.out, as[string](name)), ':'), within(paths, as[string](name))
+			m.out = append(appendString(m.out, as[string](name)), ':')
+			inner = m.within(s.paths, as[string](name))
 		}
 		m.value(inner, depth+1)
 	}
@@ -102,19 +136,20 @@ func (m *masker) value(paths [][]string, depth int) {
 	m.out = append(m.out, byte(as[json.Delim](closing)))
 }
 
-// within gives what is left of paths, none of them empty, inside a field.
-func within(paths [][]string, name string) (inner [][]string) {
+// within returns what remains of paths inside the field with the given name. None of the paths may be empty.
+func (m *masker) within(paths [][]string, name string) (inner selection) {
 	add := func(p []string) {
-		if !slices.ContainsFunc(inner, func(q []string) bool { return slices.Equal(p, q) }) {
-			inner = append(inner, p)
+		if !slices.ContainsFunc(inner.paths, func(q []string) bool { return slices.Equal(p, q) }) {
+			inner.paths = append(inner.paths, p)
 		}
 	}
 	for _, p := range paths {
 		for ; len(p) > 1 && p[0] == "**"; p = p[1:] {
 			add(p)
 		}
-		if namesMatch(p[0], name) {
+		if namesMatch(p[0], name) || len(m.aliases) > 0 && m.aliases[alias{normalizeName(name), normalizeName(p[0])}] {
 			add(p[1:])
+			inner.named = inner.named || !isWildcard(p[0])
 		}
 	}
 	return inner

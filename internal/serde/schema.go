@@ -57,8 +57,11 @@ type Schema struct {
 	avro   *avroSchema
 	types  *dynamicpb.Types // What a google.protobuf.Any may hold.
 	hasAny bool
-	// hash is that of its source.
-	hash [sha256.Size]byte
+	// hash and size, in bytes, are those of its source.
+	hash       [sha256.Size]byte
+	size       int
+	hasImports bool
+	aliases    aliases
 }
 
 func parse(source schema.Source) (*Schema, error) {
@@ -66,13 +69,16 @@ func parse(source schema.Source) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Schema{source: parsed}
+	s := &Schema{source: parsed, hasImports: len(source.Imports) > 0, aliases: aliases{}}
 	switch s.Type() {
 	case Avro:
-		s.avro, err = parseAvro(parsed.Resolved())
+		s.avro, err = parseAvro(parsed.Resolved(), s.aliases)
 	case Protobuf:
 		files := new(protoregistry.Files)
 		register(files, parsed.Descriptor())
+		for file := range files.RangeFiles {
+			s.aliases.addProtobuf(file)
+		}
 		_, missing := files.FindDescriptorByName(anyName)
 		s.types, s.hasAny = dynamicpb.NewTypes(files), missing == nil
 	}
@@ -85,6 +91,35 @@ func register(files *protoregistry.Files, file protoreflect.FileDescriptor) {
 			register(files, file.Imports().Get(i).FileDescriptor)
 		}
 	}
+}
+
+// protobufScope is a file or a message.
+type protobufScope interface {
+	Messages() protoreflect.MessageDescriptors
+	Extensions() protoreflect.ExtensionDescriptors
+}
+
+// addProtobuf adds the declared names of extensions, and of fields that have the option json_name.
+func (a aliases) addProtobuf(scope protobufScope) {
+	for i := range scope.Extensions().Len() {
+		extension := scope.Extensions().Get(i)
+		a.add("["+string(extension.FullName())+"]", string(extension.Name()))
+	}
+	for i := range scope.Messages().Len() {
+		message := scope.Messages().Get(i)
+		for j := range message.Fields().Len() {
+			a.add(message.Fields().Get(j).JSONName(), string(message.Fields().Get(j).Name()))
+		}
+		a.addProtobuf(message)
+	}
+}
+
+// fieldAliases returns the other names of the schema's fields. The schema may be nil.
+func (s *Schema) fieldAliases() aliases {
+	if s == nil {
+		return nil
+	}
+	return s.aliases
 }
 
 // Type is one of those that have a schema.
@@ -145,16 +180,29 @@ func (s *Schema) decode(payload []byte, taggedUnions bool) ([]byte, error) {
 	}
 }
 
-func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
+// readMessageType returns the message type that the indexes at the start of payload name, and the bytes after them.
+func (s *Schema) readMessageType(payload []byte) (protoreflect.MessageDescriptor, []byte, error) {
 	indexes, payload, ok := schema.ReadIndexes(payload)
 	if !ok {
-		return nil, errors.New("it names no message")
+		return nil, nil, errors.New("it names no message")
 	}
 	descriptor, err := s.source.Message(indexes)
+	return descriptor, payload, err
+}
+
+// hasUndeclaredFields reports whether a Protobuf payload has extensions or unknown fields, which its JSON may lack.
+func (s *Schema) hasUndeclaredFields(payload []byte) bool {
+	descriptor, payload, err := s.readMessageType(payload)
+	walk := protobufWalk{room: maxJSON}
+	return err != nil || !s.fits(descriptor, payload, &walk, 0) || walk.undeclared
+}
+
+func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
+	descriptor, payload, err := s.readMessageType(payload)
 	if err != nil {
 		return nil, err
 	}
-	if room := maxJSON; !s.fits(descriptor, payload, &room, 0) {
+	if !s.fits(descriptor, payload, &protobufWalk{room: maxJSON}, 0) {
 		return nil, errTooLarge
 	}
 	message := dynamicpb.NewMessage(descriptor)
@@ -168,10 +216,19 @@ func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
 	return Compact(nil, document)
 }
 
+// protobufWalk is the state of fits for one payload.
+type protobufWalk struct {
+	// room is the remaining budget in bytes.
+	room int
+	// undeclared is set once a field has been seen that its message does not declare.
+	undeclared bool
+}
+
 // fits takes from room what a message costs beyond its bytes: memory, and the names that JSON
 // repeats. What is malformed is left to the decoder.
-func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, room *int, depth int) bool {
+func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, walk *protobufWalk, depth int) bool {
 	const messageSize = 100
+	room := &walk.room
 	*room -= messageSize
 	fields := message.Fields()
 	for i := range fields.Len() {
@@ -190,6 +247,7 @@ func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, room *in
 			value, _ = protowire.ConsumeBytes(value)
 		}
 		field := fields.ByNumber(number)
+		walk.undeclared = walk.undeclared || field == nil
 		if field == nil && s.hasAny { // Extensions are decoded inside an Any.
 			if extension, err := s.types.FindExtensionByNumber(message.FullName(), number); err == nil {
 				field = extension.TypeDescriptor()
@@ -206,7 +264,7 @@ func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, room *in
 		case field == nil:
 		case field.Enum() != nil:
 			*room -= len(value) * longestName(field.Enum(), room)
-		case field.Message() != nil && !s.fits(field.Message(), value, room, depth+1):
+		case field.Message() != nil && !s.fits(field.Message(), value, walk, depth+1):
 			return false
 		case number == 1 && wire == protowire.BytesType:
 			anyURL = value
@@ -217,7 +275,7 @@ func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, room *in
 	if message.FullName() == anyName {
 		if inner, err := s.types.FindMessageByURL(string(anyURL)); err == nil {
 			*room -= len(anyValue)
-			return s.fits(inner.Descriptor(), anyValue, room, depth+1)
+			return s.fits(inner.Descriptor(), anyValue, walk, depth+1)
 		}
 	}
 	return *room >= 0 && depth <= maxDepth

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +20,8 @@ import (
 const (
 	// cacheSize bounds, in bytes of their texts, the schemas that stay parsed.
 	cacheSize = 4 << 20
+	// maxFoundSize bounds, in bytes of their texts, the schemas that one Schemas keeps.
+	maxFoundSize = 2 * cacheSize
 	// One Schemas looks up at most maxLookups ids in lookupTime, and then forgets them: binary
 	// data that begins like an id must not become a flood of requests.
 	maxLookups = 256
@@ -49,7 +52,7 @@ func (c *Cache) parse(source schema.Source) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.hash = key
+	s.hash, s.size = key, len(text)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.size += len(text); c.parsed == nil || c.size > cacheSize {
@@ -65,13 +68,25 @@ type Schemas struct {
 	// Ask sends a request of Confluent's API, and reads its answer into out.
 	Ask func(method, target string, body []byte, out any) error
 
-	found map[lookup]found
-	since time.Time
+	// found and unique remember the results of ByID and isUnique. They are reset after lookupTime.
+	found  map[lookup]found
+	unique map[meaning]bool
+	since  time.Time
+	// lookups counts the calls of ByID that have asked the registry since then.
+	lookups int
+	// foundSize is the size in bytes of the texts of the schemas in found.
+	foundSize int
 }
 
 type lookup struct {
 	id      schema.ID
 	subject string
+}
+
+// meaning is an ID with the hash of a schema that it stands for.
+type meaning struct {
+	id   schema.ID
+	hash [sha256.Size]byte
 }
 
 type found struct {
@@ -96,15 +111,17 @@ type stored struct {
 }
 
 // ByID gives the schema of an id. The subject, which may be empty, tells in which context to look first.
+// A subject of the form ":.context:" restricts the search to that context.
 func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
 	if time.Since(s.since) > lookupTime {
-		s.found, s.since = map[lookup]found{}, time.Now()
+		s.found, s.unique = map[lookup]found{}, map[meaning]bool{}
+		s.since, s.lookups, s.foundSize = time.Now(), 0, 0
 	}
 	f, known := s.found[lookup{id, subject}]
 	if known {
 		return f.schema, f.err
 	}
-	if len(s.found) >= maxLookups {
+	if s.lookups++; s.lookups > maxLookups {
 		return nil, errors.New("too many different ids in one read")
 	}
 	target := "/schemas/ids/" + id.String()
@@ -113,7 +130,8 @@ func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
 	}
 	target += qualified
 	var st stored
-	if f.err = s.Ask(http.MethodGet, target+"&subject="+url.QueryEscape(subject), nil, &st); f.err != nil && subject != "" {
+	f.err = s.Ask(http.MethodGet, target+"&subject="+url.QueryEscape(subject), nil, &st)
+	if f.err != nil && subject != "" && !strings.HasSuffix(subject, ":") {
 		f.err = s.Ask(http.MethodGet, target, nil, &st)
 	}
 	source := schema.Source{Type: cmp.Or(st.Type, schema.Avro), Text: st.Schema, Lax: true}
@@ -123,8 +141,55 @@ func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
 	if f.err == nil {
 		f.schema, f.err = s.Cache.parse(source)
 	}
+	if f.err == nil {
+		// Without this bound, each reader could keep maxLookups large schemas in memory that the Cache has dropped.
+		if s.foundSize += f.schema.size; s.foundSize > maxFoundSize {
+			clear(s.found)
+			s.foundSize = f.schema.size
+		}
+	}
 	s.found[lookup{id, subject}] = f
 	return f.schema, f.err
+}
+
+// isUnique reports whether all contexts that have id agree with found, which ByID has just returned for it. It reports
+// false if that cannot be established, for example because the user may not read one of the schemas.
+func (s *Schemas) isUnique(id schema.ID, found *Schema) bool {
+	key := meaning{id, found.hash}
+	unique, known := s.unique[key]
+	if !known {
+		unique = s.askUnique(id, found)
+		s.unique[key] = unique
+	}
+	return unique
+}
+
+func (s *Schemas) askUnique(id schema.ID, found *Schema) bool {
+	// A GUID is a hash of the schema's text and of the names of its references, but not of the referenced schemas.
+	isGUID := id.GUID != (schema.GUID{})
+	if isGUID && !found.hasImports {
+		return true
+	}
+	// Confluent's registry ignores the parameter and lists all contexts. A registry without contexts answers 404.
+	var contexts []string
+	if err := s.Ask(http.MethodGet, "/contexts?schemaId="+id.String(), nil, &contexts); err != nil {
+		return isNotFound(err)
+	}
+	if isGUID { // A GUID cannot be looked up in one context.
+		return len(contexts) == 1
+	}
+	for _, context := range contexts {
+		other, err := s.ByID(id, ":"+context+":")
+		if err == nil && other.hash != found.hash || err != nil && !isNotFound(err) {
+			return false
+		}
+	}
+	return true
+}
+
+func isNotFound(err error) bool {
+	var refusal interface{ Status() int }
+	return errors.As(err, &refusal) && refusal.Status() == http.StatusNotFound
 }
 
 func (s *Schemas) addImports(source *schema.Source, of stored, seen map[string]bool) error {

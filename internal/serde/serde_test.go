@@ -19,7 +19,10 @@ import (
 // viewOf has one schema under all ids.
 func viewOf(t testing.TB, kind Type, text string) (*View, *Schema) {
 	t.Helper()
-	schemas := &Schemas{Cache: new(Cache), Ask: func(_, _ string, _ []byte, out any) error {
+	schemas := &Schemas{Cache: new(Cache), Ask: func(_, target string, _ []byte, out any) error {
+		if strings.HasPrefix(target, "/contexts") {
+			return json.Unmarshal([]byte(`["."]`), out)
+		}
 		return json.Unmarshal(Marshal(stored{Schema: text, Type: kind.language()}), out)
 	}}
 	s, err := schemas.Parse(kind, text)
@@ -192,6 +195,7 @@ func TestFilters(t *testing.T) {
 		"true": {
 			`value.n > 4.5 && lower(key) == "key"`, `any(value.items, .sku startsWith "A")`, `key matches "^K.y$"`, `value.n in [1, 5]`, `value.x?.y == nil`,
 			`(value.x ?? 1) == 1`, `not (value.s contains "b")`, `key[0:1] == "K" ? offset == 0 : false`, `value.l[-1] == 0 and len(headers) == 0`, `key not in ["a"]`,
+			`1 < value.n + 1 < 7`, `(value.n == 5) ?: false`,
 		},
 		"false": {`value.x.y > 1`, `value.n`, `key > 1`, `offset % 0 == 1`},
 		"budget": {
@@ -200,13 +204,14 @@ func TestFilters(t *testing.T) {
 		"refused": {
 			`let a = key + key; a + a`, `all(1..1000000, true)`, `repeat(key, 999999)`, `reduce(value.l, #acc + #acc, key)`, `map(value.l, value)`, `key matches value.s`,
 			`spend(key, -9)`, `$env`, `key.Len()`, `amount > 5`, `key matches "(abcdefgh){999}"`, `key matches "("`, strings.Repeat("!", 3000) + "true",
+			`key matches "^\\pL{990}$"`, strings.Repeat(`key matches "\\pL{40}" || `, 10) + "true",
 		},
 	} {
 		for _, text := range filters {
 			got := "refused"
 			f, err := NewFilter(text)
 			if err == nil {
-				matches, err := f.Matches(shown)
+				matches, err := f.Matches(t.Context(), shown)
 				if got = fmt.Sprint(matches); errors.Is(err, ErrBudget) {
 					got = "budget"
 				}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"unicode/utf8"
 
@@ -72,8 +71,15 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 			break
 		}
 	}
-	if id, payload, ok := schema.ReadID(framed); ok && id != (schema.ID{}) {
-		if err := v.decode(&d, id, r.Topic+"-"+name, payload, paths != nil); err != nil {
+	var s *Schema
+	id, payload, ok := schema.ReadID(framed)
+	if ok && id != (schema.ID{}) {
+		var err error
+		if s, err = v.decode(&d, id, r.Topic+"-"+name, payload, paths != nil); errors.Is(err, errAmbiguous) {
+			d.hide()
+			d.Problem = fmt.Sprintf("It is hidden because of its schema ID %v: %v", id, err)
+			return &d
+		} else if err != nil {
 			d.Problem = fmt.Sprintf("It begins as if it had the schema %v, but: %v", id, err)
 		}
 	} else if IsText(b) {
@@ -83,48 +89,45 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 		}
 	}
 	if paths != nil {
-		d.mask(paths)
+		d.mask(paths, s.fieldAliases())
 	}
-	if v.Raw && !d.Masked {
-		return &raw
+	if !v.Raw || d.Masked {
+		return &d
 	}
-	return &d
+	// The raw bytes would contain fields that the mask has not seen.
+	if d.Type == Protobuf && s.hasUndeclaredFields(payload) {
+		d.Masked = true
+		return &d
+	}
+	return &raw
 }
 
-func (v *View) decode(d *Data, id schema.ID, subject string, payload []byte, masked bool) error {
+// errAmbiguous is the error of masked data whose field names are not certain. A record does not say in which context
+// its schema ID was assigned. A user who may register schemas can obtain any ID in a new context, for a schema with
+// field names that no mask matches.
+var errAmbiguous = errors.New("fields are masked, and the ID may mean a different schema in another context")
+
+// decode stores the payload in d as JSON, and returns its schema. It leaves d unchanged if it fails.
+func (v *View) decode(d *Data, id schema.ID, subject string, payload []byte, masked bool) (*Schema, error) {
 	if len(payload) > maxDecoded {
-		return fmt.Errorf("more than %d MiB are not decoded", maxDecoded>>20)
+		return nil, fmt.Errorf("more than %d MiB are not decoded", maxDecoded>>20)
 	}
 	if v.Schemas == nil {
-		return errors.New("there is no registry to ask")
+		return nil, errors.New("there is no registry to ask")
 	}
 	s, err := v.Schemas.ByID(id, subject)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if masked && v.isAmbiguous(s, id, payload) {
-		return errors.New("the id stands for another schema in the default context")
+	if masked && !v.Schemas.isUnique(id, s) {
+		return nil, errAmbiguous
 	}
 	document, err := s.decode(payload, v.TaggedUnions && !masked)
-	if err == nil {
-		d.Type, d.Bytes, d.Schema = s.Type(), document, id
-	}
-	return err
-}
-
-// isAmbiguous tells that the default context reads the payload by another schema. Whoever may register
-// can have any id in a context of their own, with names that no mask knows.
-func (v *View) isAmbiguous(s *Schema, id schema.ID, payload []byte) bool {
-	usual, err := v.Schemas.ByID(id, "")
 	if err != nil {
-		var refusal interface{ Status() int }
-		return !errors.As(err, &refusal) || refusal.Status() != http.StatusNotFound
+		return nil, err
 	}
-	if usual.hash == s.hash {
-		return false
-	}
-	_, err = usual.decode(payload, false)
-	return err == nil
+	d.Type, d.Bytes, d.Schema = s.Type(), document, id
+	return s, nil
 }
 
 // IsText tells UTF-8 without control characters other than tabs and ends of lines.

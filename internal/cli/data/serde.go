@@ -19,7 +19,10 @@ import (
 // parseExpression reads a filter as the REST proxy and the console take it.
 func parseExpression(text string) (func(*kgo.Record) (bool, error), error) {
 	filter, err := serde.NewFilter(text)
-	return func(r *kgo.Record) (bool, error) { return filter.Matches(new(serde.View).Show(r)) }, err
+	return func(r *kgo.Record) (bool, error) {
+		// The budget of one record is short enough for a command to wait for.
+		return filter.Matches(context.Background(), new(serde.View).Show(r))
+	}, err
 }
 
 // schemas does the work of a codec.

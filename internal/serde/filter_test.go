@@ -1,0 +1,62 @@
+package serde
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// TestCompilingNestedFiltersIsBounded nests each construct of the language in itself, ever deeper, up to the largest
+// filter that is allowed. Allocations are the measure of work.
+func TestCompilingNestedFiltersIsBounded(t *testing.T) {
+	const maxAllocations = 100_000
+	forms := []string{
+		"(%s?:1)", "(1?:%s)", "(1<%s<1)", "(%s<1<1)", "(%s?1:1)", "(%s??1)", "(%s)?.a", "(%s).a", "key[%s]", "key[%s:]",
+		"(%s)[:]", "[%s]", "!%s", "-(%s)", "(%s+1)", "(%s**1)", "(%s not in key)", "(%s matches 'a')", "(%s|abs())",
+		"{a:%s}", "(let a=%s;a)", "if %s{1}else{1}", "f(%s)", "key.f(%s)", "map(key,%s)", "(%s;1)",
+	}
+	for function := range strings.FieldsSeq(functions) {
+		forms = append(forms, function+"(%s)", function+"(%s,true)", function+"(key,%s)")
+	}
+	for _, form := range forms {
+		text := fmt.Sprintf(form, "key")
+		for depth := 1; len(text) <= maxFilterSize; depth++ {
+			deeper := fmt.Sprintf(form, text)
+			if depth == 8 || depth == 16 || len(deeper) > maxFilterSize {
+				if n := testing.AllocsPerRun(1, func() { NewFilter(text) }); n > maxAllocations {
+					t.Fatalf("%s nested %d deep needs %.0f allocations", form, depth, n)
+				}
+			}
+			text = deeper
+		}
+	}
+}
+
+func TestFilterThatExpandsExponentiallyIsRefused(t *testing.T) {
+	for _, text := range []string{
+		strings.Repeat("(", 20) + "1" + strings.Repeat("?:1)", 20),
+		strings.Repeat("(1<", 20) + "1" + strings.Repeat("<1)", 20),
+		`((key matches "` + strings.Repeat("a", 1500) + `")?:true)?:true`,
+	} {
+		if _, err := NewFilter(text); err == nil || !strings.Contains(err.Error(), "too complex") {
+			t.Errorf("%.100s: %v", text, err)
+		}
+	}
+}
+
+func TestFilterStopsWhenItsContextEnds(t *testing.T) {
+	f, err := NewFilter("all(value, all(value, all(value, true)))")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err = f.Matches(ctx, new(View).Show(kgo.StringRecord("[0"+strings.Repeat(",0", 999)+"]")))
+	if !errors.Is(err, context.Canceled) || f.left < budget {
+		t.Errorf("got %v after spending %d of the budget", err, budget-f.left)
+	}
+}
