@@ -38,20 +38,26 @@ func TestRecordsWithSchemas(t *testing.T) {
 		{"share consume q t -n 1 --value-as schema --registry " + node.Registry + "/nowhere", "", "failed: t-0@0: value: .*schema 1"},
 		{"share consume q t -n 1 --value-as schema -o full", "", `delivery=2 .* {"n":9007199254740993}\n`},
 	} {
-		var out strings.Builder
-		env, root := cmdline.NewEnv(strings.NewReader(step.in), &out, &out), &cobra.Command{SilenceErrors: true, SilenceUsage: true}
-		env.Getenv = func(name string) string {
-			return map[string]string{cmdline.BrokersVariable: node.Kafka, "MOLDAU_REGISTRY": node.Registry}[name]
-		}
-		root.AddCommand(append(append(admin.New(env), data.New(env)...), schemas.New(env))...)
-		share, _, _ := root.Find([]string{"share"})
-		share.AddCommand(data.NewShareConsume(env))
-		root.SetArgs(strings.Fields(step.line))
-		if err := root.ExecuteContext(t.Context()); err != nil {
-			fmt.Fprint(&out, "failed: ", err)
-		}
-		if !regexp.MustCompile(step.want).MatchString(out.String()) {
-			t.Errorf("%s:\n%s\nwant %s", step.line, &out, step.want)
+		if out := runCommand(t, node, step.line, step.in); !regexp.MustCompile(step.want).MatchString(out) {
+			t.Errorf("%s:\n%s\nwant %s", step.line, out, step.want)
 		}
 	}
+}
+
+// runCommand runs a command line against a node, and returns all its output, followed by its error if it fails.
+func runCommand(t *testing.T, node *webtest.Node, line, input string) string {
+	var out strings.Builder
+	env := cmdline.NewEnv(strings.NewReader(input), &out, &out)
+	env.Getenv = func(name string) string {
+		return map[string]string{cmdline.BrokersVariable: node.Kafka, "MOLDAU_REGISTRY": node.Registry}[name]
+	}
+	root := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
+	root.AddCommand(append(append(admin.New(env), data.New(env)...), schemas.New(env))...)
+	share, _, _ := root.Find([]string{"share"})
+	share.AddCommand(data.NewShareConsume(env))
+	root.SetArgs(strings.Fields(line))
+	if err := root.ExecuteContext(t.Context()); err != nil {
+		fmt.Fprint(&out, "failed: ", err)
+	}
+	return out.String()
 }

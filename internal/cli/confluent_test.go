@@ -1,0 +1,124 @@
+package cli_test
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/internal/registry"
+	"moldau.dev/moldau/internal/rest"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/web/webtest"
+)
+
+// goldenRecord is a value as Confluent's serializer wrote it. See testdata/confluent/record.py.
+type goldenRecord struct {
+	SchemaType schema.Type
+	Schema     string
+	Document   json.RawMessage
+	// Payload is what follows the schema ID, in hexadecimal.
+	Payload string
+}
+
+// TestConfluentWireFormat checks for every top-level type that REST and the command line write the same bytes as
+// Confluent's serializers, and that they read those bytes as the same document.
+func TestConfluentWireFormat(t *testing.T) {
+	golden, err := os.ReadFile("testdata/confluent/golden.jsonl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := webtest.Start(t, web.Services{Registry: registry.Open, REST: rest.Open}, 1)[0]
+	records := node.REST + "/v3/clusters/-/topics/t/records"
+	callHTTP(t, "PUT", node.Registry+"/config", `{"compatibility":"NONE"}`)
+	callHTTP(t, "POST", node.REST+"/v3/clusters/-/topics", `{"topic_name":"t","partitions_count":1}`)
+
+	// These have the origin, the bytes and the document of each record that has been produced.
+	var origins, values, documents []string
+	for line := range bytes.Lines(golden) {
+		var g goldenRecord
+		unmarshal(t, line, &g)
+		var registered struct{ ID int32 }
+		proposal := fmt.Sprintf(`{"schemaType":%q,"schema":%s}`, g.SchemaType, schema.AppendQuoted(nil, g.Schema))
+		unmarshal(t, callHTTP(t, "POST", node.Registry+"/subjects/t-value/versions", proposal), &registered)
+		payload, err := hex.DecodeString(g.Payload)
+		if err != nil {
+			t.Fatal(err)
+		}
+		id, value := registered.ID, append(schema.AppendID(nil, registered.ID), payload...)
+		produced := func(way string, response any) {
+			origins = append(origins, fmt.Sprintf("%s by %s, which answered %s", g.Schema, way, response))
+			values, documents = append(values, hex.EncodeToString(value)), append(documents, string(g.Document))
+		}
+		produced("Confluent", callHTTP(t, "POST", records,
+			fmt.Sprintf(`{"value":{"type":"BINARY","data":%q}}`, base64.StdEncoding.EncodeToString(value))))
+		if g.SchemaType == schema.Protobuf && payload[0] != 0 {
+			continue // Only the first message of a file can be written.
+		}
+		produced("v3", callHTTP(t, "POST", records, fmt.Sprintf(`{"value":{"schema_id":%d,"data":%s}}`, id, g.Document)))
+		produced("v2", callHTTP(t, "POST", node.REST+"/topics/t",
+			fmt.Sprintf(`{"value_schema_id":%d,"records":[{"value":%s}]}`, id, g.Document)))
+		produced("the command", runCommand(t, node, fmt.Sprintf("produce t --value-as schema:%d", id), string(g.Document)))
+	}
+
+	read := func(query string) (all []string) {
+		for line := range bytes.Lines(callHTTP(t, "GET", records+"?format=ndjson"+query, "")) {
+			var r struct {
+				Value struct{ Data json.RawMessage }
+			}
+			unmarshal(t, line, &r)
+			all = append(all, string(r.Value.Data))
+		}
+		return all
+	}
+	raw, decoded := read("&type=BINARY"), read("")
+	printed := strings.Split(runCommand(t, node, "consume t --to end --value-as schema", ""), "\n")
+	if len(raw) != len(values) || len(decoded) != len(values) || len(printed) < len(values) {
+		t.Fatalf("read %d, %d and %d of %d records:\n%s",
+			len(raw), len(decoded), len(printed), len(values), strings.Join(origins, "\n"))
+	}
+	for i, origin := range origins {
+		var value []byte
+		if unmarshal(t, []byte(raw[i]), &value); hex.EncodeToString(value) != values[i] {
+			t.Errorf("%s: wrote %x, want %s", origin, value, values[i])
+		}
+		if decoded[i] != documents[i] || printed[i] != documents[i] {
+			t.Errorf("%s: REST read %s and the command read %s, want %s", origin, decoded[i], printed[i], documents[i])
+		}
+	}
+}
+
+// callHTTP returns the body of a successful response.
+func callHTTP(t *testing.T, method, url, body string) []byte {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Only v2 looks at the media type, and there the schema ID overrides its format.
+	req.Header.Set("Content-Type", "application/vnd.kafka.avro.v2+json")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	answer, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode >= http.StatusMultipleChoices {
+		t.Fatalf("%s %s %s: %s %s %v", method, url, body, resp.Status, answer, err)
+	}
+	return answer
+}
+
+func unmarshal(t *testing.T, document []byte, v any) {
+	t.Helper()
+	if err := json.Unmarshal(document, v); err != nil {
+		t.Fatalf("%s: %v", document, err)
+	}
+}
