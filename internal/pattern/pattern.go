@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"regexp/syntax"
 	"strings"
+	"unicode/utf8"
 )
 
 // maxSize bounds the bytes and the Size of what Whole takes.
@@ -20,7 +21,7 @@ var errTooLarge = errors.New("it is too large: write it with fewer alternatives,
 //
 // Differs from Kafka: a regular expression of more than 16,384 bytes, or instructions, is refused.
 func Whole(expression string) (func(name string) bool, error) {
-	if len(expression) > maxSize {
+	if len(expression) > maxSize || FoldingSize(expression) > maxSize {
 		return nil, errTooLarge
 	}
 	expression = strings.ToValidUTF8(expression, "\ufffd") // As Java reads it.
@@ -45,4 +46,32 @@ func Size(r *syntax.Regexp) int {
 		size += Size(sub)
 	}
 	return size * max(1, r.Min, r.Max)
+}
+
+// FoldingSize estimates the work of parsing an expression that ignores case, in units that can be added to Size.
+// Call it before parsing. The parser folds each character of a range separately, so a range of a few bytes can take
+// milliseconds.
+func FoldingSize(expression string) int {
+	const (
+		lastFoldedRune = 0x1e943
+		runesPerUnit   = 8
+	)
+	ignoresCase := false
+	for _, flags := range strings.Split(expression, "(?")[1:] {
+		ignoresCase = ignoresCase || strings.HasPrefix(strings.TrimLeft(flags, "msU"), "i")
+	}
+	if !ignoresCase {
+		return 0
+	}
+	size := 0
+	for _, rest := range strings.Split(expression, "-")[1:] {
+		end, _ := utf8.DecodeRuneInString(rest)
+		if strings.HasPrefix(rest, `\x{`) {
+			end = lastFoldedRune
+		}
+		if rest != "" {
+			size += int(min(end, lastFoldedRune)) / runesPerUnit
+		}
+	}
+	return size
 }
