@@ -54,7 +54,7 @@ func TestConfluentWireFormat(t *testing.T) {
 		}
 		id, value := registered.ID, append(schema.AppendID(nil, registered.ID), payload...)
 		produced := func(way string, response any) {
-			origins = append(origins, fmt.Sprintf("%s by %s, which answered %s", g.Schema, way, response))
+			origins = append(origins, fmt.Sprintf("%s by %s, with the response %s", g.Schema, way, response))
 			values, documents = append(values, hex.EncodeToString(value)), append(documents, string(g.Document))
 		}
 		produced("Confluent", callHTTP(t, "POST", records,
@@ -62,10 +62,12 @@ func TestConfluentWireFormat(t *testing.T) {
 		if g.SchemaType == schema.Protobuf && payload[0] != 0 {
 			continue // Only the first message of a file can be written.
 		}
-		produced("v3", callHTTP(t, "POST", records, fmt.Sprintf(`{"value":{"schema_id":%d,"data":%s}}`, id, g.Document)))
+		produced("v3", callHTTP(t, "POST", records,
+			fmt.Sprintf(`{"value":{"schema_id":%d,"data":%s}}`, id, g.Document)))
 		produced("v2", callHTTP(t, "POST", node.REST+"/topics/t",
 			fmt.Sprintf(`{"value_schema_id":%d,"records":[{"value":%s}]}`, id, g.Document)))
-		produced("the command", runCommand(t, node, fmt.Sprintf("produce t --value-as schema:%d", id), string(g.Document)))
+		produced("the command",
+			runCommand(t, node, fmt.Sprintf("produce t --value-as schema:%d", id), string(g.Document)))
 	}
 
 	read := func(query string) (all []string) {
@@ -109,11 +111,11 @@ func callHTTP(t *testing.T, method, url, body string) []byte {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
+	response, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode >= http.StatusMultipleChoices {
-		t.Fatalf("%s %s %s: %s %s %v", method, url, body, resp.Status, answer, err)
+		t.Fatalf("%s %s %s: %s %s %v", method, url, body, resp.Status, response, err)
 	}
-	return answer
+	return response
 }
 
 func unmarshal(t *testing.T, document []byte, v any) {

@@ -42,8 +42,8 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 			for _, path := range expand([]string{"", "/contexts/.known"}, route.path, placeholders) {
 				for _, query := range queries {
 					request := "8 " + route.method + " " + path + query + ` {"schema":"\"int\""}`
-					if answer := ask(alice, request); strings.Contains(strings.ToLower(answer), "secret") {
-						t.Errorf("%s: %s", request, answer)
+					if response := ask(alice, request); strings.Contains(strings.ToLower(response), "secret") {
+						t.Errorf("%s: %s", request, response)
 					}
 				}
 			}

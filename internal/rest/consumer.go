@@ -148,7 +148,7 @@ func (k *consumer) subscribe(c *call) (any, error) {
 	}
 	opts := []kgo.Opt{kgo.ConsumeTopics(body.Topics...)}
 	if body.Pattern != "" {
-		if _, err := serde.ParsePattern(body.Pattern); err != nil {
+		if err := serde.CheckPattern(body.Pattern); err != nil {
 			return nil, web.Errorf(http.StatusUnprocessableEntity, "topic_pattern is wrong: %v", err)
 		}
 		opts = []kgo.Opt{kgo.ConsumeTopics("^(?:" + body.Pattern + ")$"), kgo.ConsumeRegex()}

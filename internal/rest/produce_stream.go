@@ -55,7 +55,7 @@ func (c *call) produceStream() (any, error) {
 			return nil, web.JSONError(err)
 		}
 		// A stream has no deadline as a whole, so each group of records gets the time of one request.
-		ctx, cancel := context.WithTimeout(c.r.Context(), patience)
+		ctx, cancel := context.WithTimeout(c.r.Context(), web.Timeout)
 		c.ctx = ctx
 		reports := p.deliver(entries)
 		cancel()

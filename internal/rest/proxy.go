@@ -126,7 +126,7 @@ func (c *call) admit(route route) (err error) {
 		return web.Errorf(http.StatusRequestEntityTooLarge, "A request without records has at most %d bytes: send less at once", maxPlainBody)
 	}
 	// The cluster checks this permission too, but only after filters and schemas have been compiled and records have
-	// been encoded. A search by key may be answered from the index without asking the cluster at all.
+	// been encoded. A search by key may be served from the index without asking the cluster at all.
 	if op, ok := route.recordOperation(); ok {
 		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, c.r.PathValue("topic"), op); err != nil {
 			return err

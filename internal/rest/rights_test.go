@@ -44,8 +44,10 @@ func startSecured(t *testing.T, n int, settings ...string) []*webtest.Node {
 	return start(t, n, append(settings,
 		authorizer, "super.users=User:root;User:ANONYMOUS", "moldau.http.kafka.listener=PLAINTEXT",
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
-		"inter.broker.listener.name=PLAINTEXT", "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		"listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required "+
+		"inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.name.plaintext.plain.sasl.jaas.config="+
+			"org.apache.kafka.common.security.plain.PlainLoginModule required "+
 			`username="root" password="secret" user_root="secret" user_alice="secret" user_bob="secret";`)...)
 }
 

@@ -22,6 +22,8 @@ type avroSchema struct {
 	library func() (*avro.Schema, error)
 	// hasChoice says that a union in it has more to choose from than null and one other type.
 	hasChoice bool
+	// hasFloat is set if the schema contains the type float or double.
+	hasFloat bool
 }
 
 type avroType struct {
@@ -49,14 +51,20 @@ func parseAvro(text string, aliases aliases) (*avroSchema, error) {
 	}
 	aliases.addAvro(tree)
 	root := avroNames{}.build(tree, "")
-	return &avroSchema{root: root, hasChoice: root.hasChoice(map[*avroType]bool{}), library: sync.OnceValues(func() (*avro.Schema, error) {
+	s := &avroSchema{
+		root:      root,
+		hasChoice: root.contains((*avroType).isChoice, map[*avroType]bool{}),
+		hasFloat:  root.contains((*avroType).isFloat, map[*avroType]bool{}),
+	}
+	s.library = sync.OnceValues(func() (*avro.Schema, error) {
 		if library, err := avro.Parse(text, avro.WithLaxNames(nil)); err == nil {
 			return library, nil
 		}
 		var tree any // Anew, so that it is not kept.
 		_ = json.Unmarshal([]byte(text), &tree)
 		return avro.Parse(string(Marshal(essentials(tree))), avro.WithLaxNames(nil))
-	})}, nil
+	})
+	return s, nil
 }
 
 // addAvro adds the aliases of all fields in the JSON tree of a schema.
@@ -169,8 +177,8 @@ func (s *avroSchema) encode(dst, document []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.hasChoice {
-		if document, err = nameBranches(s.root, document); err != nil {
+	if s.hasChoice || s.root.decimal > 0 || s.hasFloat && bytes.Contains(document, []byte("null")) {
+		if document, err = prepareDocument(s.root, document); err != nil {
 			return nil, err
 		}
 	}

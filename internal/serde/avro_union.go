@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 )
@@ -14,22 +15,29 @@ func (t *avroType) isChoice() bool {
 	return t.kind == "union" && (len(t.types) > 2 || len(t.types) == 2 && t.types[0].kind != "null" && t.types[1].kind != "null")
 }
 
-func (t *avroType) hasChoice(seen map[*avroType]bool) bool {
+func (t *avroType) isFloat() bool { return t.kind == "float" || t.kind == "double" }
+
+// contains reports whether matches is true for t or for a type inside it.
+func (t *avroType) contains(matches func(*avroType) bool, seen map[*avroType]bool) bool {
 	if seen[t] {
 		return false
 	}
 	seen[t] = true
-	return t.isChoice() || slices.ContainsFunc(t.types, func(inner *avroType) bool { return inner.hasChoice(seen) })
+	return matches(t) ||
+		slices.ContainsFunc(t.types, func(inner *avroType) bool { return inner.contains(matches, seen) })
 }
 
-// nameBranches gives a document in which each choice names its branch, or refuses it if that is not
-// clear. The library would take the first that it can: of two records always the first, without the
-// fields of the other.
-func nameBranches(root *avroType, document []byte) ([]byte, error) {
+// prepareDocument rewrites or refuses the parts of a document that the library would encode wrongly or slowly:
+//
+//   - It names the branch of each choice, and refuses a value that fits several. The library would take the first
+//     branch that it can. Of two records it would always take the first, and drop the fields of the other.
+//   - It refuses null for a float or double. The library would write NaN.
+//   - It bounds the sum of the exponents of decimals. The library computes each power of ten.
+func prepareDocument(root *avroType, document []byte) ([]byte, error) {
 	if !json.Valid(document) {
 		return nil, json.Unmarshal(document, new(any))
 	}
-	var n branchNamer
+	var n documentPreparer
 	tree := n.value(root, (&Data{Type: JSON, Bytes: document}).tree())
 	if n.err != nil {
 		return nil, n.err
@@ -37,24 +45,33 @@ func nameBranches(root *avroType, document []byte) ([]byte, error) {
 	return Marshal(tree), nil
 }
 
-// branchNamer changes a document in place. Its first error stays; what else is wrong is left to the library.
-type branchNamer struct {
+// documentPreparer changes a document in place. It keeps its first error, and leaves other faults to the library.
+type documentPreparer struct {
 	// spent counts steps, and the bytes of the names that it adds.
 	spent int
 	err   error
 }
 
-func (n *branchNamer) spend(steps int) bool {
+func (n *documentPreparer) spend(steps int) bool {
 	if n.spent += steps; n.spent > maxJSON {
 		n.err = cmp.Or(n.err, errTooLarge)
 	}
 	return n.err == nil
 }
 
-func (n *branchNamer) value(t *avroType, v any) any {
+func (n *documentPreparer) value(t *avroType, v any) any {
 	switch members := as[map[string]any](v); t.kind {
 	case "union":
 		return n.union(t, v)
+	case "float", "double":
+		if v == nil {
+			n.err = cmp.Or(n.err, fmt.Errorf("null is not a %s: send a number, or add null to the type", t.kind))
+		}
+	case "bytes", "fixed":
+		if _, exponent, ok := strings.Cut(strings.ToLower(string(as[json.Number](v))), "e"); ok {
+			size, _ := strconv.ParseUint(strings.TrimLeft(exponent, "+-"), 10, 30) // Out of range, it is the maximum.
+			n.spend(int(size))
+		}
 	case "array":
 		for i, item := range as[[]any](v) {
 			v.([]any)[i] = n.value(t.types[0], item)
@@ -73,7 +90,7 @@ func (n *branchNamer) value(t *avroType, v any) any {
 	return v
 }
 
-func (n *branchNamer) union(t *avroType, v any) any {
+func (n *documentPreparer) union(t *avroType, v any) any {
 	members := as[map[string]any](v)
 	if v == nil || !n.spend(len(t.types)*(1+len(members)+len(as[string](v))/64)) {
 		return v

@@ -23,7 +23,7 @@ import (
 const (
 	// maxFilterSize bounds the text of a filter in bytes, and maxExpandedSize its syntax tree (see sizer).
 	maxFilterSize, maxExpandedSize = 2000, 4000
-	// maxPatternsSize bounds the sum of pattern.Size over the regular expressions of one filter.
+	// maxPatternsSize bounds the cost of compiling all regular expressions of one filter (see measurePattern).
 	maxPatternsSize = 64 << 10
 	// budget is what a filter may spend on one record, in units of about a nanosecond: stepCost for
 	// each operand and each element in it, and one for each byte.
@@ -202,7 +202,7 @@ type meter struct {
 }
 
 func (m *meter) Visit(node *ast.Node) {
-	if m.metered[*node] {
+	if m.metered[*node] || m.refusal != nil {
 		return
 	}
 	m.metered[*node] = true
@@ -265,31 +265,34 @@ func (m *meter) priceOfPattern(node ast.Node) int {
 		m.refusal = errors.New("after matches comes a regular expression in quotes")
 		return 0
 	}
-	parsed, err := ParsePattern(literal.Value)
+	steps, size, err := measurePattern(literal.Value, maxPatternsSize-m.patternsSize)
 	if err != nil {
 		m.refusal = err
-		return 0
 	}
-	if m.patternsSize += pattern.Size(parsed); m.patternsSize > maxPatternsSize {
-		m.refusal = errors.New("the regular expressions of the filter are too large together: use fewer of them")
-	}
-	return perInstruction * instructions(parsed)
+	m.patternsSize += size
+	return perInstruction * steps
 }
 
-// ParsePattern parses a client's regular expression. It returns an error if the expression is invalid, has more
-// than about 2,000 instructions, or repeats large character classes so often that compiling it would be expensive.
-func ParsePattern(text string) (*syntax.Regexp, error) {
+// CheckPattern returns an error if a client's regular expression is invalid, or too expensive to compile or to run.
+func CheckPattern(text string) error {
+	_, _, err := measurePattern(text, maxPatternsSize)
+	return err
+}
+
+// measurePattern returns the approximate number of instructions of a regular expression, and the cost of compiling it
+// in units of pattern.Size. It returns an error if there are more than 2,000 instructions or the cost exceeds maxSize.
+func measurePattern(text string, maxSize int) (steps, size int, err error) {
 	const maxInstructions = 2000
-	if len(text) <= maxFilterSize {
+	if size = pattern.FoldingSize(text); len(text) <= maxFilterSize && size <= maxSize {
 		parsed, err := syntax.Parse(text, syntax.Perl)
 		if err != nil {
-			return nil, err
+			return 0, 0, err
 		}
-		if instructions(parsed) <= maxInstructions && pattern.Size(parsed) <= maxPatternsSize {
-			return parsed, nil
+		if steps, size = instructions(parsed), size+pattern.Size(parsed); steps <= maxInstructions && size <= maxSize {
+			return steps, size, nil
 		}
 	}
-	return nil, errors.New("the regular expression is too large: write a shorter one, without long repetitions")
+	return 0, 0, errors.New("the regular expression is too large: write a shorter one, without long repetitions")
 }
 
 func instructions(re *syntax.Regexp) int {

@@ -33,20 +33,26 @@ func TestMasksHoldInEveryFormat(t *testing.T) {
 		"Protobuf json_name": {
 			Protobuf, proto3 + `message M { string card = 1 [json_name="c"]; }`, protoSecret, "card", `{"c":"***"}`,
 		},
-		"Protobuf bytes": {Protobuf, proto3 + `message M { bytes body = 1; }`, protoSecret, "body.card", `{"body":"***"}`},
+		"Protobuf bytes": {
+			Protobuf, proto3 + `message M { bytes body = 1; }`, protoSecret, "body.card", `{"body":"***"}`,
+		},
 		"Protobuf extension": {
 			Protobuf, `message M { extensions 1; } extend M { optional string card = 1; }`, protoSecret, "card", `{}`,
 		},
 		"Protobuf extension in Any": {
-			Protobuf, `package p; import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 2; ` +
-				`extensions 1; } extend M { optional string card = 1; }`,
-			"\x00\x12\x10\x0a\x04/p.M\x12\x08\x0a\x06secret", "a.card", `{"a":{"@type":"/p.M","[p.card]":"***"}}`,
+			Protobuf, `package p; import "google/protobuf/any.proto"; ` +
+				`message M { optional google.protobuf.Any a = 2; extensions 1; } ` +
+				`extend M { optional string card = 1; }`,
+			"\x00\x12\x10\x0a\x04/p.M\x12\x08\x0a\x06secret",
+			"a.card", `{"a":{"@type":"/p.M","[p.card]":"***"}}`,
 		},
 		"Protobuf unknown field": {Protobuf, proto3 + `message M { int32 n = 2; }`, protoSecret, "card", `{"n":0}`},
 		"JSON encoded twice": {
 			JSONSchema, `{}`, `{"a":"\"{\\\"card\\\":\\\"secret\\\"}\""}`, "**.card", `{"a":"***"}`,
 		},
-		"JSON with a byte order mark": {JSONSchema, `{}`, `{"a":"\ufeff{\"card\":\"secret\"}"}`, "*.card", `{"a":"***"}`},
+		"JSON with a byte order mark": {
+			JSONSchema, `{}`, `{"a":"\ufeff{\"card\":\"secret\"}"}`, "*.card", `{"a":"***"}`,
+		},
 	} {
 		view, _ := viewOf(t, test.kind, test.schema)
 		view.Mask = Mask{"value": {strings.Split(test.path, ".")}}

@@ -170,7 +170,7 @@ func (s *Schemas) askUnique(id schema.ID, found *Schema) bool {
 	if isGUID && !found.hasImports {
 		return true
 	}
-	// Confluent's registry ignores the parameter and lists all contexts. A registry without contexts answers 404.
+	// Confluent's registry ignores the parameter and lists all contexts. A registry without contexts returns 404.
 	var contexts []string
 	if err := s.Ask(http.MethodGet, "/contexts?schemaId="+id.String(), nil, &contexts); err != nil {
 		return isNotFound(err)

@@ -103,6 +103,21 @@ func TestWhatApacheAvroPassesOverDoesNotHinderWriting(t *testing.T) {
 	}
 }
 
+func TestNullIsNotWrittenAsNaN(t *testing.T) {
+	for _, test := range [][2]string{
+		{`"float"`, `null`},
+		{`["double"]`, `null`},
+		{`["double","string"]`, `null`},
+		{`["null","double"]`, `{"double":null}`},
+		{`{"type":"record","name":"R","fields":[{"name":"f","type":"double"}]}`, `{"f":null}`},
+	} {
+		_, s := viewOf(t, Avro, test[0])
+		if b, err := s.Encode(1, []byte(test[1])); err == nil {
+			t.Errorf("%s as %s: wrote %x", test[1], test[0], b)
+		}
+	}
+}
+
 func FuzzView(f *testing.F) {
 	var views []*View
 	for _, sample := range samples {
@@ -148,6 +163,10 @@ func TestFewBytesDoNotBecomeGigabytes(t *testing.T) {
 	_, s = viewOf(t, Avro, `{"type":"array","items":{"type":"bytes","logicalType":"decimal","precision":65000,"scale":60000}}`)
 	if _, err := s.Encode(1, []byte("[1"+strings.Repeat(",1", 1000)+"]")); !errors.Is(err, errTooLarge) {
 		t.Errorf("decimals: %v", err)
+	}
+	_, s = viewOf(t, Avro, `{"type":"array","items":{"type":"bytes","logicalType":"decimal","precision":4}}`)
+	if _, err := s.Encode(1, []byte("[1"+strings.Repeat(",1e-60000", 1000)+"]")); !errors.Is(err, errTooLarge) {
+		t.Errorf("exponents: %v", err)
 	}
 }
 
@@ -195,7 +214,7 @@ func TestFilters(t *testing.T) {
 		"true": {
 			`value.n > 4.5 && lower(key) == "key"`, `any(value.items, .sku startsWith "A")`, `key matches "^K.y$"`, `value.n in [1, 5]`, `value.x?.y == nil`,
 			`(value.x ?? 1) == 1`, `not (value.s contains "b")`, `key[0:1] == "K" ? offset == 0 : false`, `value.l[-1] == 0 and len(headers) == 0`, `key not in ["a"]`,
-			`1 < value.n + 1 < 7`, `(value.n == 5) ?: false`,
+			`1 < value.n + 1 < 7`, `(value.n == 5) ?: false`, `key matches "(?i)^[a-zа-я]+$"`,
 		},
 		"false": {`value.x.y > 1`, `value.n`, `key > 1`, `offset % 0 == 1`},
 		"budget": {
@@ -205,6 +224,7 @@ func TestFilters(t *testing.T) {
 			`let a = key + key; a + a`, `all(1..1000000, true)`, `repeat(key, 999999)`, `reduce(value.l, #acc + #acc, key)`, `map(value.l, value)`, `key matches value.s`,
 			`spend(key, -9)`, `$env`, `key.Len()`, `amount > 5`, `key matches "(abcdefgh){999}"`, `key matches "("`, strings.Repeat("!", 3000) + "true",
 			`key matches "^\\pL{990}$"`, strings.Repeat(`key matches "\\pL{40}" || `, 10) + "true",
+			`key matches "(?i)[` + strings.Repeat("B-\U0001e942", 10) + `]"`,
 		},
 	} {
 		for _, text := range filters {
