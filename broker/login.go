@@ -7,14 +7,35 @@ import (
 	"moldau.dev/moldau/broker/internal/login"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/scram"
+	"moldau.dev/moldau/internal/ssl"
 )
 
 // openLogins reads what SASL needs, before anything is changed on the disk.
 func (n *Node) openLogins(_ context.Context, static *config.Static) (err error) {
 	n.logins, err = login.Open(login.Options{
 		Config: static.Broker, Image: func() *metadata.Image { return n.metadata.Image() }, Logger: n.logger, Observe: n.loginEvent,
+		TLS: func(listener string) *ssl.Context { return n.keyring.Context(listener)() },
 	})
 	return err
+}
+
+// followCredentials is a metadata subscriber that ends the Kafka connections and HTTP logins of revoked credentials.
+func (n *Node) followCredentials(delta *metadata.Delta, _ *metadata.Image) {
+	n.logins.Follow(delta)
+	if host := n.web.Load(); host != nil && delta.ScramChanged() {
+		host.PasswordsChanged()
+	}
+}
+
+// passwordVersion is web.Cluster.PasswordVersion.
+func (n *Node) passwordVersion(mechanism, user string) string {
+	if m, ok := scram.Parse(mechanism); ok {
+		if credential := n.metadata.Image().ScramCredential(int8(m), user); credential != nil {
+			return string(credential.StoredKey)
+		}
+	}
+	return ""
 }
 
 func (n *Node) loginEvent(e login.Event) {

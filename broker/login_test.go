@@ -93,7 +93,7 @@ func TestAStrangersNamesFillNeitherLogNorMetrics(t *testing.T) {
 // Else a stranger's text would reach the services of another broker, with the rights of this one.
 func TestOnlyWhatHasTheFormOfAVoucherIsRelayed(t *testing.T) {
 	n, mac := startNode(t), strings.Repeat("0", 32)
-	for _, text := range []string{"for-02-0a010203-" + mac, "for-2-0a010203-" + mac + " {}", "for-2-0a010203-" + mac + mac} {
+	for _, text := range []string{"for-02-" + mac, "for-2-" + mac + " {}", "for-2-" + mac + mac} {
 		if _, err := n.redeem(t.Context(), text); !errors.Is(err, kerr.InvalidRequest) {
 			t.Errorf("%s: %v", text, err)
 		}

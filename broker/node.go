@@ -70,8 +70,9 @@ type Node struct {
 	http       httpPorts
 	web        atomic.Pointer[web.Host]
 	// cleaner is nil until the broker has taken up its partitions.
-	cleaner atomic.Pointer[cleaner.Cleaner]
-	relays  relays
+	cleaner  atomic.Pointer[cleaner.Cleaner]
+	relays   relays
+	vouchers vouchers
 	// loading tells how far the logs are opened.
 	loading   storage.Loading
 	openFiles openFiles

@@ -117,7 +117,8 @@ func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
 		Node: request.Node{ID: n.nodeID(), SelfHost: n.selfHost, Authorizer: n.rights(), Quotas: n.quotas, Logger: n.logger}, CountErrors: n.metrics.CountErrors,
 	})
 	server := network.New(network.Options{
-		Handler: n.intercepted(n.unlessStale(n.onceLoaded(handler), kind), kind), Limits: n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
+		Handler: voucherGate{n.intercepted(n.unlessStale(n.onceLoaded(handler), kind), kind)},
+		Limits:  n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
 		TLS: n.encryption(), Login: n.logins.Guard, Connect: n.quotas.Connect,
 	})
 	if n.servers == nil {

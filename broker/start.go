@@ -142,6 +142,7 @@ func (n *Node) followMetadata() {
 	n.followQuotas()
 	n.followSubscriptions()
 	n.follower = &follower{node: n, latest: n.metadata.Image()}
+	n.metadata.Subscribe(n.followCredentials)
 	n.metadata.Subscribe(n.followACLs)
 	n.metadata.Subscribe(n.follower.follow)
 	n.metrics.Attach(func(s *metrics.Sources) { s.ClusterID, s.Raft, s.Metadata = n.dirs.clusterID, n.raft, n.metadata })

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"maps"
 
 	"moldau.dev/moldau/broker/internal/audit"
 	"moldau.dev/moldau/broker/internal/keyring"
@@ -15,9 +16,20 @@ func (n *Node) openKeyring(_ context.Context, static *config.Static) (err error)
 	if n.keyring, err = keyring.Open(static.Broker, n.logger); err != nil {
 		return err
 	}
+	n.keyring.TrustChanged = n.evictUntrusted
 	n.run("keyring", n.keyring.Run)
 	n.metrics.Attach(func(s *metrics.Sources) { s.Keyring = n.keyring })
 	return nil
+}
+
+// evictUntrusted is keyring.Keyring.TrustChanged.
+func (n *Node) evictUntrusted(listener string) {
+	n.mu.Lock()
+	servers := maps.Clone(n.servers)
+	n.mu.Unlock()
+	for _, server := range servers {
+		server.EvictUntrusted(listener)
+	}
 }
 
 // encryption is network.Options.TLS.

@@ -2,11 +2,13 @@ package broker
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,45 +16,78 @@ import (
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/web"
 )
 
-// voucherForm is that of a broker's word that a connection is for somebody at another address: its
-// id, the address, and a MAC that only it can check. A user of HTTP reaches the cluster from a
-// broker's address, which ACLs and the audit trail must not take for theirs. The voucher is the
-// client's software version (KIP-511), which comes first on each connection.
+// A voucher lets a broker's HTTP services connect on behalf of a user at another address. Without it, ACLs and the
+// audit trail would see the broker's address. The client sends it as its software version (KIP-511), which is in the
+// first request of each connection.
+//
+// A voucher consists of the issuing broker's ID and a random number. Only the issuer knows what it stands for, so
+// other brokers ask the issuer. It is valid for one principal, and it expires with that principal's cached HTTP login.
 const (
-	voucherPrefix   = "for-"
-	voucherForm     = voucherPrefix + "%d-%x-%x"
-	voucherMACBytes = 16
+	voucherPrefix      = "for-"
+	voucherForm        = voucherPrefix + "%d-%x"
+	voucherRandomBytes = 16
 )
 
-func (n *Node) voucher(from netip.Addr) string {
-	mac := hmac.New(sha256.New, []byte(n.relays.secret))
-	mac.Write(from.AsSlice())
-	return fmt.Sprintf(voucherForm, n.nodeID(), from.AsSlice(), mac.Sum(nil)[:voucherMACBytes])
+var (
+	errUnknownVoucher = kafka.Errorf(kerr.InvalidRequest, "The voucher is malformed, was never issued, or has expired.")
+	errForeignVoucher = errors.New("the connection presented a voucher that was issued for another principal")
+)
+
+// vouchedUser is what a voucher stands for. Its JSON form is the issuer's response to another broker.
+type vouchedUser struct {
+	Principal string     `json:"principal"`
+	Addr      netip.Addr `json:"addr"`
 }
 
-// redeem gives the address of a voucher, for which it asks the broker that has made it.
-func (n *Node) redeem(ctx context.Context, voucher string) (netip.Addr, error) {
-	var issuer int32
-	var address, mac []byte
-	_, err := fmt.Sscanf(voucher, voucherForm, &issuer, &address, &mac)
-	from, valid := netip.AddrFromSlice(address)
-	switch {
-	case err != nil || !valid || len(mac) != voucherMACBytes || voucher != fmt.Sprintf(voucherForm, issuer, address, mac):
-	case issuer != int32(n.nodeID()):
-		// Anybody may show one, and must not have this node open connections without end.
-		if err := n.relays.redeeming.Acquire(ctx, 1); err != nil {
-			return from, err
-		}
-		defer n.relays.redeeming.Release(1)
-		_, err := n.relays.send(ctx, issuer, []byte(voucher))
-		return from, err
-	case hmac.Equal([]byte(voucher), []byte(n.voucher(from))):
-		return from, nil
+// vouchers holds the valid vouchers that this node has issued. The limit on cached HTTP logins bounds their number.
+// The zero value is ready for concurrent use.
+type vouchers struct {
+	valid sync.Map // From voucher to vouchedUser.
+}
+
+// issue returns a new voucher, which expires when ctx ends.
+func (v *vouchers) issue(ctx context.Context, issuer kafka.NodeID, user vouchedUser) string {
+	random := make([]byte, voucherRandomBytes)
+	_, _ = rand.Read(random) // It never fails.
+	voucher := fmt.Sprintf(voucherForm, int32(issuer), random)
+	v.valid.Store(voucher, user)
+	context.AfterFunc(ctx, func() { v.valid.Delete(voucher) })
+	return voucher
+}
+
+func (v *vouchers) lookUp(voucher string) (vouchedUser, error) {
+	user, ok := v.valid.Load(voucher)
+	if !ok {
+		return vouchedUser{}, errUnknownVoucher
 	}
-	return from, kerr.InvalidRequest
+	return user.(vouchedUser), nil
+}
+
+// redeem returns what a voucher stands for. It asks the issuer if that is another broker.
+func (n *Node) redeem(ctx context.Context, voucher string) (user vouchedUser, err error) {
+	var issuer int32
+	var random []byte
+	_, err = fmt.Sscanf(voucher, voucherForm, &issuer, &random)
+	if err != nil || len(random) != voucherRandomBytes || voucher != fmt.Sprintf(voucherForm, issuer, random) {
+		return user, errUnknownVoucher
+	}
+	if issuer == int32(n.nodeID()) {
+		return n.vouchers.lookUp(voucher)
+	}
+	// Any client can present a voucher, so the connections that this opens must be bounded.
+	if err := n.relays.redeeming.Acquire(ctx, 1); err != nil {
+		return user, err
+	}
+	defer n.relays.redeeming.Release(1)
+	response, err := n.relays.send(ctx, issuer, []byte(voucher))
+	if err == nil {
+		err = json.Unmarshal(response, &user)
+	}
+	return user, err
 }
 
 // withVouchers has a broker's ApiVersions take vouchers.
@@ -66,15 +101,29 @@ func (n *Node) withVouchers(table []api.API) []api.API {
 				return rc.Refuse(req, kerr.InvalidRequest)
 			}
 			if r := req.(*kmsg.ApiVersionsRequest); !rc.FromController && r.ClientSoftwareName == web.Software && strings.HasPrefix(r.ClientSoftwareVersion, voucherPrefix) {
-				from, err := n.redeem(ctx, r.ClientSoftwareVersion)
+				user, err := n.redeem(ctx, r.ClientSoftwareVersion)
 				if err != nil {
 					rc.Conn.Blame("No broker vouches for a connection that claims to be for a user of HTTP", rc.ClientID, err)
 					return rc.Refuse(req, kerr.InvalidRequest)
 				}
-				rc.Conn.ClientHost, r.ClientSoftwareVersion = network.ClientHost(from), web.SoftwareVersion
+				rc.Conn.ClientHost, rc.Conn.VouchedFor = network.ClientHost(user.Addr), user.Principal
+				r.ClientSoftwareVersion = web.SoftwareVersion
 			}
 			return row.Handle(ctx, rc, req)
 		}
 	}
 	return table
+}
+
+// voucherGate closes a connection whose principal is not the one that its voucher was issued for. The check cannot be
+// part of redeeming, because ApiVersions precedes the SASL login.
+type voucherGate struct{ next network.Handler }
+
+// Handle implements network.Handler.
+func (g voucherGate) Handle(ctx context.Context, r *network.Request) {
+	if principal := r.Conn.VouchedFor; principal != "" && principal != r.Conn.Principal() {
+		r.Close(errForeignVoucher)
+		return
+	}
+	g.next.Handle(ctx, r)
 }

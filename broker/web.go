@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -97,11 +97,13 @@ func (n *Node) wayForServices(b *config.Broker) (web.Cluster, error) {
 		return web.Cluster{}, err
 	}
 	way := web.Cluster{
-		Own: n.clientOptions(b, b.InterBrokerListener),
-		User: func(from netip.Addr) []kgo.Opt {
+		Own:             n.clientOptions(b, b.InterBrokerListener),
+		PasswordVersion: n.passwordVersion,
+		User: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
 			opts := n.wayTo(b, users.Name, n.keyring.AnonymousDialer)
 			if from.IsValid() {
-				opts = append(opts, kgo.SoftwareNameAndVersion(web.Software, n.voucher(from)))
+				voucher := n.vouchers.issue(ctx, n.nodeID(), vouchedUser{principal, from})
+				opts = append(opts, kgo.SoftwareNameAndVersion(web.Software, voucher))
 			}
 			return opts
 		},
@@ -212,8 +214,11 @@ func (n *Node) relayed(ctx context.Context, rc *request.Context, message []byte)
 	case rc.Listener != n.settings.static.Broker.InterBrokerListener:
 		return nil, errors.New("requests are relayed only by the listener of inter.broker.listener.name")
 	case bytes.HasPrefix(message, fmt.Append(nil, voucherPrefix, int32(n.nodeID()), "-")):
-		_, err := n.redeem(ctx, string(message))
-		return message, err
+		user, err := n.vouchers.lookUp(string(message))
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(user)
 	case host == nil:
 		return nil, web.ErrNotReady
 	}
@@ -228,13 +233,12 @@ const idleRelays = 8
 type relays struct {
 	options peer.Options
 	idle    chan *peer.Client
-	// secret is the key of this node's vouchers; redeeming bounds the questions about those of others.
-	secret    string
+	// redeeming bounds the concurrent requests about the vouchers of other brokers.
 	redeeming *semaphore.Weighted
 }
 
 func (n *Node) openRelays(_ context.Context, static *config.Static) error {
-	n.relays = relays{n.brokerPeers(static.Broker), make(chan *peer.Client, idleRelays), rand.Text(), semaphore.NewWeighted(idleRelays)}
+	n.relays = relays{n.brokerPeers(static.Broker), make(chan *peer.Client, idleRelays), semaphore.NewWeighted(idleRelays)}
 	n.relays.options.RequestTimeout = web.Timeout
 	n.onStop("relays", n.relays.close)
 	return nil

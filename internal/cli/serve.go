@@ -129,7 +129,7 @@ func (s *standAlone) cluster(ctx context.Context) (web.Cluster, error) {
 		return web.Cluster{}, err
 	}
 	user, proof := s.conn.WithoutLogin()
-	cluster := web.Cluster{Own: own, User: func(netip.Addr) []kgo.Opt { return user }}
+	cluster := web.Cluster{Own: own, User: func(context.Context, string, netip.Addr) []kgo.Opt { return user }}
 	switch {
 	case s.noLogin:
 		user = own

@@ -1,8 +1,11 @@
 package sasl
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
+	"math/big"
 	"strings"
 	"time"
 )
@@ -26,10 +29,51 @@ func splitToken(token string) (header, payload claims, signature string) {
 		return nil, nil, ""
 	}
 	decode := func(part string) claims {
-		text, _ := base64.RawURLEncoding.DecodeString(strings.TrimRight(part, "=")) // A part of it is no JSON.
+		text, _ := decodeBase64(part) // A part of it is no JSON.
 		return parseClaims(text)
 	}
 	return decode(parts[0]), decode(parts[1]), parts[2]
+}
+
+// PeekToken returns a string claim and the expiry of a JSON Web Token without verifying the token. Either is zero if
+// the token does not have it.
+func PeekToken(token, claim string) (value string, expires time.Time) {
+	_, payload, _ := splitToken(token)
+	return payload.text(claim), payload.time("exp")
+}
+
+// decodeBase64 accepts what jose4j accepts: the URL and the standard alphabet, any padding, and white space.
+func decodeBase64(text string) ([]byte, error) {
+	return base64.RawURLEncoding.DecodeString(strings.Map(func(r rune) rune {
+		switch r {
+		case '+':
+			return '-'
+		case '/':
+			return '_'
+		case '=', ' ', '\t': // The decoder skips line breaks itself.
+			return -1
+		}
+		return r
+	}, text))
+}
+
+// bytes decodes a required member in Base64.
+func (c claims) bytes(name string) ([]byte, error) {
+	value, err := decodeBase64(c.text(name))
+	if err != nil {
+		return nil, fmt.Errorf("its member %s is not Base64: %w", name, err)
+	}
+	if len(value) == 0 {
+		return nil, fmt.Errorf("its member %s is missing", name)
+	}
+	return value, nil
+}
+
+// integers decodes two required members that hold unsigned big-endian numbers in Base64.
+func (c claims) integers(first, second string) (a, b *big.Int, err error) {
+	x, errFirst := c.bytes(first)
+	y, errSecond := c.bytes(second)
+	return new(big.Int).SetBytes(x), new(big.Int).SetBytes(y), cmp.Or(errFirst, errSecond)
 }
 
 func (c claims) text(name string) string {

@@ -85,9 +85,14 @@ func (e *endpoint) do(req *http.Request) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }() // Only read.
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
 	if resp.StatusCode/100 != 2 {
-		return nil, fmt.Errorf("%s answers %.200s", e, strings.TrimSpace(resp.Status+" "+parseClaims(body).text("error")))
+		problem := parseClaims(body) // RFC 6749, 5.2.
+		cause := strings.Fields(resp.Status + " " + problem.text("error") + " " + problem.text("error_description"))
+		return nil, fmt.Errorf("%s answers %.400s", e, strings.Join(cause, " "))
+	}
+	if len(body) > maxAnswerBytes {
+		return nil, fmt.Errorf("the response of %s has more than %d bytes", e, maxAnswerBytes)
 	}
 	return body, err
 }

@@ -67,6 +67,13 @@ func (r *renewer[T]) get(ctx context.Context, enough func(T) bool) (value T, err
 	return value, errors.New("the newest token or ticket has expired already: renew it, or set this machine's clock")
 }
 
+// lastError returns the error of the latest fetch. get hides that error while the previous value is still valid.
+func (r *renewer[T]) lastError() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.err
+}
+
 func (r *renewer[T]) renewIfDue(enough func(T) bool) (fetched <-chan struct{}, usable bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -3,7 +3,6 @@ package sasl
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -12,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
-
 	"moldau.dev/moldau/internal/config"
 )
 
@@ -21,7 +18,7 @@ import (
 type oauthServer struct {
 	config.OAuth
 	// keys are nil if tokens are not signed.
-	keys *renewer[[]jose.JSONWebKey]
+	keys *renewer[[]webKey]
 	// scopes are what unsigned tokens must have in their scopeClaim.
 	scopes     []string
 	scopeClaim string
@@ -50,9 +47,9 @@ func openOAuthServer(o *Options, entry map[string]string) (Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", o.key(jwks), err)
 	}
-	s.keys = &renewer[[]jose.JSONWebKey]{retry: s.JWKSRetry, fetch: func() (lease[[]jose.JSONWebKey], error) {
+	s.keys = &renewer[[]webKey]{retry: s.JWKSRetry, fetch: func() (lease[[]webKey], error) {
 		keys, err := fetchKeys(from)
-		return lease[[]jose.JSONWebKey]{keys, time.Now().Add(s.JWKSRefresh), time.Now().AddDate(100, 0, 0)}, err
+		return lease[[]webKey]{keys, time.Now().Add(s.JWKSRefresh), time.Now().AddDate(100, 0, 0)}, err
 	}}
 	return s, nil
 }
@@ -66,28 +63,6 @@ func newUnsecuredServer(options map[string]string) (Server, error) {
 		OAuth:  config.OAuth{SubjectClaim: cmp.Or(options["PrincipalClaimName"], "sub"), ClockSkew: time.Duration(skewMs) * time.Millisecond},
 		scopes: strings.Fields(options["RequiredScope"]), scopeClaim: cmp.Or(options["ScopeClaimName"], "scope"),
 	}, nil
-}
-
-// fetchKeys gives the public keys for signatures, and leaves out those of unknown kinds (RFC 7517, 5).
-func fetchKeys(from *endpoint) ([]jose.JSONWebKey, error) {
-	text, err := from.get()
-	if err != nil {
-		return nil, err
-	}
-	var set struct{ Keys []json.RawMessage }
-	if json.Unmarshal(text, &set) != nil || set.Keys == nil {
-		return nil, fmt.Errorf("%s is no JSON Web Key Set", from)
-	}
-	var keys []jose.JSONWebKey
-	for _, raw := range set.Keys {
-		var key jose.JSONWebKey
-		if key.UnmarshalJSON(raw) == nil && key.Use != "enc" {
-			if key = key.Public(); key.Valid() {
-				keys = append(keys, key)
-			}
-		}
-	}
-	return keys, nil
 }
 
 // Unsecured tells that a server takes tokens without a signature, so that anybody can be anybody.
@@ -164,38 +139,72 @@ func (s *oauthServer) open(ctx context.Context, token string) (claims, *Refusal)
 	if len(token) > maxTokenBytes {
 		return nil, &Refusal{Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes), Cure: "have the identity provider put fewer claims into it"}
 	}
+	header, payload, signature := splitToken(token)
 	if Unsecured(s) {
-		header, payload, signature := splitToken(token)
 		if header.text("alg") != "none" || signature != "" {
 			return nil, &Refusal{Reason: "the listener takes only JSON Web Tokens without a signature", Cure: "set sasl.oauthbearer.jwks.endpoint.url to take signed ones"}
 		}
 		return payload, nil
 	}
-	signed, err := jose.ParseSignedCompact(token, []jose.SignatureAlgorithm{
-		jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+	refuse := func(format string, args ...any) (claims, *Refusal) {
+		return nil, &Refusal{
+			Reason: fmt.Sprintf(format, args...),
+			Cure:   "have the client get a signed JSON Web Token from the provider: sasl.oauthbearer.token.endpoint.url",
+		}
+	}
+	alg, supported := parseAlgorithm(header.text("alg"))
+	decoded, err := decodeBase64(signature)
+	switch parts := strings.Count(token, ".") + 1; {
+	case parts != 3:
+		return refuse("the token has %d parts instead of 3, so it is opaque or encrypted", parts)
+	case header == nil || payload == nil:
+		return refuse("the token's header or payload is not a JSON object in Base64")
+	case err != nil:
+		return refuse("the token's signature is not Base64")
+	case !supported:
+		return refuse("the token's signature algorithm %.20q is not supported", header.text("alg"))
+	case header["crit"] != nil:
+		return refuse("the token's header requires the unsupported extensions %.100s", fmt.Sprint(header["crit"]))
+	}
+	signed := token[:strings.LastIndexByte(token, '.')]
+	if refusal := s.verify(ctx, header.text("kid"), alg, []byte(signed), decoded); refusal != nil {
+		return nil, refusal
+	}
+	return payload, nil
+}
+
+// verify checks a signature with the provider's keys of that ID, or with all keys if the ID is empty.
+func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, text, signature []byte) *Refusal {
+	named := func(key webKey) bool { return keyID == "" || key.id == keyID }
+	keys, err := s.keys.get(ctx, func(keys []webKey) bool {
+		return slices.ContainsFunc(keys, func(key webKey) bool { return named(key) && key.err == nil })
 	})
 	if err != nil {
-		return nil, &Refusal{Reason: "the token is no JSON Web Token that is signed with a private key", Cure: "have the client get one from the identity provider: sasl.oauthbearer.token.endpoint.url"}
+		return &Refusal{
+			Reason: "the keys of the identity provider cannot be fetched: " + err.Error(),
+			Cure:   "see that this node reaches sasl.oauthbearer.jwks.endpoint.url",
+		}
 	}
-	header := signed.Signatures[0].Protected
-	fits := func(key jose.JSONWebKey) bool {
-		return (header.KeyID == "" || key.KeyID == header.KeyID) && (key.Algorithm == "" || key.Algorithm == header.Algorithm)
-	}
-	keys, err := s.keys.get(ctx, func(keys []jose.JSONWebKey) bool { return slices.ContainsFunc(keys, fits) })
-	if err != nil {
-		return nil, &Refusal{Reason: "the keys of the identity provider cannot be had: " + err.Error(), Cure: "see that this node reaches sasl.oauthbearer.jwks.endpoint.url"}
-	}
+	var causes []string
 	for _, key := range keys {
-		if !fits(key) {
+		if !named(key) {
 			continue
 		}
-		if payload, err := signed.Verify(key); err == nil {
-			return parseClaims(payload), nil
+		err := key.verify(alg, text, signature)
+		if err == nil {
+			return nil
 		}
+		causes = append(causes, fmt.Sprintf("key %.100q: %v", key.id, err))
 	}
-	return nil, &Refusal{
-		Reason: fmt.Sprintf("the token is not signed by a key of the identity provider (its kid is %.100q)", header.KeyID),
-		Cure:   "see that the client asks the provider of sasl.oauthbearer.jwks.endpoint.url, and that this node reaches it",
+	if causes == nil {
+		causes = []string{fmt.Sprintf("no key has the kid %.100q", keyID)}
+	}
+	if err := s.keys.lastError(); err != nil {
+		causes = slices.Insert(causes, 0, "the keys may be outdated, because the last fetch failed: "+err.Error())
+	}
+	return &Refusal{
+		Reason: fmt.Sprintf("the token is not signed by a usable key of the provider (%.1000s)", strings.Join(causes, "; ")),
+		Cure:   "check the keys at sasl.oauthbearer.jwks.endpoint.url, and that the client uses the same provider",
 	}
 }
 
@@ -207,9 +216,10 @@ func (s *oauthServer) checkClaims(c claims, now time.Time) *Refusal {
 	scopes := strings.Fields(strings.Join(c.list(s.scopeClaim), " "))
 	switch latest := now.Add(s.ClockSkew); {
 	case c.text(s.SubjectClaim) == "":
-		return refuse("name the claim that has the user in sasl.oauthbearer.sub.claim.name", "the token has no claim %q", s.SubjectClaim)
+		return refuse("name the claim that has the user in sasl.oauthbearer.sub.claim.name",
+			"the token has no claim %q whose value is a string", s.SubjectClaim)
 	case c.time("exp").IsZero(), c.time("iat").IsZero() && !Unsecured(s):
-		return refuse("have the identity provider set both", "the token lacks the claim exp or iat")
+		return refuse("have the identity provider set both", "the token lacks a numeric claim exp or iat")
 	case !now.Add(-s.ClockSkew).Before(c.time("exp")):
 		return refuse("have the client get a new one; if it has, "+clocks, "the token has expired at %s", c.time("exp").Format(time.RFC3339))
 	case c.time("nbf").After(latest), c.time("iat").After(latest) && Unsecured(s):

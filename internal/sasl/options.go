@@ -92,6 +92,12 @@ func (o *Options) entry() (map[string]string, error) {
 	return options, nil
 }
 
+// Username returns the user name in the mechanism's JAAS entry. It is empty if there is none or the entry is invalid.
+func (o *Options) Username() string {
+	entry, _ := o.entry() // OpenClient reports the error.
+	return entry["username"]
+}
+
 // entries gives sasl.jaas.config, or else the section of the JAAS file.
 func (o *Options) entries() ([]jaasEntry, error) {
 	if o.JAASConfig != "" {

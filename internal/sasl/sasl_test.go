@@ -69,7 +69,7 @@ func (c cluster) Credential(_ scram.Mechanism, user string) (scram.Credential, b
 
 func (cluster) Token(id string) (string, *Identity) {
 	if left, ok := map[string]time.Duration{"fresh": time.Hour, "stale": -time.Second}[id]; ok {
-		return "hmac", &Identity{Principal: "User:bob", Expires: time.Now().Add(left), ByToken: true}
+		return "hmac", &Identity{Principal: "User:bob", Expires: time.Now().Add(left), TokenID: id}
 	}
 	return "", nil
 }

@@ -127,10 +127,13 @@ func (s *scramServer) user(name string) *account {
 	if s.users.NeedsQuorum() {
 		set += `; for a controller, with user_NAME="..." in ` + s.key
 	}
+	who := identityOf(name)
 	if configured, ok := s.configured[name]; ok {
 		credential, known = configured, true
+	} else {
+		who.StoredKey = credential.StoredKey
 	}
-	a := &account{credential, identityOf(name), Refusal{
+	a := &account{credential, who, Refusal{
 		User: name, Reason: "the password is wrong", Cure: "correct the client's username and password, or set a password with " + set,
 	}}
 	if !known {

@@ -32,8 +32,10 @@ type Identity struct {
 	Principal string
 	// Expires is the end of what the client has shown; zero if it has none.
 	Expires time.Time
-	// ByToken tells that this was a delegation token, of which Principal is the owner.
-	ByToken bool
+	// TokenID is set after a login with a delegation token, whose owner is Principal.
+	TokenID string
+	// StoredKey is set after a login with a SCRAM credential from Users. It differs for each password and salt.
+	StoredKey []byte
 }
 
 func identityOf(user string) *Identity { return &Identity{Principal: "User:" + user} }

@@ -142,6 +142,20 @@ func (c *Context) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) erro
 	return err
 }
 
+// CheckClient returns an error unless the trust store accepts a client's certificate chain now. The chain begins with
+// the client's own certificate and must not be empty.
+func (c *Context) CheckClient(chain []*x509.Certificate) error {
+	if err := c.verify(chain, x509.ExtKeyUsageClientAuth); err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
+	}
+	return nil
+}
+
+// SameTrust reports whether both contexts have the same certificates in their trust stores.
+func (c *Context) SameTrust(other *Context) bool {
+	return slices.EqualFunc(c.trusted, other.trusted, (*x509.Certificate).Equal)
+}
+
 func poolOf(certificates []*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, certificate := range certificates {

@@ -21,6 +21,9 @@ func Cure(err error) string {
 	switch {
 	case errors.Is(err, errNoRule):
 		return "add a rule for this name, or DEFAULT at the end"
+	case says("failed to parse"):
+		return "the other side's certificate is malformed or uses a key type that only Java supports: " +
+			"have it reissued with an RSA, Ed25519 or NIST ECDSA key"
 	case says("didn't provide a certificate"), says("certificate required"):
 		return "ssl.client.auth is required: give the client an ssl.keystore.location with a certificate of an authority in the node's trust store; clients hold back any other"
 	case says("version"):
@@ -39,11 +42,20 @@ func certificateCure(err error) string {
 	if name, ok := errors.AsType[x509.HostnameError](err); ok {
 		return "is for other hosts: have one issued that names " + name.Host + ", or advertise a name that it has"
 	}
+	if _, ok := errors.AsType[x509.UnhandledCriticalExtension](err); ok {
+		return "has a critical extension that is not supported: have it reissued with that extension not critical"
+	}
+	// crypto/x509 reports a weak signature as an unknown authority, and names the cause only in the text.
+	if strings.Contains(err.Error(), "insecure algorithm") {
+		return "is signed with SHA-1 or MD5, or its chain is: have it reissued with SHA-256"
+	}
 	switch invalid, ok := errors.AsType[x509.CertificateInvalidError](err); {
 	case ok && invalid.Reason == x509.Expired:
 		return "is not valid at this time: renew it, or set the clock"
 	case ok && invalid.Reason == x509.IncompatibleUsage:
 		return "is for another purpose: its extended key usage must have clientAuth for a client, and also serverAuth for a node"
+	case ok:
+		return "has a chain that violates a constraint of one of its authorities: have the chain reissued"
 	default:
 		return "is not trusted: add its authority to ssl.truststore.location here, or have it issued by one that is there"
 	}

@@ -32,9 +32,14 @@ func decodeStore(data []byte, p passwords) (s store, err error) {
 	switch {
 	case bytes.HasPrefix(data, []byte{0xfe, 0xed, 0xfe, 0xed}):
 		return decodeJKS(data, p)
+	case bytes.HasPrefix(data, []byte{0xce, 0xce, 0xce, 0xce}):
+		return s, errors.New("it is a JCEKS store: convert it with keytool -importkeystore -deststoretype PKCS12")
 	case bytes.Contains(data, []byte("-----BEGIN ")):
 		return decodePEM(string(data), p)
 	case bytes.HasPrefix(data, []byte{0x30}): // A SEQUENCE of ASN.1.
+		if _, err := x509.ParseCertificate(data); err == nil {
+			return s, errors.New("it is a certificate in DER, not a store: convert it with openssl x509 -inform DER")
+		}
 		return decodePKCS12(data, p)
 	default:
 		return s, errors.New("it is neither PEM nor PKCS12 nor JKS")

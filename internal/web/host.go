@@ -45,8 +45,12 @@ type Services struct {
 type Cluster struct {
 	// Own are the options of a client with the rights of the services themselves.
 	Own []kgo.Opt
-	// User gives the options of a client without any credentials, for somebody at an address.
-	User func(from netip.Addr) []kgo.Opt
+	// User returns the options of a client without credentials that acts for a principal at an address. The options
+	// are valid until ctx ends.
+	User func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt
+	// PasswordVersion, if not nil, returns a value that changes whenever the user's password for a SASL mechanism is
+	// set or deleted. It is called for each request and must not block. See also Host.PasswordsChanged.
+	PasswordVersion func(mechanism, user string) string
 	// Mechanisms are those of SASL by which users may log in. Without any nobody logs in.
 	Mechanisms []string
 	// SubjectClaim is the claim of a token that names its user; by default sub.
@@ -264,7 +268,9 @@ func (h *Host) serve(service Service, w http.ResponseWriter, r *http.Request, ca
 	switch {
 	case err == nil:
 		defer id.Release()
-		defer context.AfterFunc(id.ctx, cancel)()
+		bound := h.bindToLogin(id, w, r, cancel)
+		defer bound.unbind()
+		w = bound
 	case service != Console || r.Method != http.MethodGet || AsError(err).Status() != http.StatusUnauthorized:
 		return err
 	}

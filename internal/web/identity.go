@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -42,6 +43,17 @@ type Identity struct {
 	options     []kgo.Opt
 	ctx         context.Context
 	end         context.CancelFunc
+
+	// mechanism is the SASL mechanism that the login succeeded with.
+	mechanism string
+	// expires is when a bearer token expires. It is zero for other credentials.
+	expires time.Time
+	// verified is the Cluster.PasswordVersion that the credentials were last accepted under.
+	verified atomic.Pointer[string]
+	// revoked is set before ctx ends if the cluster has refused the credentials.
+	revoked atomic.Bool
+	// wake makes the identity's watcher look for a changed password. Its capacity is 1.
+	wake chan struct{}
 
 	// users and used are guarded by the lock of the host's identities.
 	users int

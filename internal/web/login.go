@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -23,6 +21,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"golang.org/x/sync/semaphore"
+
+	moldausasl "moldau.dev/moldau/internal/sasl"
 )
 
 const (
@@ -33,6 +33,8 @@ const (
 )
 
 var errCredentials = Errorf(40101, "The cluster does not take these credentials: check name and password, or get a new token")
+
+var errTokenExpired = Errorf(40101, "The bearer token has expired: get a new one from the identity provider")
 
 // credentials are a user with a password, a token, or nothing.
 type credentials struct{ user, password, token string }
@@ -53,17 +55,12 @@ func (c credentials) wellFormed() bool {
 	return (c.token != "" || c.user != "" && c.password != "") && !strings.ContainsFunc(c.user+c.password+c.token, unicode.IsControl)
 }
 
-// principal names the user of credentials that the cluster has verified.
+// principal returns the user that the credentials claim to be. It can be trusted once the cluster has accepted them.
 func (c credentials) principal(claim string) string {
 	if c.token == "" {
 		return "User:" + c.user
 	}
-	var claims map[string]any
-	if parts := strings.Split(c.token, "."); len(parts) == 3 {
-		payload, _ := base64.RawURLEncoding.DecodeString(strings.TrimRight(parts[1], "=")) // Then it is no JSON.
-		_ = json.Unmarshal(payload, &claims)                                               // Then it names nobody.
-	}
-	if name, ok := claims[cmp.Or(claim, "sub")].(string); ok {
+	if name, _ := moldausasl.PeekToken(c.token, cmp.Or(claim, "sub")); name != "" {
 		return "User:" + name
 	}
 	return fmt.Sprintf("Token:%x", sha256.Sum256([]byte(c.token)))
@@ -77,12 +74,23 @@ func (h *Host) identify(r *http.Request) (*Identity, error) {
 		if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
 			c.token = token
 		} else if c.user, c.password, found = r.BasicAuth(); !found {
-			if c, found = h.sessions.credentials(r); !found {
-				return nil, ErrLogin
-			}
+			return h.identifySession(r)
 		}
 	}
 	return h.identities.get(r.Context(), c, remoteAddr(r))
+}
+
+// identifySession is identify for a request with a session cookie. It ends a session whose credentials are refused.
+func (h *Host) identifySession(r *http.Request) (*Identity, error) {
+	c, found := h.sessions.credentials(r)
+	if !found {
+		return nil, ErrLogin
+	}
+	id, err := h.identities.get(r.Context(), c, remoteAddr(r))
+	if err != nil && AsError(err).Status() == http.StatusUnauthorized {
+		h.sessions.end(r)
+	}
+	return id, err
 }
 
 // identities remembers those whom the cluster has let in, so that not every request is a login.
@@ -110,35 +118,76 @@ func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*
 	}
 	key := identityKey{sha256.Sum256([]byte(c.user + "\x00" + c.password + "\x00" + c.token)), addr}
 	if id := p.hold(key, nil); id != nil {
-		return id, nil
-	}
-	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, options: slices.Concat(userDefaults(), cluster.User(addr))}
-	if len(cluster.Mechanisms) > 0 {
-		if err := p.login(ctx, id); err != nil {
+		err := p.confirm(ctx, key, id)
+		if err == nil {
+			return id, nil
+		}
+		id.Release()
+		if !errors.Is(err, errCredentials) { // Otherwise another mechanism may still accept the password.
 			return nil, err
 		}
 	}
-	if id = p.hold(key, id); id == nil {
+	fresh := p.newIdentity(c, addr)
+	if len(cluster.Mechanisms) > 0 {
+		if err := p.login(ctx, fresh); err != nil {
+			fresh.end()
+			return nil, err
+		}
+	}
+	id := p.hold(key, fresh)
+	if id != fresh {
+		fresh.end()
+	}
+	if id == nil {
 		return nil, Errorf(http.StatusTooManyRequests, "This node serves %d users already: try again, or at another node", maxIdentities)
 	}
 	return id, nil
+}
+
+// newIdentity returns an identity that has not logged in yet. The caller passes it to hold or calls its end.
+func (p *identities) newIdentity(c credentials, addr netip.Addr) *Identity {
+	cluster := p.host.cluster
+	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, wake: make(chan struct{}, 1)}
+	if len(cluster.Mechanisms) > 0 {
+		id.Principal = c.principal(cluster.SubjectClaim)
+		_, id.expires = moldausasl.PeekToken(c.token, "")
+	}
+	id.ctx, id.end = context.WithCancel(p.host.ctx)
+	id.options = slices.Concat(userDefaults(), cluster.User(id.ctx, id.Principal, addr))
+	return id
 }
 
 // login finds the mechanism by which the cluster knows a user.
 func (p *identities) login(ctx context.Context, id *Identity) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout*2/3)
 	defer cancel()
-	if p.logins.Acquire(ctx, 1) != nil {
-		return Errorf(http.StatusTooManyRequests, "This node is busy with other logins: try again")
-	}
-	defer p.logins.Release(1)
 	for _, m := range id.credentials.mechanisms(p.host.cluster.Mechanisms) {
-		if err := p.try(ctx, id, kgo.SASL(m)); !errors.Is(err, errCredentials) {
-			id.options, id.Principal = append(id.options, kgo.SASL(m)), id.credentials.principal(p.host.cluster.SubjectClaim)
+		id.mechanism = m.Name()
+		if err := p.verify(ctx, id, kgo.SASL(m)); !errors.Is(err, errCredentials) {
+			id.options = append(id.options, kgo.SASL(m))
 			return err
 		}
 	}
 	return errCredentials
+}
+
+// verify asks the cluster whether it accepts the credentials of an identity, and records the version of the password
+// if it does. A refusal is errCredentials or errTokenExpired.
+func (p *identities) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
+	if p.logins.Acquire(ctx, 1) != nil {
+		return Errorf(http.StatusTooManyRequests, "This node is busy with other logins: try again")
+	}
+	defer p.logins.Release(1)
+	version := id.passwordVersion() // Read it first, so that a change during the login is noticed afterwards.
+	err := p.try(ctx, id, opts...)
+	// A broker accepts a token that expired within the allowed clock skew, and then closes the connection.
+	if id.expired() {
+		return errTokenExpired
+	}
+	if err == nil {
+		id.verified.Store(&version)
+	}
+	return err
 }
 
 // try logs in on a new connection.
@@ -168,7 +217,6 @@ func (p *identities) hold(key identityKey, fresh *Identity) *Identity {
 			return nil
 		}
 		id, p.all[key] = fresh, fresh
-		id.ctx, id.end = context.WithCancel(p.host.ctx)
 		p.watchers.Go(func() { p.watch(key, fresh) })
 	}
 	id.users++
@@ -191,15 +239,26 @@ func (p *identities) makeRoomLocked() bool {
 	return len(p.all) < maxIdentities
 }
 
-// watch lives as long as an identity: until nobody uses it, or the cluster refuses its credentials.
+// watch lives as long as an identity: until nobody uses it, its token expires, or the cluster refuses its credentials.
 func (p *identities) watch(key identityKey, id *Identity) {
+	var expiry <-chan time.Time
+	if !id.expires.IsZero() {
+		expiry = time.After(time.Until(id.expires))
+	}
+	_ = p.confirm(id.ctx, key, id) // PasswordsChanged did not see the identity while it was logging in.
 	for ticks := time.Tick(p.recheck); id.ctx.Err() == nil; {
 		select {
 		case <-id.ctx.Done():
+		case <-expiry:
+			p.revoke(key, id)
+		case <-id.wake:
+			_ = p.confirm(id.ctx, key, id) // If the cluster does not answer, the next tick tries again.
 		case <-ticks:
-			refused := id.credentials != credentials{} && errors.Is(p.try(id.ctx, id), errCredentials)
+			if id.credentials != (credentials{}) && errors.Is(p.try(id.ctx, id), errCredentials) {
+				p.revoke(key, id)
+			}
 			p.mu.Lock()
-			if p.all[key] == id && (refused || id.users == 0 && time.Since(id.used) > p.recheck) {
+			if p.all[key] == id && id.users == 0 && time.Since(id.used) > p.recheck {
 				delete(p.all, key)
 				id.end()
 			}

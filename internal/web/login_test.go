@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"context"
 	"encoding/base64"
 	"fmt"
 	"io"
@@ -131,7 +132,10 @@ func TestApartFromABrokerADeletedUserIsThrownOut(t *testing.T) {
 	node, b := secured(t, "SASL_PLAINTEXT")
 	admin := addAlice(t, node)
 	host := web.NewHost(web.Options{Config: config.HTTP{MaxRequestBytes: 1000}, Services: web.Services{Console: openMirror}, Recheck: 50 * time.Millisecond, Cluster: web.Cluster{
-		Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"}, User: func(netip.Addr) []kgo.Opt { return []kgo.Opt{kgo.SeedBrokers(node.Addr("OUT").String())} },
+		Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"},
+		User: func(context.Context, string, netip.Addr) []kgo.Opt {
+			return []kgo.Opt{kgo.SeedBrokers(node.Addr("OUT").String())}
+		},
 	}})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(web.Console, w, r) }))
 	defer server.Close()

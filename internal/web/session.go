@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
@@ -31,8 +32,10 @@ type sessions struct {
 type session struct {
 	cookie    [sha256.Size]byte
 	principal string
-	began     time.Time
-	password  credentials
+	// ctx ends at logout or after sessionLifetime.
+	ctx      context.Context
+	end      context.CancelFunc
+	password credentials
 	// tokens is in place of password after a login by OpenID Connect.
 	tokens oauth2.TokenSource
 }
@@ -61,13 +64,14 @@ func dropCookie(w http.ResponseWriter, r *http.Request, purpose string) {
 func (s *sessions) begin(w http.ResponseWriter, r *http.Request, fresh *session) {
 	cookie := newCookie(r, "session", rand.Text())
 	http.SetCookie(w, cookie)
-	fresh.cookie, fresh.began = sha256.Sum256([]byte(cookie.Value)), time.Now()
+	fresh.cookie = sha256.Sum256([]byte(cookie.Value))
+	fresh.ctx, fresh.end = context.WithTimeout(context.Background(), sessionLifetime)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if own := slices.DeleteFunc(slices.Clone(s.all), func(o *session) bool { return o.principal != fresh.principal }); len(own) >= maxSessionsOfUser {
 		s.endLocked(own[0])
 	}
-	for len(s.all) >= maxSessions || len(s.all) > 0 && time.Since(s.all[0].began) > sessionLifetime {
+	for len(s.all) >= maxSessions || len(s.all) > 0 && s.all[0].ctx.Err() != nil {
 		s.endLocked(s.all[0])
 	}
 	if s.byCookie == nil {
@@ -85,7 +89,7 @@ func (s *sessions) find(r *http.Request) *session {
 // credentials gives those of a request's session. It may wait for the provider to renew a token.
 func (s *sessions) credentials(r *http.Request) (credentials, bool) {
 	found := s.find(r)
-	if found == nil || time.Since(found.began) > sessionLifetime {
+	if found == nil || found.ctx.Err() != nil {
 		return credentials{}, false
 	}
 	if found.tokens == nil {
@@ -107,6 +111,7 @@ func (s *sessions) end(r *http.Request) {
 }
 
 func (s *sessions) endLocked(old *session) {
+	old.end()
 	delete(s.byCookie, old.cookie)
 	s.all = slices.DeleteFunc(s.all, func(o *session) bool { return o == old })
 }

@@ -79,6 +79,8 @@ type Core struct {
 	collisions map[string]map[string]struct{}
 	// tokenIDs finds delegation tokens by a digest of their HMAC, so that no secret is compared.
 	tokenIDs map[[sha256.Size]byte]string
+	// deletedUsers holds when this controller deleted a principal's last SCRAM credential. It is not replicated.
+	deletedUsers map[string]time.Time
 
 	// active says that this is the active controller's Core. What follows is
 	// soft state that only it has.
@@ -120,6 +122,7 @@ func (c *Core) Load(image *metadata.Image) {
 	for topic := range image.Topics() {
 		c.addCollision(topic.Name)
 	}
+	c.deletedUsers = map[string]time.Time{}
 	c.tokenIDs = map[[sha256.Size]byte]string{}
 	for t := range image.DelegationTokens() {
 		c.indexToken(t)

@@ -19,8 +19,8 @@ import (
 const maxCredentialBytes = 4 << 10
 
 // AlterUserScramCredentials sets or deletes one credential of each user (KIP-554). Each has its own
-// error in the response.
-func (c *Core) AlterUserScramCredentials(_ time.Time, req *kmsg.AlterUserSCRAMCredentialsRequest) Result {
+// error in the response. Deleting a user's last credential also removes that user's delegation tokens.
+func (c *Core) AlterUserScramCredentials(now time.Time, req *kmsg.AlterUserSCRAMCredentialsRequest) Result {
 	if len(req.Deletions)+len(req.Upsertions) > maxRecordsPerOperation {
 		return refuse(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 	}
@@ -49,14 +49,30 @@ func (c *Core) AlterUserScramCredentials(_ time.Time, req *kmsg.AlterUserSCRAMCr
 	}
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	result := Result{Response: resp, Atomic: true}
+	deleted := map[string]bool{}
 	for _, user := range slices.Sorted(maps.Keys(errs)) {
 		err := errs[user]
 		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: user, ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err)})
-		if err == nil {
-			result.Records = append(result.Records, records[user])
+		if err != nil {
+			continue
+		}
+		result.Records = append(result.Records, records[user])
+		if _, removes := records[user].(*metadata.RemoveUserScramCredentialRecord); removes && c.countScram(user) == 1 {
+			deleted["User:"+user] = true
 		}
 	}
+	result.Records = append(result.Records, c.revokeTokens(now, deleted)...)
 	return result
+}
+
+// countScram returns the number of mechanisms for which a user has a credential.
+func (c *Core) countScram(user string) (n int) {
+	for _, m := range scram.Mechanisms() {
+		if c.image.ScramCredential(int8(m), user) != nil {
+			n++
+		}
+	}
+	return n
 }
 
 // ScramRecord gives the record that sets a credential, in memory of its own, or why there can be none.

@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"crypto/sha256"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/protocol"
 	"moldau.dev/moldau/internal/scram"
 )
@@ -26,6 +28,11 @@ const (
 	// maxTokensPerSweep bounds how many one Tick removes.
 	maxTokensPerSweep = 1000
 )
+
+// deletedUserMemory is how long the active controller refuses new tokens for a deleted user. It covers requests that a
+// broker forwarded before it learned of the deletion. The refusal must end, because the same name may also log in
+// with a mechanism that the controller knows nothing about.
+const deletedUserMemory = 5 * time.Minute
 
 // TokenOwner gives whose token a request asks for, and a response that names both principals.
 func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) (string, *kmsg.CreateDelegationTokenResponse) {
@@ -59,7 +66,9 @@ func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.
 	for _, r := range req.Renewers {
 		t.Renewers = append(t.Renewers, r.PrincipalType+":"+r.PrincipalName)
 	}
-	if resp.ErrorCode = protocol.Code(cmp.Or(c.checkTokens(), CheckRenewers(req), c.checkTokenBounds(t))); resp.ErrorCode != 0 {
+	err := cmp.Or(c.checkTokens(), CheckRenewers(req), c.checkTokenBounds(t),
+		c.checkNotDeleted(now, requester), c.checkNotDeleted(now, owner))
+	if resp.ErrorCode = protocol.Code(err); err != nil {
 		return Result{Response: resp}
 	}
 	resp.TokenID, resp.HMAC = t.TokenID, scram.TokenHMAC(settings.SecretKey, t.TokenID)
@@ -84,10 +93,13 @@ func (c *Core) RenewDelegationToken(now time.Time, principal string, req *kmsg.R
 
 // ExpireDelegationToken sets the end of a token, also to a later one, or with a negative period
 // removes it.
+//
+// Differs from Kafka: a super user can remove any token or shorten its life, so that a leaked token can be revoked
+// without its owner. Kafka answers DELEGATION_TOKEN_OWNER_MISMATCH.
 func (c *Core) ExpireDelegationToken(now time.Time, principal string, req *kmsg.ExpireDelegationTokenRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	t, err := c.token(req.HMAC)
-	if err == nil {
+	if err == nil && !slices.Contains(config.Policy(c.options.Config.Broker.Raw()).SuperUsers, principal) {
 		err = checkRenewer(t, principal)
 	}
 	if err == nil && req.ExpiryPeriodMillis >= 0 {
@@ -100,9 +112,40 @@ func (c *Core) ExpireDelegationToken(now time.Time, principal string, req *kmsg.
 		resp.ExpiryTimestamp = now.UnixMilli()
 		return Result{Response: resp, Records: []metadata.Record{&metadata.RemoveDelegationTokenRecord{TokenID: t.TokenID}}}
 	}
-	t = expiring(*t, later(now, req.ExpiryPeriodMillis))
+	expiryMs := later(now, req.ExpiryPeriodMillis)
+	if checkRenewer(t, principal) != nil { // Only the owner and the renewers may extend a token.
+		expiryMs = min(expiryMs, t.ExpirationTimestamp)
+	}
+	t = expiring(*t, expiryMs)
 	resp.ExpiryTimestamp = t.ExpirationTimestamp
 	return Result{Response: resp, Records: []metadata.Record{t}}
+}
+
+// revokeTokens returns the records that remove the tokens of principals that are being deleted, and blocks new tokens
+// for them for deletedUserMemory.
+//
+// Differs from Kafka: deleting a user's last SCRAM credential removes the delegation tokens that the user owns or has
+// requested. In Kafka they stay valid, and the deleted user can log in with them.
+func (c *Core) revokeTokens(now time.Time, deleted map[string]bool) (records []metadata.Record) {
+	maps.DeleteFunc(c.deletedUsers, func(_ string, at time.Time) bool { return now.Sub(at) >= deletedUserMemory })
+	for principal := range deleted {
+		c.deletedUsers[principal] = now
+	}
+	for t := range c.image.DelegationTokens() {
+		if deleted[t.Owner] || deleted[t.Requester] {
+			records = append(records, &metadata.RemoveDelegationTokenRecord{TokenID: t.TokenID})
+		}
+	}
+	return records
+}
+
+// checkNotDeleted returns an error for a principal that was deleted recently and has not been created again.
+func (c *Core) checkNotDeleted(now time.Time, principal string) error {
+	at, deleted := c.deletedUsers[principal]
+	if deleted && now.Sub(at) < deletedUserMemory && c.countScram(strings.TrimPrefix(principal, "User:")) == 0 {
+		return kerr.DelegationTokenRequestNotAllowed
+	}
+	return nil
 }
 
 // sweepTokens removes those that have expired, if it is time to.

@@ -25,8 +25,12 @@ const lookInterval = 5 * time.Second
 
 // Keyring is safe for concurrent use.
 type Keyring struct {
+	// TrustChanged, if not nil, is called by Run after the trust store of a listener has changed. Set it before Run.
+	TrustChanged func(listener string)
+
 	logger    *slog.Logger
-	listeners []*listener // By name.
+	listeners []*listener   // By name.
+	reloaded  chan struct{} // Wakes Run after a trust store has changed. Its capacity is 1.
 	// mu is held while stores are loaded. It guards the fields of the listeners that say so.
 	mu sync.Mutex
 }
@@ -38,6 +42,7 @@ type listener struct {
 	served, dialed bool
 	static         map[string]string // Its keys at the start.
 	loaded         atomic.Pointer[loaded]
+	trustChanged   atomic.Bool // Run has yet to call TrustChanged.
 
 	// Keyring.mu guards these.
 	wanted  map[string]string // The keys as they are configured now.
@@ -53,7 +58,7 @@ type loaded struct {
 //
 // Differs from Kafka: a node with a TLS listener and no key store does not start.
 func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
-	k := &Keyring{logger: logger}
+	k := &Keyring{logger: logger, reloaded: make(chan struct{}, 1)}
 	for _, name := range slices.Sorted(maps.Keys(b.ListenerProtocols)) {
 		l := &listener{
 			name: name, served: slices.ContainsFunc(b.Listeners, func(l config.Listener) bool { return l.Name == name }),
@@ -219,6 +224,7 @@ func (k *Keyring) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-k.reloaded:
 		case <-time.After(lookInterval):
 		}
 		k.mu.Lock()
@@ -226,6 +232,11 @@ func (k *Keyring) Run(ctx context.Context) error {
 			k.refreshLocked(l)
 		}
 		k.mu.Unlock()
+		for _, l := range k.listeners {
+			if l.trustChanged.Swap(false) && k.TrustChanged != nil {
+				k.TrustChanged(l.name)
+			}
+		}
 	}
 	return nil
 }
@@ -241,7 +252,13 @@ func (k *Keyring) refreshLocked(l *listener) {
 	}
 	next, err := load(l.wanted)
 	if err == nil {
-		l.loaded.Store(next)
+		if !l.loaded.Swap(next).SameTrust(next.Context) {
+			l.trustChanged.Store(true)
+			select {
+			case k.reloaded <- struct{}{}:
+			default:
+			}
+		}
 		l.refusal = ""
 		k.logger.Info("Loaded new key and trust stores for new connections", "listener", l.name)
 	} else if err.Error() != l.refusal {

@@ -28,9 +28,9 @@ const (
 
 // conversation is the login of one connection. It belongs to whoever serves that.
 type conversation struct {
+	logins   *Logins
 	listener *listener
 	apis     network.Handler
-	observe  func(Event)
 
 	state     state
 	mechanism *mechanism
@@ -42,6 +42,8 @@ type conversation struct {
 	// principal is empty until the first login; expires is zero for a session without end.
 	principal string
 	expires   time.Time
+	// session is nil unless the credential of the latest login is in the metadata.
+	session *session
 }
 
 // Handle implements network.Handler.
@@ -64,18 +66,28 @@ func (c *conversation) Handle(ctx context.Context, r *network.Request) {
 }
 
 func (c *conversation) serve(ctx context.Context, r *network.Request) {
-	switch {
+	switch key := kmsg.Key(r.Header.Key); {
+	case managesTokens(key) && c.session != nil && c.session.passwordChanged(c.logins.o.Image()):
+		r.Close(errPasswordChanged)
 	case c.expires.IsZero():
 		c.apis.Handle(ctx, r)
-	case kmsg.Key(r.Header.Key) == kmsg.SASLHandshake:
+	case key == kmsg.SASLHandshake:
 		c.handshake(r)
 	case r.ReceivedAt.Before(c.expires):
 		c.apis.Handle(ctx, r)
 	default:
 		r.Conn.Blame("Closing connection whose session has expired", r.Header.ClientID, ErrExpired, "principal", loglimit.Source(c.principal))
-		c.observe(c.event(r, c.principal, ErrExpired))
+		c.logins.o.Observe(c.event(r, c.principal, ErrExpired))
 		r.Dismiss(network.Response{}, 0)
 	}
+}
+
+// managesTokens reports whether an API creates, changes or reveals delegation tokens.
+//
+// Differs from Kafka: a connection that logged in with a previous password is closed when it sends such a request.
+// Otherwise a leaked password could be exchanged for a token after it has been replaced.
+func managesTokens(key kmsg.Key) bool {
+	return key >= kmsg.CreateDelegationToken && key <= kmsg.DescribeDelegationToken
 }
 
 func (c *conversation) handshake(r *network.Request) {
@@ -116,7 +128,7 @@ func (c *conversation) prove(ctx context.Context, r *network.Request) {
 			return
 		}
 	}
-	step := c.step(ctx, req.SASLAuthBytes)
+	step := c.step(ctx, r.Conn, req.SASLAuthBytes)
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	resp.SASLAuthBytes, resp.ErrorMessage = step.Answer, new("")
 	switch {
@@ -138,19 +150,45 @@ func (c *conversation) prove(ctx context.Context, r *network.Request) {
 	}
 }
 
-func (c *conversation) step(ctx context.Context, message []byte) sasl.Step {
+func (c *conversation) step(ctx context.Context, conn *network.Conn, message []byte) sasl.Step {
 	if c.doom != nil {
 		return sasl.Step{Refusal: c.doom}
 	}
 	step := c.exchange(ctx, message)
-	if step.Identity == nil || c.principal == "" || step.Identity.Principal == c.principal {
+	if step.Identity == nil {
 		return step
 	}
-	dotted := func(principal string) string { return strings.Replace(principal, ":", ".", 1) }
-	return sasl.Step{Refusal: &sasl.Refusal{
-		Message: fmt.Sprintf("Cannot change principals during re-authentication from %.256s: %.256s", dotted(c.principal), dotted(step.Identity.Principal)),
-		Reason:  fmt.Sprintf("the client wants to become %.256s", step.Identity.Principal), Cure: "have it open a new connection for that",
-	}}
+	if refusal := c.accept(ctx, conn, step.Identity); refusal != nil {
+		return sasl.Step{Refusal: refusal}
+	}
+	return step
+}
+
+// accept decides whether an identity that the mechanism has verified may use the connection. If so, the connection is
+// from then on closed when the identity's credential is revoked.
+func (c *conversation) accept(ctx context.Context, conn *network.Conn, who *sasl.Identity) *sasl.Refusal {
+	if c.principal != "" && who.Principal != c.principal {
+		dotted := func(principal string) string { return strings.Replace(principal, ":", ".", 1) }
+		return &sasl.Refusal{
+			Message: fmt.Sprintf("Cannot change principals during re-authentication from %.256s: %.256s",
+				dotted(c.principal), dotted(who.Principal)),
+			Reason: fmt.Sprintf("the client wants to become %.256s", who.Principal),
+			Cure:   "have it open a new connection for that",
+		}
+	}
+	if refusal := c.logins.checkNodePrincipal(c.mechanism.name, who); refusal != nil {
+		return refusal
+	}
+	next, refusal := c.logins.sessions.add(ctx, conn, c.mechanism.name, who)
+	if refusal != nil {
+		return refusal
+	}
+	if c.session != nil {
+		c.session.stop()
+		c.logins.sessions.remove(c.session)
+	}
+	c.session = next
+	return nil
 }
 
 // admit begins a session and gives how long it lasts; 0 if it has no end, or is over already.
@@ -161,11 +199,11 @@ func (c *conversation) admit(r *network.Request, who *sasl.Identity) time.Durati
 		c.expires = now.Add(limit)
 	}
 	r.Conn.SetPrincipal(who.Principal)
-	if who.ByToken {
+	if who.TokenID != "" {
 		r.Conn.MarkByToken()
 	}
 	r.Conn.SetFraming(network.Framing{})
-	c.observe(c.event(r, who.Principal, nil))
+	c.logins.o.Observe(c.event(r, who.Principal, nil))
 	c.state, c.principal, c.exchange = admitted, who.Principal, nil
 	return max(c.expires.Sub(now), 0)
 }
@@ -228,7 +266,7 @@ func (c *conversation) report(r *network.Request, refusal *sasl.Refusal) {
 		e.Principal = fmt.Sprintf("User:%.256s", refusal.User)
 	}
 	r.Conn.Blame("Failed authentication", e.ClientID, refusal, "mechanism", e.Mechanism, "principal", loglimit.Source(e.Principal))
-	c.observe(e)
+	c.logins.o.Observe(e)
 }
 
 func (c *conversation) event(r *network.Request, principal string, err error) Event {

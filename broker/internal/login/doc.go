@@ -14,6 +14,9 @@
 // line with the cure. Neither principal nor mechanism of a connection ever change. No request that
 // comes after the end of a session is served.
 //
+// A connection is closed when the SCRAM credential or delegation token that it logged in with is removed from the
+// metadata (sessions.go). A SASL name cannot take a principal that identifies nodes by certificate (nodes.go).
+//
 // The mechanisms are in internal/sasl.
 //
 // In Apache Kafka: SaslServerAuthenticator, SaslChannelBuilder, CredentialProvider.

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/sasl"
+	"moldau.dev/moldau/internal/ssl"
 )
 
 // Options are what Logins needs.
@@ -18,7 +19,9 @@ type Options struct {
 	// Config is the one that the node has started with.
 	Config *config.Broker
 	// Image gives the metadata, with SCRAM's users and the delegation tokens. It is asked at each login.
-	Image  func() *metadata.Image
+	Image func() *metadata.Image
+	// TLS returns the current certificates of a listener that uses TLS.
+	TLS    func(listener string) *ssl.Context
 	Logger *slog.Logger
 	// Observe is told of each Event, on the goroutine of its connection. It must not block.
 	Observe func(Event)
@@ -39,6 +42,10 @@ type Event struct {
 	Err error
 }
 
+// errPasswordChanged is why a connection is closed when it sends a delegation token request.
+var errPasswordChanged = errors.New("the user's password has changed since this connection logged in: " +
+	"the client must reconnect with the current password to manage delegation tokens")
+
 // ErrExpired is the Event of a connection that is closed for a request after the end of its session.
 var ErrExpired = errors.New("the client has not logged in again before its token's end or connections.max.reauth.ms: " +
 	"upgrade it to one that does (Kafka 2.2, librdkafka 2.2), and see that it renews tokens in time")
@@ -48,6 +55,9 @@ type Logins struct {
 	o         Options
 	listeners []*listener
 	replays   sasl.Replays
+	sessions  sessions
+	// own lists how this node authenticates at other nodes, for each listener that it connects to.
+	own []ownLogin
 	// AtBrokers and AtControllers are how the node logs in there; nil where there is no SASL.
 	AtBrokers, AtControllers sasl.Client
 }
@@ -67,7 +77,7 @@ type mechanism struct {
 
 // Open reads the files that the settings name. The error has all that is wrong, each with its cure.
 func Open(o Options) (*Logins, error) {
-	b, all := o.Config, &Logins{o: o}
+	b, all := o.Config, &Logins{o: o, sessions: sessions{image: o.Image, logger: o.Logger}}
 	var errs []error
 	for _, l := range b.Listeners {
 		if l.SecurityProtocol.SASL() && all.listener(l.Name) == nil {
@@ -123,11 +133,14 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 // openClient does not keep the node from starting: one that is alone never logs in anywhere.
 func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Client) {
 	if !all.o.Config.ListenerProtocols[strings.ToUpper(listener)].SASL() {
+		all.own = append(all.own, ownLogin{listener: strings.ToUpper(listener)})
 		return nil
 	}
 	settings, err := all.o.Config.SASLOf(listener, mechanism)
 	if err == nil {
-		client, err = sasl.OpenClient(sasl.Options{SASL: settings, Mechanism: mechanism, Listener: listener})
+		options := sasl.Options{SASL: settings, Mechanism: mechanism, Listener: listener}
+		all.own = append(all.own, ownLogin{mechanism: mechanism, username: options.Username()})
+		client, err = sasl.OpenClient(options)
 	}
 	if err != nil {
 		all.o.Logger.Warn("This node cannot log in at others", "listener", listener, key, mechanism, "error", err)
@@ -152,5 +165,5 @@ func (all *Logins) Guard(conn *network.Conn, apis network.Handler) network.Handl
 		return apis
 	}
 	conn.SetFraming(network.Framing{MaxBytes: l.settings.MaxReceiveSize})
-	return &conversation{listener: l, apis: apis, observe: all.o.Observe}
+	return &conversation{logins: all, listener: l, apis: apis}
 }

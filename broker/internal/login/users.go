@@ -49,5 +49,6 @@ func (u users) Token(id string) (password string, owner *sasl.Identity) {
 	if t == nil || u.tokenKey == "" {
 		return "", nil
 	}
-	return scram.TokenPassword(scram.TokenHMAC(u.tokenKey, id)), &sasl.Identity{Principal: t.Owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true}
+	owner = &sasl.Identity{Principal: t.Owner, Expires: time.UnixMilli(t.ExpirationTimestamp), TokenID: id}
+	return scram.TokenPassword(scram.TokenHMAC(u.tokenKey, id)), owner
 }

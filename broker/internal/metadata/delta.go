@@ -36,6 +36,8 @@ type changes struct {
 	acls        bool
 	scram       bool
 	tokens      bool
+	// removedScram has the SCRAM credentials that were removed, even if they have been set again since.
+	removedScram []scramKey
 	// former are partitions as they were before they lost replicas.
 	former []former
 }
@@ -80,6 +82,7 @@ func (c *changes) take(other *changes) {
 	c.acls = c.acls || other.acls
 	c.scram = c.scram || other.scram
 	c.tokens = c.tokens || other.tokens
+	c.removedScram = append(slices.Clip(c.removedScram), other.removedScram...)
 	c.former = append(slices.Clip(c.former), other.former...)
 }
 
@@ -264,6 +267,13 @@ func (d *Delta) ACLsChanged() bool { _, c := d.visible(); return c.acls }
 
 // ScramChanged tells whether a SCRAM credential changed.
 func (d *Delta) ScramChanged() bool { _, c := d.visible(); return c.scram }
+
+// ScramRemoved reports whether a replayed record removed the user's credential for a mechanism, even if a later
+// record set a new one. It is always false for the result of Diff, because a snapshot has no history.
+func (d *Delta) ScramRemoved(mechanism int8, user string) bool {
+	_, c := d.visible()
+	return slices.Contains(c.removedScram, scramKey{mechanism, user})
+}
 
 // DelegationTokensChanged tells whether a delegation token changed.
 func (d *Delta) DelegationTokensChanged() bool { _, c := d.visible(); return c.tokens }

@@ -67,6 +67,7 @@ func (d *Delta) replayOther(record Record) error {
 		d.changes.scram = true
 	case *RemoveUserScramCredentialRecord:
 		d.next.scram = d.next.scram.remove(scramKey{r.Mechanism, r.Name})
+		d.changes.removedScram = append(d.changes.removedScram, scramKey{r.Mechanism, r.Name})
 		d.changes.scram = true
 	case *DelegationTokenRecord:
 		d.next.tokens = d.next.tokens.put(r.TokenID, r)

@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"crypto/x509"
 	"net"
 	"net/netip"
 	"strconv"
@@ -34,6 +35,9 @@ type Conn struct {
 	Listener string
 	// ClientHost is the client's address as Kafka prints it, "/127.0.0.1".
 	ClientHost string
+	// VouchedFor is the only principal that may use the connection after a voucher has replaced ClientHost. It is
+	// empty otherwise. Only the connection's handlers may access it.
+	VouchedFor string
 
 	server        *Server
 	link          link
@@ -42,6 +46,8 @@ type Conn struct {
 	software      atomic.Pointer[ClientSoftware]
 	principal     atomic.Pointer[string]
 	byToken       atomic.Bool
+	// certificates is the chain that the client presented in the TLS handshake, or nil.
+	certificates atomic.Pointer[[]*x509.Certificate]
 	// ctx is the context of the handlers, which cancel ends with the connection.
 	ctx    context.Context
 	cancel context.CancelFunc

@@ -27,6 +27,18 @@ func (c *Conn) ByToken() bool { return c.byToken.Load() }
 // MarkByToken makes ByToken true for good.
 func (c *Conn) MarkByToken() { c.byToken.Store(true) }
 
+// Evict ends the connection of a client whose credential has been revoked. No further request is read. Requests in
+// flight are still answered, and long polls are answered at once. Evict may be called from any goroutine.
+func (c *Conn) Evict() {
+	c.mu.Lock()
+	if c.phase.Load() < closing {
+		c.reason = ClosedAuthentication
+		c.hurryLocked()
+	}
+	c.mu.Unlock()
+	c.drain()
+}
+
 // Dismiss ends the connection of a client that is not, or no longer, logged in. Nothing more is read.
 // After the delay the client gets its last answer, unless that has no Message, and then the end of
 // the stream. It is called in Handle, in place of Respond.

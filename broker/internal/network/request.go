@@ -118,7 +118,8 @@ func (r *Request) Suspend(hurry func()) {
 	c := r.Conn
 	c.mu.Lock()
 	r.hurry = hurry
-	if c.ctx.Err() != nil || c.phase.Load() >= closing { // close cancels the context a little later.
+	// The context alone is not enough: close cancels it a little later, and Evict does not cancel it.
+	if c.ctx.Err() != nil || c.phase.Load() >= closing || c.reason == ClosedAuthentication {
 		c.hurryLocked()
 	}
 	c.mu.Unlock()

@@ -122,12 +122,36 @@ func (s *secure) handshake(yield func(struct{}) bool) {
 	s.tls, s.records.yield = context.Accept(&s.records), yield
 	s.err = s.tls.Handshake() //nolint:noctx // It never blocks, and abandon ends it.
 	s.records.yield = nil
+	if chain := s.tls.ConnectionState().PeerCertificates; s.err == nil && len(chain) > 0 {
+		s.conn.certificates.Store(&chain)
+		if current := listener.Context(); !current.SameTrust(context) { // EvictUntrusted may have run meanwhile.
+			s.err = current.CheckClient(chain)
+		}
+	}
 	if s.err != nil || !listener.Authenticates {
 		return
 	}
 	var principal string
 	if principal, s.err = context.Principal(s.tls.ConnectionState()); s.err == nil {
 		s.conn.SetPrincipal(principal)
+	}
+}
+
+// EvictUntrusted ends the connections of a listener whose client certificate its current trust store does not accept.
+//
+// Differs from Kafka: removing an authority from a trust store closes the connections of its certificates. Kafka keeps
+// them open.
+func (s *Server) EvictUntrusted(listener string) {
+	for _, c := range s.openConns() {
+		chain := c.certificates.Load()
+		if c.Listener != listener || chain == nil {
+			continue
+		}
+		if err := s.options.TLS[listener].Context().CheckClient(*chain); err != nil {
+			s.options.Logger.Warn("Closing connection whose client certificate is no longer trusted",
+				"error", err, "listener", listener, "principal", c.Principal(), "connection", c.ID)
+			c.Evict()
+		}
 	}
 }
 
