@@ -65,9 +65,9 @@ func TestSignedTokens(t *testing.T) {
 		alice, admin := strings.Split(p.Token("alice", nil), "."), strings.Split(p.Token("admin", nil), ".")
 		expectBearer(t, server, alice[0]+"."+admin[1]+"."+alice[2], "not signed by")
 		// Downgrades: to no signature, and to one whose secret is the public key.
-		expectBearer(t, server, "eyJhbGciOiJub25lIn0."+admin[1]+".", "private key")
+		expectBearer(t, server, "eyJhbGciOiJub25lIn0."+admin[1]+".", `algorithm "none"`)
 		signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: p.Keys()}, nil))
-		expectBearer(t, server, must(must(signer.Sign([]byte("{}"))).CompactSerialize()), "private key")
+		expectBearer(t, server, must(must(signer.Sign([]byte("{}"))).CompactSerialize()), "does not fit")
 	})
 }
 

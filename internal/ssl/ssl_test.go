@@ -2,6 +2,8 @@ package ssl
 
 import (
 	"crypto/tls"
+	"crypto/x509"
+	"encoding/asn1"
 	"net"
 	"os"
 	"strings"
@@ -186,4 +188,23 @@ func FuzzName(f *testing.F) {
 		all, _ := parseRules(text)
 		_, _ = all.apply(Name(raw))
 	})
+}
+
+func TestWhatOnlyJavaAcceptsIsExplained(t *testing.T) {
+	authority := must(NewAuthority("ca", time.Hour))
+	node := issued(authority, Subject{"node", []string{"host"}}, time.Hour)
+	for want, data := range map[string][]byte{"JCEKS": {0xce, 0xce, 0xce, 0xce, 0}, "in DER": node.Trusted()[0].Raw} {
+		_, err := decodeStore(data, passwords{})
+		says(t, want, err, want)
+	}
+	for want, change := range map[string]func(*x509.Certificate){
+		"SHA-1":              func(c *x509.Certificate) { c.SignatureAlgorithm = x509.ECDSAWithSHA1 },
+		"critical extension": func(c *x509.Certificate) { c.UnhandledCriticalExtensions = []asn1.ObjectIdentifier{{1, 2}} },
+	} {
+		leaf := *node.Own()[0]
+		change(&leaf)
+		if hint := Cure(node.CheckClient([]*x509.Certificate{&leaf})); !strings.Contains(hint, want) {
+			t.Errorf("%q, want %q", hint, want)
+		}
+	}
 }

@@ -71,8 +71,8 @@ type Options struct {
 	Names []string
 	// MaxRequests bounds the requests that are served at once; by default 1,024.
 	MaxRequests int
-	// Recheck is how long a deleted user or an old password may still count, and how long an
-	// identity that nobody uses is kept at least; by default 30 s.
+	// Recheck is how long a revoked credential may still be accepted if Cluster.PasswordVersion does not show the
+	// revocation, and how long an unused identity is kept at least; by default 30 s.
 	Recheck time.Duration
 	// Logger is nil to discard.
 	Logger *slog.Logger

@@ -159,6 +159,9 @@ func (p *identities) newIdentity(c credentials, addr netip.Addr) *Identity {
 
 // login finds the mechanism by which the cluster knows a user.
 func (p *identities) login(ctx context.Context, id *Identity) error {
+	if id.expired() {
+		return errTokenExpired
+	}
 	ctx, cancel := context.WithTimeout(ctx, Timeout*2/3)
 	defer cancel()
 	for _, m := range id.credentials.mechanisms(p.host.cluster.Mechanisms) {
@@ -180,7 +183,8 @@ func (p *identities) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) 
 	defer p.logins.Release(1)
 	version := id.passwordVersion() // Read it first, so that a change during the login is noticed afterwards.
 	err := p.try(ctx, id, opts...)
-	// A broker accepts a token that expired within the allowed clock skew, and then closes the connection.
+	// The token may have expired meanwhile. A broker then accepts the login, because it allows for clock skew, but it
+	// closes the connection at the first request.
 	if id.expired() {
 		return errTokenExpired
 	}

@@ -114,3 +114,64 @@ func TestEachScramUserHasAResult(t *testing.T) {
 		t.Errorf("%s, %s", got, show(result.Records))
 	}
 }
+
+func TestSuperUsersShortenButDoNotExtendTokens(t *testing.T) {
+	b := activeBench(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k", "super.users=User:root")
+	token := b.createToken("User:owner", "renewer")
+	expire := func(periodMs int64) *metadata.DelegationTokenRecord {
+		req := &kmsg.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryPeriodMillis: periodMs}
+		b.do(func() Result { return b.core.ExpireDelegationToken(b.now, "User:root", req) })
+		return b.image.DelegationToken(token.TokenID)
+	}
+	want := b.now.UnixMilli() + 1000
+	for _, periodMs := range []int64{1000, math.MaxInt64} {
+		if got := expire(periodMs).ExpirationTimestamp; got != want {
+			t.Errorf("period %d: the expiry is %d, want %d", periodMs, got, want)
+		}
+	}
+	if expire(-1) != nil {
+		t.Error("the token was not removed")
+	}
+}
+
+func TestDeletingAUserRevokesItsTokens(t *testing.T) {
+	b := activeBench(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k")
+	alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) {
+		b.do(func() Result { return b.core.AlterUserScramCredentials(b.now, &req) })
+	}
+	set := func(mechanism int8) {
+		alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			{Name: "alice", Mechanism: mechanism, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")},
+		}})
+	}
+	remove := func(mechanism int8) {
+		alter(kmsg.AlterUserSCRAMCredentialsRequest{
+			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "alice", Mechanism: mechanism}},
+		})
+	}
+	create := func(requester, owner string) string {
+		req := &kmsg.CreateDelegationTokenRequest{OwnerPrincipalName: &owner}
+		result := b.do(func() Result { return b.core.CreateDelegationToken(b.now, "User:"+requester, req) })
+		return result.Response.(*kmsg.CreateDelegationTokenResponse).TokenID
+	}
+	set(1)
+	set(2)
+	owned, requested, other := create("bob", "alice"), create("alice", "bob"), b.createToken("User:bob", "alice").TokenID
+	exists := func(id string) bool { return b.image.DelegationToken(id) != nil }
+	if remove(1); !exists(owned) || !exists(requested) {
+		t.Error("tokens were removed although the user still has a credential")
+	}
+	if remove(2); exists(owned) || exists(requested) || !exists(other) {
+		t.Errorf("tokens left: owned %v, requested %v, other %v", exists(owned), exists(requested), exists(other))
+	}
+	if create("alice", "bob") != "" || create("bob", "alice") != "" {
+		t.Error("a request that was in flight during the deletion created a token")
+	}
+	if set(1); create("alice", "alice") == "" {
+		t.Error("the user was created again and gets no token")
+	}
+	remove(1)
+	if b.now = b.now.Add(deletedUserMemory); create("alice", "alice") == "" {
+		t.Error("the name stays blocked for other mechanisms")
+	}
+}

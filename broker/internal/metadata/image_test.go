@@ -482,3 +482,17 @@ func TestLeftReplicas(t *testing.T) {
 		}
 	}
 }
+
+func TestDeltaRemembersARemovedScramCredential(t *testing.T) {
+	first := NewDelta(EmptyImage())
+	if err := first.Replay(&RemoveUserScramCredentialRecord{Name: "alice", Mechanism: 1}); err != nil {
+		t.Fatal(err)
+	}
+	second := NewDelta(first.Apply(0, 0))
+	if err := second.Replay(&UserScramCredentialRecord{Name: "alice", Mechanism: 1}); err != nil {
+		t.Fatal(err)
+	}
+	if both := first.Then(second); !both.ScramRemoved(1, "alice") || both.ScramRemoved(2, "alice") {
+		t.Error("the combined delta must report the removal, and only for its mechanism")
+	}
+}

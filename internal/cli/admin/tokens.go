@@ -175,7 +175,8 @@ func (t *tool) newTokensExpire() *cobra.Command {
 		Use:     "expire TOKEN",
 		Aliases: []string{"delete", "rm"},
 		Short:   "End a token",
-		Long:    "End a token. Open connections go on until they have to log in again (connections.max.reauth.ms).",
+		Long: `End a token, as its owner, one of its renewers or a super user. Moldau closes the connections that
+logged in with it. Apache Kafka keeps them open, and does not let super users end the tokens of others.`,
 		Example: "  moldau tokens expire KZ8S2o4yRJW9xN0pP3oOrg",
 		Args:    cmdline.Args(1, 1),
 		RunE: t.run(func(ctx context.Context, s *session, args []string) error {

@@ -199,8 +199,8 @@ func (t *tool) newUsersDelete() *cobra.Command {
 		Use:     "delete NAME...",
 		Aliases: []string{"rm", "remove"},
 		Short:   "Delete the passwords of users",
-		Long: `Delete the passwords of users. Their ACLs, quotas and delegation tokens stay, and open connections
-go on until they have to log in again (connections.max.reauth.ms).
+		Long: `Delete the passwords of users. Their ACLs and quotas stay. Moldau closes their open connections, and
+removes a user's delegation tokens with the last password. Apache Kafka keeps both.
 
 At a terminal it asks first; elsewhere it wants -y.`,
 		Example: `  moldau users delete alice

@@ -1,0 +1,247 @@
+package broker
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/sasl"
+	"moldau.dev/moldau/internal/sasl/sasltest"
+	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/web"
+)
+
+// The test of all credentials, revocations and ways in is TestRevocation in package rest.
+
+func askOn(conn net.Conn) sasl.Ask {
+	return func(req kmsg.Request) (kmsg.Response, error) {
+		_, _ = conn.Write(frameOf(req, 1)) // Reading reports the error.
+		frame, err := readFrame(conn)
+		resp := req.ResponseKind()
+		if err == nil {
+			_, err = protocol.DecodeResponse(resp, frame)
+		}
+		return resp, err
+	}
+}
+
+func scramAs(user string) sasl.Client {
+	return franzscram.Auth{User: user, Pass: "secret"}.AsSha512Mechanism()
+}
+
+func setPassword(t *testing.T, admin *kadm.Client, user, password string) {
+	t.Helper()
+	set := []kadm.UpsertSCRAM{{User: user, Mechanism: kadm.ScramSha512, Iterations: 4096, Password: password}}
+	if results, err := admin.AlterUserSCRAMs(t.Context(), nil, set); err != nil || !results.Ok() {
+		t.Fatal(results, err)
+	}
+}
+
+func deleteUser(t *testing.T, admin *kadm.Client, user string) {
+	t.Helper()
+	remove := []kadm.DeleteSCRAM{{User: user, Mechanism: kadm.ScramSha512}}
+	if results, err := admin.AlterUserSCRAMs(t.Context(), remove, nil); err != nil || !results.Ok() {
+		t.Fatal(results, err)
+	}
+}
+
+// startSCRAMCluster starts a controller with a broker, and a second broker. They log in as the SCRAM user "node".
+func startSCRAMCluster(t *testing.T) *testCluster {
+	const entry = ".scram-sha-512.sasl.jaas.config=" + sasl.SCRAMModule + ` required username="node" password="secret";`
+	c := newTestCluster(t, 2, func(controllers []string) string { return staticVoters(controllers[:1]) },
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-512",
+		"sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512", "sasl.mechanism.controller.protocol=SCRAM-SHA-512",
+		"listener.name.plaintext"+entry, "listener.name.controller"+entry, "min.insync.replicas=2",
+		"connection.failed.authentication.delay.ms=0", "controlled.shutdown.enable=false")
+	c.configs[1].Overrides = append(c.configs[1].Overrides, "process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[1])
+	for _, cfg := range c.configs {
+		var o FormatOptions
+		for _, user := range []string{"node", "admin", "alice", "bob"} {
+			o.AddSCRAM = append(o.AddSCRAM, "SCRAM-SHA-512=[name="+user+",password=secret]")
+		}
+		if _, err := Format(t.Context(), cfg, o); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.start(0, 1)
+	return c
+}
+
+func TestCredentialsInACluster(t *testing.T) {
+	c := startSCRAMCluster(t)
+	client := c.client(kgo.SASL(scramAs("admin")))
+	admin, remote := kadm.NewClient(client), c.nodes[1]
+	if _, err := admin.CreateTopic(t.Context(), 1, 2, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	replicate := func(t *testing.T) {
+		if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	replicate(t)
+
+	t.Run("a voucher is valid for one principal until it expires", func(t *testing.T) {
+		ctx, expire := context.WithCancel(t.Context())
+		defer expire()
+		voucher := c.nodes[0].vouchers.issue(ctx, c.nodes[0].nodeID(), vouchedUser{"User:alice", netip.MustParseAddr("10.1.2.3")})
+		greeting := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: web.Software, ClientSoftwareVersion: voucher}
+		works := func(n *testNode, user string, afterLogin bool) bool {
+			ask := askOn(n.dial("PLAINTEXT"))
+			greet := func() bool {
+				resp, err := ask(greeting)
+				return err == nil && resp.(*kmsg.ApiVersionsResponse).ErrorCode == 0
+			}
+			if !afterLogin && !greet() {
+				return false
+			}
+			if _, err := sasl.Login(t.Context(), scramAs(user), "", ask); err != nil || afterLogin && !greet() {
+				return false
+			}
+			_, err := ask(&kmsg.MetadataRequest{Version: 1})
+			return err == nil
+		}
+		for _, n := range c.nodes {
+			for _, afterLogin := range []bool{false, true} {
+				if alice, bob := works(n, "alice", afterLogin), works(n, "bob", afterLogin); !alice || bob {
+					t.Errorf("node %d, after the login %v: works for alice %v, for bob %v", n.nodeID(), afterLogin, alice, bob)
+				}
+			}
+		}
+		expire()
+		await(t, func() bool { return !works(c.nodes[0], "alice", false) && !works(remote, "alice", false) })
+	})
+
+	t.Run("a deletion ends a long poll at another broker", func(t *testing.T) {
+		leader := c.nodes[0]
+		if leader.metadata.Image().Topic("t").Partition(0).Leader != leader.nodeID() {
+			leader = remote
+		}
+		polling, idle := askOn(leader.dial("PLAINTEXT")), askOn(remote.dial("PLAINTEXT"))
+		for _, ask := range []sasl.Ask{polling, idle} {
+			if _, err := sasl.Login(t.Context(), scramAs("alice"), "", ask); err != nil {
+				t.Fatal(err)
+			}
+		}
+		fetch := kmsg.NewPtrFetchRequest()
+		fetch.Version, fetch.MinBytes, fetch.MaxWaitMillis = 4, 1<<20, 3_600_000
+		fetch.Topics = []kmsg.FetchRequestTopic{
+			{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20}}},
+		}
+		ended := make(chan error, 1)
+		go func() {
+			_, err := polling(fetch)
+			ended <- err
+		}()
+		replicate(t)
+		deleteUser(t, admin, "alice")
+		await(t, func() bool { return len(ended) > 0 })
+		await(t, func() bool {
+			_, err := idle(&kmsg.MetadataRequest{Version: 1})
+			return err != nil
+		})
+	})
+
+	t.Run("a login cannot be completed after the deletion", func(t *testing.T) {
+		ask, messages := askOn(remote.dial("PLAINTEXT")), 0
+		_, err := sasl.Login(t.Context(), scramAs("bob"), "", func(req kmsg.Request) (kmsg.Response, error) {
+			if messages++; messages == 3 { // The handshake and the first SCRAM message have been answered.
+				deleteUser(t, admin, "bob")
+				await(t, func() bool { return remote.passwordVersion("SCRAM-SHA-512", "bob") == "" })
+			}
+			return ask(req)
+		})
+		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
+			t.Errorf("login: %v", err)
+		}
+	})
+
+	t.Run("replication survives a change of the nodes' password", func(t *testing.T) {
+		setPassword(t, admin, "node", "new")
+		for _, n := range c.nodes {
+			await(t, func() bool { return n.metadata.PublishedOffset() >= c.nodes[0].metadata.Image().Offset() })
+		}
+		replicate(t)
+		setPassword(t, admin, "node", "secret")
+	})
+
+	t.Run("an administrator who deletes their own user gets the response", func(t *testing.T) {
+		deleteUser(t, admin, "admin")
+	})
+}
+
+func TestRemovingAnAuthorityClosesItsConnections(t *testing.T) {
+	kept, removed := newTestAuthority(t), newTestAuthority(t)
+	both := kept.file(slices.Concat(kept.CertificatePEM(), removed.CertificatePEM()))
+	n := startNode(t, kept.settings("ssl.truststore.location="+both)...)
+	alice := kept.client(kept.store("alice", time.Hour))
+	staying, errStaying := n.askOverTLS(alice)
+	leaving, errLeaving := n.askOverTLS(kept.client(removed.store("bob", time.Hour)))
+	if err := errors.Join(errStaying, errLeaving); err != nil {
+		t.Fatal(err)
+	}
+	change := []kadm.AlterConfig{{Name: "listener.name.plaintext.ssl.truststore.location", Value: &kept.trust}}
+	results, err := kadm.NewClient(n.client(kgo.DialTLSConfig(alice))).AlterBrokerConfigs(t.Context(), change, int32(n.nodeID()))
+	if err != nil || results[0].Err != nil {
+		t.Fatal(results, err)
+	}
+	await(t, func() bool { return askVersionsOver(leaving) != nil })
+	if err := askVersionsOver(staying); err != nil {
+		t.Errorf("the connection of the other authority: %v", err)
+	}
+}
+
+func TestSASLNamesAreKeptApartFromNodes(t *testing.T) {
+	a, provider := newTestAuthority(t), sasltest.Start(t)
+	oauthSettings := []string{
+		"sasl.enabled.mechanisms=OAUTHBEARER", "connection.failed.authentication.delay.ms=0",
+		"sasl.oauthbearer.jwks.endpoint.url=" + provider.URL + "/keys",
+		"sasl.oauthbearer.expected.issuer=" + sasltest.Issuer, "sasl.oauthbearer.expected.audience=" + sasltest.Audience,
+		"listeners=PLAINTEXT://localhost:0,OUT://localhost:0,CONTROLLER://localhost:0",
+		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL,OUT:SASL_SSL", "super.users=User:CN=peer;User:admin",
+	}
+	for name, test := range map[string]struct {
+		setting  string
+		outcomes map[string]string
+	}{
+		"distinguished names": {"ssl.principal.mapping.rules=DEFAULT", map[string]string{
+			"CN=node": "refused", "CN=peer": "refused", "CN=alice": "accepted", "admin": "accepted", "node": "accepted",
+		}},
+		"short names":     {"ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/", map[string]string{"node": "warning"}},
+		"anonymous nodes": {"ssl.client.auth=none", map[string]string{"ANONYMOUS": "refused", "alice": "accepted"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := prepareNodeOn(t, memfs.New(), a.settings(append(oauthSettings, test.setting)...)...)
+			logged := logToFile(t, &n.cfg)
+			n.start()
+			for subject, want := range test.outcomes {
+				ask := askOn(tls.Client(n.dial("OUT"), a.client("")))
+				_, err := sasl.Login(t.Context(), oauth.Auth{Token: provider.Token(subject, nil)}.AsMechanism(), "", ask)
+				got := "accepted"
+				if errors.Is(err, kerr.SaslAuthenticationFailed) && strings.Contains(logged(), "reserved for nodes") {
+					got = "refused"
+				} else if strings.Contains(logged(), "same principal as a node") {
+					got = "warning"
+				}
+				if got != want || got != "refused" && err != nil {
+					t.Errorf("%s: %s (%v), want %s", subject, got, err, want)
+				}
+			}
+		})
+	}
+}
