@@ -70,9 +70,9 @@ type Node struct {
 	http       httpPorts
 	web        atomic.Pointer[web.Host]
 	// cleaner is nil until the broker has taken up its partitions.
-	cleaner  atomic.Pointer[cleaner.Cleaner]
-	relays   relays
-	vouchers vouchers
+	cleaner       atomic.Pointer[cleaner.Cleaner]
+	relays        relays
+	addressTokens addressTokens
 	// loading tells how far the logs are opened.
 	loading   storage.Loading
 	openFiles openFiles

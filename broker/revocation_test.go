@@ -68,7 +68,8 @@ func startSCRAMCluster(t *testing.T) *testCluster {
 		"sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512", "sasl.mechanism.controller.protocol=SCRAM-SHA-512",
 		"listener.name.plaintext"+entry, "listener.name.controller"+entry, "min.insync.replicas=2",
 		"connection.failed.authentication.delay.ms=0", "controlled.shutdown.enable=false")
-	c.configs[1].Overrides = append(c.configs[1].Overrides, "process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[1])
+	c.configs[1].Overrides = append(c.configs[1].Overrides,
+		"process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[1])
 	for _, cfg := range c.configs {
 		var o FormatOptions
 		for _, user := range []string{"node", "admin", "alice", "bob"} {
@@ -96,11 +97,12 @@ func TestCredentialsInACluster(t *testing.T) {
 	}
 	replicate(t)
 
-	t.Run("a voucher is valid for one principal until it expires", func(t *testing.T) {
+	t.Run("an address token is valid for one principal until it expires", func(t *testing.T) {
 		ctx, expire := context.WithCancel(t.Context())
 		defer expire()
-		voucher := c.nodes[0].vouchers.issue(ctx, c.nodes[0].nodeID(), vouchedUser{"User:alice", netip.MustParseAddr("10.1.2.3")})
-		greeting := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: web.Software, ClientSoftwareVersion: voucher}
+		user := httpUser{"User:alice", netip.MustParseAddr("10.1.2.3")}
+		token := c.nodes[0].addressTokens.issue(ctx, c.nodes[0].nodeID(), user)
+		greeting := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: web.Software, ClientSoftwareVersion: token}
 		works := func(n *testNode, user string, afterLogin bool) bool {
 			ask := askOn(n.dial("PLAINTEXT"))
 			greet := func() bool {
@@ -119,7 +121,7 @@ func TestCredentialsInACluster(t *testing.T) {
 		for _, n := range c.nodes {
 			for _, afterLogin := range []bool{false, true} {
 				if alice, bob := works(n, "alice", afterLogin), works(n, "bob", afterLogin); !alice || bob {
-					t.Errorf("node %d, after the login %v: works for alice %v, for bob %v", n.nodeID(), afterLogin, alice, bob)
+					t.Errorf("node %d, after login %v: alice %v, bob %v", n.nodeID(), afterLogin, alice, bob)
 				}
 			}
 		}
@@ -160,7 +162,7 @@ func TestCredentialsInACluster(t *testing.T) {
 	t.Run("a login cannot be completed after the deletion", func(t *testing.T) {
 		ask, messages := askOn(remote.dial("PLAINTEXT")), 0
 		_, err := sasl.Login(t.Context(), scramAs("bob"), "", func(req kmsg.Request) (kmsg.Response, error) {
-			if messages++; messages == 3 { // The handshake and the first SCRAM message have been answered.
+			if messages++; messages == 3 { // This is the second SCRAM message, with the proof.
 				deleteUser(t, admin, "bob")
 				await(t, func() bool { return remote.passwordVersion("SCRAM-SHA-512", "bob") == "" })
 			}
@@ -196,7 +198,8 @@ func TestRemovingAnAuthorityClosesItsConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	change := []kadm.AlterConfig{{Name: "listener.name.plaintext.ssl.truststore.location", Value: &kept.trust}}
-	results, err := kadm.NewClient(n.client(kgo.DialTLSConfig(alice))).AlterBrokerConfigs(t.Context(), change, int32(n.nodeID()))
+	admin := kadm.NewClient(n.client(kgo.DialTLSConfig(alice)))
+	results, err := admin.AlterBrokerConfigs(t.Context(), change, int32(n.nodeID()))
 	if err != nil || results[0].Err != nil {
 		t.Fatal(results, err)
 	}
@@ -211,9 +214,11 @@ func TestSASLNamesAreKeptApartFromNodes(t *testing.T) {
 	oauthSettings := []string{
 		"sasl.enabled.mechanisms=OAUTHBEARER", "connection.failed.authentication.delay.ms=0",
 		"sasl.oauthbearer.jwks.endpoint.url=" + provider.URL + "/keys",
-		"sasl.oauthbearer.expected.issuer=" + sasltest.Issuer, "sasl.oauthbearer.expected.audience=" + sasltest.Audience,
+		"sasl.oauthbearer.expected.issuer=" + sasltest.Issuer,
+		"sasl.oauthbearer.expected.audience=" + sasltest.Audience,
 		"listeners=PLAINTEXT://localhost:0,OUT://localhost:0,CONTROLLER://localhost:0",
-		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL,OUT:SASL_SSL", "super.users=User:CN=peer;User:admin",
+		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL,OUT:SASL_SSL",
+		"super.users=User:CN=peer;User:admin",
 	}
 	for name, test := range map[string]struct {
 		setting  string
@@ -231,7 +236,8 @@ func TestSASLNamesAreKeptApartFromNodes(t *testing.T) {
 			n.start()
 			for subject, want := range test.outcomes {
 				ask := askOn(tls.Client(n.dial("OUT"), a.client("")))
-				_, err := sasl.Login(t.Context(), oauth.Auth{Token: provider.Token(subject, nil)}.AsMechanism(), "", ask)
+				login := oauth.Auth{Token: provider.Token(subject, nil)}.AsMechanism()
+				_, err := sasl.Login(t.Context(), login, "", ask)
 				got := "accepted"
 				if errors.Is(err, kerr.SaslAuthenticationFailed) && strings.Contains(logged(), "reserved for nodes") {
 					got = "refused"

@@ -111,13 +111,13 @@ func (n *Node) serve(context.Context, *config.Static) error {
 
 // startServer serves all listeners of one kind.
 func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
-	table := n.audited(n.withVouchers(api.Table(handlers)))
+	table := n.audited(n.withAddressTokens(api.Table(handlers)))
 	n.mu.Lock() // From the limits that are read to the list that follows their changes.
 	handler := api.NewServer(kind, table, api.ServerOptions{
 		Node: request.Node{ID: n.nodeID(), SelfHost: n.selfHost, Authorizer: n.rights(), Quotas: n.quotas, Logger: n.logger}, CountErrors: n.metrics.CountErrors,
 	})
 	server := network.New(network.Options{
-		Handler: voucherGate{n.intercepted(n.unlessStale(n.onceLoaded(handler), kind), kind)},
+		Handler: addressTokenGate{n.intercepted(n.unlessStale(n.onceLoaded(handler), kind), kind)},
 		Limits:  n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
 		TLS: n.encryption(), Login: n.logins.Guard, Connect: n.quotas.Connect,
 	})

@@ -102,8 +102,8 @@ func (n *Node) wayForServices(b *config.Broker) (web.Cluster, error) {
 		User: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
 			opts := n.wayTo(b, users.Name, n.keyring.AnonymousDialer)
 			if from.IsValid() {
-				voucher := n.vouchers.issue(ctx, n.nodeID(), vouchedUser{principal, from})
-				opts = append(opts, kgo.SoftwareNameAndVersion(web.Software, voucher))
+				token := n.addressTokens.issue(ctx, n.nodeID(), httpUser{principal, from})
+				opts = append(opts, kgo.SoftwareNameAndVersion(web.Software, token))
 			}
 			return opts
 		},
@@ -213,8 +213,8 @@ func (n *Node) relayed(ctx context.Context, rc *request.Context, message []byte)
 	switch {
 	case rc.Listener != n.settings.static.Broker.InterBrokerListener:
 		return nil, errors.New("requests are relayed only by the listener of inter.broker.listener.name")
-	case bytes.HasPrefix(message, fmt.Append(nil, voucherPrefix, int32(n.nodeID()), "-")):
-		user, err := n.vouchers.lookUp(string(message))
+	case bytes.HasPrefix(message, fmt.Append(nil, addressTokenPrefix, int32(n.nodeID()), "-")):
+		user, err := n.addressTokens.lookUp(string(message))
 		if err != nil {
 			return nil, err
 		}
@@ -233,7 +233,7 @@ const idleRelays = 8
 type relays struct {
 	options peer.Options
 	idle    chan *peer.Client
-	// redeeming bounds the concurrent requests about the vouchers of other brokers.
+	// redeeming bounds the concurrent requests about the address tokens of other brokers.
 	redeeming *semaphore.Weighted
 }
 

@@ -156,7 +156,8 @@ func TestDeletingAUserRevokesItsTokens(t *testing.T) {
 	}
 	set(1)
 	set(2)
-	owned, requested, other := create("bob", "alice"), create("alice", "bob"), b.createToken("User:bob", "alice").TokenID
+	owned, requested := create("bob", "alice"), create("alice", "bob")
+	other := b.createToken("User:bob", "alice").TokenID
 	exists := func(id string) bool { return b.image.DelegationToken(id) != nil }
 	if remove(1); !exists(owned) || !exists(requested) {
 		t.Error("tokens were removed although the user still has a credential")

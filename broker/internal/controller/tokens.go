@@ -95,7 +95,7 @@ func (c *Core) RenewDelegationToken(now time.Time, principal string, req *kmsg.R
 // removes it.
 //
 // Differs from Kafka: a super user can remove any token or shorten its life, so that a leaked token can be revoked
-// without its owner. Kafka answers DELEGATION_TOKEN_OWNER_MISMATCH.
+// without its owner. Kafka returns DELEGATION_TOKEN_OWNER_MISMATCH.
 func (c *Core) ExpireDelegationToken(now time.Time, principal string, req *kmsg.ExpireDelegationTokenRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	t, err := c.token(req.HMAC)

@@ -65,7 +65,8 @@ func (all *Logins) identifiesNode(own ownLogin, principal string) bool {
 	if principal == anonymous {
 		return stores.Server().ClientAuth == tls.NoClientCert
 	}
-	if self, err := stores.Principal(tls.ConnectionState{PeerCertificates: stores.Own()}); err == nil && self == principal {
+	self, err := stores.Principal(tls.ConnectionState{PeerCertificates: stores.Own()})
+	if err == nil && self == principal {
 		return true
 	}
 	return strings.Contains(principal, "=") && slices.Contains(config.Policy(all.o.Config.Raw()).SuperUsers, principal)

@@ -35,9 +35,9 @@ type Conn struct {
 	Listener string
 	// ClientHost is the client's address as Kafka prints it, "/127.0.0.1".
 	ClientHost string
-	// VouchedFor is the only principal that may use the connection after a voucher has replaced ClientHost. It is
-	// empty otherwise. Only the connection's handlers may access it.
-	VouchedFor string
+	// RequiredPrincipal is the only principal that may use the connection after an address token has replaced
+	// ClientHost. It is empty otherwise. Only the connection's handlers may access it.
+	RequiredPrincipal string
 
 	server        *Server
 	link          link

@@ -28,7 +28,7 @@ func (c *Conn) ByToken() bool { return c.byToken.Load() }
 func (c *Conn) MarkByToken() { c.byToken.Store(true) }
 
 // Evict ends the connection of a client whose credential has been revoked. No further request is read. Requests in
-// flight are still answered, and long polls are answered at once. Evict may be called from any goroutine.
+// flight still get their responses, and long polls get them at once. Evict may be called from any goroutine.
 func (c *Conn) Evict() {
 	c.mu.Lock()
 	if c.phase.Load() < closing {
