@@ -97,12 +97,14 @@ func (n *Node) withAddressTokens(table []api.API) []api.API {
 			continue
 		}
 		table[i].Handle = func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
-			if rc.ClientID == web.Software && rc.Version < 3 { // After resets the client falls back on one without software.
+			// After connection resets, the client falls back to a version that cannot carry a token.
+			if rc.ClientID == web.Software && rc.Version < 3 {
 				return rc.Refuse(req, kerr.InvalidRequest)
 			}
 			r := req.(*kmsg.ApiVersionsRequest)
 			token := r.ClientSoftwareVersion
-			if !rc.FromController && r.ClientSoftwareName == web.Software && strings.HasPrefix(token, addressTokenPrefix) {
+			hasToken := r.ClientSoftwareName == web.Software && strings.HasPrefix(token, addressTokenPrefix)
+			if hasToken && !rc.FromController {
 				user, err := n.redeem(ctx, token)
 				if err != nil {
 					rc.Conn.Blame("Cannot verify a connection that claims to act for an HTTP user", rc.ClientID, err)

@@ -238,7 +238,9 @@ type relays struct {
 }
 
 func (n *Node) openRelays(_ context.Context, static *config.Static) error {
-	n.relays = relays{n.brokerPeers(static.Broker), make(chan *peer.Client, idleRelays), semaphore.NewWeighted(idleRelays)}
+	n.relays = relays{
+		n.brokerPeers(static.Broker), make(chan *peer.Client, idleRelays), semaphore.NewWeighted(idleRelays),
+	}
 	n.relays.options.RequestTimeout = web.Timeout
 	n.onStop("relays", n.relays.close)
 	return nil

@@ -47,7 +47,8 @@ func startSecured(t *testing.T) *securedNode {
 		return handler, err
 	}
 	n.Node = webtest.Start(t, web.Services{REST: open, Console: Open}, 1, authorizer,
-		"super.users=User:root;User:ANONYMOUS", "allow.everyone.if.no.acl.found=true", "delegation.token.secret.key=key",
+		"super.users=User:root;User:ANONYMOUS", "allow.everyone.if.no.acl.found=true",
+		"delegation.token.secret.key=key",
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"inter.broker.listener.name=PLAINTEXT", "connection.failed.authentication.delay.ms=0",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
@@ -180,7 +181,8 @@ func (h *holder) consoleSession() user {
 	browser := at(h.t, h.Console)
 	browser.client = &http.Client{}
 	browser.client.Jar, _ = cookiejar.New(nil)
-	browser.with("Content-Type", "application/json").want(`POST /session {"user":"`+h.name+`","password":"secret"}`, 200)
+	login := `POST /session {"user":"` + h.name + `","password":"secret"}`
+	browser.with("Content-Type", "application/json").want(login, 200)
 	return browser
 }
 
@@ -191,7 +193,8 @@ func (h *holder) follow(u user, prefix string) func() bool {
 	lines := bufio.NewScanner(resp.Body)
 	return func() bool {
 		marker := rand.Text()
-		if err := h.root.ProduceSync(h.t.Context(), &kgo.Record{Topic: "t", Value: []byte(marker)}).FirstErr(); err != nil {
+		record := &kgo.Record{Topic: "t", Value: []byte(marker)}
+		if err := h.root.ProduceSync(h.t.Context(), record).FirstErr(); err != nil {
 			h.t.Fatal(err)
 		}
 		for lines.Scan() {
@@ -241,7 +244,8 @@ var (
 			return func() bool { return accepted(h.overHTTP(), "GET /topics") }
 		}},
 		{name: "pooled producer", open: func(h *holder) func() bool {
-			return func() bool { return accepted(h.overHTTP().sending("json"), `POST /topics/t {"records":[{"value":1}]}`) }
+			producer := h.overHTTP().sending("json")
+			return func() bool { return accepted(producer, `POST /topics/t {"records":[{"value":1}]}`) }
 		}},
 	}
 )
@@ -325,7 +329,9 @@ func TestRevocation(t *testing.T) {
 			{name: "password changed", apply: changePassword, spares: openConnection.name},
 			{name: "other mechanism deleted", apply: deleteOtherMechanism, harmless: true},
 		} {
-			t.Run(fmt.Sprint(m, " password/", change.name), func(t *testing.T) { change.check(n.withPassword(t, m), ways) })
+			t.Run(fmt.Sprint(m, " password/", change.name), func(t *testing.T) {
+				change.check(n.withPassword(t, m), ways)
+			})
 		}
 		t.Run(fmt.Sprint(m, " password/same password set again"), func(t *testing.T) {
 			change := credentialChange{apply: func(h *holder) { h.setPassword(m, "secret") }, harmless: true}

@@ -90,7 +90,8 @@ func TestUsersActAsThemselves(t *testing.T) {
 func TestNobodyVouchesForThemselves(t *testing.T) {
 	t.Parallel()
 	for _, node := range start(t, 2) {
-		client, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.SoftwareNameAndVersion(web.Software, "for-1-"+strings.Repeat("0", 32)))
+		forged := kgo.SoftwareNameAndVersion(web.Software, "for-1-"+strings.Repeat("0", 32))
+		client, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka), forged)
 		if client.Ping(t.Context()) == nil {
 			t.Error("a forged voucher is taken")
 		}

@@ -17,8 +17,8 @@ import (
 const (
 	// endpointTimeout stands for sasl.login.connect.timeout.ms and sasl.login.read.timeout.ms where
 	// they are not set.
-	endpointTimeout = 10 * time.Second
-	maxAnswerBytes  = 1 << 20
+	endpointTimeout  = 10 * time.Second
+	maxResponseBytes = 1 << 20
 )
 
 // endpoint is where an identity provider has keys or tokens: a URL of HTTP, or of a file.
@@ -85,14 +85,14 @@ func (e *endpoint) do(req *http.Request) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }() // Only read.
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	if resp.StatusCode/100 != 2 {
 		problem := parseClaims(body) // RFC 6749, 5.2.
 		cause := strings.Fields(resp.Status + " " + problem.text("error") + " " + problem.text("error_description"))
-		return nil, fmt.Errorf("%s answers %.400s", e, strings.Join(cause, " "))
+		return nil, fmt.Errorf("%s responds with %.400s", e, strings.Join(cause, " "))
 	}
-	if len(body) > maxAnswerBytes {
-		return nil, fmt.Errorf("the response of %s has more than %d bytes", e, maxAnswerBytes)
+	if len(body) > maxResponseBytes {
+		return nil, fmt.Errorf("the response of %s has more than %d bytes", e, maxResponseBytes)
 	}
 	return body, err
 }

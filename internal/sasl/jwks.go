@@ -97,7 +97,9 @@ func parseRSAKey(members claims) (*rsa.PublicKey, error) {
 
 func parseECKey(members claims) (*ecdsa.PublicKey, error) {
 	name := members.text("crv")
-	curve := map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()}[name]
+	curve := map[string]elliptic.Curve{
+		"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521(),
+	}[name]
 	if curve == nil {
 		return nil, fmt.Errorf("its curve %.20q is not supported, only P-256, P-384 and P-521 are", name)
 	}

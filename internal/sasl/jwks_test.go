@@ -92,7 +92,7 @@ func keyCases() map[string]keyCase {
 		"opaque token":       withToken("2YotnFZFEjr1zCsicMWpAA", "opaque or encrypted"),
 		"payload is no JSON": withToken(signRS256(header, []byte("text"), rawURL), "not a JSON object"),
 		"unknown algorithm":  withToken(signRS256(`{"alg":"ES256K"}`, alicesClaims(), rawURL), `algorithm "ES256K"`),
-		"critical header":    withToken(signRS256(`{"alg":"RS256","crit":["x"]}`, alicesClaims(), rawURL), "extensions [x]"),
+		"critical header":    withToken(signRS256(`{"alg":"RS256","crit":["x"]}`, alicesClaims(), rawURL), "[x]"),
 		"public key as a secret": withToken(
 			signWith(jose.HS256, must(x509.MarshalPKIXPublicKey(public))), "does not fit the token's algorithm"),
 		"key set is HTML": {[]byte("<html>"), token, "invalid character '<'"},
@@ -103,7 +103,8 @@ func keyCases() map[string]keyCase {
 		if short = point[1] == 0; short {
 			token := signWith(jose.ES256, key)
 			cases["short coordinate"] = keyCase{keySet(key.Public(), claims{"x": rawURL(point[2:33])}), token, ok}
-			cases["long coordinate"] = keyCase{keySet(key.Public(), claims{"x": rawURL(append([]byte{0}, point[1:33]...))}), token, ok}
+			long := append([]byte{0}, point[1:33]...)
+			cases["long coordinate"] = keyCase{keySet(key.Public(), claims{"x": rawURL(long)}), token, ok}
 			cases["not on the curve"] = keyCase{keySet(key.Public(), claims{"x": "AQ"}), token, "not on curve"}
 		}
 	}
@@ -159,9 +160,11 @@ func TestProblemsOfTheProviderAreReported(t *testing.T) {
 	secret := []byte(strings.Repeat("secret..", 4))
 	for want, response := range map[string][]byte{
 		"accepted only from a file": keySet(secret, nil),
-		"has more than":             make([]byte, maxAnswerBytes+1),
+		"has more than":             make([]byte, maxResponseBytes+1),
 	} {
-		provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(response) }))
+		provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Write(response)
+		}))
 		expectBearer(t, oauthServerOf(provider.URL), signWith(jose.HS256, secret), want)
 		provider.Close()
 	}

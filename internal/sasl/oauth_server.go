@@ -149,7 +149,7 @@ func (s *oauthServer) open(ctx context.Context, token string) (claims, *Refusal)
 	refuse := func(format string, args ...any) (claims, *Refusal) {
 		return nil, &Refusal{
 			Reason: fmt.Sprintf(format, args...),
-			Cure:   "have the client get a signed JSON Web Token from the provider: sasl.oauthbearer.token.endpoint.url",
+			Cure:   "have the client get a signed JSON Web Token: sasl.oauthbearer.token.endpoint.url",
 		}
 	}
 	alg, supported := parseAlgorithm(header.text("alg"))
@@ -203,7 +203,7 @@ func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, t
 		causes = slices.Insert(causes, 0, "the keys may be outdated, because the last fetch failed: "+err.Error())
 	}
 	return &Refusal{
-		Reason: fmt.Sprintf("the token is not signed by a usable key of the provider (%.1000s)", strings.Join(causes, "; ")),
+		Reason: fmt.Sprintf("the token is not signed by a usable key (%.1000s)", strings.Join(causes, "; ")),
 		Cure:   "check the keys at sasl.oauthbearer.jwks.endpoint.url, and that the client uses the same provider",
 	}
 }

@@ -198,8 +198,10 @@ func TestWhatOnlyJavaAcceptsIsExplained(t *testing.T) {
 		says(t, want, err, want)
 	}
 	for want, change := range map[string]func(*x509.Certificate){
-		"SHA-1":              func(c *x509.Certificate) { c.SignatureAlgorithm = x509.ECDSAWithSHA1 },
-		"critical extension": func(c *x509.Certificate) { c.UnhandledCriticalExtensions = []asn1.ObjectIdentifier{{1, 2}} },
+		"SHA-1": func(c *x509.Certificate) { c.SignatureAlgorithm = x509.ECDSAWithSHA1 },
+		"critical extension": func(c *x509.Certificate) {
+			c.UnhandledCriticalExtensions = []asn1.ObjectIdentifier{{1, 2}}
+		},
 	} {
 		leaf := *node.Own()[0]
 		change(&leaf)

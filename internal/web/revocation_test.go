@@ -26,7 +26,8 @@ func TestServerErrorsOfAnEndedLoginBecome401(t *testing.T) {
 	} {
 		w := httptest.NewRecorder()
 		WriteError(&boundResponse{ResponseWriter: w, id: test.id}, test.err)
-		if body := w.Body.String(); w.Code != test.status || !strings.Contains(body, test.body) || strings.Count(body, "\n") != 1 {
+		body := w.Body.String()
+		if w.Code != test.status || !strings.Contains(body, test.body) || strings.Count(body, "\n") != 1 {
 			t.Errorf("%s: %d %s", name, w.Code, body)
 		}
 	}
