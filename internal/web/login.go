@@ -243,7 +243,7 @@ func (p *identities) makeRoomLocked() bool {
 	return len(p.all) < maxIdentities
 }
 
-// watch lives as long as an identity: until nobody uses it, its token expires, or the cluster refuses its credentials.
+// watch lives as long as an identity: until it is unused, its token expires, or the cluster refuses its credentials.
 func (p *identities) watch(key identityKey, id *Identity) {
 	var expiry <-chan time.Time
 	if !id.expires.IsZero() {
@@ -256,7 +256,7 @@ func (p *identities) watch(key identityKey, id *Identity) {
 		case <-expiry:
 			p.revoke(key, id)
 		case <-id.wake:
-			_ = p.confirm(id.ctx, key, id) // If the cluster does not answer, the next tick tries again.
+			_ = p.confirm(id.ctx, key, id) // If the cluster does not respond, the next tick tries again.
 		case <-ticks:
 			if id.credentials != (credentials{}) && errors.Is(p.try(id.ctx, id), errCredentials) {
 				p.revoke(key, id)
