@@ -119,9 +119,12 @@ var meanings = map[string]meaning{
 		"the records are written, but too few replicas were in sync then", "the topic's min.insync.replicas asks for more",
 	},
 
-	"DELEGATION_TOKEN_AUTH_DISABLED":        {"the cluster has no delegation tokens", "give all nodes the same delegation.token.secret.key"},
-	"DELEGATION_TOKEN_REQUEST_NOT_ALLOWED":  {"this connection may not deal with tokens", "log in, with SASL or a certificate, and not with a token"},
-	"DELEGATION_TOKEN_OWNER_MISMATCH":       {"the token is somebody else's", "only its owner and its renewers may change it, not even super users"},
+	"DELEGATION_TOKEN_AUTH_DISABLED":       {"the cluster has no delegation tokens", "give all nodes the same delegation.token.secret.key"},
+	"DELEGATION_TOKEN_REQUEST_NOT_ALLOWED": {"this connection may not deal with tokens", "log in, with SASL or a certificate, and not with a token"},
+	"DELEGATION_TOKEN_OWNER_MISMATCH": {
+		"the token belongs to another user",
+		"only its owner and its renewers may renew it; on Moldau a super user may also expire it",
+	},
 	"DELEGATION_TOKEN_EXPIRED":              {"the token has expired", "'moldau tokens create' makes a new one"},
 	"DELEGATION_TOKEN_AUTHORIZATION_FAILED": {"you may not make tokens of this user", "an ACL of that user must allow CreateTokens for your principal"},
 }
