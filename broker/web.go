@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -97,11 +97,13 @@ func (n *Node) wayForServices(b *config.Broker) (web.Cluster, error) {
 		return web.Cluster{}, err
 	}
 	way := web.Cluster{
-		Own: n.clientOptions(b, b.InterBrokerListener),
-		User: func(from netip.Addr) []kgo.Opt {
+		Own:             n.clientOptions(b, b.InterBrokerListener),
+		PasswordVersion: n.passwordVersion,
+		User: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
 			opts := n.wayTo(b, users.Name, n.keyring.AnonymousDialer)
 			if from.IsValid() {
-				opts = append(opts, kgo.SoftwareNameAndVersion(web.Software, n.voucher(from)))
+				token := n.addressTokens.issue(ctx, n.nodeID(), httpUser{principal, from})
+				opts = append(opts, kgo.SoftwareNameAndVersion(web.Software, token))
 			}
 			return opts
 		},
@@ -211,9 +213,12 @@ func (n *Node) relayed(ctx context.Context, rc *request.Context, message []byte)
 	switch {
 	case rc.Listener != n.settings.static.Broker.InterBrokerListener:
 		return nil, errors.New("requests are relayed only by the listener of inter.broker.listener.name")
-	case bytes.HasPrefix(message, fmt.Append(nil, voucherPrefix, int32(n.nodeID()), "-")):
-		_, err := n.redeem(ctx, string(message))
-		return message, err
+	case bytes.HasPrefix(message, fmt.Append(nil, addressTokenPrefix, int32(n.nodeID()), "-")):
+		user, err := n.addressTokens.lookUp(string(message))
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(user)
 	case host == nil:
 		return nil, web.ErrNotReady
 	}
@@ -228,13 +233,14 @@ const idleRelays = 8
 type relays struct {
 	options peer.Options
 	idle    chan *peer.Client
-	// secret is the key of this node's vouchers; redeeming bounds the questions about those of others.
-	secret    string
+	// redeeming bounds the concurrent requests about the address tokens of other brokers.
 	redeeming *semaphore.Weighted
 }
 
 func (n *Node) openRelays(_ context.Context, static *config.Static) error {
-	n.relays = relays{n.brokerPeers(static.Broker), make(chan *peer.Client, idleRelays), rand.Text(), semaphore.NewWeighted(idleRelays)}
+	n.relays = relays{
+		n.brokerPeers(static.Broker), make(chan *peer.Client, idleRelays), semaphore.NewWeighted(idleRelays),
+	}
 	n.relays.options.RequestTimeout = web.Timeout
 	n.onStop("relays", n.relays.close)
 	return nil
