@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -14,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/web"
 )
 
@@ -21,10 +23,15 @@ import (
 type httpPorts struct {
 	web.Server
 	addrs map[web.Service]net.Addr
+	// rejections counts what the ports and the services have rejected at their limits.
+	rejections fair.Stats
 }
 
 // profileTimeout bounds a profile, which takes as long as its reader asks for.
 const profileTimeout = 5 * time.Minute
+
+// scrapeTimeout limits how long a scrape waits for other scrapes. It leaves time to send the response.
+const scrapeTimeout = web.Timeout * 2 / 3
 
 // indexPage is for people who look at the port: it says what is behind it. Its
 // links hold below the path of another server too.
@@ -46,6 +53,8 @@ console too. Whoever reaches this port can then read and change all that they co
 // there is /debug/pprof/.
 func (n *Node) Handler() http.Handler {
 	mux := http.NewServeMux()
+	guard := web.NewGuard(n.settings.static.Broker.HTTP, hostNames(n.settings.static.Broker))
+	handle := func(pattern string, handler http.HandlerFunc) { mux.Handle(pattern, guard.Protect(handler)) }
 	services := n.hasServices() && n.settings.static.Broker.HTTP.ConsoleEnable
 	if services {
 		mux.Handle("/", n.service(web.Console))
@@ -56,19 +65,19 @@ func (n *Node) Handler() http.Handler {
 		if n.hasServices() && !services {
 			page += consoleOff
 		}
-		mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+		handle("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/html; charset=utf-8")
 			_, _ = io.WriteString(w, page) // Whoever asked is gone otherwise.
 		})
 	}
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) { writeReport(w, r, n.healthy()) })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { writeReport(w, r, n.ready()) })
-	mux.HandleFunc("GET /metrics", n.serveMetrics)
+	handle("GET /healthz", func(w http.ResponseWriter, r *http.Request) { writeReport(w, r, n.healthy()) })
+	handle("GET /readyz", func(w http.ResponseWriter, r *http.Request) { writeReport(w, r, n.ready()) })
+	handle("GET /metrics", n.serveMetrics)
 	if n.settings.static.Broker.HTTPPprof {
 		for path, serve := range map[string]http.HandlerFunc{
 			"": pprof.Index, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 		} {
-			mux.HandleFunc("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
+			handle("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
 				// Without support for deadlines there is none to get around.
 				_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(profileTimeout))
 				serve(w, r)
@@ -78,17 +87,31 @@ func (n *Node) Handler() http.Handler {
 	return mux
 }
 
-// serveMetrics writes the metrics for Prometheus.
+// serveMetrics writes the metrics for Prometheus. The response is sent only after it is complete, so a slow client
+// does not delay other scrapes.
 func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Content-Type", metrics.ContentType)
-	var to io.Writer = w
-	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
-		w.Header().Set("Content-Encoding", "gzip")
-		compressed, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // The level exists.
-		defer compressed.Close()                                //nolint:errcheck // Whoever asked is gone then.
-		to = compressed
+	ctx, cancel := context.WithTimeout(r.Context(), scrapeTimeout)
+	defer cancel()
+	var body bytes.Buffer
+	var err error
+	compress := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
+	if compress {
+		compressed, _ := gzip.NewWriterLevel(&body, gzip.BestSpeed) // The level exists.
+		if err = n.metrics.Write(ctx, compressed); err == nil {
+			err = compressed.Close()
+		}
+	} else {
+		err = n.metrics.Write(ctx, &body)
 	}
-	_ = n.metrics.Write(r.Context(), to) // As above.
+	if err != nil {
+		web.WriteError(w, err)
+		return
+	}
+	w.Header().Set("Content-Type", metrics.ContentType)
+	if compress {
+		w.Header().Set("Content-Encoding", "gzip")
+	}
+	_, _ = body.WriteTo(w) // An error means that the client is gone.
 }
 
 // serveHTTP opens the HTTP ports early on: the start may take long, and whoever watches
@@ -96,6 +119,8 @@ func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
 	b := static.Broker
 	n.http.MaxConnections, n.http.Logger, n.http.addrs = n.openFiles.http(), n.logger, map[web.Service]net.Addr{}
+	n.http.Stats = &n.http.rejections
+	n.metrics.Attach(func(s *metrics.Sources) { s.HTTP = &n.http.rejections })
 	if err := n.http.Secure(b); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package broker
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -403,8 +404,8 @@ func TestMetricsAreServedWhileTheNodeStops(t *testing.T) {
 	s.want(6, "kafka_server_kafkaserver_brokerstate")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := n.metrics.Write(ctx, io.Discard); err != nil {
-		t.Error(err)
+	if err := n.metrics.Write(ctx, io.Discard); !errors.Is(err, context.Canceled) {
+		t.Errorf("scrape of a client that has left: %v", err)
 	}
 	if !strings.Contains(n.ready().Reasons[0].Detail, "stopping") {
 		t.Errorf("%+v", n.ready())

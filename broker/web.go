@@ -67,16 +67,9 @@ func (n *Node) hostServices(_ context.Context, static *config.Static) error {
 	if err != nil {
 		return err
 	}
-	var names []string
-	for _, l := range b.AdvertisedListeners {
-		names = append(names, l.Host)
-	}
-	for _, address := range []string{b.HTTPListener, b.HTTP.RegistryListener, b.HTTP.RESTListener} {
-		name, _, _ := config.ParseHostPort(address)
-		names = append(names, name)
-	}
 	host := web.NewHost(web.Options{
-		Config: b.HTTP, Services: n.cfg.Services, Cluster: way, Names: names, Logger: n.logger,
+		Config: b.HTTP, Services: n.cfg.Services, Cluster: way, Names: hostNames(b), Logger: n.logger,
+		Stats:       &n.http.rejections,
 		MaxRequests: n.openFiles.http() * 3 / 4, // The rest is for health and metrics.
 		Node: &web.Node{
 			ID: int32(b.NodeID), ClusterID: n.dirs.clusterID, Brokers: n.liveBrokers, Authorize: n.authorizeHTTP, Relay: n.relays.send,
@@ -88,6 +81,18 @@ func (n *Node) hostServices(_ context.Context, static *config.Static) error {
 		return nil
 	})
 	return nil
+}
+
+// hostNames returns the names from the node's listeners. Browsers may use them without moldau.http.allowed.hosts.
+func hostNames(b *config.Broker) (names []string) {
+	for _, l := range b.AdvertisedListeners {
+		names = append(names, l.Host)
+	}
+	for _, address := range []string{b.HTTPListener, b.HTTP.RegistryListener, b.HTTP.RESTListener} {
+		name, _, _ := config.ParseHostPort(address)
+		names = append(names, name)
+	}
+	return names
 }
 
 // wayForServices says how the services and their users reach the cluster.

@@ -2,14 +2,14 @@ package browse
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"runtime"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
+
+	"moldau.dev/moldau/internal/fair"
+	"moldau.dev/moldau/internal/pause"
 )
 
 // MaxReaders is how many readers of a browser may be open.
@@ -24,25 +24,26 @@ const (
 	arrivalsPerSecond = 200
 )
 
-// ErrBusy says that others have taken what a read needs.
-var ErrBusy = errors.New("try again, or at another node")
-
-var errCrowded = fmt.Errorf("%d reads are under way: %w", MaxReaders, ErrBusy)
-
 // Browser is what all reads of a process share. It is safe for concurrent use.
 type Browser struct {
 	// Index remembers where keys are not.
 	Index Index
 
-	quota, arrivals                       *rate.Limiter
-	readers, processors, large, comparing *semaphore.Weighted
+	quota, arrivals *rate.Limiter
+	// admitting is the queue in front of arrivals, which by itself would serve clients in order of arrival.
+	admitting                             *fair.Pool
+	readers, processors, large, comparing *fair.Pool
 }
 
 // New returns a browser whose readers together go through so many bytes a second; 0 is any number.
 func New(bytesPerSecond int64) *Browser {
 	b := &Browser{
-		readers: semaphore.NewWeighted(MaxReaders), processors: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/4))),
-		large: semaphore.NewWeighted(1), comparing: semaphore.NewWeighted(1), arrivals: rate.NewLimiter(arrivalsPerSecond, arrivalsPerSecond/20),
+		arrivals:   rate.NewLimiter(arrivalsPerSecond, arrivalsPerSecond/20),
+		admitting:  fair.NewPool(fair.Limit{Name: "new reads", Size: 1}),
+		readers:    fair.NewPool(fair.Limit{Name: "reads", Size: MaxReaders, Revocable: true}),
+		processors: fair.NewPool(fair.Limit{Name: "record scans", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))}),
+		large:      fair.NewPool(fair.Limit{Name: "reads of large batches", Size: 1}),
+		comparing:  fair.NewPool(fair.Limit{Name: "topic comparisons", Size: 1}),
 	}
 	if bytesPerSecond > 0 {
 		b.quota = rate.NewLimiter(rate.Limit(bytesPerSecond), int(min(bytesPerSecond, largeSize)))
@@ -50,23 +51,30 @@ func New(bytesPerSecond int64) *Browser {
 	return b
 }
 
-// Admit lets a crowd in one by one, before each has the cost of its connections, and gives ErrBusy
+// Admit lets a crowd in one by one, before each has the cost of its connections, and gives a *fair.Error
 // to those for whom there would be no reader.
 func (b *Browser) Admit(ctx context.Context) error {
-	if b.arrivals.Wait(ctx) != nil || !b.readers.TryAcquire(1) {
-		return errCrowded
+	turn, err := b.admitting.Acquire(ctx, 1)
+	if err != nil {
+		return err
 	}
-	b.readers.Release(1)
-	return nil
+	defer turn.Release()
+	if err := pause.For(ctx, b.arrivals.Reserve().Delay()); err != nil {
+		return err
+	}
+	reader, err := b.readers.TryAcquire(fair.FromContext(ctx), 1)
+	reader.Release()
+	return err
 }
 
 // compute runs work on records, whose cost clients choose, on the browser's share of the
 // processors. The error is that of work, or of ctx.
 func (b *Browser) compute(ctx context.Context, work func() error) error {
-	if err := b.processors.Acquire(ctx, 1); err != nil {
+	turn, err := b.processors.Acquire(ctx, 1)
+	if err != nil {
 		return err
 	}
-	defer b.processors.Release(1)
+	defer turn.Release()
 	return work()
 }
 
@@ -83,13 +91,10 @@ func (b *Browser) pay(size int) time.Time {
 	return now.Add(b.quota.ReserveN(now, size).DelayFrom(now))
 }
 
-func awaitTurn(ctx context.Context, turn *semaphore.Weighted, other string) error {
-	patient, cancel := context.WithTimeoutCause(ctx, turnPatience, fmt.Errorf("%s: %w", other, ErrBusy))
+func awaitTurn(ctx context.Context, pool *fair.Pool) (*fair.Lease, error) {
+	ctx, cancel := context.WithTimeout(ctx, turnPatience)
 	defer cancel()
-	if turn.Acquire(patient, 1) != nil {
-		return context.Cause(patient)
-	}
-	return nil
+	return pool.Acquire(ctx, 1)
 }
 
 // Conn is one user's way to the cluster, for one reader at a time.

@@ -81,11 +81,11 @@ func Compare(ctx context.Context, left, right Side, limit int) (*Comparison, err
 }
 
 func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Comparison, error) {
-	turn := sides[0].Conn.browser.comparing
-	if err := awaitTurn(ctx, turn, "two other topics are being compared"); err != nil {
+	turn, err := awaitTurn(ctx, sides[0].Conn.browser.comparing)
+	if err != nil {
 		return nil, err
 	}
-	defer turn.Release(1)
+	defer turn.Release()
 	c := &Comparison{Settings: []Setting{}, Differences: []Difference{}}
 	if err := c.compareSettings(ctx, sides); err != nil {
 		return nil, err

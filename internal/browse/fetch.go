@@ -217,18 +217,16 @@ func (r *Reader) enterLarge(broker int32) (err error) {
 			return err
 		}
 	}
-	if !r.hasLarge {
-		if err := awaitTurn(r.ctx, r.conn.browser.large, "others are reading very large records"); err != nil {
+	if r.largeTurn == nil {
+		if r.largeTurn, err = awaitTurn(r.ctx, r.conn.browser.large); err != nil {
 			return err
 		}
 	}
-	r.hasLarge, r.wantsLarge[broker], r.notBefore = true, true, r.conn.browser.pay(0)
+	r.wantsLarge[broker], r.notBefore = true, r.conn.browser.pay(0)
 	return nil
 }
 
 func (r *Reader) leaveLarge() {
-	if r.hasLarge {
-		r.hasLarge = false
-		r.conn.browser.large.Release(1)
-	}
+	r.largeTurn.Release()
+	r.largeTurn = nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -55,6 +56,7 @@ type Reader struct {
 	query Query
 	ctx   context.Context
 	stop  context.CancelFunc
+	slot  *fair.Lease
 
 	partitions []*partition
 	described  time.Time
@@ -65,9 +67,8 @@ type Reader struct {
 	fetchers sync.WaitGroup
 	// notBefore is when the quota allows the next fetch.
 	notBefore time.Time
-	// hasLarge says that it is this reader's turn to have large records; wantsLarge names the
-	// broker that has some.
-	hasLarge   bool
+	// largeTurn is not nil while this reader may have large records. wantsLarge names the broker that has some.
+	largeTurn  *fair.Lease
 	wantsLarge map[int32]bool
 
 	queued, given int
@@ -103,12 +104,14 @@ func (p *partition) position() int64 {
 }
 
 // Open finds where to begin. The reader lives until ctx ends, and the caller closes it. Errors are
-// ErrBusy, ErrCursor, or of the cluster, often in a *PartitionError.
+// a *fair.Error, ErrCursor, or of the cluster, often in a *PartitionError.
 func (c *Conn) Open(ctx context.Context, q Query) (*Reader, error) {
-	if !c.browser.readers.TryAcquire(1) {
-		return nil, errCrowded
+	slot, err := c.browser.readers.TryAcquire(fair.FromContext(ctx), 1)
+	if err != nil {
+		return nil, err
 	}
 	r := &Reader{conn: c, query: q, asked: map[int32]bool{}, wantsLarge: map[int32]bool{}, answers: make(chan answer), notBefore: c.browser.pay(0)}
+	r.slot = slot
 	r.ctx, r.stop = context.WithCancel(ctx)
 	if err := r.begin(); err != nil {
 		r.Close()
@@ -308,5 +311,5 @@ func (r *Reader) Close() {
 		r.conn.browser.Index.seal(p)
 	}
 	r.leaveLarge()
-	r.conn.browser.readers.Release(1)
+	r.slot.Release()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/moldautest"
 )
@@ -212,7 +213,7 @@ func TestQuotaAndReadersAreShared(t *testing.T) {
 			}
 		}
 	}
-	if _, err := c.Open(t.Context(), Query{Topic: "t"}); !errors.Is(err, ErrBusy) {
+	if _, err := c.Open(t.Context(), Query{Topic: "t"}); !errors.As(err, new(*fair.Error)) {
 		t.Errorf("one reader too many: %v", err)
 	}
 }

@@ -150,7 +150,10 @@ func (d *description) classic(ctx context.Context, names []string) error {
 					assigned.add(t.Topic, t.Partitions)
 				}
 			}
-			g.Members = append(g.Members, Member{MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, Assigned: assigned})
+			g.Members = append(g.Members, Member{
+				MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost,
+				Assigned: assigned.sorted(),
+			})
 		}
 	}
 	return err
@@ -190,7 +193,10 @@ func (d *description) share(ctx context.Context, names []string) (err error) {
 				for _, t := range m.Assignment.TopicPartitions {
 					assigned.add(t.Topic, t.Partitions)
 				}
-				g.Members = append(g.Members, Member{MemberID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost, MemberEpoch: m.MemberEpoch, Assigned: assigned})
+				g.Members = append(g.Members, Member{
+					MemberID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost, MemberEpoch: m.MemberEpoch,
+					Assigned: assigned.sorted(),
+				})
 			}
 		}
 	}
@@ -226,10 +232,20 @@ func (d *description) streams(ctx context.Context, names []string) error {
 	return nil
 }
 
+// add appends partitions. Call sorted after the last add: a group's leader may repeat a topic any number of times, so
+// sorting here would take quadratic time.
 func (a Assignment) add(name string, partitions []int32) {
 	if len(partitions) > 0 {
-		a[name] = slices.Sorted(slices.Values(append(a[name], partitions...)))
+		a[name] = append(a[name], partitions...)
 	}
+}
+
+// sorted sorts the partitions in place and returns a.
+func (a Assignment) sorted() Assignment {
+	for _, partitions := range a {
+		slices.Sort(partitions)
+	}
+	return a
 }
 
 func assignmentOf(told kmsg.Assignment) Assignment {
@@ -237,7 +253,7 @@ func assignmentOf(told kmsg.Assignment) Assignment {
 	for _, t := range told.TopicPartitions {
 		a.add(t.Topic, t.Partitions)
 	}
-	return a
+	return a.sorted()
 }
 
 func tasksOf(told []kmsg.TaskIDs) Assignment {
@@ -245,7 +261,7 @@ func tasksOf(told []kmsg.TaskIDs) Assignment {
 	for _, t := range told {
 		a.add(t.SubtopologyID, t.Partitions)
 	}
-	return a
+	return a.sorted()
 }
 
 // inputOf gives the partitions that tasks read: a task has the one of its number, of each source
@@ -269,5 +285,5 @@ func (d *description) inputOf(ctx context.Context, topology *kmsg.StreamsGroupDe
 			a.add(topic, slices.DeleteFunc(slices.Clone(numbers), func(p int32) bool { return n > 0 && p >= n }))
 		}
 	}
-	return a
+	return a.sorted()
 }

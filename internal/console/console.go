@@ -18,8 +18,7 @@ import (
 	"net/http"
 	"strings"
 
-	"golang.org/x/sync/semaphore"
-
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/web"
 )
 
@@ -30,7 +29,7 @@ type console struct {
 	http.ServeMux
 	host     *web.Host
 	assets   map[string]asset
-	commands *semaphore.Weighted
+	commands *fair.Pool
 	surveys  surveys
 }
 
@@ -40,8 +39,9 @@ func Open(h *web.Host) (web.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &console{host: h, assets: assets, commands: semaphore.NewWeighted(maxCommands)}
-	c.surveys.slots = semaphore.NewWeighted(maxSurveying)
+	c := &console{host: h, assets: assets}
+	c.commands = fair.NewPool(fair.Limit{Name: "console commands", Size: maxCommands, Revocable: true})
+	c.surveys.slots = fair.NewPool(fair.Limit{Name: "console surveys", Size: maxSurveying})
 	c.HandleFunc("GET /{$}", c.servePage)
 	c.HandleFunc("GET /{asset}", c.serveAsset)
 	c.HandleFunc("GET /api/v1/overview", c.surveyed((*view).overviewPage))

@@ -62,10 +62,11 @@ func (c *console) run(r *http.Request, id *web.Identity) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
-	if c.commands.Acquire(ctx, 1) != nil {
-		return nil, web.Errorf(http.StatusTooManyRequests, "The console of this node is busy: try again, or at another node")
+	slot, err := c.commands.Acquire(ctx, 1)
+	if err != nil {
+		return nil, err
 	}
-	defer c.commands.Release(1)
+	defer slot.Release()
 
 	var out, notes bytes.Buffer
 	err = execute(ctx, newEnv(id, body.Input, &out, &notes), name, flags, query["arg"])

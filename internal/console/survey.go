@@ -7,9 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"moldau.dev/moldau/internal/cli/admin"
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/web"
 )
 
@@ -27,7 +26,7 @@ const (
 
 // surveys has what each user has last seen of the cluster: their rights differ.
 type surveys struct {
-	slots   *semaphore.Weighted
+	slots   *fair.Pool
 	running sync.WaitGroup
 
 	mu sync.Mutex // Guards the fields below, and those of each viewer.
@@ -108,10 +107,11 @@ func (s *surveys) ask(id *web.Identity) (usable *view, next *attempt) {
 func (s *surveys) take(id *web.Identity, before *view) (*view, error) {
 	ctx, cancel := context.WithTimeout(id.Context(), commandTimeout)
 	defer cancel()
-	if err := s.slots.Acquire(ctx, 1); err != nil {
+	slot, err := s.slots.Acquire(fair.NewContext(ctx, id.FairClient(nil)), 1)
+	if err != nil {
 		return nil, err
 	}
-	defer s.slots.Release(1)
+	defer slot.Release()
 	began := time.Now()
 	survey, err := admin.TakeSurvey(ctx, newEnv(id, "", io.Discard, io.Discard))
 	if err != nil {

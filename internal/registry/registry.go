@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/registry/catalog"
 	"moldau.dev/moldau/internal/schema"
@@ -24,7 +25,7 @@ type registry struct {
 	parsed parseCache
 	// writing keeps the writes of this process from fencing each other. working leaves half the
 	// processors to the broker, whatever schemas come.
-	writing, working turn
+	writing, working *fair.Pool
 	following        sync.WaitGroup
 }
 
@@ -45,7 +46,8 @@ func Open(host *web.Host) (web.Handler, error) {
 	}
 	r := &registry{
 		host: host, store: newStore(client, host.Logger), routes: routes(),
-		writing: make(turn, 1), working: make(turn, max(1, runtime.GOMAXPROCS(0)/2)),
+		writing: fair.NewPool(fair.Limit{Name: "registry writes", Size: 1}),
+		working: fair.NewPool(fair.Limit{Name: "schema computations", Size: int64(max(1, runtime.GOMAXPROCS(0)/2))}),
 	}
 	r.following.Go(func() { r.follow(host.Context()) })
 	return r, nil
@@ -121,10 +123,11 @@ func (r *registry) write(c *call, o outcome) (any, error) {
 	if err := r.host.Writable(); err != nil {
 		return nil, err
 	}
-	if err := r.writing.take(c.ctx); err != nil {
+	writing, err := r.writing.Acquire(c.ctx, 1)
+	if err != nil {
 		return nil, errBusy
 	}
-	defer r.writing.leave()
+	defer writing.Release()
 	for {
 		at, err := r.store.catchUp(c.ctx)
 		if err != nil {
@@ -152,18 +155,13 @@ var errBusy = catalog.Errorf(catalog.TimedOut, "The registry is busy with other 
 
 func (r *registry) decide(c *call, at *snapshot) outcome {
 	var (
-		working bool
+		working *fair.Lease
 		late    error
 	)
-	defer func() {
-		if working {
-			r.working.leave()
-		}
-	}()
+	defer func() { working.Release() }()
 	work := func() error {
-		if late = c.ctx.Err(); late == nil && !working {
-			late = r.working.take(c.ctx)
-			working = late == nil
+		if late = c.ctx.Err(); late == nil && working == nil {
+			working, late = r.working.Acquire(c.ctx, 1)
 		}
 		return late
 	}

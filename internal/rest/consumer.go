@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/browse"
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/serde"
 	"moldau.dev/moldau/internal/web"
@@ -22,7 +23,6 @@ import (
 // each of its partitions. It holds no records; each poll reads from the positions.
 type consumer struct {
 	proxy                   *proxy
-	owner                   *web.Identity
 	name                    consumerName
 	format                  serde.Type
 	reset                   string
@@ -32,9 +32,16 @@ type consumer struct {
 	// turns takes from a request the channel that it closes when it has finished.
 	turns chan (<-chan struct{})
 	done  chan struct{}
+	// slot is the instance's unit of consumers.slots. revoked is closed when another client has taken it.
+	slot    *fair.Lease
+	revoked chan struct{}
+
+	// owner is the user at the address of the latest request, and conn is that user's connection. To change them, hold
+	// both the turn and mu. To read them, hold either.
+	owner *web.Identity
+	conn  *browse.Conn
 
 	// These belong to whoever has the turn.
-	conn    *browse.Conn
 	member  *kgo.Client        // Nil unless subscribed.
 	quit    context.CancelFunc // Ends what member is doing.
 	deleted bool
@@ -65,6 +72,7 @@ func (k *consumer) run() {
 			continue
 		case <-time.After(k.proxy.host.Config.ConsumerInstanceTimeout):
 		case <-k.owner.Context().Done():
+		case <-k.revoked:
 		}
 		break
 	}
@@ -73,6 +81,45 @@ func (k *consumer) run() {
 	k.leave()
 	k.conn.Close()
 	k.owner.Release()
+}
+
+// followCaller moves the instance to the address of a request. The cluster then checks host ACLs against that address
+// and writes it to the audit trail. An instance cannot simply be bound to one address, because the address of a client
+// behind a pool of proxies changes between requests.
+//
+// Some requests, such as a seek, change the instance without asking the cluster. The new address must therefore be
+// allowed to read everything that the instance reads. The group membership keeps the address that subscribed, since
+// a new member would cause a rebalance.
+func (k *consumer) followCaller(c *call) error {
+	if c.id.Addr == k.owner.Addr {
+		return nil
+	}
+	if k.member != nil {
+		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeGroup, k.name.group, kmsg.ACLOperationRead); err != nil {
+			return err
+		}
+	}
+	assigned, _ := k.snapshot()
+	for _, topic := range slices.Compact(each(sorted(assigned), func(id kafka.TopicPartition) string { return id.Topic })) {
+		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationRead); err != nil {
+			return err
+		}
+	}
+	owner, err := k.owner.At(c.ctx, c.id.Addr) // A forwarded request has no credentials of its own.
+	if err != nil {
+		return err
+	}
+	conn, err := c.connectConsumer(owner)
+	if err != nil {
+		owner.Release()
+		return err
+	}
+	defer k.owner.Release()
+	defer k.conn.Close()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.owner, k.conn = owner, conn
+	return nil
 }
 
 func (k *consumer) delete(c *call) (any, error) {

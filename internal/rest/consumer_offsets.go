@@ -26,11 +26,13 @@ type namedOffset struct {
 	Metadata string `json:"metadata"`
 }
 
-// newClient makes one that commits by the names of topics, which is all that v2 knows of them.
-func (k *consumer) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
+// connectConsumer returns a connection that commits by topic name, because v2 has no topic IDs.
+func (p *proxy) connectConsumer(id *web.Identity) (*browse.Conn, error) {
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(kmsg.OffsetCommit.Int16(), 9)
-	return k.owner.NewClient(append(opts, kgo.MaxVersions(versions))...)
+	return p.browser.Connect(func(opts ...kgo.Opt) (*kgo.Client, error) {
+		return id.NewClient(append(opts, kgo.MaxVersions(versions))...)
+	})
 }
 
 func (k *consumer) resolve(ctx context.Context, at browse.Position, ids []kafka.TopicPartition) (positions, error) {
@@ -211,7 +213,10 @@ func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []nam
 		p.Partition, p.Offset, p.Metadata = o.Partition, o.Offset, &o.Metadata
 		topic.Partitions = append(topic.Partitions, p)
 	}
-	resp, err := req.RequestWith(ctx, k.conn.Client)
+	k.mu.Lock() // A rebalance commits without the turn.
+	owner, conn := k.owner, k.conn
+	k.mu.Unlock()
+	resp, err := req.RequestWith(ctx, conn.Client)
 	if err != nil {
 		return err
 	}
@@ -222,7 +227,7 @@ func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []nam
 			case kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID:
 				return web.Errorf(40903, "Illegal state: the group has rebalanced, or has members and this instance is none. Poll, and commit again (%s)", code.Message)
 			default:
-				return k.owner.Explain(code, kmsg.ACLResourceTypeTopic, t.Topic, kmsg.ACLOperationRead)
+				return owner.Explain(code, kmsg.ACLResourceTypeTopic, t.Topic, kmsg.ACLOperationRead)
 			}
 		}
 	}

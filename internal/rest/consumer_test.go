@@ -67,3 +67,22 @@ func TestIdleConsumerIsClosed(t *testing.T) {
 	u.want(`POST /consumers/g {"name":"i"}`, 200)
 	u.await("GET "+instance, 404)
 }
+
+func TestOneClientCannotKeepAllConsumerInstances(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1, "moldau.http.kafka.listener=PLAINTEXT")[0]
+	greedy, other := from(t, node, "10.0.0.1"), from(t, node, "10.0.0.2")
+	greedy.want(`POST /consumers/g {"name":"i"}`, 200)
+	greedy.want(`POST /consumers/g {"name":"unused"}`, 200)
+	for range maxConsumers - 2 {
+		greedy.want("POST /consumers/g {}", 200)
+	}
+	greedy.want("POST /consumers/g {}", 429, "limit for consumer instances")
+	greedy.want("GET "+instance+"/assignments", 200)
+	other.want("POST /consumers/g {}", 200)
+	greedy.await("GET /consumers/g/instances/unused", 404, "limit for consumer instances")
+	greedy.want("GET "+instance+"/assignments", 200)
+	at(t, node.Console).want("GET /metrics", 200,
+		`moldau_http_rejections_total{resource="consumer instances",action="rejected"} 1`,
+		`moldau_http_rejections_total{resource="consumer instances",action="revoked"} 1`)
+}

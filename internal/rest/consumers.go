@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/web"
 )
 
@@ -29,12 +30,14 @@ func (n consumerName) path() string {
 }
 
 func (n consumerName) notFound() error {
-	return web.Errorf(40403, "Consumer instance %s not found: it was deleted or idle for too long, or its node has stopped. Create it again", n.instance)
+	return web.Errorf(40403, "Consumer instance %s not found: it was deleted or idle for too long, its node has "+
+		"stopped, or its node reached the limit for consumer instances. Create it again", n.instance)
 }
 
 // consumers are the instances of this node.
 type consumers struct {
 	running sync.WaitGroup
+	slots   *fair.Pool
 
 	mu   sync.Mutex // Guards the fields below.
 	here map[consumerName]*consumer
@@ -53,12 +56,14 @@ var errConsumerExists = web.Errorf(40902, "The group has a consumer instance of 
 func (cs *consumers) add(k *consumer) error {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	switch {
-	case cs.here[k.name] != nil:
+	if cs.here[k.name] != nil {
 		return errConsumerExists
-	case len(cs.here) >= maxConsumers:
-		return web.Errorf(http.StatusTooManyRequests, "This node has %d consumer instances: delete those that are done, or read without one, by GET /v3/clusters/-/topics/TOPIC/records", maxConsumers)
-	case cs.here == nil:
+	}
+	var err error
+	if k.slot, err = cs.slots.TryAcquire(k.owner.FairClient(func(error) { close(k.revoked) }), 1); err != nil {
+		return err
+	}
+	if cs.here == nil {
 		cs.here = map[consumerName]*consumer{}
 	}
 	cs.here[k.name] = k
@@ -71,6 +76,7 @@ func (cs *consumers) remove(k *consumer) {
 	if cs.here[k.name] == k {
 		delete(cs.here, k.name)
 	}
+	k.slot.Release()
 }
 
 func (c *call) consumerName() consumerName {
@@ -95,7 +101,8 @@ func (c *call) createConsumer() (any, error) {
 	}}
 	k := &consumer{
 		proxy: c.proxy, owner: c.id, name: c.consumerName(), turns: make(chan (<-chan struct{})), done: make(chan struct{}),
-		reset: q.choice("auto.offset.reset", "latest", "earliest", "none"), autoCommit: q.choice("auto.commit.enable", "true", "false") == "true",
+		revoked: make(chan struct{}),
+		reset:   q.choice("auto.offset.reset", "latest", "earliest", "none"), autoCommit: q.choice("auto.commit.enable", "true", "false") == "true",
 		minBytes: q.number("fetch.min.bytes", 1), waitMs: q.number("consumer.request.timeout.ms", 1000),
 		uncommitted: q.choice("isolation.level", "read_uncommitted", "read_committed") == "read_uncommitted",
 	}
@@ -122,7 +129,7 @@ func (c *call) createConsumer() (any, error) {
 		}
 	}
 	if err == nil {
-		k.conn, err = c.browser.Connect(k.newClient)
+		k.conn, err = c.connectConsumer(k.owner)
 	}
 	if err != nil {
 		c.consumers.remove(k)
@@ -162,6 +169,10 @@ func atConsumer(serve func(*consumer, *call) (any, error)) func(*call) (any, err
 		defer close(finished)
 		select {
 		case k.turns <- finished:
+			if err := k.followCaller(c); err != nil {
+				return nil, err
+			}
+			k.slot.Renew()
 			answer, err = serve(k, c)
 			return answer, c.onGroup(err, kmsg.ACLOperationRead)
 		case <-k.done:

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/web"
 )
 
@@ -125,6 +126,7 @@ func (c *call) selectedLags() (found []partitionLag, err error) {
 		return nil, progress.Err
 	}
 	ends, err := c.admin().ListEndOffsets(c.ctx, slices.Collect(maps.Keys(progress.Offsets))...)
+	owners := ownersOf(g)
 	for _, o := range progress.Offsets.Sorted() {
 		if !c.selects("topic", o.Topic) || !c.selects("partition", o.Partition) {
 			continue
@@ -133,14 +135,27 @@ func (c *call) selectedLags() (found []partitionLag, err error) {
 		end, listed := ends.Lookup(o.Topic, o.Partition)
 		if lag, ok := progress.Lag(o.Topic, o.Partition, end.Offset); ok && listed {
 			l := partitionLag{Offset: o.Offset, End: end.Offset, Lag: lag}
-			if i := slices.IndexFunc(g.Members, func(m client.Member) bool { return slices.Contains(m.Assigned[o.Topic], o.Partition) }); i >= 0 {
-				l.Member = g.Members[i]
+			if owner := owners[kafka.TopicPartition{Topic: o.Topic, Partition: o.Partition}]; owner != nil {
+				l.Member = *owner
 			}
 			found, err = append(found, l), cmp.Or(err, end.Err)
 		}
 	}
 	slices.SortStableFunc(found, func(a, b partitionLag) int { return cmp.Compare(b.Lag, a.Lag) })
 	return found, err
+}
+
+// ownersOf returns the first member to which each partition is assigned.
+func ownersOf(g *client.Group) map[kafka.TopicPartition]*client.Member {
+	owners := map[kafka.TopicPartition]*client.Member{}
+	for i := range slices.Backward(g.Members) {
+		for topic, partitions := range g.Members[i].Assigned {
+			for _, p := range partitions {
+				owners[kafka.TopicPartition{Topic: topic, Partition: p}] = &g.Members[i]
+			}
+		}
+	}
+	return owners
 }
 
 func (c *call) lags() ([]object, error) {

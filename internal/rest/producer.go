@@ -187,10 +187,11 @@ func (p *producer) findSchema(e *partEncoding, choice schemaChoice) (err error) 
 
 // compute does work whose cost a client's schema decides, on a share of the processors.
 func (p *producer) compute(work func() error) error {
-	if err := p.encoders.Acquire(p.r.Context(), 1); err != nil {
+	turn, err := p.encoders.Acquire(p.r.Context(), 1)
+	if err != nil {
 		return err
 	}
-	defer p.encoders.Release(1)
+	defer turn.Release()
 	return work()
 }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/internal/browse"
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/serde"
 	"moldau.dev/moldau/internal/web"
@@ -33,13 +33,15 @@ type proxy struct {
 	mux       http.ServeMux
 	browser   *browse.Browser
 	parsed    serde.Cache
-	encoders  *semaphore.Weighted
+	encoders  *fair.Pool
 	consumers consumers
 }
 
 // Open makes the REST proxy of a host.
 func Open(host *web.Host) (web.Handler, error) {
-	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond), encoders: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/4)))}
+	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond)}
+	p.encoders = fair.NewPool(fair.Limit{Name: "record encodings", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))})
+	p.consumers.slots = fair.NewPool(fair.Limit{Name: "consumer instances", Size: maxConsumers, Revocable: true})
 	methods := map[string][]string{}
 	for _, route := range routes() {
 		p.mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) { p.serve(route, w, r) })
@@ -140,14 +142,12 @@ func (c *call) admit(route route) (err error) {
 // explain gives the errors of reading their codes.
 func (c *call) explain(err error) *web.Error {
 	switch read, isRead := errors.AsType[*browse.PartitionError](err); {
-	case errors.Is(err, browse.ErrBusy):
-		err = web.Errorf(http.StatusTooManyRequests, "%v", err)
 	case errors.Is(err, browse.ErrCursor), errors.Is(err, serde.ErrBudget):
 		err = web.Errorf(http.StatusBadRequest, "%v", err)
 	case isRead:
 		err = c.onTopic(err, read.Topic, kmsg.ACLOperationRead)
 	}
-	return web.AsError(err)
+	return web.AsError(web.Cause(c.r.Context(), err))
 }
 
 func (c *call) onTopic(err error, topic string, op kmsg.ACLOperation) error {

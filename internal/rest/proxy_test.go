@@ -210,3 +210,14 @@ func TestEveryLinkLeadsSomewhere(t *testing.T) {
 		t.Errorf("only %d links", len(seen))
 	}
 }
+
+func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1)[0]
+	at(t, node.REST).create("t", 1)
+	patterns := []string{"GET " + records + "?format=sse", "GET " + records + "?format=ndjson&follow=true", "POST " + records}
+	for _, route := range routes() {
+		patterns = append(patterns, strings.Replace(route.pattern, "{cluster}", "-", 1))
+	}
+	node.AttackService(t, web.Services{REST: Open}, web.REST, "/topics", patterns)
+}

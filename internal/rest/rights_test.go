@@ -82,6 +82,21 @@ func TestUsersActAsThemselves(t *testing.T) {
 	far.await("GET "+records+"?partition=1", 200, `"partition_id":1`)
 	far.want(send, 403, `!"error":null`)
 
+	// They also hold for a consumer instance that was created from another address, at its node and at any other.
+	root.allow("User:bob", "READ", "GROUP", "g", "*")
+	const assign = "POST " + instance + `/assignments {"partitions":[{"topic":"t","partition":0}]}`
+	far.want(`POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`, 200)
+	for _, node := range nodes {
+		near := at(t, node.REST).as("bob")
+		far.want("DELETE "+instance+"/subscription", 204)
+		near.want(assign, 204)
+		near.await(poll, 403, "read --topic t")
+		far.want("POST "+instance+"/positions/beginning", 204)
+		near.want("POST "+instance+"/positions/end", 403, "read --topic t")
+		near.want(poll, 403, "read --topic t")
+		far.await(poll, 200, `"value":1`)
+	}
+
 	root.want("DELETE "+v3+"/acls?principal=User:bob", 400)
 	root.want("DELETE "+v3+"/acls?principal=User:bob&resource_type=ANY&pattern_type=ANY&operation=READ&permission=ANY", 200, "10.1.2.3", "!WRITE")
 	far.await("GET "+records, 403)

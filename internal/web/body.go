@@ -12,6 +12,8 @@ import (
 	"path"
 	"strings"
 	"time"
+
+	"moldau.dev/moldau/internal/fair"
 )
 
 const (
@@ -19,6 +21,8 @@ const (
 	smallBody = 64 << 10
 	// largeBodies is how many bodies of the largest size fit in memory at once.
 	largeBodies = 4
+	// maxLoginBody limits, in bytes, the body of a client that has not logged in. It is less than smallBody.
+	maxLoginBody = 16 << 10
 )
 
 // isStream tells the one request whose body has no end: REST's stream of records. It goes by the
@@ -35,11 +39,13 @@ func isStream(service Service, r *http.Request) bool {
 // A piece that is larger than moldau.http.max.request.bytes gives an *http.MaxBytesError, and a
 // large one waits until there is memory for it.
 type Body struct {
-	host       *Host
-	r          *http.Request
-	from       io.Reader
-	ahead      []byte
-	read, held int64
+	host  *Host
+	r     *http.Request
+	from  io.Reader
+	ahead []byte
+	read  int64
+	// memory is nil while the piece is small.
+	memory *fair.Lease
 }
 
 // NewBody begins the first piece. The caller ends each one with Release.
@@ -51,17 +57,17 @@ func (b *Body) Read(p []byte) (int, error) {
 		return n, nil
 	}
 	limit := b.host.Config.MaxRequestBytes
-	if b.read >= smallBody && b.held == 0 {
+	if b.read >= smallBody && b.memory == nil {
 		size := limit
 		if b.r.ContentLength > 0 {
 			size = min(size, b.r.ContentLength)
 		}
 		ctx, cancel := context.WithTimeout(b.r.Context(), Timeout/2)
 		defer cancel()
-		if b.host.bodies.Acquire(ctx, size) != nil {
-			return 0, Errorf(http.StatusTooManyRequests, "This node is busy with other large requests: try again, or send less at once")
+		var err error
+		if b.memory, err = b.host.bodies.Acquire(ctx, size); err != nil {
+			return 0, err
 		}
-		b.held = size
 	}
 	if b.read > limit {
 		return 0, &http.MaxBytesError{Limit: limit}
@@ -76,8 +82,8 @@ func (b *Body) Unread(p []byte) { b.ahead = append(p, b.ahead...) }
 
 // Release says that what was read so far is no longer held.
 func (b *Body) Release() {
-	b.host.bodies.Release(b.held)
-	b.read, b.held = 0, 0
+	b.memory.Release()
+	b.read, b.memory = 0, nil
 }
 
 // bufferBody reads the body, so that it can be read again to be forwarded, and has a known length.
@@ -145,6 +151,9 @@ type Stream struct {
 
 // NewStream lifts the bounds on the time of a request and its response.
 func NewStream(w http.ResponseWriter) *Stream {
+	if resp, ok := w.(*response); ok {
+		resp.timeout.Stop()
+	}
 	s := &Stream{w: w, control: http.NewResponseController(w)}
 	w.Header().Set("X-Accel-Buffering", "no")                                              // For nginx.
 	_, _ = s.control.SetReadDeadline(time.Time{}), s.control.SetWriteDeadline(time.Time{}) // Not every writer has them.

@@ -11,6 +11,10 @@
 // credentials stay in the memory of the process that got them; a host that nobody has asked has no
 // goroutine and no client; requests, bodies, sessions and identities have bounds.
 //
+// Every shared resource is a fair.Pool, which divides it among principals and addresses. A service must not use a
+// plain semaphore or a lock for anything that a client can hold for long. It creates a pool and passes it the
+// request's context; see Host.Serve.
+//
 // It has no users and no rights of its own. Apache Kafka has nothing like it; Confluent's
 // counterpart is rest-utils with the principal propagation of its security plugins.
 package web

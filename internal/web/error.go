@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/fair"
 )
 
 // Error is a refusal in the form of Confluent's APIs, whose old clients bear no further field.
@@ -45,6 +47,9 @@ func AsError(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
+	if busy, ok := errors.AsType[*fair.Error](err); ok {
+		return &Error{http.StatusTooManyRequests, busy.Error()}
+	}
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return &Error{http.StatusRequestEntityTooLarge, fmt.Sprintf("The request has more than %d bytes: send less at once, or raise moldau.http.max.request.bytes", large.Limit)}
 	}
@@ -80,6 +85,9 @@ func kafkaCode(e *kerr.Error) int {
 
 // WriteError answers with an error.
 func WriteError(w http.ResponseWriter, err error) {
+	if resp, ok := w.(*response); ok {
+		err = Cause(resp.ctx, err)
+	}
 	e := AsError(err)
 	if e.Status() == http.StatusTooManyRequests || e.Status() == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")

@@ -12,21 +12,34 @@ import (
 	"moldau.dev/moldau/internal/config"
 )
 
-// guard keeps foreign web pages from using the browser of somebody who can reach the ports.
-type guard struct {
+// Guard keeps foreign web pages from using the browser of somebody who can reach the ports.
+type Guard struct {
 	hosts, origins []string
 	forgery        *http.CrossOriginProtection
 }
 
-func newGuard(c config.HTTP, names []string) guard {
-	return guard{
+// NewGuard returns a guard that accepts the given host names in addition to the configured ones.
+func NewGuard(c config.HTTP, names []string) Guard {
+	return Guard{
 		hosts:   slices.Concat([]string{"localhost", "*.localhost"}, names, c.AllowedHosts),
 		origins: c.AllowedOrigins, forgery: http.NewCrossOriginProtection(),
 	}
 }
 
+// Protect applies the console's rules to a handler that is not a service, such as the one for metrics. Clients that
+// are not browsers, such as Prometheus and the kubelet, may use any host name.
+func (g Guard) Protect(handler http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := g.check(Console, w, r); err != nil {
+			WriteError(w, err)
+			return
+		}
+		handler.ServeHTTP(w, r)
+	})
+}
+
 // check refuses what a foreign page has sent, and answers the preflights of allowed ones.
-func (g guard) check(service Service, w http.ResponseWriter, r *http.Request) (answered bool, err error) {
+func (g Guard) check(service Service, w http.ResponseWriter, r *http.Request) (answered bool, err error) {
 	header := w.Header()
 	header.Set("X-Content-Type-Options", "nosniff")
 	if len(r.Host)+len(r.Header.Get("X-Forwarded-Proto"))+len(r.Header.Get("X-Forwarded-Host"))+len(r.Header.Get("X-Forwarded-Prefix")) > maxBaseURL {
@@ -65,7 +78,7 @@ func (g guard) check(service Service, w http.ResponseWriter, r *http.Request) (a
 
 // isOwn tells that no foreign page is behind a request, or only a link to the console. A GET is not
 // harmless here: it polls a consumer, or has gigabytes searched.
-func (g guard) isOwn(service Service, r *http.Request) bool {
+func (g Guard) isOwn(service Service, r *http.Request) bool {
 	dest := r.Header.Get("Sec-Fetch-Dest") // Over plain HTTP there is none.
 	if service == Console && r.Method == http.MethodGet && (dest == "document" || dest == "" && r.Header.Get("Origin") == "") {
 		return true
@@ -76,7 +89,7 @@ func (g guard) isOwn(service Service, r *http.Request) bool {
 	return g.forgery.Check(&http.Request{Method: http.MethodPost, Host: r.Host, URL: r.URL, Header: r.Header}) == nil
 }
 
-func (g guard) knows(host string) bool {
+func (g Guard) knows(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true
 	}

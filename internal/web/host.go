@@ -14,9 +14,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/fair"
 )
 
 // Service names one of the three services.
@@ -70,6 +70,8 @@ type Options struct {
 	// Recheck is how long a deleted user or an old password may still count, and how long an
 	// identity that nobody uses is kept at least; by default 30 s.
 	Recheck time.Duration
+	// Stats, if not nil, counts the requests that were rejected or stopped at a limit.
+	Stats *fair.Stats
 	// Logger is nil to discard.
 	Logger *slog.Logger
 }
@@ -85,31 +87,36 @@ type Host struct {
 	cluster     Cluster
 	services    map[Service]*sleeper
 	ownRegistry *sleeper
-	guard       guard
+	guard       Guard
 	identities  identities
 	sessions    sessions
 	clusterID   atomic.Pointer[string]
 
 	ctx  context.Context
 	stop context.CancelFunc
+	// serving is read-locked by every request, so that Close can wait for them.
+	serving sync.RWMutex
 	// requests has a unit for each request that is served, bodies one for each byte of large bodies.
-	requests, bodies *semaphore.Weighted
-	maxRequests      int64
+	requests, bodies *fair.Pool
+	stats            *fair.Stats
 }
 
 // NewHost returns a host whose services sleep.
 func NewHost(o Options) *Host {
 	h := &Host{
 		Config: o.Config, Logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), Node: o.Node, cluster: o.Cluster,
-		guard: newGuard(o.Config, o.Names), maxRequests: int64(cmp.Or(o.MaxRequests, 1024)),
-		bodies: semaphore.NewWeighted(largeBodies * o.Config.MaxRequestBytes),
+		guard: NewGuard(o.Config, o.Names), stats: o.Stats,
+		requests: fair.NewPool(fair.Limit{Name: "requests", Size: int64(cmp.Or(o.MaxRequests, 1024)), Revocable: true}),
+		bodies: fair.NewPool(fair.Limit{
+			Name: "large request bodies", Size: largeBodies * o.Config.MaxRequestBytes, Revocable: true,
+		}),
 	}
 	h.services = map[Service]*sleeper{Registry: {open: o.Services.Registry}, REST: {open: o.Services.REST}, Console: {open: o.Services.Console}}
 	if h.ownRegistry = h.services[Registry]; o.Config.RegistryURL != "" {
 		h.services[Registry] = &sleeper{open: openForeignRegistry}
 	}
-	h.requests = semaphore.NewWeighted(h.maxRequests)
-	h.identities = identities{host: h, logins: semaphore.NewWeighted(maxLogins), recheck: cmp.Or(o.Recheck, 30*time.Second)}
+	logins := fair.NewPool(fair.Limit{Name: "logins", Size: maxLogins})
+	h.identities = identities{host: h, logins: logins, recheck: cmp.Or(o.Recheck, 30*time.Second)}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	return h
 }
@@ -117,7 +124,8 @@ func NewHost(o Options) *Host {
 // Close ends all requests, waits for them, and closes the services and their clients.
 func (h *Host) Close() {
 	h.stop()
-	_ = h.requests.Acquire(context.Background(), h.maxRequests) // That context does not end.
+	h.serving.Lock()
+	defer h.serving.Unlock()
 	for _, name := range []Service{Console, REST, Registry} {
 		h.services[name].close()
 	}
@@ -179,6 +187,10 @@ func (h *Host) Writable() error {
 
 // Serve answers a request that has come to the port of a service. That of the console also has
 // the two others, under /registry/ and /rest/, and /session.
+//
+// The context that a service gets ends when the client disconnects, when Timeout passes (except for a Stream), when
+// the credentials become invalid, when a pool revokes one of the request's leases, and when the host closes. It
+// carries a fair.Client, so every fair.Pool of a service is divided by principal and address, and is counted in Stats.
 func (h *Host) Serve(service Service, w http.ResponseWriter, r *http.Request) {
 	first, _, nested := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	if inner := Service(first); service == Console && nested && (inner == Registry || inner == REST) {
@@ -190,36 +202,21 @@ func (h *Host) Serve(service Service, w http.ResponseWriter, r *http.Request) {
 		WriteError(w, err)
 		return
 	}
-	defer h.requests.Release(1)
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	// Whoever does not send or read must not hold up a shutdown.
-	defer during(h.ctx, func() {
-		cancel()
-		control := http.NewResponseController(w)
-		_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now().Add(time.Second)) // Not every writer has them.
-	})()
-	if err := h.serve(service, stoppable{w, h.ctx}, r.WithContext(ctx), cancel); err != nil {
+	defer h.serving.RUnlock()
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	defer context.AfterFunc(h.ctx, func() { cancel(nil) })()
+	resp := &response{ResponseWriter: w, ctx: ctx, timeout: time.AfterFunc(Timeout, func() { cancel(errTimeout) })}
+	defer resp.timeout.Stop()
+	resp.unread.Store(r.ContentLength != 0)
+	defer during(ctx, resp.interrupt)()
+	ctx = fair.NewContext(ctx, fair.Client{Addr: remoteAddr(r), Revoke: cancel, Stats: h.stats})
+	if err := h.serve(service, resp, r.WithContext(ctx), cancel); err != nil {
 		if AsError(err).Status() == http.StatusUnauthorized && !fromBrowser(r) { // A browser would open a dialog of its own.
 			w.Header().Set("WWW-Authenticate", `Basic realm="Kafka", charset="UTF-8"`)
 		}
-		WriteError(w, err)
+		WriteError(resp, err)
 	}
-}
-
-// stoppable is a response that gets no more time once its host closes.
-type stoppable struct {
-	http.ResponseWriter
-	host context.Context
-}
-
-func (s stoppable) Unwrap() http.ResponseWriter { return s.ResponseWriter }
-
-func (s stoppable) SetWriteDeadline(t time.Time) error {
-	if err := s.host.Err(); err != nil {
-		return err
-	}
-	return http.NewResponseController(s.ResponseWriter).SetWriteDeadline(t)
 }
 
 // during calls fn if ctx ends before end is called. When end returns, fn does not run.
@@ -237,18 +234,21 @@ func during(ctx context.Context, fn func()) (end func()) {
 	}
 }
 
-// enter takes a unit of requests.
+// enter read-locks serving, unless the host is closing.
 func (h *Host) enter() error {
-	if h.ctx.Err() != nil {
+	if !h.serving.TryRLock() {
 		return ErrNotReady
 	}
-	if !h.requests.TryAcquire(1) {
-		return Errorf(http.StatusTooManyRequests, "This node serves %d HTTP requests already: try again, or at another node", h.maxRequests)
+	if h.ctx.Err() != nil {
+		h.serving.RUnlock()
+		return ErrNotReady
 	}
 	return nil
 }
 
-func (h *Host) serve(service Service, w http.ResponseWriter, r *http.Request, cancel func()) error {
+// serve takes a unit of requests only after the login and after the body has arrived. Until then the request holds
+// only its connection, which the Server may close, so a stalled sender cannot keep other requests out.
+func (h *Host) serve(service Service, w *response, r *http.Request, cancel context.CancelCauseFunc) error {
 	if answered, err := h.guard.check(service, w, r); answered || err != nil {
 		return err
 	}
@@ -257,23 +257,39 @@ func (h *Host) serve(service Service, w http.ResponseWriter, r *http.Request, ca
 			return err
 		}
 	}
-	if service == Console && strings.HasPrefix(r.URL.Path+"/", "/session/") {
-		return h.serveSession(w, r)
+	isSession := service == Console && strings.HasPrefix(r.URL.Path+"/", "/session/")
+	var id *Identity
+	if !isSession {
+		var err error
+		id, err = h.identify(r)
+		switch {
+		case err == nil:
+			defer id.Release()
+			defer context.AfterFunc(id.ctx, func() { cancel(nil) })()
+			r = r.WithContext(fair.NewContext(r.Context(), id.FairClient(cancel)))
+		case service != Console || r.Method != http.MethodGet || AsError(err).Status() != http.StatusUnauthorized:
+			return err
+		}
 	}
-	id, err := h.identify(r)
-	switch {
-	case err == nil:
-		defer id.Release()
-		defer context.AfterFunc(id.ctx, cancel)()
-	case service != Console || r.Method != http.MethodGet || AsError(err).Status() != http.StatusUnauthorized:
-		return err
+	if id == nil {
+		r.Body = http.MaxBytesReader(w.ResponseWriter, r.Body, maxLoginBody)
 	}
-	if id != nil && !isStream(service, r) {
+	if !isStream(service, r) {
 		release, err := h.bufferBody(r)
 		if err != nil {
 			return err
 		}
 		defer release()
+		w.unread.Store(false)
+	}
+	slot, err := h.requests.TryAcquire(fair.FromContext(r.Context()), 1)
+	if err != nil {
+		return err
+	}
+	defer slot.Release()
+	defer pinConn(r.Context())()
+	if isSession {
+		return h.serveSession(w, r)
 	}
 	return h.dispatch(service, id, w, r)
 }
@@ -343,7 +359,9 @@ func (s *sleeper) close() {
 	}
 }
 
-func remoteAddr(r *http.Request) netip.Addr {
-	addr, _ := netip.ParseAddrPort(r.RemoteAddr) // Not every network has addresses.
+func remoteAddr(r *http.Request) netip.Addr { return parseAddr(r.RemoteAddr) }
+
+func parseAddr(hostPort string) netip.Addr {
+	addr, _ := netip.ParseAddrPort(hostPort) // Not every network has addresses.
 	return addr.Addr().Unmap().WithZone("")
 }

@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/fair"
 )
 
 // Anonymous is the principal of everybody where nobody logs in.
@@ -62,6 +63,17 @@ type resource struct {
 
 // Context ends when the cluster no longer takes the credentials, or the host closes.
 func (id *Identity) Context() context.Context { return id.ctx }
+
+// FairClient returns the user as a client of a fair.Pool, for work that outlives a request. revoke may be nil.
+func (id *Identity) FairClient(revoke func(cause error)) fair.Client {
+	return fair.Client{Principal: id.Principal, Addr: id.Addr, Revoke: revoke, Stats: id.host.stats}
+}
+
+// At returns the identity that has the same credentials and another address. It may log in to the cluster, and it
+// must not be called on a Forwarded identity. The caller releases the result.
+func (id *Identity) At(ctx context.Context, addr netip.Addr) (*Identity, error) {
+	return id.host.identities.get(ctx, id.credentials, addr)
+}
 
 // Client gives the user's client for administration, which the caller does not close; nil if Forwarded.
 func (id *Identity) Client() *kgo.Client {

@@ -22,7 +22,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
-	"golang.org/x/sync/semaphore"
+
+	"moldau.dev/moldau/internal/fair"
 )
 
 const (
@@ -88,7 +89,7 @@ func (h *Host) identify(r *http.Request) (*Identity, error) {
 // identities remembers those whom the cluster has let in, so that not every request is a login.
 type identities struct {
 	host     *Host
-	logins   *semaphore.Weighted
+	logins   *fair.Pool
 	recheck  time.Duration
 	watchers sync.WaitGroup
 
@@ -128,10 +129,11 @@ func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*
 func (p *identities) login(ctx context.Context, id *Identity) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout*2/3)
 	defer cancel()
-	if p.logins.Acquire(ctx, 1) != nil {
-		return Errorf(http.StatusTooManyRequests, "This node is busy with other logins: try again")
+	turn, err := p.logins.Acquire(ctx, 1)
+	if err != nil {
+		return err
 	}
-	defer p.logins.Release(1)
+	defer turn.Release()
 	for _, m := range id.credentials.mechanisms(p.host.cluster.Mechanisms) {
 		if err := p.try(ctx, id, kgo.SASL(m)); !errors.Is(err, errCredentials) {
 			id.options, id.Principal = append(id.options, kgo.SASL(m)), id.credentials.principal(p.host.cluster.SubjectClaim)

@@ -13,6 +13,8 @@ import (
 	"runtime/debug"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/fair"
 )
 
 // Node is what a broker gives to the services inside it beyond Kafka's protocol.
@@ -131,7 +133,7 @@ func (h *Host) Relayed(ctx context.Context, message []byte) (answer []byte, err 
 	if err := h.enter(); err != nil {
 		return nil, err
 	}
-	defer h.requests.Release(1)
+	defer h.serving.RUnlock()
 	defer func() { // As an HTTP server does: a fault of a service is none of the broker.
 		if fault := recover(); fault != nil {
 			h.Logger.Error("A relayed request failed", "service", c.Service, "panic", fault, "stack", string(debug.Stack()))
@@ -141,7 +143,16 @@ func (h *Host) Relayed(ctx context.Context, message []byte) (answer []byte, err 
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
-	return json.Marshal(h.answer(ctx, &Identity{Principal: c.Principal, Addr: c.Addr, Forwarded: true, host: h, ctx: h.ctx}, c))
+	ctx, revoke := context.WithCancelCause(ctx)
+	defer revoke(nil)
+	id := &Identity{Principal: c.Principal, Addr: c.Addr, Forwarded: true, host: h, ctx: h.ctx}
+	client := id.FairClient(revoke)
+	slot, err := h.requests.TryAcquire(client, 1)
+	if err != nil {
+		return nil, err
+	}
+	defer slot.Release()
+	return json.Marshal(h.answer(fair.NewContext(ctx, client), id, c))
 }
 
 func (h *Host) answer(ctx context.Context, id *Identity, c call) *Answer {

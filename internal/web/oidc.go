@@ -18,7 +18,8 @@ const returnPage = `<!DOCTYPE html><html lang="en"><title>Moldau</title><meta ht
 // serveOIDC is both halves of the authorization code flow with PKCE (RFC 7636). In between, the
 // browser alone keeps the state. Nothing is believed of the token until the cluster has taken it.
 func (h *Host) serveOIDC(w http.ResponseWriter, r *http.Request) error {
-	ctx := oidc.ClientContext(h.ctx, &http.Client{Timeout: Timeout / 3}) // It is also for renewals.
+	client := &http.Client{Timeout: Timeout / 3}
+	ctx := oidc.ClientContext(r.Context(), client)
 	endpoint, err := h.sessions.discover(ctx, h.Config.OIDCIssuer)
 	if err != nil {
 		return Errorf(http.StatusBadGateway, "The OpenID provider cannot be asked; check moldau.http.oidc.issuer: %v", err)
@@ -53,6 +54,7 @@ func (h *Host) serveOIDC(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer id.Release()
+	ctx = oidc.ClientContext(h.ctx, client) // Renewals outlive this request.
 	h.sessions.begin(w, r, &session{principal: id.Principal, tokens: flow.TokenSource(ctx, token)})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	_, _ = io.WriteString(w, returnPage) // Whoever asked is gone otherwise.

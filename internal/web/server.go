@@ -1,12 +1,15 @@
 package web
 
 import (
+	"context"
 	"crypto/tls"
 	"log/slog"
 	"net"
 	"net/http"
 	"sync"
 	"time"
+
+	"moldau.dev/moldau/internal/fair"
 )
 
 const (
@@ -16,36 +19,52 @@ const (
 	idleTimeout = 2 * time.Minute
 	// sendBuffer bounds, in bytes, what the kernel keeps for a client that does not read.
 	sendBuffer = 256 << 10
+	// maxHeaderBytes limits one request header. A cursor for thousands of partitions must fit.
+	maxHeaderBytes = 256 << 10
+	// headerMemory and responseMemory limit, in bytes, all large request headers and all large responses together.
+	headerMemory, responseMemory = 64 << 20, 256 << 20
 )
 
-// Server serves HTTP on several ports that share one bound on connections. At the bound a new
-// connection takes the place of the one that has gone longest without a request, or is closed.
+// Server serves HTTP on several ports. The ports share limits on connections, on memory for request headers, and on
+// memory for responses that clients have not received yet. At a limit, the server closes the connection that has been
+// waiting longest, from the address that holds the most. A new client is therefore always served, even if stalled
+// clients share its address. The limit on connections never closes a connection whose request a Host is serving.
 type Server struct {
 	// MaxConnections must be positive.
 	MaxConnections int
 	// Logger gets the messages of net/http.
 	Logger *slog.Logger
+	// Stats, if not nil, counts the connections that were closed at a limit.
+	Stats *fair.Stats
 
 	tls     *tls.Config // Nil for plain HTTP.
 	servers []*http.Server
 	serving sync.WaitGroup
 
-	mu sync.Mutex // Guards idleSince.
-	// idleSince has all connections; those with a request have the zero time.
-	idleSince map[net.Conn]time.Time
+	connections, headers, responses *fair.Pool
 }
 
 // Serve takes over a listener and returns at once. Calls of Serve and Close must not overlap.
 func (s *Server) Serve(l net.Listener, handler http.Handler) {
+	if s.servers == nil {
+		s.connections = fair.NewPool(fair.Limit{Name: "connections", Size: int64(s.MaxConnections), Revocable: true})
+		s.headers = fair.NewPool(fair.Limit{Name: "large headers", Size: headerMemory, Revocable: true})
+		s.responses = fair.NewPool(fair.Limit{Name: "large responses", Size: responseMemory, Revocable: true})
+	}
 	server := &http.Server{
-		Handler: handler, ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelWarn), ConnState: s.track, MaxHeaderBytes: 256 << 10,
+		Handler: handler, ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelWarn), MaxHeaderBytes: maxHeaderBytes,
 		ReadHeaderTimeout: Timeout, ReadTimeout: Timeout, WriteTimeout: Timeout, IdleTimeout: idleTimeout,
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return c.(tracked).newContext(ctx) },
+		ConnState:   func(c net.Conn, state http.ConnState) { c.(tracked).setState(state) },
 	}
 	s.servers = append(s.servers, server)
-	if s.tls != nil {
-		l = tls.NewListener(l, s.tls)
-	}
-	s.serving.Go(func() { _ = server.Serve(l) }) // It ends with Close, and only then.
+	s.serving.Go(func() { _ = server.Serve(listener{l, s}) }) // It ends with Close, and only then.
+}
+
+// tracked is a *conn or a tlsConn.
+type tracked interface {
+	newContext(context.Context) context.Context
+	setState(http.ConnState)
 }
 
 // URL gives the address of a port for people.
@@ -62,41 +81,4 @@ func (s *Server) Close() {
 		_ = server.Close() // There is nothing to do about a listener that does not close.
 	}
 	s.serving.Wait()
-}
-
-func (s *Server) track(conn net.Conn, state http.ConnState) {
-	if secure, ok := conn.(*tls.Conn); ok {
-		conn = secure.NetConn() // To close it does not wait.
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch _, known := s.idleSince[conn]; {
-	case state == http.StateNew:
-		s.admitLocked(conn)
-	case state == http.StateActive && known:
-		s.idleSince[conn] = time.Time{}
-	case state == http.StateIdle && known:
-		s.idleSince[conn] = time.Now()
-	default:
-		delete(s.idleSince, conn)
-	}
-}
-
-func (s *Server) admitLocked(conn net.Conn) {
-	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetWriteBuffer(sendBuffer) // It is served nevertheless.
-	}
-	if s.idleSince == nil {
-		s.idleSince = map[net.Conn]time.Time{}
-	}
-	if s.idleSince[conn] = time.Now(); len(s.idleSince) <= s.MaxConnections {
-		return
-	}
-	for other, since := range s.idleSince {
-		if !since.IsZero() && since.Before(s.idleSince[conn]) {
-			conn = other
-		}
-	}
-	delete(s.idleSince, conn)
-	_ = conn.Close() // Its server notices.
 }

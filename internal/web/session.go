@@ -144,7 +144,6 @@ func (h *Host) serveSession(w http.ResponseWriter, r *http.Request) error {
 		}
 	case route == "POST /session" && ways.Password:
 		var form struct{ User, Password string }
-		r.Body = http.MaxBytesReader(w, r.Body, smallBody)
 		if err := ReadJSON(r, &form); err != nil {
 			return err
 		}

@@ -3,6 +3,8 @@ package metrics
 import (
 	"context"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +28,7 @@ import (
 	"moldau.dev/moldau/broker/internal/telemetry"
 	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/broker/internal/transactions"
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -72,6 +75,7 @@ type Sources struct {
 	Quotas    *throttle.Manager
 	Telemetry *telemetry.Manager
 	Servers   []*network.Server
+	HTTP      *fair.Stats
 
 	Transactions *transactions.Service
 	Shares       *shares.Service
@@ -89,7 +93,7 @@ type Exporter struct {
 	sourcesMu sync.Mutex // Guards sources; leaf lock.
 	sources   Sources
 
-	writing sync.Mutex // Held by Write: one at a time bounds what scrapes cost. Guards the fields below.
+	writing *fair.Pool // Has one unit, which Write holds. That limits the cost of scrapes and guards the fields below.
 	cluster clusterCounts
 	raft    raftMemory
 	process prometheus.Gatherer // Made at the first Write.
@@ -101,7 +105,7 @@ func New(options Options) *Exporter {
 	if options.Now == nil {
 		options.Now = time.Now
 	}
-	e := &Exporter{options: options}
+	e := &Exporter{options: options, writing: fair.NewPool(fair.Limit{Name: "scrapes", Size: 1})}
 	e.SetState(Starting)
 	return e
 }
@@ -142,15 +146,22 @@ func (x *Exporter) attached() Sources {
 // is shown.
 const patience = 3 * time.Second
 
-// Write writes all metrics in Prometheus's text format. The error is that of w.
+// Write writes all metrics in Prometheus's text format. Calls run one at a time, so w must not wait for a client.
+// The error is that of w, or that of fair.Pool.Acquire if ctx ends before the call's turn.
 func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
-	x.writing.Lock()
-	defer x.writing.Unlock()
+	turn, err := x.writing.Acquire(ctx, 1)
+	if err != nil {
+		return err
+	}
+	defer turn.Release()
 	e := newExposition(w)
 	s := x.attached()
 	x.writeNode(e, &s)
 	x.RequestStats.write(e)
 	x.ConnectionStats.write(e, s.Servers)
+	if s.HTTP != nil {
+		writeHTTP(e, s.HTTP)
+	}
 	if s.Keyring != nil {
 		writeCertificates(e, s.Keyring)
 	}
@@ -218,6 +229,18 @@ func writeCertificates(e *exposition, k *keyring.Keyring) {
 	e.begin(certificateExpiry)
 	for _, c := range k.Certificates() {
 		e.sample(float64(c.NotAfter.Unix()), c.Listener, c.Store, c.Subject)
+	}
+}
+
+func writeHTTP(e *exposition, stats *fair.Stats) {
+	counts, resources := stats.Counts(), map[string]bool{}
+	for failure := range counts {
+		resources[failure.Resource] = true
+	}
+	e.begin(httpRejections)
+	for _, resource := range slices.Sorted(maps.Keys(resources)) {
+		e.sample(float64(counts[fair.Error{Resource: resource}]), resource, "rejected")
+		e.sample(float64(counts[fair.Error{Resource: resource, Revoked: true}]), resource, "revoked")
 	}
 }
 

@@ -53,6 +53,7 @@ const (
 	authenticationNoReauth
 	expiredConnectionsKilled
 	certificateExpiry
+	httpRejections
 
 	produceByteRate
 	produceThrottleTime
@@ -298,6 +299,13 @@ var metrics = [numMetrics]metric{
 	},
 	expiredConnectionsKilled: {
 		"kafka.server:type=socket-server-metrics,listener=*#expired-connections-killed-count", nil, gauge, "Connections that were closed for a request after the end of their session.",
+	},
+	httpRejections: {
+		"moldau_http_rejections_total",
+		[]string{"resource", "action"},
+		counter,
+		"HTTP requests, connections and consumer instances that met a limit: rejected, or revoked in favor of " +
+			"another client.",
 	},
 	certificateExpiry: {
 		"moldau_certificate_expiry_timestamp_seconds",

@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 func newGroups(env *cmdline.Env) *cobra.Command {
@@ -210,13 +211,21 @@ func sortPartitions(rows []groupPartition) {
 // addAssigned adds to the committed partitions who has them, and those that are
 // assigned without being committed.
 func addAssigned(rows []groupPartition, g *group) []groupPartition {
+	// The group's leader chooses the assignment, which may name any number of partitions.
+	index := make(map[kafka.TopicPartition]int, len(rows))
+	for i, r := range rows {
+		index[kafka.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = i
+	}
 	for i := range g.Members {
 		m := &g.Members[i]
 		for topic, partitions := range m.Assigned {
 			for _, p := range partitions {
-				at := slices.IndexFunc(rows, func(r groupPartition) bool { return r.Topic == topic && r.Partition == p })
-				if at < 0 {
-					rows, at = append(rows, groupPartition{Topic: topic, Partition: p}), len(rows)
+				id := kafka.TopicPartition{Topic: topic, Partition: p}
+				at, known := index[id]
+				if !known {
+					at = len(rows)
+					index[id] = at
+					rows = append(rows, groupPartition{Topic: topic, Partition: p})
 				}
 				if rows[at].members = append(rows[at].members, m); rows[at].MemberID == nil {
 					rows[at].MemberID, rows[at].ClientID, rows[at].Host = &m.MemberID, &m.ClientID, &m.Host

@@ -1,0 +1,85 @@
+package console
+
+import (
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/web/webtest"
+)
+
+func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
+	routes := []string{
+		"GET /", "GET /app.js", "GET /session", "POST /session", "DELETE /session", "GET /session/oidc",
+		"GET /api/v1/overview", "GET /api/v1/brokers", "GET /api/v1/topics", "GET /api/v1/groups",
+	}
+	for name, cmd := range commands() {
+		method := map[bool]string{false: "GET", true: "POST"}[cmd.changes]
+		routes = append(routes, method+" /api/v1/"+strings.Replace(name, " ", "/", 1))
+	}
+	node := webtest.Start(t, web.Services{}, 1)[0]
+	node.AttackService(t, web.Services{Console: Open}, web.Console, "/api/v1/overview", routes)
+}
+
+// An algorithm that is quadratic in the size of these assignments exceeds the timeout of the request.
+func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
+	node := webtest.Start(t, web.Services{Console: Open}, 1, "group.initial.rebalance.delay.ms=0")[0]
+	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	partitions := make([]int32, 240_000)
+	for i := range partitions {
+		partitions[i] = int32(len(partitions) - i)
+	}
+	var repeated []kmsg.ConsumerMemberAssignmentTopic
+	for chunk := range slices.Chunk(partitions[:150_000], 3) {
+		repeated = append(repeated, kmsg.ConsumerMemberAssignmentTopic{Topic: "t", Partitions: chunk})
+	}
+	assign(t, client, "many-partitions", []kmsg.ConsumerMemberAssignmentTopic{{Topic: "t", Partitions: partitions}})
+	assign(t, client, "repeated-topic", repeated)
+	resp, err := http.Get(node.Console + "/api/v1/groups")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), `"total":2}`) {
+		t.Errorf("%.500s", body)
+	}
+}
+
+// assign creates a classic group whose only member has the given assignment.
+func assign(t *testing.T, client *kgo.Client, group string, topics []kmsg.ConsumerMemberAssignmentTopic) {
+	t.Helper()
+	join := &kmsg.JoinGroupRequest{
+		Group: group, SessionTimeoutMillis: 300_000, RebalanceTimeoutMillis: 10_000, ProtocolType: "consumer",
+		InstanceID: new("only"),
+		Protocols:  []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: new(kmsg.ConsumerMemberMetadata).AppendTo(nil)}},
+	}
+	joined, err := join.RequestWith(t.Context(), client)
+	if err != nil || joined.ErrorCode != 0 {
+		t.Fatal(err, joined)
+	}
+	assignment := kmsg.ConsumerMemberAssignment{Topics: topics}
+	sync := &kmsg.SyncGroupRequest{
+		Group: group, Generation: joined.Generation, MemberID: joined.MemberID, InstanceID: join.InstanceID,
+		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
+			{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)},
+		},
+	}
+	synced, err := sync.RequestWith(t.Context(), client)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := kerr.ErrorForCode(synced.ErrorCode); err != nil {
+		t.Fatal(err)
+	}
+}

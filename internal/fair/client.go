@@ -1,0 +1,97 @@
+package fair
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"sync"
+)
+
+// Client is the party on whose behalf a resource is used. The zero value is valid, for programs with one user.
+type Client struct {
+	// Principal is empty before the login.
+	Principal string
+	Addr      netip.Addr
+	// Revoke stops the work that uses a lease. It receives an *Error and must not block. If Revoke is nil, the leases
+	// of this client are never revoked.
+	Revoke func(cause error)
+	// Stats, if not nil, counts the client's rejections.
+	Stats *Stats
+}
+
+type contextKey struct{}
+
+// NewContext returns a context that carries the client.
+func NewContext(ctx context.Context, c Client) context.Context {
+	return context.WithValue(ctx, contextKey{}, c)
+}
+
+// FromContext returns the client of a context, or the zero Client.
+func FromContext(ctx context.Context) Client {
+	c, _ := ctx.Value(contextKey{}).(Client)
+	return c
+}
+
+// levels is the depth of nested shares: principal, network, address.
+const levels = 3
+
+// accountKey identifies a share at one level.
+type accountKey struct {
+	level     int
+	principal string
+	addr      netip.Addr
+}
+
+func (c Client) keys() [levels]accountKey {
+	network := c.Addr
+	if c.Addr.Is6() {
+		network = netip.PrefixFrom(c.Addr, 64).Masked().Addr()
+	}
+	return [levels]accountKey{{0, c.Principal, netip.Addr{}}, {1, c.Principal, network}, {2, c.Principal, c.Addr}}
+}
+
+// Error reports that a client did not get a resource, or lost it, because the pool was full.
+type Error struct {
+	// Resource is the Name of the pool's Limit.
+	Resource string
+	// Revoked is true if the client had the resource and lost it to another client.
+	Revoked bool
+}
+
+func (e *Error) Error() string {
+	if e.Revoked {
+		return fmt.Sprintf("This node has reached its limit for %s and stopped the request, because this user or "+
+			"address held more than its share. A change may have taken effect. Use fewer at once, or use another node",
+			e.Resource)
+	}
+	return fmt.Sprintf("This node has reached its limit for %s. Try again later, use fewer at once, or use another node",
+		e.Resource)
+}
+
+// Stats counts the errors of all pools that a set of clients uses. It is safe for concurrent use, and its zero value
+// is ready to use.
+type Stats struct {
+	mu     sync.Mutex // Guards counts; leaf lock.
+	counts map[Error]int64
+}
+
+// Counts returns how often each error has occurred.
+func (s *Stats) Counts() map[Error]int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.counts)
+}
+
+// count records an error and returns it. The receiver may be nil.
+func (s *Stats) count(e Error) error {
+	if s != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.counts == nil {
+			s.counts = map[Error]int64{}
+		}
+		s.counts[e]++
+	}
+	return &e
+}

@@ -1,0 +1,220 @@
+package web_test
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/fair"
+	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/web/webtest"
+)
+
+func newServer(t *testing.T, connections int) *web.Server {
+	s := &web.Server{MaxConnections: connections, Logger: slog.New(slog.DiscardHandler), Stats: new(fair.Stats)}
+	t.Cleanup(s.Close)
+	return s
+}
+
+// serviceFunc is a service that has no protection of its own.
+type serviceFunc struct{ http.HandlerFunc }
+
+func (serviceFunc) Close() {}
+
+// hosted returns the console port of a host that has no login and serves two requests at once.
+func hosted(t *testing.T, handler http.HandlerFunc) http.Handler {
+	host := web.NewHost(web.Options{
+		Config: config.HTTP{MaxRequestBytes: 1 << 20}, MaxRequests: 2,
+		Services: web.Services{Console: func(*web.Host) (web.Handler, error) { return serviceFunc{handler}, nil }},
+		Cluster:  web.Cluster{User: func(netip.Addr) []kgo.Opt { return nil }},
+	})
+	t.Cleanup(host.Close)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(web.Console, w, r) })
+}
+
+// waitOrAnswer answers at once, except that /wait and /stream last until their context ends.
+func waitOrAnswer(w http.ResponseWriter, r *http.Request) {
+	switch r.URL.Path {
+	case "/stream":
+		web.NewStream(w).Flush()
+		<-r.Context().Done()
+		fmt.Fprint(w, web.Cause(r.Context(), r.Context().Err()))
+	case "/wait":
+		<-r.Context().Done()
+		web.WriteError(w, r.Context().Err())
+	}
+}
+
+func get(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: x\r\n\r\n" }
+
+func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
+	port := webtest.Listen(t, newServer(t, 4), hosted(t, waitOrAnswer), "10.0.0.1")
+	stream := webtest.Send(t, port, get("/stream"))
+	webtest.Status(stream)
+	for _, path := range []string{"/", "/session"} {
+		for range 8 {
+			stalled := webtest.Send(t, port, "POST "+path+" HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n"+
+				"Expect: 100-continue\r\n\r\n")
+			if status := webtest.Status(stalled); status != http.StatusContinue {
+				t.Fatalf("POST %s: status %d", path, status)
+			}
+		}
+	}
+	// The first stream has kept its connection and its slot, so the second one takes the last slot.
+	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
+		if status := webtest.Status(webtest.Send(t, port, get("/stream"))); status != want {
+			t.Errorf("status %d, want %d", status, want)
+		}
+	}
+}
+
+func TestRequestOverItsShareIsStoppedAndToldWhy(t *testing.T) {
+	s, handler := newServer(t, 8), hosted(t, waitOrAnswer)
+	greedy, other := webtest.Listen(t, s, handler, "10.0.0.1"), webtest.Listen(t, s, handler, "10.0.0.2")
+	oldest, err := http.Get("http://" + greedy + "/stream")
+	if err != nil {
+		t.Fatal(err)
+	}
+	webtest.Status(webtest.Send(t, greedy, get("/stream")))
+	if status := webtest.Status(webtest.Send(t, other, get("/"))); status != http.StatusOK {
+		t.Fatalf("another client gets status %d", status)
+	}
+	if body, _ := io.ReadAll(oldest.Body); !strings.Contains(string(body), "limit for requests and stopped") {
+		t.Errorf("the oldest stream ends with %q", body)
+	}
+}
+
+func TestStalledLargeBodiesMakeRoom(t *testing.T) {
+	t.Parallel()
+	s, handler := newServer(t, 8), hosted(t, waitOrAnswer)
+	greedy, other := webtest.Listen(t, s, handler, "10.0.0.1"), webtest.Listen(t, s, handler, "10.0.0.2")
+	post := func(size, sent int) string {
+		return fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat(" ", sent))
+	}
+	stopped := make(chan int, 4)
+	for range 4 {
+		conn := webtest.Send(t, greedy, post(1<<20, 70_000))
+		go func() { stopped <- webtest.Status(conn) }()
+	}
+	for len(stopped) == 0 { // The first attempts may come before the stalled bodies have taken all memory.
+		conn := webtest.Send(t, other, post(300_000, 300_000))
+		if status := webtest.Status(conn); status != http.StatusOK {
+			t.Fatalf("another client gets status %d", status)
+		}
+		conn.Close()
+	}
+	if status := <-stopped; status != http.StatusTooManyRequests {
+		t.Errorf("the stalled sender gets status %d", status)
+	}
+}
+
+func TestOnlyStreamsOutliveTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		handler, answers := hosted(t, waitOrAnswer), make(chan string, 2)
+		for _, path := range []string{"/wait", "/stream"} {
+			go func() {
+				w := httptest.NewRecorder()
+				handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
+				answers <- w.Body.String()
+			}()
+		}
+		time.Sleep(2 * web.Timeout)
+		if len(answers) != 1 || !strings.Contains(<-answers, "took longer than 30s") {
+			t.Error("want exactly one request to end, with a timeout error")
+		}
+	})
+}
+
+func TestUnfinishedHeadersShareALimit(t *testing.T) {
+	s := newServer(t, 100)
+	port := webtest.Listen(t, s, http.NotFoundHandler(), "10.0.0.1")
+	closed := make(chan int, 14)
+	for range cap(closed) { // Each counts as 5.3 MB.
+		conn := webtest.Send(t, port, "GET / HTTP/1.1\r\nHost: x\r\n"+strings.Repeat("a:\n", 50_000))
+		go func() { closed <- webtest.Status(conn) }()
+	}
+	<-closed
+	if s.Stats.Counts()[fair.Error{Resource: "large headers", Revoked: true}] == 0 {
+		t.Errorf("counts %v", s.Stats.Counts())
+	}
+	if status := webtest.Status(webtest.Send(t, port, get("/?"+strings.Repeat("x", 200_000)))); status != 404 {
+		t.Errorf("a request with a long cursor gets status %d", status)
+	}
+}
+
+func TestUnreadResponsesShareALimit(t *testing.T) {
+	s, large, ended := newServer(t, 100), make([]byte, 100<<20), make(chan struct{}, 3)
+	port := webtest.Listen(t, s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Write(large)
+		ended <- struct{}{}
+	}), "10.0.0.1")
+	for range cap(ended) {
+		webtest.Send(t, port, get("/"))
+	}
+	<-ended
+	if s.Stats.Counts()[fair.Error{Resource: "large responses", Revoked: true}] != 1 {
+		t.Errorf("counts %v", s.Stats.Counts())
+	}
+}
+
+func TestNoRouteOfTheNodeLetsOneClientLockOthersOut(t *testing.T) {
+	node := webtest.Start(t, web.Services{}, 1, "moldau.http.pprof=true")[0]
+	webtest.Attack(t, node.Handler(), "/metrics", []string{
+		"GET /", "GET /healthz", "GET /readyz", "GET /metrics", "GET /debug/pprof/", "GET /debug/pprof/symbol",
+	})
+}
+
+func TestMonitoringMayUseAnyHostName(t *testing.T) {
+	handler := webtest.Start(t, web.Services{}, 1)[0].Handler()
+	for agent, host := range map[string]string{
+		"Prometheus/3.5.0": "kafka-0.kafka.prod.svc.cluster.local", "kube-probe/1.33": "10.1.2.3", "curl/8.5.0": "kafka",
+		"Mozilla/5.0": "localhost",
+	} {
+		for _, path := range []string{"/metrics", "/healthz"} {
+			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://"+host+":9080"+path, nil)
+			r.Header.Set("User-Agent", agent)
+			if handler.ServeHTTP(w, r); w.Code != http.StatusOK {
+				t.Errorf("%s of %s at %s: %s", path, agent, host, w.Body)
+			}
+		}
+	}
+}
+
+// stalledWriter is a client that stops reading until the test ends.
+type stalledWriter struct {
+	http.ResponseWriter
+	stalled chan<- struct{}
+	end     <-chan struct{}
+}
+
+func (w stalledWriter) Write([]byte) (int, error) {
+	select {
+	case w.stalled <- struct{}{}:
+		<-w.end
+	case <-w.end:
+	}
+	return 0, io.ErrClosedPipe
+}
+
+func TestSlowScrapeDoesNotBlockOthers(t *testing.T) {
+	handler, stalled := webtest.Start(t, web.Services{}, 1)[0].Handler(), make(chan struct{})
+	scrape := func(w http.ResponseWriter) {
+		handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	}
+	go scrape(stalledWriter{httptest.NewRecorder(), stalled, t.Context().Done()})
+	<-stalled
+	w := httptest.NewRecorder()
+	if scrape(w); w.Code != http.StatusOK {
+		t.Error(w.Body)
+	}
+}

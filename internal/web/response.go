@@ -1,0 +1,76 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"moldau.dev/moldau/internal/fair"
+)
+
+// lastWords is how long a client has to receive the rest of a response after its request was stopped.
+const lastWords = time.Second
+
+var errTimeout = Errorf(50003, "The request took longer than %v and was stopped. A change may have taken effect. "+
+	"Try again, or ask for less", Timeout)
+
+// response is the http.ResponseWriter that a Host passes to its services. It ties the connection to the request's
+// context: when the context ends, reads and writes that wait for the client fail, so that the handler returns and
+// releases what it holds.
+type response struct {
+	http.ResponseWriter
+	ctx context.Context
+	// timeout cancels the context after Timeout. NewStream stops it.
+	timeout *time.Timer
+	// unread is true while the handler may still read the body from the connection.
+	unread atomic.Bool
+
+	mu sync.Mutex // Orders changes of the write deadline, so that none undoes interrupt.
+}
+
+// interrupt is called when the context has ended.
+func (w *response) interrupt() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	// Errors are ignored, because not every writer has deadlines.
+	control := http.NewResponseController(w.ResponseWriter)
+	_ = control.SetWriteDeadline(time.Now().Add(lastWords))
+	// After a failed read, net/http cancels all later requests of the connection. Avoid that if nothing is being read.
+	if w.unread.Load() {
+		_ = control.SetReadDeadline(time.Now())
+	}
+}
+
+func (w *response) WriteHeader(status int) {
+	if w.ctx.Err() != nil {
+		w.Header().Set("Connection", "close")
+		w.interrupt() // The handler may have needed longer than lastWords to stop.
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+// SetWriteDeadline is for http.ResponseController. It fails after the context has ended.
+func (w *response) SetWriteDeadline(t time.Time) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.ctx.Err(); err != nil {
+		return err
+	}
+	return http.NewResponseController(w.ResponseWriter).SetWriteDeadline(t)
+}
+
+// Unwrap is for http.ResponseController.
+func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// Cause returns the reason why the host stopped the request of ctx. It returns err if the host did not stop it.
+// WriteError does this itself; a stream needs it to report an error in its body.
+func Cause(ctx context.Context, err error) error {
+	cause := context.Cause(ctx)
+	if _, revoked := errors.AsType[*fair.Error](cause); revoked || errors.Is(cause, errTimeout) {
+		return cause
+	}
+	return err
+}
