@@ -19,8 +19,8 @@ const (
 	// usualSize bounds, in bytes, a response and an unpacked batch, and largeSize those of the one
 	// reader whose turn it is to have large ones.
 	usualSize, largeSize = 4 << 20, 256 << 20
-	// turnPatience is how long to wait for what only one may do at a time.
-	turnPatience      = 15 * time.Second
+	// turnTimeout is how long to wait for what only one may do at a time.
+	turnTimeout       = 15 * time.Second
 	arrivalsPerSecond = 200
 )
 
@@ -51,8 +51,8 @@ func New(bytesPerSecond int64) *Browser {
 	return b
 }
 
-// Admit lets a crowd in one by one, before each has the cost of its connections, and gives a *fair.Error
-// to those for whom there would be no reader.
+// Admit limits the rate of new reads, before they incur the cost of their connections. It returns a *fair.Error if
+// the client of ctx would not get a reader.
 func (b *Browser) Admit(ctx context.Context) error {
 	turn, err := b.admitting.Acquire(ctx, 1)
 	if err != nil {
@@ -92,7 +92,7 @@ func (b *Browser) pay(size int) time.Time {
 }
 
 func awaitTurn(ctx context.Context, pool *fair.Pool) (*fair.Lease, error) {
-	ctx, cancel := context.WithTimeout(ctx, turnPatience)
+	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
 	return pool.Acquire(ctx, 1)
 }

@@ -59,10 +59,11 @@ func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
 // assign creates a classic group whose only member has the given assignment.
 func assign(t *testing.T, client *kgo.Client, group string, topics []kmsg.ConsumerMemberAssignmentTopic) {
 	t.Helper()
+	metadata := new(kmsg.ConsumerMemberMetadata).AppendTo(nil)
 	join := &kmsg.JoinGroupRequest{
 		Group: group, SessionTimeoutMillis: 300_000, RebalanceTimeoutMillis: 10_000, ProtocolType: "consumer",
 		InstanceID: new("only"),
-		Protocols:  []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: new(kmsg.ConsumerMemberMetadata).AppendTo(nil)}},
+		Protocols:  []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: metadata}},
 	}
 	joined, err := join.RequestWith(t.Context(), client)
 	if err != nil || joined.ErrorCode != 0 {
@@ -71,6 +72,7 @@ func assign(t *testing.T, client *kgo.Client, group string, topics []kmsg.Consum
 	assignment := kmsg.ConsumerMemberAssignment{Topics: topics}
 	sync := &kmsg.SyncGroupRequest{
 		Group: group, Generation: joined.Generation, MemberID: joined.MemberID, InstanceID: join.InstanceID,
+		ProtocolType: joined.ProtocolType, Protocol: joined.Protocol,
 		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
 			{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)},
 		},

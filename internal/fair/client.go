@@ -65,8 +65,8 @@ func (e *Error) Error() string {
 			"address held more than its share. A change may have taken effect. Use fewer at once, or use another node",
 			e.Resource)
 	}
-	return fmt.Sprintf("This node has reached its limit for %s. Try again later, use fewer at once, or use another node",
-		e.Resource)
+	return fmt.Sprintf("This node has reached its limit for %s. Try again later, use fewer at once, or use "+
+		"another node", e.Resource)
 }
 
 // Stats counts the errors of all pools that a set of clients uses. It is safe for concurrent use, and its zero value

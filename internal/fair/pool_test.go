@@ -58,7 +58,8 @@ func TestGreedyClientsReachEqualSharesInAnyOrder(t *testing.T) {
 		}
 		for h, share := range want {
 			if len(h.leases) != share {
-				t.Errorf("seed %d: %s at %v holds %d, want %d", seed, h.client.Principal, h.client.Addr, len(h.leases), share)
+				t.Errorf("seed %d: %s at %v holds %d, want %d",
+					seed, h.client.Principal, h.client.Addr, len(h.leases), share)
 			}
 			for _, l := range h.leases {
 				l.Release()
@@ -75,7 +76,8 @@ func TestOneClientMayUseAnIdlePool(t *testing.T) {
 	h.client.Stats = new(Stats)
 	for h.try(p) {
 	}
-	if counts := h.client.Stats.Counts(); len(h.leases) != 10 || !maps.Equal(counts, map[Error]int64{{"things", false}: 1}) {
+	counts := h.client.Stats.Counts()
+	if len(h.leases) != 10 || !maps.Equal(counts, map[Error]int64{{"things", false}: 1}) {
 		t.Errorf("%d leases, counts %v", len(h.leases), counts)
 	}
 }

@@ -100,7 +100,8 @@ func (k *consumer) followCaller(c *call) error {
 		}
 	}
 	assigned, _ := k.snapshot()
-	for _, topic := range slices.Compact(each(sorted(assigned), func(id kafka.TopicPartition) string { return id.Topic })) {
+	topics := each(sorted(assigned), func(id kafka.TopicPartition) string { return id.Topic })
+	for _, topic := range slices.Compact(topics) {
 		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationRead); err != nil {
 			return err
 		}

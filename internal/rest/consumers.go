@@ -101,11 +101,11 @@ func (c *call) createConsumer() (any, error) {
 	}}
 	k := &consumer{
 		proxy: c.proxy, owner: c.id, name: c.consumerName(), turns: make(chan (<-chan struct{})), done: make(chan struct{}),
-		revoked: make(chan struct{}),
-		reset:   q.choice("auto.offset.reset", "latest", "earliest", "none"), autoCommit: q.choice("auto.commit.enable", "true", "false") == "true",
+		reset: q.choice("auto.offset.reset", "latest", "earliest", "none"), autoCommit: q.choice("auto.commit.enable", "true", "false") == "true",
 		minBytes: q.number("fetch.min.bytes", 1), waitMs: q.number("consumer.request.timeout.ms", 1000),
 		uncommitted: q.choice("isolation.level", "read_uncommitted", "read_committed") == "read_uncommitted",
 	}
+	k.revoked = make(chan struct{})
 	k.format, _ = parseFormat(q.choice("format", "binary", "json", "avro", "protobuf", "jsonschema"))
 	if n, _ := strconv.Atoi(string(body.MinBytes)); n < -1 {
 		q.check("fetch.min.bytes", errors.New("want -1 or more"))

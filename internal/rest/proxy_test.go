@@ -215,7 +215,9 @@ func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]
 	at(t, node.REST).create("t", 1)
-	patterns := []string{"GET " + records + "?format=sse", "GET " + records + "?format=ndjson&follow=true", "POST " + records}
+	patterns := []string{
+		"GET " + records + "?format=sse", "GET " + records + "?format=ndjson&follow=true", "POST " + records,
+	}
 	for _, route := range routes() {
 		patterns = append(patterns, strings.Replace(route.pattern, "{cluster}", "-", 1))
 	}

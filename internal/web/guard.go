@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/config"
 )
 
-// Guard keeps foreign web pages from using the browser of somebody who can reach the ports.
+// Guard keeps foreign web pages from using the browser of a user who can reach the ports.
 type Guard struct {
 	hosts, origins []string
 	forgery        *http.CrossOriginProtection
@@ -39,7 +39,7 @@ func (g Guard) Protect(handler http.Handler) http.Handler {
 }
 
 // check refuses what a foreign page has sent, and answers the preflights of allowed ones.
-func (g Guard) check(service Service, w http.ResponseWriter, r *http.Request) (answered bool, err error) {
+func (g Guard) check(service Service, w http.ResponseWriter, r *http.Request) (responded bool, err error) {
 	header := w.Header()
 	header.Set("X-Content-Type-Options", "nosniff")
 	if len(r.Host)+len(r.Header.Get("X-Forwarded-Proto"))+len(r.Header.Get("X-Forwarded-Host"))+len(r.Header.Get("X-Forwarded-Prefix")) > maxBaseURL {

@@ -42,8 +42,8 @@ func hosted(t *testing.T, handler http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(web.Console, w, r) })
 }
 
-// waitOrAnswer answers at once, except that /wait and /stream last until their context ends.
-func waitOrAnswer(w http.ResponseWriter, r *http.Request) {
+// waitOrRespond responds at once, except that /wait and /stream last until their context ends.
+func waitOrRespond(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/stream":
 		web.NewStream(w).Flush()
@@ -58,7 +58,7 @@ func waitOrAnswer(w http.ResponseWriter, r *http.Request) {
 func get(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: x\r\n\r\n" }
 
 func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
-	port := webtest.Listen(t, newServer(t, 4), hosted(t, waitOrAnswer), "10.0.0.1")
+	port := webtest.Listen(t, newServer(t, 4), hosted(t, waitOrRespond), "10.0.0.1")
 	stream := webtest.Send(t, port, get("/stream"))
 	webtest.Status(stream)
 	for _, path := range []string{"/", "/session"} {
@@ -79,7 +79,7 @@ func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
 }
 
 func TestRequestOverItsShareIsStoppedAndToldWhy(t *testing.T) {
-	s, handler := newServer(t, 8), hosted(t, waitOrAnswer)
+	s, handler := newServer(t, 8), hosted(t, waitOrRespond)
 	greedy, other := webtest.Listen(t, s, handler, "10.0.0.1"), webtest.Listen(t, s, handler, "10.0.0.2")
 	oldest, err := http.Get("http://" + greedy + "/stream")
 	if err != nil {
@@ -96,10 +96,11 @@ func TestRequestOverItsShareIsStoppedAndToldWhy(t *testing.T) {
 
 func TestStalledLargeBodiesMakeRoom(t *testing.T) {
 	t.Parallel()
-	s, handler := newServer(t, 8), hosted(t, waitOrAnswer)
+	s, handler := newServer(t, 8), hosted(t, waitOrRespond)
 	greedy, other := webtest.Listen(t, s, handler, "10.0.0.1"), webtest.Listen(t, s, handler, "10.0.0.2")
 	post := func(size, sent int) string {
-		return fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat(" ", sent))
+		return fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n", size) +
+			strings.Repeat(" ", sent)
 	}
 	stopped := make(chan int, 4)
 	for range 4 {
@@ -120,16 +121,16 @@ func TestStalledLargeBodiesMakeRoom(t *testing.T) {
 
 func TestOnlyStreamsOutliveTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		handler, answers := hosted(t, waitOrAnswer), make(chan string, 2)
+		handler, bodies := hosted(t, waitOrRespond), make(chan string, 2)
 		for _, path := range []string{"/wait", "/stream"} {
 			go func() {
 				w := httptest.NewRecorder()
 				handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
-				answers <- w.Body.String()
+				bodies <- w.Body.String()
 			}()
 		}
 		time.Sleep(2 * web.Timeout)
-		if len(answers) != 1 || !strings.Contains(<-answers, "took longer than 30s") {
+		if len(bodies) != 1 || !strings.Contains(<-bodies, "took longer than 30s") {
 			t.Error("want exactly one request to end, with a timeout error")
 		}
 	})
@@ -177,8 +178,8 @@ func TestNoRouteOfTheNodeLetsOneClientLockOthersOut(t *testing.T) {
 func TestMonitoringMayUseAnyHostName(t *testing.T) {
 	handler := webtest.Start(t, web.Services{}, 1)[0].Handler()
 	for agent, host := range map[string]string{
-		"Prometheus/3.5.0": "kafka-0.kafka.prod.svc.cluster.local", "kube-probe/1.33": "10.1.2.3", "curl/8.5.0": "kafka",
-		"Mozilla/5.0": "localhost",
+		"Prometheus/3.5.0": "kafka-0.kafka.prod.svc.cluster.local", "kube-probe/1.33": "10.1.2.3",
+		"curl/8.5.0": "kafka", "Mozilla/5.0": "localhost",
 	} {
 		for _, path := range []string{"/metrics", "/healthz"} {
 			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://"+host+":9080"+path, nil)

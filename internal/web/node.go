@@ -152,7 +152,8 @@ func (h *Host) Relayed(ctx context.Context, message []byte) (answer []byte, err 
 		return nil, err
 	}
 	defer slot.Release()
-	return json.Marshal(h.answer(fair.NewContext(ctx, client), id, c))
+	ctx = fair.NewContext(ctx, client)
+	return json.Marshal(h.answer(ctx, id, c))
 }
 
 func (h *Host) answer(ctx context.Context, id *Identity, c call) *Answer {

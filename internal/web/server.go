@@ -52,7 +52,8 @@ func (s *Server) Serve(l net.Listener, handler http.Handler) {
 		s.responses = fair.NewPool(fair.Limit{Name: "large responses", Size: responseMemory, Revocable: true})
 	}
 	server := &http.Server{
-		Handler: handler, ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelWarn), MaxHeaderBytes: maxHeaderBytes,
+		Handler: handler, ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelWarn),
+		MaxHeaderBytes:    maxHeaderBytes,
 		ReadHeaderTimeout: Timeout, ReadTimeout: Timeout, WriteTimeout: Timeout, IdleTimeout: idleTimeout,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return c.(tracked).newContext(ctx) },
 		ConnState:   func(c net.Conn, state http.ConnState) { c.(tracked).setState(state) },
