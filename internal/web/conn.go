@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime"
 	"time"
 
 	"moldau.dev/moldau/internal/fair"
@@ -107,6 +108,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		if c.headerCost > smallHeader {
 			c.headerLease.Release()
 			c.headerLease = c.server.headers.Seize(c.client, c.headerCost)
+			// A revoked connection frees its header only when its goroutine runs. Without yielding, every runnable
+			// connection would first parse a whole header: 2,000 of them were measured to take 1 GB.
+			runtime.Gosched()
 		}
 	}
 	return n, err

@@ -30,7 +30,8 @@ func (n *Node) AttackService(t *testing.T, services web.Services, service web.Se
 		Cluster: web.Cluster{Own: seed, User: func(netip.Addr) []kgo.Opt { return seed }},
 	})
 	defer host.Close()
-	Attack(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(service, w, r) }), probe, routes)
+	serve := func(w http.ResponseWriter, r *http.Request) { host.Serve(service, w, r) }
+	Attack(t, http.HandlerFunc(serve), probe, routes)
 }
 
 // Attack checks that no route lets one client lock another client out. For each route and each way to stall, one
@@ -57,7 +58,7 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 			for range maxConnections + 1 {
 				held = append(held, Send(t, attacker, line+"Host: x\r\n"+rest))
 			}
-			// Connections are accepted in order, so the attack is in place when this one has been answered or closed.
+			// Connections are accepted in order, so the attack is in place when this one gets a response or ends.
 			last := Send(t, attacker, "OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n")
 			Status(last)
 			conn := Send(t, victim, "GET "+probe+" HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
