@@ -145,15 +145,14 @@ func (h *Host) Relayed(ctx context.Context, message []byte) (answer []byte, err 
 	defer context.AfterFunc(h.ctx, cancel)()
 	ctx, revoke := context.WithCancelCause(ctx)
 	defer revoke(nil)
-	id := &Identity{Principal: c.Principal, Addr: c.Addr, Forwarded: true, host: h, ctx: h.ctx}
-	client := id.FairClient(revoke)
+	client := fair.Client{Principal: c.Principal, Addr: c.Addr, Revoke: revoke, Stats: h.stats}
 	slot, err := h.requests.TryAcquire(client, 1)
 	if err != nil {
 		return nil, err
 	}
 	defer slot.Release()
 	ctx = fair.NewContext(ctx, client)
-	return json.Marshal(h.answer(ctx, id, c))
+	return json.Marshal(h.answer(ctx, &Identity{Principal: c.Principal, Addr: c.Addr, Forwarded: true, host: h, ctx: h.ctx}, c))
 }
 
 func (h *Host) answer(ctx context.Context, id *Identity, c call) *Answer {
