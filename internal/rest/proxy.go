@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/internal/browse"
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/serde"
 	"moldau.dev/moldau/internal/web"
@@ -33,13 +33,15 @@ type proxy struct {
 	mux       http.ServeMux
 	browser   *browse.Browser
 	parsed    serde.Cache
-	encoders  *semaphore.Weighted
+	encoders  *fair.Pool
 	consumers consumers
 }
 
 // Open makes the REST proxy of a host.
 func Open(host *web.Host) (web.Handler, error) {
-	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond), encoders: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/4)))}
+	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond)}
+	p.encoders = fair.NewPool(fair.Limit{Name: "record encodings", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))})
+	p.consumers.slots = fair.NewPool(fair.Limit{Name: "consumer instances", Size: maxConsumers, Revocable: true})
 	methods := map[string][]string{}
 	for _, route := range routes() {
 		p.mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) { p.serve(route, w, r) })
@@ -147,10 +149,11 @@ func (c *call) admit(route route) (err error) {
 // compute runs work whose cost depends on a client's schema or filter, on the proxy's share of the CPUs. It returns an
 // error, and does not run work, if the client has left or the request's time is up.
 func (c *call) compute(work func()) error {
-	if c.encoders.Acquire(c.ctx, 1) != nil {
-		return web.Errorf(50003, "The request was not processed in time: send fewer records at once, or try again")
+	turn, err := c.encoders.Acquire(c.ctx, 1)
+	if err != nil {
+		return err
 	}
-	defer c.encoders.Release(1)
+	defer turn.Release()
 	work()
 	return nil
 }
@@ -158,14 +161,12 @@ func (c *call) compute(work func()) error {
 // explain gives the errors of reading their codes.
 func (c *call) explain(err error) *web.Error {
 	switch read, isRead := errors.AsType[*browse.PartitionError](err); {
-	case errors.Is(err, browse.ErrBusy):
-		err = web.Errorf(http.StatusTooManyRequests, "%v", err)
 	case errors.Is(err, browse.ErrCursor), errors.Is(err, serde.ErrBudget):
 		err = web.Errorf(http.StatusBadRequest, "%v", err)
 	case isRead:
 		err = c.onTopic(err, read.Topic, kmsg.ACLOperationRead)
 	}
-	return web.AsError(err)
+	return web.AsError(web.Cause(c.r.Context(), err))
 }
 
 func (c *call) onTopic(err error, topic string, op kmsg.ACLOperation) error {

@@ -20,8 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
-	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/internal/fair"
 	moldausasl "moldau.dev/moldau/internal/sasl"
 )
 
@@ -96,7 +96,7 @@ func (h *Host) identifySession(r *http.Request) (*Identity, error) {
 // identities remembers those whom the cluster has let in, so that not every request is a login.
 type identities struct {
 	host     *Host
-	logins   *semaphore.Weighted
+	logins   *fair.Pool
 	recheck  time.Duration
 	watchers sync.WaitGroup
 
@@ -177,12 +177,13 @@ func (p *identities) login(ctx context.Context, id *Identity) error {
 // verify asks the cluster whether it accepts the credentials of an identity, and records the version of the password
 // if it does. A refusal is errCredentials or errTokenExpired.
 func (p *identities) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
-	if p.logins.Acquire(ctx, 1) != nil {
-		return Errorf(http.StatusTooManyRequests, "This node is busy with other logins: try again")
+	turn, err := p.logins.Acquire(ctx, 1)
+	if err != nil {
+		return err
 	}
-	defer p.logins.Release(1)
+	defer turn.Release()
 	version := id.passwordVersion() // Read it first, so that a change during the login is noticed afterwards.
-	err := p.try(ctx, id, opts...)
+	err = p.try(ctx, id, opts...)
 	// The token may have expired meanwhile. A broker then accepts the login, because it allows for clock skew, but it
 	// closes the connection at the first request.
 	if id.expired() {
