@@ -2,8 +2,12 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"net"
+	"net/netip"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/config"
@@ -22,21 +26,61 @@ func (n *Node) checkAdvertised(_ context.Context, static *config.Static) error {
 	}
 	n.run("check of advertised.listeners", func(ctx context.Context) error {
 		for _, l := range static.Broker.AdvertisedListeners {
-			address := net.JoinHostPort(l.Host, strconv.Itoa(n.port(l)))
 			dialer := net.Dialer{Timeout: advertisedTimeout}
-			conn, err := dialer.DialContext(ctx, "tcp", address)
-			if err == nil {
+			conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(l.Host, strconv.Itoa(n.port(l))))
+			switch {
+			case err == nil:
 				_ = conn.Close() // Nothing was sent.
-				continue
+			case ctx.Err() == nil:
+				n.logUnreachable(l, err)
 			}
-			if ctx.Err() != nil {
-				return nil
-			}
-			n.logger.Warn("Clients are told to connect to an address that this machine cannot reach: they find the broker and then time out",
-				"listener", l.Name, "advertised", address, "error", err,
-				"cure", "set advertised.listeners to a host and port that clients can reach, for example "+l.Name+"://localhost:"+strconv.Itoa(n.port(l))+" if they all run on this machine")
 		}
 		return nil
 	})
 	return nil
+}
+
+// logUnreachable reports that connecting to an advertised listener failed with err. The report is a warning unless a
+// container's port mapping explains the failure.
+func (n *Node) logUnreachable(l config.Listener, err error) {
+	port := strconv.Itoa(n.port(l))
+	address := net.JoinHostPort(l.Host, port)
+	_, unresolved := errors.AsType[*net.DNSError](err)
+	if target, ok := n.mappingTarget(l); ok && !unresolved && n.cfg.inContainer() {
+		n.logger.Info("The advertised port differs from the listener's port and must be mapped to it",
+			"listener", l.Name, "advertised", address, "mapping", port+":"+strconv.Itoa(target))
+		return
+	}
+	n.logger.Warn("Clients are told to connect to an address that this machine cannot reach: "+
+		"they find the broker and then time out", "listener", l.Name, "advertised", address, "error", err,
+		"cure", "set advertised.listeners to a host and port that clients can reach, for example "+
+			l.Name+"://localhost:"+port+" if they all run on this machine")
+}
+
+// mappingTarget returns the local port to which the advertised port of l would have to be mapped. It returns false if
+// the two ports are equal, or if the listener is bound only to loopback, which no mapping can reach.
+func (n *Node) mappingTarget(l config.Listener) (port int, ok bool) {
+	for _, open := range n.listeners {
+		bound, err := netip.ParseAddrPort(open.opened.Addr().String())
+		if err == nil && open.Name == l.Name && !bound.Addr().IsLoopback() {
+			return int(bound.Port()), int(bound.Port()) != n.port(l)
+		}
+	}
+	return 0, false
+}
+
+// inContainer reports whether the node appears to run in a container. Docker and Podman create a marker file, and
+// Kubernetes sets a variable. Other runtimes leave no trace, so the variable with which Kafka's container images are
+// given their advertised listeners also counts.
+func (c Config) inContainer() bool {
+	for _, marker := range []string{"/.dockerenv", "/run/.containerenv"} {
+		if _, err := c.FS.Stat(marker); err == nil {
+			return true
+		}
+	}
+	return slices.ContainsFunc(c.Environ, func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		key, _ := config.EnvironmentKey(name)
+		return name == "KUBERNETES_SERVICE_HOST" || key == "advertised.listeners"
+	})
 }
