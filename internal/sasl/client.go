@@ -2,6 +2,7 @@ package sasl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -59,6 +60,9 @@ func (f failing) Authenticate(context.Context, string) (franz.Session, []byte, e
 	return nil, nil, f.err
 }
 
+// ErrLogin is in the chain of every error that Login returns.
+var ErrLogin = errors.New("log in")
+
 // Ask sends a request, in its version or an older one, and waits for the response.
 type Ask func(kmsg.Request) (kmsg.Response, error)
 
@@ -77,7 +81,7 @@ func Login(ctx context.Context, client Client, address string, ask Ask) (lifetim
 		done, message, err = session.Challenge(answer)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("log in with %s: %w", client.Name(), err)
+		return 0, fmt.Errorf("%w with %s: %w", ErrLogin, client.Name(), err)
 	}
 	return lifetime, nil
 }

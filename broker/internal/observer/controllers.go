@@ -1,17 +1,11 @@
 package observer
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/loader"
 	"moldau.dev/moldau/broker/internal/snapshot"
@@ -147,42 +141,4 @@ func (c *controllers) found() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.outcomes)
-}
-
-// trouble says in words why there is no leader.
-func (c *controllers) trouble() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.outcomes) == 0 {
-		return errors.New("no controller has been heard of yet")
-	}
-	reached := false
-	var said []string
-	for _, id := range slices.SortedFunc(maps.Keys(c.outcomes), func(a, b kafka.NodeID) int { return cmp.Compare(b, a) }) {
-		err := c.outcomes[id]
-		reached = reached || errors.Is(err, errNoLeader)
-		who, _ := c.addressLocked(id)
-		if i := int(firstBootstrap - id); i >= 0 && i < len(c.bootstrap) {
-			who = c.bootstrap[i]
-		}
-		said = append(said, fmt.Sprintf("%s: %v", cmp.Or(who, fmt.Sprintf("controller %d", id)), reason(err)))
-	}
-	if reached {
-		return fmt.Errorf("the controllers have no leader: a majority of them must be up and reach each other (%s)", strings.Join(said, "; "))
-	}
-	return fmt.Errorf("cannot reach any controller: start them, or correct %s (%s)", c.key, strings.Join(said, "; "))
-}
-
-// reason leaves out of an error what its reader knows.
-func reason(err error) error {
-	if errors.Is(err, kerr.InconsistentClusterID) {
-		return errors.New("it is of another cluster than the log directories of this node")
-	}
-	if errors.Is(err, kerr.MismatchedEndpointType) {
-		return errors.New("it is a broker's listener, not one of controller.listener.names")
-	}
-	if failure := (*net.OpError)(nil); errors.As(err, &failure) {
-		return failure.Err
-	}
-	return err
 }

@@ -21,6 +21,10 @@ import (
 // not seen the request. Any other error means that it may have.
 var ErrNotDelivered = errors.New("not delivered")
 
+// ErrInvalidFrame is in the chain of an error if the node's response has an impossible size. The usual cause is a
+// listener that expects TLS.
+var ErrInvalidFrame = errors.New("invalid frame")
+
 var (
 	errUnknownNode  = errors.New("no address of the node is known")
 	errTooMany      = errors.New("too many requests are waiting for the node")

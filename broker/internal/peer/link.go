@@ -318,7 +318,7 @@ func (l *link) read(buffer *[]byte) ([]byte, error) {
 	}
 	size := int(int32(binary.BigEndian.Uint32(l.start[:])))
 	if size < n-4 || size > l.client.o.MaxResponseBytes {
-		return nil, fmt.Errorf("the response claims to have %d bytes", size)
+		return nil, fmt.Errorf("%w: the response claims to have %d bytes", ErrInvalidFrame, size)
 	}
 	frame := append((*buffer)[:0], l.start[4:n]...)
 	for err == nil && len(frame) < size {

@@ -207,6 +207,10 @@ func (c *RaftChannel) note(node kafka.NodeID, err error) {
 	if errors.Is(err, kerr.InconsistentClusterID) {
 		err = fmt.Errorf("it is of another cluster than this node, whose cluster id is %s: the address is wrong, or one of the two was formatted with a wrong id", c.o.Peers.ClusterID)
 	}
+	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		err = errors.New("it denies this node the permission CLUSTER_ACTION on the cluster: " +
+			"add this node's principal to super.users on all controllers")
+	}
 	lost := err != nil
 	c.mu.Lock()
 	before := c.lost[node] != nil

@@ -1,0 +1,114 @@
+package broker
+
+import (
+	"context"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// joiner is a broker whose start is under way.
+type joiner struct {
+	*testNode
+	readyURL string
+	started  chan struct{} // Closed when Start has returned.
+	err      error
+}
+
+// startJoining starts a broker in the background that joins the controller at the given address.
+func startJoining(t *testing.T, controller string, environ []string, overrides ...string) *joiner {
+	j := &joiner{started: make(chan struct{})}
+	j.testNode = &testNode{t: t, cfg: Config{Environ: environ, Overrides: append([]string{
+		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "log.dirs=" + t.TempDir(),
+		"controller.quorum.bootstrap.servers=" + controller, "moldau.http.listener=localhost:0",
+	}, overrides...)}}
+	log := logToFile(t, &j.cfg)
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		defer close(j.started)
+		j.Node, j.err = Start(ctx, j.cfg)
+	}()
+	t.Cleanup(func() {
+		cancel()
+		if <-j.started; j.err == nil {
+			j.stop()
+		}
+	})
+	listener := regexp.MustCompile(`moldau\.http\.listener=(\S+:\d+)\s`)
+	eventually(t, "the broker opens its HTTP listener", func() bool { return listener.MatchString(log()) })
+	j.readyURL = "http://" + listener.FindStringSubmatch(log())[1] + "/readyz"
+	return j
+}
+
+func (j *joiner) expectToSay(want string) {
+	j.t.Helper()
+	var body string
+	defer func() {
+		if j.t.Failed() {
+			j.t.Log(body)
+		}
+	}()
+	eventually(j.t, "the broker says "+want, func() bool {
+		_, body, _ = get(j.t, j.readyURL, "")
+		return strings.Contains(body, want)
+	})
+}
+
+func loginAtControllers(user, password string) string {
+	return `listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule ` +
+		`required username="` + user + `" password="` + password + `";`
+}
+
+// The ACLs that the broker asks for must be enough for it to join.
+func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
+	first := startNode(t, guarded()...)
+	j := startJoining(t, first.Addr("CONTROLLER").String(), nil, guarded(loginAtControllers("alice", "hush-alice"))...)
+	allow := func(op kadm.ACLOperation) {
+		acls := kadm.NewACLs().Allow("User:alice").Clusters().Operations(op).ResourcePatternType(kadm.ACLPatternLiteral)
+		results, err := kadm.NewClient(first.client(comingAs("root"))).CreateACLs(t.Context(), acls)
+		if err != nil || results[0].Err != nil {
+			t.Fatal(results, err)
+		}
+	}
+	const denied = "the controllers deny this node access: it needs the ACL CLUSTER_ACTION on the cluster, and ALTER"
+	j.expectToSay("formatting the log directories: " + denied)
+	allow(kadm.OpAlter)
+	j.expectToSay("metadata of the controllers: " + denied)
+	allow(kadm.OpClusterAction)
+	if <-j.started; j.err != nil {
+		t.Fatal(j.err)
+	}
+}
+
+func TestJoiningBrokerNamesTheCause(t *testing.T) {
+	authority, stranger := newTestAuthority(t), newTestAuthority(t)
+	plaintext, withSASL, withTLS := startNode(t), startNode(t, guarded()...), startNode(t, authority.settings()...)
+	foreignKey := "ssl.keystore.location=" + stranger.store("node", time.Hour)
+	const controller, tlsFailed, dropped = "CONTROLLER", "the TLS handshake with", "reject or drop requests"
+	for name, test := range map[string]struct {
+		node      *testNode
+		listener  string
+		overrides []string
+		want      string
+	}{
+		"wrong password":       {withSASL, controller, guarded(loginAtControllers("alice", "x")), "SASL authentication"},
+		"SASL is missing":      {withSASL, controller, nil, dropped},
+		"untrusted controller": {withTLS, controller, stranger.settings(), tlsFailed},
+		"untrusted broker":     {withTLS, controller, authority.settings(foreignKey), tlsFailed},
+		"TLS is missing":       {withTLS, controller, nil, dropped},
+		"TLS is not expected":  {plaintext, controller, authority.settings(), tlsFailed},
+		"a broker's listener":  {plaintext, "PLAINTEXT", nil, "names a broker listener"},
+		"SASL is not expected": {plaintext, controller, guarded(), "SASL authentication"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			address := test.node.Addr(test.listener).String()
+			startJoining(t, address, nil, test.overrides...).expectToSay(test.want)
+			startJoining(t, address, []string{"CLUSTER_ID=abc"}, test.overrides...).expectToSay(test.want)
+		})
+	}
+	foreign := startJoining(t, plaintext.Addr(controller).String(), []string{"CLUSTER_ID=abc"})
+	foreign.expectToSay("belong to another cluster")
+}
