@@ -77,7 +77,8 @@ func (q *Quorum) activate() error {
 	}
 	q.core().SetNextOffset(q.tail)
 	now := q.o.Now()
-	q.active, q.idleSince, q.nextTick = true, now, now.Add(maxCoreTick)
+	q.active, q.idleSince = true, now
+	q.scheduleTick(now, now.Add(maxCoreTick))
 	result := q.core().Activate(now, q.bootstrap)
 	if result.Err != nil {
 		return fmt.Errorf("activate the controller: %w", result.Err)

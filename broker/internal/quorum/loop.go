@@ -125,6 +125,13 @@ func (q *Quorum) next(ctx context.Context, ticker *raftTicker, timer *alarm) err
 		return q.tick()
 	case <-timer.C:
 		timer.at = time.Time{}
+		select {
+		case op := <-ops: // Heartbeats that have already arrived must be processed before a session expires.
+			if err := q.takeOperations(op); err != nil {
+				return err
+			}
+		default:
+		}
 		return q.due()
 	}
 }
@@ -215,9 +222,10 @@ func (q *Quorum) due() error {
 		return nil
 	}
 	now := q.o.Now()
+	q.discountStall(now)
 	q.core().SetNextOffset(q.tail)
 	result, next := q.core().Tick(now)
-	q.nextTick = next
+	q.scheduleTick(now, next)
 	if result.Err != nil {
 		q.stats.errors.Add(1)
 		q.logger.Error("The controller's periodic work failed", "err", result.Err)

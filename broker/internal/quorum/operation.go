@@ -103,8 +103,10 @@ func (q *Quorum) execute(op *operation) error {
 	if !op.taken.CompareAndSwap(false, true) {
 		return nil // The caller gave up before.
 	}
+	now := q.o.Now()
+	q.discountStall(now)
 	q.core().SetNextOffset(q.tail)
-	result := op.decide(q.core(), q.o.Now())
+	result := op.decide(q.core(), now)
 	if result.Err != nil {
 		op.finish(nil, result.Err)
 		return nil

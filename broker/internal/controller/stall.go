@@ -1,0 +1,23 @@
+package controller
+
+import "time"
+
+// ticksPerSession is how often the caller checks for a stall during one broker session.
+const ticksPerSession = 8
+
+// MaxTickInterval returns the longest time that the caller should plan between two calls of Tick. The caller detects
+// a stall by a Tick that is overdue, so at most this much of each stall counts against the brokers' sessions.
+func (c *Core) MaxTickInterval() time.Duration { return c.sessionTimeout() / ticksPerSession }
+
+// ExtendSessions extends every broker session by the duration of a stall that ended at now. A stall is a time in
+// which this controller could not process heartbeats, for example because its process was paused or its disk was
+// slow. No session lasts longer than the session timeout from now.
+//
+// Differs from Kafka: its controller counts a pause of its own process against the brokers' sessions.
+func (c *Core) ExtendSessions(now time.Time, stall time.Duration) {
+	for _, state := range c.brokers {
+		if !state.lastContact.IsZero() {
+			state.lastContact = state.lastContact.Add(min(stall, now.Sub(state.lastContact)))
+		}
+	}
+}
