@@ -76,10 +76,10 @@ func (n *Node) controllerEndpoint(id kafka.NodeID, listener string) (quorum.Endp
 // takes part in the quorum: without each other the controllers have no leader.
 func (n *Node) serveControllers(static *config.Static, raft *peer.RaftChannel) {
 	own := &controllers.Handlers{
-		Quorum: n.quorum, Local: n.localController(), Raft: raft, Endpoint: n.controllerEndpoint,
+		Quorum: n.quorum, Local: n.localController(), Raft: raft, Inbound: n.inbound, Endpoint: n.controllerEndpoint,
 		FetchMaxBytes: static.Broker.ControllerQuorumFetchMaxBytes, SnapshotMaxBytes: static.Broker.ControllerQuorumFetchSnapshotMaxBytes,
 	}
-	own.Local.HungUp = n.watcher.HungUp
+	own.Local.HungUp = n.brokerHungUp
 	handlers := n.handlers(own.Forward, n.metadata.Image)
 	handlers.Controllers = own
 	n.startServer(api.Controller, handlers)

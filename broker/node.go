@@ -54,6 +54,7 @@ type Node struct {
 	raft       raft
 	metadata   *loader.Loader
 	watcher    *peer.Watcher
+	inbound    *peer.Inbound
 	controller peer.Controller
 	lifecycle  *lifecycle.Lifecycle
 	logs       *storage.Manager

@@ -118,7 +118,7 @@ func (n *Node) startServer(kind api.Listener, handlers api.Handlers) {
 	})
 	server := network.New(network.Options{
 		Handler: n.intercepted(n.unlessStale(n.onceLoaded(handler), kind), kind), Limits: n.limits(kind), Logger: n.logger, Observer: n.metrics, Pollers: n.pollers,
-		TLS: n.encryption(), Login: n.logins.Guard, Connect: n.quotas.Connect,
+		TLS: n.encryption(), Login: n.logins.Guard, Connect: n.quotas.Connect, FetchBlocks: kind == api.Controller,
 	})
 	if n.servers == nil {
 		n.servers = make(map[api.Listener]*network.Server)

@@ -13,7 +13,8 @@ import (
 // ends. The controllers act on it, each of them: the next active one need not have been active
 // when a broker died. Brokers have clients wait for the new leaders.
 func (n *Node) watchOthers() {
-	n.watcher = peer.NewWatcher(n.cfg.Dial, n.processGone)
+	n.inbound = peer.NewInbound(n.settings.static.Broker.BrokerSessionTimeout)
+	n.watcher = peer.NewWatcher(n.cfg.Dial, n.listenerDown)
 	n.onStop("watch of the other nodes", func(context.Context) error {
 		n.watcher.Close()
 		return nil
@@ -23,14 +24,23 @@ func (n *Node) watchOthers() {
 	n.metadata.Subscribe(follow)
 }
 
-func (n *Node) processGone(ctx context.Context, p peer.Process) {
+// listenerDown starts a failover if the process behind a listener that is down has ended. The listener alone does
+// not prove that, because the failure may be that of a proxy or a firewall in front of it. The node must also have
+// closed all of its own connections to this controller.
+func (n *Node) listenerDown(ctx context.Context, p peer.Process) {
 	switch {
-	case n.quorum == nil:
+	case n.quorum == nil, n.inbound.Connected(p.Node):
 	case p.BrokerEpoch == peer.NoBrokerEpoch:
 		n.quorum.NoteGone(ctx, p.Node)
 	default:
-		_ = peer.NewLocal(n.quorum).EndSession(ctx, p) // Unless another controller is active, which finds out by itself.
+		// This fails if another controller is active. That controller detects the failure itself.
+		_ = peer.NewLocal(n.quorum).FenceIfDisconnected(ctx, p, n.inbound)
 	}
+}
+
+// brokerHungUp reports whether a broker has just closed both the watcher's connection and its heartbeat connection.
+func (n *Node) brokerHungUp(p peer.Process) bool {
+	return n.watcher.HungUp(p) && !n.inbound.SendsHeartbeats(p)
 }
 
 // others gives the processes that this node watches, and where they listen.

@@ -120,6 +120,10 @@ func javaAddress(ip netip.Addr) string {
 	return strings.Join(groups, ":")
 }
 
+// IsOpen reports whether neither side has closed the connection. It notices that the client has closed its side
+// even while a handler blocks. It may be called from any goroutine.
+func (c *Conn) IsOpen() bool { return !c.gone.Load() && c.phase.Load() < closing }
+
 // RemoteAddr is the client's address.
 func (c *Conn) RemoteAddr() net.Addr { return c.remote }
 

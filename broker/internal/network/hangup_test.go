@@ -81,3 +81,27 @@ func TestShutdownDoesNotWaitForClientsThatDoNotRead(t *testing.T) {
 		}
 	})
 }
+
+// A controller must notice at once that a broker has been killed, even though the broker's Fetch is still waiting.
+func TestHangUpIsVisibleWhileFetchBlocks(t *testing.T) {
+	eachMemory(t, func(t *testing.T, l *memListener) {
+		conns, release := make(chan *Conn), make(chan struct{})
+		defer close(release)
+		serveOn(t, Options{FetchBlocks: true, Handler: handlerFunc(func(_ context.Context, r *Request) {
+			conns <- r.Conn
+			<-release
+			answer(r, "")
+		})}, l)
+		client := l.dial()
+		_, _ = client.Write(frameOf(kmsg.Fetch, 0, 1, ""))
+		conn := <-conns
+		if !conn.IsOpen() {
+			t.Error("the connection is not open")
+		}
+		_ = client.Close()
+		synctest.Wait()
+		if conn.IsOpen() {
+			t.Error("the connection is still open after the client has closed it")
+		}
+	})
+}

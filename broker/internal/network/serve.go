@@ -39,7 +39,9 @@ const (
 
 // prompt tells whether the handler of an API does not wait, so that requests may be
 // handled while earlier ones are unanswered. All others come one by one, as in Kafka.
-func prompt(key int16) bool { return key == int16(kmsg.Produce) || key == int16(kmsg.Fetch) }
+func (c *Conn) prompt(key int16) bool {
+	return key == int16(kmsg.Produce) || key == int16(kmsg.Fetch) && !c.server.options.FetchBlocks
+}
 
 // wake has the connection served after something has changed that it may wait for. It
 // does not block, and may be called with locks held.
@@ -104,7 +106,7 @@ func (c *Conn) mayBegin(key int16) error {
 			return io.EOF // Who has gone waits for no answer.
 		}
 		return errWait
-	case c.out != nil, c.inFlight >= maxInFlight, c.inFlight > 0 && !prompt(key):
+	case c.out != nil, c.inFlight >= maxInFlight, c.inFlight > 0 && !c.prompt(key):
 		return errWait
 	case c.mutedUntil.IsZero():
 		return nil
@@ -135,7 +137,7 @@ func (c *Conn) handle(r *Request) {
 	c.tail = r
 	c.inFlight++
 	c.mu.Unlock()
-	if !prompt(r.Header.Key) {
+	if !c.prompt(r.Header.Key) {
 		_ = c.fill(1) // So that the link notices if the client goes meanwhile. An error comes again.
 		c.link.standAside()
 	}

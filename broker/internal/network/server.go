@@ -47,6 +47,8 @@ type Options struct {
 	// Pollers watch the TCP connections, if there are any: they must run until Shutdown has
 	// returned. All others have goroutines that wait for them.
 	Pollers watcher
+	// FetchBlocks must be set if the handler of Fetch blocks until it has a response, as a controller's does.
+	FetchBlocks bool
 }
 
 // watcher is Pollers. watch gives the connection a link, or errors.ErrUnsupported.

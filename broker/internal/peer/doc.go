@@ -26,8 +26,9 @@
 // RaftChannel carries raft's messages between the controllers of the quorum, whose heartbeats
 // and elections never wait for what is being appended.
 //
-// A Watcher notices at once when the process of another node ends: the active controller need not
-// wait for the end of a broker's session, nor the voters for an election timeout.
+// A Watcher notices at once when the listener of another node goes down, and Inbound knows whether that node is still
+// connected to this controller. If both show that its process has ended, the active controller need not wait for the
+// end of a broker's session, nor the voters for an election timeout.
 //
 // It decides nothing, and it checks no permissions: who may ask is settled before a
 // request is forwarded.

@@ -13,13 +13,14 @@ import (
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/throttle"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/protocol"
 )
 
 // Local reaches the controller of this very process.
 type Local struct {
 	quorum *quorum.Quorum
-	// HungUp, if set before the first request, is Watcher.HungUp.
+	// HungUp, if set before the first request, reports whether a broker has just closed its connections.
 	HungUp func(Process) bool
 	// Quotas, if set before the first request, bound how fast clients create and delete partitions.
 	Quotas *throttle.Manager
@@ -146,7 +147,7 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, late bool) {
 func (l *Local) RegisterOther(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
 	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.HungUp != nil && l.HungUp(Process{old.ID, old.Epoch}) &&
 		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 && slices.Contains(old.Directories, req.LogDirs[0]) {
-		_ = l.EndSession(ctx, Process{old.ID, old.Epoch}) // The registration fails for the same reason.
+		_ = l.endSession(ctx, Process{old.ID, old.Epoch}) // The registration fails for the same reason.
 	}
 	return do[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterBroker, req))
 }
@@ -171,8 +172,35 @@ func (l *Local) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRe
 	return do[*kmsg.BrokerHeartbeatResponse](ctx, l.quorum, 0, bind((*controller.Core).BrokerHeartbeat, req))
 }
 
-// EndSession tells the active controller, if this is it, that the process of a broker is gone.
-func (l *Local) EndSession(ctx context.Context, p Process) error {
+// connectGrace is how long live brokers get to connect to a controller that has just become active.
+const connectGrace = 200 * time.Millisecond
+
+// FenceIfDisconnected fences a broker whose listener is down, unless its node has an open connection to this
+// controller. It waits for a running election, and returns NOT_CONTROLLER if another controller is active.
+//
+// If the node has not been connected recently, this controller may have just been elected, and the missing
+// connection proves nothing yet. The node then gets connectGrace from the end of the election.
+func (l *Local) FenceIfDisconnected(ctx context.Context, p Process, inbound *Inbound) error {
+	if !inbound.seen(p.Node) {
+		awaitActive := func(*controller.Core, time.Time) controller.Result { return controller.Result{} }
+		if _, err := l.quorum.Do(ctx, 0, awaitActive); err != nil {
+			return err
+		}
+		if err := pause.For(ctx, connectGrace); err != nil {
+			return err
+		}
+	}
+	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result {
+		if inbound.Connected(p.Node) { // The operation may have waited for a long time, so check it here.
+			return controller.Result{}
+		}
+		return c.EndSession(p.Node, p.BrokerEpoch)
+	})
+	return err
+}
+
+// endSession tells the active controller, if this is it, that the process of a broker is gone.
+func (l *Local) endSession(ctx context.Context, p Process) error {
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result { return c.EndSession(p.Node, p.BrokerEpoch) })
 	return err
 }

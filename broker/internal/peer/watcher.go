@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"sync"
 	"syscall"
@@ -17,7 +18,8 @@ import (
 const (
 	refusalsOfTheDead = 3
 	refusalPause      = 50 * time.Millisecond
-	refusalsPerPause  = 5 // Then the wait is longer by as much.
+	// A listener that stays down is probed at intervals of this fraction of its downtime.
+	downtimePerPause = 10
 	// firstPause is before a process that was not reached, or closed its connection at once, is
 	// tried again, watchBackoffMax the longest such pause.
 	firstPause        = 5 * time.Millisecond
@@ -41,16 +43,18 @@ type Process struct {
 // NoBrokerEpoch is the epoch of a process that is meant as a controller.
 const NoBrokerEpoch kafka.BrokerEpoch = -1
 
-// Watcher notices at once when a process ends. It keeps a connection to each, over which nothing
-// is said. When a process ends, the system closes its connections and refuses new ones to its
-// port; only who was reached, has closed the connection, and then refuses several times at the
-// very address where it was reached, is gone. A broker that closes idle connections is
-// connected to again, a load balancer that answers for it, a lost packet or a lost machine prove nothing, and
-// a firewall that rejects refuses from the beginning: all those are left to the session timeouts.
+// Watcher notices at once when the listener of another node goes down. It keeps an idle connection to each listener.
+// When a process ends, the operating system closes that connection and refuses new ones. A proxy in front of the
+// listener accepts new connections and closes them immediately, which also counts as a refusal. A listener is down if
+// it was reached before and then refuses several connections in a row at the same address.
+//
+// A listener that is down does not prove that its process has ended, because a proxy that restarts looks the same.
+// The caller needs Inbound to tell the two apart. A lost machine, lost packets and a listener that was never reached
+// are left to the session timeout.
 type Watcher struct {
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// gone is told of a process that is gone, again and again until it is followed no more, or back.
-	gone func(ctx context.Context, p Process)
+	// down is called repeatedly while the listener of a followed process is down.
+	down func(ctx context.Context, p Process)
 
 	ctx     context.Context // The watcher's life.
 	cancel  context.CancelFunc
@@ -71,11 +75,14 @@ type watch struct {
 }
 
 // NewWatcher returns a Watcher that follows nobody yet. Dial is that of net.Dialer if it is nil.
-func NewWatcher(dial func(ctx context.Context, network, address string) (net.Conn, error), gone func(ctx context.Context, p Process)) *Watcher {
+func NewWatcher(
+	dial func(ctx context.Context, network, address string) (net.Conn, error),
+	down func(ctx context.Context, p Process),
+) *Watcher {
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
-	w := &Watcher{dial: dial, gone: gone, watched: map[Process]watch{}, doubted: map[Process]time.Time{}, changed: make(chan struct{})}
+	w := &Watcher{dial: dial, down: down, watched: map[Process]watch{}, doubted: map[Process]time.Time{}, changed: make(chan struct{})}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	return w
 }
@@ -104,19 +111,24 @@ func (w *Watcher) Follow(addresses map[Process]string) {
 	}
 }
 
-// Settle returns when it is known of every broker whether it lives, and those who do not are
-// followed no more: there are leaders instead of them. It gives up after maxDoubt.
-func (w *Watcher) Settle(ctx context.Context) {
+// Settle waits while a broker that may just have died is relevant to the caller. It returns when each such broker has
+// been reached again or is no longer followed, which means that its partitions have new leaders. It waits at most
+// until maxDoubt after the broker's connection ended. While no broker is in doubt, relevant is not called.
+func (w *Watcher) Settle(ctx context.Context, relevant func(broker kafka.NodeID) bool) {
 	for {
 		w.mu.Lock()
-		var until time.Time
-		for _, since := range w.doubted {
-			if end := since.Add(maxDoubt); end.After(until) {
-				until = end
-			}
+		var doubted map[Process]time.Time
+		if len(w.doubted) > 0 {
+			doubted = maps.Clone(w.doubted)
 		}
 		changed := w.changed
 		w.mu.Unlock()
+		until := time.Now()
+		for p, since := range doubted {
+			if end := since.Add(maxDoubt); end.After(until) && relevant(p.Node) {
+				until = end
+			}
+		}
 		left := time.Until(until)
 		if left <= 0 {
 			return
@@ -180,33 +192,36 @@ func (w *Watcher) Close() {
 // watch lives as long as the process is followed.
 func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 	at, reached, refusals, wait := address, false, 0, firstPause
+	var firstRefusal time.Time
 	for {
 		dialing, cancel := context.WithTimeout(ctx, watchSetupTimeout)
 		conn, err := w.dial(dialing, "tcp", at)
 		cancel()
+		var held time.Duration
+		if err == nil {
+			reached, at = true, conn.RemoteAddr().String() // The name may lead elsewhere later.
+			held = w.hold(ctx, p, conn)
+		}
 		switch {
-		case err == nil:
-			reached, refusals = true, 0
-			at = conn.RemoteAddr().String() // The name may lead elsewhere later.
-			began := time.Now()
-			lives := time.AfterFunc(refusalPause, func() { w.trust(p) }) // Who is about to end may still take connections.
-			awaitEnd(ctx, conn)
-			lives.Stop()
-			w.doubt(ctx, p)
-			if time.Since(began) >= steadyConnection {
-				wait = firstPause
-				continue
+		case ctx.Err() != nil:
+			return
+		case held >= steadyConnection:
+			refusals, wait = 0, firstPause
+			continue
+		case held >= refusalPause:
+			refusals, wait = 0, min(2*wait, watchBackoffMax)
+		case err == nil, reached && errors.Is(err, syscall.ECONNREFUSED):
+			if refusals++; refusals == 1 {
+				firstRefusal = time.Now()
 			}
-			wait = min(2*wait, watchBackoffMax)
-		case reached && errors.Is(err, syscall.ECONNRESET): // The listener was closed meanwhile.
-			wait = firstPause
-		case reached && errors.Is(err, syscall.ECONNREFUSED):
-			if refusals++; refusals >= refusalsOfTheDead {
-				w.gone(ctx, p)
+			if refusals >= refusalsOfTheDead {
+				w.down(ctx, p)
 				at = address // It may come back elsewhere.
 			}
 			// It is needed for a moment only, and a controller may be away for days.
-			wait = min(refusalPause*time.Duration(1+refusals/refusalsPerPause), watchBackoffMax)
+			wait = min(max(refusalPause, time.Since(firstRefusal)/downtimePerPause), watchBackoffMax)
+		case reached && errors.Is(err, syscall.ECONNRESET): // The listener was closed meanwhile.
+			wait = firstPause
 		default:
 			w.trust(p) // Or rather: nothing is known.
 			at, refusals, wait = address, 0, min(2*wait, watchBackoffMax)
@@ -215,6 +230,17 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 			return
 		}
 	}
+}
+
+// hold keeps a connection until it ends, and returns how long it lasted. The process is trusted only after
+// refusalPause, because a process that is exiting, or its proxy, may still accept connections.
+func (w *Watcher) hold(ctx context.Context, p Process, conn net.Conn) time.Duration {
+	began := time.Now()
+	lives := time.AfterFunc(refusalPause, func() { w.trust(p) })
+	awaitEnd(ctx, conn)
+	lives.Stop()
+	w.doubt(ctx, p)
+	return time.Since(began)
 }
 
 // awaitEnd returns when the other side has closed the connection, or ctx has ended.

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // machine is where a process listens, as a Watcher sees it.
@@ -42,6 +44,8 @@ var (
 	errNoRoute  = os.NewSyscallError("connect", syscall.EHOSTUNREACH)
 	someProcess = Process{Node: 2, BrokerEpoch: 7}
 )
+
+func anyBroker(kafka.NodeID) bool { return true }
 
 // watchOne follows one process and counts how often it is said to be gone.
 func watchOne(t *testing.T, m *machine) (gone *atomic.Int64, w *Watcher) {
@@ -131,7 +135,7 @@ func TestWatcherIsNotMisledByTheDying(t *testing.T) {
 		synctest.Wait()
 		settled := make(chan bool, 1)
 		go func() {
-			w.Settle(t.Context())
+			w.Settle(t.Context(), anyBroker)
 			settled <- gone.Load() > 0
 		}()
 		second := <-m.accepts
@@ -184,7 +188,7 @@ func TestSettleWaitsForTheNextLeaders(t *testing.T) {
 		_, w := watchOne(t, m)
 		settled := func() time.Duration {
 			began := time.Now()
-			w.Settle(t.Context())
+			w.Settle(t.Context(), anyBroker)
 			return time.Since(began)
 		}
 		time.Sleep(time.Minute)
@@ -214,5 +218,42 @@ func TestSettleWaitsForTheNextLeaders(t *testing.T) {
 			t.Errorf("%v and %v with one that nobody fences", first, second)
 		}
 		w.Close()
+	})
+}
+
+// A proxy whose backend is dead accepts connections and closes them immediately.
+func TestWatcherDetectsADeadListenerBehindAProxy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &machine{accepts: make(chan net.Conn, 100)}
+		down, w := watchOne(t, m)
+		time.Sleep(time.Minute)
+		go func() {
+			for conn := range m.accepts {
+				_ = conn.Close()
+			}
+		}()
+		time.Sleep(200 * time.Millisecond)
+		if down.Load() == 0 {
+			t.Error("the listener is not reported as down after 200 ms")
+		}
+		w.Close()
+		close(m.accepts)
+	})
+}
+
+func TestSettleIgnoresIrrelevantBrokers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &machine{accepts: make(chan net.Conn, 100)}
+		_, w := watchOne(t, m)
+		defer w.Close()
+		time.Sleep(time.Minute)
+		m.answers(errRefused)
+		_ = (<-m.accepts).Close()
+		synctest.Wait()
+		began := time.Now()
+		w.Settle(t.Context(), func(broker kafka.NodeID) bool { return broker != someProcess.Node })
+		if took := time.Since(began); took != 0 {
+			t.Errorf("waited %v for a broker that the caller does not need", took)
+		}
 	})
 }

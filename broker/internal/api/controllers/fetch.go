@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
@@ -30,6 +31,7 @@ func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.Fet
 		resp.ErrorCode, resp.SessionID, resp.Topics = protocol.Code(err), 0, nil
 		return resp, nil
 	}
+	h.Inbound.Record(rc.Conn, peer.Process{Node: replicaOf(req), BrokerEpoch: peer.NoBrokerEpoch})
 	o := quorum.FetchOptions{
 		Node: replicaOf(req), DirectoryID: wanted.ReplicaDirectoryID,
 		Epoch: kafka.LeaderEpoch(wanted.CurrentLeaderEpoch), Offset: kafka.Offset(wanted.FetchOffset),

@@ -19,6 +19,8 @@ type Handlers struct {
 	// Local asks the quorum.
 	Local *peer.Local
 	Raft  *peer.RaftChannel
+	// Inbound is told on which connections other nodes send heartbeats, fetches and Raft messages.
+	Inbound *peer.Inbound
 	// Endpoint gives where a controller is reached by the listener of that name.
 	Endpoint func(node kafka.NodeID, listener string) (endpoint quorum.Endpoint, ok bool)
 	// FetchMaxBytes is controller.quorum.fetch.max.bytes, SnapshotMaxBytes
@@ -90,7 +92,25 @@ func (h *Handlers) Forward(ctx context.Context, rc *request.Context, req kmsg.Re
 	return rc.Refuse(req, err)
 }
 
+// BrokerHeartbeat renews the session of a broker. It returns NOT_CONTROLLER unless this controller is active.
+func (h *Handlers) BrokerHeartbeat(
+	ctx context.Context, rc *request.Context, req *kmsg.BrokerHeartbeatRequest,
+) (*kmsg.BrokerHeartbeatResponse, error) {
+	sender := peer.Process{Node: kafka.NodeID(req.BrokerID), BrokerEpoch: kafka.BrokerEpoch(req.BrokerEpoch)}
+	h.Inbound.Record(rc.Conn, sender)
+	if err := h.CheckActive(); err != nil {
+		return nil, err
+	}
+	return h.Local.BrokerHeartbeat(ctx, req)
+}
+
 // RaftMessages takes in what another controller has sent.
-func (h *Handlers) RaftMessages(_ context.Context, _ *request.Context, req *protocol.RaftMessagesRequest) (*protocol.RaftMessagesResponse, error) {
-	return req.ResponseKind().(*protocol.RaftMessagesResponse), h.Raft.Receive(req)
+func (h *Handlers) RaftMessages(
+	_ context.Context, rc *request.Context, req *protocol.RaftMessagesRequest,
+) (*protocol.RaftMessagesResponse, error) {
+	err := h.Raft.Receive(req)
+	if err == nil {
+		h.Inbound.Record(rc.Conn, peer.Process{Node: kafka.NodeID(req.From), BrokerEpoch: peer.NoBrokerEpoch})
+	}
+	return req.ResponseKind().(*protocol.RaftMessagesResponse), err
 }

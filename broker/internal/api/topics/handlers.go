@@ -6,6 +6,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // Handlers serve the topic APIs. Their fields are set once, before serving.
@@ -21,8 +22,8 @@ type Handlers struct {
 	// MaxPartitions bounds what DescribeTopicPartitions returns at once
 	// (max.request.partition.size.limit).
 	MaxPartitions int
-	// AwaitLeaders, if set, waits a moment while a broker may just have died, until the metadata
+	// AwaitLeaders, if set, waits a moment while a relevant broker may just have died, until the metadata
 	// names the leaders that come after it.
-	AwaitLeaders func(ctx context.Context)
+	AwaitLeaders func(ctx context.Context, relevant func(broker kafka.NodeID) bool)
 	Logger       *slog.Logger
 }

@@ -2,6 +2,7 @@ package topics
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"slices"
 
@@ -16,14 +17,16 @@ import (
 // Metadata tells a client which topics and brokers there are. Topics that it asks for by name
 // and that there are not are created meanwhile, where that is allowed; the client asks again.
 //
-// Differs from Kafka: when a broker has just died, the answer waits for the new leaders, a few
-// hundred milliseconds. Clients ask at that very moment, and some ask again only after seconds.
+// Differs from Kafka: when the leader of a requested partition has just died, the response waits for the new leader, a
+// few hundred milliseconds. Clients ask at that very moment, and some ask again only after seconds.
 func (h *Handlers) Metadata(ctx context.Context, rc *request.Context, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	if !validTopics(req) {
 		return nil, kerr.InvalidRequest
 	}
 	if h.AwaitLeaders != nil {
-		rc.Wait(func() { h.AwaitLeaders(ctx) })
+		rc.Wait(func() {
+			h.AwaitLeaders(ctx, func(broker kafka.NodeID) bool { return leadsRequested(h.Image(), broker, req) })
+		})
 	}
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	d := describer{image: h.Image(), rc: rc, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}
@@ -35,6 +38,32 @@ func (h *Handlers) Metadata(ctx context.Context, rc *request.Context, req *kmsg.
 		resp.AuthorizedOperations = rc.AuthorizedOperations(request.Cluster)
 	}
 	return resp, nil
+}
+
+// leadsRequested reports whether the broker leads a partition of a requested topic.
+func leadsRequested(image *metadata.Image, broker kafka.NodeID, req *kmsg.MetadataRequest) bool {
+	topics := image.Topics()
+	if !wantsAll(req) {
+		requested := map[*metadata.Topic]bool{} // A request may repeat a large topic many times.
+		for _, t := range req.Topics {
+			topic := image.TopicByID(t.TopicID)
+			if topic == nil && t.Topic != nil {
+				topic = image.Topic(*t.Topic)
+			}
+			if topic != nil {
+				requested[topic] = true
+			}
+		}
+		topics = maps.Keys(requested)
+	}
+	for topic := range topics {
+		for _, p := range topic.Partitions() {
+			if p.Leader == broker {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // validTopics tells whether topics are named as the version allows: by id from

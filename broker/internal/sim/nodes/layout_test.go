@@ -29,6 +29,8 @@ type layout struct {
 	// logDirs is how many each node has.
 	logDirs int
 	latency time.Duration
+	// proxied makes each broker advertise the address of its proxy, which the test must start.
+	proxied bool
 }
 
 func anyLayout(d sim.Dice) layout {
@@ -78,6 +80,9 @@ func (c *cluster) properties(m *machine) map[string]string {
 		p["controller.quorum.auto.join.enable"] = strconv.FormatBool(m.isController)
 	} else {
 		p["controller.quorum.voters"] = strings.Join(voters, ",")
+	}
+	if c.proxied && m.isBroker {
+		p["advertised.listeners"] = fmt.Sprintf("PLAINTEXT://proxy%d:9092", m.id)
 	}
 	if c.durable {
 		p["log.flush.interval.messages"] = "1"

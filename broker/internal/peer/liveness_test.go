@@ -1,0 +1,174 @@
+package peer
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/controller"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/pause"
+)
+
+// These are the defaults of broker.session.timeout.ms and broker.heartbeat.interval.ms.
+const (
+	sessionTimeout    = 9 * time.Second
+	heartbeatInterval = 2 * time.Second
+)
+
+// stall blocks the quorum loop, as a slow sync or a pause of the process does.
+func stall(ctx context.Context, l *Local, d time.Duration) {
+	_, _ = l.quorum.Do(ctx, 0, func(*controller.Core, time.Time) controller.Result {
+		time.Sleep(d)
+		return controller.Result{}
+	})
+}
+
+func heartbeat(ctx context.Context, l *Local) {
+	req, epoch := kmsg.NewPtrBrokerHeartbeatRequest(), int64(imageOf(l).Broker(1).Epoch)
+	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = 1, epoch, epoch
+	_, _ = l.BrokerHeartbeat(ctx, req)
+}
+
+func isFenced(l *Local) bool {
+	synctest.Wait()
+	return imageOf(l).Broker(1).Fenced
+}
+
+// After a pause of the process, timers fire before the waiting heartbeats have been read from their sockets. This
+// must not fence the broker, whenever the pause begins and however long it lasts.
+func TestControllerStallDoesNotExpireSessions(t *testing.T) {
+	for _, begin := range []time.Duration{0, heartbeatInterval / 2, heartbeatInterval} {
+		for _, length := range []time.Duration{sessionTimeout - begin - time.Millisecond, sessionTimeout, time.Hour} {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLocal(t)
+				time.Sleep(begin)
+				stall(t.Context(), l, length)
+				if _, err := l.RegisterOther(t.Context(), registration(directory)); err == nil {
+					t.Errorf("a stall of %v after %v let another process take the broker's ID", length, begin)
+				}
+				time.Sleep(heartbeatInterval)
+				if isFenced(l) {
+					t.Errorf("a stall of %v after %v fenced the broker", length, begin)
+				}
+				time.Sleep(sessionTimeout - heartbeatInterval)
+				if !isFenced(l) {
+					t.Errorf("after a stall of %v, a silent broker has kept its session", length)
+				}
+			})
+		}
+	}
+}
+
+func TestSlowControllerFencesOnlySilentBrokers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const syncTime = sessionTimeout + time.Second
+		l := newLocal(t)
+		var fenced atomic.Bool
+		l.quorum.Metadata.Subscribe(func(_ *metadata.Delta, image *metadata.Image) {
+			fenced.CompareAndSwap(false, image.Broker(1).Fenced)
+		})
+		var running sync.WaitGroup
+		defer running.Wait()
+		slow, speedUp := context.WithCancel(t.Context())
+		defer speedUp()
+		alive, kill := context.WithCancel(slow)
+		running.Go(func() {
+			for pause.For(slow, time.Millisecond) == nil {
+				stall(slow, l, syncTime)
+			}
+		})
+		running.Go(func() {
+			for pause.For(alive, heartbeatInterval) == nil {
+				heartbeat(alive, l)
+			}
+		})
+		time.Sleep(time.Hour)
+		if fenced.Load() {
+			t.Error("a broker that sends heartbeats was fenced")
+		}
+		kill()
+		time.Sleep(12 * syncTime)
+		if !fenced.Load() {
+			t.Error("a dead broker was not fenced")
+		}
+	})
+}
+
+type inboundConn struct{ closed atomic.Bool }
+
+func (c *inboundConn) IsOpen() bool { return !c.closed.Load() }
+
+func TestFenceIfDisconnected(t *testing.T) {
+	type world struct {
+		connect func() *inboundConn
+		t       *testing.T
+		l       *Local
+	}
+	for name, test := range map[string]struct {
+		prepare func(w world)
+		fenced  bool
+		took    time.Duration
+	}{
+		"connected":    {prepare: func(w world) { w.connect() }},
+		"disconnected": {prepare: func(w world) { w.connect().closed.Store(true) }, fenced: true},
+		"one of two connections closed": {prepare: func(w world) {
+			w.connect()
+			w.connect().closed.Store(true)
+		}},
+		"never connected": {prepare: func(world) {}, fenced: true, took: connectGrace},
+		"connects to the new controller": {
+			prepare: func(w world) { time.AfterFunc(connectGrace/2, func() { w.connect() }) }, took: connectGrace,
+		},
+		"connection left by a power failure": {fenced: true, took: connectGrace, prepare: func(w world) {
+			w.connect()
+			for range 2 {
+				time.Sleep(sessionTimeout * 2 / 3)
+				heartbeat(w.t.Context(), w.l)
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, inbound := newLocal(t), NewInbound(sessionTimeout)
+				test.prepare(world{t: t, l: l, connect: func() *inboundConn {
+					conn := new(inboundConn)
+					inbound.Record(conn, Process{1, NoBrokerEpoch})
+					return conn
+				}})
+				began := time.Now()
+				if err := l.FenceIfDisconnected(t.Context(), Process{1, imageOf(l).Broker(1).Epoch}, inbound); err != nil {
+					t.Fatal(err)
+				}
+				if fenced, took := isFenced(l), time.Since(began); fenced != test.fenced || took != test.took {
+					t.Errorf("fenced=%v after %v, want %v after %v", fenced, took, test.fenced, test.took)
+				}
+			})
+		})
+	}
+}
+
+func TestInboundTellsIncarnationsApartAndForgetsOldConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		inbound, old := NewInbound(sessionTimeout), new(inboundConn)
+		inbound.Record(old, someProcess)
+		inbound.Record(new(inboundConn), Process{someProcess.Node, NoBrokerEpoch})
+		if !inbound.SendsHeartbeats(someProcess) {
+			t.Error("the open heartbeat connection is not found")
+		}
+		old.closed.Store(true)
+		if inbound.SendsHeartbeats(someProcess) {
+			t.Error("the next process's fetch counts as a heartbeat of the previous process")
+		}
+		time.Sleep(2 * sessionTimeout)
+		inbound.Record(new(inboundConn), someProcess)
+		if n := len(inbound.latest); n != 1 {
+			t.Errorf("%d connections are remembered, want 1", n)
+		}
+	})
+}
