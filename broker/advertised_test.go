@@ -49,10 +49,11 @@ func TestMappedContainerPortIsNoWarning(t *testing.T) {
 		advertised := config.Listener{Name: "PLAINTEXT", Host: "localhost", Port: 29092}
 		n := &Node{
 			cfg: Config{FS: disk, Environ: []string{test.variable}}, logger: slog.New(slog.NewTextHandler(&log, nil)),
-			listeners: []*listener{{Listener: config.Listener{Name: "PLAINTEXT"}, opened: boundListener{address: test.bound}}},
+			listeners: []*listener{{Listener: advertised, opened: boundListener{address: test.bound}}},
 		}
 		n.logUnreachable(advertised, test.err)
-		if got := log.String(); !strings.Contains(got, test.want) || strings.Contains(got, warning) != (test.want == warning) {
+		got := log.String()
+		if !strings.Contains(got, test.want) || strings.Contains(got, warning) != (test.want == warning) {
 			t.Errorf("%s: the log has %q, want %s", name, got, test.want)
 		}
 	}

@@ -84,9 +84,10 @@ func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
 }
 
 func TestJoiningBrokerNamesTheCause(t *testing.T) {
-	authority, stranger := newTestAuthority(t), newTestAuthority(t)
+	authority, untrusted := newTestAuthority(t), newTestAuthority(t)
 	plaintext, withSASL, withTLS := startNode(t), startNode(t, guarded()...), startNode(t, authority.settings()...)
-	foreignKey := "ssl.keystore.location=" + stranger.store("node", time.Hour)
+	foreignKey := "ssl.keystore.location=" + untrusted.store("node", time.Hour)
+	wrongPassword := guarded(loginAtControllers("alice", "wrong"))
 	const controller, tlsFailed, dropped = "CONTROLLER", "the TLS handshake with", "reject or drop requests"
 	for name, test := range map[string]struct {
 		node      *testNode
@@ -94,9 +95,9 @@ func TestJoiningBrokerNamesTheCause(t *testing.T) {
 		overrides []string
 		want      string
 	}{
-		"wrong password":       {withSASL, controller, guarded(loginAtControllers("alice", "x")), "SASL authentication"},
+		"wrong password":       {withSASL, controller, wrongPassword, "SASL authentication"},
 		"SASL is missing":      {withSASL, controller, nil, dropped},
-		"untrusted controller": {withTLS, controller, stranger.settings(), tlsFailed},
+		"untrusted controller": {withTLS, controller, untrusted.settings(), tlsFailed},
 		"untrusted broker":     {withTLS, controller, authority.settings(foreignKey), tlsFailed},
 		"TLS is missing":       {withTLS, controller, nil, dropped},
 		"TLS is not expected":  {plaintext, controller, authority.settings(), tlsFailed},

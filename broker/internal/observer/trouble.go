@@ -84,8 +84,8 @@ func (c cause) explain(key string) string {
 		return key + " names a broker listener: use the port of a listener in controller.listener.names"
 	case causeProtocol:
 		return "the controllers accept connections but reject or drop requests: check that " +
-			"listener.security.protocol.map gives the controller listener the same protocol on all nodes, and that " +
-			"the controllers are running if they are behind a proxy"
+			"listener.security.protocol.map has the same protocol for the controller listener on all nodes, " +
+			"and that the controllers are running if they are behind a proxy"
 	}
 	return "cannot reach any controller: start them, or correct " + key
 }

@@ -141,8 +141,8 @@ func TestFenceIfDisconnected(t *testing.T) {
 					inbound.Record(conn, Process{1, NoBrokerEpoch})
 					return conn
 				}})
-				began := time.Now()
-				if err := l.FenceIfDisconnected(t.Context(), Process{1, imageOf(l).Broker(1).Epoch}, inbound); err != nil {
+				began, broker := time.Now(), Process{1, imageOf(l).Broker(1).Epoch}
+				if err := l.FenceIfDisconnected(t.Context(), broker, inbound); err != nil {
 					t.Fatal(err)
 				}
 				if fenced, took := isFenced(l), time.Since(began); fenced != test.fenced || took != test.took {

@@ -82,7 +82,10 @@ func NewWatcher(
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
-	w := &Watcher{dial: dial, down: down, watched: map[Process]watch{}, doubted: map[Process]time.Time{}, changed: make(chan struct{})}
+	w := &Watcher{
+		dial: dial, down: down,
+		watched: map[Process]watch{}, doubted: map[Process]time.Time{}, changed: make(chan struct{}),
+	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	return w
 }
