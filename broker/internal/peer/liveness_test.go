@@ -2,6 +2,8 @@ package peer
 
 import (
 	"context"
+	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,8 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/controller"
-	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/pause"
+	"moldau.dev/moldau/internal/vfs/faultfs"
+	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // These are the defaults of broker.session.timeout.ms and broker.heartbeat.interval.ms.
@@ -21,7 +25,7 @@ const (
 	heartbeatInterval = 2 * time.Second
 )
 
-// stall blocks the quorum loop, as a slow sync or a pause of the process does.
+// stall blocks the quorum loop, as a pause of the process does.
 func stall(ctx context.Context, l *Local, d time.Duration) {
 	_, _ = l.quorum.Do(ctx, 0, func(*controller.Core, time.Time) controller.Result {
 		time.Sleep(d)
@@ -65,38 +69,44 @@ func TestControllerStallDoesNotExpireSessions(t *testing.T) {
 	}
 }
 
-func TestSlowControllerFencesOnlySilentBrokers(t *testing.T) {
+func TestControllerWithSlowDiskFencesOnlySilentBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const syncTime = sessionTimeout + time.Second
-		l := newLocal(t)
-		var fenced atomic.Bool
-		l.quorum.Metadata.Subscribe(func(_ *metadata.Delta, image *metadata.Image) {
-			fenced.CompareAndSwap(false, image.Broker(1).Fenced)
-		})
+		disk := faultfs.New(memfs.New())
+		l := newLocalOn(t, disk)
+		if _, err := l.Forward(t.Context(), caller, createTopics(1000, "t")); err != nil {
+			t.Fatal(err)
+		}
+		disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Path: "*.log", Delay: syncTime})
 		var running sync.WaitGroup
 		defer running.Wait()
-		slow, speedUp := context.WithCancel(t.Context())
-		defer speedUp()
-		alive, kill := context.WithCancel(slow)
-		running.Go(func() {
-			for pause.For(slow, time.Millisecond) == nil {
-				stall(slow, l, syncTime)
+		busy, stop := context.WithCancel(t.Context())
+		defer stop()
+		alive, kill := context.WithCancel(busy)
+		running.Go(func() { // Every round of the quorum loop has something to sync.
+			for i := 0; pause.For(busy, syncTime/2) == nil; i++ {
+				running.Go(func() { _, _ = l.Forward(busy, caller, createTopics(math.MaxInt32, fmt.Sprint("t", i))) })
 			}
 		})
 		running.Go(func() {
 			for pause.For(alive, heartbeatInterval) == nil {
-				heartbeat(alive, l)
+				running.Go(func() { heartbeat(alive, l) })
 			}
 		})
-		time.Sleep(time.Hour)
-		if fenced.Load() {
-			t.Error("a broker that sends heartbeats was fenced")
+		time.Sleep(30 * syncTime)
+		// The next heartbeat undoes a fencing, but the leader epoch still shows it.
+		if epoch := imageOf(l).Partition(kafka.TopicPartition{Topic: "t"}).LeaderEpoch; epoch > 0 {
+			t.Errorf("the leader epoch is %d, so a broker that sends heartbeats was fenced", epoch)
 		}
 		kill()
-		time.Sleep(12 * syncTime)
-		if !fenced.Load() {
+		// Each sync counts as an eighth of the session. The last heartbeat and the fencing wait for syncs too.
+		time.Sleep(13 * syncTime)
+		if !isFenced(l) {
 			t.Error("a dead broker was not fenced")
 		}
+		// Closing the log would wait for a slow sync on a mutex, during which virtual time stands still.
+		disk.Clear()
+		time.Sleep(syncTime)
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/vfs"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
@@ -25,7 +26,11 @@ var caller = Caller{Principal: "User:ANONYMOUS"}
 // newLocal gives the channel to a running controller with one unfenced broker.
 func newLocal(t *testing.T) *Local {
 	t.Helper()
-	fsys := memfs.New()
+	return newLocalOn(t, memfs.New())
+}
+
+func newLocalOn(t *testing.T, fsys vfs.FS) *Local {
+	t.Helper()
 	if err := fsys.MkdirAll("/data", 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -113,7 +113,10 @@ func (q *Quorum) next(ctx context.Context, ticker *raftTicker, timer *alarm) err
 	case <-ctx.Done():
 		return nil
 	case op := <-ops:
-		return q.takeOperations(op)
+		if err := q.takeOperations(op); err != nil || q.o.Now().Before(q.nextTick) {
+			return err
+		}
+		return q.due() // A steady stream of operations must not postpone the expiry of sessions.
 	case m := <-q.inbound:
 		q.inboundBytes.Add(-entryBytes(m))
 		q.step(m)
