@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,6 +29,8 @@ type Adoption struct {
 	NodeID kafka.NodeID
 	// ClusterID is that of meta.properties, which stays; empty if there is none yet.
 	ClusterID string
+	// Address is the host:port of the node's first advertised listener. It is empty if the node is no broker.
+	Address string
 	// Topics are sorted by name.
 	Topics []*AdoptedTopic
 	// LeftOut are folders that were set aside and stay so.
@@ -85,6 +88,9 @@ func FindAdoption(ctx context.Context, cfg Config) (_ *Adoption, err error) {
 		return nil, err
 	}
 	a := &Adoption{NodeID: b.NodeID, ClusterID: dirs.clusterID, cfg: cfg, static: static, dirs: dirs}
+	if l := b.AdvertisedListeners; len(l) > 0 {
+		a.Address = net.JoinHostPort(cmp.Or(l[0].Host, "localhost"), fmt.Sprint(l[0].Port))
+	}
 	defer func() {
 		if err != nil {
 			a.Close()

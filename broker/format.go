@@ -4,16 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/vfs"
 )
 
 // FormatOptions say to which cluster a node is to belong, and who its first controllers are.
@@ -33,6 +35,14 @@ type FormatOptions struct {
 	AddSCRAM []string
 	// IgnoreFormatted leaves a node as it is that has been formatted already; else that is an error.
 	IgnoreFormatted bool
+	// ReleaseVersion is the Kafka release whose feature levels the cluster starts with, such as 4.0 or 4.0-IV3.
+	// Empty means the newest. Like AddSCRAM, it applies only to the first controllers.
+	ReleaseVersion string
+	// Features override single feature levels of ReleaseVersion, each as name=level.
+	Features []string
+	// DryRun checks the options and the log directories, and writes nothing. The result has no directory ID or
+	// cluster ID where formatting would generate one.
+	DryRun bool
 }
 
 // Formatted is what a node has become, or was already.
@@ -59,9 +69,17 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	if err != nil {
 		return Formatted{}, err
 	}
-	users, err := o.scramRecords()
+	joins := o.NoInitialControllers && len(b.Voters) == 0
+	records, err := o.bootstrapRecords(len(b.Voters) == 0)
 	if err != nil {
 		return Formatted{}, err
+	}
+	if (joins || !b.IsController) && (o.ReleaseVersion != "" || len(o.AddSCRAM)+len(o.Features)+len(initial) > 0) {
+		cfg.Logger.Warn("This node gets its metadata from the cluster, so it ignores " +
+			"--initial-controllers, --add-scram, --release-version and --feature")
+	}
+	if o.DryRun {
+		cfg.FS = dryRunFS{cfg.FS}
 	}
 	if o.ClusterID != "" {
 		static.ClusterID = o.ClusterID
@@ -73,27 +91,33 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 		return Formatted{}, err
 	}
 	defer dirs.unlock()
-	if !o.NoInitialControllers { // The others have the metadata.
+	if !joins { // The others have the metadata.
 		if err := dirs.checkStart(b, cfg); err != nil {
 			return Formatted{}, err
 		}
 	}
+	dir := &dirs.metadata
+	f := Formatted{
+		ClusterID: dirs.clusterID, NodeID: b.NodeID, Dir: dir.path, DirectoryID: dir.meta.DirectoryID,
+		Already: dir.meta.ClusterID != "",
+	}
+	if b.IsController {
+		if f.Already, err = quorum.IsFormatted(cfg.FS, dir.path); err != nil {
+			return f, err
+		}
+	}
+	if f.Already && !o.IgnoreFormatted {
+		return f, fmt.Errorf("log directory %s is formatted already, for node %d of cluster %s: "+
+			"start the node, or choose empty folders with log.dirs for another one", f.Dir, f.NodeID, f.ClusterID)
+	}
+	if o.DryRun {
+		return f, nil
+	}
 	if err := dirs.format(b, cfg.Logger); err != nil {
 		return Formatted{}, err
 	}
-	dir := &dirs.metadata
-	f := Formatted{ClusterID: dirs.clusterID, NodeID: b.NodeID, Dir: dir.path, DirectoryID: dir.meta.DirectoryID}
-	if !b.IsController {
-		return f, nil // It gets the metadata from the controllers.
-	}
-	if f.Already, err = quorum.IsFormatted(cfg.FS, dir.path); err != nil {
-		return f, err
-	}
-	if f.Already {
-		if !o.IgnoreFormatted {
-			return f, fmt.Errorf("log directory %s is formatted already, for node %d of cluster %s: start the node, or choose empty folders with log.dirs for another one",
-				f.Dir, f.NodeID, f.ClusterID)
-		}
+	f.ClusterID, f.DirectoryID = dirs.clusterID, dir.meta.DirectoryID
+	if f.Already || !b.IsController { // A broker gets the metadata from the controllers.
 		return f, nil
 	}
 	if self := slices.IndexFunc(initial, func(v quorum.Voter) bool { return v.ID == b.NodeID }); self >= 0 && !initial[self].DirectoryID.IsZero() {
@@ -106,13 +130,25 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	if o.Standalone {
 		initial = []quorum.Voter{quorum.StandaloneVoter(b.NodeID, f.DirectoryID, advertisedEndpoints(b)...)}
 	}
-	format := quorum.FormatOptions{
-		Records: append(metadata.BootstrapRecords(metadata.NewestMetadataVersion), users...), Voters: initial, NoInitialVoters: o.NoInitialControllers,
-	}
-	if o.NoInitialControllers {
+	format := quorum.FormatOptions{Records: records, Voters: initial, NoInitialVoters: joins}
+	if joins {
 		format.Records = nil // The cluster has its own.
 	}
 	return f, quorum.Format(cfg.FS, dir.path, format, time.Now())
+}
+
+// dryRunFS lets Format inspect log directories without creating or locking them. A missing directory looks empty.
+type dryRunFS struct{ vfs.FS }
+
+func (dryRunFS) MkdirAll(string, fs.FileMode) error { return nil }
+func (dryRunFS) Lock(string) (io.Closer, error)     { return io.NopCloser(nil), nil }
+
+func (d dryRunFS) ReadDir(name string) ([]fs.DirEntry, error) {
+	entries, err := d.FS.ReadDir(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return entries, err
 }
 
 // initialControllers checks that the options and the configuration together say who the first
@@ -126,12 +162,14 @@ func (o *FormatOptions) initialControllers(b *config.Broker) ([]quorum.Voter, er
 	}
 	const flags = "--standalone, --initial-controllers and --no-initial-controllers"
 	switch {
-	case given > 0 && len(b.Voters) > 0:
-		return nil, fmt.Errorf("controller.quorum.voters says who the controllers are: leave out %s, or set controller.quorum.bootstrap.servers instead", flags)
-	case given > 0 && !b.IsController:
-		return nil, fmt.Errorf("this node is no controller: leave out %s", flags)
 	case given > 1:
 		return nil, fmt.Errorf("give one of %s", flags)
+	case o.NoInitialControllers: // Kafka accepts it for every node, and its documentation formats brokers with it.
+	case given > 0 && len(b.Voters) > 0:
+		return nil, errors.New("controller.quorum.voters says who the controllers are: " +
+			"leave out --standalone and --initial-controllers, or set controller.quorum.bootstrap.servers instead")
+	case o.Standalone && !b.IsController:
+		return nil, errors.New("this node is no controller: leave out --standalone")
 	case given == 0 && b.IsController && len(b.Voters) == 0:
 		return nil, errors.New("who are the first controllers? Give --standalone if it is this node alone, --initial-controllers if there are others, " +
 			"or --no-initial-controllers if it joins a cluster")
@@ -147,7 +185,8 @@ func (o *FormatOptions) initialControllers(b *config.Broker) ([]quorum.Voter, er
 		}
 		voters = append(voters, v)
 	}
-	if len(voters) > 0 && !slices.ContainsFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID }) {
+	listed := slices.ContainsFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID })
+	if len(voters) > 0 && b.IsController && !listed {
 		return nil, fmt.Errorf("--initial-controllers lacks this node, whose node.id is %d", b.NodeID)
 	}
 	return voters, nil

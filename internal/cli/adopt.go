@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -23,19 +24,19 @@ before.`
 
 // adoption is 'moldau format --adopt'.
 type adoption struct {
-	env            *cmdline.Env
-	wanted, dryRun bool
-	confirm        *cmdline.Confirmation
+	env     *cmdline.Env
+	wanted  bool
+	confirm *cmdline.Confirmation
 }
 
 func (a *adoption) addFlags(env *cmdline.Env, cmd *cobra.Command) {
 	a.env = env
 	cmd.Flags().BoolVar(&a.wanted, "adopt", false, "take the topics found in the log directories into a new cluster")
-	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "show what would be done, and do nothing")
 	a.confirm = cmdline.NewConfirmation(env, cmd)
+	cmdline.OnlyWith(cmd, "adopt", "yes")
 }
 
-func (a *adoption) run(ctx context.Context, cfg broker.Config) error {
+func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) error {
 	found, err := broker.FindAdoption(ctx, cfg)
 	if err != nil {
 		return err
@@ -44,7 +45,7 @@ func (a *adoption) run(ctx context.Context, cfg broker.Config) error {
 	if len(found.Topics) == 0 && found.ClusterID == "" {
 		return a.env.Printf("the log directories hold no partitions: 'moldau start' begins a new cluster in them")
 	}
-	if err := a.show(found); err != nil || a.dryRun {
+	if err := a.show(found); err != nil || dryRun {
 		return err
 	}
 	if err := a.confirm.Ask(ctx, "Take %s into a new cluster of node %d?", cmdline.Count(len(found.Topics), "topic"), found.NodeID); err != nil {
@@ -85,12 +86,15 @@ func (a *adoption) show(found *broker.Adoption) error {
 	if len(found.LeftOut) > 0 {
 		a.env.Notef("Stay set aside, since they are empty, or a topic of that name is there without them:\n  %s", strings.Join(found.LeftOut, "\n  "))
 	}
+	brokers := cmdline.Word(cmp.Or(found.Address, "HOST:PORT"))
 	if len(ordinary) > 0 {
 		a.env.Notef("The topics keep all records, since their configurations are lost. To let the broker's defaults hold again, once the node runs:\n"+
-			"  moldau configs unset topic %s cleanup.policy retention.ms retention.bytes", ordinary[0])
+			"  moldau configs unset topic %s cleanup.policy retention.ms retention.bytes -b %s", ordinary[0], brokers)
 	}
 	if len(compacted) > 0 {
-		a.env.Notef("Were compacted, and perhaps should be again: %s\n  moldau configs set topic %s cleanup.policy=compact", strings.Join(compacted, ", "), compacted[0])
+		a.env.Notef("Were compacted, and perhaps should be again: %s\n"+
+			"  moldau configs set topic %s cleanup.policy=compact -b %s",
+			strings.Join(compacted, ", "), compacted[0], brokers)
 	}
 	return nil
 }

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"fmt"
 	"log/slog"
 	"os"
 
@@ -14,6 +16,7 @@ import (
 func newFormat(env *cmdline.Env) *cobra.Command {
 	var o broker.FormatOptions
 	var adopt adoption
+	var file string
 	var overrides []string
 	cmd := &cobra.Command{
 		Use:   "format [server.properties]",
@@ -24,22 +27,31 @@ its cluster needs nothing: its first start does it. Give the same arguments as t
 All nodes need the same cluster id. If controller.quorum.voters names the controllers, that is
 all. Else the controllers may change while the cluster runs, and the first ones are said here.
 
+The command takes the flags of 'kafka-storage.sh format'.
+
 ` + adoptHelp,
 		Example: `  moldau format --cluster-id random server.properties     # with controller.quorum.voters
   moldau format --cluster-id random --standalone server.properties
   moldau format --cluster-id KZ8S2o4yRJW9xN0pP3oOrg --no-initial-controllers server.properties
+  moldau format -t KZ8S2o4yRJW9xN0pP3oOrg -c server.properties --release-version 4.0
   moldau format --adopt server.properties                 # after the metadata was lost`,
 		Args: cmdline.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg := broker.Config{
-				Overrides: overrides, Environ: os.Environ(),
+				File: file, Overrides: overrides, Environ: os.Environ(),
 				Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 			}
+			if err := checkOverrides(overrides); err != nil {
+				return err
+			}
 			if len(args) == 1 {
+				if file != "" {
+					return cmdline.Usagef("the configuration file is named twice: as an argument and with --config")
+				}
 				cfg.File = args[0]
 			}
 			if adopt.wanted {
-				return adopt.run(cmd.Context(), cfg)
+				return adopt.run(cmd.Context(), cfg, o.DryRun)
 			}
 			if o.ClusterID == "random" {
 				o.ClusterID = kafka.NewUUID().String()
@@ -48,21 +60,32 @@ all. Else the controllers may change while the cluster runs, and the first ones 
 			if err != nil {
 				return err
 			}
-			done := "Formatted"
-			if f.Already {
-				done = "Formatted already"
+			node := fmt.Sprintf("node %d of cluster %s, metadata in %s", f.NodeID, cmp.Or(f.ClusterID, "(new)"), f.Dir)
+			switch {
+			case f.Already:
+				return env.Printf("Formatted already: %s with directory id %v", node, f.DirectoryID)
+			case o.DryRun:
+				return env.Printf("Would format: %s", node)
 			}
-			return env.Printf("%s: node %d of cluster %s, metadata in %s with directory id %v", done, f.NodeID, f.ClusterID, f.Dir, f.DirectoryID)
+			return env.Printf("Formatted: %s with directory id %v", node, f.DirectoryID)
 		},
 	}
 	flags := cmd.Flags()
+	flags.StringVarP(&file, "config", "c", "", "the node's properties `file`, as an alternative to the argument")
 	flags.StringVarP(&o.ClusterID, "cluster-id", "t", "", "`id` of the cluster, the same for all nodes; random makes a new one")
 	flags.BoolVarP(&o.Standalone, "standalone", "s", false, "begin the cluster with this node as the only controller")
 	flags.StringSliceVarP(&o.InitialControllers, "initial-controllers", "I", nil, "begin the cluster with these controllers: `id@host:port:directory-id`,...")
 	flags.BoolVarP(&o.NoInitialControllers, "no-initial-controllers", "N", false, "join a cluster that there is")
 	flags.StringArrayVarP(&o.AddSCRAM, "add-scram", "S", nil, "begin the cluster with this `user`: 'SCRAM-SHA-512=[name=alice,password=secret]' (repeatable)")
-	flags.BoolVarP(&o.IgnoreFormatted, "ignore-formatted", "g", false, "do nothing if the node is formatted already")
+	flags.BoolVarP(&o.IgnoreFormatted, "ignore-formatted", "g", false, "do not fail if the node is formatted already")
+	flags.StringVarP(&o.ReleaseVersion, "release-version", "r", "",
+		"start the cluster with the feature levels of this Kafka `release`, such as 4.0 (default: the newest)")
+	flags.StringArrayVarP(&o.Features, "feature", "f", nil,
+		"start the cluster with a feature at this level, as `name=level` (repeatable)")
+	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be done, and do nothing")
 	addOverrides(cmd, &overrides)
 	adopt.addFlags(env, cmd)
+	cmdline.Excludes(cmd, "adopt", "cluster-id", "standalone", "initial-controllers", "no-initial-controllers",
+		"add-scram", "ignore-formatted", "release-version", "feature")
 	return cmd
 }

@@ -129,6 +129,7 @@ line is wrong and nothing was done, 130 when it was interrupted.`,
 	add(root, groupCluster, withOtherVerbs(env, admin.New(env))...)
 	add(root, groupCluster, bench.New(env)...)
 	cmdline.KafkaFlags(root)
+	cmdline.RejectEmpty(root)
 	markErrors(root)
 	return root
 }
@@ -138,7 +139,7 @@ func withOtherVerbs(env *cmdline.Env, commands []*cobra.Command) []*cobra.Comman
 	for _, cmd := range commands {
 		switch cmd.Name() {
 		case "cluster":
-			cmd.AddCommand(newLocal(env))
+			cmdline.AddIndependent(cmd, newLocal(env)) // It starts a cluster and connects to none.
 		case "share":
 			cmd.AddCommand(data.NewShareConsume(env))
 		}

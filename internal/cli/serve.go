@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -63,7 +65,8 @@ If the cluster is reached with SASL, everybody logs in as a user of it and has
 that user's rights; the credentials of -X are only for the topic _schemas. If
 another schema registry writes that topic, name it in moldau.registry.url.
 
---override takes the keys moldau.* of a node, and ssl.* for HTTPS.`,
+--override takes the keys moldau.http.*, moldau.registry.* and moldau.rest.* of a
+node, except for its listeners, and ssl.* for HTTPS.`,
 		Example: fmt.Sprintf("  moldau %s -b kafka:9092\n  moldau %[1]s -b kafka:9092 --listen :8000 -o moldau.http.read.only=true", service),
 		Args:    cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -79,7 +82,25 @@ another schema registry writes that topic, name it in moldau.registry.url.
 	cmd.Flags().BoolVar(&s.noLogin, "no-login", false, "let everybody who reaches the port act with the credentials of -X")
 	log.addFlags(cmd)
 	addOverrides(cmd, &s.overrides)
+	cmdline.Check(cmd, func([]string) error { return checkServiceOverrides(s.overrides) })
 	return cmd
+}
+
+// checkServiceOverrides rejects the keys that only a node uses.
+func checkServiceOverrides(overrides []string) error {
+	used := []string{
+		"moldau.http.", "moldau.registry.", "moldau.rest.", "ssl.", "listener.name.http.", "config.providers",
+		"sasl.oauthbearer.sub.claim.name",
+	}
+	for _, o := range overrides {
+		key, _, _ := config.CutSetting(o)
+		hasPrefix := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
+		if strings.HasSuffix(key, ".listener") || !slices.ContainsFunc(used, hasPrefix) {
+			return cmdline.WithHint(cmdline.Usagef("--override %s has no effect outside a node", config.WithoutValue(o)),
+				"--listen sets the address to serve on, and -b and -X configure the connection to the cluster")
+		}
+	}
+	return nil
 }
 
 func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {

@@ -50,7 +50,11 @@ func readAssets() (map[string]asset, error) {
 
 // servePage serves the one page, which tells who is logged in.
 func (c *console) servePage(w http.ResponseWriter, r *http.Request) {
-	session, _ := json.Marshal(c.host.Session(web.Who(r))) // It is texts and booleans.
+	id := web.Who(r)
+	session, _ := json.Marshal(struct { // It is texts and booleans.
+		web.Session
+		Brokers string `json:"brokers"`
+	}{c.host.Session(id), brokersOf(id)})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", policy)
 	w.Header().Set("Cache-Control", "no-store")

@@ -73,6 +73,12 @@ func TestCommandsRunAndListsFollowAtOnce(t *testing.T) {
 	want("GET topics", 200, `"total":2`, "!__consumer_offsets")
 }
 
+func TestSuggestedCommandsNameTheCluster(t *testing.T) {
+	want := start(t)
+	want("GET /", 200, "&#34;brokers&#34;:&#34;127.0.0.1:")
+	want("GET topics/describe?arg=nothing", 404, "moldau topics list -b 127.0.0.1:")
+}
+
 // Commands share a client, which here keeps its metadata for as long as it can.
 func TestCommandsDoNotGoByWhatTheirClientRemembers(t *testing.T) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(webtest.Start(t, web.Services{}, 1)[0].Kafka), kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour))

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -67,9 +68,11 @@ func (c *console) run(r *http.Request, id *web.Identity) (any, error) {
 	}
 	defer c.commands.Release(1)
 
+	flags = append(flags, "--brokers="+brokersOf(id)) // Only for the commands that this one suggests.
 	var out, notes bytes.Buffer
-	err = execute(ctx, newEnv(id, body.Input, &out, &notes), name, flags, query["arg"])
-	result, problem := bytes.TrimSpace(out.Bytes()), tell(err)
+	env := newEnv(id, body.Input, &out, &notes)
+	err = execute(ctx, env, name, flags, query["arg"])
+	result, problem := bytes.TrimSpace(out.Bytes()), env.SuggestIn(tell(err))
 	if err == nil {
 		return output{Result: result}, nil
 	}
@@ -103,6 +106,16 @@ func (cmd command) flagsOf(query url.Values) (flags []string, err error) {
 		}
 	}
 	return flags, nil
+}
+
+// brokersOf returns the value of -b with which a user's shell reaches the cluster of this console. It is empty for a
+// visitor who has not logged in.
+func brokersOf(id *web.Identity) string {
+	if id == nil {
+		return ""
+	}
+	seeds, _ := id.Client().OptValue(kgo.SeedBrokers).([]string)
+	return strings.Join(seeds, ",")
 }
 
 // newEnv is a world in which there is nothing but the user's client.

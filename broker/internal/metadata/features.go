@@ -31,6 +31,7 @@ const (
 	MetadataVersion36IV2 MetadataVersion = 14
 	MetadataVersion37IV0 MetadataVersion = 15
 	MetadataVersion37IV2 MetadataVersion = 17
+	MetadataVersion39IV0 MetadataVersion = 21
 	MetadataVersion40IV0 MetadataVersion = 22
 	MetadataVersion40IV1 MetadataVersion = 23
 	MetadataVersion40IV2 MetadataVersion = 24
@@ -59,6 +60,20 @@ func (v MetadataVersion) String() string {
 		return fmt.Sprintf("level %d", int16(v))
 	}
 	return strings.TrimSuffix(v.name(), "*")
+}
+
+// ParseMetadataVersion returns the level with a name such as 4.0-IV1. For a release such as 4.0 or 4.0.1 it returns
+// the last level of that release, as Kafka's MetadataVersion.fromVersionString does.
+func ParseMetadataVersion(name string) (MetadataVersion, bool) {
+	if parts := strings.Split(name, "."); len(parts) > 2 {
+		name = parts[0] + "." + parts[1]
+	}
+	for v := NewestMetadataVersion; v.Known(); v-- {
+		if v.String() == name || strings.HasPrefix(v.String(), name+"-IV") {
+			return v, true
+		}
+	}
+	return 0, false
 }
 
 // Known tells whether this software works with the level.

@@ -25,6 +25,8 @@ type aclChange struct {
 func (c *aclChange) addFlags(cmd *cobra.Command) {
 	c.aclResources.addFlags(cmd)
 	cmd.Flags().BoolVar(&c.prefixed, "prefixed", false, "the names are prefixes")
+	named := func([]string) bool { return !c.cluster || len(c.patterns()) > 1 }
+	cmdline.OnlyIf(cmd, named, "on --cluster, which has no name", "prefixed")
 	cmd.Flags().StringSliceVar(&c.hosts, "host", nil, "only from this IP `address`, or range such as 10.0.0.0/8")
 	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "show the ACLs, and change nothing")
 }

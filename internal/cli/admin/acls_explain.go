@@ -70,7 +70,7 @@ func (e *aclsExplain) run(ctx context.Context, s *session, args []string) error 
 	}
 	told, verdict := explanation{Allowed: d.Allowed, Rule: d.String(), Notes: notes, ACLs: listACLs(all)}, "Allowed"
 	if !d.Allowed {
-		told.Cure, verdict = action.Cure(d), "Denied"
+		told.Cure, verdict = s.env.Suggest(action.Cure(d)), "Denied"
 	}
 	return s.out.Write(told, func() error {
 		facts := cmdline.NewFacts(s.env)

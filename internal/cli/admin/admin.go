@@ -132,6 +132,17 @@ func writeNames[T any](env *cmdline.Env, things []T, name func(T) string) error 
 	return nil
 }
 
+// addQuiet adds the flag -q, --quiet to a command that lists things.
+func (t *tool) addQuiet(cmd *cobra.Command, quiet *bool) {
+	cmd.Flags().BoolVarP(quiet, "quiet", "q", false, "names only, one a line")
+	cmdline.Check(cmd, func([]string) error {
+		if *quiet && t.out.JSON() {
+			return cmdline.Usagef("--quiet and -o json exclude each other")
+		}
+		return nil
+	})
+}
+
 // selection picks things by name or, with --regex, by regular expressions.
 type selection struct{ regex bool }
 
@@ -144,6 +155,9 @@ func (sel *selection) addFlags(cmd *cobra.Command, things string) {
 func (sel *selection) pick(args, names []string, thing string) ([]string, failures, error) {
 	var picked []string
 	var failed failures
+	if sel.regex && len(args) == 0 {
+		return nil, nil, cmdline.Usagef("--regex has no effect without an expression as an argument")
+	}
 	for _, arg := range args {
 		if !sel.regex {
 			if !slices.Contains(names, arg) {

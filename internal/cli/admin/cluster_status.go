@@ -115,5 +115,6 @@ func (s *session) writeTroubled(troubled []troubledPartition) error {
 	if err := s.section(table); err != nil || len(troubled) <= most {
 		return err
 	}
-	return s.env.Printf("and %d more: 'moldau topics list --unhealthy' and -o json show them", len(troubled)-most)
+	command := s.env.Suggest("moldau topics list --unhealthy")
+	return s.env.Printf("and %d more: '%s' and -o json show them", len(troubled)-most, command)
 }

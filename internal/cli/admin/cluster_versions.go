@@ -100,6 +100,7 @@ the versions that all of them share; or those of one broker.`,
 	}
 	cmd.Flags().Int32Var(&show.broker, "broker", -1, "the `id` of the one broker to ask (default: all of them)")
 	cmdline.HideDefault(cmd.Flags(), "broker")
+	cmdline.OnlyIf(cmd, func([]string) bool { return show.broker >= 0 }, "with a negative ID", "broker")
 	t.env.CompleteFlag(cmd, "broker", t.conn.CompleteBrokers)
 	return cmd
 }

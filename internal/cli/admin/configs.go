@@ -155,6 +155,7 @@ With keys it shows those, with --all every one.
 	}
 	cmd.Flags().BoolVarP(&describe.all, "all", "a", false, "every configuration, also those that are at their default")
 	cmd.Flags().BoolVar(&describe.doc, "doc", false, "explain each configuration")
+	cmdline.OnlyIf(cmd, func(args []string) bool { return len(args) == 2 }, "when keys are named", "all")
 	return cmd
 }
 

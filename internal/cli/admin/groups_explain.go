@@ -105,6 +105,10 @@ func (e *groupsExplain) explain(ctx context.Context, s *session, g *group) (expl
 		}
 	}
 	explained := explainedGroup{g.Group, lag.Explain(&seen.Group, e.tolerance), []groupEvent{}}
+	for i := range explained.Findings {
+		f := &explained.Findings[i]
+		f.Cure, f.Command = s.env.SuggestIn(f.Cure), s.env.Suggest(f.Command)
+	}
 	for _, event := range slices.Backward(seen.Events) {
 		explained.Events = append(explained.Events, groupEvent{cmdline.Time(seen.at.Add(-event.Ago)), lag.Tell(event)})
 	}

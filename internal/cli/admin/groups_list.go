@@ -31,16 +31,20 @@ records count.`,
 		RunE:              t.run(list.run),
 	}
 	cmd.Flags().StringSliceVar(&list.states, "state", nil, "only groups in one of these `states`, with commas between")
-	cmd.Flags().BoolVarP(&list.quiet, "quiet", "q", false, "names only, one a line")
+	t.addQuiet(cmd, &list.quiet)
 	complete := func(values ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
 	}
-	t.env.CompleteFlag(cmd, "state", complete("Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead"))
+	t.env.CompleteFlag(cmd, "state", complete(groupStates...))
 	if t.groupType == "" {
 		cmd.Flags().StringSliceVar(&list.types, "type", nil, "only groups of one of these `types`: classic, consumer, share, streams")
 		t.env.CompleteFlag(cmd, "type", complete(groupTypes...))
 	}
 	return cmd
+}
+
+var groupStates = []string{
+	"Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead",
 }
 
 var groupTypes = []string{client.ClassicGroup, client.ConsumerGroup, client.ShareGroup, client.StreamsGroup}
@@ -69,6 +73,11 @@ func newListedGroup(g *group, partitions []groupPartition) listedGroup {
 }
 
 func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
+	for _, state := range l.states {
+		if !matches(groupStates, state) {
+			return cmdline.Usagef("--state %s: want %s", state, strings.Join(groupStates, ", "))
+		}
+	}
 	for _, t := range l.types {
 		if !matches(groupTypes, t) {
 			return cmdline.Usagef("--type %s: want %s", t, strings.Join(groupTypes, ", "))

@@ -97,10 +97,7 @@ func (r *groupsReset) readMode(cmd *cobra.Command, _ []string) error {
 			r.mode = mode
 		}
 	}
-	switch {
-	case r.mode == toEarliest && !r.earliest, r.mode == toLatest && !r.latest:
-		return cmdline.Usagef("--%s=false says nothing about where to move the offsets", r.mode)
-	case r.mode == toOffset && r.offset < 0:
+	if r.mode == toOffset && r.offset < 0 {
 		return cmdline.Usagef("--to-offset %d: an offset is not negative", r.offset)
 	}
 	return nil

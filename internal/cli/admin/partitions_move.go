@@ -256,6 +256,7 @@ func (r *relocation) addPlanFlags(env *cmdline.Env, cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "show what would move, and move nothing")
 	cmd.Flags().BoolVar(&r.noWait, "no-wait", false, "do not wait until all has arrived")
 	cmd.Flags().Var(&r.throttle, "throttle", "bytes a second that each broker copies at most, such as 50MB")
+	cmdline.OnlyIf(cmd, func([]string) bool { return r.throttle > 0 }, "with a rate of 0", "throttle")
 	r.confirm = cmdline.NewConfirmation(env, cmd)
 }
 

@@ -29,7 +29,7 @@ not all replicas are in sync.`,
 		RunE:              t.run(list.run),
 	}
 	cmd.Flags().BoolVarP(&list.internal, "internal", "i", false, "with internal topics, such as __consumer_offsets")
-	cmd.Flags().BoolVarP(&list.quiet, "quiet", "q", false, "names only, one a line")
+	t.addQuiet(cmd, &list.quiet)
 	cmd.Flags().BoolVar(&list.unhealthy, "unhealthy", false, "only topics with a partition that is offline or under-replicated")
 	return cmd
 }

@@ -133,7 +133,7 @@ match one of the regular expressions, each with its latest transaction.`,
 	cmd.Flags().StringSliceVar(&list.states, "state", nil, "only those in one of these `states`, with commas between")
 	cmd.Flags().Int64SliceVar(&list.producerIDs, "producer-id", nil, "only those of these producer `ids`")
 	cmd.Flags().DurationVar(&list.olderThan, "older-than", 0, "only transactions that have been open for this long")
-	cmd.Flags().BoolVarP(&list.quiet, "quiet", "q", false, "names only, one a line")
+	t.addQuiet(cmd, &list.quiet)
 	cmdline.HideDefault(cmd.Flags(), "producer-id")
 	t.env.CompleteFlag(cmd, "state", cobra.FixedCompletions(transactionStates, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
@@ -147,6 +147,9 @@ type transactionsList struct {
 }
 
 func (l *transactionsList) run(ctx context.Context, s *session, args []string) error {
+	if l.olderThan < 0 {
+		return cmdline.Usagef("--older-than %v: want a duration such as 1m", l.olderThan)
+	}
 	for _, state := range l.states {
 		if !matches(transactionStates, state) {
 			return cmdline.Usagef("--state %s: want %s", state, strings.Join(transactionStates, ", "))

@@ -51,6 +51,8 @@ type session struct {
 	window   bench.Window
 	bytes    cmdline.Size
 	maxBytes cmdline.Size
+	// forNewTopic are the given flags that apply only if the run creates the topic.
+	forNewTopic []string
 
 	against     []string
 	rounds      int
@@ -104,6 +106,7 @@ func (s *session) prepare(cmd *cobra.Command) error {
 	if s.bytes > 0 && !cmd.Flags().Changed("duration") {
 		s.window.Duration = 0
 	}
+	s.forNewTopic = cmdline.Given(cmd, "partitions", "replicas", "config")
 	s.topic.Configs = map[string]string{}
 	for _, pair := range s.configs {
 		key, value, ok := strings.Cut(pair, "=")
@@ -115,6 +118,8 @@ func (s *session) prepare(cmd *cobra.Command) error {
 	switch {
 	case s.topic.Partitions < 1:
 		return cmdline.Usagef("--partitions %d: want 1 at least", s.topic.Partitions)
+	case cmd.Flags().Changed("replicas") && s.topic.ReplicationFactor < 1:
+		return cmdline.Usagef("--replicas %d: want 1 at least", s.topic.ReplicationFactor)
 	case s.window.Duration < 0 || s.window.Warmup < 0:
 		return cmdline.Usagef("--duration and --warmup cannot be negative")
 	case s.window.Duration == 0 && s.bytes == 0:
@@ -152,6 +157,7 @@ func (s *session) run(ctx context.Context, load func(*bench.Cluster, bench.Topic
 		return err
 	}
 	defer a.Close()
+	s.noteExistingTopic(ctx)
 	if len(s.against) == 0 {
 		result, err := measured(ctx, a)
 		progress.Done()
@@ -173,6 +179,22 @@ func (s *session) run(ctx context.Context, load func(*bench.Cluster, bench.Topic
 		return s.connection.Explain(err)
 	}
 	return s.output.Write(comparison, func() error { return s.writeComparison(a, b, comparison) })
+}
+
+// noteExistingTopic warns about flags that do not apply because the topic exists. That is no error, so that a
+// command with --keep can be repeated.
+func (s *session) noteExistingTopic(ctx context.Context) {
+	if s.topic.Name == "" || len(s.forNewTopic) == 0 {
+		return
+	}
+	admin, err := s.connection.Admin(ctx)
+	if err != nil {
+		return // The run reports it.
+	}
+	defer admin.Close()
+	if topics, err := admin.ListTopics(ctx, s.topic.Name); err == nil && topics.Has(s.topic.Name) {
+		s.env.Notef("topic %s exists and is used as it is: ignoring %s", s.topic.Name, strings.Join(s.forNewTopic, ", "))
+	}
 }
 
 // open connects to the cluster of the command line, or to that of other brokers.

@@ -85,7 +85,7 @@ and this machine's loopback.`,
 	for _, c := range cmd.Commands() {
 		c.Flags().IntVar(&f.days, "days", 0, "for how long it is valid (default 365, the authority 3650)")
 		c.PreRunE = func(*cobra.Command, []string) error {
-			if f.days < 0 || f.days > maxDays {
+			if c.Flags().Changed("days") && f.days < 1 || f.days > maxDays {
 				return cmdline.Usagef("--days %d: want 1 to %d", f.days, maxDays)
 			}
 			return nil

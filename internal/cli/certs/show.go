@@ -36,6 +36,7 @@ make another of it. PKCS12 needs its password in $MOLDAU_STORE_PASSWORD.`,
 		Args: cmdline.Args(0, cmdline.Many),
 	}
 	out := cmdline.NewOutput(f.env, cmd)
+	cmdline.OnlyIf(cmd, func(files []string) bool { return len(files) == 0 }, "when files are named", "dir")
 	cmd.RunE = func(_ *cobra.Command, files []string) error {
 		all, err := f.read(files)
 		if err != nil {

@@ -3,8 +3,11 @@ package clitest
 import (
 	"bytes"
 	"io"
+	"os"
 	"regexp"
 	"strings"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
 // masks find what differs from run to run. Of a match the digits of its first
@@ -66,13 +69,22 @@ type masked struct {
 	rest []byte
 }
 
+// mask also removes the -b with which suggested commands repeat $MOLDAU_BROKERS, because even the number of
+// addresses depends on the cluster.
+func (m *masked) mask(text []byte) []byte {
+	if brokers := os.Getenv(cmdline.BrokersVariable); brokers != "" {
+		text = bytes.ReplaceAll(text, []byte(" -b "+brokers), nil)
+	}
+	return Mask(text)
+}
+
 func (m *masked) Write(p []byte) (int, error) {
 	m.rest = append(m.rest, p...)
 	end := bytes.LastIndexByte(m.rest, '\n') + 1
 	if end == 0 {
 		return len(p), nil
 	}
-	if _, err := m.to.Write(Mask(m.rest[:end])); err != nil {
+	if _, err := m.to.Write(m.mask(m.rest[:end])); err != nil {
 		return 0, err
 	}
 	m.rest = append(m.rest[:0], m.rest[end:]...)
@@ -81,6 +93,6 @@ func (m *masked) Write(p []byte) (int, error) {
 
 // flush writes what has no end of line.
 func (m *masked) flush() {
-	_, _ = m.to.Write(Mask(m.rest))
+	_, _ = m.to.Write(m.mask(m.rest))
 	m.rest = nil
 }

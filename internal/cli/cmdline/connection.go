@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -15,8 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"moldau.dev/moldau/internal/config"
 )
 
 // BrokersVariable is the environment variable that names brokers where neither
@@ -41,8 +38,10 @@ type Connection struct {
 	brokers    []string
 	file       string
 	pairs      []string
+	registry   string // The flag of NewRegistry.
 	verbosity  int
 	properties []Property
+	fileValues map[string]string // All properties of the file, once readFile has run.
 
 	// What the properties say, resolved once, by settings.
 	resolved *settings
@@ -73,7 +72,8 @@ func NewConnection(env *Env, cmd *cobra.Command, further ...Property) *Connectio
 	flags.StringArrayVarP(&c.pairs, "property", "X", nil, "set a client property by Kafka's name, as `key=value` (repeatable; -X list lists them)")
 	flags.StringVar(&c.file, "command-config", "", "properties `file` with client properties by Kafka's names; -X goes before it (default what $"+ConfigVariable+" says)")
 	flags.CountVarP(&c.verbosity, "verbose", "v", "tell on standard error what the client does; -vv tells all of it")
-	cmd.PersistentPreRunE = func(*cobra.Command, []string) error {
+	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		env.root, env.conn = cmd.Root(), c
 		if slices.Contains(c.pairs, "list") {
 			return c.list()
 		}
@@ -328,23 +328,14 @@ func (c *Connection) Admin(ctx context.Context, more ...kgo.Opt) (*kadm.Client, 
 	return admin, nil
 }
 
-// settings resolves the properties once: -b goes before -X, which goes before
-// --command-config, which goes before the environment and the defaults. Of the
-// environment, the variable that names brokers goes before the one that names a file.
+// settings resolves the properties once.
 func (c *Connection) settings() (*settings, error) {
 	if c.resolved != nil {
 		return c.resolved, nil
 	}
-	values, err := c.readFile()
+	values, err := c.readProperties()
 	if err != nil {
 		return nil, err
-	}
-	for _, pair := range c.pairs {
-		key, value, ok := config.CutSetting(pair)
-		if !ok {
-			return nil, Usagef("-X %s: want key=value; %s", config.WithoutValue(pair), c.listing())
-		}
-		values[key] = strings.TrimSpace(value)
 	}
 	s := &settings{values: values, clientID: "moldau", requestTimeout: 30 * time.Second, apiTimeout: time.Minute, dialTimeout: 10 * time.Second}
 	for _, key := range sortedKeys(values) {
@@ -352,13 +343,14 @@ func (c *Connection) settings() (*settings, error) {
 			return nil, err
 		}
 	}
-	s.seeds = c.seeds(values)
-	for i, seed := range s.seeds {
+	list, _ := c.brokerList()
+	for seed := range strings.SplitSeq(list, ",") {
+		seed = strings.TrimSpace(seed)
 		if _, address, ok := strings.Cut(seed, "://"); ok { // As in listeners; Java's clients take that, too.
 			seed = strings.TrimSuffix(address, "/")
-			s.seeds[i] = seed
 		}
 		c.checkSeed(seed)
+		s.seeds = append(s.seeds, seed)
 	}
 	if err := s.security.resolve(s); err != nil {
 		return nil, AsUsage(err)
@@ -368,39 +360,6 @@ func (c *Connection) settings() (*settings, error) {
 	}
 	c.resolved = s
 	return s, nil
-}
-
-// readFile reads the properties file, if there is one.
-func (c *Connection) readFile() (map[string]string, error) {
-	values := map[string]string{}
-	if c.file != "" {
-		return values, c.readProperties("--command-config", c.file, values)
-	}
-	file := c.env.Getenv(ConfigVariable)
-	if file == "" {
-		return values, nil
-	}
-	err := c.readProperties("$"+ConfigVariable, file, values)
-	if c.env.Getenv(BrokersVariable) != "" {
-		delete(values, "bootstrap.servers")
-	}
-	return values, err
-}
-
-func (c *Connection) seeds(values map[string]string) []string {
-	if len(c.brokers) > 0 {
-		return c.brokers
-	}
-	for _, list := range []string{values["bootstrap.servers"], c.env.Getenv(BrokersVariable)} {
-		if list = strings.TrimSpace(list); list != "" {
-			seeds := strings.Split(list, ",")
-			for i := range seeds {
-				seeds[i] = strings.TrimSpace(seeds[i])
-			}
-			return seeds
-		}
-	}
-	return []string{defaultBrokers}
 }
 
 // checkSeed tells of a host that stands for all addresses of a machine. A connection to it ends
@@ -431,50 +390,26 @@ func (c *Connection) set(s *settings, key, value string) error {
 		}
 		return nil
 	}
-	names := make([]string, len(c.properties))
-	for i, p := range c.properties {
-		names[i] = p.Name
+	hint, ok := c.correction(key)
+	if !ok {
+		hint = c.listing()
 	}
-	err := Usagef("unknown client property %s", key)
-	if ours, ok := librdkafkaNames[key]; ok {
-		return WithHint(err, "that is librdkafka's name, and these are Java's: set %s", ours)
-	}
-	if near, ok := Nearest(key, names); ok {
-		return WithHint(err, "did you mean %s?", near)
-	}
-	return WithHint(err, "%s", c.listing())
+	return WithHint(Usagef("unknown client property %s", key), "%s", hint)
 }
 
-// listing names the properties, for messages.
-func (c *Connection) listing() string {
+// propertyNames returns the sorted names of the properties that the command knows.
+func (c *Connection) propertyNames() []string {
 	names := make([]string, len(c.properties))
 	for i, p := range c.properties {
 		names[i] = p.Name
 	}
 	slices.Sort(names)
-	return "the properties are " + strings.Join(names, ", ")
+	return names
 }
 
-// readProperties reads a file that was named by origin, a flag or a variable.
-func (c *Connection) readProperties(origin, file string, values map[string]string) error {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return Usagef("%s: %w", origin, err)
-	}
-	if err := parseProperties(origin+" "+file, text, values); err != nil {
-		return err
-	}
-	var idle []string
-	for _, name := range strings.Fields(javaNames) {
-		if _, set := values[name]; set && !slices.ContainsFunc(c.properties, func(p Property) bool { return p.Name == name }) {
-			idle = append(idle, name)
-			delete(values, name)
-		}
-	}
-	if slices.Sort(idle); len(idle) > 0 {
-		c.env.Notef("%s: passed over here: %s", file, strings.Join(idle, ", "))
-	}
-	return nil
+// listing names the properties, for messages.
+func (c *Connection) listing() string {
+	return "the properties are " + strings.Join(c.propertyNames(), ", ")
 }
 
 // dialContext is the signature of a dialer.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -33,6 +34,10 @@ type Env struct {
 	May func(context.Context, kmsg.ACLResourceType, string, kmsg.ACLOperation) bool
 
 	color colorMode
+	// root and conn are the command tree and the connection of the running command, for Suggest. They are set before
+	// the command runs, and are nil if it takes no cluster.
+	root *cobra.Command
+	conn *Connection
 }
 
 // NewEnv gives the Env of a process with these streams, environment variables of
@@ -99,7 +104,7 @@ func (e *Env) Printf(format string, args ...any) error {
 // Notef writes a line for a person to standard error. It is no part of the
 // result, so that a failure to write it is none of the command.
 func (e *Env) Notef(format string, args ...any) {
-	_, _ = fmt.Fprintf(e.Err, format+"\n", args...)
+	_, _ = fmt.Fprintln(e.Err, e.SuggestIn(fmt.Sprintf(format, args...)))
 }
 
 func isTerminal(stream any) bool {

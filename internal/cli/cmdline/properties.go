@@ -3,7 +3,6 @@ package cmdline
 import (
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -30,7 +29,7 @@ type Property struct {
 // clientProperties are those of every client.
 func clientProperties() []Property {
 	return []Property{
-		{Name: "bootstrap.servers", Doc: "brokers as host:port,host:port"}, // Connection.seeds reads it.
+		{Name: bootstrapServers, Doc: "brokers as host:port,host:port"}, // Connection.brokerList reads it.
 		{Name: "client.id", Doc: "the name that brokers log and count requests under", set: func(s *settings, value string) error {
 			s.clientID = value
 			return nil
@@ -48,8 +47,7 @@ func clientProperties() []Property {
 	}
 }
 
-// javaNames are what the file of a Java application has beside its way to the cluster. A command
-// that has no use for one of them passes over it there.
+// javaNames are properties of Java clients that most commands do not use. They are never taken for a misspelling.
 const javaNames = `acks allow.auto.create.topics application.id auto.commit.interval.ms auto.offset.reset batch.size buffer.memory check.crcs
 	client.dns.lookup compression.type delivery.timeout.ms enable.auto.commit enable.idempotence enable.metrics.push exclude.internal.topics
 	fetch.max.bytes fetch.max.wait.ms fetch.min.bytes group.id group.instance.id group.protocol heartbeat.interval.ms isolation.level
@@ -76,18 +74,6 @@ func milliseconds(value string) (time.Duration, error) {
 		return 0, fmt.Errorf("want milliseconds, from 1 to 2147483647")
 	}
 	return time.Duration(ms) * time.Millisecond, nil
-}
-
-func parseProperties(origin string, text []byte, values map[string]string) error {
-	read, err := config.ReadProperties(text)
-	if err == nil {
-		err = config.ResolveProviders(read, config.Sources{Environ: os.Environ(), ReadFile: os.ReadFile})
-	}
-	if err != nil {
-		return Usagef("%s: %w", origin, err)
-	}
-	maps.Copy(values, read)
-	return nil
 }
 
 // Nearest gives the name closest to a misspelled one; not ok says that none is

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -22,14 +21,23 @@ import (
 // Registry is how a command reaches a schema registry: by its flag, and by the properties of its
 // Connection. It is for one goroutine.
 type Registry struct {
-	conn    *Connection
-	address string
+	conn *Connection
+	// defaultPort is where discover looks first.
+	defaultPort string
+	// base is the URL of the registry. It is empty until the first request.
+	base string
 }
 
+// RegistryVariable is the environment variable that names a registry if neither a flag nor a property does.
+const RegistryVariable = "MOLDAU_REGISTRY"
+
 // RegistryHelp tells in lines where a Registry is, and how it logs in.
-const RegistryHelp = `The registry is on port 8081 of the first broker, or where --registry,
--X schema.registry.url or $MOLDAU_REGISTRY says. On a broker's host it gets the
-login of the cluster (sasl.*), by https or on this machine. Any other takes
+const RegistryHelp = `--registry, -X schema.registry.url or $MOLDAU_REGISTRY names the registry. By
+default the command looks on port 8081 of the brokers and at the ports in their
+configuration, and uses only a registry that reports the ID of the cluster.
+
+A registry on a broker's host gets the login of the cluster (sasl.*), if it is
+reached by HTTPS or runs on this machine. Any other takes
 -X basic.auth.user.info=USER:PASSWORD or -X bearer.auth.token, best in the file
 of --command-config.`
 
@@ -49,9 +57,9 @@ func registryProperties() []Property {
 
 // NewRegistry adds the flag that names a registry to a command; its children inherit it.
 func NewRegistry(conn *Connection, cmd *cobra.Command) *Registry {
-	r := &Registry{conn: conn}
-	cmd.PersistentFlags().StringVar(&r.address, "registry", "", "`URL` of the schema registry (default port 8081 of the first broker)")
-	return r
+	cmd.PersistentFlags().StringVar(&conn.registry, "registry", "",
+		"`URL` of the schema registry (default: the one that belongs to the cluster)")
+	return &Registry{conn: conn, defaultPort: "8081"}
 }
 
 // Ask sends a request of Confluent's API, with JSON or nil, and reads the answer into out. A refusal
@@ -61,7 +69,24 @@ func (r *Registry) Ask(ctx context.Context, method, target string, body []byte, 
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, method, r.base(s)+target, bytes.NewReader(body))
+	if r.base == "" {
+		if r.base, err = r.find(ctx, s); err != nil {
+			return err
+		}
+	}
+	switch err := r.send(ctx, s, method, r.base+target, body, out); {
+	case errors.As(err, new(*url.Error)):
+		return WithHint(err, "'moldau start' runs one; --registry names another")
+	case statusOf(err) == http.StatusNotFound:
+		return WithHint(err, "'moldau schemas list --deleted' lists what there is")
+	default:
+		return err
+	}
+}
+
+// send makes one request to a full URL and decodes the response into out.
+func (r *Registry) send(ctx context.Context, s *settings, method, target string, body []byte, out any) error {
+	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
 	if err != nil {
 		return Usagef("the address of the registry is no URL") // The error would show the password.
 	}
@@ -71,32 +96,31 @@ func (r *Registry) Ask(ctx context.Context, method, target string, body []byte, 
 	if err := errors.Join(err, r.logIn(s, req)); err != nil {
 		return err
 	}
+	if r.conn.verbosity > 0 {
+		r.conn.env.Notef("%s %s", method, req.URL.Redacted())
+	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return WithHint(fmt.Errorf("no schema registry answers: %w", err), "'moldau start' runs one; --registry names another")
+		return fmt.Errorf("no schema registry answers: %w", err)
 	}
 	defer resp.Body.Close()
 	answer := web.Answer{Status: resp.StatusCode}
 	if answer.Body, err = io.ReadAll(resp.Body); err != nil {
 		return err
 	}
-	switch err := answer.Decode(out); resp.StatusCode {
-	case http.StatusUnauthorized:
-		return WithHint(err, "set basic.auth.user.info=USER:PASSWORD, or basic.auth.credentials.source=SASL_INHERIT, by -X or --command-config")
-	case http.StatusNotFound:
-		return WithHint(err, "'moldau schemas list --deleted' lists what there is")
-	default:
-		return err
+	if err = answer.Decode(out); resp.StatusCode == http.StatusUnauthorized {
+		return WithHint(err, "set basic.auth.user.info=USER:PASSWORD, or basic.auth.credentials.source=SASL_INHERIT, "+
+			"by -X or --command-config")
 	}
+	return err
 }
 
-func (r *Registry) base(s *settings) string {
-	first, _, _ := strings.Cut(s.values[registryPrefix+"url"], ",")
-	base := cmp.Or(r.address, first, r.conn.env.Getenv("MOLDAU_REGISTRY"), net.JoinHostPort(hostOf(s.seeds[0]), "8081"))
-	if !strings.Contains(base, "://") {
-		base = "http://" + base
+// statusOf returns the HTTP status with which the registry refused a request, or 0 for any other error.
+func statusOf(err error) int {
+	if refusal := (*web.Error)(nil); errors.As(err, &refusal) {
+		return refusal.Status()
 	}
-	return strings.TrimSuffix(base, "/")
+	return 0
 }
 
 // logIn does not, unasked, give the cluster's password to a stranger or send it over a network in the clear.

@@ -1,21 +1,30 @@
 package cmdline
 
 import (
+	"io"
 	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/registry"
+	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/web/webtest"
 )
 
 func TestWhichRegistryGetsTheLoginOfTheCluster(t *testing.T) {
 	for flags, want := range map[string]string{
-		"":                                "http://localhost:8081 alice:secret",
-		"-b k:9092":                       "http://k:8081 :",
-		"-b k:9092 --registry https://k/": "https://k alice:secret",
-		"-b k:9092 -X schema.registry.url=https://r,https://s":    "https://r :",
-		"-b k:9092 -X basic.auth.credentials.source=SASL_INHERIT": "http://k:8081 alice:secret",
-		"-X basic.auth.user.info=bob:a:b":                         "http://localhost:8081 bob:a:b",
+		"--registry localhost:8081":                                                 "http://localhost:8081 alice:secret",
+		"-b k:9092 --registry k:8081":                                               "http://k:8081 :",
+		"-b k:9092 --registry https://k/":                                           "https://k alice:secret",
+		"-b k:9092 -X schema.registry.url=https://r,https://s":                      "https://r :",
+		"-b k:9092 --registry k:8081 -X basic.auth.credentials.source=SASL_INHERIT": "http://k:8081 alice:secret",
+		"--registry localhost:8081 -X basic.auth.user.info=bob:a:b":                 "http://localhost:8081 bob:a:b",
 	} {
 		cmd := new(cobra.Command)
 		r := NewRegistry(NewConnection(&Env{Getenv: func(string) string { return "" }}, cmd), cmd)
@@ -27,10 +36,64 @@ func TestWhichRegistryGetsTheLoginOfTheCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, r.base(s), nil)
-		err = r.logIn(s, req)
-		if user, password, _ := req.BasicAuth(); err != nil || r.base(s)+" "+user+":"+password != want {
-			t.Errorf("%s: %s %s:%s (%v), want %s", flags, r.base(s), user, password, err, want)
+		base, err := r.find(t.Context(), s)
+		if err != nil {
+			t.Fatal(err)
 		}
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, base, nil)
+		err = r.logIn(s, req)
+		if user, password, _ := req.BasicAuth(); err != nil || base+" "+user+":"+password != want {
+			t.Errorf("%s: %s %s:%s (%v), want %s", flags, base, user, password, err, want)
+		}
+	}
+}
+
+func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
+	a := webtest.Start(t, web.Services{Registry: registry.Open}, 1)[0]
+	b := webtest.Start(t, web.Services{Registry: registry.Open}, 1)[0]
+	anonymous := httptest.NewServer(http.NotFoundHandler()) // A registry that reports no cluster ID.
+	defer anonymous.Close()
+	fileOfA := filepath.Join(t.TempDir(), "a.properties")
+	text := "bootstrap.servers=" + a.Kafka + "\nschema.registry.url=" + a.Registry
+	if err := os.WriteFile(fileOfA, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const other = "belongs to another cluster"
+	for name, test := range map[string]struct {
+		atDefaultPort, flags, variable, value string
+		want, refusal                         string
+	}{
+		"default port, own cluster":   {atDefaultPort: a.Registry, flags: "-b " + a.Kafka, want: a.Registry},
+		"default port, other cluster": {atDefaultPort: a.Registry, flags: "-b " + b.Kafka, refusal: other},
+		"default port, other cluster in the environment": {
+			atDefaultPort: a.Registry, variable: BrokersVariable, value: b.Kafka, refusal: other,
+		},
+		"default port, unknown cluster": {atDefaultPort: anonymous.URL, flags: "-b " + b.Kafka, refusal: "does not report"},
+		"file":                          {variable: ConfigVariable, value: fileOfA, want: a.Registry},
+		"file, brokers overridden":      {flags: "-b " + b.Kafka, variable: ConfigVariable, value: fileOfA, refusal: other},
+		"variable alone":                {variable: RegistryVariable, value: a.Registry, want: a.Registry},
+		"variable, other cluster": {
+			flags: "-b " + b.Kafka, variable: RegistryVariable, value: a.Registry, refusal: other,
+		},
+		"variable, unknown cluster": {
+			flags: "-b " + b.Kafka, variable: RegistryVariable, value: anonymous.URL, want: anonymous.URL,
+		},
+		"flag, shared by clusters": {flags: "-b " + b.Kafka + " --registry " + a.Registry, want: a.Registry},
+	} {
+		t.Run(name, func(t *testing.T) {
+			env := testEnv(io.Discard)
+			env.Getenv = func(name string) string { return map[string]string{test.variable: test.value}[name] }
+			cmd := new(cobra.Command)
+			r := NewRegistry(NewConnection(env, cmd), cmd)
+			address, _ := url.Parse(test.atDefaultPort)
+			r.defaultPort = address.Port()
+			if err := cmd.ParseFlags(strings.Fields(test.flags)); err != nil {
+				t.Fatal(err)
+			}
+			err := r.Ask(t.Context(), http.MethodGet, "/schemas/types", nil, new(any))
+			if r.base != test.want || test.refusal != "" && (err == nil || !strings.Contains(err.Error(), test.refusal)) {
+				t.Errorf("registry %q, error %v; want %q, error %q", r.base, err, test.want, test.refusal)
+			}
+		})
 	}
 }

@@ -24,6 +24,7 @@ var librdkafkaNames = map[string]string{
 	"ssl.ca.location":          "ssl.truststore.location",
 	"ssl.certificate.location": asKeyStore,
 	"ssl.key.location":         asKeyStore,
+	"sasl.mechanisms":          "sasl.mechanism",
 	"sasl.username":            asJAAS,
 	"sasl.password":            asJAAS,
 }

@@ -3,7 +3,6 @@ package cmdline
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -130,35 +129,5 @@ func HideDefault(flags *pflag.FlagSet, names ...string) {
 		if f.Value.Type() == "string" {
 			f.DefValue = ""
 		}
-	}
-}
-
-// OneOf has a command take exactly one of these flags.
-func OneOf(cmd *cobra.Command, names ...string) {
-	// For completions: they offer all of them, and after one the others no more.
-	cmd.MarkFlagsOneRequired(names...)
-	cmd.MarkFlagsMutuallyExclusive(names...)
-	next := cmd.PreRunE
-	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		var given []string
-		for _, name := range names {
-			if cmd.Flags().Changed(name) {
-				given = append(given, "--"+name)
-			}
-		}
-		switch {
-		case len(given) == 0:
-			all := slices.Clone(names)
-			for i := range all {
-				all[i] = "--" + all[i]
-			}
-			last := len(all) - 1
-			return WithHint(Usagef("want one of %s or %s", strings.Join(all[:last], ", "), all[last]), "'%s --help' explains them", cmd.CommandPath())
-		case len(given) > 1:
-			return Usagef("%s exclude each other", strings.Join(given, " and "))
-		case next != nil:
-			return next(cmd, args)
-		}
-		return nil
 	}
 }

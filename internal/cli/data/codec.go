@@ -41,6 +41,8 @@ func newCodec(cmd *cobra.Command, conn *cmdline.Connection, keyAs, valueAs *enco
 	cmd.Flags().Var(&c.key, "key-as", "`encoding` "+keys+": "+names)
 	cmd.Flags().Var(&c.value, "value-as", "`encoding` "+values+", as for --key-as")
 	completeEncodings(cmd, names, "key-as", "value-as")
+	used := func([]string) bool { return c.key.hasSchema() || c.value.hasSchema() }
+	cmdline.OnlyIf(cmd, used, "without --key-as schema or --value-as schema", "registry")
 	return c
 }
 
@@ -59,6 +61,19 @@ func (p *part) Set(s string) error {
 	}
 	*p.encoding, p.id = encodingSchema, int32(id)
 	return nil
+}
+
+// onlyDecoded makes cmd reject a schema ID for parts that it reads, because each record has its own ID.
+func onlyDecoded(cmd *cobra.Command, parts ...*part) {
+	cmdline.Check(cmd, func([]string) error {
+		for _, p := range parts {
+			if p.id != 0 {
+				err := cmdline.Usagef("--%s-as schema:%d: the ID has no effect when reading", p.name, p.id)
+				return cmdline.WithHint(err, "use --%s-as schema, which decodes each record by its own ID", p.name)
+			}
+		}
+		return nil
+	})
 }
 
 func (p *part) hasSchema() bool { return *p.encoding == encodingSchema }

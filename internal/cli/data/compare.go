@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -40,6 +41,7 @@ records without a key are only counted. The exit code is 1 if keys differ.`,
 	cmd.Flags().StringSliceVar(&c.rightBrokers, "right-brokers", nil, "`host:port` of another cluster that has RIGHT, and takes the same properties")
 	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
 	cmd.Flags().IntVarP(&c.limit, "number", "n", 20, "list at most this `number` of keys")
+	cmdline.OnlyIf(cmd, func([]string) bool { return !c.output.JSON() }, "on JSON output", "key-as")
 	completeEncodings(cmd, encodingNames(), "key-as")
 	return cmd
 }
@@ -56,6 +58,10 @@ func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) 
 		elsewhere = append(elsewhere, kgo.SeedBrokers(c.rightBrokers...))
 	}
 	right, err := connectTo(ctx, browser, c.conn, rightTopic, elsewhere...)
+	if len(elsewhere) > 0 && errors.As(err, new(*unknownTopicError)) { // The usual hint would name the left cluster.
+		brokers := cmdline.Word(strings.Join(c.rightBrokers, ","))
+		return cmdline.WithHint(err, "'moldau topics list -b %s' lists the topics of that cluster", brokers)
+	}
 	if err != nil {
 		return err
 	}

@@ -107,6 +107,8 @@ __transaction_state and __share_group_state are shown as JSON of what they mean;
 	flags.StringVar(&c.expression, "filter", "", "only records of text, JSON or the encoding schema for which an `expression` holds, as value.amount > 100")
 	flags.StringVar(&c.grep, "grep", "", "only records whose value matches this regular `expression`")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no notes and no summary")
+	cmdline.AllowEmpty(flags, "key")
+	cmdline.OnlyWith(cmd, "group", "group-protocol")
 	// The flags were added above, so that these registrations cannot fail.
 	_ = cmd.RegisterFlagCompletionFunc("group", func(cmd *cobra.Command, _ []string, toComplete string) ([]string, cobra.ShellCompDirective) {
 		return c.conn.CompleteGroups(cmd, nil, toComplete)
@@ -191,11 +193,8 @@ func (c *consumeCommand) parse(args []string) (*consumption, error) {
 	if c.group != "" && len(want.partitions) > 0 {
 		return nil, cmdline.Usagef("-g and -p exclude each other: the group assigns the partitions")
 	}
-	if c.flags.Changed("group") && c.group == "" {
-		return nil, cmdline.Usagef("-g: the name of the group is empty")
-	}
-	if c.groupProtocol != classicProtocol && (c.groupProtocol != consumerProtocol || c.group == "") {
-		return nil, cmdline.Usagef("--group-protocol %s: want classic or consumer, and a group with -g", c.groupProtocol)
+	if c.groupProtocol != classicProtocol && c.groupProtocol != consumerProtocol {
+		return nil, cmdline.Usagef("--group-protocol %s: want classic or consumer", c.groupProtocol)
 	}
 	if c.number < 0 || c.flags.Changed("number") && c.number == 0 {
 		return nil, cmdline.Usagef("-n %d: want a number of records, at least 1", c.number)

@@ -50,6 +50,7 @@ them the next search, for any key, reads only what is new or may have that key.`
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at, as for consume")
 	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "of the key", "to print values in")
 	flags.BoolVar(&c.noCache, "no-cache", false, "neither use nor leave anything in the cache folder")
+	onlyDecoded(cmd, &c.codec.value)
 	return cmd
 }
 

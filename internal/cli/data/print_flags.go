@@ -1,6 +1,8 @@
 package data
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -30,6 +32,17 @@ func (c *printFlags) addFlags(env *cmdline.Env, cmd *cobra.Command, conn *cmdlin
 	cmdline.HideDefault(flags, "delimiter")
 	c.codec = newCodec(cmd, conn, &c.keyAs, &c.valueAs, "to print keys in", "to print values in")
 	flags.StringVar(&c.null, "null", "null", "the `text` to print for a null key or value")
+	cmdline.AllowEmpty(flags, "format", "key-separator", "delimiter", "null")
+	onlyDecoded(cmd, &c.codec.key, &c.codec.value)
+	asText := func([]string) bool { return c.output.Format() == formatText || c.output.Format() == formatFull }
+	cmdline.OnlyIf(cmd, asText, "on JSON output", "null")
+	cmdline.OnlyIf(cmd, c.usesKeys, "unless keys are printed: add -K, -f or -o full", "key-as")
+}
+
+// usesKeys reports whether the keys of records are printed or filtered.
+func (c *printFlags) usesKeys([]string) bool {
+	return c.output.Format() != formatText ||
+		slices.ContainsFunc([]string{"key-separator", "format", "key", "filter"}, c.flags.Changed)
 }
 
 func (c *printFlags) parsePrinter() (*printer, error) {

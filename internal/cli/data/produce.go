@@ -122,6 +122,7 @@ consumers get every record, or after any failure or an interrupt none.`,
 	flags.BoolVar(&c.create, "create", false, "create a topic that is not there, with the brokers' defaults")
 	flags.BoolVar(&c.repartition, "repartition", false, "ignore the partitions of JSON records")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no summary and no progress")
+	c.addRules(cmd)
 	// The flags were added above, so that these registrations cannot fail.
 	_ = cmd.RegisterFlagCompletionFunc("input", cobra.FixedCompletions([]string{"lines", "json", "whole"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
@@ -134,6 +135,21 @@ consumers get every record, or after any failure or an interrupt none.`,
 	}
 	cmdline.NamedBy(cmd, "topic")
 	return cmd
+}
+
+// addRules rejects the flags that the chosen input does not use.
+func (c *produceCommand) addRules(cmd *cobra.Command) {
+	cmdline.AllowEmpty(cmd.Flags(), "key", "null")
+	isJSON := func([]string) bool { return c.format == inputJSON }
+	cmdline.OnlyIf(cmd, isJSON, "without -i json", "repartition")
+	cmdline.OnlyIf(cmd, func(args []string) bool {
+		values := len(args) > 1 || len(args) == 1 && c.flags.Changed("topic")
+		return c.format == inputLines && !values && (!c.tombstone || !c.flags.Changed("key"))
+	}, "unless lines are read from a file or from standard input", "delimiter")
+	cmdline.OnlyIf(cmd, func(args []string) bool {
+		return isJSON(args) || len(cmdline.Given(cmd, "key", "key-separator", "tombstone")) > 0
+	}, "on records without a key: add -k or -K", "key-as")
+	cmdline.Excludes(cmd, "tombstone", "value-as")
 }
 
 func completeEncodings(cmd *cobra.Command, names string, flags ...string) {
@@ -259,9 +275,6 @@ func (c *produceCommand) template() (*template, error) {
 	var err error
 	if t.keySeparator, err = unescape(c.keySeparator); err != nil {
 		return nil, cmdline.Usagef("-K %s: %w", c.keySeparator, err)
-	}
-	if c.flags.Changed("key-separator") && len(t.keySeparator) == 0 {
-		return nil, cmdline.Usagef("-K: the key separator is empty")
 	}
 	if t.hasKey = c.flags.Changed("key"); t.hasKey {
 		if t.key, err = t.field("key", []byte(c.key), c.keyAs); err != nil {

@@ -39,6 +39,7 @@ What makes no sense is reported where it is found, and the exit code is 1.`,
 	flags.StringVarP(&kind, "type", "t", "", "`type` of the files, if their names do not tell: "+strings.Join(kindNames(), ", "))
 	flags.StringVar(&o.Topic, "topic", "", "decode records as those of this `topic`, if the folder's name does not tell; \"-\" decodes none")
 	flags.BoolVar(&o.Secrets, "secrets", false, "show passwords and credentials of the cluster's metadata")
+	cmdline.OnlyWith(cmd, "records", "topic", "secrets")
 	// The flag was added above.
 	_ = cmd.RegisterFlagCompletionFunc("type", cobra.FixedCompletions(kindNames(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

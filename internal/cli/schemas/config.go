@@ -27,6 +27,7 @@ func (t *tool) newConfig() *cobra.Command {
 	flags.String("group", "", "compare only versions with the same value of this metadata `property`")
 	flags.String("alias", "", "make this another name for that `subject`")
 	mode := flags.String("mode", "", "`mode`: readwrite, readonly or import")
+	cmdline.AllowEmpty(flags, "compatibility", "policy", "group", "alias", "mode")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		ctx, scope, changes := cmd.Context(), "", map[string]any{}
 		if len(args) > 0 {

@@ -113,5 +113,6 @@ func (t *tool) newShow() *cobra.Command {
 	cmd.Flags().StringVar(&version, "version", "latest", "`number` of the version")
 	cmd.Flags().StringVar(&id, "id", "", "the `id` or guid that records have")
 	cmd.Flags().StringVar(&format, "format", "", "`form`: resolved (Avro), serialized or ignore_extensions (Protobuf)")
+	cmdline.Excludes(cmd, "id", "version")
 	return cmd
 }

@@ -27,6 +27,11 @@ func TestALifeOfASubject(t *testing.T) {
 		{"versions a/b", "", `1 +2 +AVRO +deleted\na/b +2`},
 		{"delete a/b --version 1 --permanent", "", "failed"},
 		{"delete a/b --version 1 --permanent -y", "", "Deleted version 1 of a/b for good"},
+		{"delete a/b", "", "Deleted a/b"},
+		{"list a --deleted", "", `a/b +2 +3 +PROTOBUF +deleted`},
+		{"register n - --normalize", `{"type":"enum","name":"E","symbols":["A"],"b":1,"a":2}`, "version 1 of n"},
+		{"show n --version 1", "", `"a": 2,\s+"b": 1`},
+		{"config n --policy lenient --group major --alias money", "", `(?is)alias\W+money.*major.*lenient`},
 		{"config --mode readonly", "", `mode\W+READONLY`},
 		{"delete money", "", "failed.*read-only"},
 	} {

@@ -4,7 +4,8 @@ import { useLayoutEffect, useState } from "preact/hooks";
 export type Long = number | string;
 
 /** Who is logged in, as the server has put it into the page. */
-export const session: { principal: string; password: boolean; oidc: boolean; readOnly: boolean } = JSON.parse(document.body.dataset.session!);
+export const session: { principal: string; password: boolean; oidc: boolean; readOnly: boolean; brokers: string } =
+  JSON.parse(document.body.dataset.session!);
 
 /** Calls the server. A refusal is thrown, with the server's words. */
 export async function call(url: string, method = "GET", body?: unknown, signal?: AbortSignal): Promise<Response> {

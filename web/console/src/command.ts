@@ -1,6 +1,6 @@
 // The server runs the very command that the page shows.
 
-import { type Loaded, request, useLoad } from "./api";
+import { type Loaded, request, session, useLoad } from "./api";
 
 type Value = string | number | boolean | undefined;
 
@@ -27,10 +27,18 @@ export function command(name: string, args: (string | number)[] = [], flags: Rec
 /** A text as one word of a shell. */
 export const word = (text: string) => (/^[\w+=.,:/@%-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
 
-/** The command as it is typed. */
+/** The flags that send a command to the cluster of this console. */
+function clusterFlags(c: Command): string[] {
+  const schemas = c.flags.some(([name, value]) => name.endsWith("-as") && String(value).startsWith("schema"));
+  const registry = `--registry ${word(new URL("registry", document.baseURI).href)}`;
+  return [`-b ${word(session.brokers)}`, ...(schemas || c.name.startsWith("schemas ") ? [registry] : [])];
+}
+
+/** The command as it is typed. A string is a complete command line, which already names the cluster. */
 export function line(c: Command | string): string {
   if (typeof c === "string") return c;
   const flags = c.flags.map(([name, value]) => (value === true ? `--${name}` : `--${name} ${word(value)}`));
+  flags.push(...clusterFlags(c));
   const args = c.args.map(word);
   return ["moldau", c.name, ...(c.args.some((arg) => arg.startsWith("-")) ? [...flags, "--", ...args] : [...args, ...flags])].join(" ");
 }

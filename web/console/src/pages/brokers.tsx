@@ -95,7 +95,7 @@ export function Brokers() {
           </>
         )}
       </Show>
-      <Shell of="moldau cluster status" />
+      <Shell of={command("cluster status")} />
     </Page>
   );
 }

@@ -73,7 +73,7 @@ export function GroupList({ topic }: { topic?: string }) {
           [">Trend", trend, "trend"],
         ]}
       />
-      <Shell of="moldau groups list" />
+      <Shell of={command("groups list")} />
     </>
   );
 }

@@ -1,5 +1,6 @@
 import { type Long, useLoad } from "../api";
 import { Chart, type Point } from "../chart";
+import { command } from "../command";
 import { bytes, number, rate } from "../format";
 import { href } from "../route";
 import { Facts, Link, Page, Problem, Shell, Show, Table } from "../ui";
@@ -61,7 +62,7 @@ export function Overview() {
                 />
               </section>
             </div>
-            <Shell of="moldau cluster status" />
+            <Shell of={command("cluster status")} />
           </>
         )}
       </Show>

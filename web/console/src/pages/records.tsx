@@ -36,7 +36,8 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
   const all = topicURL(topic, "records", { ...query, text: "", format: "ndjson" });
   const encoding = (part: "key" | "value") => read.records.some((r) => /AVRO|PROTOBUF|SCHEMA/.test(r[part]?.type ?? "")) && "schema";
   const decoded = { "key-as": !key && encoding("key"), "value-as": encoding("value") };
-  let same = command("consume", [topic], { ...flags, key, to: !live && "end", ...decoded });
+  const output = decoded["key-as"] && "full"; // Plain output has no keys.
+  let same = command("consume", [topic], { ...flags, key, to: !live && "end", ...decoded, output });
   if (key && !(live || since || filter || partition)) same = command("find", [topic, key], decoded);
   return (
     <>

@@ -53,7 +53,7 @@ export function Subjects() {
           />
         )}
       </Show>
-      <Shell of="moldau schemas list" />
+      <Shell of={command("schemas list")} />
     </Page>
   );
 }

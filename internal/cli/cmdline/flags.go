@@ -1,0 +1,128 @@
+package cmdline
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// A flag either has an effect or is rejected with a usage error. This file has the rules with which a command
+// declares that. They are checked after the flags are parsed and before the command runs.
+//
+// A flag that only asks for what happens anyway is accepted. Examples are --yes where no question is asked, and any
+// flag next to --dry-run, so that adding --dry-run to a valid command line keeps it valid.
+
+// Check adds a rule to cmd. The rule returns a usage error if the flags and arguments do not fit together.
+// Rules run in reverse order of their addition.
+func Check(cmd *cobra.Command, rule func(args []string) error) {
+	next := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		if err := rule(args); err != nil || next == nil {
+			return err
+		}
+		return next(cmd, args)
+	}
+}
+
+// Given returns those of the named flags that are on the command line, each as --name. A Boolean flag that is set
+// to false does not count.
+func Given(cmd *cobra.Command, names ...string) (given []string) {
+	for _, name := range names {
+		if f := cmd.Flag(name); f.Changed && (f.Value.Type() != "bool" || f.Value.String() == "true") {
+			given = append(given, "--"+name)
+		}
+	}
+	return given
+}
+
+// OneOf makes cmd require exactly one of the named flags.
+func OneOf(cmd *cobra.Command, names ...string) {
+	// For completions: they offer all of them, and after one the others no more.
+	cmd.MarkFlagsOneRequired(names...)
+	cmd.MarkFlagsMutuallyExclusive(names...)
+	Check(cmd, func([]string) error {
+		switch given, last := Given(cmd, names...), len(names)-1; {
+		case len(given) == 0:
+			err := Usagef("want one of --%s or --%s", strings.Join(names[:last], ", --"), names[last])
+			return WithHint(err, "'%s --help' explains them", cmd.CommandPath())
+		case len(given) > 1:
+			return Usagef("%s exclude each other", strings.Join(given, " and "))
+		}
+		return nil
+	})
+}
+
+// Excludes makes cmd reject the flag name together with any of the others.
+func Excludes(cmd *cobra.Command, name string, others ...string) {
+	Check(cmd, func([]string) error {
+		if given := Given(cmd, others...); len(given) > 0 && len(Given(cmd, name)) > 0 {
+			return Usagef("--%s and %s exclude each other", name, given[0])
+		}
+		return nil
+	})
+}
+
+// OnlyIf makes cmd reject the named flags unless applies reports true for the arguments. The condition completes the
+// error message, as in "--delimiter has no effect without -i lines".
+func OnlyIf(cmd *cobra.Command, applies func(args []string) bool, condition string, names ...string) {
+	Check(cmd, func(args []string) error {
+		if given := Given(cmd, names...); len(given) > 0 && !applies(args) {
+			return Usagef("%s has no effect %s", given[0], condition)
+		}
+		return nil
+	})
+}
+
+// OnlyWith makes cmd reject the named flags unless the flag required is given too.
+func OnlyWith(cmd *cobra.Command, required string, names ...string) {
+	OnlyIf(cmd, func([]string) bool { return len(Given(cmd, required)) > 0 }, "without --"+required, names...)
+}
+
+// mayBeEmpty is the annotation that AllowEmpty sets.
+const mayBeEmpty = "moldau_may_be_empty"
+
+// AllowEmpty exempts the named flags from RejectEmpty, because the empty string is a meaningful value for them.
+func AllowEmpty(flags *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		_ = flags.SetAnnotation(name, mayBeEmpty, nil) // It fails only for an unknown flag.
+	}
+}
+
+// RejectEmpty makes cmd and all its descendants reject flags with an empty value. Such a value usually comes from an
+// unset shell variable. Treating it as an absent flag would send -b "$PROD" to the default cluster, and would make
+// 'acls remove alice --host "$HOST"' remove the ACLs of all hosts.
+func RejectEmpty(cmd *cobra.Command) {
+	Check(cmd, func([]string) (err error) {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if _, allowed := f.Annotations[mayBeEmpty]; f.Changed && !allowed && isEmpty(f.Value) {
+				err = WithHint(Usagef("--%s has an empty value", f.Name), "give it a value, or leave the flag out")
+			}
+		})
+		return err
+	})
+	for _, child := range cmd.Commands() {
+		RejectEmpty(child)
+	}
+}
+
+// isEmpty reports whether a value is the empty string, an empty list, or a list that contains the empty string.
+func isEmpty(value pflag.Value) bool {
+	if list, ok := value.(pflag.SliceValue); ok {
+		return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
+	}
+	return value.Type() == "string" && value.String() == ""
+}
+
+// AddIndependent adds a child that does not inherit the persistent flags of parent. The flags move to the children
+// that parent has so far.
+func AddIndependent(parent, child *cobra.Command) {
+	for _, sibling := range parent.Commands() {
+		sibling.PersistentFlags().AddFlagSet(parent.PersistentFlags())
+		sibling.PersistentPreRunE = parent.PersistentPreRunE
+	}
+	parent.ResetFlags()
+	parent.PersistentPreRunE = nil
+	parent.AddCommand(child)
+}

@@ -1,0 +1,139 @@
+package cmdline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// find returns the base URL of the registry that belongs to the cluster of the command.
+//
+// A registry that was named on the command line, or in the same file as the brokers, is used as it is. A registry
+// that was named elsewhere may be left over from work on another cluster, so it is rejected if it reports another
+// cluster ID. If no registry was named, discover looks for one.
+func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
+	named, origin := r.conn.registryURL()
+	base := baseURL(named)
+	_, brokers := r.conn.brokerList()
+	together := origin == fromFile && brokers == fromFile
+	if named != "" && (origin == fromCommandLine || together || brokers == fromDefault) {
+		return base, nil
+	}
+	admin, err := r.conn.Admin(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer admin.Close()
+	cluster, err := admin.BrokerMetadata(ctx)
+	if err != nil {
+		return "", r.conn.Explain(err)
+	}
+	if named == "" {
+		return r.discover(ctx, s, admin, cluster)
+	}
+	// Not every registry reports a cluster ID, and the request that follows reports a connection error better.
+	if err := r.verify(ctx, s, base, cluster.Cluster); errors.Is(err, errOtherCluster) {
+		namedBy := "$" + RegistryVariable
+		if origin == fromFile {
+			namedBy, _ = r.conn.configFile()
+		}
+		err = fmt.Errorf("the schema registry that %s names does not serve %s: %w", namedBy, r.conn.address(), err)
+		return "", WithHint(err, "name a registry with --registry; that one is used without this check")
+	}
+	return base, nil
+}
+
+// discover returns the first registry that reports the ID of the cluster. It tries the default port on the hosts of
+// the bootstrap servers, and then the addresses in a broker's configuration.
+func (r *Registry) discover(ctx context.Context, s *settings, admin *kadm.Client, c kadm.Metadata) (string, error) {
+	var failures []error
+	tried := map[string]bool{}
+	belongs := func(base string) bool {
+		if tried[base] {
+			return false
+		}
+		tried[base] = true
+		err := r.verify(ctx, s, base, c.Cluster)
+		if err != nil {
+			failures = append(failures, fmt.Errorf("%s: %w", base, err))
+		}
+		return err == nil
+	}
+	for _, seed := range s.seeds {
+		if base := baseURL(net.JoinHostPort(hostOf(seed), r.defaultPort)); belongs(base) {
+			return base, nil
+		}
+	}
+	if len(c.Brokers) > 0 {
+		for _, base := range r.configuredURLs(ctx, admin, c.Brokers[0]) {
+			if belongs(base) {
+				return base, nil
+			}
+		}
+	}
+	err := fmt.Errorf("found no schema registry of the cluster at %s:\n%w", r.conn.address(), errors.Join(failures...))
+	if _, ok := Hint(err); ok { // The registry asks for a login.
+		return "", err
+	}
+	return "", WithHint(err, "name the registry with --registry, or with %surl in the properties file", registryPrefix)
+}
+
+// configuredURLs returns the URLs at which a broker of Moldau is configured to serve the registry. It returns none
+// for other brokers, and if the user may not read the configuration.
+func (r *Registry) configuredURLs(ctx context.Context, admin *kadm.Client, b kadm.BrokerDetail) (urls []string) {
+	resources, _ := admin.DescribeBrokerConfigs(ctx, b.NodeID)
+	values := map[string]string{}
+	for _, resource := range resources {
+		for _, c := range resource.Configs {
+			values[c.Key] = c.MaybeValue()
+		}
+	}
+	scheme := "http://"
+	if secure, _ := strconv.ParseBool(values["moldau.http.ssl.enable"]); secure {
+		scheme = "https://"
+	}
+	for _, l := range []struct{ key, path string }{
+		{"moldau.registry.listener", ""}, {"moldau.http.listener", "/registry"},
+	} {
+		if _, port, err := net.SplitHostPort(values[l.key]); err == nil {
+			urls = append(urls, scheme+net.JoinHostPort(b.Host, port)+l.path)
+		}
+	}
+	return urls
+}
+
+var errOtherCluster = errors.New("it belongs to another cluster")
+
+// verify returns nil if the registry at base reports that it stores its schemas in the cluster with this ID, and
+// errOtherCluster if it reports another ID.
+func (r *Registry) verify(ctx context.Context, s *settings, base, clusterID string) error {
+	ctx, cancel := context.WithTimeout(ctx, s.dialTimeout)
+	defer cancel()
+	var metadata struct {
+		Scope struct{ Clusters map[string]string }
+	}
+	err := r.send(ctx, s, http.MethodGet, base+"/v1/metadata/id", nil, &metadata)
+	switch id := metadata.Scope.Clusters["kafka-cluster"]; {
+	case statusOf(err) == http.StatusNotFound, err == nil && id == "":
+		return errors.New("it does not report which cluster it belongs to")
+	case err != nil:
+		return err
+	case id != clusterID:
+		return fmt.Errorf("%w (ID %s, not %s)", errOtherCluster, id, clusterID)
+	}
+	return nil
+}
+
+// baseURL returns an address as a URL without a trailing slash.
+func baseURL(address string) string {
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	return strings.TrimSuffix(address, "/")
+}

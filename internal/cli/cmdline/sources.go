@@ -1,0 +1,184 @@
+package cmdline
+
+import (
+	"cmp"
+	"os"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/internal/config"
+)
+
+// origin says where the address of a cluster or of a registry came from.
+type origin int
+
+const (
+	fromDefault origin = iota
+	fromEnvironment
+	fromFile
+	fromCommandLine
+)
+
+const bootstrapServers = "bootstrap.servers"
+
+// configFile returns the properties file, which is empty if there is none, and the flag or variable that named it.
+func (c *Connection) configFile() (file, namedBy string) {
+	if c.file != "" {
+		return c.file, "--command-config"
+	}
+	return c.env.Getenv(ConfigVariable), "$" + ConfigVariable
+}
+
+// pair returns the last value that -X has for a key, or the empty string.
+func (c *Connection) pair(key string) string {
+	for _, pair := range slices.Backward(c.pairs) {
+		if k, value, _ := config.CutSetting(pair); k == key {
+			return strings.TrimSpace(value)
+		}
+	}
+	return ""
+}
+
+// brokerList returns the comma-separated bootstrap servers. The order of precedence is -b, -X, the file of
+// --command-config, $MOLDAU_BROKERS, the file of $MOLDAU_CONFIG, and the default. The files count only after readFile.
+func (c *Connection) brokerList() (string, origin) {
+	given := cmp.Or(strings.Join(c.brokers, ","), c.pair(bootstrapServers))
+	inFile, variable := c.fileValues[bootstrapServers], strings.TrimSpace(c.env.Getenv(BrokersVariable))
+	switch {
+	case given != "":
+		return given, fromCommandLine
+	case inFile != "" && (c.file != "" || variable == ""):
+		return inFile, fromFile
+	case variable != "":
+		return variable, fromEnvironment
+	}
+	return defaultBrokers, fromDefault
+}
+
+// registryURL returns the URL of the schema registry, which is empty if none was named. The order of precedence is
+// --registry, -X, the properties file, and $MOLDAU_REGISTRY.
+func (c *Connection) registryURL() (string, origin) {
+	const key = registryPrefix + "url"
+	for _, source := range []struct {
+		list   string
+		origin origin
+	}{
+		{cmp.Or(c.registry, c.pair(key)), fromCommandLine},
+		{c.fileValues[key], fromFile},
+		{c.env.Getenv(RegistryVariable), fromEnvironment},
+	} {
+		if first, _, _ := strings.Cut(source.list, ","); first != "" {
+			return first, source.origin
+		}
+	}
+	return "", fromDefault
+}
+
+// readProperties returns the client properties of the file and of -X, which takes precedence.
+func (c *Connection) readProperties() (map[string]string, error) {
+	if err := c.readFile(); err != nil {
+		return nil, err
+	}
+	values, ignored := map[string]string{}, []string{}
+	for _, key := range sortedKeys(c.fileValues) {
+		if c.uses(key) {
+			values[key] = c.fileValues[key]
+		} else {
+			ignored = append(ignored, key)
+		}
+	}
+	for _, pair := range c.pairs {
+		key, value, ok := config.CutSetting(pair)
+		if !ok {
+			return nil, Usagef("-X %s: want key=value; %s", config.WithoutValue(pair), c.listing())
+		}
+		values[key] = strings.TrimSpace(value)
+	}
+	c.noteIgnored(ignored)
+	return values, c.checkBrokers(append(sortedKeys(values), ignored...))
+}
+
+// readFile sets fileValues. It trims the values, as Kafka's ConfigDef does.
+func (c *Connection) readFile() error {
+	file, namedBy := c.configFile()
+	if file == "" {
+		return nil
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return Usagef("%s: %w", namedBy, err)
+	}
+	values, err := config.ReadProperties(text)
+	if err == nil {
+		err = config.ResolveProviders(values, config.Sources{Environ: os.Environ(), ReadFile: os.ReadFile})
+	}
+	if err != nil {
+		return Usagef("%s %s: %w", namedBy, file, err)
+	}
+	for key, value := range values {
+		values[key] = strings.TrimSpace(value)
+	}
+	c.fileValues = values
+	return nil
+}
+
+// uses reports whether the command uses a key of the properties file. One file often serves several programs, so
+// Kafka's tools ignore unknown keys, and TLS or SASL keys that security.protocol does not need. The same keys are
+// errors with -X.
+func (c *Connection) uses(key string) bool {
+	protocol := strings.ToUpper(cmp.Or(c.pair("security.protocol"), c.fileValues["security.protocol"]))
+	switch {
+	case strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"),
+		strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(protocol, "SASL"):
+		return false
+	}
+	return slices.Contains(c.propertyNames(), key)
+}
+
+// noteIgnored lists the ignored keys of the properties file. A key that looks like a mistake gets a line of its own.
+func (c *Connection) noteIgnored(keys []string) {
+	file, _ := c.configFile()
+	var others []string
+	for _, key := range keys {
+		_, ofBrokers := config.BrokerKeys().Lookup(key)
+		known := ofBrokers || slices.Contains(strings.Fields(javaNames), key) || slices.Contains(c.propertyNames(), key)
+		if hint, ok := c.correction(key); ok && !known {
+			c.env.Notef("%s: ignoring the unknown property %s; %s", file, key, hint)
+		} else {
+			others = append(others, key)
+		}
+	}
+	if len(others) > 0 {
+		c.env.Notef("%s: ignoring properties that this command does not use: %s", file, strings.Join(others, ", "))
+	}
+}
+
+// correction returns a hint with the property that an unknown key probably stands for.
+func (c *Connection) correction(key string) (hint string, ok bool) {
+	if ours, ok := librdkafkaNames[key]; ok {
+		return "that is librdkafka's name, and these are Java's: set " + ours, true
+	}
+	near, ok := Nearest(key, c.propertyNames())
+	return "did you mean " + near + "?", ok
+}
+
+// checkBrokers makes sure that the command does not go to another cluster unnoticed. It returns an error if the
+// default address would be used although one of the keys tries to name brokers.
+func (c *Connection) checkBrokers(keys []string) error {
+	list, origin := c.brokerList()
+	if inFile := c.fileValues[bootstrapServers]; origin == fromEnvironment && inFile != "" && inFile != list {
+		c.env.Notef("using $%s (%s), which takes precedence over %s in $%s (%s)",
+			BrokersVariable, list, bootstrapServers, ConfigVariable, inFile)
+	}
+	if origin != fromDefault {
+		return nil
+	}
+	for _, key := range keys {
+		_, misspelled := Nearest(key, []string{bootstrapServers})
+		if misspelled || strings.Contains(key, "bootstrap") || strings.HasSuffix(key, "broker.list") {
+			return WithHint(Usagef("the properties have %s, but no value for %s", key, bootstrapServers),
+				"set %s, or name the brokers with -b", bootstrapServers)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,52 @@
+package cmdline
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// Suggest returns a command line, such as "moldau groups delete billing", with the flags that send it to the same
+// cluster as the running command. It returns the line unchanged if that command takes no cluster or already names one.
+func (e *Env) Suggest(line string) string {
+	words := strings.Fields(line)
+	if e.conn == nil || len(words) < 2 || slices.Contains(words, "-b") || slices.Contains(words, "--help") {
+		return line
+	}
+	cmd, _, err := e.root.Find(words[1:])
+	if err != nil || !cmd.Runnable() || cmd.HasSubCommands() || cmd.Flag("brokers") == nil {
+		return line
+	}
+	return strings.Join(append([]string{line}, e.conn.clusterFlags(cmd)...), " ")
+}
+
+// quotedCommand matches a command that a message suggests, such as 'moldau topics list'.
+var quotedCommand = regexp.MustCompile(`'moldau [^'\n]+'`)
+
+// SuggestIn applies Suggest to every command that a message has in single quotes. Notef and Report do this themselves.
+func (e *Env) SuggestIn(message string) string {
+	return quotedCommand.ReplaceAllStringFunc(message, func(quoted string) string {
+		return "'" + e.Suggest(strings.Trim(quoted, "'")) + "'"
+	})
+}
+
+// clusterFlags returns the flags that send cmd to the cluster of c. They also repeat what came from the environment,
+// because a variable may have been set for a single command. Other properties of -X are left out, because they may
+// be secrets.
+func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
+	if list, origin := c.brokerList(); origin == fromCommandLine || origin == fromEnvironment {
+		flags = append(flags, "-b", Word(list))
+	}
+	if file, _ := c.configFile(); file != "" {
+		flags = append(flags, "--command-config", Word(file))
+	}
+	// A URL with user information contains a password.
+	if url, origin := c.registryURL(); origin != fromFile && url != "" && !strings.Contains(url, "@") {
+		if cmd.Parent().PersistentFlags().Lookup("registry") != nil { // Other commands use it only for some encodings.
+			flags = append(flags, "--registry", Word(url))
+		}
+	}
+	return flags
+}

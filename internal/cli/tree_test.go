@@ -1,0 +1,319 @@
+package cli_test
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"moldau.dev/moldau/internal/cli"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/moldautest"
+)
+
+// The tests in this file hold for the whole command tree, so they also cover the commands and flags added later.
+
+// shell runs command lines in this process, with its entries as the environment.
+type shell map[string]string
+
+// run returns the standard output and standard error of a command line, and its exit code.
+func (s shell) run(t *testing.T, line string) (string, int) {
+	t.Helper()
+	var out strings.Builder
+	env := cmdline.NewEnv(strings.NewReader(""), &out, &out)
+	env.Getenv = func(name string) string { return s[name] }
+	root := cli.NewRoot(env)
+	root.SetArgs(words(line))
+	err := root.ExecuteContext(t.Context())
+	if err != nil {
+		env.Report(err)
+	}
+	return out.String(), cmdline.ExitCode(err)
+}
+
+func (s shell) mustRun(t *testing.T, line string) string {
+	t.Helper()
+	out, code := s.run(t, line)
+	if code != cmdline.ExitOK {
+		t.Fatalf("moldau %s: exit code %d\n%s", line, code, out)
+	}
+	return out
+}
+
+var wordPattern = regexp.MustCompile(`(?:'[^']*'|"[^"]*"|[^\s'"])+`)
+
+// words splits a command line as a shell does, up to the first comment, pipe or redirection.
+func words(line string) (all []string) {
+	for _, word := range wordPattern.FindAllString(line, -1) {
+		if strings.ContainsAny(word[:1], "#|<>&") {
+			break
+		}
+		all = append(all, strings.ReplaceAll(word, "'", ""))
+	}
+	return all
+}
+
+func newTree() *cobra.Command { return cli.NewRoot(cmdline.NewEnv(nil, nil, nil)) }
+
+// leaves returns the commands that have no subcommands.
+func leaves(cmd *cobra.Command) (all []*cobra.Command) {
+	if !cmd.HasSubCommands() {
+		return []*cobra.Command{cmd}
+	}
+	for _, child := range cmd.Commands() {
+		all = append(all, leaves(child)...)
+	}
+	return all
+}
+
+func path(cmd *cobra.Command) string { return strings.TrimPrefix(cmd.CommandPath(), "moldau ") }
+
+// Every example in the help is valid, and goes to the cluster that it is given and to no default address.
+func TestEveryCommandContactsTheGivenCluster(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, file := range []string{"order.avsc", "order.proto"} {
+		if err := os.WriteFile(file, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const closed = "127.0.0.1:1"
+	varying := regexp.MustCompile(` (-b|--wait) \S+`)
+	for _, cmd := range leaves(newTree()) {
+		if cmd.Flag("brokers") == nil {
+			continue
+		}
+		examples := regexp.MustCompile(cmd.CommandPath()+`\b([^)\n]*)`).FindAllStringSubmatch(cmd.Example, -1)
+		if len(examples) == 0 {
+			t.Errorf("%s has no example", cmd.CommandPath())
+		}
+		for _, example := range examples {
+			line := path(cmd) + " -b " + closed + varying.ReplaceAllString(example[1], "")
+			if strings.Contains(line, "--permanent") {
+				line += " --yes"
+			}
+			if out, _ := (shell{}).run(t, line); !strings.Contains(out, "cannot reach "+closed) {
+				t.Errorf("moldau %s:\n%s", line, out)
+			}
+		}
+	}
+}
+
+func TestEveryDryRunChangesNothing(t *testing.T) {
+	cluster := moldautest.StartCluster(t, 2, moldautest.WithConfig(
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+	))
+	sh := shell{cmdline.BrokersVariable: cluster.Addr()}
+	dir := t.TempDir()
+	for _, line := range []string{
+		"topics create orders -p 2 -r 1 -c retention.ms=1000000", "partitions move orders --to 1 -y", "produce orders a b",
+		"groups reset billing -t orders --to-earliest -y", "share reset workers -t orders --to-earliest -y",
+		"acls allow alice read --topic orders", "users set alice --generate",
+		"quotas set --user alice request_percentage=5",
+	} {
+		sh.mustRun(t, line)
+	}
+	state := func() (all string) {
+		for _, line := range []string{
+			"topics list", "topics describe orders", "partitions status", "groups describe billing workers", "acls list",
+			"users list", "quotas list",
+		} {
+			all += sh.mustRun(t, line)
+		}
+		files, _ := filepath.Glob(filepath.Join(dir, "*"))
+		return all + strings.Join(files, "\n")
+	}
+	// Each command has arguments with which it would change something, or the script that tests it.
+	arguments := map[string]string{
+		"format":                "--standalone -o log.dirs=" + filepath.Join(dir, "data"),
+		"topics create":         "payments",
+		"topics alter":          "orders -c retention.ms=2000000",
+		"topics add-partitions": "orders -n 1",
+		"topics delete":         "orders -y",
+		"topics delete-records": "orders --all -y",
+		"configs set":           "topic orders retention.ms=2000000",
+		"configs unset":         "topic orders retention.ms",
+		"groups reset":          "billing --to-latest -y",
+		"groups delete":         "billing -y",
+		"groups delete-offsets": "billing -t orders -y",
+		"share reset":           "workers --to-latest -y",
+		"share delete":          "workers -y",
+		"share delete-offsets":  "workers -t orders -y",
+		"acls allow":            "bob read --topic orders",
+		"acls deny":             "bob read --topic orders",
+		"acls remove":           "alice -y",
+		"users delete":          "alice -y",
+		"quotas set":            "--user bob request_percentage=5",
+		"quotas delete":         "--user alice",
+		"partitions move":       "orders --to 2 -y",
+		"partitions balance":    "orders -y",
+		"partitions elect":      "testdata/cluster/elect.txtar",
+		"log repair":            "logfiles/testdata/script/log_repair.txtar",
+	}
+	before := state()
+	for _, cmd := range leaves(newTree()) {
+		switch args, known := arguments[path(cmd)]; {
+		case cmd.Flag("dry-run") == nil:
+		case !known:
+			t.Errorf("%s has --dry-run: add it to this test", cmd.CommandPath())
+		case strings.HasSuffix(args, ".txtar"):
+			if script, _ := os.ReadFile(args); !regexp.MustCompile(path(cmd) + ".* --dry-run").Match(script) {
+				t.Errorf("%s does not test %s --dry-run", args, cmd.CommandPath())
+			}
+		default:
+			if out := sh.mustRun(t, path(cmd)+" --dry-run "+args); !regexp.MustCompile(`(?i)would|orders`).MatchString(out) {
+				t.Errorf("%s --dry-run shows no plan:\n%s", cmd.CommandPath(), out)
+			}
+		}
+	}
+	if after := state(); after != before {
+		t.Errorf("before the dry runs:\n%s\nafter them:\n%s", before, after)
+	}
+}
+
+func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
+	meaningful := regexp.MustCompile(`^(schemas config --(compatibility|policy|group|alias|mode)|produce --(key|null)|` +
+		`(share )?consume --(format|key-separator|delimiter|null|key))$`)
+	for _, cmd := range leaves(newTree()) {
+		cmd.InheritedFlags() // It merges them into Flags.
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			name := path(cmd) + " --" + f.Name
+			if meaningful.MatchString(name) || cmd.Flags().Set(f.Name, "") != nil {
+				return
+			}
+			defer func() { f.Changed = false }()
+			if err := cmd.PreRunE(cmd, nil); err == nil || !strings.Contains(err.Error(), f.Name+" has an empty value") {
+				t.Errorf("moldau %s='': %v", name, err)
+			}
+		})
+	}
+}
+
+// A flag that no script uses may have no effect without anybody noticing. Flags that commands share, which have the
+// same name and help text, count as one.
+func TestEveryFlagIsUsedByAScript(t *testing.T) {
+	root, used := newTree(), map[string]bool{}
+	invocation := regexp.MustCompile(`(?m)^(?:\[\S+\] )?(?:! |exec |await (?:'[^']*'|\S+) |exits 1 )*moldau (.*)`)
+	err := filepath.WalkDir(".", func(file string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(file) != ".txtar" {
+			return err
+		}
+		script, err := os.ReadFile(file)
+		for _, line := range invocation.FindAllStringSubmatch(string(script), -1) {
+			cmd, args, _ := root.Find(words(line[1]))
+			cmd.InheritedFlags() // It merges them into Flags.
+			_ = cmd.Flags().ParseAll(args, func(f *pflag.Flag, _ string) error {
+				used[f.Name+f.Usage] = true
+				return nil
+			})
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, cmd := range leaves(root) {
+		if cmd.Parent().Name() == "schemas" {
+			continue // The nodes of scripts have no registry. Package schemas tests these flags.
+		}
+		var missing []string
+		cmd.InheritedFlags()
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if !used[f.Name+f.Usage] && f.Name != "despite-replicas" { // It needs the damaged log of a follower.
+				used[f.Name+f.Usage], missing = true, append(missing, "--"+f.Name)
+			}
+		})
+		if len(missing) > 0 {
+			t.Errorf("no script uses %s %s", cmd.CommandPath(), strings.Join(missing, " "))
+		}
+	}
+}
+
+func TestFlagsWithoutEffectAreRejected(t *testing.T) {
+	t.Chdir(t.TempDir())
+	sh := shell{cmdline.BrokersVariable: startNode(t).Address}
+	for line, want := range map[string]string{
+		"format --standalone --yes":                     "--yes has no effect without --adopt",
+		"format --adopt -t random":                      "--adopt and --cluster-id exclude each other",
+		"format --adopt -S x":                           "--adopt and --add-scram exclude each other",
+		"cluster local --nodes 0 -b kafka:9092":         "unknown shorthand flag: 'b'",
+		"cluster local --nodes 0 --output json":         "unknown flag: --output",
+		"console -o moldau.http.listener=:80":           "has no effect outside a node",
+		"rest -o log.dirs=data":                         "has no effect outside a node",
+		"topics list -b ''":                             "--brokers has an empty value",
+		"topics list -q -o json":                        "--quiet and -o json exclude each other",
+		"groups list -q -o json":                        "--quiet and -o json exclude each other",
+		"transactions list -q -o json":                  "--quiet and -o json exclude each other",
+		"groups list --state Stabel":                    "--state Stabel: want Stable",
+		"transactions list --older-than -1m":            "want a duration",
+		"topics delete-records t --all=false -y":        "want one of --before-offset, --before or --all",
+		"configs describe topic t retention.ms --all":   "--all has no effect when keys are named",
+		"cluster api-versions --broker -2":              "--broker has no effect",
+		"partitions move --regex --replicas 1":          "--regex has no effect",
+		"partitions balance --throttle 0":               "--throttle has no effect",
+		"acls allow alice alter --cluster --prefixed":   "--prefixed has no effect",
+		"schemas show --id 1 --version 2":               "--id and --version exclude each other",
+		"certs show a.pem --dir other":                  "--dir has no effect",
+		"certs ca --days 0":                             "--days 0: want 1",
+		"log dump a.log --secrets":                      "--secrets has no effect without --records",
+		"log dump a.log --topic t":                      "--topic has no effect without --records",
+		"produce t v --registry r":                      "--registry has no effect",
+		"produce t v --repartition":                     "--repartition has no effect without -i json",
+		"produce t v -d ,":                              "--delimiter has no effect",
+		"produce t -i whole -d ,":                       "--delimiter has no effect",
+		"produce t v --key-as hex":                      "--key-as has no effect",
+		"produce t -k a --tombstone --value-as hex":     "--tombstone and --value-as exclude each other",
+		"consume t --to end --group-protocol classic":   "--group-protocol has no effect without --group",
+		"consume t --to end -o json --null -":           "--null has no effect",
+		"consume t --to end --key-as hex":               "--key-as has no effect",
+		"consume t --to end --value-as schema:7":        "the ID has no effect",
+		"find t k --value-as schema:7":                  "the ID has no effect",
+		"compare a b -o json --key-as hex":              "--key-as has no effect",
+		"bench produce -d 1ms --warmup 0s --replicas 0": "--replicas 0: want 1",
+	} {
+		if out, _ := sh.run(t, line); !strings.Contains(out, want) {
+			t.Errorf("moldau %s:\n%swant %s", line, out, want)
+		}
+	}
+}
+
+func TestSuggestedCommandsNameTheCluster(t *testing.T) {
+	t.Chdir(t.TempDir())
+	address, other := startNode(t).Address, startNode(t).Address
+	if err := os.WriteFile("c.properties", []byte("bootstrap.servers="+address), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b := " -b " + address
+	for _, line := range []string{"topics create orders", "produce orders a", "groups reset g -t orders --to-earliest -y"} {
+		shell{}.mustRun(t, line+b)
+	}
+	for _, test := range []struct {
+		sh         shell
+		line, want string
+	}{
+		{nil, "groups describe nothing" + b, "'moldau groups list" + b + "'"},
+		{nil, "groups describe nothing -X client.id=secret -X bootstrap.servers=" + address, "'moldau groups list" + b + "'"},
+		{shell{cmdline.BrokersVariable: address}, "groups describe nothing", "'moldau groups list" + b + "'"},
+		{
+			shell{cmdline.ConfigVariable: "c.properties"},
+			"groups describe nothing", "'moldau groups list --command-config c.properties'",
+		},
+		{
+			shell{cmdline.BrokersVariable: other},
+			"groups describe nothing --command-config c.properties", "'moldau groups list --command-config c.properties'",
+		},
+		{nil, "produce nothing a" + b, "'moldau topics create nothing" + b + "'"},
+		{nil, "cluster" + b + " api-versions --broker 7", "'moldau cluster nodes" + b + "'"},
+		{nil, "groups explain g --tolerance 1ns" + b, "moldau groups delete g" + b + "\n"},
+		{nil, "compare orders orders --right-brokers " + other + b, "'moldau topics list -b " + other + "'"},
+		{nil, "topics list -b 127.0.0.1:1", "'moldau start' runs one"},
+	} {
+		if out, _ := test.sh.run(t, test.line); !strings.Contains(out, test.want) {
+			t.Errorf("%v moldau %s:\n%swant %s", test.sh, test.line, out, test.want)
+		}
+	}
+}
