@@ -216,6 +216,8 @@ func TestEveryFlagIsUsedByAScript(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// These need more than a script can set up: a damaged follower, a skewed group, a new controller, a browser.
+	needsMore := map[string]bool{"despite-replicas": true, "no-keys": true, "endpoint": true, "no-login": true}
 	for _, cmd := range leaves(root) {
 		if cmd.Parent().Name() == "schemas" {
 			continue // The nodes of scripts have no registry. Package schemas tests these flags.
@@ -223,7 +225,7 @@ func TestEveryFlagIsUsedByAScript(t *testing.T) {
 		var missing []string
 		cmd.InheritedFlags()
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			if !used[f.Name+f.Usage] && f.Name != "despite-replicas" { // It needs the damaged log of a follower.
+			if !used[f.Name+f.Usage] && !needsMore[f.Name] {
 				used[f.Name+f.Usage], missing = true, append(missing, "--"+f.Name)
 			}
 		})
@@ -242,8 +244,8 @@ func TestFlagsWithoutEffectAreRejected(t *testing.T) {
 		"format --adopt -S x":                           "--adopt and --add-scram exclude each other",
 		"cluster local --nodes 0 -b kafka:9092":         "unknown shorthand flag: 'b'",
 		"cluster local --nodes 0 --output json":         "unknown flag: --output",
-		"console -o moldau.http.listener=:80":           "has no effect outside a node",
-		"rest -o log.dirs=data":                         "has no effect outside a node",
+		"console --listen x -o moldau.http.listener=":   "has no effect outside a node",
+		"rest --listen x -o log.dirs=data":              "has no effect outside a node",
 		"topics list -b ''":                             "--brokers has an empty value",
 		"topics list -q -o json":                        "--quiet and -o json exclude each other",
 		"groups list -q -o json":                        "--quiet and -o json exclude each other",

@@ -344,6 +344,9 @@ func (c *Connection) settings() (*settings, error) {
 		}
 	}
 	list, _ := c.brokerList()
+	if c.verbosity > 0 {
+		c.env.Notef("bootstrap servers: %s", list)
+	}
 	for seed := range strings.SplitSeq(list, ",") {
 		seed = strings.TrimSpace(seed)
 		if _, address, ok := strings.Cut(seed, "://"); ok { // As in listeners; Java's clients take that, too.

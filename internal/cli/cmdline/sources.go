@@ -95,7 +95,10 @@ func (c *Connection) readProperties() (map[string]string, error) {
 		values[key] = strings.TrimSpace(value)
 	}
 	c.noteIgnored(ignored)
-	return values, c.checkBrokers(append(sortedKeys(values), ignored...))
+	if _, set := values[bootstrapServers]; set { // It may be empty.
+		return values, c.checkBrokers([]string{bootstrapServers})
+	}
+	return values, c.checkBrokers(ignored)
 }
 
 // readFile sets fileValues. It trims the values, as Kafka's ConfigDef does.
