@@ -108,7 +108,7 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	}
 	if f.Already && !o.IgnoreFormatted {
 		return f, fmt.Errorf("log directory %s is formatted already, for node %d of cluster %s: "+
-			"start the node, or choose empty folders with log.dirs for another one", f.Dir, f.NodeID, f.ClusterID)
+			"start the node, or choose empty directories with log.dirs for another one", f.Dir, f.NodeID, f.ClusterID)
 	}
 	if o.DryRun {
 		return f, nil

@@ -38,7 +38,9 @@ func (o *FormatOptions) bootstrapRecords(dynamicQuorum bool) ([]metadata.Record,
 	case len(users) > 0 && version < metadata.MetadataVersion35IV2:
 		return nil, tooOld("--add-scram", metadata.MetadataVersion35IV2)
 	}
-	records := []metadata.Record{&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, Level: int16(version)}}
+	records := []metadata.Record{
+		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, Level: int16(version)},
+	}
 	for _, f := range metadata.SupportedFeatures() {
 		level, given := levels[f.Name]
 		if !given {

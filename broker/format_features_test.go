@@ -31,8 +31,12 @@ func TestFormatRejectsImpossibleFeatureLevels(t *testing.T) {
 		"exclude each other":             {ReleaseVersion: "4.0", Features: []string{"metadata.version=25"}},
 		"kraft.version must be":          {Standalone: true, Features: []string{"kraft.version=0"}},
 		"a dynamic quorum needs":         {Standalone: true, ReleaseVersion: "3.8"},
-		"needs metadata.version 4.0-IV1": {ReleaseVersion: "3.9", Features: []string{"eligible.leader.replicas.version=1"}},
-		"--add-scram needs":              {ReleaseVersion: "3.4", AddSCRAM: []string{"SCRAM-SHA-256=[name=a,password=b]"}},
+		"needs metadata.version 4.0-IV1": {
+			ReleaseVersion: "3.9", Features: []string{"eligible.leader.replicas.version=1"},
+		},
+		"--add-scram needs": {
+			ReleaseVersion: "3.4", AddSCRAM: []string{"SCRAM-SHA-256=[name=a,password=b]"},
+		},
 	} {
 		if _, err := o.bootstrapRecords(o.Standalone); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", o, err, want)

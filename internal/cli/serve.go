@@ -96,7 +96,8 @@ func checkServiceOverrides(overrides []string) error {
 		key, _, _ := config.CutSetting(o)
 		hasPrefix := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
 		if strings.HasSuffix(key, ".listener") || !slices.ContainsFunc(used, hasPrefix) {
-			return cmdline.WithHint(cmdline.Usagef("--override %s has no effect outside a node", config.WithoutValue(o)),
+			err := cmdline.Usagef("--override %s has no effect outside a node", config.WithoutValue(o))
+			return cmdline.WithHint(err,
 				"--listen sets the address to serve on, and -b and -X configure the connection to the cluster")
 		}
 	}

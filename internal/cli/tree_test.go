@@ -110,7 +110,8 @@ func TestEveryDryRunChangesNothing(t *testing.T) {
 	sh := shell{cmdline.BrokersVariable: cluster.Addr()}
 	dir := t.TempDir()
 	for _, line := range []string{
-		"topics create orders -p 2 -r 1 -c retention.ms=1000000", "partitions move orders --to 1 -y", "produce orders a b",
+		"topics create orders -p 2 -r 1 -c retention.ms=1000000", "partitions move orders --to 1 -y",
+		"produce orders a b",
 		"groups reset billing -t orders --to-earliest -y", "share reset workers -t orders --to-earliest -y",
 		"acls allow alice read --topic orders", "users set alice --generate",
 		"quotas set --user alice request_percentage=5",
@@ -119,8 +120,8 @@ func TestEveryDryRunChangesNothing(t *testing.T) {
 	}
 	state := func() (all string) {
 		for _, line := range []string{
-			"topics list", "topics describe orders", "partitions status", "groups describe billing workers", "acls list",
-			"users list", "quotas list",
+			"topics list", "topics describe orders", "partitions status", "groups describe billing workers",
+			"acls list", "users list", "quotas list",
 		} {
 			all += sh.mustRun(t, line)
 		}
@@ -165,7 +166,8 @@ func TestEveryDryRunChangesNothing(t *testing.T) {
 				t.Errorf("%s does not test %s --dry-run", args, cmd.CommandPath())
 			}
 		default:
-			if out := sh.mustRun(t, path(cmd)+" --dry-run "+args); !regexp.MustCompile(`(?i)would|orders`).MatchString(out) {
+			out := sh.mustRun(t, path(cmd)+" --dry-run "+args)
+			if !regexp.MustCompile(`(?i)would|orders`).MatchString(out) {
 				t.Errorf("%s --dry-run shows no plan:\n%s", cmd.CommandPath(), out)
 			}
 		}
@@ -176,8 +178,8 @@ func TestEveryDryRunChangesNothing(t *testing.T) {
 }
 
 func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
-	meaningful := regexp.MustCompile(`^(schemas config --(compatibility|policy|group|alias|mode)|produce --(key|null)|` +
-		`(share )?consume --(format|key-separator|delimiter|null|key))$`)
+	meaningful := regexp.MustCompile(`^(schemas config --(compatibility|policy|group|alias|mode)|` +
+		`produce --(key|null)|(share )?consume --(format|key-separator|delimiter|null|key))$`)
 	for _, cmd := range leaves(newTree()) {
 		cmd.InheritedFlags() // It merges them into Flags.
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -186,14 +188,15 @@ func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
 				return
 			}
 			defer func() { f.Changed = false }()
-			if err := cmd.PreRunE(cmd, nil); err == nil || !strings.Contains(err.Error(), f.Name+" has an empty value") {
+			err := cmd.PreRunE(cmd, nil)
+			if err == nil || !strings.Contains(err.Error(), f.Name+" has an empty value") {
 				t.Errorf("moldau %s='': %v", name, err)
 			}
 		})
 	}
 }
 
-// A flag that no script uses may have no effect without anybody noticing. Flags that commands share, which have the
+// A flag that no script uses could lose its effect unnoticed. Flags that commands share, which have the
 // same name and help text, count as one.
 func TestEveryFlagIsUsedByAScript(t *testing.T) {
 	root, used := newTree(), map[string]bool{}
@@ -290,7 +293,9 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := " -b " + address
-	for _, line := range []string{"topics create orders", "produce orders a", "groups reset g -t orders --to-earliest -y"} {
+	for _, line := range []string{
+		"topics create orders", "produce orders a", "groups reset g -t orders --to-earliest -y",
+	} {
 		shell{}.mustRun(t, line+b)
 	}
 	for _, test := range []struct {
@@ -298,7 +303,7 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 		line, want string
 	}{
 		{nil, "groups describe nothing" + b, "'moldau groups list" + b + "'"},
-		{nil, "groups describe nothing -X client.id=secret -X bootstrap.servers=" + address, "'moldau groups list" + b + "'"},
+		{nil, "groups describe no -X client.id=x -X bootstrap.servers=" + address, "'moldau groups list" + b + "'"},
 		{shell{cmdline.BrokersVariable: address}, "groups describe nothing", "'moldau groups list" + b + "'"},
 		{
 			shell{cmdline.ConfigVariable: "c.properties"},
@@ -306,7 +311,8 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 		},
 		{
 			shell{cmdline.BrokersVariable: other},
-			"groups describe nothing --command-config c.properties", "'moldau groups list --command-config c.properties'",
+			"groups describe nothing --command-config c.properties",
+			"'moldau groups list --command-config c.properties'",
 		},
 		{nil, "produce nothing a" + b, "'moldau topics create nothing" + b + "'"},
 		{nil, "cluster" + b + " api-versions --broker 7", "'moldau cluster nodes" + b + "'"},

@@ -193,7 +193,8 @@ func (s *session) noteExistingTopic(ctx context.Context) {
 	}
 	defer admin.Close()
 	if topics, err := admin.ListTopics(ctx, s.topic.Name); err == nil && topics.Has(s.topic.Name) {
-		s.env.Notef("topic %s exists and is used as it is: ignoring %s", s.topic.Name, strings.Join(s.forNewTopic, ", "))
+		s.env.Notef("topic %s exists and is used as it is: ignoring %s",
+			s.topic.Name, strings.Join(s.forNewTopic, ", "))
 	}
 }
 

@@ -101,14 +101,14 @@ func (r *Registry) send(ctx context.Context, s *settings, method, target string,
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("no schema registry answers: %w", err)
+		return fmt.Errorf("cannot reach the schema registry: %w", err)
 	}
 	defer resp.Body.Close()
-	answer := web.Answer{Status: resp.StatusCode}
-	if answer.Body, err = io.ReadAll(resp.Body); err != nil {
+	response := web.Answer{Status: resp.StatusCode}
+	if response.Body, err = io.ReadAll(resp.Body); err != nil {
 		return err
 	}
-	if err = answer.Decode(out); resp.StatusCode == http.StatusUnauthorized {
+	if err = response.Decode(out); resp.StatusCode == http.StatusUnauthorized {
 		return WithHint(err, "set basic.auth.user.info=USER:PASSWORD, or basic.auth.credentials.source=SASL_INHERIT, "+
 			"by -X or --command-config")
 	}

@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -19,7 +20,8 @@ import (
 
 func TestWhichRegistryGetsTheLoginOfTheCluster(t *testing.T) {
 	for flags, want := range map[string]string{
-		"--registry localhost:8081":                                                 "http://localhost:8081 alice:secret",
+		"--registry localhost:8081": "http://localhost:8081 alice:secret",
+
 		"-b k:9092 --registry k:8081":                                               "http://k:8081 :",
 		"-b k:9092 --registry https://k/":                                           "https://k alice:secret",
 		"-b k:9092 -X schema.registry.url=https://r,https://s":                      "https://r :",
@@ -68,10 +70,14 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 		"default port, other cluster in the environment": {
 			atDefaultPort: a.Registry, variable: BrokersVariable, value: b.Kafka, refusal: other,
 		},
-		"default port, unknown cluster": {atDefaultPort: anonymous.URL, flags: "-b " + b.Kafka, refusal: "does not report"},
-		"file":                          {variable: ConfigVariable, value: fileOfA, want: a.Registry},
-		"file, brokers overridden":      {flags: "-b " + b.Kafka, variable: ConfigVariable, value: fileOfA, refusal: other},
-		"variable alone":                {variable: RegistryVariable, value: a.Registry, want: a.Registry},
+		"default port, unknown cluster": {
+			atDefaultPort: anonymous.URL, flags: "-b " + b.Kafka, refusal: "does not report",
+		},
+		"file": {variable: ConfigVariable, value: fileOfA, want: a.Registry},
+		"file, brokers overridden": {
+			flags: "-b " + b.Kafka, variable: ConfigVariable, value: fileOfA, refusal: other,
+		},
+		"variable alone": {variable: RegistryVariable, value: a.Registry, want: a.Registry},
 		"variable, other cluster": {
 			flags: "-b " + b.Kafka, variable: RegistryVariable, value: a.Registry, refusal: other,
 		},
@@ -91,7 +97,7 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 			err := r.Ask(t.Context(), http.MethodGet, "/schemas/types", nil, new(any))
-			if r.base != test.want || test.refusal != "" && (err == nil || !strings.Contains(err.Error(), test.refusal)) {
+			if r.base != test.want || !strings.Contains(fmt.Sprint(err), test.refusal) {
 				t.Errorf("registry %q, error %v; want %q, error %q", r.base, err, test.want, test.refusal)
 			}
 		})
