@@ -263,16 +263,13 @@ func (h *Host) serve(service Service, w *response, r *http.Request, cancel conte
 	}
 	isSession := service == Console && strings.HasPrefix(r.URL.Path+"/", "/session/")
 	var id *Identity
-	var out http.ResponseWriter = w
 	if !isSession {
 		var err error
 		id, err = h.identify(r)
 		switch {
 		case err == nil:
 			defer id.Release()
-			bound := h.bindToLogin(id, w, r, func() { cancel(nil) })
-			defer bound.unbind()
-			out = bound
+			defer h.bindToLogin(id, w, r, func() { cancel(nil) })()
 			r = r.WithContext(fair.NewContext(r.Context(), id.FairClient(cancel)))
 		case service != Console || r.Method != http.MethodGet || AsError(err).Status() != http.StatusUnauthorized:
 			return err
@@ -298,7 +295,7 @@ func (h *Host) serve(service Service, w *response, r *http.Request, cancel conte
 	if isSession {
 		return h.serveSession(w, r)
 	}
-	return h.dispatch(service, id, out, r)
+	return h.dispatch(service, id, w, r)
 }
 
 // visit is what the context of a request tells.

@@ -27,6 +27,11 @@ type response struct {
 	timeout *time.Timer
 	// unread is true while the handler may still read the body from the connection.
 	unread atomic.Bool
+	// id is nil before the login, and session is nil unless a session cookie authenticated the request.
+	id      *Identity
+	session *session
+	// replaced is true if WriteHeader has sent another response, so that the handler's body is discarded.
+	replaced bool
 
 	mu sync.Mutex // Orders changes of the write deadline, so that none undoes interrupt.
 }
@@ -44,12 +49,28 @@ func (w *response) interrupt() {
 	}
 }
 
+// WriteHeader replaces a server error with 401 if the request's login has ended. A service cannot tell that by itself,
+// because it sees only a cancelled context or a closed Kafka connection.
 func (w *response) WriteHeader(status int) {
 	if w.ctx.Err() != nil {
 		w.Header().Set("Connection", "close")
 		w.interrupt() // The handler may have needed longer than lastWords to stop.
 	}
+	if err := w.loginError(); err != nil && status >= http.StatusInternalServerError {
+		w.replaced = true
+		w.Header().Del("Content-Length")
+		w.Header().Del("Retry-After")
+		WriteError(w.ResponseWriter, err)
+		return
+	}
 	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *response) Write(p []byte) (int, error) {
+	if w.replaced {
+		return len(p), nil
+	}
+	return w.ResponseWriter.Write(p)
 }
 
 // SetWriteDeadline is for http.ResponseController. It fails after the context has ended.

@@ -72,56 +72,31 @@ func (id *Identity) refusal() error {
 	return nil
 }
 
-// boundResponse is the response to a request that is cancelled when its login ends. A service sees only a cancelled
-// context or a closed Kafka connection then, and reports a server error. boundResponse replaces that error with 401.
-type boundResponse struct {
-	http.ResponseWriter
-	id       *Identity
-	session  *session // Nil unless a session cookie authenticated the request.
-	stops    []func() bool
-	replaced bool
-}
-
-// bindToLogin calls cancel when the identity or the console session of a request ends. The caller must call unbind.
-func (h *Host) bindToLogin(id *Identity, w http.ResponseWriter, r *http.Request, cancel func()) *boundResponse {
-	b := &boundResponse{ResponseWriter: w, id: id, stops: []func() bool{context.AfterFunc(id.ctx, cancel)}}
+// bindToLogin ties a request to its identity and its console session. It calls cancel when either ends, until the
+// caller calls unbind.
+func (h *Host) bindToLogin(id *Identity, w *response, r *http.Request, cancel func()) (unbind func()) {
+	w.id = id
+	stopIdentity, stopSession := context.AfterFunc(id.ctx, cancel), func() bool { return false }
 	if r.Header.Get("Authorization") == "" && len(h.cluster.Mechanisms) > 0 {
-		if b.session = h.sessions.find(r); b.session != nil {
-			b.stops = append(b.stops, context.AfterFunc(b.session.ctx, cancel))
+		if w.session = h.sessions.find(r); w.session != nil {
+			stopSession = context.AfterFunc(w.session.ctx, cancel)
 		} else {
 			cancel() // The session has ended since the request was identified.
 		}
 	}
-	return b
-}
-
-func (b *boundResponse) unbind() {
-	for _, stop := range b.stops {
-		stop()
+	return func() {
+		stopIdentity()
+		stopSession()
 	}
 }
 
-func (b *boundResponse) Unwrap() http.ResponseWriter { return b.ResponseWriter }
-
-func (b *boundResponse) WriteHeader(status int) {
-	refusal := b.id.refusal()
-	if b.session != nil && b.session.ctx.Err() != nil {
-		refusal = ErrLogin
+// loginError returns the 401 error of a request whose identity or session has ended, and nil otherwise.
+func (w *response) loginError() error {
+	switch {
+	case w.session != nil && w.session.ctx.Err() != nil:
+		return ErrLogin
+	case w.id != nil:
+		return w.id.refusal()
 	}
-	if status < http.StatusInternalServerError || refusal == nil {
-		b.ResponseWriter.WriteHeader(status)
-		return
-	}
-	b.replaced = true
-	for _, name := range []string{"Content-Length", "Retry-After"} {
-		b.Header().Del(name)
-	}
-	WriteError(b.ResponseWriter, refusal)
-}
-
-func (b *boundResponse) Write(p []byte) (int, error) {
-	if b.replaced {
-		return len(p), nil
-	}
-	return b.ResponseWriter.Write(p)
+	return nil
 }

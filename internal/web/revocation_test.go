@@ -25,7 +25,7 @@ func TestServerErrorsOfAnEndedLoginBecome401(t *testing.T) {
 		"an error of the request": {revoked, Errorf(http.StatusNotFound, "missing"), 404, "missing"},
 	} {
 		w := httptest.NewRecorder()
-		WriteError(&boundResponse{ResponseWriter: w, id: test.id}, test.err)
+		WriteError(&response{ResponseWriter: w, ctx: t.Context(), id: test.id}, test.err)
 		body := w.Body.String()
 		if w.Code != test.status || !strings.Contains(body, test.body) || strings.Count(body, "\n") != 1 {
 			t.Errorf("%s: %d %s", name, w.Code, body)
