@@ -47,13 +47,19 @@ func inISR(id kafka.NodeID) func(*metadata.Partition) bool {
 	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) }
 }
 
+// inISROrLeaderless also picks partitions without a leader, whose recovery may be waiting for the broker's report.
+func inISROrLeaderless(id kafka.NodeID) func(*metadata.Partition) bool {
+	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) || p.Leader == kafka.NoNode }
+}
+
 func inISROrELR(id kafka.NodeID) func(*metadata.Partition) bool {
 	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) }
 }
 
 // fenceBroker takes the broker out of all ISRs, and then fences it.
 func (c *Core) fenceBroker(b *metadata.Broker) []metadata.Record {
-	records := c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode}, inISR(b.ID))
+	records := c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode},
+		inISROrLeaderless(b.ID))
 	return append(records, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Fence})
 }
 
@@ -67,7 +73,10 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 		leadershipChange{remove: kafka.NoNode, add: b.ID, unclean: kafka.NoNode},
 		func(p *metadata.Partition) bool { return p.Leader == kafka.NoNode },
 	)...)
-	return append(records, c.growInternalTopics(b)...)
+	if b.HasUncordonedDirectory() && !c.hosts()[b.ID] && c.reliesOnSeveralBrokers() { // The broker is new.
+		records = append(records, c.after(records...).growInternalTopics()...)
+	}
+	return records
 }
 
 // beginControlledShutdown moves the leadership of the broker elsewhere while it
@@ -77,7 +86,8 @@ func (c *Core) beginControlledShutdown(b *metadata.Broker) []metadata.Record {
 	if !b.InControlledShutdown {
 		records = append(records, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, InControlledShutdown: true})
 	}
-	return append(records, c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode}, inISR(b.ID))...)
+	return append(records, c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode},
+		inISROrLeaderless(b.ID))...)
 }
 
 // removeIncarnation takes the previous incarnation of a broker that registers

@@ -91,8 +91,10 @@ type Core struct {
 	nextRebalance       time.Time
 	nextUncleanElection time.Time
 	nextTokenSweep      time.Time
-	// nextRecoveryLog is when each reason for which partitions have no leader is logged again.
-	nextRecoveryLog map[wait]time.Time
+	// nextRecoveryLog is when Tick next logs what partitions without a leader wait for; zero if none is waiting.
+	nextRecoveryLog time.Time
+	// internalTopicsMayGrow is what reliesOnSeveralBrokers returned when Tick last acted on it.
+	internalTopicsMayGrow bool
 	// minISROffset is an offset of the metadata log after which min.insync.replicas has not been changed.
 	minISROffset kafka.Offset
 }
@@ -210,7 +212,8 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 			state.lastContact = now
 		}
 	}
-	c.nextRecoveryLog, c.minISROffset = map[wait]time.Time{}, c.nextOffset-1
+	c.nextRecoveryLog, c.minISROffset = time.Time{}, c.nextOffset-1
+	c.internalTopicsMayGrow = c.reliesOnSeveralBrokers()
 	c.nextRebalance = now.Add(c.rebalanceInterval())
 	c.nextUncleanElection = now.Add(c.uncleanElectionInterval())
 

@@ -29,15 +29,8 @@ type brokerState struct {
 	// this one may stop; -1 outside of a controlled shutdown.
 	shutdownOffset kafka.Offset
 	// reports are the log reports of the last heartbeat. lacksLogReports is set if that heartbeat had no such field.
-	reports         map[logreport.Key]*logreport.Report
+	reports         map[logreport.Key]*storedReport
 	lacksLogReports bool
-}
-
-func (s *brokerState) setLogReports(reports []logreport.Report, supported bool) {
-	s.reports, s.lacksLogReports = make(map[logreport.Key]*logreport.Report, len(reports)), !supported
-	for i := range reports {
-		s.reports[reports[i].Key] = &reports[i]
-	}
 }
 
 // brokerState gives the soft state of a registered broker, new if there is none
@@ -105,28 +98,30 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 		return refuse(kerr.InvalidRequest, "%v", err)
 	}
 	state := c.brokerState(b)
-	state.setLogReports(reports, supported)
 	state.lastContact = now
 	current, next := c.nextControlState(b, state, req)
 
+	// The reports come first, so that a broker is not elected for a log that it has just reported as lost.
 	var records []metadata.Record
+	if supported {
+		records = c.applyLogReports(now, b.ID, reports)
+	} else if next == stateUnfenced {
+		records = c.applyMissingLogReports(b.ID)
+	}
 	if current != next {
-		switch next {
+		switch after := c.after(records...); next {
 		case stateFenced, stateShutdownNow:
 			if !b.Fenced {
-				records = c.fenceBroker(b)
+				records = append(records, after.fenceBroker(b)...)
 			}
 		case stateUnfenced:
-			records = c.unfenceBroker(b)
+			records = append(records, after.unfenceBroker(b)...)
 		case stateControlledShutdown:
-			records = c.beginControlledShutdown(b)
+			records = append(records, after.beginControlledShutdown(b)...)
 		}
 	}
 	if len(req.OfflineLogDirs) > 0 {
 		records = append(records, c.after(records...).offlineDirectories(b, req.OfflineLogDirs)...)
-	}
-	if len(reports) > 0 {
-		records = append(records, c.after(records...).applyLogReports(b.ID, reports)...)
 	}
 	records = append(records, c.cordonDirectories(b, req.CordonedLogDirs)...)
 

@@ -3,6 +3,7 @@ package controller
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
@@ -45,7 +46,7 @@ func (c *Core) internalReplicas(topic string, replicationFactor int) int {
 	}
 	say("An internal topic gets fewer replicas than its replication factor, since there are too few brokers", "topic", topic,
 		"replicas", brokers, "replicationFactor", replicationFactor,
-		"hint", "start more brokers: the topic grows as they join")
+		"hint", "start more brokers: the topic grows when the cluster has replicated data")
 	return brokers
 }
 
@@ -75,49 +76,68 @@ func (c *Core) hosts() map[kafka.NodeID]bool {
 	return hosts
 }
 
-// minTrialReplicas is the fewest replicas to which an internal topic grows in a cluster that is configured for a
-// single broker. With two, the second broker may end up with the only complete copy when both are stopped.
-const minTrialReplicas = 3
-
-// expectsSeveralBrokers reports whether the cluster is configured to have more than one node. Otherwise a broker that
-// joins may only be a trial, and the first broker must be able to go on without it.
-func (c *Core) expectsSeveralBrokers() bool {
-	return len(c.voters) > 1 || c.options.Config.Broker.DefaultReplicationFactor > 1
+// reliesOnSeveralBrokers reports whether the cluster is configured for more than one node, or has replicated data.
+// Otherwise a broker that joins may only be a trial. The first broker must be able to go on without it, which it could
+// not if the trial broker were the last in an ISR.
+func (c *Core) reliesOnSeveralBrokers() bool {
+	if len(c.voters) > 1 || c.options.Config.Broker.DefaultReplicationFactor > 1 {
+		return true
+	}
+	for topic := range c.image.Topics() {
+		if p := topic.Partition(0); p != nil && len(p.Replicas) > 1 && !c.isInternal(topic.Name) {
+			return true
+		}
+	}
+	return false
 }
 
-// growInternalTopics adds replicas to the internal topics that were created with too few brokers. It is called when a
-// broker is unfenced, and acts if that broker has no replica yet. A partition grows if it is on every broker that has
-// any partition of its topic. Otherwise an operator has made it smaller or is moving it.
+func (c *Core) isInternal(topic string) bool {
+	return kafka.IsInternalTopic(topic) || topic == kafka.SchemasTopic || topic == c.options.Config.Broker.AuditTopic
+}
+
+// startGrowingInternalTopics makes up for the growth that was put off while brokers may have been a trial.
+func (c *Core) startGrowingInternalTopics() []metadata.Record {
+	if c.internalTopicsMayGrow || len(c.brokers) < 2 || !c.reliesOnSeveralBrokers() {
+		return nil
+	}
+	records := c.growInternalTopics()
+	c.internalTopicsMayGrow = len(records) == 0 // Otherwise the next Tick checks that the records were written.
+	return records
+}
+
+// growInternalTopics adds replicas on active brokers to the internal topics that were created with too few brokers. A
+// partition grows if it is on every broker that has any partition of its topic. Otherwise an operator has made it
+// smaller or is moving it.
 //
 // Growing must not make the topic less available. A topic with one replica accepts writes whatever its
 // min.insync.replicas is, but with a second replica a minimum of two would make it depend on both. So the minimum that
-// was in effect is first written into the topic's configuration. See restoreMinISR for the way back.
-func (c *Core) growInternalTopics(joining *metadata.Broker) []metadata.Record {
-	if !joining.HasUncordonedDirectory() || c.hosts()[joining.ID] {
-		return nil
-	}
+// was in effect is first written into the topic's configuration. restoreMinISR undoes that.
+func (c *Core) growInternalTopics() []metadata.Record {
 	var records []metadata.Record
 	for _, internal := range c.internalTopics() {
 		if topic := c.image.Topic(internal.name); topic != nil {
-			records = append(records, c.growInternalTopic(topic, internal.replicationFactor, joining.ID)...)
+			records = append(records, c.growInternalTopic(topic, internal.replicationFactor)...)
 		}
 	}
 	return records
 }
 
-func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int, joining kafka.NodeID) []metadata.Record {
+// temporaryPrefix marks a min.insync.replicas that the controller has set, so that it never replaces a value of the
+// operator. Brokers of Moldau and of Apache Kafka read "01" as 1.
+const temporaryPrefix = "0"
+
+func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int) []metadata.Record {
 	var hosts []kafka.NodeID
 	for _, partition := range topic.Partitions() {
 		hosts = union(hosts, partition.Replicas)
 	}
 	taking := c.takingReplicas()
 	hosts = filter(hosts, func(id kafka.NodeID) bool { return slices.Contains(taking, id) })
-	added := without(union(filter(taking, c.isActive), []kafka.NodeID{joining}), hosts...)
+	added := without(filter(taking, c.isActive), hosts...)
 	var records []metadata.Record
 	for id, partition := range topic.Partitions() {
 		missing := min(replicationFactor-len(partition.Replicas), len(added))
-		if missing <= 0 || len(partition.RemovingReplicas) > 0 || !containsAll(partition.Replicas, hosts) ||
-			len(partition.Replicas)+missing < minTrialReplicas && !c.expectsSeveralBrokers() {
+		if missing <= 0 || len(partition.RemovingReplicas) > 0 || !containsAll(partition.Replicas, hosts) {
 			continue
 		}
 		records = append(records, c.addReplicas(topic, id, partition, added[:missing]))
@@ -129,11 +149,9 @@ func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int, j
 		"partitions", len(records))
 	grown := c.after(records...)
 	if minISR := c.effectiveMinISR(topic); grown.effectiveMinISR(grown.image.Topic(topic.Name)) > minISR {
-		c.log.Warn("An internal topic keeps its lower min.insync.replicas while it grows", "topic", topic.Name,
-			"min.insync.replicas", minISR,
-			"hint", "with several controllers or a default.replication.factor above 1, it is raised automatically; "+
-				"otherwise raise it when the new brokers are there to stay")
-		records = slices.Insert(records, 0, topicMinISRRecord(topic.Name, new(strconv.Itoa(minISR))))
+		c.log.Info("An internal topic keeps its lower min.insync.replicas until enough replicas are in sync",
+			"topic", topic.Name, "min.insync.replicas", minISR)
+		records = slices.Insert(records, 0, topicMinISRRecord(topic.Name, new(temporaryPrefix+strconv.Itoa(minISR))))
 	}
 	return records
 }
@@ -155,23 +173,19 @@ func (c *Core) addReplicas(
 	return p.record()
 }
 
-// restoreMinISR returns the records that undo the lower min.insync.replicas of growInternalTopics. They follow the
-// changes that let the last partition of an internal topic finish growing. The configured minimum returns only if the
-// topic then survives the loss of any one broker, and the cluster is meant to have several.
+// restoreMinISR returns the records that follow changes of ISRs and undo the temporary min.insync.replicas of
+// growInternalTopics. The configured minimum returns when every partition can lose any one broker and still meet it.
 func (c *Core) restoreMinISR(changes []metadata.Record) []metadata.Record {
-	if len(changes) == 0 || !c.expectsSeveralBrokers() {
-		return nil
-	}
 	var records []metadata.Record
 	for _, internal := range c.internalTopics() {
 		topic := c.image.Topic(internal.name)
-		if topic == nil || c.image.TopicConfig(topic.Name)[minInSyncReplicas] == "" || !isGrowing(topic) {
+		if topic == nil || !strings.HasPrefix(c.image.TopicConfig(topic.Name)[minInSyncReplicas], temporaryPrefix) {
 			continue
 		}
 		restore := topicMinISRRecord(topic.Name, internal.minISR)
 		next := c.after(append(slices.Clone(changes), restore)...)
 		grown := next.image.Topic(topic.Name)
-		if minISR := next.effectiveMinISR(grown); minISR > c.effectiveMinISR(topic) && hasSpareReplica(grown, minISR) {
+		if minISR := next.effectiveMinISR(grown); hasSpareReplica(grown, minISR) {
 			c.log.Info("An internal topic has grown and gets its configured min.insync.replicas", "topic", topic.Name,
 				"min.insync.replicas", minISR)
 			records = append(records, restore)
@@ -180,21 +194,10 @@ func (c *Core) restoreMinISR(changes []metadata.Record) []metadata.Record {
 	return records
 }
 
-// isGrowing reports whether a partition of the topic is gaining replicas without losing any.
-func isGrowing(topic *metadata.Topic) bool {
-	for _, p := range topic.Partitions() {
-		if len(p.AddingReplicas) > 0 && len(p.RemovingReplicas) == 0 {
-			return true
-		}
-	}
-	return false
-}
-
-// hasSpareReplica reports whether every partition has finished moving and has more replicas than minISR, of which
-// enough are in sync.
+// hasSpareReplica reports whether every partition has more than minISR replicas in sync.
 func hasSpareReplica(topic *metadata.Topic, minISR int) bool {
 	for _, p := range topic.Partitions() {
-		if p.Reassigning() || len(p.Replicas) <= minISR || len(p.ISR) < minISR {
+		if len(p.ISR) <= minISR {
 			return false
 		}
 	}

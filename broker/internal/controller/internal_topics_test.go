@@ -5,11 +5,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// grownTransactionLog creates the transaction log on one broker, and lets more brokers join and catch up. It checks
-// after each step that the log accepts writes.
+// grownTransactionLog creates the transaction log on one broker, and lets more brokers join and catch up.
 func grownTransactionLog(t *testing.T, brokers int32, overrides ...string) *bench {
 	t.Helper()
 	overrides = append(overrides, "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2")
@@ -18,56 +18,100 @@ func grownTransactionLog(t *testing.T, brokers int32, overrides ...string) *benc
 	b.operations()["create-topics"](`{"Topics": [{"Topic": "__transaction_state", "NumPartitions": 2,
 		"ReplicationFactor": 3, "Configs": [{"Name": "min.insync.replicas", "Value": "2"}]}]}`)
 	for id := int32(2); id <= brokers; id++ {
-		b.register(id, 1, nil)
-		b.heartbeat(id, nil)
-		b.expectWritableTransactionLog()
-		topic := b.image.Topic(kafka.TransactionStateTopic)
-		for index, p := range topic.Partitions() {
-			change := []kmsg.AlterPartitionRequestTopicPartition{{
-				Partition: index, LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.PartitionEpoch),
-				NewISR: int32s(p.Replicas),
-			}}
-			b.do(func() Result {
-				return b.core.AlterPartition(b.now, &kmsg.AlterPartitionRequest{
-					Version: 2, BrokerID: int32(p.Leader), BrokerEpoch: int64(b.image.Broker(p.Leader).Epoch),
-					Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: topic.ID, Partitions: change}},
-				})
-			})
-			b.expectWritableTransactionLog()
-		}
+		b.join(id)
 	}
 	return b
 }
 
+func (b *bench) transactionLog() *metadata.Topic { return b.image.Topic(kafka.TransactionStateTopic) }
+
+func (b *bench) join(id int32) {
+	b.register(id, 1, nil)
+	b.heartbeat(id, nil)
+	b.catchUp()
+}
+
+// catchUp brings the live replicas of the transaction log into the ISR. The log must accept writes at every step.
+func (b *bench) catchUp() {
+	b.do(func() Result { r, _ := b.core.Tick(b.now); return r })
+	b.expectWritableTransactionLog()
+	topic := b.transactionLog()
+	for index, p := range topic.Partitions() {
+		change := []kmsg.AlterPartitionRequestTopicPartition{{
+			Partition: index, LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.PartitionEpoch),
+			NewISR: int32s(filter(p.Replicas, b.core.isActive)),
+		}}
+		b.do(func() Result {
+			return b.core.AlterPartition(b.now, &kmsg.AlterPartitionRequest{
+				Version: 2, BrokerID: int32(p.Leader), BrokerEpoch: int64(b.image.Broker(p.Leader).Epoch),
+				Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: topic.ID, Partitions: change}},
+			})
+		})
+		b.expectWritableTransactionLog()
+	}
+}
+
 func (b *bench) expectWritableTransactionLog() {
 	b.t.Helper()
-	topic := b.image.Topic(kafka.TransactionStateTopic)
-	for id, p := range topic.Partitions() {
-		if minISR := b.core.effectiveMinISR(topic); p.Leader == kafka.NoNode || len(p.ISR) < minISR {
+	for id, p := range b.transactionLog().Partitions() {
+		if minISR := b.core.effectiveMinISR(b.transactionLog()); p.Leader == kafka.NoNode || len(p.ISR) < minISR {
 			b.t.Fatalf("partition %d with a minimum ISR of %d: %s", id, minISR, show(p))
 		}
 	}
 }
 
-func TestTransactionLogOutlivesTrialBrokers(t *testing.T) {
-	for brokers := int32(2); brokers <= 4; brokers++ {
-		b := grownTransactionLog(t, brokers)
-		for id := kafka.NodeID(2); id <= kafka.NodeID(brokers); id++ {
-			b.kill(id)
-			b.expectWritableTransactionLog()
-		}
+func (b *bench) expectTransactionLog(replicas, minISR int) {
+	b.t.Helper()
+	p, got := b.transactionLog().Partition(0), b.core.effectiveMinISR(b.transactionLog())
+	if len(p.Replicas) != replicas || got != minISR {
+		b.t.Errorf("want %d replicas and a minimum ISR of %d, got %d: %s", replicas, minISR, got, show(p))
 	}
 }
 
+func TestTransactionLogOutlivesTrialBrokers(t *testing.T) {
+	for _, stopping := range orders {
+		b := grownTransactionLog(t, 3)
+		for _, id := range stopping {
+			b.kill(kafka.NodeID(id))
+		}
+		b.register(1, 2, nil)
+		b.heartbeat(1, nil)
+		b.expectWritableTransactionLog()
+	}
+}
+
+func TestTransactionLogGrowsWithTheFirstReplicatedTopic(t *testing.T) {
+	b := grownTransactionLog(t, 3)
+	b.operations()["create-topics"](`{"Topics": [{"Topic": "t", "NumPartitions": 1, "ReplicationFactor": 3}]}`)
+	b.catchUp()
+	b.expectTransactionLog(3, 2)
+}
+
 func TestTransactionLogOfARealClusterSurvivesAnyBroker(t *testing.T) {
-	for brokers, wantMinISR := range map[int32]int{2: 1, 3: 2} {
+	for brokers, minISR := range map[int32]int{2: 1, 3: 2} {
 		for victim := range kafka.NodeID(brokers) {
 			b := grownTransactionLog(t, brokers, "default.replication.factor=3")
 			b.kill(victim + 1)
 			b.expectWritableTransactionLog()
-			if minISR := b.core.effectiveMinISR(b.image.Topic(kafka.TransactionStateTopic)); minISR != wantMinISR {
-				t.Errorf("%d brokers: min.insync.replicas is %d, want %d", brokers, minISR, wantMinISR)
-			}
+			b.expectTransactionLog(int(brokers), minISR)
 		}
 	}
+}
+
+func TestMinISRReturnsOnlyWithASpareReplica(t *testing.T) {
+	b := grownTransactionLog(t, 2, "default.replication.factor=3")
+	b.kill(2)
+	b.join(3)
+	b.expectTransactionLog(3, 1)
+	b.heartbeat(2, nil)
+	b.catchUp()
+	b.expectTransactionLog(3, 2)
+}
+
+func TestOperatorsMinISRIsKept(t *testing.T) {
+	b := grownTransactionLog(t, 2, "default.replication.factor=3")
+	b.operations()["incremental"](`{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "__transaction_state",
+		"Configs": [{"Name": "min.insync.replicas", "Value": "1"}]}]}`)
+	b.join(3)
+	b.expectTransactionLog(3, 1)
 }

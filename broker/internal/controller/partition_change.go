@@ -228,9 +228,6 @@ func (p *partitionChange) setELR(r *metadata.PartitionChangeRecord) {
 	if !p.elrEnabled || !p.core.image.ELREnabled() && leader != kafka.NoNode {
 		p.elr, p.lastKnownELR, p.formerISR = nil, nil, nil
 	}
-	if p.core.lacksLogReports(leader) {
-		p.formerISR = nil // This leader would never report that it has synced its log.
-	}
 	changed := func(wanted, current []kafka.NodeID) []kafka.NodeID {
 		if wanted = p.outsideISR(wanted); !slices.Equal(wanted, current) {
 			return notNil(wanted)

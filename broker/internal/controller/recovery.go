@@ -2,7 +2,6 @@ package controller
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -20,10 +19,10 @@ import (
 //   - The last known ELR had every committed record, but has crashed since and may have lost the end of its log.
 //   - The former ISR acknowledged records that no leader has synced since. It may lack later records.
 //
-// This file calls the first two groups members. Every other replica has only acknowledged records that a leader has
-// synced since, and that leader or a later one is in one of the three groups. So no acknowledged record that
-// survives on a disk is lost if the controller waits for all three groups and elects the most complete log. It need
-// not wait if a member reports that it has lost nothing.
+// This file calls the first two groups members. A replica is dropped from all three groups only after a leader has
+// synced the records that it acknowledged. That leader then holds them, and is tracked in the same way when it leaves
+// the ISR. So if the controller waits for all three groups and elects the most complete log, it keeps every
+// acknowledged record that survives on a disk. It need not wait if a member reports that it has lost nothing.
 //
 // Differs from Kafka: Kafka elects the last known leader without looking at any log, and an unclean election takes
 // the first live replica. The other replicas are then truncated to that log, even if they have more records.
@@ -65,7 +64,7 @@ func (r *recovery) report(id kafka.NodeID) *logreport.Report {
 		return nil
 	}
 	if report := state.reports[r.key]; report != nil && report.PartitionEpoch == r.partitionEpoch {
-		return report
+		return &report.Report
 	}
 	return nil
 }
@@ -91,6 +90,8 @@ func (r *recovery) safeLeader() (kafka.NodeID, []wait) {
 	complete := slices.ContainsFunc(r.members, func(id kafka.NodeID) bool {
 		return r.isOpen(id) && r.report(id).State == logreport.Lossless
 	})
+	// A disk that was restored from an older backup also claims to be lossless, so a second log is compared with it.
+	complete = complete && len(filter(r.replicas, r.isOpen)) >= min(2, len(r.replicas)-1)
 	members := r.members
 	if len(members) == 0 {
 		members = r.replicas // A controller of Apache Kafka has cleared the ELR.
@@ -141,9 +142,11 @@ func (r *recovery) uncleanLeader() kafka.NodeID {
 // that conflict with committed ones. So the best member is the baseline, and another replica is only preferred if its
 // log contains that member's log.
 func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
-	members := filter(r.members, func(id kafka.NodeID) bool { return slices.Contains(candidates, id) })
+	isCandidate := func(id kafka.NodeID) bool { return slices.Contains(candidates, id) }
+	members := filter(r.members, isCandidate)
 	if slices.ContainsFunc(members, r.cannotReport) {
-		candidates = members // The unknown log may be more complete than that of any replica that fell behind.
+		// The unknown log may be more complete than that of any replica that fell behind.
+		candidates = union(members, filter(r.formerISR, isCandidate))
 	}
 	if baseline := r.longest(members); baseline != kafka.NoNode {
 		candidates = filter(candidates, func(id kafka.NodeID) bool {
@@ -188,22 +191,72 @@ func (c *Core) lacksLogReports(id kafka.NodeID) bool {
 	return state != nil && state.lacksLogReports
 }
 
-// applyLogReports returns the records that follow from the reports in a broker's heartbeat. It elects leaders, and it
-// forgets the former ISR of partitions whose leader has synced its log.
-func (c *Core) applyLogReports(id kafka.NodeID, reports []logreport.Report) []metadata.Record {
+// storedReport is a report of a broker's last heartbeat.
+type storedReport struct {
+	logreport.Report
+	// settled says that the report has led to no change. It is not evaluated again when the broker repeats it, because
+	// every other event that can end a recovery looks at the partition itself.
+	settled bool
+}
+
+// applyLogReports stores the reports of a broker's heartbeat, and returns the records that follow from them. It elects
+// leaders, takes lost logs out of the ELR, and clears the former ISR of partitions whose leader has synced its log.
+func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logreport.Report) []metadata.Record {
+	state := c.brokers[id]
+	previous := state.reports
+	state.reports, state.lacksLogReports = make(map[logreport.Key]*storedReport, len(reports)), false
 	var records []metadata.Record
-	for i := range reports {
-		report := &reports[i]
-		topic, partition := c.reportedPartition(report)
-		if partition == nil || c.brokers[id].reports[report.Key] != report { // The second skips duplicates.
+	for _, report := range reports {
+		topic, partition := c.reportedPartition(&report)
+		if partition == nil || state.reports[report.Key] != nil {
+			continue // The report is out of date, or the partition is listed twice.
+		}
+		old, stored := previous[report.Key], &storedReport{Report: report}
+		state.reports[report.Key] = stored
+		if old != nil && old.settled && old.PartitionEpoch == report.PartitionEpoch && old.State == report.State {
+			stored.settled = true
 			continue
 		}
 		p := c.newPartitionChange(topic, report.Partition, partition)
-		if partition.Leader == id && report.State == logreport.Synced {
+		if report.State == logreport.Synced && partition.Leader == id {
 			p.formerISR = nil
+		} else if report.State == logreport.Lost {
+			p.uncleanShutdown = id
 		}
 		if r := p.record(); r != nil {
 			records = append(records, r)
+			continue
+		}
+		stored.settled = true
+		if c.nextRecoveryLog.IsZero() {
+			c.nextRecoveryLog = now.Add(recoveryLogDelay)
+		}
+	}
+	return records
+}
+
+// applyMissingLogReports is applyLogReports for a broker that cannot report its logs, such as one of Apache Kafka.
+// Recoveries stop waiting for its reports. It will never report a sync either, so for the partitions that it leads a
+// heartbeat is enough to clear the former ISR.
+func (c *Core) applyMissingLogReports(id kafka.NodeID) []metadata.Record {
+	c.brokers[id].reports, c.brokers[id].lacksLogReports = nil, true
+	if !c.isActive(id) {
+		return nil
+	}
+	var records []metadata.Record
+	for topic := range c.image.Topics() {
+		for index, partition := range topic.Partitions() {
+			leads := partition.Leader == id && len(partition.FormerISR) > 0
+			if !leads && (partition.Leader != kafka.NoNode || !partition.HasReplica(id)) {
+				continue
+			}
+			p := c.newPartitionChange(topic, index, partition)
+			if leads {
+				p.formerISR = nil
+			}
+			if r := p.record(); r != nil {
+				records = append(records, r)
+			}
 		}
 	}
 	return records
@@ -219,27 +272,24 @@ func (c *Core) reportedPartition(report *logreport.Report) (*metadata.Topic, *me
 	return nil, nil
 }
 
-// A recovery is logged when it has waited for recoveryLogDelay, and then once in every recoveryLogInterval.
+// Recoveries are logged when the first one has waited for recoveryLogDelay, and then once in every recoveryLogInterval.
 const (
-	recoveryLogDelay    = time.Second
-	recoveryLogInterval = time.Minute
+	recoveryLogDelay    = 2 * time.Second
+	recoveryLogInterval = 30 * time.Second
 )
 
 // logWaitingRecoveries writes a line for each broker that partitions with a live replica are waiting for.
 func (c *Core) logWaitingRecoveries(now time.Time) {
-	waiting := c.waitingRecoveries()
-	maps.DeleteFunc(c.nextRecoveryLog, func(w wait, _ time.Time) bool { return waiting[w] == nil })
-	for w, partitions := range waiting {
-		switch next, known := c.nextRecoveryLog[w]; {
-		case !known:
-			c.nextRecoveryLog[w] = now.Add(recoveryLogDelay)
-		case !now.Before(next):
-			c.nextRecoveryLog[w] = now.Add(recoveryLogInterval)
-			c.log.Warn("Partitions have no leader and are waiting for a broker", "broker", w.broker, "reason", w.reason,
-				"partitions", len(partitions), "first", slices.Min(partitions),
-				"hint", "bring the broker or its disk back; if that is impossible, accept the loss of the records "+
-					"that only it has with 'moldau partitions elect --unclean'")
-		}
+	if c.nextRecoveryLog.IsZero() || now.Before(c.nextRecoveryLog) {
+		return
+	}
+	c.nextRecoveryLog = time.Time{}
+	for w, partitions := range c.waitingRecoveries() {
+		c.nextRecoveryLog = now.Add(recoveryLogInterval)
+		c.log.Warn("Partitions have no leader and are waiting for a broker", "broker", w.broker, "reason", w.reason,
+			"partitions", len(partitions), "first", slices.Min(partitions),
+			"hint", "bring the broker or its disk back; if that is impossible, accept the loss of the records "+
+				"that only it has with 'moldau partitions elect --unclean'")
 	}
 }
 
@@ -248,7 +298,7 @@ func (c *Core) waitingRecoveries() map[wait][]string {
 	waiting, seen := map[wait][]string{}, map[logreport.Key]bool{}
 	for _, state := range c.brokers {
 		for key, report := range state.reports {
-			topic, partition := c.reportedPartition(report)
+			topic, partition := c.reportedPartition(&report.Report)
 			if partition == nil || partition.Leader != kafka.NoNode || seen[key] {
 				continue
 			}

@@ -176,7 +176,7 @@ func TestUncleanElectionTakesTheMostCompleteLiveReplica(t *testing.T) {
 		o.restart(2, readable(1000))
 		o.expectLeader(kafka.NoNode)
 		o.operations()[operation](request)
-		o.settle()
+		o.do(func() Result { r, _ := o.core.Tick(o.now); return r })
 		o.expectLeader(2)
 	}
 }
@@ -248,4 +248,59 @@ func TestLowerMinISREndsEligibilityUnderALeader(t *testing.T) {
 	if p := o.partition(); len(p.ELR) > 0 {
 		t.Error(show(p))
 	}
+}
+
+// restartAsKafka starts a broker that does not report its logs.
+func (o *outage) restartAsKafka(id int32) {
+	o.incarnation++
+	o.register(id, o.incarnation, nil)
+	o.heartbeat(id, nil)
+	o.settle()
+}
+
+func TestKnownLogIsPreferredToAnUnknownOneOfTheSameOutage(t *testing.T) {
+	o := newOutage(t, 1)
+	o.crash(1, 2, 3)
+	o.restart(1, readable(900))
+	o.restart(2, readable(1000))
+	o.restartAsKafka(3)
+	o.expectLeader(2)
+}
+
+func TestDeadKafkaBrokerDoesNotClearTheFormerISR(t *testing.T) {
+	o := newOutage(t, 2)
+	o.heartbeat(2, nil)
+	o.crash(1, 2, 3)
+	o.restart(3, readable(100))
+	o.restartAsKafka(2)
+	o.expectLeader(kafka.NoNode)
+}
+
+func TestNewControllerDoesNotKeepWaitingForReportsOfKafkaBrokers(t *testing.T) {
+	b, partition := withPartition(t, "[1, 2]", "")
+	b.kill(1)
+	b.kill(2)
+	b.register(1, 2, nil)
+	b.heartbeat(1, nil)
+	b.core.Deactivate()
+	b.activate()
+	b.register(2, 2, nil)
+	b.heartbeat(2, nil)
+	b.heartbeat(1, nil)
+	if p := partition(); p.Leader == kafka.NoNode {
+		t.Error(show(p))
+	}
+}
+
+func TestRecoveryStopsWaitingForTheReportOfAFencedBroker(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(3)
+	o.crash(1, 2)
+	o.restart(3, readable(10))
+	delete(o.logs, 3) // It hangs.
+	o.restart(1, readable(900))
+	o.restart(2, readable(1000))
+	o.expectLeader(kafka.NoNode)
+	o.crash(3)
+	o.expectLeader(2)
 }

@@ -36,6 +36,9 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 		return Result{Records: records}, now
 	}
 	c.logWaitingRecoveries(now)
+	if records := c.startGrowingInternalTopics(); records != nil {
+		return Result{Records: records}, now
+	}
 	if !now.Before(c.nextUncleanElection) {
 		records := c.electUncleanLeaders()
 		if len(records) < maxElectionsPerTick {

@@ -20,7 +20,7 @@ import (
 // State is the condition of a replica's log.
 type State int8
 
-// The states of a log. A leader reports only Synced, and a replica without a leader reports one of the others.
+// The states of a log. A leader reports only Synced, and the other replicas never do.
 const (
 	// Offline means that the log cannot be opened now. It may have records.
 	Offline State = iota

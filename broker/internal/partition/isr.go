@@ -28,14 +28,14 @@ type follower struct {
 	rests bool
 	// joinBy is how long the high watermark waits for a follower that is about to join the ISR. See BeginJoin.
 	joinBy time.Time
-	// roundTrip is the time between the last two fetches if the last one asked for no less than the leader had at
-	// the one before. Otherwise the follower is further behind, and roundTrip is negative.
-	roundTrip time.Duration
+	// roundTrips are the times between the last three fetches. One is negative if its fetch asked for less than the
+	// leader had at the fetch before, which means that the follower is more than one fetch behind.
+	roundTrips [2]time.Duration
 }
 
 func newFollower(id kafka.NodeID, inISR bool, now time.Time) follower {
 	f := follower{id: id, logEndOffset: kafka.UnknownOffset, logStartOffset: kafka.UnknownOffset, brokerEpoch: -1}
-	f.roundTrip = -1
+	f.roundTrips = [2]time.Duration{-1, -1}
 	if inISR {
 		f.lastCaughtUp = now
 	}
@@ -95,9 +95,9 @@ func (p *Partition) FollowerFetched(f Fetch, leaderEnd kafka.Offset, now time.Ti
 	if p.inMaximalISR(f.Replica) {
 		state.wake(now) // A follower that has left the ISR may have been away for any time.
 	}
-	state.roundTrip = -1
+	state.roundTrips = [2]time.Duration{-1, state.roundTrips[0]}
 	if f.Offset >= state.leaderEndAtLastFetch && !state.lastFetch.IsZero() {
-		state.roundTrip = now.Sub(state.lastFetch)
+		state.roundTrips[0] = now.Sub(state.lastFetch)
 	}
 	switch {
 	case f.Offset >= leaderEnd:
@@ -146,12 +146,8 @@ func (p *Partition) ProposeExpand(id kafka.NodeID, highWatermark kafka.Offset, l
 	return p.propose(append(slices.Clone(p.registration.ISR), id))
 }
 
-const (
-	// maxJoinRoundTrip is the longest time between two fetches of a follower for which BeginJoin waits.
-	maxJoinRoundTrip = 500 * time.Millisecond
-	// joinSlack is what BeginJoin allows beyond two round trips, for scheduling delays.
-	joinSlack = 50 * time.Millisecond
-)
+// joinSlack is what BeginJoin allows beyond two round trips, for scheduling delays.
+const joinSlack = 50 * time.Millisecond
 
 // BeginJoin lets a follower join the ISR of a leader that is written to without pause. Such a follower is always one
 // fetch behind the high watermark, so the high watermark waits for its next fetch. BeginJoin is called after a fetch
@@ -159,17 +155,19 @@ const (
 // compute the high watermark again. It returns 0 if the follower is not waited for.
 //
 // Differs from Kafka: there a follower outside the ISR holds up acks=all for up to replica.lag.time.max.ms after it
-// was last caught up. Here it must be one fetch behind, and has two of its own round trips to fetch again.
+// was last caught up. Here it must have been only one fetch behind twice in a row, and it has two of its own round
+// trips to fetch again.
 func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) time.Duration {
 	f := p.follower(id)
 	if f == nil || p.inMaximalISR(id) {
 		return 0
 	}
 	f.joinBy = time.Time{}
-	if p.pending != nil || f.roundTrip < 0 || f.roundTrip > maxJoinRoundTrip || !limits.Eligible(id, f.brokerEpoch) {
+	roundTrip := min(f.roundTrips[0], f.roundTrips[1])
+	if p.pending != nil || roundTrip < 0 || !limits.Eligible(id, f.brokerEpoch) {
 		return 0
 	}
-	wait := 2*f.roundTrip + joinSlack
+	wait := min(2*roundTrip+joinSlack, limits.ReplicaLagTimeMax/2)
 	f.joinBy = now.Add(wait)
 	return wait
 }

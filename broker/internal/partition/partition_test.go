@@ -278,3 +278,23 @@ func TestRestingFollowerIsNotLate(t *testing.T) {
 		t.Fatalf("%+v, and the follower has not fetched", c)
 	}
 }
+
+func TestFollowerThatKeepsUpJoinsABusyLeader(t *testing.T) {
+	for _, roundTrip := range []time.Duration{time.Millisecond, 600 * time.Millisecond, 5 * time.Second} {
+		r, sole := threeReplicas(1), limits
+		sole.MinInSyncReplicas = 1
+		p, now, highWatermark := newLeader(t, r, 0), start, kafka.Offset(0)
+		for end := kafka.Offset(10); p.Pending() == nil; end += 10 {
+			if end > 100 {
+				t.Fatalf("a follower with a round trip of %v does not join", roundTrip)
+			}
+			now = now.Add(roundTrip)
+			if next, ok := p.HighWatermark(end, sole, now); ok {
+				highWatermark = max(highWatermark, next)
+			}
+			fetch(p, 2, end-10, end, now)
+			p.ProposeExpand(2, highWatermark, sole)
+			p.BeginJoin(2, sole, now)
+		}
+	}
+}

@@ -149,6 +149,8 @@ type broker struct {
 	server *network.Server
 	image  *metadata.Image
 	epoch  kafka.BrokerEpoch
+	// cleanEpoch is the broker epoch whose clean shutdown the broker claims; -1 for none.
+	cleanEpoch kafka.BrokerEpoch
 
 	// The lock of all brokers guards these.
 	dead     bool             // It does not exist any more, although its goroutines may not know.
@@ -198,13 +200,16 @@ func nthDisk(t testing.TB, id kafka.NodeID, n byte) *memfs.FS {
 }
 
 // start begins a life of a broker on that disk. It takes part when the controller lets it.
-func (all *brokers) start(id kafka.NodeID, disk *memfs.FS) {
+func (all *brokers) start(id kafka.NodeID, disk *memfs.FS) { all.startAfter(-1, id, disk) }
+
+// startAfter is start after a clean shutdown in the given broker epoch.
+func (all *brokers) startAfter(cleanEpoch kafka.BrokerEpoch, id kafka.NodeID, disk *memfs.FS) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.incarnations++
 	b := &broker{all: all, id: id, disk: disk, host: all.net.Host(fmt.Sprintf("broker-%d-%d", id, all.incarnations)), image: metadata.EmptyImage(), applied: -1, done: make(chan struct{})}
 	b.ctx, b.stop = context.WithCancel(context.Background())
-	all.running[id] = b
+	all.running[id], b.cleanEpoch = b, cleanEpoch
 	all.life.Go(b.run)
 }
 
@@ -349,6 +354,7 @@ func (b *broker) addressOf(id kafka.NodeID) (string, bool) {
 func (b *broker) register() bool {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version, req.BrokerID, req.ClusterID, req.PreviousBrokerEpoch = 4, int32(b.id), clusterID, -1
+	req.PreviousBrokerEpoch = int64(b.cleanEpoch)
 	meta, err := checkpoint.ReadMetaProperties(b.disk, "/data")
 	if err != nil {
 		b.all.t.Error(err)

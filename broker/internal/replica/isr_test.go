@@ -173,17 +173,17 @@ func TestHighWatermarkWaitsForOneFetchOfAJoiningFollower(t *testing.T) {
 		inWorld(t, func(t *testing.T, w *world) {
 			r := w.create(1, 2)
 			w.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
-			w.append(r, 10, AcksLeader)
-			w.follow(2, 0)
-			w.append(r, 10, AcksLeader)
-			time.Sleep(5 * time.Millisecond)
-			w.follow(2, 10)
+			for offset := kafka.Offset(0); offset <= 20; offset += 10 {
+				time.Sleep(5 * time.Millisecond)
+				w.append(r, 10, AcksLeader)
+				w.follow(2, offset)
+			}
 			produce := w.await(w.append(r, 1, AcksAll), time.Hour)
 			if produce().acknowledged {
 				t.Fatal("the high watermark did not wait for the follower")
 			}
 			if fetchesAgain {
-				w.follow(2, 20)
+				w.follow(2, 30)
 				if len(w.controller.asked()) == 0 {
 					t.Fatal("the follower does not join")
 				}

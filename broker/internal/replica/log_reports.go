@@ -43,7 +43,8 @@ func (l *logReports) remove(key logreport.Key) {
 }
 
 // LogReports returns the reports that belong into the next heartbeat. There is one for each replicated partition
-// without a leader, and one for each partition with a former ISR that this node leads and has synced.
+// without a leader, and one for each partition with a former ISR that this node leads and has synced. See also
+// reportOffline.
 func (m *Manager) LogReports() []logreport.Report {
 	m.reports.mu.Lock()
 	defer m.reports.mu.Unlock()
@@ -112,10 +113,11 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	}
 }
 
-// reportOffline is reportLog for a replica whose log cannot be opened.
+// reportOffline is reportLog for a replica whose log cannot be opened. A member of the ELR reports this even while the
+// partition has a leader, because it must not stay eligible without its log.
 func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition) {
 	report := newLogReport(topicID, tp.Partition, p)
-	if !needsLogReports(p) {
+	if !needsLogReports(p) && !slices.Contains(p.ELR, m.options.NodeID) {
 		m.reports.remove(report.Key)
 		return
 	}

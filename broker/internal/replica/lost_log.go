@@ -17,6 +17,7 @@ import (
 //
 // Differs from Kafka: a replica that has lost its log stays offline until another one leads. There
 // it may be elected as the last known leader, and all others then cut their logs to its empty one.
+// It also stays offline until the controller has taken it out of the ELR, which its log report causes.
 func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool) (*storage.Log, error) {
 	logs, self := m.options.Logs, m.options.NodeID
 	dir, _ := p.Directory(self)
@@ -29,7 +30,7 @@ func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metada
 		return logs.Create(tp, topicID, m.dirOfNew(tp, dir))
 	case !elsewhere || !logs.Lost(tp, topicID, dir):
 		return logs.Resume(tp, topicID, dir)
-	case p.Leader == self || p.Leader == kafka.NoNode:
+	case p.Leader == self || p.Leader == kafka.NoNode || slices.Contains(p.ELR, self):
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is in none of log.dirs any more, and no other replica leads that it could be copied from: "+
 			"start the other replicas or bring back its disk; 'moldau cluster status' shows what is missing", tp)
 	}
@@ -57,8 +58,8 @@ func (m *Manager) disownOffline(ctx context.Context) {
 	}
 }
 
-// isCountedOn reports whether a partition needs a node's replica to commit, or may fall back on it for a leader. By
-// then a restart may have made the node forget that the log is lost.
+// isCountedOn reports whether a partition needs a node's replica to commit, or may elect it later. In
+// the second case the loss must be stored in the metadata, because the node forgets it when it restarts.
 func isCountedOn(p *metadata.Partition, id kafka.NodeID) bool {
 	if p.Leader != kafka.NoNode {
 		return slices.Contains(p.ISR, id)

@@ -90,3 +90,35 @@ func TestFlushMessagesEndsTheWaitOnlyIfItWasInForce(t *testing.T) {
 		})
 	}
 }
+
+func TestEligibleReplicaThatLostItsLogDoesNotLead(t *testing.T) {
+	inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
+		want := all.produceAndRest(5)
+		were := all.live()
+		were[2].leave()
+		were[1].leave()
+		if err := were[1].disk.RemoveAll("/data/" + events.String()); err != nil {
+			t.Fatal(err)
+		}
+		disks := all.crash(keepCache, were[0]) // The leader is gone before broker 2 has copied the log.
+		all.startAfter(were[1].epoch, 2, were[1].disk)
+		all.expectNoLeader()
+		all.start(1, disks[1])
+		all.expectRecords(want)
+	})
+}
+
+func TestDiskFromAnOldBackupDoesNotLeadAlone(t *testing.T) {
+	topic := topicConfig()
+	topic.FlushMessages = 1
+	inCluster(t, topic, func(t *testing.T, all *brokers) {
+		all.produceAndRest(1)
+		backup := all.live()[2].disk.CrashClone(keepCache)
+		want := all.produceAndRest(9)
+		disks := all.crash(memfs.CrashOptions{}, all.live()...)
+		all.start(3, backup)
+		all.expectNoLeader()
+		all.start(1, disks[1])
+		all.expectRecords(want)
+	})
+}

@@ -144,15 +144,15 @@ func (s *session) readHealth(ctx context.Context, o *overview) *clusterHealth {
 		}
 	}
 	h := o.clusterHealth(s.readDisks(ctx))
-	s.readAwaitedReplicas(ctx, h.troubled)
+	s.readAwaitedReplicas(ctx, h)
 	return h
 }
 
 // readAwaitedReplicas fills in WaitingFor. A cluster older than Kafka 3.8 does not provide the information.
-func (s *session) readAwaitedReplicas(ctx context.Context, troubled []troubledPartition) {
+func (s *session) readAwaitedReplicas(ctx context.Context, h *clusterHealth) {
 	req, leaderless := kmsg.NewPtrDescribeTopicPartitionsRequest(), map[place]*troubledPartition{}
-	for i := range troubled {
-		if p := &troubled[i]; p.Leader < 0 {
+	for i := range h.troubled {
+		if p := &h.troubled[i]; p.Leader < 0 {
 			leaderless[place{topic: p.Topic, partition: p.Partition}] = p
 			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.Topic {
 				req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: p.Topic})
@@ -167,10 +167,7 @@ func (s *session) readAwaitedReplicas(ctx context.Context, troubled []troubledPa
 		for _, t := range resp.Topics {
 			for _, described := range t.Partitions {
 				if p := leaderless[place{topic: pointee(t.Topic), partition: described.Partition}]; p != nil {
-					candidates := slices.Concat(described.EligibleLeaderReplicas, described.LastKnownELR)
-					p.WaitingFor = slices.DeleteFunc(slices.Clone(described.OfflineReplicas), func(id int32) bool {
-						return !slices.Contains(candidates, id)
-					})
+					p.WaitingFor = h.awaitedReplicas(&described)
 				}
 			}
 		}
@@ -286,7 +283,22 @@ func (h *clusterHealth) err() error {
 }
 
 const awaitedHint = "partitions are waiting for broker %s, which may have the only copy of some records;\n" +
-	"bring it back, or accept the loss of these records with 'moldau partitions elect --unclean'"
+	"bring it or its disk back, or accept the loss of these records with 'moldau partitions elect --unclean'"
+
+// awaitedReplicas returns the recovery candidates of a partition that are fenced. If there is none, it returns those
+// whose broker is running without the log. The controller does not wait for an unregistered broker.
+func (h *clusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseTopicPartition) []int32 {
+	candidates := slices.Concat(p.EligibleLeaderReplicas, p.LastKnownELR)
+	among := func(brokers []int32) []int32 {
+		return slices.DeleteFunc(slices.Clone(p.OfflineReplicas), func(id int32) bool {
+			return !slices.Contains(candidates, id) || !slices.Contains(brokers, id)
+		})
+	}
+	if fenced := among(h.Fenced); len(fenced) > 0 {
+		return fenced
+	}
+	return among(h.Brokers)
+}
 
 // awaited returns the brokers that partitions without a leader are waiting for.
 func (h *clusterHealth) awaited() (brokers []int32) {

@@ -1,12 +1,16 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
@@ -22,7 +26,7 @@ a broker was down, others lead what was its. The cluster does it by itself after
 With --unclean, partitions without a leader get one that is not in sync. Records that it
 lacks are lost for good, although they were acknowledged: it is for when the other
 replicas never come back. Moldau elects the live replica with the most complete log.
-Apache Kafka elects the first live replica, even if it is empty.`,
+Apache Kafka elects the first live replica; if that is empty, this command refuses.`,
 		Example: `  moldau partitions elect
   moldau partitions elect orders -p 0 --unclean`,
 		ValidArgsFunction: t.conn.CompleteTopics,
@@ -80,11 +84,44 @@ func (e *partitionsElect) run(ctx context.Context, s *session, args []string) er
 	how := kadm.ElectPreferredReplica
 	if e.unclean {
 		how = kadm.ElectLiveReplica
+		if failed := s.emptyLeaders(ctx, details, elections); len(failed) > 0 {
+			return s.report(failed)
+		}
 		if err := e.confirm.Ask(ctx, "Elect leaders of %s that may lack acknowledged records?", cmdline.Count(len(elections), "partition")); err != nil {
 			return err
 		}
 	}
 	return e.elect(ctx, s, how, set, elections)
+}
+
+// emptyLeaders returns an error for each partition whose first live replica is empty and on a broker of Apache Kafka,
+// while another replica has records. Kafka would elect the empty one, and the other would be truncated to it.
+func (s *session) emptyLeaders(ctx context.Context, details kadm.TopicDetails, elections []election) (failed failures) {
+	l := s.readReplicaLogs(ctx)
+	for _, e := range elections {
+		var logs []kadm.DescribedLogDirPartition
+		for _, broker := range details[e.Topic].Partitions[e.Partition].Replicas {
+			if log, ok := l.current[place{e.Topic, e.Partition, broker}]; ok {
+				logs = append(logs, log)
+			}
+		}
+		if len(logs) == 0 || logs[0].Size > 0 || s.isMoldau(ctx, logs[0].Broker) {
+			continue
+		}
+		if most := slices.MaxFunc(logs, func(a, b kadm.DescribedLogDirPartition) int { return cmp.Compare(a.Size, b.Size) }); most.Size > 0 {
+			err := fmt.Errorf("broker %d would be elected with an empty log, while broker %d has %s", logs[0].Broker, most.Broker, cmdline.Bytes(most.Size))
+			failed.add(cmdline.WithHint(err, "make broker %d the first replica with 'moldau partitions move --plan FILE --no-wait', and elect again", most.Broker),
+				"elect a leader of %s-%d", e.Topic, e.Partition)
+		}
+	}
+	return failed
+}
+
+// isMoldau reports whether the broker has a setting that only Moldau has.
+func (s *session) isMoldau(ctx context.Context, broker int32) bool {
+	r := resource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(broker)}
+	configs, _, _ := s.describe(ctx, []string{"moldau.http.listener"}, r)
+	return len(configs[r]) > 0
 }
 
 func (e *partitionsElect) elect(ctx context.Context, s *session, how kadm.ElectLeadersHow, set kadm.TopicsSet, elections []election) error {
