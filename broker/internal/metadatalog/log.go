@@ -36,6 +36,8 @@ type Options struct {
 	SegmentAge   time.Duration
 	Logger       *slog.Logger
 	Now          func() time.Time
+	// Partitions returns the number of partitions in the cluster, by which the reserve is sized. It may be nil.
+	Partitions func() int
 }
 
 // Log is the log on disk. Reading and DeleteBefore may go on beside the other methods,
@@ -66,9 +68,10 @@ func CreateFolder(fsys vfs.FS, logDir string) (string, error) {
 // Open opens the log, of which the records before start may be gone, and those before
 // vouched are known to be on disk.
 func Open(o Options, vouched, start kafka.Offset) (*Log, error) {
+	l := &Log{o: o}
 	log, err := storage.Alone{
 		FS: o.FS, Dir: o.Dir, Partition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}, Logger: o.Logger, Now: o.Now,
-		RecoveryPoint: vouched, LogStartOffset: start,
+		RecoveryPoint: vouched, LogStartOffset: start, MayRoll: l.mayRoll,
 		Config: &config.Topic{
 			SegmentBytes: int(o.SegmentBytes), SegmentMs: o.SegmentAge.Milliseconds(), SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 4096,
 			FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, RetentionBytes: -1, RetentionMs: -1, MaxMessageBytes: MaxBatchBytes,
@@ -77,7 +80,8 @@ func Open(o Options, vouched, start kafka.Offset) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Log{Log: log, o: o}, nil
+	l.Log = log
+	return l, nil
 }
 
 // Begin replaces whatever log there is by an empty one that begins at offset.
@@ -178,6 +182,7 @@ func (l *Log) truncated(err error) error {
 		return errors.Join(err, l.Failure())
 	}
 	l.reserve = reserve{}
+	l.MinPriority() // Truncation releases the reserve. Take it back before a partition does.
 	return nil
 }
 

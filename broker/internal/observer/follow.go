@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/snapshot"
 	"moldau.dev/moldau/internal/kafka"
@@ -79,6 +80,7 @@ func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
 	req.ClusterID, req.MaxBytes, req.SessionEpoch = &x.o.ClusterID, int32(x.o.FetchBytes), -1
 	req.ReplicaID, req.ReplicaState.ID = int32(x.o.NodeID), int32(x.o.NodeID)
 	req.Topics = append(req.Topics, topic)
+	quorum.SetMinPriority(req, x.log.MinPriority())
 	if x.quest.waits(to) {
 		req.MaxWaitMillis = int32(min(maxWait, x.o.RequestTimeout/2).Milliseconds())
 	}
@@ -269,7 +271,7 @@ func (x *Observer) append(batches []byte) error {
 	if first := record.Batch(batches); len(batches) >= record.HeaderSize && first.BaseOffset() != x.log.LogEndOffset() {
 		return fmt.Errorf("the leader has sent the records from offset %d instead of %d", first.BaseOffset(), x.log.LogEndOffset())
 	}
-	if err := x.log.Room(int64(len(batches)), false); err != nil {
+	if err := x.log.Room(int64(len(batches)), metadatalog.PriorityCritical); err != nil {
 		return err
 	}
 	_, err := x.log.AppendAsFollower(batches, x.quest.epoch)

@@ -86,6 +86,7 @@ func (x *Observer) open() (err error) {
 		return err
 	}
 	options := metadatalog.Options{FS: x.o.FS, Dir: x.dir, SegmentBytes: x.o.SegmentBytes, SegmentAge: x.o.SegmentAge, Logger: x.o.Logger, Now: time.Now}
+	options.Partitions = func() int { return x.Metadata.Image().NumPartitions() }
 	snapshots, newest, image, err := snapshot.Open(snapshot.Options{
 		FS: x.o.FS, Dir: x.dir, Logger: x.o.Logger, Now: time.Now, Bytes: x.o.SnapshotBytes, Interval: x.o.SnapshotInterval,
 		RetentionBytes: x.o.RetentionBytes, Retention: x.o.Retention,

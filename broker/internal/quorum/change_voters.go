@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 )
@@ -164,7 +165,7 @@ func (q *Quorum) proposeVoters(op *operation, voters []Voter) error {
 	set := newVoterSet(q.conf.kraftVersion, voters, q.tail)
 	b := record.NewControlBatch(q.tail, q.leadership.epoch, q.o.Now().UnixMilli(),
 		record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: set.voters}).Value()})
-	if err := q.log.records.Room(q.unwritten+int64(len(b)), false); err != nil {
+	if err := q.log.records.Room(q.unwritten+int64(len(b)), metadatalog.PriorityCritical); err != nil {
 		return err
 	}
 	if err := q.proposeBatch(b); err != nil {

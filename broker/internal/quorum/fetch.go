@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/broker/internal/snapshot"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -26,6 +27,8 @@ type FetchOptions struct {
 	HighWatermark    kafka.Offset      // As the node knows it, -1 if it does not.
 	MaxBytes         int
 	MaxWait          time.Duration
+	// MinPriority is the lowest priority of records for which the node's disk has room.
+	MinPriority metadatalog.Priority
 }
 
 // Fetched is what a node is told that follows the log. Leader and Epoch are always set.
@@ -106,6 +109,7 @@ func (q *Quorum) fetch(o FetchOptions) Fetched {
 // read reads for a node that is known to follow this leader.
 func (q *Quorum) read(f *Fetched, o FetchOptions) {
 	f.HighWatermark = q.HighWatermark()
+	q.fullDisks.note(o.Node, o.MinPriority)
 	q.observers.note(o.Node, o.DirectoryID, o.Offset, f.HighWatermark, q.o.Now())
 	oldest, newest := q.Snapshots.Oldest(), q.Snapshots.Newest().ID
 	if newest != snapshot.Bootstrap && (o.Offset == 0 || o.Offset < f.LogStartOffset || o.LastFetchedEpoch < oldest.Epoch) {

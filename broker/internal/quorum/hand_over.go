@@ -69,7 +69,8 @@ func (q *Quorum) handOver(done func()) {
 		}
 	})
 	slices.SortFunc(alive, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(a.match, b.match), a.heard.Compare(b.heard), cmp.Compare(a.id, b.id))
+		room := cmp.Compare(q.fullDisks.minPriority(nodeOf(b.id)), q.fullDisks.minPriority(nodeOf(a.id)))
+		return cmp.Or(room, cmp.Compare(a.match, b.match), a.heard.Compare(b.heard), cmp.Compare(a.id, b.id))
 	})
 	q.handing = &handOver{done: []func(){done}}
 	for _, c := range alive {

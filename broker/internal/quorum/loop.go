@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs"
 )
@@ -304,6 +305,8 @@ func (q *Quorum) step(m *raftpb.Message) {
 	case m.GetType() == raftpb.MsgHeartbeat, m.GetType() == raftpb.MsgApp:
 		q.askAgain = q.o.Now().Add(q.o.ElectionTimeout)
 		q.noteStall()
+	case m.GetType() == raftpb.MsgHeartbeatResp:
+		q.fullDisks.note(nodeOf(from), metadatalog.Priority(m.GetRejectHint()))
 	case m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && m.GetTerm() == q.node.BasicStatus().HardState.GetTerm():
 		q.granted = append(q.granted, nodeOf(from))
 	}

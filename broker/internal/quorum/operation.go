@@ -143,8 +143,7 @@ func (q *Quorum) propose(result controller.Result) error {
 	for _, b := range batches {
 		size += int64(len(b))
 	}
-	if err := q.log.records.Room(size, growing(result)); err != nil {
-		q.resign("the disk of its metadata log is full")
+	if err := q.checkRoom(size, priorityOf(result)); err != nil {
 		return err
 	}
 	if err := q.core().Replay(result.Records...); err != nil {
@@ -167,27 +166,6 @@ func (q *Quorum) proposeBatch(b record.Batch) error {
 	q.unwritten += int64(len(b))
 	q.idleSince = q.o.Now()
 	return nil
-}
-
-// growing tells whether a result makes the metadata larger, which a full disk
-// refuses while it still takes deletions and what keeps the cluster going.
-func growing(result controller.Result) bool {
-	for _, r := range result.Records {
-		switch r := r.(type) {
-		case *metadata.TopicRecord, *metadata.PartitionRecord, *metadata.AccessControlEntryRecord,
-			*metadata.UserScramCredentialRecord, *metadata.DelegationTokenRecord:
-			return true
-		case *metadata.ConfigRecord:
-			if r.Value != nil {
-				return true
-			}
-		case *metadata.ClientQuotaRecord:
-			if !r.Remove {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // encodeResult makes the batches of a result. What does not fit into one batch

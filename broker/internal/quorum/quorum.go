@@ -70,6 +70,7 @@ type Quorum struct {
 	changes   bell // Rings when leader, epoch or high watermark have changed.
 	leaders   bell // Rings when leader or epoch have.
 	observers observers
+	fullDisks fullDisks
 
 	// The fields below belong to the loop.
 	storage    *raftStorage
@@ -133,6 +134,7 @@ func (q *Quorum) open() error {
 		return err
 	}
 	options := metadatalog.Options{FS: q.o.FS, Dir: q.dir, SegmentBytes: q.o.SegmentBytes, SegmentAge: q.o.SegmentAge, Logger: q.logger, Now: q.o.Now}
+	options.Partitions = func() int { return q.Metadata.Image().NumPartitions() }
 	snapshots, newest, image, err := snapshot.Open(snapshot.Options{
 		FS: q.o.FS, Dir: q.dir, Logger: q.logger, Now: q.o.Now, Bytes: q.o.SnapshotBytes, Interval: q.o.SnapshotInterval,
 		RetentionBytes: q.o.RetentionBytes, Retention: q.o.Retention,
@@ -189,8 +191,8 @@ func (q *Quorum) openRaft() error {
 	})
 	q.leadership.leader = kafka.NoNode
 	q.noteRole(raft.SoftState{})
-	if err := q.log.records.Room(0, false); err != nil {
-		q.logger.Warn("Starting on a full disk", "dir", q.dir, "err", err)
+	if q.log.records.MinPriority() > metadatalog.PriorityIdle {
+		q.logger.Warn("Starting on a full disk", "dir", q.dir)
 	}
 	q.noteGauges()
 	return err

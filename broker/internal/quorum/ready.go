@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 )
@@ -150,7 +151,7 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 		offset, size = b.NextOffset(), size+int64(len(b))
 	}
 	if !q.active { // An active controller has asked before it decided.
-		if err := q.log.records.Room(size, false); err != nil {
+		if err := q.log.records.Room(size, metadatalog.PriorityCritical); err != nil {
 			return err
 		}
 	}
@@ -158,6 +159,7 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 	if err := q.log.append(ctx, batches); err != nil {
 		return err
 	}
+	q.log.records.MinPriority() // A new segment gets its reserve.
 	q.noteAppended(int64(offset-end.offset), began)
 	q.tail, q.unwritten = max(q.tail, offset), 0
 	q.reconfigure()
@@ -212,6 +214,9 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 		if m.GetType() == raftpb.MsgPreVote {
 			m.Context = q.o.DirectoryID[:] // It may have lost its vote unawares.
 		}
+		if m.GetType() == raftpb.MsgHeartbeatResp {
+			m.RejectHint = new(uint64(q.log.records.MinPriority())) // See fullDisks.
+		}
 		if m.GetType() == raftpb.MsgSnap {
 			q.snapshotsSent[m.GetTo()] = q.o.Now() // Only a leader sends them.
 		}
@@ -239,6 +244,7 @@ func (q *Quorum) noteLeader(s raft.SoftState) {
 	switch {
 	case elected && !q.elected:
 		q.elected = true
+		q.fullDisks.reset()
 		q.caughtUp, q.directories = map[uint64]time.Time{}, map[uint64]kafka.UUID{}
 		q.snapshotsSent, q.heard = map[uint64]time.Time{}, map[uint64]time.Time{}
 		q.leadership.epoch = kafka.LeaderEpoch(q.node.BasicStatus().HardState.GetTerm())

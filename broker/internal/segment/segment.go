@@ -34,6 +34,8 @@ type Limits struct {
 	IndexInterval int
 	// Preallocate reserves SegmentBytes when the segment is created.
 	Preallocate bool
+	// OwnerPreallocates turns off the preallocation during appends, because the owner of the log does it.
+	OwnerPreallocates bool
 }
 
 // tail is the published end of a segment and the batch before it, which readers load
@@ -292,7 +294,7 @@ func (s *Segment) Append(batches []byte, limits Limits) error {
 
 // reserve preallocates ahead of an append that ends at end.
 func (s *Segment) reserve(f vfs.File, end int64, limits Limits) {
-	if end <= s.reserved || end < preallocateFrom {
+	if end <= s.reserved || end < preallocateFrom || limits.OwnerPreallocates {
 		return
 	}
 	to := min(end+min(end, preallocateMax), limits.SegmentBytes)

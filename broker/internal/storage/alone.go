@@ -28,12 +28,17 @@ type Alone struct {
 	// RecoveryPoint and LogStartOffset are what the owner knows to be on disk, and to be
 	// deleted. Records from the recovery point on are checked when the log is opened.
 	RecoveryPoint, LogStartOffset kafka.Offset
+	// MayRoll is set by an owner that preallocates space for the active segment. The log then neither
+	// preallocates nor releases space itself, and postpones a roll while MayRoll returns false. MayRoll is
+	// called with the log's lock held.
+	MayRoll func() bool
 }
 
 // Open opens the log, which its owner must Close.
 func (a Alone) Open() (*Log, error) {
 	o := Options{Logger: a.Logger, Now: a.Now}.withDefaults()
 	e := &env{fs: a.FS, handles: segment.NewHandles(0), logger: o.Logger, now: o.Now, producerConfig: new(producerstate.Config)}
+	e.mayRoll = a.MayRoll
 	d := newLogDir(e, a.Dir)
 	err := makeDurableDir(a.FS, a.Dir)
 	if err == nil {

@@ -203,7 +203,7 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 	if err != nil {
 		return err
 	}
-	if roll {
+	if roll && !l.postponesRollLocked(len(batches), last) {
 		// A segment begins where the one before ends, though on a follower its first record may
 		// be a later one: what the leader's compaction has left out would look like lost writes.
 		base := l.LogEndOffset()

@@ -25,6 +25,8 @@ type env struct {
 	handles *segment.Handles
 	logger  *slog.Logger
 	now     func() time.Time
+	// mayRoll is Alone.MayRoll. It is nil for the logs of a Manager.
+	mayRoll func() bool
 	// producerConfig is shared by the producer states of all logs.
 	producerConfig *producerstate.Config
 	// timedFlushes counts the logs that have flush.ms set.

@@ -156,6 +156,7 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 func (l *Log) limitsLocked() segment.Limits {
 	limits := l.settings.Load().limits
 	limits.SegmentMs -= l.jitterMs.Load()
+	limits.OwnerPreallocates = l.dir.env.mayRoll != nil
 	return limits
 }
 

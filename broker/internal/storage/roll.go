@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"math"
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/segment"
@@ -19,6 +20,13 @@ func (l *Log) Roll() error {
 		return err
 	}
 	return l.ioError("roll", l.rollLocked(l.LogEndOffset(), l.dir.env.nowMs()))
+}
+
+// postponesRollLocked reports whether size bytes that end at offset last go into the active segment although
+// a roll is due. See Alone.MayRoll.
+func (l *Log) postponesRollLocked(size int, last kafka.Offset) bool {
+	mayRoll, active := l.dir.env.mayRoll, l.active()
+	return mayRoll != nil && active.Fits(last) && active.Size()+int64(size) <= math.MaxInt32 && !mayRoll()
 }
 
 // rollLocked seals the active segment and adds a new one whose first record is

@@ -35,6 +35,7 @@ func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.Fet
 		Epoch: kafka.LeaderEpoch(wanted.CurrentLeaderEpoch), Offset: kafka.Offset(wanted.FetchOffset),
 		LastFetchedEpoch: kafka.LeaderEpoch(wanted.LastFetchedEpoch), HighWatermark: kafka.Offset(wanted.HighWatermark),
 		MaxBytes: min(int(req.MaxBytes), h.FetchMaxBytes), MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond,
+		MinPriority: quorum.MinPriorityOf(req),
 	}
 	f := quorum.Fetched{HighWatermark: kafka.UnknownOffset, Err: kerr.InvalidRequest}
 	if o.Offset >= 0 && o.LastFetchedEpoch >= 0 && o.LastFetchedEpoch <= o.Epoch && o.MaxWait >= 0 {

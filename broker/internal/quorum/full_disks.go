@@ -1,0 +1,150 @@
+package quorum
+
+import (
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/controller"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/metadatalog"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Every node must store what the leader appends, and disks do not fill at the same moment. So every node
+// reports the lowest priority for which its reserve has room (see metadatalog.Priority): a controller in the
+// RejectHint of its heartbeat responses, which raft does not use, and a broker in a tagged field of Fetch.
+// The leader appends NoOp records only while no disk is full. It appends other records only while a majority
+// of the voters has room for them.
+
+// minPriorityTag is the tagged field of a FetchRequest that holds the priority in one byte. Apache Kafka
+// skips it.
+const minPriorityTag = 20_000
+
+// SetMinPriority adds to req the lowest priority for which the fetching node has room.
+func SetMinPriority(req *kmsg.FetchRequest, p metadatalog.Priority) {
+	if p > metadatalog.PriorityIdle {
+		req.UnknownTags.Set(minPriorityTag, []byte{byte(p)})
+	}
+}
+
+// MinPriorityOf returns what SetMinPriority has added to req, or PriorityIdle.
+func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
+	req.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == minPriorityTag && len(value) == 1 {
+			p = metadatalog.Priority(value[0])
+		}
+	})
+	return p
+}
+
+// fullDisks holds the last report of each other node whose disk is full. A report outlives its node until
+// the next election, because a node that restarts must store everything that it has missed.
+type fullDisks struct {
+	mu     sync.Mutex // Guards the field below.
+	byNode map[kafka.NodeID]metadatalog.Priority
+}
+
+func (d *fullDisks) note(node kafka.NodeID, lowest metadatalog.Priority) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.byNode == nil {
+		d.byNode = map[kafka.NodeID]metadatalog.Priority{}
+	}
+	delete(d.byNode, node)
+	if lowest > metadatalog.PriorityIdle && len(d.byNode) < maxObservers {
+		d.byNode[node] = min(lowest, metadatalog.PriorityCritical)
+	}
+}
+
+func (d *fullDisks) minPriority(node kafka.NodeID) metadatalog.Priority {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.byNode[node]
+}
+
+func (d *fullDisks) count() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.byNode)
+}
+
+func (d *fullDisks) reset() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	clear(d.byNode)
+}
+
+// checkRoom returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If only
+// the leader's own disk is in the way, it hands over to another voter. It does not do so when the other
+// disks are full too, because every election uses some of the reserve.
+//
+// Differs from Kafka: no NoOp records are written while the disk of any node's metadata log is full.
+func (q *Quorum) checkRoom(size int64, p metadatalog.Priority) error {
+	if p == metadatalog.PriorityIdle && q.fullDisks.count() > 0 {
+		return kafka.Errorf(kerr.KafkaStorageError, "The disk of another node's metadata log is full.")
+	}
+	majority := len(q.conf.voters)/2 + 1
+	withRoom, full := q.followersByRoom(p)
+	if err := q.log.records.Room(size, p); err != nil {
+		if p > metadatalog.PriorityIdle && withRoom >= majority {
+			q.resign("the disk of its metadata log is full")
+		}
+		return err
+	}
+	if len(full) > 0 && withRoom+1 < majority {
+		return kafka.Errorf(kerr.KafkaStorageError, "The disk of the metadata log is full on the controllers %v.", full)
+	}
+	return nil
+}
+
+// followersByRoom counts the other voters that are alive and have room for priority p, and lists those that
+// have reported no room for it.
+func (q *Quorum) followersByRoom(p metadatalog.Priority) (withRoom int, full []kafka.NodeID) {
+	for _, v := range q.conf.voters {
+		switch id := raftIDOf(v); {
+		case id == q.id:
+		case q.fullDisks.minPriority(v.ID) > p:
+			full = append(full, v.ID)
+		case q.o.Now().Sub(q.heard[id]) < q.o.ElectionTimeout:
+			withRoom++
+		}
+	}
+	return withRoom, full
+}
+
+// priorityOf returns the priority of a result's records on a full disk.
+func priorityOf(result controller.Result) metadatalog.Priority {
+	p := metadatalog.PriorityIdle
+	for _, r := range result.Records {
+		own := recordPriority(r)
+		if own == metadatalog.PriorityGrowth {
+			return own
+		}
+		p = max(p, own)
+	}
+	return p
+}
+
+func recordPriority(r metadata.Record) metadatalog.Priority {
+	switch r := r.(type) {
+	case *metadata.NoOpRecord:
+		return metadatalog.PriorityIdle
+	case *metadata.TopicRecord, *metadata.PartitionRecord, *metadata.AccessControlEntryRecord,
+		*metadata.UserScramCredentialRecord, *metadata.DelegationTokenRecord:
+		return metadatalog.PriorityGrowth
+	case *metadata.ClientQuotaRecord:
+		if !r.Remove {
+			return metadatalog.PriorityGrowth
+		}
+	case *metadata.ConfigRecord:
+		if r.Value != nil && r.Name != "retention.ms" && r.Name != "retention.bytes" {
+			return metadatalog.PriorityGrowth
+		}
+		return metadatalog.PriorityCritical
+	case *metadata.RemoveTopicRecord, *metadata.AbortTransactionRecord: // A new leader may have to abort first.
+		return metadatalog.PriorityCritical
+	}
+	return metadatalog.PriorityUpkeep
+}
