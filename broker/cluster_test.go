@@ -75,6 +75,16 @@ func freePorts(t *testing.T, n int) (addresses []string) {
 	return addresses
 }
 
+// format declares the cluster to be new on these static voters, so that a majority can start without the rest.
+func (c *testCluster) format(nodes ...int) {
+	c.t.Helper()
+	for _, place := range nodes {
+		if _, err := Format(c.t.Context(), c.configs[place], FormatOptions{}); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
 // start starts nodes, by their places, together: none is ready without a majority.
 func (c *testCluster) start(nodes ...int) {
 	c.t.Helper()

@@ -48,27 +48,28 @@ type Node struct {
 	logger   *slog.Logger
 	dirs     *logDirs
 
-	listeners  []*listener
-	logins     *login.Logins
-	quorum     *quorum.Quorum // nil on a node that is a broker only.
-	raft       raft
-	metadata   *loader.Loader
-	watcher    *peer.Watcher
-	controller peer.Controller
-	lifecycle  *lifecycle.Lifecycle
-	logs       *storage.Manager
-	replicas   *replica.Manager
-	groups     *group.Service
-	follower   *follower
-	creator    *topics.Creator
-	keyring    *keyring.Keyring
-	quotas     *throttle.Manager
-	telemetry  *telemetry.Manager
-	pollers    *network.Pollers
-	metrics    *metrics.Exporter
-	health     health
-	http       httpPorts
-	web        atomic.Pointer[web.Host]
+	listeners   []*listener
+	logins      *login.Logins
+	quorum      *quorum.Quorum // nil on a node that is a broker only.
+	raft        raft
+	raftChannel *peer.RaftChannel // nil on a node that is a broker only.
+	metadata    *loader.Loader
+	watcher     *peer.Watcher
+	controller  peer.Controller
+	lifecycle   *lifecycle.Lifecycle
+	logs        *storage.Manager
+	replicas    *replica.Manager
+	groups      *group.Service
+	follower    *follower
+	creator     *topics.Creator
+	keyring     *keyring.Keyring
+	quotas      *throttle.Manager
+	telemetry   *telemetry.Manager
+	pollers     *network.Pollers
+	metrics     *metrics.Exporter
+	health      health
+	http        httpPorts
+	web         atomic.Pointer[web.Host]
 	// cleaner is nil until the broker has taken up its partitions.
 	cleaner atomic.Pointer[cleaner.Cleaner]
 	relays  relays
@@ -87,6 +88,8 @@ type Node struct {
 	authorizer *authorizer.Authorizer // nil without ACLs and audit trail.
 	audit      *audit.Trail           // nil without one.
 	auditTopic audit.Topic
+	// joinsQuorum is set if this controller has no metadata log and must get it from an existing quorum.
+	joinsQuorum bool
 	// incarnation tells this start of a controller from its others.
 	incarnation kafka.UUID
 

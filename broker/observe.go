@@ -15,7 +15,7 @@ func (n *Node) formatLogDirs(ctx context.Context, static *config.Static) error {
 	if err := n.dirs.checkStart(b, n.cfg); err != nil {
 		return err
 	}
-	joins := !b.IsController || static.Joins
+	joins := !b.IsController || n.joinsQuorum
 	if n.dirs.clusterID == "" && !joins && severalControllers(b) {
 		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have the same cluster id: "+
 			"run moldau format with the same --cluster-id for each node, or set CLUSTER_ID in the environment of all", b.MetadataDir)

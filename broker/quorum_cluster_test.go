@@ -61,6 +61,7 @@ func TestBrokerWithStaleMetadataStandsAside(t *testing.T) {
 			if role == "observer" {
 				third.Overrides = append(slices.Delete(third.Overrides, 1, 2), "process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[2])
 			}
+			c.format(0, 1)
 			c.start(0, 1)
 			c.start(2)
 			n := c.nodes[2]

@@ -45,6 +45,7 @@ func (n *Node) steps(b *config.Broker) []startStep {
 		{"locking the log directories", n.takeLogDirs},
 		{"opening the audit trail", n.startAudit},
 		{"opening the audit trail", n.startAuthorizer},
+		{"looking for an existing cluster", n.detectCluster},
 		{"opening the listeners", n.listen},
 		{"opening the listeners", n.serveHTTP},
 		{"formatting the log directories", n.formatLogDirs},
@@ -84,12 +85,13 @@ func (n *Node) steps(b *config.Broker) []startStep {
 func (n *Node) startQuorum(ctx context.Context, static *config.Static) error {
 	b := static.Broker
 	dir := n.dirs.metadata
-	err := n.beginMetadata(static)
+	err := errors.Join(n.checkSecondCluster(), n.beginMetadata(static))
 	if err != nil {
 		return err
 	}
 	core := controller.New(controller.Options{ClusterID: n.dirs.clusterID, NodeID: b.NodeID, Config: static, Logger: n.logger})
 	raft := n.newRaftChannel(static)
+	n.raftChannel = raft
 	n.onStop("channel to the other controllers", func(context.Context) error {
 		raft.Close()
 		return nil
@@ -112,6 +114,7 @@ func (n *Node) startQuorum(ctx context.Context, static *config.Static) error {
 	n.openControllerChannel(b, n.localController(), n.controllerAddress)
 	n.run("quorum", n.quorum.Run)
 	n.run("watch of the majority", n.watchMajority)
+	n.run("watch for another quorum", func(ctx context.Context) error { return n.watchForOtherQuorum(ctx, b) })
 	n.serveControllers(static, raft)
 	n.run("vote in the quorum", func(ctx context.Context) error { return n.keepVote(ctx, static) })
 	n.onStop("quorum leadership", func(ctx context.Context) error {
@@ -127,9 +130,14 @@ func (n *Node) beginMetadata(static *config.Static) error {
 	switch formatted, err := quorum.IsFormatted(n.cfg.FS, dir); {
 	case formatted || err != nil:
 		return err
-	case static.Joins:
+	case len(b.Voters) > 1: // Without bootstrap records, the voter does not assume that the cluster is new.
+		return quorum.Format(n.cfg.FS, dir, quorum.FormatOptions{}, time.Now())
+	case n.joinsQuorum:
+		n.logger.Info("There is no metadata log: joining the quorum of the other controllers",
+			"controller.quorum.bootstrap.servers", b.BootstrapServers,
+			"hint", "to found a new cluster with this node instead, empty its log directories and run moldau format --standalone")
 		return quorum.Format(n.cfg.FS, dir, quorum.FormatOptions{NoInitialVoters: true}, time.Now())
-	case len(b.Voters) == 0 && severalControllers(b):
+	case !namesOnlyItself(b):
 		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names several controllers: "+
 			"run moldau format, which says who the first voters are, with the same cluster id on each node", dir)
 	}

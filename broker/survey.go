@@ -110,7 +110,7 @@ func (d *logDirs) checkStart(b *config.Broker, cfg Config) error {
 // othersHaveMetadata tells whether the node gets the cluster's metadata from other controllers,
 // if its own copy is lost.
 func othersHaveMetadata(b *config.Broker) bool {
-	return !b.IsController || severalControllers(b)
+	return !namesOnlyItself(b)
 }
 
 // checkMoved refuses to do without a metadata log that is in another log directory: a changed

@@ -23,7 +23,7 @@ func (n *Node) openKeyring(_ context.Context, static *config.Static) (err error)
 // encryption is network.Options.TLS.
 func (n *Node) encryption() map[string]network.TLS {
 	all := map[string]network.TLS{}
-	for _, l := range n.listeners {
+	for _, l := range n.settings.static.Broker.Listeners {
 		if l.SecurityProtocol.TLS() {
 			all[l.Name] = network.TLS{Context: n.keyring.Context(l.Name), Authenticates: !l.SecurityProtocol.SASL(), Done: n.handshakeDone}
 		}

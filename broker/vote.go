@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -136,13 +137,19 @@ func (n *Node) followWithoutVote(ctx context.Context, b *config.Broker) error {
 
 // describeQuorum gives the leader's answer, which has a partition.
 func (n *Node) describeQuorum(ctx context.Context, b *config.Broker) (*kmsg.DescribeQuorumResponse, error) {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	resp, err := n.askLeader(ctx, b, req)
+	resp, err := n.askLeader(ctx, b, describeQuorumRequest())
 	if err != nil {
 		return nil, err
 	}
 	return resp.(*kmsg.DescribeQuorumResponse), nil
+}
+
+func describeQuorumRequest() *kmsg.DescribeQuorumRequest {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
+	return req
 }
 
 // askLeader finds the leader and asks it.
@@ -182,6 +189,9 @@ func (n *Node) findLeader(ctx context.Context, b *config.Broker) (address string
 		if at, ok := n.controllerAddress(v.ID); ok && !slices.Contains(whom, at) {
 			whom = append(whom, at)
 		}
+	}
+	if len(n.quorum.Voters()) == 0 { // After a disk replacement, the bootstrap servers may lead only to this node.
+		whom = slices.AppendSeq(whom, maps.Values(n.raftChannel.Announced()))
 	}
 	peers := n.peers(b)
 	peers.RequestTimeout = b.ControllerQuorumRequestTimeout

@@ -89,6 +89,8 @@ func (c *Cluster) configure(o options) {
 	// A broker that is alone need not tell itself twice a second that it is alive:
 	// in a bubble, that would be most of what there is to do.
 	common := []string{"metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=3600000", "broker.session.timeout.ms=86400000"}
+	// Port 0 says that no other node can know this controller, so it does not wait for an existing cluster.
+	common = append(common, "controller.quorum.bootstrap.servers=localhost:0")
 	if size > 1 {
 		voters := make([]string, size)
 		for i, b := range c.brokers {

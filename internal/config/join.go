@@ -13,7 +13,7 @@ func (l *loader) adaptToJoin() {
 	if !l.given("controller.quorum.bootstrap.servers") || l.given("controller.quorum.voters") {
 		return
 	}
-	own, listens := l.controllerListener()
+	_, listens := l.controllerListener()
 	controller := l.given("listeners") && listens
 	if l.given("process.roles") {
 		controller = slices.Contains(l.list("process.roles"), "controller")
@@ -21,8 +21,7 @@ func (l *loader) adaptToJoin() {
 	nearby := true
 	for _, server := range l.list("controller.quorum.bootstrap.servers") {
 		host, port, ok := ParseHostPort(server)
-		itself := port == own.Port && (host == own.Host || own.wildcard() || isLoopback(host) && isLoopback(own.Host))
-		if !ok || port == 0 || controller && (itself || !listens) {
+		if !ok || port == 0 || controller && (!listens || l.isOwnController(server)) {
 			return
 		}
 		nearby = nearby && isLoopback(host)
@@ -44,16 +43,61 @@ func (l *loader) adaptToJoin() {
 	}
 }
 
+// isOwnController reports whether the address server is known to lead to this node's controller listener and
+// to no other. Port 0 stands for the listener wherever it is. Names are not resolved: a name that all
+// controllers share resolves to this node alone while the others are down.
+func (l *loader) isOwnController(server string) bool {
+	host, port, ok := ParseHostPort(server)
+	own, listens := l.controllerListener()
+	if !ok || !listens {
+		return false
+	}
+	advertised := l.listeners("advertised.listeners")
+	samePort := func(a Listener) bool { return a.Name == own.Name && a.Port == port }
+	sameHost := func(a Listener) bool { return strings.EqualFold(a.Host, host) }
+	switch {
+	case port == 0:
+		return true
+	case !samePort(own) && !slices.ContainsFunc(advertised, samePort):
+		return false
+	case sameHost(own), slices.ContainsFunc(advertised, sameHost), host == "", isWildcard(host):
+		return true
+	case isLoopback(host):
+		return own.wildcard() || isLocalhost(host) && isLocalhost(own.Host)
+	case !own.wildcard():
+		return false
+	}
+	hostname := l.src.Hostname()
+	short, _, _ := strings.Cut(hostname, ".")
+	return strings.EqualFold(host, hostname) || strings.EqualFold(host, short)
+}
+
 // controllerListener gives the listener by which controllers reach this node.
 func (l *loader) controllerListener() (Listener, bool) {
 	names := l.list("controller.listener.names")
-	for _, entry := range l.list("listeners") {
-		if m := listenerURI.FindStringSubmatch(entry); m != nil && len(names) > 0 && strings.EqualFold(m[1], names[0]) {
-			port, err := strconv.Atoi(m[3])
-			return Listener{Host: m[2], Port: port}, err == nil
+	for _, listener := range l.listeners("listeners") {
+		if len(names) > 0 && strings.EqualFold(listener.Name, names[0]) {
+			return listener, true
 		}
 	}
 	return Listener{}, false
+}
+
+// listeners returns the name, host and port of each well-formed entry of key.
+func (l *loader) listeners(key string) (all []Listener) {
+	for _, entry := range l.list(key) {
+		if m := listenerURI.FindStringSubmatch(entry); m != nil {
+			if port, err := strconv.Atoi(m[3]); err == nil {
+				all = append(all, Listener{Name: strings.ToUpper(m[1]), Host: m[2], Port: port})
+			}
+		}
+	}
+	return all
+}
+
+// isLocalhost reports whether host is localhost or one of its two addresses.
+func isLocalhost(host string) bool {
+	return strings.EqualFold(host, "localhost") || host == "127.0.0.1" || host == "::1"
 }
 
 func isLoopback(host string) bool {

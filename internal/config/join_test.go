@@ -14,7 +14,8 @@ func TestDefaultsOfANodeThatIsToldOfControllers(t *testing.T) {
 
 		"one:9093 listeners=PLAINTEXT://two:9092,CONTROLLER://two:9093": "joins broker,controller PLAINTEXT://two:9092,CONTROLLER://two:9093",
 		"one:9093 listeners=PLAINTEXT://one:9092,CONTROLLER://one:9093": "begins broker,controller PLAINTEXT://one:9092,CONTROLLER://one:9093",
-		"one:9093 listeners=PLAINTEXT://:9092,CONTROLLER://:9093":       "begins broker,controller PLAINTEXT://:9092,CONTROLLER://:9093",
+		"one:9093 listeners=PLAINTEXT://:9092,CONTROLLER://:9093":       "joins broker,controller PLAINTEXT://:9092,CONTROLLER://:9093",
+		"here:9093 listeners=PLAINTEXT://:9092,CONTROLLER://:9093":      "begins broker,controller PLAINTEXT://:9092,CONTROLLER://:9093",
 		"127.0.0.1:9093 process.roles=controller":                       "begins controller CONTROLLER://localhost:9093",
 	} {
 		s, _, err := Load(Sources{Overrides: strings.Fields("controller.quorum.bootstrap.servers=" + told), Hostname: func() string { return "here" }})
@@ -24,6 +25,42 @@ func TestDefaultsOfANodeThatIsToldOfControllers(t *testing.T) {
 		does := map[bool]string{true: "joins", false: "begins"}[s.Joins]
 		if got := does + " " + s.explicit["process.roles"] + " " + s.explicit["listeners"]; got != want {
 			t.Errorf("%s: %s, want %s", told, got, want)
+		}
+	}
+}
+
+func TestBootstrapsFromItself(t *testing.T) {
+	for _, test := range []struct {
+		servers, listener, advertised string
+		want                          bool
+	}{
+		{"one:9093", "one:9093", "", true},
+		{"localhost:0", "one:9093", "", true},
+		{"localhost:9093", ":9093", "", true},
+		{"localhost:9093", "127.0.0.1:9093", "", true},
+		{"here:9093", ":9093", "", true},
+		{"here.example:9093", ":9093", "", true},
+		{"kafka:9093", ":9093", "PLAINTEXT://kafka:9092", true},
+		{"kafka:19093", ":9093", "PLAINTEXT://kafka:9092,CONTROLLER://kafka:19093", true},
+		{"two:9093", "one:9093", "", false},
+		{"one:9094", "one:9093", "", false},
+		{"localhost:9093", "127.0.0.2:9093", "", false},
+		{"controllers:9093", ":9093", "PLAINTEXT://kafka-0.controllers:9092", false},
+		{"one:9093,two:9093", "one:9093", "", false},
+	} {
+		properties := map[string]string{
+			"node.id": "1", "process.roles": "broker,controller", "controller.listener.names": "CONTROLLER",
+			"listeners": "PLAINTEXT://:9092,CONTROLLER://" + test.listener, "controller.quorum.bootstrap.servers": test.servers,
+		}
+		if test.advertised != "" {
+			properties["advertised.listeners"] = test.advertised
+		}
+		s, _, err := Load(Sources{Properties: properties, Hostname: func() string { return "here.example" }})
+		if err != nil {
+			t.Fatalf("%+v: %v", test, err)
+		}
+		if got := s.Broker.BootstrapsFromItself; got != test.want {
+			t.Errorf("%+v: got %v", test, got)
 		}
 	}
 }

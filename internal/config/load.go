@@ -240,6 +240,7 @@ func (l *loader) build() *Static {
 	}
 	l.failTogether(checkTogether(b, v))
 	b.fillAdvertised(l.src.Hostname)
+	b.BootstrapsFromItself = len(b.BootstrapServers) == 1 && l.isOwnController(b.BootstrapServers[0])
 	if len(l.errs) == 0 {
 		l.oddities(b)
 	}

@@ -176,7 +176,7 @@ func (c *controllers) trouble() error {
 // reason leaves out of an error what its reader knows.
 func reason(err error) error {
 	if errors.Is(err, kerr.InconsistentClusterID) {
-		return errors.New("it is of another cluster than the log directories of this node")
+		return errors.New("it is of another cluster than the log directories of this node, or has lost its metadata")
 	}
 	if errors.Is(err, kerr.MismatchedEndpointType) {
 		return errors.New("it is a broker's listener, not one of controller.listener.names")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -272,6 +273,13 @@ func (c *RaftChannel) Receive(req *protocol.RaftMessagesRequest) error {
 		c.Quorum.Step(m)
 	}
 	return nil
+}
+
+// Announced returns the addresses that other controllers have given for themselves in their messages.
+func (c *RaftChannel) Announced() map[kafka.NodeID]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.learned)
 }
 
 // maxLearned bounds the addresses that controllers have told of themselves.

@@ -39,6 +39,7 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 		q.noteApplied(b.MaxTimestamp())
 		q.Snapshots.Committed(q.snapshotHeader(b.MaxTimestamp()), q.Metadata.Image(), size)
 	}
+	q.endEmptyStart()
 	q.complete()
 	return q.activate()
 }

@@ -106,6 +106,21 @@ func (q *Quorum) fetch(o FetchOptions) Fetched {
 	}
 }
 
+// CheckFollower returns INCONSISTENT_CLUSTER_ID if a node has followed another quorum with the same cluster ID:
+// it has never registered here, and its log has records that this log lacks. Such a node must learn neither this
+// quorum's epoch nor where the logs diverge. It would truncate its log and leave the cluster that it belongs to.
+func (q *Quorum) CheckFollower(o FetchOptions) error {
+	image := q.Metadata.Image()
+	if !q.IsActive() || o.Node < 0 || image.Broker(o.Node) != nil || image.Controller(o.Node) != nil ||
+		o.Offset <= q.log.records.LogStartOffset() || o.LastFetchedEpoch < q.Snapshots.Oldest().Epoch {
+		return nil
+	}
+	if epoch, end := q.log.records.EndOffsetForEpoch(o.LastFetchedEpoch); epoch == o.LastFetchedEpoch && end >= o.Offset {
+		return nil
+	}
+	return kafka.Errorf(kerr.InconsistentClusterID, "Node %d has the metadata of another cluster with the same ID.", o.Node)
+}
+
 // read reads for a node that is known to follow this leader.
 func (q *Quorum) read(f *Fetched, o FetchOptions) {
 	f.HighWatermark = q.HighWatermark()

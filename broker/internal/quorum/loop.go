@@ -283,8 +283,11 @@ func (q *Quorum) step(m *raftpb.Message) {
 		return
 	}
 	switch {
-	case m.GetTo() != q.id:
-		return // It is for the voter that this node was before its disk was replaced.
+	case m.GetTo() != q.id: // It is for the voter that this node was before its disk was replaced.
+		q.noteMisaddressed(from)
+		return
+	case q.abstains(m):
+		return
 	case m.GetType() == raftpb.MsgUnreachable:
 		q.node.ReportUnreachable(from)
 		return

@@ -64,6 +64,7 @@ type Quorum struct {
 	calls        chan func()
 	stopped      chan struct{}        // Closed when the loop has ended.
 	offered      chan *raftpb.Message // Snapshots of the leader; capacity 1.
+	misaddressed chan kafka.NodeID    // Capacity 1.
 
 	gauges    gauges
 	stats     stats
@@ -81,6 +82,7 @@ type Quorum struct {
 	applied    logPosition
 	unwritable *unwritable // nil unless the disk is full.
 	offer      *offer      // The snapshot that raft was offered last.
+	emptyStart *emptyStart // nil unless this voter began with an empty disk and has not caught up.
 	leadership
 }
 
@@ -92,6 +94,7 @@ type gauges struct {
 	highWatermark atomic.Int64
 	logEndOffset  atomic.Int64
 	active        atomic.Bool
+	emptyStart    atomic.Bool
 	stalled       atomic.Pointer[error]
 }
 
@@ -109,6 +112,8 @@ func Open(o Options) (*Quorum, error) {
 		calls:   make(chan func()),
 		stopped: make(chan struct{}),
 		offered: make(chan *raftpb.Message, 1),
+
+		misaddressed: make(chan kafka.NodeID, 1),
 
 		Metadata: loader.New(),
 	}
@@ -155,6 +160,8 @@ func (q *Quorum) open() error {
 	q.bootstrap = q.o.Bootstrap
 	if newest.ID == snapshot.Bootstrap && len(newest.Records) > 0 {
 		q.bootstrap = newest.Records
+	} else if voters := q.log.voters.latest(); q.log.end.offset == 0 && voters.kraftVersion == 0 && len(voters.voters) > 1 {
+		q.emptyStart = &emptyStart{logEnds: map[uint64]logEnd{}}
 	}
 	return q.openRaft()
 }
@@ -315,7 +322,26 @@ func (q *Quorum) Trouble() error {
 	if leader, _ := q.Leader(); leader != kafka.NoNode {
 		return nil
 	}
+	if q.gauges.emptyStart.Load() {
+		return errors.New("this controller began with an empty disk, and waits for all voters because any of them may " +
+			"have the metadata of an existing cluster: start them; to found a cluster with only a majority, " +
+			"run moldau format on empty log directories")
+	}
 	return errors.New("the voters of controller.quorum have no majority, or cannot reach each other")
+}
+
+// Misaddressed yields the senders of raft messages that were meant for another disk of this node, while this
+// node is a voter with its present disk. Such a sender is outdated or belongs to another quorum. Senders are
+// dropped while the previous one has not been received.
+func (q *Quorum) Misaddressed() <-chan kafka.NodeID { return q.misaddressed }
+
+func (q *Quorum) noteMisaddressed(from uint64) {
+	if _, votes := q.conf.byRaftID(q.id); votes && q.conf.kraftVersion > 0 {
+		select {
+		case q.misaddressed <- nodeOf(from):
+		default:
+		}
+	}
 }
 
 // IsActive tells whether this node is the active controller.
@@ -359,6 +385,7 @@ func (q *Quorum) noteGauges() {
 	q.gauges.highWatermark.Store(int64(q.applied.offset))
 	q.gauges.logEndOffset.Store(int64(q.log.end.offset))
 	q.gauges.active.Store(q.active)
+	q.gauges.emptyStart.Store(q.emptyStart != nil)
 	q.stats.vote.Store(int32(q.state.voted))
 	q.changes.ring()
 }

@@ -36,6 +36,8 @@ type simulation struct {
 	nodes  map[kafka.NodeID]*simNode
 	now    time.Time
 	flight []simMessage
+	// static is controller.quorum.voters. It is empty if the log names the voters.
+	static []Voter
 	// unreliable has the transport lose messages and say so.
 	unreliable bool
 	pending    map[*operation]simOperation
@@ -123,12 +125,7 @@ func simVoters() []Voter { return []Voter{simVoter(1, 0), simVoter(2, 0), simVot
 
 // newSimulation starts so many nodes, of which the first are the voters.
 func newSimulation(t *testing.T, seed uint64, nodes, voters int) *simulation {
-	cryptotest.SetGlobalRandom(t, seed) // Raft's election jitter.
-	s := &simulation{
-		t: t, random: rand.New(rand.NewPCG(seed, 1)), nodes: map[kafka.NodeID]*simNode{},
-		now: time.UnixMilli(1_000_000), pending: map[*operation]simOperation{}, history: map[kafka.Offset][]byte{},
-		leaders: map[kafka.LeaderEpoch]kafka.NodeID{},
-	}
+	s := emptySimulation(t, seed)
 	var first []Voter
 	for id := range kafka.NodeID(voters) {
 		first = append(first, simVoter(id+1, 0))
@@ -146,6 +143,16 @@ func newSimulation(t *testing.T, seed uint64, nodes, voters int) *simulation {
 	return s
 }
 
+// emptySimulation returns a simulation without nodes.
+func emptySimulation(t *testing.T, seed uint64) *simulation {
+	cryptotest.SetGlobalRandom(t, seed) // Raft's election jitter.
+	return &simulation{
+		t: t, random: rand.New(rand.NewPCG(seed, 1)), nodes: map[kafka.NodeID]*simNode{},
+		now: time.UnixMilli(1_000_000), pending: map[*operation]simOperation{}, history: map[kafka.Offset][]byte{},
+		leaders: map[kafka.LeaderEpoch]kafka.NodeID{},
+	}
+}
+
 // replaceDisk gives a node an empty disk, with which it can join.
 func (s *simulation) replaceDisk(n *simNode) {
 	s.t.Helper()
@@ -153,7 +160,7 @@ func (s *simulation) replaceDisk(n *simNode) {
 	if err := errors.Join(n.fs.MkdirAll(testDir, 0o755), n.fs.SyncDir("/")); err != nil {
 		s.t.Fatal(err)
 	}
-	if err := Format(n.fs, testDir, FormatOptions{NoInitialVoters: true}, s.now); err != nil {
+	if err := Format(n.fs, testDir, FormatOptions{NoInitialVoters: len(s.static) == 0}, s.now); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -165,7 +172,7 @@ func (s *simulation) open(n *simNode) {
 		logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", int(n.id))
 	}
 	q, err := Open(Options{
-		FS: n.fs, Dir: testDir, NodeID: n.id, DirectoryID: n.voter.DirectoryID,
+		FS: n.fs, Dir: testDir, NodeID: n.id, DirectoryID: n.voter.DirectoryID, Voters: s.static,
 		Core: testCore(s.t, n.id), Bootstrap: metadata.BootstrapRecords(metadata.NewestMetadataVersion),
 		Transport: simTransport{s, n.id}, Logger: logger, Now: func() time.Time { return s.now },
 		SegmentBytes: 2_000, SnapshotBytes: 4_000, RetentionBytes: 6_000, MaxIdleInterval: 500 * time.Millisecond,
@@ -510,7 +517,7 @@ func (s *simulation) atRest() bool {
 func (s *simulation) members(leader *simNode) (members []*simNode) {
 	for _, v := range leader.q.conf.voters {
 		n := s.nodes[v.ID]
-		if n != nil && n.voter.DirectoryID != v.DirectoryID {
+		if n != nil && len(s.static) == 0 && n.voter.DirectoryID != v.DirectoryID {
 			n = nil
 		}
 		members = append(members, n)

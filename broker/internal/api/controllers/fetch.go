@@ -25,10 +25,7 @@ func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.Fet
 		wanted, err = metadataPartition(req)
 	}
 	if err != nil {
-		// No partition is named: Apache Kafka's brokers end at one with INVALID_REQUEST.
-		resp := rc.Refuse(req, err).(*kmsg.FetchResponse)
-		resp.ErrorCode, resp.SessionID, resp.Topics = protocol.Code(err), 0, nil
-		return resp, nil
+		return refuseFetch(rc, req, err), nil
 	}
 	o := quorum.FetchOptions{
 		Node: replicaOf(req), DirectoryID: wanted.ReplicaDirectoryID,
@@ -39,11 +36,22 @@ func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.Fet
 	}
 	f := quorum.Fetched{HighWatermark: kafka.UnknownOffset, Err: kerr.InvalidRequest}
 	if o.Offset >= 0 && o.LastFetchedEpoch >= 0 && o.LastFetchedEpoch <= o.Epoch && o.MaxWait >= 0 {
+		if err := h.Quorum.CheckFollower(o); err != nil {
+			return refuseFetch(rc, req, err), nil
+		}
 		f = h.Quorum.Fetch(ctx, o)
 	} else {
 		f.Leader, f.Epoch = h.Quorum.Leader()
 	}
 	return h.fetched(rc, req, &f), nil
+}
+
+// refuseFetch returns a response that names no partition, because Apache Kafka's brokers stop when a partition
+// has the error INVALID_REQUEST.
+func refuseFetch(rc *request.Context, req *kmsg.FetchRequest, err error) *kmsg.FetchResponse {
+	resp := rc.Refuse(req, err).(*kmsg.FetchResponse)
+	resp.ErrorCode, resp.SessionID, resp.Topics = protocol.Code(err), 0, nil
+	return resp
 }
 
 const (

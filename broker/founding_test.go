@@ -1,0 +1,331 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/simnet"
+	"moldau.dev/moldau/internal/vfs/memfs"
+)
+
+const (
+	bootstrapKey = "controller.quorum.bootstrap.servers"
+	// settleTime is the virtual time in which a cluster has elected a leader and has added its voters.
+	settleTime = 15 * time.Second
+)
+
+// virtualNode is a node on a network and a disk in memory. It must be used in a synctest bubble.
+type virtualNode struct {
+	t   *testing.T
+	cfg Config
+	// The fields below describe the last run. node and err may be read when started is closed.
+	cancel  context.CancelFunc
+	started chan struct{}
+	node    *Node
+	err     error
+}
+
+// newVirtualNodes configures the nodes 1 to n with both roles, on the hosts node1 and so on. The name
+// controllers resolves to the caller's own host, which is the worst case for a name that all nodes share.
+func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtualNode {
+	network := simnet.New()
+	network.SetLatency(time.Millisecond)
+	var nodes []*virtualNode
+	for id := 1; id <= n; id++ {
+		host := network.Host(fmt.Sprint("node", id))
+		v := &virtualNode{t: t, cfg: Config{
+			Logger: testLogger(t).With("node", id), FS: memfs.New(), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
+			Listen: host.Listen,
+			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+				return host.DialContext(ctx, network, strings.Replace(address, "controllers", host.Name(), 1))
+			},
+			Properties: map[string]string{
+				"node.id": fmt.Sprint(id), "process.roles": "broker,controller", "controller.listener.names": "CONTROLLER",
+				"listeners": fmt.Sprintf("PLAINTEXT://node%d:9092,CONTROLLER://node%[1]d:9093", id),
+				"log.dirs":  "/data", "moldau.http.listener": "", "controller.quorum.auto.join.enable": "true",
+			},
+		}}
+		maps.Copy(v.cfg.Properties, properties)
+		t.Cleanup(v.stop)
+		nodes = append(nodes, v)
+	}
+	return nodes
+}
+
+func (v *virtualNode) makeBrokerOnly() {
+	p := v.cfg.Properties
+	p["listeners"], _, _ = strings.Cut(p["listeners"], ",")
+	p["process.roles"], p["controller.quorum.auto.join.enable"] = "broker", "false"
+}
+
+// launch starts the nodes, and lets the cluster settle.
+func launch(nodes ...*virtualNode) {
+	for _, v := range nodes {
+		var ctx context.Context
+		ctx, v.cancel = context.WithCancel(context.Background())
+		v.started = make(chan struct{})
+		go func() {
+			defer close(v.started)
+			v.node, v.err = Start(ctx, v.cfg)
+		}()
+	}
+	time.Sleep(settleTime)
+}
+
+func (v *virtualNode) stop() {
+	if v.cancel == nil {
+		return
+	}
+	v.cancel()
+	<-v.started
+	if v.node != nil {
+		(&testNode{Node: v.node}).abandon()
+	}
+	v.cancel = nil
+}
+
+func (v *virtualNode) replaceDisk() {
+	v.stop()
+	v.cfg.FS = memfs.New()
+}
+
+// state returns "starting", "serving", or the error with which the node has ended.
+func (v *virtualNode) state() string {
+	select {
+	case <-v.started:
+	default:
+		return "starting"
+	}
+	if v.err != nil {
+		return v.err.Error()
+	}
+	if err := v.node.Err(); err != nil {
+		return err.Error()
+	}
+	return "serving"
+}
+
+func wantState(want string, nodes ...*virtualNode) {
+	for _, v := range nodes {
+		v.t.Helper()
+		if got := v.state(); !strings.Contains(got, want) {
+			v.t.Fatalf("node %s: %s, want %s", v.cfg.Properties["node.id"], got, want)
+		}
+	}
+}
+
+// createMarker creates a topic by which the original cluster is recognized.
+func (v *virtualNode) createMarker() {
+	v.t.Helper()
+	wantState("serving", v)
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.TimeoutMillis = 5000
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "marker", NumPartitions: 1, ReplicationFactor: 1}}
+	b := v.node.settings.static.Broker
+	resp, err := askAt(v.t.Context(), v.node.brokerPeers(b), b.AdvertisedListeners[0].Address(), req)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
+	}
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	time.Sleep(time.Second)
+}
+
+func wantOriginalCluster(nodes ...*virtualNode) {
+	for _, v := range nodes {
+		v.t.Helper()
+		wantState("serving", v)
+		if v.node.metadata.Image().Topic("marker") == nil {
+			v.t.Fatalf("node %d serves a second cluster", v.node.nodeID())
+		}
+	}
+}
+
+// grownCluster returns a cluster that node 1 has founded without a format step, and that the others have
+// joined. The nodes after the first voters ones are brokers only.
+func grownCluster(t *testing.T, size, voters int) []*virtualNode {
+	t.Helper()
+	nodes := newVirtualNodes(t, size, map[string]string{bootstrapKey: "node1:9093"})
+	for _, v := range nodes[voters:] {
+		v.makeBrokerOnly()
+	}
+	launch(nodes...)
+	nodes[0].createMarker()
+	wantOriginalCluster(nodes...)
+	if got := len(nodes[0].node.quorum.Voters()); got != voters {
+		t.Fatalf("%d voters, want %d", got, voters)
+	}
+	return nodes
+}
+
+func stopAll(nodes ...*virtualNode) {
+	for _, v := range nodes {
+		v.stop()
+	}
+}
+
+func TestControllerWithEmptyDiskRejoins(t *testing.T) {
+	for name, change := range map[string]func(*Config){
+		"the bootstrap server is the node itself": func(*Config) {},
+		"the node has no cluster ID":              func(c *Config) { c.Environ = nil },
+		"the bootstrap server is another node":    func(c *Config) { c.Properties[bootstrapKey] = "node2:9093" },
+		"all controllers share a DNS name":        func(c *Config) { c.Properties[bootstrapKey] = "controllers:9093" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				nodes := grownCluster(t, 3, 3)
+				nodes[0].replaceDisk()
+				change(&nodes[0].cfg)
+				launch(nodes[0])
+				wantOriginalCluster(nodes...)
+			})
+		})
+	}
+}
+
+func TestEmptyControllersWithSharedNameFoundNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newVirtualNodes(t, 3, map[string]string{bootstrapKey: "controllers:9093"})
+		launch(nodes...)
+		wantState("starting", nodes...)
+	})
+}
+
+func TestOnlyControllerWithEmptyDiskRefusesToStartWhileBrokersRun(t *testing.T) {
+	for key, value := range map[string]string{bootstrapKey: "node1:9093", "controller.quorum.voters": "1@node1:9093"} {
+		t.Run(key, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				nodes := newVirtualNodes(t, 2, map[string]string{key: value})
+				nodes[1].makeBrokerOnly()
+				launch(nodes...)
+				nodes[0].createMarker()
+				nodes[0].replaceDisk()
+				launch(nodes[0])
+				wantState("node 2 of the existing cluster", nodes[0])
+				wantOriginalCluster(nodes[1])
+			})
+		})
+	}
+}
+
+// Node 1 cannot know of the others while they are down, and founds a second cluster.
+func TestSecondClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := grownCluster(t, 4, 3)
+		first, broker := nodes[0], nodes[3]
+		stopAll(nodes...)
+		first.replaceDisk()
+		launch(first)
+
+		// A voter without a majority and a broker may be left over from a cluster that was given up.
+		launch(nodes[1], broker)
+		wantState("serving", first)
+		wantState("starting", nodes[1], broker)
+
+		launch(nodes[2])
+		wantState("belongs to a second cluster", first)
+		wantOriginalCluster(nodes[1:3]...)
+
+		stopAll(nodes...)
+		launch(first)
+		wantState("belongs to a second cluster", first)
+
+		launch(nodes[1:3]...)
+		first.replaceDisk()
+		launch(first, broker)
+		wantOriginalCluster(nodes...)
+	})
+}
+
+func TestSecondClusterOfTwoNodesStops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := grownCluster(t, 5, 5)
+		stopAll(nodes...)
+		nodes[0].replaceDisk()
+		nodes[1].replaceDisk()
+		launch(nodes[:2]...)
+		launch(nodes[2:]...)
+		wantState("belongs to a second cluster", nodes[:2]...)
+		wantOriginalCluster(nodes[2:]...)
+	})
+}
+
+func TestStaticVotersWithEmptyDisksWaitForAllVoters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newVirtualNodes(t, 3, map[string]string{"controller.quorum.voters": "1@node1:9093,2@node2:9093,3@node3:9093"})
+		launch(nodes...)
+		nodes[0].createMarker()
+		stopAll(nodes...)
+		nodes[0].replaceDisk()
+		nodes[1].replaceDisk()
+		launch(nodes[:2]...)
+		wantState("starting", nodes[:2]...)
+		launch(nodes[2])
+		wantOriginalCluster(nodes...)
+	})
+}
+
+func TestIsOtherQuorum(t *testing.T) {
+	const now, stale = 100_000, 90_000
+	voter := func(id int32, disk byte, heardMs int64) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
+		return kmsg.DescribeQuorumResponseTopicPartitionReplicaState{
+			ReplicaID: id, ReplicaDirectoryID: kafka.UUID{byte(id), disk}, LastFetchTimestamp: heardMs,
+		}
+	}
+	type voters = []kmsg.DescribeQuorumResponseTopicPartitionReplicaState
+	own := []quorum.Voter{{ID: 1, DirectoryID: kafka.UUID{1, 'b'}}, {ID: 4, DirectoryID: kafka.UUID{4, 'a'}}}
+	b := &config.Broker{NodeID: 1}
+	b.ControllerQuorumElectionTimeout = time.Second
+	for name, test := range map[string]struct {
+		voters voters
+		want   bool
+	}{
+		"a working quorum":          {voters{voter(1, 'a', -1), voter(2, 'a', now), voter(3, 'a', now)}, true},
+		"no leader":                 {nil, false},
+		"a leader without majority": {voters{voter(1, 'a', -1), voter(2, 'a', now), voter(3, 'a', stale)}, false},
+		"a voter in common":         {voters{voter(1, 'a', -1), voter(2, 'a', now), voter(4, 'a', now)}, false},
+		"this node is not a voter":  {voters{voter(2, 'a', now), voter(3, 'a', now)}, false},
+	} {
+		resp := &kmsg.DescribeQuorumResponse{Topics: []kmsg.DescribeQuorumResponseTopic{{
+			Partitions: []kmsg.DescribeQuorumResponseTopicPartition{{CurrentVoters: test.voters}},
+		}}}
+		if got := isOtherQuorum(resp, own, b); got != test.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+func TestDevelopmentNodesDoNotWaitForAnExistingCluster(t *testing.T) {
+	const id = "CLUSTER_ID=MoldauTestCluster00001"
+	for name, sources := range map[string]config.Sources{
+		"no configuration":       {},
+		"another port":           {Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:19092"}},
+		"the image's properties": {File: "../deploy/docker/server.properties", Environ: []string{id}},
+		"the official image's variables": {Environ: []string{
+			id, "KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=broker,controller", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+			"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092",
+			"KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093",
+		}},
+	} {
+		static, _, err := config.Load(sources)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if !namesOnlyItself(static.Broker) || detectionTime(static) != 0 {
+			t.Errorf("%s: the node does not found a cluster at once", name)
+		}
+	}
+}

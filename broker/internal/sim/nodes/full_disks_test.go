@@ -1,0 +1,108 @@
+//go:build synctests
+
+package nodes
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+var fullFor = flag.Duration("full-for", 3*time.Minute, "the virtual time for which TestAllDisksAreFull keeps the disks full")
+
+// TestAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata log must stop
+// growing altogether, so that the duration does not matter. The cluster must then still serve reads, restart,
+// and delete a topic.
+func TestAllDisksAreFull(t *testing.T) {
+	for _, roles := range []string{"xxx", "cccbbb"} {
+		t.Run(roles, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := startCluster(t, layout{roles: roles, dynamicQuorum: true, logDirs: 1, latency: time.Millisecond})
+				defer c.end()
+				c.createTopic(keptTopic, 3, nil)
+				c.createTopic(trimmedTopic, 3, nil)
+				c.must(c.operator.ProduceSync(c.ctx, &kgo.Record{Topic: keptTopic, Value: []byte("kept")}).FirstErr())
+				for _, m := range c.brokers {
+					m.fill()
+				}
+				c.useUpGrowth()
+
+				retrying, stop := context.WithCancel(c.ctx)
+				var clients sync.WaitGroup
+				defer clients.Wait()
+				defer stop()
+				for partition := range int32(partitions) {
+					producer := c.client(0, kgo.ProducerBatchCompression(kgo.NoCompression()))
+					_, _, err := producer.ProducerID(c.ctx)
+					c.must(err)
+					producer.Produce(c.ctx, &kgo.Record{Topic: trimmedTopic, Partition: partition, Value: make([]byte, 50_000)}, nil)
+				}
+				if roles == "xxx" { // Controllers with space accept new topics.
+					clients.Go(func() {
+						for pause(retrying, 5*time.Second) {
+							_, _ = c.admin.CreateTopic(retrying, 1, 1, padding(), "refused")
+						}
+					})
+				}
+				time.Sleep(time.Minute)
+				before := c.image().Offset()
+				time.Sleep(*fullFor)
+				if grown := c.image().Offset() - before; grown != 0 {
+					c.must(fmt.Errorf("%d metadata records in %v on full disks", grown, *fullFor))
+				}
+				stop()
+				c.must(c.readFirstRecord(keptTopic))
+
+				for _, m := range c.machines {
+					p, _ := m.current()
+					p.terminate()
+				}
+				time.Sleep(time.Minute)
+				c.await((*cluster).allServe)
+				c.must(c.readFirstRecord(keptTopic))
+				_, err := c.admin.DeleteTopic(c.ctx, trimmedTopic)
+				c.must(err)
+			})
+		})
+	}
+}
+
+// padding returns a topic configuration of 16 KB.
+func padding() map[string]*string {
+	return map[string]*string{"leader.replication.throttled.replicas": new(strings.Repeat("9:9,", 4000) + "9:9")}
+}
+
+// useUpGrowth writes as much metadata as hours of NoOp records would: 640 KB where the controllers have space,
+// and otherwise as much as they accept.
+func (c *cluster) useUpGrowth() {
+	for i := 0; i < 40 || c.brokers[0].isController; i++ {
+		value := *padding()["leader.replication.throttled.replicas"] + fmt.Sprintf(",9:%d", 10+i)
+		change := []kadm.AlterConfig{{Name: "leader.replication.throttled.replicas", Value: &value}}
+		resp, err := c.admin.AlterTopicConfigs(c.ctx, change, keptTopic)
+		c.must(err)
+		if errors.Is(resp[0].Err, kerr.KafkaStorageError) {
+			return
+		}
+		c.must(resp[0].Err)
+	}
+}
+
+func (c *cluster) readFirstRecord(topic string) error {
+	ctx, cancel := context.WithTimeout(c.ctx, recoveryBound)
+	defer cancel()
+	consumer := c.client(1, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
+	if fetches := consumer.PollRecords(ctx, 1); fetches.NumRecords() != 1 {
+		return fmt.Errorf("no record of %s can be read: %w", topic, fetches.Err())
+	}
+	return nil
+}

@@ -1,0 +1,118 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadatalog"
+	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pause"
+	"moldau.dev/moldau/internal/vfs"
+)
+
+const (
+	// secondClusterFile marks the metadata log of a node that has stopped because of another quorum, and holds
+	// the reason. Without it the node would serve clients for a moment after every restart.
+	secondClusterFile = "second-cluster"
+	// otherQuorumPause limits how often a node asks other controllers for their quorum.
+	otherQuorumPause = 200 * time.Millisecond
+)
+
+// watchForOtherQuorum returns an error when this node turns out to be a voter of a second cluster that has the
+// ID of an older one. See founding.go for how that can happen.
+//
+// The voters of the older cluster keep sending raft messages to this node's previous disk. The second cluster
+// has no reason to send anything to them, so only its nodes stop. A message alone stops nothing: this node
+// connects to the sender with its own TLS and SASL settings, and the sender must show a working quorum.
+//
+// Differs from Kafka: there both clusters keep running.
+func (n *Node) watchForOtherQuorum(ctx context.Context, b *config.Broker) error {
+	peers := n.peers(b)
+	peers.RequestTimeout = b.ControllerQuorumRequestTimeout
+	var warned time.Time
+	for {
+		var sender kafka.NodeID
+		select {
+		case <-ctx.Done():
+			return nil
+		case sender = <-n.quorum.Misaddressed():
+		}
+		address := n.raftChannel.Announced()[sender]
+		resp, err := askAt(ctx, peers, address, describeQuorumRequest())
+		if err == nil && isOtherQuorum(resp.(*kmsg.DescribeQuorumResponse), n.quorum.Voters(), b) {
+			return n.markSecondCluster(sender, address)
+		}
+		if time.Since(warned) >= time.Minute && ctx.Err() == nil {
+			warned = time.Now()
+			n.logger.Warn("Another controller sends messages for an earlier disk of this node, but leads no other quorum",
+				"controller", int32(sender), "address", address,
+				"hint", "if the disk of this node was replaced, this node may have founded a second cluster: stop it; "+
+					"if the other controller is left over from an earlier cluster, stop that controller")
+		}
+		if pause.For(ctx, otherQuorumPause) != nil {
+			return nil
+		}
+	}
+}
+
+// isOtherQuorum reports whether resp describes a working quorum that has a voter with this node's ID, and no
+// voter in common with own. A deposed leader of this node's own quorum fails the test: it shares voters with
+// own, or has not heard from a majority within the election timeout.
+func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *config.Broker) bool {
+	if resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return false
+	}
+	voters := resp.Topics[0].Partitions[0].CurrentVoters // Only an active leader lists them.
+	var nowMs int64                                      // By the leader's clock, which it reports for itself.
+	for _, v := range voters {
+		nowMs = max(nowMs, v.LastFetchTimestamp)
+	}
+	alive, hasThisNode := 0, false
+	for _, v := range voters {
+		id := kafka.NodeID(v.ReplicaID)
+		if slices.ContainsFunc(own, func(o quorum.Voter) bool { return o.ID == id && o.DirectoryID == v.ReplicaDirectoryID }) {
+			return false
+		}
+		if id == b.NodeID {
+			hasThisNode = true
+		} else if nowMs-v.LastFetchTimestamp < b.ControllerQuorumElectionTimeout.Milliseconds() {
+			alive++
+		}
+	}
+	return hasThisNode && alive > len(voters)/2
+}
+
+// markSecondCluster writes secondClusterFile, and returns the reason for stopping.
+func (n *Node) markSecondCluster(leader kafka.NodeID, address string) error {
+	reason := fmt.Sprintf("this node belongs to a second cluster with the ID %s: controller %d at %s leads the original "+
+		"cluster, which knows this node with an earlier disk. Records that this node has acknowledged since its disk was "+
+		"replaced exist only here. To join the original cluster, move the log directories away, add %s to "+
+		"controller.quorum.bootstrap.servers, run moldau format --cluster-id %s --no-initial-controllers, and start the node",
+		n.dirs.clusterID, leader, address, address, n.dirs.clusterID)
+	return errors.Join(errors.New(reason), vfs.WriteFileAtomic(n.cfg.FS, n.secondClusterPath(), []byte(reason)))
+}
+
+// checkSecondCluster returns an error if markSecondCluster was called in an earlier run.
+func (n *Node) checkSecondCluster() error {
+	reason, err := vfs.ReadFile(n.cfg.FS, n.secondClusterPath())
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	}
+	return fmt.Errorf("%s. To keep this cluster instead, stop the other controllers and delete %s", reason, n.secondClusterPath())
+}
+
+func (n *Node) secondClusterPath() string {
+	return filepath.Join(n.dirs.metadata.path, metadatalog.Folder, secondClusterFile)
+}
