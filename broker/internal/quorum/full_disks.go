@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -14,7 +15,7 @@ import (
 
 // Every node must store what the leader appends, and disks do not fill at the same moment. So every node
 // reports the lowest priority for which its reserve has room (see metadatalog.Priority): a controller in the
-// RejectHint of its heartbeat responses, which raft does not use, and a broker in a tagged field of Fetch.
+// responses to its leader (see carriesMinPriority), and a broker in a tagged field of Fetch.
 // The leader appends NoOp records only while no disk is full. It appends other records only while a majority
 // of the voters has room for them.
 
@@ -37,6 +38,12 @@ func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
 		}
 	})
 	return p
+}
+
+// carriesMinPriority reports whether the RejectHint of m holds the sender's lowest priority. Raft uses that
+// field only in rejections.
+func carriesMinPriority(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgHeartbeatResp || m.GetType() == raftpb.MsgAppResp && !m.GetReject()
 }
 
 // fullDisks holds the last report of each other node whose disk is full. A report outlives its node until

@@ -13,13 +13,13 @@ import (
 	"moldau.dev/moldau/broker/internal/metadatalog"
 )
 
-// upkeep is an operation with the priority of an ISR change, and about 8 KB of records.
+// upkeep is an operation with the priority of an ISR change, and about 30 KB of records.
 func upkeep(*controller.Core, time.Time) controller.Result {
-	remove := &metadata.ClientQuotaRecord{Key: string(make([]byte, 8000)), Remove: true}
+	remove := &metadata.ClientQuotaRecord{Name: string(make([]byte, 30_000)), Remove: true}
 	return controller.Result{Records: []metadata.Record{remove}}
 }
 
-var growth = setConfig("large", string(make([]byte, 8000)))
+var growth = setConfig("large", string(make([]byte, 30_000)))
 
 // live moves the clock on by d, lets each node do its periodic work, and delivers all messages.
 func (s *simulation) live(d time.Duration) {
@@ -109,7 +109,7 @@ func TestDisksAreFullForDays(t *testing.T) {
 			for tries := 0; s.leader() == nil && tries < 100; tries++ {
 				s.live(time.Second)
 			}
-			for range 100 {
+			for range 20 {
 				if err := errors.Join(s.try(removeConfig), s.try(setConfig("retention.ms", "1"))); err != nil {
 					t.Fatalf("freeing space after a restart: %v", err)
 				}

@@ -308,7 +308,7 @@ func (q *Quorum) step(m *raftpb.Message) {
 	case m.GetType() == raftpb.MsgHeartbeat, m.GetType() == raftpb.MsgApp:
 		q.askAgain = q.o.Now().Add(q.o.ElectionTimeout)
 		q.noteStall()
-	case m.GetType() == raftpb.MsgHeartbeatResp:
+	case carriesMinPriority(m):
 		q.fullDisks.note(nodeOf(from), metadatalog.Priority(m.GetRejectHint()))
 	case m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && m.GetTerm() == q.node.BasicStatus().HardState.GetTerm():
 		q.granted = append(q.granted, nodeOf(from))

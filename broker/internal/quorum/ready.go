@@ -214,8 +214,8 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 		if m.GetType() == raftpb.MsgPreVote {
 			m.Context = q.o.DirectoryID[:] // It may have lost its vote unawares.
 		}
-		if m.GetType() == raftpb.MsgHeartbeatResp {
-			m.RejectHint = new(uint64(q.log.records.MinPriority())) // See fullDisks.
+		if carriesMinPriority(m) {
+			m.RejectHint = new(uint64(q.log.records.MinPriority()))
 		}
 		if m.GetType() == raftpb.MsgSnap {
 			q.snapshotsSent[m.GetTo()] = q.o.Now() // Only a leader sends them.

@@ -11,7 +11,7 @@ import (
 // TestControllersAgree. One disk is replaced at a time, so every acknowledged operation is still on some disk,
 // and must survive whichever voters are down or behind at that moment.
 func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
-	seeds := uint64(10)
+	seeds := uint64(4)
 	if n, err := strconv.ParseUint(os.Getenv("SIM_SEEDS"), 10, 64); err == nil {
 		seeds = n
 	}

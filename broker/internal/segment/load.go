@@ -212,7 +212,7 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 	if position < size {
 		return restOf(f, position, size, next, wrong)
 	}
-	if position >= preallocateFrom {
+	if position >= preallocateFrom && !limits.OwnerPreallocates {
 		// A large segment may also carry space that was reserved before the crash.
 		if err := f.Truncate(position); err != nil {
 			return Rest{}, err

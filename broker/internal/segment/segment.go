@@ -34,7 +34,8 @@ type Limits struct {
 	IndexInterval int
 	// Preallocate reserves SegmentBytes when the segment is created.
 	Preallocate bool
-	// OwnerPreallocates turns off the preallocation during appends, because the owner of the log does it.
+	// OwnerPreallocates says that the owner of the log reserves space beyond the end of the segment. Appends
+	// then reserve none, and recovery releases none.
 	OwnerPreallocates bool
 }
 
