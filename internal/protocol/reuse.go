@@ -104,6 +104,8 @@ func decodeFetch(req *kmsg.FetchRequest, body []byte) error {
 			content.nullableText(&req.ClusterID)
 		case 1:
 			req.ReplicaState.ID, req.ReplicaState.Epoch = content.Int32(), content.Int64()
+		case FetchMinPriorityTag:
+			req.UnknownTags.Set(FetchMinPriorityTag, content.Src)
 		}
 	}
 	return r.Complete()

@@ -52,6 +52,9 @@ const (
 type reserve struct {
 	path string
 	end  int64 // The position in the file up to which space is allocated.
+	// refused is set from a refusal until the disk has space again. Large records can be refused while the
+	// reserve is complete.
+	refused bool
 }
 
 // Room makes sure that the disk has space for n more bytes of records with priority p. It returns
@@ -60,6 +63,7 @@ type reserve struct {
 func (l *Log) Room(n int64, p Priority) error {
 	left, err := l.extendReserve(n)
 	if err == nil && left < l.keptAbove(p) {
+		l.reserve.refused = true
 		err = kafka.Errorf(kerr.KafkaStorageError, "The disk of the metadata log directory %s is full.", l.o.Dir)
 	}
 	return err
@@ -71,6 +75,9 @@ func (l *Log) Room(n int64, p Priority) error {
 func (l *Log) MinPriority() Priority {
 	left, err := l.extendReserve(0)
 	p := PriorityIdle
+	if l.reserve.refused = l.reserve.refused && !l.hasSpace(); l.reserve.refused {
+		p = PriorityGrowth
+	}
 	for err == nil && p < PriorityCritical && left < l.keptAbove(p) { // Room reports the error.
 		p++
 	}
@@ -132,9 +139,9 @@ func (l *Log) followActiveSegment() (size int64, err error) {
 	return active.Size, nil
 }
 
-// mayRoll reports whether the disk has space for the reserve of a new segment. A reserve cannot be moved
-// between files: partitions would take the space as soon as it is released.
-func (l *Log) mayRoll() bool {
+// hasSpace reports whether the disk has free space for another complete reserve. Without it the log begins no
+// new segment. A reserve cannot be moved between files: partitions would take the space when it is released.
+func (l *Log) hasSpace() bool {
 	_, usable, err := l.o.FS.DiskUsage(l.o.Dir)
 	return err != nil || usable >= l.keptAbove(PriorityIdle)+idleBytes
 }

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/protocol"
 )
 
 // Every node must store what the leader appends, and disks do not fill at the same moment. So every node
@@ -19,21 +20,17 @@ import (
 // The leader appends NoOp records only while no disk is full. It appends other records only while a majority
 // of the voters has room for them.
 
-// minPriorityTag is the tagged field of a FetchRequest that holds the priority in one byte. Apache Kafka
-// skips it.
-const minPriorityTag = 20_000
-
 // SetMinPriority adds to req the lowest priority for which the fetching node has room.
 func SetMinPriority(req *kmsg.FetchRequest, p metadatalog.Priority) {
 	if p > metadatalog.PriorityIdle {
-		req.UnknownTags.Set(minPriorityTag, []byte{byte(p)})
+		req.UnknownTags.Set(protocol.FetchMinPriorityTag, []byte{byte(p)})
 	}
 }
 
 // MinPriorityOf returns what SetMinPriority has added to req, or PriorityIdle.
 func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == minPriorityTag && len(value) == 1 {
+		if tag == protocol.FetchMinPriorityTag && len(value) == 1 {
 			p = metadatalog.Priority(value[0])
 		}
 	})
@@ -83,9 +80,9 @@ func (d *fullDisks) reset() {
 	clear(d.byNode)
 }
 
-// checkRoom returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If only
-// the leader's own disk is in the way, it hands over to another voter. It does not do so when the other
-// disks are full too, because every election uses some of the reserve.
+// checkRoom returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If a
+// majority of the voters has more room than the leader, and room for p, the leader hands over. Every election
+// uses some of the reserve, so leadership must not circle among voters whose disks are equally full.
 //
 // Differs from Kafka: no NoOp records are written while the disk of any node's metadata log is full.
 func (q *Quorum) checkRoom(size int64, p metadatalog.Priority) error {
@@ -93,14 +90,15 @@ func (q *Quorum) checkRoom(size int64, p metadatalog.Priority) error {
 		return kafka.Errorf(kerr.KafkaStorageError, "The disk of another node's metadata log is full.")
 	}
 	majority := len(q.conf.voters)/2 + 1
-	withRoom, full := q.followersByRoom(p)
 	if err := q.log.records.Room(size, p); err != nil {
-		if p > metadatalog.PriorityIdle && withRoom >= majority {
-			q.resign("the disk of its metadata log is full")
+		if own := q.log.records.MinPriority(); min(p, own) > metadatalog.PriorityIdle {
+			if better, _ := q.followersByRoom(min(p, own-1)); better >= majority {
+				q.resign("the disk of its metadata log is full")
+			}
 		}
 		return err
 	}
-	if len(full) > 0 && withRoom+1 < majority {
+	if withRoom, full := q.followersByRoom(p); len(full) > 0 && withRoom+1 < majority {
 		return kafka.Errorf(kerr.KafkaStorageError, "The disk of the metadata log is full on the controllers %v.", full)
 	}
 	return nil

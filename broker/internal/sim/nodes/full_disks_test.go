@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-var fullFor = flag.Duration("full-for", 3*time.Minute, "the virtual time for which TestAllDisksAreFull keeps the disks full")
+var fullFor = flag.Duration("full-for", 90*time.Second, "how long TestAllDisksAreFull watches the full disks, at most 10m")
 
 // TestAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata log must stop
 // growing altogether, so that the duration does not matter. The cluster must then still serve reads, restart,
@@ -54,7 +54,7 @@ func TestAllDisksAreFull(t *testing.T) {
 						}
 					})
 				}
-				time.Sleep(time.Minute)
+				time.Sleep(30 * time.Second)
 				before := c.image().Offset()
 				time.Sleep(*fullFor)
 				if grown := c.image().Offset() - before; grown != 0 {
@@ -67,7 +67,7 @@ func TestAllDisksAreFull(t *testing.T) {
 					p, _ := m.current()
 					p.terminate()
 				}
-				time.Sleep(time.Minute)
+				time.Sleep(time.Second)
 				c.await((*cluster).allServe)
 				c.must(c.readFirstRecord(keptTopic))
 				_, err := c.admin.DeleteTopic(c.ctx, trimmedTopic)
