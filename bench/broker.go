@@ -90,7 +90,9 @@ func (i *installation) newNode(ctx context.Context, kind, addr string, overrides
 	}
 	b.command = func() *exec.Cmd {
 		cmd := exec.CommandContext(context.WithoutCancel(ctx), i.moldau, "start", node.PropertiesFile()) // Ended by stop and kill.
-		if static {                                                                                      // A single node with a cluster ID would first listen for an existing cluster.
+
+		// A single node with a cluster ID would first listen for an existing cluster.
+		if static {
 			cmd.Env = append(os.Environ(), "CLUSTER_ID="+clusterID)
 		}
 		return cmd

@@ -55,7 +55,7 @@ func detectionTime(static *config.Static) time.Duration {
 		host = b.AdvertisedControllerListeners[0].Host
 		wait += 2 * b.ControllerQuorumElectionTimeout // A voter without a leader is silent for that long.
 	}
-	addr, _ := netip.ParseAddr(host) // A name gives the zero value, which is not a loopback address.
+	addr, _ := netip.ParseAddr(host) // For a name it is the zero value, which is not a loopback address.
 	if port == 0 || strings.EqualFold(host, "localhost") || addr.IsLoopback() && static.ClusterID == "" {
 		return 0
 	}
@@ -89,8 +89,8 @@ func (n *Node) detectCluster(ctx context.Context, static *config.Static) error {
 		n.dirs.clusterID, n.joinsQuorum = member.clusterID, true
 		return nil
 	}
-	return fmt.Errorf("log directory %s has no metadata log, but node %d of the existing cluster %s expects this controller "+
-		"to have one: mount or restore the disk, or add the other controllers to the configuration; "+
+	return fmt.Errorf("log directory %s has no metadata log, but node %d of the existing cluster %s expects "+
+		"this controller to have one: mount or restore the disk, or add the other controllers to the configuration; "+
 		"if the metadata is lost for good, run moldau format to found a new cluster",
 		b.MetadataDir, member.id, member.clusterID)
 }

@@ -46,15 +46,17 @@ func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtu
 	for id := 1; id <= n; id++ {
 		host := network.Host(fmt.Sprint("node", id))
 		v := &virtualNode{t: t, cfg: Config{
-			Logger: testLogger(t).With("node", id), FS: memfs.New(), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-			Listen: host.Listen,
+			Logger: testLogger(t).With("node", id), FS: memfs.New(),
+			Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
+			Listen:  host.Listen,
 			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 				return host.DialContext(ctx, network, strings.Replace(address, "controllers", host.Name(), 1))
 			},
 			Properties: map[string]string{
-				"node.id": fmt.Sprint(id), "process.roles": "broker,controller", "controller.listener.names": "CONTROLLER",
-				"listeners": fmt.Sprintf("PLAINTEXT://node%d:9092,CONTROLLER://node%[1]d:9093", id),
-				"log.dirs":  "/data", "moldau.http.listener": "", "controller.quorum.auto.join.enable": "true",
+				"node.id": fmt.Sprint(id), "process.roles": "broker,controller",
+				"controller.listener.names": "CONTROLLER",
+				"listeners":                 fmt.Sprintf("PLAINTEXT://node%d:9092,CONTROLLER://node%[1]d:9093", id),
+				"log.dirs":                  "/data", "moldau.http.listener": "", "controller.quorum.auto.join.enable": "true",
 			},
 		}}
 		maps.Copy(v.cfg.Properties, properties)
@@ -265,7 +267,8 @@ func TestSecondClusterOfTwoNodesStops(t *testing.T) {
 
 func TestStaticVotersWithEmptyDisksWaitForAllVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := newVirtualNodes(t, 3, map[string]string{"controller.quorum.voters": "1@node1:9093,2@node2:9093,3@node3:9093"})
+		const voters = "1@node1:9093,2@node2:9093,3@node3:9093"
+		nodes := newVirtualNodes(t, 3, map[string]string{"controller.quorum.voters": voters})
 		launch(nodes...)
 		nodes[0].createMarker()
 		stopAll(nodes...)
@@ -315,8 +318,10 @@ func TestDevelopmentNodesDoNotWaitForAnExistingCluster(t *testing.T) {
 		"another port":           {Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:19092"}},
 		"the image's properties": {File: "../deploy/docker/server.properties", Environ: []string{id}},
 		"the official image's variables": {Environ: []string{
-			id, "KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=broker,controller", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
-			"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092",
+			id, "KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=broker,controller",
+			"KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+			"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
+			"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092",
 			"KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093",
 		}},
 	} {

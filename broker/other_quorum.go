@@ -11,7 +11,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
@@ -53,7 +52,7 @@ func (n *Node) watchForOtherQuorum(ctx context.Context, b *config.Broker) error 
 		}
 		if time.Since(warned) >= time.Minute && ctx.Err() == nil {
 			warned = time.Now()
-			n.logger.Warn("Another controller sends messages for an earlier disk of this node, but leads no other quorum",
+			n.logger.Warn("A controller that leads no other quorum sends messages for an earlier disk of this node",
 				"controller", int32(sender), "address", address,
 				"hint", "if the disk of this node was replaced, this node may have founded a second cluster: stop it; "+
 					"if the other controller is left over from an earlier cluster, stop that controller")
@@ -79,7 +78,8 @@ func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *con
 	alive, hasThisNode := 0, false
 	for _, v := range voters {
 		id := kafka.NodeID(v.ReplicaID)
-		if slices.ContainsFunc(own, func(o quorum.Voter) bool { return o.ID == id && o.DirectoryID == v.ReplicaDirectoryID }) {
+		same := func(o quorum.Voter) bool { return o.ID == id && o.DirectoryID == v.ReplicaDirectoryID }
+		if slices.ContainsFunc(own, same) {
 			return false
 		}
 		if id == b.NodeID {
@@ -93,10 +93,11 @@ func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *con
 
 // markSecondCluster writes secondClusterFile, and returns the reason for stopping.
 func (n *Node) markSecondCluster(leader kafka.NodeID, address string) error {
-	reason := fmt.Sprintf("this node belongs to a second cluster with the ID %s: controller %d at %s leads the original "+
-		"cluster, which knows this node with an earlier disk. Records that this node has acknowledged since its disk was "+
-		"replaced exist only here. To join the original cluster, move the log directories away, add %s to "+
-		"controller.quorum.bootstrap.servers, run moldau format --cluster-id %s --no-initial-controllers, and start the node",
+	reason := fmt.Sprintf("this node belongs to a second cluster with the ID %s: controller %d at %s leads the "+
+		"original cluster, which knows this node with an earlier disk. Records that this node has acknowledged "+
+		"since its disk was replaced exist only here. To join the original cluster, move the log directories away, "+
+		"add %s to controller.quorum.bootstrap.servers, run moldau format --cluster-id %s --no-initial-controllers, "+
+		"and start the node",
 		n.dirs.clusterID, leader, address, address, n.dirs.clusterID)
 	return errors.Join(errors.New(reason), vfs.WriteFileAtomic(n.cfg.FS, n.secondClusterPath(), []byte(reason)))
 }
@@ -110,9 +111,10 @@ func (n *Node) checkSecondCluster() error {
 	case err != nil:
 		return err
 	}
-	return fmt.Errorf("%s. To keep this cluster instead, stop the other controllers and delete %s", reason, n.secondClusterPath())
+	return fmt.Errorf("%s. To keep this cluster instead, stop the other controllers and delete %s",
+		reason, n.secondClusterPath())
 }
 
 func (n *Node) secondClusterPath() string {
-	return filepath.Join(n.dirs.metadata.path, metadatalog.Folder, secondClusterFile)
+	return filepath.Join(n.dirs.metadata.path, kafka.ClusterMetadataTopic+"-0", secondClusterFile)
 }

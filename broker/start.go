@@ -135,7 +135,7 @@ func (n *Node) beginMetadata(static *config.Static) error {
 	case n.joinsQuorum:
 		n.logger.Info("There is no metadata log: joining the quorum of the other controllers",
 			"controller.quorum.bootstrap.servers", b.BootstrapServers,
-			"hint", "to found a new cluster with this node instead, empty its log directories and run moldau format --standalone")
+			"hint", "to found a new cluster instead, empty the log directories and run moldau format --standalone")
 		return quorum.Format(n.cfg.FS, dir, quorum.FormatOptions{NoInitialVoters: true}, time.Now())
 	case !namesOnlyItself(b):
 		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names several controllers: "+

@@ -71,7 +71,8 @@ func Open(o Options, vouched, start kafka.Offset) (*Log, error) {
 	l := &Log{o: o}
 	log, err := storage.Alone{
 		FS: o.FS, Dir: o.Dir, Partition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}, Logger: o.Logger, Now: o.Now,
-		RecoveryPoint: vouched, LogStartOffset: start, MayRoll: l.hasSpace,
+		RecoveryPoint: vouched, LogStartOffset: start,
+		MayRoll: l.hasSpace,
 		Config: &config.Topic{
 			SegmentBytes: int(o.SegmentBytes), SegmentMs: o.SegmentAge.Milliseconds(), SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 4096,
 			FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, RetentionBytes: -1, RetentionMs: -1, MaxMessageBytes: MaxBatchBytes,

@@ -62,8 +62,10 @@ func (q *Quorum) abstains(m *raftpb.Message) bool {
 // endEmptyStart lets this node vote freely once it has applied everything that the leader has committed. The
 // leader's commit index covers all earlier epochs only when it lies in the leader's own epoch.
 func (q *Quorum) endEmptyStart() {
-	s := q.emptyStart
-	if s != nil && q.applied.index() >= s.commit && uint64(q.applied.epoch) == q.node.BasicStatus().HardState.GetTerm() {
+	if q.emptyStart == nil || q.applied.index() < q.emptyStart.commit {
+		return
+	}
+	if uint64(q.applied.epoch) == q.node.BasicStatus().HardState.GetTerm() {
 		q.emptyStart = nil
 	}
 }

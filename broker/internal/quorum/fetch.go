@@ -115,10 +115,11 @@ func (q *Quorum) CheckFollower(o FetchOptions) error {
 		o.Offset <= q.log.records.LogStartOffset() || o.LastFetchedEpoch < q.Snapshots.Oldest().Epoch {
 		return nil
 	}
-	if epoch, end := q.log.records.EndOffsetForEpoch(o.LastFetchedEpoch); epoch == o.LastFetchedEpoch && end >= o.Offset {
+	epoch, end := q.log.records.EndOffsetForEpoch(o.LastFetchedEpoch)
+	if epoch == o.LastFetchedEpoch && end >= o.Offset {
 		return nil
 	}
-	return kafka.Errorf(kerr.InconsistentClusterID, "Node %d has the metadata of another cluster with the same ID.", o.Node)
+	return kafka.Errorf(kerr.InconsistentClusterID, "Node %d has followed another cluster with this ID.", o.Node)
 }
 
 // read reads for a node that is known to follow this leader.

@@ -133,7 +133,8 @@ func TestNoOpsPauseForABrokerWithAFullDisk(t *testing.T) {
 	q := s.leader().q
 	_, epoch := q.Leader()
 	var written []bool
-	for _, p := range []metadatalog.Priority{metadatalog.PriorityIdle, metadatalog.PriorityGrowth, metadatalog.PriorityIdle} {
+	const free, full = metadatalog.PriorityIdle, metadatalog.PriorityGrowth
+	for _, p := range []metadatalog.Priority{free, full, free} {
 		q.fetch(FetchOptions{Node: 9, Epoch: epoch, MinPriority: p})
 		end := q.LogEndOffset()
 		s.live(time.Second)

@@ -160,7 +160,7 @@ func (q *Quorum) open() error {
 	q.bootstrap = q.o.Bootstrap
 	if newest.ID == snapshot.Bootstrap && len(newest.Records) > 0 {
 		q.bootstrap = newest.Records
-	} else if voters := q.log.voters.latest(); q.log.end.offset == 0 && voters.kraftVersion == 0 && len(voters.voters) > 1 {
+	} else if v := q.log.voters.latest(); q.log.end.offset == 0 && v.kraftVersion == 0 && len(v.voters) > 1 {
 		q.emptyStart = &emptyStart{logEnds: map[uint64]logEnd{}}
 	}
 	return q.openRaft()
@@ -323,9 +323,9 @@ func (q *Quorum) Trouble() error {
 		return nil
 	}
 	if q.gauges.emptyStart.Load() {
-		return errors.New("this controller began with an empty disk, and waits for all voters because any of them may " +
-			"have the metadata of an existing cluster: start them; to found a cluster with only a majority, " +
-			"run moldau format on empty log directories")
+		return errors.New("this controller began with an empty disk, and waits for all voters because " +
+			"any of them may have the metadata of an existing cluster: start them; " +
+			"to found a cluster with only a majority, run moldau format on empty log directories")
 	}
 	return errors.New("the voters of controller.quorum have no majority, or cannot reach each other")
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-var fullFor = flag.Duration("full-for", 90*time.Second, "how long TestAllDisksAreFull watches the full disks, at most 10m")
+var fullFor = flag.Duration("full-for", 90*time.Second, "virtual duration of TestAllDisksAreFull, at most 10m")
 
 // TestAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata log must stop
 // growing altogether, so that the duration does not matter. The cluster must then still serve reads, restart,
@@ -27,7 +27,9 @@ func TestAllDisksAreFull(t *testing.T) {
 	for _, roles := range []string{"xxx", "cccbbb"} {
 		t.Run(roles, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := startCluster(t, layout{roles: roles, dynamicQuorum: true, logDirs: 1, latency: time.Millisecond})
+				c := startCluster(t, layout{
+					roles: roles, dynamicQuorum: true, keepsMetadata: true, logDirs: 1, latency: time.Millisecond,
+				})
 				defer c.end()
 				c.createTopic(keptTopic, 3, nil)
 				c.createTopic(trimmedTopic, 3, nil)
@@ -45,7 +47,8 @@ func TestAllDisksAreFull(t *testing.T) {
 					producer := c.client(0, kgo.ProducerBatchCompression(kgo.NoCompression()))
 					_, _, err := producer.ProducerID(c.ctx)
 					c.must(err)
-					producer.Produce(c.ctx, &kgo.Record{Topic: trimmedTopic, Partition: partition, Value: make([]byte, 50_000)}, nil)
+					r := &kgo.Record{Topic: trimmedTopic, Partition: partition, Value: make([]byte, 50_000)}
+					producer.Produce(c.ctx, r, nil)
 				}
 				if roles == "xxx" { // Controllers with space accept new topics.
 					clients.Go(func() {
@@ -100,7 +103,8 @@ func (c *cluster) useUpGrowth() {
 func (c *cluster) readFirstRecord(topic string) error {
 	ctx, cancel := context.WithTimeout(c.ctx, recoveryBound)
 	defer cancel()
-	consumer := c.client(1, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
+	start := map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}
+	consumer := c.client(1, kgo.ConsumePartitions(start))
 	if fetches := consumer.PollRecords(ctx, 1); fetches.NumRecords() != 1 {
 		return fmt.Errorf("no record of %s can be read: %w", topic, fetches.Err())
 	}

@@ -26,6 +26,8 @@ type layout struct {
 	dynamicQuorum bool
 	// durable is flush.messages=1 for all topics.
 	durable bool
+	// keepsMetadata leaves metadata.max.retention.bytes at its default, so that no node needs a snapshot.
+	keepsMetadata bool
 	// logDirs is how many each node has.
 	logDirs int
 	latency time.Duration
@@ -78,6 +80,9 @@ func (c *cluster) properties(m *machine) map[string]string {
 		p["controller.quorum.auto.join.enable"] = strconv.FormatBool(m.isController)
 	} else {
 		p["controller.quorum.voters"] = strings.Join(voters, ",")
+	}
+	if c.keepsMetadata {
+		delete(p, "metadata.max.retention.bytes")
 	}
 	if c.durable {
 		p["log.flush.interval.messages"] = "1"
