@@ -56,7 +56,8 @@ func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtu
 				"node.id": fmt.Sprint(id), "process.roles": "broker,controller",
 				"controller.listener.names": "CONTROLLER",
 				"listeners":                 fmt.Sprintf("PLAINTEXT://node%d:9092,CONTROLLER://node%[1]d:9093", id),
-				"log.dirs":                  "/data", "moldau.http.listener": "", "controller.quorum.auto.join.enable": "true",
+				"log.dirs":                  "/data", "moldau.http.listener": "",
+				"controller.quorum.auto.join.enable": "true",
 			},
 		}}
 		maps.Copy(v.cfg.Properties, properties)

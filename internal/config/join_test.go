@@ -14,9 +14,10 @@ func TestDefaultsOfANodeThatIsToldOfControllers(t *testing.T) {
 
 		"one:9093 listeners=PLAINTEXT://two:9092,CONTROLLER://two:9093": "joins broker,controller PLAINTEXT://two:9092,CONTROLLER://two:9093",
 		"one:9093 listeners=PLAINTEXT://one:9092,CONTROLLER://one:9093": "begins broker,controller PLAINTEXT://one:9092,CONTROLLER://one:9093",
-		"one:9093 listeners=PLAINTEXT://:9092,CONTROLLER://:9093":       "joins broker,controller PLAINTEXT://:9092,CONTROLLER://:9093",
-		"here:9093 listeners=PLAINTEXT://:9092,CONTROLLER://:9093":      "begins broker,controller PLAINTEXT://:9092,CONTROLLER://:9093",
 		"127.0.0.1:9093 process.roles=controller":                       "begins controller CONTROLLER://localhost:9093",
+
+		"one:9093 listeners=CONTROLLER://:9093 process.roles=controller":  "joins controller CONTROLLER://:9093",
+		"here:9093 listeners=CONTROLLER://:9093 process.roles=controller": "begins controller CONTROLLER://:9093",
 	} {
 		s, _, err := Load(Sources{Overrides: strings.Fields("controller.quorum.bootstrap.servers=" + told), Hostname: func() string { return "here" }})
 		if err != nil {
@@ -50,7 +51,8 @@ func TestBootstrapsFromItself(t *testing.T) {
 	} {
 		properties := map[string]string{
 			"node.id": "1", "process.roles": "broker,controller", "controller.listener.names": "CONTROLLER",
-			"listeners": "PLAINTEXT://:9092,CONTROLLER://" + test.listener, "controller.quorum.bootstrap.servers": test.servers,
+			"listeners":                           "PLAINTEXT://:9092,CONTROLLER://" + test.listener,
+			"controller.quorum.bootstrap.servers": test.servers,
 		}
 		if test.advertised != "" {
 			properties["advertised.listeners"] = test.advertised
