@@ -72,7 +72,7 @@ func TestContainerTakesKafkasSettings(t *testing.T) {
 			}
 			// The ports of the file that the image brings may be in use here.
 			place := strings.NewReplacer("/mnt/shared/config", root+"/config", "/var/lib/kafka/data", root+"/data", "/etc/kafka/docker", root+"/bin",
-				"://:9092", "://localhost:0", "CONTROLLER://localhost:9093", "CONTROLLER://localhost:0").Replace
+				"://:9092", "://localhost:0", "localhost:9093", "localhost:0").Replace
 			for _, file := range []string{"run", "server.properties"} {
 				text, err := os.ReadFile(filepath.Join("../../deploy/docker", file))
 				if err != nil {
