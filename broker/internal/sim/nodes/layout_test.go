@@ -26,6 +26,8 @@ type layout struct {
 	dynamicQuorum bool
 	// durable is flush.messages=1 for all topics.
 	durable bool
+	// keepsMetadata leaves metadata.max.retention.bytes at its default, so that no node needs a snapshot.
+	keepsMetadata bool
 	// logDirs is how many each node has.
 	logDirs int
 	latency time.Duration
@@ -83,6 +85,9 @@ func (c *cluster) properties(m *machine) map[string]string {
 	}
 	if c.proxied && m.isBroker {
 		p["advertised.listeners"] = fmt.Sprintf("PLAINTEXT://proxy%d:9092", m.id)
+	}
+	if c.keepsMetadata {
+		delete(p, "metadata.max.retention.bytes")
 	}
 	if c.durable {
 		p["log.flush.interval.messages"] = "1"
