@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/pattern"
 )
 
 // variable is ${provider:key} or ${provider:path:key} (KIP-297).
@@ -97,16 +99,16 @@ func (l *loader) newProvider(name string) (provider, error) {
 }
 
 func (l *loader) environmentProvider(allowed string) (provider, error) {
-	pattern := regexp.MustCompile(`^.*$`)
+	allowlist := regexp.MustCompile(`^.*$`)
 	if allowed != "" {
 		var err error
-		if pattern, err = regexp.Compile("^(?:" + allowed + ")$"); err != nil {
+		if allowlist, err = pattern.WholeJava(allowed); err != nil {
 			return nil, fmt.Errorf("allowlist.pattern of the environment config provider: %w", err)
 		}
 	}
 	environment := map[string]string{}
 	for _, entry := range l.src.Environ {
-		if name, value, ok := strings.Cut(entry, "="); ok && pattern.MatchString(name) {
+		if name, value, ok := strings.Cut(entry, "="); ok && allowlist.MatchString(name) {
 			environment[name] = value
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pattern"
 )
 
 // invalid makes an INVALID_CONFIG error of a message.
@@ -242,13 +243,15 @@ func ParseClientMatch(match []string) (map[string]*regexp.Regexp, error) {
 		if !ok || expression == "" || strings.Contains(expression, "=") || !slices.Contains(clientMatchKeys, key) {
 			return nil, messageError("Illegal client matching pattern: %s", entry)
 		}
-		// Differs from Kafka: expressions are RE2's, without look-around and
-		// back references, so that none can take forever.
-		pattern, err := regexp.Compile("^(?:" + expression + ")$")
-		if err != nil {
+		// Differs from Kafka: an expression cannot have lookaround, backreferences, atomic groups or possessive
+		// quantifiers, so that matching takes linear time.
+		whole, err := pattern.WholeJava(expression)
+		if errors.Is(err, pattern.ErrUnsupported) {
+			return nil, messageError("Illegal client matching pattern: %s: %v", entry, err)
+		} else if err != nil {
 			return nil, messageError("Illegal client matching pattern: %s", entry)
 		}
-		patterns[key] = pattern
+		patterns[key] = whole
 	}
 	return patterns, nil
 }

@@ -1,5 +1,11 @@
-// Package pattern bounds the regular expressions (RE2) that clients send. Each takes time in
-// proportion to its program, which x{1000} makes far larger than its text.
+// Package pattern evaluates the regular expressions that clients and operators supply, at a bounded cost.
+//
+// [Whole] takes the syntax of RE2, which Kafka uses for subscriptions and transactional IDs. Such an expression takes
+// time in proportion to its program, which x{1000} makes far larger than its text.
+//
+// [ToRE2] and [CompileJava] take the syntax of java.util.regex, which Kafka's configuration and Confluent's services
+// use. Package regexp rejects some of it, such as \u0041, and silently reads some of it differently, such as
+// [a-z&&[^x]]. These functions either match as Java does or return an error that names the cause.
 //
 // Apache Kafka has no bound.
 package pattern

@@ -11,6 +11,8 @@ import (
 
 	krbconfig "github.com/jcmturner/gokrb5/v8/config"
 	"github.com/jcmturner/gokrb5/v8/keytab"
+
+	"moldau.dev/moldau/internal/pattern"
 )
 
 func readKeytab(file string) (*keytab.Keytab, error) {
@@ -112,10 +114,12 @@ func parseNameRules(texts []string) ([]nameRule, error) {
 		r := nameRule{components: int(m[1][0] - '0'), format: m[2], to: goReplacement(m[6]), everywhere: m[7] != "", letters: m[8]}
 		var err error
 		if m[3] != "" {
-			r.match, err = regexp.Compile("^(?:" + m[3] + ")$")
+			r.match, err = pattern.WholeJava(m[3])
 		}
 		if m[4] != "" && err == nil {
-			r.from, err = regexp.Compile(m[5])
+			if m[5], err = pattern.ToRE2(m[5]); err == nil {
+				r.from, err = regexp.Compile(m[5])
+			}
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%q: %w", text, err)

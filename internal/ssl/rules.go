@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"moldau.dev/moldau/internal/pattern"
 )
 
 var errNoRule = errors.New("no rule of ssl.principal.mapping.rules applies")
@@ -36,7 +38,7 @@ func parseRules(text string) (all rules, err error) {
 		var r rule
 		if m[1] == "" {
 			if r, err = newRule(m[2], m[3], m[4]); err != nil {
-				return nil, fmt.Errorf("invalid rule `%s`: %w (patterns cannot look ahead, behind or back here: write several rules instead)", m[0], err)
+				return nil, fmt.Errorf("invalid rule `%s`: %w", m[0], err)
 			}
 		}
 		all, text = append(all, r), text[len(m[0]):]
@@ -44,15 +46,18 @@ func parseRules(text string) (all rules, err error) {
 	return all, nil
 }
 
-func newRule(pattern, replacement, letters string) (r rule, err error) {
-	if r.pattern, err = regexp.Compile(pattern); err != nil {
+func newRule(expression, replacement, letters string) (r rule, err error) {
+	if expression, err = pattern.ToRE2(expression); err != nil {
 		return r, err
 	}
-	if r.whole, err = regexp.Compile(`\A(?:` + pattern + `)\z`); err != nil {
+	if r.pattern, err = regexp.Compile(expression); err != nil {
+		return r, err
+	}
+	if r.whole, err = regexp.Compile(`\A(?:` + expression + `)\z`); err != nil {
 		return r, err
 	}
 	r.template, r.letters = template(replacement, r.pattern.NumSubexp()), letters
-	r.matchesEnd, err = regexp.MatchString(`\A.(?:`+pattern+`)\z`, "x")
+	r.matchesEnd, err = regexp.MatchString(`\A.(?:`+expression+`)\z`, "x")
 	return r, err
 }
 

@@ -105,7 +105,7 @@ func TestErrorsNameTheKeyAndNoSecret(t *testing.T) {
 		"enabled.protocols=TLSv1.1":                                      "nothing that is safe",
 		"enabled.protocols=TLSv1.2 cipher.suites=TLS_AES_256_GCM_SHA384": "names none",
 		"principal.mapping.rules=RULE:abc":                               "invalid rule `RULE:abc`",
-		"principal.mapping.rules=RULE:(?!a)b/c/":                         "cannot look ahead",
+		"principal.mapping.rules=RULE:(?!a)b/c/":                         "lookahead is not supported",
 	} {
 		_, err := load(strings.Fields(settings)...)
 		if says(t, settings, err, want); err != nil && strings.Contains(err.Error(), "hush") {
@@ -121,6 +121,8 @@ func TestRules(t *testing.T) {
 		"RULE:^CN=(.*?),OU=(.*?),.*$/$1@$2/L,DEFAULT": "alice@dev",
 		`RULE:^CN=(.*?),.*A\/B$/$1_x\/\$/U`:           "ALICE_X/$",
 		"RULE:^CN=(?<cn>.*?),.*/${cn}$12$3/":          "AliceAlice2$3",
+		`RULE:^CN=(\p{Alpha}+),.*/$1/`:                "Alice",
+		`RULE:^\u0043N=([\w&&[^e]]+).*/$1/`:           "Alic",
 		"RULE:^.*$/guest/":                            "guest",
 		"RULE:.*/guest/":                              "guestguest",
 	} {
