@@ -42,7 +42,9 @@ func (c *comparison) avro(reader, writer *avroType, path string) (found []Differ
 
 // missing gives those of wanted that are not among had.
 func (b *budget) missing(had, wanted []string) []string {
-	b.spend(len(had) + len(wanted))
+	for _, s := range slices.Concat(had, wanted) {
+		b.spend(1 + len(s)/64)
+	}
 	set := make(map[string]bool, len(had))
 	for _, s := range had {
 		set[s] = true

@@ -31,7 +31,7 @@ func (s *Schema) CheckDefaults() error {
 func (f *avroField) hasDefault(value *node, b *budget) bool {
 	if (f.typ.kind == "float" || f.typ.kind == "double") && value.is(text) {
 		_, err := strconv.ParseFloat(value.text, 64) // As for "NaN".
-		return err == nil
+		return b.spend(len(value.text)/16) && err == nil
 	}
 	return f.typ.holds(value, b)
 }
@@ -49,8 +49,11 @@ func (t *avroType) holds(value *node, b *budget) bool {
 	case "boolean":
 		return value.is(boolean)
 	case "int", "long":
+		if !value.is(number) {
+			return false
+		}
 		n, err := strconv.ParseInt(value.text, 10, 64)
-		return value.is(number) && err == nil && (t.kind == "long" || n == int64(int32(n)))
+		return err == nil && (t.kind == "long" || n == int64(int32(n)))
 	case "float", "double":
 		return value.is(number)
 	case "union":

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // Policy says how strictly JSON Schemas are compared.
@@ -36,7 +37,27 @@ const (
 
 // Check gives the first 20 reasons why data written with writer may not be readable with reader:
 // none if they are compatible. Schemas whose comparison outruns its budget are not.
+//
+// A schema is always compatible with itself and with its normalized form, however complex it is.
 func Check(reader, writer *Schema, policy Policy) []Difference {
+	found := compare(reader, writer, policy)
+	if len(found) > 0 && reader.equivalent(writer) {
+		return nil
+	}
+	return found
+}
+
+// equivalent reports whether two schemas have the same normalized text and the same imports.
+func (s *Schema) equivalent(other *Schema) bool {
+	imports := func(s *Schema) []Import {
+		byName := func(a, b Import) int { return strings.Compare(a.Name, b.Name) }
+		return slices.SortedStableFunc(slices.Values(s.source.Imports), byName)
+	}
+	return s.Type() == other.Type() && slices.Equal(imports(s), imports(other)) && s.Normalized() == other.Normalized()
+}
+
+// compare compares the structures of two schemas.
+func compare(reader, writer *Schema, policy Policy) []Difference {
 	if reader.Type() != writer.Type() {
 		return differ("SCHEMA_TYPE_CHANGED", "the schema", "use another subject", "is %s for the reader and %s for the writer", reader.Type(), writer.Type())
 	}
@@ -44,6 +65,10 @@ func Check(reader, writer *Schema, policy Policy) []Difference {
 	for {
 		c.misled = false
 		found := reader.model.reads(writer.model, c)
+		if c.patternErr != nil {
+			return differ("PATTERN_NOT_EVALUATED", "the schema", "change that pattern",
+				"cannot be compared because of %v", c.patternErr)
+		}
 		if c.spent() {
 			return differ("TOO_COMPLEX", "the schema", "give it fewer alternatives", "takes more than %d steps to compare", maxSteps)
 		}
@@ -95,7 +120,7 @@ const pairSteps = 20
 func (c *comparison) once(reader, writer any, compare func() []Difference) []Difference {
 	pair := [2]any{reader, writer}
 	if v, ok := c.pairs[pair]; ok {
-		c.spend(1)
+		c.spend(1 + len(v.found))
 		v.assumed = true
 		return v.found
 	}

@@ -105,11 +105,17 @@ func (c jsonComparison) facets(reader, writer facet) []Difference {
 	return c.once(reader, writer, func() (found []Difference) {
 		switch {
 		case writer.of.isFalse():
-		case reader.of.isFalse():
-			return narrowed("TYPE_CHANGED", reader.of)
+		case reader.of.isFalse() && !writer.isSum():
+			if !writer.isProduct() || len(c.alternatives(reader, writer)) > 0 {
+				return narrowed("TYPE_CHANGED", reader.of)
+			}
 		case reader.what == "oneOf" && writer.what == "anyOf":
+			// The writer's alternatives may overlap, so one alternative of the reader must take them all.
+			if len(c.alternatives(reader, writer)) == 0 {
+				return nil
+			}
 			return differ("COMBINED_TYPE_CHANGED", reader.of.path(), "keep anyOf", "must fit exactly one alternative of the reader, and may fit several of the writer")
-		case reader.isProduct():
+		case reader.isProduct() && !reader.of.isFalse():
 			for _, part := range c.parts(reader) {
 				found = gather(found, c.facets(part, writer))
 			}
@@ -291,12 +297,20 @@ func otherProperties(s *node) *node {
 
 func (c jsonComparison) properties(reader, writer *node) (found []Difference) {
 	read, written := reader.get("properties"), writer.get("properties")
+	if !c.spend(pairSteps * (len(read.all()) + len(written.all()))) {
+		return nil
+	}
 	strict := c.policy != Lenient
-	schemaOf := func(s *node, name string) *node { return append(c.propertySchemas(s, name), otherProperties(s))[0] }
+	schemaOf := func(s *node, name string) *node {
+		if own := s.get("properties").get(name); own != nil {
+			return own
+		}
+		return append(c.propertySchemas(s, name), otherProperties(s))[0]
+	}
 	for _, property := range slices.Concat(read.all(), written.all()) {
 		r, w := schemaOf(reader, property.key), schemaOf(writer, property.key)
 		switch {
-		case !c.spend(pairSteps) || c.takesAll(r) || w.isFalse():
+		case !c.spend(len(property.key)/64) || c.takesAll(r) || w.isFalse():
 		case written.get(property.key) == nil && c.takesAll(w):
 			if strict {
 				found = gather(found, differ("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", r.path(),
@@ -313,7 +327,7 @@ func (c jsonComparison) properties(reader, writer *node) (found []Difference) {
 		}
 	}
 	for _, r := range reader.get("patternProperties").all() {
-		if w := writer.get("patternProperties").get(r.key); c.spend(1) && w != nil {
+		if w := writer.get("patternProperties").get(r.key); c.spend(1+len(r.key)/64) && w != nil {
 			found = gather(found, c.schemas(r, w))
 		}
 	}
@@ -333,7 +347,7 @@ func (c jsonComparison) dependencies(reader, writer *node) (found []Difference) 
 				}
 			}
 			switch {
-			case !c.spend(pairSteps):
+			case !c.spend(pairSteps + len(r.key)/64):
 			case r.is(array):
 				if len(c.missing(w.strings(), r.strings())) > 0 {
 					found = gather(found, narrowed("DEPENDENCY_ARRAY_EXTENDED", r))

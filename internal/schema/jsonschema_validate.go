@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"regexp"
-	"regexp/syntax"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -14,8 +12,10 @@ import (
 )
 
 // Validate tells why a JSON document does not fit this JSON Schema; nil if it does. It gives up
-// with an error after some tenths of a second. "format" is a note and not checked, and neither is a
-// pattern that Go's regular expressions lack (lookaround, backreferences).
+// with an error after some tenths of a second. "format" is a note and not checked.
+//
+// Patterns have the meaning that they have in Java, as for Confluent's serializers. If the result depends on a pattern
+// that cannot be evaluated, the error names the pattern and the cause.
 func (s *Schema) Validate(document []byte) error {
 	m, ok := s.model.(*jsonSchema)
 	if !ok {
@@ -27,6 +27,8 @@ func (s *Schema) Validate(document []byte) error {
 	}
 	v := validation{refAlone: m.refAlone}
 	switch _, f := v.check(m.root, n); {
+	case v.patternErr != nil:
+		return fmt.Errorf("the document cannot be checked against %w", v.patternErr)
 	case v.spent():
 		return errors.New("the document takes too long to check: the schema refers to itself without end, or has too many alternatives")
 	case f != nil:
@@ -39,12 +41,9 @@ func (s *Schema) Validate(document []byte) error {
 type validation struct {
 	budget
 	refAlone bool
-	patterns map[string]program
-}
-
-type program struct {
-	*regexp.Regexp
-	size int
+	patterns map[string]*pattern.Java
+	// patternErr is set when a pattern could not be evaluated. The result of the walk then means nothing.
+	patternErr error
 }
 
 // fault is a value and the keyword that it does not meet.
@@ -89,8 +88,7 @@ func (v *validation) meets(rule, n *node) bool {
 	case key == "enum":
 		return slices.Contains(v.identities(rule.items), v.identity(n))
 	case key == "pattern" && n.is(text):
-		matches, known := v.match(rule.text, n.text)
-		return matches || !known
+		return v.match(rule.text, n.text)
 	case key == "required" && n.is(object):
 		return v.hasAll(n, rule)
 	case key == "uniqueItems" && n.is(array) && rule.isTrue():
@@ -234,34 +232,32 @@ func (v *validation) propertySchemas(s *node, name string) (schemas []*node) {
 		schemas = append(schemas, own)
 	}
 	for _, p := range patterns {
-		if matches, _ := v.match(p.key, name); matches {
+		if v.match(p.key, name) {
 			schemas = append(schemas, p)
 		}
 	}
 	return schemas
 }
 
-// match pays for a regular expression by the size of its program, before it runs.
-func (v *validation) match(expression, s string) (matches, known bool) {
-	if len(expression) > maxName || v.spent() {
-		return false, false
+// match reports whether a regular expression matches anywhere in s. It sets patternErr if it cannot tell.
+func (v *validation) match(expression, s string) (matches bool) {
+	if v.patternErr != nil || !v.spend(len(expression)/64) {
+		return false
 	}
-	p, ok := v.patterns[expression]
-	if !ok {
-		if parsed, err := syntax.Parse(expression, syntax.Perl); err == nil {
-			if p.size = pattern.Size(parsed); v.spend(20 * (p.size + len(expression))) {
-				p.Regexp, _ = regexp.Compile(expression) // It has been parsed.
-			}
-		}
-		if v.patterns == nil {
-			v.patterns = map[string]program{}
-		}
-		v.patterns[expression] = p
+	var err error
+	if v.patterns == nil {
+		v.patterns = map[string]*pattern.Java{}
 	}
-	if p.Regexp == nil || !v.spend(1+p.size*len(s)/32) {
-		return false, false
+	if v.patterns[expression] == nil {
+		v.patterns[expression], err = pattern.CompileJava(expression, v.spend)
 	}
-	return p.MatchString(s), true
+	if err == nil {
+		matches, err = v.patterns[expression].Find(s)
+	}
+	if err != nil {
+		v.patternErr = fmt.Errorf("the pattern %.100q: %w", expression, err)
+	}
+	return matches
 }
 
 func (b *budget) rational(n *node) *big.Rat {

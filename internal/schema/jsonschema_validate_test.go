@@ -54,3 +54,29 @@ func TestValidationAgreesWithAnotherValidator(t *testing.T) {
 		}
 	}
 }
+
+func TestPatternsGiveJavasResultOrTheCause(t *testing.T) {
+	const fault, unsupported = "does not meet", `\p{InGreek} is not supported`
+	for _, c := range [][3]string{
+		{`{"pattern":"^(?!x)"}`, `"y"`, ""},
+		{`{"pattern":"^(?!x)"}`, `"x"`, fault},
+		{`{"pattern":"^\\u0041$"}`, `"B"`, fault},
+		{`{"not":{"pattern":"^\\u0041$"}}`, `"B"`, ""},
+		{`{"patternProperties":{"^(?=a)":{}},"additionalProperties":false}`, `{"a":1}`, ""},
+		{`{"pattern":"^` + strings.Repeat("a", 2000) + `"}`, `"b"`, fault},
+		{`{"pattern":"("}`, `"a"`, "missing closing )"},
+		{`{"not":{"pattern":"\\p{InGreek}"}}`, `"a"`, unsupported},
+		{`{"patternProperties":{"\\p{InGreek}":false}}`, `{"a":1}`, unsupported},
+		{`{"not":{"pattern":"(?=(a+)+b)"}}`, `"` + strings.Repeat("a", 100) + `"`, "matching takes too long"},
+	} {
+		err := parse(t, JSON, c[0]).Validate([]byte(c[1]))
+		if (err == nil) != (c[2] == "") || err != nil && !strings.Contains(err.Error(), c[2]) {
+			t.Errorf("%.40s under %.80s: %v, want %q", c[1], c[0], err, c[2])
+		}
+	}
+	reader := parse(t, JSON, `{"patternProperties":{"\\p{InGreek}":false}}`)
+	if d := Check(reader, parse(t, JSON, `{"properties":{"a":{}}}`), Strict); len(d) != 1 ||
+		!strings.Contains(d[0].Cause, unsupported) {
+		t.Error(d)
+	}
+}

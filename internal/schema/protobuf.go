@@ -14,8 +14,10 @@ import (
 	"github.com/bufbuild/protocompile/options"
 	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/reporter"
+	"github.com/bufbuild/protocompile/walk"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
@@ -97,20 +99,30 @@ func listOf[T any](list descriptors[T]) []T {
 type protoLinker struct {
 	texts map[string]string
 	// files has nil for those that are under way.
-	files   map[string]linker.File
+	files map[string]linker.File
+	// public has, for each linked file, the names of all files that it imports publicly, directly or not.
+	public  map[string][]string
 	symbols linker.Symbols
+	cost    *linkCost
 	lax     bool
 }
 
 func parseProtobuf(source Source) (_ *protoSchema, err error) {
+	cost := new(linkCost)
 	defer func() {
+		cost.done = true
 		// The linker trusts descriptors to come from a compiler, and these come from a client.
-		if p := recover(); p != nil {
+		if p := recover(); cost.steps > maxLinkSteps {
+			err = errLinkCost
+		} else if p != nil {
 			err = fmt.Errorf("the descriptor is malformed: %v", p)
 		}
 	}()
 	newLinker := func() *protoLinker {
-		l := &protoLinker{texts: map[string]string{}, files: map[string]linker.File{}, lax: source.Lax}
+		l := &protoLinker{
+			texts: map[string]string{}, files: map[string]linker.File{}, public: map[string][]string{},
+			cost: cost, lax: source.Lax,
+		}
 		for _, i := range source.Imports {
 			l.texts[i.Name] = i.Text
 		}
@@ -130,7 +142,7 @@ func parseProtobuf(source Source) (_ *protoSchema, err error) {
 // decompile gives the text of a FileDescriptorProto.
 func (l *protoLinker) decompile(descriptor []byte) (string, error) {
 	file, again := new(descriptorpb.FileDescriptorProto), new(descriptorpb.FileDescriptorProto)
-	reading := proto.UnmarshalOptions{RecursionLimit: maxProtoDepth}
+	reading := proto.UnmarshalOptions{RecursionLimit: maxProtoDepth, DiscardUnknown: true}
 	if err := reading.Unmarshal(descriptor, file); err != nil {
 		return "", fmt.Errorf("this is neither the text of a .proto file nor its descriptor in Base64: %w", err)
 	}
@@ -139,7 +151,13 @@ func (l *protoLinker) decompile(descriptor []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	reading.Resolver = linker.ResolverFromFile(linked) // Now its own options can be read.
+	extensions := new(protoregistry.Types)
+	for _, d := range visibleDescriptors(linked) {
+		if f, ok := d.(protoreflect.ExtensionTypeDescriptor); ok && f.IsExtension() {
+			_ = extensions.RegisterExtension(f.Type()) // The linker has rejected duplicates.
+		}
+	}
+	reading.Resolver = extensions // Now its own options can be read.
 	if err := reading.Unmarshal(descriptor, again); err != nil {
 		return "", fmt.Errorf("read the descriptor's options: %w", err)
 	}
@@ -147,7 +165,8 @@ func (l *protoLinker) decompile(descriptor []byte) (string, error) {
 }
 
 func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
-	if err := checkPunctuation(text); err != nil {
+	text, err := l.cost.prepareText(text)
+	if err != nil {
 		return nil, err
 	}
 	tree, err := parser.Parse(name, strings.NewReader(text), reporter.NewHandler(nil))
@@ -155,6 +174,9 @@ func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
 		return nil, err
 	}
 	written, err := writtenFile(tree)
+	if err == nil {
+		err = l.cost.admitWritten(written)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -176,38 +198,6 @@ func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
 	visit(file, settleMapEntries)
 	linked, err := l.link(file)
 	return &protoSchema{file: written, linked: linked}, err
-}
-
-// checkPunctuation goes before the parser, which takes hundreds of bytes for each sign, and thousands
-// for each bracket that is open.
-func checkPunctuation(text string) error {
-	for depth, signs := 0, 0; depth <= maxDepth && signs <= maxNodes; signs++ {
-		i := strings.IndexAny(text, `{}[]<>;,."'/`)
-		if i < 0 {
-			return nil
-		}
-		sign := text[i]
-		switch text = text[i+1:]; sign {
-		case '{', '[', '<':
-			depth++
-		case '}', ']', '>':
-			depth = max(0, depth-1)
-		case '"', '\'':
-			for i = 0; i < len(text) && text[i] != sign; i++ {
-				if text[i] == '\\' {
-					i++
-				}
-			}
-			text = text[min(i+1, len(text)):]
-		case '/':
-			if comment, ok := strings.CutPrefix(text, "*"); ok {
-				_, text, _ = strings.Cut(comment, "*/")
-			} else if strings.HasPrefix(text, "/") {
-				_, text, _ = strings.Cut(text, "\n")
-			}
-		}
-	}
-	return fmt.Errorf("%w: it may have %d levels of brackets and %d signs", ErrTooLarge, maxDepth, maxNodes)
 }
 
 // settleMapEntries puts the entries that the compiler has made last, since message indexes count only
@@ -242,29 +232,77 @@ func renameMapEntries(m *descriptorpb.DescriptorProto) {
 
 // link takes options that nobody has declared, as Confluent's registry does: they stay in the text only.
 func (l *protoLinker) link(file *descriptorpb.FileDescriptorProto) (linker.Result, error) {
-	if longest := len(file.GetPackage()) + longestName(file.ProtoReflect()); longest > maxName {
-		return nil, fmt.Errorf("a full name has %d bytes, and may have %d", longest, maxName)
+	if err := l.cost.admit(file); err != nil {
+		return nil, err
 	}
 	visit(file, renameMapEntries)
-	var imports linker.Files
-	for _, name := range file.Dependency {
-		imported, err := l.load(name)
-		if err != nil {
-			return nil, err
-		}
-		imports = append(imports, imported)
+	imports, err := l.loadVisible(file)
+	if err != nil {
+		return nil, err
 	}
-	linked, err := linker.Link(parser.ResultWithoutAST(file), imports, &l.symbols, reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
+	// The linker searches public imports once for each path that leads to them, which takes exponential time. So it
+	// gets every visible file as a direct import, and no public ones.
+	defer func(all []string, public []int32) {
+		file.Dependency, file.PublicDependency = all, public
+	}(file.Dependency, file.PublicDependency)
+	file.Dependency, file.PublicDependency = nil, nil
+	for _, imported := range imports {
+		file.Dependency = append(file.Dependency, imported.Path())
+	}
+	handler := reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
 		if strings.Contains(err.Error(), "unknown extension") {
 			return nil
 		}
 		return err
-	}, nil)))
+	}, nil))
+	linked, err := linker.Link(l.cost.meter(file), imports, &l.symbols, handler)
 	if linked == nil || err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
 		return nil, err
 	}
+	for _, name := range referencedNames(file) {
+		if err := l.cost.spend(nameByteSteps * int64(len(name))); err != nil {
+			return nil, err
+		}
+	}
 	_, err = options.InterpretOptionsLenient(linked)
 	return linked, err
+}
+
+// loadVisible returns the files whose declarations file may use, each once: its imports, and then the files that those
+// import publicly.
+func (l *protoLinker) loadVisible(file *descriptorpb.FileDescriptorProto) (linker.Files, error) {
+	visible := slices.Clone(file.Dependency)
+	for _, name := range file.Dependency {
+		if _, err := l.load(name); err != nil {
+			return nil, err
+		}
+		if err := l.cost.spend(nameSteps * int64(len(l.public[name]))); err != nil {
+			return nil, err
+		}
+		visible = append(visible, l.public[name]...)
+	}
+	var public []string
+	for _, i := range distinct(slices.Clone(file.PublicDependency)) {
+		public = append(append(public, file.Dependency[i]), l.public[file.Dependency[i]]...)
+	}
+	l.public[file.GetName()] = slices.Clone(distinct(public))
+	var files linker.Files
+	for _, name := range distinct(visible) {
+		files = append(files, l.files[name])
+	}
+	return files, nil
+}
+
+// visibleDescriptors returns the declarations that a file from protoLinker.link may use, by full name.
+func visibleDescriptors(file protoreflect.FileDescriptor) map[protoreflect.FullName]protoreflect.Descriptor {
+	all := map[protoreflect.FullName]protoreflect.Descriptor{}
+	for _, f := range append(listOf(file.Imports()), protoreflect.FileImport{FileDescriptor: file}) {
+		_ = walk.Descriptors(f, func(d protoreflect.Descriptor) error { // Only this function could fail.
+			all[d.FullName()] = d
+			return nil
+		})
+	}
+	return all
 }
 
 func (l *protoLinker) load(name string) (file linker.File, err error) {
@@ -323,15 +361,6 @@ func visit[T proto.Message](m proto.Message, f func(T)) {
 	for _, part := range inner(m.ProtoReflect()) {
 		visit(part.Interface(), f)
 	}
-}
-
-func longestName(m protoreflect.Message) (size int) {
-	for _, part := range inner(m) {
-		if named, ok := part.Interface().(interface{ GetName() string }); ok {
-			size = max(size, 1+len(named.GetName())+longestName(part))
-		}
-	}
-	return size
 }
 
 // serialize gives the FileDescriptorProto in Base64, with nothing that the text does not say.

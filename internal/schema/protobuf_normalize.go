@@ -6,13 +6,18 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/bufbuild/protocompile/linker"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
+// protoNormalizer normalizes one file.
+type protoNormalizer struct {
+	*protoSchema
+	visible map[protoreflect.FullName]protoreflect.Descriptor
+}
+
 // normalize gives a copy of e, which stands in scope, that is the same whether a person wrote it or a
 // serializer made it of a descriptor. It is nil for a map's entry.
-func (s *protoSchema) normalize(e *element, scope string) *element {
+func (s protoNormalizer) normalize(e *element, scope string) *element {
 	n := &element{keyword: e.keyword, label: e.label, name: e.name, number: e.number, types: e.types, spans: e.spans}
 	n.options = s.normalOptions(e.options, cmp.Or(scope, s.file.name))
 	switch e.keyword {
@@ -56,6 +61,11 @@ func (s *protoSchema) normalize(e *element, scope string) *element {
 		extend.sort()
 	}
 	n.sort()
+	if e.keyword == "enum" && s.linked.Syntax() != protoreflect.Proto2 {
+		// An open enum must begin with its zero value, also if it has negative ones.
+		rank := func(e *element) int64 { return min(max(e.number, -e.number), 1) }
+		slices.SortStableFunc(n.children, func(a, b *element) int { return cmp.Compare(rank(a), rank(b)) })
+	}
 	return n
 }
 
@@ -76,14 +86,14 @@ func (e *element) sort() {
 	})
 }
 
-func (s *protoSchema) find(fullName string) protoreflect.Descriptor {
+func (s protoNormalizer) find(fullName string) protoreflect.Descriptor {
 	return s.linked.FindDescriptorByName(protoreflect.FullName(fullName))
 }
 
 // resolve gives the full name of what is called name in scope.
-func (s *protoSchema) resolve(scope, name string) string {
+func (s protoNormalizer) resolve(scope, name string) string {
 	for outer := protoreflect.FullName(scope); outer != ""; outer = outer.Parent() {
-		if d, err := linker.ResolverFromFile(s.linked).FindDescriptorByName(outer + "." + protoreflect.FullName(name)); err == nil {
+		if d := s.visible[outer+"."+protoreflect.FullName(name)]; d != nil {
 			if f, ok := d.(protoreflect.FieldDescriptor); !ok || f.IsExtension() {
 				return string(d.FullName())
 			}
@@ -103,7 +113,7 @@ func typeName(f protoreflect.FieldDescriptor) string {
 }
 
 // normalOptions sorts by full name, and joins (a).b = 1 and (a).c = 2 into one value.
-func (s *protoSchema) normalOptions(options []option, scope string) (normal []option) {
+func (s protoNormalizer) normalOptions(options []option, scope string) (normal []option) {
 	all := &node{kind: object}
 	for _, o := range options {
 		at := all

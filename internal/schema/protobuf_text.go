@@ -18,7 +18,7 @@ func (s *protoSchema) print(style style) string {
 	case serialized:
 		return s.serialize()
 	case normalized:
-		file = s.normalize(file, "")
+		file = protoNormalizer{s, visibleDescriptors(s.linked)}.normalize(file, "")
 	}
 	p, head := protoPrinter(style), ""
 	if file.label != "" {

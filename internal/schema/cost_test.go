@@ -1,0 +1,114 @@
+package schema
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// repeated returns n copies of a form, in which # is 1, 2 and so on.
+func repeated(n int, form string) string {
+	var b strings.Builder
+	for i := range n {
+		b.WriteString(strings.ReplaceAll(form, "#", fmt.Sprint(i+1)))
+	}
+	return b.String()
+}
+
+// diamonds returns n imports from a form in which each refers to the two before it, so that the number of paths to the
+// first grows exponentially. The form gets the numbers of the import and of those two.
+func diamonds(n int, first, form string) []Import {
+	var imports []Import
+	for i := range n {
+		text := strings.ReplaceAll(first, "#", fmt.Sprint(i))
+		if i >= 2 {
+			text = fmt.Sprintf(form, i, i-1, i-2)
+		}
+		imports = append(imports, Import{fmt.Sprint("F", i), text})
+	}
+	return imports
+}
+
+func TestDiamondsOfReferencesTakePolynomialTime(t *testing.T) {
+	t.Parallel()
+	public := diamonds(100, "message F# {}",
+		`package a.b; import public "F%[2]d"; import public "F%[3]d"; message F%[1]d { optional F0 f = 1; }`)
+	for _, source := range []Source{
+		{Type: Protobuf, Text: `import "F99"; message M { optional F0 f = 1 [(undeclared) = 1]; }`, Imports: public},
+		{Type: Avro, Text: `"F99"`, Imports: diamonds(100, `{"type":"record","name":"F#","fields":[]}`,
+			`{"type":"record","name":"F%d",`+
+				`"fields":[{"name":"a","type":["F%d","F%d"]},{"name":"b","type":"F%[2]d"}]}`)},
+		{Type: JSON, Text: `{"$ref":"F99"}`, Imports: diamonds(100, `{"const":#}`,
+			`{"title":"%d","oneOf":[{"$ref":"F%d"},{"anyOf":[{"$ref":"F%d"},{"$ref":"F%[2]d"}]}]}`)},
+	} {
+		s := parse(t, source.Type, source.Text, source.Imports...)
+		checkAcceptedAgain(t, source)
+		parse(t, source.Type, s.Format("serialized"), source.Imports...)
+		_, _ = s.Resolved(), s.Tags()
+	}
+	missing := `import "F99"; message M { optional Missing m = 1; }`
+	_, err := Parse(Source{Type: Protobuf, Text: missing, Imports: public})
+	if err == nil || !strings.Contains(err.Error(), "unknown type Missing") {
+		t.Errorf("a missing type: %v", err)
+	}
+}
+
+func TestOnlyPublicImportsArePassedOn(t *testing.T) {
+	imports := []Import{{"a", "message A {}"}, {"b", `import "a"; message B {}`}, {"c", `import public "b";`}}
+	for typ, visible := range map[string]bool{"A": false, "B": true} {
+		text := `import public "c"; message M { optional ` + typ + " f = 1; }"
+		s, err := Parse(Source{Type: Protobuf, Text: text, Imports: imports})
+		if (err == nil) != visible {
+			t.Errorf("%s: %v", typ, err)
+		} else if visible && parse(t, Protobuf, s.Format("serialized"), imports...).Normalized() != s.Normalized() {
+			t.Errorf("the descriptor has other imports than\n%s", s.Text())
+		}
+	}
+}
+
+// Without the bound, the cost of each of these grows with the square of its size or faster.
+func TestLinkingHasABudget(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("N", 1000)
+	var empty []Import
+	for i := range 300 {
+		empty = append(empty, Import{fmt.Sprint(i + 1), "package p;"})
+	}
+	for name, text := range map[string]string{
+		"map fields": "message M {" + repeated(3000, "map<bool,M> f#=#;") + "}",
+		"copied options": "message M {extensions " + repeated(1000, "#0,") + "1 [" +
+			repeated(1000, "(a#)=1,") + "(b)=1];}",
+		"oneofs":          "message M {" + repeated(15_000, "optional M f#=#;") + "}",
+		"long full names": "message " + long + " {" + repeated(15_000, "M f#=#;") + "}",
+		"lookups":         "package a.b.c.d;" + repeated(300, `import "#";`) + repeated(500, "option (o#)=1;"),
+	} {
+		_, err := Parse(Source{Type: Protobuf, Text: `syntax="proto3";` + text, Imports: empty})
+		if !errors.Is(err, errLinkCost) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestTheParserGetsNoLongLinesOfManySigns(t *testing.T) {
+	for _, item := range []string{`reserved "a#";`, `"a#",`, "/**/a#"} {
+		text := repeated(30_000, item)
+		prepared, err := new(linkCost).prepareText(text)
+		if err != nil || strings.ReplaceAll(prepared, "\n", "") != text ||
+			strings.Index(prepared, "\n") > len(text)/4 || strings.Count(prepared, "\n") < 20_000 {
+			t.Errorf("%s is in %d lines: %v", item, strings.Count(prepared, "\n"), err)
+		}
+	}
+	ordinary := repeated(30_000, "  string field_# = #; // A comment.\n")
+	if prepared, _ := new(linkCost).prepareText(ordinary); prepared != ordinary {
+		t.Error("the lines of an ordinary file have changed")
+	}
+}
+
+func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
+	text := `syntax="proto3"; message M {` + repeated(10_000, "optional M a=#;") + "}"
+	_, err := Parse(Source{Type: Protobuf, Text: text})
+	if err == nil || !strings.Contains(err.Error(), "has a twice") {
+		t.Error(err)
+	}
+}

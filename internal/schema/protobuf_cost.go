@@ -1,0 +1,229 @@
+package schema
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/bufbuild/protocompile/parser"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
+)
+
+// linkCost bounds the work of linking one schema with all its imports.
+//
+// The compiler library is written for trusted files. It cannot be cancelled, and it searches lists linearly, so 2 MiB
+// of input can keep it busy for minutes. Its work is bounded in two ways. Searches within a file follow from the shape
+// of the file, and admit charges for them in advance. Searches through imports usually end early, so meteredFile counts
+// them as they happen.
+type linkCost struct {
+	// steps counts list elements that were searched, each in a few nanoseconds.
+	steps int64
+	// longestList is the largest number of fields, enum values or extension ranges of one type so far.
+	longestList int64
+	// columns is the sum of the columns of all signs so far, in bytes.
+	columns int64
+	// done is set when linking has ended. From then on the files are shared, and nothing is counted.
+	done bool
+}
+
+const (
+	// maxLinkSteps bounds the searches of the linker to a second or two.
+	maxLinkSteps = 200_000_000
+	// maxColumns is the value of linkCost.columns from which on lines are broken.
+	maxColumns = 100_000_000
+	// nameSteps is the price of building a name and comparing it.
+	nameSteps = 32
+	// nameByteSteps is the price of one byte of a full name. It bounds the memory of the linked files and the size of
+	// the normalized text, in which every name is a full name.
+	nameByteSteps = 16
+	// optionByteSteps is the price of copying one byte of the text of an option. It bounds the memory of the copies.
+	optionByteSteps = 256
+)
+
+var errLinkCost = fmt.Errorf("%w: linking it takes more than %d steps: import fewer files, or split its largest types",
+	ErrTooLarge, maxLinkSteps)
+
+func (c *linkCost) spend(steps int64) error {
+	if c.steps += steps; c.steps > maxLinkSteps {
+		return errLinkCost
+	}
+	return nil
+}
+
+// prepareText returns the text to give to the parser, or an error if it has too many signs. The parser takes
+// hundreds of bytes for each sign, and thousands for each bracket that is open.
+//
+// The parser also scans the line up to each comment, import and reserved name to find its column. Once that could
+// become expensive, which takes lines of tens of KiB, prepareText breaks the line after each list item, statement and
+// comment. Errors after that point have higher line numbers than in the original.
+func (c *linkCost) prepareText(text string) (string, error) {
+	var prepared strings.Builder
+	for depth, signs, column := 0, 0, 0; depth <= maxDepth && signs <= maxNodes; signs++ {
+		i := strings.IndexAny(text, `{}[]<>;,."'/`)
+		if i < 0 {
+			return prepared.String() + text, nil
+		}
+		sign, rest := text[i], skipSign(text[i:])
+		switch sign {
+		case '{', '[', '<':
+			depth++
+		case '}', ']', '>':
+			depth = max(0, depth-1)
+		}
+		passed := text[:len(text)-len(rest)]
+		if end := strings.LastIndexByte(passed, '\n'); end >= 0 {
+			column = -end
+		}
+		column += len(passed)
+		prepared.WriteString(passed)
+		if c.columns += int64(column); c.columns > maxColumns && (sign == ';' || sign == ',' || sign == '/') {
+			prepared.WriteByte('\n')
+			column = 0
+		}
+		text = rest
+	}
+	return "", fmt.Errorf("%w: it may have %d levels of brackets and %d signs", ErrTooLarge, maxDepth, maxNodes)
+}
+
+// skipSign returns what follows the sign, string or comment with which the text begins.
+func skipSign(text string) (rest string) {
+	switch sign := text[0]; {
+	case strings.HasPrefix(text, "/*"):
+		_, rest, _ = strings.Cut(text[2:], "*/")
+	case strings.HasPrefix(text, "//"):
+		_, rest, _ = strings.Cut(text, "\n")
+	case sign == '"' || sign == '\'':
+		i := 1
+		for ; i < len(text) && text[i] != sign; i++ {
+			if text[i] == '\\' {
+				i++
+			}
+		}
+		rest = text[min(i+1, len(text)):]
+	default:
+		rest = text[1:]
+	}
+	return rest
+}
+
+// admitWritten checks a declaration before the parser turns it into a descriptor.
+//
+// The parser copies the options of an extensions statement to each of its ranges, so the copies are charged. Two fields
+// of one name are rejected. The linker would do so too, but before that the parser takes cubic time to invent distinct
+// names for the oneofs of optional fields.
+func (c *linkCost) admitWritten(e *element) error {
+	if len(e.spans) > 1 {
+		if err := c.spend(optionByteSteps * int64(len(e.spans)-1) * int64(len(optionLines(e)))); err != nil {
+			return err
+		}
+	}
+	seen := map[string]bool{}
+	for _, child := range e.children {
+		if child.keyword == "field" || child.keyword == "group" {
+			if seen[child.name] {
+				return fmt.Errorf("%s %.200s has %.200s twice: rename one", e.keyword, e.name, child.name)
+			}
+			seen[child.name] = true
+		}
+		if err := c.admitWritten(child); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// admit checks the names of a file that is about to be linked, and charges for the searches within it.
+func (c *linkCost) admit(file *descriptorpb.FileDescriptorProto) error {
+	longest, total := declaredNames(file.ProtoReflect(), len(file.GetPackage()))
+	for _, name := range append(referencedNames(file), file.Dependency...) {
+		longest = max(longest, len(strings.TrimPrefix(name, ".")))
+	}
+	if longest > maxName {
+		return fmt.Errorf("a full name has %d bytes, and may have %d", longest, maxName)
+	}
+	steps, searches := nameByteSteps*total, 0
+	visit(file, func(m proto.Message) {
+		switch m := m.(type) {
+		case *descriptorpb.DescriptorProto:
+			c.longestList = max(c.longestList, int64(len(m.Field)), int64(len(m.ExtensionRange)))
+			steps += int64(len(m.Field)) * int64(len(m.OneofDecl)+nameSteps*mapsAndGroups(m))
+		case *descriptorpb.EnumDescriptorProto:
+			c.longestList = max(c.longestList, int64(len(m.Value)))
+		case *descriptorpb.FieldDescriptorProto:
+			if m.Extendee != nil || m.DefaultValue != nil {
+				searches++
+			}
+		case *descriptorpb.UninterpretedOption:
+			searches += len(m.Name) + len(m.GetAggregateValue())/4
+		}
+	})
+	return c.spend(steps + int64(searches)*c.longestList)
+}
+
+// mapsAndGroups counts the fields of m whose types are searched for by name among their siblings.
+func mapsAndGroups(m *descriptorpb.DescriptorProto) (n int) {
+	for _, nested := range m.NestedType {
+		if nested.GetOptions().GetMapEntry() {
+			n++
+		}
+	}
+	for _, f := range m.Field {
+		if f.GetType() == descriptorpb.FieldDescriptorProto_TYPE_GROUP {
+			n++
+		}
+	}
+	return n
+}
+
+// declaredNames returns the size in bytes of the longest full name that is declared in m, and of all of them together.
+// scope is the size of the full name of m.
+func declaredNames(m protoreflect.Message, scope int) (longest int, total int64) {
+	longest = scope
+	for _, part := range inner(m) {
+		if named, ok := part.Interface().(interface{ GetName() string }); ok {
+			size := scope + 1 + len(named.GetName())
+			innerLongest, innerTotal := declaredNames(part, size)
+			longest, total = max(longest, innerLongest), total+int64(size)+innerTotal
+		}
+	}
+	return longest, total
+}
+
+// referencedNames returns the names of the types and options that a file uses. After linking they are full names.
+func referencedNames(file *descriptorpb.FileDescriptorProto) (names []string) {
+	visit(file, func(m proto.Message) {
+		switch m := m.(type) {
+		case *descriptorpb.FieldDescriptorProto:
+			names = append(names, m.GetTypeName(), m.GetExtendee())
+		case *descriptorpb.MethodDescriptorProto:
+			names = append(names, m.GetInputType(), m.GetOutputType())
+		case *descriptorpb.UninterpretedOption_NamePart:
+			names = append(names, m.GetNamePart())
+		}
+	})
+	return names
+}
+
+// meteredFile counts how often the linker visits a file, which it does several times per import for each name that it
+// looks up. The linker has no way to return an error from here, so meteredFile panics with errLinkCost, and
+// parseProtobuf recovers.
+type meteredFile struct {
+	parser.Result
+	cost *linkCost
+	// visitSteps is the price of one visit, which may scan the imports of the file.
+	visitSteps int64
+}
+
+func (c *linkCost) meter(file *descriptorpb.FileDescriptorProto) meteredFile {
+	return meteredFile{parser.ResultWithoutAST(file), c, int64(4 + len(file.Dependency)/32)}
+}
+
+func (f meteredFile) FileDescriptorProto() *descriptorpb.FileDescriptorProto {
+	if !f.cost.done {
+		if err := f.cost.spend(f.visitSteps); err != nil {
+			panic(err)
+		}
+	}
+	return f.Result.FileDescriptorProto()
+}
