@@ -22,19 +22,8 @@ type configScope struct {
 
 type configChange struct {
 	Name      string  `json:"name"`
-	Value     *scalar `json:"value"`
+	Value     *string `json:"value"`
 	Operation string  `json:"operation"`
-}
-
-// scalar is a string, a number or a truth value, as text: Confluent's takes one for the other.
-type scalar string
-
-func (s *scalar) UnmarshalJSON(b []byte) error {
-	if slices.Contains([]byte(`"n{[`), b[0]) {
-		return json.Unmarshal(b, (*string)(s))
-	}
-	*s = scalar(b)
-	return nil
 }
 
 func (s configScope) names(c *call) ([]string, error) {
@@ -138,7 +127,8 @@ func (s configScope) alter(c *call, changes configChanges) error {
 		if err != nil {
 			return web.Errorf(http.StatusBadRequest, "The operation on %s is SET or DELETE, not %s", change.Name, change.Operation)
 		}
-		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: change.Name, Op: op, Value: (*string)(change.Value)})
+		resource.Configs = append(resource.Configs,
+			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: change.Name, Op: op, Value: change.Value})
 	}
 	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}, ValidateOnly: changes.ValidateOnly}
 	resp, err := req.RequestWith(c.ctx, c.id.Client())

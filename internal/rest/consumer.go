@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/pattern"
 	"moldau.dev/moldau/internal/serde"
 	"moldau.dev/moldau/internal/web"
 )
@@ -148,10 +149,14 @@ func (k *consumer) subscribe(c *call) (any, error) {
 	}
 	opts := []kgo.Opt{kgo.ConsumeTopics(body.Topics...)}
 	if body.Pattern != "" {
-		if _, err := serde.PatternSize(body.Pattern); err != nil {
+		whole, err := pattern.WholeJava(body.Pattern)
+		if err == nil {
+			_, err = serde.PatternSize(whole.String())
+		}
+		if err != nil {
 			return nil, web.Errorf(http.StatusUnprocessableEntity, "topic_pattern is wrong: %v", err)
 		}
-		opts = []kgo.Opt{kgo.ConsumeTopics("^(?:" + body.Pattern + ")$"), kgo.ConsumeRegex()}
+		opts = []kgo.Opt{kgo.ConsumeTopics(whole.String()), kgo.ConsumeRegex()}
 	}
 	for _, topic := range body.Topics {
 		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationRead); err != nil {

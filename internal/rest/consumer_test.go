@@ -14,18 +14,19 @@ func TestConsumerWorksThroughAnyNode(t *testing.T) {
 	a.create("t", 1)
 	awaitTopic(t, nodes)
 	a.sending("binary").want(`POST /topics/t {"records":[{"value":"MA==","timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},{"value":"MQ==","timestamp":5000},{"value":"ew=="},{"value":"Mw=="}]}`, 200)
+	a.sending("binary").want(`POST /topics/t {"records":[{"value":"MA==","partition":"7"}]}`, 404)
 	create := `POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`
 	b.want(create, 200, b.base+instance)
 	a.want(create, 409, "40902")
 	c.want(poll, 409, "40903")
-	c.want("POST "+instance+`/subscription {"topic_pattern":"t|u"}`, 204)
+	c.want("POST "+instance+`/subscription {"topic_pattern":"\\u0074|u"}`, 204)
 	a.with("Accept", "application/vnd.kafka.avro.v2+json").want(poll, 406, "40601")
 	a.await(poll, 200, `[{"topic":"t","key":null,"value":0,"partition":0,"offset":0,"timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},`, `"offset":1`, `!"offset":3`)
 	c.want("GET "+instance+"/subscription", 200, `["t"]`)
 	c.want("GET "+instance+"/offsets", 200, `"offsets":[]`) // Nothing is committed until the client comes again.
 	c.want(poll, 422, "Offset 2 of t-0")
 	c.want("GET "+instance+"/offsets", 200, `"offset":2`)
-	b.want("POST "+instance+`/positions {"offsets":[{"topic":"t","partition":0,"offset":3}]}`, 204)
+	b.want("POST "+instance+`/positions {"offsets":[{"topic":"t","partition":"0","offset":"3"}]}`, 204)
 	b.want("HEAD "+instance+"/records", 405) // It would lose them.
 	a.want(poll, 200, `"value":3`)
 	a.want("POST "+instance+`/offsets {"offsets":[{"topic":"t","partition":0,"offset":0,"metadata":"m"}]}`, 200)

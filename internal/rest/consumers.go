@@ -81,17 +81,18 @@ func (c *call) createConsumer() (any, error) {
 	var body struct {
 		ID, Name, Format string
 		Reset            string `json:"auto.offset.reset"`
-		AutoCommit       scalar `json:"auto.commit.enable"`
-		MinBytes         scalar `json:"fetch.min.bytes"`
-		WaitMs           scalar `json:"consumer.request.timeout.ms"`
+		AutoCommit       string `json:"auto.commit.enable"`
+		MinBytes         string `json:"fetch.min.bytes"`
+		WaitMs           string `json:"consumer.request.timeout.ms"`
 		Isolation        string `json:"isolation.level"`
 	}
 	if err := web.ReadJSON(c.r, &body); err != nil {
 		return nil, err
 	}
 	q := parameters{Values: url.Values{
-		"format": {body.Format}, "auto.offset.reset": {body.Reset}, "auto.commit.enable": {string(body.AutoCommit)},
-		"fetch.min.bytes": {string(body.MinBytes)}, "consumer.request.timeout.ms": {string(body.WaitMs)}, "isolation.level": {body.Isolation},
+		"format": {body.Format}, "auto.offset.reset": {body.Reset}, "auto.commit.enable": {body.AutoCommit},
+		"fetch.min.bytes": {body.MinBytes}, "consumer.request.timeout.ms": {body.WaitMs},
+		"isolation.level": {body.Isolation},
 	}}
 	k := &consumer{
 		proxy: c.proxy, owner: c.id, name: c.consumerName(), turns: make(chan (<-chan struct{})), done: make(chan struct{}),
@@ -100,7 +101,7 @@ func (c *call) createConsumer() (any, error) {
 		uncommitted: q.choice("isolation.level", "read_uncommitted", "read_committed") == "read_uncommitted",
 	}
 	k.format, _ = parseFormat(q.choice("format", "binary", "json", "avro", "protobuf", "jsonschema"))
-	if n, _ := strconv.Atoi(string(body.MinBytes)); n < -1 {
+	if n, _ := strconv.Atoi(body.MinBytes); n < -1 {
 		q.check("fetch.min.bytes", errors.New("want -1 or more"))
 	}
 	if q.err != nil {

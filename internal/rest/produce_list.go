@@ -26,9 +26,9 @@ func (c *call) produceList() (any, error) {
 	var body struct {
 		Records     bounded[listedRecord] `json:"records"`
 		KeySchema   string                `json:"key_schema"`
-		KeyID       scalar                `json:"key_schema_id"`
+		KeyID       string                `json:"key_schema_id"`
 		ValueSchema string                `json:"value_schema"`
-		ValueID     scalar                `json:"value_schema_id"`
+		ValueID     string                `json:"value_schema_id"`
 	}
 	format, err := c.sentFormat()
 	if err := cmp.Or(err, web.ReadJSON(c.r, &body)); err != nil {
@@ -94,7 +94,7 @@ type listedOffset struct {
 type listedPart struct {
 	name, text  string
 	format      serde.Type
-	id          scalar
+	id          string
 	codeMissing int
 	chosen      *partEncoding
 }
@@ -106,7 +106,7 @@ func (l *listedPart) encode(p *producer, data json.RawMessage) (b []byte, err er
 	if l.chosen == nil {
 		choice := schemaChoice{Type: l.format, part: l.name}
 		if l.format.HasSchema() {
-			id, _ := strconv.ParseInt(string(l.id), 10, 32) // What is no number is no id.
+			id, _ := strconv.ParseInt(l.id, 10, 32) // What is no number is no id.
 			if choice.ID, choice.Text = int32(id), l.text; id == 0 && l.text == "" {
 				return nil, web.Errorf(l.codeMissing, "A %s of the format %s needs %[1]s_schema or %[1]s_schema_id", l.name, l.format)
 			}

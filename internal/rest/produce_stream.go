@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/jackson"
 	"moldau.dev/moldau/internal/serde"
 	"moldau.dev/moldau/internal/web"
 )
@@ -95,7 +96,7 @@ func (c *call) produceBatch() (any, error) {
 	distinct := map[string]bool{}
 	ids := each(body.Entries, func(raw json.RawMessage) string {
 		var named struct{ ID string }
-		_ = json.Unmarshal(raw, &named) // Then it has none.
+		_ = jackson.Unmarshal(raw, &named) // Then it has none.
 		distinct[named.ID] = true
 		return named.ID
 	})
@@ -132,7 +133,7 @@ func (p *producer) deliver(entries []json.RawMessage) []object {
 	for i, raw := range entries {
 		reports[i] = object{"error_code": http.StatusOK, "cluster_id": p.clusterID, "topic_name": p.topic.Topic}
 		var e entry
-		wrong := web.JSONError(json.Unmarshal(raw, &e))
+		wrong := web.JSONError(jackson.Unmarshal(raw, &e))
 		if wrong == nil && e.Key == nil && e.Value == nil && !bytes.Contains(raw, []byte("null")) && e.Headers == nil {
 			wrong = web.Errorf(http.StatusBadRequest, `A record has a key, a value or headers: {"value":{"type":"JSON","data":…}}`)
 		}

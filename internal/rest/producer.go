@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/jackson"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/serde"
 	"moldau.dev/moldau/internal/web"
@@ -303,5 +304,5 @@ func (l *bounded[T]) UnmarshalJSON(b []byte) error {
 	if len(count) > maxRecords {
 		return web.Errorf(http.StatusRequestEntityTooLarge, "A list has more than %d elements: send fewer at once", maxRecords)
 	}
-	return json.Unmarshal(b, (*[]T)(l))
+	return jackson.Unmarshal(b, (*[]T)(l))
 }

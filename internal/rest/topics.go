@@ -52,7 +52,8 @@ func (c *call) createTopic() (any, error) {
 		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: body.Replicas[p]})
 	}
 	for _, config := range body.Configs {
-		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: config.Name, Value: (*string)(config.Value)})
+		topic.Configs = append(topic.Configs,
+			kmsg.CreateTopicsRequestTopicConfig{Name: config.Name, Value: config.Value})
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics, req.ValidateOnly = append(req.Topics, topic), body.ValidateOnly

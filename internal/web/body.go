@@ -12,6 +12,8 @@ import (
 	"path"
 	"strings"
 	"time"
+
+	"moldau.dev/moldau/internal/jackson"
 )
 
 const (
@@ -101,13 +103,13 @@ func (h *Host) bufferBody(r *http.Request) (release func(), err error) {
 }
 
 // ReadJSON reads the body into v, which stays as it is if there is none. The error has the status
-// 400 for what is not JSON, and 422 for JSON of another shape.
+// 400 for what is not JSON, and 422 for JSON of another shape. Scalars are converted as by jackson.Unmarshal.
 func ReadJSON(r *http.Request, v any) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil || len(bytes.TrimSpace(body)) == 0 {
 		return err
 	}
-	return JSONError(json.Unmarshal(body, v))
+	return JSONError(jackson.Unmarshal(body, v))
 }
 
 // JSONError gives an error of decoding a request as ReadJSON does.
