@@ -3,7 +3,6 @@ package registry
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/jackson"
 	"moldau.dev/moldau/internal/registry/catalog"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/web"
@@ -34,6 +34,8 @@ type call struct {
 
 	// subject is that of the path, in its context, and what it is an alias for.
 	subject catalog.Subject
+	// work waits for a turn to work on schemas. Only an authorized call may ask for one.
+	work func() error
 	// timeless is set by a handler whose answer no later record but a permanent delete would change.
 	timeless bool
 }
@@ -111,7 +113,10 @@ func (c *call) decode(v any) error {
 	if len(c.body) == 0 {
 		return web.Errorf(http.StatusUnprocessableEntity, "The request needs a body in JSON")
 	}
-	return web.JSONError(json.Unmarshal(c.body, v))
+	if err := c.work(); err != nil { // Decoded, the body may be a hundred times as large.
+		return err
+	}
+	return web.JSONError(jackson.Unmarshal(c.body, v))
 }
 
 // page gives the part of a list that offset and limit ask for; never nil.

@@ -24,7 +24,7 @@ type registry struct {
 	parsed parseCache
 	// writing keeps the writes of this process from fencing each other. working leaves half the
 	// processors to the broker, whatever schemas come.
-	writing, working turn
+	writing, working *fairTurn
 	following        sync.WaitGroup
 }
 
@@ -33,6 +33,8 @@ const (
 	requestTimeout = 25 * time.Second
 	// patience is how long a request waits for a leader if what is known will do.
 	patience = 2 * time.Second
+	// maxWriteTurn bounds how long a request may work on schemas while it keeps others from writing.
+	maxWriteTurn = time.Second
 	// followEvery bounds how long an id is still known after another node has deleted it for good.
 	followEvery = time.Second
 )
@@ -45,7 +47,7 @@ func Open(host *web.Host) (web.Handler, error) {
 	}
 	r := &registry{
 		host: host, store: newStore(client, host.Logger), routes: routes(),
-		writing: make(turn, 1), working: make(turn, max(1, runtime.GOMAXPROCS(0)/2)),
+		writing: newFairTurn(1), working: newFairTurn(max(1, runtime.GOMAXPROCS(0)/2)),
 	}
 	r.following.Go(func() { r.follow(host.Context()) })
 	return r, nil
@@ -71,10 +73,10 @@ func (r *registry) follow(ctx context.Context) {
 
 // outcome is what a request would be answered on a snapshot, if its records came next.
 type outcome struct {
-	base    *snapshot
-	answer  any
-	records []catalog.Record
-	err     error
+	base     *snapshot
+	response any
+	records  []catalog.Record
+	err      error
 }
 
 func (o outcome) isRead() bool { return o.err == nil && len(o.records) == 0 }
@@ -83,8 +85,8 @@ func (o outcome) isRead() bool { return o.err == nil && len(o.records) == 0 }
 func (r *registry) execute(c *call) (any, error) {
 	known := r.store.current.Load()
 	if known != nil && c.route.byID {
-		if o := r.decide(c, known); o.isRead() && c.timeless {
-			return o.answer, nil
+		if o := r.decide(c.ctx, c, known); o.isRead() && c.timeless {
+			return o.response, nil
 		}
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
@@ -95,89 +97,97 @@ func (r *registry) execute(c *call) (any, error) {
 	at, err := r.store.catchUp(soon)
 	if err != nil {
 		if known != nil {
-			if o := r.decide(c, known); o.isRead() {
-				return o.answer, nil
+			if o := r.decide(c.ctx, c, known); o.isRead() {
+				return o.response, nil
 			}
 		}
 		if at, err = r.store.catchUp(ctx); err != nil {
 			return nil, unreadable(err)
 		}
 	}
-	o := r.decide(c, at)
+	o := r.decide(c.ctx, c, at)
 	if e, ok := errors.AsType[*catalog.Error](o.err); ok && e.Code == catalog.SchemaNotFound && c.route.byID {
 		if at, err = r.store.catchUpSurely(ctx); err != nil {
 			return nil, unreadable(err)
 		}
-		o = r.decide(c, at)
+		o = r.decide(c.ctx, c, at)
 	}
 	if o.err != nil || o.isRead() {
-		return o.answer, o.err
+		return o.response, o.err
 	}
 	return r.write(c, o)
 }
 
-// write decides anew until nobody has come in between.
+// write appends the records of an outcome. If another write has come first, it decides again.
 func (r *registry) write(c *call, o outcome) (any, error) {
 	if err := r.host.Writable(); err != nil {
 		return nil, err
 	}
-	if err := r.writing.take(c.ctx); err != nil {
-		return nil, errBusy
+	for o.err == nil && !o.isRead() {
+		if o = r.writeInTurn(c, o); !errors.Is(o.err, errBusy) || c.ctx.Err() != nil {
+			break
+		}
+		o = r.decide(c.ctx, c, o.base) // Deciding takes long, so it is done while others can write.
 	}
-	defer r.writing.leave()
+	return o.response, o.err
+}
+
+// writeInTurn is write while this process starts no other write. The outcome has errBusy if the request has ended, or
+// if deciding again takes longer than maxWriteTurn.
+func (r *registry) writeInTurn(c *call, o outcome) outcome {
+	writing := r.writing.ticket(c.who.Principal)
+	defer writing.leave()
+	if writing.take(c.ctx) != nil {
+		return outcome{base: o.base, err: errBusy}
+	}
 	for {
 		at, err := r.store.catchUp(c.ctx)
 		if err != nil {
-			return nil, unreadable(err)
+			return outcome{err: unreadable(err)}
 		}
 		if at.State != o.base.State {
-			if o = r.decide(c, at); o.err != nil || o.isRead() {
-				return o.answer, o.err
+			brief, cancel := context.WithTimeout(c.ctx, maxWriteTurn)
+			o = r.decide(brief, c, at)
+			if cancel(); o.err != nil || o.isRead() {
+				return o
 			}
 		}
 		appended, err := r.store.append(c.ctx, at, o.records)
 		if err != nil {
-			return nil, storeError(catalog.TimedOut, "has not confirmed the write, which may yet take effect", err)
+			err = storeError(catalog.TimedOut, "has not confirmed the write, which may yet take effect", err)
+			return outcome{err: err}
 		}
 		if appended {
 			soon, cancel := context.WithTimeout(c.ctx, patience)
 			defer cancel()
 			_, _ = r.store.round(soon) // So that an id that is deleted is gone here at once. The write holds either way.
-			return o.answer, nil
+			return o
 		}
 	}
 }
 
 var errBusy = catalog.Errorf(catalog.TimedOut, "The registry is busy with other schemas, or this one has too many versions to compare with: try again")
 
-func (r *registry) decide(c *call, at *snapshot) outcome {
-	var (
-		working bool
-		late    error
-	)
-	defer func() {
-		if working {
-			r.working.leave()
+// decide runs the handler of a call on a snapshot. The call queues for a turn to work before it decodes its body and
+// again before each schema that it parses, so other principals wait for one such step and not for the whole call.
+// The outcome has errBusy if ctx ends before the last of these steps begins.
+func (r *registry) decide(ctx context.Context, c *call, at *snapshot) outcome {
+	working, late := r.working.ticket(c.who.Principal), false
+	defer working.leave()
+	c.work = func() error {
+		if late = working.take(ctx) != nil; late {
+			return errBusy
 		}
-	}()
-	work := func() error {
-		if late = c.ctx.Err(); late == nil && !working {
-			late = r.working.take(c.ctx)
-			working = late == nil
-		}
-		return late
-	}
-	if len(c.body) > 0 && work() != nil { // Decoded, it may be a hundred times as large.
-		return outcome{base: at, err: errBusy}
+		return nil
 	}
 	c.View = &catalog.View{State: at.State, Parse: func(source schema.Source) (*schema.Schema, error) {
-		if err := work(); err != nil {
+		if err := c.work(); err != nil {
 			return nil, err
 		}
 		return r.parsed.parse(source)
 	}}
 	answer, err := c.answer()
-	if late != nil {
+	if late {
 		err = errBusy
 	}
 	return outcome{at, answer, c.Records(), err}

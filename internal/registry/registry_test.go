@@ -174,17 +174,56 @@ func TestAListDoesNotWriteOneReferenceOutWithoutEnd(t *testing.T) {
 	expect(t, ask(base, "GET /schemas?format=resolved&limit=4"), "200 [{")
 }
 
+func TestScalarsAreTakenAsJacksonTakesThem(t *testing.T) {
+	base := start(t, 1)[0].Registry
+	for _, c := range [][2]string{
+		{`POST /subjects/a/versions {"schema":"\"int\"","version":"1","metadata":{"properties":{"n":1}}}`, `"n":"1"`},
+		{`POST /subjects/b/versions {"schema":"[]","references":[{"name":"a","subject":"a","version":"1"}]}`, "200"},
+		{`POST /subjects/b/versions {"schema":"\"int\"","version":"one"}`, `version\" cannot be this string`},
+		{`PUT /config/a {"normalize":"true"}`, "200"},
+		{"GET /config/a", `"normalize":true`},
+	} {
+		expect(t, ask(base, c[0]), c[1])
+	}
+}
+
+func TestWorkOnSchemasComesAfterAuthorization(t *testing.T) {
+	opened := make(chan *registry, 1)
+	open := func(host *web.Host) (web.Handler, error) {
+		handler, err := Open(host)
+		opened <- handler.(*registry)
+		return handler, err
+	}
+	t.Parallel()
+	base := webtest.Start(t, web.Services{Registry: open}, 1, securedSettings...)[0].Registry
+	alice := strings.Replace(base, "//", "//alice:p@", 1)
+	await(t, "the registry", func() bool { return ask(alice, "GET /subjects") == "200 []" })
+	working := (<-opened).working.shared
+	for range cap(working) {
+		working <- struct{}{}
+	}
+	expect(t, ask(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
+}
+
 func TestReadOnlySwitch(t *testing.T) {
 	node := start(t, 1, "moldau.http.read.only=true")[0]
 	expect(t, ask(node.Registry, "POST /subjects/a/versions {\"schema\":`\"int\"`}"), "moldau.http.read.only")
 	expect(t, ask(node.Registry, "POST /compatibility/subjects/a/versions {\"schema\":`\"int\"`}"), "200")
 }
 
+// securedSettings give a node the super user root and the user alice, who has no ACLs.
+var securedSettings = []string{
+	"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+	"super.users=User:root;User:ANONYMOUS",
+	"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+	"inter.broker.listener.name=PLAINTEXT",
+	"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+	"listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required " +
+		`username="root" password="p" user_root="p" user_alice="p";`,
+}
+
 func TestASubjectCountsAsItsTopic(t *testing.T) {
-	node := start(t, 1, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:root;User:ANONYMOUS",
-		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
-		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		`listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="root" password="p" user_root="p" user_alice="p";`)[0]
+	node := start(t, 1, securedSettings...)[0]
 	root, alice := strings.Replace(node.Registry, "//", "//root:p@", 1), strings.Replace(node.Registry, "//", "//alice:p@", 1)
 	admin := kadm.NewClient(connect(t, node, kgo.SASL(plain.Auth{User: "root", Pass: "p"}.AsMechanism())))
 	must(admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).Operations(write, configure)))

@@ -76,6 +76,9 @@ func (c *call) proposal() (catalog.Proposal, error) {
 	if err := c.decode(&p); err != nil {
 		return p, err
 	}
+	if len(p.References) > catalog.MaxImports { // Authorizing each may take a request to the cluster.
+		return p, catalog.ErrTooManyImports
+	}
 	for _, r := range p.References {
 		if err := c.authorize(r.Subject, read); err != nil {
 			return p, err

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"crypto/md5"
 	"encoding/binary"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -39,17 +38,8 @@ type Metadata struct {
 	Sensitive  []Text            `json:"sensitive,omitempty"`
 }
 
-// Text is a string that JSON may also give as a number or a boolean.
+// Text is a string in metadata or in a rule.
 type Text string
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (t *Text) UnmarshalJSON(b []byte) error {
-	if bytes.ContainsAny(b[:1], `"[{n`) {
-		return json.Unmarshal(b, (*string)(t))
-	}
-	*t = Text(b)
-	return nil
-}
 
 // Properties with a meaning: the number of the version, and field names that must not be used.
 const (

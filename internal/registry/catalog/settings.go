@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/jackson"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -106,7 +107,7 @@ func (v *View) Configure(subject Subject, changes map[string]json.RawMessage) er
 	if level, ok := changes["compatibility"]; ok {
 		fields["compatibilityLevel"] = level
 	}
-	err := json.Unmarshal(marshal(fields), &c)
+	err := jackson.Unmarshal(marshal(fields), &c)
 	c.Level, c.Policy = Level(strings.ToUpper(string(c.Level))), schema.Policy(strings.ToUpper(string(c.Policy)))
 	switch {
 	case err != nil:

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"moldau.dev/moldau/internal/jackson"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -73,7 +74,7 @@ func (s *State) replay(r Record) error {
 	}
 	var v value
 	present := r.Value != nil
-	if err := json.Unmarshal(r.Value, &v); err != nil && present {
+	if err := jackson.Unmarshal(r.Value, &v); err != nil && present {
 		return err
 	}
 	switch k.Type {
@@ -145,7 +146,7 @@ func without[T comparable](list []T, item T) []T {
 
 func (s *State) replayVersion(k key, r Record) error {
 	v := &Version{TimestampMs: r.TimestampMs, size: len(r.Value)}
-	if err := json.Unmarshal(r.Value, v); err != nil && r.Value != nil {
+	if err := jackson.Unmarshal(r.Value, v); err != nil && r.Value != nil {
 		return err
 	}
 	old := s.at(k)

@@ -22,11 +22,14 @@ type View struct {
 const (
 	// maxStateSize bounds the memory of a State, in bytes: beyond it nothing is added.
 	maxStateSize = 512 << 20
-	// maxImports bounds the schemas that one refers to, directly or not.
-	maxImports = 1000
+	// MaxImports bounds the schemas that one refers to, directly or not.
+	MaxImports = 1000
 	// maxSweep bounds the orphans that one write removes on its way.
 	maxSweep = 100
 )
+
+// ErrTooManyImports is the error for a schema with more than MaxImports references.
+var ErrTooManyImports = Errorf(TooLarge, "The schema refers to more than %d others", MaxImports)
 
 // Records gives what is to be appended, all or nothing; none if the request changes nothing.
 func (v *View) Records() []Record {
@@ -101,8 +104,8 @@ func (v *View) imports(subject Subject, references []Reference) (imports []schem
 			if seen[r.Name] {
 				continue
 			}
-			if seen[r.Name] = true; len(seen) > maxImports {
-				return Errorf(TooLarge, "The schema refers to more than %d others", maxImports)
+			if seen[r.Name] = true; len(seen) > MaxImports {
+				return ErrTooManyImports
 			}
 			target, err := v.referenced(from, r, All)
 			if err == nil {
