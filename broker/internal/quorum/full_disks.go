@@ -144,6 +144,9 @@ func recordPriority(r metadata.Record) metadatalog.Priority {
 			return metadatalog.PriorityGrowth
 		}
 	case *metadata.ConfigRecord:
+		if r.Name == "min.insync.replicas" { // It is part of the result that lets a new broker join.
+			return metadatalog.PriorityUpkeep
+		}
 		if r.Value != nil && r.Name != "retention.ms" && r.Name != "retention.bytes" {
 			return metadatalog.PriorityGrowth
 		}
