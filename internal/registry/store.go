@@ -213,3 +213,17 @@ func (s *store) known() *catalog.State {
 	}
 	return new(catalog.State)
 }
+
+// turn lets as many in as it has room for, in the order in which they come.
+type turn chan struct{}
+
+func (t turn) take(ctx context.Context) error {
+	select {
+	case t <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (t turn) leave() { <-t }

@@ -78,7 +78,8 @@ func (c cause) explain(key string) string {
 	case causeNoLeader:
 		return "the controllers have no leader: a majority of them must be up and reach each other"
 	case causeOtherCluster:
-		return "the controllers belong to another cluster than this node's log directories, or have other node IDs: " +
+		return "the controllers belong to another cluster than this node's log directories, " +
+			"have lost their metadata, or have other node IDs: " +
 			"correct " + key + " or log.dirs"
 	case causeBrokerListener:
 		return key + " names a broker listener: use the port of a listener in controller.listener.names"
