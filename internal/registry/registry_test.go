@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -198,10 +199,7 @@ func TestWorkOnSchemasComesAfterAuthorization(t *testing.T) {
 	base := webtest.Start(t, web.Services{Registry: open}, 1, securedSettings...)[0].Registry
 	alice := strings.Replace(base, "//", "//alice:p@", 1)
 	await(t, "the registry", func() bool { return ask(alice, "GET /subjects") == "200 []" })
-	working := (<-opened).working.shared
-	for range cap(working) {
-		working <- struct{}{}
-	}
+	defer must((<-opened).working.Acquire(t.Context(), math.MaxInt64)).Release() // The whole pool.
 	expect(t, ask(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
 }
 
