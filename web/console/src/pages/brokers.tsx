@@ -24,7 +24,14 @@ interface Status {
   nodes: Node[];
   health: { silentVoters: number[] };
   quorum: { leaderId: number; replicas: { nodeId: number; voter: boolean; logEndOffset: Long | null; lag: Long | null; lastFetch: string | null }[] } | null;
-  troubledPartitions: { topic: string; partition: number; replicas: number[]; isr: number[]; state: string }[];
+  troubledPartitions: {
+    topic: string;
+    partition: number;
+    replicas: number[];
+    isr: number[];
+    state: string;
+    waitingFor?: number[];
+  }[];
 }
 
 interface LogDir {
@@ -74,6 +81,7 @@ export function Brokers() {
                     ["State", (p) => <Badge tone="bad">{p.state}</Badge>],
                     ["Replicas", (p) => p.replicas.join(", ")],
                     ["In sync", (p) => p.isr.join(", ")],
+                    ["Waiting for broker", (p) => p.waitingFor?.join(", ") ?? none],
                   ]}
                 />
               </>
