@@ -39,7 +39,7 @@ type securedNode struct {
 	proxy    atomic.Pointer[proxy]
 }
 
-func startSecured(t *testing.T) *securedNode {
+func startWithCredentials(t *testing.T) *securedNode {
 	n := &securedNode{provider: sasltest.Start(t)}
 	open := func(host *web.Host) (web.Handler, error) {
 		handler, err := Open(host)
@@ -319,7 +319,7 @@ var (
 // change only with a restart, and Kerberos tickets cannot be revoked. Package broker tests client certificates.
 func TestRevocation(t *testing.T) {
 	t.Parallel()
-	n := startSecured(t)
+	n := startWithCredentials(t)
 	root := plain.Auth{User: "root", Pass: "secret"}.AsMechanism()
 	for _, m := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
 		ways := slices.Concat([]wayIn{openConnection, newConnection, tokenCreation, consoleSession}, httpWays)
