@@ -59,7 +59,9 @@ func (b *Browser) Admit(ctx context.Context) error {
 		return err
 	}
 	defer turn.Release()
-	if err := pause.For(ctx, b.arrivals.Reserve().Delay()); err != nil {
+	arrival := b.arrivals.Reserve()
+	if err := pause.For(ctx, arrival.Delay()); err != nil {
+		arrival.Cancel() // Otherwise requests that are abandoned at once would delay all later reads.
 		return err
 	}
 	reader, err := b.readers.TryAcquire(fair.FromContext(ctx), 1)

@@ -1,12 +1,14 @@
 package browse
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -216,6 +218,23 @@ func TestQuotaAndReadersAreShared(t *testing.T) {
 	if _, err := c.Open(t.Context(), Query{Topic: "t"}); !errors.As(err, new(*fair.Error)) {
 		t.Errorf("one reader too many: %v", err)
 	}
+}
+
+func TestAbandonedReadsDoNotDelayLaterOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(0)
+		for range 10 * arrivalsPerSecond {
+			ctx, cancel := context.WithCancel(t.Context())
+			go b.Admit(ctx)
+			synctest.Wait()
+			cancel()
+			synctest.Wait()
+		}
+		began := time.Now()
+		if err := b.Admit(t.Context()); err != nil || time.Since(began) > time.Second/arrivalsPerSecond {
+			t.Errorf("the next read waited %v: %v", time.Since(began), err)
+		}
+	})
 }
 
 func FuzzCursor(f *testing.F) {
