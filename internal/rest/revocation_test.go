@@ -378,13 +378,15 @@ func TestRevocation(t *testing.T) {
 	})
 	t.Run("console session/logout ends its streams", func(t *testing.T) {
 		h := n.withPassword(t, kadm.ScramSha512)
-		browser := h.consoleSession()
-		works := h.follow(browser, "/rest")
-		if !works() {
-			t.Fatal("the stream does not work before the logout")
+		for _, ignored := range []string{"", "Negotiate x", "Basic !"} {
+			browser := h.consoleSession()
+			works := h.follow(browser.with("Authorization", ignored), "/rest")
+			if !works() {
+				t.Fatal("the stream does not work before the logout")
+			}
+			browser.want("DELETE /session", 200)
+			awaitEnd(t, fmt.Sprintf("stream with Authorization %q", ignored), works)
 		}
-		browser.want("DELETE /session", 200)
-		awaitEnd(t, "stream", works)
 	})
 	t.Run("console session/does not return with its user", func(t *testing.T) {
 		h := n.withPassword(t, kadm.ScramSha512)

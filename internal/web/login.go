@@ -66,14 +66,22 @@ func (c credentials) principal(claim string) string {
 	return fmt.Sprintf("Token:%x", sha256.Sum256([]byte(c.token)))
 }
 
+// headerCredentials returns the credentials of the Authorization header. If it reports false, only a session cookie
+// can authenticate the request.
+func headerCredentials(r *http.Request) (c credentials, found bool) {
+	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+		return credentials{token: token}, true
+	}
+	c.user, c.password, found = r.BasicAuth()
+	return c, found
+}
+
 // identify finds who has sent a request. The caller releases the identity.
 func (h *Host) identify(r *http.Request) (*Identity, error) {
 	var c credentials
 	if len(h.cluster.Mechanisms) > 0 {
 		var found bool
-		if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
-			c.token = token
-		} else if c.user, c.password, found = r.BasicAuth(); !found {
+		if c, found = headerCredentials(r); !found {
 			return h.identifySession(r)
 		}
 	}

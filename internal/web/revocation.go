@@ -77,7 +77,7 @@ func (id *Identity) refusal() error {
 func (h *Host) bindToLogin(id *Identity, w *response, r *http.Request, cancel func()) (unbind func()) {
 	w.id = id
 	stopIdentity, stopSession := context.AfterFunc(id.ctx, cancel), func() bool { return false }
-	if r.Header.Get("Authorization") == "" && len(h.cluster.Mechanisms) > 0 {
+	if _, inHeader := headerCredentials(r); !inHeader && len(h.cluster.Mechanisms) > 0 {
 		if w.session = h.sessions.find(r); w.session != nil {
 			stopSession = context.AfterFunc(w.session.ctx, cancel)
 		} else {
