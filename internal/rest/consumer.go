@@ -45,6 +45,8 @@ type consumer struct {
 	member  *kgo.Client        // Nil unless subscribed.
 	quit    context.CancelFunc // Ends what member is doing.
 	deleted bool
+	// subscriber is the owner that created member. It is held because member cannot connect after it has ended.
+	subscriber *web.Identity
 
 	mu sync.Mutex // Guards the fields below, which rebalances change at any time.
 	// positions has the assigned partitions.
@@ -146,7 +148,8 @@ func (k *consumer) leave() {
 		_ = k.member.LeaveGroupContext(ctx) // Else its session ends.
 		k.quit()
 		k.member.Close()
-		k.member = nil
+		k.subscriber.Release()
+		k.member, k.subscriber = nil, nil
 		k.reassign(func(p positions) { clear(p) })
 	}
 }
@@ -207,10 +210,15 @@ func (k *consumer) subscribe(c *call) (any, error) {
 		}
 	}
 	_, err := k.unsubscribe(c)
-	if len(body.Topics) > 0 || body.Pattern != "" {
-		k.member, err = k.owner.NewClient(append(opts, k.membership()...)...)
+	if len(body.Topics) == 0 && body.Pattern == "" {
+		return nil, err
 	}
-	return nil, err
+	if k.member, err = k.owner.NewClient(append(opts, k.membership()...)...); err != nil {
+		return nil, err
+	}
+	k.subscriber = k.owner
+	k.subscriber.Hold()
+	return nil, nil
 }
 
 // membership are the options of a client that takes part in the group and fetches nothing.

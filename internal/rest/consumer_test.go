@@ -1,6 +1,20 @@
 package rest
 
-import "testing"
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/web/webtest"
+)
 
 const (
 	instance = "/consumers/g/instances/i"
@@ -85,4 +99,44 @@ func TestOneClientCannotKeepAllConsumerInstances(t *testing.T) {
 	at(t, node.Console).want("GET /metrics", 200,
 		`moldau_http_rejections_total{resource="consumer instances",action="rejected"} 1`,
 		`moldau_http_rejections_total{resource="consumer instances",action="revoked"} 1`)
+}
+
+// A group member connects with the client options of the address that subscribed. They expire with their identity.
+func TestMemberKeepsItsIdentityWhenTheCallerMoves(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1)[0]
+	at(t, node.REST).create("t", 1)
+	var lifetimes sync.Map // From an address to the context of its latest identity.
+	seed := []kgo.Opt{kgo.SeedBrokers(node.Kafka)}
+	host := web.NewHost(web.Options{
+		Config:   config.HTTP{MaxRequestBytes: 1 << 20, ConsumerInstanceTimeout: time.Hour},
+		Services: web.Services{REST: Open}, Recheck: 10 * time.Millisecond,
+		Cluster: web.Cluster{Own: seed, User: func(ctx context.Context, _ string, from netip.Addr) []kgo.Opt {
+			lifetimes.Store(from.String(), ctx)
+			return seed
+		}},
+	})
+	defer host.Close()
+	server := &web.Server{MaxConnections: 100, Logger: slog.New(slog.DiscardHandler)}
+	defer server.Close()
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(web.REST, w, r) })
+	caller := func(address string) user { return at(t, "http://"+webtest.Listen(t, server, handler, address)) }
+	lifetime := func(address string) context.Context {
+		ctx, _ := lifetimes.Load(address)
+		return ctx.(context.Context)
+	}
+
+	first, second, idle := caller("10.0.0.1"), caller("10.0.0.2"), caller("10.0.0.3")
+	first.want(`POST /consumers/g {"name":"i"}`, 200)
+	first.want("POST "+instance+`/subscription {"topics":["t"]}`, 204)
+	second.want("GET "+instance+"/subscription", 200)
+	for range 3 { // Wait until unused identities have expired.
+		idle.want("GET /topics", 200)
+		<-lifetime("10.0.0.3").Done()
+	}
+	if lifetime("10.0.0.1").Err() != nil {
+		t.Fatal("the identity of the group member has expired")
+	}
+	second.want("DELETE "+instance+"/subscription", 204)
+	<-lifetime("10.0.0.1").Done()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/client"
@@ -188,12 +189,7 @@ func (id *Identity) askRights(ctx context.Context, on resource) (int32, error) {
 		}
 		return resp.Topics[0].AuthorizedOperations, nil
 	case kmsg.ACLResourceTypeGroup:
-		req := kmsg.DescribeGroupsRequest{Groups: []string{on.name}, IncludeAuthorizedOperations: true}
-		resp, err := req.RequestWith(ctx, id.Client())
-		if err != nil || len(resp.Groups) != 1 {
-			return 0, err
-		}
-		return resp.Groups[0].AuthorizedOperations, nil
+		return id.askGroupRights(ctx, on.name)
 	case kmsg.ACLResourceTypeCluster:
 		req := kmsg.NewDescribeClusterRequest()
 		req.IncludeClusterAuthorizedOperations = true
@@ -205,4 +201,22 @@ func (id *Identity) askRights(ctx context.Context, on resource) (int32, error) {
 	default:
 		return 0, nil
 	}
+}
+
+// askGroupRights uses a client of its own, because from version 6 on DescribeGroups returns no operations for a group
+// that does not exist yet or is not a classic group (KIP-1043).
+func (id *Identity) askGroupRights(ctx context.Context, group string) (int32, error) {
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.DescribeGroups.Int16(), 5)
+	client, err := id.NewClient(kgo.MaxVersions(versions))
+	if err != nil {
+		return 0, err
+	}
+	defer client.Close()
+	req := kmsg.DescribeGroupsRequest{Groups: []string{group}, IncludeAuthorizedOperations: true}
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil || len(resp.Groups) != 1 {
+		return 0, err
+	}
+	return resp.Groups[0].AuthorizedOperations, nil
 }
