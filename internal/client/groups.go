@@ -140,6 +140,7 @@ func (d *description) answered(name string, coordinator int32, err error) *Group
 
 func (d *description) classic(ctx context.Context, names []string) error {
 	described, err := d.admin.DescribeGroups(ctx, names...)
+	var large []*Group
 	for name, told := range described {
 		g := d.answered(name, told.Coordinator.NodeID, told.Err)
 		g.State, g.ProtocolType, g.Assignor = told.State, told.ProtocolType, told.Protocol
@@ -154,6 +155,47 @@ func (d *description) classic(ctx context.Context, names []string) error {
 				MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost,
 				Assigned: assigned.sorted(),
 			})
+		}
+		if g.listingSize() > maxUncheckedListing {
+			large = append(large, g)
+		}
+	}
+	return cmp.Or(err, d.dropUnknownPartitions(ctx, large))
+}
+
+// maxUncheckedListing is the listingSize up to which the assignments of a classic group are reported unchecked.
+const maxUncheckedListing = 64 << 10
+
+// listingSize estimates the bytes of a listing that has one entry, with all names, for each assigned partition.
+func (g *Group) listingSize() (size int64) {
+	const perEntry = 200
+	for _, m := range g.Members {
+		for topic, partitions := range m.Assigned {
+			entry := perEntry + len(g.Group) + len(m.MemberID) + len(m.ClientID) + len(topic)
+			size += int64(entry) * int64(len(partitions))
+		}
+	}
+	return size
+}
+
+// dropUnknownPartitions removes the partitions that do not exist, or that the user may not describe, from the
+// assignments of classic groups. The coordinator does not check these assignments. A group's leader can therefore
+// invent 250,000 partitions with a long topic name, and a listing of them would take gigabytes.
+//
+// Differs from Kafka: its tools and Confluent's REST proxy list such partitions, however many there are.
+func (d *description) dropUnknownPartitions(ctx context.Context, groups []*Group) error {
+	if len(groups) == 0 {
+		return nil
+	}
+	topics, err := d.admin.ListTopicsWithInternal(ctx) // After an error, all partitions count as unknown.
+	for _, g := range groups {
+		for i, m := range g.Members {
+			known := Assignment{}
+			for topic, partitions := range m.Assigned {
+				count := int32(len(topics[topic].Partitions))
+				known.add(topic, slices.DeleteFunc(partitions, func(p int32) bool { return p < 0 || p >= count }))
+			}
+			g.Members[i].Assigned = known
 		}
 	}
 	return err
@@ -240,10 +282,11 @@ func (a Assignment) add(name string, partitions []int32) {
 	}
 }
 
-// sorted sorts the partitions in place and returns a.
+// sorted sorts the partitions in place, removes duplicates and returns a.
 func (a Assignment) sorted() Assignment {
-	for _, partitions := range a {
+	for name, partitions := range a {
 		slices.Sort(partitions)
+		a[name] = slices.Compact(partitions)
 	}
 	return a
 }

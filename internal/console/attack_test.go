@@ -7,10 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/rest"
 	"moldau.dev/moldau/internal/web"
 	"moldau.dev/moldau/internal/web/webtest"
 )
@@ -53,6 +55,49 @@ func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
 	defer resp.Body.Close()
 	if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), `"total":2}`) {
 		t.Errorf("%.500s", body)
+	}
+}
+
+// A response repeats the names of topic and member for each partition, so it must not list invented partitions.
+func TestInventedPartitionsDoNotInflateResponses(t *testing.T) {
+	services := web.Services{Console: Open, REST: rest.Open}
+	node := webtest.Start(t, services, 1, "group.initial.rebalance.delay.ms=0")[0]
+	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	if _, err := kadm.NewClient(client).CreateTopic(t.Context(), 2, 1, nil, "real"); err != nil {
+		t.Fatal(err)
+	}
+	get := func(path string) string {
+		resp, err := http.Get(node.Console + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		return string(body)
+	}
+	partitions := make([]int32, 2000)
+	for i := range partitions {
+		partitions[i] = int32(i)
+	}
+	for group, forged := range map[string]kmsg.ConsumerMemberAssignmentTopic{
+		"invented":   {Topic: "real", Partitions: partitions},
+		"repeated":   {Topic: "real", Partitions: make([]int32, 2000)},
+		"long-topic": {Topic: strings.Repeat("x", 30_000), Partitions: partitions[:20]},
+	} {
+		genuine := kmsg.ConsumerMemberAssignmentTopic{Topic: "real", Partitions: []int32{1}}
+		assign(t, client, group, []kmsg.ConsumerMemberAssignmentTopic{forged, genuine})
+		for _, path := range []string{
+			"/api/v1/groups/describe?arg=" + group,
+			"/rest/v3/clusters/-/consumer-groups/" + group + "/consumers/-/assignments",
+		} {
+			if body := get(path); len(body) > 10_000 || !strings.Contains(body, `"real"`) {
+				t.Errorf("%s has %d bytes: %.300s", path, len(body), body)
+			}
+		}
 	}
 }
 

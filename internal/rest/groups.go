@@ -18,6 +18,11 @@ import (
 
 // describeGroups gives the group of the path, or all that consume if it has none.
 func (c *call) describeGroups() ([]*client.Group, error) {
+	turn, err := c.describing.Acquire(c.ctx, 1)
+	if err != nil {
+		return nil, err
+	}
+	defer turn.Release()
 	name := c.r.PathValue("group")
 	groups, err := c.findGroups(name)
 	groups = slices.DeleteFunc(groups, func(g *client.Group) bool {

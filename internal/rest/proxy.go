@@ -27,6 +27,9 @@ const patience = web.Timeout * 5 / 6
 // consumer instance keeps one.
 const maxPlainBody = 256 << 10
 
+// maxDescribing limits the requests that describe groups at once.
+const maxDescribing = 16
+
 // proxy is the REST proxy of a process.
 type proxy struct {
 	host      *web.Host
@@ -35,6 +38,8 @@ type proxy struct {
 	parsed    serde.Cache
 	encoders  *fair.Pool
 	consumers consumers
+	// describing limits concurrent descriptions of groups. A group's members decide how much memory that takes.
+	describing *fair.Pool
 }
 
 // Open makes the REST proxy of a host.
@@ -42,6 +47,7 @@ func Open(host *web.Host) (web.Handler, error) {
 	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond)}
 	p.encoders = fair.NewPool(fair.Limit{Name: "record encodings", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))})
 	p.consumers.slots = fair.NewPool(fair.Limit{Name: "consumer instances", Size: maxConsumers, Revocable: true})
+	p.describing = fair.NewPool(fair.Limit{Name: "group descriptions", Size: maxDescribing, Revocable: true})
 	methods := map[string][]string{}
 	for _, route := range routes() {
 		p.mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) { p.serve(route, w, r) })
