@@ -189,7 +189,7 @@ func (id *Identity) askRights(ctx context.Context, on resource) (int32, error) {
 		}
 		return resp.Topics[0].AuthorizedOperations, nil
 	case kmsg.ACLResourceTypeGroup:
-		return id.askGroupRights(ctx, on.name)
+		return id.askGroupOperations(ctx, on.name)
 	case kmsg.ACLResourceTypeCluster:
 		req := kmsg.NewDescribeClusterRequest()
 		req.IncludeClusterAuthorizedOperations = true
@@ -203,9 +203,9 @@ func (id *Identity) askRights(ctx context.Context, on resource) (int32, error) {
 	}
 }
 
-// askGroupRights uses a client of its own, because from version 6 on DescribeGroups returns no operations for a group
+// askGroupOperations uses its own client, because from version 6 on DescribeGroups returns no operations for a group
 // that does not exist yet or is not a classic group (KIP-1043).
-func (id *Identity) askGroupRights(ctx context.Context, group string) (int32, error) {
+func (id *Identity) askGroupOperations(ctx context.Context, group string) (int32, error) {
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(kmsg.DescribeGroups.Int16(), 5)
 	client, err := id.NewClient(kgo.MaxVersions(versions))
