@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/broker/internal/snapshot"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -26,6 +27,8 @@ type FetchOptions struct {
 	HighWatermark    kafka.Offset      // As the node knows it, -1 if it does not.
 	MaxBytes         int
 	MaxWait          time.Duration
+	// MinPriority is the lowest priority of records for which the node's disk has room.
+	MinPriority metadatalog.Priority
 }
 
 // Fetched is what a node is told that follows the log. Leader and Epoch are always set.
@@ -103,9 +106,26 @@ func (q *Quorum) fetch(o FetchOptions) Fetched {
 	}
 }
 
+// CheckFollower returns INCONSISTENT_CLUSTER_ID if a node has followed another quorum with the same cluster ID:
+// it has never registered here, and its log has records that this log lacks. Such a node must learn neither this
+// quorum's epoch nor where the logs diverge. It would truncate its log and leave the cluster that it belongs to.
+func (q *Quorum) CheckFollower(o FetchOptions) error {
+	image := q.Metadata.Image()
+	if !q.IsActive() || o.Node < 0 || image.Broker(o.Node) != nil || image.Controller(o.Node) != nil ||
+		o.Offset <= q.log.records.LogStartOffset() || o.LastFetchedEpoch < q.Snapshots.Oldest().Epoch {
+		return nil
+	}
+	epoch, end := q.log.records.EndOffsetForEpoch(o.LastFetchedEpoch)
+	if epoch == o.LastFetchedEpoch && end >= o.Offset {
+		return nil
+	}
+	return kafka.Errorf(kerr.InconsistentClusterID, "Node %d has followed another cluster with this ID.", o.Node)
+}
+
 // read reads for a node that is known to follow this leader.
 func (q *Quorum) read(f *Fetched, o FetchOptions) {
 	f.HighWatermark = q.HighWatermark()
+	q.fullDisks.note(o.Node, o.MinPriority)
 	q.observers.note(o.Node, o.DirectoryID, o.Offset, f.HighWatermark, q.o.Now())
 	oldest, newest := q.Snapshots.Oldest(), q.Snapshots.Newest().ID
 	if newest != snapshot.Bootstrap && (o.Offset == 0 || o.Offset < f.LogStartOffset || o.LastFetchedEpoch < oldest.Epoch) {

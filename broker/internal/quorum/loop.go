@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs"
 )
@@ -293,8 +294,11 @@ func (q *Quorum) step(m *raftpb.Message) {
 		return
 	}
 	switch {
-	case m.GetTo() != q.id:
-		return // It is for the voter that this node was before its disk was replaced.
+	case m.GetTo() != q.id: // It is for the voter that this node was before its disk was replaced.
+		q.noteMisaddressed(from)
+		return
+	case q.abstains(m):
+		return
 	case m.GetType() == raftpb.MsgUnreachable:
 		q.node.ReportUnreachable(from)
 		return
@@ -315,6 +319,8 @@ func (q *Quorum) step(m *raftpb.Message) {
 	case m.GetType() == raftpb.MsgHeartbeat, m.GetType() == raftpb.MsgApp:
 		q.askAgain = q.o.Now().Add(q.o.ElectionTimeout)
 		q.noteStall()
+	case carriesMinPriority(m):
+		q.fullDisks.note(nodeOf(from), metadatalog.Priority(m.GetRejectHint()))
 	case m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && m.GetTerm() == q.node.BasicStatus().HardState.GetTerm():
 		q.granted = append(q.granted, nodeOf(from))
 	}
