@@ -22,6 +22,9 @@ type Limit struct {
 	// Revocable allows the pool to revoke leases. Set it if a client decides how long it holds the resource. Leave
 	// it unset for short computations, for which a fair queue is enough.
 	Revocable bool
+	// Turn, if positive, is for a revocable pool that is too small to divide. A lease that has been held this long
+	// without Renew may be revoked by the first waiter in the queue, if that waiter's client holds less.
+	Turn time.Duration
 }
 
 // Pool is a semaphore that is fair to clients. It is safe for concurrent use.
@@ -61,6 +64,8 @@ type Lease struct {
 	state    leaseState
 	// element is the lease's place in Pool.revocable, or nil.
 	element *list.Element
+	// renewed is when the lease entered Pool.revocable.
+	renewed time.Time
 	// granted is closed when a waiting lease becomes active.
 	granted chan struct{}
 }
@@ -198,15 +203,22 @@ func (l *Lease) preempt() (granted bool) {
 	return granted
 }
 
-// mayRevoke reports whether the other lease's client holds more than this lease's client would after the grant. The
-// two are compared at the first level at which they differ, so a client never revokes its own leases.
+// mayRevoke reports whether the other lease's client holds more than this lease's client would after the grant, or
+// holds more now and has used up its Limit.Turn. The two are compared at the first level at which they differ, so a
+// client never revokes its own leases. The caller holds Pool.mu.
 func (l *Lease) mayRevoke(other *Lease) bool {
 	for i, own := range l.accounts {
-		if other.accounts[i] != own {
-			return other.accounts[i].held > own.held+l.units
+		if theirs := other.accounts[i]; theirs != own {
+			return theirs.held > own.held+l.units || theirs.held > own.held && l.isDueAfter(other)
 		}
 	}
 	return false
+}
+
+// isDueAfter reports whether the other lease's turn is over and this lease is next. The caller holds Pool.mu.
+func (l *Lease) isDueAfter(other *Lease) bool {
+	p := l.pool
+	return p.limit.Turn > 0 && time.Since(other.renewed) >= p.limit.Turn && len(p.waiting) > 0 && p.nextLocked() == l
 }
 
 // victimLocked returns the least recently renewed eligible lease of the client that holds the most, or nil.
@@ -227,14 +239,19 @@ func (p *Pool) revoke(victims []*Lease) {
 	}
 }
 
-// dispatchLocked grants waiting leases, first to the client that holds the least and then to the one that has waited
-// longest for its turn.
-func (p *Pool) dispatchLocked() {
+// nextLocked returns the first waiter in the queue, which must not be empty. The client that holds the least goes
+// first, and then the one that has waited longest for its turn.
+func (p *Pool) nextLocked() *Lease {
 	byNeed := func(a, b *account) int { return cmp.Or(cmp.Compare(a.held, b.held), cmp.Compare(a.served, b.served)) }
+	return slices.MinFunc(p.waiting, func(a, b *Lease) int {
+		return slices.CompareFunc(a.accounts[:], b.accounts[:], byNeed)
+	})
+}
+
+// dispatchLocked grants waiting leases in the order of the queue.
+func (p *Pool) dispatchLocked() {
 	for len(p.waiting) > 0 && p.used < p.limit.Size {
-		next := slices.MinFunc(p.waiting, func(a, b *Lease) int {
-			return slices.CompareFunc(a.accounts[:], b.accounts[:], byNeed)
-		})
+		next := p.nextLocked()
 		if !p.fitsLocked(next) {
 			return
 		}
@@ -303,7 +320,7 @@ func (p *Pool) setStateLocked(l *Lease, state leaseState) {
 	if l.state = state; state == active {
 		change += l.units
 		if p.limit.Revocable && l.client.Revoke != nil {
-			l.element = p.revocable.PushBack(l)
+			l.element, l.renewed = p.revocable.PushBack(l), time.Now()
 		}
 	}
 	for _, a := range l.accounts {

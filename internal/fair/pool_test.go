@@ -142,3 +142,23 @@ func TestSeizeRevokesTheOldestUnpinnedLeaseOfTheLargestHolder(t *testing.T) {
 		t.Errorf("revoked %v, want %v", revoked, want)
 	}
 }
+
+func TestExpiredTurnGoesToTheFirstWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool(Limit{Size: 1, Revocable: true, Turn: 10 * grace})
+		newHolder("slow", "10.0.0.1").try(p)
+		granted := make(chan string)
+		// The second waiter is the first to look at the pool after the turn has ended.
+		for _, name := range []string{"first", "second"} {
+			time.Sleep(grace * 2 / 3)
+			go func() {
+				l, _ := p.Acquire(NewContext(t.Context(), Client{Principal: name}), 1)
+				granted <- name
+				l.Release()
+			}()
+		}
+		if order := <-granted + " " + <-granted; order != "first second" {
+			t.Errorf("order: %s", order)
+		}
+	})
+}
