@@ -22,6 +22,11 @@ const (
 	// turnTimeout is how long to wait for what only one may do at a time.
 	turnTimeout       = 15 * time.Second
 	arrivalsPerSecond = 200
+	// largeTurnTime is how long a reader may keep a large batch while another client waits. It is below turnTimeout.
+	largeTurnTime = 10 * time.Second
+	// maxComparisons is the smallest pool in which one client can neither block nor stop the comparison of another.
+	// A time limit would let any client stop all long comparisons.
+	maxComparisons = 2
 )
 
 // Browser is what all reads of a process share. It is safe for concurrent use.
@@ -42,8 +47,10 @@ func New(bytesPerSecond int64) *Browser {
 		admitting:  fair.NewPool(fair.Limit{Name: "new reads", Size: 1}),
 		readers:    fair.NewPool(fair.Limit{Name: "reads", Size: MaxReaders, Revocable: true}),
 		processors: fair.NewPool(fair.Limit{Name: "record scans", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))}),
-		large:      fair.NewPool(fair.Limit{Name: "reads of large batches", Size: 1}),
-		comparing:  fair.NewPool(fair.Limit{Name: "topic comparisons", Size: 1}),
+		comparing:  fair.NewPool(fair.Limit{Name: "topic comparisons", Size: maxComparisons, Revocable: true}),
+		large: fair.NewPool(fair.Limit{
+			Name: "reads of large batches", Size: 1, Revocable: true, Turn: largeTurnTime,
+		}),
 	}
 	if bytesPerSecond > 0 {
 		b.quota = rate.NewLimiter(rate.Limit(bytesPerSecond), int(min(bytesPerSecond, largeSize)))
@@ -71,12 +78,20 @@ func (b *Browser) Admit(ctx context.Context) error {
 
 // compute runs work on records, whose cost clients choose, on the browser's share of the
 // processors. The error is that of work, or of ctx.
+//
+// The work starts only when the quota has no debt, so the fair queue for the processors also divides the quota.
+// Otherwise all readers of one client could add to the debt at once, and other clients would wait for the sum.
 func (b *Browser) compute(ctx context.Context, work func() error) error {
 	turn, err := b.processors.Acquire(ctx, 1)
 	if err != nil {
 		return err
 	}
 	defer turn.Release()
+	if debt := time.Until(b.pay(0)); debt > 0 {
+		if err := pause.For(ctx, debt); err != nil {
+			return err
+		}
+	}
 	return work()
 }
 

@@ -75,7 +75,7 @@ const maxKeys = 800_000
 
 // Compare compares the settings of two topics, and for each key its newest committed value, as
 // compaction would leave them: a tombstone is no record. It lists up to limit differences. The
-// topics are read once for every 400,000 to 800,000 keys; one comparison runs at a time.
+// topics are read once for every 400,000 to 800,000 keys; two comparisons run at a time.
 func Compare(ctx context.Context, left, right Side, limit int) (*Comparison, error) {
 	return compare(ctx, [2]Side{left, right}, limit, maxKeys)
 }
