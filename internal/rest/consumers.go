@@ -118,6 +118,10 @@ func (c *call) createConsumer() (any, error) {
 	if len(k.name.instance)+len(k.name.group) > 1000 {
 		return nil, web.Errorf(42204, "The names of group and instance have more than 1,000 bytes: choose shorter ones")
 	}
+	// An instance takes a share of a limited pool and may evict the instance of another user.
+	if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeGroup, k.name.group, kmsg.ACLOperationRead); err != nil {
+		return nil, err
+	}
 	if err := c.consumers.add(k); err != nil {
 		return nil, err
 	}

@@ -68,6 +68,18 @@ func TestRecordRoutesAuthorizeBeforeParsing(t *testing.T) {
 	}
 }
 
+func TestUserWhoMayNotReadTheGroupEvictsNoConsumerInstance(t *testing.T) {
+	t.Parallel()
+	u := at(t, startSecured(t, 1)[0].REST)
+	root, alice := u.as("root"), u.as("alice")
+	root.want(`POST /consumers/g {"name":"i"}`, 200)
+	for range maxConsumers - 1 {
+		root.want("POST /consumers/g {}", 200)
+	}
+	alice.want("POST /consumers/g {}", 403, "moldau acls allow User:alice read --group g")
+	root.want("GET "+instance+"/subscription", 200)
+}
+
 func TestUsersActAsThemselves(t *testing.T) {
 	t.Parallel()
 	nodes := startSecured(t, 2)
@@ -96,7 +108,13 @@ func TestUsersActAsThemselves(t *testing.T) {
 	}
 	root.allow("User:alice", "ALL", "TOPIC", "t", "*")
 	alice.await(send, 200, "!ACL", `!"offset":null`)
-	alice.want(`POST /consumers/g {"name":"i"}`, 200)
+	root.allow("User:alice", "READ", "GROUP", "g", "*")
+	alice.await(`POST /consumers/g {"name":"i"}`, 200)
+	root.want("DELETE "+v3+"/acls?principal=User:alice&resource_type=GROUP&pattern_type=ANY"+
+		"&operation=ANY&permission=ANY", 200)
+	for _, node := range nodes {
+		at(t, node.REST).as("alice").await("GET "+v3+"/consumer-groups/g/lags", 403)
+	}
 	at(t, nodes[1].REST).as("alice").await("POST "+instance+`/subscription {"topics":["t"]}`, 204)
 	alice.await(poll, 403, "read --group g")
 	at(t, nodes[1].REST).as("root").want(poll, 404)
@@ -112,7 +130,7 @@ func TestUsersActAsThemselves(t *testing.T) {
 	// They also hold for a consumer instance that was created from another address, at its node and at any other.
 	root.allow("User:bob", "READ", "GROUP", "g", "*")
 	const assign = "POST " + instance + `/assignments {"partitions":[{"topic":"t","partition":0}]}`
-	far.want(`POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`, 200)
+	far.await(`POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`, 200)
 	for _, node := range nodes {
 		near := at(t, node.REST).as("bob")
 		far.want("DELETE "+instance+"/subscription", 204)
