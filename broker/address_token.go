@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/web"
 )
@@ -67,8 +68,9 @@ func (v *addressTokens) lookUp(token string) (httpUser, error) {
 	return user.(httpUser), nil
 }
 
-// redeem returns what an address token stands for. It asks the issuer if that is another broker.
-func (n *Node) redeem(ctx context.Context, token string) (user httpUser, err error) {
+// redeem returns what an address token stands for. It asks the issuer if that is another broker. from is the
+// address of the connection that presented the token.
+func (n *Node) redeem(ctx context.Context, from netip.Addr, token string) (user httpUser, err error) {
 	var issuer int32
 	var random []byte
 	_, err = fmt.Sscanf(token, addressTokenForm, &issuer, &random)
@@ -78,15 +80,21 @@ func (n *Node) redeem(ctx context.Context, token string) (user httpUser, err err
 	if issuer == int32(n.nodeID()) {
 		return n.addressTokens.lookUp(token)
 	}
-	// Any client can present an address token, so the connections that this opens must be bounded.
-	if err := n.relays.redeeming.Acquire(ctx, 1); err != nil {
+	// Any client can present an address token, so the connections that this opens must be bounded. The slots are
+	// revocable because a client can name an issuer that does not respond.
+	ctx, revoke := context.WithCancelCause(ctx)
+	defer revoke(nil)
+	client := fair.Client{Addr: from, Revoke: revoke, Stats: &n.http.rejections}
+	slot, err := n.relays.redeeming.Acquire(fair.NewContext(ctx, client), 1)
+	if err != nil {
 		return user, err
 	}
-	defer n.relays.redeeming.Release(1)
+	defer slot.Release()
 	response, err := n.relays.send(ctx, issuer, []byte(token))
-	if err == nil {
-		err = json.Unmarshal(response, &user)
+	if err != nil {
+		return user, web.Cause(ctx, err)
 	}
+	err = json.Unmarshal(response, &user)
 	return user, err
 }
 
@@ -105,7 +113,7 @@ func (n *Node) withAddressTokens(table []api.API) []api.API {
 			token := r.ClientSoftwareVersion
 			hasToken := r.ClientSoftwareName == web.Software && strings.HasPrefix(token, addressTokenPrefix)
 			if hasToken && !rc.FromController {
-				user, err := n.redeem(ctx, token)
+				user, err := n.redeem(ctx, rc.Conn.IP(), token)
 				if err != nil {
 					rc.Conn.Blame("Cannot verify a connection that claims to act for an HTTP user", rc.ClientID, err)
 					return rc.Refuse(req, kerr.InvalidRequest)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"errors"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -94,7 +95,7 @@ func TestAStrangersNamesFillNeitherLogNorMetrics(t *testing.T) {
 func TestOnlyWhatHasTheFormOfAVoucherIsRelayed(t *testing.T) {
 	n, mac := startNode(t), strings.Repeat("0", 32)
 	for _, text := range []string{"for-02-" + mac, "for-2-" + mac + " {}", "for-2-" + mac + mac} {
-		if _, err := n.redeem(t.Context(), text); !errors.Is(err, kerr.InvalidRequest) {
+		if _, err := n.redeem(t.Context(), netip.Addr{}, text); !errors.Is(err, kerr.InvalidRequest) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}

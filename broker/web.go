@@ -16,7 +16,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
@@ -24,6 +23,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/web"
 )
@@ -239,12 +239,14 @@ type relays struct {
 	options peer.Options
 	idle    chan *peer.Client
 	// redeeming bounds the concurrent requests about the address tokens of other brokers.
-	redeeming *semaphore.Weighted
+	redeeming *fair.Pool
 }
 
 func (n *Node) openRelays(_ context.Context, static *config.Static) error {
 	n.relays = relays{
-		n.brokerPeers(static.Broker), make(chan *peer.Client, idleRelays), semaphore.NewWeighted(idleRelays),
+		options:   n.brokerPeers(static.Broker),
+		idle:      make(chan *peer.Client, idleRelays),
+		redeeming: fair.NewPool(fair.Limit{Name: "address token checks", Size: idleRelays, Revocable: true}),
 	}
 	n.relays.options.RequestTimeout = web.Timeout
 	n.onStop("relays", n.relays.close)
