@@ -36,7 +36,8 @@ func TestOneAddressCannotKeepAllAddressTokenChecks(t *testing.T) {
 		})
 		<-dialing
 	}
-	if _, err := n.redeem(ctx, netip.MustParseAddr("10.0.0.2"), "for-3-"+random); !errors.Is(err, peer.ErrNotDelivered) {
+	_, err := n.redeem(ctx, netip.MustParseAddr("10.0.0.2"), "for-3-"+random)
+	if !errors.Is(err, peer.ErrNotDelivered) {
 		t.Errorf("the check of another address: %v", err)
 	}
 	if err := <-stopped; !errors.As(err, new(*fair.Error)) {
