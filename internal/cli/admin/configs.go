@@ -213,7 +213,8 @@ func (s *session) describeKeys(ctx context.Context, r resource, names []string) 
 		if near, ok := cmdline.Nearest(name, keyNames(r.kind)); ok {
 			return nil, cmdline.WithHint(err, "did you mean %s?", near)
 		}
-		return nil, cmdline.WithHint(err, "'moldau configs describe %s %s --all' lists them", kindNames[r.kind], quotable(r))
+		return nil, cmdline.WithHint(err, "'moldau configs describe %s %s --all' lists them",
+			kindNames[r.kind], cmdline.Word(quotable(r)))
 	}
 	return entries, nil
 }

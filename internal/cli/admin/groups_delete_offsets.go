@@ -80,7 +80,7 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 	}
 	if len(rows) == 0 {
 		return cmdline.WithHint(missingError{"group " + name + " has committed nothing for " + strings.Join(d.topics, ", ")},
-			"'moldau groups describe %s' shows what it has committed", name)
+			"'moldau groups describe %s' shows what it has committed", cmdline.Word(name))
 	}
 	if !d.dryRun {
 		if err := d.confirm.Ask(ctx, "Remove %s of group %s?", cmdline.Count(len(rows), offsetNoun(g)), name); err != nil {

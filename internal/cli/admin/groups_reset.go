@@ -173,7 +173,8 @@ func (s *session) mayReset(ctx context.Context, g *group) error {
 // busy is the error for a group that has members.
 func (s *session) busy(g *group) error {
 	return cmdline.WithHint(fmt.Errorf("it is %s with %s", g.State, cmdline.Count(len(g.Members), "member")),
-		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\nA member that is gone without a word leaves when its session timeout has passed", g.Group)
+		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+
+			"A member that is gone without a word leaves when its session timeout has passed", cmdline.Word(g.Group))
 }
 
 // plan says where each partition's offset goes.

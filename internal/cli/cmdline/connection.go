@@ -348,7 +348,6 @@ func (c *Connection) settings() (*settings, error) {
 		c.env.Notef("bootstrap servers: %s", list)
 	}
 	for seed := range strings.SplitSeq(list, ",") {
-		seed = strings.TrimSpace(seed)
 		if _, address, ok := strings.Cut(seed, "://"); ok { // As in listeners; Java's clients take that, too.
 			seed = strings.TrimSuffix(address, "/")
 		}

@@ -96,7 +96,7 @@ func AllowEmpty(flags *pflag.FlagSet, names ...string) {
 func RejectEmpty(cmd *cobra.Command) {
 	Check(cmd, func([]string) (err error) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			if _, allowed := f.Annotations[mayBeEmpty]; f.Changed && !allowed && isEmpty(f.Value) {
+			if _, allowed := f.Annotations[mayBeEmpty]; f.Changed && !allowed && isEmpty(f) {
 				err = WithHint(Usagef("--%s has an empty value", f.Name), "give it a value, or leave the flag out")
 			}
 		})
@@ -107,12 +107,17 @@ func RejectEmpty(cmd *cobra.Command) {
 	}
 }
 
-// isEmpty reports whether a value is the empty string, an empty list, or a list that contains the empty string.
-func isEmpty(value pflag.Value) bool {
-	if list, ok := value.(pflag.SliceValue); ok {
-		return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
+// isEmpty reports whether a flag's value is the empty string, an empty list, or a list that contains the empty string.
+// A list of bootstrap servers needs only one address, because scripts often build it with a trailing comma.
+func isEmpty(f *pflag.Flag) bool {
+	list, isList := f.Value.(pflag.SliceValue)
+	switch {
+	case !isList:
+		return f.Value.Type() == "string" && f.Value.String() == ""
+	case f.Name == "brokers":
+		return cleanList(strings.Join(list.GetSlice(), ",")) == ""
 	}
-	return value.Type() == "string" && value.String() == ""
+	return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
 }
 
 // AddIndependent adds a child that does not inherit the persistent flags of parent. The flags move to the children

@@ -3,8 +3,10 @@ package cmdline
 import (
 	"cmp"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"moldau.dev/moldau/internal/config"
 )
@@ -42,8 +44,8 @@ func (c *Connection) pair(key string) string {
 // brokerList returns the comma-separated bootstrap servers. The order of precedence is -b, -X, the file of
 // --command-config, $MOLDAU_BROKERS, the file of $MOLDAU_CONFIG, and the default. The files count only after readFile.
 func (c *Connection) brokerList() (string, origin) {
-	given := cmp.Or(strings.Join(c.brokers, ","), c.pair(bootstrapServers))
-	inFile, variable := c.fileValues[bootstrapServers], strings.TrimSpace(c.env.Getenv(BrokersVariable))
+	given := cmp.Or(cleanList(strings.Join(c.brokers, ",")), cleanList(c.pair(bootstrapServers)))
+	inFile, variable := cleanList(c.fileValues[bootstrapServers]), cleanList(c.env.Getenv(BrokersVariable))
 	switch {
 	case given != "":
 		return given, fromCommandLine
@@ -53,6 +55,12 @@ func (c *Connection) brokerList() (string, origin) {
 		return variable, fromEnvironment
 	}
 	return defaultBrokers, fromDefault
+}
+
+// cleanList removes spaces and empty entries from a comma-separated list of addresses. Kafka's clients skip an empty
+// entry, but franz-go would take it for port 9092 of this machine, where another cluster may run.
+func cleanList(list string) string {
+	return strings.Join(strings.FieldsFunc(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }), ",")
 }
 
 // registryURL returns the URL of the schema registry, which is empty if none was named. The order of precedence is
@@ -95,10 +103,7 @@ func (c *Connection) readProperties() (map[string]string, error) {
 		values[key] = strings.TrimSpace(value)
 	}
 	c.noteIgnored(ignored)
-	if _, set := values[bootstrapServers]; set { // It may be empty.
-		return values, c.checkBrokers([]string{bootstrapServers})
-	}
-	return values, c.checkBrokers(ignored)
+	return values, c.checkBrokers()
 }
 
 // readFile sets fileValues. It trims the values, as Kafka's ConfigDef does.
@@ -125,12 +130,16 @@ func (c *Connection) readFile() error {
 	return nil
 }
 
+// securityProtocol returns the value of security.protocol in upper case.
+func (c *Connection) securityProtocol() string {
+	return strings.ToUpper(cmp.Or(c.pair("security.protocol"), c.fileValues["security.protocol"], "PLAINTEXT"))
+}
+
 // uses reports whether the command uses a key of the properties file. One file often serves several programs, so
 // Kafka's tools ignore unknown keys, and TLS or SASL keys that security.protocol does not need. The same keys are
 // errors with -X.
 func (c *Connection) uses(key string) bool {
-	protocol := strings.ToUpper(cmp.Or(c.pair("security.protocol"), c.fileValues["security.protocol"]))
-	switch {
+	switch protocol := c.securityProtocol(); {
 	case strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"),
 		strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(protocol, "SASL"):
 		return false
@@ -138,18 +147,35 @@ func (c *Connection) uses(key string) bool {
 	return slices.Contains(c.propertyNames(), key)
 }
 
+// propertyName matches keys that are safe to print. Any other key may be part of a secret, such as a line of a private
+// key whose previous line lacks the backslash.
+var propertyName = regexp.MustCompile(`^[a-z][a-z0-9_-]*(\.[a-z0-9_-]+)+$`)
+
 // noteIgnored lists the ignored keys of the properties file. A key that looks like a mistake gets a line of its own.
 func (c *Connection) noteIgnored(keys []string) {
 	file, _ := c.configFile()
-	var others []string
+	var ofOtherProtocol, others []string
+	unnamed := 0
 	for _, key := range keys {
 		_, ofBrokers := config.BrokerKeys().Lookup(key)
-		known := ofBrokers || slices.Contains(strings.Fields(javaNames), key) || slices.Contains(c.propertyNames(), key)
-		if hint, ok := c.correction(key); ok && !known {
+		known := ofBrokers || slices.Contains(strings.Fields(javaNames), key)
+		switch hint, mistaken := c.correction(key); {
+		case slices.Contains(c.propertyNames(), key):
+			ofOtherProtocol = append(ofOtherProtocol, key)
+		case mistaken && !known:
 			c.env.Notef("%s: ignoring the unknown property %s; %s", file, key, hint)
-		} else {
+		case known || propertyName.MatchString(key):
 			others = append(others, key)
+		default:
+			unnamed++
 		}
+	}
+	if len(ofOtherProtocol) > 0 {
+		c.env.Notef("%s: ignoring %s, because security.protocol is %s",
+			file, strings.Join(ofOtherProtocol, ", "), c.securityProtocol())
+	}
+	if unnamed > 0 {
+		others = append(others, Count(unnamed, "unrecognized line"))
 	}
 	if len(others) > 0 {
 		c.env.Notef("%s: ignoring properties that this command does not use: %s", file, strings.Join(others, ", "))
@@ -165,22 +191,36 @@ func (c *Connection) correction(key string) (hint string, ok bool) {
 	return "did you mean " + near + "?", ok
 }
 
-// checkBrokers makes sure that the command does not go to another cluster unnoticed. It returns an error if the
-// default address would be used although one of the keys tries to name brokers.
-func (c *Connection) checkBrokers(keys []string) error {
+// checkBrokers makes sure that the command does not go to another cluster unnoticed. It returns an error if a source
+// that would have taken precedence tries to name brokers, but with an empty value or under a wrong key.
+func (c *Connection) checkBrokers() error {
+	const hint = "set " + bootstrapServers + ", or name the brokers with -b"
 	list, origin := c.brokerList()
-	if inFile := c.fileValues[bootstrapServers]; origin == fromEnvironment && inFile != "" && inFile != list {
-		c.env.Notef("using $%s (%s), which takes precedence over %s in $%s (%s)",
-			BrokersVariable, list, bootstrapServers, ConfigVariable, inFile)
-	}
-	if origin != fromDefault {
+	inPairs := slices.ContainsFunc(c.pairs, func(pair string) bool {
+		key, _, _ := config.CutSetting(pair)
+		return key == bootstrapServers
+	})
+	switch {
+	case origin == fromCommandLine:
+		return nil
+	case inPairs:
+		return WithHint(Usagef("-X has no value for %s", bootstrapServers), hint)
+	case origin == fromFile:
+		return nil
+	case origin == fromEnvironment && c.file == "":
+		if inFile := cleanList(c.fileValues[bootstrapServers]); inFile != "" && inFile != list {
+			c.env.Notef("using $%s (%s), which takes precedence over %s in $%s (%s)",
+				BrokersVariable, list, bootstrapServers, ConfigVariable, inFile)
+		}
 		return nil
 	}
-	for _, key := range keys {
+	for _, key := range sortedKeys(c.fileValues) {
+		if key == bootstrapServers {
+			return WithHint(Usagef("the properties have no value for %s", key), hint)
+		}
 		_, misspelled := Nearest(key, []string{bootstrapServers})
 		if misspelled || strings.Contains(key, "bootstrap") || strings.HasSuffix(key, "broker.list") {
-			return WithHint(Usagef("the properties have %s, but no value for %s", key, bootstrapServers),
-				"set %s, or name the brokers with -b", bootstrapServers)
+			return WithHint(Usagef("the properties have %s, but no value for %s", key, bootstrapServers), hint)
 		}
 	}
 	return nil

@@ -22,13 +22,14 @@ func (e *Env) Suggest(line string) string {
 	return strings.Join(append([]string{line}, e.conn.clusterFlags(cmd)...), " ")
 }
 
-// quotedCommand matches a command that a message suggests, such as 'moldau topics list'.
-var quotedCommand = regexp.MustCompile(`'moldau [^'\n]+'`)
+// quotedCommand matches a command that a message suggests, such as 'moldau topics list'. Its arguments may be quoted
+// by Word.
+var quotedCommand = regexp.MustCompile(`'moldau( ([^' \n]+|'[^'\n]*'(\\''[^'\n]*')*))+'`)
 
 // SuggestIn applies Suggest to every command that a message has in single quotes. Notef and Report do this themselves.
 func (e *Env) SuggestIn(message string) string {
 	return quotedCommand.ReplaceAllStringFunc(message, func(quoted string) string {
-		return "'" + e.Suggest(strings.Trim(quoted, "'")) + "'"
+		return "'" + e.Suggest(quoted[1:len(quoted)-1]) + "'"
 	})
 }
 

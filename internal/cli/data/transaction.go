@@ -54,6 +54,7 @@ func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client,
 		return fmt.Errorf("commit: %w", cmdline.KafkaError(err, ""))
 	default:
 		return cmdline.WithHint(fmt.Errorf("commit: %w", cmdline.KafkaError(err, "")),
-			"all records are committed or none: 'moldau transactions describe %s' tells which", c.transactionalID)
+			"all records are committed or none: 'moldau transactions describe %s' tells which",
+			cmdline.Word(c.transactionalID))
 	}
 }
