@@ -83,7 +83,7 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	}
 	if o.ClusterID != "" {
 		static.ClusterID = o.ClusterID
-	} else if static.ClusterID == "" && (severalControllers(b) || !b.IsController) {
+	} else if static.ClusterID == "" && (joins || severalControllers(b) || !b.IsController) {
 		return Formatted{}, errors.New("all nodes of a cluster must be formatted with the same cluster id: give the first one --cluster-id random, and the others what it prints")
 	}
 	dirs, err := openLogDirs(cfg, static)
