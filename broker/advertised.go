@@ -47,7 +47,7 @@ func (n *Node) logUnreachable(l config.Listener, err error) {
 	address := net.JoinHostPort(l.Host, port)
 	_, unresolved := errors.AsType[*net.DNSError](err)
 	if target, ok := n.mappingTarget(l); ok && !unresolved && n.cfg.inContainer() {
-		n.logger.Info("The advertised port differs from the listener's port and must be mapped to it",
+		n.logger.Info("The advertised address works only if it is mapped to the container's port",
 			"listener", l.Name, "advertised", address, "mapping", port+":"+strconv.Itoa(target))
 		return
 	}
@@ -58,13 +58,17 @@ func (n *Node) logUnreachable(l config.Listener, err error) {
 }
 
 // mappingTarget returns the local port to which the advertised port of l would have to be mapped. It returns false if
-// the two ports are equal, or if the listener is bound only to loopback, which no mapping can reach.
+// no mapping can explain why the advertised address is unreachable from inside the container.
 func (n *Node) mappingTarget(l config.Listener) (port int, ok bool) {
 	for _, open := range n.listeners {
 		bound, err := netip.ParseAddrPort(open.opened.Addr().String())
-		if err == nil && open.Name == l.Name && !bound.Addr().IsLoopback() {
-			return int(bound.Port()), int(bound.Port()) != n.port(l)
+		if err != nil || open.Name != l.Name || bound.Addr().IsLoopback() { // No mapping reaches loopback.
+			continue
 		}
+		// With equal ports, localhost is unreachable here if the listener is bound only to the container's address.
+		host, _ := netip.ParseAddr(l.Host)
+		notOnLoopback := (l.Host == "localhost" || host.IsLoopback()) && !bound.Addr().IsUnspecified()
+		return int(bound.Port()), int(bound.Port()) != n.port(l) || notOnLoopback
 	}
 	return 0, false
 }

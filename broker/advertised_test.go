@@ -31,13 +31,14 @@ func TestMappedContainerPortIsNoWarning(t *testing.T) {
 		err                     error
 		want                    string
 	}{
-		"Docker":                {docker, "", "[::]:9092", refused, mapped},
-		"Kubernetes":            {"", kubernetes, "10.0.0.7:9092", refused, mapped},
-		"another runtime":       {"", image, "0.0.0.0:9092", refused, mapped},
-		"no container":          {"", "", "[::]:9092", refused, warning},
-		"same port":             {docker, "", "[::]:29092", refused, warning},
-		"listener on loopback":  {docker, "", "127.0.0.1:9092", refused, warning},
-		"host does not resolve": {docker, "", "[::]:9092", unresolved, warning},
+		"Docker":                 {docker, "", "[::]:9092", refused, mapped},
+		"Kubernetes":             {"", kubernetes, "10.0.0.7:9092", refused, mapped},
+		"another runtime":        {"", image, "0.0.0.0:9092", refused, mapped},
+		"no container":           {"", "", "[::]:9092", refused, warning},
+		"same port":              {docker, "", "[::]:29092", refused, warning},
+		"same port, one address": {docker, "", "10.0.0.7:29092", refused, "mapping=29092:29092"},
+		"listener on loopback":   {docker, "", "127.0.0.1:9092", refused, warning},
+		"host does not resolve":  {docker, "", "[::]:9092", unresolved, warning},
 	} {
 		disk := memfs.New()
 		if test.marker != "" {
