@@ -108,7 +108,8 @@ func (s *sizer) Visit(node *ast.Node) {
 }
 
 // Matches reports whether the filter is true for a record. A record that lacks a field, or has it with
-// another type, does not match. The error is ErrBudget, or that of ctx, whose end stops the evaluation.
+// another type, does not match. It returns ErrBudget if the evaluation needs too much work, and ctx.Err() if ctx
+// ends first.
 func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
 	env := map[string]any{"partition": int(r.Partition), "offset": int(r.Offset), "timestamp": int(r.Timestamp.UnixMilli())}
 	if f.uses["key"] {

@@ -144,7 +144,8 @@ func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*
 	return id, nil
 }
 
-// newIdentity returns an identity that has not logged in yet. The caller passes it to hold or calls its end.
+// newIdentity returns an identity that has not logged in yet. The caller must either pass it to
+// hold or cancel it with Identity.end.
 func (p *identities) newIdentity(c credentials, addr netip.Addr) *Identity {
 	cluster := p.host.cluster
 	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, wake: make(chan struct{}, 1)}
@@ -244,7 +245,7 @@ func (p *identities) makeRoomLocked() bool {
 	return len(p.all) < maxIdentities
 }
 
-// watch lives as long as an identity: until it is unused, its token expires, or the cluster refuses its credentials.
+// watch runs until the identity is no longer used, its token expires, or the cluster refuses its credentials.
 func (p *identities) watch(key identityKey, id *Identity) {
 	var expiry <-chan time.Time
 	if !id.expires.IsZero() {

@@ -43,7 +43,8 @@ func (w *response) interrupt() {
 	// Errors are ignored, because not every writer has deadlines.
 	control := http.NewResponseController(w.ResponseWriter)
 	_ = control.SetWriteDeadline(time.Now().Add(lastWords))
-	// After a failed read, net/http cancels all later requests of the connection. Avoid that if nothing is being read.
+	// An expired read deadline makes net/http cancel all later requests on the connection, so set it only if the
+	// handler may still be reading the body.
 	if w.unread.Load() {
 		_ = control.SetReadDeadline(time.Now())
 	}

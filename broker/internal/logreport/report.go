@@ -30,7 +30,7 @@ const (
 	Readable
 	// Lossless means that the log is open, and has every record that the replica has ever acknowledged.
 	Lossless
-	// Synced means that the leader has on disk every record that it had when the partition epoch began.
+	// Synced means that the leader has synced its log at least up to where it ended when the partition epoch began.
 	Synced
 )
 
