@@ -102,6 +102,7 @@ func (n *Node) wayForServices(b *config.Broker) (web.Cluster, error) {
 		return web.Cluster{}, err
 	}
 	way := web.Cluster{
+		Brokers:         n.advertisedAddress(users),
 		Own:             n.clientOptions(b, b.InterBrokerListener),
 		PasswordVersion: n.passwordVersion,
 		User: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
@@ -181,8 +182,8 @@ func (n *Node) clientOptions(b *config.Broker, listener string) []kgo.Opt {
 // wayTo leads a client to a listener. What the node advertises for itself may hold only
 // from outside, as a container's published port does.
 func (n *Node) wayTo(b *config.Broker, listener string, secure func(string, keyring.Dial) keyring.Dial) []kgo.Opt {
-	own := n.advertised(b.AdvertisedListeners[slices.IndexFunc(b.AdvertisedListeners, func(l config.Listener) bool { return l.Name == listener })])
-	advertised := net.JoinHostPort(own.Host, strconv.Itoa(int(own.Port)))
+	i := slices.IndexFunc(b.AdvertisedListeners, func(l config.Listener) bool { return l.Name == listener })
+	advertised := n.advertisedAddress(b.AdvertisedListeners[i])
 	dial := n.cfg.Dial
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: b.SocketConnectionSetupTimeout}).DialContext
@@ -193,6 +194,12 @@ func (n *Node) wayTo(b *config.Broker, listener string, secure func(string, keyr
 		}
 		return dial(ctx, network, address)
 	}))}
+}
+
+// advertisedAddress returns the host:port that clients are given for an advertised listener.
+func (n *Node) advertisedAddress(l config.Listener) string {
+	own := n.advertised(l)
+	return net.JoinHostPort(own.Host, strconv.Itoa(int(own.Port)))
 }
 
 func (n *Node) liveBrokers() (ids []int32) {

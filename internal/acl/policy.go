@@ -98,20 +98,21 @@ func (a Action) Cure(d Decision) string {
 }
 
 func (b Binding) arguments() string {
-	words := []string{quote(b.Principal), Word(b.Operation), "--" + Word(b.Type)}
+	words := []string{Quote(b.Principal), Word(b.Operation), "--" + Word(b.Type)}
 	if b.Type != kmsg.ACLResourceTypeCluster {
-		words = append(words, quote(b.Name))
+		words = append(words, Quote(b.Name))
 	}
 	if b.PatternType == Prefixed {
 		words = append(words, "--prefixed")
 	}
 	if b.Host != Wildcard {
-		words = append(words, "--host", quote(b.Host))
+		words = append(words, "--host", Quote(b.Host))
 	}
 	return strings.Join(words, " ")
 }
 
-func quote(word string) string {
+// Quote returns a text as one word of a POSIX shell.
+func Quote(word string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/@=,"
 	if word != "" && strings.Trim(word, plain) == "" {
 		return word

@@ -150,8 +150,15 @@ func (s *standAlone) cluster(ctx context.Context) (web.Cluster, error) {
 	if err != nil {
 		return web.Cluster{}, err
 	}
+	brokers, err := s.conn.Brokers()
+	if err != nil {
+		return web.Cluster{}, err
+	}
 	user, proof := s.conn.WithoutLogin()
-	cluster := web.Cluster{Own: own, User: func(context.Context, string, netip.Addr) []kgo.Opt { return user }}
+	cluster := web.Cluster{
+		Brokers: strings.Join(brokers, ","), Own: own,
+		User: func(context.Context, string, netip.Addr) []kgo.Opt { return user },
+	}
 	switch {
 	case s.noLogin:
 		user = own

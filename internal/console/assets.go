@@ -50,11 +50,14 @@ func readAssets() (map[string]asset, error) {
 
 // servePage serves the one page, which tells who is logged in.
 func (c *console) servePage(w http.ResponseWriter, r *http.Request) {
-	id := web.Who(r)
+	id, brokers := web.Who(r), ""
+	if id != nil {
+		brokers = id.Brokers()
+	}
 	session, _ := json.Marshal(struct { // It is texts and booleans.
 		web.Session
 		Brokers string `json:"brokers"`
-	}{c.host.Session(id), brokersOf(id)})
+	}{c.host.Session(id), brokers})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", policy)
 	w.Header().Set("Cache-Control", "no-store")

@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -29,7 +30,11 @@ import (
 // start gives a function that sends "METHOD path [body]" to a console, and wants a status and texts;
 // one that begins with ! must not be there.
 func start(t *testing.T, settings ...string) func(request string, status int, texts ...string) {
-	node := webtest.Start(t, web.Services{Console: Open}, 1, settings...)[0]
+	return requester(t, webtest.Start(t, web.Services{Console: Open}, 1, settings...)[0])
+}
+
+// requester is start for a node that is already running.
+func requester(t *testing.T, node *webtest.Node) func(request string, status int, texts ...string) {
 	return func(request string, status int, texts ...string) {
 		t.Helper()
 		parts := append(strings.SplitN(request, " ", 3), "")
@@ -77,6 +82,24 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 	want := start(t)
 	want("GET /", 200, "&#34;brokers&#34;:&#34;127.0.0.1:")
 	want("GET topics/describe?arg=nothing", 404, "moldau topics list -b 127.0.0.1:")
+}
+
+func TestHealthHintNamesTheCluster(t *testing.T) {
+	nodes := webtest.Start(t, web.Services{Console: Open}, 2)
+	nodes[1].Stop()
+	client, err := kgo.NewClient(kgo.SeedBrokers(nodes[0].Kafka))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	for brokers := 2; brokers > 1; { // Wait until the remaining broker has learned of the shutdown.
+		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), client.SeedBrokers()[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		brokers = len(resp.Brokers)
+	}
+	requester(t, nodes[0])("GET overview", 200, "'moldau cluster status -b "+nodes[0].Kafka+"'")
 }
 
 // Commands share a client, which here keeps its metadata for as long as it can.

@@ -81,8 +81,10 @@ func (v *view) overviewPage(url.Values) (any, error) {
 	topics := pick(v.topics, topicOrders()["size"], func(t *topicRow) bool { return !t.Internal })
 	behind := pick(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return or0(g.Lag) > 0 })
 	o := overview{
-		ClusterID: v.survey.Status.ClusterID, Unwell: tell(v.survey.Unwell), Problem: tell(v.survey.GroupsErr), Brokers: len(v.survey.Status.Health.Brokers),
-		Topics: len(topics), Groups: len(v.groups), Traffic: v.traffic, Behind: behind[:min(topRows, len(behind))], Largest: topics[:min(topRows, len(topics))],
+		ClusterID: v.survey.Status.ClusterID, Unwell: v.unhealthy, Problem: v.groupsProblem,
+		Brokers: len(v.survey.Status.Health.Brokers),
+		Topics:  len(topics), Groups: len(v.groups), Traffic: v.traffic,
+		Behind: behind[:min(topRows, len(behind))], Largest: topics[:min(topRows, len(topics))],
 	}
 	for _, t := range v.topics {
 		if !t.Internal {
@@ -108,7 +110,7 @@ func (v *view) groupsPage(query url.Values) (any, error) {
 		_, reads := g.Topics[query.Get("topic")]
 		return reads || !query.Has("topic")
 	})
-	p.Problem = tell(v.survey.GroupsErr)
+	p.Problem = v.groupsProblem
 	return p, err
 }
 

@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -69,7 +68,7 @@ func (c *console) run(r *http.Request, id *web.Identity) (any, error) {
 	}
 	defer slot.Release()
 
-	flags = append(flags, "--brokers="+brokersOf(id)) // Only for the commands that this one suggests.
+	flags = append(flags, "--brokers="+id.Brokers()) // Only for the commands that this one suggests.
 	var out, notes bytes.Buffer
 	env := newEnv(id, body.Input, &out, &notes)
 	err = execute(ctx, env, name, flags, query["arg"])
@@ -107,16 +106,6 @@ func (cmd command) flagsOf(query url.Values) (flags []string, err error) {
 		}
 	}
 	return flags, nil
-}
-
-// brokersOf returns the value of -b with which a user's shell reaches the cluster of this console. It is empty for a
-// visitor who has not logged in.
-func brokersOf(id *web.Identity) string {
-	if id == nil {
-		return ""
-	}
-	seeds, _ := id.Client().OptValue(kgo.SeedBrokers).([]string)
-	return strings.Join(seeds, ",")
 }
 
 // newEnv is a world in which there is nothing but the user's client.

@@ -113,11 +113,14 @@ func (s *surveys) take(id *web.Identity, before *view) (*view, error) {
 	}
 	defer slot.Release()
 	began := time.Now()
-	survey, err := admin.TakeSurvey(ctx, newEnv(id, "", io.Discard, io.Discard))
+	env := newEnv(id, "", io.Discard, io.Discard)
+	survey, err := admin.TakeSurvey(ctx, env, id.Brokers())
 	if err != nil {
 		return nil, err
 	}
-	return newView(survey, began, time.Since(began), before), nil
+	v := newView(survey, began, time.Since(began), before)
+	v.unhealthy, v.groupsProblem = env.SuggestIn(tell(survey.Unwell)), env.SuggestIn(tell(survey.GroupsErr))
+	return v, nil
 }
 
 // outdate has everybody see a change that has just been made.

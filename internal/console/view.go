@@ -21,6 +21,8 @@ type view struct {
 	survey *admin.Survey
 	began  time.Time
 	took   time.Duration
+	// unhealthy and groupsProblem are the survey's errors with their hints, or empty.
+	unhealthy, groupsProblem string
 	// topics and groups are sorted by name.
 	topics []*topicRow
 	groups []*groupRow

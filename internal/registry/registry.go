@@ -189,7 +189,7 @@ func storeError(code int, what string, err error) error {
 	}
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
 		return catalog.Errorf(catalog.StoreFailed, "The registry itself may not use the topic %s: add its principal, in a broker that of the listener between brokers, to super.users, "+
-			"or: moldau acls allow NAME create,read,write,describe-configs --topic %[1]s", kafka.SchemasTopic)
+			"or: moldau acls allow NAME create,read,write,describe-configs --topic %[1]s -b BROKER", kafka.SchemasTopic)
 	}
-	return catalog.Errorf(code, "The topic %s %s; try again, 'moldau cluster health' tells more: %v", kafka.SchemasTopic, what, err)
+	return catalog.Errorf(code, "The topic %s %s; try again, %s: %v", kafka.SchemasTopic, what, web.HealthHint, err)
 }

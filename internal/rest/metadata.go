@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/browse"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/pause"
@@ -64,7 +65,8 @@ func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([
 			continue
 		}
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
-			return nil, web.Errorf(c.byVersion(40401, 40403), "Topic %s not found: 'moldau topics create %[1]s' makes it", name)
+			return nil, web.Errorf(c.byVersion(40401, 40403), "Topic %s not found. To create it, run: %s",
+				name, c.id.Suggest("moldau topics create "+acl.Quote(name)))
 		}
 		return resp.Topics, c.onTopic(err, name, op)
 	}

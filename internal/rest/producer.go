@@ -263,7 +263,9 @@ func sizeOf(r *kgo.Record) int {
 
 // produce returns when ctx ends, which an idempotent producer with a request under way does not.
 func produce(ctx context.Context, by *kgo.Client, records []*kgo.Record) []error {
-	errs := slices.Repeat([]error{web.Errorf(50003, "The cluster has not answered in time, and may or may not have the record: 'moldau cluster health' tells why")}, len(records))
+	late := web.Errorf(50003, "The cluster has not responded in time, and may or may not have the record: %s",
+		web.HealthHint)
+	errs := slices.Repeat([]error{late}, len(records))
 	outcomes := make(chan func(), len(records))
 	for i, r := range records {
 		if ctx.Err() != nil {

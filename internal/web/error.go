@@ -27,6 +27,10 @@ var (
 	ErrNotReady = Errorf(50301, "This node is starting or stopping: try again, or at another node")
 )
 
+// HealthHint is for errors that are made without an Identity. With the placeholder, a copied command fails instead of
+// going to the default cluster.
+const HealthHint = "'moldau cluster health -b BROKER' shows the cause"
+
 // Errorf makes an *Error.
 func Errorf(code int, format string, args ...any) error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
@@ -57,7 +61,7 @@ func AsError(err error) *Error {
 		return &Error{kafkaCode(e), err.Error()}
 	}
 	if _, ok := errors.AsType[net.Error](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrRecordTimeout) {
-		return &Error{50301, "The cluster does not answer; 'moldau cluster health' tells why: " + err.Error()}
+		return &Error{50301, "The cluster does not respond; " + HealthHint + ": " + err.Error()}
 	}
 	return &Error{http.StatusInternalServerError, err.Error()}
 }

@@ -43,6 +43,8 @@ type Services struct {
 
 // Cluster is the way to a Kafka cluster.
 type Cluster struct {
+	// Brokers is the value of -b with which a user's shell reaches the cluster, for the commands that errors suggest.
+	Brokers string
 	// Own are the options of a client with the rights of the services themselves.
 	Own []kgo.Opt
 	// User returns the options of a client without credentials that acts for a principal at an address. The options

@@ -81,8 +81,8 @@ func (id *Identity) FairClient(revoke func(cause error)) fair.Client {
 	return fair.Client{Principal: id.Principal, Addr: id.Addr, Revoke: revoke, Stats: id.host.stats}
 }
 
-// At returns the identity that has the same credentials and another address. It may log in to the cluster, and it
-// must not be called on a Forwarded identity. The caller releases the result.
+// At returns the identity that has the same credentials and another address. If there is none yet, At logs in to the
+// cluster. It must not be called on a Forwarded identity. The caller must call Release on the result.
 func (id *Identity) At(ctx context.Context, addr netip.Addr) (*Identity, error) {
 	return id.host.identities.get(ctx, id.credentials, addr)
 }
@@ -146,8 +146,15 @@ func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, o
 
 func (id *Identity) denied(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
 	action := acl.Action{Principal: id.Principal, Operation: op, Resource: acl.Resource{Type: kind, Name: name}}
-	return Errorf(codeDenied, "%s lacks the ACL %v on %s %s. Unless a rule denies it, this gives it: %s", id.Principal, op, acl.Word(kind), name, action.Cure(acl.Decision{}))
+	return Errorf(codeDenied, "%s lacks the ACL %v on %s %s. Unless a rule denies it, this grants it: %s",
+		id.Principal, op, acl.Word(kind), name, id.Suggest(action.Cure(acl.Decision{})))
 }
+
+// Brokers returns the bootstrap servers at which the user's own tools reach the cluster.
+func (id *Identity) Brokers() string { return id.host.cluster.Brokers }
+
+// Suggest adds -b to a command line that the user may copy, so that the command cannot act on another cluster.
+func (id *Identity) Suggest(command string) string { return command + " -b " + acl.Quote(id.Brokers()) }
 
 func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
 	if a.Kind == kmsg.ACLResourceTypeCluster {

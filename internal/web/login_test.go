@@ -117,7 +117,8 @@ func TestSessionOfAPassword(t *testing.T) {
 	}
 	b.want("GET", node.Console+"/rest/hers", "", "User:alice <nil> <nil>")
 	b.want("GET", node.Console+"/rest/hers", "", "40101", "Origin", "https://evil.test")
-	b.want("GET", node.Console+"/other", "", "moldau acls allow User:alice read --topic other")
+	b.want("GET", node.Console+"/other", "",
+		"moldau acls allow User:alice read --topic other -b "+node.Addr("OUT").String())
 	b.want("DELETE", node.Console+"/session", "", `"principal":""`)
 	b.want("GET", node.Console+"/t", "", "nobody", "Cookie", cookie)
 }

@@ -67,7 +67,7 @@ func (c cause) explain(key string) string {
 	case causeDenied:
 		return "the controllers deny this node access: it needs the ACL CLUSTER_ACTION on the cluster, and ALTER on " +
 			"the cluster to learn the cluster ID at its first start. Add its principal to super.users on the " +
-			"controllers, or run moldau acls allow PRINCIPAL cluster-action,alter --cluster. " +
+			"controllers, or run 'moldau acls allow PRINCIPAL cluster-action,alter --cluster -b BROKER'. " +
 			"The controllers' log names the principal"
 	case causeLogin:
 		return "SASL authentication with the controllers failed: check sasl.mechanism.controller.protocol and the " +

@@ -37,11 +37,16 @@ type SurveyedGroup struct {
 // Progress adds up over the partitions of a topic how far a group has come, and what is left.
 type Progress struct{ Position, Lag int64 }
 
-// TakeSurvey looks at all that env.Client may see of its cluster.
-func TakeSurvey(ctx context.Context, env *cmdline.Env) (*Survey, error) {
-	survey, cmd := new(Survey), new(cobra.Command)
-	cmd.SetContext(ctx)
-	return survey, newNoun(env, cmd).run(survey.take)(cmd, nil)
+// TakeSurvey looks at all that env.Client may see of its cluster. Afterwards, env.SuggestIn adds -b with the given
+// brokers to the commands that the survey's errors suggest.
+func TakeSurvey(ctx context.Context, env *cmdline.Env, brokers string) (*Survey, error) {
+	survey, cmd := new(Survey), &cobra.Command{Use: "survey"}
+	t := newNoun(env, cmd)
+	cmd.RunE = t.run(survey.take)
+	root := &cobra.Command{Use: "moldau", SilenceErrors: true, SilenceUsage: true}
+	root.AddCommand(append(New(env), cmd)...)
+	root.SetArgs([]string{"survey", "--brokers=" + brokers})
+	return survey, root.ExecuteContext(ctx)
 }
 
 func (v *Survey) take(ctx context.Context, s *session, _ []string) error {
