@@ -101,7 +101,9 @@ type Java struct {
 	groups int
 	// linear is nil if the expression needs backtracking.
 	linear *regexp.Regexp
-	spend  func(steps int) bool
+	// hasDollar is set if the expression has $ or \Z.
+	hasDollar bool
+	spend     func(steps int) bool
 }
 
 // CompileJava parses an expression. Compiling and matching pay for their work with spend, which reports whether that
@@ -117,7 +119,7 @@ func CompileJava(expression string, spend func(steps int) bool) (*Java, error) {
 	if err != nil {
 		return nil, err
 	}
-	j := &Java{root: p.root, groups: p.groups, spend: spend}
+	j := &Java{root: p.root, groups: p.groups, hasDollar: p.hasDollar, spend: spend}
 	if !p.hasLineAnchors && p.root.size <= maxSize && spend(20*p.root.size) {
 		j.linear, _ = p.re2() // Without it, Find backtracks.
 	}
@@ -126,12 +128,16 @@ func CompileJava(expression string, spend func(steps int) bool) (*Java, error) {
 
 // Find reports whether the expression matches anywhere in s. The only error is ErrTooExpensive.
 func (j *Java) Find(s string) (bool, error) {
-	// Java's $ also matches before a final line terminator, and that of package regexp does not.
-	if last, _ := utf8.DecodeLastRuneInString(s); j.linear == nil || isLineTerminator(last) {
+	if j.linear == nil {
 		return backtrack(j, s)
 	}
 	if !j.spend(1 + j.root.size*(len(s)/16+1)) {
 		return false, ErrTooExpensive
 	}
-	return j.linear.MatchString(s), nil
+	found := j.linear.MatchString(s)
+	// Java's $ also matches before a final line terminator, so it may have matches that package regexp does not find.
+	if last, _ := utf8.DecodeLastRuneInString(s); !found && j.hasDollar && isLineTerminator(last) {
+		return backtrack(j, s)
+	}
+	return found, nil
 }

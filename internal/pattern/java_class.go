@@ -14,7 +14,7 @@ func (p *javaParser) class() runeSet {
 	negated := p.cut("^")
 	set, members, empty := runeSet{}.complement(), runeSet{}, true
 	endOperand := func() {
-		if !empty { // Java ignores a missing operand of &&.
+		if !empty { // Java ignores a missing left operand of &&.
 			set, members, empty = p.counted(set.intersect(union(members))), nil, true
 		}
 	}
@@ -26,6 +26,8 @@ func (p *javaParser) class() runeSet {
 		switch {
 		case p.take("&&&"): // What Java makes of this depends on the members around it.
 			p.unsupported("&&& in a class")
+		case p.take("&&]"): // Java intersects the class with its last member, for some kinds of members.
+			p.unsupported("&& at the end of a class")
 		case p.take("&&"):
 			endOperand()
 		default:

@@ -94,6 +94,7 @@ type javaParser struct {
 	// backtracks names a construct that package regexp lacks, if the expression has one.
 	backtracks     string
 	hasLineAnchors bool
+	hasDollar      bool
 }
 
 func parseJava(expression string) (*javaParser, error) {
@@ -257,6 +258,7 @@ func (p *javaParser) atom() *node {
 	case p.take("^"), p.take(`\A`):
 		return anchor(`\A`, atStart)
 	case p.take("$"), p.take(`\Z`):
+		p.hasDollar = true
 		return anchor(`\z`, atLastLineEnd)
 	case p.take(`\z`):
 		return anchor(`\z`, atEnd)

@@ -53,7 +53,8 @@ func TestJavaErrorsNameTheCause(t *testing.T) {
 	for expression, want := range map[string]string{
 		`a)|(b`: "unexpected )", `[a`: "missing closing ]", `*`: "missing argument", `a{2,1}`: "repeat count",
 		`\y`: `escape sequence \y`, `\p{InGreek}`: `\p{InGreek} is not supported`, `(?U)\w`: "flag U is not supported",
-		`(?!a)`: "lookahead is not supported", `a{1001}`: "1,000 times is not supported",
+		`[a\d&&]`: "&& at the end of a class is not supported",
+		`(?!a)`:   "lookahead is not supported", `a{1001}`: "1,000 times is not supported",
 		strings.Repeat("(", 1000): "too large", strings.Repeat(`\pL`, 1000): "too large",
 		`((a{999}){999}){999}`: "too large", "(?iu)" + strings.Repeat("[\x00-\U0010ffff]", 1000): "too large",
 	} {
@@ -75,6 +76,15 @@ func TestJavaMatchingIsBounded(t *testing.T) {
 	}
 	if found, err := find(`^(a+)+b`, long); found || err != nil {
 		t.Errorf("an expression that needs no backtracking must take linear time: %v, %v", found, err)
+	}
+}
+
+func TestAFinalNewlineDoesNotMakeMatchingExpensive(t *testing.T) {
+	text := strings.Repeat("a", 30_000) + "\n"
+	for expression, want := range map[string]bool{`^(.|\n)*$`: true, `^(\w+\s?)*$`: true, `\S+@\S+`: false} {
+		if got, err := find(expression, text); got != want || err != nil {
+			t.Errorf("%s: %v, %v, want %v", expression, got, err, want)
+		}
 	}
 }
 
@@ -102,8 +112,9 @@ func TestBacktrackingAgreesWithPackageRegexp(t *testing.T) {
 			t.Fatal(expression, err)
 		}
 		for range 10 {
-			s := generate(r, 5, []string{"", "a@", "a@", "b@", "é@", " @"})
-			if got, err := backtrack(j, s); err != nil || got != j.linear.MatchString(s) {
+			s := generate(r, 5, []string{"", "a@", "a@", "b@", "é@", " @", "@\n"})
+			want, _ := j.Find(s)
+			if got, err := backtrack(j, s); err != nil || got != want {
 				t.Fatalf("%s in %q: %v, %v", expression, s, got, err)
 			}
 		}
