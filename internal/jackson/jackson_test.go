@@ -1,8 +1,10 @@
 package jackson
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"testing"
 )
 
@@ -55,4 +57,38 @@ func TestScalarsAreConvertedAtAnyDepth(t *testing.T) {
 	if want := `1 [{true} {false}] map[7:[1 b]] { "a" : "1" }`; got != want || err != nil {
 		t.Errorf("got %s, %v, want %s", got, err, want)
 	}
+}
+
+// FuzzUnmarshal checks that conversion keeps JSON valid, and changes nothing that json.Unmarshal accepts.
+func FuzzUnmarshal(f *testing.F) {
+	type embedded struct{ E uint8 }
+	type document struct {
+		embedded
+		N int32
+		B *bool
+		S string
+		X float64
+		Y []byte
+		L []document
+		M map[string]*int64
+		R json.RawMessage
+		A any
+	}
+	f.Add([]byte(` {"e":"1", "n" : 1.5e1,"b":0,"s":true,"l":[ {"m":{"\u0061":""}} , null],"r":[1],"a":{},"?":2} `))
+	f.Add([]byte(`{"e":1,"n":-1,"b":true,"s":"1","x":1.5,"y":"YQ==","l":[{"m":{"a":1}}],"r":"1","a":"1"}`))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var got, want document
+		if _ = Unmarshal(data, &got); !json.Valid(data) {
+			return
+		}
+		converted := appendConverted(nil, bytes.TrimSpace(data), reflect.TypeOf(&got))
+		if !json.Valid(converted) {
+			t.Fatalf("%q became %q, which is not JSON", data, converted)
+		}
+		got = document{}
+		err := json.Unmarshal(converted, &got)
+		if json.Unmarshal(data, &want) == nil && (err != nil || !reflect.DeepEqual(got, want)) {
+			t.Errorf("%q became %q, which has another meaning", data, converted)
+		}
+	})
 }
