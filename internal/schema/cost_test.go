@@ -81,7 +81,7 @@ func TestLinkingHasABudget(t *testing.T) {
 			repeated(1000, "(a#)=1,") + "(b)=1];}",
 		"oneofs":          "message M {" + repeated(15_000, "optional M f#=#;") + "}",
 		"long full names": "message " + long + " {" + repeated(15_000, "M f#=#;") + "}",
-		"lookups":         "package a.b.c.d;" + repeated(300, `import "#";`) + repeated(500, "option (o#)=1;"),
+		"lookups":         "package a.b.c.d;" + repeated(300, `import "#";`) + repeated(1000, "option (o#)=1;"),
 	} {
 		_, err := Parse(Source{Type: Protobuf, Text: `syntax="proto3";` + text, Imports: empty})
 		if !errors.Is(err, errLinkCost) {
@@ -111,4 +111,43 @@ func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "has a twice") {
 		t.Error(err)
 	}
+}
+
+func TestOptionsAreChargedOnlyForTheTypesThatTheyCanSearch(t *testing.T) {
+	t.Parallel()
+	const imports = `import "google/protobuf/descriptor.proto"; import "google/protobuf/any.proto";`
+	large := `syntax="proto3";` + imports + "enum E {Z=0;" + repeated(4000, "V#=#;") + "} message L {repeated E e=1;}"
+	option := `message M {option (o)={doc:"` + strings.Repeat("a", 250_000) + `"};}`
+	for field, want := range map[string]error{"bool": nil, "L": errLinkCost, "google.protobuf.Any": errLinkCost} {
+		declaration := "message O {string doc=1;" + field + " f=2;} extend google.protobuf.MessageOptions {O o=5000;}"
+		if _, err := Parse(Source{Type: Protobuf, Text: large + declaration + option}); !errors.Is(err, want) {
+			t.Errorf("an option with a field of type %s: %v, want %v", field, err, want)
+		}
+	}
+}
+
+func TestARepeatedImportDoesNotChangeWhichImportsArePublic(t *testing.T) {
+	for _, text := range []string{
+		`import "a"; import "a"; import public "b";`,
+		`import "a"; import "a"; import public "b"; import "c";`,
+		`import "b"; import public "b";`,
+	} {
+		imports := []Import{{"a", "message A {}"}, {"b", "message B {}"}, {"c", "message C {}"}, {"d", text}}
+		_, err := Parse(Source{Type: Protobuf, Text: `import "d"; message M { optional B b = 1; }`, Imports: imports})
+		if err != nil {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+// The service of Google Ads has this shape. Lookups take time in proportion to the square of the number of imports.
+func TestAMessageCanUseHundredsOfImports(t *testing.T) {
+	t.Parallel()
+	const n, root = 280, "com.example.ads.v1"
+	var imports []Import
+	for i := range n {
+		imports = append(imports, Import{fmt.Sprint(i + 1), fmt.Sprintf("package %s.rows; message R%d {}", root, i+1)})
+	}
+	fields := repeated(n, "optional "+root+".rows.R# r#=#;")
+	parse(t, Protobuf, "package "+root+".services;"+repeated(n, `import "#";`)+"message M {"+fields+"}", imports...)
 }

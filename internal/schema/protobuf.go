@@ -108,7 +108,7 @@ type protoLinker struct {
 }
 
 func parseProtobuf(source Source) (_ *protoSchema, err error) {
-	cost := new(linkCost)
+	cost := &linkCost{optionTypes: map[protoreflect.FullName]bool{}}
 	defer func() {
 		cost.done = true
 		// The linker trusts descriptors to come from a compiler, and these come from a client.
@@ -194,10 +194,25 @@ func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
 	if strings.Contains(text, metaPrefix) && file.GetPackage() != "confluent" {
 		file.Dependency = append(file.Dependency, metaFileName)
 	}
-	file.Dependency = distinct(file.Dependency)
+	mergeRepeatedImports(file)
 	visit(file, settleMapEntries)
 	linked, err := l.link(file)
 	return &protoSchema{file: written, linked: linked}, err
+}
+
+// mergeRepeatedImports keeps the first import of each file, and corrects the indexes of the public and weak imports.
+func mergeRepeatedImports(file *descriptorpb.FileDescriptorProto) {
+	written, places := file.Dependency, map[string]int32{}
+	file.Dependency = distinct(slices.Clone(written))
+	for i, name := range file.Dependency {
+		places[name] = int32(i)
+	}
+	for _, indexes := range []*[]int32{&file.PublicDependency, &file.WeakDependency} {
+		for i, index := range *indexes {
+			(*indexes)[i] = places[written[index]]
+		}
+		*indexes = distinct(*indexes)
+	}
 }
 
 // settleMapEntries puts the entries that the compiler has made last, since message indexes count only
@@ -259,10 +274,8 @@ func (l *protoLinker) link(file *descriptorpb.FileDescriptorProto) (linker.Resul
 	if linked == nil || err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
 		return nil, err
 	}
-	for _, name := range referencedNames(file) {
-		if err := l.cost.spend(nameByteSteps * int64(len(name))); err != nil {
-			return nil, err
-		}
+	if err := l.cost.admitLinked(linked); err != nil {
+		return nil, err
 	}
 	_, err = options.InterpretOptionsLenient(linked)
 	return linked, err

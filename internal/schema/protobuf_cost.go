@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/bufbuild/protocompile/linker"
 	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/walk"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
@@ -21,6 +23,10 @@ type linkCost struct {
 	steps int64
 	// longestList is the largest number of fields, enum values or extension ranges of one type so far.
 	longestList int64
+	// optionTypes has the types of which an option can contain a value, and longestOptionList is the largest number of
+	// fields or values of one of them.
+	optionTypes       map[protoreflect.FullName]bool
+	longestOptionList int64
 	// columns is the sum of the columns of all signs so far, in bytes.
 	columns int64
 	// done is set when linking has ended. From then on the files are shared, and nothing is counted.
@@ -154,11 +160,54 @@ func (c *linkCost) admit(file *descriptorpb.FileDescriptorProto) error {
 			if m.Extendee != nil || m.DefaultValue != nil {
 				searches++
 			}
-		case *descriptorpb.UninterpretedOption:
-			searches += len(m.Name) + len(m.GetAggregateValue())/4
 		}
 	})
 	return c.spend(steps + int64(searches)*c.longestList)
+}
+
+// admitLinked charges for the full names in a linked file, and for interpreting its options. Each name in an option
+// is searched for among the fields or values of its type.
+func (c *linkCost) admitLinked(linked linker.Result) error {
+	_ = walk.Descriptors(linked, func(d protoreflect.Descriptor) error { // Only this function could fail.
+		if f, ok := d.(protoreflect.FieldDescriptor); ok && f.IsExtension() {
+			c.addOptionType(f)
+		} else if ok && isOptionsMessage(f.ContainingMessage().FullName()) {
+			c.longestOptionList = max(c.longestOptionList, int64(f.ContainingMessage().Fields().Len()))
+			c.addOptionType(f)
+		}
+		return nil
+	})
+	var steps, searches int64
+	file := linked.FileDescriptorProto()
+	for _, name := range referencedNames(file) {
+		steps += nameByteSteps * int64(len(name))
+	}
+	visit(file, func(o *descriptorpb.UninterpretedOption) {
+		searches += int64(len(o.Name) + len(o.GetAggregateValue())/4)
+	})
+	if c.optionTypes["google.protobuf.Any"] { // It can contain every type.
+		return c.spend(steps + searches*c.longestList)
+	}
+	return c.spend(steps + searches*c.longestOptionList)
+}
+
+// isOptionsMessage reports whether a message of that name would replace one of the options of descriptor.proto.
+func isOptionsMessage(name protoreflect.FullName) bool {
+	return name.Parent() == "google.protobuf" &&
+		(strings.HasSuffix(string(name), "Options") || name.Name() == "FeatureSet")
+}
+
+// addOptionType adds the type of a field, and the types that it contains, to optionTypes.
+func (c *linkCost) addOptionType(f protoreflect.FieldDescriptor) {
+	if enum := f.Enum(); enum != nil {
+		c.longestOptionList = max(c.longestOptionList, int64(enum.Values().Len()))
+	} else if message := f.Message(); message != nil && !c.optionTypes[message.FullName()] {
+		c.optionTypes[message.FullName()] = true
+		c.longestOptionList = max(c.longestOptionList, int64(message.Fields().Len()))
+		for _, inner := range listOf(message.Fields()) {
+			c.addOptionType(inner)
+		}
+	}
 }
 
 // mapsAndGroups counts the fields of m whose types are searched for by name among their siblings.
@@ -216,7 +265,7 @@ type meteredFile struct {
 }
 
 func (c *linkCost) meter(file *descriptorpb.FileDescriptorProto) meteredFile {
-	return meteredFile{parser.ResultWithoutAST(file), c, int64(4 + len(file.Dependency)/32)}
+	return meteredFile{parser.ResultWithoutAST(file), c, int64(2 + len(file.Dependency)/32)}
 }
 
 func (f meteredFile) FileDescriptorProto() *descriptorpb.FileDescriptorProto {
