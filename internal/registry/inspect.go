@@ -3,6 +3,7 @@ package registry
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 
 	"moldau.dev/moldau/internal/config"
@@ -26,11 +27,22 @@ func (r *registry) CatchUp(ctx context.Context) error {
 }
 
 // Inspect implements web.Inspector.
-func (r *registry) Inspect(topic string, rules *config.SchemaValidation, batch record.Batch) (found web.Findings) {
-	view := catalog.View{State: r.store.known(), Parse: r.parsed.parse}
+func (r *registry) Inspect(
+	ctx context.Context, topic string, rules *config.SchemaValidation, batch record.Batch,
+) (found web.Findings, late error) {
+	view := catalog.View{State: r.store.known(), Parse: func(source schema.Source) (*schema.Schema, error) {
+		s, err := r.parseInTurn(ctx, source)
+		if errors.Is(err, errNoTurn) {
+			late = err
+		}
+		return s, err
+	}}
 	keys := inspection{view: &view, topic: topic, part: "key", strategy: rules.KeySubject}
 	values := inspection{view: &view, topic: topic, part: "value", strategy: rules.ValueSubject}
 	sound := batch.Marks(schema.KeyIDHeader, schema.ValueIDHeader, func(index int32, key, value []byte) {
+		if late != nil {
+			return
+		}
 		fault := ""
 		if rules.ChecksKeys && !keys.passes(key) {
 			fault = keys.judge(key)
@@ -45,12 +57,30 @@ func (r *registry) Inspect(topic string, rules *config.SchemaValidation, batch r
 			found.Errors = append(found.Errors, record.RecordError{Index: index, Message: fmt.Sprintf("Record %d: its %s", index, fault)})
 		}
 	})
-	if !sound || found.Count > 0 && !batch.ChecksumHolds() {
-		return web.Findings{}
+	if late != nil || !sound || found.Count > 0 && !batch.ChecksumHolds() {
+		return web.Findings{}, late
 	}
 	// Counting must not make producers wait for a topic that is known to be away.
 	found.Doubtful = (keys.doubtful || values.doubtful) && (!rules.OnlyCounts || !r.store.failing.Load())
-	return found
+	return found, nil
+}
+
+var errNoTurn = errors.New("the registry is busy with other schemas: try again, or send fewer schemas in one request")
+
+// parseInTurn parses a schema, and waits for a turn to work unless the schema is cached. It returns errNoTurn if ctx
+// ends first.
+func (r *registry) parseInTurn(ctx context.Context, source schema.Source) (*schema.Schema, error) {
+	if ctx.Err() != nil { // Even the cache has to hash the whole source.
+		return nil, errNoTurn
+	}
+	return r.parsed.parse(source, func(source schema.Source) (*schema.Schema, error) {
+		working, err := r.working.Acquire(ctx, 1)
+		if err != nil {
+			return nil, errNoTurn
+		}
+		defer working.Release()
+		return schema.Parse(source)
+	})
 }
 
 // inspection judges the keys, or the values, of one batch.

@@ -19,12 +19,16 @@ type parseCache struct {
 // cache begins anew.
 const maxParsed = 1 << 20
 
-func (c *parseCache) parse(source schema.Source) (*schema.Schema, error) {
+// parser is schema.Parse or a wrapper of it.
+type parser func(schema.Source) (*schema.Schema, error)
+
+// parse returns the cached schema of a source, and calls miss if there is none.
+func (c *parseCache) parse(source schema.Source, miss parser) (*schema.Schema, error) {
 	hash, size := sha256.New(), 100
 	for _, i := range append([]schema.Import{{Name: fmt.Sprint(source.Lax, source.Type), Text: source.Text}}, source.Imports...) {
 		n, _ := fmt.Fprintf(hash, "%q%d:%s", i.Name, len(i.Text), i.Text) // A hash takes all.
 		if size += n; size > maxParsed {
-			return schema.Parse(source)
+			return miss(source)
 		}
 	}
 	key := [sha256.Size]byte(hash.Sum(nil))
@@ -34,7 +38,7 @@ func (c *parseCache) parse(source schema.Source) (*schema.Schema, error) {
 	if s != nil {
 		return s, nil
 	}
-	s, err := schema.Parse(source)
+	s, err := miss(source)
 	if err != nil {
 		return nil, err
 	}

@@ -90,7 +90,7 @@ func (o outcome) isRead() bool { return o.err == nil && len(o.records) == 0 }
 func (r *registry) execute(c *call) (any, error) {
 	known := r.store.current.Load()
 	if known != nil && c.route.byID {
-		if o := r.decide(c.ctx, c, known); o.isRead() && c.timeless {
+		if o := r.decide(c, known); o.isRead() && c.timeless {
 			return o.response, nil
 		}
 	}
@@ -102,7 +102,7 @@ func (r *registry) execute(c *call) (any, error) {
 	at, err := r.store.catchUp(soon)
 	if err != nil {
 		if known != nil {
-			if o := r.decide(c.ctx, c, known); o.isRead() {
+			if o := r.decide(c, known); o.isRead() {
 				return o.response, nil
 			}
 		}
@@ -110,12 +110,12 @@ func (r *registry) execute(c *call) (any, error) {
 			return nil, unreadable(err)
 		}
 	}
-	o := r.decide(c.ctx, c, at)
+	o := r.decide(c, at)
 	if e, ok := errors.AsType[*catalog.Error](o.err); ok && e.Code == catalog.SchemaNotFound && c.route.byID {
 		if at, err = r.store.catchUpSurely(ctx); err != nil {
 			return nil, unreadable(err)
 		}
-		o = r.decide(c.ctx, c, at)
+		o = r.decide(c, at)
 	}
 	if o.err != nil || o.isRead() {
 		return o.response, o.err
@@ -132,7 +132,7 @@ func (r *registry) write(c *call, o outcome) (any, error) {
 		if o = r.writeInTurn(c, o); !errors.Is(o.err, errBusy) || c.ctx.Err() != nil {
 			break
 		}
-		o = r.decide(c.ctx, c, o.base) // Deciding takes long, so it is done while others can write.
+		o = r.decide(c, o.base) // Deciding takes long, so it is done while others can write.
 	}
 	return o.response, o.err
 }
@@ -151,9 +151,7 @@ func (r *registry) writeInTurn(c *call, o outcome) outcome {
 			return outcome{err: unreadable(err)}
 		}
 		if at.State != o.base.State {
-			brief, cancel := context.WithTimeout(c.ctx, maxWriteTurn)
-			o = r.decide(brief, c, at)
-			if cancel(); o.err != nil || o.isRead() {
+			if o = r.decideAsWriter(c, at); o.err != nil || o.isRead() {
 				return o
 			}
 		}
@@ -178,23 +176,39 @@ var errBusy = catalog.Errorf(catalog.TimedOut, "The registry is busy with other 
 
 // decide runs the handler of a call on a snapshot. The call queues for a turn to work before it decodes its body and
 // again before each schema that it parses, so other principals wait for one such step and not for the whole call.
-// The outcome has errBusy if ctx ends before the last of these steps begins.
-func (r *registry) decide(ctx context.Context, c *call, at *snapshot) outcome {
+// The outcome has errBusy if the request ends before the last of these steps begins.
+func (r *registry) decide(c *call, at *snapshot) outcome {
 	var deciding, working *fair.Lease
-	var late error
 	defer func() {
 		working.Release()
 		deciding.Release()
 	}()
+	return r.run(c, at, func() (err error) {
+		if working.Release(); deciding == nil {
+			deciding, err = r.deciding.Acquire(c.ctx, 1)
+		}
+		if err == nil {
+			working, err = r.working.Acquire(c.ctx, 1)
+		}
+		return err
+	})
+}
+
+// decideAsWriter is decide for the call that holds registry.writing. The outcome has errBusy if a step would begin
+// after maxWriteTurn. The call does not queue for the other pools: the steps of other principals would use up its
+// time on every attempt, while all writes wait.
+func (r *registry) decideAsWriter(c *call, at *snapshot) outcome {
+	brief, cancel := context.WithTimeout(c.ctx, maxWriteTurn)
+	defer cancel()
+	return r.run(c, at, brief.Err)
+}
+
+// run runs the handler of a call on a snapshot, and calls beginStep before each step of work. Once that has failed,
+// no further step begins and the outcome has errBusy.
+func (r *registry) run(c *call, at *snapshot, beginStep func() error) outcome {
+	late := false
 	c.work = func() error {
-		working.Release()
-		if deciding == nil {
-			deciding, late = r.deciding.Acquire(ctx, 1)
-		}
-		if late == nil {
-			working, late = r.working.Acquire(ctx, 1)
-		}
-		if late != nil {
+		if late = late || beginStep() != nil; late {
 			return errBusy
 		}
 		return nil
@@ -203,10 +217,10 @@ func (r *registry) decide(ctx context.Context, c *call, at *snapshot) outcome {
 		if err := c.work(); err != nil {
 			return nil, err
 		}
-		return r.parsed.parse(source)
+		return r.parsed.parse(source, schema.Parse)
 	}}
 	answer, err := c.answer()
-	if late != nil {
+	if late {
 		err = errBusy
 	}
 	return outcome{at, answer, c.Records(), err}

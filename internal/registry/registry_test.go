@@ -189,14 +189,7 @@ func TestScalarsAreTakenAsJacksonTakesThem(t *testing.T) {
 }
 
 func TestWorkOnSchemasComesAfterAuthorization(t *testing.T) {
-	opened := make(chan *registry, 1)
-	open := func(host *web.Host) (web.Handler, error) {
-		handler, err := Open(host)
-		opened <- handler.(*registry)
-		return handler, err
-	}
-	t.Parallel()
-	base := webtest.Start(t, web.Services{Registry: open}, 1, securedSettings...)[0].Registry
+	base, opened := startOpened(t, securedSettings...)
 	alice := strings.Replace(base, "//", "//alice:p@", 1)
 	await(t, "the registry", func() bool { return ask(alice, "GET /subjects") == "200 []" })
 	defer must((<-opened).working.Acquire(t.Context(), math.MaxInt64)).Release() // The whole pool.

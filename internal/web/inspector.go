@@ -9,9 +9,10 @@ import (
 
 // Inspector is what a registry does for the broker around it: it judges the schema ids of records.
 type Inspector interface {
-	// Inspect judges a batch by what is known now, and waits for nobody. It finds nothing in one that
-	// is malformed, which the log will refuse.
-	Inspect(topic string, rules *config.SchemaValidation, batch record.Batch) Findings
+	// Inspect judges a batch by what is known now. It finds nothing in one that is malformed, which the log will
+	// refuse. To parse a schema for its record name, it waits for a turn on behalf of the context's fair.Client. It
+	// returns an error only if ctx ends before it has all the names.
+	Inspect(ctx context.Context, topic string, rules *config.SchemaValidation, batch record.Batch) (Findings, error)
 	// CatchUp learns of all schemas that any node has acknowledged.
 	CatchUp(ctx context.Context) error
 }

@@ -2,12 +2,14 @@ package data
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/web"
@@ -24,7 +26,7 @@ type inspection struct {
 	err error
 }
 
-// registryPatience bounds how long a request waits for the registry to catch up.
+// registryPatience bounds how long a request waits for the registry to parse schemas and to catch up.
 const registryPatience = 5 * time.Second
 
 // inspect has the batches judged whose topics check schema ids, and goes on with next. It returns
@@ -34,15 +36,17 @@ func (p *production) inspect(ctx context.Context, next func(*production, context
 		next(p, ctx)
 		return
 	}
+	producer := fair.Client{Principal: p.rc.Principal}
+	patient, cancel := context.WithTimeout(fair.NewContext(ctx, producer), registryPatience)
 	inspector, err := p.handlers.Inspector()
-	if !p.settleDoubts(inspector, err) {
+	if !p.settleDoubts(patient, inspector, err) {
+		cancel()
 		next(p, ctx)
 		return
 	}
 	go func() { // At most one for a connection, and ctx ends with that.
-		patient, cancel := context.WithTimeout(ctx, registryPatience)
 		defer cancel()
-		p.settleDoubts(inspector, inspector.CatchUp(patient))
+		p.settleDoubts(patient, inspector, inspector.CatchUp(patient))
 		next(p, ctx)
 	}()
 }
@@ -71,11 +75,14 @@ func (p *production) collectInspections() {
 }
 
 // settleDoubts judges the batches that are in doubt, unless the registry has failed, and tells whether any still is.
-func (p *production) settleDoubts(inspector web.Inspector, failure error) (doubtful bool) {
+func (p *production) settleDoubts(ctx context.Context, inspector web.Inspector, failure error) (doubtful bool) {
+	if failure != nil {
+		failure = fmt.Errorf("the topic %s cannot be read: %w", kafka.SchemasTopic, failure)
+	}
 	for i := range p.inspections {
 		if in := &p.inspections[i]; in.Doubtful {
 			if in.err = failure; failure == nil {
-				in.Findings = inspector.Inspect(in.topic, in.rules, in.batch)
+				in.Findings, in.err = inspector.Inspect(ctx, in.topic, in.rules, in.batch)
 				doubtful = doubtful || in.Doubtful
 			}
 		}
@@ -105,7 +112,7 @@ func (p *production) schemaVerdict(r *replica.Replica) ([]record.RecordError, er
 	case in.rules == nil:
 		return nil, kafka.Errorf(kerr.NotEnoughReplicas, "The partition has just begun to check schema ids: try again")
 	case in.err != nil:
-		return nil, kafka.Errorf(kerr.NotEnoughReplicas, "Schema ids cannot be checked while the topic %s cannot be read: %v", kafka.SchemasTopic, in.err)
+		return nil, kafka.Errorf(kerr.NotEnoughReplicas, "Schema ids cannot be checked while %v", in.err)
 	case in.Count > 0:
 		return in.Errors, kafka.Errorf(kerr.InvalidRecord, "%s (%d of %d records fail the schema validation of %s)", in.Errors[0].Message, in.Count, in.batch.Count(), in.topic)
 	}
