@@ -2,7 +2,9 @@ package pattern
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -84,6 +86,27 @@ func TestAFinalNewlineDoesNotMakeMatchingExpensive(t *testing.T) {
 	for expression, want := range map[string]bool{`^(.|\n)*$`: true, `^(\w+\s?)*$`: true, `\S+@\S+`: false} {
 		if got, err := find(expression, text); got != want || err != nil {
 			t.Errorf("%s: %v, %v, want %v", expression, got, err, want)
+		}
+	}
+}
+
+func TestTranslationsAreShortAndMatchTheSameCharacters(t *testing.T) {
+	if translated, err := ToRE2(strings.Repeat("orders.eu.a.*|", 25) + "x"); err != nil || len(translated) > 2000 {
+		t.Errorf("the translation has %d bytes: %v", len(translated), err)
+	}
+	for _, r := range "\x00\n !$(*+,-./09:?[\\]^_a{|}é\ufffd\ud7ff\U0010ffff" {
+		for _, form := range []string{`\x{%x}`, `[\x{%x}z]`, `[^\x{%x}]`, `[\x{%x}-\x{10ffff}]`} {
+			expression := fmt.Sprintf(form, r)
+			got, err := WholeJava(expression)
+			if err != nil {
+				t.Fatal(expression, err)
+			}
+			want := regexp.MustCompile("^" + expression + "$")
+			for _, c := range []rune{r - 1, r, r + 1, '\\', '-', '^', 'z'} {
+				if s := string(c); got.MatchString(s) != want.MatchString(s) {
+					t.Errorf("%s became %q, which differs for %q", expression, got, s)
+				}
+			}
 		}
 	}
 }

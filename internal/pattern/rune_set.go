@@ -3,9 +3,11 @@ package pattern
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 )
 
 // runeSet is a character class as inclusive ranges, which are sorted and do not touch.
@@ -97,13 +99,16 @@ func (s runeSet) withOtherCases(last rune) (_ runeSet, work int) {
 	return union(s, others), work
 }
 
-// writeRE2 writes the set in the syntax of package regexp. Letters and digits of ASCII stand for themselves.
+// writeRE2 writes the set in the syntax of package regexp. It keeps the text short, because callers limit its size.
 func (s runeSet) writeRE2(b *strings.Builder) {
 	spell := func(r rune) string {
-		if r <= unicode.MaxASCII && (unicode.IsLetter(r) || unicode.IsDigit(r)) {
-			return string(r)
+		switch {
+		case !utf8.ValidRune(r):
+			return fmt.Sprintf(`\x{%x}`, r)
+		case r == '-':
+			return `\-`
 		}
-		return fmt.Sprintf(`\x{%x}`, r)
+		return regexp.QuoteMeta(string(r))
 	}
 	if len(s) == 1 && s[0][0] == s[0][1] {
 		b.WriteString(spell(s[0][0]))
@@ -111,6 +116,9 @@ func (s runeSet) writeRE2(b *strings.Builder) {
 	}
 	if b.WriteByte('['); len(s) == 0 {
 		b.WriteString(`^\s\S`)
+	} else if others := s.complement(); 0 < len(others) && len(others) < len(s) {
+		b.WriteByte('^')
+		s = others
 	}
 	for _, r := range s {
 		if b.WriteString(spell(r[0])); r[1] > r[0] {
