@@ -26,8 +26,8 @@ type inspection struct {
 	err error
 }
 
-// registryPatience bounds how long a request waits for the registry to parse schemas and to catch up.
-const registryPatience = 5 * time.Second
+// registryTimeout bounds how long a request waits for the registry to parse schemas and to catch up.
+const registryTimeout = 5 * time.Second
 
 // inspect has the batches judged whose topics check schema ids, and goes on with next. It returns
 // earlier only if one has an id that this node may not have heard of yet.
@@ -37,16 +37,16 @@ func (p *production) inspect(ctx context.Context, next func(*production, context
 		return
 	}
 	producer := fair.Client{Principal: p.rc.Principal}
-	patient, cancel := context.WithTimeout(fair.NewContext(ctx, producer), registryPatience)
+	bounded, cancel := context.WithTimeout(fair.NewContext(ctx, producer), registryTimeout)
 	inspector, err := p.handlers.Inspector()
-	if !p.settleDoubts(patient, inspector, err) {
+	if !p.settleDoubts(bounded, inspector, err) {
 		cancel()
 		next(p, ctx)
 		return
 	}
 	go func() { // At most one for a connection, and ctx ends with that.
 		defer cancel()
-		p.settleDoubts(patient, inspector, inspector.CatchUp(patient))
+		p.settleDoubts(bounded, inspector, inspector.CatchUp(bounded))
 		next(p, ctx)
 	}()
 }
