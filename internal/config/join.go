@@ -53,23 +53,35 @@ func (l *loader) isOwnController(server string) bool {
 		return false
 	}
 	advertised := l.listeners("advertised.listeners")
-	samePort := func(a Listener) bool { return a.Name == own.Name && a.Port == port }
+	advertisedPort := own.Port
+	for _, a := range advertised {
+		if a.Name == own.Name && a.Port != 0 {
+			advertisedPort = a.Port
+		}
+	}
 	sameHost := func(a Listener) bool { return strings.EqualFold(a.Host, host) }
 	switch {
 	case port == 0:
 		return true
-	case !samePort(own) && !slices.ContainsFunc(advertised, samePort):
+	case port != own.Port && port != advertisedPort:
 		return false
-	case sameHost(own), slices.ContainsFunc(advertised, sameHost), host == "", isWildcard(host):
+	case sameHost(own), host == "", isWildcard(host):
 		return true
+	case port == advertisedPort && slices.ContainsFunc(advertised, sameHost):
+		return true // Another port of an advertised host may be mapped to another container.
 	case isLoopback(host):
 		return own.wildcard() || isLocalhost(host) && isLocalhost(own.Host)
 	case !own.wildcard():
 		return false
 	}
-	hostname := l.src.Hostname()
-	short, _, _ := strings.Cut(hostname, ".")
-	return strings.EqualFold(host, hostname) || strings.EqualFold(host, short)
+	return sameMachine(host, l.src.Hostname())
+}
+
+// sameMachine reports whether two host names are equal, or one is the other without its domain.
+func sameMachine(a, b string) bool {
+	shortA, _, _ := strings.Cut(a, ".")
+	shortB, _, _ := strings.Cut(b, ".")
+	return strings.EqualFold(a, b) || strings.EqualFold(a, shortB) || strings.EqualFold(shortA, b)
 }
 
 // controllerListener gives the listener by which controllers reach this node.

@@ -43,6 +43,9 @@ func TestBootstrapsFromItself(t *testing.T) {
 		{"here.example:9093", ":9093", "", true},
 		{"kafka:9093", ":9093", "PLAINTEXT://kafka:9092", true},
 		{"kafka:19093", ":9093", "PLAINTEXT://kafka:9092,CONTROLLER://kafka:19093", true},
+		{"kafka:9093", ":9093", "PLAINTEXT://kafka:9092,CONTROLLER://localhost:9093", true},
+		{"docker:9093", ":9093", "PLAINTEXT://docker:29092,CONTROLLER://docker:29093", false},
+		{"here.other:9093", ":9093", "", false},
 		{"two:9093", "one:9093", "", false},
 		{"one:9094", "one:9093", "", false},
 		{"localhost:9093", "127.0.0.2:9093", "", false},
@@ -63,6 +66,23 @@ func TestBootstrapsFromItself(t *testing.T) {
 		}
 		if got := s.Broker.BootstrapsFromItself; got != test.want {
 			t.Errorf("%+v: got %v", test, got)
+		}
+	}
+}
+
+func TestQualifiedHostnameIsOwnController(t *testing.T) {
+	for server, want := range map[string]bool{"kafka-0.kafka.svc:9093": true, "kafka-1.kafka.svc:9093": false} {
+		s, _, err := Load(Sources{
+			Overrides: []string{
+				"listeners=PLAINTEXT://:9092,CONTROLLER://:9093", "controller.quorum.bootstrap.servers=" + server,
+			},
+			Hostname: func() string { return "kafka-0" },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := s.Broker.BootstrapsFromItself; got != want {
+			t.Errorf("%s: got %v", server, got)
 		}
 	}
 }
