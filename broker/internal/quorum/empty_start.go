@@ -2,9 +2,16 @@ package quorum
 
 import (
 	"cmp"
+	"errors"
+	"path/filepath"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"moldau.dev/moldau/internal/vfs"
 )
+
+// emptyStartFile exists beside the metadata log while the voter is in the state emptyStart.
+const emptyStartFile = "empty-start"
 
 // emptyStart is the state of a voter of controller.quorum.voters that began with an empty disk. Such a voter
 // cannot tell whether the cluster is new or its disk was replaced. If it voted at once, two such voters could
@@ -12,8 +19,8 @@ import (
 // other voter has asked for a vote or a pre-vote, which shows where that voter's log ends. Then it supports only
 // the most complete log.
 //
-// The state ends when the voter has caught up with a leader, or restarts with records in its log. It does not
-// begin if the bootstrap snapshot has records: with such a format, the operator declares the cluster to be new.
+// The state outlasts restarts, and ends when the voter has caught up with a leader. It does not begin if the
+// bootstrap snapshot has records: with such a format, the operator declares the cluster to be new.
 //
 // Differs from Kafka: a new cluster with controller.quorum.voters that was not formatted needs all voters for
 // its first election.
@@ -28,6 +35,24 @@ type logEnd struct{ term, index uint64 }
 // compare orders logs as raft does in an election.
 func (e logEnd) compare(other logEnd) int {
 	return cmp.Or(cmp.Compare(e.term, other.term), cmp.Compare(e.index, other.index))
+}
+
+// beginEmptyStart enters the state emptyStart if this node is one of several static voters, and its log is empty
+// or it has not caught up since its log was empty.
+func (q *Quorum) beginEmptyStart() error {
+	if v := q.log.voters.latest(); v.kraftVersion > 0 || len(v.voters) <= 1 {
+		return nil
+	}
+	path := filepath.Join(q.dir, emptyStartFile)
+	marked, err := vfs.Exists(q.o.FS, path)
+	if err != nil || !marked && q.log.end.offset > 0 {
+		return err
+	}
+	q.emptyStart = &emptyStart{logEnds: map[uint64]logEnd{}}
+	if marked {
+		return nil
+	}
+	return vfs.WriteFileAtomic(q.o.FS, path, nil)
 }
 
 // abstains notes what m shows of other logs, and reports whether m belongs to an election in which this node
@@ -62,10 +87,14 @@ func (q *Quorum) abstains(m *raftpb.Message) bool {
 // endEmptyStart lets this node vote freely once it has applied everything that the leader has committed. The
 // leader's commit index covers all earlier epochs only when it lies in the leader's own epoch.
 func (q *Quorum) endEmptyStart() {
-	if q.emptyStart == nil || q.applied.index() < q.emptyStart.commit {
+	if q.emptyStart == nil || q.applied.index() < q.emptyStart.commit ||
+		uint64(q.applied.epoch) != q.node.BasicStatus().HardState.GetTerm() {
 		return
 	}
-	if uint64(q.applied.epoch) == q.node.BasicStatus().HardState.GetTerm() {
-		q.emptyStart = nil
+	q.emptyStart = nil
+	path := filepath.Join(q.dir, emptyStartFile)
+	if err := errors.Join(vfs.RemoveIfExists(q.o.FS, path), q.o.FS.SyncDir(q.dir)); err != nil {
+		q.logger.Warn("Cannot remove a marker file: after a restart this controller waits for a leader or all voters",
+			"file", path, "error", err)
 	}
 }

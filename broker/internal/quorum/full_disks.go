@@ -1,6 +1,8 @@
 package quorum
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -68,10 +70,10 @@ func (d *fullDisks) minPriority(node kafka.NodeID) metadatalog.Priority {
 	return d.byNode[node]
 }
 
-func (d *fullDisks) count() int {
+func (d *fullDisks) nodes() []kafka.NodeID {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.byNode)
+	return slices.Collect(maps.Keys(d.byNode))
 }
 
 func (d *fullDisks) reset() {
@@ -86,7 +88,7 @@ func (d *fullDisks) reset() {
 //
 // Differs from Kafka: no NoOp records are written while the disk of any node's metadata log is full.
 func (q *Quorum) checkRoom(size int64, p metadatalog.Priority) error {
-	if p == metadatalog.PriorityIdle && q.fullDisks.count() > 0 {
+	if p == metadatalog.PriorityIdle && slices.ContainsFunc(q.fullDisks.nodes(), q.isMember) {
 		return kafka.Errorf(kerr.KafkaStorageError, "The disk of another node's metadata log is full.")
 	}
 	majority := len(q.conf.voters)/2 + 1
@@ -102,6 +104,13 @@ func (q *Quorum) checkRoom(size int64, p metadatalog.Priority) error {
 		return kafka.Errorf(kerr.KafkaStorageError, "The disk of the metadata log is full on the controllers %v.", full)
 	}
 	return nil
+}
+
+// isMember reports whether node is a voter or a registered broker. A node that was decommissioned because of
+// its full disk never withdraws its report.
+func (q *Quorum) isMember(node kafka.NodeID) bool {
+	_, votes := q.conf.byNode(node)
+	return votes || q.Metadata.Image().Broker(node) != nil
 }
 
 // followersByRoom counts the other voters that are alive and have room for priority p, and lists those that

@@ -132,15 +132,29 @@ func TestNoOpsPauseForABrokerWithAFullDisk(t *testing.T) {
 	s.converge()
 	q := s.leader().q
 	_, epoch := q.Leader()
-	var written []bool
-	const free, full = metadatalog.PriorityIdle, metadatalog.PriorityGrowth
-	for _, p := range []metadatalog.Priority{free, full, free} {
-		q.fetch(FetchOptions{Node: 9, Epoch: epoch, MinPriority: p})
+	commit := func(r metadata.Record) {
+		result := controller.Result{Records: []metadata.Record{r}}
+		if err := s.try(func(*controller.Core, time.Time) controller.Result { return result }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	writesNoOps := func() bool {
 		end := q.LogEndOffset()
 		s.live(time.Second)
-		written = append(written, q.LogEndOffset() > end)
+		return q.LogEndOffset() > end
 	}
-	if want := []bool{true, false, true}; !slices.Equal(written, want) {
+	commit(&metadata.RegisterBrokerRecord{BrokerID: 9, BrokerEpoch: 1, Fenced: true})
+	var written []bool
+	const free, full = metadatalog.PriorityIdle, metadatalog.PriorityGrowth
+	for _, p := range []metadatalog.Priority{free, full, free, full} {
+		q.fetch(FetchOptions{Node: 9, Epoch: epoch, MinPriority: p})
+		written = append(written, writesNoOps())
+	}
+	if want := []bool{true, false, true, false}; !slices.Equal(written, want) {
 		t.Errorf("NoOp records written: %v, want %v", written, want)
+	}
+	commit(&metadata.UnregisterBrokerRecord{BrokerID: 9, BrokerEpoch: 1})
+	if !writesNoOps() {
+		t.Error("no NoOp record is written after the broker was unregistered")
 	}
 }

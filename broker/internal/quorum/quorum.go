@@ -160,8 +160,8 @@ func (q *Quorum) open() error {
 	q.bootstrap = q.o.Bootstrap
 	if newest.ID == snapshot.Bootstrap && len(newest.Records) > 0 {
 		q.bootstrap = newest.Records
-	} else if v := q.log.voters.latest(); q.log.end.offset == 0 && v.kraftVersion == 0 && len(v.voters) > 1 {
-		q.emptyStart = &emptyStart{logEnds: map[uint64]logEnd{}}
+	} else if err := q.beginEmptyStart(); err != nil {
+		return err
 	}
 	return q.openRaft()
 }
@@ -326,6 +326,11 @@ func (q *Quorum) Trouble() error {
 		return errors.New("this controller began with an empty disk, and waits for all voters because " +
 			"any of them may have the metadata of an existing cluster: start them; " +
 			"to found a cluster with only a majority, run moldau format on empty log directories")
+	}
+	if len(q.Voters()) == 0 {
+		return errors.New("this controller has no metadata, and waits to join an existing quorum: start the other " +
+			"controllers; if this node is to found a cluster, empty its log directories, and then run " +
+			"moldau format --standalone or use the bootstrap server's host in advertised.listeners")
 	}
 	return errors.New("the voters of controller.quorum have no majority, or cannot reach each other")
 }

@@ -29,9 +29,7 @@ func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
 					empty = s.nodes[s.ids[s.random.IntN(len(s.ids))]]
 					s.restartEmpty(empty)
 					replaced++
-				case empty == nil:
-				case empty.q == nil: // A voter forgets in a restart that it has not caught up; see emptyStart.
-					s.restartEmpty(empty)
+				case empty == nil, empty.q == nil:
 				case empty.q.emptyStart == nil && empty.q.applied.offset > 0:
 					empty = nil
 				}
@@ -45,6 +43,60 @@ func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
 	if !t.Failed() && (acked == 0 || replaced == 0) {
 		t.Error("the simulation has acknowledged no operation or replaced no disk")
 	}
+}
+
+// A voter that has only a part of the log must not elect a voter that lacks a committed record.
+func TestEmptyVoterStaysRestrictedAcrossARestart(t *testing.T) {
+	s := newStaticSimulation(t, 1)
+	s.converge()
+	leader := s.leader()
+	behind, replaced := s.nodes[leader.id%3+1], s.nodes[(leader.id+1)%3+1]
+	first, err := leader.q.log.read(0, 1, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.down(behind)
+	if err := s.try(setConfig("committed", "v")); err != nil {
+		t.Fatal(err)
+	}
+	s.acked = append(s.acked, "committed")
+	s.down(leader)
+	s.restartEmpty(replaced)
+	if err := replaced.q.log.append(t.Context(), first[:1]); err != nil {
+		t.Fatal(err)
+	}
+	s.crash(replaced)
+	s.open(replaced)
+	s.open(behind)
+	if s.elects(behind, replaced) {
+		t.Fatal("a voter that lacks a committed record was elected")
+	}
+	s.converge()
+	s.checkEnd()
+
+	// The voter has caught up, so it is an ordinary voter after the next restart.
+	for _, id := range s.ids {
+		s.crash(s.nodes[id])
+	}
+	s.open(replaced)
+	s.open(behind)
+	if !s.elects(behind, replaced) {
+		t.Error("a majority of the voters elects no leader")
+	}
+}
+
+// elects lets the nodes run for 20 election timeouts, and reports whether there is a leader then.
+func (s *simulation) elects(nodes ...*simNode) bool {
+	for range 20 * raftTicksPerElection {
+		for _, n := range nodes {
+			if err := n.q.tick(); err != nil {
+				s.t.Fatal(err)
+			}
+			s.settle(n)
+			s.deliverAll()
+		}
+	}
+	return s.leader() != nil
 }
 
 // newStaticSimulation starts three voters of controller.quorum.voters with empty disks.
