@@ -79,7 +79,7 @@ func FindAdoption(ctx context.Context, cfg Config) (_ *Adoption, err error) {
 		return nil, err
 	}
 	b := static.Broker
-	if othersHaveMetadata(b) {
+	if !namesOnlyItself(b) {
 		return nil, errors.New("the configuration names other controllers, which have the cluster's metadata: start this node, and it gets it from there. " +
 			"If they are lost, too, name this one alone in controller.quorum.voters or controller.quorum.bootstrap.servers")
 	}

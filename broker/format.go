@@ -92,7 +92,7 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	}
 	defer dirs.unlock()
 	if !joins { // The others have the metadata.
-		if err := dirs.checkStart(b, cfg); err != nil {
+		if err := dirs.checkStart(b, cfg, namesOnlyItself(b)); err != nil {
 			return Formatted{}, err
 		}
 	}

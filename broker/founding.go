@@ -28,8 +28,8 @@ import (
 //
 //   - If controller.quorum.bootstrap.servers leads to other nodes, it joins their quorum.
 //   - If controller.quorum.voters lists other nodes, it waits for all of them before it votes (package quorum).
-//   - If the configuration names only the node itself, other nodes may still have joined it. It listens for
-//     them before it founds a cluster (detectCluster).
+//   - If the configuration names only the node itself, other nodes may still have joined it, or share its
+//     address. It looks for them before it founds a cluster (detectCluster).
 //
 // In the last case the other nodes may all be down, and nothing shows that they exist. The node then founds
 // a cluster, and stops when their quorum is back (watchForOtherQuorum).
@@ -77,6 +77,10 @@ func (n *Node) detectCluster(ctx context.Context, static *config.Static) error {
 	if wait == 0 {
 		return nil
 	}
+	if len(b.Voters) == 0 && n.bootstrapServerResponds(ctx, b) {
+		n.joinsQuorum = true
+		return nil
+	}
 	n.logger.Info("There is no metadata log: listening for the nodes of an existing cluster before founding a new one",
 		"for", wait.String(), "hint", "run moldau format before the first start to skip this wait")
 	member, err := n.listenForMembers(ctx, b, wait)
@@ -93,6 +97,15 @@ func (n *Node) detectCluster(ctx context.Context, static *config.Static) error {
 		"this controller to have one: mount or restore the disk, or add the other controllers to the configuration; "+
 		"if the metadata is lost for good, run moldau format to found a new cluster",
 		b.MetadataDir, member.id, member.clusterID)
+}
+
+// bootstrapServerResponds reports whether a node responds at the only bootstrap server. This node does not
+// listen yet, so that must be another node, for example one behind the same load balancer.
+func (n *Node) bootstrapServerResponds(ctx context.Context, b *config.Broker) bool {
+	ctx, cancel := context.WithTimeout(ctx, reconnectTime)
+	defer cancel()
+	_, err := askAt(ctx, n.peers(b), b.BootstrapServers[0], describeQuorumRequest())
+	return err == nil
 }
 
 // listenForMembers accepts connections on the controller listener for at most wait. It returns a node of an

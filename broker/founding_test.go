@@ -132,10 +132,15 @@ func wantState(want string, nodes ...*virtualNode) {
 // createMarker creates a topic by which the original cluster is recognized.
 func (v *virtualNode) createMarker() {
 	v.t.Helper()
+	v.createTopic("marker", 1)
+}
+
+func (v *virtualNode) createTopic(name string, replicas int16) {
+	v.t.Helper()
 	wantState("serving", v)
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 5000
-	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "marker", NumPartitions: 1, ReplicationFactor: 1}}
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: replicas}}
 	b := v.node.settings.static.Broker
 	resp, err := askAt(v.t.Context(), v.node.brokerPeers(b), b.AdvertisedListeners[0].Address(), req)
 	if err == nil {
@@ -197,6 +202,56 @@ func TestControllerWithEmptyDiskRejoins(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The other controllers log in at a node that has no metadata yet, and so no SCRAM credentials.
+func TestControllerWithEmptyDiskRejoinsWithSCRAM(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newVirtualNodes(t, 3, map[string]string{
+			bootstrapKey:                         "node1:9093",
+			"listener.security.protocol.map":     "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+			"sasl.enabled.mechanisms":            "SCRAM-SHA-256",
+			"sasl.mechanism.controller.protocol": "SCRAM-SHA-256",
+			"listener.name.controller.scram-sha-256.sasl.jaas.config": "org.apache.kafka.common.security.scram." +
+				`ScramLoginModule required username="node" password="secret";`,
+		})
+		launch(nodes...)
+		nodes[0].createMarker()
+		nodes[0].replaceDisk()
+		launch(nodes[0])
+		wantOriginalCluster(nodes...)
+	})
+}
+
+func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := grownCluster(t, 3, 3)
+		nodes[0].createTopic("replicated", 3)
+		nodes[0].stop()
+		if err := nodes[0].cfg.FS.RemoveAll("/data/__cluster_metadata-0"); err != nil {
+			t.Fatal(err)
+		}
+		nodes[0].cfg.Properties["metadata.log.dir"] = "/new-disk"
+		launch(nodes[0])
+		wantOriginalCluster(nodes...)
+	})
+}
+
+// The new node advertises the host of its bootstrap server, as nodes behind one load balancer do. No controller
+// calls it, because it has never been a voter.
+func TestNewControllerJoinsABootstrapServerThatLooksLikeItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newVirtualNodes(t, 2, map[string]string{bootstrapKey: "node1:9093"})
+		launch(nodes[0])
+		nodes[0].createMarker()
+		maps.Copy(nodes[1].cfg.Properties, map[string]string{
+			"listeners":                      "PLAINTEXT://node2:9092,OUTSIDE://node2:9094,CONTROLLER://node2:9093",
+			"advertised.listeners":           "PLAINTEXT://node2:9092,OUTSIDE://node1:29094",
+			"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT",
+		})
+		launch(nodes[1])
+		wantOriginalCluster(nodes...)
+	})
 }
 
 func TestEmptyControllersWithSharedNameFoundNothing(t *testing.T) {

@@ -13,8 +13,14 @@ import (
 
 // openLogins reads what SASL needs, before anything is changed on the disk.
 func (n *Node) openLogins(_ context.Context, static *config.Static) (err error) {
+	image := func() *metadata.Image {
+		if n.metadata == nil { // Other nodes log in while detectCluster listens.
+			return metadata.EmptyImage()
+		}
+		return n.metadata.Image()
+	}
 	n.logins, err = login.Open(login.Options{
-		Config: static.Broker, Image: func() *metadata.Image { return n.metadata.Image() }, Logger: n.logger, Observe: n.loginEvent,
+		Config: static.Broker, Image: image, Logger: n.logger, Observe: n.loginEvent,
 		TLS: func(listener string) *ssl.Context { return n.keyring.Context(listener)() },
 	})
 	return err

@@ -12,13 +12,14 @@ import (
 // cluster that its controllers have: unless CLUSTER_ID names it, they are asked.
 func (n *Node) formatLogDirs(ctx context.Context, static *config.Static) error {
 	b := static.Broker
-	if err := n.dirs.checkStart(b, n.cfg); err != nil {
+	if err := n.dirs.checkStart(b, n.cfg, namesOnlyItself(b) && !n.joinsQuorum); err != nil {
 		return err
 	}
 	joins := !b.IsController || n.joinsQuorum
 	if n.dirs.clusterID == "" && !joins && severalControllers(b) {
 		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have the same cluster id: "+
-			"run moldau format with the same --cluster-id for each node, or set CLUSTER_ID in the environment of all", b.MetadataDir)
+			"set CLUSTER_ID in the environment; for a new cluster you can instead "+
+			"run moldau format with the same --cluster-id for each node", b.MetadataDir)
 	}
 	if n.dirs.clusterID == "" && joins {
 		ctx, cancel := context.WithTimeout(ctx, b.InitialBrokerRegistrationTimeout)

@@ -79,7 +79,8 @@ func (s *survey) add(d *logDirs, dir logDir, serves bool) error {
 
 // checkStart refuses a start that would begin anew beside what is there: a second metadata
 // log, a new cluster on top of partitions, a new identity for somebody's folder.
-func (d *logDirs) checkStart(b *config.Broker, cfg Config) error {
+// founds says that the node would found a cluster if it had no metadata log.
+func (d *logDirs) checkStart(b *config.Broker, cfg Config, founds bool) error {
 	s, err := d.survey(b)
 	if err == nil {
 		err = s.checkMoved(b)
@@ -87,7 +88,7 @@ func (d *logDirs) checkStart(b *config.Broker, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	alone := s.metadata == "" && !othersHaveMetadata(b)
+	alone := s.metadata == "" && founds
 	if alone && len(s.partitions) > 0 {
 		return fmt.Errorf("there is no metadata log in %s, but there are partitions (%s, %d in all), which a new cluster would not know: "+
 			"restore the folder %s-0, or set metadata.log.dir to where it is; if it is lost, or the metadata was in ZooKeeper, "+
@@ -105,12 +106,6 @@ func (d *logDirs) checkStart(b *config.Broker, cfg Config) error {
 			filepath.Clean(dir), checkpoint.MetaPropertiesFile, folder)
 	}
 	return nil
-}
-
-// othersHaveMetadata tells whether the node gets the cluster's metadata from other controllers,
-// if its own copy is lost.
-func othersHaveMetadata(b *config.Broker) bool {
-	return !namesOnlyItself(b)
 }
 
 // checkMoved refuses to do without a metadata log that is in another log directory: a changed
