@@ -472,8 +472,9 @@ func (s *simulation) converge() {
 			s.open(n)
 		}
 	}
-	for round := range 5000 {
-		s.now = s.now.Add(10 * time.Millisecond)
+	const step = 10 * time.Millisecond
+	for round := range int(2 * resignInterval / step) { // A hand-over that failed is repeated after resignInterval.
+		s.now = s.now.Add(step)
 		for _, id := range s.ids {
 			n := s.nodes[id]
 			if round%10 == 0 {
