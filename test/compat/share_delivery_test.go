@@ -16,6 +16,8 @@ func shareDeliveryScenarios() []scenario {
 	return []scenario{
 		{name: "ShareFetch: sessions, acknowledgements, delivery counts", run: shareDelivery},
 		{name: "ShareFetch: what brokers ask of the share coordinator", run: shareStates},
+		{name: "ShareFetch: extreme limits and acquire modes", run: shareLimits},
+		{name: "ShareFetch: renewals and extreme acknowledgements", run: shareRenewals},
 	}
 }
 

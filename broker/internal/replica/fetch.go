@@ -73,6 +73,9 @@ type Fetched struct {
 	LastStableOffset kafka.Offset
 	LogStartOffset   kafka.Offset
 	Records          storage.Slice
+	// EndsEarly is set when more records are readable than one read can return, whatever its size limit. This
+	// happens at the end of a segment. A fetch does not wait for MinBytes then, because Records would not grow.
+	EndsEarly bool
 	// Aborted lists aborted transactions among the records for ReadCommitted; nil otherwise.
 	Aborted []producerstate.AbortedTxn
 	// Diverging is set when the follower's log differs from ours: no records.
@@ -293,7 +296,7 @@ func (r *Replica) read(params FetchParams, w *Wanted, left int, minOne bool) (Fe
 	if err != nil {
 		return Fetched{}, err
 	}
-	f.Records = slice
+	f.Records, f.EndsEarly = slice, endsEarly(&slice, end)
 	if params.Isolation == ReadCommitted && slice.Size > 0 {
 		if f.Aborted, err = r.Log().AbortedIn(&slice, w.Offset); err != nil {
 			f.Records.Release()
@@ -301,6 +304,11 @@ func (r *Replica) read(params FetchParams, w *Wanted, left int, minOne bool) (Fe
 		}
 	}
 	return f, nil
+}
+
+// endsEarly reports whether a read up to the offset end cannot reach it; see Fetched.EndsEarly.
+func endsEarly(records *storage.Slice, end kafka.Offset) bool {
+	return records.Size > 0 && records.UpperBound < end
 }
 
 // readable gives an answer without records, and up to where there are some to read: all
@@ -462,7 +470,7 @@ func (f *Fetch) ready() bool {
 }
 
 // available gives the bytes that could be read, at most about enough of them.
-// tell says that there is an error to answer instead.
+// tell is set when waiting is useless: there is an error or news, or the records are in an older segment.
 func (r *Replica) available(params FetchParams, w *Wanted, enough int) (size int, tell bool) {
 	if r.Log().Offline() != nil {
 		return 0, true
@@ -485,5 +493,5 @@ func (r *Replica) available(params FetchParams, w *Wanted, enough int) (size int
 		return 0, true
 	}
 	defer slice.Release()
-	return slice.Size, false
+	return slice.Size, endsEarly(&slice, end)
 }

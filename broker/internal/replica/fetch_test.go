@@ -97,6 +97,28 @@ func TestLongPollEnds(t *testing.T) {
 	}
 }
 
+// A read covers one segment, so a fetch from an older segment cannot reach MinBytes by waiting.
+func TestFetchDoesNotWaitAtTheEndOfAnOlderSegment(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.configure(events.Topic, func(c *config.Topic) { c.SegmentBytes = 1024 })
+		r := w.create(1)
+		w.append(r, 1, AcksAll)
+		wanted := consume(events, 0)
+		wanted.MaxBytes = 1 << 20
+		p := w.poll(t.Context(), consumerParams(time.Hour, 1<<19), wanted)
+		for r.Log().NumSegments() == 1 {
+			if !p.waiting() {
+				t.Fatalf("the fetch returned less than MinBytes from the active segment: %+v", p.results)
+			}
+			w.append(r, 1, AcksAll)
+		}
+		<-p.done
+		if f := p.results[0]; f.Err != nil || f.Records.Size == 0 || p.took != 0 {
+			t.Fatalf("got %+v after %v, want the first segment at once", f, p.took)
+		}
+	})
+}
+
 func TestFetchIsAnsweredAtOnceWhenThereIsSomethingToTell(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		r := w.create(1)

@@ -25,6 +25,8 @@ type fetching struct {
 	waiter  waiter
 	// got says that it has records, failed that it has an error which should not wait.
 	got, failed bool
+	// ready is set once a source is loaded and has a free record lock, even if it has no records.
+	ready bool
 }
 
 // source is one partition of a fetch.
@@ -40,7 +42,7 @@ type source struct {
 
 func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline time.Time, resp *Response) {
 	f := fetching{Fetch: *req.Fetch, session: sn, sources: s.sources(sn, req)}
-	f.Member, f.waiter = req.ID, waiter{newSignal(), f.MinBytes > 1 || f.MaxRecords <= 0}
+	f.waiter = waiter{newSignal(), f.MinBytes > 1 || f.MaxRecords < 0}
 	if ctx.Err() == nil && !f.try() && slices.ContainsFunc(f.sources, func(src source) bool { return src.err == nil }) {
 		resp.Waited += f.await(ctx, deadline)
 	}
@@ -62,21 +64,26 @@ func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline
 	}
 }
 
-// sources gives the partitions of a session, each time with another one first.
+// sources returns the partitions of a session, each time with another one first. For a request that asks for no
+// records it returns only those with an error such as an unknown topic, and loads none.
 func (s *Service) sources(sn *session, req *Request) []source {
 	s.mu.Lock()
 	entries, turn := sn.entries, sn.turn
 	sn.turn++
 	s.mu.Unlock()
-	sources := make([]source, len(entries))
+	sources, invalid := make([]source, len(entries)), req.Fetch.validate()
 	for i := range sources {
 		src := &sources[i]
 		src.entry = entries[(turn+i)%len(entries)]
-		src.name, src.err = s.readable(req, src.entry.Partition)
+		if src.name, src.err = s.readable(req, src.entry.Partition); src.err == nil {
+			src.err = invalid
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sources = slices.DeleteFunc(sources, func(src source) bool { return sn.byName[src.entry.Partition] != src.entry })
+	sources = slices.DeleteFunc(sources, func(src source) bool {
+		return sn.byName[src.entry.Partition] != src.entry || src.err == nil && !req.Fetch.acquires()
+	})
 	for i := range sources {
 		src, e := &sources[i], sources[i].entry
 		if src.err != nil || e.p != nil && e.p.life.Err() != nil {
@@ -125,15 +132,21 @@ func (p *partition) leave(w waiter) {
 
 // try acquires what there is, if that is enough, and tells whether the request is to be answered.
 func (f *fetching) try() bool {
-	if f.MinBytes > 1 {
-		size := 0
-		f.each(func(_ *source, got *replica.Fetched) { size += got.Records.Size })
-		if size < f.MinBytes {
-			return f.failed
-		}
+	if f.MinBytes > 1 && !f.hasEnough() {
+		return f.failed
 	}
 	f.each(f.acquireLocked)
-	return f.got || f.failed
+	return f.got || f.failed || f.ready && f.MinBytes <= 0
+}
+
+// hasEnough reports whether the sources have MinBytes, or one of them would not return more after a wait.
+func (f *fetching) hasEnough() bool {
+	size, endsEarly := 0, false
+	f.each(func(_ *source, got *replica.Fetched) {
+		size += got.Records.Size
+		endsEarly = endsEarly || got.EndsEarly
+	})
+	return size >= f.MinBytes || endsEarly
 }
 
 // each calls look, under the partition's lock, with the records that each source has to give. They are
@@ -158,10 +171,14 @@ func (f *fetching) each(look func(*source, *replica.Fetched)) {
 func (f *fetching) readLocked(u use) (replica.Fetched, error) {
 	p := u.p
 	p.activity.LastFetch = time.Now()
-	from, ok := p.nextLocked()
 	// Who ends a session releases its records afterwards, under this lock.
-	if !ok || p.life.Err() != nil || u.ticket > p.confirmed || f.session.hasEnded() {
+	if p.core == nil || p.life.Err() != nil || u.ticket > p.confirmed || f.session.hasEnded() {
 		return replica.Fetched{}, context.Cause(p.life)
+	}
+	from, free := p.core.NextFetchOffset()
+	f.ready = f.ready || free
+	if !free || from >= p.replica.ReadEnd(p.isolation) {
+		return replica.Fetched{}, nil
 	}
 	got, err := p.replica.ReadAsLeader(p.leaderEpoch, p.isolation, from, f.MaxBytes)
 	switch {
@@ -178,7 +195,10 @@ func (f *fetching) acquireLocked(src *source, got *replica.Fetched) {
 	p, now, before := src.p, time.Now(), src.p.core.Version()
 	var seen []segment.Extent
 	var err error
-	src.acquired = p.core.Acquire(now, f.Demand, func(yield func(sharepartition.LogBatch) bool) {
+	demand := sharepartition.Demand{
+		Member: f.session.ID, MaxRecords: f.MaxRecords, RecordLimit: f.Mode == RecordLimit, BatchSize: f.BatchSize,
+	}
+	src.acquired = p.core.Acquire(now, demand, func(yield func(sharepartition.LogBatch) bool) {
 		err = got.Records.Extents(func(e segment.Extent) bool {
 			seen = append(seen, e)
 			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First { // Else the work is quadratic.

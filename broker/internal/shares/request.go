@@ -36,12 +36,56 @@ type Named struct {
 	Acknowledgements []sharepartition.Acknowledgement
 }
 
-// Fetch is what only ShareFetch has.
+// Fetch is what only ShareFetch has. Its numbers are the client's, so any of them may be zero or negative.
 type Fetch struct {
-	sharepartition.Demand
-	MaxWait            time.Duration
-	MinBytes, MaxBytes int
-	Forgotten          []Partition
+	// MaxRecords limits the records that are acquired; Mode says how strictly. With 0 the request only acknowledges
+	// and updates its session, and returns at once.
+	//
+	// Differs from Kafka: a negative MaxRecords gets its empty response after MaxWait. Kafka sends it as soon as
+	// records are available, which makes such a client repeat its request in a tight loop.
+	MaxRecords int
+	Mode       AcquireMode
+	// BatchSize is the number of records after which the response begins another range of acquired records.
+	BatchSize int
+	// MaxWait limits the wait for MinBytes. With zero or less the request does not wait.
+	MaxWait time.Duration
+	// MinBytes is the size of the records to wait for. With zero or less the request waits only until one of its
+	// partitions is loaded and has a free record lock.
+	MinBytes int
+	// MaxBytes limits the size of the records, except that the first batch is always returned. The value 0 has the
+	// same effect as MaxRecords 0.
+	//
+	// Differs from Kafka: the partitions use MaxBytes one after another, and each request begins with another
+	// partition. Kafka divides it evenly, and so returns less when some of the partitions have no records.
+	MaxBytes  int
+	Forgotten []Partition
+}
+
+// AcquireMode says whether a fetch may exceed its MaxRecords (KIP-1206).
+type AcquireMode int8
+
+const (
+	// BatchOptimized exceeds MaxRecords up to the end of a record batch.
+	BatchOptimized AcquireMode = iota
+	// RecordLimit never exceeds MaxRecords.
+	RecordLimit
+)
+
+// acquires reports whether the request asks for any records.
+func (f *Fetch) acquires() bool { return f.MaxRecords != 0 && f.MaxBytes != 0 }
+
+// validate returns INVALID_REQUEST, the error for each partition, if MaxBytes is negative or Mode is unknown.
+//
+// Differs from Kafka: Kafka does not check these fields, and returns UNKNOWN_SERVER_ERROR when it fails on them.
+func (f *Fetch) validate() error {
+	switch {
+	case f.MaxBytes < 0:
+		return kafka.Errorf(kerr.InvalidRequest, "MaxBytes is %d: set fetch.max.bytes to a positive number", f.MaxBytes)
+	case f.Mode != BatchOptimized && f.Mode != RecordLimit:
+		return kafka.Errorf(kerr.InvalidRequest,
+			"the acquire mode %d is unknown: use 0 (batch_optimized) or 1 (record_limit)", f.Mode)
+	}
+	return nil
 }
 
 // Acknowledges tells whether there is any acknowledgement.

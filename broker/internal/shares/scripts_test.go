@@ -160,12 +160,13 @@ func (w *world) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 	}
 	req := &kmsg.ShareFetchRequest{
 		GroupID: new("g"), MemberID: &words[0], ShareSessionEpoch: number(words, "epoch", w.member(words[0]).epoch),
-		IsRenewAck: strings.HasSuffix(words[len(words)-1], "renew"), BatchSize: 500,
+		IsRenewAck: strings.HasSuffix(words[len(words)-1], "renew"), BatchSize: number(words, "batch", 500),
 		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: w.topicID, Partitions: named}},
 	}
 	if !req.IsRenewAck {
 		req.MaxWaitMillis, req.MaxRecords = 1000*number(words, "wait", 1), number(words, "max", 500)
 		req.MinBytes, req.MaxBytes = number(words, "min-bytes", 1), number(words, "max-bytes", 1<<20)
+		req.ShareAcquireMode = int8(number(words, "mode", 0))
 	}
 	for i := range number(words, "others", 0) {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: i + 1})

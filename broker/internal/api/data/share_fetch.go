@@ -9,7 +9,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/broker/internal/sharepartition"
 	"moldau.dev/moldau/broker/internal/shares"
 	"moldau.dev/moldau/internal/protocol"
 )
@@ -47,13 +46,16 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 	r.Respond(network.Response{Parts: parts, Throttle: wait, Done: release})
 }
 
+// shareFetchOf converts a request and lowers its MaxBytes to maxBytes, the limit of the broker and the quota.
+//
+// Differs from Kafka: a quota that allows less than one byte per window still lets one batch through, after which
+// the client is throttled. Kafka treats the request as one with MaxBytes 0 and never returns records.
 func shareFetchOf(req *kmsg.ShareFetchRequest, maxBytes int) *shares.Request {
-	const recordLimit = 1 // KIP-1206
 	f := &shares.Fetch{
-		Demand:  sharepartition.Demand{MaxRecords: int(req.MaxRecords), RecordLimit: req.ShareAcquireMode == recordLimit, BatchSize: int(req.BatchSize)},
-		MaxWait: millis(req.MaxWaitMillis), MaxBytes: min(int(req.MaxBytes), maxBytes),
+		MaxRecords: int(req.MaxRecords), BatchSize: int(req.BatchSize), Mode: shares.AcquireMode(req.ShareAcquireMode),
+		MaxWait: millis(req.MaxWaitMillis), MaxBytes: min(int(req.MaxBytes), max(maxBytes, 1)),
 	}
-	f.MinBytes = min(int(req.MinBytes), max(f.MaxBytes, 1))
+	f.MinBytes = min(int(req.MinBytes), f.MaxBytes)
 	for _, t := range req.ForgottenTopicsData {
 		for _, p := range t.Partitions {
 			f.Forgotten = append(f.Forgotten, shares.Partition{TopicID: t.TopicID, Partition: p})

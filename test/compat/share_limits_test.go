@@ -1,0 +1,135 @@
+package compat
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// newGroup returns a member of a new share group that begins at offset 0 of the same topic. Its partition is loaded,
+// and it holds the first batch of records.
+func (s *sharer) newGroup(name string) *sharer {
+	g := *s
+	g.group, g.epoch = name, 0
+	g.until("the group has state", g.initialize(2, 0), func(resp kmsg.Response) bool {
+		return resp.(*kmsg.InitializeShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode == 0
+	})
+	g.do("the first batch", g.fetch(4))
+	return &g
+}
+
+// shareLimits sends each extreme value in a group of its own. The fetch that follows shows what has been acquired.
+// A request waits longer than the harness does unless the case says otherwise, so a needless wait is a difference.
+func shareLimits(c *client) {
+	type request = kmsg.ShareFetchRequest
+	const briefly, forever = 200, int32(2 * answerTimeout / time.Millisecond)
+	topic := c.sharer("limits", 2)
+	try := func(name string, change func(*request)) {
+		s := topic.newGroup(name)
+		req := s.fetch(10)
+		req.MaxWaitMillis = forever
+		change(req)
+		s.do("the request", req)
+		next := s.fetch(4)
+		next.MaxWaitMillis = briefly
+		s.do("the next fetch", next)
+	}
+	for _, n := range []int32{math.MinInt32, -1, 0, 1, 5, 150, math.MaxInt32} {
+		try(fmt.Sprint("MaxBytes ", n), func(r *request) { r.MaxBytes = n })
+		try(fmt.Sprint("BatchSize ", n), func(r *request) { r.BatchSize = n })
+		try(fmt.Sprint("MaxWaitMs ", n), func(r *request) { r.MaxWaitMillis = n })
+		try(fmt.Sprint("MinBytes ", n), func(r *request) { r.MinBytes, r.MaxBytes = n, 300 })
+		for mode := range int8(2) {
+			try(fmt.Sprintf("MaxRecords %d in mode %d", n, mode), func(r *request) {
+				if r.MaxRecords, r.ShareAcquireMode = n, mode; n < 0 {
+					r.MaxWaitMillis = briefly
+				}
+			})
+		}
+		try(fmt.Sprint("record limit with BatchSize ", n), func(r *request) { r.BatchSize, r.ShareAcquireMode = n, 1 })
+	}
+	try("MinBytes not reached", func(r *request) { r.MinBytes, r.MaxWaitMillis = math.MaxInt32, briefly })
+	try("unknown mode 2", func(r *request) { r.ShareAcquireMode = 2 })
+	try("unknown mode -1", func(r *request) { r.ShareAcquireMode = -1 })
+
+	s := topic.newGroup("empty")
+	s.do("all other records", s.fetch(100))
+	for _, n := range []int32{math.MinInt32, -1, 0} {
+		req := s.fetch(10)
+		req.MinBytes, req.MaxWaitMillis = n, forever
+		s.do(fmt.Sprint("MinBytes ", n), req)
+		req = s.fetch(10)
+		req.MaxWaitMillis = n
+		s.do(fmt.Sprint("MaxWaitMs ", n), req)
+	}
+
+	for _, field := range []string{"MaxBytes", "MaxRecords"} {
+		s := topic.newGroup("no " + field)
+		nothing := func(acks ...shareAck) *request {
+			req := s.fetch(10, acks...)
+			if req.MaxWaitMillis = forever; field == "MaxBytes" {
+				req.MaxBytes = 0
+			} else {
+				req.MaxRecords = 0
+			}
+			return req
+		}
+		s.do("acknowledge", nothing(acked(0, 3, 2)))
+		s.member, s.epoch = "b", 0
+		s.do("open a session", nothing())
+		s.do("fetch in that session", s.fetch(4))
+		s.topicID = kafka.UUID{1}
+		s.do("an unknown topic", nothing())
+	}
+}
+
+func shareRenewals(c *client) {
+	const accept, release, renew = 1, 2, 4
+	topic := c.sharer("renewals", 2)
+	s := topic.newGroup("renew")
+	renewal := func(acks ...shareAck) *kmsg.ShareFetchRequest {
+		req := s.fetch(0, acks...)
+		req.IsRenewAck, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = true, 0, 0, 0
+		return req
+	}
+	for _, n := range []int32{-1, 1} {
+		for i := range 5 {
+			req := renewal(acked(0, 3, renew))
+			*[]*int32{&req.MaxWaitMillis, &req.MinBytes, &req.MaxBytes, &req.MaxRecords, &req.BatchSize}[i] = n
+			s.do(fmt.Sprintf("with limit number %d set to %d", i, n), req)
+		}
+	}
+	unknownMode := renewal(acked(0, 3, renew))
+	unknownMode.ShareAcquireMode = 2
+	s.do("with an unknown mode", unknownMode)
+	s.do("without acknowledgements", renewal())
+	s.do("without the flag", s.fetch(0, acked(0, 3, renew)))
+	s.do("records that were not delivered", renewal(acked(4, 7, renew)))
+	s.do("with other types", renewal(acked(0, 3, renew, accept, release, renew)))
+	s.do("an accepted record", renewal(acked(1, 1, renew)))
+	s.do("a released record", renewal(acked(2, 2, renew)))
+	s.do("the flag without a renewal", renewal(acked(0, 0, accept)))
+	s.do("the next fetch", s.fetch(1))
+
+	for i, acks := range [][]shareAck{
+		{acked(-1, -1, accept)},
+		{acked(-1, 3, accept)},
+		{acked(-2, 3, accept)},
+		{acked(0, math.MaxInt64, accept)},
+		{acked(0, math.MaxInt64, accept, accept)},
+		{acked(math.MaxInt64, math.MaxInt64, accept)},
+		{acked(math.MinInt64, math.MaxInt64, accept)},
+		{acked(0, 4, accept)},
+		{acked(0, 1, accept), acked(1, 3, accept)},
+		{acked(0, 3, -1)},
+		{acked(0, 3, math.MaxInt8)},
+	} {
+		s := topic.newGroup(fmt.Sprint("offsets ", i))
+		s.do("acknowledge", s.acknowledge(acks...))
+		s.do("release what is still held", s.acknowledge(acked(0, 3, release)))
+	}
+}
