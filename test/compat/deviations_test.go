@@ -52,11 +52,26 @@ var deviations = []deviation{
 		reason: "beside an error, franz-go takes zeros for the advice to go to broker 0, and reads the partition no more",
 	},
 	{
+		scenario: "ShareFetch: extreme.*", step: "MaxBytes -.*: the request.*", field: `.*\.ErrorCode`,
+		kafka: "UNKNOWN_SERVER_ERROR", moldau: "INVALID_REQUEST",
+		reason: "a negative MaxBytes is the client's error, so Moldau returns INVALID_REQUEST",
+	},
+	{
+		scenario: "ShareFetch: extreme.*", step: "unknown mode .*: the request.*", field: ".*", kafka: ".*", moldau: ".*",
+		reason: "Kafka fails a request with an unknown acquire mode with UNKNOWN_SERVER_ERROR; " +
+			"Moldau returns INVALID_REQUEST for each partition",
+	},
+	{
+		scenario: "ShareFetch: extreme.*", step: "BatchSize (0|-.*): the request.*", field: `.*\.AcquiredRecords.*`,
+		kafka: ".*", moldau: ".*",
+		reason: "with a BatchSize below 1 Kafka adds a range of acquired records that ends before it begins",
+	},
+	{
 		scenario: "GetTelemetrySubscriptions.*", step: ".*", field: "DeltaTemporality", kafka: "true", moldau: "false",
 		reason: "cumulative sums are what Prometheus takes, and stay true when a push is lost",
 	},
 	{
-		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*|ShareFetch: sessions.*", step: ".*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "some words",
+		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*|ShareFetch: (sessions|extreme|renewals).*", step: ".*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "some words",
 		reason: "Kafka has no message for this error, Moldau says what is wrong",
 	},
 	{

@@ -354,7 +354,7 @@ func index(element reflect.Value, i int) string {
 
 var (
 	uuids        = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
-	messageField = regexp.MustCompile(`^(ErrorMessage|StatusDetail)$`)
+	messageField = regexp.MustCompile(`^((Acknowledge)?ErrorMessage|StatusDetail)$`)
 )
 
 func (w *flattener) text(path, field, s string) {

@@ -23,7 +23,7 @@ func (s *sharer) newGroup(name string) *sharer {
 }
 
 // shareLimits sends each extreme value in a group of its own. The fetch that follows shows what has been acquired.
-// A request waits longer than the harness does unless the case says otherwise, so a needless wait is a difference.
+// A request that must not wait has a MaxWaitMs above the harness's timeout, so that waiting is a difference.
 func shareLimits(c *client) {
 	type request = kmsg.ShareFetchRequest
 	const briefly, forever = 200, int32(2 * answerTimeout / time.Millisecond)
@@ -31,10 +31,9 @@ func shareLimits(c *client) {
 	try := func(name string, change func(*request)) {
 		s := topic.newGroup(name)
 		req := s.fetch(10)
-		req.MaxWaitMillis = forever
 		change(req)
 		s.do("the request", req)
-		next := s.fetch(4)
+		next := s.fetch(1)
 		next.MaxWaitMillis = briefly
 		s.do("the next fetch", next)
 	}
@@ -58,7 +57,8 @@ func shareLimits(c *client) {
 
 	s := topic.newGroup("empty")
 	s.do("all other records", s.fetch(100))
-	for _, n := range []int32{math.MinInt32, -1, 0} {
+	for i, n := range []int32{math.MinInt32, -1, 0} {
+		s.do("accept a record", s.acknowledge(acked(int64(i), int64(i), 1))) // Lets Kafka finish the previous fetch.
 		req := s.fetch(10)
 		req.MinBytes, req.MaxWaitMillis = n, forever
 		s.do(fmt.Sprint("MinBytes ", n), req)

@@ -17,8 +17,8 @@ type Demand struct {
 	// BatchSize is the number of records after which the answer begins another range. A range ends
 	// only where a batch of the log ends.
 	//
-	// Differs from Kafka: zero or less has the same effect as 1. Kafka then returns an additional range that ends
-	// before it begins.
+	// Differs from Kafka: zero or less has the same effect as 1, where Kafka returns an additional range that ends
+	// before it begins. Adjacent records with the same delivery count may share a range that Kafka would split.
 	BatchSize int
 }
 

@@ -42,6 +42,7 @@ type source struct {
 
 func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline time.Time, resp *Response) {
 	f := fetching{Fetch: *req.Fetch, session: sn, sources: s.sources(sn, req)}
+	f.MinBytes = min(f.MinBytes, f.MaxBytes)
 	f.waiter = waiter{newSignal(), f.MinBytes > 1 || f.MaxRecords < 0}
 	if ctx.Err() == nil && !f.try() && slices.ContainsFunc(f.sources, func(src source) bool { return src.err == nil }) {
 		resp.Waited += f.await(ctx, deadline)

@@ -49,8 +49,8 @@ type Fetch struct {
 	BatchSize int
 	// MaxWait limits the wait for MinBytes. With zero or less the request does not wait.
 	MaxWait time.Duration
-	// MinBytes is the size of the records to wait for. With zero or less the request waits only until one of its
-	// partitions is loaded and has a free record lock.
+	// MinBytes is the size of the records to wait for, up to MaxBytes. With zero or less the request waits only until
+	// one of its partitions is loaded and has a free record lock.
 	MinBytes int
 	// MaxBytes limits the size of the records, except that the first batch is always returned. The value 0 has the
 	// same effect as MaxRecords 0.

@@ -163,11 +163,13 @@ func (w *world) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 		IsRenewAck: strings.HasSuffix(words[len(words)-1], "renew"), BatchSize: number(words, "batch", 500),
 		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: w.topicID, Partitions: named}},
 	}
+	var usual int32 // A renewal must have 0 in each limit.
 	if !req.IsRenewAck {
-		req.MaxWaitMillis, req.MaxRecords = 1000*number(words, "wait", 1), number(words, "max", 500)
-		req.MinBytes, req.MaxBytes = number(words, "min-bytes", 1), number(words, "max-bytes", 1<<20)
-		req.ShareAcquireMode = int8(number(words, "mode", 0))
+		usual = 1
 	}
+	req.MaxWaitMillis, req.MaxRecords = 1000*number(words, "wait", usual), number(words, "max", usual*500)
+	req.MinBytes, req.MaxBytes = number(words, "min-bytes", usual), number(words, "max-bytes", usual<<20)
+	req.ShareAcquireMode = int8(number(words, "mode", 0))
 	for i := range number(words, "others", 0) {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: i + 1})
 	}

@@ -47,15 +47,12 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 }
 
 // shareFetchOf converts a request and lowers its MaxBytes to maxBytes, the limit of the broker and the quota.
-//
-// Differs from Kafka: a quota that allows less than one byte per window still lets one batch through, after which
-// the client is throttled. Kafka treats the request as one with MaxBytes 0 and never returns records.
 func shareFetchOf(req *kmsg.ShareFetchRequest, maxBytes int) *shares.Request {
 	f := &shares.Fetch{
 		MaxRecords: int(req.MaxRecords), BatchSize: int(req.BatchSize), Mode: shares.AcquireMode(req.ShareAcquireMode),
-		MaxWait: millis(req.MaxWaitMillis), MaxBytes: min(int(req.MaxBytes), max(maxBytes, 1)),
+		MaxWait:  millis(req.MaxWaitMillis),
+		MinBytes: int(req.MinBytes), MaxBytes: min(int(req.MaxBytes), maxBytes),
 	}
-	f.MinBytes = min(int(req.MinBytes), f.MaxBytes)
 	for _, t := range req.ForgottenTopicsData {
 		for _, p := range t.Partitions {
 			f.Forgotten = append(f.Forgotten, shares.Partition{TopicID: t.TopicID, Partition: p})
