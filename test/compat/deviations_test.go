@@ -57,9 +57,14 @@ var deviations = []deviation{
 		reason: "a negative MaxBytes is the client's error, so Moldau returns INVALID_REQUEST",
 	},
 	{
-		scenario: "ShareFetch: extreme.*", step: "unknown mode .*: the request.*", field: ".*", kafka: ".*", moldau: ".*",
+		scenario: "ShareFetch: extreme.*", step: "unknown mode .*: the (request|next).*", field: ".*", kafka: ".*", moldau: ".*",
 		reason: "Kafka fails a request with an unknown acquire mode with UNKNOWN_SERVER_ERROR; " +
 			"Moldau returns INVALID_REQUEST for each partition",
+	},
+	{
+		scenario: "ShareFetch: extreme.*", step: "MaxBytes 150: the request.*", field: `.*\.Records`,
+		kafka: ".*; 57 of 93 bytes of the batch at 8.*", moldau: "base 4, [^;]*; ",
+		reason: "Moldau leaves out a last batch that MaxBytes has cut: none of its records is acquired",
 	},
 	{
 		scenario: "ShareFetch: extreme.*", step: "BatchSize (0|-.*): the request.*", field: `.*\.AcquiredRecords.*`,

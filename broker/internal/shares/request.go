@@ -56,7 +56,8 @@ type Fetch struct {
 	// same effect as MaxRecords 0.
 	//
 	// Differs from Kafka: the partitions use MaxBytes one after another, and each request begins with another
-	// partition. Kafka divides it evenly, and so returns less when some of the partitions have no records.
+	// partition. Kafka divides it evenly, and so returns less when some of the partitions have no records. It also
+	// sends the beginning of a batch that does not fit, which no client can use.
 	MaxBytes  int
 	Forgotten []Partition
 }
