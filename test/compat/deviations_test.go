@@ -57,7 +57,8 @@ var deviations = []deviation{
 		reason: "a negative MaxBytes is the client's error, so Moldau returns INVALID_REQUEST",
 	},
 	{
-		scenario: "ShareFetch: extreme.*", step: "unknown mode .*: the (request|next).*", field: ".*", kafka: ".*", moldau: ".*",
+		scenario: "ShareFetch: extreme.*", step: "unknown mode .*: the (request|next).*",
+		field: ".*", kafka: ".*", moldau: ".*",
 		reason: "Kafka fails a request with an unknown acquire mode with UNKNOWN_SERVER_ERROR; " +
 			"Moldau returns INVALID_REQUEST for each partition",
 	},
@@ -76,7 +77,8 @@ var deviations = []deviation{
 		reason: "cumulative sums are what Prometheus takes, and stay true when a push is lost",
 	},
 	{
-		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*|ShareFetch: (sessions|extreme|renewals).*", step: ".*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "some words",
+		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*|ShareFetch: (sessions|extreme|renewals).*",
+		step:     ".*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "some words",
 		reason: "Kafka has no message for this error, Moldau says what is wrong",
 	},
 	{

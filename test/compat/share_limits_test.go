@@ -3,7 +3,6 @@ package compat
 import (
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -26,7 +25,7 @@ func (s *sharer) newGroup(name string) *sharer {
 // A request that must not wait has a MaxWaitMs above the harness's timeout, so that waiting is a difference.
 func shareLimits(c *client) {
 	type request = kmsg.ShareFetchRequest
-	const briefly, forever = 200, int32(2 * answerTimeout / time.Millisecond)
+	const briefly, forever = 200, math.MaxInt32 // Values of MaxWaitMs.
 	topic := c.sharer("limits", 2)
 	try := func(name string, change func(*request)) {
 		s := topic.newGroup(name)

@@ -14,7 +14,7 @@ type Demand struct {
 	// MaxRecords is exceeded up to the end of a batch of the log, unless RecordLimit is set (KIP-1206).
 	MaxRecords  int
 	RecordLimit bool
-	// BatchSize is the number of records after which the answer begins another range. A range ends
+	// BatchSize is the number of records after which the response begins another range. A range ends
 	// only where a batch of the log ends.
 	//
 	// Differs from Kafka: zero or less has the same effect as 1, where Kafka returns an additional range that ends

@@ -125,18 +125,12 @@ func (p *partition) configuration() (sharepartition.Config, replica.Isolation) {
 
 // offerLocked wakes a fetch if there is something to acquire.
 func (p *partition) offerLocked() {
-	if _, ok := p.nextLocked(); ok {
+	if p.core == nil {
+		return
+	}
+	if from, free := p.core.NextFetchOffset(); free && from < p.replica.ReadEnd(p.isolation) {
 		p.waiting.wakeNext()
 	}
-}
-
-// nextLocked gives the offset from which there is something to acquire.
-func (p *partition) nextLocked() (kafka.Offset, bool) {
-	if p.core == nil {
-		return 0, false
-	}
-	from, ok := p.core.NextFetchOffset()
-	return from, ok && from < p.replica.ReadEnd(p.isolation)
 }
 
 func (p *partition) releaseAll(member string) {
