@@ -107,6 +107,9 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 			if !f.IsExported() || first && f.Name == "Version" && strings.HasSuffix(v.Type().Name(), "Record") {
 				continue // The version of a record stands beside its fields.
 			}
+			if f.Name == "FormerISR" && v.Field(i).IsNil() {
+				continue // Kafka has no such field, so it is shown only where it is set.
+			}
 			if !first {
 				b.WriteByte(',')
 			}

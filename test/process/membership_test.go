@@ -105,6 +105,9 @@ func TestNodesJoinWithoutAFile(t *testing.T) {
 	cl := o.client(first)
 	o.eventually(func() error { return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error() })
 	second := o.start(dir, told)
+	// Internal topics grow with the first replicated topic.
+	_, err := kadm.NewClient(cl).CreateTopic(o.ctx, 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "both")
+	o.must(err)
 	o.eventually(func() error {
 		topics, err := kadm.NewClient(cl).ListTopicsWithInternal(o.ctx, kafka.ConsumerOffsetsTopic)
 		if isr := topics[kafka.ConsumerOffsetsTopic].Partitions[0].ISR; len(isr) != 2 {
@@ -112,8 +115,6 @@ func TestNodesJoinWithoutAFile(t *testing.T) {
 		}
 		return nil
 	})
-	_, err := kadm.NewClient(cl).CreateTopic(o.ctx, 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "both")
-	o.must(err)
 	o.must(second.Stop(o.ctx))
 	second = o.start(dir, told) // It is the same node again.
 	o.must(cl.ProduceSync(o.ctx, &kgo.Record{Topic: "both"}).FirstErr())

@@ -138,9 +138,9 @@ func (r *recovery) uncleanLeader() kafka.NodeID {
 // mostComplete returns the candidate with the most complete log, or kafka.NoNode if none has a log.
 //
 // The highest epoch alone is not enough. A leader also commits records of earlier epochs, so a replica that has led
-// in between may end in a higher epoch and still lack them (figure 8 of the Raft paper). A member never keeps records
-// that conflict with committed ones. So the best member is the baseline, and another replica is only preferred if its
-// log contains that member's log.
+// in between may end in a higher epoch and still lack them (figure 8 of the Raft paper). A member of the ELR or the
+// last known ELR never keeps records that conflict with committed ones. So the best member is the baseline, and another
+// replica is only preferred if its log contains that member's log.
 func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
 	isCandidate := func(id kafka.NodeID) bool { return slices.Contains(candidates, id) }
 	members := filter(r.members, isCandidate)

@@ -134,11 +134,18 @@ func (s *session) groupOptions() []kgo.Opt {
 	return append(opts, kgo.ConsumeTopics(topics...))
 }
 
-// assigned takes partitions that the group gives to this member. A reader with
-// an end must know where each of them starts, so as to know of those that have
-// nothing to read.
+// assigned is called with the partitions that the group gives to this member. If there are any, begin follows and
+// hands them to the reader. The reader must not get them earlier, because it could end before begin has committed.
 func (s *session) assigned(ctx context.Context, client *kgo.Client, assigned map[string][]int32) {
 	s.member = client
+	if len(assigned) == 0 {
+		s.addCursors(ctx, nil)
+	}
+}
+
+// addCursors hands assigned partitions to the reader. A reader with an end must know where each of them starts, in
+// order to recognize those that have nothing to read.
+func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 	var starts map[partitionID]int64
 	if s.want.bounded {
 		starts = s.committed(ctx, assigned)
@@ -162,9 +169,10 @@ func (s *session) assigned(ctx context.Context, client *kgo.Client, assigned map
 // have the next one start elsewhere. offsets are what the client has found out, and it calls
 // begin after assigned.
 func (s *session) begin(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
-	fresh := map[string]map[int32]kgo.EpochOffset{}
+	fresh, assigned := map[string]map[int32]kgo.EpochOffset{}, map[string][]int32{}
 	for topic, partitions := range offsets {
 		for p, offset := range partitions {
+			assigned[topic] = append(assigned[topic], p)
 			from, known := s.from[partitionID{Topic: topic, Partition: p}]
 			if !known || offset != s.want.from.ForGroup() {
 				continue
@@ -181,6 +189,7 @@ func (s *session) begin(ctx context.Context, offsets map[string]map[int32]kgo.Of
 			s.note("commit where the group begins: %v", err)
 		}
 	})
+	s.addCursors(ctx, assigned)
 	return offsets, nil
 }
 
