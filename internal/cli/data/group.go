@@ -134,7 +134,7 @@ func (s *session) groupOptions() []kgo.Opt {
 	return append(opts, kgo.ConsumeTopics(topics...))
 }
 
-// assigned is called with the partitions that the group gives to this member. If there are any, begin follows and
+// assigned is called with the new partitions of this member. If there are any, begin follows and
 // hands them to the reader. The reader must not get them earlier, because it could end before begin has committed.
 func (s *session) assigned(ctx context.Context, client *kgo.Client, assigned map[string][]int32) {
 	s.member = client
