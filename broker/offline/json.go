@@ -107,8 +107,8 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 			if !f.IsExported() || first && f.Name == "Version" && strings.HasSuffix(v.Type().Name(), "Record") {
 				continue // The version of a record stands beside its fields.
 			}
-			if f.Name == "FormerISR" && v.Field(i).IsNil() {
-				continue // Kafka has no such field, so it is shown only where it is set.
+			if isUnsetExtension(f, v.Field(i)) {
+				continue
 			}
 			if !first {
 				b.WriteByte(',')
@@ -142,6 +142,11 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 		}
 		b.Write(data)
 	}
+}
+
+// isUnsetExtension reports whether a field is unknown to Kafka and has no value. Such a field is not shown.
+func isUnsetExtension(f reflect.StructField, v reflect.Value) bool {
+	return f.Name == "FormerISR" && v.IsNil()
 }
 
 // kafkaName gives the name of a field that Kafka calls otherwise than we do.
@@ -186,7 +191,8 @@ func fieldsNode(name string, v any) *Node {
 	n := dirNode(name)
 	s := reflect.ValueOf(v).Elem()
 	for i := range s.NumField() {
-		if f := s.Type().Field(i); f.IsExported() && f.Name != "Version" {
+		f := s.Type().Field(i)
+		if f.IsExported() && f.Name != "Version" && !isUnsetExtension(f, s.Field(i)) {
 			var b bytes.Buffer
 			writeJSON(&b, s.Field(i))
 			n.add(&Node{Name: fieldName(s.Type().Name(), f.Name), Value: b.Bytes()})

@@ -144,6 +144,9 @@ func TestGroupOutlivesTheBrokerThatWasAlone(t *testing.T) {
 		})
 		g := newStableGroup(c)
 		c.boot(c.brokers[1:]...)
+		c.await((*cluster).allServe)
+		c.createTopic(trimmedTopic, 3, nil) // Internal topics grow with the first replicated topic.
+		time.Sleep(time.Second)             // Virtual time, until the controller's next tick.
 		c.await(atRest...)
 		c.must(c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
 			if tp.Topic == kafka.ConsumerOffsetsTopic && len(p.ISR) != 3 {

@@ -35,7 +35,7 @@ func TestAllDisksAreFull(t *testing.T) {
 				c.createTopic(trimmedTopic, 3, nil)
 				c.must(c.operator.ProduceSync(c.ctx, &kgo.Record{Topic: keptTopic, Value: []byte("kept")}).FirstErr())
 				for _, m := range c.brokers {
-					m.fill()
+					m.fillExactly()
 				}
 				c.useUpGrowth()
 
@@ -78,6 +78,16 @@ func TestAllDisksAreFull(t *testing.T) {
 			})
 		})
 	}
+}
+
+// fillExactly leaves no free block on the disk. Unlike with fill, a block that a file releases can be used again, as
+// on a disk that the node itself has filled. The metadata log needs that after it has truncated an uncommitted tail.
+func (m *machine) fillExactly() {
+	_, disk := m.current()
+	total, usable, err := disk.DiskUsage("/")
+	m.cluster.must(err)
+	m.fill()
+	disk.SetCapacity(total - usable)
 }
 
 // padding returns a topic configuration of 16 KB.
