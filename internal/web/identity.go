@@ -105,7 +105,7 @@ func (id *Identity) clientLocked() *kgo.Client {
 // userDefaults have a record sent at once, and given up while its request can still be told.
 func userDefaults() []kgo.Opt {
 	return append(clientDefaults(), kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerLinger(0),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RetryTimeout(Timeout*2/3), kgo.RecordRetries(10))
+		kgo.RetryTimeout(Timeout*2/3), kgo.RecordRetries(10))
 }
 
 // NewClient makes another client that acts as the user. The caller closes it.
@@ -113,7 +113,9 @@ func (id *Identity) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	if id.Forwarded {
 		return nil, Errorf(500, "A request that another broker has relayed has no credentials: send it to this broker itself")
 	}
-	return kgo.NewClient(slices.Concat(id.options, opts)...)
+	// Each client needs its own compression option, because franz-go writes to the option's slice.
+	uncompressed := []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression())}
+	return kgo.NewClient(slices.Concat(uncompressed, id.options, opts)...)
 }
 
 // Authorize checks a right on a topic, a group or the cluster, for what the cluster does not check

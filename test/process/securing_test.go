@@ -236,6 +236,9 @@ func (w *walk) as(user string) []kgo.Opt {
 }
 
 func (w *walk) produce(ledger *history.Ledger, name string, opts ...kgo.Opt) (stop func()) {
+	// A broker that stops may close a connection that it has just accepted. By default, franz-go takes that for a
+	// missing TLS setting and fails the records.
+	opts = append(opts, kgo.AlwaysRetryEOF())
 	cl := w.client(append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))...)
 	ctx, cancel := context.WithCancel(w.ctx)
 	failures := make(chan error, 1)
