@@ -8,6 +8,7 @@ linters:
     - depguard
     - errcheck
     - errorlint
+    - forbidigo
     - godot
     - govet
     - ineffassign
@@ -48,6 +49,10 @@ linters:
     errcheck:
       exclude-functions:
         - (io.Closer).Close
+    forbidigo:
+      forbid:
+        - pattern: ^synctest\.Test$
+          msg: use bubble.Test, which does not crash the race detector
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -67,6 +72,9 @@ linters:
     rules:
       - path: _test\.go
         linters: [errcheck, noctx, unparam, bodyclose]
+      # Users copy the examples, and cannot import internal/bubble.
+      - path: ^(examples/|internal/bubble/|moldautest/example_test\.go)
+        linters: [forbidigo]
       # Programs that readers copy print as programs do.
       - path: ^examples/
         source: fmt\.Fprint

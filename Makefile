@@ -21,11 +21,11 @@ test: ## the tests; needs only Go
 	$(GO) vet ./...
 	$(GO) test ./...
 
-# Without GORACE, every command that a test script runs would sleep for a second when it exits. moldautest runs on one
-# CPU, because Go 1.26's runtime has crashed under the race detector while it ran the timers of a synctest bubble.
+# Without GORACE, every command that a test script runs would sleep for a second when it exits. The examples call
+# synctest.Test as users do, so they must run on one CPU: see internal/bubble.
 race: ## the tests under the race detector (needs a C compiler on some systems)
-	GORACE=atexit_sleep_ms=0 $(GO) test -race -timeout 30m $$($(GO) list ./... | grep -v '/moldau/moldautest$$')
-	$(GO) test -race -cpu 1 ./moldautest
+	GORACE=atexit_sleep_ms=0 $(GO) test -race -timeout 30m $$($(GO) list ./... | grep -v '/moldau/examples/')
+	$(GO) test -race -cpu 1 ./examples/...
 
 sim: ## simulated clusters under faults; CORES and NODES are seeds, as first:end
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)

@@ -6,12 +6,12 @@ import (
 	"net/http/httptest"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/simnet"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
@@ -78,7 +78,7 @@ func TestHandlerServesHealth(t *testing.T) {
 // testing/synctest: if any of its goroutines waited for something outside, the
 // clock would stand still.
 func TestIdleNodeIsDurablyBlocked(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		network := simnet.New()
 		n := prepareNodeOn(t, memfs.New())
 		n.cfg.Overrides = append(n.cfg.Overrides, "listeners=PLAINTEXT://broker:9092,CONTROLLER://broker:9093")

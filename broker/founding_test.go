@@ -7,13 +7,13 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/simnet"
@@ -193,7 +193,7 @@ func TestControllerWithEmptyDiskRejoins(t *testing.T) {
 		"all controllers share a DNS name":        func(c *Config) { c.Properties[bootstrapKey] = "controllers:9093" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes := grownCluster(t, 3, 3)
 				nodes[0].replaceDisk()
 				change(&nodes[0].cfg)
@@ -206,7 +206,7 @@ func TestControllerWithEmptyDiskRejoins(t *testing.T) {
 
 // The other controllers log in at a node that has no metadata yet, and so no SCRAM credentials.
 func TestControllerWithEmptyDiskRejoinsWithSCRAM(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 3, map[string]string{
 			bootstrapKey:                         "node1:9093",
 			"listener.security.protocol.map":     "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
@@ -224,7 +224,7 @@ func TestControllerWithEmptyDiskRejoinsWithSCRAM(t *testing.T) {
 }
 
 func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := grownCluster(t, 3, 3)
 		nodes[0].createTopic("replicated", 3)
 		nodes[0].stop()
@@ -240,7 +240,7 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 // The new node advertises the host of its bootstrap server, as nodes behind one load balancer do. No controller
 // calls it, because it has never been a voter.
 func TestNewControllerJoinsABootstrapServerThatLooksLikeItself(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 2, map[string]string{bootstrapKey: "node1:9093"})
 		launch(nodes[0])
 		nodes[0].createMarker()
@@ -255,7 +255,7 @@ func TestNewControllerJoinsABootstrapServerThatLooksLikeItself(t *testing.T) {
 }
 
 func TestEmptyControllersWithSharedNameFoundNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 3, map[string]string{bootstrapKey: "controllers:9093"})
 		launch(nodes...)
 		wantState("starting", nodes...)
@@ -265,7 +265,7 @@ func TestEmptyControllersWithSharedNameFoundNothing(t *testing.T) {
 func TestOnlyControllerWithEmptyDiskRefusesToStartWhileBrokersRun(t *testing.T) {
 	for key, value := range map[string]string{bootstrapKey: "node1:9093", "controller.quorum.voters": "1@node1:9093"} {
 		t.Run(key, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes := newVirtualNodes(t, 2, map[string]string{key: value})
 				nodes[1].makeBrokerOnly()
 				launch(nodes...)
@@ -281,7 +281,7 @@ func TestOnlyControllerWithEmptyDiskRefusesToStartWhileBrokersRun(t *testing.T) 
 
 // Node 1 cannot know of the others while they are down, and founds a second cluster.
 func TestSecondClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := grownCluster(t, 4, 3)
 		first, broker := nodes[0], nodes[3]
 		stopAll(nodes...)
@@ -309,7 +309,7 @@ func TestSecondClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
 }
 
 func TestSecondClusterOfTwoNodesStops(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := grownCluster(t, 5, 5)
 		stopAll(nodes...)
 		nodes[0].replaceDisk()
@@ -322,7 +322,7 @@ func TestSecondClusterOfTwoNodesStops(t *testing.T) {
 }
 
 func TestStaticVotersWithEmptyDisksWaitForAllVoters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const voters = "1@node1:9093,2@node2:9093,3@node3:9093"
 		nodes := newVirtualNodes(t, 3, map[string]string{"controller.quorum.voters": voters})
 		launch(nodes...)

@@ -3,11 +3,11 @@ package moldautest_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -50,7 +50,7 @@ func TestClusterOutlivesEachOfItsBrokers(t *testing.T) {
 
 // In a bubble the time that a cluster needs to notice a dead broker passes at once.
 func TestClusterInABubble(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
 		c.Produce("t", "a")
 		controller := c.Controller()

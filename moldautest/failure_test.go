@@ -10,11 +10,11 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/vfs/faultfs"
 )
 
@@ -111,7 +111,7 @@ func TestWrongUseIsExplained(t *testing.T) {
 }
 
 func TestBubbleNeedsAVirtualNetwork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		if got := fatally(func() { Start(&recorder{TB: t}) }); !strings.Contains(got, "WithVirtualNetwork") {
 			t.Errorf("the test ends with %q", got)
 		}
@@ -120,7 +120,7 @@ func TestBubbleNeedsAVirtualNetwork(t *testing.T) {
 
 // TestWantRecordsTellsTheDifference reads topics that are not as wanted.
 func TestWantRecordsTellsTheDifference(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
 		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
 		b.Produce("t", "a", `{"id": 1, "name": "anna"}`, "c")
@@ -171,7 +171,7 @@ func TestDifferenceOfPartitions(t *testing.T) {
 }
 
 func TestWantRecordsFailsIfItCannotRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
 		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
 		b.Stop()
@@ -182,7 +182,7 @@ func TestWantRecordsFailsIfItCannotRead(t *testing.T) {
 }
 
 func TestWantRecordsTellsOfAnOpenTransaction(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
 		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
 		cl := b.Client(kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -21,7 +21,7 @@ type coordinated struct {
 }
 
 func coordinate(t *testing.T, test func(c coordinated)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 3),
 			moldautest.WithConfig("share.coordinator.state.topic.num.partitions=3"))
 		test(coordinated{c, t, c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))})

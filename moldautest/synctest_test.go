@@ -4,12 +4,12 @@ import (
 	"context"
 	"maps"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -19,7 +19,7 @@ const day = 24 * time.Hour
 func inBubble(t *testing.T, test func(t *testing.T, b *moldautest.Broker), opts ...moldautest.Option) {
 	t.Helper()
 	began := time.Now()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		bubbleBegan := time.Now()
 		test(t, moldautest.Start(t, append(opts, moldautest.WithVirtualNetwork())...))
 		t.Logf("%v passed in the bubble", time.Since(bubbleBegan).Round(time.Second))

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -32,7 +32,7 @@ func TestReplicationIsThrottled(t *testing.T) {
 		"those in sync do not wait": {side: "follower", replicas: "*", inSync: true, least: 30 * time.Second, most: 36 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithConfig("replica.fetch.max.bytes=1"),
 					moldautest.WithTopic("t", 1, test.side+".replication.throttled.replicas="+test.replicas))
 				client := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))

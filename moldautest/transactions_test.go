@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -42,7 +42,7 @@ func newTransacting(t *testing.T, client func(...kgo.Opt) *kgo.Client) *transact
 }
 
 func onThreeBrokers(t *testing.T, test func(x *transacting), settings ...string) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 3),
 			moldautest.WithConfig(append(settings, "transaction.state.log.num.partitions=1")...))
 		x := newTransacting(t, c.Client)

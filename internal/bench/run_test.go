@@ -6,14 +6,15 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"moldau.dev/moldau/internal/bubble"
 )
 
 func noUsage() usage { return usage{} }
 
 func TestWarmupIsNotCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r := newRun(Window{Warmup: 2 * time.Second, Duration: 3 * time.Second}, 0, closedLoop, noUsage)
 		worker := func(context.Context) error {
 			for !r.stopped() {
@@ -43,7 +44,7 @@ func TestWarmupIsNotCounted(t *testing.T) {
 // server that pauses for a second delays everything that is due meanwhile, and all
 // of it is counted, also what is answered after the end.
 func TestOpenLoopCountsWhatWasLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r := newRun(Window{Duration: 2 * time.Second}, 0, openLoop, noUsage)
 		worker := func(context.Context) error {
 			const interval = 10 * time.Millisecond
@@ -84,7 +85,7 @@ func TestBytesEndARun(t *testing.T) {
 		{"limit", Window{Duration: time.Hour}, 500, EndedByLimit, 500},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				r := newRun(test.window, test.limit, closedLoop, noUsage)
 				var sent atomic.Int64
 				worker := func(context.Context) error {
@@ -107,7 +108,7 @@ func TestBytesEndARun(t *testing.T) {
 }
 
 func TestAnErrorEndsARunAndItsOtherWorkers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		broken := errors.New("broken")
 		r := newRun(Window{Warmup: time.Hour, Duration: time.Hour}, 0, closedLoop, noUsage)
 		err := r.execute(t.Context(), []func(context.Context) error{
@@ -121,7 +122,7 @@ func TestAnErrorEndsARunAndItsOtherWorkers(t *testing.T) {
 }
 
 func TestAnInterruptKeepsWhatWasMeasured(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		r := newRun(Window{Duration: time.Hour}, 0, closedLoop, noUsage)
 		time.AfterFunc(5*time.Second, cancel)
@@ -139,7 +140,7 @@ func TestAnInterruptKeepsWhatWasMeasured(t *testing.T) {
 }
 
 func TestAnswersThatNeverComeAreAnError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r := newRun(Window{Duration: time.Second}, 0, closedLoop, noUsage)
 		err := r.execute(t.Context(), []func(context.Context) error{func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }})
 		if err == nil || errors.Is(err, context.Canceled) {
@@ -149,7 +150,7 @@ func TestAnswersThatNeverComeAreAnError(t *testing.T) {
 }
 
 func TestProgressIsToldEverySecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var told []Progress
 		w := Window{Warmup: 1500 * time.Millisecond, Duration: 3 * time.Second, Progress: func(p Progress) { told = append(told, p) }}
 		r := newRun(w, 0, closedLoop, noUsage)

@@ -3,9 +3,9 @@ package browse
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/pause"
 )
@@ -17,7 +17,7 @@ func requestOf(t *testing.T, principal string) context.Context {
 }
 
 func TestSlowReaderLosesItsLargeBatchOnlyToAnotherClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b, slow := New(0), requestOf(t, "eve")
 		_, _ = awaitTurn(slow, b.large)
 		if _, err := awaitTurn(requestOf(t, "eve"), b.large); err == nil || slow.Err() != nil {
@@ -35,7 +35,7 @@ func TestSlowReaderLosesItsLargeBatchOnlyToAnotherClient(t *testing.T) {
 }
 
 func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b, honest := New(0), requestOf(t, "alice")
 		fill := func() {
 			for range maxComparisons + 1 {
@@ -53,7 +53,7 @@ func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
 }
 
 func TestManyReadersOfOneClientDoNotTakeTheWholeQuota(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b := New(fetchSize) // One fetch per second.
 		b.processors = fair.NewPool(fair.Limit{Size: 1})
 		// fetch uses the quota as a Reader does.

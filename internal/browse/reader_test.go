@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/moldautest"
@@ -221,7 +222,7 @@ func TestQuotaAndReadersAreShared(t *testing.T) {
 }
 
 func TestAbandonedReadsDoNotDelayLaterOnes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b := New(0)
 		for range 10 * arrivalsPerSecond {
 			ctx, cancel := context.WithCancel(t.Context())

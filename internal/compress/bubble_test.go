@@ -3,7 +3,8 @@ package compress
 import (
 	"bytes"
 	"testing"
-	"testing/synctest"
+
+	"moldau.dev/moldau/internal/bubble"
 )
 
 // TestBubblesShareNothing packs and unpacks in two bubbles of testing/synctest and
@@ -21,8 +22,8 @@ func TestBubblesShareNothing(t *testing.T) {
 			}
 		}
 	}
-	synctest.Test(t, roundTrip)
-	synctest.Test(t, roundTrip)
+	bubble.Test(t, roundTrip)
+	bubble.Test(t, roundTrip)
 	roundTrip(t)
-	synctest.Test(t, roundTrip)
+	bubble.Test(t, roundTrip)
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"moldau.dev/moldau/internal/bubble"
 )
 
 // holder takes single units for one client and tracks which of them it still has.
@@ -83,7 +85,7 @@ func TestOneClientMayUseAnIdlePool(t *testing.T) {
 }
 
 func TestWaitersTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(Limit{Size: 1})
 		first, _ := p.TryAcquire(Client{Principal: "a"}, 1)
 		var order string
@@ -107,7 +109,7 @@ func TestAcquireRevokesOnlyRevocableLeasesOfOthers(t *testing.T) {
 		principal          string
 		revocable, granted bool
 	}{{"other", true, true}, {"other", false, false}, {"greedy", true, false}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			p, greedy := NewPool(Limit{Size: 4, Revocable: test.revocable}), newHolder("greedy", "10.0.0.1")
 			for greedy.try(p) {
 			}
@@ -144,7 +146,7 @@ func TestSeizeRevokesTheOldestUnpinnedLeaseOfTheLargestHolder(t *testing.T) {
 }
 
 func TestExpiredTurnGoesToTheFirstWaiter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(Limit{Size: 1, Revocable: true, Turn: 10 * grace})
 		newHolder("slow", "10.0.0.1").try(p)
 		granted := make(chan string)

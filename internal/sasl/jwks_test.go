@@ -18,11 +18,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/sasl/sasltest"
 )
 
@@ -168,7 +168,7 @@ func TestProblemsOfTheProviderAreReported(t *testing.T) {
 		expectBearer(t, oauthServerOf(provider.URL), signWith(jose.HS256, secret), want)
 		provider.Close()
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		old := sasltest.New(t)
 		file := write(t, old.Keys())
 		server := oauthServerOf("file:" + file)

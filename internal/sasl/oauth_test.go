@@ -15,11 +15,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/sasl/sasltest"
 )
@@ -38,7 +38,7 @@ func expectBearer(t *testing.T, server Server, token, want string) {
 }
 
 func TestSignedTokens(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p, now := sasltest.New(t), time.Now().Unix()
 		server := oauthServerOf("file:" + write(t, p.Keys()))
 		for _, test := range []struct {
@@ -72,7 +72,7 @@ func TestSignedTokens(t *testing.T) {
 }
 
 func TestKeysChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		old, next := sasltest.New(t), sasltest.New(t)
 		file := write(t, old.Keys())
 		server := oauthServerOf("file://" + file)
@@ -92,7 +92,7 @@ func TestKeysChange(t *testing.T) {
 }
 
 func TestALeaseOutlastsItsService(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var fetches atomic.Int32
 		r := renewer[int32]{retry: config.Backoff{First: time.Minute, Max: time.Minute}, fetch: func() (lease[int32], error) {
 			if n := fetches.Add(1); n != 2 {

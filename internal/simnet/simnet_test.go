@@ -11,10 +11,11 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
+
+	"moldau.dev/moldau/internal/bubble"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -155,7 +156,7 @@ func TestClosedListenerRefusesAndResets(t *testing.T) {
 }
 
 func TestFullBacklogLetsDialersWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		l, err := n.Host("b").Listen(t.Context(), "tcp", ":1")
 		if err != nil {
@@ -248,7 +249,7 @@ func TestEndsLikeTCP(t *testing.T) {
 }
 
 func TestDeadlines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		d, a := connected(t, New())
 		one := make([]byte, 1)
 		began := time.Now()
@@ -283,7 +284,7 @@ func TestDeadlines(t *testing.T) {
 }
 
 func TestLatency(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		n.SetLatency(10 * time.Millisecond)
 		began := time.Now()
@@ -316,7 +317,7 @@ func TestLatency(t *testing.T) {
 }
 
 func TestCutHostsHearNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		d, a := connected(t, n)
 		n.Cut(n.Host("b"), n.Host("a"))
@@ -352,7 +353,7 @@ func TestCutHostsHearNothing(t *testing.T) {
 // TestBytesArriveInOrderOnce sends much more than fits, in pieces of all sizes,
 // both ways at once, with a latency that changes.
 func TestBytesArriveInOrderOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		d, a := connected(t, n)
 		const total = 3 << 20
@@ -393,7 +394,7 @@ func TestBytesArriveInOrderOnce(t *testing.T) {
 }
 
 func TestALinkIsOneWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		dialed, accepted := connected(t, n)
 		a, b, began := n.Host("a"), n.Host("b"), time.Now()

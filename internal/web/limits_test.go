@@ -10,11 +10,11 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/fair"
 	"moldau.dev/moldau/internal/web"
@@ -121,7 +121,7 @@ func TestStalledLargeBodiesMakeRoom(t *testing.T) {
 }
 
 func TestOnlyStreamsOutliveTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		handler, bodies := hosted(t, waitOrRespond), make(chan string, 2)
 		for _, path := range []string{"/wait", "/stream"} {
 			go func() {

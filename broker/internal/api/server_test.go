@@ -9,7 +9,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/bubble"
 )
 
 // oneConn is a listener of one connection in memory.
@@ -44,7 +44,7 @@ func (l *oneConn) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 // correlation id.
 func exchange(t *testing.T, handler *Server, frame []byte) (body []byte, err error) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		server := network.New(network.Options{
 			Handler: handler, Limits: network.DefaultLimits(), Logger: slog.New(slog.DiscardHandler),
 		})

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -19,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/internal/acl"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/protocol"
 	"moldau.dev/moldau/internal/vfs"
@@ -90,7 +90,7 @@ func TestTheFilterNeverHidesARefusal(t *testing.T) {
 }
 
 func TestRepeatsAreCountedAndFailuresTriedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		go w.Run(t.Context())
 		go w.File.Run(t.Context(), w.file)

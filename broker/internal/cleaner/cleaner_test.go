@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
@@ -32,7 +33,7 @@ type node struct {
 }
 
 func withNode(t *testing.T, test func(*node)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := &node{t: t, fs: faultfs.New(memfs.New())}
 		n.settings.Store(&config.CleanerSettings{
 			LogCleanerEnable: true, LogCleanerThreads: 2, LogCleanerDedupeBufferSize: 1 << 20, LogCleanerIOBufferLoadFactor: 0.9,

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/compress"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -127,7 +128,7 @@ func (w *world) unloaded() []error {
 
 // run calls f in a bubble with a running runtime that has the partition loaded.
 func run(t *testing.T, adjust func(*coordinator.Options[*words, string]), f func(w *world)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := &world{t: t, log: coordinatortest.NewLog()}
 		opts := coordinator.Options[*words, string]{
 			Name: "test", Topic: tp.Topic, NodeID: self, Log: w.log, Codec: wordCodec{}, Threads: 2,

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -45,7 +46,7 @@ func run(t *testing.T, f func(w *world)) {
 
 // runOn is run with something put before the log.
 func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, f func(w *world)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := 0
 		var mu sync.Mutex
 		w := &world{t: t, ctx: t.Context(), log: coordinatortest.NewLog(), clientID: "c"}

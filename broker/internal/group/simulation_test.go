@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -51,7 +52,7 @@ var instances = []*string{kmsg.StringPtr("i"), kmsg.StringPtr("j"), nil}
 func TestSimulation(t *testing.T) {
 	for range 20 { // Each ends after a day of its own time.
 		busy := time.AfterFunc(time.Minute, func() { panic("the coordinator's loop is busy for ever") })
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			rapid.Check(struct{ testing.TB }{t}, simulate) // A bubble has no deadline.
 		})
 		busy.Stop()

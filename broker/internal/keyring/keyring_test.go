@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/simnet"
 	"moldau.dev/moldau/internal/ssl"
@@ -23,7 +24,7 @@ func (l lines) Write(b []byte) (int, error) {
 }
 
 func TestFilesAreFollowedAndExpiryIsToldOf(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		a, _ := ssl.NewAuthority("ca", 1000*time.Hour)
 		issue := func(name, host string, validity time.Duration) []byte {
 			identity, _ := a.Issue(ssl.Subject{Name: name, Hosts: []string{host}}, validity)

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs/memfs"
@@ -100,7 +101,7 @@ func createTopic(t *testing.T, c peer.Controller, name string) {
 }
 
 func TestBrokerServesWithoutWaitingForAHeartbeat(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
 		l := New(options(n))
@@ -129,7 +130,7 @@ func TestBrokerServesWithoutWaitingForAHeartbeat(t *testing.T) {
 }
 
 func TestHeartbeatsKeepTheSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
 		l := New(options(n))
@@ -172,7 +173,7 @@ func (c *slowController) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHe
 }
 
 func TestHeartbeatUnderWayDoesNotFenceABrokerThatIsReady(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
 		o := options(n)
@@ -201,7 +202,7 @@ func TestHeartbeatUnderWayDoesNotFenceABrokerThatIsReady(t *testing.T) {
 }
 
 func TestCrashedBrokerIsBackAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fsys := formatted(t)
 		n := startNode(t, fsys)
 		l := New(options(n))
@@ -255,7 +256,7 @@ func (c *foreign) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrati
 // TestSessionOfTheLastRun restarts a broker while the controller still has its session: it
 // comes in as soon as that has ended, and says once what it waits for.
 func TestSessionOfTheLastRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
 		var log bytes.Buffer
@@ -286,7 +287,7 @@ func TestSessionOfTheLastRun(t *testing.T) {
 }
 
 func TestControlledShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
 		l := New(options(n))
@@ -308,7 +309,7 @@ func TestControlledShutdown(t *testing.T) {
 }
 
 func TestRegistrationIsRefusedForGood(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
 		o := options(n)
@@ -320,7 +321,7 @@ func TestRegistrationIsRefusedForGood(t *testing.T) {
 }
 
 func TestStaleEpochEndsUnfencing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
 		old := New(options(n))
@@ -337,7 +338,7 @@ func TestStaleEpochEndsUnfencing(t *testing.T) {
 }
 
 func TestControllerRegistersItself(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
 		o := options(n)
@@ -359,7 +360,7 @@ func TestControllerRegistersItself(t *testing.T) {
 // broker back, whether or not it led anything.
 func TestAStoppedBrokerStaysFenced(t *testing.T) {
 	for _, topics := range []int{0, 1} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			n := startNode(t, formatted(t))
 			defer n.stop()
 			l := New(options(n))
@@ -417,7 +418,7 @@ func TestALostRegistrationIsToldOnce(t *testing.T) {
 	}
 	for name, lose := range ways {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				n := startNode(t, formatted(t))
 				defer n.stop()
 				var log bytes.Buffer

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -29,7 +29,7 @@ func TestOnlyItsSuccessorEndsTheSessionOfABroker(t *testing.T) {
 		"a copy of the configuration": {func(o *Options) { o.LogDirs[0] = kafka.NewUUID() }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				n := startNode(t, formatted(t))
 				defer n.stop()
 				first := New(options(n))

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 )
@@ -24,7 +24,7 @@ func batch(offset kafka.Offset, records ...metadata.Record) record.Batch {
 // TestSlowSubscriberGetsChangesTogether commits while a subscriber is busy: nobody waits
 // for it, and it then gets one Delta that leads from what it saw last to the newest Image.
 func TestSlowSubscriberGetsChangesTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := New()
 		calls := 0
 		seen := l.Image()

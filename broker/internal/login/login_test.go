@@ -22,6 +22,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/simnet"
@@ -154,7 +155,7 @@ func conversations(t testing.TB) (all [][]string) {
 
 func TestAnswersAreApacheKafkas(t *testing.T) {
 	for _, lines := range conversations(t) {
-		t.Run(lines[0], func(t *testing.T) { synctest.Test(t, func(t *testing.T) { replay(t, lines) }) })
+		t.Run(lines[0], func(t *testing.T) { bubble.Test(t, func(t *testing.T) { replay(t, lines) }) })
 	}
 }
 
@@ -202,7 +203,7 @@ func TestRefusalsAreLateFinalAndExplained(t *testing.T) {
 		"wants to change the mechanism":               {[][]byte{bob, choose("OAUTHBEARER"), plain("bob", "pw")}, 4},
 		"sends Produce without having logged in":      {[][]byte{bob, choose("PLAIN"), produce}, 4},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			w, began := connect(t, "REAUTH"), time.Now()
 			answers, closed := w.say(append(test.stream, bob, produce)...)
 			if took := time.Since(began); answers != test.answers || !closed || w.served > 0 || took != 100*time.Millisecond {
@@ -216,7 +217,7 @@ func TestRefusalsAreLateFinalAndExplained(t *testing.T) {
 }
 
 func TestFramesAreSmallUntilTheLogin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		large := framed(slices.Concat(produce[4:], make([]byte, 512<<10)))
 		stranger, user := connect(t, "SASL"), connect(t, "SASL")
 		if _, closed := stranger.say(large[:4]); !closed || !strings.Contains(stranger.log.String(), "sasl.server.max.receive.size") {
@@ -245,7 +246,7 @@ func TestTheSecretOutlastsARestart(t *testing.T) {
 
 // A login may end anywhere: with the stream, or in a frame that says so.
 func TestTruncatedLogins(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var streams [][]byte
 		for end := range bob {
 			streams = append(streams, bob[:end])
@@ -278,7 +279,7 @@ func FuzzConnection(f *testing.F) {
 		f.Add(stream)
 	}
 	f.Fuzz(func(t *testing.T, stream []byte) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			w := connect(t, "REAUTH")
 			if _, closed := w.say(stream); closed && w.log.Len() == 0 {
 				t.Error("closed without a word in the log")

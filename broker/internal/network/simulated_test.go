@@ -4,18 +4,19 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"moldau.dev/moldau/internal/bubble"
 )
 
 // eachMemory runs a test in a bubble of testing/synctest, with a network in memory: over blocking
 // links, which hold nothing, and over simulated ones.
 func eachMemory(t *testing.T, test func(t *testing.T, l *memListener)) {
 	t.Run("blocking", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { test(t, newMemListener()) })
+		bubble.Test(t, func(t *testing.T) { test(t, newMemListener()) })
 	})
 	t.Run("simulated", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			l := newMemListener()
 			l.watcher = simulation{}
 			test(t, l)

@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 	"moldau.dev/moldau/internal/simnet"
@@ -300,7 +301,7 @@ func TestAsksLikeApacheKafka(t *testing.T) {
 	for i := 0; i < len(frames); i += 2 {
 		exchanges = append(exchanges, [2][]byte{frames[i], frames[i+1]})
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		network := simnet.New()
 		l, err := network.Host("localhost").Listen(t.Context(), "tcp", ":52301")
 		if err != nil {

@@ -22,13 +22,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 	"moldau.dev/moldau/internal/simnet"
 )
 
 func TestOneConnectionCarriesAllRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
 		s := w.serve("one", &server{})
 		var wg sync.WaitGroup
@@ -45,7 +46,7 @@ func TestOneConnectionCarriesAllRequests(t *testing.T) {
 // A response leads to the next request, as in a follower's fetches, without a goroutine
 // of the caller.
 func TestDoneMaySendTheNextRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
 		s := w.serve("one", &server{})
 		ended := make(chan struct{})
@@ -122,7 +123,7 @@ func TestConnectionLostAtEveryByte(t *testing.T) {
 		for _, direction := range []string{"read", "write"} {
 			answered := false
 			for n := 0; !answered; n++ {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					w := newWorld(t, Options{})
 					var s *server
 					s = w.serve("one", &server{accept: func(conn net.Conn) net.Conn {
@@ -162,7 +163,7 @@ func TestConnectionLostAtEveryByte(t *testing.T) {
 func TestSilence(t *testing.T) {
 	o := Options{RequestTimeout: 20 * time.Second, SetupTimeout: 4 * time.Second, SetupTimeoutMax: 6 * time.Second}
 	t.Run("node answers nothing", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, o)
 			s := w.serve("one", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 			var waited atomic.Int32
@@ -182,7 +183,7 @@ func TestSilence(t *testing.T) {
 		})
 	})
 	t.Run("node accepts and says nothing", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, o)
 			w.serve("one", &server{accept: func(conn net.Conn) net.Conn {
 				_, _ = conn.Read(make([]byte, 1000))
@@ -195,7 +196,7 @@ func TestSilence(t *testing.T) {
 		})
 	})
 	t.Run("nobody is there", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, o)
 			w.serve("one", &server{})
 			w.net.Cut(w.net.Host("client"), w.net.Host("one"))
@@ -209,7 +210,7 @@ func TestSilence(t *testing.T) {
 		})
 	})
 	t.Run("the caller has less time", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, o)
 			s := w.serve("one", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 			for i, want := range []bool{false, true} { // The second waits behind the first.
@@ -247,7 +248,7 @@ func TestHostileResponses(t *testing.T) {
 		"an end within the response": {func(conn net.Conn, frame []byte) { _, _ = conn.Write(frame[:9]); _ = conn.Close() }, "ends after"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				w := newWorld(t, Options{})
 				hostile := true
 				s := w.serve("one", &server{})
@@ -282,7 +283,7 @@ func FuzzNode(f *testing.F) {
 	f.Add(false, protocol.AppendResponse(nil, 2, answer))
 	f.Add(true, protocol.AppendResponse(nil, 1, (&server{maxVersions: 3}).apiVersions(5)))
 	f.Fuzz(func(t *testing.T, fromStart bool, bytes []byte) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			o := Options{RequestTimeout: time.Minute, MaxResponseBytes: 1 << 20}
 			w := newWorld(t, o)
 			var s *server
@@ -305,7 +306,7 @@ func FuzzNode(f *testing.F) {
 
 // What a node announces and does not send costs nothing.
 func TestAnnouncedBytesCostNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{RequestTimeout: time.Second})
 		w.serve("one", &server{write: func(conn net.Conn, _ []byte) {
 			_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, 90<<20), 0, 0, 0, 2))
@@ -321,7 +322,7 @@ func TestAnnouncedBytesCostNothing(t *testing.T) {
 }
 
 func TestBytesNobodyAskedFor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
 		s := w.serve("one", &server{})
 		w.mustDo(1)
@@ -337,7 +338,7 @@ func TestBytesNobodyAskedFor(t *testing.T) {
 }
 
 func TestRefusedConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
 		var pauses []time.Duration
 		for range 7 {
@@ -359,7 +360,7 @@ func TestRefusedConnections(t *testing.T) {
 func TestRepeatingIsPaced(t *testing.T) {
 	for name, address := range map[string]string{"nobody listens": "one:9092", "unknown node": ""} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				w := newWorld(t, Options{})
 				w.move(1, address)
 				var attempts atomic.Int64
@@ -382,7 +383,7 @@ func TestRepeatingIsPaced(t *testing.T) {
 // The end of a node is known at once, and an idle connection that it has closed is not
 // used again.
 func TestNodeRestarts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
 		for i := range int64(5) {
 			s := w.serve("one", &server{})
@@ -400,7 +401,7 @@ func TestNodeRestarts(t *testing.T) {
 }
 
 func TestNodeMoves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
 		before, after := w.serve("one", &server{}), w.serve("elsewhere", &server{})
 		w.mustDo(1)
@@ -446,7 +447,7 @@ func TestNodeMoves(t *testing.T) {
 }
 
 func TestDisconnectWhileBusy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
 		s := w.serve("one", &server{})
 		for i := range int64(3) {
@@ -462,7 +463,7 @@ func TestDisconnectWhileBusy(t *testing.T) {
 }
 
 func TestIdleConnectionIsClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{MaxIdle: time.Minute})
 		s := w.serve("one", &server{})
 		for i := range int64(5) {
@@ -482,7 +483,7 @@ func TestIdleConnectionIsClosed(t *testing.T) {
 }
 
 func TestWaitingRequestsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{MaxWaiting: 3})
 		s := w.serve("one", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 		ended := 0
@@ -515,7 +516,7 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 }
 
 func TestVersions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{ClusterID: "cluster"})
 		var got int16
 		s := w.serve("one", &server{maxVersions: 3, handle: func(h protocol.Header, req kmsg.Request) kmsg.Response {
@@ -547,7 +548,7 @@ func TestVersions(t *testing.T) {
 }
 
 func TestLogsInAndAgainBeforeTheSessionEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var right atomic.Bool
 		var logins atomic.Int32
 		w := newWorld(t, Options{SASL: plain.Auth{User: "node", Pass: "secret"}.AsMechanism()})
@@ -585,7 +586,9 @@ func TestLogsInAndAgainBeforeTheSessionEnds(t *testing.T) {
 func TestRandomFaults(t *testing.T) {
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { randomFaults(t, rand.New(rand.NewPCG(seed, 1))) }) //nolint:gosec // No secret.
+			bubble.Test(t, func(t *testing.T) {
+				randomFaults(t, rand.New(rand.NewPCG(seed, 1)))
+			})
 		})
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 )
@@ -105,7 +105,7 @@ func serveLocally(l *Local, req kmsg.Request) (kmsg.Response, error) {
 func TestControllerHereAndElsewhere(t *testing.T) {
 	for _, here := range []bool{true, false} {
 		t.Run(fmt.Sprintf("here=%v", here), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				w, local := newWorld(t, Options{}), newLocal(t)
 				s := w.serve("one", controllerOf(t, local))
 				c := w.channel(9, local)
@@ -172,7 +172,7 @@ func TestActiveControllerMoves(t *testing.T) {
 		"nobody knows it":      {kafka.NoNode, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				w, local := newWorld(t, Options{}), newLocal(t)
 				w.serve("one", controllerOf(t, local))
 				if before.server != nil {
@@ -199,7 +199,7 @@ func TestActiveControllerMoves(t *testing.T) {
 
 // A controller that learns from its own quorum that another one leads asks that one.
 func TestNextControllerIsAskedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, local := newWorld(t, Options{}), newLocal(t)
 		c := w.channel(9, local)
 		began, asked := time.Now(), kafka.NoNode
@@ -237,7 +237,7 @@ func TestEnvelopeIsKafkas(t *testing.T) {
 // The machine of the active controller loses its power. Who waits for its answer gets that
 // of the next one as soon as it is elected, not when the request has timed out.
 func TestActiveControllerIsLostWithoutAWord(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, local := newWorld(t, Options{}), newLocal(t)
 		w.serve("one", controllerOf(t, local))
 		w.serve("two", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
@@ -262,7 +262,9 @@ func TestActiveControllerIsLostWithoutAWord(t *testing.T) {
 func TestControllersComeAndGo(t *testing.T) {
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { controllersComeAndGo(t, rand.New(rand.NewPCG(seed, 2))) }) //nolint:gosec // No secret.
+			bubble.Test(t, func(t *testing.T) {
+				controllersComeAndGo(t, rand.New(rand.NewPCG(seed, 2)))
+			})
 		})
 	}
 }
@@ -356,7 +358,7 @@ func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 }
 
 func TestChannelIsClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
 		w.serve("one", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 		c := w.channel(1, nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/controller"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/pause"
 	"moldau.dev/moldau/internal/vfs/faultfs"
@@ -49,7 +50,7 @@ func isFenced(l *Local) bool {
 func TestControllerStallDoesNotExpireSessions(t *testing.T) {
 	for _, begin := range []time.Duration{0, heartbeatInterval / 2, heartbeatInterval} {
 		for _, length := range []time.Duration{sessionTimeout - begin - time.Millisecond, sessionTimeout, time.Hour} {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				l := newLocal(t)
 				time.Sleep(begin)
 				stall(t.Context(), l, length)
@@ -70,7 +71,7 @@ func TestControllerStallDoesNotExpireSessions(t *testing.T) {
 }
 
 func TestControllerWithSlowDiskFencesOnlySilentBrokers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const syncTime = sessionTimeout + time.Second
 		disk := faultfs.New(memfs.New())
 		l := newLocalOn(t, disk)
@@ -144,7 +145,7 @@ func TestFenceIfDisconnected(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				l, inbound := newLocal(t), NewInbound(sessionTimeout)
 				test.prepare(world{t: t, l: l, connect: func() *inboundConn {
 					conn := new(inboundConn)
@@ -164,7 +165,7 @@ func TestFenceIfDisconnected(t *testing.T) {
 }
 
 func TestInboundTellsIncarnationsApartAndForgetsOldConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		inbound, old := NewInbound(sessionTimeout), new(inboundConn)
 		inbound.Record(old, someProcess)
 		inbound.Record(new(inboundConn), Process{someProcess.Node, NoBrokerEpoch})

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/snapshot"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
@@ -150,7 +151,7 @@ func createTopicOn(t *testing.T, v *voter, name string) {
 // Three controllers elect a leader over a network, go on when it is cut off, and bring it up to
 // date when it is back, although its place in the log is gone.
 func TestRaftOverTheNetwork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		all := []quorum.Voter{voterOf(1), voterOf(2), voterOf(3)}
 		var voters []*voter
@@ -195,7 +196,7 @@ func TestRaftOverTheNetwork(t *testing.T) {
 
 // A controller that knows nobody becomes a voter: it answers whom it hears from.
 func TestControllerJoinsOverTheNetwork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		first := startVoter(t, n, 1, formatVoter(t, quorum.FormatOptions{Voters: []quorum.Voter{voterOf(1)}}))
 		joins := startVoter(t, n, 2, formatVoter(t, quorum.FormatOptions{NoInitialVoters: true}))
@@ -215,7 +216,7 @@ func TestControllerJoinsOverTheNetwork(t *testing.T) {
 // stays behind it, and no more waits than there is room for.
 func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 	l := newLocal(t)
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		listener, err := n.Host("other").Listen(t.Context(), "tcp", ":9093")
 		if err != nil {

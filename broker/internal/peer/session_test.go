@@ -12,13 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
 )
 
 // A supervisor may start a broker again before its port has refused anybody.
 func TestBrokerThatIsBackAtOnceDoesNotWaitForItsSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l, m := newLocal(t), &machine{accepts: make(chan net.Conn, 100)}
 		unfenceBroker(t, l)
 		w := NewWatcher(m.dial, func(context.Context, Process) { t.Error("nobody was refused") })
@@ -39,7 +40,7 @@ func TestBrokerThatIsBackAtOnceDoesNotWaitForItsSession(t *testing.T) {
 }
 
 func TestLostHeartbeatDoesNotCostTheSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const session = 9 * time.Second
 		w := newWorld(t, Options{})
 		var swallowed atomic.Bool

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -79,7 +80,7 @@ func TestWatcherKnowsTheDeadFromTheLiving(t *testing.T) {
 		"unreachable, and then refuses": {before: errNoRoute, after: errRefused},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				m := &machine{accepts: make(chan net.Conn, 100)}
 				if test.before != nil {
 					m.answers(test.before)
@@ -108,7 +109,7 @@ func TestWatcherKnowsTheDeadFromTheLiving(t *testing.T) {
 
 // A listener that is opened again, as after a restart, is not taken for dead.
 func TestWatcherForgivesARefusal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := &machine{accepts: make(chan net.Conn, 100)}
 		gone, w := watchOne(t, m)
 		time.Sleep(time.Minute)
@@ -127,7 +128,7 @@ func TestWatcherForgivesARefusal(t *testing.T) {
 // A process that ends may take connections until its listener is closed, too, and reset one. Clients do
 // not hear of its partitions meanwhile.
 func TestWatcherIsNotMisledByTheDying(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := &machine{accepts: make(chan net.Conn, 100)}
 		gone, w := watchOne(t, m)
 		time.Sleep(time.Minute)
@@ -155,7 +156,7 @@ func TestWatcherIsNotMisledByTheDying(t *testing.T) {
 
 // Who closes every connection at once, or is away for long, is not asked without end, nor is one that nobody follows.
 func TestWatcherIsQuiet(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := &machine{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)
 		go func() {
@@ -183,7 +184,7 @@ func TestWatcherIsQuiet(t *testing.T) {
 // While a broker may have died, and until the others know who leads instead of it, Settle waits;
 // with a living one it does not, and it does not wait without end.
 func TestSettleWaitsForTheNextLeaders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := &machine{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)
 		settled := func() time.Duration {
@@ -223,7 +224,7 @@ func TestSettleWaitsForTheNextLeaders(t *testing.T) {
 
 // A proxy whose backend is dead accepts connections and closes them immediately.
 func TestWatcherDetectsADeadListenerBehindAProxy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := &machine{accepts: make(chan net.Conn, 100)}
 		down, w := watchOne(t, m)
 		time.Sleep(time.Minute)
@@ -242,7 +243,7 @@ func TestWatcherDetectsADeadListenerBehindAProxy(t *testing.T) {
 }
 
 func TestSettleIgnoresIrrelevantBrokers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := &machine{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)
 		defer w.Close()

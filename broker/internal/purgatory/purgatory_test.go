@@ -11,6 +11,8 @@ import (
 
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
+
+	"moldau.dev/moldau/internal/bubble"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -114,7 +116,7 @@ func TestNothingIsLeftOnHotOrSilentKeys(t *testing.T) {
 }
 
 func TestDeadlines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := New[string]("Fetch")
 		ctx, cancel := context.WithCancel(t.Context())
 		var run sync.WaitGroup
@@ -231,7 +233,7 @@ func TestExactlyOnceUnderRaces(t *testing.T) {
 }
 
 func TestWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := New[string]("Fetch")
 		running, end := context.WithCancel(t.Context())
 		var run sync.WaitGroup
@@ -333,7 +335,7 @@ func TestFreedOperationsAreWatchedAgain(t *testing.T) {
 }
 
 func TestHurry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := New[string]("Fetch")
 		ctx, cancel := context.WithCancel(t.Context())
 		var run sync.WaitGroup

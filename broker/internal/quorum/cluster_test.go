@@ -7,7 +7,6 @@ import (
 	"io"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/snapshot"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
@@ -94,7 +94,7 @@ func (n *network) stop(t *testing.T, q *running) {
 // TestClusterOfThree elects, hands over, loses its leader, and brings a node up to
 // date that missed more than the log still has.
 func TestClusterOfThree(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		disks := map[kafka.NodeID]*memfs.FS{}
 		for _, v := range simVoters() {
@@ -203,7 +203,7 @@ func TestLostLeadershipFailsWhatIsParked(t *testing.T) {
 // TestQuorumOutlivesEveryChange grows a quorum of one, asks for what cannot be, and
 // has the leader go while another voter is dead.
 func TestQuorumOutlivesEveryChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		newcomer := func(v Voter, o FormatOptions) *running {
 			fsys := memfs.New()
@@ -268,7 +268,7 @@ func TestQuorumOutlivesEveryChange(t *testing.T) {
 
 // A voter of controller.quorum.voters whose disk was replaced gets the log again.
 func TestVoterWithANewDiskIsSentTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		begin := func(id kafka.NodeID) *running {
 			fsys := memfs.New()
@@ -318,7 +318,7 @@ func TestVoterWithANewDiskIsSentTheLog(t *testing.T) {
 // When the process of the leader is known to be gone, the others elect another one before their
 // election timeouts, which here are longer than the test waits. While it lives, nobody does.
 func TestOthersElectAtOnceWhenTheLeaderIsGone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		for _, v := range simVoters() {
 			fsys := memfs.New()

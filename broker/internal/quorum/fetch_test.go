@@ -10,12 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/snapshot"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 )
 
 func TestFetchTellsWhereTheLogsPart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		q := start(t, testOptions(t, formatted(t)))
 		mustDo(t, q, setConfig("a", "1"))
 		end := q.HighWatermark()
@@ -55,7 +56,7 @@ func TestFetchTellsWhereTheLogsPart(t *testing.T) {
 
 // A broker that waits is told when something has been committed, not later.
 func TestFetchWaitsForNews(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		q := start(t, testOptions(t, formatted(t)))
 		mustDo(t, q, setConfig("a", "1"))
 		o := FetchOptions{Epoch: 1, Offset: q.HighWatermark(), LastFetchedEpoch: 1, HighWatermark: q.HighWatermark(), MaxBytes: 1 << 20, MaxWait: time.Minute}
@@ -74,7 +75,7 @@ func TestFetchWaitsForNews(t *testing.T) {
 
 // Who is new, or was away for too long, goes on from a snapshot.
 func TestFetchSendsToTheSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		o := testOptions(t, formatted(t))
 		o.SegmentBytes, o.SnapshotBytes, o.RetentionBytes = 2_000, 3_000, 4_000
 		q := start(t, o)

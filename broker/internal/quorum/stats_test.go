@@ -2,16 +2,16 @@ package quorum
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // TestStatsOfLeaderAndFollowers has three voters elect a leader and write.
 func TestStatsOfLeaderAndFollowers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		for _, v := range simVoters() {
 			disk := memfs.New()

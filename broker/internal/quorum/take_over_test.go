@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/broker/internal/snapshot"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
@@ -54,7 +54,7 @@ func leftByKafka(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 // Voters 2 and 3 have committed 40 changes. Voter 1 lacks some and has the newest snapshot; voter 3
 // has more that were never committed, and comes late.
 func TestVotersTakeOverFoldersWithDifferentSnapshotsAndEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		voters := simVoters()
 		n.start(t, voters[0], leftByKafka(t, 30, 35))

@@ -2,11 +2,11 @@ package replica_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
@@ -15,7 +15,7 @@ import (
 // the leader looks at it as long as there is something to decide. Hours later all are in sync,
 // and stay so when the first record comes.
 func TestIdlePartition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		all := newBrokers(t, topicConfig())
 		all.startAll(3)
 		all.create()

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/vfs/memfs"
@@ -110,7 +110,7 @@ func (all *brokers) electUnclean() {
 }
 
 func TestOthersLeadWhatABrokerCannotOpen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		all := newBrokers(t, topicConfig())
 		all.startAll(3)
 		full := all.live()[0]
@@ -124,7 +124,7 @@ func TestOthersLeadWhatABrokerCannotOpen(t *testing.T) {
 }
 
 func TestPartitionThatHasMovedAwayIsOfflineNoMore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		all := newBrokers(t, topicConfig())
 		all.startAll(3)
 		full := all.live()[2]
@@ -188,7 +188,7 @@ func TestCoordinatorIsNotToldTheHighWatermarkOfAnotherLeader(t *testing.T) {
 }
 
 func TestOnlyReplicaThatIsLostBeginsElsewhereWhenAsked(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		all := newBrokers(t, topicConfig())
 		all.replicated = 1
 		all.startAll(2)

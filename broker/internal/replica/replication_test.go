@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
@@ -17,7 +18,7 @@ import (
 // inCluster runs a test in a bubble with three brokers and a topic that each has a replica of.
 func inCluster(t *testing.T, topic config.Topic, test func(t *testing.T, all *brokers)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		all := newBrokers(t, topic)
 		all.startAll(3)
 		all.create()

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/vfs/faultfs"
@@ -76,7 +77,7 @@ func TestAbortedRecordsDoNotShowWhileRetentionTakesThem(t *testing.T) {
 
 // Without its guard the batch would get INVALID_TXN_STATE, which is the end of a Java producer.
 func TestAVerificationOutlivesTheMoveOfItsLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, "/other")
 		r := w.create(1)
 		verify := func(id kafka.ProducerID) producerstate.Guard {

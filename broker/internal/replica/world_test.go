@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
@@ -64,7 +65,7 @@ func defaultConfig() config.Topic {
 // inWorld runs the test in a bubble with a clock of its own.
 func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		test(t, newWorld(t))
 	})
 }

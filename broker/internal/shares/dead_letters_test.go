@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/compress"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/moldautest"
@@ -17,7 +18,7 @@ import (
 
 // Any number of share partitions may wait for a queue, each with a batch that is a thousandth of its records.
 func TestNoBatchStaysUnpackedWhileLettersWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const size = 24 << 20
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // Clients that are closed may still sleep.
 		c := moldautest.StartCluster(t, 2, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))

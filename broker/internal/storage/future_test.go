@@ -12,11 +12,11 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/checkpoint"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/vfs"
@@ -209,7 +209,7 @@ func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 }
 
 func TestMoveSurvivesAnyFailedOperation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		for _, cause := range []error{syscall.EIO, syscall.ENOSPC, syscall.EMFILE} {
 			for n := 1; ; n++ {
 				mem := memfs.New()

@@ -2,9 +2,9 @@ package storage
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs/faultfs"
 	"moldau.dev/moldau/internal/vfs/memfs"
@@ -14,7 +14,7 @@ import (
 // That holds for one record into each of them, for a new leader of each, for flush.ms, for
 // retention and for the stop.
 func TestManyPartitionsCostFewSyncs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const partitions, open, few = 1000, 20, 40
 		mem := memfs.New()
 		fs := faultfs.New(mem)

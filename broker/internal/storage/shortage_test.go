@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/vfs/faultfs"
@@ -73,7 +74,7 @@ func (r *running) refused(t *testing.T, l *Log) {
 // A directory is short of something from the first write that is refused until one would
 // succeed, whether or not anybody writes. The log tells both once.
 func TestShortage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r := run(t, topicConfig(1<<20))
 		defer r.stop()
 		l := mustCreate(t, r.Manager, testPartition)
@@ -130,7 +131,7 @@ func TestDeletionsMakeRoomAtOnce(t *testing.T) {
 		for _, segmentBytes := range []int{20_000, 1 << 30} {
 			for _, renames := range []bool{true, false} {
 				t.Run(fmt.Sprintf("%s, segment.bytes=%d, renames=%v", name, segmentBytes, renames), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) { makeRoom(t, segmentBytes, renames, remove) })
+					bubble.Test(t, func(t *testing.T) { makeRoom(t, segmentBytes, renames, remove) })
 				})
 			}
 		}
@@ -182,7 +183,7 @@ func TestReasonsOfRetention(t *testing.T) {
 		},
 	} {
 		t.Run(want, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				r := run(t, topicConfig(11_500)) // Ten records of a kilobyte a segment.
 				defer r.stop()
 				l := mustCreate(t, r.Manager, testPartition)

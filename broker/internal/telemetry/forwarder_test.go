@@ -13,6 +13,8 @@ import (
 
 	otlp "go.opentelemetry.io/proto/otlp/metrics/v1"
 	"google.golang.org/protobuf/proto"
+
+	"moldau.dev/moldau/internal/bubble"
 )
 
 type receiverFunc func(*http.Request) int
@@ -27,7 +29,7 @@ func forwarding(receive receiverFunc) (*Manager, *Forwarder) {
 }
 
 func TestReceiverIsToldWhoHasPushed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var got otlp.MetricsData
 		m, f := forwarding(func(r *http.Request) int {
 			plain, _ := gzip.NewReader(r.Body)
@@ -52,7 +54,7 @@ func TestOnlyWhatMayHealIsTriedAgain(t *testing.T) {
 	for wanted, statuses := range map[string][]int{
 		"[0s 3s] 1 0": {429, 200}, "[0s 3s 6s 10s] 0 1": {503, 502, 504, 503}, "[0s] 0 1": {400}, "[0s 3s] 0 1": {503, 307},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			began, times := time.Now(), []time.Duration{}
 			m, f := forwarding(func(*http.Request) int {
 				times = append(times, time.Since(began))

@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -17,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/compress"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/protocol"
@@ -113,7 +113,7 @@ func TestSubscriptionsThatMatchAddUp(t *testing.T) {
 }
 
 func TestLifeOfAClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const early = "THROTTLING_QUOTA_EXCEEDED"
 		m := newManager(10, nil)
 		p := newPusher(t, m)
@@ -176,7 +176,7 @@ func TestWhatAClientSaysIsTamed(t *testing.T) {
 }
 
 func TestSeriesAndInstancesAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := newManager(maxSeriesEach+5, nil)
 		first := newPusher(t, m)
 		first.push(gauges(maxSeriesEach+100), "NONE")
@@ -208,7 +208,7 @@ func TestEmptyMessagesCostNoMemory(t *testing.T) {
 }
 
 func TestPushesOfOthersDoNotHoldUpAConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m, began := newManager(10, nil), time.Now()
 		m.decoding <- struct{}{}
 		time.AfterFunc(time.Second, func() { <-m.decoding })
@@ -222,7 +222,7 @@ func TestPushesOfOthersDoNotHoldUpAConnection(t *testing.T) {
 }
 
 func TestCountersOutliveAPushWithoutThemAndGaugesDoNot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var data otlp.MetricsData
 		proto.Unmarshal([]byte(gauge("org.total")), &data)
 		metric := data.ResourceMetrics[0].ScopeMetrics[0].Metrics[0]

@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/internal/bubble"
 )
 
 var alice = ClientOf("User:alice", "app")
@@ -18,7 +18,7 @@ var alice = ClientOf("User:alice", "app")
 // with runs a test in a time of its own, with one quota. It returns the log.
 func with(t *testing.T, k Kind, value float64, test func(t *testing.T, m *Manager), entity ...metadata.QuotaEntity) string {
 	var log strings.Builder
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := New(quota.Windows{}, quota.Windows{}, slog.New(slog.NewTextHandler(&log, nil)))
 		if entity == nil {
 			entity = []metadata.QuotaEntity{{Type: metadata.QuotaUser}, {Type: metadata.QuotaClientID}}

@@ -11,13 +11,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/lag"
 	"moldau.dev/moldau/internal/pause"
@@ -198,7 +198,7 @@ func TestEachCauseOfLagIsNamed(t *testing.T) {
 }
 
 func perform(t *testing.T, plays repertoire, protocol ...kgo.Opt) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		cluster := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork())
 		producer := cluster.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 		for cause := range plays {

@@ -3,15 +3,15 @@ package admin
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/moldautest"
 )
 
 func TestCommandThatWaitsTellsOfALostMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork())
 		client := c.Client()
 		told := func() bool {

@@ -21,12 +21,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/bubble"
 )
 
 // connect parses flags as a command does and gives its Connection.
@@ -171,7 +172,7 @@ func TestErrorsNameCauseAndCure(t *testing.T) {
 }
 
 func TestSilenceIsToldLongBeforeTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, notes := connect(t, "-b", "127.0.0.1:1", "-X", "security.protocol=SSL"), new(bytes.Buffer)
 		c.env.Err = notes
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/moldautest"
 )
@@ -334,7 +334,7 @@ func TestConsumeGroupRemembersWhereItBegan(t *testing.T) {
 
 // An error that passes is told once when it lasts, and ends a command only if that has an end.
 func TestReaderIsPatientWithErrorsThatPass(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := command{}
 		env := cmdline.NewEnv(strings.NewReader(""), io.Discard, &c.err)
 		r := &reader{env: env, patience: 30 * time.Second}

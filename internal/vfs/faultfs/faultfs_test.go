@@ -5,9 +5,9 @@ import (
 	"os"
 	"reflect"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/vfs"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
@@ -98,7 +98,7 @@ func TestHookSeesOperationsInOrder(t *testing.T) {
 }
 
 func TestSlowDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fsys := New(memfs.New())
 		f := open(t, fsys, "/f")
 		fsys.Inject(Fault{Kinds: []Kind{Sync}, Delay: time.Second})

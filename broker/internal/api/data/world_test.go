@@ -10,7 +10,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,6 +21,7 @@ import (
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
@@ -89,7 +89,7 @@ func (noController) AssignReplicasToDirs(context.Context, *kmsg.AssignReplicasTo
 func inWorld(t *testing.T, name string, test func(t *testing.T, w *world)) {
 	t.Helper()
 	t.Run(name, func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { test(t, newWorld(t)) })
+		bubble.Test(t, func(t *testing.T) { test(t, newWorld(t)) })
 	})
 }
 

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -60,7 +61,7 @@ func partitionRecord(topicID kafka.UUID, partition int32) *metadata.PartitionRec
 
 // serve calls f with handlers of a coordinator that runs.
 func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		im := image(t, true)
 		static, _, err := config.Load(config.Sources{Properties: map[string]string{
 			"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "log.dir": "/d",

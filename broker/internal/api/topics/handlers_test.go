@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -292,7 +293,7 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 			f.created = nil
 			req := kmsg.NewPtrMetadataRequest()
 			req.Version, req.AllowAutoTopicCreation, req.Topics = test.version, test.allow, test.topics
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				h.Creator = creator(t, f, "num.partitions=4")
 				resp := request.Answer(t.Context(), &request.Context{Listener: "PLAINTEXT"}, h.Metadata, req)
 				// The client is answered before anything is created, and asks again.
@@ -330,7 +331,7 @@ func TestCreateTellsTheFirstFailure(t *testing.T) {
 }
 
 func TestTopicsAreCreatedInTheBackgroundOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := &fakeController{}
 		c := creator(t, f)
 		for range 3 {

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/record"
@@ -55,7 +56,7 @@ var partition = kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
 
 // Run plays a test in a bubble. It fails if the coordinator has to contain a panic.
 func Run(t *testing.T, o Options, play func(*Stage)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &Stage{T: t, options: o}
 		static, _, err := config.Load(config.Sources{Overrides: append([]string{"offsets.topic.num.partitions=1", "group.coordinator.threads=1"}, o.Settings...)})
 		s.Must(err)

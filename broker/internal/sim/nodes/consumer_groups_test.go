@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -94,7 +94,7 @@ func (o *ownership) shared(groupType string, members int) condition {
 }
 
 func TestGroupChangesItsProtocolWhileCoordinatorsDie(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		o := newOwnership(t, 12)
 		o.member("classic 1")
 		o.member("classic 2")
@@ -113,7 +113,7 @@ func TestGroupChangesItsProtocolWhileCoordinatorsDie(t *testing.T) {
 var stormMembers = flag.Int("members", 40, "the size of the group of TestStormOfMembersWhileCoordinatorsDie, an even number")
 
 func TestStormOfMembersWhileCoordinatorsDie(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := *stormMembers
 		o := newOwnership(t, n)
 		members := []*kgo.Client{o.member("first", kgo.ServerSideBalancer())}

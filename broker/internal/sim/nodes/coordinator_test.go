@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -17,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/history"
 )
@@ -105,7 +105,7 @@ func TestCoordinatorMovesWithLeadership(t *testing.T) {
 		"pause":         {(*strike).silence, sessionTimeout + time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := startCluster(t, layout{roles: "cbbbb", logDirs: 1, latency: time.Millisecond})
 				c.createTopic(keptTopic, 3, nil)
 				g := newStableGroup(c)
@@ -134,7 +134,7 @@ func (s *strike) drainCoordinator() {
 }
 
 func TestGroupOutlivesTheBrokerThatWasAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond})
 		first := c.brokers[0]
 		c.boot(c.controllers[0], first)

@@ -10,12 +10,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/bubble"
 )
 
 var fullFor = flag.Duration("full-for", 90*time.Second, "virtual duration of TestAllDisksAreFull, at most 10m")
@@ -26,7 +27,7 @@ var fullFor = flag.Duration("full-for", 90*time.Second, "virtual duration of Tes
 func TestAllDisksAreFull(t *testing.T) {
 	for _, roles := range []string{"xxx", "cccbbb"} {
 		t.Run(roles, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := startCluster(t, layout{
 					roles: roles, dynamicQuorum: true, keepsMetadata: true, logDirs: 1, latency: time.Millisecond,
 				})

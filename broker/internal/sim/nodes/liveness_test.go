@@ -11,12 +11,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -63,7 +63,7 @@ type livenessTest struct {
 
 func runLiveness(t *testing.T, name, roles string, proxied bool, test func(t *testing.T, c *livenessTest)) {
 	t.Run(fmt.Sprintf("%s/%s/proxied=%v", name, roles, proxied), func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			l := layout{roles: roles, logDirs: 1, latency: time.Millisecond, proxied: proxied}
 			c := &livenessTest{cluster: newCluster(t, l)}
 			defer c.end()

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -57,7 +57,7 @@ func TestRegressions(t *testing.T) {
 
 func liveThrough(t *testing.T, seed uint64, only string) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		d, began := sim.NewDice(seed), time.Now()
 		l := anyLayout(d)
 		choices := faults(l)
@@ -86,7 +86,7 @@ func TestEachFault(t *testing.T) {
 	l := layout{roles: "xxx", dynamicQuorum: true, durable: true, logDirs: 2, latency: time.Millisecond}
 	for _, f := range faults(l) {
 		t.Run(f.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				d, c := sim.NewDice(0), startCluster(t, l)
 				c.under(d, workloads, func() { c.strike(d, f, c.leader(kafka.ClusterMetadataTopic, 0), 3*sessionTimeout) })
 			})
