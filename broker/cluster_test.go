@@ -42,12 +42,9 @@ func bootstrapServers(controllers []string) string {
 // newTestCluster configures nodes and starts none.
 func newTestCluster(t *testing.T, size int, quorum func(controllers []string) string, overrides ...string) *testCluster {
 	t.Helper()
-	c := &testCluster{t: t, nodes: make([]*testNode, size)}
-	controllers := make([]string, size)
-	for i := range size {
-		ports := freePorts(t, 2)
-		c.addresses, controllers[i] = append(c.addresses, ports[0]), ports[1]
-	}
+	ports := freePorts(t, 2*size) // A single call cannot return the same port twice.
+	c := &testCluster{t: t, nodes: make([]*testNode, size), addresses: ports[:size:size]}
+	controllers := ports[size:]
 	for i := range size {
 		c.configs = append(c.configs, Config{
 			Logger: testLogger(t).With("node", i+1), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
@@ -144,6 +141,28 @@ func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 	}
 	c.t.Cleanup(cl.Close)
 	return cl
+}
+
+// createTopic creates a topic with three replicas and waits until every node knows it. A response to CreateTopics only
+// guarantees that the controller has committed the topic. All nodes must be running.
+func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions int32, configs map[string]*string) {
+	c.t.Helper()
+	await(c.t, func() bool {
+		_, err := kadm.NewClient(client).CreateTopic(c.t.Context(), partitions, 3, configs, topic)
+		if errors.Is(err, kerr.InvalidReplicationFactor) {
+			return false // A broker is still fenced.
+		}
+		// The request is sent again after an election, and may then find its own topic.
+		if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+			c.t.Fatal(err)
+		}
+		return true
+	})
+	for _, n := range c.nodes {
+		await(c.t, func() bool {
+			return n.metadata.Image().Topic(topic) != nil && n.replicas.Image().Topic(topic) != nil
+		})
+	}
 }
 
 // Three nodes elect a controller, and when that is gone, another: metadata can be changed

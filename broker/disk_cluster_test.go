@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -41,14 +40,8 @@ func TestClusterGoesOnWithoutADisk(t *testing.T) {
 			}
 			c.configs[1].FS = faulty
 			c.start(0, 1, 2)
-			minISR := "2"
-			admin := kadm.NewClient(c.client())
-			await(t, func() bool {
-				_, err := admin.CreateTopic(t.Context(), partitions, 3, map[string]*string{"min.insync.replicas": &minISR}, "events")
-				return err == nil
-			})
+			c.createTopic(c.client(), "events", partitions, map[string]*string{"min.insync.replicas": new("2")})
 			topic := func() *metadata.Topic { return c.nodes[0].metadata.Image().Topic("events") }
-			await(t, func() bool { return topic() != nil })
 			inSync := func(node kafka.NodeID) (n int) {
 				for _, p := range topic().Partitions() {
 					if slices.Contains(p.ISR, node) {

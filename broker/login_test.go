@@ -53,12 +53,7 @@ func TestClusterThatHasOnlySCRAM(t *testing.T) {
 	}
 	c.start(0, 1, 2)
 	job := as(franzscram.Auth{User: token.TokenID, Pass: scram.TokenPassword(token.HMAC), IsToken: true})
-	if _, err := kadm.NewClient(job).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) { // It is sent again after an election.
-		t.Fatal(err)
-	}
-	for _, n := range c.nodes {
-		await(t, func() bool { return n.replicas.Image().Topic("t") != nil })
-	}
+	c.createTopic(job, "t", 1, nil)
 	if err := job.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 		t.Errorf("a record for all replicas: %v", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/config"
@@ -20,11 +19,7 @@ func TestConsumerReadsInItsRack(t *testing.T) {
 		c.configs[i].Overrides = append(c.configs[i].Overrides, fmt.Sprint("broker.rack=rack-", i+1))
 	}
 	c.start(0, 1, 2)
-	admin := kadm.NewClient(c.client())
-	await(t, func() bool {
-		_, err := admin.CreateTopic(t.Context(), 1, 3, nil, "events")
-		return err == nil
-	})
+	c.createTopic(c.client(), "events", 1, nil)
 	leader := c.leaderOf("events")
 	near := (leader + 1) % 3
 	if near == c.active() {

@@ -19,12 +19,7 @@ import (
 func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
 	c := newTestCluster(t, 3, staticVoters, "broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=300")
 	c.start(0, 1, 2)
-	min := "2"
-	admin := kadm.NewClient(c.client())
-	await(t, func() bool { // The others may still be fenced.
-		_, err := admin.CreateTopic(t.Context(), 1, 3, map[string]*string{"min.insync.replicas": &min}, "events")
-		return err == nil
-	})
+	c.createTopic(c.client(), "events", 1, map[string]*string{"min.insync.replicas": new("2")})
 
 	producer := c.client(kgo.DefaultProduceTopic("events"), kgo.RecordDeliveryTimeout(time.Minute))
 	var mu sync.Mutex
@@ -60,9 +55,10 @@ func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
 	c.nodes[leader] = nil
 	gone.abandon()
 	more()
-	if next := c.leaderOf("events"); next == leader {
-		t.Fatal("nobody else leads")
-	}
+	await(t, func() bool { // The broker that is asked may learn of the election after the new leader does.
+		next := c.leaderOf("events")
+		return next >= 0 && next != leader
+	})
 	c.start(leader)
 	await(t, func() bool { return len(c.nodes[leader].metadata.Image().Partition(eventsPartition).ISR) == 3 })
 	more()

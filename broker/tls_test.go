@@ -83,10 +83,7 @@ func TestThreeNodesWithTLSBetweenThem(t *testing.T) {
 	c := newTestCluster(t, 3, staticVoters, a.settings()...)
 	c.start(0, 1, 2)
 	alice := kgo.DialTLSConfig(a.client(a.store("alice", time.Hour)))
-	_, err := kadm.NewClient(c.client(alice)).CreateTopic(t.Context(), 3, 3, map[string]*string{"min.insync.replicas": new("3")}, "events")
-	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) { // It is sent again after an election.
-		t.Fatal(err)
-	}
+	c.createTopic(c.client(alice), "events", 3, map[string]*string{"min.insync.replicas": new("3")})
 	soon := kgo.MetadataMinAge(50 * time.Millisecond)
 	c.nodes[0].produce("events", 0, 20_000, alice, soon, kgo.UnknownTopicRetries(-1), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	c.nodes[1].consume("events", 20_000, alice, soon)

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
 
@@ -26,8 +25,7 @@ func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
 	}
 	c := newTestCluster(t, 3, staticVoters, "transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=3")
 	c.start(0, 1, 2)
-	_, err := kadm.NewClient(c.client()).CreateTopic(ctx, 3, 3, nil, "t")
-	must(err)
+	c.createTopic(c.client(), "t", 3, nil)
 	quick := kgo.MetadataMinAge(10 * time.Millisecond)
 	producers := map[string]*kgo.Client{}
 	for id, versions := range map[string]*kversion.Versions{"v1": kversion.V3_5_0(), "v2": kversion.Stable()} {
