@@ -136,7 +136,7 @@ func (c *call) listSchemas() (any, error) {
 	var (
 		aliases  map[catalog.Subject][]catalog.Subject
 		versions []*catalog.Version
-		ruleType = catalog.Text(c.query.Get("ruleType"))
+		ruleType = c.query.Get("ruleType")
 	)
 	if c.flag("aliases") {
 		aliases = c.Aliases(c.prefix())

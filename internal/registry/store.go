@@ -50,6 +50,20 @@ func newStore(client *kgo.Client, logger *slog.Logger) *store {
 	return &store{client: client, logger: logger, reading: make(turn, 1)}
 }
 
+// turn lets as many in as it has room for, in the order in which they come.
+type turn chan struct{}
+
+func (t turn) take(ctx context.Context) error {
+	select {
+	case t <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (t turn) leave() { <-t }
+
 // retry tries until it works, the error is final, or ctx ends; then it gives the last error that says something.
 func retry(ctx context.Context, try func(context.Context) error) (last error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
@@ -213,17 +227,3 @@ func (s *store) known() *catalog.State {
 	}
 	return new(catalog.State)
 }
-
-// turn lets as many in as it has room for, in the order in which they come.
-type turn chan struct{}
-
-func (t turn) take(ctx context.Context) error {
-	select {
-	case t <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (t turn) leave() { <-t }

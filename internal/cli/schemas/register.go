@@ -57,8 +57,8 @@ func (p *proposal) read(file string) (c catalog.Content, err error) {
 		c.References = append(c.References, catalog.Reference{Name: name, Subject: catalog.Subject(subject), Version: int32(number)})
 	}
 	for name, value := range p.properties {
-		c.Metadata = cmp.Or(c.Metadata, &catalog.Metadata{Properties: map[string]catalog.Text{}})
-		c.Metadata.Properties[name] = catalog.Text(value)
+		c.Metadata = cmp.Or(c.Metadata, &catalog.Metadata{Properties: map[string]string{}})
+		c.Metadata.Properties[name] = value
 	}
 	var text []byte
 	if file == "-" {

@@ -70,7 +70,7 @@ func (c *candidate) reservations(earlier []*Version) []string {
 		return nil
 	}
 	names := func(m *Metadata) []string {
-		return slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(string(m.Property(reservedProperty)), ",", " ")))
+		return slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(m.Property(reservedProperty), ",", " ")))
 	}
 	reserved := names(c.merged.Metadata)
 	if i := slices.IndexFunc(reserved, c.parsed.HasField); i >= 0 {

@@ -33,13 +33,10 @@ type Reference struct {
 
 // Metadata is what people say of a schema.
 type Metadata struct {
-	Tags       map[string][]Text `json:"tags,omitempty"`
-	Properties map[string]Text   `json:"properties,omitempty"`
-	Sensitive  []Text            `json:"sensitive,omitempty"`
+	Tags       map[string][]string `json:"tags,omitempty"`
+	Properties map[string]string   `json:"properties,omitempty"`
+	Sensitive  []string            `json:"sensitive,omitempty"`
 }
-
-// Text is a string in metadata or in a rule.
-type Text string
 
 // Properties with a meaning: the number of the version, and field names that must not be used.
 const (
@@ -52,22 +49,22 @@ type RuleSet struct {
 	Migration []Rule `json:"migrationRules,omitempty"`
 	Domain    []Rule `json:"domainRules,omitempty"`
 	Encoding  []Rule `json:"encodingRules,omitempty"`
-	EnableAt  Text   `json:"enableAt,omitempty"`
+	EnableAt  string `json:"enableAt,omitempty"`
 }
 
 // Rule is one of a RuleSet.
 type Rule struct {
-	Name      Text            `json:"name"`
-	Doc       Text            `json:"doc,omitempty"`
-	Kind      Text            `json:"kind,omitempty"`
-	Mode      Text            `json:"mode,omitempty"`
-	Type      Text            `json:"type,omitempty"`
-	Tags      []Text          `json:"tags,omitempty"`
-	Params    map[string]Text `json:"params,omitempty"`
-	Expr      Text            `json:"expr,omitempty"`
-	OnSuccess Text            `json:"onSuccess,omitempty"`
-	OnFailure Text            `json:"onFailure,omitempty"`
-	Disabled  bool            `json:"disabled"`
+	Name      string            `json:"name"`
+	Doc       string            `json:"doc,omitempty"`
+	Kind      string            `json:"kind,omitempty"`
+	Mode      string            `json:"mode,omitempty"`
+	Type      string            `json:"type,omitempty"`
+	Tags      []string          `json:"tags,omitempty"`
+	Params    map[string]string `json:"params,omitempty"`
+	Expr      string            `json:"expr,omitempty"`
+	OnSuccess string            `json:"onSuccess,omitempty"`
+	OnFailure string            `json:"onFailure,omitempty"`
+	Disabled  bool              `json:"disabled"`
 }
 
 func (c Content) equal(other Content) bool {
@@ -77,24 +74,24 @@ func (c Content) equal(other Content) bool {
 // guid is the one that Confluent's registry gives. It is no proof of equality.
 func (c Content) guid() schema.GUID {
 	b := []byte(c.Schema)
-	add := func(texts ...Text) {
+	add := func(texts ...string) {
 		for _, t := range texts {
 			b = append(b, t...)
 		}
 	}
-	addMap := func(m map[string]Text) {
+	addMap := func(m map[string]string) {
 		for _, k := range slices.Sorted(maps.Keys(m)) {
-			add(Text(k), m[k])
+			add(k, m[k])
 		}
 	}
 	for _, r := range c.References {
-		add(Text(r.Name), Text(r.Subject))
+		add(r.Name, string(r.Subject))
 		b = binary.BigEndian.AppendUint32(b, uint32(r.Version))
 	}
 	if m := c.Metadata; m != nil {
 		add("\x01")
 		for _, path := range slices.Sorted(maps.Keys(m.Tags)) {
-			add(Text(path))
+			add(path)
 			add(m.Tags[path]...)
 		}
 		addMap(m.Properties)
@@ -116,7 +113,7 @@ func (c Content) guid() schema.GUID {
 }
 
 // Property gives a property, empty if there is none; m may be nil.
-func (m *Metadata) Property(name string) Text {
+func (m *Metadata) Property(name string) string {
 	if m == nil {
 		return ""
 	}
@@ -124,8 +121,8 @@ func (m *Metadata) Property(name string) Text {
 }
 
 // withVersion gives a copy with that versionProperty, or without any; nil if nothing is left.
-func (m *Metadata) withVersion(version Text) *Metadata {
-	m = mergeMetadata(m, &Metadata{Properties: map[string]Text{versionProperty: version}})
+func (m *Metadata) withVersion(version string) *Metadata {
+	m = mergeMetadata(m, &Metadata{Properties: map[string]string{versionProperty: version}})
 	if version == "" {
 		delete(m.Properties, versionProperty)
 	}
@@ -135,7 +132,7 @@ func (m *Metadata) withVersion(version Text) *Metadata {
 	return m
 }
 
-func set(lists ...[]Text) []Text {
+func set(lists ...[]string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }
 
@@ -145,7 +142,7 @@ func mergeMetadata(layers ...*Metadata) (merged *Metadata) {
 		if m == nil {
 			continue
 		}
-		merged = cmp.Or(merged, &Metadata{Tags: map[string][]Text{}, Properties: map[string]Text{}})
+		merged = cmp.Or(merged, &Metadata{Tags: map[string][]string{}, Properties: map[string]string{}})
 		for path, tags := range m.Tags {
 			merged.Tags[path] = set(tags)
 		}
@@ -165,7 +162,7 @@ func (s *RuleSet) Rules() []Rule {
 
 func (s *RuleSet) phases() []*[]Rule { return []*[]Rule{&s.Migration, &s.Domain, &s.Encoding} }
 
-func (s *RuleSet) remove(names []Text) {
+func (s *RuleSet) remove(names []string) {
 	names = set(names)
 	for _, rules := range s.phases() {
 		*rules = slices.DeleteFunc(*rules, func(r Rule) bool {
@@ -175,7 +172,7 @@ func (s *RuleSet) remove(names []Text) {
 	}
 }
 
-func (s *RuleSet) names() (names []Text) {
+func (s *RuleSet) names() (names []string) {
 	for _, r := range s.Rules() {
 		names = append(names, r.Name)
 	}
@@ -206,13 +203,13 @@ func (s *RuleSet) check() error {
 		return Errorf(InvalidRuleSet, "Two rules have the same name: give each its own")
 	}
 	for i, r := range mergeRules(s).Rules() {
-		modes := []Text{"WRITE", "READ", "WRITEREAD"}
+		modes := []string{"WRITE", "READ", "WRITEREAD"}
 		if i < len(s.Migration) {
-			modes = []Text{"UPGRADE", "DOWNGRADE", "UPDOWN"}
+			modes = []string{"UPGRADE", "DOWNGRADE", "UPDOWN"}
 		}
 		foreign := func(c rune) bool { return !unicode.IsLetter(c) && !unicode.IsDigit(c) && c != '_' && c != '-' }
 		switch {
-		case r.Name == "" || len(r.Name) > 64 || strings.ContainsFunc(string(r.Name), foreign):
+		case r.Name == "" || len(r.Name) > 64 || strings.ContainsFunc(r.Name, foreign):
 			return Errorf(InvalidRuleSet, "The rule %.80q needs a name of 1 to 64 letters, digits, - and _", r.Name)
 		case r.Type == "" || r.Kind != "TRANSFORM" && r.Kind != "CONDITION":
 			return Errorf(InvalidRuleSet, "The rule %s needs a type, and the kind TRANSFORM or CONDITION", r.Name)

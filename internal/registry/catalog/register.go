@@ -151,7 +151,7 @@ func (v *View) match(versions []*Version, contents ...Content) *Version {
 			c.Metadata = c.Metadata.withVersion("")
 			for _, version := range slices.Backward(versions) {
 				old := spell(version)
-				if old.Schema != c.Schema || number != "" && number != Text(fmt.Sprint(version.Version)) {
+				if old.Schema != c.Schema || number != "" && number != fmt.Sprint(version.Version) {
 					continue
 				}
 				if old.Metadata, old.RuleSet = old.Metadata.withVersion(""), mergeRules(old.RuleSet); old.equal(c) {
@@ -250,7 +250,7 @@ func (v *View) placeNext(version *Version, p Proposal, c *candidate) error {
 		numbered = cmp.Or(numbered, live[len(live)-1].Metadata)
 	}
 	if p.Version != 0 || len(p.AddTags)+len(p.RemoveTags) > 0 || numbered.Property(versionProperty) != "" {
-		version.Metadata = version.Metadata.withVersion(Text(fmt.Sprint(version.Version)))
+		version.Metadata = version.Metadata.withVersion(fmt.Sprint(version.Version))
 	}
 	context := version.Subject.Context()
 	version.ID = v.highestIDs[context] + 1
@@ -301,7 +301,7 @@ type Retagging struct {
 	Metadata    *Metadata     `json:"metadata"`
 	RuleSet     *RuleSet      `json:"ruleSet"`
 	MergeRules  *RuleSet      `json:"rulesToMerge"`
-	RemoveRules []Text        `json:"rulesToRemove"`
+	RemoveRules []string      `json:"rulesToRemove"`
 }
 
 // Retag registers what r makes of a version.
