@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadatalog"
 	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
@@ -116,5 +117,5 @@ func (n *Node) checkSecondCluster() error {
 }
 
 func (n *Node) secondClusterPath() string {
-	return filepath.Join(n.dirs.metadata.path, kafka.ClusterMetadataTopic+"-0", secondClusterFile)
+	return filepath.Join(n.dirs.metadata.path, metadatalog.Folder, secondClusterFile)
 }
