@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/docs"
 )
 
@@ -53,7 +54,8 @@ yet is in skipped.md, and what Apache Kafka's own answers are compared with is i
 			} else {
 				subject = strings.TrimSpace(subject + ": " + d.context)
 			}
-			fmt.Fprintf(&page, "- %s *Differs from Kafka:* %s\n", subject, d.text)
+			item := subject + " *Differs from Kafka:* " + d.text
+			fmt.Fprintf(&page, "- %s\n", strings.TrimSpace(cmdline.Wrap(item, 120, "  ")))
 		}
 	}
 	docs.Page(t, "docs/compat/differences.md", page.String())

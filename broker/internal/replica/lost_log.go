@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// openLog gives the log of a replica. One that this node has lost, with its disk or its folder,
+// openLog returns the log of a replica. One that this node has lost, with its disk or its directory,
 // begins empty and is copied from the leader.
 //
 // Differs from Kafka: a replica that has lost its log stays offline until another one leads. There

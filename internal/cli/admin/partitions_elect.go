@@ -108,10 +108,15 @@ func (s *session) emptyLeaders(ctx context.Context, details kadm.TopicDetails, e
 		if len(logs) == 0 || logs[0].Size > 0 || s.isMoldau(ctx, logs[0].Broker) {
 			continue
 		}
-		if most := slices.MaxFunc(logs, func(a, b kadm.DescribedLogDirPartition) int { return cmp.Compare(a.Size, b.Size) }); most.Size > 0 {
-			err := fmt.Errorf("broker %d would be elected with an empty log, while broker %d has %s", logs[0].Broker, most.Broker, cmdline.Bytes(most.Size))
-			failed.add(cmdline.WithHint(err, "make broker %d the first replica with 'moldau partitions move --plan FILE --no-wait', and elect again", most.Broker),
-				"elect a leader of %s-%d", e.Topic, e.Partition)
+		most := slices.MaxFunc(logs, func(a, b kadm.DescribedLogDirPartition) int {
+			return cmp.Compare(a.Size, b.Size)
+		})
+		if most.Size > 0 {
+			const hint = "make broker %d the first replica with 'moldau partitions move --plan FILE --no-wait', " +
+				"and elect again"
+			err := fmt.Errorf("broker %d would be elected with an empty log, while broker %d has %s",
+				logs[0].Broker, most.Broker, cmdline.Bytes(most.Size))
+			failed.add(cmdline.WithHint(err, hint, most.Broker), "elect a leader of %s-%d", e.Topic, e.Partition)
 		}
 	}
 	return failed
