@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/race"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
@@ -19,7 +20,7 @@ import (
 // different ones as a few hundred kilobytes can name, or again and again for one that there is,
 // with all that can be said of it. The answer may have a hundred megabytes, but not the node.
 func TestLargeAnswersTakeLittleMemory(t *testing.T) {
-	if raceEnabled {
+	if race.Enabled {
 		t.Skip("the bound is that of the binary: with the race detector things are larger, and pools drop what they are given")
 	}
 	const things = 30_000

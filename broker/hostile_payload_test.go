@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/compress"
+	"moldau.dev/moldau/internal/race"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/vfs/memfs"
 )
@@ -32,7 +33,7 @@ const bombsPerTopic = 2
 // TestDecompressionBombsAreRefused produces batches that would fill the memory if
 // they were decompressed, several at once.
 func TestDecompressionBombsAreRefused(t *testing.T) {
-	if raceEnabled {
+	if race.Enabled {
 		t.Skip("decompressing that much takes minutes with the race detector")
 	}
 	n := startNodeOn(t, memfs.New(), "message.max.bytes=100000000")

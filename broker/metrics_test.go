@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/race"
 	"moldau.dev/moldau/internal/record"
 )
 
@@ -365,7 +366,7 @@ func TestSeriesAreBounded(t *testing.T) {
 // TestMetricsOfProduceDoNotAllocate compares a node with its counters to the bound
 // that holds for the handler alone, see TestHotPathsDoNotAllocatePerRecord.
 func TestMetricsOfProduceDoNotAllocate(t *testing.T) {
-	if raceEnabled {
+	if race.Enabled {
 		t.Skip("the race detector allocates")
 	}
 	n := startNode(t)

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+
+	"moldau.dev/moldau/internal/race"
 )
 
 var (
@@ -23,7 +25,7 @@ var (
 // and does not need the accesses to be simultaneous.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
-	if raceEnabled {
+	if race.Enabled {
 		limitCPUs()
 		defer restoreCPUs()
 	}

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"moldau.dev/moldau/internal/race"
 )
 
 func TestIdleConnectionsAreClosed(t *testing.T) {
@@ -336,7 +338,7 @@ func TestServingAllocatesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		if n >= 1 && !raceEnabled && w.server == nil { // But TLS does.
+		if n >= 1 && !race.Enabled && w.server == nil { // But TLS does.
 			t.Errorf("%v allocations per request", n)
 		}
 	})

@@ -19,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/race"
 )
 
 // onLoopback starts a server on a real socket, and a client that finds it there.
@@ -106,7 +107,7 @@ func BenchmarkFetch(b *testing.B) {
 
 func TestLargeResponsesUseMemoryAgain(t *testing.T) {
 	// Without that it is twice the records: the buffer grows as they come.
-	if spent := bytesPerRun(100, newFetcher(t)); spent > recordsBytes && !raceEnabled {
+	if spent := bytesPerRun(100, newFetcher(t)); spent > recordsBytes && !race.Enabled {
 		t.Errorf("%d bytes for each response of %d", spent, recordsBytes)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/race"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -436,7 +437,7 @@ func TestWatchingAgainDoesNotAllocate(t *testing.T) {
 		p.Watch(op, keys...)
 		ready = true
 		p.Check("b")
-	}); n >= 1 && !raceEnabled {
+	}); n >= 1 && !race.Enabled {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/checkpoint"
 	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/race"
 	"moldau.dev/moldau/internal/record"
 	"moldau.dev/moldau/internal/vfs"
 	"moldau.dev/moldau/internal/vfs/faultfs"
@@ -268,7 +269,7 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 		}
 		l.SetHighWatermark(info.LastOffset + 1)
 	})
-	if n > 0.1 && !raceEnabled {
+	if n > 0.1 && !race.Enabled {
 		t.Errorf("%v allocations per append", n)
 	}
 	n = testing.AllocsPerRun(500, func() {
@@ -278,7 +279,7 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 		}
 		s.Release()
 	})
-	if n > 0.1 && !raceEnabled {
+	if n > 0.1 && !race.Enabled {
 		t.Errorf("%v allocations per read", n)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/race"
 	"moldau.dev/moldau/internal/vfs"
 )
 
@@ -117,7 +118,7 @@ func BenchmarkIdleFollower(b *testing.B) {
 // TestHotPathsDoNotAllocatePerRecord bounds the allocations of a request from
 // its frame to its response. The client's part has none.
 func TestHotPathsDoNotAllocatePerRecord(t *testing.T) {
-	if raceEnabled {
+	if race.Enabled {
 		t.Skip("the race detector allocates")
 	}
 	w := newWorldOn(t, vfs.Default, t.TempDir())
