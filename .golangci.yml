@@ -26,16 +26,16 @@ linters:
         cores:
           # The pure cores decide; waiting, locking and I/O belong to their shells.
           files:
-            - "**/internal/registry/catalog/*.go"
-            - "**/broker/internal/partition/*.go"
-            - "**/broker/internal/compaction/*.go"
-            - "**/broker/internal/sharestate/*.go"
-            - "**/broker/internal/sharepartition/*.go"
-            - "**/broker/internal/controller/*.go"
+            - "**/internal/service/registry/catalog/*.go"
+            - "**/broker/internal/replica/partition/*.go"
+            - "**/broker/internal/storage/compaction/*.go"
+            - "**/broker/internal/share/sharestate/*.go"
+            - "**/broker/internal/share/sharepartition/*.go"
+            - "**/broker/internal/kraft/controller/*.go"
             - "**/broker/internal/metadata/*.go"
             - "**/broker/internal/group/*/*.go"
             - "!**/grouptest/*.go"
-            - "**/broker/internal/txn/*.go"
+            - "**/broker/internal/txn/txnstate/*.go"
             - "!$test"
           deny:
             - pkg: net
@@ -72,8 +72,8 @@ linters:
     rules:
       - path: _test\.go
         linters: [errcheck, noctx, unparam, bodyclose]
-      # Users copy the examples, and cannot import internal/bubble.
-      - path: ^(examples/|internal/bubble/|moldautest/example_test\.go)
+      # Users copy the examples, and cannot import internal/base/bubble.
+      - path: ^(examples/|internal/base/bubble/|moldautest/example_test\.go)
         linters: [forbidigo]
       # Programs that readers copy print as programs do.
       - path: ^examples/

@@ -16,9 +16,9 @@ import (
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/internal/fair"
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/service"
 )
 
 // An address token lets a broker's HTTP services connect on behalf of a user at another address. Without it, ACLs and
@@ -92,7 +92,7 @@ func (n *Node) redeem(ctx context.Context, from netip.Addr, token string) (user 
 	defer slot.Release()
 	response, err := n.relays.send(ctx, issuer, []byte(token))
 	if err != nil {
-		return user, web.Cause(ctx, err)
+		return user, service.Cause(ctx, err)
 	}
 	err = json.Unmarshal(response, &user)
 	return user, err
@@ -106,12 +106,12 @@ func (n *Node) withAddressTokens(table []api.API) []api.API {
 		}
 		table[i].Handle = func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 			// After connection resets, the client falls back to a version that cannot carry a token.
-			if rc.ClientID == web.Software && rc.Version < 3 {
+			if rc.ClientID == service.Software && rc.Version < 3 {
 				return rc.Refuse(req, kerr.InvalidRequest)
 			}
 			r := req.(*kmsg.ApiVersionsRequest)
 			token := r.ClientSoftwareVersion
-			hasToken := r.ClientSoftwareName == web.Software && strings.HasPrefix(token, addressTokenPrefix)
+			hasToken := r.ClientSoftwareName == service.Software && strings.HasPrefix(token, addressTokenPrefix)
 			if hasToken && !rc.FromController {
 				user, err := n.redeem(ctx, rc.Conn.IP(), token)
 				if err != nil {
@@ -119,7 +119,7 @@ func (n *Node) withAddressTokens(table []api.API) []api.API {
 					return rc.Refuse(req, kerr.InvalidRequest)
 				}
 				rc.Conn.ClientHost, rc.Conn.RequiredPrincipal = network.ClientHost(user.Addr), user.Principal
-				r.ClientSoftwareVersion = web.SoftwareVersion
+				r.ClientSoftwareVersion = service.SoftwareVersion
 			}
 			return row.Handle(ctx, rc, req)
 		}

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/internal/fair"
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka"
 )
 

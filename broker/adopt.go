@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/api/topics"
-	"moldau.dev/moldau/broker/internal/checkpoint"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Adoption is the topics whose partitions lie in the log directories of a stopped node, while

@@ -9,11 +9,11 @@ import (
 	"path/filepath"
 
 	"moldau.dev/moldau/broker/internal/api/topics"
-	"moldau.dev/moldau/broker/internal/segment"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // countCoordinators finds out how many partitions __consumer_offsets or __transaction_state had.

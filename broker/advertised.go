@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // advertisedTimeout bounds the attempt to reach an advertised address.

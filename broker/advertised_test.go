@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"moldau.dev/moldau/internal/config"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // boundListener only has an address.

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// What test/compat has found to differ from Apache Kafka, without Apache Kafka.
+// What test/interop/compat has found to differ from Apache Kafka, without Apache Kafka.
 
 // named is a raw client whose requests name topics, not their ids.
 func (n *testNode) named() *rawClient {

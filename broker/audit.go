@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"moldau.dev/moldau/broker/internal/api"
-	"moldau.dev/moldau/broker/internal/audit"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // startAudit begins the audit trail, before anybody is let in. A node that cannot write its file

@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/authorizer"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/security/authorizer"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // startAuthorizer gives the node an authorizer if it is to enforce ACLs, or to record what is done.

@@ -20,10 +20,10 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"moldau.dev/moldau/broker/internal/api/cluster"
-	"moldau.dev/moldau/broker/internal/audit"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/internal/acl"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 const withAuthorizer = "authorizer.class.name=" + config.StandardAuthorizer

@@ -3,10 +3,10 @@ package broker
 import (
 	"context"
 
-	"moldau.dev/moldau/broker/internal/cleaner"
 	"moldau.dev/moldau/broker/internal/metrics"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // startCleaner has the logs compacted, which are by now those that the metadata knows here.

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/base/vfs"
 )
 
 // startNodeOn starts a node whose files are in fsys, below /.

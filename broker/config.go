@@ -9,11 +9,11 @@ import (
 	"net"
 	"strings"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
-	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
 )
 
 // Config says where a node takes its settings from. The zero Config is a
@@ -55,7 +55,7 @@ type Config struct {
 	FS vfs.FS
 	// Services are schema registry, REST proxy and console. Their type is internal, too: the
 	// command moldau has them, a program that embeds a node does not pay for them.
-	Services web.Services
+	Services service.Services
 }
 
 func (c Config) withDefaults() Config {

@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // replay sends requests that were captured between a broker and an Apache Kafka controller.

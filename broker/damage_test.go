@@ -16,11 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // damages are what a bad disk, or a person, does to a file.
@@ -72,7 +72,7 @@ func damageNode(t *testing.T, fs vfs.FS) *testNode {
 }
 
 // sound gives the files of a node that was stopped, and of one that was killed when its
-// records were on disk.
+// storedRecords were on disk.
 func sound(t *testing.T) map[string]*memfs.FS {
 	mem := memfs.New()
 	n := damageNode(t, mem)
@@ -132,9 +132,9 @@ func tree(t *testing.T, fs vfs.FS, folder string) map[string]string {
 	return files
 }
 
-// records gives the files with the records of topics, by their last names: the folder may
+// storedRecords gives the files with the records of topics, by their last names: the folder may
 // be set aside.
-func records(files map[string]string) map[string]string {
+func storedRecords(files map[string]string) map[string]string {
 	logs := map[string]string{}
 	for path, content := range files {
 		if filepath.Ext(path) == ".log" && !strings.Contains(path, damagedMetadata) && content != "" {
@@ -178,7 +178,7 @@ func TestLostMetadataLogIsNoNewCluster(t *testing.T) {
 	if err := fs.RemoveAll("/a/" + damagedMetadata); err != nil {
 		t.Fatal(err)
 	}
-	before := records(tree(t, fs, "/a"))
+	before := storedRecords(tree(t, fs, "/a"))
 	for _, override := range []string{"node.id=1", "node.id=1", "controller.quorum.voters=1@localhost:9093"} {
 		cfg := damageNode(t, fs).cfg
 		cfg.Overrides = append(cfg.Overrides, override)
@@ -187,7 +187,7 @@ func TestLostMetadataLogIsNoNewCluster(t *testing.T) {
 			t.Fatalf("it starts with %s: %v", override, err)
 		}
 	}
-	if !maps.Equal(records(tree(t, fs, "/a")), before) {
+	if !maps.Equal(storedRecords(tree(t, fs, "/a")), before) {
 		t.Error("the files were changed")
 	}
 }
@@ -219,7 +219,7 @@ func TestMetadataLogInAnotherFolderIsNamed(t *testing.T) {
 }
 
 func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
-	before := records(tree(t, fs, "/a"))
+	before := storedRecords(tree(t, fs, "/a"))
 	n := damageNode(t, fs)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -235,7 +235,7 @@ func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 	} else if strings.HasPrefix(damaged, "/a/events-0") || strings.Contains(damaged, "checkpoint") && !strings.Contains(damaged, damagedMetadata) {
 		t.Errorf("the node does not start: %v", err)
 	}
-	after := records(tree(t, fs, "/a"))
+	after := storedRecords(tree(t, fs, "/a"))
 	for path, content := range before {
 		if after[path] != content {
 			t.Errorf("%s had %d bytes and has %d", path, len(content), len(after[path]))

@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/bubble"
-	"moldau.dev/moldau/internal/simnet"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/simnet"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
 // TestNodesOfOneProcessShareNothing runs nodes of different clusters side by side.

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // FormatOptions say to which cluster a node is to belong, and who its first controllers are.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/controller"
+	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/scram"
+	"moldau.dev/moldau/internal/security/scram"
 )
 
 // scramRecords gives the first users of a cluster. Its errors quote nothing: they would have passwords.

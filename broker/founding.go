@@ -13,14 +13,14 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/broker/internal/quota"
-	"moldau.dev/moldau/broker/internal/throttle"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // A controller without a metadata log is either the first node of a new cluster, or a node whose disk was
@@ -113,8 +113,8 @@ func (n *Node) bootstrapServerResponds(ctx context.Context, b *config.Broker) bo
 func (n *Node) listenForMembers(ctx context.Context, b *config.Broker, wait time.Duration) (*member, error) {
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	windows := quota.Windows{Number: b.QuotaWindowNum, Size: b.QuotaWindowSize}
-	node := request.Node{ID: b.NodeID, Quotas: throttle.New(windows, windows, n.logger), Logger: n.logger}
+	windows := rate.Windows{Number: b.QuotaWindowNum, Size: b.QuotaWindowSize}
+	node := request.Node{ID: b.NodeID, Quotas: quota.New(windows, windows, n.logger), Logger: n.logger}
 	table := api.Table(api.Handlers{Image: metadata.EmptyImage})
 	detector := &memberDetector{
 		nodeID: b.NodeID, clusterID: n.dirs.clusterID, foundController: cancel,

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // produceBig writes a record that needs blocks of its own.

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/race"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/base/race"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
 // TestLargeAnswersTakeLittleMemory asks every API for 30,000 things at once: for as many

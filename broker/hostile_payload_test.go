@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/compress"
-	"moldau.dev/moldau/internal/race"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/base/race"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // bomb gives a valid batch of a few KiB or MiB that holds one record of 150 MiB.

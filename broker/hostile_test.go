@@ -19,8 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/vfs/memfs"
-	"moldau.dev/moldau/test/hostile"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/test/faults/hostile"
 )
 
 var givenSeed = flag.Uint64("seed", 0, "the `seed` of what tests leave to chance; 0 takes one from the clock")

@@ -14,15 +14,15 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metrics"
-	"moldau.dev/moldau/internal/config"
-	"moldau.dev/moldau/internal/fair"
-	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
 )
 
 // httpPorts are the node's ports for HTTP. That of the console also has health and metrics.
 type httpPorts struct {
-	web.Server
-	addrs map[web.Service]net.Addr
+	service.Server
+	addrs map[service.Service]net.Addr
 	// rejections counts what the ports and the services have rejected at their limits.
 	rejections fair.Stats
 }
@@ -31,7 +31,7 @@ type httpPorts struct {
 const profileTimeout = 5 * time.Minute
 
 // scrapeTimeout limits how long a scrape waits for other scrapes. It leaves time to send the response.
-const scrapeTimeout = web.Timeout * 2 / 3
+const scrapeTimeout = service.Timeout * 2 / 3
 
 // indexPage is for people who look at the port: it says what is behind it. Its
 // links hold below the path of another server too.
@@ -53,11 +53,11 @@ console too. Whoever reaches this port can then read and change all that they co
 // there is /debug/pprof/.
 func (n *Node) Handler() http.Handler {
 	mux := http.NewServeMux()
-	guard := web.NewGuard(n.settings.static.Broker.HTTP, hostNames(n.settings.static.Broker))
+	guard := service.NewGuard(n.settings.static.Broker.HTTP, hostNames(n.settings.static.Broker))
 	handle := func(pattern string, handler http.HandlerFunc) { mux.Handle(pattern, guard.Protect(handler)) }
 	services := n.hasServices() && n.settings.static.Broker.HTTP.ConsoleEnable
 	if services {
-		mux.Handle("/", n.service(web.Console))
+		mux.Handle("/", n.service(service.Console))
 		mux.Handle("/debug/", http.NotFoundHandler())
 	}
 	if !services || n.cfg.Services.Console == nil {
@@ -104,7 +104,7 @@ func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		err = n.metrics.Write(ctx, &body)
 	}
 	if err != nil {
-		web.WriteError(w, err)
+		service.WriteError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", metrics.ContentType)
@@ -118,7 +118,7 @@ func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 // is told how far it is.
 func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
 	b := static.Broker
-	n.http.MaxConnections, n.http.Logger, n.http.addrs = n.openFiles.http(), n.logger, map[web.Service]net.Addr{}
+	n.http.MaxConnections, n.http.Logger, n.http.addrs = n.openFiles.http(), n.logger, map[service.Service]net.Addr{}
 	n.http.Stats = &n.http.rejections
 	n.metrics.Attach(func(s *metrics.Sources) { s.HTTP = &n.http.rejections })
 	if err := n.http.Secure(b); err != nil {
@@ -129,14 +129,14 @@ func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
 		return nil
 	})
 	for _, port := range []struct {
-		service            web.Service
+		service            service.Service
 		what, key, address string
 		wanted             bool
 		handler            http.Handler
 	}{
-		{web.Console, "Health and metrics are", "moldau.http.listener", b.HTTPListener, true, n.Handler()},
-		{web.Registry, "The schema registry is", "moldau.registry.listener", b.HTTP.RegistryListener, b.IsBroker && n.cfg.Services.Registry != nil, n.service(web.Registry)},
-		{web.REST, "The REST proxy is", "moldau.rest.listener", b.HTTP.RESTListener, b.IsBroker && n.cfg.Services.REST != nil, n.service(web.REST)},
+		{service.Console, "Health and metrics are", "moldau.http.listener", b.HTTPListener, true, n.Handler()},
+		{service.Registry, "The schema registry is", "moldau.registry.listener", b.HTTP.RegistryListener, b.IsBroker && n.cfg.Services.Registry != nil, n.service(service.Registry)},
+		{service.REST, "The REST proxy is", "moldau.rest.listener", b.HTTP.RESTListener, b.IsBroker && n.cfg.Services.REST != nil, n.service(service.REST)},
 	} {
 		if !port.wanted || port.address == "" {
 			continue
@@ -161,10 +161,10 @@ func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
 }
 
 // HTTPAddr gives the address of moldau.http.listener; nil if there is none.
-func (n *Node) HTTPAddr() net.Addr { return n.http.addrs[web.Console] }
+func (n *Node) HTTPAddr() net.Addr { return n.http.addrs[service.Console] }
 
 // URL gives the address of the own port of one of Config.Services; empty if it has none.
-func (n *Node) URL(service web.Service) string {
+func (n *Node) URL(service service.Service) string {
 	if addr := n.http.addrs[service]; addr != nil {
 		return n.http.URL(addr)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // ClientRequest is a request that a client has sent, as Config.Intercept sees

@@ -10,12 +10,12 @@ import (
 	"slices"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // lockFile keeps two processes from using one log directory, as in Kafka.

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"testing"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 func TestShutdownIsCleanOnlyWithAllItsFolders(t *testing.T) {

@@ -3,12 +3,12 @@ package broker
 import (
 	"context"
 
-	"moldau.dev/moldau/broker/internal/audit"
-	"moldau.dev/moldau/broker/internal/login"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/config"
-	"moldau.dev/moldau/internal/scram"
-	"moldau.dev/moldau/internal/ssl"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/broker/internal/security/authn"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/scram"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 // openLogins reads what SASL needs, before anything is changed on the disk.
@@ -19,7 +19,7 @@ func (n *Node) openLogins(_ context.Context, static *config.Static) (err error) 
 		}
 		return n.metadata.Image()
 	}
-	n.logins, err = login.Open(login.Options{
+	n.logins, err = authn.Open(authn.Options{
 		Config: static.Broker, Image: image, Logger: n.logger, Observe: n.loginEvent,
 		TLS: func(listener string) *ssl.Context { return n.keyring.Context(listener)() },
 	})
@@ -44,7 +44,7 @@ func (n *Node) passwordVersion(mechanism, user string) string {
 	return ""
 }
 
-func (n *Node) loginEvent(e login.Event) {
+func (n *Node) loginEvent(e authn.Event) {
 	n.metrics.Login(e)
 	n.audit.Login(audit.OriginOfLogin(e.Conn, e.Mechanism, e.Principal, e.ClientID), e.Err)
 }

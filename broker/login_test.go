@@ -16,9 +16,9 @@ import (
 	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/sasl"
-	"moldau.dev/moldau/internal/scram"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/security/sasl"
+	"moldau.dev/moldau/internal/security/scram"
 )
 
 // Two controllers, which need each other, and a broker speak nothing but SCRAM, also when they all

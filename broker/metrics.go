@@ -6,7 +6,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 func newMetrics(static *config.Static) *metrics.Exporter {

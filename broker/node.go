@@ -14,31 +14,31 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/broker/internal/api"
-	"moldau.dev/moldau/broker/internal/api/data"
+	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/topics"
-	"moldau.dev/moldau/broker/internal/audit"
-	"moldau.dev/moldau/broker/internal/authorizer"
-	"moldau.dev/moldau/broker/internal/cleaner"
+	"moldau.dev/moldau/broker/internal/base/loglimit"
+	"moldau.dev/moldau/broker/internal/clientmetrics"
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/keyring"
-	"moldau.dev/moldau/broker/internal/lifecycle"
-	"moldau.dev/moldau/broker/internal/loader"
-	"moldau.dev/moldau/broker/internal/login"
-	"moldau.dev/moldau/broker/internal/loglimit"
+	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
+	"moldau.dev/moldau/broker/internal/kraft/loader"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/broker/internal/shares"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/broker/internal/security/authn"
+	"moldau.dev/moldau/broker/internal/security/authorizer"
+	"moldau.dev/moldau/broker/internal/security/certs"
+	"moldau.dev/moldau/broker/internal/share"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/broker/internal/telemetry"
-	"moldau.dev/moldau/broker/internal/throttle"
-	"moldau.dev/moldau/broker/internal/transactions"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/cleaner"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
 )
 
 // Node is a running node. Its methods are safe for concurrent use.
@@ -49,7 +49,7 @@ type Node struct {
 	dirs     *logDirs
 
 	listeners   []*listener
-	logins      *login.Logins
+	logins      *authn.Logins
 	quorum      *quorum.Quorum // nil on a node that is a broker only.
 	raft        raft
 	raftChannel *peer.RaftChannel // nil on a node that is a broker only.
@@ -63,14 +63,14 @@ type Node struct {
 	groups      *group.Service
 	follower    *follower
 	creator     *topics.Creator
-	keyring     *keyring.Keyring
-	quotas      *throttle.Manager
-	telemetry   *telemetry.Manager
+	keyring     *certs.Keyring
+	quotas      *quota.Manager
+	telemetry   *clientmetrics.Manager
 	pollers     *network.Pollers
 	metrics     *metrics.Exporter
 	health      health
 	http        httpPorts
-	web         atomic.Pointer[web.Host]
+	web         atomic.Pointer[service.Host]
 	// cleaner is nil until the broker has taken up its partitions.
 	cleaner       atomic.Pointer[cleaner.Cleaner]
 	relays        relays
@@ -81,9 +81,9 @@ type Node struct {
 	// producers is what all logs know of producers' configuration.
 	producers producerstate.Config
 	// producerIDs serves idempotent producers, and the transaction coordinator.
-	producerIDs  *data.ProducerIDs
-	transactions *transactions.Service
-	shares       *shares.Service
+	producerIDs  *records.ProducerIDs
+	transactions *txn.Service
+	shares       *share.Service
 	// failedDirs holds the ids of log directories that went offline.
 	failedDirs sync.Map
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"moldau.dev/moldau/broker/internal/observer"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/kraft/observer"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // formatLogDirs formats the log directories that are new. Those of a node that joins are of the

@@ -6,8 +6,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/broker/internal/segment"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // openFiles is how many files and connections the process may have open (ulimit -n), 0 for

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/api"
-	"moldau.dev/moldau/broker/internal/segment"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 )
 
 func TestOpenFilesAreShared(t *testing.T) {

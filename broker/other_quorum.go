@@ -11,12 +11,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/metadatalog"
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/pause"
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 const (

@@ -5,14 +5,14 @@ import (
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota"
-	"moldau.dev/moldau/broker/internal/throttle"
+	"moldau.dev/moldau/broker/internal/quota/rate"
 )
 
 // followQuotas has the node hold clients to the quotas in the metadata.
 func (n *Node) followQuotas() {
 	b := n.settings.static.Broker
-	n.quotas = throttle.New(quota.Windows{Number: b.QuotaWindowNum, Size: b.QuotaWindowSize},
-		quota.Windows{Number: b.ControllerQuotaWindowNum, Size: b.ControllerQuotaWindowSize}, n.logger)
+	n.quotas = quota.New(rate.Windows{Number: b.QuotaWindowNum, Size: b.QuotaWindowSize},
+		rate.Windows{Number: b.ControllerQuotaWindowNum, Size: b.ControllerQuotaWindowSize}, n.logger)
 	n.quotas.Follow(n.metadata.Image())
 	n.metadata.Subscribe(func(delta *metadata.Delta, image *metadata.Image) {
 		if delta.ClientQuotasChanged() {

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/throttle"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // longWindows make the time that a test takes nothing beside them: a quota of 1 allows 10,000 at once.
@@ -124,8 +124,8 @@ func TestRequestTimeCountsUnlessTheRequestIsANodes(t *testing.T) {
 		"impostor":    {"alice", kmsg.NewPtrWriteTxnMarkersRequest(), true},
 	} {
 		_, err := n.client(comingAs(test.user), kgo.ClientID(id)).SeedBrokers()[0].Request(t.Context(), test.req)
-		accounts, _ := n.quotas.Usage(throttle.Request)
-		if err != nil || slices.ContainsFunc(accounts, func(u throttle.Usage) bool { return u.ClientID == id }) != test.counts {
+		accounts, _ := n.quotas.Usage(quota.Request)
+		if err != nil || slices.ContainsFunc(accounts, func(u quota.Usage) bool { return u.ClientID == id }) != test.counts {
 			t.Errorf("%s: %v, %+v", id, err, accounts)
 		}
 	}
@@ -136,7 +136,7 @@ func TestMutationsAreThrottledWhicheverBrokerIsAsked(t *testing.T) {
 	c.start(0, 1, 2)
 	setDefaultQuota(t, kadm.NewClient(c.client()), "user", "controller_mutation_rate", 0.0001)
 	for _, n := range c.nodes {
-		eventually(t, "the quota on each node", func() bool { return n.quotas.Has(throttle.Mutation) })
+		eventually(t, "the quota on each node", func() bool { return n.quotas.Has(quota.Mutation) })
 	}
 	for _, n := range c.nodes {
 		// The first topic empties the bucket, unless that has been done.

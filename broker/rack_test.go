@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // A consumer reads from the follower in its rack, also what comes later, and from the leader when

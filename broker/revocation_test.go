@@ -18,11 +18,11 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"moldau.dev/moldau/internal/protocol"
-	"moldau.dev/moldau/internal/sasl"
-	"moldau.dev/moldau/internal/sasl/sasltest"
-	"moldau.dev/moldau/internal/vfs/memfs"
-	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/security/sasl"
+	"moldau.dev/moldau/internal/security/sasl/sasltest"
+	"moldau.dev/moldau/internal/service"
 )
 
 // The test of all credentials, revocations and ways in is TestRevocation in package rest.
@@ -102,7 +102,7 @@ func TestCredentialsInACluster(t *testing.T) {
 		defer expire()
 		user := httpUser{"User:alice", netip.MustParseAddr("10.1.2.3")}
 		token := c.nodes[0].addressTokens.issue(ctx, c.nodes[0].nodeID(), user)
-		greeting := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: web.Software, ClientSoftwareVersion: token}
+		greeting := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: service.Software, ClientSoftwareVersion: token}
 		works := func(n *testNode, user string, afterLogin bool) bool {
 			ask := askOn(n.dial("PLAINTEXT"))
 			greet := func() bool {

@@ -17,7 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 var robustness = flag.Duration("robustness", time.Second, "how long to send nonsense to a node")

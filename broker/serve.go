@@ -13,18 +13,18 @@ import (
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/configs"
 	"moldau.dev/moldau/broker/internal/api/credentials"
-	"moldau.dev/moldau/broker/internal/api/data"
 	"moldau.dev/moldau/broker/internal/api/groups"
+	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/topics"
-	"moldau.dev/moldau/broker/internal/api/txns"
-	"moldau.dev/moldau/broker/internal/fetchsession"
+	"moldau.dev/moldau/broker/internal/api/transactions"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 func (n *Node) nodeID() kafka.NodeID { return n.settings.static.Broker.NodeID }
@@ -78,13 +78,13 @@ func (n *Node) serve(context.Context, *config.Static) error {
 	handlers := n.handlers(request.Forward(n.controller), n.replicas.Image)
 	handlers.Cluster.Logs, handlers.Topics.AwaitLeaders = n.logs, n.watcher.Settle
 	handlers.Cluster.AlterLogDir, handlers.Cluster.Relayed = n.replicas.AlterLogDir, n.relayed
-	handlers.Data = &data.Handlers{
+	handlers.Data = &records.Handlers{
 		Replicas: n.replicas, Sessions: sessions, Shares: n.shares, Inspector: n.inspector, CountError: n.metrics.CountError,
 		VerifyTransaction: n.transactions.Verify, InitTransactions: n.transactions.InitProducerID,
 		ProducerIDs: n.producerIDs, FetchMaxBytes: n.settings.broker().FetchMaxBytes, Logger: n.logger,
 		RackAware: n.settings.static.Broker.ReplicaSelectorClass == config.RackAwareReplicaSelector,
 	}
-	handlers.Txns = &txns.Handlers{Transactions: n.transactions, Image: n.replicas.Image, PartitionOfGroup: n.groups.PartitionOf}
+	handlers.Txns = &transactions.Handlers{Transactions: n.transactions, Image: n.replicas.Image, PartitionOfGroup: n.groups.PartitionOf}
 	leaders := peer.New(n.brokerPeers(n.settings.static.Broker))
 	n.onStop("connections to leaders", func(context.Context) error {
 		leaders.Close()

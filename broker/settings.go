@@ -11,8 +11,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // settings is the node's configuration as of the metadata: the static one with

@@ -13,21 +13,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/api/data"
+	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/topics"
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/controller"
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/lifecycle"
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // startStep is one step of a start, with what /readyz says meanwhile.
@@ -294,8 +294,8 @@ func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 	n.replicas = replica.New(replica.Options{
 		NodeID: b.NodeID, Logs: logs, Logger: n.logger, ReplicaLagTimeMax: b.ReplicaLagTimeMax,
 		Controller: n.controller, BrokerEpoch: n.lifecycle.BrokerEpoch, OnLogReport: n.lifecycle.Wake,
-		ReplicationWindows:  quota.Windows{Number: b.ReplicationQuotaWindowNum, Size: b.ReplicationQuotaWindowSize},
-		AlterLogDirsWindows: quota.Windows{Number: b.AlterLogDirsReplicationQuotaWindowNum, Size: b.AlterLogDirsReplicationQuotaWindowSize},
+		ReplicationWindows:  rate.Windows{Number: b.ReplicationQuotaWindowNum, Size: b.ReplicationQuotaWindowSize},
+		AlterLogDirsWindows: rate.Windows{Number: b.AlterLogDirsReplicationQuotaWindowNum, Size: b.AlterLogDirsReplicationQuotaWindowSize},
 		AlterLogDirsThreads: cmp.Or(b.NumReplicaAlterLogDirsThreads, len(b.LogDirs)),
 		Fetch: replica.FetchOptions{
 			Leaders:  leaders,
@@ -365,17 +365,17 @@ func (n *Node) leaveInOrder(_ context.Context, static *config.Static) error {
 // controlledShutdownTimeout bounds the wait for the controller at a stop.
 const controlledShutdownTimeout = 30 * time.Second
 
-func (n *Node) allocateProducerIDs(ctx context.Context) (data.IDBlock, error) {
+func (n *Node) allocateProducerIDs(ctx context.Context) (records.IDBlock, error) {
 	req := kmsg.NewPtrAllocateProducerIDsRequest()
 	req.BrokerID, req.BrokerEpoch = int32(n.nodeID()), int64(n.lifecycle.BrokerEpoch())
 	resp, err := n.controller.AllocateProducerIDs(ctx, req)
 	if err != nil {
-		return data.IDBlock{}, err
+		return records.IDBlock{}, err
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return data.IDBlock{}, err
+		return records.IDBlock{}, err
 	}
-	return data.IDBlock{First: kafka.ProducerID(resp.ProducerIDStart), Size: resp.ProducerIDLen}, nil
+	return records.IDBlock{First: kafka.ProducerID(resp.ProducerIDStart), Size: resp.ProducerIDLen}, nil
 }
 
 // dirFailed tells the controller of log directories that have gone offline. The

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
 // TestStrangersAreExplained sends what comes to a broker's port by mistake. The log must say

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // survey is what the log directories hold already. Whoever begins a new metadata log has to

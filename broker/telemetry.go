@@ -4,24 +4,24 @@ import (
 	"net/http"
 	"slices"
 
+	"moldau.dev/moldau/broker/internal/clientmetrics"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
-	"moldau.dev/moldau/broker/internal/telemetry"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // followSubscriptions has the node take in the metrics of clients that the metadata subscribes to.
 func (n *Node) followSubscriptions() {
 	b := n.settings.static.Broker
-	options := telemetry.Options{MaxBytes: b.TelemetryMaxBytes, MaxSeries: b.MetricsMaxClientSeries, Logger: n.logger}
+	options := clientmetrics.Options{MaxBytes: b.TelemetryMaxBytes, MaxSeries: b.MetricsMaxClientSeries, Logger: n.logger}
 	if b.TelemetryURL != "" && b.IsBroker {
-		options.Forwarder = telemetry.NewForwarder(telemetry.Receiver{
+		options.Forwarder = clientmetrics.NewForwarder(clientmetrics.Receiver{
 			URL: b.TelemetryURL, Headers: b.TelemetryHeaders, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment},
 			NodeID: b.NodeID, ClusterID: n.dirs.clusterID,
 		}, n.logger)
 		n.run("telemetry forwarder", options.Forwarder.Run)
 	}
-	m := telemetry.New(options)
+	m := clientmetrics.New(options)
 	m.SetSubscriptions(subscriptionsOf(n.metadata.Image()))
 	n.metadata.Subscribe(func(delta *metadata.Delta, image *metadata.Image) {
 		if slices.ContainsFunc(delta.Configs(), isSubscription) {

@@ -4,16 +4,16 @@ import (
 	"context"
 	"maps"
 
-	"moldau.dev/moldau/broker/internal/audit"
-	"moldau.dev/moldau/broker/internal/keyring"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/broker/internal/security/certs"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // openKeyring loads the certificates, before anything is written or listened on.
 func (n *Node) openKeyring(_ context.Context, static *config.Static) (err error) {
-	if n.keyring, err = keyring.Open(static.Broker, n.logger); err != nil {
+	if n.keyring, err = certs.Open(static.Broker, n.logger); err != nil {
 		return err
 	}
 	n.keyring.TrustChanged = n.evictUntrusted
@@ -22,7 +22,7 @@ func (n *Node) openKeyring(_ context.Context, static *config.Static) (err error)
 	return nil
 }
 
-// evictUntrusted is keyring.Keyring.TrustChanged.
+// evictUntrusted is certs.Keyring.TrustChanged.
 func (n *Node) evictUntrusted(listener string) {
 	n.mu.Lock()
 	servers := maps.Clone(n.servers)
@@ -50,4 +50,4 @@ func (n *Node) handshakeDone(c *network.Conn, err error) {
 }
 
 // dialer gives the way to other nodes' listeners of that name.
-func (n *Node) dialer(listener string) keyring.Dial { return n.keyring.Dialer(listener, n.cfg.Dial) }
+func (n *Node) dialer(listener string) certs.Dial { return n.keyring.Dialer(listener, n.cfg.Dial) }

@@ -1,16 +1,16 @@
 package broker
 
 import (
-	"moldau.dev/moldau/broker/internal/api/data"
+	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/metrics"
-	"moldau.dev/moldau/broker/internal/transactions"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // startTransactions starts the transaction coordinator, which needs the replicas and the groups.
 func (n *Node) startTransactions(b *config.Broker) {
-	n.producerIDs = &data.ProducerIDs{Allocate: n.allocateProducerIDs}
-	n.transactions = transactions.NewService(transactions.Options{
+	n.producerIDs = &records.ProducerIDs{Allocate: n.allocateProducerIDs}
+	n.transactions = txn.NewService(txn.Options{
 		NodeID: b.NodeID, Replicas: n.replicas, Groups: n.groups, Brokers: n.brokerPeers(b), NextProducerID: n.producerIDs.Next, Logger: n.logger,
 		Config: func() *config.TransactionSettings { return &n.settings.broker().TransactionSettings },
 	})

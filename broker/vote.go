@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // voteInterval is how often a controller looks whether the voters are what it wants them to be.

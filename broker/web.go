@@ -19,13 +19,13 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/keyring"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/internal/acl"
-	"moldau.dev/moldau/internal/config"
-	"moldau.dev/moldau/internal/fair"
+	"moldau.dev/moldau/broker/internal/security/certs"
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
 )
 
 // hasServices tells whether the node has any of registry, REST proxy and console.
@@ -35,25 +35,25 @@ func (n *Node) hasServices() bool {
 }
 
 // service is the handler of a service's port, which is open before there is a broker behind it.
-func (n *Node) service(name web.Service) http.Handler {
+func (n *Node) service(name service.Service) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := n.web.Load(); host != nil {
 			host.Serve(name, w, r)
 			return
 		}
-		web.WriteError(w, web.ErrNotReady)
+		service.WriteError(w, service.ErrNotReady)
 	})
 }
 
 // inspector gives the registry, for the topics that check schema ids.
-func (n *Node) inspector() (web.Inspector, error) {
+func (n *Node) inspector() (service.Inspector, error) {
 	if n.cfg.Services.Registry == nil {
 		return nil, errors.New("this program embeds the broker without a schema registry; switch the topic's schema validation off")
 	}
 	if host := n.web.Load(); host != nil {
 		return host.Inspector()
 	}
-	return nil, web.ErrNotReady
+	return nil, service.ErrNotReady
 }
 
 // hostServices lets requests wake the services. They are clients of the broker, and so the last
@@ -67,11 +67,11 @@ func (n *Node) hostServices(_ context.Context, static *config.Static) error {
 	if err != nil {
 		return err
 	}
-	host := web.NewHost(web.Options{
+	host := service.NewHost(service.Options{
 		Config: b.HTTP, Services: n.cfg.Services, Cluster: way, Names: hostNames(b), Logger: n.logger,
 		Stats:       &n.http.rejections,
 		MaxRequests: n.openFiles.http() * 3 / 4, // The rest is for health and metrics.
-		Node: &web.Node{
+		Node: &service.Node{
 			ID: int32(b.NodeID), ClusterID: n.dirs.clusterID, Brokers: n.liveBrokers, Authorize: n.authorizeHTTP, Relay: n.relays.send,
 		},
 	})
@@ -96,12 +96,12 @@ func hostNames(b *config.Broker) (names []string) {
 }
 
 // wayForServices says how the services and their users reach the cluster.
-func (n *Node) wayForServices(b *config.Broker) (web.Cluster, error) {
+func (n *Node) wayForServices(b *config.Broker) (service.Cluster, error) {
 	users, err := listenerForUsers(b)
 	if err != nil {
-		return web.Cluster{}, err
+		return service.Cluster{}, err
 	}
-	way := web.Cluster{
+	way := service.Cluster{
 		Brokers:         n.advertisedAddress(users),
 		Own:             n.clientOptions(b, b.InterBrokerListener),
 		PasswordVersion: n.passwordVersion,
@@ -109,7 +109,7 @@ func (n *Node) wayForServices(b *config.Broker) (web.Cluster, error) {
 			opts := n.wayTo(b, users.Name, n.keyring.AnonymousDialer)
 			if from.IsValid() {
 				token := n.addressTokens.issue(ctx, n.nodeID(), httpUser{principal, from})
-				opts = append(opts, kgo.SoftwareNameAndVersion(web.Software, token))
+				opts = append(opts, kgo.SoftwareNameAndVersion(service.Software, token))
 			}
 			return opts
 		},
@@ -159,13 +159,13 @@ func admit(b *config.Broker, l config.Listener, bound, from netip.Addr) error {
 	const code = 40305
 	switch {
 	case wantsCertificate(b, l):
-		return web.Errorf(code, "The listener %s wants a certificate of each client, which cannot be passed on from HTTP: add a listener with SASL, and name it in moldau.http.kafka.listener", l.Name)
+		return service.Errorf(code, "The listener %s wants a certificate of each client, which cannot be passed on from HTTP: add a listener with SASL, and name it in moldau.http.kafka.listener", l.Name)
 	case b.HTTP.KafkaListener != "" || from.IsLoopback():
 		return nil
 	case bound.IsLoopback():
-		return web.Errorf(code, "The listener %s is only for its own machine, and so is this: to let others in by HTTP, set moldau.http.kafka.listener=%[1]s", l.Name)
+		return service.Errorf(code, "The listener %s is only for its own machine, and so is this: to let others in by HTTP, set moldau.http.kafka.listener=%[1]s", l.Name)
 	case l.SecurityProtocol.TLS() && !b.HTTP.SSLEnable:
-		return web.Errorf(code, "The listener %s is encrypted and this port is not: set moldau.http.ssl.enable=true or, behind a proxy that encrypts, moldau.http.kafka.listener=%[1]s", l.Name)
+		return service.Errorf(code, "The listener %s is encrypted and this port is not: set moldau.http.ssl.enable=true or, behind a proxy that encrypts, moldau.http.kafka.listener=%[1]s", l.Name)
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func (n *Node) clientOptions(b *config.Broker, listener string) []kgo.Opt {
 
 // wayTo leads a client to a listener. What the node advertises for itself may hold only
 // from outside, as a container's published port does.
-func (n *Node) wayTo(b *config.Broker, listener string, secure func(string, keyring.Dial) keyring.Dial) []kgo.Opt {
+func (n *Node) wayTo(b *config.Broker, listener string, secure func(string, certs.Dial) certs.Dial) []kgo.Opt {
 	i := slices.IndexFunc(b.AdvertisedListeners, func(l config.Listener) bool { return l.Name == listener })
 	advertised := n.advertisedAddress(b.AdvertisedListeners[i])
 	dial := n.cfg.Dial
@@ -211,7 +211,7 @@ func (n *Node) liveBrokers() (ids []int32) {
 	return ids
 }
 
-func (n *Node) authorizeHTTP(a web.Action) bool {
+func (n *Node) authorizeHTTP(a service.Action) bool {
 	action := acl.Action{Principal: a.Principal, Host: a.Addr.Unmap().String(), Operation: a.Operation, Resource: acl.Resource{Type: a.Kind, Name: a.Name}}
 	if a.Quiet {
 		return n.authorizer.Decide(action).Allowed
@@ -232,7 +232,7 @@ func (n *Node) relayed(ctx context.Context, rc *request.Context, message []byte)
 		}
 		return json.Marshal(user)
 	case host == nil:
-		return nil, web.ErrNotReady
+		return nil, service.ErrNotReady
 	}
 	return host.Relayed(ctx, message)
 }
@@ -255,7 +255,7 @@ func (n *Node) openRelays(_ context.Context, static *config.Static) error {
 		idle:      make(chan *peer.Client, idleRelays),
 		redeeming: fair.NewPool(fair.Limit{Name: "address token checks", Size: idleRelays, Revocable: true}),
 	}
-	n.relays.options.RequestTimeout = web.Timeout
+	n.relays.options.RequestTimeout = service.Timeout
 	n.onStop("relays", n.relays.close)
 	return nil
 }

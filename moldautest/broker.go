@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // patience bounds what never takes long; it ends tests that would hang.

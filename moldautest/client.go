@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/config"
-	"moldau.dev/moldau/internal/pause"
-	"moldau.dev/moldau/internal/simnet"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/simnet"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // clients is how a test reaches brokers: one of them, or all of a cluster.

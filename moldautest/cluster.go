@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/pause"
-	"moldau.dev/moldau/internal/simnet"
 )
 
 // Cluster is several brokers that replicate to each other, each a controller too: any

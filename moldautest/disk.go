@@ -6,9 +6,9 @@ import (
 	"syscall"
 	"testing"
 
-	"moldau.dev/moldau/internal/vfs"
-	"moldau.dev/moldau/internal/vfs/faultfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
 // errPulled is what a broker that was killed gets of its disk.

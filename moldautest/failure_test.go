@@ -14,8 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/bubble"
-	"moldau.dev/moldau/internal/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
 )
 
 // recorder is a test that may fail.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"moldau.dev/moldau/internal/simnet"
+	"moldau.dev/moldau/internal/base/simnet"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/base/vfs"
 )
 
 // testdata/kafka was written by Apache Kafka 4.4.0: topics with all codecs, several

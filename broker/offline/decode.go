@@ -13,7 +13,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // Decode tells what a record of one of the cluster's own topics means, without secrets; nil

@@ -10,12 +10,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/leaderepoch"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // dump gives the entries of a file after the first, which tells of the file itself.

@@ -6,15 +6,15 @@ import (
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/leaderepoch"
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/broker/internal/segment"
-	"moldau.dev/moldau/broker/internal/snapshot"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
 )
 
 // lockFile is held by a running node.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/leaderepoch"
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/broker/internal/segment"
-	"moldau.dev/moldau/broker/internal/snapshot"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 )
 
 // Kind is the format of a file.

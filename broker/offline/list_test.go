@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 func TestListTellsWhatIsThere(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"encoding/binary"
 	"unicode/utf8"
 
-	"moldau.dev/moldau/internal/compress"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // batches dumps a .log file or a metadata snapshot.

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/segment"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // repair repairs everything and gives what was done.

@@ -3,9 +3,9 @@ package offline
 import (
 	"path/filepath"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/kafka"
 )
 

@@ -1,9 +1,9 @@
 package offline
 
 import (
-	"moldau.dev/moldau/broker/internal/segment"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // indexedFrom is the size of a segment, in bytes, from which on it has index files: the

@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/leaderepoch"
-	"moldau.dev/moldau/broker/internal/segment"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/compress"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // noOffset is no offset, and stands for one that is not known yet.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 const txnEntrySize = producerstate.AbortedTxnSize

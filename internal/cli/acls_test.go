@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/internal/cli/clitest"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/moldautest"
 )
 

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"testing"
 
-	"moldau.dev/moldau/internal/registry"
-	"moldau.dev/moldau/internal/rest"
 	"moldau.dev/moldau/internal/schema"
-	"moldau.dev/moldau/internal/web"
-	"moldau.dev/moldau/internal/web/webtest"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/registry"
+	"moldau.dev/moldau/internal/service/rest"
+	"moldau.dev/moldau/internal/service/servicetest"
 )
 
 // goldenRecord is a value as Confluent's serializer wrote it. See testdata/confluent/record.py.
@@ -35,7 +35,7 @@ func TestConfluentWireFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := webtest.Start(t, web.Services{Registry: registry.Open, REST: rest.Open}, 1)[0]
+	node := servicetest.Start(t, service.Services{Registry: registry.Open, REST: rest.Open}, 1)[0]
 	records := node.REST + "/v3/clusters/-/topics/t/records"
 	callHTTP(t, "PUT", node.Registry+"/config", `{"compatibility":"NONE"}`)
 	callHTTP(t, "POST", node.REST+"/v3/clusters/-/topics", `{"topic_name":"t","partitions_count":1}`)

@@ -20,8 +20,8 @@ import (
 
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 func newLocal(env *cmdline.Env) *cobra.Command {

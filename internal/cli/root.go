@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/cli/bench"
 	"moldau.dev/moldau/internal/cli/certs"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/cli/data"
 	"moldau.dev/moldau/internal/cli/logfiles"
+	"moldau.dev/moldau/internal/cli/records"
 )
 
 // Groups of commands in the help.
@@ -125,7 +125,7 @@ line is wrong and nothing was done, 130 when it was interrupted.`,
 	)
 	add(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	addServices(root, env)
-	add(root, groupData, data.New(env)...)
+	add(root, groupData, records.New(env)...)
 	add(root, groupCluster, withOtherVerbs(env, admin.New(env))...)
 	add(root, groupCluster, bench.New(env)...)
 	cmdline.KafkaFlags(root)
@@ -141,7 +141,7 @@ func withOtherVerbs(env *cmdline.Env, commands []*cobra.Command) []*cobra.Comman
 		case "cluster":
 			cmdline.AddIndependent(cmd, newLocal(env)) // It starts a cluster and connects to none.
 		case "share":
-			cmd.AddCommand(data.NewShareConsume(env))
+			cmd.AddCommand(records.NewShareConsume(env))
 		}
 	}
 	return commands

@@ -10,15 +10,15 @@ import (
 
 	"moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/cli/data"
+	"moldau.dev/moldau/internal/cli/records"
 	"moldau.dev/moldau/internal/cli/schemas"
-	"moldau.dev/moldau/internal/registry"
-	"moldau.dev/moldau/internal/web"
-	"moldau.dev/moldau/internal/web/webtest"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/registry"
+	"moldau.dev/moldau/internal/service/servicetest"
 )
 
 func TestRecordsWithSchemas(t *testing.T) {
-	node := webtest.Start(t, web.Services{Registry: registry.Open}, 1, "group.share.assignment.interval.ms=0", "share.coordinator.state.topic.num.partitions=1")[0]
+	node := servicetest.Start(t, service.Services{Registry: registry.Open}, 1, "group.share.assignment.interval.ms=0", "share.coordinator.state.topic.num.partitions=1")[0]
 	for _, step := range []struct{ line, in, want string }{
 		{"topics create t -c confluent.value.schema.validation=true", "", "created"},
 		{"produce t x", "", "failed.*its value has no schema id.*INVALID_RECORD"},
@@ -45,16 +45,16 @@ func TestRecordsWithSchemas(t *testing.T) {
 }
 
 // runCommand runs a command line against a node, and returns all its output, followed by its error if it fails.
-func runCommand(t *testing.T, node *webtest.Node, line, input string) string {
+func runCommand(t *testing.T, node *servicetest.Node, line, input string) string {
 	var out strings.Builder
 	env := cmdline.NewEnv(strings.NewReader(input), &out, &out)
 	env.Getenv = func(name string) string {
 		return map[string]string{cmdline.BrokersVariable: node.Kafka, "MOLDAU_REGISTRY": node.Registry}[name]
 	}
 	root := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
-	root.AddCommand(append(append(admin.New(env), data.New(env)...), schemas.New(env))...)
+	root.AddCommand(append(append(admin.New(env), records.New(env)...), schemas.New(env))...)
 	share, _, _ := root.Find([]string{"share"})
-	share.AddCommand(data.NewShareConsume(env))
+	share.AddCommand(records.NewShareConsume(env))
 	root.SetArgs(strings.Fields(line))
 	if err := root.ExecuteContext(t.Context()); err != nil {
 		fmt.Fprint(&out, "failed: ", err)

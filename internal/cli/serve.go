@@ -19,21 +19,21 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/schemas"
-	"moldau.dev/moldau/internal/config"
-	"moldau.dev/moldau/internal/console"
-	"moldau.dev/moldau/internal/registry"
-	"moldau.dev/moldau/internal/rest"
-	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/console"
+	"moldau.dev/moldau/internal/service/registry"
+	"moldau.dev/moldau/internal/service/rest"
 )
 
 // services are the HTTP services of the binary, in a node and apart from one.
-func services() web.Services {
-	return web.Services{Registry: registry.Open, REST: rest.Open, Console: console.Open}
+func services() service.Services {
+	return service.Services{Registry: registry.Open, REST: rest.Open, Console: console.Open}
 }
 
 // standAlone is a service that runs apart from a node.
 type standAlone struct {
-	service   web.Service
+	service   service.Service
 	conn      *cmdline.Connection
 	listen    string
 	overrides []string
@@ -46,13 +46,13 @@ const standAloneConnections = 2048
 func addServices(root *cobra.Command, env *cmdline.Env) {
 	add(root, groupData, schemas.New(env))
 	add(root, groupNode,
-		newService(env, web.Console, "the web console", "localhost:9080"),
-		newService(env, web.Registry, "a schema registry", "localhost:8081"),
-		newService(env, web.REST, "a REST proxy", "localhost:8082"),
+		newService(env, service.Console, "the web console", "localhost:9080"),
+		newService(env, service.Registry, "a schema registry", "localhost:8081"),
+		newService(env, service.REST, "a REST proxy", "localhost:8082"),
 	)
 }
 
-func newService(env *cmdline.Env, service web.Service, what, address string) *cobra.Command {
+func newService(env *cmdline.Env, service service.Service, what, address string) *cobra.Command {
 	s := standAlone{service: service}
 	var log logging
 	cmd := &cobra.Command{
@@ -117,7 +117,7 @@ func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {
 		return err
 	}
 	cluster.SubjectClaim, _ = static.Get("sasl.oauthbearer.sub.claim.name")
-	server := web.Server{MaxConnections: standAloneConnections, Logger: logger}
+	server := service.Server{MaxConnections: standAloneConnections, Logger: logger}
 	if err := server.Secure(static.Broker); err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {
 		return cmdline.WithHint(err, "choose another address with --listen")
 	}
 	name, _, _ := config.ParseHostPort(s.listen)
-	host := web.NewHost(web.Options{Config: static.Broker.HTTP, Services: services(), Cluster: cluster, Names: []string{name}, Logger: logger})
+	host := service.NewHost(service.Options{Config: static.Broker.HTTP, Services: services(), Cluster: cluster, Names: []string{name}, Logger: logger})
 	server.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" {
 			host.Serve(s.service, w, r)
@@ -140,22 +140,22 @@ func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {
 }
 
 // cluster tries the way to the cluster, so that a mistake in it is told at once.
-func (s *standAlone) cluster(ctx context.Context) (web.Cluster, error) {
+func (s *standAlone) cluster(ctx context.Context) (service.Cluster, error) {
 	client, err := s.conn.Client(ctx)
 	if err != nil {
-		return web.Cluster{}, err
+		return service.Cluster{}, err
 	}
 	client.Close()
 	own, err := s.conn.Options()
 	if err != nil {
-		return web.Cluster{}, err
+		return service.Cluster{}, err
 	}
 	brokers, err := s.conn.Brokers()
 	if err != nil {
-		return web.Cluster{}, err
+		return service.Cluster{}, err
 	}
 	user, proof := s.conn.WithoutLogin()
-	cluster := web.Cluster{
+	cluster := service.Cluster{
 		Brokers: strings.Join(brokers, ","), Own: own,
 		User: func(context.Context, string, netip.Addr) []kgo.Opt { return user },
 	}

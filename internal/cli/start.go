@@ -12,7 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // shutdownTimeout bounds a clean stop. What is not flushed by then is recovered

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"moldau.dev/moldau/internal/pattern"
+	"moldau.dev/moldau/internal/base/saferegexp"
 )
 
 // Validate tells why a JSON document does not fit this JSON Schema; nil if it does. It gives up
@@ -41,7 +41,7 @@ func (s *Schema) Validate(document []byte) error {
 type validation struct {
 	budget
 	refAlone bool
-	patterns map[string]*pattern.Java
+	patterns map[string]*saferegexp.Java
 	// patternErr is set when a pattern could not be evaluated. The result of the walk then means nothing.
 	patternErr error
 }
@@ -246,10 +246,10 @@ func (v *validation) match(expression, s string) (matches bool) {
 	}
 	var err error
 	if v.patterns == nil {
-		v.patterns = map[string]*pattern.Java{}
+		v.patterns = map[string]*saferegexp.Java{}
 	}
 	if v.patterns[expression] == nil {
-		v.patterns[expression], err = pattern.CompileJava(expression, v.spend)
+		v.patterns[expression], err = saferegexp.CompileJava(expression, v.spend)
 	}
 	if err == nil {
 		matches, err = v.patterns[expression].Find(s)

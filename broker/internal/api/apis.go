@@ -8,23 +8,23 @@ import (
 	"moldau.dev/moldau/broker/internal/api/configs"
 	"moldau.dev/moldau/broker/internal/api/controllers"
 	"moldau.dev/moldau/broker/internal/api/credentials"
-	"moldau.dev/moldau/broker/internal/api/data"
 	"moldau.dev/moldau/broker/internal/api/groups"
+	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/topics"
-	"moldau.dev/moldau/broker/internal/api/txns"
+	"moldau.dev/moldau/broker/internal/api/transactions"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Handlers are the handlers of every group of APIs, and what ApiVersions tells
 // of the node.
 type Handlers struct {
-	Data    *data.Handlers
+	Data    *records.Handlers
 	Groups  *groups.Handlers
-	Txns    *txns.Handlers
+	Txns    *transactions.Handlers
 	Topics  *topics.Handlers
 	Configs *configs.Handlers
 	Cluster *cluster.Handlers

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/docs"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/test/harness/docgen"
 )
 
 //go:generate go test -run TestPageOfAPIs -update .
@@ -172,7 +172,7 @@ func TestPageOfAPIs(t *testing.T) {
 		inKafka := strings.TrimSpace(k.versions + " " + listeners(k.listener))
 		fmt.Fprintf(&table, "| %d | %s | %s | %s | %s |\n", k.key, k.name, here, inKafka, status)
 	}
-	docs.Page(t, "docs/compat/apis.md", fmt.Sprintf(`# APIs
+	docgen.Page(t, "docs/compat/apis.md", fmt.Sprintf(`# APIs
 
 Every API key of Apache Kafka 4.4, from the table in `+"`broker/internal/api/apis.go`"+` (`+"`make generate`"+`).
 %d of %d are served. What is not served is not advertised. B is a listener for clients and brokers, C one of

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // enveloped wraps a request as Apache Kafka's brokers do for the client cli at 127.0.0.1.

@@ -8,7 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Server hands requests to their APIs. It serves one kind of listener.

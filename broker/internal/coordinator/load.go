@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // A load that fails is tried again after minLoadBackoff, then after twice as

@@ -3,9 +3,9 @@ package coordinator
 import (
 	"context"
 
-	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // Log is what the runtime needs of the partitions of its internal topic. The

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/compress"
-	"moldau.dev/moldau/internal/invariant"
+	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/compress"
 )
 
 // Options configures a Runtime. Topic, Log, Codec, NewShard and Logger are required.

@@ -20,9 +20,9 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/bubble"
-	"moldau.dev/moldau/internal/compress"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/compress"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // BenchmarkLoad measures how fast a partition with a million committed offsets

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
-	"moldau.dev/moldau/internal/compress"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Config is the group coordinator's part of the broker's configuration. All

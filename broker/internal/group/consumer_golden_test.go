@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/consumer"
-	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -66,7 +66,7 @@ func (s *consumerScene) play(lines string) {
 		case "grow":
 			s.topic("ga", ga, 5)
 		case "expire":
-			s.submit(s.Expire(s.now, coordinator.TimerKey{ID: f[1], Kind: modern.SessionTimer, Member: f[2]}), nil, func(error) {})
+			s.submit(s.Expire(s.now, coordinator.TimerKey{ID: f[1], Kind: common.SessionTimer, Member: f[2]}), nil, func(error) {})
 		case "ask":
 			at, _ := time.ParseDuration(f[1] + "ms")
 			s.now = began.Add(at)
@@ -138,7 +138,7 @@ func (s *consumerScene) exchange(at time.Duration, request, response []byte) {
 var clockOrOffset = regexp.MustCompile(`(Timestamp|Version)":[1-9]\d*`)
 
 // outline gives the order of the types, and the values that each key has had, without targets and clocks.
-func (s *consumerScene) outline(records []Record) (types []modern.RecordType, values map[string][]string) {
+func (s *consumerScene) outline(records []Record) (types []common.RecordType, values map[string][]string) {
 	values = map[string][]string{}
 	for _, r := range records {
 		switch r := r.(type) {

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 )
 
 // modelConsumer is a client of either protocol, as the KIPs describe it.
@@ -26,7 +26,7 @@ type modelConsumer struct {
 	id    string
 	epoch int32
 	// owned is what it consumes; told is what it is to, and owned follows that when it gets to it.
-	owned, told modern.Assignment
+	owned, told common.Assignment
 	// waiting says that a request is out. unsure makes it say everything, or join; moved makes it report.
 	waiting, unsure, moved bool
 	joined                 *kmsg.JoinGroupResponse
@@ -51,14 +51,14 @@ func (c *modelConsumer) send(req kmsg.Request, answer func(kmsg.Response)) {
 // follow gives up and takes what it was told to.
 func (c *modelConsumer) follow() {
 	if !slices.Equal(c.owned, c.told) {
-		gaveUp := slices.ContainsFunc(c.owned, func(p modern.Partition) bool { return !c.told.Has(p) })
+		gaveUp := slices.ContainsFunc(c.owned, func(p common.Partition) bool { return !c.told.Has(p) })
 		c.owned, c.moved, c.unsure = c.told, true, c.unsure || c.classic && gaveUp
 	}
 }
 
 // tell makes it take what is new at once, which is the worst for others.
-func (c *modelConsumer) tell(a modern.Assignment) {
-	c.told, c.owned, c.moved = a, modern.NewAssignment(slices.Concat(c.owned, a)), true
+func (c *modelConsumer) tell(a common.Assignment) {
+	c.told, c.owned, c.moved = a, common.NewAssignment(slices.Concat(c.owned, a)), true
 }
 
 func (c *modelConsumer) abandon() { c.owned, c.told = nil, nil }
@@ -150,7 +150,7 @@ func (c *modelConsumer) sync() {
 
 // lead assigns in turns; what another still owns is held back for a round (KIP-429).
 func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignments []kmsg.SyncGroupRequestGroupAssignment) {
-	subscribers, parts := map[string][]string{}, map[string]modern.Assignment{}
+	subscribers, parts := map[string][]string{}, map[string]common.Assignment{}
 	for _, m := range members {
 		var s kmsg.ConsumerMemberMetadata
 		_ = s.ReadFrom(m.ProtocolMetadata)
@@ -161,7 +161,7 @@ func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignment
 	for t := range c.w.image.Topics() {
 		for index := range t.Partitions() {
 			if ids := subscribers[t.Name]; len(ids) > 0 {
-				p, id := modern.Partition{TopicID: t.ID, Index: index}, ids[int(index)%len(ids)]
+				p, id := common.Partition{TopicID: t.ID, Index: index}, ids[int(index)%len(ids)]
 				if slices.ContainsFunc(c.w.consumers, func(other *modelConsumer) bool { return other.id != id && other.owned.Has(p) }) {
 					c.w.leaderBehind = true
 				} else {
@@ -181,13 +181,13 @@ func (c *modelConsumer) leave() {
 	case c.classic:
 		c.w.ask("c", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}}, nil)
 	case c.instance != nil:
-		c.w.ask("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, MemberEpoch: modern.AwayEpoch}, nil)
+		c.w.ask("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, MemberEpoch: common.AwayEpoch}, nil)
 	default:
-		c.w.ask("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, MemberEpoch: modern.LeaveEpoch}, nil)
+		c.w.ask("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, MemberEpoch: common.LeaveEpoch}, nil)
 	}
 }
 
-func reportOf(owned modern.Assignment) []kmsg.ConsumerGroupHeartbeatRequestTopic {
+func reportOf(owned common.Assignment) []kmsg.ConsumerGroupHeartbeatRequestTopic {
 	topics := []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for id, indexes := range owned.Topics() {
 		topics = append(topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: id, Partitions: indexes})
@@ -195,16 +195,16 @@ func reportOf(owned modern.Assignment) []kmsg.ConsumerGroupHeartbeatRequestTopic
 	return topics
 }
 
-func assignedIn(resp *kmsg.ConsumerGroupHeartbeatResponse) (a modern.Assignment) {
+func assignedIn(resp *kmsg.ConsumerGroupHeartbeatResponse) (a common.Assignment) {
 	for _, t := range resp.Assignment.Topics {
 		for _, index := range t.Partitions {
-			a = append(a, modern.Partition{TopicID: t.TopicID, Index: index})
+			a = append(a, common.Partition{TopicID: t.TopicID, Index: index})
 		}
 	}
 	return a
 }
 
-func classicJoin(version int16, id string, topics []string, owned modern.Assignment, protocols ...string) *kmsg.JoinGroupRequest {
+func classicJoin(version int16, id string, topics []string, owned common.Assignment, protocols ...string) *kmsg.JoinGroupRequest {
 	s := kmsg.ConsumerMemberMetadata{Version: 1 + version%3, Topics: topics}
 	for id, indexes := range owned.Topics() {
 		s.OwnedPartitions = append(s.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: nameOfID(id), Partitions: indexes})
@@ -219,7 +219,7 @@ func classicJoin(version int16, id string, topics []string, owned modern.Assignm
 	return req
 }
 
-func classicAssignment(a modern.Assignment) []byte {
+func classicAssignment(a common.Assignment) []byte {
 	var v kmsg.ConsumerMemberAssignment
 	for id, indexes := range a.Topics() {
 		v.Topics = append(v.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: nameOfID(id), Partitions: indexes})
@@ -227,12 +227,12 @@ func classicAssignment(a modern.Assignment) []byte {
 	return v.AppendTo(nil)
 }
 
-func syncedIn(resp *kmsg.SyncGroupResponse) (a modern.Assignment) {
+func syncedIn(resp *kmsg.SyncGroupResponse) (a common.Assignment) {
 	var v kmsg.ConsumerMemberAssignment
 	_ = v.ReadFrom(resp.MemberAssignment)
 	for _, t := range v.Topics {
 		for _, index := range t.Partitions {
-			a = append(a, modern.Partition{TopicID: idOfName(t.Topic), Index: index})
+			a = append(a, common.Partition{TopicID: idOfName(t.Topic), Index: index})
 		}
 	}
 	return a

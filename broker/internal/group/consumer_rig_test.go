@@ -15,10 +15,10 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group/consumer"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/config"
-	"moldau.dev/moldau/internal/invariant"
+	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // consumerRig runs a shard as the runtime does, but step by step: the test says when time passes and

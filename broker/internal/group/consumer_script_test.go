@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/consumer"
-	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // TestConsumerScripts runs testdata/consumer. A member has the epoch of its last answer, unless epoch= says another.
@@ -64,13 +64,13 @@ func (s *consumerScript) command(t *testing.T) {
 	send := func(req kmsg.Request) { s.ask(who, req, func(resp kmsg.Response) { s.answered(who, resp) }) }
 	switch s.d.Cmd {
 	case "join":
-		req := s.heartbeatRequest(who, modern.JoinEpoch)
+		req := s.heartbeatRequest(who, common.JoinEpoch)
 		req.RebalanceTimeoutMillis, req.Topics = s.number("timeout", 300_000), reportOf(nil)
 		send(req)
 	case "beat":
 		send(s.heartbeatRequest(who, epoch))
 	case "leave":
-		send(s.heartbeatRequest(who, modern.LeaveEpoch))
+		send(s.heartbeatRequest(who, common.LeaveEpoch))
 	case "classic":
 		send(classicJoin(3, s.classicIDs[who], []string{"t"}, s.partitions(s.list("owns")), s.list("protocols")...))
 	case "sync":
@@ -86,7 +86,7 @@ func (s *consumerScript) command(t *testing.T) {
 	case "commit":
 		p, c := s.partitions([]string{s.word(1)})[0], commit{group: "g", at: s.now, expire: offset.NoExpiry}
 		c.add(nameOfID(p.TopicID), p.TopicID, p.Index, 1, -1, nil)
-		by := modern.Commit{MemberID: who, MemberEpoch: epoch, Transactional: s.d.HasArg("txn"), Version: int16(s.number("version", 9))}
+		by := common.Commit{MemberID: who, MemberEpoch: epoch, Transactional: s.d.HasArg("txn"), Version: int16(s.number("version", 9))}
 		s.submit(result{Records: c.records}, s.validateCommit("g", by, c.records), func(err error) { s.print(protocol.Code(err), "ok") })
 	case "fetch":
 		s.print(protocol.Code(s.validateFetch(&kmsg.OffsetFetchRequestGroup{Group: "g", MemberID: &who, MemberEpoch: epoch})), "ok")
@@ -169,9 +169,9 @@ func (s *consumerScript) show(record Record) string {
 		return fmt.Sprint("group epoch ", v.Epoch)
 	case *consumer.Member:
 		return "member " + r.Name
-	case *modern.TargetMetadata:
+	case *common.TargetMetadata:
 		return fmt.Sprint("assignment epoch ", v.AssignmentEpoch)
-	case *modern.Target:
+	case *common.Target:
 		return fmt.Sprintf("target of %s %s", r.Name, showPartitions(v.Partitions))
 	case *consumer.Current:
 		return fmt.Sprintf("%s is %s in epoch %d with %s, revoking %s", r.Name, []string{"stable", "unrevoked", "unreleased"}[v.State], v.MemberEpoch,
@@ -219,17 +219,17 @@ func (s *consumerScript) number(key string, otherwise int32) int32 {
 	return otherwise
 }
 
-func (s *consumerScript) partitions(names []string) (a modern.Assignment) {
+func (s *consumerScript) partitions(names []string) (a common.Assignment) {
 	for _, name := range names {
 		if topic, index, ok := strings.Cut(name, "-"); ok {
 			n, _ := strconv.Atoi(index)
-			a = append(a, modern.Partition{TopicID: idOfName(topic), Index: int32(n)})
+			a = append(a, common.Partition{TopicID: idOfName(topic), Index: int32(n)})
 		}
 	}
 	return a
 }
 
-func showPartitions(a modern.Assignment) string {
+func showPartitions(a common.Assignment) string {
 	var names []string
 	for _, p := range a {
 		names = append(names, fmt.Sprint(nameOfID(p.TopicID), "-", p.Index))

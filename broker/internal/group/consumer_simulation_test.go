@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/classic"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
 )
@@ -208,7 +208,7 @@ func (w *consumerWorld) changeTopic() {
 
 // checkOwners looks at what clients believe. One that was put out can commit nothing, and does not count.
 func (w *consumerWorld) checkOwners() {
-	owners := map[modern.Partition]string{}
+	owners := map[common.Partition]string{}
 	for _, c := range w.consumers {
 		if !w.isMember(c) {
 			c.unsure = c.unsure || len(c.owned) > 0
@@ -216,7 +216,7 @@ func (w *consumerWorld) checkOwners() {
 		}
 		for _, p := range c.owned {
 			if other, twice := owners[p]; twice && w.image.TopicByID(p.TopicID) != nil {
-				w.fail("%s and %s both own %s", other, c.id, showPartitions(modern.Assignment{p}))
+				w.fail("%s and %s both own %s", other, c.id, showPartitions(common.Assignment{p}))
 			}
 			owners[p] = c.id
 			w.checkCommit(c, p)
@@ -225,10 +225,10 @@ func (w *consumerWorld) checkOwners() {
 }
 
 // checkCommit sees that a member may commit what it owns, in the epoch it knows (KIP-1251).
-func (w *consumerWorld) checkCommit(c *modelConsumer, p modern.Partition) {
+func (w *consumerWorld) checkCommit(c *modelConsumer, p common.Partition) {
 	record := OffsetCommit{Key: offset.Key{Partition: p.Index}, Value: &offset.Committed{TopicID: p.TopicID}}
-	if err := w.validateCommit("g", modern.Commit{MemberID: c.id, MemberEpoch: c.epoch, Version: 9}, []Record{record}); err != nil && !c.classic {
-		w.fail("%s may not commit %s: %v", c.id, showPartitions(modern.Assignment{p}), err)
+	if err := w.validateCommit("g", common.Commit{MemberID: c.id, MemberEpoch: c.epoch, Version: 9}, []Record{record}); err != nil && !c.classic {
+		w.fail("%s may not commit %s: %v", c.id, showPartitions(common.Assignment{p}), err)
 	}
 }
 
@@ -297,7 +297,7 @@ func (w *consumerWorld) unsettled() string {
 			return !slices.Contains(c.topics, t.Name) && !regexp.MustCompile("^"+c.regex+"$").MatchString(t.Name)
 		})
 		for index := range t.Partitions() {
-			owns := func(c *modelConsumer) bool { return c.owned.Has(modern.Partition{TopicID: t.ID, Index: index}) }
+			owns := func(c *modelConsumer) bool { return c.owned.Has(common.Partition{TopicID: t.ID, Index: index}) }
 			if len(subscribers) > 0 && !slices.ContainsFunc(subscribers, owns) {
 				return fmt.Sprintf("no subscriber owns %s-%d", t.Name, index)
 			}

@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/classic"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/offset"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // Type is the protocol of a group.
@@ -33,7 +33,7 @@ type group interface {
 	subscribed(topic string) bool
 	// expiry says when the group's offsets expire.
 	expiry() offset.Expiry
-	validateCommit(c modern.Commit) error
+	validateCommit(c common.Commit) error
 	validateDelete() *kerr.Error
 	validateOffsetDelete() *kerr.Error
 	// tombstones are the records that delete the group from the log.
@@ -56,7 +56,7 @@ func (g classicGroup) isEmpty() bool { return g.IsEmpty() }
 
 func (g classicGroup) subscribed(topic string) bool { return g.Subscribed(topic) }
 
-func (g classicGroup) validateCommit(c modern.Commit) error {
+func (g classicGroup) validateCommit(c common.Commit) error {
 	if err := g.ValidateCommit(c.MemberID, c.InstanceID, c.MemberEpoch, c.Transactional); err != nil {
 		return err
 	}

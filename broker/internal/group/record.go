@@ -9,7 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/classic"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -58,10 +58,10 @@ type Metadata struct {
 
 // Modern is a record of a consumer, share or streams group.
 type Modern struct {
-	modern.Record
+	common.Record
 
 	// live is the group that has decided it, and may not exist without it; nil in what was read.
-	live modern.Group
+	live common.Group
 }
 
 func (Modern) isRecord() {}
@@ -122,11 +122,11 @@ func (codec) Decode(key, value []byte) (Record, error) {
 	case groupMetadataType:
 		return decodeGroup(key, value)
 	default:
-		kind := kindOf(modern.RecordType(t))
+		kind := kindOf(common.RecordType(t))
 		if kind == nil {
 			return nil, fmt.Errorf("type %d: %w", t, coordinator.ErrUnknownRecord)
 		}
-		r, err := kind.Formats[modern.RecordType(t)].Decode(key, value)
+		r, err := kind.Formats[common.RecordType(t)].Decode(key, value)
 		return Modern{Record: r}, err
 	}
 }

@@ -14,11 +14,11 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/classic"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/share"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Client is who sends a request: its client id and its host as "/127.0.0.1".
@@ -46,7 +46,7 @@ type Service struct {
 	runtime    *coordinator.Runtime[*Shard, Record]
 	resolver   *resolver
 	shareJobs  chan *share.Job
-	rebalances map[*modern.Kind]*atomic.Int64
+	rebalances map[*common.Kind]*atomic.Int64
 }
 
 // NewService gives a coordinator of no partition.
@@ -55,7 +55,7 @@ func NewService(opts Options) *Service {
 		opts.MemberIDSuffix = randomSuffix
 	}
 	c := opts.Config()
-	rebalances := make(map[*modern.Kind]*atomic.Int64)
+	rebalances := make(map[*common.Kind]*atomic.Int64)
 	for _, kind := range kinds {
 		rebalances[kind] = new(atomic.Int64)
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/consumer"
-	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -19,7 +19,7 @@ func (s *Service) ConsumerGroupHeartbeat(
 	ctx context.Context, c Client, req *kmsg.ConsumerGroupHeartbeatRequest, rights func() func(topic string) bool,
 ) *kmsg.ConsumerGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
-	if req.Version == 0 && req.MemberID == "" && (req.MemberEpoch == modern.JoinEpoch || req.MemberEpoch == modern.AwayEpoch) { // Before KIP-1082.
+	if req.Version == 0 && req.MemberID == "" && (req.MemberEpoch == common.JoinEpoch || req.MemberEpoch == common.AwayEpoch) { // Before KIP-1082.
 		req.MemberID = newMemberID()
 	}
 	var query *consumer.Query

@@ -13,10 +13,10 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/offset"
-	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 type now = time.Time

@@ -7,9 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // decide runs op within Shard.decide of the group's shard, and waits until what it has written
@@ -38,7 +38,7 @@ func refuseInWords[Resp kmsg.Response](s *Service, req kmsg.Request, err error) 
 
 // describe gives for each id what one says of the committed group of that kind, or what failed
 // says of the error.
-func describe[G modern.Group, D any](ctx context.Context, s *Service, kind *modern.Kind, ids []string, one func(G) D, failed func(id string, err error) D) []D {
+func describe[G common.Group, D any](ctx context.Context, s *Service, kind *common.Kind, ids []string, one func(G) D, failed func(id string, err error) D) []D {
 	described := make([]D, 0, len(ids))
 	for some := range slices.Chunk(ids, atOnce) {
 		tps, idsOf := s.byPartition(some)

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/share"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -88,8 +88,8 @@ func (s *Service) ShareGroupDescribe(ctx context.Context, ids []string) []kmsg.S
 }
 
 // SharePartitions gives those for which a group has state; none if it is no share group.
-func (s *Service) SharePartitions(ctx context.Context, id string) (modern.Assignment, error) {
-	var partitions modern.Assignment
+func (s *Service) SharePartitions(ctx context.Context, id string) (common.Assignment, error) {
+	var partitions common.Assignment
 	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
 		if g, err := find[*share.Group](shard, share.Kind, id); err == nil {
 			partitions = g.Initialized()
@@ -102,7 +102,7 @@ func (s *Service) SharePartitions(ctx context.Context, id string) (modern.Assign
 }
 
 // AlterShareOffsets lets a share group without members, which it makes if there is none, begin anew at these offsets.
-func (s *Service) AlterShareOffsets(ctx context.Context, id string, offsets map[modern.Partition]int64) (share.Outcome, error) {
+func (s *Service) AlterShareOffsets(ctx context.Context, id string, offsets map[common.Partition]int64) (share.Outcome, error) {
 	return s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
 		return g.AlterOffsets(now, offsets)
 	})
@@ -124,7 +124,7 @@ func (s *Service) changeShareState(ctx context.Context, api kmsg.Key, id string,
 	err = s.decide(ctx, id, func(shard *Shard, at now) error {
 		g, err := find[*share.Group](shard, share.Kind, id)
 		if api == kmsg.AlterShareGroupOffsets {
-			g, err = open[*share.Group](shard, share.Kind, id, modern.JoinEpoch)
+			g, err = open[*share.Group](shard, share.Kind, id, common.JoinEpoch)
 		}
 		if err != nil {
 			return err

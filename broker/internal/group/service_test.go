@@ -19,8 +19,8 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 

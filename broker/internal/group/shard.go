@@ -15,11 +15,11 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/classic"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 type result = coordinator.Result[Record]
@@ -36,11 +36,11 @@ type Shard struct {
 	journal *coordinator.Journal
 	timers  *coordinator.Timers
 	env     *classic.Env
-	modern  *modern.Env
+	modern  *common.Env
 	// newMemberID names classic members of consumer groups.
 	newMemberID func() string
 	// rebalances counts the group epochs that were decided, by kind, with all other shards; it may be nil.
-	rebalances map[*modern.Kind]*atomic.Int64
+	rebalances map[*common.Kind]*atomic.Int64
 	// draft is what decide has so far.
 	draft result
 	// following says that Follow has been called.
@@ -71,7 +71,7 @@ func newShard(config func() Config, log *slog.Logger, lent coordinator.Env, suff
 			Logger:                log,
 		},
 	}
-	s.modern = &modern.Env{
+	s.modern = &common.Env{
 		Journal: lent.Journal, Timers: lent.Timers, Logger: log, Broker: s.broker, Write: s.writeModern, Downgrade: s.downgrade,
 		Image: metadata.EmptyImage(),
 	}
@@ -159,7 +159,7 @@ func (s *Shard) Follow(now time.Time, topics []metadata.TopicChange, image *meta
 	s.modern.Follow(topics, image)
 	if !s.following { // How long their sessions last is in the metadata.
 		s.following = true
-		s.eachModern(func(g modern.Group) { g.Loaded(now) })
+		s.eachModern(func(g common.Group) { g.Loaded(now) })
 	}
 	deleted := make(map[string]kafka.UUID)
 	for _, change := range topics {
@@ -171,7 +171,7 @@ func (s *Shard) Follow(now time.Time, topics []metadata.TopicChange, image *meta
 		return result{}
 	}
 	r, _ := s.decide(func() error {
-		s.eachModern(func(g modern.Group) { g.TopicsDeleted(now, deleted) })
+		s.eachModern(func(g common.Group) { g.TopicsDeleted(now, deleted) })
 		return nil
 	})
 	return result{Records: append(offsetTombstones(s.offsets.OfTopics(deleted)), r.Records...)}
@@ -183,7 +183,7 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) result {
 		s.setCleanUp(now)
 		return s.cleanUp(now)
 	}
-	if key.Kind >= modern.SessionTimer {
+	if key.Kind >= common.SessionTimer {
 		return s.expireModern(now, key)
 	}
 	g, ok := s.groups[key.ID].(classicGroup)

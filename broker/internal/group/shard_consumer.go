@@ -7,15 +7,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/consumer"
-	"moldau.dev/moldau/broker/internal/group/modern"
 )
 
 // consumerHeartbeat handles ConsumerGroupHeartbeat, within decide. It may give a regular expression
 // that is to be resolved.
 func (s *Shard) consumerHeartbeat(now time.Time, h consumer.Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse) (*consumer.Query, error) {
 	old, upgrade := s.groups[h.Group].(classicGroup)
-	if upgrade = upgrade && h.MemberEpoch == modern.JoinEpoch && !old.isEmpty(); upgrade {
+	if upgrade = upgrade && h.MemberEpoch == common.JoinEpoch && !old.isEmpty(); upgrade {
 		s.write(old.tombstones()...)
 	}
 	g, err := open[*consumer.Group](s, consumer.Kind, h.Group, h.MemberEpoch)
@@ -50,7 +50,7 @@ func (s *Shard) resolved(now time.Time, q *consumer.Query) (result, error) {
 	})
 }
 
-// downgrade is modern.Env's.
+// downgrade is common.Env's.
 func (s *Shard) downgrade(now time.Time, id string, roster classic.Roster) (protocol string) {
 	s.log.Info("Downgrading a consumer group to a classic group", "group", id, "members", len(roster.Members))
 	g, value := classic.FromRoster(now, id, roster, s.env)

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/consumer"
-	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/group/share"
 	"moldau.dev/moldau/broker/internal/group/streams"
@@ -18,10 +18,10 @@ import (
 )
 
 // kinds are the types of groups beside the classic one.
-var kinds = []*modern.Kind{consumer.Kind, share.Kind, streams.Kind}
+var kinds = []*common.Kind{consumer.Kind, share.Kind, streams.Kind}
 
 // kindOf gives the kind that has such records, or nil.
-func kindOf(t modern.RecordType) *modern.Kind {
+func kindOf(t common.RecordType) *common.Kind {
 	for _, kind := range kinds {
 		if _, ok := kind.Formats[t]; ok {
 			return kind
@@ -84,7 +84,7 @@ func (s *Shard) afterwards(f func(now time.Time, err error)) {
 	}
 }
 
-func (s *Shard) writeModern(r modern.Record) {
+func (s *Shard) writeModern(r common.Record) {
 	g, _ := s.groups[r.Group].(modernGroup)
 	if kind := kindOf(r.Type); r.Type == kind.Metadata && r.Value != nil && s.rebalances != nil {
 		s.rebalances[kind].Add(1)
@@ -93,7 +93,7 @@ func (s *Shard) writeModern(r modern.Record) {
 }
 
 // find gives the group of that kind, whose Go type is G, or GROUP_ID_NOT_FOUND.
-func find[G modern.Group](s *Shard, kind *modern.Kind, id string) (G, error) {
+func find[G common.Group](s *Shard, kind *common.Kind, id string) (G, error) {
 	var none G
 	switch g, ok := s.groups[id].(modernGroup); {
 	case ok && g.Kind() == kind:
@@ -107,13 +107,13 @@ func find[G modern.Group](s *Shard, kind *modern.Kind, id string) (G, error) {
 
 // open is find for a heartbeat with that member epoch, within decide: who joins makes the group.
 // It lasts if a record of it is written.
-func open[G modern.Group](s *Shard, kind *modern.Kind, id string, memberEpoch int32) (G, error) {
-	if g, ok := s.groups[id].(classicGroup); ok && memberEpoch == modern.JoinEpoch && kind.Offsets && g.isEmpty() {
+func open[G common.Group](s *Shard, kind *common.Kind, id string, memberEpoch int32) (G, error) {
+	if g, ok := s.groups[id].(classicGroup); ok && memberEpoch == common.JoinEpoch && kind.Offsets && g.isEmpty() {
 		s.write(g.tombstones()...)
 	}
 	switch {
 	case s.groups[id] != nil:
-	case memberEpoch == modern.JoinEpoch:
+	case memberEpoch == common.JoinEpoch:
 		coordinator.Set(s.journal, s.groups, id, group(modernGroup{kind.New(kind, id, s.modern)}))
 	case memberEpoch > 0:
 		var none G
@@ -122,7 +122,7 @@ func open[G modern.Group](s *Shard, kind *modern.Kind, id string, memberEpoch in
 	return find[G](s, kind, id)
 }
 
-func (s *Shard) eachModern(f func(modern.Group)) {
+func (s *Shard) eachModern(f func(common.Group)) {
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		if g, ok := s.groups[id].(modernGroup); ok {
 			f(g.Group)
@@ -138,8 +138,8 @@ func (s *Shard) expireModern(now time.Time, key coordinator.TimerKey) result {
 		}
 		// With its session a member is gone, unless that is taken back. Its other timer may have weeks to run.
 		s.afterwards(func(_ time.Time, err error) {
-			if key.Kind == modern.SessionTimer && err == nil && !s.timers.Armed(key) {
-				s.timers.Cancel(coordinator.TimerKey{ID: key.ID, Kind: modern.RebalanceTimer, Member: key.Member})
+			if key.Kind == common.SessionTimer && err == nil && !s.timers.Armed(key) {
+				s.timers.Cancel(coordinator.TimerKey{ID: key.ID, Kind: common.RebalanceTimer, Member: key.Member})
 			}
 		})
 		return nil
@@ -147,8 +147,8 @@ func (s *Shard) expireModern(now time.Time, key coordinator.TimerKey) result {
 	return r
 }
 
-// modernGroup makes a modern.Group a group.
-type modernGroup struct{ modern.Group }
+// modernGroup makes a common.Group a group.
+type modernGroup struct{ common.Group }
 
 func (g modernGroup) groupType() Type { return Type(g.Kind().Type) }
 
@@ -164,7 +164,7 @@ func (g modernGroup) subscribed(topic string) bool { return g.Subscribed(topic) 
 
 func (g modernGroup) expiry() offset.Expiry { return offset.Expiry{Applies: true, InUse: g.Subscribed} }
 
-func (g modernGroup) validateCommit(c modern.Commit) error {
+func (g modernGroup) validateCommit(c common.Commit) error {
 	switch {
 	case !g.Kind().Offsets:
 		return kerr.GroupIDNotFound

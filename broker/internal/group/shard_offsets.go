@@ -10,19 +10,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/offset"
-	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 // validateCommit tells whether a member may commit. A group that does not exist
 // may be committed to by anybody who does not claim to be a member: it is a
 // simple group, and comes into being with its first offset.
-func (s *Shard) validateCommit(id string, c modern.Commit, records []Record) error {
-	c.Partitions = func(yield func(string, modern.Partition) bool) {
+func (s *Shard) validateCommit(id string, c common.Commit, records []Record) error {
+	c.Partitions = func(yield func(string, common.Partition) bool) {
 		for _, r := range records {
-			if r := r.(OffsetCommit); !yield(r.Topic, modern.Partition{TopicID: r.Value.TopicID, Index: r.Partition}) {
+			if r := r.(OffsetCommit); !yield(r.Topic, common.Partition{TopicID: r.Value.TopicID, Index: r.Partition}) {
 				return
 			}
 		}
@@ -47,7 +47,7 @@ func (s *Shard) validateCommit(id string, c modern.Commit, records []Record) err
 
 // commitOffsets handles OffsetCommit.
 func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, records []Record) (result, error) {
-	c := modern.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version}
+	c := common.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version}
 	if err := s.validateCommit(req.Group, c, records); err != nil {
 		return result{}, err
 	}
@@ -59,7 +59,7 @@ func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, reco
 
 // commitTxnOffsets handles TxnOffsetCommit: the offsets wait for the marker.
 func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof producerstate.Proof, records []Record) (result, error) {
-	c := modern.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version, Transactional: true}
+	c := common.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version, Transactional: true}
 	if err := s.validateCommit(req.Group, c, records); err != nil {
 		return result{}, err
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/share"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -24,7 +24,7 @@ type SharePersister interface {
 type ShareSummary = kmsg.ReadShareGroupStateSummaryResponseTopicPartition
 
 // ShareSummaries asks the share coordinators.
-func (s *Service) ShareSummaries(ctx context.Context, id string, partitions modern.Assignment) map[modern.Partition]ShareSummary {
+func (s *Service) ShareSummaries(ctx context.Context, id string, partitions common.Assignment) map[common.Partition]ShareSummary {
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -36,10 +36,10 @@ func (s *Service) ShareSummaries(ctx context.Context, id string, partitions mode
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	summaries := map[modern.Partition]ShareSummary{}
+	summaries := map[common.Partition]ShareSummary{}
 	for _, t := range s.opts.SharePersister.ReadSummary(ctx, req).Topics {
 		for _, p := range t.Partitions {
-			summaries[modern.Partition{TopicID: t.TopicID, Index: p.Partition}] = p
+			summaries[common.Partition{TopicID: t.TopicID, Index: p.Partition}] = p
 		}
 	}
 	return summaries
@@ -68,14 +68,14 @@ func (s *Service) initializeState(ctx context.Context, job *share.Job, outcome s
 		t := kmsg.InitializeShareGroupStateRequestTopic{TopicID: topicID}
 		for _, index := range indexes {
 			t.Partitions = append(t.Partitions, kmsg.InitializeShareGroupStateRequestTopicPartition{
-				Partition: index, StateEpoch: job.StateEpoch, StartOffset: job.StartOffsets[modern.Partition{TopicID: topicID, Index: index}],
+				Partition: index, StateEpoch: job.StateEpoch, StartOffset: job.StartOffsets[common.Partition{TopicID: topicID, Index: index}],
 			})
 		}
 		req.Topics = append(req.Topics, t)
 	}
 	for _, t := range s.opts.SharePersister.Initialize(ctx, req).Topics {
 		for _, p := range t.Partitions {
-			outcome[modern.Partition{TopicID: t.TopicID, Index: p.Partition}] = errorOf(p.ErrorCode, p.ErrorMessage)
+			outcome[common.Partition{TopicID: t.TopicID, Index: p.Partition}] = errorOf(p.ErrorCode, p.ErrorMessage)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func (s *Service) deleteState(ctx context.Context, job *share.Job, outcome share
 	}
 	for _, t := range s.opts.SharePersister.Delete(ctx, req).Topics {
 		for _, p := range t.Partitions {
-			outcome[modern.Partition{TopicID: t.TopicID, Index: p.Partition}] = errorOf(p.ErrorCode, p.ErrorMessage)
+			outcome[common.Partition{TopicID: t.TopicID, Index: p.Partition}] = errorOf(p.ErrorCode, p.ErrorMessage)
 		}
 	}
 }

@@ -3,8 +3,8 @@ package metadata
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
 )
 
 // ACLRecord gives the record that adds an ACL under that id.

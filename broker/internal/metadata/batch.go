@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"iter"
 
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // maxBatchBytes bounds a batch that is read: records that barely fit, plus headers,

@@ -1,7 +1,7 @@
 package metadata
 
 import (
-	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/internal/kafka"
 )
 

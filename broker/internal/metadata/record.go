@@ -3,7 +3,7 @@ package metadata
 import (
 	"fmt"
 
-	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/internal/kafka"
 )
 

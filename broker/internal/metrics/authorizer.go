@@ -1,8 +1,8 @@
 package metrics
 
 import (
-	"moldau.dev/moldau/broker/internal/audit"
-	"moldau.dev/moldau/broker/internal/authorizer"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/broker/internal/security/authorizer"
 )
 
 func writeAuthorizer(e *exposition, a *authorizer.Authorizer, trail *audit.Trail) {

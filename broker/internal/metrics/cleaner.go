@@ -4,8 +4,8 @@ import (
 	"math"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/cleaner"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/cleaner"
 )
 
 // writeCleaner writes how compaction gets on.

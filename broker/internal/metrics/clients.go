@@ -4,17 +4,17 @@ import (
 	"maps"
 	"slices"
 
-	"moldau.dev/moldau/broker/internal/telemetry"
+	"moldau.dev/moldau/broker/internal/clientmetrics"
 )
 
 // writeClients writes what clients have pushed, and gives the number of series that are left out.
-func writeClients(e *exposition, s telemetry.Snapshot) (omitted int) {
+func writeClients(e *exposition, s clientmetrics.Snapshot) (omitted int) {
 	e.single(clientInstances, float64(s.Instances))
 	e.begin(clientPushesForwarded)
 	e.sample(float64(s.Forwarded), "sent")
 	e.sample(float64(s.Lost), "lost")
 	e.begin(clientInfo)
-	families := map[string][]*telemetry.Series{}
+	families := map[string][]*clientmetrics.Series{}
 	for _, r := range s.Reports {
 		c := &r.Client
 		e.sample(1, c.ID, c.InstanceID.String(), c.SoftwareName, c.SoftwareVersion, c.Address, c.Principal)
@@ -24,7 +24,7 @@ func writeClients(e *exposition, s telemetry.Snapshot) (omitted int) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(families)) {
 		m := metric{mbean: name, kind: counter, help: "Pushed by clients (KIP-714)."}
-		if slices.ContainsFunc(families[name], func(s *telemetry.Series) bool { return !s.Counter }) {
+		if slices.ContainsFunc(families[name], func(s *clientmetrics.Series) bool { return !s.Counter }) {
 			m.kind = gauge
 		}
 		e.beginMetric(&m)

@@ -13,15 +13,15 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
-	"moldau.dev/moldau/broker/internal/telemetry"
-	"moldau.dev/moldau/internal/compress"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/clientmetrics"
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 func TestNoClientCanTakeTheNameOfABrokersMetric(t *testing.T) {
 	for _, m := range metrics {
 		for _, a := range append(m.aliases(), alias{name: m.Name()}) {
-			if strings.HasPrefix(a.name, telemetry.Prefix) {
+			if strings.HasPrefix(a.name, clientmetrics.Prefix) {
 				t.Error(a.name)
 			}
 		}
@@ -48,10 +48,10 @@ func FuzzPushedMetricsCanBeScraped(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, payload []byte, codec int8, clientID string) {
 		logger := slog.New(slog.DiscardHandler)
-		m := telemetry.New(telemetry.Options{MaxBytes: 1 << 16, MaxSeries: 100, Logger: logger, Forwarder: telemetry.NewForwarder(telemetry.Receiver{}, logger)})
+		m := clientmetrics.New(clientmetrics.Options{MaxBytes: 1 << 16, MaxSeries: 100, Logger: logger, Forwarder: clientmetrics.NewForwarder(clientmetrics.Receiver{}, logger)})
 		m.SetSubscriptions([]*config.ClientMetrics{{MetricPrefixes: []string{"*"}}})
-		s, _ := m.Subscribe(telemetry.Client{ID: clientID})
-		m.Push(t.Context(), telemetry.Client{ID: clientID, InstanceID: s.ClientInstanceID},
+		s, _ := m.Subscribe(clientmetrics.Client{ID: clientID})
+		m.Push(t.Context(), clientmetrics.Client{ID: clientID, InstanceID: s.ClientInstanceID},
 			&kmsg.PushTelemetryRequest{SubscriptionID: s.SubscriptionID, CompressionType: codec, Metrics: payload})
 		var text bytes.Buffer
 		e := newExposition(&text)

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/login"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/broker/internal/security/authn"
 )
 
 // maxSoftware bounds the kinds of clients that are told apart: they name themselves.
@@ -75,13 +75,13 @@ func (s *ConnectionStats) Authenticated(listener string, err error) {
 }
 
 // Login counts what has become of a SASL login, or of its session.
-func (s *ConnectionStats) Login(e login.Event) {
+func (s *ConnectionStats) Login(e authn.Event) {
 	if !e.Again {
 		s.Authenticated(e.Conn.Listener, e.Err)
 	}
 	s.change(e.Conn.Listener, func(l *listenerStats) {
 		switch {
-		case errors.Is(e.Err, login.ErrExpired):
+		case errors.Is(e.Err, authn.ErrExpired):
 			l.expired++
 		case e.Again && e.Err != nil:
 			l.failedAgain++

@@ -11,24 +11,24 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"moldau.dev/moldau/broker/internal/audit"
-	"moldau.dev/moldau/broker/internal/authorizer"
-	"moldau.dev/moldau/broker/internal/cleaner"
-	"moldau.dev/moldau/broker/internal/fetchsession"
+	"moldau.dev/moldau/broker/internal/clientmetrics"
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/keyring"
-	"moldau.dev/moldau/broker/internal/lifecycle"
-	"moldau.dev/moldau/broker/internal/loader"
+	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
+	"moldau.dev/moldau/broker/internal/kraft/loader"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/broker/internal/quorum"
+	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/broker/internal/shares"
+	"moldau.dev/moldau/broker/internal/replica/fetchsession"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/broker/internal/security/authorizer"
+	"moldau.dev/moldau/broker/internal/security/certs"
+	"moldau.dev/moldau/broker/internal/share"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/broker/internal/telemetry"
-	"moldau.dev/moldau/broker/internal/throttle"
-	"moldau.dev/moldau/broker/internal/transactions"
-	"moldau.dev/moldau/internal/fair"
+	"moldau.dev/moldau/broker/internal/storage/cleaner"
+	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -71,14 +71,14 @@ type Sources struct {
 	Groups    *group.Service
 	Brokers   *peer.Client // Comes with Groups.
 	Sessions  *fetchsession.Cache
-	Keyring   *keyring.Keyring
-	Quotas    *throttle.Manager
-	Telemetry *telemetry.Manager
+	Keyring   *certs.Keyring
+	Quotas    *quota.Manager
+	Telemetry *clientmetrics.Manager
 	Servers   []*network.Server
 	HTTP      *fair.Stats
 
-	Transactions *transactions.Service
-	Shares       *shares.Service
+	Transactions *txn.Service
+	Shares       *share.Service
 }
 
 // Exporter writes the metrics of a node. It is safe for concurrent use.
@@ -225,7 +225,7 @@ func (x *Exporter) writeNode(e *exposition, s *Sources) {
 	x.writeLoad(e)
 }
 
-func writeCertificates(e *exposition, k *keyring.Keyring) {
+func writeCertificates(e *exposition, k *certs.Keyring) {
 	e.begin(certificateExpiry)
 	for _, c := range k.Certificates() {
 		e.sample(float64(c.NotAfter.Unix()), c.Listener, c.Store, c.Subject)

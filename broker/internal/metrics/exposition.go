@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	counts "moldau.dev/moldau/broker/internal/histogram"
+	counts "moldau.dev/moldau/broker/internal/base/histogram"
 )
 
 // ContentType is the format that Exporter.Write writes.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/sharestate"
+	"moldau.dev/moldau/broker/internal/share/sharestate"
 )
 
 // classicStates are the gauges of the states of classic groups.

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // lag is how far a group is behind in one partition.

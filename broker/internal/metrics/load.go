@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/base/vfs"
 )
 
 // load remembers how much processor time was used when somebody looked last.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"moldau.dev/moldau/internal/docs"
+	"moldau.dev/moldau/test/harness/docgen"
 )
 
 //go:generate go test -run TestPageOfMetrics -update .
@@ -86,7 +86,7 @@ func TestPageOfMetrics(t *testing.T) {
 			fmt.Fprintf(&others, "| %s | `%s` |\n", strings.Join(names, ", "), metrics[i].Name())
 		}
 	}
-	docs.Page(t, "docs/ops/metrics.md", fmt.Sprintf(page, kafkas.String(), own.String(), others.String()))
+	docgen.Page(t, "docs/ops/metrics.md", fmt.Sprintf(page, kafkas.String(), own.String(), others.String()))
 }
 
 const page = `# Metrics

@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/loader"
+	"moldau.dev/moldau/broker/internal/kraft/loader"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // MetadataStats counts changes of the metadata. It is safe for concurrent use.

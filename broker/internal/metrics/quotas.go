@@ -4,24 +4,24 @@ import (
 	"cmp"
 	"slices"
 
-	"moldau.dev/moldau/broker/internal/throttle"
+	"moldau.dev/moldau/broker/internal/quota"
 )
 
 // maxQuotaClients bounds the clients that are shown for each kind of quota: they name themselves.
 const maxQuotaClients = 200
 
 // writeQuotas shows those who are closest to their quotas.
-func writeQuotas(e *exposition, m *throttle.Manager) {
-	var waited [throttle.Connection + 1]float64
+func writeQuotas(e *exposition, m *quota.Manager) {
+	var waited [quota.Connection + 1]float64
 	for kind, ids := range [len(waited)][]id{
-		throttle.Produce: {produceByteRate, produceThrottleTime}, throttle.Fetch: {fetchByteRate, fetchThrottleTime},
-		throttle.Request: {requestTimeShare, requestThrottleTime}, throttle.Mutation: {mutationTokens, mutationThrottleTime},
+		quota.Produce: {produceByteRate, produceThrottleTime}, quota.Fetch: {fetchByteRate, fetchThrottleTime},
+		quota.Request: {requestTimeShare, requestThrottleTime}, quota.Mutation: {mutationTokens, mutationThrottleTime},
 	} {
-		all, sum := m.Usage(throttle.Kind(kind))
+		all, sum := m.Usage(quota.Kind(kind))
 		if waited[kind] = seconds(sum); ids == nil {
 			continue
 		}
-		slices.SortFunc(all, func(a, b throttle.Usage) int { return cmp.Compare(b.Share, a.Share) })
+		slices.SortFunc(all, func(a, b quota.Usage) int { return cmp.Compare(b.Share, a.Share) })
 		all = all[:min(len(all), maxQuotaClients)]
 		e.begin(ids[0])
 		for _, u := range all {
@@ -34,6 +34,6 @@ func writeQuotas(e *exposition, m *throttle.Manager) {
 	}
 	e.begin(throttled)
 	for kind, sum := range waited {
-		e.sample(sum, throttle.Kind(kind).String())
+		e.sample(sum, quota.Kind(kind).String())
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	counts "moldau.dev/moldau/broker/internal/histogram"
+	counts "moldau.dev/moldau/broker/internal/base/histogram"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Bounds of the arrays of counters. What lies beyond counts as the last one.

@@ -3,11 +3,11 @@ package metrics
 import (
 	"strconv"
 
-	"moldau.dev/moldau/broker/internal/shares"
+	"moldau.dev/moldau/broker/internal/share"
 )
 
 // writeShares writes what share groups do on this broker, and at most limit share partitions.
-func writeShares(e *exposition, s *shares.Service, limit int) {
+func writeShares(e *exposition, s *share.Service, limit int) {
 	sessions, partitions := s.Sessions()
 	e.single(shareSessions, float64(sessions))
 	e.single(shareSessionPartitions, float64(partitions))
@@ -24,14 +24,14 @@ func writeShares(e *exposition, s *shares.Service, limit int) {
 	e.single(failedDeadLetterProduces, float64(s.Stats.FailedDeadLetterProduces.Load()))
 	e.single(deadLettersDropped, float64(s.Stats.DeadLettersDropped.Load()))
 	all := s.Snapshot()
-	each := func(metric id, of func(*shares.PartitionInfo) int64) {
+	each := func(metric id, of func(*share.PartitionInfo) int64) {
 		e.begin(metric)
 		for i := range min(len(all), limit) {
 			p := &all[i]
 			e.sample(float64(of(p)), p.Group, p.TopicPartition.Topic, strconv.Itoa(int(p.TopicPartition.Partition)))
 		}
 	}
-	each(inFlightMessages, func(p *shares.PartitionInfo) int64 { return int64(p.EndOffset - p.StartOffset) })
-	each(inFlightBatches, func(p *shares.PartitionInfo) int64 { return int64(p.Runs) })
-	each(acquisitionLockTimeouts, func(p *shares.PartitionInfo) int64 { return p.Expired })
+	each(inFlightMessages, func(p *share.PartitionInfo) int64 { return int64(p.EndOffset - p.StartOffset) })
+	each(inFlightBatches, func(p *share.PartitionInfo) int64 { return int64(p.Runs) })
+	each(acquisitionLockTimeouts, func(p *share.PartitionInfo) int64 { return p.Expired })
 }

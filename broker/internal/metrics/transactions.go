@@ -1,8 +1,8 @@
 package metrics
 
-import "moldau.dev/moldau/broker/internal/transactions"
+import "moldau.dev/moldau/broker/internal/txn"
 
-func writeTransactions(e *exposition, service *transactions.Service) {
+func writeTransactions(e *exposition, service *txn.Service) {
 	longest, mean := service.LoadTimes()
 	e.single(transactionLoadTimeMax, float64(longest.Milliseconds()))
 	e.single(transactionLoadTimeAvg, float64(mean.Milliseconds()))

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"moldau.dev/moldau/broker/internal/loglimit"
+	"moldau.dev/moldau/broker/internal/base/loglimit"
 )
 
 // Blame logs what is wrong with a client, with all that helps to find it: its address, and

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // anonymous is the principal before, or without, authentication.

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"moldau.dev/moldau/internal/race"
+	"moldau.dev/moldau/internal/base/race"
 )
 
 func TestIdleConnectionsAreClosed(t *testing.T) {

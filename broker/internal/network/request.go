@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/invariant"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/base/invariant"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Handler answers requests.

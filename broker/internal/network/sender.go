@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 const (

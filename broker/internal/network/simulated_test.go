@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/base/bubble"
 )
 
 // eachMemory runs a test in a bubble of testing/synctest, with a network in memory: over blocking

@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"moldau.dev/moldau/internal/ssl"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 // TLS is how a listener encrypts.

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
-	"moldau.dev/moldau/internal/sasl"
+	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/security/sasl"
 )
 
 // ErrNotDelivered is in the chain of every error that leaves no doubt: the node has

@@ -22,10 +22,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
-	"moldau.dev/moldau/internal/simnet"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 func TestOneConnectionCarriesAllRequests(t *testing.T) {

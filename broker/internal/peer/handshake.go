@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
-	"moldau.dev/moldau/internal/sasl"
+	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/security/sasl"
 )
 
 // versions are those that a node serves, by API key.

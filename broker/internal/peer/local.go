@@ -9,12 +9,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/controller"
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/broker/internal/throttle"
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/pause"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Local reaches the controller of this very process.
@@ -23,7 +23,7 @@ type Local struct {
 	// HungUp, if set before the first request, reports whether a broker has just closed its connections.
 	HungUp func(Process) bool
 	// Quotas, if set before the first request, bound how fast clients create and delete partitions.
-	Quotas *throttle.Manager
+	Quotas *quota.Manager
 }
 
 var _ Controller = (*Local)(nil)

@@ -17,9 +17,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/race"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
-	"moldau.dev/moldau/internal/race"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // onLoopback starts a server on a real socket, and a client that finds it there.

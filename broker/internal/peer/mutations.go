@@ -5,9 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/controller"
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/broker/internal/throttle"
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/quota"
 )
 
 // refusableSince has the first versions whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
@@ -17,10 +17,10 @@ var refusableSince = map[kmsg.Key]int16{kmsg.CreateTopics: 6, kmsg.DeleteTopics:
 // metered holds an operation to the caller's controller_mutation_rate.
 func (l *Local) metered(op quorum.Operation, caller Caller, req kmsg.Request) quorum.Operation {
 	since, mutates := refusableSince[kmsg.Key(req.Key())]
-	if !mutates || !l.Quotas.Has(throttle.Mutation) {
+	if !mutates || !l.Quotas.Has(quota.Mutation) {
 		return op
 	}
-	client := throttle.ClientOf(caller.Principal, caller.ClientID)
+	client := quota.ClientOf(caller.Principal, caller.ClientID)
 	return func(c *controller.Core, now time.Time) controller.Result {
 		var wait time.Duration
 		admit := func(partitions int) bool {

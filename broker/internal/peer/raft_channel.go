@@ -17,11 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"moldau.dev/moldau/broker/internal/quorum"
-	"moldau.dev/moldau/broker/internal/snapshot"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 const (

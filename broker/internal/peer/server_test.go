@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
-	"moldau.dev/moldau/internal/simnet"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

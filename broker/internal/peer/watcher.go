@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/pause"
 )
 
 // How a Watcher finds out. Three refusals in a tenth of a second are no listener that is opened

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 

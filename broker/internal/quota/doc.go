@@ -1,18 +1,12 @@
-// Package quota measures how fast something is used, and says how long whoever uses too much
-// has to wait.
+// Package quota holds clients to their quotas on one node.
 //
-// A Rate is a pure state machine without lock or clock. It counts in Windows, of which the
-// oldest is forgotten when a new one begins. The bound is not part of it: it may change at any
-// time, and holds for what was counted before.
+// A Manager follows the quotas in the metadata. It has a ledger for each Kind, and in it an account
+// for those who share a bound. It says how long a client has to wait; to tell the client, and not to
+// read its connection meanwhile, is the caller's business.
 //
-// What always holds:
-//   - a rate is that of all windows, also of those before the first use: who has been silent
-//     may use at once what the bound allows in that time;
-//   - what was used counts no longer than all windows last, however much it was;
-//   - nothing is allocated but by NewRate.
+// What always holds: a kind of which no quota is set costs one atomic load; only clients under a
+// quota have an account; and accounts are bounded, whatever names clients give themselves.
 //
-// A Bucket is the quota for what comes seldom and in heaps. Bounds say which quota a client has, and
-// with whom it is counted together. How it is made to wait is the caller's business.
-//
-// In Apache Kafka: Rate, SampledStat, TokenBucket, DefaultQuotaCallback, QuotaUtils.throttleTime. KIPs: 13, 55, 73, 599.
+// In Apache Kafka: ClientQuotaManager, ClientRequestQuotaManager, ControllerMutationQuotaManager,
+// ConnectionQuotas. KIPs: 13, 55, 124, 219, 599, 612.
 package quota

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/partition"
+	"moldau.dev/moldau/broker/internal/replica/partition"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/pause"
 )
 
 // Controller is what the leaders of partitions ask of the controller.

@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs/faultfs"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 func TestProduceWaitsForAllInSyncReplicas(t *testing.T) {

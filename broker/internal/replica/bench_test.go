@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // BenchmarkAppend is the life of a produce of one record, from its append until it

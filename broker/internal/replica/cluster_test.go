@@ -20,25 +20,25 @@ import (
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/configs"
-	"moldau.dev/moldau/broker/internal/api/data"
 	"moldau.dev/moldau/broker/internal/api/groups"
+	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/topics"
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/controller"
-	"moldau.dev/moldau/broker/internal/fetchsession"
-	"moldau.dev/moldau/broker/internal/logreport"
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/simnet"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/pause"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/simnet"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 const clusterID = "a-cluster"
@@ -332,7 +332,7 @@ func (b *broker) run() {
 
 func (b *broker) serve(m *replica.Manager, logger *slog.Logger) {
 	table := api.Table(api.Handlers{
-		Data:   &data.Handlers{Replicas: m, Sessions: fetchsession.NewCache(100), FetchMaxBytes: 10 << 20, Logger: logger},
+		Data:   &records.Handlers{Replicas: m, Sessions: fetchsession.NewCache(100), FetchMaxBytes: 10 << 20, Logger: logger},
 		Groups: &groups.Handlers{}, Topics: &topics.Handlers{}, Configs: &configs.Handlers{}, Cluster: &cluster.Handlers{},
 		Image: m.Image, ClusterID: clusterID, NodeID: b.id, KRaftVersion: func() int16 { return 1 },
 	})

@@ -7,9 +7,9 @@ import (
 	"io"
 	"slices"
 
-	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // CoordinatorLog is how coordinators use the partitions of their internal

@@ -6,12 +6,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/fetchsession"
-	"moldau.dev/moldau/broker/internal/partition"
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/broker/internal/purgatory"
-	"moldau.dev/moldau/broker/internal/readers"
+	"moldau.dev/moldau/broker/internal/base/purgatory"
+	"moldau.dev/moldau/broker/internal/replica/fetchsession"
+	"moldau.dev/moldau/broker/internal/replica/fetchstats"
+	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -111,7 +111,7 @@ func failed(err error) Fetched {
 type Fetch struct {
 	FetchParams
 	// Consumer is who fetches, unless a follower does.
-	Consumer readers.Fetcher
+	Consumer fetchstats.Fetcher
 	Wanted   []Wanted
 	// Results has the answer for each of Wanted, to be let go of with Release.
 	Results []Fetched

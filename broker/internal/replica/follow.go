@@ -4,11 +4,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/fetcher"
-	"moldau.dev/moldau/broker/internal/partition"
+	"moldau.dev/moldau/broker/internal/replica/fetcher"
+	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // follow has the partition fetched from its leader if that is another node, and from

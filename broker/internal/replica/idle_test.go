@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/internal/bubble"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // TestIdlePartition lets a partition to which nobody writes lose a follower, and get it back:

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"moldau.dev/moldau/broker/internal/logreport"
+	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 )

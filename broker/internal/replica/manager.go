@@ -11,14 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
 
-	"moldau.dev/moldau/broker/internal/logreport"
+	"moldau.dev/moldau/broker/internal/base/purgatory"
+	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/partition"
-	"moldau.dev/moldau/broker/internal/purgatory"
-	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/broker/internal/quota/rate"
+	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Options are what a Manager needs to know.
@@ -37,7 +37,7 @@ type Options struct {
 	// Fetch is how the partitions are fetched that this node follows.
 	Fetch FetchOptions
 	// ReplicationWindows and AlterLogDirsWindows are those of the quotas.
-	ReplicationWindows, AlterLogDirsWindows quota.Windows
+	ReplicationWindows, AlterLogDirsWindows rate.Windows
 	// AlterLogDirsThreads is how many logs are copied between log directories at a time, one at least.
 	AlterLogDirsThreads int
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs/faultfs"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 func TestTopicDeletedAndCreatedInOneChange(t *testing.T) {

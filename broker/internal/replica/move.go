@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/pause"
 )
 
 // move takes a replica to another log directory of this node (KIP-113). The log is copied while

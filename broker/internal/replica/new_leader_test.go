@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/controller"
+	"moldau.dev/moldau/broker/internal/kraft/controller"
 )
 
 // What a new leader appends is acknowledged at once, although its followers wait for records of

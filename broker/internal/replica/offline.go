@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/pause"
 )
 
 // offlineRetry is how often partitions without a log are tried again.

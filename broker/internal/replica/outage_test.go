@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // keepCache is a crash of the process alone: the kernel keeps what was written.

@@ -7,8 +7,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // consumerFetched has the partitions that were read remember by whom.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/fetchsession"
-	"moldau.dev/moldau/broker/internal/partition"
-	"moldau.dev/moldau/broker/internal/readers"
+	"moldau.dev/moldau/broker/internal/replica/fetchsession"
+	"moldau.dev/moldau/broker/internal/replica/fetchstats"
+	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -30,7 +30,7 @@ type Replica struct {
 	lag atomic.Int64
 	// sessions are those of fetchers that look here again when something has changed.
 	sessions fetchsession.Watchers
-	readers  readers.Table
+	readers  fetchstats.Table
 
 	// writing is shared by all who change the log, and theirs alone who replace it; above mu.
 	writing sync.RWMutex

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/fetcher"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/internal/kafka"
 )
 

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/quota"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // throttle bounds the bytes of all throttled replicas of this node together (KIP-73). The others
@@ -17,7 +17,7 @@ import (
 // In Apache Kafka: ReplicationQuotaManager.
 type throttle struct {
 	mu    sync.Mutex // Guards the fields below; leaf lock.
-	rate  *quota.Rate
+	rate  *rate.Rate
 	bound int64 // Bytes a second.
 }
 
@@ -25,8 +25,8 @@ type throttle struct {
 // its log directories.
 type throttles struct{ leader, follower, alterLogDirs *throttle }
 
-func newThrottle(w quota.Windows) *throttle {
-	return &throttle{rate: quota.NewRate(w), bound: math.MaxInt64}
+func newThrottle(w rate.Windows) *throttle {
+	return &throttle{rate: rate.NewRate(w), bound: math.MaxInt64}
 }
 
 func (t *throttle) set(bound int64) {

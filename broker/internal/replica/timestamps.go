@@ -2,7 +2,7 @@ package replica
 
 import (
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // Timestamps tells how old the committed records from each of these offsets on are. It reads the header of one batch

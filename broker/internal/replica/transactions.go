@@ -3,7 +3,7 @@ package replica
 import (
 	"iter"
 
-	"moldau.dev/moldau/broker/internal/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 

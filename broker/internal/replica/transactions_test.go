@@ -10,11 +10,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs/faultfs"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // abort appends so many transactions of one record, each of another producer, with their markers.

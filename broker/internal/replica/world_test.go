@@ -14,16 +14,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/producerstate"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/bubble"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs/faultfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

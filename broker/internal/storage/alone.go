@@ -6,11 +6,11 @@ import (
 	"math"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/broker/internal/segment"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Alone describes a log that no Manager looks after: nobody syncs it for flush.ms, deletes

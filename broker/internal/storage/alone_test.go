@@ -3,8 +3,8 @@ package storage
 import (
 	"testing"
 
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // A log needs no Manager, and then leaves the checkpoints of the log directory alone.

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs"
 )
 
 // TestPreallocatedIndexesAreCut opens what Apache Kafka leaves when it is killed:

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
 )
 
 func BenchmarkAppend(b *testing.B) {

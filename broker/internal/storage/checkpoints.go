@@ -5,8 +5,8 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/leaderepoch"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/internal/kafka"
 )
 

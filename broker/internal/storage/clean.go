@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"math"
 
-	"moldau.dev/moldau/broker/internal/compaction"
-	"moldau.dev/moldau/broker/internal/segment"
+	"moldau.dev/moldau/broker/internal/storage/compaction"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // ErrCleaningAborted says that a log was truncated, shortened, closed or given other rules while

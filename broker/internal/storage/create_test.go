@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // A partition whose directory cannot be used says which one that is, and what to do.

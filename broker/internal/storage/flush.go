@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/leaderepoch"
-	"moldau.dev/moldau/broker/internal/segment"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs"
 )
 
 // groupCommit gathers who waits for a sync of one log. A log has at most one

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/broker/internal/segment"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
 )
 

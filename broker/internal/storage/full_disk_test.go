@@ -9,11 +9,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/faultfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // powerFailures gives what a power failure before any change to the disk may leave while do

@@ -4,7 +4,7 @@ import (
 	"context"
 	"path/filepath"
 
-	"moldau.dev/moldau/internal/vfs"
+	"moldau.dev/moldau/internal/base/vfs"
 )
 
 // LosslessFile is the empty file that marks a partition's directory as lossless. Apache Kafka ignores it.

@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/faultfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // A partition costs the same among many as among few: no descriptor for each, and no sync.

@@ -11,12 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"pgregory.net/rapid"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs/faultfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // world compares a log with a slice of batches in memory, across restarts,

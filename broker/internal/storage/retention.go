@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/segment"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // A segment is deleted in three steps, which many logs do together. Retention moves the log

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"moldau.dev/moldau/broker/internal/segment"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
 )
 

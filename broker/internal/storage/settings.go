@@ -3,10 +3,10 @@ package storage
 import (
 	"math"
 
-	"moldau.dev/moldau/broker/internal/segment"
-	"moldau.dev/moldau/internal/compress"
-	"moldau.dev/moldau/internal/config"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // settings is a topic's configuration in the form that a log uses. It is

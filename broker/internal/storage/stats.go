@@ -4,9 +4,9 @@ import (
 	"io/fs"
 	"sync/atomic"
 
-	"moldau.dev/moldau/broker/internal/histogram"
+	"moldau.dev/moldau/broker/internal/base/histogram"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // Loading tells how far Open is. The zero value is ready to use.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/broker/internal/segment"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/faultfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // TestTraces shows the order of what changes the disk: writes, syncs, renames

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // A flusher that meets a truncation finishes it, but not before it has begun as a whole: it would

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // twoDirs formats /a and /b, and gives a function that writes a durable record to one of them.

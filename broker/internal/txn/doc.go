@@ -1,25 +1,19 @@
-// Package txn has the decisions of the transaction coordinator: which producer owns a
-// transactional id, which partitions its transaction has, and how that ends.
+// Package txn is a broker's part in transactions: the shell around the decisions of
+// package txn, and what the leader of a partition does for them.
 //
-// An id lives in the partition of __transaction_state that it hashes to. A Shard is the pure state
-// machine of one such partition, which a coordinator.Runtime loads and runs; each Record holds the
-// whole Transaction of one id. The traces in testdata are the specification.
+// As a coordinator, Service runs the shards of __transaction_state (service.go) and delivers the
+// markers of what they have decided (delivery.go). As a leader it asks the coordinator before it
+// takes a transaction's first batch (verify.go), writes markers (markers.go), and ends
+// transactions that no coordinator knows of (hanging.go). What is for another broker goes there
+// in batches (courier.go); what is for this one is a call.
 //
-//	InitProducerId      AddPartitions        EndTxn                   markers written
-//	──────────► Empty ──────────► Ongoing ──────────► PrepareCommit ──────────► CompleteCommit
-//	                                 └──────────────► PrepareAbort ───────────► CompleteAbort
-//	                             EndTxn, time-out, InitProducerId
+// What always holds: markers are sent until they are committed, their partition is deleted, or the
+// shard is given up; a request that meets a transaction that is ending waits for it, for a bounded time;
+// a leader ends a transaction by itself only when the coordinators of all partitions have said
+// that none of them will.
 //
-// From the two complete states it goes on as from Empty.
+// There is a goroutine for each transaction whose markers are on their way, and for each
+// connection whose Produce is being verified. Requests are not authorised here.
 //
-// What always holds: markers are asked for only when the decision is committed, and again by
-// whoever loads it, until all are written; nothing else happens to an id meanwhile; an open
-// transaction has a timer; an abort that its producer has not asked for raises the producer
-// epoch; the largest epoch is for markers, and given to nobody.
-//
-// Package transactions waits, delivers the markers, and is the side of the partitions' leaders.
-//
-// KIPs: 98, 360 (recovery), 664 (listing), 890 (transaction version 2), 994 and 1152 (filters).
-//
-// In Apache Kafka: TransactionCoordinator, TransactionStateManager, TransactionMetadata, TransactionLog.
+// In Apache Kafka: TransactionCoordinator, TransactionMarkerChannelManager, AddPartitionsToTxnManager.
 package txn

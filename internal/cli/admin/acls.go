@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/kafka/acl"
 )
 
 func newACLs(env *cmdline.Env) *cobra.Command {

@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 func (t *tool) newACLsExplain() *cobra.Command {

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/kafka/acl"
 )
 
 // New gives the commands of this package.

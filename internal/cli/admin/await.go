@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/pause"
 )
 
 const (

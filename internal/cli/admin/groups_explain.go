@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/cli/lag"
+	"moldau.dev/moldau/internal/client/lag"
 )
 
 func (t *tool) newGroupsExplain() *cobra.Command {

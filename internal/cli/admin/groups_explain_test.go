@@ -17,10 +17,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/cli/lag"
-	"moldau.dev/moldau/internal/pause"
+	"moldau.dev/moldau/internal/client/lag"
 	"moldau.dev/moldau/moldautest"
 )
 

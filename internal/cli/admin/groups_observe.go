@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/cli/lag"
 	"moldau.dev/moldau/internal/client"
-	"moldau.dev/moldau/internal/observed"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/client/lag"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 const (

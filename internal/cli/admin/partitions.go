@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/cli/placement"
+	"moldau.dev/moldau/internal/client/placement"
 )
 
 func newPartitions(env *cmdline.Env) *cobra.Command {

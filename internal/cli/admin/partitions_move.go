@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/cli/placement"
-	"moldau.dev/moldau/internal/pause"
+	"moldau.dev/moldau/internal/client/placement"
 )
 
 func (t *tool) newPartitionsMove() *cobra.Command {

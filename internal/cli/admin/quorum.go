@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/pause"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 func newQuorum(env *cmdline.Env) *cobra.Command {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/moldautest"
 )

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/sasl"
-	"moldau.dev/moldau/internal/scram"
+	"moldau.dev/moldau/internal/security/sasl"
+	"moldau.dev/moldau/internal/security/scram"
 )
 
 func newTokens(env *cmdline.Env) *cobra.Command {

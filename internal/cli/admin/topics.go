@@ -11,7 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol/cleanertag"
+	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
 )
 
 func newTopics(env *cmdline.Env) *cobra.Command {

@@ -12,7 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol/cleanertag"
+	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
 )
 
 func (t *tool) newTopicsDescribe() *cobra.Command {

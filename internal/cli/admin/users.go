@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/scram"
+	"moldau.dev/moldau/internal/security/scram"
 )
 
 func newUsers(env *cmdline.Env) *cobra.Command {

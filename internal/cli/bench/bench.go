@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/internal/bench"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/loadgen"
 )
 
 // New gives the commands of this package.
@@ -46,9 +46,9 @@ type session struct {
 	connection *cmdline.Connection
 	output     *cmdline.Output
 
-	topic    bench.Topic
+	topic    loadgen.Topic
 	configs  []string
-	window   bench.Window
+	window   loadgen.Window
 	bytes    cmdline.Size
 	maxBytes cmdline.Size
 	// forNewTopic are the given flags that apply only if the run creates the topic.
@@ -143,13 +143,13 @@ func positive(numbers map[string]int) error {
 }
 
 // run runs a load on the cluster, or on two in turns, and writes what came out.
-func (s *session) run(ctx context.Context, load func(*bench.Cluster, bench.Topic, bench.Window) (*bench.Result, error)) error {
+func (s *session) run(ctx context.Context, load func(*loadgen.Cluster, loadgen.Topic, loadgen.Window) (*loadgen.Result, error)) error {
 	defer runtime.KeepAlive(cmdline.NewBallast(ballast))
 	progress := s.env.NewProgress()
 	defer progress.Done()
-	measured := func(_ context.Context, c *bench.Cluster) (*bench.Result, error) {
+	measured := func(_ context.Context, c *loadgen.Cluster) (*loadgen.Result, error) {
 		window := s.window
-		window.Progress = func(p bench.Progress) { progress.Update("%s", s.progressLine(c, p)) }
+		window.Progress = func(p loadgen.Progress) { progress.Update("%s", s.progressLine(c, p)) }
 		return load(c, s.topic, window)
 	}
 	a, err := s.open(ctx, nil, s.pids)
@@ -171,7 +171,7 @@ func (s *session) run(ctx context.Context, load func(*bench.Cluster, bench.Topic
 		return err
 	}
 	defer b.Close()
-	comparison, err := bench.Compare(ctx, a, b, s.rounds, measured, func(round int, c *bench.Cluster) {
+	comparison, err := loadgen.Compare(ctx, a, b, s.rounds, measured, func(round int, c *loadgen.Cluster) {
 		progress.Update("round %d of %d on %s", round+1, s.rounds, name(c))
 	})
 	progress.Done()
@@ -199,7 +199,7 @@ func (s *session) noteExistingTopic(ctx context.Context) {
 }
 
 // open connects to the cluster of the command line, or to that of other brokers.
-func (s *session) open(ctx context.Context, brokers []string, pids []int) (*bench.Cluster, error) {
+func (s *session) open(ctx context.Context, brokers []string, pids []int) (*loadgen.Cluster, error) {
 	options, err := s.connection.Options()
 	if err != nil {
 		return nil, err
@@ -207,7 +207,7 @@ func (s *session) open(ctx context.Context, brokers []string, pids []int) (*benc
 	if len(brokers) > 0 {
 		options = append(options, seeds(brokers))
 	}
-	c, err := bench.Open(ctx, bench.Config{Options: options, PIDs: pids})
+	c, err := loadgen.Open(ctx, loadgen.Config{Options: options, PIDs: pids})
 	if err != nil {
 		return nil, s.connection.Explain(err)
 	}
@@ -215,10 +215,10 @@ func (s *session) open(ctx context.Context, brokers []string, pids []int) (*benc
 }
 
 // name is what a cluster is called in the output.
-func name(c *bench.Cluster) string { return strings.Join(c.Info().Bootstrap, ",") }
+func name(c *loadgen.Cluster) string { return strings.Join(c.Info().Bootstrap, ",") }
 
 // progressLine tells of a run on one line.
-func (s *session) progressLine(c *bench.Cluster, p bench.Progress) string {
+func (s *session) progressLine(c *loadgen.Cluster, p loadgen.Progress) string {
 	line := fmt.Sprintf("%s  %s", name(c), cmdline.Duration(p.Elapsed.Truncate(time.Second)))
 	if p.Total > 0 {
 		line += " of " + cmdline.Duration(p.Total)

@@ -3,8 +3,8 @@ package bench
 import (
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/internal/bench"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/loadgen"
 )
 
 func newConsume(env *cmdline.Env) *cobra.Command {
@@ -20,7 +20,7 @@ first; one that holds records is read as it is.`,
 		Args: cmdline.Args(0, 0),
 	}
 	s := newSession(env, cmd)
-	var o bench.ConsumeOptions
+	var o loadgen.ConsumeOptions
 	fetch, fill, recordSize, batchSize := cmdline.Size(1<<20), cmdline.Size(1<<30), cmdline.Size(1<<10), cmdline.Size(64<<10)
 	flags := cmd.Flags()
 	flags.IntVarP(&o.Consumers, "consumers", "c", 8, "consumers that fetch at the same time")
@@ -40,7 +40,7 @@ first; one that holds records is read as it is.`,
 			return err
 		}
 		o.FetchBytes, o.Fill, o.RecordSize, o.BatchSize = int(fetch), int64(fill), int(recordSize), int(batchSize)
-		return s.run(cmd.Context(), func(c *bench.Cluster, t bench.Topic, w bench.Window) (*bench.Result, error) {
+		return s.run(cmd.Context(), func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
 			o := o
 			o.Topic, o.Window = t, w
 			return c.Consume(cmd.Context(), o)

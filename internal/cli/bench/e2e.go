@@ -3,8 +3,8 @@ package bench
 import (
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/internal/bench"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/loadgen"
 )
 
 func newEndToEnd(env *cmdline.Env) *cobra.Command {
@@ -19,7 +19,7 @@ every record that had to wait for it.`,
 		Args: cmdline.Args(0, 0),
 	}
 	s := newSession(env, cmd)
-	var o bench.EndToEndOptions
+	var o loadgen.EndToEndOptions
 	var acks string
 	recordSize, batchSize := cmdline.Size(1<<10), cmdline.Size(64<<10)
 	flags := cmd.Flags()
@@ -45,14 +45,14 @@ every record that had to wait for it.`,
 			return cmdline.Usagef("--acks 0: an end-to-end run waits for what was acknowledged; want all or 1")
 		case o.Rate <= 0:
 			return cmdline.Usagef("--rate %v: want a number above 0", o.Rate)
-		case recordSize < bench.MinEndToEndRecord:
-			return cmdline.Usagef("--record-size %d: want %d bytes at least, for the time that a record carries", recordSize, bench.MinEndToEndRecord)
+		case recordSize < loadgen.MinEndToEndRecord:
+			return cmdline.Usagef("--record-size %d: want %d bytes at least, for the time that a record carries", recordSize, loadgen.MinEndToEndRecord)
 		}
 		if err := positive(map[string]int{"producers": o.Producers, "consumers": o.Consumers, "in-flight": o.InFlight}); err != nil {
 			return err
 		}
 		o.RecordSize, o.BatchSize = int(recordSize), int(batchSize)
-		return s.run(cmd.Context(), func(c *bench.Cluster, t bench.Topic, w bench.Window) (*bench.Result, error) {
+		return s.run(cmd.Context(), func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
 			o := o
 			o.Topic, o.Window = t, w
 			return c.EndToEnd(cmd.Context(), o)

@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"strings"
 
-	"moldau.dev/moldau/internal/bench"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/loadgen"
 )
 
 // writeResult writes a result for a person.
-func (s *session) writeResult(r *bench.Result) error {
+func (s *session) writeResult(r *loadgen.Result) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Throughput", listed(throughput(r.BytesPerSecond()), thousands(r.RequestsPerSecond())+" requests/s", thousands(r.RecordsPerSecond())+" records/s"))
 	if r.Transactions > 0 {
@@ -42,7 +42,7 @@ func (s *session) writeResult(r *bench.Result) error {
 const saturated = 0.9
 
 // notes tell what a reader of the numbers has to know.
-func notes(r *bench.Result) []string {
+func notes(r *loadgen.Result) []string {
 	var notes []string
 	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 	how := "as fast as answers came, so latencies are those of a saturated cluster; see --rate"
@@ -50,7 +50,7 @@ func notes(r *bench.Result) []string {
 		how = "at a fixed rate; latencies count from when a record or request was due"
 	}
 	add("%s on %s, %.1f s: %s.", r.Scenario, strings.Join(r.Cluster.Bootstrap, ","), r.Seconds, how)
-	if r.Ended == bench.EndedByLimit {
+	if r.Ended == loadgen.EndedByLimit {
 		add("It ended early at the limit of bytes: see --max-bytes.")
 	}
 	const late = 0.1
@@ -67,7 +67,7 @@ func notes(r *bench.Result) []string {
 }
 
 // writeComparison writes what two clusters gave for a person.
-func (s *session) writeComparison(a, b *bench.Cluster, c *bench.Comparison) error {
+func (s *session) writeComparison(a, b *loadgen.Cluster, c *loadgen.Comparison) error {
 	t := cmdline.NewTable(s.env, "METRIC", "UNIT", ">A", "A MIN … MAX", ">B", "B MIN … MAX", ">A : B")
 	for _, m := range c.Metrics {
 		t.Row(m.Name, m.Unit, significant(m.A.Median), spread(m.A), significant(m.B.Median), spread(m.B), s.verdict(m))
@@ -80,7 +80,7 @@ func (s *session) writeComparison(a, b *bench.Cluster, c *bench.Comparison) erro
 }
 
 // verdict is the ratio, coloured by whether A is better.
-func (s *session) verdict(m bench.Metric) string {
+func (s *session) verdict(m loadgen.Metric) string {
 	if m.Ratio == 0 {
 		return ""
 	}
@@ -96,7 +96,7 @@ func (s *session) verdict(m bench.Metric) string {
 	}
 }
 
-func spread(s bench.Spread) string { return significant(s.Min) + " … " + significant(s.Max) }
+func spread(s loadgen.Spread) string { return significant(s.Min) + " … " + significant(s.Max) }
 
 // listed writes what there is of some numbers.
 func listed(numbers ...string) string {

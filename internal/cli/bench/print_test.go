@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"moldau.dev/moldau/internal/bench"
+	"moldau.dev/moldau/internal/client/loadgen"
 )
 
 func TestNumbersForPeople(t *testing.T) {
@@ -26,24 +26,24 @@ func TestNumbersForPeople(t *testing.T) {
 }
 
 func TestNotesTellWhatSpoilsTheNumbers(t *testing.T) {
-	result := func(change func(*bench.Result)) *bench.Result {
-		r := &bench.Result{
-			Scenario: "produce", Seconds: 10, Ended: bench.EndedByDuration, Cluster: bench.ClusterInfo{Bootstrap: []string{"a:9092"}},
-			Load: bench.LoadInfo{MaxProcs: 2, CPUSeconds: 5}, Latency: &bench.Latency{},
+	result := func(change func(*loadgen.Result)) *loadgen.Result {
+		r := &loadgen.Result{
+			Scenario: "produce", Seconds: 10, Ended: loadgen.EndedByDuration, Cluster: loadgen.ClusterInfo{Bootstrap: []string{"a:9092"}},
+			Load: loadgen.LoadInfo{MaxProcs: 2, CPUSeconds: 5}, Latency: &loadgen.Latency{},
 		}
 		change(r)
 		return r
 	}
 	for _, test := range []struct {
 		name   string
-		change func(*bench.Result)
+		change func(*loadgen.Result)
 		want   string
 	}{
-		{"nothing", func(*bench.Result) {}, ""},
-		{"byte limit", func(r *bench.Result) { r.Ended = bench.EndedByLimit }, "--max-bytes"},
-		{"rate", func(r *bench.Result) { r.Latency.Corrected, r.BehindSeconds = true, 3.2 }, "3.2 s behind"},
-		{"missing", func(r *bench.Result) { r.Missing = 7 }, "7 records"},
-		{"load", func(r *bench.Result) { r.Load.CPUSeconds = 19 }, "all its processors"},
+		{"nothing", func(*loadgen.Result) {}, ""},
+		{"byte limit", func(r *loadgen.Result) { r.Ended = loadgen.EndedByLimit }, "--max-bytes"},
+		{"rate", func(r *loadgen.Result) { r.Latency.Corrected, r.BehindSeconds = true, 3.2 }, "3.2 s behind"},
+		{"missing", func(r *loadgen.Result) { r.Missing = 7 }, "7 records"},
+		{"load", func(r *loadgen.Result) { r.Load.CPUSeconds = 19 }, "all its processors"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			all := notes(result(test.change))

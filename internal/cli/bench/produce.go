@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/bench"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/compress"
+	"moldau.dev/moldau/internal/client/loadgen"
+	"moldau.dev/moldau/internal/kafka/compress"
 )
 
 // seeds names the brokers of a cluster.
@@ -18,7 +18,7 @@ func seeds(brokers []string) kgo.Opt { return kgo.SeedBrokers(brokers...) }
 // produceFlags are the flags of a load of Produce requests.
 type produceFlags struct {
 	*session
-	options     bench.ProduceOptions
+	options     loadgen.ProduceOptions
 	recordSize  cmdline.Size
 	batchSize   cmdline.Size
 	acks        string
@@ -45,7 +45,7 @@ that are encoded once, several requests ahead of their answers.`,
 	cmd.Flags().IntVar(&f.options.BatchesPerRequest, "batches-per-request", 1, "how many partitions one request writes to")
 	cmd.Flags().StringVarP(&f.codec, "compression", "z", "none", "`codec`: none, gzip, snappy, lz4 or zstd")
 	_ = cmd.RegisterFlagCompletionFunc("compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
-	cmd.RunE = f.runE(bench.ScenarioProduce)
+	cmd.RunE = f.runE(loadgen.ScenarioProduce)
 	return cmd
 }
 
@@ -63,7 +63,7 @@ send them that wait for each record or write seldom.`,
 	}
 	f := &produceFlags{session: newSession(env, cmd), codec: compress.None.String()}
 	f.common(cmd, 64, 1, 100)
-	cmd.RunE = f.runE(bench.ScenarioRequests)
+	cmd.RunE = f.runE(loadgen.ScenarioRequests)
 	return cmd
 }
 
@@ -86,7 +86,7 @@ func (f *produceFlags) runE(scenario string) func(*cobra.Command, []string) erro
 		if err := f.resolve(cmd); err != nil {
 			return err
 		}
-		return f.run(cmd.Context(), func(c *bench.Cluster, t bench.Topic, w bench.Window) (*bench.Result, error) {
+		return f.run(cmd.Context(), func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
 			o := f.options
 			o.Topic, o.Window = t, w
 			return c.Produce(cmd.Context(), scenario, o)
@@ -107,7 +107,7 @@ func (f *produceFlags) resolve(cmd *cobra.Command) error {
 	if err != nil {
 		return cmdline.Usagef("--compression %s: want none, gzip, snappy, lz4 or zstd", f.codec)
 	}
-	f.options.Acks, f.options.Codec = acks, bench.Codec(codec)
+	f.options.Acks, f.options.Codec = acks, loadgen.Codec(codec)
 	f.options.RecordSize, f.options.BatchSize = int(f.recordSize), int(f.batchSize)
 	if cmd.Flags().Changed("transaction") {
 		if f.transaction < 0 || acks != -1 {

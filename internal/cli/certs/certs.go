@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/ssl"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 const (

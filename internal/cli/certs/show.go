@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/ssl"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 // shown is one certificate, in JSON.

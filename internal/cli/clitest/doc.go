@@ -1,5 +1,5 @@
 // Package clitest runs the scripts of the command line, against a broker of the
-// caller's: package cli does it with Moldau, test/compat with Apache Kafka, and
+// caller's: package cli does it with Moldau, test/interop/compat with Apache Kafka, and
 // what the commands print must be the same.
 //
 // A script (testscript, *.txtar) runs `moldau` in a process of its own, with

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/ssl"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 // Explain turns an error of a client of this connection into one that names the

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strings"
 
-	"moldau.dev/moldau/internal/config"
-	"moldau.dev/moldau/internal/sasl"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/sasl"
 )
 
 // loginProperties are those about SASL, which are a node's too.

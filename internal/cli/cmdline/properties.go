@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Property is a client property by Kafka's name.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/internal/web"
+	"moldau.dev/moldau/internal/service"
 )
 
 // Registry is how a command reaches a schema registry: by its flag, and by the properties of its
@@ -63,7 +63,7 @@ func NewRegistry(conn *Connection, cmd *cobra.Command) *Registry {
 }
 
 // Ask sends a request of Confluent's API, with JSON or nil, and reads the answer into out. A refusal
-// has a *web.Error in its chain.
+// has a *service.Error in its chain.
 func (r *Registry) Ask(ctx context.Context, method, target string, body []byte, out any) error {
 	s, err := r.conn.settings()
 	if err != nil {
@@ -104,7 +104,7 @@ func (r *Registry) send(ctx context.Context, s *settings, method, target string,
 		return fmt.Errorf("cannot reach the schema registry: %w", err)
 	}
 	defer resp.Body.Close()
-	response := web.Answer{Status: resp.StatusCode}
+	response := service.Answer{Status: resp.StatusCode}
 	if response.Body, err = io.ReadAll(resp.Body); err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (r *Registry) send(ctx context.Context, s *settings, method, target string,
 
 // statusOf returns the HTTP status with which the registry refused a request, or 0 for any other error.
 func statusOf(err error) int {
-	if refusal := (*web.Error)(nil); errors.As(err, &refusal) {
+	if refusal := (*service.Error)(nil); errors.As(err, &refusal) {
 		return refusal.Status()
 	}
 	return 0

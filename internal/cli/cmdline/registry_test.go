@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/internal/registry"
-	"moldau.dev/moldau/internal/web"
-	"moldau.dev/moldau/internal/web/webtest"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/registry"
+	"moldau.dev/moldau/internal/service/servicetest"
 )
 
 func TestWhichRegistryGetsTheLoginOfTheCluster(t *testing.T) {
@@ -51,8 +51,8 @@ func TestWhichRegistryGetsTheLoginOfTheCluster(t *testing.T) {
 }
 
 func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
-	a := webtest.Start(t, web.Services{Registry: registry.Open}, 1)[0]
-	b := webtest.Start(t, web.Services{Registry: registry.Open}, 1)[0]
+	a := servicetest.Start(t, service.Services{Registry: registry.Open}, 1)[0]
+	b := servicetest.Start(t, service.Services{Registry: registry.Open}, 1)[0]
 	anonymous := httptest.NewServer(http.NotFoundHandler()) // A registry that reports no cluster ID.
 	defer anonymous.Close()
 	fileOfA := filepath.Join(t.TempDir(), "a.properties")

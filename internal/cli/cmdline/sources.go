@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode"
 
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // origin says where the address of a cluster or of a registry came from.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"moldau.dev/moldau/internal/ssl"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 const identification = "ssl.endpoint.identification.algorithm"

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/registry/catalog"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
 func (t *tool) newList() *cobra.Command {

@@ -7,13 +7,13 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/registry"
-	"moldau.dev/moldau/internal/web"
-	"moldau.dev/moldau/internal/web/webtest"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/registry"
+	"moldau.dev/moldau/internal/service/servicetest"
 )
 
 func TestALifeOfASubject(t *testing.T) {
-	node := webtest.Start(t, web.Services{Registry: registry.Open}, 1)[0]
+	node := servicetest.Start(t, service.Services{Registry: registry.Open}, 1)[0]
 	for _, step := range []struct{ line, in, want string }{
 		{"register money -", `{"type":"fixed","name":"Money","size":8}`, "version 1 of money, with the id 1"},
 		{"register a/b - --reference Money=money --metadata owner=me", `["Money"]`, "version 1 of a/b, with the id 2"},

@@ -11,12 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/telemetry"
+	"moldau.dev/moldau/broker/internal/clientmetrics"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 // Handlers serve the APIs of client telemetry.
-type Handlers struct{ Telemetry *telemetry.Manager }
+type Handlers struct{ Telemetry *clientmetrics.Manager }
 
 // Wanted tells whether the APIs are advertised; nil Handlers are not.
 func (h *Handlers) Wanted() bool { return h != nil && h.Telemetry.Wanted() }
@@ -31,10 +31,10 @@ func (h *Handlers) PushTelemetry(ctx context.Context, rc *request.Context, req *
 	return req.ResponseKind().(*kmsg.PushTelemetryResponse), h.Telemetry.Push(ctx, clientOf(rc, req.ClientInstanceID), req)
 }
 
-func clientOf(rc *request.Context, instanceID kafka.UUID) telemetry.Client {
+func clientOf(rc *request.Context, instanceID kafka.UUID) clientmetrics.Client {
 	software := rc.Conn.Software()
 	_, port, _ := net.SplitHostPort(rc.Conn.RemoteAddr().String()) // Not every network has ports.
-	return telemetry.Client{
+	return clientmetrics.Client{
 		InstanceID: instanceID, ID: rc.ClientID, SoftwareName: software.Name, SoftwareVersion: software.Version,
 		Address: strings.TrimPrefix(rc.ClientHost, "/"), Port: port, Principal: rc.Principal,
 	}

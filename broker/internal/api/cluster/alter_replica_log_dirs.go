@@ -9,7 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // AlterReplicaLogDirs has replicas of this broker begin to move to other log directories (KIP-113);

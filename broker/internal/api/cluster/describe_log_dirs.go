@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol/cleanertag"
+	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
 )
 
 // DescribeLogDirs tells the log directories of this node, how full they are,

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/cleaner"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/internal/kafka"
 )
 

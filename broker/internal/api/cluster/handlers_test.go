@@ -16,9 +16,9 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 func image(t *testing.T, records ...metadata.Record) *metadata.Image {

@@ -11,9 +11,9 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 func nodeName(id kafka.NodeID) string { return strconv.Itoa(int(id)) }

@@ -9,8 +9,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Handlers serve the config APIs. Their fields are set once, before serving.

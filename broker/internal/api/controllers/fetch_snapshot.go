@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/snapshot"
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // snapshotEndpoints is the version of FetchSnapshot that tells where the leader is (KIP-853).

@@ -7,10 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/broker/internal/quorum"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Handlers serve the APIs of controllers. Their fields are set once, before serving.

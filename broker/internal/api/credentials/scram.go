@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/internal/scram"
+	"moldau.dev/moldau/internal/security/scram"
 )
 
 // DescribeUserScramCredentials tells mechanisms and iterations of the users named, or of all.

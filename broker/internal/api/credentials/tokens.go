@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/controller"
+	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/protocol"
-	"moldau.dev/moldau/internal/scram"
+	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/security/scram"
 )
 
 // checkLogin lets only those deal with tokens who have shown more than a token: else one could

@@ -15,16 +15,16 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/broker/internal/transactions"
+	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Handlers serve the group APIs. Their fields are set once, before serving.
 type Handlers struct {
 	Groups       *group.Service
-	Transactions *transactions.Service
+	Transactions *txn.Service
 	// Image gives the newest metadata.
 	Image func() *metadata.Image
 	// CoordinatorTopics names the internal topic of each coordinator that

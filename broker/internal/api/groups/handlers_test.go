@@ -18,9 +18,9 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/bubble"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 var (

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // told gives code and message: in these APIs every error has both.
@@ -60,7 +60,7 @@ func (h *Handlers) sharedTopics(ctx context.Context, rc *request.Context, id str
 type shareOffset = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
 
 func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, asked *kmsg.DescribeShareGroupOffsetsRequestGroup) []kmsg.DescribeShareGroupOffsetsResponseGroupTopic {
-	image, existing := h.Image(), map[modern.Partition]kafka.TopicPartition{}
+	image, existing := h.Image(), map[common.Partition]kafka.TopicPartition{}
 	topics := make([]kmsg.DescribeShareGroupOffsetsResponseGroupTopic, len(asked.Topics))
 	for i, t := range asked.Topics {
 		topics[i].Topic = t.Topic
@@ -73,14 +73,14 @@ func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, asked 
 		for _, none.Partition = range t.Partitions {
 			topics[i].Partitions = append(topics[i].Partitions, none)
 			if known && topic.Partition(none.Partition) != nil {
-				existing[modern.Partition{TopicID: topic.ID, Index: none.Partition}] = kafka.TopicPartition{Topic: t.Topic, Partition: none.Partition}
+				existing[common.Partition{TopicID: topic.ID, Index: none.Partition}] = kafka.TopicPartition{Topic: t.Topic, Partition: none.Partition}
 			}
 		}
 	}
 	progress := h.shareProgress(ctx, asked.GroupID, existing)
 	for _, t := range topics {
 		for i, p := range t.Partitions {
-			if offset, ok := progress[modern.Partition{TopicID: t.TopicID, Index: p.Partition}]; ok {
+			if offset, ok := progress[common.Partition{TopicID: t.TopicID, Index: p.Partition}]; ok {
 				t.Partitions[i] = offset
 			}
 		}
@@ -92,15 +92,15 @@ func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, asked 
 //
 // Differs from Kafka: where the share coordinator cannot be asked DescribeShareGroupOffsets has the error.
 // Kafka answers as if the group had no offset.
-func (h *Handlers) shareProgress(ctx context.Context, id string, partitions map[modern.Partition]kafka.TopicPartition) map[modern.Partition]shareOffset {
-	summaries := h.Groups.ShareSummaries(ctx, id, modern.NewAssignment(slices.Collect(maps.Keys(partitions))))
+func (h *Handlers) shareProgress(ctx context.Context, id string, partitions map[common.Partition]kafka.TopicPartition) map[common.Partition]shareOffset {
+	summaries := h.Groups.ShareSummaries(ctx, id, common.NewAssignment(slices.Collect(maps.Keys(partitions))))
 	var begun []kafka.TopicPartition
 	for p, s := range summaries {
 		if s.ErrorCode == 0 && s.StartOffset >= 0 && s.DeliveryCompleteCount >= 0 {
 			begun = append(begun, partitions[p])
 		}
 	}
-	ends, progress := h.ends(ctx, begun), map[modern.Partition]shareOffset{}
+	ends, progress := h.ends(ctx, begun), map[common.Partition]shareOffset{}
 	for p, s := range summaries {
 		o := shareOffset{Partition: p.Index, StartOffset: s.StartOffset, LeaderEpoch: s.LeaderEpoch, Lag: -1}
 		switch end, asked := ends[partitions[p]]; {
@@ -134,7 +134,7 @@ func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Conte
 	if err := h.mayShare(rc, kmsg.ACLOperationRead, req.GroupID); err != nil {
 		return nil, err
 	}
-	resp, offsets := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse), map[modern.Partition]int64{}
+	resp, offsets := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse), map[common.Partition]int64{}
 	for _, t := range req.Topics {
 		rt := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
 		topic, refused := h.readable(rc, t.Topic)
@@ -149,7 +149,7 @@ func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Conte
 			case topic.Partition(p.Partition) == nil:
 				rp.ErrorCode, rp.ErrorMessage = told(kerr.UnknownTopicOrPartition)
 			default:
-				offsets[modern.Partition{TopicID: topic.ID, Index: p.Partition}] = max(p.StartOffset, -1)
+				offsets[common.Partition{TopicID: topic.ID, Index: p.Partition}] = max(p.StartOffset, -1)
 			}
 			rt.Partitions = append(rt.Partitions, rp)
 		}
@@ -162,7 +162,7 @@ func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Conte
 	for _, t := range resp.Topics {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.ErrorCode == 0 {
-				p.ErrorCode, p.ErrorMessage = told(outcome[modern.Partition{TopicID: t.TopicID, Index: p.Partition}])
+				p.ErrorCode, p.ErrorMessage = told(outcome[common.Partition{TopicID: t.TopicID, Index: p.Partition}])
 			}
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/group/streams"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // StreamsGroupHeartbeat serves the API, and has the group's internal topics created in the client's name.

@@ -10,9 +10,9 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/coordinator"
-	"moldau.dev/moldau/broker/internal/transactions"
+	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // TxnOffsetCommit commits offsets as a part of a transaction. Topics are named, from version 6 on by
@@ -83,9 +83,9 @@ func (h *Handlers) commitVerified(ctx context.Context, rc *request.Context, req 
 		return refuse(kerr.InvalidProducerEpoch)
 	}
 	tp := h.Groups.PartitionOf(req.Group)
-	w := transactions.Write{
+	w := txn.Write{
 		Request: rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), KnowsAbortable: req.Version >= 4,
-		Batches: map[kafka.TopicPartition]transactions.Batch{tp: {}},
+		Batches: map[kafka.TopicPartition]txn.Batch{tp: {}},
 	}
 	verified := make(chan struct{})
 	h.Transactions.Verify(ctx, &w, func() { close(verified) })

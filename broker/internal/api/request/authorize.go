@@ -4,9 +4,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/acl"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Resource is something on which clients have rights.

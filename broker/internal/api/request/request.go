@@ -36,9 +36,9 @@ import (
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota"
-	"moldau.dev/moldau/broker/internal/throttle"
+	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Anonymous is the principal of clients of a listener without authentication.
@@ -83,7 +83,7 @@ type Node struct {
 	// Authorizer decides what clients may do; nil allows everything.
 	Authorizer Authorizer
 	// Quotas hold clients to their quotas; nil is none.
-	Quotas *throttle.Manager
+	Quotas *quota.Manager
 	// Logger is told of requests that failed; it may be nil.
 	Logger *slog.Logger
 }
@@ -101,7 +101,7 @@ func (rc *Context) Endpoint(b *metadata.Broker) (endpoint metadata.Endpoint, ok 
 }
 
 // Client gives whom quotas go by.
-func (rc *Context) Client() quota.Client { return throttle.ClientOf(rc.Principal, rc.ClientID) }
+func (rc *Context) Client() rate.Client { return quota.ClientOf(rc.Principal, rc.ClientID) }
 
 // Wait calls a function that waits for others, so that its time counts to no quota.
 func (rc *Context) Wait(wait func()) {

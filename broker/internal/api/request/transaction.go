@@ -6,18 +6,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 // Transaction gives the request as a transaction coordinator sees it. Its version tells which
 // protocol the client speaks (KIP-890).
-func (rc *Context) Transaction(id string, producerID int64, epoch int16) txn.Request {
-	req := txn.Request{TransactionalID: id, Producer: txn.Producer{ID: kafka.ProducerID(producerID), Epoch: kafka.ProducerEpoch(epoch)}}
+func (rc *Context) Transaction(id string, producerID int64, epoch int16) txnstate.Request {
+	req := txnstate.Request{TransactionalID: id, Producer: txnstate.Producer{ID: kafka.ProducerID(producerID), Epoch: kafka.ProducerEpoch(epoch)}}
 	switch key := kmsg.Key(rc.Key); {
 	case key == kmsg.Produce && rc.Version >= 12, (key == kmsg.EndTxn || key == kmsg.TxnOffsetCommit) && rc.Version >= 5:
-		req.Version = txn.V2
+		req.Version = txnstate.V2
 	default:
 		req.Connection = rc.Connection()
 	}

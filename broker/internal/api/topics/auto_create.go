@@ -14,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/loglimit"
+	"moldau.dev/moldau/broker/internal/base/loglimit"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/internal/config"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // maxCreating bounds how many topics wait to be created in the background.

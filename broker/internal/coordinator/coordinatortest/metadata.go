@@ -2,7 +2,7 @@ package coordinatortest
 
 import (
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/invariant"
+	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/kafka"
 )
 

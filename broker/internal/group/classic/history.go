@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // note adds to the history; m is nil for what happens to the group as a whole.

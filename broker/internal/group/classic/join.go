@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // Client is who sends a request.

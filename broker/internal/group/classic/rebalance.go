@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
-	"moldau.dev/moldau/internal/invariant"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/base/invariant"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // Expire handles one of the group's timers, which is due.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -14,13 +14,13 @@ type problem struct {
 	members []candidate
 	topics  []subscribed
 	// racks gives those of a partition's replicas.
-	racks func(modern.Partition) []string
+	racks func(common.Partition) []string
 }
 
 type candidate struct {
 	instanceID, rack string
 	// had is its last target, which may have what there is no more.
-	had modern.Assignment
+	had common.Assignment
 }
 
 // subscribed is a topic that exists.
@@ -43,16 +43,16 @@ func (g *Group) assign(now time.Time) {
 		solve = ranges
 	}
 	parts := solve(g.problem(ids))
-	g.WriteTarget(now, func(id string) *modern.Target {
+	g.WriteTarget(now, func(id string) *common.Target {
 		i, _ := slices.BinarySearch(ids, id)
-		return &modern.Target{Partitions: modern.NewAssignment(parts[i])}
-	}, func(a, b *modern.Target) bool { return slices.Equal(a.Partitions, b.Partitions) })
+		return &common.Target{Partitions: common.NewAssignment(parts[i])}
+	}, func(a, b *common.Target) bool { return slices.Equal(a.Partitions, b.Partitions) })
 	g.Env.Logger.Info("Computed a new target assignment", "group", g.ID, "epoch", g.Epoch, "assignor", name, "members", len(ids))
 }
 
 func (g *Group) problem(ids []string) *problem {
 	image := g.Env.Image
-	p := &problem{racks: func(p modern.Partition) []string { return g.Env.Racks(image.TopicByID(p.TopicID).Partition(p.Index)) }}
+	p := &problem{racks: func(p common.Partition) []string { return g.Env.Racks(image.TopicByID(p.TopicID).Partition(p.Index)) }}
 	at := make(map[string]int)
 	for _, name := range g.Topics() {
 		if t := image.Topic(name); t != nil {
@@ -84,8 +84,8 @@ func (g *Group) problem(ids []string) *problem {
 // ranges is the assignor "range": each topic is cut into one range for each subscriber, so that topics
 // with as many partitions and the same subscribers can be joined. Static members come first, by
 // their instance ids, which outlast restarts.
-func ranges(p *problem) [][]modern.Partition {
-	parts := make([][]modern.Partition, len(p.members))
+func ranges(p *problem) [][]common.Partition {
+	parts := make([][]common.Partition, len(p.members))
 	for _, t := range p.topics {
 		order := slices.SortedStableFunc(slices.Values(t.by), func(i, j int) int {
 			a, b := p.members[i].instanceID, p.members[j].instanceID
@@ -97,7 +97,7 @@ func ranges(p *problem) [][]modern.Partition {
 		next := int32(0)
 		for rank, m := range order {
 			for range (t.partitions + len(order) - 1 - rank) / len(order) {
-				parts[m] = append(parts[m], modern.Partition{TopicID: t.id, Index: next})
+				parts[m] = append(parts[m], common.Partition{TopicID: t.id, Index: next})
 				next++
 			}
 		}

@@ -7,13 +7,13 @@ import (
 
 	"pgregory.net/rapid"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 // alike is a problem of members that all subscribe to all topics. A partition is in rack 0, 1 or 2.
 func alike(members int, partitions ...int) *problem {
-	p := &problem{members: make([]candidate, members), racks: func(p modern.Partition) []string { return []string{fmt.Sprint(p.Index % 3)} }}
+	p := &problem{members: make([]candidate, members), racks: func(p common.Partition) []string { return []string{fmt.Sprint(p.Index % 3)} }}
 	for i, n := range partitions {
 		t := subscribed{id: kafka.UUID{byte(i)}, partitions: n}
 		for m := range members {
@@ -25,14 +25,14 @@ func alike(members int, partitions ...int) *problem {
 }
 
 // settle solves a problem, makes that what the members had, and counts the partitions that have come to them.
-func settle(p *problem, solve func(*problem) [][]modern.Partition) (moved int) {
+func settle(p *problem, solve func(*problem) [][]common.Partition) (moved int) {
 	for i, part := range solve(p) {
 		for _, partition := range part {
 			if !p.members[i].had.Has(partition) {
 				moved++
 			}
 		}
-		p.members[i].had = modern.NewAssignment(part)
+		p.members[i].had = common.NewAssignment(part)
 	}
 	return moved
 }
@@ -60,7 +60,7 @@ func TestAssignorsGiveEachPartitionToOneSubscriber(t *testing.T) {
 			for _, topic := range p.topics {
 				surplus -= topic.partitions
 				for index := range int32(topic.partitions) {
-					owner := slices.IndexFunc(p.members, func(m candidate) bool { return m.had.Has(modern.Partition{TopicID: topic.id, Index: index}) })
+					owner := slices.IndexFunc(p.members, func(m candidate) bool { return m.had.Has(common.Partition{TopicID: topic.id, Index: index}) })
 					if !slices.Contains(topic.by, owner) {
 						t.Fatalf("a partition of %v goes to %d", topic.by, owner)
 					}
@@ -94,7 +94,7 @@ func TestUniformPrefersTheRacksOfReplicas(t *testing.T) {
 	p.members[0].had = uniform(alike(1, 6, 9))[0]
 	settle(p, uniform)
 	for _, m := range p.members {
-		if len(m.had) != 5 || slices.ContainsFunc(m.had, func(q modern.Partition) bool { return p.racks(q)[0] != m.rack }) {
+		if len(m.had) != 5 || slices.ContainsFunc(m.had, func(q common.Partition) bool { return p.racks(q)[0] != m.rack }) {
 			t.Errorf("rack %s has %v", m.rack, m.had)
 		}
 	}

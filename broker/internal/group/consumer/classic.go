@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/classic"
-	"moldau.dev/moldau/broker/internal/group/modern"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // ClassicJoin decides a JoinGroup, which waits for nobody: its generation is the member epoch, and
@@ -21,8 +21,8 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 	if err := g.checkRoom(id, req.InstanceID); err != nil {
 		return nil, err
 	}
-	common := func(p classic.Protocol) bool { return g.protocols[p.Name] == g.classicMembers }
-	if g.Env.Broker().GroupConsumerMigrationPolicy == "disabled" || req.ProtocolType != classic.ConsumerProtocolType || !slices.ContainsFunc(protocols, common) {
+	isShared := func(p classic.Protocol) bool { return g.protocols[p.Name] == g.classicMembers }
+	if g.Env.Broker().GroupConsumerMigrationPolicy == "disabled" || req.ProtocolType != classic.ConsumerProtocolType || !slices.ContainsFunc(protocols, isShared) {
 		return nil, kerr.InconsistentGroupProtocol
 	}
 	resp := kmsg.NewPtrJoinGroupResponse()
@@ -50,7 +50,7 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 	if req.Version == 0 || m.RebalanceTimeoutMs == -1 {
 		m.RebalanceTimeoutMs = req.SessionTimeoutMillis
 	}
-	if g.current(id).MemberEpoch == modern.JoinEpoch {
+	if g.current(id).MemberEpoch == common.JoinEpoch {
 		s.owned = nil // Whatever it believes: it cannot revoke in an epoch that it never had.
 	}
 	g.step(now, id, m, report{true, s.owned})
@@ -79,7 +79,7 @@ func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.Sy
 	case c.MemberEpoch < g.AssignmentEpoch && c.State != Unrevoked:
 		return nil, g.callToJoin(now, id)
 	}
-	g.Env.Timers.Cancel(g.Timer(modern.RebalanceTimer, id)) // If it is needed, the next heartbeat sets it.
+	g.Env.Timers.Cancel(g.Timer(common.RebalanceTimer, id)) // If it is needed, the next heartbeat sets it.
 	g.heard(now, id)
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.ProtocolType, resp.Protocol, resp.MemberAssignment = req.ProtocolType, req.Protocol, g.writeAssignment(c.Assigned.Partitions(), protocols[named])
@@ -97,7 +97,7 @@ func (g *Group) ClassicHeartbeat(now time.Time, req *kmsg.HeartbeatRequest) erro
 	}
 	g.heard(now, id)
 	c := g.current(id)
-	awaited := func(p modern.Partition) bool { return g.ownedByAnother(c, p) }
+	awaited := func(p common.Partition) bool { return g.ownedByAnother(c, p) }
 	if c.MemberEpoch < g.AssignmentEpoch || c.State == Unrevoked || c.State == Unreleased && !slices.ContainsFunc(g.target(id), awaited) {
 		return g.callToJoin(now, id)
 	}
@@ -143,7 +143,7 @@ func (g *Group) identifyClassic(id string, instanceID *string, generation int32)
 }
 
 func (g *Group) callToJoin(now time.Time, id string) error {
-	if !g.Env.Timers.Armed(g.Timer(modern.RebalanceTimer, id)) {
+	if !g.Env.Timers.Armed(g.Timer(common.RebalanceTimer, id)) {
 		g.await(now, id)
 	}
 	return kerr.RebalanceInProgress
@@ -153,7 +153,7 @@ func (g *Group) callToJoin(now time.Time, id string) error {
 type subscription struct {
 	topics []string
 	rack   *string
-	owned  modern.Assignment
+	owned  common.Assignment
 }
 
 const (
@@ -174,10 +174,10 @@ func (g *Group) readSubscription(metadata []byte) (s subscription, ok bool) {
 	if text(v.Rack) == "" {
 		v.Rack = nil
 	}
-	return subscription{sorted(v.Topics), v.Rack, modern.NewAssignment(s.owned)}, true
+	return subscription{sorted(v.Topics), v.Rack, common.NewAssignment(s.owned)}, true
 }
 
-func (g *Group) appendNamed(to []modern.Partition, topic string, indexes []int32) []modern.Partition {
+func (g *Group) appendNamed(to []common.Partition, topic string, indexes []int32) []common.Partition {
 	if t := g.Env.Image.Topic(topic); t != nil {
 		return appendPartitions(to, t.ID, indexes)
 	}
@@ -185,7 +185,7 @@ func (g *Group) appendNamed(to []modern.Partition, topic string, indexes []int32
 }
 
 // writeAssignment gives a ConsumerProtocolAssignment in the version of the member's subscription.
-func (g *Group) writeAssignment(a modern.Assignment, p classic.Protocol) []byte {
+func (g *Group) writeAssignment(a common.Assignment, p classic.Protocol) []byte {
 	var v kmsg.ConsumerMemberAssignment
 	if len(p.Metadata) >= 2 {
 		v.Version = int16(min(binary.BigEndian.Uint16(p.Metadata), newestConsumerProtocol))

@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
-	"moldau.dev/moldau/broker/internal/group/modern"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // Group is one consumer group, as its coordinator sees it. Not safe for concurrent use.
 type Group struct {
-	modern.Base[*Member, *modern.Target, *Current]
+	common.Base[*Member, *common.Target, *Current]
 	resolved map[string]*Resolved
 
 	// The rest follows from the records. Counting makes it the same in whatever order
@@ -23,7 +23,7 @@ type Group struct {
 
 	// instances has the member ids of static members.
 	instances map[string]string
-	owners    map[modern.Partition]int
+	owners    map[common.Partition]int
 	// stable counts the members in that state, by their epoch.
 	stable map[int32]int
 	// regexes, assignors and protocols count the members that name each.
@@ -31,16 +31,16 @@ type Group struct {
 	classicMembers                int
 }
 
-func newGroup(kind *modern.Kind, id string, env *modern.Env) modern.Group {
+func newGroup(kind *common.Kind, id string, env *common.Env) common.Group {
 	return &Group{
-		Base:     modern.NewBase[*Member, *modern.Target, *Current](kind, id, env),
-		resolved: map[string]*Resolved{}, instances: map[string]string{}, owners: map[modern.Partition]int{}, stable: map[int32]int{},
+		Base:     common.NewBase[*Member, *common.Target, *Current](kind, id, env),
+		resolved: map[string]*Resolved{}, instances: map[string]string{}, owners: map[common.Partition]int{}, stable: map[int32]int{},
 		regexes: map[string]int{}, assignors: map[string]int{}, protocols: map[string]int{},
 	}
 }
 
-// Replay is modern.Group's.
-func (g *Group) Replay(r modern.Record) {
+// Replay is common.Group's.
+func (g *Group) Replay(r common.Record) {
 	switch r.Type {
 	case metadataType:
 		v := r.Value.(*Metadata)
@@ -55,7 +55,7 @@ func (g *Group) Replay(r modern.Record) {
 	case regexType:
 		v, _ := r.Value.(*Resolved)
 		g.ReplaySubscription(g.resolved[r.Name].topics(), v.topics())
-		modern.Put(g.Env.Journal, g.resolved, r)
+		common.Put(g.Env.Journal, g.resolved, r)
 	}
 	g.Base.Replay(r)
 }
@@ -74,15 +74,15 @@ func (g *Group) countMember(id string, m *Member, by int) (topics []string) {
 		coordinator.Delete(j, g.instances, *m.InstanceID)
 	}
 	if m.Regex != "" {
-		modern.Count(j, g.regexes, m.Regex, by)
+		common.Count(j, g.regexes, m.Regex, by)
 	}
 	if m.Assignor != nil {
-		modern.Count(j, g.assignors, *m.Assignor, by)
+		common.Count(j, g.assignors, *m.Assignor, by)
 	}
 	if m.Classic != nil {
 		coordinator.Assign(j, &g.classicMembers, g.classicMembers+by)
 		for _, p := range m.Classic.Protocols {
-			modern.Count(j, g.protocols, p.Name, by)
+			common.Count(j, g.protocols, p.Name, by)
 		}
 	}
 	return m.Topics
@@ -94,14 +94,14 @@ func (g *Group) countCurrent(c, other *Current, by int) {
 		return
 	}
 	if c.State == Stable {
-		modern.Count(g.Env.Journal, g.stable, c.MemberEpoch, by)
+		common.Count(g.Env.Journal, g.stable, c.MemberEpoch, by)
 	}
 	if other == nil {
 		other = &Current{}
 	}
 	for _, h := range slices.Concat(c.Assigned, c.Revoking) {
 		if _, both := other.holds(h.Partition); !both {
-			modern.Count(g.Env.Journal, g.owners, h.Partition, by)
+			common.Count(g.Env.Journal, g.owners, h.Partition, by)
 		}
 	}
 }
@@ -114,14 +114,14 @@ func (g *Group) current(id string) Current {
 	return Current{PreviousMemberEpoch: -1}
 }
 
-func (g *Group) target(id string) modern.Assignment {
+func (g *Group) target(id string) common.Assignment {
 	if t := g.Targets[id]; t != nil {
 		return t.Partitions
 	}
 	return nil
 }
 
-// State is modern.Group's.
+// State is common.Group's.
 func (g *Group) State() string {
 	switch {
 	case g.Size() == 0:
@@ -137,7 +137,7 @@ func (g *Group) State() string {
 
 func (g *Group) isStable() bool { return g.stable[g.Epoch] == g.Size() }
 
-// Loaded is modern.Group's.
+// Loaded is common.Group's.
 func (g *Group) Loaded(now time.Time) {
 	for _, id := range g.MemberIDs() {
 		g.heard(now, id)
@@ -153,21 +153,21 @@ func (g *Group) heard(now time.Time, id string) {
 	if c := g.Members[id].Classic; c != nil {
 		timeout = millis(c.SessionTimeoutMs)
 	}
-	g.SetTimer(modern.SessionTimer, id, now, timeout)
+	g.SetTimer(common.SessionTimer, id, now, timeout)
 }
 
 // await gives a member its rebalance timeout: to revoke, or in the classic protocol to join or sync.
 func (g *Group) await(now time.Time, id string) {
-	g.SetTimer(modern.RebalanceTimer, id, now, millis(g.Members[id].RebalanceTimeoutMs))
+	g.SetTimer(common.RebalanceTimer, id, now, millis(g.Members[id].RebalanceTimeoutMs))
 }
 
-// Expire is modern.Group's.
+// Expire is common.Group's.
 func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	switch m, c := g.Members[key.Member], g.current(key.Member); {
 	case m == nil:
-	case key.Kind == modern.SessionTimer:
+	case key.Kind == common.SessionTimer:
 		g.remove(now, observed.SessionEnded, key.Member)
-	case key.Kind == modern.RebalanceTimer && (m.Classic != nil || len(c.Revoking) > 0):
+	case key.Kind == common.RebalanceTimer && (m.Classic != nil || len(c.Revoking) > 0):
 		g.remove(now, observed.TooLate, key.Member)
 	}
 }
@@ -197,9 +197,9 @@ func (g *Group) note(now time.Time, what observed.Kind, id string) {
 	g.Env.Logger.Info("The members of a consumer group change", "group", g.ID, "member", id, "client", m.ClientID, "event", string(what))
 }
 
-// ValidateCommit is modern.Group's. A member whose epoch has risen while its commit was on the way
+// ValidateCommit is common.Group's. A member whose epoch has risen while its commit was on the way
 // may commit what it had then and still has (KIP-1251).
-func (g *Group) ValidateCommit(commit modern.Commit) error {
+func (g *Group) ValidateCommit(commit common.Commit) error {
 	m, err := g.Member(commit.MemberID)
 	c := g.current(commit.MemberID)
 	switch {
@@ -220,7 +220,7 @@ func (g *Group) ValidateCommit(commit modern.Commit) error {
 	return nil
 }
 
-// ValidateFetch is modern.Group's.
+// ValidateFetch is common.Group's.
 func (g *Group) ValidateFetch(memberID string, memberEpoch int32) error {
 	m, err := g.Member(memberID)
 	if err == nil && memberEpoch != g.current(memberID).MemberEpoch {
@@ -256,7 +256,7 @@ func (g *Group) Describe() kmsg.ConsumerGroupDescribeResponseGroup {
 }
 
 // named gives the partitions of the topics that still exist.
-func (g *Group) named(a modern.Assignment) (named kmsg.Assignment) {
+func (g *Group) named(a common.Assignment) (named kmsg.Assignment) {
 	for id, indexes := range a.Topics() {
 		if topic := g.Env.Image.TopicByID(id); topic != nil {
 			named.TopicPartitions = append(named.TopicPartitions, kmsg.AssignmentTopicPartition{TopicID: id, Topic: topic.Name, Partitions: indexes})
@@ -265,13 +265,13 @@ func (g *Group) named(a modern.Assignment) (named kmsg.Assignment) {
 	return named
 }
 
-// Tombstones is modern.Group's.
-func (g *Group) Tombstones() []modern.Record {
+// Tombstones is common.Group's.
+func (g *Group) Tombstones() []common.Record {
 	records := g.TombstonesWith()
 	for _, regex := range slices.Sorted(maps.Keys(g.resolved)) {
-		records = append(records, modern.Record{Type: regexType, Group: g.ID, Name: regex})
+		records = append(records, common.Record{Type: regexType, Group: g.ID, Name: regex})
 	}
-	return append(records, modern.Record{Type: partitionMetadataType, Group: g.ID}, modern.Record{Type: metadataType, Group: g.ID})
+	return append(records, common.Record{Type: partitionMetadataType, Group: g.ID}, common.Record{Type: metadataType, Group: g.ID})
 }
 
 func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }

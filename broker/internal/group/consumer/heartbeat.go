@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/classic"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // Heartbeat is a request that is well-formed. What is null in it has not changed.
@@ -30,11 +30,11 @@ const maxNamed = 1 << 18
 // group.consumer.assignors. The errors are INVALID_REQUEST, UNSUPPORTED_ASSIGNOR and
 // INVALID_REGULAR_EXPRESSION.
 func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest, assignors []string) (Heartbeat, error) {
-	if err := modern.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
+	if err := common.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
 		return Heartbeat{}, err
 	}
 	if fault := malformed(req); fault != "" {
-		return Heartbeat{}, modern.Invalid("%s", fault)
+		return Heartbeat{}, common.Invalid("%s", fault)
 	}
 	if a := req.ServerAssignor; a != nil && !slices.Contains(assignors, *a) {
 		return Heartbeat{}, kafka.Errorf(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", observed.Clip(*a), strings.Join(assignors, ", "))
@@ -43,11 +43,11 @@ func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest
 		return Heartbeat{}, err
 	}
 	req.SubscribedTopicNames = sorted(req.SubscribedTopicNames)
-	var owned []modern.Partition
+	var owned []common.Partition
 	for _, t := range req.Topics {
 		owned = appendPartitions(owned, t.TopicID, t.Partitions)
 	}
-	return Heartbeat{req, client, report{req.Topics != nil, modern.NewAssignment(owned)}}, nil
+	return Heartbeat{req, client, report{req.Topics != nil, common.NewAssignment(owned)}}, nil
 }
 
 func malformed(req *kmsg.ConsumerGroupHeartbeatRequest) string {
@@ -55,16 +55,16 @@ func malformed(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 	for _, t := range req.Topics {
 		named += len(t.Partitions)
 	}
-	switch joins := req.MemberEpoch == modern.JoinEpoch; {
+	switch joins := req.MemberEpoch == common.JoinEpoch; {
 	case joins && req.RebalanceTimeoutMillis == -1:
 		return "RebalanceTimeoutMs must be provided in first request."
 	case joins && (req.Topics == nil || len(req.Topics) > 0):
 		return "TopicPartitions must be empty when (re-)joining."
 	case joins && req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
 		return "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
-	case req.MemberEpoch == modern.AwayEpoch && req.InstanceID == nil:
+	case req.MemberEpoch == common.AwayEpoch && req.InstanceID == nil:
 		return "InstanceId can't be null."
-	case req.MemberEpoch < modern.AwayEpoch:
+	case req.MemberEpoch < common.AwayEpoch:
 		return "MemberEpoch is invalid."
 	case named > maxNamed:
 		return "The request names too many topics and partitions. Spread them over several groups."
@@ -72,16 +72,16 @@ func malformed(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 	return ""
 }
 
-func appendPartitions(to []modern.Partition, topicID kafka.UUID, indexes []int32) []modern.Partition {
+func appendPartitions(to []common.Partition, topicID kafka.UUID, indexes []int32) []common.Partition {
 	for _, index := range indexes {
-		to = append(to, modern.Partition{TopicID: topicID, Index: index})
+		to = append(to, common.Partition{TopicID: topicID, Index: index})
 	}
 	return to
 }
 
 // Heartbeat decides a heartbeat, and fills in the answer.
 func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse) error {
-	id, joins := h.MemberID, h.MemberEpoch == modern.JoinEpoch
+	id, joins := h.MemberID, h.MemberEpoch == common.JoinEpoch
 	resp.MemberID, resp.MemberEpoch = &h.MemberID, h.MemberEpoch
 	if h.MemberEpoch < 0 {
 		return g.leave(now, h)
@@ -124,7 +124,7 @@ func (g *Group) accept(now time.Time, h Heartbeat) error {
 	if err := cmp.Or(g.checkRoom(h.MemberID, h.InstanceID), g.AdmitTopics(h.SubscribedTopicNames)); err != nil {
 		return err
 	}
-	if h.MemberEpoch != modern.JoinEpoch {
+	if h.MemberEpoch != common.JoinEpoch {
 		if err := g.identify(h.MemberID, h.InstanceID); err != nil {
 			return err
 		}
@@ -132,7 +132,7 @@ func (g *Group) accept(now time.Time, h Heartbeat) error {
 	}
 	switch holder, taken := g.holder(h.InstanceID); {
 	case !taken:
-	case (holder == h.MemberID || g.Members[h.MemberID] == nil) && (g.current(holder).MemberEpoch == modern.AwayEpoch || g.Members[holder].Classic != nil):
+	case (holder == h.MemberID || g.Members[h.MemberID] == nil) && (g.current(holder).MemberEpoch == common.AwayEpoch || g.Members[holder].Classic != nil):
 		g.replace(now, holder, h.MemberID)
 	case holder != h.MemberID:
 		return kafka.Errorf(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
@@ -186,7 +186,7 @@ func (g *Group) replace(now time.Time, old, id string) {
 	c.MemberEpoch, c.PreviousMemberEpoch = 0, 0
 	g.WriteRemoval(old)
 	g.Write(memberType, id, m)
-	g.Write(targetType, id, &modern.Target{Partitions: target})
+	g.Write(targetType, id, &common.Target{Partitions: target})
 	g.Write(currentType, id, &c)
 }
 
@@ -194,12 +194,12 @@ func (g *Group) leave(now time.Time, h Heartbeat) error {
 	if err := g.identify(h.MemberID, h.InstanceID); err != nil {
 		return err
 	}
-	if h.MemberEpoch == modern.LeaveEpoch {
+	if h.MemberEpoch == common.LeaveEpoch {
 		g.remove(now, observed.Left, h.MemberID)
 		return nil
 	}
 	c := g.current(h.MemberID) // It keeps its partitions for the rest of its session.
-	c.MemberEpoch, c.Assigned, c.Revoking = modern.AwayEpoch, holdings(c.Assigned.Partitions(), 0), nil
+	c.MemberEpoch, c.Assigned, c.Revoking = common.AwayEpoch, holdings(c.Assigned.Partitions(), 0), nil
 	g.Write(currentType, h.MemberID, &c)
 	g.NoteState(now, g.State(), "a static member is away")
 	return nil

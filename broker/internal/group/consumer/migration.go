@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/classic"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -31,8 +31,8 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	case len(from.Members) > g.Env.Broker().GroupConsumerMaxSize:
 		return g.noUpgrade("the group size exceeds the consumer group maximum size")
 	}
-	parts, taken := make([]modern.Assignment, len(from.Members)), make(map[modern.Partition]bool)
-	claim := func(i int, partitions []modern.Partition) {
+	parts, taken := make([]common.Assignment, len(from.Members)), make(map[common.Partition]bool)
+	claim := func(i int, partitions []common.Partition) {
 		for _, p := range partitions {
 			if !taken[p] {
 				taken[p], parts[i] = true, append(parts[i], p)
@@ -56,21 +56,21 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 			return err
 		}
 		claim(i, s.owned)
-		parts[i] = modern.NewAssignment(parts[i])
+		parts[i] = common.NewAssignment(parts[i])
 		g.Write(memberType, m.ID, &Member{
 			InstanceID: m.InstanceID, RackID: s.rack, ClientID: m.Client.ID, ClientHost: m.Client.Host, Topics: s.topics,
 			RebalanceTimeoutMs: m.RebalanceTimeoutMs, Classic: &Classic{m.SessionTimeoutMs, m.Protocols},
 		})
 	}
-	epoch := max(from.Generation, modern.FirstEpoch)
+	epoch := max(from.Generation, common.FirstEpoch)
 	g.Write(metadataType, "", &Metadata{Epoch: epoch, MetadataHash: g.Hash()})
 	for i, m := range from.Members {
-		g.Write(targetType, m.ID, &modern.Target{Partitions: parts[i]})
+		g.Write(targetType, m.ID, &common.Target{Partitions: parts[i]})
 	}
-	g.Write(targetMetadataType, "", &modern.TargetMetadata{AssignmentEpoch: epoch})
+	g.Write(targetMetadataType, "", &common.TargetMetadata{AssignmentEpoch: epoch})
 	for i, m := range from.Members {
 		g.Write(currentType, m.ID, &Current{MemberEpoch: epoch, PreviousMemberEpoch: epoch, Assigned: holdings(parts[i], epoch)})
-		g.Env.Timers.Cancel(g.Timer(modern.RebalanceTimer, m.ID)) // From before a downgrade.
+		g.Env.Timers.Cancel(g.Timer(common.RebalanceTimer, m.ID)) // From before a downgrade.
 		g.heard(now, m.ID)
 	}
 	if from.Rebalancing || !g.covered() { // Who comes may replace a static member, which is no reason for a new target.
@@ -102,7 +102,7 @@ func (g *Group) noUpgrade(because string) error {
 	return kafka.Errorf(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.ID, because)
 }
 
-func (g *Group) readAssignment(assignment []byte) (partitions []modern.Partition, err error) {
+func (g *Group) readAssignment(assignment []byte) (partitions []common.Partition, err error) {
 	var v kmsg.ConsumerMemberAssignment
 	switch {
 	case len(assignment) == 0:

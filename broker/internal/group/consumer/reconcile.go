@@ -4,13 +4,13 @@ import (
 	"slices"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 )
 
 // report is what a member says that it owns, if it does say.
 type report struct {
 	given      bool
-	partitions modern.Assignment
+	partitions common.Assignment
 }
 
 // mayOwn tells whether the member may still have one of these.
@@ -20,7 +20,7 @@ func (r report) mayOwn(some Holdings) bool {
 
 // within tells whether the member is known to have nothing but these.
 func (r report) within(all Holdings) bool {
-	return r.given && !slices.ContainsFunc(r.partitions, func(p modern.Partition) bool {
+	return r.given && !slices.ContainsFunc(r.partitions, func(p common.Partition) bool {
 		_, ok := all.find(p)
 		return !ok
 	})
@@ -73,7 +73,7 @@ func (g *Group) towardsTarget(id string, c Current, owned report) Current {
 
 // withoutUnsubscribed takes from a member what it does not want any more, before a new target does.
 func (g *Group) withoutUnsubscribed(id string, c Current, owned report) Current {
-	kept, unwanted := c.Assigned.split(func(p modern.Partition) bool { return g.subscribes(id, p) })
+	kept, unwanted := c.Assigned.split(func(p common.Partition) bool { return g.subscribes(id, p) })
 	if len(unwanted) == 0 {
 		return c
 	}
@@ -86,11 +86,11 @@ func (g *Group) withoutUnsubscribed(id string, c Current, owned report) Current 
 }
 
 // wanted is a member's target, as far as it still subscribes to it.
-func (g *Group) wanted(id string) modern.Assignment {
-	return slices.DeleteFunc(slices.Clone(g.target(id)), func(p modern.Partition) bool { return !g.subscribes(id, p) })
+func (g *Group) wanted(id string) common.Assignment {
+	return slices.DeleteFunc(slices.Clone(g.target(id)), func(p common.Partition) bool { return !g.subscribes(id, p) })
 }
 
-func (g *Group) subscribes(id string, p modern.Partition) bool {
+func (g *Group) subscribes(id string, p common.Partition) bool {
 	m, topic := g.Members[id], g.Env.Image.TopicByID(p.TopicID)
 	if topic == nil {
 		return false
@@ -100,7 +100,7 @@ func (g *Group) subscribes(id string, p modern.Partition) bool {
 	return named || matched
 }
 
-func (g *Group) ownedByAnother(c Current, p modern.Partition) bool {
+func (g *Group) ownedByAnother(c Current, p common.Partition) bool {
 	_, own := c.holds(p)
 	return !own && g.owners[p] > 0
 }

@@ -3,34 +3,34 @@ package consumer
 import (
 	"slices"
 
-	"moldau.dev/moldau/broker/internal/flex"
+	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/broker/internal/group/classic"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 const (
-	metadataType          modern.RecordType = 3
-	partitionMetadataType modern.RecordType = 4
-	memberType            modern.RecordType = 5
-	targetMetadataType    modern.RecordType = 6
-	targetType            modern.RecordType = 7
-	currentType           modern.RecordType = 8
-	regexType             modern.RecordType = 16
+	metadataType          common.RecordType = 3
+	partitionMetadataType common.RecordType = 4
+	memberType            common.RecordType = 5
+	targetMetadataType    common.RecordType = 6
+	targetType            common.RecordType = 7
+	currentType           common.RecordType = 8
+	regexType             common.RecordType = 16
 )
 
 // Kind is that of consumer groups.
-var Kind = &modern.Kind{
+var Kind = &common.Kind{
 	Type: "consumer", Offsets: true, New: newGroup,
 	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
-	Formats: map[modern.RecordType]modern.Format{
-		metadataType:          {Name: "ConsumerGroupMetadata", New: func() modern.Value { return new(Metadata) }},
-		partitionMetadataType: {Name: "ConsumerGroupPartitionMetadata", New: func() modern.Value { return new(partitionMetadata) }},
-		memberType:            {Name: "ConsumerGroupMemberMetadata", Named: true, New: func() modern.Value { return new(Member) }},
-		targetMetadataType:    {Name: "ConsumerGroupTargetAssignmentMetadata", New: func() modern.Value { return new(modern.TargetMetadata) }},
-		targetType:            {Name: "ConsumerGroupTargetAssignmentMember", Named: true, New: func() modern.Value { return new(modern.Target) }},
-		currentType:           {Name: "ConsumerGroupCurrentMemberAssignment", Named: true, New: func() modern.Value { return new(Current) }},
-		regexType:             {Name: "ConsumerGroupRegularExpression", Named: true, New: func() modern.Value { return new(Resolved) }},
+	Formats: map[common.RecordType]common.Format{
+		metadataType:          {Name: "ConsumerGroupMetadata", New: func() common.Value { return new(Metadata) }},
+		partitionMetadataType: {Name: "ConsumerGroupPartitionMetadata", New: func() common.Value { return new(partitionMetadata) }},
+		memberType:            {Name: "ConsumerGroupMemberMetadata", Named: true, New: func() common.Value { return new(Member) }},
+		targetMetadataType:    {Name: "ConsumerGroupTargetAssignmentMetadata", New: func() common.Value { return new(common.TargetMetadata) }},
+		targetType:            {Name: "ConsumerGroupTargetAssignmentMember", Named: true, New: func() common.Value { return new(common.Target) }},
+		currentType:           {Name: "ConsumerGroupCurrentMemberAssignment", Named: true, New: func() common.Value { return new(Current) }},
+		regexType:             {Name: "ConsumerGroupRegularExpression", Named: true, New: func() common.Value { return new(Resolved) }},
 	},
 }
 
@@ -40,7 +40,7 @@ type Metadata struct {
 	MetadataHash int64
 }
 
-// Code is modern.Value's.
+// Code is common.Value's.
 func (v *Metadata) Code(c *flex.Codec) {
 	c.Int32(&v.Epoch)
 	c.Tags(flex.Tagged(0, v.MetadataHash != 0, func() { c.Int64(&v.MetadataHash) }))
@@ -71,7 +71,7 @@ type Classic struct {
 	Protocols []classic.Protocol
 }
 
-// Code is modern.Value's.
+// Code is common.Value's.
 func (v *Member) Code(c *flex.Codec) {
 	c.NullableString(&v.InstanceID)
 	c.NullableString(&v.RackID)
@@ -140,7 +140,7 @@ type Current struct {
 	Assigned, Revoking Holdings
 }
 
-// Code is modern.Value's.
+// Code is common.Value's.
 func (v *Current) Code(c *flex.Codec) {
 	c.Int32(&v.MemberEpoch)
 	c.Int32(&v.PreviousMemberEpoch)
@@ -151,7 +151,7 @@ func (v *Current) Code(c *flex.Codec) {
 }
 
 // holds gives the epoch in which the member got a partition that it may still have.
-func (v *Current) holds(p modern.Partition) (since int32, ok bool) {
+func (v *Current) holds(p common.Partition) (since int32, ok bool) {
 	if since, ok = v.Assigned.find(p); ok {
 		return since, true
 	}
@@ -159,20 +159,20 @@ func (v *Current) holds(p modern.Partition) (since int32, ok bool) {
 }
 
 // all gives the partitions that the member may have.
-func (v *Current) all() modern.Assignment {
-	return modern.NewAssignment(append(v.Assigned.Partitions(), v.Revoking.Partitions()...))
+func (v *Current) all() common.Assignment {
+	return common.NewAssignment(append(v.Assigned.Partitions(), v.Revoking.Partitions()...))
 }
 
 // Holding is a partition, and the member epoch in which its owner got it (KIP-1251).
 type Holding struct {
-	modern.Partition
+	common.Partition
 	Since int32
 }
 
 // Holdings are in the order of their partitions.
 type Holdings []Holding
 
-func holdings(a modern.Assignment, since int32) Holdings {
+func holdings(a common.Assignment, since int32) Holdings {
 	h := make(Holdings, len(a))
 	for i, p := range a {
 		h[i] = Holding{p, since}
@@ -181,15 +181,15 @@ func holdings(a modern.Assignment, since int32) Holdings {
 }
 
 // Partitions gives them without their epochs.
-func (h Holdings) Partitions() modern.Assignment {
-	a := make(modern.Assignment, len(h))
+func (h Holdings) Partitions() common.Assignment {
+	a := make(common.Assignment, len(h))
 	for i := range h {
 		a[i] = h[i].Partition
 	}
 	return a
 }
 
-func (h Holdings) find(p modern.Partition) (since int32, ok bool) {
+func (h Holdings) find(p common.Partition) (since int32, ok bool) {
 	i, ok := slices.BinarySearchFunc(h, p, Holding.Compare)
 	if !ok {
 		return 0, false
@@ -197,7 +197,7 @@ func (h Holdings) find(p modern.Partition) (since int32, ok bool) {
 	return h[i].Since, true
 }
 
-func (h Holdings) split(keep func(modern.Partition) bool) (kept, others Holdings) {
+func (h Holdings) split(keep func(common.Partition) bool) (kept, others Holdings) {
 	for _, one := range h {
 		if keep(one.Partition) {
 			kept = append(kept, one)
@@ -240,7 +240,7 @@ func (h *Holdings) code(c *flex.Codec, memberEpoch int32) {
 			if len(t.epochs) == len(t.indexes) {
 				since = t.epochs[i]
 			}
-			*h = append(*h, Holding{modern.Partition{TopicID: t.id, Index: index}, since})
+			*h = append(*h, Holding{common.Partition{TopicID: t.id, Index: index}, since})
 		}
 	}
 	h.sort()
@@ -255,7 +255,7 @@ type Resolved struct {
 	Timestamp int64
 }
 
-// Code is modern.Value's.
+// Code is common.Value's.
 func (v *Resolved) Code(c *flex.Codec) {
 	c.Strings(&v.Topics)
 	c.Int64((*int64)(&v.Version))

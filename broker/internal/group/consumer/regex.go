@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/saferegexp"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
-	"moldau.dev/moldau/internal/pattern"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // minResolvedAge is how long an outcome lasts although topics come and go.
@@ -19,7 +19,7 @@ func checkRegex(regex string) error {
 	if regex == "" {
 		return nil
 	}
-	if _, err := pattern.Whole(regex); err != nil {
+	if _, err := saferegexp.Whole(regex); err != nil {
 		return kafka.Errorf(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", observed.Clip(regex), observed.Clip(err.Error()))
 	}
 	return nil
@@ -59,7 +59,7 @@ func (g *Group) Query(now time.Time, memberID string) *Query {
 // Resolve looks for the topics whose whole name matches, and that are visible. That may take long, and
 // touches no group. After each topic it asks whether to pause; it goes on there with the next call.
 func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (done bool) {
-	matches, err := pattern.Whole(q.Regex) // Not kept: a program can take a megabyte.
+	matches, err := saferegexp.Whole(q.Regex) // Not kept: a program can take a megabyte.
 	if err != nil {
 		return true // Only Kafka's RE2 has understood it.
 	}

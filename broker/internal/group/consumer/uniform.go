@@ -6,20 +6,20 @@ import (
 	"slices"
 	"sort"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 )
 
 // pool is the partitions of all topics with the same subscribers: any can go to any of them.
 type pool struct {
 	seats []seat
 	size  int
-	free  []modern.Partition
+	free  []common.Partition
 }
 
 // seat is one member's share of a pool.
 type seat struct {
 	member int
-	has    []modern.Partition
+	has    []common.Partition
 	quota  int
 }
 
@@ -31,7 +31,7 @@ const maxRounds = 32
 // those that move go to the rack of one of their replicas.
 //
 // Differs from Kafka: its uniform assignor does not look at racks.
-func uniform(p *problem) [][]modern.Partition {
+func uniform(p *problem) [][]common.Partition {
 	pools, loads := poolsOf(p), make([]int, len(p.members))
 	for _, pl := range pools {
 		for _, s := range pl.seats {
@@ -44,7 +44,7 @@ func uniform(p *problem) [][]modern.Partition {
 			moved = pl.level(loads) || moved
 		}
 	}
-	parts := make([][]modern.Partition, len(p.members))
+	parts := make([][]common.Partition, len(p.members))
 	for _, pl := range pools {
 		pl.collect(p)
 		pl.deal(p)
@@ -57,7 +57,7 @@ func uniform(p *problem) [][]modern.Partition {
 
 // poolsOf gives the pools as the last target left them, those with the least choice first.
 func poolsOf(p *problem) []*pool {
-	owners := make(map[modern.Partition]int)
+	owners := make(map[common.Partition]int)
 	for i, m := range p.members {
 		for _, partition := range m.had {
 			owners[partition] = i
@@ -81,7 +81,7 @@ func poolsOf(p *problem) []*pool {
 		}
 		pl.size += t.partitions
 		for index := range int32(t.partitions) {
-			partition := modern.Partition{TopicID: t.id, Index: index}
+			partition := common.Partition{TopicID: t.id, Index: index}
 			owner, owned := owners[partition]
 			if i, subscribes := slices.BinarySearch(t.by, owner); owned && subscribes {
 				pl.seats[i].has = append(pl.seats[i].has, partition)
@@ -137,8 +137,8 @@ func (pl *pool) collect(p *problem) {
 		if len(s.has) <= s.quota {
 			continue
 		}
-		slices.SortStableFunc(s.has, func(a, b modern.Partition) int { return cmp.Compare(a.Index, b.Index) })
-		var near, far []modern.Partition
+		slices.SortStableFunc(s.has, func(a, b common.Partition) int { return cmp.Compare(a.Index, b.Index) })
+		var near, far []common.Partition
 		for _, partition := range s.has {
 			if rack := p.members[s.member].rack; rack == "" || slices.Contains(p.racks(partition), rack) {
 				near = append(near, partition)
@@ -162,7 +162,7 @@ func (pl *pool) deal(p *problem) {
 			turns[rack] = append(turns[rack], s)
 		}
 	}
-	give := func(partition modern.Partition, rack string) bool {
+	give := func(partition common.Partition, rack string) bool {
 		for len(turns[rack]) > 0 {
 			s := turns[rack][0]
 			if turns[rack] = turns[rack][1:]; len(s.has) < s.quota {
@@ -172,7 +172,7 @@ func (pl *pool) deal(p *problem) {
 		}
 		return false
 	}
-	var rest []modern.Partition
+	var rest []common.Partition
 	for n, partition := range pl.free {
 		var racks []string
 		if len(turns) > 1 {

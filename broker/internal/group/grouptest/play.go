@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/group/modern"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Script plays a datadriven file about the group "g". After what a directive gives come the types of
@@ -98,7 +98,7 @@ func (s *Stage) Capture(path, ignored string, serve func(group.Client, kmsg.Requ
 		return mask.ReplaceAllString(string(shown), "$1")
 	}
 	want, got := map[string][]string{}, map[string][]string{}
-	add := func(to map[string][]string, r modern.Record) {
+	add := func(to map[string][]string, r common.Record) {
 		key, value := fmt.Sprint(r.Type, " ", r.Group, " ", r.Name), show(r.Value)
 		if n := len(to[key]); n == 0 || to[key][n-1] != value {
 			to[key] = append(to[key], value)
@@ -139,7 +139,7 @@ func (s *Stage) Capture(path, ignored string, serve func(group.Client, kmsg.Requ
 	}
 }
 
-func (s *Stage) captured(fields []string) modern.Record {
+func (s *Stage) captured(fields []string) common.Record {
 	var raw [2][]byte
 	for i, field := range fields {
 		var err error

@@ -17,18 +17,18 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/bubble"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // Options says what a Stage is for.
 type Options struct {
 	// Kind is that of the records which the test looks at.
-	Kind *modern.Kind
+	Kind *common.Kind
 	// Settings are the broker's, as key=value.
 	Settings  []string
 	Persister group.SharePersister
@@ -173,7 +173,7 @@ func (s *Stage) entries() (entries []entry) {
 }
 
 // Written gives the kind's records since it was last called, or since the failover, when the coordinator is at rest.
-func (s *Stage) Written() (records []modern.Record) {
+func (s *Stage) Written() (records []common.Record) {
 	synctest.Wait()
 	for _, e := range s.entries()[s.seen:] {
 		s.seen++
@@ -186,7 +186,7 @@ func (s *Stage) Written() (records []modern.Record) {
 	return records
 }
 
-func (s *Stage) formatOf(key []byte) (modern.Format, bool) {
-	format, ok := s.options.Kind.Formats[modern.RecordType(binary.BigEndian.Uint16(key))]
+func (s *Stage) formatOf(key []byte) (common.Format, bool) {
+	format, ok := s.options.Kind.Formats[common.RecordType(binary.BigEndian.Uint16(key))]
 	return format, ok
 }

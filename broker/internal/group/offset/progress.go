@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // markEveryMs is how far apart the two older marks of a progress are at least.

@@ -4,20 +4,20 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 // subscriber is a member as the assignor sees it.
 type subscriber struct {
 	topics    []kafka.UUID
-	had, gets modern.Assignment
+	had, gets common.Assignment
 }
 
 // assign is the assignor "simple". Topics that have the same subscribers are a pool. Every
 // partition of a pool goes to as many of them as it takes to give each something; they get
 // equally many, and keep what they can.
-func assign(members []*subscriber, partitions modern.Assignment) {
+func assign(members []*subscriber, partitions common.Assignment) {
 	subscribers, names := map[kafka.UUID][]*subscriber{}, map[kafka.UUID][]byte{}
 	for i, m := range members {
 		for _, id := range m.topics {
@@ -25,7 +25,7 @@ func assign(members []*subscriber, partitions modern.Assignment) {
 		}
 	}
 	var order []string
-	pools := map[string]modern.Assignment{}
+	pools := map[string]common.Assignment{}
 	for _, p := range partitions {
 		name := string(names[p.TopicID])
 		if pools[name] == nil && name != "" {
@@ -37,13 +37,13 @@ func assign(members []*subscriber, partitions modern.Assignment) {
 		deal(subscribers[pools[name][0].TopicID], pools[name])
 	}
 	for _, m := range members {
-		m.gets = modern.NewAssignment(m.gets)
+		m.gets = common.NewAssignment(m.gets)
 	}
 }
 
-func deal(members []*subscriber, pool modern.Assignment) {
+func deal(members []*subscriber, pool common.Assignment) {
 	sharing := (len(members) + len(pool) - 1) / len(pool)
-	quota, has, holders := modern.NewQuota(sharing*len(pool), len(members)), make([]int, len(members)), make([][]int, len(pool))
+	quota, has, holders := common.NewQuota(sharing*len(pool), len(members)), make([]int, len(members)), make([][]int, len(pool))
 	give := func(p, m int) {
 		quota.Give(has[m])
 		has[m]++

@@ -6,14 +6,14 @@ import (
 
 	"pgregory.net/rapid"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 func TestAssignmentsAreCompleteEvenAndStay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var members []*subscriber
-		var all modern.Assignment
+		var all common.Assignment
 		again := func() {
 			for _, m := range members {
 				m.had, m.gets = m.gets, nil
@@ -26,12 +26,12 @@ func TestAssignmentsAreCompleteEvenAndStay(t *testing.T) {
 				members = append(members, &subscriber{topics: []kafka.UUID{{}}})
 			}
 			for range rapid.IntRange(1, 3).Draw(t, "grow") {
-				all = append(all, modern.Partition{Index: int32(len(all))})
+				all = append(all, common.Partition{Index: int32(len(all))})
 			}
 			again()
 			again()
 			var loads []int
-			var assigned modern.Assignment
+			var assigned common.Assignment
 			for _, m := range members {
 				if loads, assigned = append(loads, len(m.gets)), union(assigned, m.gets); len(without(m.had, m.gets)) > 0 {
 					t.Fatalf("without a reason %v has become %v", m.had, m.gets)

@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
-	"moldau.dev/moldau/broker/internal/group/modern"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // Group is a share group. It belongs to its shard.
 type Group struct {
-	modern.Base[*member, *modern.Target, *current]
+	common.Base[*member, *common.Target, *current]
 	state *state
 
 	// job is the latest; no other begins before busyUntil.
@@ -33,8 +33,8 @@ type moment struct {
 	assignmentEpoch int32
 }
 
-// Replay is modern.Group's.
-func (g *Group) Replay(r modern.Record) {
+// Replay is common.Group's.
+func (g *Group) Replay(r common.Record) {
 	switch r.Type {
 	case metadataType:
 		v := r.Value.(*groupMetadata)
@@ -49,10 +49,10 @@ func (g *Group) Replay(r modern.Record) {
 	g.Base.Replay(r)
 }
 
-// Loaded is modern.Group's.
+// Loaded is common.Group's.
 func (g *Group) Loaded(now time.Time) {
 	for _, id := range g.MemberIDs() {
-		g.SetTimer(modern.SessionTimer, id, now, g.Config().ShareSessionTimeout)
+		g.SetTimer(common.SessionTimer, id, now, g.Config().ShareSessionTimeout)
 	}
 	g.stateEpoch = g.Epoch
 	if len(g.state.Deleting) > 0 { // The coordinator before may still be at it, and no epoch fences a deletion.
@@ -69,15 +69,15 @@ func Validate(req *kmsg.ShareGroupHeartbeatRequest) error {
 	const uuidLength = 36
 	switch {
 	case len(req.MemberID) > uuidLength:
-		return modern.Invalid("A member id has at most %d characters.", uuidLength)
-	case req.MemberEpoch == modern.JoinEpoch && len(req.SubscribedTopicNames) == 0:
-		return modern.Invalid("A member that joins must subscribe to a topic.")
+		return common.Invalid("A member id has at most %d characters.", uuidLength)
+	case req.MemberEpoch == common.JoinEpoch && len(req.SubscribedTopicNames) == 0:
+		return common.Invalid("A member that joins must subscribe to a topic.")
 	case len(req.SubscribedTopicNames) > maxTopics:
-		return modern.Invalid("A member may subscribe to %d topics; spread them over several groups.", maxTopics)
-	case req.MemberEpoch < modern.LeaveEpoch:
-		return modern.Invalid("The member epoch is %d; share groups have none below -1.", req.MemberEpoch)
+		return common.Invalid("A member may subscribe to %d topics; spread them over several groups.", maxTopics)
+	case req.MemberEpoch < common.LeaveEpoch:
+		return common.Invalid("The member epoch is %d; share groups have none below -1.", req.MemberEpoch)
 	}
-	return modern.ValidateIDs(req.GroupID, req.MemberID, nil, req.RackID)
+	return common.ValidateIDs(req.GroupID, req.MemberID, nil, req.RackID)
 }
 
 // soon is the heartbeat interval of a member whose partitions are about to come.
@@ -92,9 +92,9 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 	if err := g.admit(req); err != nil {
 		return nil, err
 	}
-	if resp.MemberID = &id; req.MemberEpoch == modern.LeaveEpoch {
+	if resp.MemberID = &id; req.MemberEpoch == common.LeaveEpoch {
 		g.remove(now, id, observed.Left)
-		resp.MemberEpoch = modern.LeaveEpoch
+		resp.MemberEpoch = common.LeaveEpoch
 		return nil, nil
 	}
 	if err := g.AdmitTopics(req.SubscribedTopicNames); err != nil {
@@ -113,7 +113,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 		g.reconcile(id)
 	}
 	job := g.initialize(now, uninitialized)
-	g.SetTimer(modern.SessionTimer, id, now, config.ShareSessionTimeout)
+	g.SetTimer(common.SessionTimer, id, now, config.ShareSessionTimeout)
 
 	after, interval := g.current(id), config.ShareHeartbeatInterval
 	if len(after.Partitions) == 0 && (len(uninitialized) > 0 || g.Epoch > g.AssignmentEpoch) {
@@ -136,7 +136,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 func (g *Group) admit(req *kmsg.ShareGroupHeartbeatRequest) error {
 	_, unknown := g.Member(req.MemberID)
 	switch c := g.current(req.MemberID); {
-	case unknown != nil && req.MemberEpoch == modern.JoinEpoch:
+	case unknown != nil && req.MemberEpoch == common.JoinEpoch:
 		return g.Admit(g.Env.Broker().GroupShareMaxSize)
 	case unknown == nil && req.MemberEpoch > 0 && req.MemberEpoch != c.MemberEpoch && req.MemberEpoch != c.PreviousMemberEpoch:
 		return g.Fenced(req.MemberEpoch, c.MemberEpoch)
@@ -154,7 +154,7 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *kmsg.Sha
 	if req.SubscribedTopicNames != nil {
 		m.Topics = slices.Compact(slices.Sorted(slices.Values(req.SubscribedTopicNames)))
 	}
-	if !modern.Same(old, m) {
+	if !common.Same(old, m) {
 		g.Write(memberType, req.MemberID, m)
 	}
 	if slices.Equal(old.Topics, m.Topics) {
@@ -174,19 +174,19 @@ func (g *Group) bump() {
 }
 
 // pending gives the subscribed partitions without state, and tells whether one with state is in nobody's target.
-func (g *Group) pending() (uninitialized modern.Assignment, unassigned bool) {
+func (g *Group) pending() (uninitialized common.Assignment, unassigned bool) {
 	at := moment{g.state, g.Hash(), g.AssignmentEpoch}
 	if at == g.settled {
 		return nil, false
 	}
-	var subscribed, targeted []modern.Partition
+	var subscribed, targeted []common.Partition
 	for _, name := range g.Topics() {
 		subscribed = append(subscribed, partitionsOf(g.Env.Image.Topic(name))...)
 	}
 	for _, target := range g.Targets {
 		targeted = append(targeted, target.Partitions...)
 	}
-	uninitialized = without(modern.NewAssignment(subscribed), g.Initialized())
+	uninitialized = without(common.NewAssignment(subscribed), g.Initialized())
 	unassigned = len(without(subscribed, union(targeted, uninitialized))) > 0
 	if len(uninitialized) == 0 && !unassigned {
 		g.settled = at
@@ -207,7 +207,7 @@ func (g *Group) assign(now time.Time) {
 		members, byID[id] = append(members, s), s
 	}
 	assign(members, g.Initialized())
-	g.WriteTarget(now, func(id string) *modern.Target { return &modern.Target{Partitions: byID[id].gets} }, modern.Same)
+	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].gets} }, common.Same)
 }
 
 // reconcile gives a member its target, which may be older than its subscription.
@@ -226,15 +226,15 @@ func (g *Group) reconcile(id string) {
 	}
 }
 
-func (g *Group) target(id string) modern.Assignment {
-	return cmp.Or(g.Targets[id], &modern.Target{}).Partitions
+func (g *Group) target(id string) common.Assignment {
+	return cmp.Or(g.Targets[id], &common.Target{}).Partitions
 }
 
 func (g *Group) current(id string) current { return *cmp.Or(g.Current[id], &current{}) }
 
-// Expire is modern.Group's.
+// Expire is common.Group's.
 func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
-	if key.Kind == modern.SessionTimer && g.Members[key.Member] != nil {
+	if key.Kind == common.SessionTimer && g.Members[key.Member] != nil {
 		g.Env.Logger.Info("Removed a member whose session has expired", "group", g.ID, "member", key.Member)
 		g.remove(now, key.Member, observed.SessionEnded)
 	}
@@ -248,7 +248,7 @@ func (g *Group) remove(now time.Time, id string, why observed.Kind) {
 	g.note(now, why, m)
 }
 
-// State is modern.Group's.
+// State is common.Group's.
 func (g *Group) State() string {
 	if g.Size() == 0 {
 		return "Empty"
@@ -274,11 +274,11 @@ func (g *Group) Describe() kmsg.ShareGroupDescribeResponseGroup {
 	return d
 }
 
-// ValidateCommit is modern.Group's: a share group commits no offsets.
-func (g *Group) ValidateCommit(modern.Commit) error { return kerr.GroupIDNotFound }
+// ValidateCommit is common.Group's: a share group commits no offsets.
+func (g *Group) ValidateCommit(common.Commit) error { return kerr.GroupIDNotFound }
 
-// ValidateFetch is modern.Group's.
+// ValidateFetch is common.Group's.
 func (g *Group) ValidateFetch(string, int32) error { return kerr.GroupIDNotFound }
 
-// Tombstones is modern.Group's.
-func (g *Group) Tombstones() []modern.Record { return g.TombstonesWith(stateType, metadataType) }
+// Tombstones is common.Group's.
+func (g *Group) Tombstones() []common.Record { return g.TombstonesWith(stateType, metadataType) }

@@ -1,13 +1,13 @@
 package share
 
 import (
-	"moldau.dev/moldau/broker/internal/flex"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/base/flex"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 const (
-	memberType modern.RecordType = 10 + iota
+	memberType common.RecordType = 10 + iota
 	metadataType
 	targetMetadataType
 	targetType
@@ -16,19 +16,19 @@ const (
 )
 
 // Kind is that of share groups.
-var Kind = &modern.Kind{
+var Kind = &common.Kind{
 	Type: "share",
-	Formats: map[modern.RecordType]modern.Format{
-		memberType:         {Name: "ShareGroupMemberMetadata", Named: true, New: func() modern.Value { return &member{} }},
-		metadataType:       {Name: "ShareGroupMetadata", New: func() modern.Value { return &groupMetadata{} }},
-		targetMetadataType: {Name: "ShareGroupTargetAssignmentMetadata", New: func() modern.Value { return &modern.TargetMetadata{} }},
-		targetType:         {Name: "ShareGroupTargetAssignmentMember", Named: true, New: func() modern.Value { return &modern.Target{} }},
-		currentType:        {Name: "ShareGroupCurrentMemberAssignment", Named: true, New: func() modern.Value { return &current{} }},
-		stateType:          {Name: "ShareGroupStatePartitionMetadata", New: func() modern.Value { return &state{} }},
+	Formats: map[common.RecordType]common.Format{
+		memberType:         {Name: "ShareGroupMemberMetadata", Named: true, New: func() common.Value { return &member{} }},
+		metadataType:       {Name: "ShareGroupMetadata", New: func() common.Value { return &groupMetadata{} }},
+		targetMetadataType: {Name: "ShareGroupTargetAssignmentMetadata", New: func() common.Value { return &common.TargetMetadata{} }},
+		targetType:         {Name: "ShareGroupTargetAssignmentMember", Named: true, New: func() common.Value { return &common.Target{} }},
+		currentType:        {Name: "ShareGroupCurrentMemberAssignment", Named: true, New: func() common.Value { return &current{} }},
+		stateType:          {Name: "ShareGroupStatePartitionMetadata", New: func() common.Value { return &state{} }},
 	},
 	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
-	New: func(k *modern.Kind, id string, env *modern.Env) modern.Group {
-		return &Group{Base: modern.NewBase[*member, *modern.Target, *current](k, id, env), state: &state{}}
+	New: func(k *common.Kind, id string, env *common.Env) common.Group {
+		return &Group{Base: common.NewBase[*member, *common.Target, *current](k, id, env), state: &state{}}
 	},
 }
 
@@ -59,7 +59,7 @@ func (v *member) Code(c *flex.Codec) {
 
 type current struct {
 	MemberEpoch, PreviousMemberEpoch int32
-	Partitions                       modern.Assignment
+	Partitions                       common.Assignment
 }
 
 func (v *current) Code(c *flex.Codec) {

@@ -17,12 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/grouptest"
-	"moldau.dev/moldau/broker/internal/group/modern"
 	"moldau.dev/moldau/broker/internal/group/share"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // persister is a model of the share coordinators.
@@ -30,7 +30,7 @@ type persister struct {
 	group.SharePersister
 
 	mu     sync.Mutex // Guards all.
-	states map[modern.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition
+	states map[common.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition
 	// delay is how long it takes to answer. With mute it does what it is asked, and answers with an error for odd partitions.
 	// With deaf it does not even delete these.
 	delay      time.Duration
@@ -38,7 +38,7 @@ type persister struct {
 }
 
 func run(t *testing.T, play func(*grouptest.Stage, *persister), settings ...string) {
-	p := &persister{states: map[modern.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition{}}
+	p := &persister{states: map[common.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition{}}
 	grouptest.Run(t, grouptest.Options{Kind: share.Kind, Persister: p, Settings: settings}, func(s *grouptest.Stage) { play(s, p) })
 }
 
@@ -48,7 +48,7 @@ func (p *persister) behave(delay time.Duration, mute, deaf bool) {
 	p.delay, p.mute, p.deaf = delay, mute || deaf, deaf
 }
 
-func (p *persister) stored() map[modern.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition {
+func (p *persister) stored() map[common.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition {
 	synctest.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,7 +76,7 @@ func (p *persister) Initialize(ctx context.Context, req *kmsg.InitializeShareGro
 	for _, t := range req.Topics {
 		rt := kmsg.InitializeShareGroupStateResponseTopic{TopicID: t.TopicID}
 		for _, state := range t.Partitions {
-			key, code := modern.Partition{TopicID: t.TopicID, Index: state.Partition}, kerr.FencedStateEpoch.Code
+			key, code := common.Partition{TopicID: t.TopicID, Index: state.Partition}, kerr.FencedStateEpoch.Code
 			if state.StateEpoch >= p.states[key].StateEpoch {
 				p.states[key], code = state, p.codeLocked(key.Index)
 			}
@@ -95,7 +95,7 @@ func (p *persister) Delete(ctx context.Context, req *kmsg.DeleteShareGroupStateR
 		rt := kmsg.DeleteShareGroupStateResponseTopic{TopicID: t.TopicID}
 		for _, doomed := range t.Partitions {
 			if !p.deaf || p.codeLocked(doomed.Partition) == 0 {
-				delete(p.states, modern.Partition{TopicID: t.TopicID, Index: doomed.Partition})
+				delete(p.states, common.Partition{TopicID: t.TopicID, Index: doomed.Partition})
 			}
 			rt.Partitions = append(rt.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: doomed.Partition, ErrorCode: p.codeLocked(doomed.Partition)})
 		}
@@ -120,7 +120,7 @@ func TestAGroupLivesAsOnApacheKafka(t *testing.T) {
 			case *kmsg.DeleteGroupsRequest:
 				return &kmsg.DeleteGroupsResponse{Version: req.Version, Groups: s.DeleteGroups(ctx, req.Groups)}
 			case *kmsg.AlterShareGroupOffsetsRequest:
-				_, err = s.AlterShareOffsets(ctx, req.GroupID, map[modern.Partition]int64{{TopicID: id}: req.Topics[0].Partitions[0].StartOffset})
+				_, err = s.AlterShareOffsets(ctx, req.GroupID, map[common.Partition]int64{{TopicID: id}: req.Topics[0].Partitions[0].StartOffset})
 			case *kmsg.DeleteShareGroupOffsetsRequest:
 				_, err = s.DeleteShareOffsets(ctx, req.GroupID, everything)
 			}
@@ -159,7 +159,7 @@ func TestScripts(t *testing.T) {
 					p.behave(map[bool]time.Duration{true: 10 * time.Second}[d.HasArg("slow")], d.HasArg("mute"), d.HasArg("deaf"))
 				case "states":
 					states := p.stored()
-					for _, key := range slices.SortedFunc(maps.Keys(states), modern.Partition.Compare) {
+					for _, key := range slices.SortedFunc(maps.Keys(states), common.Partition.Compare) {
 						out += fmt.Sprintf("%s-%d at %d in epoch %d\n", s.Image.TopicByID(key.TopicID).Name, key.Index, states[key].StartOffset, states[key].StateEpoch)
 					}
 				case "alter":
@@ -167,7 +167,7 @@ func TestScripts(t *testing.T) {
 					var offset int64
 					d.ScanArgs(s.T, "topic", &topic)
 					d.ScanArgs(s.T, "offset", &offset)
-					return told(s.AlterShareOffsets(s.T.Context(), "g", map[modern.Partition]int64{{TopicID: cmp.Or(s.Image.Topic(topic), &metadata.Topic{}).ID}: offset}))
+					return told(s.AlterShareOffsets(s.T.Context(), "g", map[common.Partition]int64{{TopicID: cmp.Or(s.Image.Topic(topic), &metadata.Topic{}).ID}: offset}))
 				case "delete-offsets":
 					return told(s.DeleteShareOffsets(s.T.Context(), "g", everything))
 				default:

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/grouptest"
-	"moldau.dev/moldau/broker/internal/group/modern"
 )
 
 var seeds = flag.Uint64("seeds", 40, "how many histories to simulate")
@@ -28,7 +28,7 @@ type consumer struct {
 	topics []string
 	// sure says that the coordinator has its subscription, and it the answer.
 	sure bool
-	has  []modern.Partition
+	has  []common.Partition
 }
 
 type simulation struct {
@@ -38,7 +38,7 @@ type simulation struct {
 	consumers []*consumer
 	operators sync.WaitGroup
 	// epochs are those of the states that consumers were sent to, since the group was last empty.
-	epochs map[modern.Partition]int32
+	epochs map[common.Partition]int32
 }
 
 // TestSeeds lets consumers, operators and topics come and go while answers and writes are lost, the
@@ -49,7 +49,7 @@ func TestSeeds(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			run(t, func(stage *grouptest.Stage, p *persister) {
-				s := &simulation{Stage: stage, Rand: rand.New(rand.NewPCG(seed, 0)), persister: p, epochs: map[modern.Partition]int32{}}
+				s := &simulation{Stage: stage, Rand: rand.New(rand.NewPCG(seed, 0)), persister: p, epochs: map[common.Partition]int32{}}
 				for i := range 1 + s.IntN(6) {
 					s.consumers = append(s.consumers, &consumer{id: fmt.Sprint(i), topics: topics[:1]})
 				}
@@ -106,7 +106,7 @@ func (s *simulation) step() {
 			case n == 97 || t == nil:
 				service.DeleteShareOffsets(ctx, "g", everything)
 			default:
-				service.AlterShareOffsets(ctx, "g", map[modern.Partition]int64{{TopicID: t.ID}: 7})
+				service.AlterShareOffsets(ctx, "g", map[common.Partition]int64{{TopicID: t.ID}: 7})
 			}
 		})
 	}
@@ -114,9 +114,9 @@ func (s *simulation) step() {
 
 func (s *simulation) stopAll() {
 	for _, c := range s.consumers {
-		c.epoch = modern.LeaveEpoch
+		c.epoch = common.LeaveEpoch
 		s.beat(c, true)
-		c.epoch, c.has = modern.JoinEpoch, nil
+		c.epoch, c.has = common.JoinEpoch, nil
 	}
 }
 
@@ -132,7 +132,7 @@ func (s *simulation) beat(c *consumer, lost bool) {
 	switch c.sure = false; {
 	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code:
 	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code, resp.ErrorCode == kerr.GroupIDNotFound.Code:
-		c.epoch, c.has = modern.JoinEpoch, nil
+		c.epoch, c.has = common.JoinEpoch, nil
 	default:
 		s.Must(kerr.ErrorForCode(resp.ErrorCode))
 		if c.epoch, c.sure = resp.MemberEpoch, true; resp.Assignment == nil {
@@ -141,7 +141,7 @@ func (s *simulation) beat(c *consumer, lost bool) {
 		c.has = nil
 		for _, t := range resp.Assignment.TopicPartitions {
 			for _, index := range t.Partitions {
-				c.has = append(c.has, modern.Partition{TopicID: t.TopicID, Index: index})
+				c.has = append(c.has, common.Partition{TopicID: t.TopicID, Index: index})
 			}
 		}
 	}
@@ -155,7 +155,7 @@ func (s *simulation) checkStates() {
 	for _, m := range g.Members {
 		for _, t := range m.Assignment.TopicPartitions {
 			for _, index := range t.Partitions {
-				p := modern.Partition{TopicID: t.TopicID, Index: index}
+				p := common.Partition{TopicID: t.TopicID, Index: index}
 				if state, ok := states[p]; !ok || s.epochs[p] != 0 && s.epochs[p] != state.StateEpoch {
 					s.T.Fatalf("violation: %s has %s-%d, whose state was of epoch %d and is %+v", m.MemberID, t.Topic, index, s.epochs[p], state)
 				}
@@ -179,19 +179,19 @@ func (s *simulation) heal() {
 		}
 		time.Sleep(5 * time.Second)
 	}
-	var got, want []modern.Partition
+	var got, want []common.Partition
 	for _, c := range s.consumers {
-		if len(c.has) == 0 || slices.ContainsFunc(c.has, func(p modern.Partition) bool { return !slices.Contains(c.topics, s.Image.TopicByID(p.TopicID).Name) }) {
+		if len(c.has) == 0 || slices.ContainsFunc(c.has, func(p common.Partition) bool { return !slices.Contains(c.topics, s.Image.TopicByID(p.TopicID).Name) }) {
 			s.T.Fatalf("violation: %s subscribes to %v and has %v", c.id, c.topics, c.has)
 		}
 		got = append(got, c.has...)
 		for _, name := range c.topics {
 			for index := range s.Image.Topic(name).Partitions() {
-				want = append(want, modern.Partition{TopicID: s.Image.Topic(name).ID, Index: index})
+				want = append(want, common.Partition{TopicID: s.Image.Topic(name).ID, Index: index})
 			}
 		}
 	}
-	if !slices.Equal(modern.NewAssignment(got), modern.NewAssignment(want)) {
+	if !slices.Equal(common.NewAssignment(got), common.NewAssignment(want)) {
 		s.T.Fatalf("violation: not all is assigned: %+v", s.describe())
 	}
 }

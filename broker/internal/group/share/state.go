@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -16,17 +16,17 @@ import (
 // Job is what the share coordinator is to do for a group. Nobody changes it.
 type Job struct {
 	Group      string
-	Partitions modern.Assignment
+	Partitions common.Assignment
 	// StartOffsets are where the partitions begin anew, in StateEpoch; -1 leaves that to
 	// share.auto.offset.reset. If it is nil their state is deleted.
-	StartOffsets map[modern.Partition]int64
+	StartOffsets map[common.Partition]int64
 	StateEpoch   int32
 	// Deadline is when it must be given up, since the next may begin.
 	Deadline time.Time
 }
 
 // Outcome has an entry for each partition of a Job: nil, or why it may not have been done.
-type Outcome map[modern.Partition]error
+type Outcome map[common.Partition]error
 
 // Err gives one of the errors, or nil.
 func (o Outcome) Err() error { return cmp.Or(slices.Collect(maps.Values(o))...) }
@@ -39,7 +39,7 @@ func (g *Group) jobTimeout() time.Duration {
 }
 
 // Initialized gives the partitions that have state.
-func (g *Group) Initialized() modern.Assignment { return flatten(g.state.Initialized) }
+func (g *Group) Initialized() common.Assignment { return flatten(g.state.Initialized) }
 
 // HasState tells whether the share coordinator may have anything of the group.
 func (g *Group) HasState() bool {
@@ -47,11 +47,11 @@ func (g *Group) HasState() bool {
 }
 
 // initialize begins to make state for partitions that members wait for, unless another job runs.
-func (g *Group) initialize(now time.Time, partitions modern.Assignment) *Job {
+func (g *Group) initialize(now time.Time, partitions common.Assignment) *Job {
 	if len(partitions) == 0 || now.Before(g.busyUntil) {
 		return nil
 	}
-	known, offsets := topicsOf(g.Initialized()), map[modern.Partition]int64{}
+	known, offsets := topicsOf(g.Initialized()), map[common.Partition]int64{}
 	for _, p := range partitions {
 		if offsets[p] = -1; known[p.TopicID] { // The topic has grown, and all of this is new to the group.
 			offsets[p] = 0
@@ -62,7 +62,7 @@ func (g *Group) initialize(now time.Time, partitions modern.Assignment) *Job {
 
 // AlterOffsets begins to put partitions at these offsets. The errors are NON_EMPTY_GROUP, and
 // COORDINATOR_LOAD_IN_PROGRESS while another job runs or if the shard does not know a topic.
-func (g *Group) AlterOffsets(now time.Time, offsets map[modern.Partition]int64) (*Job, error) {
+func (g *Group) AlterOffsets(now time.Time, offsets map[common.Partition]int64) (*Job, error) {
 	if err := g.validateIdle(now); err != nil || len(offsets) == 0 {
 		return nil, err
 	}
@@ -76,15 +76,15 @@ func (g *Group) AlterOffsets(now time.Time, offsets map[modern.Partition]int64) 
 
 // beginAt gives each job a state epoch of its own. An earlier one that arrives late is then fenced, and
 // this one is not taken for its repetition.
-func (g *Group) beginAt(now time.Time, offsets map[modern.Partition]int64) *Job {
+func (g *Group) beginAt(now time.Time, offsets map[common.Partition]int64) *Job {
 	if g.stateEpoch >= g.Epoch {
 		g.bump()
 		g.RestIfEmpty()
 	}
 	g.stateEpoch = g.Epoch
-	partitions := modern.NewAssignment(slices.Collect(maps.Keys(offsets)))
+	partitions := common.NewAssignment(slices.Collect(maps.Keys(offsets)))
 	revived := topicsOf(partitions)
-	deleting := slices.DeleteFunc(g.deleting(), func(p modern.Partition) bool { return revived[p.TopicID] })
+	deleting := slices.DeleteFunc(g.deleting(), func(p common.Partition) bool { return revived[p.TopicID] })
 	remains := without(g.deleting(), deleting) // Of a deletion that has failed: they stay named, for the next.
 	g.writeState(union(flatten(g.state.Initializing), partitions, remains), g.Initialized(), deleting)
 	return g.begin(now, &Job{Partitions: partitions, StartOffsets: offsets, StateEpoch: g.Epoch})
@@ -97,7 +97,7 @@ func (g *Group) DeleteOffsets(now time.Time, chosen func(topicID kafka.UUID) boo
 		return nil, err
 	}
 	initializing, initialized, deleting := flatten(g.state.Initializing), g.Initialized(), g.deleting()
-	doomed := slices.DeleteFunc(union(initializing, initialized, deleting), func(p modern.Partition) bool {
+	doomed := slices.DeleteFunc(union(initializing, initialized, deleting), func(p common.Partition) bool {
 		return !chosen(p.TopicID) || g.Env.Image.TopicByID(p.TopicID) == nil
 	})
 	g.writeState(without(initializing, doomed), without(initialized, doomed), union(deleting, doomed))
@@ -136,16 +136,16 @@ func (g *Group) Finish(now time.Time, job *Job, outcome Outcome) error {
 	if g.job != job {
 		return kerr.CoordinatorNotAvailable
 	}
-	done := slices.DeleteFunc(slices.Clone(job.Partitions), func(p modern.Partition) bool { return outcome[p] != nil })
+	done := slices.DeleteFunc(slices.Clone(job.Partitions), func(p common.Partition) bool { return outcome[p] != nil })
 	failed, initializing := topicsOf(without(job.Partitions, done)), flatten(g.state.Initializing)
 	if job.StartOffsets != nil {
 		// A topic is done as a whole, or the rest of it would be taken for partitions that were added.
-		done = slices.DeleteFunc(done, func(p modern.Partition) bool { return failed[p.TopicID] && job.StartOffsets[p] < 0 })
+		done = slices.DeleteFunc(done, func(p common.Partition) bool { return failed[p.TopicID] && job.StartOffsets[p] < 0 })
 		g.writeState(without(initializing, done), union(g.Initialized(), done), g.deleting())
 		g.busyUntil = now.Add(retryBackoff)
 	} else {
 		tried := topicsOf(job.Partitions)
-		g.writeState(initializing, g.Initialized(), slices.DeleteFunc(g.deleting(), func(p modern.Partition) bool { return tried[p.TopicID] && !failed[p.TopicID] }))
+		g.writeState(initializing, g.Initialized(), slices.DeleteFunc(g.deleting(), func(p common.Partition) bool { return tried[p.TopicID] && !failed[p.TopicID] }))
 	}
 	if len(failed) == 0 {
 		g.Abandon(job)
@@ -153,19 +153,19 @@ func (g *Group) Finish(now time.Time, job *Job, outcome Outcome) error {
 	return nil
 }
 
-// TopicsDeleted is modern.Group's. The share coordinator drops their state by itself.
+// TopicsDeleted is common.Group's. The share coordinator drops their state by itself.
 func (g *Group) TopicsDeleted(time.Time, map[string]kafka.UUID) {
 	g.writeState(flatten(g.state.Initializing), g.Initialized(), g.deleting())
 }
 
-func (g *Group) writeState(initializing, initialized, deleting modern.Assignment) {
-	if next := (&state{g.named(initializing), g.named(initialized), g.named(deleting)}); !modern.Same(next, g.state) {
+func (g *Group) writeState(initializing, initialized, deleting common.Assignment) {
+	if next := (&state{g.named(initializing), g.named(initialized), g.named(deleting)}); !common.Same(next, g.state) {
 		g.Write(stateType, "", next)
 	}
 }
 
 // named leaves out the topics that are no more.
-func (g *Group) named(partitions modern.Assignment) (topics []stateTopic) {
+func (g *Group) named(partitions common.Assignment) (topics []stateTopic) {
 	for id, indexes := range partitions.Topics() {
 		if topic := g.Env.Image.TopicByID(id); topic != nil {
 			topics = append(topics, stateTopic{id, topic.Name, indexes})
@@ -174,33 +174,33 @@ func (g *Group) named(partitions modern.Assignment) (topics []stateTopic) {
 	return topics
 }
 
-func (g *Group) deleting() (partitions modern.Assignment) {
+func (g *Group) deleting() (partitions common.Assignment) {
 	for _, t := range g.state.Deleting {
 		partitions = append(partitions, partitionsOf(g.Env.Image.TopicByID(t.ID))...)
 	}
-	return modern.NewAssignment(partitions)
+	return common.NewAssignment(partitions)
 }
 
-func flatten(topics []stateTopic) (partitions modern.Assignment) {
+func flatten(topics []stateTopic) (partitions common.Assignment) {
 	for _, t := range topics {
 		for _, index := range t.Partitions {
-			partitions = append(partitions, modern.Partition{TopicID: t.ID, Index: index})
+			partitions = append(partitions, common.Partition{TopicID: t.ID, Index: index})
 		}
 	}
-	return modern.NewAssignment(partitions)
+	return common.NewAssignment(partitions)
 }
 
-func partitionsOf(topic *metadata.Topic) (partitions modern.Assignment) {
+func partitionsOf(topic *metadata.Topic) (partitions common.Assignment) {
 	if topic == nil {
 		return nil
 	}
 	for index := range topic.Partitions() {
-		partitions = append(partitions, modern.Partition{TopicID: topic.ID, Index: index})
+		partitions = append(partitions, common.Partition{TopicID: topic.ID, Index: index})
 	}
 	return partitions
 }
 
-func topicsOf(partitions modern.Assignment) map[kafka.UUID]bool {
+func topicsOf(partitions common.Assignment) map[kafka.UUID]bool {
 	topics := map[kafka.UUID]bool{}
 	for _, p := range partitions {
 		topics[p.TopicID] = true
@@ -208,10 +208,10 @@ func topicsOf(partitions modern.Assignment) map[kafka.UUID]bool {
 	return topics
 }
 
-func union(sets ...modern.Assignment) modern.Assignment {
-	return modern.NewAssignment(slices.Concat(sets...))
+func union(sets ...common.Assignment) common.Assignment {
+	return common.NewAssignment(slices.Concat(sets...))
 }
 
-func without(a, b modern.Assignment) modern.Assignment {
+func without(a, b common.Assignment) common.Assignment {
 	return slices.DeleteFunc(slices.Clone(a), b.Has)
 }

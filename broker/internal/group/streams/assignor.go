@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 )
 
 // worker is a member as the assignor sees it.
@@ -30,7 +30,7 @@ func byLoad(a, b *worker) int {
 // a task goes where its state is.
 type assignor struct {
 	workers []*worker
-	quota   modern.Quota
+	quota   common.Quota
 	// holders are who gets a task, the active one first; familiar who has had it, or has its state on disk.
 	holders, familiar map[task][]*worker
 }
@@ -57,7 +57,7 @@ func assign(workers []*worker, l *layout, standbys int) *assignor {
 }
 
 func (a *assignor) assignActive(all []task) {
-	a.quota = modern.NewQuota(len(all), len(a.workers))
+	a.quota = common.NewQuota(len(all), len(a.workers))
 	// Who has too many keeps some of each subtopology.
 	mixed := slices.SortedStableFunc(slices.Values(all), func(t, u task) int { return cmp.Compare(t.partition, u.partition) })
 	for _, was := range []role{warmup, active, standby, ""} {

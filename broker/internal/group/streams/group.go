@@ -10,17 +10,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // delayTimer ends the time in which the first members of a group wait for the others.
-const delayTimer = modern.OwnTimers + 8
+const delayTimer = common.OwnTimers + 8
 
 // Group is a streams group. It belongs to its shard.
 type Group struct {
-	modern.Base[*member, tasks, *current]
+	common.Base[*member, tasks, *current]
 	metadata *groupMetadata
 	topology *topology
 	// claims counts who has each. It is more than one only while a compacted log is replayed.
@@ -51,15 +51,15 @@ type topology struct {
 	hash   int64
 }
 
-func newGroup(k *modern.Kind, id string, env *modern.Env) modern.Group {
+func newGroup(k *common.Kind, id string, env *common.Env) common.Group {
 	return &Group{
-		Base: modern.NewBase[*member, tasks, *current](k, id, env), metadata: newGroupMetadata(), topology: &topology{},
+		Base: common.NewBase[*member, tasks, *current](k, id, env), metadata: newGroupMetadata(), topology: &topology{},
 		claims: map[claim]int{}, reports: map[string]*report{}, listings: map[string]listing{},
 	}
 }
 
-// Replay is modern.Group's.
-func (g *Group) Replay(r modern.Record) {
+// Replay is common.Group's.
+func (g *Group) Replay(r common.Record) {
 	switch j := g.Env.Journal; r.Type {
 	case metadataType:
 		coordinator.Assign(j, &g.metadata, r.Value.(*groupMetadata))
@@ -80,21 +80,21 @@ func (g *Group) Replay(r modern.Record) {
 		coordinator.Assign(j, &g.topology, t)
 	case memberType, currentType:
 		for c := range g.claimsOf(r.Name) {
-			modern.Count(j, g.claims, c, -1)
+			common.Count(j, g.claims, c, -1)
 		}
 		g.Base.Replay(r)
 		for c := range g.claimsOf(r.Name) {
-			modern.Count(j, g.claims, c, 1)
+			common.Count(j, g.claims, c, 1)
 		}
 	default:
 		g.Base.Replay(r)
 	}
 }
 
-// Loaded is modern.Group's.
+// Loaded is common.Group's.
 func (g *Group) Loaded(now time.Time) {
 	for _, id := range g.MemberIDs() {
-		g.SetTimer(modern.SessionTimer, id, now, g.Config().StreamsSessionTimeout)
+		g.SetTimer(common.SessionTimer, id, now, g.Config().StreamsSessionTimeout)
 		if g.current(id).State == unrevoked {
 			g.awaitRevocation(now, id)
 		}
@@ -186,7 +186,7 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 	return nil
 }
 
-// Expire is modern.Group's.
+// Expire is common.Group's.
 func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	switch id := key.Member; {
 	case key.Kind == delayTimer && g.gathering:
@@ -196,10 +196,10 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 			g.assign(now)
 		}
 	case g.Members[id] == nil:
-	case key.Kind == modern.SessionTimer:
+	case key.Kind == common.SessionTimer:
 		g.Env.Logger.Info("Removed a member whose session has expired", "group", g.ID, "member", id)
 		g.remove(now, id, observed.SessionEnded)
-	case key.Kind == modern.RebalanceTimer && len(g.current(id).PendingRevocation) > 0:
+	case key.Kind == common.RebalanceTimer && len(g.current(id).PendingRevocation) > 0:
 		g.Env.Logger.Info("Removed a member that has not given up its tasks within max.poll.interval.ms", "group", g.ID, "member", id)
 		g.remove(now, id, observed.TooLate)
 	}
@@ -224,7 +224,7 @@ func (g *Group) note(now time.Time, event observed.Kind, id string) {
 	g.History.Note(now, event, observed.NewClient(g.Members[id].ClientID, g.Members[id].ClientHost), "")
 }
 
-// State is modern.Group's.
+// State is common.Group's.
 func (g *Group) State() string {
 	switch {
 	case g.Size() == 0:
@@ -242,22 +242,22 @@ func (g *Group) State() string {
 	return "Stable"
 }
 
-// Subscribed is modern.Group's: the topology outlasts its members, and has changelogs too.
+// Subscribed is common.Group's: the topology outlasts its members, and has changelogs too.
 func (g *Group) Subscribed(topic string) bool {
 	_, read := g.topology.readers[topic]
 	return read && g.Size() > 0
 }
 
-// Observe is modern.Group's.
+// Observe is common.Group's.
 func (g *Group) Observe(now time.Time) observed.Group {
 	o := g.Base.Observe(now)
 	o.Topics = slices.DeleteFunc(slices.Clone(o.Topics), func(topic string) bool { return !g.Subscribed(topic) })
 	return o
 }
 
-// ValidateCommit is modern.Group's. An older member epoch will do for tasks that the member has had
+// ValidateCommit is common.Group's. An older member epoch will do for tasks that the member has had
 // ever since: a transaction must not fail only because a heartbeat has overtaken it.
-func (g *Group) ValidateCommit(commit modern.Commit) error {
+func (g *Group) ValidateCommit(commit common.Commit) error {
 	_, err := g.Member(commit.MemberID)
 	c := g.current(commit.MemberID)
 	switch {
@@ -279,7 +279,7 @@ func (g *Group) ValidateCommit(commit modern.Commit) error {
 	return nil
 }
 
-// ValidateFetch is modern.Group's.
+// ValidateFetch is common.Group's.
 func (g *Group) ValidateFetch(memberID string, memberEpoch int32) error {
 	_, err := g.Member(memberID)
 	if err == nil && memberEpoch != g.current(memberID).MemberEpoch {
@@ -288,5 +288,5 @@ func (g *Group) ValidateFetch(memberID string, memberEpoch int32) error {
 	return err
 }
 
-// Tombstones is modern.Group's.
-func (g *Group) Tombstones() []modern.Record { return g.TombstonesWith(metadataType, topologyType) }
+// Tombstones is common.Group's.
+func (g *Group) Tombstones() []common.Record { return g.TombstonesWith(metadataType, topologyType) }

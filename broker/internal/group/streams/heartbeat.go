@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/observed"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 type (
@@ -32,7 +32,7 @@ const (
 
 // Validate refuses, with INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY, a heartbeat that no group would take.
 func Validate(req *request) error {
-	if err := modern.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
+	if err := common.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
 		return err
 	}
 	lists, listed := slices.Concat(req.ActiveTasks, req.StandbyTasks, req.WarmupTasks), len(req.TaskOffsets)+len(req.TaskEndOffsets)
@@ -40,23 +40,23 @@ func Validate(req *request) error {
 	for _, ids := range lists {
 		listed, idSize = listed+1+len(ids.Partitions), max(idSize, len(ids.SubtopologyID))
 	}
-	switch joins, silent := req.MemberEpoch == modern.JoinEpoch, req.ActiveTasks == nil; {
-	case req.MemberEpoch < modern.AwayEpoch:
-		return modern.Invalid("The member epoch is %d; there is none below -2.", req.MemberEpoch)
-	case req.MemberEpoch == modern.AwayEpoch && req.InstanceID == nil:
-		return modern.Invalid("Only a member with an instance id can leave for a while.")
+	switch joins, silent := req.MemberEpoch == common.JoinEpoch, req.ActiveTasks == nil; {
+	case req.MemberEpoch < common.AwayEpoch:
+		return common.Invalid("The member epoch is %d; there is none below -2.", req.MemberEpoch)
+	case req.MemberEpoch == common.AwayEpoch && req.InstanceID == nil:
+		return common.Invalid("Only a member with an instance id can leave for a while.")
 	case silent != (req.StandbyTasks == nil) || silent != (req.WarmupTasks == nil):
-		return modern.Invalid("Active, standby and warm-up tasks are told together or not at all.")
+		return common.Invalid("Active, standby and warm-up tasks are told together or not at all.")
 	case listed > maxListed:
-		return modern.Invalid("A heartbeat may list %d tasks and offsets; start more instances.", maxListed)
+		return common.Invalid("A heartbeat may list %d tasks and offsets; start more instances.", maxListed)
 	case len(req.ClientTags) > maxTags || idSize > maxIDSize:
-		return modern.Invalid("A member may have %d tags, and the ids of its process and its subtopologies %d bytes each.", maxTags, maxIDSize)
+		return common.Invalid("A member may have %d tags, and the ids of its process and its subtopologies %d bytes each.", maxTags, maxIDSize)
 	case joins != (req.Topology != nil):
-		return modern.Invalid("A member sends its topology when it joins, and only then.")
+		return common.Invalid("A member sends its topology when it joins, and only then.")
 	case !joins:
 		return nil
 	case req.RebalanceTimeoutMillis == -1 || silent || len(lists) > 0:
-		return modern.Invalid("A member that joins must send its rebalance timeout, and empty lists of tasks.")
+		return common.Invalid("A member that joins must send its rebalance timeout, and empty lists of tasks.")
 	}
 	return validateTopology(req.Topology)
 }
@@ -101,7 +101,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	}
 	resp.Status = g.statuses(req, g.assign(now))
 	g.reconcile(now, id, has)
-	g.SetTimer(modern.SessionTimer, id, now, config.StreamsSessionTimeout)
+	g.SetTimer(common.SessionTimer, id, now, config.StreamsSessionTimeout)
 
 	after := g.current(id)
 	changed := before != after && !maps.Equal(before.Assigned, after.Assigned)
@@ -109,7 +109,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	resp.TaskOffsetIntervalMillis, resp.AcceptableRecoveryLag = int32(config.StreamsTaskOffsetInterval.Milliseconds()), config.StreamsAcceptableRecoveryLag
 	// Differs from Kafka: a member of a streams group that reports other tasks than it is to have is told them again.
 	// Kafka tells them once; if that answer is lost, nobody runs them until the next rebalance.
-	if changed || req.MemberEpoch == modern.JoinEpoch || has != nil && !maps.Equal(has, after.Assigned) {
+	if changed || req.MemberEpoch == common.JoinEpoch || has != nil && !maps.Equal(has, after.Assigned) {
 		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = after.Assigned.ids(active), after.Assigned.ids(standby), after.Assigned.ids(warmup)
 	}
 	if !isNew && (g.endpointsMoved || changed && g.Members[id].UserEndpoint != nil) {
@@ -124,7 +124,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 // admit has all the reasons to refuse a heartbeat. It puts a static member that is back in its old place.
 func (g *Group) admit(now time.Time, req *request, has tasks) error {
 	holder := g.holderOf(req)
-	if req.MemberEpoch == modern.JoinEpoch {
+	if req.MemberEpoch == common.JoinEpoch {
 		return g.admitJoin(now, req, holder)
 	}
 	_, unknown := g.Member(req.MemberID)
@@ -144,7 +144,7 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 	for t := range has {
 		// It may have been given a task of a topic that was made anew, and smaller, since.
 		if l.obstacle == nil && !l.has(t) && c.Assigned[t] == "" && c.PendingRevocation[t] == "" {
-			return modern.Invalid("The topology has no task %s.", t)
+			return common.Invalid("The topology has no task %s.", t)
 		}
 	}
 	return nil
@@ -153,20 +153,20 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	switch t := g.topology; {
 	case t.stored && req.Topology.Epoch >= t.Epoch && !slices.Equal(encode(req.Topology), encode(&t.Topology)):
-		return modern.Invalid("Group %s has another topology, and that cannot be changed. Stop all instances and run one with "+
+		return common.Invalid("Group %s has another topology, and that cannot be changed. Stop all instances and run one with "+
 			"group.protocol=classic, which keeps the offsets; or choose a new application.id.", g.ID)
 	case holder == "" && g.Members[req.MemberID] == nil:
 		return g.Admit(g.Env.Broker().GroupStreamsMaxSize)
 	case holder == "" || holder == req.MemberID:
 		return nil
-	case g.current(holder).MemberEpoch != modern.AwayEpoch || g.Members[req.MemberID] != nil:
+	case g.current(holder).MemberEpoch != common.AwayEpoch || g.Members[req.MemberID] != nil:
 		return kafka.Errorf(kerr.UnreleasedInstanceID, "Member %s still has instance id %s; it must leave, or its session expire.", holder, *req.InstanceID)
 	}
 	m, target, c := g.Members[holder], g.Targets[holder], *g.current(holder)
 	g.note(now, observed.Restarted, holder)
 	g.WriteRemoval(holder)
 	// If it is in another process now, a thread that has come before it may have the folder of one of its tasks.
-	c.MemberEpoch, c.PreviousMemberEpoch, c.Assigned = modern.JoinEpoch, modern.JoinEpoch, maps.Clone(c.Assigned)
+	c.MemberEpoch, c.PreviousMemberEpoch, c.Assigned = common.JoinEpoch, common.JoinEpoch, maps.Clone(c.Assigned)
 	maps.DeleteFunc(c.Assigned, func(t task, _ role) bool {
 		return g.claims[claim{task: t, processID: *cmp.Or(req.ProcessID, &m.ProcessID)}] > 0
 	})
@@ -195,12 +195,12 @@ func (g *Group) holderOf(req *request) string {
 func equal[T comparable](a, b *T) bool { return a == b || a != nil && b != nil && *a == *b }
 
 func (g *Group) leave(now time.Time, req *request) {
-	if req.MemberEpoch == modern.LeaveEpoch {
+	if req.MemberEpoch == common.LeaveEpoch {
 		g.remove(now, req.MemberID, observed.Left)
 		return
 	}
 	c := *g.current(req.MemberID)
-	c.MemberEpoch, c.PendingRevocation, c.AssignmentEpochs = modern.AwayEpoch, nil, map[task]int32{}
+	c.MemberEpoch, c.PendingRevocation, c.AssignmentEpochs = common.AwayEpoch, nil, map[task]int32{}
 	for t, r := range c.Assigned {
 		if r == active {
 			c.AssignmentEpochs[t] = 0
@@ -219,7 +219,7 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *request)
 	if req.RebalanceTimeoutMillis != -1 {
 		m.RebalanceTimeoutMs = req.RebalanceTimeoutMillis
 	}
-	if req.MemberEpoch == modern.JoinEpoch {
+	if req.MemberEpoch == common.JoinEpoch {
 		m.TopologyEpoch, m.UserEndpoint = req.Topology.Epoch, nil
 	}
 	if e := req.UserEndpoint; e != nil {
@@ -231,7 +231,7 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *request)
 			m.ClientTags[tag.Key] = tag.Value
 		}
 	}
-	if known != nil && modern.Same(old, &m) {
+	if known != nil && common.Same(old, &m) {
 		return ""
 	}
 	g.Write(memberType, req.MemberID, &m)

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/group/common"
 )
 
 // claim is what only one member may have at a time: to run a task, or its folder in one process.
@@ -38,7 +38,7 @@ func (g *Group) reconcile(now time.Time, id string, has tasks) {
 		return
 	}
 	after := g.step(id, before, has)
-	if modern.Same(before, after) {
+	if common.Same(before, after) {
 		return
 	}
 	if g.Write(currentType, id, after); after.State == unrevoked {
@@ -48,7 +48,7 @@ func (g *Group) reconcile(now time.Time, id string, has tasks) {
 }
 
 func (g *Group) awaitRevocation(now time.Time, id string) {
-	g.SetTimer(modern.RebalanceTimer, id, now, time.Duration(g.Members[id].RebalanceTimeoutMs)*time.Millisecond)
+	g.SetTimer(common.RebalanceTimer, id, now, time.Duration(g.Members[id].RebalanceTimeoutMs)*time.Millisecond)
 }
 
 func (g *Group) step(id string, before *current, has tasks) *current {

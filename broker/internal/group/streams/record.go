@@ -6,12 +6,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/flex"
-	"moldau.dev/moldau/broker/internal/group/modern"
+	"moldau.dev/moldau/broker/internal/base/flex"
+	"moldau.dev/moldau/broker/internal/group/common"
 )
 
 const (
-	metadataType modern.RecordType = 17 + iota
+	metadataType common.RecordType = 17 + iota
 	_                              // Retired.
 	memberType
 	targetMetadataType
@@ -21,15 +21,15 @@ const (
 )
 
 // Kind is that of streams groups.
-var Kind = &modern.Kind{
+var Kind = &common.Kind{
 	Type: "streams",
-	Formats: map[modern.RecordType]modern.Format{
-		metadataType:       {Name: "StreamsGroupMetadata", New: func() modern.Value { return newGroupMetadata() }},
-		memberType:         {Name: "StreamsGroupMemberMetadata", Named: true, New: func() modern.Value { return &member{} }},
-		targetMetadataType: {Name: "StreamsGroupTargetAssignmentMetadata", New: func() modern.Value { return &modern.TargetMetadata{} }},
-		targetType:         {Name: "StreamsGroupTargetAssignmentMember", Named: true, New: func() modern.Value { return tasks{} }},
-		currentType:        {Name: "StreamsGroupCurrentMemberAssignment", Named: true, New: func() modern.Value { return newCurrent() }},
-		topologyType:       {Name: "StreamsGroupTopology", New: func() modern.Value { return &storedTopology{} }},
+	Formats: map[common.RecordType]common.Format{
+		metadataType:       {Name: "StreamsGroupMetadata", New: func() common.Value { return newGroupMetadata() }},
+		memberType:         {Name: "StreamsGroupMemberMetadata", Named: true, New: func() common.Value { return &member{} }},
+		targetMetadataType: {Name: "StreamsGroupTargetAssignmentMetadata", New: func() common.Value { return &common.TargetMetadata{} }},
+		targetType:         {Name: "StreamsGroupTargetAssignmentMember", Named: true, New: func() common.Value { return tasks{} }},
+		currentType:        {Name: "StreamsGroupCurrentMemberAssignment", Named: true, New: func() common.Value { return newCurrent() }},
+		topologyType:       {Name: "StreamsGroupTopology", New: func() common.Value { return &storedTopology{} }},
 	},
 	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
 	Offsets: true, New: newGroup,

@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/group/grouptest"
 	"moldau.dev/moldau/broker/internal/group/streams"
-	"moldau.dev/moldau/broker/internal/producerstate"
-	"moldau.dev/moldau/internal/protocol"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 type (

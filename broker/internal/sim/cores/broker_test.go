@@ -5,10 +5,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/controller"
-	"moldau.dev/moldau/broker/internal/fetcher"
-	"moldau.dev/moldau/broker/internal/logreport"
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/internal/kafka"
 )
 

@@ -5,9 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/fetcher"
-	"moldau.dev/moldau/broker/internal/fetchsession"
-	"moldau.dev/moldau/broker/internal/partition"
+	"moldau.dev/moldau/broker/internal/replica/fetcher"
+	"moldau.dev/moldau/broker/internal/replica/fetchsession"
+	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/internal/kafka"
 )
 

@@ -8,12 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/controller"
-	"moldau.dev/moldau/broker/internal/fetcher"
-	"moldau.dev/moldau/broker/internal/leaderepoch"
-	"moldau.dev/moldau/broker/internal/logreport"
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/partition"
+	"moldau.dev/moldau/broker/internal/replica/fetcher"
+	"moldau.dev/moldau/broker/internal/replica/partition"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/internal/kafka"
 )
 

@@ -14,13 +14,13 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
-	"moldau.dev/moldau/broker/internal/segment"
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/record"
-	"moldau.dev/moldau/internal/vfs"
-	"moldau.dev/moldau/test/history"
+	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/test/harness/history"
 )
 
 // recoveryBound is how long a cluster and its clients may take to get over faults. It has room for one

@@ -19,9 +19,9 @@ import (
 
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/simnet"
-	"moldau.dev/moldau/test/history"
+	"moldau.dev/moldau/test/harness/history"
 )
 
 // cluster is machines, clients and the network between them. It is safe for concurrent use.

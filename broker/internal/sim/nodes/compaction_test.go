@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/test/history"
+	"moldau.dev/moldau/test/harness/history"
 )
 
 const compactedTopic = "compacted"

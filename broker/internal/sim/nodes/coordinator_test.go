@@ -16,9 +16,9 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/sim"
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/test/history"
+	"moldau.dev/moldau/test/harness/history"
 )
 
 // stableGroup has one member, which has committed.

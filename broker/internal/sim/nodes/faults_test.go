@@ -17,9 +17,9 @@ import (
 
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/vfs/faultfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 // fault is something that goes wrong. Its function returns when that is over.

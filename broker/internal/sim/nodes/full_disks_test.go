@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/base/bubble"
 )
 
 var fullFor = flag.Duration("full-for", 90*time.Second, "virtual duration of TestAllDisksAreFull, at most 10m")

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/sim"
-	"moldau.dev/moldau/test/history"
+	"moldau.dev/moldau/test/harness/history"
 )
 
 // committedOffsets has groups commit for one partition and then ask the same coordinator for all: one that has just

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/sim"
-	"moldau.dev/moldau/internal/config"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 const (

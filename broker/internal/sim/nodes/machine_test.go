@@ -17,10 +17,10 @@ import (
 
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/internal/base/simnet"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/simnet"
-	"moldau.dev/moldau/internal/vfs/faultfs"
-	"moldau.dev/moldau/internal/vfs/memfs"
 )
 
 var errKilled = errors.New("the process has been killed")

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"moldau.dev/moldau/internal/simnet"
+	"moldau.dev/moldau/internal/base/simnet"
 )
 
 // network lets faults overlap: a link is as bad as all of them together make it.

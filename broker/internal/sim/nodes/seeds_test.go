@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/sim"
-	"moldau.dev/moldau/internal/bubble"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 

@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/sharepartition"
+	"moldau.dev/moldau/broker/internal/share/sharepartition"
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/test/history"
+	"moldau.dev/moldau/test/harness/history"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/broker/internal/sim"
-	"moldau.dev/moldau/test/history"
+	"moldau.dev/moldau/test/harness/history"
 )
 
 const (

@@ -1,0 +1,122 @@
+package records
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/share"
+	"moldau.dev/moldau/broker/internal/share/sharepartition"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+// ShareState serves the five APIs by which brokers ask a share coordinator.
+func (h *Handlers) ShareState(ctx context.Context, _ *request.Context, req kmsg.Request) kmsg.Response {
+	return h.Shares.Coordinator().Serve(ctx, req)
+}
+
+// ShareAcknowledge serves the API.
+func (h *Handlers) ShareAcknowledge(ctx context.Context, rc *request.Context, req *kmsg.ShareAcknowledgeRequest) (*kmsg.ShareAcknowledgeResponse, error) {
+	asked := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			asked.Named = append(asked.Named, shareNamed(t.TopicID, p.Partition, p.AcknowledgementBatches))
+		}
+	}
+	got, err := h.share(ctx, rc, req.GroupID, req.MemberID, asked)
+	if err != nil {
+		return nil, err
+	}
+	resp := req.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
+	resp.AcquisitionLockTimeoutMillis = int32(got.LockDuration / time.Millisecond)
+	var hints []node
+	for _, outcomes := range byTopic(got.Outcomes) {
+		t := kmsg.ShareAcknowledgeResponseTopic{TopicID: outcomes[0].TopicID}
+		for i, o := range outcomes {
+			p := kmsg.ShareAcknowledgeResponseTopicPartition{
+				Partition: o.Partition.Partition, ErrorCode: protocol.Code(o.AcknowledgeErr), ErrorMessage: protocol.Message(o.AcknowledgeErr),
+			}
+			p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = h.shareLeader(rc, &outcomes[i], &hints)
+			t.Partitions = append(t.Partitions, p)
+		}
+		resp.Topics = append(resp.Topics, t)
+	}
+	for _, n := range hints {
+		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{NodeID: int32(n.id), Host: n.host, Port: n.port, Rack: n.rack})
+	}
+	return resp, nil
+}
+
+type acknowledgementBatch interface {
+	kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch | kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
+}
+
+func shareNamed[B acknowledgementBatch](topicID kafka.UUID, partition int32, batches []B) share.Named {
+	n := share.Named{Partition: share.Partition{TopicID: topicID, Partition: partition}}
+	for _, batch := range batches {
+		b := kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch(batch)
+		n.Acknowledgements = append(n.Acknowledgements, sharepartition.Acknowledgement{
+			FirstOffset: kafka.Offset(b.FirstOffset), LastOffset: kafka.Offset(b.LastOffset), Types: b.AcknowledgeTypes,
+		})
+	}
+	return n
+}
+
+// share has a member's request served as far as its rights go.
+func (h *Handlers) share(ctx context.Context, rc *request.Context, group, member *string, req *share.Request) (*share.Response, error) {
+	if group != nil {
+		if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(*group)); err != nil {
+			return nil, err
+		}
+	}
+	if group != nil && member != nil {
+		req.Member = share.Member{Group: *group, ID: *member}
+	}
+	var last string
+	var verdict error
+	req.Authorize = func(topic string) error {
+		if topic != last {
+			last, verdict = topic, rc.Authorize(kmsg.ACLOperationRead, request.Topic(topic))
+		}
+		return verdict
+	}
+	return h.Shares.Serve(ctx, req)
+}
+
+// byTopic sorts outcomes, and cuts them into those of each topic.
+func byTopic(all []share.Outcome) (topics [][]share.Outcome) {
+	slices.SortStableFunc(all, func(a, b share.Outcome) int { return bytes.Compare(a.TopicID[:], b.TopicID[:]) })
+	for first, i := 0, 1; i <= len(all); i++ {
+		if i == len(all) || all[i].TopicID != all[first].TopicID {
+			topics, first = append(topics, all[first:i]), i
+		}
+	}
+	return topics
+}
+
+// shareLeader names the leader to who has asked another broker, and adds it to hints. Without an error
+// it gives zeros, as Kafka does.
+//
+// Differs from Kafka: beside other errors of a share partition the current leader is -1, not 0. franz-go
+// would go to broker 0, and read the partition no more after one acknowledgement that came too late.
+func (h *Handlers) shareLeader(rc *request.Context, o *share.Outcome, hints *[]node) (id, leaderEpoch int32) {
+	err := errors.Join(o.FetchErr, o.AcknowledgeErr)
+	if err == nil {
+		return 0, 0
+	}
+	leader, epoch, ok := h.leaderHint(o.Name, rc)
+	if !ok || !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.FencedLeaderEpoch) {
+		return -1, -1
+	}
+	if !slices.ContainsFunc(*hints, func(n node) bool { return n.id == leader.id }) {
+		*hints = append(*hints, leader)
+	}
+	return int32(leader.id), int32(epoch)
+}

@@ -1,0 +1,118 @@
+package transactions
+
+import (
+	"context"
+	"maps"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+// AddPartitionsToTxn serves clients up to version 3, and from version 4 on brokers, which ask for
+// many transactions at once. Of a transaction's partitions all are added, or none.
+func (h *Handlers) AddPartitionsToTxn(ctx context.Context, rc *request.Context, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
+	if req.Version >= 4 {
+		return h.addForBroker(ctx, rc, req)
+	}
+	if err := rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(req.TransactionalID)); err != nil {
+		return nil, err
+	}
+	var partitions []kafka.TopicPartition
+	denied := map[string]bool{}
+	for _, t := range req.Topics {
+		partitions = txnstate.AppendTopic(partitions, t.Topic, t.Partitions)
+		if kafka.IsInternalTopic(t.Topic) || rc.Authorize(kmsg.ACLOperationWrite, request.Topic(t.Topic)) != nil {
+			denied[t.Topic] = true
+		}
+	}
+	partitions = txnstate.Sorted(partitions)
+	failures := h.check(partitions, denied)
+	if failures == nil {
+		if err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), partitions); err != nil {
+			return nil, rc.TransactionError(err)
+		}
+	}
+	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
+	for topic, ids := range txnstate.ByTopic(partitions) {
+		resp.Topics = append(resp.Topics, kmsg.AddPartitionsToTxnResponseTopic{
+			Topic: topic, Partitions: answers[kmsg.AddPartitionsToTxnResponseTopicPartition](topic, ids, failures),
+		})
+	}
+	return resp, nil
+}
+
+func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
+	if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
+		return nil, err
+	}
+	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
+	answer := func(a txn.Addition, failures txn.Failures) {
+		t := kmsg.AddPartitionsToTxnResponseTransaction{TransactionalID: a.TransactionalID}
+		for topic, ids := range txnstate.ByTopic(a.Partitions) {
+			t.Topics = append(t.Topics, kmsg.AddPartitionsToTxnResponseTransactionTopic{
+				Topic: topic, Partitions: answers[kmsg.AddPartitionsToTxnResponseTransactionTopicPartition](topic, ids, failures),
+			})
+		}
+		resp.Transactions = append(resp.Transactions, t)
+	}
+	var additions []txn.Addition
+	for _, t := range req.Transactions {
+		a := txn.Addition{Request: rc.Transaction(t.TransactionalID, t.ProducerID, t.ProducerEpoch)}
+		if !t.VerifyOnly {
+			a.Version = txnstate.V2
+		}
+		for _, topic := range t.Topics {
+			a.Partitions = txnstate.AppendTopic(a.Partitions, topic.Topic, topic.Partitions)
+		}
+		a.Partitions = txnstate.Sorted(a.Partitions)
+		if failures := h.check(a.Partitions, nil); failures != nil {
+			answer(a, failures)
+		} else {
+			additions = append(additions, a)
+		}
+	}
+	for i, failures := range h.Transactions.AddOrVerify(ctx, additions) {
+		answer(additions[i], failures)
+	}
+	return resp, nil
+}
+
+// check gives nil if all partitions may be added, otherwise an error for each.
+func (h *Handlers) check(partitions []kafka.TopicPartition, denied map[string]bool) txn.Failures {
+	image, refused := h.Image(), txn.Failures{}
+	for _, tp := range partitions {
+		switch {
+		case denied[tp.Topic]:
+			refused[tp] = kerr.TopicAuthorizationFailed
+		case image.Partition(tp) == nil:
+			refused[tp] = kerr.UnknownTopicOrPartition
+		}
+	}
+	if len(refused) == 0 {
+		return nil
+	}
+	all := txn.FailAll(partitions, kerr.OperationNotAttempted)
+	maps.Copy(all, refused)
+	return all
+}
+
+// partitionAnswer is how responses answer for a partition, under several names.
+type partitionAnswer = struct {
+	Partition   int32
+	ErrorCode   int16
+	UnknownTags kmsg.Tags
+}
+
+func answers[A ~partitionAnswer](topic string, partitions []int32, failures txn.Failures) []A {
+	all := make([]A, len(partitions))
+	for i, p := range partitions {
+		all[i] = A{Partition: p, ErrorCode: protocol.Code(failures[kafka.TopicPartition{Topic: topic, Partition: p}])}
+	}
+	return all
+}

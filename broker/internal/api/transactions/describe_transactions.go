@@ -1,0 +1,48 @@
+package transactions
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+// DescribeTransactions tells the state of transactional ids (KIP-664).
+//
+// Differs from Kafka: an id that is named twice is answered once, and a transaction that is ending
+// shows all its partitions, also those that have their marker.
+func (h *Handlers) DescribeTransactions(
+	ctx context.Context, rc *request.Context, req *kmsg.DescribeTransactionsRequest,
+) (*kmsg.DescribeTransactionsResponse, error) {
+	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
+	seen := map[string]bool{}
+	for _, id := range req.TransactionalIDs {
+		if !seen[id] {
+			seen[id] = true
+			d, err := h.describe(ctx, rc, id)
+			d.TransactionalID, d.ErrorCode = id, protocol.Code(err)
+			resp.TransactionStates = append(resp.TransactionStates, d)
+		}
+	}
+	return resp, nil
+}
+
+func (h *Handlers) describe(ctx context.Context, rc *request.Context, id string) (d kmsg.DescribeTransactionsResponseTransactionState, err error) {
+	if err := rc.Authorize(kmsg.ACLOperationDescribe, request.TransactionalID(id)); err != nil {
+		return d, err
+	}
+	t, err := h.Transactions.Describe(ctx, id)
+	if err != nil {
+		return d, err
+	}
+	d.State, d.TimeoutMillis, d.StartTimestamp, d.ProducerID, d.ProducerEpoch = t.State.String(), t.TimeoutMs, t.StartMs, int64(t.ID), int16(t.Epoch)
+	for topic, partitions := range txnstate.ByTopic(t.Partitions) {
+		if rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) {
+			d.Topics = append(d.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: topic, Partitions: partitions})
+		}
+	}
+	return d, nil
+}

@@ -1,0 +1,56 @@
+package transactions
+
+import (
+	"context"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Handlers serve the APIs of transactions. Their fields are set once, before serving.
+type Handlers struct {
+	Transactions *txn.Service
+	// Image gives the newest metadata.
+	Image func() *metadata.Image
+	// PartitionOfGroup gives where a group's offsets are stored.
+	PartitionOfGroup func(id string) kafka.TopicPartition
+
+	mu            sync.Mutex // Guards markerSenders: on which connection each broker sends markers.
+	markerSenders map[kafka.NodeID]*producerstate.Sender
+}
+
+// AddOffsetsToTxn adds the partition of a group's offsets to a transaction.
+func (h *Handlers) AddOffsetsToTxn(ctx context.Context, rc *request.Context, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
+	if err := rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(req.TransactionalID)); err != nil {
+		return nil, err
+	}
+	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
+		return nil, err
+	}
+	offsets := []kafka.TopicPartition{h.PartitionOfGroup(req.Group)}
+	if err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), offsets); err != nil {
+		return nil, rc.TransactionError(err)
+	}
+	return req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse), nil
+}
+
+// EndTxn commits or aborts a transaction.
+func (h *Handlers) EndTxn(ctx context.Context, rc *request.Context, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
+	if err := rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(req.TransactionalID)); err != nil {
+		return nil, err
+	}
+	next, err := h.Transactions.EndTxn(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), txnstate.Outcome(req.Commit))
+	if err != nil {
+		return nil, rc.TransactionError(err)
+	}
+	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
+	resp.ProducerID, resp.ProducerEpoch = int64(next.ID), int16(next.Epoch)
+	return resp, nil
+}

@@ -1,0 +1,85 @@
+package transactions
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// ListTransactions lists the transactional ids that this broker coordinates, by state and producer
+// id (KIP-664), by the time since their last transaction began (KIP-994), and by a pattern (KIP-1152).
+func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
+	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
+	named, err := matcher(req.TransactionalIDPattern)
+	if err != nil {
+		return nil, err
+	}
+	states, producers, nowMs := setOf(req.StateFilters), setOf(req.ProducerIDFilters), time.Now().UnixMilli()
+	listing, err := h.Transactions.List(ctx, func(t *txnstate.Transaction) bool {
+		return (len(states) == 0 || states[t.State.String()]) && (len(producers) == 0 || producers[int64(t.ID)]) &&
+			(req.DurationFilterMillis < 0 || nowMs-t.StartMs > req.DurationFilterMillis)
+	})
+	if err != nil {
+		return nil, err
+	}
+	fromBroker := false
+	req.UnknownTags.Each(func(tag uint32, _ []byte) { fromBroker = fromBroker || tag == txn.ListingTag })
+	if fromBroker {
+		if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
+			return nil, err
+		}
+		resp.UnknownTags.Set(txn.ListingTag, listing.Encode())
+		return resp, nil
+	}
+	resp.UnknownStateFilters = unknownStates(req.StateFilters)
+	for _, r := range listing.Records {
+		// In this order: the time that a pattern takes tells of the id.
+		if rc.Allows(kmsg.ACLOperationDescribe, request.TransactionalID(r.TransactionalID)) && named(r.TransactionalID) {
+			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
+				TransactionalID: r.TransactionalID, ProducerID: int64(r.ID), TransactionState: r.State.String(),
+			})
+		}
+	}
+	return resp, nil
+}
+
+// matcher gives what tells whether a pattern (RE2) matches a whole id. Without one all match.
+func matcher(expression *string) (func(id string) bool, error) {
+	if expression == nil || *expression == "" {
+		return func(string) bool { return true }, nil
+	}
+	matches, err := saferegexp.Whole(*expression)
+	if err != nil {
+		return nil, kafka.Errorf(kerr.InvalidRegularExpression, "the pattern of transactional ids: %v", err)
+	}
+	return matches, nil
+}
+
+func unknownStates(names []string) (unknown []string) {
+	seen := map[string]bool{}
+	for state := range kmsg.TransactionStatePrepareEpochFence + 1 {
+		seen[state.String()] = true
+	}
+	for _, name := range names {
+		if !seen[name] {
+			seen[name], unknown = true, append(unknown, name)
+		}
+	}
+	return unknown
+}
+
+func setOf[T comparable](list []T) map[T]bool {
+	set := map[T]bool{}
+	for _, v := range list {
+		set[v] = true
+	}
+	return set
+}

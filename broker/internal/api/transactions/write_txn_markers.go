@@ -1,0 +1,79 @@
+package transactions
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// WriteTxnMarkers ends transactions in partitions that this broker leads: for their coordinator, or
+// for an operator who aborts one (KIP-664).
+func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
+	if !rc.Allows(kmsg.ACLOperationAlter, request.Cluster) {
+		if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
+			return nil, err
+		}
+	}
+	if h.mayBeLate(rc) {
+		return nil, kerr.RequestTimedOut
+	}
+	all := make([]txn.Markers, len(req.Markers))
+	for i, m := range req.Markers {
+		all[i].Marker = coordinator.Marker{
+			Producer:  txnstate.Producer{ID: kafka.ProducerID(m.ProducerID), Epoch: kafka.ProducerEpoch(m.ProducerEpoch)},
+			Committed: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch, TransactionVersion: int16(m.TransactionVersion),
+		}
+		for _, t := range m.Topics {
+			all[i].Partitions = txnstate.AppendTopic(all[i].Partitions, t.Topic, t.Partitions)
+		}
+		all[i].Partitions = txnstate.Sorted(all[i].Partitions)
+	}
+	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
+	at := map[kafka.ProducerID]int{} // Apache Kafka may send several markers of a producer, and reads one answer.
+	for i, failures := range h.Transactions.WriteMarkers(ctx, all) {
+		id := all[i].ID
+		for topic, ids := range txnstate.ByTopic(all[i].Partitions) {
+			if _, ok := at[id]; !ok {
+				at[id] = len(resp.Markers)
+				resp.Markers = append(resp.Markers, kmsg.WriteTxnMarkersResponseMarker{ProducerID: int64(id)})
+			}
+			m := &resp.Markers[at[id]]
+			m.Topics = append(m.Topics, kmsg.WriteTxnMarkersResponseMarkerTopic{
+				Topic: topic, Partitions: answers[kmsg.WriteTxnMarkersResponseMarkerTopicPartition](topic, ids, failures),
+			})
+		}
+	}
+	return resp, nil
+}
+
+// mayBeLate tells whether a coordinator's markers come on another connection than those before, which
+// may be one that it has given up.
+//
+// Differs from Kafka: they are written only when they are sent again. With transaction version 1 a late
+// marker would end the producer's next transaction, in this partition alone.
+func (h *Handlers) mayBeLate(rc *request.Context) bool {
+	var from kafka.NodeID
+	if _, err := fmt.Sscanf(rc.ClientID, txn.MarkerSender, &from); err != nil || rc.Conn == nil || h.Image().Broker(from) == nil {
+		return false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.markerSenders == nil {
+		h.markerSenders = map[kafka.NodeID]*producerstate.Sender{}
+	}
+	if h.markerSenders[from] == nil {
+		h.markerSenders[from] = new(producerstate.Sender)
+		h.markerSenders[from].Trust(rc.Connection())
+	}
+	return !h.markerSenders[from].Admit(rc.Connection(), time.Now().UnixMilli())
+}

@@ -1,0 +1,79 @@
+package clientmetrics
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// Client is what the broker knows of a client by its connection.
+type Client struct {
+	InstanceID                        kafka.UUID
+	ID, SoftwareName, SoftwareVersion string
+	Address, Port, Principal          string
+}
+
+// attributes have the names that KIP-714 gives them, for subscriptions to match and for receivers.
+func (c *Client) attributes() map[string]string {
+	return map[string]string{
+		"client_instance_id": c.InstanceID.String(), "client_id": c.ID,
+		"client_software_name": c.SoftwareName, "client_software_version": c.SoftwareVersion,
+		"client_source_address": c.Address, "client_source_port": c.Port, "principal": c.Principal,
+	}
+}
+
+const (
+	allMetrics = "*"
+	// longestInterval is also how often a client without a subscription asks for one.
+	longestInterval = 5 * time.Minute
+)
+
+// subscription is what all subscriptions together want of one client.
+type subscription struct {
+	// id is the same on every broker, so that a client may go on at another.
+	id       int32
+	prefixes []string
+	interval time.Duration
+}
+
+func subscribe(c *Client, all []*config.ClientMetrics) subscription {
+	s, attributes := subscription{interval: longestInterval}, c.attributes()
+	for _, one := range all {
+		if matches(one, attributes) {
+			s.prefixes, s.interval = append(s.prefixes, one.MetricPrefixes...), min(s.interval, one.PushInterval)
+		}
+	}
+	slices.Sort(s.prefixes)
+	if s.prefixes = slices.Compact(s.prefixes); slices.Contains(s.prefixes, allMetrics) {
+		s.prefixes = []string{allMetrics}
+		// Differs from Kafka: franz-go is asked for all metrics by the empty prefix; for a star it pushes none.
+		if c.SoftwareName == "kgo" {
+			s.prefixes = []string{""}
+		}
+	}
+	sum := crc32.Checksum(fmt.Appendf(nil, "[%s]%d", strings.Join(s.prefixes, ", "), s.interval.Milliseconds()), crc32.MakeTable(crc32.Castagnoli))
+	for word := range slices.Chunk(c.InstanceID[:], 4) {
+		sum ^= binary.BigEndian.Uint32(word)
+	}
+	s.id = int32(sum)
+	return s
+}
+
+func matches(s *config.ClientMetrics, attributes map[string]string) bool {
+	for key, pattern := range s.ClientPatterns {
+		if !pattern.MatchString(attributes[key]) {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *subscription) wants(metric string) bool {
+	return slices.ContainsFunc(s.prefixes, func(prefix string) bool { return prefix == allMetrics || strings.HasPrefix(metric, prefix) })
+}

@@ -1,0 +1,128 @@
+package common
+
+import (
+	"encoding/binary"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+	"unicode/utf16"
+
+	"github.com/zeebo/xxh3"
+
+	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// Env is what the groups of one shard share. All exported fields are required.
+type Env struct {
+	Journal *coordinator.Journal
+	Timers  *coordinator.Timers
+	Logger  *slog.Logger
+	// Broker gives the configuration, which may change.
+	Broker func() *config.Broker
+	// Write adds a record to the decision that is being made, and replays it.
+	Write func(Record)
+	// Downgrade ends the decision with a classic group in the place of a consumer group, and gives its protocol.
+	Downgrade func(now time.Time, id string, roster classic.Roster) (protocol string)
+	// Image is the newest metadata; Follow sets it.
+	Image *metadata.Image
+
+	racks map[kafka.NodeID]string
+	// hashes are those of the topics that were asked for since they last changed; changes counts
+	// how often some were dropped.
+	hashes  map[string]uint64
+	changes int
+	// lastNewTopic is the offset of an image since which no topic has come or gone.
+	lastNewTopic kafka.Offset
+}
+
+// Follow takes over new metadata. Groups notice it with their next heartbeat.
+func (e *Env) Follow(topics []metadata.TopicChange, image *metadata.Image) {
+	if image.Offset() >= e.Image.Offset() { // A shard begins with the newest, and may hear of older ones then.
+		e.Image = image
+	}
+	if e.racks == nil {
+		e.lastNewTopic = e.Image.Offset()
+	}
+	racks := make(map[kafka.NodeID]string)
+	for b := range e.Image.Brokers() {
+		if b.Rack != nil {
+			racks[b.ID] = *b.Rack
+		}
+	}
+	if e.racks == nil || !maps.Equal(racks, e.racks) {
+		e.racks, e.hashes = racks, nil
+		e.changes++
+	}
+	for _, change := range topics {
+		if change.Old != nil {
+			delete(e.hashes, change.Old.Name)
+		}
+		if change.Old == nil || change.New == nil {
+			e.lastNewTopic = e.Image.Offset()
+		}
+		e.changes++
+	}
+}
+
+// SameTopicsSince tells whether the names of the topics are known to be those of the image at that offset.
+func (e *Env) SameTopicsSince(offset kafka.Offset) bool { return offset >= e.lastNewTopic }
+
+// Racks gives those of a partition's replicas, sorted.
+func (e *Env) Racks(p *metadata.Partition) []string {
+	var racks []string
+	for _, id := range p.Replicas {
+		if rack, ok := e.racks[id]; ok {
+			racks = append(racks, rack)
+		}
+	}
+	slices.Sort(racks)
+	return racks
+}
+
+// Hash is the metadata hash (KIP-1101) of those of the topics that exist; names must be sorted.
+// It is Kafka's to the bit, or groups would rebalance when they move between the two.
+func (e *Env) Hash(names []string) int64 {
+	var all []byte
+	for _, name := range names {
+		if topic := e.Image.Topic(name); topic != nil {
+			all = binary.LittleEndian.AppendUint64(all, e.topicHash(topic))
+		}
+	}
+	if all == nil {
+		return 0
+	}
+	return int64(xxh3.Hash(all))
+}
+
+func (e *Env) topicHash(t *metadata.Topic) uint64 {
+	if hash, ok := e.hashes[t.Name]; ok {
+		return hash
+	}
+	le := binary.LittleEndian
+	b := le.AppendUint64(le.AppendUint64([]byte{0}, binary.BigEndian.Uint64(t.ID[:8])), binary.BigEndian.Uint64(t.ID[8:]))
+	b = le.AppendUint32(appendChars(b, utf16.Encode([]rune(t.Name))), uint32(t.NumPartitions()))
+	for index, p := range t.Partitions() {
+		b = le.AppendUint32(b, uint32(index))
+		for _, rack := range e.Racks(p) {
+			chars := utf16.Encode([]rune(rack))
+			b = appendChars(le.AppendUint32(b, uint32(len(chars))), chars)
+		}
+	}
+	if e.hashes == nil {
+		e.hashes = make(map[string]uint64)
+	}
+	e.hashes[t.Name] = xxh3.Hash(b)
+	return e.hashes[t.Name]
+}
+
+func appendChars(b []byte, chars []uint16) []byte {
+	for _, c := range chars {
+		b = binary.LittleEndian.AppendUint16(b, c)
+	}
+	return binary.LittleEndian.AppendUint32(b, uint32(len(chars)))
+}

@@ -1,0 +1,97 @@
+package controller
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+var errNoAuthorizer = kafka.Errorf(kerr.SecurityDisabled, "No Authorizer is configured.")
+
+// CreateACLs adds ACLs, all that are valid at one stroke. One that exists is no error.
+func (c *Core) CreateACLs(_ time.Time, req *kmsg.CreateACLsRequest) Result {
+	if !c.options.Config.Broker.HasAuthorizer {
+		return Result{Err: errNoAuthorizer}
+	}
+	missing := map[acl.Binding]bool{}
+	for _, creation := range req.Creations {
+		missing[acl.Created(creation)] = true
+	}
+	for r := range c.image.ACLs() {
+		delete(missing, r.Binding())
+	}
+	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
+	var records []metadata.Record
+	for _, creation := range req.Creations {
+		b := acl.Created(creation)
+		err := c.validateACL(b)
+		if err == nil && missing[b] {
+			delete(missing, b)
+			records = append(records, metadata.ACLRecord(c.options.NewUUID(), b))
+		}
+		resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err)})
+	}
+	return Result{Records: records, Response: resp, Atomic: true}.bounded()
+}
+
+func (c *Core) validateACL(b acl.Binding) error {
+	if b.HasRange() && c.version() < metadata.MetadataVersion44IV1 {
+		return kafka.Errorf(kerr.UnsupportedVersion, "CIDR-based ACL host patterns require metadata version %v or higher.", metadata.MetadataVersion44IV1)
+	}
+	return b.Validate()
+}
+
+// maxACLComparisons bounds for how long one DeleteAcls keeps the quorum's loop from its heartbeats.
+const maxACLComparisons = 10_000_000
+
+// DeleteACLs removes what the filters select, at one stroke. Each is answered with all that it
+// selects, even if another does too.
+func (c *Core) DeleteACLs(_ time.Time, req *kmsg.DeleteACLsRequest) Result {
+	if !c.options.Config.Broker.HasAuthorizer {
+		return Result{Err: errNoAuthorizer}
+	}
+	all, byName := slices.Collect(c.image.ACLs()), map[string][]*metadata.AccessControlEntryRecord{}
+	for _, r := range all {
+		byName[r.ResourceName] = append(byName[r.ResourceName], r)
+	}
+	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
+	var records []metadata.Record
+	removed, compared, selected := map[kafka.UUID]bool{}, 0, 0
+	for _, f := range req.Filters {
+		filter, candidates := acl.Filter(f), all
+		if f.ResourceName != nil && f.ResourcePatternType != kmsg.ACLResourcePatternTypeMatch {
+			candidates = byName[*f.ResourceName]
+		}
+		err := filter.Validate()
+		result := kmsg.DeleteACLsResponseResult{ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err)}
+		for _, r := range candidates {
+			b := r.Binding()
+			if err != nil || !filter.Matches(b) {
+				continue
+			}
+			result.MatchingACLs = append(result.MatchingACLs, kmsg.DeleteACLsResponseResultMatchingACL{
+				ResourceType: b.Type, ResourceName: b.Name, ResourcePatternType: b.PatternType,
+				Principal: b.Principal, Host: b.Host, Operation: b.Operation, PermissionType: b.Permission,
+			})
+			if !removed[r.ID] {
+				removed[r.ID] = true
+				records = append(records, &metadata.RemoveAccessControlEntryRecord{ID: r.ID})
+			}
+		}
+		if selected += len(result.MatchingACLs); selected > maxRecordsPerOperation {
+			return refuse(kerr.InvalidRequest, "Cannot remove more than %d acls in a single delete operation.", maxRecordsPerOperation)
+		}
+		if compared += len(candidates); compared > maxACLComparisons {
+			return refuse(kerr.InvalidRequest, "So many filters take too long with %d ACLs: send fewer at a time.", len(all))
+		}
+		resp.Results = append(resp.Results, result)
+	}
+	return Result{Records: records, Response: resp, Atomic: true}
+}

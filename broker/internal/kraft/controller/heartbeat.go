@@ -1,0 +1,248 @@
+package controller
+
+import (
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/kraft/logreport"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// brokerState is what the active controller knows of a broker beside its
+// registration. It is never replicated: a new active controller starts afresh.
+type brokerState struct {
+	epoch kafka.BrokerEpoch
+	// lastContact is when the broker's session was last renewed; zero when it
+	// has none.
+	lastContact time.Time
+	// metadataOffset is how far the broker has come in the metadata log; -1 if
+	// it has not said.
+	metadataOffset kafka.Offset
+	// registrationOffset is the offset of its registration: the broker has to
+	// have seen it before it is unfenced.
+	registrationOffset kafka.Offset
+	// shutdownOffset is the offset that every active broker has to reach before
+	// this one may stop; -1 outside of a controlled shutdown.
+	shutdownOffset kafka.Offset
+	// reports are the log reports of the last heartbeat. lacksLogReports is set if that heartbeat had no such field.
+	reports         map[logreport.Key]*storedReport
+	lacksLogReports bool
+}
+
+// brokerState gives the soft state of a registered broker, new if there is none
+// for this registration.
+func (c *Core) brokerState(b *metadata.Broker) *brokerState {
+	state := c.brokers[b.ID]
+	if state == nil || state.epoch != b.Epoch {
+		state = &brokerState{epoch: b.Epoch, metadataOffset: -1, registrationOffset: kafka.Offset(b.Epoch), shutdownOffset: -1}
+		c.brokers[b.ID] = state
+	}
+	return state
+}
+
+// sessionTimeout gives how long a broker may stay silent.
+func (c *Core) sessionTimeout() time.Duration { return c.options.Config.Broker.BrokerSessionTimeout }
+
+func (s *brokerState) expires(timeout time.Duration) time.Time { return s.lastContact.Add(timeout) }
+
+// hasSession tells whether the broker was heard of within the session timeout.
+func (c *Core) hasSession(b *metadata.Broker, now time.Time) bool {
+	state := c.brokerState(b)
+	return !state.lastContact.IsZero() && !now.After(state.expires(c.sessionTimeout()))
+}
+
+// isActive tells whether the broker may lead partitions and join ISRs.
+func (c *Core) isActive(id kafka.NodeID) bool {
+	b := c.image.Broker(id)
+	return b != nil && b.Active()
+}
+
+// checkBrokerEpoch refuses a request of a broker that has been replaced by a
+// newer incarnation, or unregistered.
+func (c *Core) checkBrokerEpoch(id kafka.NodeID, epoch kafka.BrokerEpoch) (*metadata.Broker, error) {
+	b := c.image.Broker(id)
+	switch {
+	case b == nil:
+		return nil, kafka.Errorf(kerr.StaleBrokerEpoch, "No broker registration found for broker id %d", id)
+	case b.Epoch != epoch:
+		return nil, kafka.Errorf(kerr.StaleBrokerEpoch, "Expected broker epoch %d, but got broker epoch %d", b.Epoch, epoch)
+	}
+	return b, nil
+}
+
+// controlState is where a broker is in its life, as its heartbeats see it.
+type controlState int8
+
+const (
+	stateFenced controlState = iota
+	stateUnfenced
+	stateControlledShutdown
+	stateShutdownNow
+)
+
+// BrokerHeartbeat renews the session of a broker and moves it through its life:
+// fenced until it has caught up with its registration, unfenced, in controlled
+// shutdown until it leads nothing and the others know, and then free to stop.
+// STALE_BROKER_EPOCH refuses one that has been replaced.
+func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) Result {
+	b, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
+	if err != nil {
+		return Result{Err: err}
+	}
+	reports, supported, err := logreport.Extract(req)
+	if err != nil {
+		return refuse(kerr.InvalidRequest, "%v", err)
+	}
+	state := c.brokerState(b)
+	state.lastContact = now
+	current, next := c.nextControlState(b, state, req)
+
+	// The reports come first, so that a broker is not elected for a log that it has just reported as lost.
+	var records []metadata.Record
+	if supported {
+		records = c.applyLogReports(now, b.ID, reports)
+	} else if next == stateUnfenced {
+		records = c.applyMissingLogReports(b.ID)
+	}
+	if current != next {
+		switch after := c.after(records...); next {
+		case stateFenced, stateShutdownNow:
+			if !b.Fenced {
+				records = append(records, after.fenceBroker(b)...)
+			}
+		case stateUnfenced:
+			records = append(records, after.unfenceBroker(b)...)
+		case stateControlledShutdown:
+			records = append(records, after.beginControlledShutdown(b)...)
+		}
+	}
+	if len(req.OfflineLogDirs) > 0 {
+		records = append(records, c.after(records...).offlineDirectories(b, req.OfflineLogDirs)...)
+	}
+	records = append(records, c.cordonDirectories(b, req.CordonedLogDirs)...)
+
+	fenced := next == stateFenced || next == stateShutdownNow
+	state.metadataOffset = kafka.Offset(req.CurrentMetadataOffset)
+	switch {
+	case next == stateShutdownNow:
+		// Differs from Kafka: a broker that may stop has no session any more,
+		// so that its next incarnation need not wait for the end of it.
+		state.lastContact, state.shutdownOffset = time.Time{}, -1
+	case fenced:
+		state.shutdownOffset = -1
+	case next == stateControlledShutdown && state.shutdownOffset < 0:
+		state.shutdownOffset = c.nextOffset + kafka.Offset(len(records)) - 1
+	}
+	resp := kmsg.NewPtrBrokerHeartbeatResponse()
+	resp.Version = req.Version
+	resp.IsCaughtUp = kafka.Offset(req.CurrentMetadataOffset) >= state.registrationOffset
+	resp.IsFenced = fenced
+	resp.ShouldShutdown = next == stateShutdownNow
+	return Result{Records: records, Response: resp}
+}
+
+func (c *Core) nextControlState(b *metadata.Broker, state *brokerState, req *kmsg.BrokerHeartbeatRequest) (current, next controlState) {
+	switch {
+	case state.shutdownOffset >= 0 && !b.Fenced:
+		if c.leadsAny(b.ID) || state.shutdownOffset > c.lowestActiveOffset() {
+			return stateControlledShutdown, stateControlledShutdown
+		}
+		return stateControlledShutdown, stateShutdownNow
+	case b.Fenced && req.WantShutdown:
+		return stateFenced, stateShutdownNow
+	case b.Fenced:
+		// One that has begun to shut down does not come back as the same
+		// incarnation.
+		if !req.WantFence && !b.InControlledShutdown && kafka.Offset(req.CurrentMetadataOffset) >= state.registrationOffset {
+			return stateFenced, stateUnfenced
+		}
+		return stateFenced, stateFenced
+	case req.WantFence && !req.WantShutdown:
+		return stateUnfenced, stateFenced
+	case !req.WantShutdown:
+		return stateUnfenced, stateUnfenced
+	case req.WantFence || !c.leadsAny(b.ID):
+		return stateUnfenced, stateShutdownNow
+	default:
+		return stateUnfenced, stateControlledShutdown
+	}
+}
+
+func (c *Core) leadsAny(id kafka.NodeID) bool {
+	for topic := range c.image.Topics() {
+		for _, p := range topic.Partitions() {
+			if p.Leader == id {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// lowestActiveOffset gives the offset up to which every active broker knows the
+// metadata.
+func (c *Core) lowestActiveOffset() kafka.Offset {
+	lowest := kafka.Offset(math.MaxInt64)
+	for b := range c.image.Brokers() {
+		if state := c.brokerState(b); !b.Fenced && state.shutdownOffset < 0 {
+			lowest = min(lowest, state.metadataOffset)
+		}
+	}
+	return lowest
+}
+
+// expireSession fences the first broker whose session has run out. One at a
+// time, so that the next decision sees the effect of this one.
+func (c *Core) expireSession(now time.Time) []metadata.Record {
+	for b := range c.image.Brokers() {
+		if c.hasSession(b, now) {
+			continue
+		}
+		if records := c.endSession(b, "its session has timed out"); records != nil {
+			return records
+		}
+	}
+	return nil
+}
+
+// EndSession fences a broker whose process is known to be gone. STALE_BROKER_EPOCH refuses
+// who means an earlier registration. If the broker lives after all, its next heartbeat
+// unfences it.
+//
+// Differs from Kafka: there the partitions of a broker that has died have no leader until
+// broker.session.timeout.ms has passed, although its port has refused connections since.
+func (c *Core) EndSession(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
+	b, err := c.checkBrokerEpoch(id, epoch)
+	if err != nil {
+		return Result{Err: err}
+	}
+	return Result{Records: c.endSession(b, "its process is gone")}
+}
+
+func (c *Core) endSession(b *metadata.Broker, why string) []metadata.Record {
+	state := c.brokerState(b)
+	state.lastContact, state.shutdownOffset = time.Time{}, -1
+	if b.Fenced {
+		return nil
+	}
+	c.log.Info("Fencing broker", "broker", b.ID, "epoch", b.Epoch, "reason", why)
+	return c.fenceBroker(b)
+}
+
+// nextExpiry gives the earliest end of a session, if there is one.
+func (c *Core) nextExpiry() (at time.Time, ok bool) {
+	for b := range c.image.Brokers() {
+		state := c.brokerState(b)
+		if state.lastContact.IsZero() {
+			continue
+		}
+		if end := state.expires(c.sessionTimeout()); !ok || end.Before(at) {
+			at, ok = end, true
+		}
+	}
+	return at, ok
+}

@@ -1,0 +1,313 @@
+package controller
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/kraft/logreport"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// recovery chooses a leader for a partition that has no live replica in its ISR or ELR. It compares the logs that
+// the live replicas have reported (the unclean recovery of KIP-966).
+//
+// The metadata says which replicas may hold acknowledged records:
+//
+//   - The ELR has every committed record.
+//   - The last known ELR had every committed record, but has crashed since and may have lost the end of its log.
+//   - The former ISR acknowledged records that no leader has synced since. It may lack later records.
+//
+// This file calls the first two groups members. A replica is dropped from all three groups only after a leader has
+// synced the records that it acknowledged. That leader then holds them, and is tracked in the same way when it leaves
+// the ISR. So if the controller waits for all three groups and elects the most complete log, it keeps every
+// acknowledged record that survives on a disk. It need not wait if a member reports that it has lost nothing.
+//
+// Differs from Kafka: Kafka elects the last known leader without looking at any log, and an unclean election takes
+// the first live replica. The other replicas are then truncated to that log, even if they have more records.
+type recovery struct {
+	replicas, members, formerISR []kafka.NodeID
+	// live reports whether a broker is active, and acceptable whether its replica may also lead.
+	live, acceptable func(kafka.NodeID) bool
+	core             *Core
+	key              logreport.Key
+	partitionEpoch   kafka.PartitionEpoch
+}
+
+// Reasons for which a recovery waits for a broker. They are written to the log.
+const (
+	waitForReport = "the broker has not reported its log yet"
+	waitForBroker = "the broker is down or fenced, and may have acknowledged records that the other replicas lack"
+	waitForLog    = "the broker's log is offline, and may have acknowledged records that the other replicas lack"
+	waitForDisk   = "the broker has lost its log, and no other replica is known to have had all acknowledged records"
+)
+
+// wait names a broker that a recovery waits for, and one of the reasons above.
+type wait struct {
+	broker kafka.NodeID
+	reason string
+}
+
+func (p *partitionChange) newRecovery() *recovery {
+	return &recovery{
+		replicas: p.replicas, members: union(p.lastKnownELR, p.elr), formerISR: p.formerISR,
+		live: p.live, acceptable: p.acceptable, core: p.core,
+		key: logreport.Key{TopicID: p.topicID, Partition: p.id}, partitionEpoch: p.partition.PartitionEpoch,
+	}
+}
+
+// report returns the current report of a live broker, or nil.
+func (r *recovery) report(id kafka.NodeID) *logreport.Report {
+	state := r.core.brokers[id]
+	if state == nil || !r.live(id) {
+		return nil
+	}
+	if report := state.reports[r.key]; report != nil && report.PartitionEpoch == r.partitionEpoch {
+		return &report.Report
+	}
+	return nil
+}
+
+func (r *recovery) isOpen(id kafka.NodeID) bool {
+	report := r.report(id)
+	return report != nil && report.IsOpen()
+}
+
+// cannotReport reports whether the replica may lead although nothing will be known about its log.
+func (r *recovery) cannotReport(id kafka.NodeID) bool {
+	return r.acceptable(id) && (len(r.replicas) == 1 || r.core.lacksLogReports(id))
+}
+
+// isPending reports whether a report of the replica is about to arrive.
+func (r *recovery) isPending(id kafka.NodeID) bool {
+	return r.acceptable(id) && !r.cannotReport(id) && r.report(id) == nil
+}
+
+// safeLeader returns a leader whose election loses no acknowledged record that another replica may have. Otherwise
+// it returns kafka.NoNode and what it waits for.
+func (r *recovery) safeLeader() (kafka.NodeID, []wait) {
+	complete := slices.ContainsFunc(r.members, func(id kafka.NodeID) bool {
+		return r.isOpen(id) && r.report(id).State == logreport.Lossless
+	})
+	// A disk that was restored from an older backup also claims to be lossless, so a second log is compared with it.
+	complete = complete && len(filter(r.replicas, r.isOpen)) >= min(2, len(r.replicas)-1)
+	members := r.members
+	if len(members) == 0 {
+		members = r.replicas // A controller of Apache Kafka has cleared the ELR.
+	}
+	var waits []wait
+	for _, id := range r.replicas {
+		needed := !complete && (slices.Contains(members, id) || slices.Contains(r.formerISR, id))
+		switch report := r.report(id); {
+		case r.isPending(id):
+			waits = append(waits, wait{id, waitForReport})
+		case !needed, r.isOpen(id), r.cannotReport(id), r.core.image.Broker(id) == nil:
+		case !r.live(id):
+			waits = append(waits, wait{id, waitForBroker})
+		case report == nil || report.State != logreport.Lost:
+			waits = append(waits, wait{id, waitForLog})
+		}
+	}
+	if len(waits) > 0 {
+		return kafka.NoNode, waits
+	}
+	hasLog := func(id kafka.NodeID) bool { return r.isOpen(id) || r.cannotReport(id) }
+	if !slices.ContainsFunc(union(members, r.formerISR), hasLog) {
+		for _, id := range members {
+			waits = append(waits, wait{id, waitForDisk})
+		}
+		return kafka.NoNode, waits
+	}
+	leader := r.mostComplete(r.replicas)
+	if !r.acceptable(leader) {
+		return kafka.NoNode, []wait{{leader, waitForLog}}
+	}
+	return leader, nil
+}
+
+// uncleanLeader returns the most complete replica that may lead now, without waiting for a broker that is down. It
+// returns kafka.NoNode if there is none, or if the report of a live replica is still to come.
+func (r *recovery) uncleanLeader() kafka.NodeID {
+	if slices.ContainsFunc(r.replicas, r.isPending) {
+		return kafka.NoNode
+	}
+	return r.mostComplete(filter(r.replicas, r.acceptable))
+}
+
+// mostComplete returns the candidate with the most complete log, or kafka.NoNode if none has a log.
+//
+// The highest epoch alone is not enough. A leader also commits records of earlier epochs, so a replica that has led
+// in between may end in a higher epoch and still lack them (figure 8 of the Raft paper). A member of the ELR or the
+// last known ELR never keeps records that conflict with committed ones. So the best member is the baseline, and another
+// replica is only preferred if its log contains that member's log.
+func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
+	isCandidate := func(id kafka.NodeID) bool { return slices.Contains(candidates, id) }
+	members := filter(r.members, isCandidate)
+	if slices.ContainsFunc(members, r.cannotReport) {
+		// The unknown log may be more complete than that of any replica that fell behind.
+		candidates = union(members, filter(r.formerISR, isCandidate))
+	}
+	if baseline := r.longest(members); baseline != kafka.NoNode {
+		candidates = filter(candidates, func(id kafka.NodeID) bool {
+			return !r.isOpen(id) || r.report(id).Contains(r.report(baseline))
+		})
+	}
+	best := r.longest(candidates)
+	unknown := slices.IndexFunc(candidates, r.cannotReport)
+	if unknown >= 0 && (best == kafka.NoNode || r.report(best).LogEndOffset == 0) {
+		return candidates[unknown]
+	}
+	return best
+}
+
+// longest returns the candidate with the highest last epoch and log end offset, or kafka.NoNode if no log is open.
+// Among equal logs it returns the first that may lead.
+func (r *recovery) longest(candidates []kafka.NodeID) kafka.NodeID {
+	best := kafka.NoNode
+	for _, id := range filter(candidates, r.isOpen) {
+		if best == kafka.NoNode {
+			best = id
+		} else if order := r.report(id).Compare(r.report(best)); order > 0 || order == 0 && !r.acceptable(best) {
+			best = id
+		}
+	}
+	return best
+}
+
+// String lists the logs, for the log line of an election.
+func (r *recovery) String() string {
+	var logs []string
+	for _, id := range filter(r.replicas, r.isOpen) {
+		report := r.report(id)
+		logs = append(logs, fmt.Sprintf("{broker=%d epoch=%d end=%d}", id, report.LastEpoch(), report.LogEndOffset))
+	}
+	return fmt.Sprint(logs)
+}
+
+// lacksLogReports reports whether the broker's heartbeats show that it cannot describe its logs.
+func (c *Core) lacksLogReports(id kafka.NodeID) bool {
+	state := c.brokers[id]
+	return state != nil && state.lacksLogReports
+}
+
+// storedReport is a report of a broker's last heartbeat.
+type storedReport struct {
+	logreport.Report
+	// settled says that the report has led to no change. It is not evaluated again when the broker repeats it, because
+	// every other event that can end a recovery looks at the partition itself.
+	settled bool
+}
+
+// applyLogReports stores the reports of a broker's heartbeat, and returns the records that follow from them. It elects
+// leaders, takes lost logs out of the ELR, and clears the former ISR of partitions whose leader has synced its log.
+func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logreport.Report) []metadata.Record {
+	state := c.brokers[id]
+	previous := state.reports
+	state.reports, state.lacksLogReports = make(map[logreport.Key]*storedReport, len(reports)), false
+	var records []metadata.Record
+	for _, report := range reports {
+		topic, partition := c.reportedPartition(&report)
+		if partition == nil || state.reports[report.Key] != nil {
+			continue // The report is out of date, or the partition is listed twice.
+		}
+		old, stored := previous[report.Key], &storedReport{Report: report}
+		state.reports[report.Key] = stored
+		if old != nil && old.settled && old.PartitionEpoch == report.PartitionEpoch && old.State == report.State {
+			stored.settled = true
+			continue
+		}
+		p := c.newPartitionChange(topic, report.Partition, partition)
+		if report.State == logreport.Synced && partition.Leader == id {
+			p.formerISR = nil
+		} else if report.State == logreport.Lost {
+			p.uncleanShutdown = id
+		}
+		if r := p.record(); r != nil {
+			records = append(records, r)
+			continue
+		}
+		stored.settled = true
+		if c.nextRecoveryLog.IsZero() {
+			c.nextRecoveryLog = now.Add(recoveryLogDelay)
+		}
+	}
+	return records
+}
+
+// applyMissingLogReports is applyLogReports for a broker that cannot report its logs, such as one of Apache Kafka.
+// Recoveries stop waiting for its reports. It will never report a sync either, so for the partitions that it leads a
+// heartbeat is enough to clear the former ISR.
+func (c *Core) applyMissingLogReports(id kafka.NodeID) []metadata.Record {
+	c.brokers[id].reports, c.brokers[id].lacksLogReports = nil, true
+	if !c.isActive(id) {
+		return nil
+	}
+	var records []metadata.Record
+	for topic := range c.image.Topics() {
+		for index, partition := range topic.Partitions() {
+			leads := partition.Leader == id && len(partition.FormerISR) > 0
+			if !leads && (partition.Leader != kafka.NoNode || !partition.HasReplica(id)) {
+				continue
+			}
+			p := c.newPartitionChange(topic, index, partition)
+			if leads {
+				p.formerISR = nil
+			}
+			if r := p.record(); r != nil {
+				records = append(records, r)
+			}
+		}
+	}
+	return records
+}
+
+// reportedPartition returns the partition that a report describes. Both results are nil if the report is out of date.
+func (c *Core) reportedPartition(report *logreport.Report) (*metadata.Topic, *metadata.Partition) {
+	if topic := c.image.TopicByID(report.TopicID); topic != nil {
+		if p := topic.Partition(report.Partition); p != nil && p.PartitionEpoch == report.PartitionEpoch {
+			return topic, p
+		}
+	}
+	return nil, nil
+}
+
+// Recoveries are logged when the first one has waited for recoveryLogDelay, and then once in every recoveryLogInterval.
+const (
+	recoveryLogDelay    = 2 * time.Second
+	recoveryLogInterval = 30 * time.Second
+)
+
+// logWaitingRecoveries writes a line for each broker that partitions with a live replica are waiting for.
+func (c *Core) logWaitingRecoveries(now time.Time) {
+	if c.nextRecoveryLog.IsZero() || now.Before(c.nextRecoveryLog) {
+		return
+	}
+	c.nextRecoveryLog = time.Time{}
+	for w, partitions := range c.waitingRecoveries() {
+		c.nextRecoveryLog = now.Add(recoveryLogInterval)
+		c.log.Warn("Partitions have no leader and are waiting for a broker", "broker", w.broker, "reason", w.reason,
+			"partitions", len(partitions), "first", slices.Min(partitions),
+			"hint", "bring the broker or its disk back; if that is impossible, accept the loss of the records "+
+				"that only it has with 'moldau partitions elect --unclean'")
+	}
+}
+
+// waitingRecoveries returns the names of the reported partitions that have no leader, by what they wait for.
+func (c *Core) waitingRecoveries() map[wait][]string {
+	waiting, seen := map[wait][]string{}, map[logreport.Key]bool{}
+	for _, state := range c.brokers {
+		for key, report := range state.reports {
+			topic, partition := c.reportedPartition(&report.Report)
+			if partition == nil || partition.Leader != kafka.NoNode || seen[key] {
+				continue
+			}
+			seen[key] = true
+			_, waits := c.newPartitionChange(topic, key.Partition, partition).newRecovery().safeLeader()
+			for _, w := range waits {
+				waiting[w] = append(waiting[w], describe(topic.Name, key.Partition))
+			}
+		}
+	}
+	return waiting
+}

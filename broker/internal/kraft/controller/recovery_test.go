@@ -1,0 +1,306 @@
+package controller
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/kraft/logreport"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// outage drives the partition t-0 on brokers 1, 2 and 3, which all report their logs.
+type outage struct {
+	*bench
+	partition   func() *metadata.Partition
+	logs        map[int32]logreport.Report // Of the brokers that are running.
+	incarnation byte
+}
+
+func newOutage(t *testing.T, minISR int) *outage {
+	b, partition := withPartition(t, "[1, 2, 3]", fmt.Sprintf(`{"Name": "min.insync.replicas", "Value": "%d"}`, minISR))
+	o := &outage{bench: b, partition: partition, logs: map[int32]logreport.Report{1: {}, 2: {}, 3: {}}, incarnation: 1}
+	o.settle()
+	return o
+}
+
+// logOf returns the report of a log that ends at end. The pairs in epochs are a leader epoch and its start offset.
+func logOf(state logreport.State, end kafka.Offset, epochs ...int) logreport.Report {
+	r := logreport.Report{State: state, LogEndOffset: end}
+	for pair := range slices.Chunk(epochs, 2) {
+		epoch := logreport.Epoch{LeaderEpoch: kafka.LeaderEpoch(pair[0]), StartOffset: kafka.Offset(pair[1])}
+		r.Epochs = append(r.Epochs, epoch)
+	}
+	return r
+}
+
+func readable(end kafka.Offset) logreport.Report { return logOf(logreport.Readable, end, 0, 0) }
+
+// settle sends enough heartbeats of the running brokers for the controller to act on all of their reports.
+func (o *outage) settle() {
+	for range 2 {
+		for id := int32(1); id <= 3; id++ {
+			report, running := o.logs[id]
+			if !running {
+				continue
+			}
+			p := o.partition()
+			report.TopicID, report.PartitionEpoch = o.image.Topic("t").ID, p.PartitionEpoch
+			if p.Leader == kafka.NodeID(id) {
+				report.State = logreport.Synced
+			}
+			o.heartbeat(id, func(req *kmsg.BrokerHeartbeatRequest) {
+				logreport.Attach(req, []logreport.Report{report})
+			})
+		}
+	}
+}
+
+// crash ends the brokers at the same moment. The controller notices it in the given order.
+func (o *outage) crash(ids ...int32) {
+	for _, id := range ids {
+		delete(o.logs, id)
+		o.kill(kafka.NodeID(id))
+	}
+	o.settle()
+}
+
+func (o *outage) restart(id int32, log logreport.Report) {
+	o.incarnation++
+	o.register(id, o.incarnation, nil)
+	o.logs[id] = log
+	o.settle()
+}
+
+func (o *outage) expectLeader(want kafka.NodeID) {
+	o.t.Helper()
+	if p := o.partition(); p.Leader != want {
+		o.t.Fatalf("want leader %d: %s", want, show(p))
+	}
+}
+
+var orders = [][]int32{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}}
+
+// inEveryOrder runs test for each minimum ISR, order of fencing and order of return, after all brokers have crashed.
+func inEveryOrder(t *testing.T, minISRs []int, test func(o *outage, returning []int32)) {
+	for _, minISR := range minISRs {
+		for _, fenced := range orders {
+			for _, returning := range orders {
+				t.Run(fmt.Sprint(minISR, fenced, returning), func(t *testing.T) {
+					o := newOutage(t, minISR)
+					o.crash(fenced...)
+					test(o, returning)
+				})
+			}
+		}
+	}
+}
+
+func TestMostCompleteReplicaLeadsAfterAFullOutage(t *testing.T) {
+	logs := map[int32]logreport.Report{1: readable(100), 2: readable(1000), 3: {State: logreport.Lost}}
+	inEveryOrder(t, []int{1, 2, 3}, func(o *outage, returning []int32) {
+		for _, id := range returning {
+			o.expectLeader(kafka.NoNode)
+			o.restart(id, logs[id])
+		}
+		o.expectLeader(2)
+	})
+}
+
+func TestLosslessReplicasDoNotWaitForAMissingOne(t *testing.T) {
+	inEveryOrder(t, []int{2, 3}, func(o *outage, returning []int32) {
+		o.restart(returning[0], logOf(logreport.Lossless, 1000, 0, 0))
+		o.restart(returning[1], logOf(logreport.Lossless, 1000, 0, 0))
+		if o.partition().Leader == kafka.NoNode {
+			o.t.Fatal(show(o.partition()))
+		}
+	})
+}
+
+func TestLosslessReplicaThatLeftTheISREarlyProvesNothing(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(1, 2, 3)
+	o.restart(1, logOf(logreport.Lossless, 100, 0, 0))
+	o.expectLeader(kafka.NoNode)
+}
+
+func TestRecoveryDoesNotWaitForAReplicaWhoseRecordsTheLeaderSynced(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(3)
+	o.crash(1, 2)
+	o.restart(1, readable(900))
+	o.restart(2, readable(1000))
+	o.expectLeader(2)
+}
+
+func TestRecoveryWaitsForAnOfflineLog(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(1, 2, 3)
+	o.restart(1, readable(100))
+	o.restart(2, readable(100))
+	o.restart(3, logreport.Report{State: logreport.Offline})
+	o.expectLeader(kafka.NoNode)
+	o.logs[3] = readable(1000)
+	o.settle()
+	o.expectLeader(3)
+}
+
+func TestStaleReplicasDoNotReplaceALostLogUnasked(t *testing.T) {
+	o := newOutage(t, 1)
+	o.crash(2, 3)
+	o.crash(1)
+	o.restart(1, logreport.Report{State: logreport.Lost})
+	o.restart(2, readable(100))
+	o.restart(3, readable(200))
+	o.expectLeader(kafka.NoNode)
+	o.operations()["elect-leaders"](`{"ElectionType": 1, "Topics": [{"Topic": "t", "Partitions": [0]}]}`)
+	o.expectLeader(3)
+}
+
+func TestUncleanElectionTakesTheMostCompleteLiveReplica(t *testing.T) {
+	for operation, request := range map[string]string{
+		"elect-leaders": `{"ElectionType": 1, "Topics": [{"Topic": "t", "Partitions": [0]}]}`,
+		"incremental": `{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "t",
+			"Configs": [{"Name": "unclean.leader.election.enable", "Value": "true"}]}]}`,
+	} {
+		o := newOutage(t, 2)
+		o.crash(1, 2, 3)
+		o.restart(1, readable(100))
+		o.restart(2, readable(1000))
+		o.expectLeader(kafka.NoNode)
+		o.operations()[operation](request)
+		o.do(func() Result { r, _ := o.core.Tick(o.now); return r })
+		o.expectLeader(2)
+	}
+}
+
+// Broker 1 led in epoch 1 and wrote a record that was never committed. Brokers 2 and 3 then committed records of
+// epoch 0 at the same offsets.
+func TestHigherEpochDoesNotReplaceCommittedRecords(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(1, 2, 3)
+	o.restart(1, logOf(logreport.Readable, 91, 0, 0, 1, 90))
+	o.restart(2, readable(95))
+	o.restart(3, readable(100))
+	o.expectLeader(3)
+}
+
+func TestRecoveryLogsWhatItWaitsFor(t *testing.T) {
+	o := newOutage(t, 2)
+	var lines bytes.Buffer
+	o.core.log = slog.New(slog.NewTextHandler(&lines, nil))
+	o.crash(1, 2, 3)
+	o.restart(1, readable(100))
+	o.restart(2, readable(100))
+	for range 5 {
+		o.now = o.now.Add(time.Second)
+		o.do(func() Result { r, _ := o.core.Tick(o.now); return r })
+	}
+	if n := strings.Count(lines.String(), `broker=3 reason="`+waitForBroker+`" partitions=1 first=t-0`); n != 1 {
+		t.Errorf("logged %d times:\n%s", n, &lines)
+	}
+}
+
+func TestConfigChangesKeepWhatIsKnownWithoutALeader(t *testing.T) {
+	set := func(resource, value string) string {
+		return fmt.Sprintf(`{"Resources": [{%s, "Configs": [{"Name": "min.insync.replicas", "Value": %q}]}]}`,
+			resource, value)
+	}
+	const topic, cluster = `"ResourceType": "TOPIC", "ResourceName": "t"`, `"ResourceType": "BROKER"`
+	for name, change := range map[string][2]string{
+		"same for the cluster": {"incremental", set(cluster, "2")},
+		"lower":                {"incremental", set(topic, "1")},
+		"higher":               {"incremental", set(topic, "3")},
+		"replaced":             {"alter-configs", `{"Resources": [{` + topic + `}]}`},
+		"feature off": {"update-features", `{"FeatureUpdates": [
+			{"Feature": "eligible.leader.replicas.version", "MaxVersionLevel": 0, "UpgradeType": 2}]}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := newOutage(t, 2)
+			o.crash(1, 2, 3)
+			before := o.partition()
+			if result := o.operations()[change[0]](change[1]); len(result.Records) == 0 {
+				t.Fatal(describeResult(result))
+			}
+			if !o.partition().Equal(before) {
+				t.Fatalf("%s became %s", show(before), show(o.partition()))
+			}
+			o.restart(1, readable(100))
+			o.logs[3] = readable(1000) // It was only cut off.
+			o.settle()
+			o.expectLeader(3)
+		})
+	}
+}
+
+func TestLowerMinISREndsEligibilityUnderALeader(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(2, 3)
+	o.operations()["incremental"](`{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "t",
+		"Configs": [{"Name": "min.insync.replicas", "Value": "1"}]}]}`)
+	if p := o.partition(); len(p.ELR) > 0 {
+		t.Error(show(p))
+	}
+}
+
+// restartAsKafka starts a broker that does not report its logs.
+func (o *outage) restartAsKafka(id int32) {
+	o.incarnation++
+	o.register(id, o.incarnation, nil)
+	o.heartbeat(id, nil)
+	o.settle()
+}
+
+func TestKnownLogIsPreferredToAnUnknownOneOfTheSameOutage(t *testing.T) {
+	o := newOutage(t, 1)
+	o.crash(1, 2, 3)
+	o.restart(1, readable(900))
+	o.restart(2, readable(1000))
+	o.restartAsKafka(3)
+	o.expectLeader(2)
+}
+
+func TestDeadKafkaBrokerDoesNotClearTheFormerISR(t *testing.T) {
+	o := newOutage(t, 2)
+	o.heartbeat(2, nil)
+	o.crash(1, 2, 3)
+	o.restart(3, readable(100))
+	o.restartAsKafka(2)
+	o.expectLeader(kafka.NoNode)
+}
+
+func TestNewControllerDoesNotKeepWaitingForReportsOfKafkaBrokers(t *testing.T) {
+	b, partition := withPartition(t, "[1, 2]", "")
+	b.kill(1)
+	b.kill(2)
+	b.register(1, 2, nil)
+	b.heartbeat(1, nil)
+	b.core.Deactivate()
+	b.activate()
+	b.register(2, 2, nil)
+	b.heartbeat(2, nil)
+	b.heartbeat(1, nil)
+	if p := partition(); p.Leader == kafka.NoNode {
+		t.Error(show(p))
+	}
+}
+
+func TestRecoveryStopsWaitingForTheReportOfAFencedBroker(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(3)
+	o.crash(1, 2)
+	o.restart(3, readable(10))
+	delete(o.logs, 3) // It hangs.
+	o.restart(1, readable(900))
+	o.restart(2, readable(1000))
+	o.expectLeader(kafka.NoNode)
+	o.crash(3)
+	o.expectLeader(2)
+}

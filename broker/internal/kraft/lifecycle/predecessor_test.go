@@ -1,0 +1,49 @@
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// elsewhere is the controller of another process.
+type elsewhere struct{ *peer.Local }
+
+func (c elsewhere) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+	return c.RegisterOther(ctx, req)
+}
+
+func TestOnlyItsSuccessorEndsTheSessionOfABroker(t *testing.T) {
+	for name, c := range map[string]struct {
+		change    func(*Options)
+		registers bool
+	}{
+		"a restart":                   {func(*Options) {}, true},
+		"a copy of the disk":          {func(o *Options) { o.Listeners[0].Host = "other" }, false},
+		"a copy of the configuration": {func(o *Options) { o.LogDirs[0] = kafka.NewUUID() }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				n := startNode(t, formatted(t))
+				defer n.stop()
+				first := New(options(n))
+				if err := errors.Join(first.Register(t.Context()), first.Unfence(t.Context())); err != nil {
+					t.Fatal(err)
+				}
+				o := options(n)
+				o.Controller, o.RegistrationTimeout = elsewhere{n.controller.(*peer.Local)}, 2*retryBackoff
+				c.change(&o)
+				err := New(o).Register(t.Context())
+				if fenced := n.Image().Broker(1).Fenced; (err == nil) != c.registers || fenced != c.registers {
+					t.Errorf("Register: %v; fenced: %v", err, fenced)
+				}
+			})
+		})
+	}
+}

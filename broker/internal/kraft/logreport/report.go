@@ -1,0 +1,144 @@
+// Package logreport defines what a broker tells the controller about its logs, so that the controller can elect
+// the most complete replica of a partition that has no leader (the unclean recovery of KIP-966).
+//
+// KIP-966 has the controller send a request to each broker. Here the reports travel in a tagged field of
+// BrokerHeartbeat instead, so the controller needs no connection to the brokers. A broker repeats its reports in
+// every heartbeat for as long as the metadata calls for them, so a lost heartbeat or a new active controller needs
+// no special handling. Apache Kafka's controllers ignore the field, and its brokers do not send it.
+package logreport
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/base/flex"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// State is the condition of a replica's log.
+type State int8
+
+// The states of a log. A leader reports only Synced, and the other replicas never do.
+const (
+	// Offline means that the log cannot be opened now. It may have records.
+	Offline State = iota
+	// Lost means that the log is gone, with its disk or its directory.
+	Lost
+	// Readable means that the log is open. A crash may have cut off records that the replica had acknowledged.
+	Readable
+	// Lossless means that the log is open, and has every record that the replica has ever acknowledged.
+	Lossless
+	// Synced means that the leader has synced its log at least up to where it ended when the partition epoch began.
+	Synced
+)
+
+// MaxEpochs bounds the leader epochs in one Report.
+const MaxEpochs = 16
+
+// Key identifies a partition.
+type Key struct {
+	TopicID   kafka.UUID
+	Partition int32
+}
+
+// Report describes one replica's log. It is valid only in its partition epoch.
+type Report struct {
+	Key
+	PartitionEpoch kafka.PartitionEpoch
+	State          State
+	// LogEndOffset and Epochs are set for a log that is open. Epochs holds the last MaxEpochs leader epochs that
+	// have records in the log, in rising order. It is empty if the log has no records.
+	LogEndOffset kafka.Offset
+	Epochs       []Epoch
+}
+
+// Epoch is a leader epoch and the offset of its first record.
+type Epoch struct {
+	LeaderEpoch kafka.LeaderEpoch
+	StartOffset kafka.Offset
+}
+
+// IsOpen reports whether LogEndOffset and Epochs describe a log that could lead.
+func (r *Report) IsOpen() bool { return r.State == Readable || r.State == Lossless }
+
+// LastEpoch returns the leader epoch of the last record, or kafka.NoLeaderEpoch if there is none.
+func (r *Report) LastEpoch() kafka.LeaderEpoch { return r.epochAt(r.LogEndOffset - 1) }
+
+// epochAt returns the leader epoch of the record at offset, or kafka.NoLeaderEpoch if it is not in the report.
+func (r *Report) epochAt(offset kafka.Offset) kafka.LeaderEpoch {
+	epoch := kafka.NoLeaderEpoch
+	for _, e := range r.Epochs {
+		if e.StartOffset <= offset {
+			epoch = e.LeaderEpoch
+		}
+	}
+	return epoch
+}
+
+// Compare returns a positive number if the log is more complete than the other one, a negative number if it is less
+// complete, and 0 if both are equal. The last epoch decides, and then the log end offset. A log whose records have
+// all been deleted has no last epoch, and is compared by its log end offset alone.
+func (r *Report) Compare(other *Report) int {
+	mine, theirs := r.LastEpoch(), other.LastEpoch()
+	if mine == kafka.NoLeaderEpoch || theirs == kafka.NoLeaderEpoch {
+		return cmp.Compare(r.LogEndOffset, other.LogEndOffset)
+	}
+	return cmp.Or(cmp.Compare(mine, theirs), cmp.Compare(r.LogEndOffset, other.LogEndOffset))
+}
+
+// Contains reports whether the log has all records of the other one. Two logs that have a record of the same epoch
+// at the same offset are equal up to that offset (KIP-101). If a report lacks that epoch, the offsets decide.
+func (r *Report) Contains(other *Report) bool {
+	mine, theirs := r.epochAt(other.LogEndOffset-1), other.LastEpoch()
+	return r.LogEndOffset >= other.LogEndOffset &&
+		(mine == theirs || mine == kafka.NoLeaderEpoch || theirs == kafka.NoLeaderEpoch)
+}
+
+// tag is far above the tags of Apache Kafka, which count from 0.
+const tag = 0x4d4c
+
+// Attach puts the reports into a heartbeat. A heartbeat with no reports still shows that the broker can send them.
+func Attach(req *kmsg.BrokerHeartbeatRequest, reports []Report) {
+	c := flex.Encoder(nil)
+	code(&c, &reports)
+	req.UnknownTags.Set(tag, c.Buffer())
+}
+
+// Extract returns the reports of a heartbeat. Supported is false if Attach was not called for it, as with a broker
+// of Apache Kafka. The error says that the field is malformed.
+func Extract(req *kmsg.BrokerHeartbeatRequest) (reports []Report, supported bool, err error) {
+	req.UnknownTags.Each(func(key uint32, value []byte) {
+		if key == tag {
+			c := flex.Decoder(value)
+			code(&c, &reports)
+			supported, err = true, c.Err()
+		}
+	})
+	if err != nil {
+		return nil, true, fmt.Errorf("decode the log reports of broker %d: %w", req.BrokerID, err)
+	}
+	return reports, supported, nil
+}
+
+// The smallest encoded sizes, in bytes.
+const (
+	reportSize = 16 + 4 + 4 + 1 + 8 + 1 + 1
+	epochSize  = 4 + 8
+)
+
+func code(c *flex.Codec, reports *[]Report) {
+	flex.Array(c, reports, reportSize, func(r *Report) {
+		c.UUID(&r.TopicID)
+		c.Int32(&r.Partition)
+		c.Int32((*int32)(&r.PartitionEpoch))
+		c.Int8((*int8)(&r.State))
+		c.Int64((*int64)(&r.LogEndOffset))
+		flex.Array(c, &r.Epochs, epochSize, func(e *Epoch) {
+			c.Int32((*int32)(&e.LeaderEpoch))
+			c.Int64((*int64)(&e.StartOffset))
+		})
+		c.Tags()
+	})
+}

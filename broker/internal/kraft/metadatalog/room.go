@@ -1,0 +1,156 @@
+package metadatalog
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// The log preallocates disk space beyond its end, called the reserve, so that the cluster can still be
+// operated when partitions have filled the disk. The reserve has one part for each Priority. Records may use
+// the part of their own priority and those of lower priorities, so frequent unimportant records cannot use
+// the space that a restart or a deletion needs.
+const (
+	// deletionBytes is enough for several hundred requests that delete a topic.
+	deletionBytes = 64 << 10
+	// The part for PriorityUpkeep grows with the number of partitions, up to maxUpkeepBytes. A restart of
+	// all brokers changes the leader and the ISR of each partition a few times.
+	minUpkeepBytes          = 192 << 10
+	upkeepBytesPerPartition = 2 << 10
+	maxUpkeepBytes          = 256 << 20
+	growthBytes             = 512 << 10
+	// idleBytes is also the step by which the reserve is extended.
+	idleBytes = 512 << 10
+	// minStepBytes is the smallest extension that is tried. It is the usual size of a disk block.
+	minStepBytes = 4 << 10
+)
+
+// Priority says how much of the reserve a record may use when the disk is full. The values are sent to
+// other nodes and must not change.
+type Priority uint8
+
+// The priorities, from the one that is refused first to the one that is refused last.
+const (
+	// PriorityIdle is for NoOp records.
+	PriorityIdle Priority = iota
+	// PriorityGrowth is for records that make the metadata larger, such as new topics.
+	PriorityGrowth
+	// PriorityUpkeep is for records that keep the cluster running: registrations, fencing, and changes of
+	// leaders and ISRs.
+	PriorityUpkeep
+	// PriorityCritical is for records that free disk space, for elections, and for all records that a
+	// leader has already accepted.
+	PriorityCritical
+)
+
+// reserve is the space that is preallocated for one segment.
+type reserve struct {
+	path string
+	end  int64 // The position in the file up to which space is allocated.
+	// refused is set from a refusal until the disk has space again. Large records can be refused while the
+	// reserve is complete.
+	refused bool
+}
+
+// Room makes sure that the disk has space for n more bytes of records with priority p. It returns
+// KAFKA_STORAGE_ERROR if the disk is full and the records would use a part of the reserve that is kept for a
+// higher priority.
+func (l *Log) Room(n int64, p Priority) error {
+	left, err := l.extendReserve(n)
+	if err == nil && left < l.keptAbove(p) {
+		l.reserve.refused = true
+		err = kafka.Errorf(kerr.KafkaStorageError, "The disk of the metadata log directory %s is full.", l.o.Dir)
+	}
+	return err
+}
+
+// MinPriority extends the reserve if possible, and returns the lowest priority for which there is room. It
+// returns PriorityIdle unless the disk is full. Call it after each append, which may have begun a segment
+// that has no reserve yet.
+func (l *Log) MinPriority() Priority {
+	left, err := l.extendReserve(0)
+	p := PriorityIdle
+	if l.reserve.refused = l.reserve.refused && !l.hasSpace(); l.reserve.refused {
+		p = PriorityGrowth
+	}
+	for err == nil && p < PriorityCritical && left < l.keptAbove(p) { // Room reports the error.
+		p++
+	}
+	return p
+}
+
+// keptAbove returns how many bytes of the reserve are kept for priorities above p.
+func (l *Log) keptAbove(p Priority) int64 {
+	upkeepBytes := int64(minUpkeepBytes)
+	if l.o.Partitions != nil {
+		upkeepBytes = min(upkeepBytes+int64(l.o.Partitions())*upkeepBytesPerPartition, maxUpkeepBytes)
+	}
+	return [...]int64{
+		PriorityIdle:     deletionBytes + upkeepBytes + growthBytes,
+		PriorityGrowth:   deletionBytes + upkeepBytes,
+		PriorityUpkeep:   deletionBytes,
+		PriorityCritical: 0,
+	}[p]
+}
+
+// extendReserve tries to have a complete reserve after n more bytes. It returns how many bytes of the
+// reserve would be left then, which is negative if the n bytes do not fit.
+func (l *Log) extendReserve(n int64) (left int64, err error) {
+	size, err := l.followActiveSegment()
+	if err != nil {
+		return 0, err
+	}
+	end, complete := size+n, l.keptAbove(PriorityIdle)
+	l.reserve.end = max(l.reserve.end, size)
+	// On a full disk, smaller steps find the space that was allocated before a restart.
+	step := end + complete + idleBytes - l.reserve.end
+	for ; l.reserve.end-end < complete && step >= minStepBytes; step /= 2 {
+		err := l.onFile(func(f vfs.File) error { return f.Preallocate(l.reserve.end, step) })
+		if err == nil {
+			l.reserve.end += step
+		} else if vfs.Classify(err) != vfs.Full {
+			return complete, nil // The write will show whether there is space.
+		}
+	}
+	return l.reserve.end - end, nil
+}
+
+// followActiveSegment releases the reserve of a segment that has been sealed. It returns the size of the
+// active segment.
+func (l *Log) followActiveSegment() (size int64, err error) {
+	segments := l.Segments()
+	active := segments[len(segments)-1]
+	if active.Path == l.reserve.path {
+		return active.Size, nil
+	}
+	for _, s := range segments {
+		if s.Path == l.reserve.path {
+			if err := l.onFile(func(f vfs.File) error { return f.Truncate(s.Size) }); err != nil {
+				return 0, fmt.Errorf("release the reserve of %s: %w", s.Path, err)
+			}
+		}
+	}
+	l.reserve = reserve{path: active.Path}
+	return active.Size, nil
+}
+
+// hasSpace reports whether the disk has free space for another complete reserve. Without it the log begins no
+// new segment. A reserve cannot be moved between files: partitions would take the space when it is released.
+func (l *Log) hasSpace() bool {
+	_, usable, err := l.o.FS.DiskUsage(l.o.Dir)
+	return err != nil || usable >= l.keptAbove(PriorityIdle)+idleBytes
+}
+
+// onFile calls do with the file that has the reserve.
+func (l *Log) onFile(do func(vfs.File) error) error {
+	f, err := l.o.FS.OpenFile(l.reserve.path, os.O_RDWR|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(f), f.Close())
+}

@@ -1,0 +1,81 @@
+package observer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// install goes on from a snapshot of the leader, whose log does not have what follows this one.
+func (x *Observer) install(ctx context.Context, from kafka.NodeID, id snapshot.ID) error {
+	if id.Offset < x.applied.Offset {
+		return x.lostMetadata(id.Offset)
+	}
+	s, err := x.Snapshots.Receive(ctx, id, func(ctx context.Context, w io.Writer) error { return x.fetchSnapshot(ctx, from, id, w) })
+	if err != nil {
+		return err
+	}
+	image, err := s.Image()
+	if err != nil {
+		return fatalf("%w. If the controllers have a newer version, upgrade this broker", err)
+	}
+	if err := x.Snapshots.Install(s.Header, func(id snapshot.ID) error { return x.log.TruncateFullyAndStartAt(id.Offset) }); err != nil {
+		return err
+	}
+	x.o.Logger.Info("Installed a metadata snapshot of the leader", "snapshot", id.Name())
+	x.applied = s.Header
+	x.gauges.kraftVersion.Store(int32(s.KRaftVersion))
+	x.controllers.learnVoters(s.Header)
+	x.Metadata.Load(image)
+	return nil
+}
+
+// fetchSnapshot copies a snapshot's file from the leader, piece by piece.
+func (x *Observer) fetchSnapshot(ctx context.Context, from kafka.NodeID, id snapshot.ID, w io.Writer) error {
+	for position, size := int64(0), int64(1); position < size; {
+		p, err := x.fetchPiece(ctx, from, id, position)
+		if err != nil {
+			return fmt.Errorf("fetch snapshot %s: %w", id.Name(), err)
+		}
+		if p.Position != position || len(p.Bytes) == 0 {
+			return fmt.Errorf("fetch snapshot %s: %d bytes of position %d came instead of those of %d", id.Name(), len(p.Bytes), p.Position, position)
+		}
+		if _, err := w.Write(p.Bytes); err != nil {
+			return err
+		}
+		position, size = position+int64(len(p.Bytes)), p.Size
+	}
+	return nil
+}
+
+func (x *Observer) fetchPiece(ctx context.Context, from kafka.NodeID, id snapshot.ID, position int64) (*kmsg.FetchSnapshotResponseTopicPartition, error) {
+	p := kmsg.NewFetchSnapshotRequestTopicPartition()
+	p.CurrentLeaderEpoch, p.Position, p.ReplicaDirectoryID = int32(x.quest.epoch), position, x.o.DirectoryID
+	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = int64(id.Offset), int32(id.Epoch)
+	topic := kmsg.NewFetchSnapshotRequestTopic()
+	topic.Topic = kafka.ClusterMetadataTopic
+	topic.Partitions = append(topic.Partitions, p)
+	req := kmsg.NewPtrFetchSnapshotRequest()
+	req.Version = req.MaxVersion()
+	req.ClusterID, req.ReplicaID, req.MaxBytes = &x.o.ClusterID, int32(x.o.NodeID), int32(x.o.FetchSnapshotBytes)
+	req.Topics = append(req.Topics, topic)
+	answered, err := x.client.Do(ctx, from, req)
+	if err != nil {
+		return nil, err
+	}
+	resp := answered.(*kmsg.FetchSnapshotResponse) // The client has decoded it as the answer to a FetchSnapshot.
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		return nil, err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return nil, errors.New("the answer is not about the metadata log")
+	}
+	return &resp.Topics[0].Partitions[0], kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+}

@@ -1,0 +1,369 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// network connects the quorums of one process.
+type network struct {
+	mu    sync.Mutex // Guards nodes.
+	nodes map[kafka.NodeID]*running
+}
+
+func (n *network) node(id kafka.NodeID) *running {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.nodes[id]
+}
+
+func (n *network) set(id kafka.NodeID, q *running) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.nodes[id] = q
+}
+
+// Send implements Transport.
+func (n *network) Send(to Voter, m *raftpb.Message) {
+	if q := n.node(to.ID); q != nil {
+		q.Step(proto.Clone(m).(*raftpb.Message))
+	}
+}
+
+// FetchSnapshot implements Transport.
+func (n *network) FetchSnapshot(_ context.Context, from Voter, id snapshot.ID, w io.Writer) error {
+	q := n.node(from.ID)
+	if q == nil {
+		return errors.New("the voter is down")
+	}
+	r, err := q.Snapshots.Open(id)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(w, r)
+	return errors.Join(err, r.Close())
+}
+
+func (n *network) start(t *testing.T, voter Voter, fsys *memfs.FS) *running {
+	t.Helper()
+	q := start(t, Options{
+		FS: fsys, Dir: testDir, NodeID: voter.ID, DirectoryID: voter.DirectoryID, Core: testCore(t, voter.ID),
+		Bootstrap: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Transport: n,
+		SegmentBytes: 2_000, SnapshotBytes: 3_000, RetentionBytes: 4_000, MaxIdleInterval: 500 * time.Millisecond,
+	})
+	n.set(voter.ID, q)
+	return q
+}
+
+// leader waits until one of the nodes that are up is active.
+func (n *network) leader(t *testing.T) *running {
+	t.Helper()
+	for range 1000 {
+		for _, v := range simVoters() {
+			if q := n.node(v.ID); q != nil && q.IsActive() {
+				return q
+			}
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	t.Fatal("nobody leads")
+	return nil
+}
+
+func (n *network) stop(t *testing.T, q *running) {
+	t.Helper()
+	n.set(q.o.NodeID, nil)
+	q.stop(t)
+}
+
+// TestClusterOfThree elects, hands over, loses its leader, and brings a node up to
+// date that missed more than the log still has.
+func TestClusterOfThree(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := &network{nodes: map[kafka.NodeID]*running{}}
+		disks := map[kafka.NodeID]*memfs.FS{}
+		for _, v := range simVoters() {
+			disks[v.ID] = memfs.New()
+			if err := disks[v.ID].MkdirAll(testDir, 0o755); err != nil {
+				t.Fatal(err)
+			}
+			format(t, disks[v.ID], simVoters()...)
+			n.start(t, v, disks[v.ID])
+		}
+		leader := n.leader(t)
+		mustDo(t, leader, setConfig("a", "1"))
+		for _, v := range simVoters() {
+			if q := n.node(v.ID); q != leader {
+				if _, err := q.Do(t.Context(), time.Second, setConfig("x", "1")); !errors.Is(err, kerr.NotController) {
+					t.Fatalf("Do on node %d: %v", v.ID, err)
+				}
+			}
+		}
+
+		// A clean hand-over takes less than an election timeout.
+		leader.Shutdown(t.Context())
+		time.Sleep(300 * time.Millisecond)
+		second := n.leader(t)
+		if second == leader {
+			t.Fatal("the leadership was not handed over")
+		}
+		mustDo(t, second, setConfig("b", "2"))
+
+		// The leader goes without a word; the other two go on without it.
+		n.stop(t, second)
+		third := n.leader(t)
+		for i := range 100 {
+			mustDo(t, third, setConfig(fmt.Sprintf("k%d", i), "v"))
+		}
+		time.Sleep(time.Second)
+		if third.log.records.LogStartOffset() == 0 {
+			t.Fatal("the log still has its beginning")
+		}
+
+		// It comes back and needs a snapshot.
+		voter, _ := newVoterSet(1, simVoters(), -1).byNode(second.o.NodeID)
+		back := n.start(t, voter, disks[voter.ID])
+		if err := back.Metadata.WaitOffset(t.Context(), third.HighWatermark()-1); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{"a", "b", "k0", "k99"} {
+			if configOf(back.Metadata.Image(), name) == "" {
+				t.Errorf("the returned node misses %s", name)
+			}
+		}
+		status, err := third.Status(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(status.Voters) != 3 || status.Leader != third.o.NodeID {
+			t.Fatalf("status %+v", status)
+		}
+
+		// A single remaining node is no majority.
+		for _, v := range simVoters() {
+			if q := n.node(v.ID); q != nil && q != third {
+				n.stop(t, q)
+			}
+		}
+		if _, err := third.Do(t.Context(), 30*time.Second, setConfig("c", "3")); err == nil {
+			t.Fatal("a minority committed")
+		}
+		n.stop(t, third)
+	})
+}
+
+// TestLostLeadershipFailsWhatIsParked shows that operations that were proposed and
+// not committed are refused when leadership is lost.
+func TestLostLeadershipFailsWhatIsParked(t *testing.T) {
+	s := newSimulation(t, 3, 3, 3)
+	s.converge()
+	n := s.leader()
+	op := &operation{decide: setConfig("a", "1"), done: make(chan struct{})}
+	if err := n.q.admit(op); err != nil {
+		t.Fatal(err)
+	}
+	s.settle(n)
+	s.flight = nil // Nobody hears of it.
+	other := s.nodes[1]
+	if other == n {
+		other = s.nodes[2]
+	}
+	n.q.step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(other.q.id), To: new(n.q.id), Term: new(uint64(100))})
+	s.settle(n)
+	select {
+	case <-op.done:
+		if !errors.Is(op.err, kerr.NotController) {
+			t.Fatalf("err %v", op.err)
+		}
+	default:
+		t.Fatal("still parked")
+	}
+	// The core is rebuilt when the node leads again: the uncommitted view is gone.
+	n.q.core().Load(n.q.Metadata.Image())
+	if got := configOf(n.q.core().Image(), "a"); got != "" {
+		t.Fatalf("the core still has a=%q", got)
+	}
+}
+
+// TestQuorumOutlivesEveryChange grows a quorum of one, asks for what cannot be, and
+// has the leader go while another voter is dead.
+func TestQuorumOutlivesEveryChange(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := &network{nodes: map[kafka.NodeID]*running{}}
+		newcomer := func(v Voter, o FormatOptions) *running {
+			fsys := memfs.New()
+			if err := errors.Join(fsys.MkdirAll(testDir, 0o755), Format(fsys, testDir, o, time.Now())); err != nil {
+				t.Fatal(err)
+			}
+			return n.start(t, v, fsys)
+		}
+		voters := simVoters()
+		first := newcomer(voters[0], FormatOptions{Voters: voters[:1]})
+		mustDo(t, first, setConfig("a", "1"))
+
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if err := first.AddVoter(ctx, voters[1]); !errors.Is(err, kerr.RequestTimedOut) {
+			t.Fatalf("a controller that is not there: %v", err)
+		}
+		mustDo(t, first, setConfig("b", "2"))
+		for _, v := range voters[1:] {
+			newcomer(v, FormatOptions{NoInitialVoters: true})
+			if err := first.AddVoter(t.Context(), v); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := first.AddVoter(t.Context(), voters[1]); !errors.Is(err, kerr.DuplicateVoter) {
+			t.Fatalf("a voter once more: %v", err)
+		}
+
+		// The leader removes itself by handing over.
+		if err := first.RemoveVoter(t.Context(), 1, voters[0].DirectoryID); !errors.Is(err, kerr.NotController) {
+			t.Fatalf("the leader removes itself: %v", err)
+		}
+		second := n.leader(t)
+		if err := second.RemoveVoter(t.Context(), 1, voters[0].DirectoryID); err != nil {
+			t.Fatal(err)
+		}
+		if err := second.AddVoter(t.Context(), voters[0]); err != nil {
+			t.Fatal(err)
+		}
+
+		// Whoever died last looks alive: another one takes over.
+		time.Sleep(time.Second)
+		for _, v := range voters {
+			if q := n.node(v.ID); q != second {
+				n.stop(t, q)
+				break
+			}
+		}
+		second.Shutdown(t.Context())
+		third := n.leader(t)
+		if third == second {
+			t.Error("the leadership was not handed over")
+		}
+		mustDo(t, third, setConfig("c", "3"))
+		for _, v := range voters {
+			if q := n.node(v.ID); q != nil {
+				n.stop(t, q)
+			}
+		}
+	})
+}
+
+// A voter of controller.quorum.voters whose disk was replaced gets the log again.
+func TestVoterWithANewDiskIsSentTheLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := &network{nodes: map[kafka.NodeID]*running{}}
+		begin := func(id kafka.NodeID) *running {
+			fsys := memfs.New()
+			if err := errors.Join(fsys.MkdirAll(testDir, 0o755), Format(fsys, testDir, FormatOptions{}, time.Now())); err != nil {
+				t.Fatal(err)
+			}
+			q := start(t, Options{
+				FS: fsys, Dir: testDir, NodeID: id, DirectoryID: kafka.NewUUID(), Core: testCore(t, id), Voters: simVoters(),
+				Bootstrap: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Transport: n,
+			})
+			n.set(id, q)
+			return q
+		}
+		for id := range kafka.NodeID(3) {
+			begin(id + 1)
+		}
+		leader := n.leader(t)
+		for i := range 10 {
+			mustDo(t, leader, setConfig(fmt.Sprint("k", i), "v"))
+		}
+		time.Sleep(time.Second)
+		replaced := leader.o.NodeID%3 + 1
+		n.stop(t, n.node(replaced))
+		again := begin(replaced)
+		if err := again.Metadata.WaitOffset(t.Context(), leader.HighWatermark()-1); err != nil {
+			t.Fatal(err)
+		}
+		if configOf(again.Metadata.Image(), "k9") == "" {
+			t.Error("it misses something")
+		}
+		for {
+			_, err := n.leader(t).Do(t.Context(), time.Second, setConfig("after", "v"))
+			if err == nil {
+				break
+			}
+			if !errors.Is(err, kerr.NotController) { // That is one who has just handed over.
+				t.Fatal(err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		for _, v := range simVoters() {
+			n.stop(t, n.node(v.ID))
+		}
+	})
+}
+
+// When the process of the leader is known to be gone, the others elect another one before their
+// election timeouts, which here are longer than the test waits. While it lives, nobody does.
+func TestOthersElectAtOnceWhenTheLeaderIsGone(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := &network{nodes: map[kafka.NodeID]*running{}}
+		for _, v := range simVoters() {
+			fsys := memfs.New()
+			if err := fsys.MkdirAll(testDir, 0o755); err != nil {
+				t.Fatal(err)
+			}
+			format(t, fsys, simVoters()...)
+			n.start(t, v, fsys)
+		}
+		for range 2 {
+			leader := n.leader(t)
+			time.Sleep(150 * time.Millisecond) // The others have just heard of it.
+			n.set(leader.o.NodeID, nil)
+			before := time.Now()
+			for next := (*running)(nil); next == nil; time.Sleep(10 * time.Millisecond) {
+				for _, v := range simVoters() {
+					q := n.node(v.ID)
+					if q == nil {
+						continue
+					}
+					q.NoteGone(t.Context(), leader.o.NodeID)
+					if q.IsActive() {
+						next = q
+					}
+				}
+			}
+			if took := time.Since(before); took > 2*turn {
+				t.Errorf("the next leader is active after %v", took)
+			}
+			n.set(leader.o.NodeID, leader)
+			time.Sleep(5 * time.Second)
+		}
+		leader := n.leader(t)
+		_, epoch := leader.Leader()
+		for _, v := range simVoters() {
+			if v.ID != leader.o.NodeID {
+				leader.NoteGone(t.Context(), v.ID) // That changes nothing.
+			}
+		}
+		time.Sleep(5 * time.Second)
+		if _, now := leader.Leader(); now != epoch {
+			t.Errorf("leader epoch %d became %d", epoch, now)
+		}
+		for _, v := range simVoters() {
+			n.stop(t, n.node(v.ID))
+		}
+	})
+}

@@ -1,0 +1,100 @@
+package quorum
+
+import (
+	"cmp"
+	"errors"
+	"path/filepath"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"moldau.dev/moldau/internal/base/vfs"
+)
+
+// emptyStartFile exists beside the metadata log while the voter is in the state emptyStart.
+const emptyStartFile = "empty-start"
+
+// emptyStart is the state of a voter of controller.quorum.voters that began with an empty disk. Such a voter
+// cannot tell whether the cluster is new or its disk was replaced. If it voted at once, two such voters could
+// found a second cluster, and one could elect a voter that lacks committed records. So it waits until every
+// other voter has asked for a vote or a pre-vote, which shows where that voter's log ends. Then it supports only
+// the most complete log.
+//
+// The state outlasts restarts, and ends when the voter has caught up with a leader. It does not begin if the
+// bootstrap snapshot has records: with such a format, the operator declares the cluster to be new.
+//
+// Differs from Kafka: a new cluster with controller.quorum.voters that was not formatted needs all voters for
+// its first election.
+type emptyStart struct {
+	logEnds map[uint64]logEnd // Of the other voters, by raft ID.
+	commit  uint64            // The highest commit index that a leader has sent.
+}
+
+// logEnd is the term and the index of the last entry in a voter's log.
+type logEnd struct{ term, index uint64 }
+
+// compare orders logs as raft does in an election.
+func (e logEnd) compare(other logEnd) int {
+	return cmp.Or(cmp.Compare(e.term, other.term), cmp.Compare(e.index, other.index))
+}
+
+// beginEmptyStart enters the state emptyStart if this node is one of several static voters, and its log is empty
+// or it has not caught up since its log was empty.
+func (q *Quorum) beginEmptyStart() error {
+	if v := q.log.voters.latest(); v.kraftVersion > 0 || len(v.voters) <= 1 {
+		return nil
+	}
+	path := filepath.Join(q.dir, emptyStartFile)
+	marked, err := vfs.Exists(q.o.FS, path)
+	if err != nil || !marked && q.log.end.offset > 0 {
+		return err
+	}
+	q.emptyStart = &emptyStart{logEnds: map[uint64]logEnd{}}
+	if marked {
+		return nil
+	}
+	return vfs.WriteFileAtomic(q.o.FS, path, nil)
+}
+
+// abstains notes what m shows of other logs, and reports whether m belongs to an election in which this node
+// must not take part.
+func (q *Quorum) abstains(m *raftpb.Message) bool {
+	s := q.emptyStart
+	if s == nil {
+		return false
+	}
+	var candidate logEnd
+	switch m.GetType() {
+	case raftpb.MsgPreVote, raftpb.MsgVote:
+		candidate = logEnd{term: m.GetLogTerm(), index: m.GetIndex()}
+		if _, votes := q.conf.byRaftID(m.GetFrom()); votes {
+			s.logEnds[m.GetFrom()] = candidate
+		}
+	case raftpb.MsgPreVoteResp, raftpb.MsgVoteResp:
+		candidate = logEnd{term: uint64(q.log.end.epoch), index: q.log.end.index()}
+	default:
+		s.commit = max(s.commit, m.GetCommit())
+		return false
+	}
+	for _, v := range q.conf.voters {
+		end, known := s.logEnds[raftIDOf(v)]
+		if raftIDOf(v) != q.id && (!known || end.compare(candidate) > 0) {
+			return true
+		}
+	}
+	return false
+}
+
+// endEmptyStart lets this node vote freely once it has applied everything that the leader has committed. The
+// leader's commit index covers all earlier epochs only when it lies in the leader's own epoch.
+func (q *Quorum) endEmptyStart() {
+	if q.emptyStart == nil || q.applied.index() < q.emptyStart.commit ||
+		uint64(q.applied.epoch) != q.node.BasicStatus().HardState.GetTerm() {
+		return
+	}
+	q.emptyStart = nil
+	path := filepath.Join(q.dir, emptyStartFile)
+	if err := errors.Join(vfs.RemoveIfExists(q.o.FS, path), q.o.FS.SyncDir(q.dir)); err != nil {
+		q.logger.Warn("Cannot remove a marker file: after a restart this controller waits for a leader or all voters",
+			"file", path, "error", err)
+	}
+}

@@ -1,0 +1,167 @@
+package quorum
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+// Every node must store what the leader appends, and disks do not fill at the same moment. So every node
+// reports the lowest priority for which its reserve has room (see metadatalog.Priority): a controller in the
+// responses to its leader (see carriesMinPriority), and a broker in a tagged field of Fetch.
+// The leader appends NoOp records only while no disk is full. It appends other records only while a majority
+// of the voters has room for them.
+
+// SetMinPriority adds to req the lowest priority for which the fetching node has room.
+func SetMinPriority(req *kmsg.FetchRequest, p metadatalog.Priority) {
+	if p > metadatalog.PriorityIdle {
+		req.UnknownTags.Set(protocol.FetchMinPriorityTag, []byte{byte(p)})
+	}
+}
+
+// MinPriorityOf returns what SetMinPriority has added to req, or PriorityIdle.
+func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
+	req.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == protocol.FetchMinPriorityTag && len(value) == 1 {
+			p = metadatalog.Priority(value[0])
+		}
+	})
+	return p
+}
+
+// carriesMinPriority reports whether the RejectHint of m holds the sender's lowest priority. Raft uses that
+// field only in rejections.
+func carriesMinPriority(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgHeartbeatResp || m.GetType() == raftpb.MsgAppResp && !m.GetReject()
+}
+
+// fullDisks holds the last report of each other node whose disk is full. A report outlives its node until
+// the next election, because a node that restarts must store everything that it has missed.
+type fullDisks struct {
+	mu     sync.Mutex // Guards the field below.
+	byNode map[kafka.NodeID]metadatalog.Priority
+}
+
+func (d *fullDisks) note(node kafka.NodeID, lowest metadatalog.Priority) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.byNode == nil {
+		d.byNode = map[kafka.NodeID]metadatalog.Priority{}
+	}
+	delete(d.byNode, node)
+	if lowest > metadatalog.PriorityIdle && len(d.byNode) < maxObservers {
+		d.byNode[node] = min(lowest, metadatalog.PriorityCritical)
+	}
+}
+
+func (d *fullDisks) minPriority(node kafka.NodeID) metadatalog.Priority {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.byNode[node]
+}
+
+func (d *fullDisks) nodes() []kafka.NodeID {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Collect(maps.Keys(d.byNode))
+}
+
+func (d *fullDisks) reset() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	clear(d.byNode)
+}
+
+// checkRoom returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If a
+// majority of the voters has more room than the leader, and room for p, the leader hands over. Every election
+// uses some of the reserve, so leadership must not circle among voters whose disks are equally full.
+//
+// Differs from Kafka: no NoOp records are written while the disk of any node's metadata log is full.
+func (q *Quorum) checkRoom(size int64, p metadatalog.Priority) error {
+	if p == metadatalog.PriorityIdle && slices.ContainsFunc(q.fullDisks.nodes(), q.isMember) {
+		return kafka.Errorf(kerr.KafkaStorageError, "The disk of another node's metadata log is full.")
+	}
+	majority := len(q.conf.voters)/2 + 1
+	if err := q.log.records.Room(size, p); err != nil {
+		if own := q.log.records.MinPriority(); min(p, own) > metadatalog.PriorityIdle {
+			if better, _ := q.followersByRoom(min(p, own-1)); better >= majority {
+				q.resign("the disk of its metadata log is full")
+			}
+		}
+		return err
+	}
+	if withRoom, full := q.followersByRoom(p); len(full) > 0 && withRoom+1 < majority {
+		return kafka.Errorf(kerr.KafkaStorageError, "The disk of the metadata log is full on the controllers %v.", full)
+	}
+	return nil
+}
+
+// isMember reports whether node is a voter or a registered broker. A node that was decommissioned because of
+// its full disk never withdraws its report.
+func (q *Quorum) isMember(node kafka.NodeID) bool {
+	_, votes := q.conf.byNode(node)
+	return votes || q.Metadata.Image().Broker(node) != nil
+}
+
+// followersByRoom counts the other voters that are alive and have room for priority p, and lists those that
+// have reported no room for it.
+func (q *Quorum) followersByRoom(p metadatalog.Priority) (withRoom int, full []kafka.NodeID) {
+	for _, v := range q.conf.voters {
+		switch id := raftIDOf(v); {
+		case id == q.id:
+		case q.fullDisks.minPriority(v.ID) > p:
+			full = append(full, v.ID)
+		case q.o.Now().Sub(q.heard[id]) < q.o.ElectionTimeout:
+			withRoom++
+		}
+	}
+	return withRoom, full
+}
+
+// priorityOf returns the priority of a result's records on a full disk.
+func priorityOf(result controller.Result) metadatalog.Priority {
+	p := metadatalog.PriorityIdle
+	for _, r := range result.Records {
+		own := recordPriority(r)
+		if own == metadatalog.PriorityGrowth {
+			return own
+		}
+		p = max(p, own)
+	}
+	return p
+}
+
+func recordPriority(r metadata.Record) metadatalog.Priority {
+	switch r := r.(type) {
+	case *metadata.NoOpRecord:
+		return metadatalog.PriorityIdle
+	case *metadata.TopicRecord, *metadata.PartitionRecord, *metadata.AccessControlEntryRecord,
+		*metadata.UserScramCredentialRecord, *metadata.DelegationTokenRecord:
+		return metadatalog.PriorityGrowth
+	case *metadata.ClientQuotaRecord:
+		if !r.Remove {
+			return metadatalog.PriorityGrowth
+		}
+	case *metadata.ConfigRecord:
+		if r.Name == "min.insync.replicas" { // It is part of the result that lets a new broker join.
+			return metadatalog.PriorityUpkeep
+		}
+		if r.Value != nil && r.Name != "retention.ms" && r.Name != "retention.bytes" {
+			return metadatalog.PriorityGrowth
+		}
+		return metadatalog.PriorityCritical
+	case *metadata.RemoveTopicRecord, *metadata.AbortTransactionRecord: // A new leader may have to abort first.
+		return metadatalog.PriorityCritical
+	}
+	return metadatalog.PriorityUpkeep
+}

@@ -1,0 +1,160 @@
+package quorum
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
+	"moldau.dev/moldau/broker/internal/metadata"
+)
+
+// upkeep is an operation with the priority of an ISR change, and about 30 KB of records.
+func upkeep(*controller.Core, time.Time) controller.Result {
+	remove := &metadata.ClientQuotaRecord{Name: string(make([]byte, 30_000)), Remove: true}
+	return controller.Result{Records: []metadata.Record{remove}}
+}
+
+var growth = setConfig("large", string(make([]byte, 30_000)))
+
+// live moves the clock on by d, lets each node do its periodic work, and delivers all messages.
+func (s *simulation) live(d time.Duration) {
+	s.t.Helper()
+	s.now = s.now.Add(d)
+	for range raftTicksPerHeartbeat {
+		for _, id := range s.ids {
+			if err := s.nodes[id].q.tick(); err != nil {
+				s.t.Fatal(err)
+			}
+			s.settle(s.nodes[id])
+		}
+		s.deliverAll()
+	}
+	for _, id := range s.ids {
+		if err := s.nodes[id].q.due(); err != nil {
+			s.t.Fatal(err)
+		}
+		s.background(s.nodes[id])
+		s.settle(s.nodes[id])
+	}
+	s.deliverAll()
+}
+
+func (s *simulation) deliverAll() {
+	for len(s.flight) > 0 {
+		m := s.flight[0]
+		s.flight = s.flight[1:]
+		s.hand(m)
+	}
+}
+
+// try runs an operation on the leader, and returns its error.
+func (s *simulation) try(decide Operation) error {
+	s.t.Helper()
+	leader, op := s.leader(), &operation{decide: decide, done: make(chan struct{})}
+	if leader == nil {
+		s.t.Fatal("there is no leader")
+	}
+	if err := leader.q.admit(op); err != nil {
+		s.t.Fatal(err)
+	}
+	s.settle(leader)
+	s.deliverAll()
+	if !finished(op) {
+		s.t.Fatal("the operation was neither committed nor refused")
+	}
+	return op.err
+}
+
+// TestDisksAreFullForDays fills the disks, and then lets clients and brokers retry for ten days, which is longer
+// than metadata.log.segment.ms. The simulation's segments are also due by size.
+func TestDisksAreFullForDays(t *testing.T) {
+	for name, fillsLeader := range map[string]bool{"all disks": true, "the disks of the followers": false} {
+		t.Run(name, func(t *testing.T) {
+			s := newSimulation(t, 1, 3, 3)
+			s.converge()
+			s.live(time.Second)
+			leader := s.leader()
+			for _, n := range s.nodes {
+				if n != leader || fillsLeader {
+					n.fs.SetCapacity(0) // Space that is released does not come back: partitions take it.
+				}
+			}
+			for _, op := range []Operation{growth, upkeep} {
+				for tries := 0; s.try(op) == nil; tries++ {
+					if s.live(time.Second); tries > 1000 {
+						t.Fatal("a full disk took everything")
+					}
+				}
+			}
+			end, elections := leader.q.LogEndOffset(), len(s.leaders)
+			for range 10 * 24 {
+				s.live(time.Hour)
+				if err := s.try(growth); !errors.Is(err, kerr.KafkaStorageError) {
+					t.Fatalf("growth on full disks: %v", err)
+				}
+			}
+			if got := leader.q.LogEndOffset(); got != end || len(s.leaders) != elections {
+				t.Errorf("%d records and %d elections on full disks", got-end, len(s.leaders)-elections)
+			}
+
+			for _, id := range s.ids {
+				s.down(s.nodes[id])
+				s.open(s.nodes[id])
+			}
+			for tries := 0; s.leader() == nil && tries < 100; tries++ {
+				s.live(time.Second)
+			}
+			for range 20 {
+				if err := errors.Join(s.try(removeConfig), s.try(setConfig("retention.ms", "1"))); err != nil {
+					t.Fatalf("freeing space after a restart: %v", err)
+				}
+			}
+
+			s.converge() // It makes space.
+			end = s.leader().q.LogEndOffset()
+			if s.live(time.Second); s.leader().q.LogEndOffset() == end {
+				t.Error("no NoOp record is written with space again")
+			}
+			if err := s.try(growth); err != nil {
+				t.Errorf("growth with space again: %v", err)
+			}
+		})
+	}
+}
+
+func TestNoOpsPauseForABrokerWithAFullDisk(t *testing.T) {
+	s := newSimulation(t, 1, 3, 3)
+	s.converge()
+	q := s.leader().q
+	_, epoch := q.Leader()
+	commit := func(r metadata.Record) {
+		result := controller.Result{Records: []metadata.Record{r}}
+		if err := s.try(func(*controller.Core, time.Time) controller.Result { return result }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	writesNoOps := func() bool {
+		end := q.LogEndOffset()
+		s.live(time.Second)
+		return q.LogEndOffset() > end
+	}
+	commit(&metadata.RegisterBrokerRecord{BrokerID: 9, BrokerEpoch: 1, Fenced: true})
+	var written []bool
+	const free, full = metadatalog.PriorityIdle, metadatalog.PriorityGrowth
+	for _, p := range []metadatalog.Priority{free, full, free, full} {
+		q.fetch(FetchOptions{Node: 9, Epoch: epoch, MinPriority: p})
+		written = append(written, writesNoOps())
+	}
+	if want := []bool{true, false, true, false}; !slices.Equal(written, want) {
+		t.Errorf("NoOp records written: %v, want %v", written, want)
+	}
+	commit(&metadata.UnregisterBrokerRecord{BrokerID: 9, BrokerEpoch: 1})
+	if !writesNoOps() {
+		t.Error("no NoOp record is written after the broker was unregistered")
+	}
+}

@@ -1,0 +1,134 @@
+package quorum
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/invariant"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// offer is a snapshot of the leader that has been read, and is raft's to accept.
+type offer struct {
+	at     logPosition
+	header snapshot.Header
+	image  *metadata.Image
+}
+
+// receive gets the snapshots that leaders' messages name, and hands each message to
+// raft when the snapshot is here. A leader repeats what is dropped meanwhile.
+func (q *Quorum) receive(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case m := <-q.offered:
+			q.receiveSnapshot(ctx, m)
+		}
+	}
+}
+
+func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
+	id, err := decodeSnapshotID(m.GetSnapshot().GetData())
+	if err != nil || uint64(id.Offset) != m.GetSnapshot().GetMetadata().GetIndex() || q.o.Transport == nil {
+		return
+	}
+	if id.Offset <= q.HighWatermark() { // Meanwhile it has been installed, or the log has caught up.
+		q.call(ctx, func() { q.step(m) }) // Raft tells the leader.
+		return
+	}
+	o, err := q.readOffer(ctx, id, m)
+	if err != nil {
+		q.logger.Warn("Fetching a metadata snapshot failed", "snapshot", id.Name(), "from", int32(nodeOf(m.GetFrom())), "err", err)
+		return
+	}
+	q.call(ctx, func() {
+		if q.unwritable != nil {
+			return // It may be another snapshot.
+		}
+		// Raft takes only a snapshot that names this node; one that is joining is no
+		// voter in it yet.
+		voters := q.votersOf(o.header)
+		state := voters.confState()
+		if _, member := voters.byRaftID(q.id); !member {
+			state.Learners = []uint64{q.id}
+		}
+		m.GetSnapshot().GetMetadata().ConfState = state
+		q.offer = o
+		if err := q.node.Step(m); err != nil {
+			q.logger.Debug("Raft ignored a snapshot", "snapshot", id.Name(), "err", err)
+		}
+	})
+}
+
+func (q *Quorum) readOffer(ctx context.Context, id snapshot.ID, m *raftpb.Message) (*offer, error) {
+	var from Voter
+	q.call(ctx, func() { from = q.voterOf(m.GetFrom()) })
+	s, err := q.Snapshots.Receive(ctx, id, func(ctx context.Context, w io.Writer) error {
+		return q.o.Transport.FetchSnapshot(ctx, from, id, w)
+	})
+	if err != nil {
+		return nil, err
+	}
+	image, err := s.Image()
+	return &offer{at: endOf(s.Header), header: s.Header, image: image}, err
+}
+
+// install replaces log and metadata by a snapshot that raft has accepted.
+func (q *Quorum) install(accepted *raftpb.Snapshot) error {
+	o := q.offer
+	invariant.Assert(o != nil && o.at.index() == accepted.GetMetadata().GetIndex(), "raft accepted a snapshot that it was not offered")
+	voters := q.votersOf(o.header)
+	err := q.Snapshots.Install(o.header, func(snapshot.ID) error { return q.log.restart(o.at, voters) })
+	if err != nil {
+		return err
+	}
+	q.setConf(voters)
+	q.applied, q.tail, q.offer = o.at, o.at.offset, nil
+	q.logger.Info("Installed a metadata snapshot of the leader", "snapshot", o.header.Name())
+	q.Metadata.Load(o.image)
+	return nil
+}
+
+// encodeSnapshotID gives what a message of raft says of a snapshot: its name.
+func encodeSnapshotID(id snapshot.ID) []byte {
+	b := binary.BigEndian.AppendUint64(nil, uint64(id.Offset))
+	return binary.BigEndian.AppendUint32(b, uint32(id.Epoch))
+}
+
+func decodeSnapshotID(b []byte) (snapshot.ID, error) {
+	if len(b) != 12 {
+		return snapshot.ID{}, fmt.Errorf("snapshot id of %d bytes", len(b))
+	}
+	id := snapshot.ID{
+		Offset: kafka.Offset(binary.BigEndian.Uint64(b)),
+		Epoch:  kafka.LeaderEpoch(binary.BigEndian.Uint32(b[8:])),
+	}
+	if id.Offset < 0 || id.Epoch < 0 {
+		return snapshot.ID{}, fmt.Errorf("negative snapshot id %v", id)
+	}
+	return id, nil
+}
+
+// retention is the log as the snapshots see it.
+type retention struct{ *Quorum }
+
+var _ snapshot.Log = retention{}
+
+// Size implements snapshot.Log.
+func (r retention) Size() int64 { return r.log.records.Size() }
+
+// DeleteBefore implements snapshot.Log. Raft reads between two looks at the floor, so
+// only the loop may raise it.
+func (r retention) DeleteBefore(ctx context.Context, s snapshot.Header) error {
+	if !r.call(ctx, func() { r.log.raiseFloor(endOf(s)) }) {
+		return context.Canceled
+	}
+	return r.log.records.DeleteBefore(s.Offset)
+}

@@ -1,0 +1,88 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+)
+
+// TestInterruptedInstallation has every operation on the disk fail in turn while a
+// snapshot of the leader replaces the log, and the power fail then. The next start finds
+// the log as it was, or as the snapshot wants it.
+func TestInterruptedInstallation(t *testing.T) {
+	failure := errors.New("the disk failed")
+	found := map[string]int{}
+	for n := 1; ; n++ {
+		inner := formatted(t)
+		fsys := faultfs.New(inner)
+		q := open(t, smallSegments(testOptions(t, fsys)))
+		if err := q.lead(); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 40 {
+			if err := q.do(setConfig(fmt.Sprint(i), "v")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		before := q.log.end
+		at := logPosition{offset: before.offset + 50, epoch: before.epoch}
+		h := q.snapshotHeader(1)
+		h.ID = at.id()
+		leader := memfs.New()
+		if err := snapshot.Write(leader, "/", h, q.Metadata.Image().Records(), time.UnixMilli(1)); err != nil {
+			t.Fatal(err)
+		}
+		data, err := vfs.ReadFile(leader, "/"+h.Name())
+		if err != nil {
+			t.Fatal(err)
+		}
+		received, err := q.Snapshots.Receive(t.Context(), h.ID, func(_ context.Context, w io.Writer) error {
+			_, err := w.Write(data)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		image, err := received.Image()
+		if err != nil {
+			t.Fatal(err)
+		}
+		q.offer = &offer{at: at, header: received.Header, image: image}
+
+		injected := fsys.FailNth(n, failure)
+		err = q.install(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(at.index())}})
+		injected.Remove()
+		again := open(t, testOptions(t, inner.CrashClone(memfs.CrashOptions{Seed: uint64(n), KeepPercent: 50})))
+		switch again.log.end {
+		case at:
+			found["snapshot"]++
+		case before:
+			found["log"]++
+		default:
+			t.Fatalf("fault %d: the log ends at %+v, neither at %+v nor at %+v", n, again.log.end, before, at)
+		}
+		if configOf(again.Metadata.Image(), "0") != "v" && again.log.end == at {
+			t.Fatalf("fault %d: the snapshot's metadata are not there", n)
+		}
+		if injected.Hits() > 0 {
+			continue
+		}
+		if err != nil || again.log.end != at {
+			t.Fatalf("without a fault: the log ends at %+v, %v", again.log.end, err)
+		}
+		if found["log"] == 0 || found["snapshot"] < 3 {
+			t.Errorf("the crashes do not reach what they are to check: %v", found)
+		}
+		return
+	}
+}

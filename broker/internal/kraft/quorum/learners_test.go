@@ -1,0 +1,51 @@
+package quorum
+
+import (
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// The broker of such a node has its metadata from nowhere else.
+func TestRemovedVoterGoesOnFollowingTheLog(t *testing.T) {
+	s := newSimulation(t, 1, 3, 3)
+	s.converge()
+	removed := s.nodes[s.leader().id%3+1]
+	for _, then := range []func(){
+		func() {
+			s.leader().q.removeVoter(&operation{done: make(chan struct{})}, removed.id, removed.voter.DirectoryID)
+		},
+		func() { s.leader().q.handOver(func() {}) },
+		func() { s.crash(removed) },
+	} {
+		then()
+		s.converge()
+		s.checkEnd()
+		leader := s.leader()
+		if got, _ := removed.q.Leader(); got != leader.id || removed.q.applied != leader.q.applied || len(leader.q.conf.voters) != 2 {
+			t.Fatalf("it follows %d up to %+v, and %d is at %+v", got, removed.q.applied, leader.id, leader.q.applied)
+		}
+	}
+}
+
+func TestDeposedLeaderCountsTheVoterThatItsSuccessorHasAdded(t *testing.T) {
+	s := newSimulation(t, 1, 4, 3)
+	s.converge()
+	old := s.leader()
+	old.q.addVoter(&operation{done: make(chan struct{})}, s.nodes[4].voter)
+	s.settle(old)
+	end := old.q.log.end
+	voters := record.Voters{Voters: append(simVoters(), s.nodes[4].voter)}
+	b := record.NewControlBatch(end.offset, end.epoch+1, 1, record.ControlRecord{Type: record.ControlVoters, Value: voters.Value()})
+	term := new(uint64(end.epoch + 1))
+	old.q.step(&raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), From: new(s.nodes[old.id%3+1].q.id), To: new(old.q.id), Term: term, Index: new(end.index()), LogTerm: new(uint64(end.epoch)),
+		Entries: []*raftpb.Entry{{Index: new(end.index() + 1), Term: term, Data: b}},
+	})
+	s.settle(old) // It compares raft's voters with the log's.
+	if len(old.q.conf.voters) != 4 {
+		t.Errorf("the voters are %v", old.q.conf.voters)
+	}
+}

@@ -1,0 +1,209 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+
+	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/internal/base/invariant"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+const maxBatchBytes = metadatalog.MaxBatchBytes
+
+// logPosition is a point behind a record: that has this leader epoch, and offset is the next one.
+type logPosition struct {
+	offset kafka.Offset
+	epoch  kafka.LeaderEpoch
+}
+
+// index is raft's of that record.
+func (p logPosition) index() uint64 { return uint64(p.offset) }
+
+// id names a snapshot that ends there.
+func (p logPosition) id() snapshot.ID { return snapshot.ID{Offset: p.offset, Epoch: p.epoch} }
+
+// endOf gives where a snapshot ends.
+func endOf(h snapshot.Header) logPosition {
+	return logPosition{offset: h.Offset, epoch: h.Epoch}
+}
+
+// metadataLog is the log of __cluster_metadata-0 as raft sees it.
+// The quorum loop owns it; others may read records.
+type metadataLog struct {
+	records *metadatalog.Log
+	options metadatalog.Options
+	// floor is where the raft log begins: at first the end of the newest snapshot. What
+	// is below is kept for its retention time.
+	floor logPosition
+	end   logPosition // Invariant: floor.offset <= end.offset.
+	// epochs has the first record of each epoch.
+	epochs []logPosition
+	recent recentBatches
+	// voters is what the control batches say, up to end.
+	voters voterHistory
+}
+
+// openLog opens the log, which goes on from the end of a snapshot, and of which the
+// records before start may be gone.
+func openLog(o metadatalog.Options, start kafka.Offset, at logPosition, voters voterSet) (*metadataLog, error) {
+	records, err := metadatalog.Open(o, at.offset, start)
+	if err != nil {
+		return nil, err
+	}
+	l := &metadataLog{records: records, options: o}
+	if err := l.load(at, voters); err != nil {
+		return nil, errors.Join(err, records.Close())
+	}
+	return l, nil
+}
+
+func (l *metadataLog) load(at logPosition, voters voterSet) error {
+	start := l.records.LogStartOffset()
+	if start > at.offset {
+		return l.records.Corrupt(start, fmt.Errorf("the log starts at offset %d, but the newest whole snapshot ends at %d: records in between are missing", start, at.offset))
+	}
+	l.begin(at, voters)
+	wrong := kafka.UnknownOffset // Epochs only rise. They are outside of the checksums.
+	err := l.records.Scan(at.offset, l.records.LogEndOffset(), func(b record.Batch) {
+		if wrong < 0 && b.LeaderEpoch() < l.end.epoch {
+			wrong = b.BaseOffset()
+		}
+		l.take(b)
+	})
+	if err != nil {
+		return err
+	}
+	if wrong >= 0 {
+		return l.records.Corrupt(wrong, fmt.Errorf("the leader epoch at offset %d is less than the one before", wrong))
+	}
+	if l.end.offset != l.records.LogEndOffset() {
+		return l.records.Corrupt(l.end.offset, fmt.Errorf("the log ends at offset %d, and its last whole batch at %d", l.records.LogEndOffset(), l.end.offset))
+	}
+	l.records.SetHighWatermark(at.offset)
+	return nil
+}
+
+// begin lets the raft log begin, and end, at a point.
+func (l *metadataLog) begin(at logPosition, voters voterSet) {
+	l.floor, l.end, l.voters = at, at, voterHistory{voters}
+	l.epochs, l.recent = nil, recentBatches{}
+}
+
+// take accounts for the batch that follows.
+func (l *metadataLog) take(b record.Batch) {
+	l.end = logPosition{offset: b.NextOffset(), epoch: b.LeaderEpoch()}
+	if n := len(l.epochs); n == 0 || l.epochs[n-1].epoch != b.LeaderEpoch() {
+		l.epochs = append(l.epochs, logPosition{offset: b.BaseOffset() + 1, epoch: b.LeaderEpoch()})
+	}
+	if b.IsControl() {
+		if err := l.voters.note(b); err != nil {
+			l.options.Logger.Error("Skipping an unreadable control batch of the metadata log", "offset", int64(b.BaseOffset()), "err", err)
+		}
+	}
+}
+
+// append writes batches that follow the end of the log and makes them durable.
+// The log keeps the batches; the caller must not change them afterwards.
+func (l *metadataLog) append(ctx context.Context, batches []record.Batch) error {
+	data := []byte(batches[0])
+	if len(batches) > 1 {
+		data = slices.Concat(batches...)
+	}
+	info, err := l.records.AppendAsFollower(data, kafka.NoLeaderEpoch)
+	if last := batches[len(batches)-1].LastOffset(); err == nil && info.LastOffset != last {
+		err = fmt.Errorf("the log took the records up to offset %d, not %d", info.LastOffset, last)
+	}
+	if err == nil {
+		err = l.records.Flush(ctx, l.records.LogEndOffset())
+	}
+	if err != nil {
+		return errors.Join(err, l.records.Failure())
+	}
+	for _, b := range batches {
+		l.recent.push(b)
+		l.take(b)
+	}
+	return nil
+}
+
+// epochOf gives the leader epoch of the record with that index, for floor and what follows.
+func (l *metadataLog) epochOf(index uint64) (kafka.LeaderEpoch, bool) {
+	if index == l.floor.index() {
+		return l.floor.epoch, true
+	}
+	if index < l.floor.index() || index > l.end.index() {
+		return 0, false
+	}
+	return l.epochs[before(l.epochs, index)].epoch, true
+}
+
+// before gives the last of the positions that is not behind index; there is one.
+func before(positions []logPosition, index uint64) int {
+	i := sort.Search(len(positions), func(i int) bool { return positions[i].index() > index }) - 1
+	invariant.Assert(i >= 0, "index %d lies before the log", index)
+	return i
+}
+
+// read gives the batches that have the offsets [from, to), which must lie in
+// [floor, end); fewer than asked for if they exceed maxBytes, but at least one.
+// The batches are shared: nobody may change them.
+func (l *metadataLog) read(from, to kafka.Offset, maxBytes uint64) (found []record.Batch, err error) {
+	invariant.Assert(from >= l.floor.offset && to <= l.end.offset && from < to, "read of [%d, %d) from a log of [%d, %d)", from, to, l.floor.offset, l.end.offset)
+	for size := uint64(0); from < to; {
+		batches := l.recent.from(from)
+		if len(batches) == 0 {
+			if batches, err = l.records.Batches(from, l.end.offset); err != nil {
+				return nil, err
+			}
+		}
+		for _, b := range batches {
+			if size += uint64(len(b)); from >= to || len(found) > 0 && size > maxBytes {
+				return found, nil
+			}
+			found, from = append(found, b), b.NextOffset()
+		}
+	}
+	return found, nil
+}
+
+// truncate drops the batches from end on: a new leader wrote others there, so they were never
+// committed.
+func (l *metadataLog) truncate(end kafka.Offset) error {
+	epoch, ok := l.epochOf(uint64(end))
+	invariant.Assert(ok, "truncation to offset %d of a log of [%d, %d)", end, l.floor.offset, l.end.offset)
+	if err := l.records.TruncateTo(end); err != nil {
+		return err
+	}
+	l.end = logPosition{offset: end, epoch: epoch}
+	l.epochs = slices.DeleteFunc(l.epochs, func(p logPosition) bool { return p.offset > end })
+	l.recent.truncate(end)
+	l.voters.truncate(end)
+	return nil
+}
+
+// restart empties the log and lets it begin at the end of a snapshot that is
+// ahead of it.
+func (l *metadataLog) restart(at logPosition, voters voterSet) error {
+	if err := l.records.TruncateFullyAndStartAt(at.offset); err != nil {
+		return err
+	}
+	l.begin(at, voters)
+	return nil
+}
+
+// raiseFloor makes the end of a snapshot the beginning of the raft log.
+func (l *metadataLog) raiseFloor(at logPosition) {
+	if at.index() <= l.floor.index() {
+		return
+	}
+	l.floor = at
+	if len(l.epochs) > 0 && l.epochs[0].index() <= at.index() {
+		l.epochs = l.epochs[before(l.epochs, at.index()):]
+	}
+}

@@ -1,0 +1,31 @@
+package quorum
+
+import (
+	"io/fs"
+	"syscall"
+	"testing"
+
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+)
+
+// A vote whose sync failed is not taken for one that is on disk, though the cause was a
+// full disk.
+func TestVoteIsDurable(t *testing.T) {
+	mem := memfs.New()
+	fsys := faultfs.New(mem)
+	state := quorumState{leader: -1, epoch: 1, voted: 1}
+	if err := writeQuorumState(fsys, "/", state, voterSet{}); err != nil {
+		t.Fatal(err)
+	}
+	fsys.FailNth(1, &fs.PathError{Op: "sync", Path: "/", Err: syscall.ENOSPC}, faultfs.SyncDir)
+	state = quorumState{leader: -1, epoch: 2, voted: 7}
+	err := writeQuorumState(fsys, "/", state, voterSet{})
+	after, readErr := readQuorumState(mem.CrashClone(memfs.CrashOptions{}), "/")
+	if readErr != nil {
+		t.Fatal(readErr)
+	}
+	if err == nil && after != state {
+		t.Errorf("written %+v, after a power failure %+v", state, after)
+	}
+}

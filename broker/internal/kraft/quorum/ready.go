@@ -1,0 +1,279 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// handle does what raft asks for, in the order that keeps it true: state and
+// entries are durable before any message leaves or anything is applied. If the disk is full it
+// is unwritable then, and can be done again.
+//
+// Differs from Kafka: its controller ends when its disk is full.
+func (q *Quorum) handle(ctx context.Context, rd raft.Ready) error {
+	err := q.persist(ctx, rd)
+	switch {
+	case q.heals(err):
+		if q.unwritable == nil {
+			q.logger.Error("The metadata log cannot be written, and this controller takes no part in the quorum until it can", "dir", q.dir, "error", err)
+			q.unwritable = &unwritable{ready: rd, since: q.o.Now(), err: err}
+		}
+		return nil
+	case err != nil:
+		return err
+	case q.unwritable != nil:
+		q.unwritable = nil
+		q.gauges.stalled.Store(nil)
+		q.logger.Info("The metadata log can be written again", "dir", q.dir)
+	}
+	q.send(rd.Messages)
+	if rd.SoftState != nil {
+		q.noteLeader(*rd.SoftState)
+	}
+	if err := q.apply(rd.CommittedEntries); err != nil {
+		return err
+	}
+	q.node.Advance(rd)
+	q.noteGauges()
+	return nil
+}
+
+// unwritable is what raft has asked for, and a full disk does not take.
+type unwritable struct {
+	ready raft.Ready
+	since time.Time
+	err   error
+}
+
+// noteStall is for when a leader is heard of. One that has no majority without this node resigns within two
+// election timeouts: then the metadata stand still everywhere, and nobody is behind.
+func (q *Quorum) noteStall() {
+	if u := q.unwritable; u != nil && q.o.Now().Sub(u.since) > 3*q.o.ElectionTimeout {
+		q.gauges.stalled.Store(&u.err)
+	}
+}
+
+// Stalled says why the cluster's metadata go on without this node; nil if they do not.
+func (q *Quorum) Stalled() error {
+	if err := q.gauges.stalled.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (q *Quorum) persist(ctx context.Context, rd raft.Ready) error {
+	if err := q.saveState(rd); err != nil { // First: a start takes records of an epoch that it does not know for damage.
+		return err
+	}
+	if !raft.IsEmptySnap(rd.Snapshot) {
+		if err := q.install(rd.Snapshot); err != nil {
+			return err
+		}
+	}
+	return q.saveEntries(ctx, rd.Entries)
+}
+
+// saveState writes quorum-state when epoch, vote or leader have changed. A single
+// voter is the leader as soon as it has voted for itself, so the one file says both.
+func (q *Quorum) saveState(rd raft.Ready) error {
+	next := q.state
+	if !raft.IsEmptyHardState(rd.HardState) {
+		term, vote := rd.HardState.GetTerm(), rd.HardState.GetVote()
+		if term > math.MaxInt32 {
+			return fmt.Errorf("the leader epoch %d is beyond what Kafka's files can hold", term)
+		}
+		if epoch := kafka.LeaderEpoch(term); epoch != next.epoch {
+			next = noQuorumState()
+			next.epoch = epoch
+			q.granted = nil
+		}
+		if vote != raft.None {
+			next.voted, next.votedDirectory = nodeOf(vote), kafka.UUID{}
+			if v, ok := q.conf.byRaftID(vote); ok {
+				next.votedDirectory = v.DirectoryID
+			}
+		}
+		if vote == q.id && q.alone() {
+			next.leader = q.o.NodeID
+		}
+	}
+	if rd.SoftState != nil && rd.SoftState.Lead != raft.None {
+		next.leader = nodeOf(rd.SoftState.Lead)
+	}
+	if next == q.state {
+		return nil
+	}
+	if err := writeQuorumState(q.o.FS, q.dir, next, q.conf); err != nil {
+		return fmt.Errorf("write %s: %w", quorumStateFile, err)
+	}
+	q.state = next
+	return nil
+}
+
+// saveEntries appends the entries' batches and syncs them. Entries that raft made
+// itself become control batches here; they exist only on the leader that made
+// them, since messages carry the batch.
+func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	end := q.log.end
+	if first := entries[0].GetIndex(); first <= end.index() {
+		if err := q.truncate(first); err != nil {
+			return fmt.Errorf("truncate to index %d: %w", first, err)
+		}
+		end = q.log.end
+	}
+	var batches []record.Batch
+	offset, size := end.offset, int64(0)
+	for _, e := range entries {
+		if isFiller(e) {
+			continue
+		}
+		if e.GetIndex() != uint64(offset)+1 {
+			return fmt.Errorf("raft entry %d does not follow the log, which ends at %d", e.GetIndex(), offset)
+		}
+		b, err := q.batchOf(e, offset)
+		if err != nil {
+			return fmt.Errorf("raft entry %d: %w", e.GetIndex(), err)
+		}
+		batches = append(batches, b)
+		offset, size = b.NextOffset(), size+int64(len(b))
+	}
+	if !q.active { // An active controller has asked before it decided.
+		if err := q.log.records.Room(size, metadatalog.PriorityCritical); err != nil {
+			return err
+		}
+	}
+	began := q.o.Now()
+	if err := q.log.append(ctx, batches); err != nil {
+		return err
+	}
+	q.log.records.MinPriority() // A new segment gets its reserve.
+	q.noteAppended(int64(offset-end.offset), began)
+	q.tail, q.unwritten = max(q.tail, offset), 0
+	q.reconfigure()
+	return nil
+}
+
+// truncate drops a tail that a new leader overwrites.
+func (q *Quorum) truncate(first uint64) error {
+	if err := q.log.truncate(kafka.Offset(first - 1)); err != nil {
+		return err
+	}
+	q.tail = q.log.end.offset
+	q.reconfigure() // Or others at the same offset would be taken for these.
+	return nil
+}
+
+// batchOf gives the batch of an entry that is to be stored at offset.
+func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, error) {
+	epoch := kafka.LeaderEpoch(e.GetTerm())
+	if len(e.GetData()) == 0 { // The only entry that raft makes itself begins an epoch.
+		q.activateAt = e.GetIndex()
+		return q.leaderChangeBatch(offset, epoch, q.o.Now().UnixMilli()), nil
+	}
+	b, rest, err := record.Read(e.GetData())
+	if err == nil {
+		err = b.Check()
+	}
+	if err != nil || len(rest) > 0 {
+		return nil, fmt.Errorf("its data is not one record batch: %w", err)
+	}
+	if b.BaseOffset() != offset || b.LeaderEpoch() != epoch {
+		return nil, fmt.Errorf("a batch for offset %d and epoch %d where offset %d and epoch %d belong", b.BaseOffset(), b.LeaderEpoch(), offset, epoch)
+	}
+	return b, nil
+}
+
+// leaderChangeBatch is the first batch of a leader.
+func (q *Quorum) leaderChangeBatch(offset kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64) record.Batch {
+	granted := slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(q.granted), q.o.NodeID))))
+	change := record.LeaderChange{LeaderID: q.o.NodeID, Voters: q.conf.nodes(), GrantingVoters: granted}
+	return record.NewControlBatch(offset, epoch, nowMs, record.ControlRecord{Type: record.ControlLeaderChange, Value: change.Value()})
+}
+
+// send hands raft's messages to the transport.
+func (q *Quorum) send(messages []*raftpb.Message) {
+	for _, m := range messages {
+		if q.o.Transport == nil {
+			continue
+		}
+		to := q.voterOf(m.GetTo())
+		q.pack(m)
+		if m.GetType() == raftpb.MsgPreVote {
+			m.Context = q.o.DirectoryID[:] // It may have lost its vote unawares.
+		}
+		if carriesMinPriority(m) {
+			m.RejectHint = new(uint64(q.log.records.MinPriority()))
+		}
+		if m.GetType() == raftpb.MsgSnap {
+			q.snapshotsSent[m.GetTo()] = q.o.Now() // Only a leader sends them.
+		}
+		q.o.Transport.Send(to, m)
+	}
+}
+
+// voterOf gives the voter of a raft id. A node that is joining does not know the
+// voters yet; then only the node's id is known.
+func (q *Quorum) voterOf(raftID uint64) Voter {
+	if v, ok := q.conf.byRaftID(raftID); ok {
+		return v
+	}
+	if q.joining != nil && raftIDOf(q.joining.voter) == raftID {
+		return q.joining.voter
+	}
+	return Voter{ID: nodeOf(raftID)}
+}
+
+// noteLeader follows raft's idea of who leads.
+func (q *Quorum) noteLeader(s raft.SoftState) {
+	q.noteRole(s)
+	q.leadership.leader = nodeOf(s.Lead)
+	elected := s.RaftState == raft.StateLeader
+	switch {
+	case elected && !q.elected:
+		q.elected = true
+		q.fullDisks.reset()
+		q.caughtUp, q.directories = map[uint64]time.Time{}, map[uint64]kafka.UUID{}
+		q.snapshotsSent, q.heard = map[uint64]time.Time{}, map[uint64]time.Time{}
+		q.leadership.epoch = kafka.LeaderEpoch(q.node.BasicStatus().HardState.GetTerm())
+		q.logger.Info("Elected leader of the metadata quorum", "leaderEpoch", int32(q.leadership.epoch))
+	case !elected:
+		q.deactivate(q.leadership.leader)
+		q.elected, q.activateAt = false, 0
+		q.endJoin()
+		q.forgetLearners()
+		q.endHandOver()
+	}
+	if leader := q.leadership.leader; leader != kafka.NoNode && !elected {
+		for _, op := range q.waiting {
+			op.finish(nil, errNotController(leader))
+		}
+		q.waiting = nil
+	}
+}
+
+// deactivate ends this node's time as the active controller: nobody knows whether
+// what is parked will be committed.
+func (q *Quorum) deactivate(leader kafka.NodeID) {
+	if !q.active {
+		return
+	}
+	q.active = false
+	q.core().Deactivate()
+	for _, op := range q.parked {
+		op.finish(nil, errNotController(leader))
+	}
+	q.parked = nil
+}

@@ -1,0 +1,75 @@
+package quorum
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// leftByKafka gives a voter's folder as Apache Kafka leaves it: a snapshot of the first changes,
+// and a log of those up to end. Each is a batch of ten records.
+func leftByKafka(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
+	t.Helper()
+	const size, epoch = 10, 3
+	must := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	change := func(i kafka.Offset) []metadata.Record {
+		return slices.Repeat(setConfig(fmt.Sprint("k", int64(i)), "v")(nil, time.Now()).Records, size)
+	}
+	fsys := memfs.New()
+	dir, err := metadatalog.CreateFolder(fsys, testDir)
+	records := metadata.BootstrapRecords(metadata.NewestMetadataVersion)
+	for i := range inSnapshot {
+		records = append(records, change(i)...)
+	}
+	h := snapshot.Header{ID: snapshot.ID{Offset: inSnapshot * size, Epoch: epoch}, KRaftVersion: 1, Voters: simVoters()}
+	must(err, snapshot.Write(fsys, dir, h, slices.Values(records), time.Now()), NoteLeader(fsys, dir, 3, epoch, 1, nil))
+	o := Options{}.withDefaults()
+	log, err := metadatalog.Open(metadatalog.Options{FS: fsys, Dir: dir, SegmentBytes: o.SegmentBytes, SegmentAge: o.SegmentAge, Logger: o.Logger, Now: o.Now}, h.Offset, h.Offset)
+	must(err)
+	for i := inSnapshot; i < end; i++ {
+		batches, err := encodeResult(controller.Result{Records: change(i)}, i*size, epoch, time.Now().UnixMilli())
+		must(err)
+		_, err = log.AppendAsFollower(batches[0], epoch)
+		must(err)
+	}
+	must(log.Close())
+	return fsys
+}
+
+// Voters 2 and 3 have committed 40 changes. Voter 1 lacks some and has the newest snapshot; voter 3
+// has more that were never committed, and comes late.
+func TestVotersTakeOverFoldersWithDifferentSnapshotsAndEnds(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := &network{nodes: map[kafka.NodeID]*running{}}
+		voters := simVoters()
+		n.start(t, voters[0], leftByKafka(t, 30, 35))
+		n.start(t, voters[1], leftByKafka(t, 5, 40))
+		mustDo(t, n.leader(t), setConfig("after", "v"))
+		n.start(t, voters[2], leftByKafka(t, 20, 43))
+		time.Sleep(5 * time.Second)
+		for _, v := range voters {
+			q := n.node(v.ID)
+			for name, want := range map[string]string{"k0": "v", "k34": "v", "k39": "v", "k40": "", "after": "v"} {
+				if got := configOf(q.Metadata.Image(), name); got != want {
+					t.Errorf("node %d has %s=%q, want %q", v.ID, name, got, want)
+				}
+			}
+			n.stop(t, q)
+		}
+	})
+}

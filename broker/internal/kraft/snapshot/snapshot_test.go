@@ -1,0 +1,200 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+const testDir = "/md"
+
+// kafkas is a snapshot that Apache Kafka 4.4.0 wrote.
+var kafkas = ID{Offset: 35, Epoch: 1}
+
+func golden(t testing.TB, name string) []byte {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join("..", "quorum", "testdata", "kafka", "dynamic", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func begin(ID) error { return nil }
+
+// folder gives a file system with Kafka's snapshot in it.
+func folder(t testing.TB) *memfs.FS {
+	t.Helper()
+	fsys := memfs.New()
+	err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/"), vfs.WriteFileAtomic(fsys, kafkas.path(testDir), golden(t, kafkas.Name())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fsys
+}
+
+func options(fsys vfs.FS) Options {
+	return Options{
+		FS: fsys, Dir: testDir, Logger: slog.New(slog.DiscardHandler), Now: func() time.Time { return time.UnixMilli(10_000) },
+		Bytes: 100, RetentionBytes: -1, Retention: -1,
+	}
+}
+
+// TestRoundTrip writes a snapshot of the Image that Kafka's gives, and reads it back.
+func TestRoundTrip(t *testing.T) {
+	fsys := folder(t)
+	theirs, err := Read(fsys, testDir, kafkas)
+	if err != nil {
+		t.Fatal(err)
+	}
+	image, err := theirs.Image()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if theirs.KRaftVersion != 1 || len(theirs.Voters) != 1 {
+		t.Fatalf("Kafka's header: %+v", theirs.Header)
+	}
+	h := Header{ID: ID{Offset: 36, Epoch: 4}, Timestamp: 5, KRaftVersion: 1, Voters: theirs.Voters}
+	if err := Write(fsys, testDir, h, image.Records(), time.UnixMilli(9)); err != nil {
+		t.Fatal(err)
+	}
+	ours, err := Read(fsys, testDir, h.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !reflect.DeepEqual(ours.Header, h) {
+		t.Fatalf("read %+v, wrote %+v", ours.Header, h)
+	}
+	again, err := ours.Image()
+	if err != nil || !again.Equal(image.At(again.Offset(), again.Epoch())) {
+		t.Fatalf("the metadata is not the same: %v", err)
+	}
+	if len(ours.Records) != len(theirs.Records) {
+		t.Fatalf("%d records, Kafka has %d", len(ours.Records), len(theirs.Records))
+	}
+}
+
+// TestHalfASnapshotIsNone has every operation on the disk fail in turn, and the fetch
+// end too early: a file has its name only when it is whole.
+func TestHalfASnapshotIsNone(t *testing.T) {
+	data := golden(t, kafkas.Name())
+	receive := func(fsys vfs.FS, n int) error {
+		s, _, _, err := Open(options(fsys), begin)
+		if err != nil {
+			return err
+		}
+		received, err := s.Receive(t.Context(), kafkas, func(_ context.Context, w io.Writer) error {
+			_, err := w.Write(data[:n])
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return s.Install(received.Header, begin)
+	}
+	check := func(fsys *memfs.FS, what string, n int) {
+		t.Helper()
+		crashed := fsys.CrashClone(memfs.CrashOptions{Seed: uint64(n), KeepPercent: 50})
+		for _, fsys := range []*memfs.FS{fsys, crashed} {
+			if have, _ := vfs.Exists(fsys, kafkas.path(testDir)); have {
+				if _, err := Read(fsys, testDir, kafkas); err != nil {
+					t.Fatalf("%s %d: %v", what, n, err)
+				}
+			}
+		}
+	}
+	for n := 0; n < len(data); n += 97 {
+		fsys := memfs.New()
+		if err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/")); err != nil {
+			t.Fatal(err)
+		}
+		if err := receive(fsys, n); err == nil {
+			t.Fatalf("took %d of %d bytes", n, len(data))
+		}
+		check(fsys, "cut at", n)
+	}
+	for n := 1; ; n++ {
+		inner := memfs.New()
+		if err := errors.Join(inner.MkdirAll(testDir, 0o755), inner.SyncDir("/")); err != nil {
+			t.Fatal(err)
+		}
+		fsys := faultfs.New(inner)
+		injected := fsys.FailNth(n, errors.New("the disk failed"))
+		err := receive(fsys, len(data))
+		if injected.Hits() == 0 {
+			if err != nil || n < 5 {
+				t.Fatalf("without a fault: %v", err)
+			}
+			return
+		}
+		check(inner, "fault", n)
+	}
+}
+
+// log stands for the log below the snapshots.
+type log struct{ start kafka.Offset }
+
+func (l *log) Size() int64 { return 0 }
+
+func (l *log) DeleteBefore(_ context.Context, s Header) error {
+	l.start = s.Offset
+	return nil
+}
+
+// TestStoreKeepsWhatTheRetentionSays writes a snapshot when enough is committed, and
+// deletes the oldest ones with the log below them.
+func TestStoreKeepsWhatTheRetentionSays(t *testing.T) {
+	fsys := folder(t)
+	o := options(fsys)
+	o.RetentionBytes = int64(len(golden(t, kafkas.Name()))) * 5 / 2
+	s, newest, image, err := Open(o, begin)
+	if err != nil || newest.ID != kafkas || image.Offset() != 34 {
+		t.Fatalf("opened with %+v, %v", newest, err)
+	}
+	l := &log{}
+	for i := range kafka.Offset(6) {
+		h := Header{ID: ID{Offset: 40 + i, Epoch: 2}}
+		s.Committed(h, image.At(h.Offset-1, h.Epoch), 60) // Every second time there is enough.
+		s.Maintain(t.Context(), l)
+	}
+	s.Maintain(t.Context(), l)
+	if got := s.Newest(); got.Offset != 45 {
+		t.Errorf("the newest is %+v", got)
+	}
+	var offsets []kafka.Offset
+	for _, f := range s.files {
+		offsets = append(offsets, f.Offset)
+	}
+	if !slices.Equal(offsets, []kafka.Offset{43, 45}) || l.start != 43 {
+		t.Errorf("snapshots at %v, the log begins at %d", offsets, l.start)
+	}
+	if _, newest, _, err := Open(o, begin); err != nil || newest.Offset != 45 {
+		t.Errorf("opened again with %+v, %v", newest, err)
+	}
+}
+
+func FuzzRead(f *testing.F) {
+	f.Add(golden(f, kafkas.Name()))
+	f.Add(golden(f, Bootstrap.Name()))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		fsys := memfs.New()
+		if err := vfs.WriteFile(fsys, kafkas.path("/"), data); err != nil {
+			t.Fatal(err)
+		}
+		if s, err := Read(fsys, "/", kafkas); err == nil {
+			_, _ = s.Image() // May be an error, must not panic.
+		}
+	})
+}

@@ -1,0 +1,112 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"os"
+	"path/filepath"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// batchBytes is the size at which a batch of a snapshot is closed.
+const batchBytes = 1 << 20
+
+// Write writes a snapshot and makes it durable under its name. A crash leaves a
+// partial file, which Open removes.
+func Write(fsys vfs.FS, dir string, h Header, records iter.Seq[metadata.Record], now time.Time) error {
+	return create(fsys, h.path(dir), func(f vfs.File) error {
+		w := writer{file: f, epoch: h.Epoch, nowMs: now.UnixMilli()}
+		return w.write(h, records)
+	})
+}
+
+// create fills a partial file and gives it its name when it is complete.
+func create(fsys vfs.FS, path string, fill func(vfs.File) error) error {
+	partial := path + partialSuffix
+	f, err := fsys.OpenFile(partial, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	if err != nil {
+		return err
+	}
+	err = fill(f)
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = rename(fsys, partial, path)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("write snapshot %s: %w", path, err), vfs.RemoveIfExists(fsys, partial))
+	}
+	return nil
+}
+
+// rename gives a file another name, durably.
+func rename(fsys vfs.FS, from, to string) error {
+	if err := fsys.Rename(from, to); err != nil {
+		return err
+	}
+	return fsys.SyncDir(filepath.Dir(to))
+}
+
+// writer writes the batches of a snapshot, whose offsets count from 0.
+type writer struct {
+	file     vfs.File
+	epoch    kafka.LeaderEpoch
+	nowMs    int64
+	offset   kafka.Offset
+	position int64
+}
+
+func (w *writer) write(h Header, records iter.Seq[metadata.Record]) error {
+	header := []record.ControlRecord{{Type: record.ControlSnapshotHeader, Value: record.SnapshotHeader{LastContainedLogTimestamp: h.Timestamp}.Value()}}
+	if h.KRaftVersion > 0 {
+		header = append(header, record.ControlRecord{Type: record.ControlKRaftVersion, Value: record.KRaftVersion{Level: h.KRaftVersion}.Value()})
+		if len(h.Voters) > 0 {
+			header = append(header, record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: h.Voters}).Value()})
+		}
+	}
+	if err := w.control(header...); err != nil {
+		return err
+	}
+	b := w.builder()
+	var value []byte
+	for r := range records {
+		value = metadata.AppendRecord(value[:0], r)
+		if b.Count() > 0 && b.Len()+len(value) > batchBytes {
+			if err := w.append(b.Build()); err != nil {
+				return err
+			}
+			b = w.builder()
+		}
+		b.Append(w.nowMs, nil, value)
+	}
+	if b.Count() > 0 {
+		if err := w.append(b.Build()); err != nil {
+			return err
+		}
+	}
+	return w.control(record.ControlRecord{Type: record.ControlSnapshotFooter, Value: record.SnapshotFooter{}.Value()})
+}
+
+func (w *writer) builder() *record.Builder {
+	o := record.NewOptions(w.offset)
+	o.LeaderEpoch = w.epoch
+	return record.NewBuilder(o)
+}
+
+func (w *writer) control(records ...record.ControlRecord) error {
+	return w.append(record.NewControlBatch(w.offset, w.epoch, w.nowMs, records...))
+}
+
+func (w *writer) append(b record.Batch) error {
+	_, err := w.file.WriteAt(b, w.position)
+	w.position += int64(len(b))
+	w.offset = b.NextOffset()
+	return err
+}

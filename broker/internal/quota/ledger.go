@@ -1,0 +1,210 @@
+package quota
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/quota/rate"
+)
+
+const (
+	// maxAccounts bounds a ledger. From half of it on the new client ids of a user share an account,
+	// and at the bound all who are new.
+	maxAccounts = 100_000
+	// maxNameBytes is how much of a name tells accounts apart.
+	maxNameBytes = 256
+	others       = "(others)"
+	// sweepInterval is how often accounts are dropped that have nothing to remember, logInterval how
+	// often the log hears of one that is throttled.
+	sweepInterval = time.Minute
+	logInterval   = 10 * time.Minute
+)
+
+// ledger is the quotas of one kind, and what is used of them.
+type ledger struct {
+	kind    Kind
+	windows rate.Windows
+	logger  *slog.Logger
+	bounds  atomic.Pointer[rate.Bounds] // nil if there are none.
+
+	mu       sync.Mutex // Guards the fields below and the accounts; a leaf lock.
+	accounts map[rate.Client]*account
+	sweptAt  time.Time
+	waited   time.Duration
+}
+
+type account struct {
+	bound  float64 // As of the last use.
+	used   *rate.Rate
+	bucket rate.Bucket
+	// waits counts how often it was throttled, waited for how many milliseconds; nil before the first time.
+	waits, waited *rate.Rate
+	loggedAt      time.Time
+}
+
+func (a *account) record(now time.Time, n int64) time.Duration {
+	a.used.Record(now, n)
+	return a.used.ThrottleTime(now, a.bound)
+}
+
+func (l *ledger) entityOf(q *metadata.ClientQuota) rate.Entity {
+	e := rate.Entity{UserMatch: rate.Absent, ClientIDMatch: rate.Absent}
+	for _, part := range q.Entity {
+		name, match := &e.User, &e.UserMatch
+		if part.Type == metadata.QuotaClientID {
+			name, match = &e.ClientID, &e.ClientIDMatch
+		}
+		if *match = rate.Default; part.Name != nil {
+			*name, *match = *part.Name, rate.Exact
+		}
+	}
+	if l.kind != Connection || e.UserMatch != rate.Exact {
+		return e
+	}
+	if ip, err := netip.ParseAddr(e.User); err == nil {
+		e.User = ip.Unmap().WithZone("").String()
+	} else {
+		l.logger.Warn("A quota for a host name has no effect here", "host", e.User, "cure", "set it for the host's addresses: moldau quotas set --ip")
+	}
+	return e
+}
+
+func (l *ledger) set(bounds rate.Bounds) {
+	if len(bounds) > 0 {
+		l.bounds.Store(&bounds)
+		return
+	}
+	l.bounds.Store(nil)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.accounts = nil
+}
+
+func (l *ledger) find(c rate.Client) (e rate.Entity, sharers rate.Client, bound float64, ok bool) {
+	if bounds := l.bounds.Load(); bounds != nil {
+		return bounds.Find(c)
+	}
+	return e, sharers, 0, false
+}
+
+func (l *ledger) charge(c rate.Client, use func(a *account, now time.Time) time.Duration) time.Duration {
+	entity, sharers, bound, ok := l.find(c)
+	if !ok {
+		return 0
+	}
+	sharers = shorten(sharers)
+	l.mu.Lock()
+	now := time.Now() // Under the lock: a Rate forgets all when time goes back.
+	a := l.accountLocked(sharers, now)
+	a.bound = bound
+	wait := (use(a, now) + time.Millisecond - 1).Truncate(time.Millisecond)
+	news := wait > 0 && l.noteWaitLocked(a, now, wait)
+	l.mu.Unlock()
+	if news {
+		l.log(shorten(c), entity, bound, wait)
+	}
+	return wait
+}
+
+// shorten gives names that are fit to be kept and shown.
+func shorten(c rate.Client) rate.Client {
+	short := func(name string) string { return strings.ToValidUTF8(name[:min(len(name), maxNameBytes)], "?") }
+	return rate.Client{User: short(c.User), ClientID: short(c.ClientID)}
+}
+
+func (l *ledger) accountLocked(c rate.Client, now time.Time) *account {
+	if a := l.accounts[c]; a != nil {
+		return a
+	}
+	l.sweepLocked(now)
+	if len(l.accounts) >= maxAccounts/2 && c.ClientID != "" {
+		c.ClientID = others
+	}
+	if len(l.accounts) >= maxAccounts && l.accounts[c] == nil {
+		c = rate.Client{User: others, ClientID: others}
+	}
+	if l.accounts == nil {
+		l.accounts = map[rate.Client]*account{}
+	}
+	if l.accounts[c] == nil {
+		l.accounts[rate.Client{User: strings.Clone(c.User), ClientID: strings.Clone(c.ClientID)}] = &account{used: rate.NewRate(l.windows)}
+	}
+	return l.accounts[c]
+}
+
+func (l *ledger) sweepLocked(now time.Time) {
+	if now.Sub(l.sweptAt) >= sweepInterval {
+		l.sweptAt = now
+		maps.DeleteFunc(l.accounts, func(_ rate.Client, a *account) bool { return l.usageLocked(a, now).Share <= 0 })
+	}
+}
+
+// noteWaitLocked returns true if it is time to tell the log.
+func (l *ledger) noteWaitLocked(a *account, now time.Time, wait time.Duration) bool {
+	if a.waits == nil {
+		a.waits, a.waited = rate.NewRate(l.windows), rate.NewRate(l.windows)
+	}
+	a.waits.Record(now, 1)
+	a.waited.Record(now, wait.Milliseconds())
+	l.waited = max(l.waited+wait, 0) // A counter that runs over begins again.
+	if now.Sub(a.loggedAt) < logInterval {
+		return false
+	}
+	a.loggedAt = now
+	return true
+}
+
+func (l *ledger) log(c rate.Client, e rate.Entity, bound float64, wait time.Duration) {
+	message, first, attrs := "A client is over its quota, and is throttled", metadata.QuotaUser, []any{"user", c.User, "client.id", c.ClientID}
+	if l.kind == Connection {
+		message, first, attrs = "Connection refused: its address opens more than its quota allows", metadata.QuotaIP, []any{"address", c.User}
+	}
+	cure := fmt.Sprintf("if it is to have more: moldau quotas set%s%s %v=...", flag(first, e.User, e.UserMatch), flag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
+	l.logger.Info(message, append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "cure", cure)...) //nolint:sloglint // One of two constants.
+}
+
+// flag names a part of an entity as the command line does.
+func flag(entityType, name string, match rate.Match) string {
+	switch match {
+	case rate.Exact:
+		return " --" + entityType + " '" + name + "'"
+	case rate.Default:
+		return " --default-" + entityType
+	default:
+		return ""
+	}
+}
+
+func (l *ledger) usage() (all []Usage, waited time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	l.sweepLocked(now)
+	for c, a := range l.accounts {
+		u := l.usageLocked(a, now)
+		u.Client = c
+		all = append(all, u)
+	}
+	return all, l.waited
+}
+
+func (l *ledger) usageLocked(a *account, now time.Time) (u Usage) {
+	if l.kind == Mutation {
+		u.Used = a.bucket.Take(now, 0, a.bound, l.windows)
+		u.Share = 1 - u.Used/(a.bound*l.windows.All().Seconds())
+	} else {
+		rate := a.used.PerSecond(now)
+		u.Used, u.Share = rate/l.kind.unit(), rate/a.bound
+	}
+	if a.waits != nil && a.waits.PerSecond(now) > 0 {
+		u.ThrottleTime = time.Duration(a.waited.PerSecond(now) / a.waits.PerSecond(now) * float64(time.Millisecond))
+	}
+	return u
+}

@@ -1,0 +1,29 @@
+package rate
+
+import "testing"
+
+func TestKafkasEightLevels(t *testing.T) {
+	both, user, client := Client{"u", "c"}, Client{User: "u"}, Client{ClientID: "c"}
+	bounds := Bounds{{Client{"v", "c"}, Exact, Exact}: 99, {Client{ClientID: "d"}, Absent, Exact}: 99}
+	if _, _, _, ok := bounds.Find(both); ok {
+		t.Error("the quota of somebody else holds")
+	}
+	for i, level := range []struct {
+		entity  Entity
+		sharers Client
+	}{ // The weakest first.
+		{Entity{Client{}, Absent, Default}, client},
+		{Entity{client, Absent, Exact}, client},
+		{Entity{Client{}, Default, Absent}, user},
+		{Entity{Client{}, Default, Default}, both},
+		{Entity{client, Default, Exact}, both},
+		{Entity{user, Exact, Absent}, user},
+		{Entity{user, Exact, Default}, both},
+		{Entity{both, Exact, Exact}, both},
+	} {
+		bounds[level.entity] = float64(i)
+		if e, sharers, bound, _ := bounds.Find(both); e != level.entity || sharers != level.sharers || bound != float64(i) {
+			t.Errorf("%+v: found %+v for %+v", level, e, sharers)
+		}
+	}
+}

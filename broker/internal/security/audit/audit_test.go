@@ -1,0 +1,251 @@
+package audit
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+// world is a trail that writes to a file in memory.
+type world struct {
+	*Trail
+	t    *testing.T
+	disk *faultfs.FS
+	file File
+}
+
+func newWorld(t *testing.T, settings ...string) *world {
+	static, _, err := config.Load(config.Sources{Overrides: append(settings, "moldau.audit.file=/audit")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	disk := faultfs.New(memfs.New())
+	return &world{New(static.Broker, slog.New(slog.DiscardHandler)), t, disk, File{FS: disk, Name: "/audit", MaxBytes: 1 << 30}}
+}
+
+func (w *world) decide(principal string, op kmsg.ACLOperation, topic string, allowed bool) {
+	w.Decision(Origin{Principal: principal}, acl.Action{Operation: op, Resource: request.Topic(topic)}, acl.Decision{Allowed: allowed, Reason: acl.NoACL})
+}
+
+// answer has a request answered with that error throughout.
+func (w *world) answer(req kmsg.Request, err error) {
+	w.Changes(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
+		return protocol.ErrorResponse(req, err)
+	})(w.t.Context(), &request.Context{Key: req.Key()}, req)
+}
+
+// take moves the file away, and gives the gist of its lines.
+func (w *world) take() (gists []string) {
+	text, _ := vfs.ReadFile(w.disk, w.file.Name)
+	w.disk.Remove(w.file.Name)
+	for line := range bytes.Lines(text) {
+		var l Line
+		if err := json.Unmarshal(line, &l); err != nil {
+			w.t.Fatalf("%s: %v", line, err)
+		}
+		gists = append(gists, strings.Join(strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Resource, l.What, l.Error, l.Count)), " "))
+	}
+	return gists
+}
+
+func (w *world) want(gists ...string) {
+	w.t.Helper()
+	if got := w.take(); !slices.Equal(got, gists) {
+		w.t.Errorf("got  %q\nwant %q", got, gists)
+	}
+}
+
+func TestTheFilterNeverHidesARefusal(t *testing.T) {
+	w := newWorld(t, "moldau.audit.exclude.principals=User:node", "moldau.audit.resource.prefixes=pay")
+	for _, allowed := range []bool{true, false} {
+		w.decide("User:a", kmsg.ACLOperationRead, "pay\n\"", allowed)
+		w.decide("User:a", kmsg.ACLOperationDescribe, "payments", allowed)
+		w.decide("User:a", kmsg.ACLOperationRead, "logs", allowed)
+		w.decide("User:node", kmsg.ACLOperationRead, "payments", allowed)
+	}
+	w.Login(Origin{Principal: "User:node"}, nil)
+	w.Login(Origin{Principal: "User:node"}, errors.New("wrong"))
+	w.File.Flush(t.Context(), w.file)
+	w.want(`allowed User:a pay " 1`, `denied User:a pay " 1`, "denied User:a payments 1", "denied User:a logs 1", "denied User:node payments 1", "login User:node wrong 1")
+}
+
+func TestRepeatsAreCountedAndFailuresTriedAgain(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		go w.Run(t.Context())
+		go w.File.Run(t.Context(), w.file)
+		w.disk.FailNth(3, syscall.ENOSPC)
+		for range 100 {
+			w.decide("User:a", kmsg.ACLOperationWrite, "t", true)
+		}
+		time.Sleep(time.Second)
+		w.want("allowed User:a t 1")
+		time.Sleep(time.Hour)
+		w.want("allowed User:a t 99")
+		w.decide("User:a", kmsg.ACLOperationWrite, "t", true)
+		time.Sleep(time.Second)
+		w.want("allowed User:a t 1")
+	})
+}
+
+func TestARepeatAllocatesNothing(t *testing.T) {
+	w := newWorld(t)
+	if n := testing.AllocsPerRun(100, func() { w.decide("User:a", kmsg.ACLOperationWrite, "t", true) }); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+func TestAFloodIsBoundedAndLeavesRoomForChanges(t *testing.T) {
+	w := newWorld(t)
+	const flood = 2 * maxRepeating
+	for i := range flood {
+		w.decide("User:a", kmsg.ACLOperationRead, fmt.Sprint(i, strings.Repeat("x", 2*maxText)), true)
+	}
+	w.answer(&kmsg.DeleteGroupsRequest{Groups: []string{strings.Repeat("g", maxText)}}, nil)
+	if len(w.repeats) > maxRepeating || w.File.size > maxQueued {
+		t.Errorf("%d events and %d bytes are kept", len(w.repeats), w.File.size)
+	}
+	w.File.Flush(t.Context(), w.file)
+	got := w.take()
+	if kept := len(got) - 2; !strings.HasPrefix(got[kept], "change group g") || got[kept+1] != fmt.Sprint("lost ", flood-kept) {
+		t.Errorf("after %d lines: %.40q", kept, got[kept:])
+	}
+}
+
+func TestWhoIsRefusedCannotPushOutTheTrail(t *testing.T) {
+	w := newWorld(t)
+	for range 2 {
+		for i := range maxRefusals + 1000 {
+			w.decide("User:a", kmsg.ACLOperationRead, fmt.Sprint(i), false)
+			w.Login(Origin{Principal: fmt.Sprint("User:", i)}, errors.New("wrong"))
+		}
+		w.decide("User:b", kmsg.ACLOperationRead, "t", false)
+		w.File.Flush(t.Context(), w.file)
+		got := slices.Sorted(slices.Values(w.take()[2*maxRefusals:]))
+		if !slices.Equal(got, []string{"denied User:a various 1", "denied User:a various 999", "denied User:b t 1", "login various 1", "login various 999"}) {
+			t.Fatalf("%d more lines: %.200s", len(got), fmt.Sprint(got))
+		}
+		w.writeRepeats() // A quiet interval.
+	}
+}
+
+func TestChangesShowNoSecrets(t *testing.T) {
+	w := newWorld(t)
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}}
+	for _, name := range []string{"log.retention.ms", "ssl.key.password", "listener.name.a.plain.sasl.jaas.config", "of.a.plugin"} {
+		req.Resources[0].Configs = append(req.Resources[0].Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: new("7")})
+	}
+	w.answer(req, nil)
+	w.answer(req, kerr.InvalidConfig)
+	req.ValidateOnly = true
+	w.answer(req, nil)
+	w.answer(&kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}, kerr.RequestTimedOut)
+	w.File.Flush(t.Context(), w.file)
+	w.want("change broker: SET log.retention.ms=7 0", "change broker: SET ssl.key.password 0", "change broker: SET listener.name.a.plain.sasl.jaas.config 0",
+		"change broker: SET of.a.plugin 0", "change topic t REQUEST_TIMED_OUT 0")
+}
+
+// A controller that loses its office, or whose client hangs up, may have made the change.
+func TestAChangeThatMayHaveHappenedIsRecorded(t *testing.T) {
+	w := newWorld(t)
+	for _, err := range []error{context.Canceled, kerr.NotController, kerr.TopicDeletionDisabled} {
+		w.answer(&kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}, err)
+	}
+	w.answer(&kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, kerr.CoordinatorNotAvailable)
+	w.File.Flush(t.Context(), w.file)
+	w.want("change topic t UNKNOWN_SERVER_ERROR 0", "change topic t NOT_CONTROLLER 0", "change group g COORDINATOR_NOT_AVAILABLE 0")
+}
+
+func TestChangesSayWhatWasChanged(t *testing.T) {
+	w := newWorld(t)
+	configure := func(kind kmsg.ConfigResourceType, name string) kmsg.Request {
+		return &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kind, ResourceName: "1", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: new("7")}},
+		}}}
+	}
+	markers := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+		ProducerID: 7, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{2}}},
+	}}}
+	for want, req := range map[string]kmsg.Request{
+		"broker 1: SET listener.name.a.ssl.client.auth=7":   configure(kmsg.ConfigResourceTypeBroker, "listener.name.a.ssl.client.auth"),
+		"broker 1: SET listener.name.a.ssl.key.password":    configure(kmsg.ConfigResourceTypeBroker, "listener.name.a.ssl.key.password"),
+		"broker 1: SET leader.replication.throttled.rate=7": configure(kmsg.ConfigResourceTypeBroker, "leader.replication.throttled.rate"),
+		"broker-logger 1: SET root=7":                       configure(kmsg.ConfigResourceTypeBrokerLogger, "root"),
+		"group-config 1: SET share.isolation.level=7":       configure(kmsg.ConfigResourceTypeGroupConfig, "share.isolation.level"),
+		"client-metrics 1: SET interval.ms=7":               configure(kmsg.ConfigResourceTypeClientMetrics, "interval.ms"),
+		"quotas of user=a: SET producer_byte_rate=1000000, DELETE request_percentage": &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
+			Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: new("a")}},
+			Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1e6}, {Key: "request_percentage", Remove: true}},
+		}}},
+		"user a: SET password for SCRAM-SHA-512": &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "a", Mechanism: 2}}},
+		"partition t-2 of group g to offset 7": &kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+			Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 2, StartOffset: 7}},
+		}}},
+		"topic t of group g": &kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}}},
+		"partition t-2: ABORT the transaction of producer 7": markers,
+	} {
+		w.answer(req, kerr.ClusterAuthorizationFailed)
+		w.answer(req, kerr.RequestTimedOut)
+		w.File.Flush(t.Context(), w.file)
+		w.want("change " + want + " REQUEST_TIMED_OUT 0")
+	}
+	w.Changes(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
+		return protocol.ErrorResponse(markers, nil)
+	})(t.Context(), &request.Context{ClientID: "broker-1-txn-marker-sender"}, markers)
+	w.File.Flush(t.Context(), w.file)
+	w.want()
+}
+
+// Whichever operation fails, the files end with the newest lines, whole and in order, within their bound.
+func TestFilesOutliveAnyError(t *testing.T) {
+	for n, hit := 1, true; hit; n++ {
+		w := newWorld(t)
+		w.file.MaxBytes = generations * 6
+		fault, want := w.disk.FailNth(n, syscall.EIO), []string{}
+		for i := 10; i < 34; i++ {
+			want = append(want, fmt.Sprint(i))
+			for w.file.Write(t.Context(), [][]byte{fmt.Append(nil, i)}) != nil {
+				continue
+			}
+		}
+		hit = fault.Hits() > 0
+		w.disk.Clear()
+		var all []byte
+		for g := generations; g >= 0; g-- {
+			text, _ := vfs.ReadFile(w.disk, w.file.generation(g))
+			all = append(all, text...)
+		}
+		if got := slices.Compact(strings.Fields(string(all))); len(got) < 18 || int64(len(all)) > w.file.MaxBytes || !slices.Equal(got, want[len(want)-len(got):]) {
+			t.Fatalf("operation %d failed: %q", n, all)
+		}
+	}
+}
+
+func TestATornLineStaysAlone(t *testing.T) {
+	w := newWorld(t)
+	vfs.WriteFile(w.disk, "/audit", []byte(`{"ti`))
+	w.file.Write(t.Context(), [][]byte{[]byte("{}")})
+	if text, _ := vfs.ReadFile(w.disk, "/audit"); string(text) != "{\"ti\n{}\n" {
+		t.Errorf("%q", text)
+	}
+}

@@ -1,0 +1,323 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/security/scram"
+)
+
+// Changes has a handler record what its requests change: a line for each thing, when it is
+// answered. A decision does not say that: who may delete all topics is not asked which.
+func (t *Trail) Changes(next request.Handler) request.Handler {
+	if next == nil || !t.wants(kindChange) {
+		return next
+	}
+	return func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
+		resp := next(ctx, rc, req)
+		var c change = func(code int16, format string, args ...any) {
+			if !mayHaveHappened(code) {
+				return
+			}
+			l := OriginOf(rc).line(kindChange)
+			l.Request, l.What = protocol.KeyName(rc.Key), Clip(fmt.Sprintf(format, args...))
+			if code != 0 {
+				l.Error = protocol.ErrorName(code)
+			}
+			t.write(l)
+		}
+		c.ofTopics(req, resp)
+		c.ofGroups(req, resp)
+		c.ofTransactions(rc, req, resp)
+		c.ofConfigs(req, resp)
+		c.ofRights(req, resp)
+		c.ofCluster(req, resp)
+		return resp
+	}
+}
+
+// mayHaveHappened is also true of the errors of who has stopped waiting: the time was over, the
+// client has gone, or another node has taken over.
+func mayHaveHappened(code int16) bool {
+	switch code {
+	case 0, kerr.RequestTimedOut.Code, kerr.UnknownServerError.Code, kerr.NotController.Code, kerr.NotCoordinator.Code, kerr.CoordinatorNotAvailable.Code:
+		return true
+	}
+	return false
+}
+
+// change records one thing that was answered with the code.
+type change func(code int16, format string, args ...any)
+
+func (c change) ofTopics(req kmsg.Request, resp kmsg.Response) {
+	switch resp := resp.(type) {
+	case *kmsg.CreateTopicsResponse:
+		for _, t := range unless(req.(*kmsg.CreateTopicsRequest).ValidateOnly, resp.Topics) {
+			c(t.ErrorCode, "topic %s", t.Topic)
+		}
+	case *kmsg.CreatePartitionsResponse:
+		for _, t := range unless(req.(*kmsg.CreatePartitionsRequest).ValidateOnly, resp.Topics) {
+			c(t.ErrorCode, "topic %s", t.Topic)
+		}
+	case *kmsg.DeleteTopicsResponse:
+		for _, t := range resp.Topics {
+			c(t.ErrorCode, "topic %s", or(t.Topic, kafka.UUID(t.TopicID).String()))
+		}
+	case *kmsg.DeleteRecordsResponse:
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				c(p.ErrorCode, "partition %s-%d before offset %d", t.Topic, p.Partition, p.LowWatermark)
+			}
+		}
+	}
+}
+
+func (c change) ofGroups(req kmsg.Request, resp kmsg.Response) {
+	switch resp := resp.(type) {
+	case *kmsg.DeleteGroupsResponse:
+		for _, g := range resp.Groups {
+			c(g.ErrorCode, "group %s", g.Group)
+		}
+	case *kmsg.OffsetDeleteResponse:
+		req, codes := req.(*kmsg.OffsetDeleteRequest), partitionCodes{}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				codes.set(t.Topic, p.Partition, p.ErrorCode)
+			}
+		}
+		for _, t := range req.Topics {
+			for _, p := range t.Partitions {
+				c(cmp.Or(resp.ErrorCode, codes.of(t.Topic, p.Partition)), "partition %s-%d of group %s", t.Topic, p.Partition, req.Group)
+			}
+		}
+	case *kmsg.AlterShareGroupOffsetsResponse:
+		req, codes := req.(*kmsg.AlterShareGroupOffsetsRequest), partitionCodes{}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				codes.set(t.Topic, p.Partition, p.ErrorCode)
+			}
+		}
+		for _, t := range req.Topics {
+			for _, p := range t.Partitions {
+				c(cmp.Or(resp.ErrorCode, codes.of(t.Topic, p.Partition)), "partition %s-%d of group %s to offset %d", t.Topic, p.Partition, req.GroupID, p.StartOffset)
+			}
+		}
+	case *kmsg.DeleteShareGroupOffsetsResponse:
+		req, codes := req.(*kmsg.DeleteShareGroupOffsetsRequest), map[string]int16{}
+		for _, t := range resp.Topics {
+			codes[t.Topic] = t.ErrorCode
+		}
+		for _, t := range req.Topics {
+			c(cmp.Or(resp.ErrorCode, codes[t.Topic]), "topic %s of group %s", t.Topic, req.GroupID)
+		}
+	}
+}
+
+// partitionCodes are the answers for partitions; a response with an error at its top names none.
+type partitionCodes map[kafka.TopicPartition]int16
+
+func (codes partitionCodes) set(topic string, partition int32, code int16) {
+	codes[kafka.TopicPartition{Topic: topic, Partition: partition}] = code
+}
+
+func (codes partitionCodes) of(topic string, partition int32) int16 {
+	return codes[kafka.TopicPartition{Topic: topic, Partition: partition}]
+}
+
+// ofTransactions records the markers of an operator (KIP-664), and not those of coordinators.
+func (c change) ofTransactions(rc *request.Context, req kmsg.Request, resp kmsg.Response) {
+	written, ok := resp.(*kmsg.WriteTxnMarkersResponse)
+	if !ok {
+		return
+	}
+	if _, err := fmt.Sscanf(rc.ClientID, txn.MarkerSender, new(kafka.NodeID)); err == nil {
+		return
+	}
+	outcomes := map[int64]string{}
+	for _, m := range req.(*kmsg.WriteTxnMarkersRequest).Markers {
+		if outcomes[m.ProducerID] = "ABORT"; m.Committed {
+			outcomes[m.ProducerID] = "COMMIT"
+		}
+	}
+	for _, m := range written.Markers {
+		for _, t := range m.Topics {
+			for _, p := range t.Partitions {
+				c(p.ErrorCode, "partition %s-%d: %s the transaction of producer %d", t.Topic, p.Partition, outcomes[m.ProducerID], m.ProducerID)
+			}
+		}
+	}
+}
+
+// configured is something that has a configuration.
+type configured struct {
+	kind kmsg.ConfigResourceType
+	name string
+}
+
+func (r configured) String() string { return strings.TrimSpace(acl.Word(r.kind) + " " + r.name) }
+
+// setting shows a value only if its key is known to be no secret.
+func (r configured) setting(name string, value *string) string {
+	if value != nil && config.IsPublic(r.kind, name) {
+		return name + "=" + *value
+	}
+	return name
+}
+
+func (c change) ofConfigs(req kmsg.Request, resp kmsg.Response) {
+	codes := map[configured]int16{}
+	switch req := req.(type) {
+	case *kmsg.AlterConfigsRequest:
+		for _, r := range resp.(*kmsg.AlterConfigsResponse).Resources {
+			codes[configured{r.ResourceType, r.ResourceName}] = r.ErrorCode
+		}
+		for _, r := range unless(req.ValidateOnly, req.Resources) {
+			of := configured{r.ResourceType, r.ResourceName}
+			c(codes[of], "%v: DELETE all", of)
+			for _, s := range r.Configs {
+				c(codes[of], "%v: SET %s", of, of.setting(s.Name, s.Value))
+			}
+		}
+	case *kmsg.IncrementalAlterConfigsRequest:
+		for _, r := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+			codes[configured{r.ResourceType, r.ResourceName}] = r.ErrorCode
+		}
+		for _, r := range unless(req.ValidateOnly, req.Resources) {
+			of := configured{r.ResourceType, r.ResourceName}
+			for _, s := range r.Configs {
+				c(codes[of], "%v: %v %s", of, s.Op, of.setting(s.Name, s.Value))
+			}
+		}
+	case *kmsg.AlterClientQuotasRequest:
+		c.ofQuotas(req, resp.(*kmsg.AlterClientQuotasResponse))
+	}
+}
+
+func (c change) ofQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
+	ops := map[string][]string{}
+	for _, e := range req.Entries {
+		entity := entityOf(e.Entity)
+		for _, op := range e.Ops {
+			done := "SET " + op.Key + "=" + strconv.FormatFloat(op.Value, 'f', -1, 64)
+			if op.Remove {
+				done = "DELETE " + op.Key
+			}
+			ops[entity] = append(ops[entity], done)
+		}
+	}
+	for _, e := range unless(req.ValidateOnly, resp.Entries) {
+		entity := entityOf(e.Entity)
+		c(e.ErrorCode, "quotas of %s: %s", entity, strings.Join(ops[entity], ", "))
+		delete(ops, entity) // Who names it often does not multiply the work.
+	}
+}
+
+// entityOf names whom quotas are for. Of a type that is named twice the last counts.
+func entityOf[Part kmsg.AlterClientQuotasRequestEntryEntity | kmsg.AlterClientQuotasResponseEntryEntity](parts []Part) string {
+	byType := map[string]string{}
+	for _, p := range parts {
+		part := kmsg.AlterClientQuotasRequestEntryEntity(p)
+		byType[part.Type] = part.Type + "=" + or(part.Name, "<default>")
+	}
+	return strings.Join(slices.Sorted(maps.Values(byType)), ",")
+}
+
+func (c change) ofRights(req kmsg.Request, resp kmsg.Response) {
+	switch resp := resp.(type) {
+	case *kmsg.CreateACLsResponse:
+		creations := req.(*kmsg.CreateACLsRequest).Creations
+		for i := range min(len(creations), len(resp.Results)) {
+			c(resp.Results[i].ErrorCode, "%v", acl.Created(creations[i]))
+		}
+	case *kmsg.DeleteACLsResponse:
+		for _, r := range resp.Results {
+			if r.ErrorCode != 0 {
+				c(r.ErrorCode, "ACLs")
+			}
+			for _, m := range r.MatchingACLs {
+				c(m.ErrorCode, "%v", acl.Deleted(m))
+			}
+		}
+	case *kmsg.AlterUserSCRAMCredentialsResponse:
+		done := map[string]string{}
+		for _, d := range req.(*kmsg.AlterUserSCRAMCredentialsRequest).Deletions {
+			done[d.Name] = "DELETE password for " + scram.Mechanism(d.Mechanism).String()
+		}
+		for _, u := range req.(*kmsg.AlterUserSCRAMCredentialsRequest).Upsertions {
+			done[u.Name] = "SET password for " + scram.Mechanism(u.Mechanism).String()
+		}
+		for _, r := range resp.Results {
+			c(r.ErrorCode, "user %s: %s", r.User, done[r.User])
+		}
+	case *kmsg.CreateDelegationTokenResponse:
+		c(resp.ErrorCode, "token %s of %s:%s", resp.TokenID, resp.PrincipalType, resp.PrincipalName)
+	case *kmsg.RenewDelegationTokenResponse: // These two name the token by its secret.
+		c(resp.ErrorCode, "a token, until %d", resp.ExpiryTimestamp)
+	case *kmsg.ExpireDelegationTokenResponse:
+		c(resp.ErrorCode, "a token, until %d", resp.ExpiryTimestamp)
+	}
+}
+
+func (c change) ofCluster(req kmsg.Request, resp kmsg.Response) {
+	switch resp := resp.(type) {
+	case *kmsg.ElectLeadersResponse:
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				c(p.ErrorCode, "partition %s-%d", t.Topic, p.Partition)
+			}
+		}
+	case *kmsg.AlterPartitionAssignmentsResponse:
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				c(p.ErrorCode, "partition %s-%d", t.Topic, p.Partition)
+			}
+		}
+	case *kmsg.AlterReplicaLogDirsResponse:
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				c(p.ErrorCode, "partition %s-%d", t.Topic, p.Partition)
+			}
+		}
+	case *kmsg.UpdateFeaturesResponse:
+		req := req.(*kmsg.UpdateFeaturesRequest)
+		for _, f := range unless(req.ValidateOnly, req.FeatureUpdates) {
+			c(resp.ErrorCode, "feature %s=%d", f.Feature, f.MaxVersionLevel)
+		}
+	case *kmsg.UnregisterBrokerResponse:
+		c(resp.ErrorCode, "broker %d", req.(*kmsg.UnregisterBrokerRequest).BrokerID)
+	case *kmsg.UnregisterControllerResponse:
+		c(resp.ErrorCode, "controller %d", req.(*kmsg.UnregisterControllerRequest).ControllerID)
+	case *kmsg.AddRaftVoterResponse:
+		c(resp.ErrorCode, "controller %d", req.(*kmsg.AddRaftVoterRequest).VoterID)
+	case *kmsg.RemoveRaftVoterResponse:
+		c(resp.ErrorCode, "controller %d", req.(*kmsg.RemoveRaftVoterRequest).VoterID)
+	}
+}
+
+func unless[T any](validateOnly bool, things []T) []T {
+	if validateOnly {
+		return nil
+	}
+	return things
+}
+
+func or(text *string, otherwise string) string {
+	if text == nil {
+		return otherwise
+	}
+	return *text
+}

@@ -1,0 +1,73 @@
+package authn
+
+import (
+	"crypto/tls"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/broker/internal/base/loglimit"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/sasl"
+)
+
+const anonymous = "User:ANONYMOUS"
+
+// ownLogin describes how this node authenticates at one listener of other nodes.
+type ownLogin struct {
+	// listener is set if the listener does not use SASL.
+	listener string
+	// mechanism is set if the listener uses SASL, and username if the mechanism takes one.
+	mechanism, username string
+}
+
+// checkNodePrincipal keeps SASL users apart from nodes. Principals of all mechanisms share one namespace, so an OAuth
+// subject such as CN=localhost would otherwise get the permissions of the node with that certificate.
+//
+// Only a name that cannot be meant as a SASL user is refused. A short name can be shared on purpose, for example while
+// the nodes move to another mechanism. It causes a warning if an external identity provider has asserted it. Nothing
+// is refused for a mechanism that the nodes use themselves, because the client could then be a node.
+//
+// Differs from Kafka: if the nodes authenticate with certificates, a SASL login is refused when its name is a
+// distinguished name that belongs to this node or is in super.users. If the nodes are anonymous, the SASL name
+// ANONYMOUS is refused.
+func (all *Logins) checkNodePrincipal(mechanism string, who *sasl.Identity) *sasl.Refusal {
+	name := strings.TrimPrefix(who.Principal, "User:")
+	external := mechanism == sasl.OAuthBearer || mechanism == sasl.GSSAPI
+	reserved := who.Principal == anonymous || strings.Contains(name, "=")
+	if who.TokenID != "" || !external && !reserved {
+		return nil
+	}
+	if !slices.ContainsFunc(all.own, func(own ownLogin) bool { return all.identifiesNode(own, who.Principal) }) {
+		return nil
+	}
+	if reserved && !slices.ContainsFunc(all.own, func(own ownLogin) bool { return own.mechanism == mechanism }) {
+		return &sasl.Refusal{
+			User: name, Reason: "the name is reserved for nodes and super users that authenticate without SASL",
+			Cure: "give the user another name, or choose another claim in sasl.oauthbearer.sub.claim.name",
+		}
+	}
+	all.o.Logger.Warn("A SASL client has the same principal as a node, and so has the permissions of a node",
+		"principal", loglimit.Source(who.Principal), "mechanism", mechanism,
+		"cure", "unless the client is a node, rename its user or the nodes")
+	return nil
+}
+
+// identifiesNode reports whether a node that authenticates as own describes may have this principal. The certificates
+// of other nodes are unknown here, so every distinguished name in super.users counts as one of theirs.
+func (all *Logins) identifiesNode(own ownLogin, principal string) bool {
+	if own.mechanism != "" {
+		return own.username != "" && principal == "User:"+own.username
+	}
+	if !all.o.Config.ListenerProtocols[own.listener].TLS() {
+		return principal == anonymous
+	}
+	stores := all.o.TLS(own.listener)
+	if principal == anonymous {
+		return stores.Server().ClientAuth == tls.NoClientCert
+	}
+	self, err := stores.Principal(tls.ConnectionState{PeerCertificates: stores.Own()})
+	if err == nil && self == principal {
+		return true
+	}
+	return strings.Contains(principal, "=") && slices.Contains(config.Policy(all.o.Config.Raw()).SuperUsers, principal)
+}

@@ -1,0 +1,163 @@
+package authn
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/security/sasl"
+	"moldau.dev/moldau/internal/security/scram"
+)
+
+// sessions tracks the connections that logged in with a credential from the metadata, and closes them when it is
+// revoked. The checks run when the metadata changes, so they add nothing to the cost of a request.
+//
+// No revocation is missed, because add and Follow both read the latest image while they hold mu. A revocation that is
+// committed before add is seen by add. A later one is seen by Follow, which then finds the session in open.
+//
+// A changed password does not close connections. A user has only one password for each mechanism, so the user's
+// clients, which may be nodes, could not reconnect until all of them had been reconfigured.
+type sessions struct {
+	image  func() *metadata.Image
+	logger *slog.Logger
+
+	mu   sync.Mutex // Guards open and the timer of each session.
+	open map[*session]struct{}
+}
+
+// session is one login with a SCRAM credential or a delegation token.
+type session struct {
+	sasl.Identity
+	conn      *network.Conn
+	mechanism scram.Mechanism
+	// stop cancels the removal of the session at the end of its connection.
+	stop func() bool
+	// timer is set if the token's expiry has been moved to a time before Expires.
+	timer *time.Timer
+}
+
+// add tracks a login until ctx ends or remove is called. It returns no session for a credential that is not in the
+// metadata. It refuses a credential that was revoked or replaced during the exchange, which a client can prolong.
+func (all *sessions) add(
+	ctx context.Context, conn *network.Conn, mechanism string, who *sasl.Identity,
+) (*session, *sasl.Refusal) {
+	if who.TokenID == "" && who.StoredKey == nil {
+		return nil, nil
+	}
+	s := &session{Identity: *who, conn: conn}
+	s.mechanism, _ = scram.Parse(mechanism) // Only SCRAM has such credentials.
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if s.passwordChanged(all.image()) || all.checkTokenLocked(s) != "" {
+		return nil, &sasl.Refusal{
+			User: s.user(), Reason: "the credential was revoked or replaced during the login",
+			Cure: "log in with a current credential",
+		}
+	}
+	if all.open == nil {
+		all.open = map[*session]struct{}{}
+	}
+	all.open[s] = struct{}{}
+	s.stop = context.AfterFunc(ctx, func() { all.remove(s) })
+	return s, nil
+}
+
+func (all *sessions) remove(s *session) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.removeLocked(s)
+}
+
+func (all *sessions) removeLocked(s *session) {
+	delete(all.open, s)
+	if s.timer != nil {
+		s.timer.Stop()
+	}
+}
+
+// Follow closes the connections whose credentials a change of the metadata has revoked. It does not block.
+//
+// Differs from Kafka: deleting a SCRAM credential, or expiring a delegation token, closes the connections that logged
+// in with it. Kafka serves them until they have to re-authenticate, which by default a password never requires.
+func (all *Logins) Follow(delta *metadata.Delta) {
+	if delta.ScramChanged() || delta.DelegationTokensChanged() {
+		all.sessions.follow(delta)
+	}
+}
+
+func (all *sessions) follow(delta *metadata.Delta) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	image := all.image()
+	for s := range all.open {
+		// The delta also shows a user who was deleted and then created again with another password.
+		deleted := s.passwordChanged(image) &&
+			(s.credential(image) == nil || delta.ScramRemoved(int8(s.mechanism), s.user()))
+		if deleted {
+			all.evictLocked(s, "the SCRAM credential was deleted")
+		} else if reason := all.checkTokenLocked(s); reason != "" {
+			all.evictLocked(s, reason)
+		}
+	}
+}
+
+// checkTokenLocked returns why the session's delegation token counts as revoked, or "" if it does not or there is no
+// token. If the token now expires before the session does, it schedules another check for that time.
+func (all *sessions) checkTokenLocked(s *session) (reason string) {
+	if s.TokenID == "" {
+		return ""
+	}
+	token := all.image().DelegationToken(s.TokenID)
+	if token == nil {
+		return "the delegation token was removed"
+	}
+	expires := time.UnixMilli(token.ExpirationTimestamp)
+	switch left := time.Until(expires); {
+	case !expires.Before(s.Expires): // The conversation enforces the expiry that the client was told.
+	case left <= 0:
+		return "the delegation token was expired"
+	case s.timer == nil:
+		s.timer = time.AfterFunc(left, func() { all.recheckToken(s) })
+	default:
+		s.timer.Reset(left)
+	}
+	return ""
+}
+
+func (all *sessions) recheckToken(s *session) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if _, open := all.open[s]; !open {
+		return
+	}
+	if reason := all.checkTokenLocked(s); reason != "" {
+		all.evictLocked(s, reason)
+	}
+}
+
+func (all *sessions) evictLocked(s *session, reason string) {
+	all.removeLocked(s)
+	s.conn.Evict()
+	all.logger.Warn("Closing connection whose credential was revoked",
+		"reason", reason, "principal", s.Principal, "listener", s.conn.Listener, "connection", s.conn.ID)
+}
+
+func (s *session) user() string { return strings.TrimPrefix(s.Principal, "User:") }
+
+func (s *session) credential(image *metadata.Image) *metadata.UserScramCredentialRecord {
+	return image.ScramCredential(int8(s.mechanism), s.user())
+}
+
+// passwordChanged reports whether the session logged in with a password that has since been deleted or set again.
+func (s *session) passwordChanged(image *metadata.Image) bool {
+	if s.StoredKey == nil {
+		return false
+	}
+	current := s.credential(image)
+	return current == nil || !bytes.Equal(current.StoredKey, s.StoredKey)
+}

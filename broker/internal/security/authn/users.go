@@ -1,0 +1,54 @@
+package authn
+
+import (
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/security/sasl"
+	"moldau.dev/moldau/internal/security/scram"
+)
+
+// users is sasl.Users of the metadata.
+type users struct {
+	image         func() *metadata.Image
+	tokenKey      string
+	forController bool
+}
+
+func (u users) NeedsQuorum() bool { return u.forController }
+
+func (u users) Credential(m scram.Mechanism, user string) (scram.Credential, bool) {
+	return credentialOf(u.image().ScramCredential(int8(m), user))
+}
+
+func (u users) AnyCredential(m scram.Mechanism) (scram.Credential, bool) {
+	return credentialOf(u.image().FirstScramCredential(int8(m)))
+}
+
+// Secret is the id of a log directory of the first broker. It is random, outlasts restarts, and is
+// told only to who may describe the cluster, and so list its users.
+func (u users) Secret() []byte {
+	for b := range u.image().Brokers() {
+		if len(b.Directories) == 0 { // Before metadata.version 3.7.
+			return b.IncarnationID[:]
+		}
+		return b.Directories[0][:]
+	}
+	return nil
+}
+
+func credentialOf(r *metadata.UserScramCredentialRecord) (scram.Credential, bool) {
+	if r == nil {
+		return scram.Credential{}, false
+	}
+	return scram.Credential{Salt: r.Salt, StoredKey: r.StoredKey, ServerKey: r.ServerKey, Iterations: r.Iterations}, true
+}
+
+func (u users) Token(id string) (password string, owner *sasl.Identity) {
+	t := u.image().DelegationToken(id)
+	if t == nil || u.tokenKey == "" {
+		return "", nil
+	}
+	owner = &sasl.Identity{Principal: t.Owner, Expires: time.UnixMilli(t.ExpirationTimestamp), TokenID: id}
+	return scram.TokenPassword(scram.TokenHMAC(u.tokenKey, id)), owner
+}

@@ -1,0 +1,122 @@
+package authorizer
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/base/loglimit"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/internal/kafka/acl"
+)
+
+// Authorizer decides what the clients of one node may do. It is safe for concurrent use, and takes
+// no lock but the audit trail's.
+type Authorizer struct {
+	policy acl.Policy
+	trail  *audit.Trail
+	logger *slog.Logger
+
+	index           atomic.Pointer[acl.Index]
+	image           atomic.Pointer[metadata.Image] // Never ahead of index.
+	loaded          atomic.Bool
+	allowed, denied atomic.Int64
+}
+
+// New returns an Authorizer that is not loaded. The trail may be nil.
+func New(policy acl.Policy, trail *audit.Trail, logger *slog.Logger) *Authorizer {
+	a := &Authorizer{policy: policy, trail: trail, logger: logger}
+	a.index.Store(acl.NewIndex(nil))
+	a.image.Store(metadata.EmptyImage())
+	return a
+}
+
+// Follow is a subscriber of the metadata. ACLs that change together take effect together.
+func (a *Authorizer) Follow(delta *metadata.Delta, image *metadata.Image) {
+	if delta.ACLsChanged() {
+		a.index.Store(acl.NewIndex(image.Bindings(acl.Everything())))
+	}
+	a.image.Store(image)
+}
+
+// Image gives metadata whose ACLs are in force.
+func (a *Authorizer) Image() *metadata.Image { return a.image.Load() }
+
+// CompleteLoad says that Follow has seen all that was committed when the node started.
+func (a *Authorizer) CompleteLoad() { a.loaded.Store(true) }
+
+// Loaded tells whether there are decisions about others than super users.
+func (a *Authorizer) Loaded() bool { return a.policy.Open || a.loaded.Load() }
+
+// IsSuperUser tells whether super.users names the principal.
+func (a *Authorizer) IsSuperUser(principal string) bool {
+	return slices.Contains(a.policy.SuperUsers, principal)
+}
+
+// Decide decides and tells nobody. A nil Authorizer allows everything.
+func (a *Authorizer) Decide(action acl.Action) acl.Decision {
+	switch {
+	case a == nil:
+		return acl.Policy{Open: true}.Decide(nil, action)
+	case !a.loaded.Load():
+		return a.policy.Decide(nil, action)
+	default:
+		return a.policy.Decide(a.index.Load(), action)
+	}
+}
+
+// Authorize implements request.Authorizer.
+func (a *Authorizer) Authorize(rc *request.Context, op kmsg.ACLOperation, resource request.Resource, purpose request.Purpose) bool {
+	action := acl.Action{Principal: rc.Principal, Host: strings.TrimPrefix(rc.ClientHost, "/"), Operation: op, Resource: resource}
+	d := a.Decide(action)
+	if purpose == request.Needed || purpose == request.Sufficient && d.Allowed {
+		a.tell(audit.OriginOf(rc), action, d)
+	}
+	return d.Allowed
+}
+
+// May decides about a right that a request needs which is not of Kafka's protocol; via names it,
+// such as "POST /subjects". A nil Authorizer allows everything.
+func (a *Authorizer) May(action acl.Action, via string) bool {
+	d := a.Decide(action)
+	if a != nil {
+		a.tell(audit.Origin{Principal: action.Principal, Host: action.Host, Via: via}, action, d)
+	}
+	return d.Allowed
+}
+
+func (a *Authorizer) tell(origin audit.Origin, action acl.Action, d acl.Decision) {
+	a.trail.Decision(origin, action, d)
+	if d.Allowed {
+		a.allowed.Add(1)
+		return
+	}
+	a.denied.Add(1)
+	action.Resource.Name = audit.Clip(action.Resource.Name)
+	a.logger.Warn("Denied operation", "principal", action.Principal, "operation", acl.Name(action.Operation), "resource", action.Resource.String(),
+		"request", origin.Request(), "address", action.Host, "listener", origin.Listener, "client.id", audit.Clip(origin.ClientID),
+		"rule", d.String(), "cure", loglimit.Source(cure(action, d)))
+}
+
+func cure(action acl.Action, d acl.Decision) string {
+	switch {
+	case d.Reason == acl.NotLoaded:
+		return "wait until the node is ready"
+	case action.Operation == kmsg.ACLOperationClusterAction && action.Principal != request.Anonymous:
+		return "only if it is a node of this cluster: add " + action.Principal + " to super.users of every node"
+	case action.Principal == request.Anonymous:
+		return "have it log in, with SASL or a certificate; or, for all who do not: " + action.Cure(d)
+	default:
+		return "if it should be allowed: " + action.Cure(d)
+	}
+}
+
+// Stats gives the number of ACLs, and how often requests were allowed and denied something.
+func (a *Authorizer) Stats() (acls int, allowed, denied int64) {
+	return a.index.Load().Len(), a.allowed.Load(), a.denied.Load()
+}

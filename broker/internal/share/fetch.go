@@ -1,0 +1,242 @@
+package share
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/share/sharepartition"
+	"moldau.dev/moldau/broker/internal/share/sharestate"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// fetching is one request that acquires records. MaxRecords and MaxBytes are what it still wants.
+type fetching struct {
+	Fetch
+	session *session
+	sources []source
+	waiter  waiter
+	// got says that it has records, failed that it has an error which should not wait.
+	got, failed bool
+	// ready is set once a source is loaded and has a free record lock, even if it has no records.
+	ready bool
+}
+
+// source is one partition of a fetch.
+type source struct {
+	entry *entry
+	name  kafka.TopicPartition
+	// use has no partition if err was known from the start.
+	use
+	err      error
+	records  storage.Slice
+	acquired []sharestate.Batch
+}
+
+func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline time.Time, resp *Response) {
+	f := fetching{Fetch: *req.Fetch, session: sn, sources: s.sources(sn, req)}
+	f.MinBytes = min(f.MinBytes, f.MaxBytes)
+	f.waiter = waiter{newSignal(), f.MinBytes > 1 || f.MaxRecords < 0}
+	if ctx.Err() == nil && !f.try() && slices.ContainsFunc(f.sources, func(src source) bool { return src.err == nil }) {
+		resp.Waited += f.await(ctx, deadline)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range f.sources {
+		src := &f.sources[i]
+		if src.err == nil && src.acquired == nil && src.entry.quiet {
+			continue
+		}
+		src.entry.quiet = src.err == nil
+		o := resp.of(src.entry.Partition, src.name)
+		o.FetchErr, o.Records, o.Acquired = src.err, src.records, src.acquired
+		stats := s.opts.Replicas.StatsFor(src.name.Topic)
+		stats.BytesOut.Add(int64(src.records.Size))
+		if stats.ShareFetches.Add(1); src.err != nil {
+			stats.FailedShareFetches.Add(1)
+		}
+	}
+}
+
+// sources returns the partitions of a session, each time with another one first. For a request that asks for no
+// records it returns only those with an error such as an unknown topic, and loads none.
+func (s *Service) sources(sn *session, req *Request) []source {
+	s.mu.Lock()
+	entries, turn := sn.entries, sn.turn
+	sn.turn++
+	s.mu.Unlock()
+	sources, invalid := make([]source, len(entries)), req.Fetch.validate()
+	for i := range sources {
+		src := &sources[i]
+		src.entry = entries[(turn+i)%len(entries)]
+		if src.name, src.err = s.readable(req, src.entry.Partition); src.err == nil {
+			src.err = invalid
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sources = slices.DeleteFunc(sources, func(src source) bool {
+		return sn.byName[src.entry.Partition] != src.entry || src.err == nil && !req.Fetch.acquires()
+	})
+	for i := range sources {
+		src, e := &sources[i], sources[i].entry
+		if src.err != nil || e.p != nil && e.p.life.Err() != nil {
+			e.dropLocked()
+		}
+		if src.err == nil && e.p == nil {
+			e.use, src.err = s.useLocked(e.of(sn.Group), src.name)
+		}
+		src.use = e.use
+	}
+	return sources
+}
+
+// await tries whenever there may be something, and a last time at the deadline. It gives the time between.
+func (f *fetching) await(ctx context.Context, deadline time.Time) (waited time.Duration) {
+	for i := range f.sources {
+		if p := f.sources[i].p; p != nil {
+			p.waiting.join(f.waiter)
+			defer p.leave(f.waiter)
+		}
+	}
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
+	for last := false; ctx.Err() == nil && !f.try() && !last; {
+		begun := time.Now()
+		select {
+		case <-f.waiter.signal:
+		case <-timer.C:
+			last, f.MinBytes = true, 0
+		case <-f.session.ended:
+			last = true
+		case <-ctx.Done():
+		}
+		waited += time.Since(begun)
+	}
+	return waited
+}
+
+func (p *partition) leave(w waiter) {
+	if others := p.waiting.leave(w); others {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.offerLocked()
+	}
+}
+
+// try acquires what there is, if that is enough, and tells whether the request is to be answered.
+func (f *fetching) try() bool {
+	if f.MinBytes > 1 && !f.hasEnough() {
+		return f.failed
+	}
+	f.each(f.acquireLocked)
+	return f.got || f.failed || f.ready && f.MinBytes <= 0
+}
+
+// hasEnough reports whether the sources have MinBytes, or one of them would not return more after a wait.
+func (f *fetching) hasEnough() bool {
+	size, endsEarly := 0, false
+	f.each(func(_ *source, got *replica.Fetched) {
+		size += got.Records.Size
+		endsEarly = endsEarly || got.EndsEarly
+	})
+	return size >= f.MinBytes || endsEarly
+}
+
+// each calls look, under the partition's lock, with the records that each source has to give. They are
+// released unless it takes them.
+func (f *fetching) each(look func(*source, *replica.Fetched)) {
+	for i := 0; i < len(f.sources) && f.MaxRecords > 0; i++ {
+		src := &f.sources[i]
+		if src.err != nil {
+			continue
+		}
+		var got replica.Fetched
+		src.p.lock()
+		if got, src.err = f.readLocked(src.use); got.Records.Size > 0 {
+			look(src, &got)
+		}
+		src.p.unlock()
+		got.Records.Release()
+		f.failed = f.failed || src.err != nil
+	}
+}
+
+func (f *fetching) readLocked(u use) (replica.Fetched, error) {
+	p := u.p
+	p.activity.LastFetch = time.Now()
+	// Who ends a session releases its records afterwards, under this lock.
+	if p.core == nil || p.life.Err() != nil || u.ticket > p.confirmed || f.session.hasEnded() {
+		return replica.Fetched{}, context.Cause(p.life)
+	}
+	from, free := p.core.NextFetchOffset()
+	f.ready = f.ready || free
+	if !free || from >= p.replica.ReadEnd(p.isolation) {
+		return replica.Fetched{}, nil
+	}
+	got, err := p.replica.ReadAsLeader(p.leaderEpoch, p.isolation, from, f.MaxBytes)
+	switch {
+	case errors.Is(err, kerr.OffsetOutOfRange): // Retention has come between.
+		f.waiter.raise()
+		return replica.Fetched{}, nil
+	case f.got && got.Records.Size > f.MaxBytes:
+		got.Records.Size = 0
+	}
+	return got, err
+}
+
+func (f *fetching) acquireLocked(src *source, got *replica.Fetched) {
+	p, now, before := src.p, time.Now(), src.p.core.Version()
+	var seen []segment.Extent
+	var err error
+	demand := sharepartition.Demand{
+		Member: f.session.ID, MaxRecords: f.MaxRecords, RecordLimit: f.Mode == RecordLimit, BatchSize: f.BatchSize,
+	}
+	src.acquired = p.core.Acquire(now, demand, func(yield func(sharepartition.LogBatch) bool) {
+		err = got.Records.Extents(func(e segment.Extent) bool {
+			seen = append(seen, e)
+			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First { // Else the work is quadratic.
+				got.Aborted = got.Aborted[1:]
+			}
+			return yield(sharepartition.LogBatch{First: e.First, End: e.End, Void: !e.HasData || aborted(e, got.Aborted)})
+		})
+	})
+	if len(src.acquired) == 0 {
+		if err != nil {
+			src.err = kafka.Errorf(kerr.KafkaStorageError, "the log of %v cannot be read: check it with moldau log verify", src.name)
+		} else if p.core.Version() != before {
+			f.waiter.raise() // There may be records behind what was archived.
+		}
+		return
+	}
+	first, last := src.acquired[0].FirstOffset, src.acquired[len(src.acquired)-1].LastOffset
+	seen = slices.DeleteFunc(seen, func(e segment.Extent) bool { return e.End <= first || e.First > last })
+	src.records, got.Records = got.Records, storage.Slice{}
+	src.records.Narrow(seen[0], seen[len(seen)-1])
+	f.got, f.MaxBytes = true, max(0, f.MaxBytes-src.records.Size)
+	for _, b := range src.acquired {
+		f.MaxRecords -= int(b.Len())
+	}
+	if p.alarm.IsZero() || now.Add(p.core.Config.LockDuration).Before(p.alarm) {
+		p.work.raise()
+	}
+}
+
+func aborted(e segment.Extent, all []producerstate.AbortedTxn) bool {
+	for _, t := range all {
+		if t.ProducerID == e.Transaction && t.FirstOffset <= e.First && e.First <= t.LastOffset {
+			return true
+		}
+		if t.LastStableOffset > e.First {
+			break
+		}
+	}
+	return false
+}

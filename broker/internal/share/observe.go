@@ -1,0 +1,50 @@
+package share
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/share/sharestate"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
+)
+
+// Observe tells of a group's share partitions that this broker leads, and that are in use.
+func (s *Service) Observe(group string) map[kafka.TopicPartition]*observed.Queue {
+	queues := map[kafka.TopicPartition]*observed.Queue{}
+	for _, p := range s.Snapshot() {
+		if p.Group != group {
+			continue
+		}
+		age := time.Since(p.LoadedAt)
+		queues[p.TopicPartition] = &observed.Queue{
+			StartOffset: int64(p.StartOffset), EndOffset: int64(p.EndOffset), MaxInFlight: int64(p.MaxInFlight),
+			Lag: p.Lag, Acquired: int64(p.Acquired), Holder: p.Holder, Deliveries: int(p.Deliveries),
+			Age: age, Accepted: p.Accepted, Released: p.Released, Rejected: p.Rejected, Expired: p.Expired,
+			FetchedAgo: min(age, time.Since(p.LastFetch)), AcknowledgedAgo: min(age, time.Since(p.LastAck)),
+		}
+	}
+	return queues
+}
+
+// Positions gives those of the share partitions that this broker coordinates, in use or not, sorted
+// by group and partition. What is not loaded, or not read before ctx ends, is left out.
+func (s *Service) Positions(ctx context.Context) (all []sharestate.Position) {
+	runtime := s.coordinator.runtime
+	tps := runtime.Partitions()
+	found := make([][]sharestate.Position, len(tps))
+	for i, err := range coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
+		runtime.Read(tps[i], func(shard *sharestate.Shard) { found[i] = shard.Positions() }, done)
+	}) {
+		if err == nil {
+			all = append(all, found[i]...)
+		}
+	}
+	slices.SortFunc(all, func(a, b sharestate.Position) int {
+		return cmp.Or(cmp.Compare(a.Group, b.Group), a.TopicPartition.Compare(b.TopicPartition))
+	})
+	return all
+}

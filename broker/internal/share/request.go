@@ -1,0 +1,173 @@
+package share
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/share/sharepartition"
+	"moldau.dev/moldau/broker/internal/share/sharestate"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Request is a ShareFetch or a ShareAcknowledge.
+type Request struct {
+	Member
+	Epoch int32
+	Named []Named
+	// Renews says that locks may be renewed, and nothing is fetched.
+	Renews bool
+	// Fetch is nil for ShareAcknowledge.
+	Fetch *Fetch
+	// Authorize tells whether the client may read a topic.
+	Authorize func(topic string) error
+}
+
+// Named is a partition that a request names.
+type Named struct {
+	Partition
+	Acknowledgements []sharepartition.Acknowledgement
+}
+
+// Fetch is what only ShareFetch has. Its numbers are the client's, so any of them may be zero or negative.
+type Fetch struct {
+	// MaxRecords limits the records that are acquired; Mode says how strictly. With 0 the request only acknowledges
+	// and updates its session, and returns at once.
+	//
+	// Differs from Kafka: a negative MaxRecords gets its empty response after MaxWait. Kafka sends it as soon as
+	// records are available, which makes such a client repeat its request in a tight loop.
+	MaxRecords int
+	Mode       AcquireMode
+	// BatchSize is the number of records after which the response begins another range of acquired records.
+	BatchSize int
+	// MaxWait limits the wait for MinBytes. With zero or less the request does not wait.
+	MaxWait time.Duration
+	// MinBytes is the size of the records to wait for, up to MaxBytes. With zero or less the request waits only until
+	// one of its partitions is loaded and has a free record lock.
+	MinBytes int
+	// MaxBytes limits the size of the records, except that the first batch is always returned. The value 0 has the
+	// same effect as MaxRecords 0.
+	//
+	// Differs from Kafka: the partitions use MaxBytes one after another, and each request begins with another
+	// partition. Kafka divides it evenly, and so returns less when some of the partitions have no records. It also
+	// sends the beginning of a batch that does not fit, which no client can use.
+	MaxBytes  int
+	Forgotten []Partition
+}
+
+// AcquireMode says whether a fetch may exceed its MaxRecords (KIP-1206).
+type AcquireMode int8
+
+const (
+	// BatchOptimized exceeds MaxRecords up to the end of a record batch.
+	BatchOptimized AcquireMode = iota
+	// RecordLimit never exceeds MaxRecords.
+	RecordLimit
+)
+
+// acquires reports whether the request asks for any records.
+func (f *Fetch) acquires() bool { return f.MaxRecords != 0 && f.MaxBytes != 0 }
+
+// validate returns INVALID_REQUEST, the error for each partition, if MaxBytes is negative or Mode is unknown.
+//
+// Differs from Kafka: Kafka does not check these fields, and returns UNKNOWN_SERVER_ERROR when it fails on them.
+func (f *Fetch) validate() error {
+	switch {
+	case f.MaxBytes < 0:
+		return kafka.Errorf(kerr.InvalidRequest, "MaxBytes is %d: set fetch.max.bytes to a positive number", f.MaxBytes)
+	case f.Mode != BatchOptimized && f.Mode != RecordLimit:
+		return kafka.Errorf(kerr.InvalidRequest,
+			"the acquire mode %d is unknown: use 0 (batch_optimized) or 1 (record_limit)", f.Mode)
+	}
+	return nil
+}
+
+// Acknowledges tells whether there is any acknowledgement.
+func (r *Request) Acknowledges() bool {
+	return slices.ContainsFunc(r.Named, func(n Named) bool { return len(n.Acknowledgements) > 0 })
+}
+
+// Response is the answer to a Request.
+type Response struct {
+	LockDuration time.Duration
+	// Outcomes has each partition at most once.
+	Outcomes []Outcome
+	// Waited is how much of its time the request did nothing.
+	Waited time.Duration
+
+	index map[Partition]int
+}
+
+// Outcome is what a response says of one partition.
+type Outcome struct {
+	Partition
+	// Name is empty if the topic is not known.
+	Name                     kafka.TopicPartition
+	FetchErr, AcknowledgeErr error
+	// Records are whole batches that hold those Acquired. The caller releases them.
+	Records  storage.Slice
+	Acquired []sharestate.Batch
+}
+
+// of gives a partition's outcome, which is valid until the next call.
+func (r *Response) of(p Partition, name kafka.TopicPartition) *Outcome {
+	if _, ok := r.index[p]; !ok {
+		r.index[p] = len(r.Outcomes)
+		r.Outcomes = append(r.Outcomes, Outcome{Partition: p, Name: name})
+	}
+	return &r.Outcomes[r.index[p]]
+}
+
+// maxMemberID is the length of a UUID with dashes.
+const maxMemberID = 36
+
+// Serve applies a request's acknowledgements, waits until they are committed, and then acquires records,
+// for which it waits up to MaxWait. ctx must end with the client's connection. After an error nothing
+// is acknowledged or acquired.
+func (s *Service) Serve(ctx context.Context, req *Request) (*Response, error) {
+	begun, f := time.Now(), req.Fetch
+	switch {
+	case s.opts.Replicas.Image().Feature(metadata.FeatureShareVersion) == 0:
+		return nil, kafka.Errorf(kerr.UnsupportedVersion, "share groups are switched off: raise the feature share.version")
+	case len(req.Group) > math.MaxInt16 || req.ID == "" || len(req.ID) > maxMemberID:
+		return nil, kafka.Errorf(kerr.InvalidRequest, "the request needs a group id of up to %d bytes, and a member id of 1 to %d", math.MaxInt16, maxMemberID)
+	case req.Renews && f != nil && (f.MaxWait != 0 || f.MinBytes != 0 || f.MaxBytes != 0 || f.MaxRecords != 0):
+		return nil, kafka.Errorf(kerr.InvalidRequest, "a request that renews locks fetches nothing: its wait, bytes and records must be 0")
+	}
+	sn, err := s.begin(ctx, req)
+	if errors.Is(err, kerr.ShareSessionLimitReached) {
+		_ = pause.For(ctx, min(f.MaxWait, patience)) // Clients ask again at once.
+	}
+	if err != nil {
+		return nil, err
+	}
+	resp := &Response{LockDuration: s.opts.GroupConfig(req.Group).ShareRecordLockDuration, index: map[Partition]int{}}
+	if req.Acknowledges() {
+		s.acknowledge(ctx, req, resp)
+	}
+	switch {
+	case req.Epoch == FinalEpoch:
+		s.close(sn)
+	case f != nil && !req.Renews:
+		s.fetch(ctx, sn, req, begun.Add(f.MaxWait), resp)
+	}
+	return resp, nil
+}
+
+// readable names a partition, with an error unless it exists and the client may read it.
+func (s *Service) readable(req *Request, p Partition) (kafka.TopicPartition, error) {
+	tp, err := p.Resolve(s.opts.Replicas.Image())
+	if tp.Topic != "" {
+		if err := req.Authorize(tp.Topic); err != nil {
+			return tp, err
+		}
+	}
+	return tp, err
+}

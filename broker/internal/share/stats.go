@@ -1,0 +1,72 @@
+package share
+
+import (
+	"cmp"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/base/histogram"
+	"moldau.dev/moldau/broker/internal/share/sharepartition"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Stats is what a Service counts.
+type Stats struct {
+	// Acknowledgements counts records by the type of their acknowledgement.
+	Acknowledgements [len(sharepartition.Tally{})]atomic.Int64
+	// Evictions counts the sessions that have ended with their connections.
+	Evictions atomic.Int64
+	// LoadTime is how long share partitions took until they could deliver.
+	LoadTime histogram.Durations
+	// StateWrites counts the records that requests have had this coordinator write.
+	StateWrites atomic.Int64
+	// DeadLetters counts the records written to dead-letter queues, DeadLettersDropped those that were
+	// archived although they could not be. The others count attempts to write a batch.
+	DeadLetters, DeadLettersDropped, DeadLetterProduces, FailedDeadLetterProduces atomic.Int64
+}
+
+// Activity is what has happened in a share partition since it was loaded. Its numbers count records.
+type Activity struct {
+	Accepted, Released, Rejected, Expired int64
+	LoadedAt, LastFetch, LastAck          time.Time
+}
+
+// PartitionInfo describes a share partition that this broker leads, and that is in use.
+type PartitionInfo struct {
+	Group          string
+	TopicPartition kafka.TopicPartition
+	// Lag counts the offsets below the high watermark that are not complete.
+	Lag int64
+	// MaxInFlight is share.partition.max.record.locks.
+	MaxInFlight int
+	sharepartition.Summary
+	Activity
+}
+
+// Snapshot gives the share partitions, sorted by group and partition.
+func (s *Service) Snapshot() (all []PartitionInfo) {
+	for _, p := range s.all() {
+		p.mu.Lock()
+		if p.core != nil {
+			summary := p.core.Summary()
+			lag := max(0, int64(p.replica.Log().HighWatermark()-summary.StartOffset)-int64(summary.Complete))
+			all = append(all, PartitionInfo{p.key.Group, p.replica.TopicPartition(), lag, p.core.Config.MaxRecordLocks, summary, p.activity})
+		}
+		p.mu.Unlock()
+	}
+	slices.SortFunc(all, func(a, b PartitionInfo) int {
+		return cmp.Or(cmp.Compare(a.Group, b.Group), a.TopicPartition.Compare(b.TopicPartition))
+	})
+	return all
+}
+
+// Sessions gives the number of share sessions, and of the partitions in them.
+func (s *Service) Sessions() (sessions, partitions int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, sn := range s.sessions {
+		partitions += len(sn.entries)
+	}
+	return len(s.sessions), partitions
+}

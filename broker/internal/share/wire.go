@@ -1,0 +1,120 @@
+package share
+
+import (
+	"reflect"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/share/sharestate"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+// message has the fields of all requests and responses of the persister, which kmsg calls the same
+// in each of the ten.
+type message struct {
+	GroupID string
+	Topics  []messageTopic
+}
+
+type messageTopic struct {
+	TopicID    kafka.UUID
+	Partitions []messagePartition
+}
+
+type messagePartition struct {
+	Partition    int32
+	ErrorCode    int16
+	ErrorMessage *string
+	sharestate.State
+}
+
+func messageOf(wire any) (m message) {
+	convert(reflect.ValueOf(&m).Elem(), reflect.ValueOf(wire).Elem())
+	return m
+}
+
+func (m message) fill(wire any) { convert(reflect.ValueOf(wire).Elem(), reflect.ValueOf(m)) }
+
+// convert copies the fields that have the same names, through structures and lists.
+func convert(to, from reflect.Value) {
+	switch to.Kind() {
+	case reflect.Struct:
+		for i := range to.NumField() {
+			if field := to.Type().Field(i); field.Anonymous {
+				convert(to.Field(i), from)
+			} else if source := from.FieldByName(field.Name); source.IsValid() {
+				convert(to.Field(i), source)
+			}
+		}
+	case reflect.Slice:
+		to.Grow(from.Len())
+		to.SetLen(from.Len())
+		for i := range from.Len() {
+			convert(to.Index(i), from.Index(i))
+		}
+	default:
+		to.Set(from.Convert(to.Type()))
+	}
+}
+
+// answer is that to one sharestate.Request.
+type answer struct {
+	sharestate.State
+	err error
+}
+
+// respond has the partitions of a request answered, and gives a response that is parallel to it.
+func respond(req kmsg.Request, ask func([]sharestate.Request) []answer) kmsg.Response {
+	m, resp := messageOf(req), req.ResponseKind()
+	var all []sharestate.Request
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			all = append(all, sharestate.Request{API: kmsg.Key(req.Key()), Key: Partition{t.TopicID, p.Partition}.of(m.GroupID), State: p.State})
+		}
+	}
+	answers := ask(all)
+	for _, t := range m.Topics {
+		for i, a := range answers[:len(t.Partitions)] {
+			if a.err != nil {
+				a.State = sharestate.State{DeliveryCompleteCount: -1}
+			}
+			t.Partitions[i] = messagePartition{t.Partitions[i].Partition, protocol.Code(a.err), protocol.Message(a.err), a.State}
+		}
+		answers = answers[len(t.Partitions):]
+	}
+	m.fill(resp)
+	return resp
+}
+
+// requestOf puts requests of one API and one group into one.
+func requestOf(all []sharestate.Request) kmsg.Request {
+	m, topics := message{GroupID: all[0].Key.Group}, map[kafka.UUID]int{}
+	for _, r := range all {
+		if _, ok := topics[r.Key.TopicID]; !ok {
+			topics[r.Key.TopicID] = len(m.Topics)
+			m.Topics = append(m.Topics, messageTopic{TopicID: r.Key.TopicID})
+		}
+		t := &m.Topics[topics[r.Key.TopicID]]
+		t.Partitions = append(t.Partitions, messagePartition{Partition: r.Key.Partition, State: r.State})
+	}
+	req := all[0].API.Request()
+	req.SetVersion(req.MaxVersion())
+	m.fill(req)
+	return req
+}
+
+func answersOf(resp kmsg.Response) (map[Partition]answer, error) {
+	answers := map[Partition]answer{}
+	for _, t := range messageOf(resp).Topics {
+		for _, p := range t.Partitions {
+			a := answer{p.State, kerr.ErrorForCode(p.ErrorCode)}
+			if a.err != nil && p.ErrorMessage != nil {
+				a.err = kafka.Errorf(kerr.TypedErrorForCode(p.ErrorCode), "%s", *p.ErrorMessage)
+			}
+			answers[Partition{t.TopicID, p.Partition}] = a
+		}
+	}
+	return answers, nil
+}

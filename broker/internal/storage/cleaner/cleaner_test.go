@@ -1,0 +1,210 @@
+package cleaner
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// node is a Cleaner that looks at its logs every second of a bubble.
+type node struct {
+	*Cleaner
+	t        *testing.T
+	fs       *faultfs.FS
+	settings atomic.Pointer[config.CleanerSettings]
+	lagging  atomic.Bool
+	// age is that of the records when they are written.
+	age time.Duration
+}
+
+func withNode(t *testing.T, test func(*node)) {
+	bubble.Test(t, func(t *testing.T) {
+		n := &node{t: t, fs: faultfs.New(memfs.New())}
+		n.settings.Store(&config.CleanerSettings{
+			LogCleanerEnable: true, LogCleanerThreads: 2, LogCleanerDedupeBufferSize: 1 << 20, LogCleanerIOBufferLoadFactor: 0.9,
+			LogCleanerIOMaxBytesPerSecond: math.MaxFloat64, LogCleanerBackoff: time.Second,
+		})
+		topic := &config.Topic{
+			SegmentBytes: 1 << 20, SegmentMs: math.MaxInt32, SegmentIndexBytes: 1 << 20, FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64,
+			Cleanup: config.Cleanup{Compact: true}, MaxCompactionLagMs: 500, TimestampBeforeMaxMs: math.MaxInt64,
+		}
+		logs, err := storage.Open(t.Context(), storage.Options{FS: n.fs, Dirs: []string{"/data"}, ConfigFor: func(string) *config.Topic { return topic }})
+		n.must(err)
+		n.Cleaner = New(Options{Logs: logs, Config: n.settings.Load, InSync: func(kafka.TopicPartition) bool { return !n.lagging.Load() }, Logger: slog.New(slog.DiscardHandler)})
+		ended := make(chan error)
+		go func() { ended <- n.Run(t.Context()) }()
+		t.Cleanup(func() {
+			n.must(<-ended)
+			n.must(logs.Close(context.Background(), 1))
+		})
+		n.pass(0)
+		test(n)
+	})
+}
+
+func (n *node) must(err error) {
+	n.t.Helper()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+func (n *node) pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func (n *node) set(change func(*config.CleanerSettings)) {
+	settings := *n.settings.Load()
+	change(&settings)
+	n.settings.Store(&settings)
+	n.Reconfigure()
+}
+
+// write appends that value twice for each of so many keys.
+func (n *node) write(partition int32, keys int, value []byte) *storage.Log {
+	tp := kafka.TopicPartition{Topic: "table", Partition: partition}
+	l, ok := n.o.Logs.Log(tp)
+	var err error
+	if !ok {
+		l, err = n.o.Logs.Create(tp, kafka.NewUUID(), kafka.UUID{})
+		n.must(err)
+	}
+	b := record.NewBuilder(record.NewOptions(0))
+	for i := range 2 * keys {
+		b.Append(time.Now().Add(-n.age).UnixMilli(), fmt.Append(nil, i%keys), value)
+	}
+	_, err = l.AppendAsLeader(b.Build(), 0, producerstate.Append{Origin: record.Client})
+	n.must(err)
+	l.SetHighWatermark(l.LogEndOffset())
+	return l
+}
+
+// want counts the records of the first segment.
+func (n *node) want(l *storage.Log, state string, records int32) {
+	n.t.Helper()
+	slice, err := l.Read(0, 1<<20, l.LogEndOffset(), true)
+	n.must(err)
+	defer slice.Release()
+	data, err := slice.ReadAll(nil)
+	n.must(err)
+	count := int32(0)
+	for b := range record.Batches(data) {
+		count += b.Count()
+	}
+	if s, _ := n.Status(l); s.State != state || count != records {
+		n.t.Fatalf("%v: %d records, %+v; want %d, %s", l, count, s, records, state)
+	}
+}
+
+func TestManySmallLogsAndALargeOneAreCleanedAtOneLook(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.set(func(s *config.CleanerSettings) { s.LogCleanerDedupeBufferSize = 4096 })
+		large := n.write(0, 1000, []byte("v"))
+		var small []*storage.Log
+		for p := range int32(300) {
+			small = append(small, n.write(p+1, 3, []byte("v")))
+		}
+		n.want(large, "waiting", 2000)
+		n.pass(time.Second)
+		n.want(large, "clean", 1000)
+		for _, l := range small {
+			n.want(l, "clean", 3)
+		}
+	})
+}
+
+func TestThreadsShareTheRateAndFollowItsChanges(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 1000 })
+		a, b := n.write(0, 5, make([]byte, 1000)), n.write(1, 5, make([]byte, 1000))
+		n.pass(39 * time.Second) // Each has 10 kB read twice.
+		n.want(a, "cleaning", 10)
+		n.want(b, "cleaning", 10)
+		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 1e9 })
+		n.pass(throttleStep)
+		n.want(a, "clean", 5)
+		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 0 })
+		n.write(0, 5, nil)
+		n.pass(time.Second)
+		n.want(a, "cleaning", 5) // A stop does not wait for it.
+	})
+}
+
+func TestTombstonesWaitForAReplicaThatIsAway(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.lagging.Store(true)
+		l := n.write(0, 10, nil)
+		for range 3 {
+			n.write(0, 1, []byte("v"))
+			n.pass(time.Second)
+		}
+		n.want(l, "clean", 10)
+		n.lagging.Store(false)
+		n.write(0, 1, []byte("v"))
+		n.pass(time.Minute)
+		n.want(l, "clean", 10) // What it has fetched may not be on its disk yet.
+		n.write(0, 1, []byte("v"))
+		n.pass(time.Second)
+		n.want(l, "clean", 1)
+	})
+}
+
+func TestALogThatCannotBeCleanedHoldsUpNoOther(t *testing.T) {
+	withNode(t, func(n *node) {
+		full := n.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: "/data/table-0/*.cleaned", Err: syscall.ENOSPC})
+		a, b := n.write(0, 5, nil), n.write(1, 5, nil)
+		n.pass(10 * time.Second)
+		n.want(a, "uncleanable", 10)
+		n.want(b, "clean", 5)
+		if s := n.Stats(); s.UncleanableBytes["/data"] != a.Size() || full.Hits() != 1 || a.Full() {
+			n.t.Errorf("%+v after %d attempts", s, full.Hits())
+		}
+		full.Remove()
+		n.pass(shortageBackoff)
+		n.want(a, "clean", 5)
+	})
+}
+
+func TestSwitchedOff(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.set(func(s *config.CleanerSettings) { s.LogCleanerEnable = false })
+		l := n.write(0, 5, nil)
+		n.pass(time.Minute)
+		n.want(l, "paused", 10)
+	})
+}
+
+// A mirror, or a follower that catches up, appends records that are overdue from the start.
+func TestOldRecordsDoNotKeepTheCleanerBusy(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.age = time.Hour
+		n.set(func(s *config.CleanerSettings) { s.LogCleanerBackoff = minBackoff })
+		n.pass(0)
+		l := n.write(0, 5, []byte("v"))
+		for range 10 {
+			n.pass(minBackoff)
+			n.write(0, 5, []byte("v"))
+		}
+		if l.FirstDirtyOffset() != 10 {
+			n.t.Errorf("cleaned up to offset %d within max.compaction.lag.ms", l.FirstDirtyOffset())
+		}
+		n.pass(500 * time.Millisecond)
+		n.want(l, "clean", 5)
+	})
+}

@@ -1,0 +1,306 @@
+package producerstate
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"moldau.dev/moldau/internal/base/invariant"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// DefaultExpiration is the default of producer.id.expiration.ms.
+const DefaultExpiration = 24 * time.Hour
+
+// Config is shared by all partitions of a broker and may change at any time. The
+// zero value has Kafka's default expiration and does not verify transactions.
+type Config struct {
+	// ExpirationMs is producer.id.expiration.ms; 0 means DefaultExpiration.
+	ExpirationMs atomic.Int64
+	// VerifyTransactions is transaction.partition.verification.enable: the first
+	// record of a transaction needs a Guard (KIP-890).
+	VerifyTransactions atomic.Bool
+}
+
+func (c *Config) expirationMs() int64 {
+	if ms := c.ExpirationMs.Load(); ms > 0 {
+		return ms
+	}
+	return DefaultExpiration.Milliseconds()
+}
+
+// Manager is the state of all producers of one partition. It is owned by the
+// partition's log and guarded by the log's lock.
+type Manager struct {
+	partition kafka.TopicPartition
+	config    *Config
+
+	producers     map[kafka.ProducerID]*producer
+	verifications map[kafka.ProducerID]*verification
+	lastGuard     Guard
+	// senders are not in snapshots: no connection outlives the process.
+	senders map[kafka.ProducerID]*epochSender
+	// ongoing are the open transactions, unreplicated the ended ones whose marker
+	// may not be below the high watermark yet.
+	ongoing, unreplicated txnList
+	// unstable has both, or is nil since one of them has changed.
+	unstable *Unstable
+
+	// snapshots are the offsets of the snapshot files, sorted.
+	snapshots []kafka.Offset
+	// mapEnd: the state covers exactly the records below it.
+	mapEnd kafka.Offset
+	// snapEnd is the mapEnd of the newest snapshot.
+	snapEnd kafka.Offset
+}
+
+// New returns the state of an empty partition that starts at offset 0. Load
+// gives it the state of one that exists.
+func New(partition kafka.TopicPartition, config *Config) *Manager {
+	if config == nil {
+		config = new(Config)
+	}
+	return &Manager{partition: partition, config: config}
+}
+
+// Len is the number of known producers.
+func (m *Manager) Len() int { return len(m.producers) }
+
+// IsEmpty tells that no producer is known and no transaction holds back
+// committed reads: batches without producer id need not be replayed.
+func (m *Manager) IsEmpty() bool { return len(m.producers) == 0 && len(m.unreplicated) == 0 }
+
+// MapEndOffset is the offset of the next record to replay: the state covers
+// exactly the records below it.
+func (m *Manager) MapEndOffset() kafka.Offset { return m.mapEnd }
+
+// SetMapEndOffset says that the state covers the records below offset: on a roll,
+// or when the records between carry no producer id.
+func (m *Manager) SetMapEndOffset(offset kafka.Offset) { m.mapEnd = offset }
+
+// Update takes note of a batch that the leader has written, with its final
+// offsets and timestamp, after Check accepted it. It returns the transaction
+// that the batch ended, else nil. For a known producer's records it does not
+// allocate.
+func (m *Manager) Update(b record.Batch) *CompletedTxn {
+	completed, err := m.Replay(b)
+	if err != nil { // The condition is outside: the arguments would allocate.
+		invariant.Assert(false, "update of %v with a batch that was not checked: %v", m.partition, err)
+	}
+	return completed
+}
+
+// Replay takes note of a batch that was accepted before: one that a follower
+// copied, or one that is read back from disk. It refuses nothing but a transaction
+// marker that cannot be read, and then changes nothing.
+func (m *Manager) Replay(b record.Batch) (*CompletedTxn, error) {
+	var completed *CompletedTxn
+	if b.HasProducerID() {
+		if b.IsControl() {
+			mk, found, err := readMarker(b)
+			if err != nil {
+				return nil, fmt.Errorf("transaction marker at offset %d of %v: %w", b.BaseOffset(), m.partition, err)
+			}
+			if found {
+				completed = m.endTxn(b, mk)
+			}
+		} else {
+			m.addBatch(b)
+		}
+		if b.IsTransactional() {
+			m.settleVerification(b)
+		}
+	}
+	m.mapEnd = b.NextOffset()
+	return completed, nil
+}
+
+// producer returns the state of a producer id, creating it.
+func (m *Manager) producer(id kafka.ProducerID) *producer {
+	p := m.producers[id]
+	if p == nil {
+		p = newProducer()
+		if m.producers == nil {
+			m.producers = make(map[kafka.ProducerID]*producer)
+		}
+		m.producers[id] = p
+	}
+	return p
+}
+
+func (m *Manager) addBatch(b record.Batch) {
+	p := m.producer(b.ProducerID())
+	p.addBatch(b.ProducerEpoch(), BatchMeta{
+		LastSequence: b.LastSequence(),
+		OffsetDelta:  b.LastOffsetDelta(),
+		LastOffset:   b.LastOffset(),
+		Timestamp:    b.MaxTimestamp(),
+	})
+	if b.IsTransactional() && !p.inTxn() {
+		p.txnFirstOffset = b.BaseOffset()
+		m.ongoing.put(txn{producerID: b.ProducerID(), firstOffset: b.BaseOffset(), lastOffset: kafka.UnknownOffset})
+		m.unstable = nil
+	}
+}
+
+// endTxn applies a marker. One without records of its transaction in this
+// partition ends nothing, but its epochs count.
+func (m *Manager) endTxn(b record.Batch, mk marker) *CompletedTxn {
+	p := m.producer(b.ProducerID())
+	firstOffset := p.txnFirstOffset
+	p.setEpoch(b.ProducerEpoch())
+	p.coordinatorEpoch = mk.CoordinatorEpoch
+	p.lastTimestamp = mk.timestamp
+	p.txnFirstOffset = kafka.UnknownOffset
+	if !mk.Commit {
+		m.distrust(b)
+	}
+	if firstOffset == kafka.UnknownOffset {
+		return nil
+	}
+	t := txn{producerID: b.ProducerID(), firstOffset: firstOffset, lastOffset: b.BaseOffset()}
+	m.ongoing.remove(firstOffset)
+	m.unreplicated.put(t)
+	m.unstable = nil
+	completed := &CompletedTxn{
+		ProducerID:       b.ProducerID(),
+		FirstOffset:      firstOffset,
+		LastOffset:       t.lastOffset,
+		LastStableOffset: t.lastOffset + 1,
+		Aborted:          !mk.Commit,
+	}
+	if len(m.ongoing) > 0 {
+		completed.LastStableOffset = m.ongoing[0].firstOffset
+	}
+	return completed
+}
+
+// Unstable gives the transactions that are open, or whose marker was not below the last
+// OnHighWatermark; nil if there is none. It allocates only after one has begun or ended.
+func (m *Manager) Unstable() *Unstable {
+	if m.unstable == nil && len(m.ongoing)+len(m.unreplicated) > 0 {
+		all := slices.Concat(Unstable(m.ongoing), Unstable(m.unreplicated))
+		slices.SortFunc(all, func(a, b txn) int { return cmp.Compare(a.firstOffset, b.firstOffset) })
+		m.unstable = &all
+	}
+	return m.unstable
+}
+
+// NoteUnreplicated tells of aborted transactions whose markers, in this order, may not be committed:
+// snapshots do not know them. They count as one, since there may be as many as the log has.
+func (m *Manager) NoteUnreplicated(aborted []AbortedTxn) {
+	if len(aborted) == 0 {
+		return
+	}
+	first := slices.MinFunc(aborted, func(a, b AbortedTxn) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+	m.unreplicated.put(txn{producerID: first.ProducerID, firstOffset: first.FirstOffset, lastOffset: aborted[len(aborted)-1].LastOffset})
+	m.unstable = nil
+}
+
+// FirstUndecidedOffset is the start of the oldest open transaction; false if
+// there is none.
+func (m *Manager) FirstUndecidedOffset() (kafka.Offset, bool) {
+	if len(m.ongoing) == 0 {
+		return kafka.UnknownOffset, false
+	}
+	return m.ongoing[0].firstOffset, true
+}
+
+// OnHighWatermark releases the ended transactions whose marker is below the high
+// watermark.
+func (m *Manager) OnHighWatermark(highWatermark kafka.Offset) {
+	n := len(m.unreplicated)
+	m.unreplicated = slices.DeleteFunc(m.unreplicated, func(t txn) bool { return t.lastOffset < highWatermark })
+	if len(m.unreplicated) < n {
+		m.unstable = nil
+	}
+	if len(m.unreplicated) == 0 {
+		m.unreplicated = nil
+	}
+}
+
+// OnLogStartOffsetIncremented follows a move of the log's start. Producers stay
+// known though their records are gone.
+func (m *Manager) OnLogStartOffsetIncremented(logStartOffset kafka.Offset) {
+	m.OnHighWatermark(logStartOffset)
+	m.mapEnd = max(m.mapEnd, logStartOffset)
+	m.snapEnd = logStartOffset
+	if n := len(m.snapshots); n > 0 {
+		m.snapEnd = m.snapshots[n-1]
+	}
+}
+
+// RemoveExpired forgets producers without open transaction that have not written
+// for producer.id.expiration.ms, and verifications as old.
+func (m *Manager) RemoveExpired(nowMs int64) {
+	expirationMs := m.config.expirationMs()
+	maps.DeleteFunc(m.producers, func(_ kafka.ProducerID, p *producer) bool {
+		return p.expired(nowMs, expirationMs)
+	})
+	maps.DeleteFunc(m.senders, func(id kafka.ProducerID, _ *epochSender) bool { return m.producers[id] == nil })
+	if len(m.producers) == 0 {
+		m.producers, m.senders = nil, nil
+	}
+	maps.DeleteFunc(m.verifications, func(_ kafka.ProducerID, v *verification) bool {
+		return nowMs-v.startedMs >= expirationMs
+	})
+	if len(m.verifications) == 0 {
+		m.verifications = nil
+	}
+}
+
+func (p *producer) expired(nowMs, expirationMs int64) bool {
+	return !p.inTxn() && nowMs-p.lastTimestamp >= expirationMs
+}
+
+// Active lists the known producers by id, for DescribeProducers.
+func (m *Manager) Active() []Entry {
+	entries := make([]Entry, 0, len(m.producers))
+	for id, p := range m.producers {
+		entries = append(entries, p.entry(id))
+	}
+	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
+	return entries
+}
+
+// OpenTransactions lists the producers that have one, the oldest first.
+func (m *Manager) OpenTransactions() []Entry {
+	entries := make([]Entry, len(m.ongoing))
+	for i, t := range m.ongoing {
+		entries[i] = m.producers[t.producerID].entry(t.producerID)
+	}
+	return entries
+}
+
+// HasOngoingTransaction tells whether the producer has a transaction open in this
+// epoch.
+func (m *Manager) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.ProducerEpoch) bool {
+	p := m.producers[id]
+	return p != nil && p.inTxn() && p.epoch == epoch
+}
+
+// CopyFrom takes over the state of another log that ends with the same record. That one may know
+// more than the records tell: producers of records that were deleted, and verifications.
+func (m *Manager) CopyFrom(other *Manager) {
+	m.producers, m.verifications, m.lastGuard = cloneEach(other.producers), cloneEach(other.verifications), other.lastGuard
+	m.ongoing, m.unreplicated, m.unstable = slices.Clone(other.ongoing), slices.Clone(other.unreplicated), nil
+	m.senders = cloneEach(other.senders)
+	m.snapEnd = 0 // No snapshot has all of it.
+}
+
+func cloneEach[T any](all map[kafka.ProducerID]*T) map[kafka.ProducerID]*T {
+	all = maps.Clone(all)
+	for id, v := range all {
+		all[id] = new(*v)
+	}
+	return all
+}
+
+// clear forgets all producers and transactions.
+func (m *Manager) clear() {
+	m.producers, m.ongoing, m.unreplicated, m.unstable = nil, nil, nil, nil
+}

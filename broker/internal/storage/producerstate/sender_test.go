@@ -1,0 +1,69 @@
+package producerstate
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+func TestWhatMayBeLateIsAdmittedWhenItComesAgain(t *testing.T) {
+	const nowMs = 100
+	a, b, fresh := Connection{Number: 1}, Connection{Number: 2}, Connection{Number: 3, OpenedMs: nowMs + 1}
+	m := New(partition, nil)
+	try := func(what string, origin record.Origin, epoch kafka.ProducerEpoch, c Connection, want error) {
+		t.Helper()
+		if err := m.Admit(write{id: 1, epoch: epoch, transactional: true}.batch(), Append{Origin: origin, Connection: c}, nowMs); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", what, err, want)
+		}
+	}
+	try("the first batch", record.Client, 0, a, nil)
+	m.Update(end{id: 1, commit: true}.batch())
+	try("after a commit, sequences tell", record.Client, 0, b, nil)
+	m.Update(end{id: 1, offset: 1}.batch())
+	try("after an abort", record.Client, 0, a, ErrMayBeLate)
+	behind := write{id: 1, sequence: 1, transactional: true}.batch()
+	if _, err := m.CheckAppend(behind, Append{Origin: record.Client, Connection: a}); !errors.Is(err, ErrMayBeLate) {
+		t.Errorf("the batch behind it: %v", err)
+	}
+	try("on another connection", record.Client, 0, b, ErrMayBeLate)
+	try("again", record.Client, 0, b, nil)
+	try("the next on the connection that was given up", record.Client, 0, a, ErrMayBeLate)
+	m.Update(end{id: 1, offset: 2}.batch())
+	try("what was sent again before another abort", record.Client, 0, a, ErrMayBeLate)
+	try("of a client that connects anew after each error", record.Client, 0, fresh, nil)
+	try("of version 2", record.Client, 0, Connection{}, nil)
+	try("of a new epoch", record.Client, 1, a, nil)
+	try("the first offsets", record.Coordinator, 2, b, nil)
+	try("offsets on another connection", record.Coordinator, 2, a, ErrMayBeLate)
+	if m.RemoveExpired(DefaultExpiration.Milliseconds()); len(m.senders) > 0 {
+		t.Error("a sender outlives its producer")
+	}
+}
+
+func TestAMarkerMayDemandThatNothingHasChanged(t *testing.T) {
+	m := New(partition, nil)
+	m.Update(write{id: 1, transactional: true}.batch())
+	marker, seen := end{id: 1, epoch: 1, offset: 2}.batch(), Append{Origin: record.Coordinator, IfUnchanged: &m.OpenTransactions()[0]}
+	_, err := m.CheckAppend(marker, seen)
+	must(t, err)
+	m.Update(write{id: 1, sequence: 1, offset: 1, transactional: true}.batch())
+	if _, err := m.CheckAppend(marker, seen); !errors.Is(err, kerr.InvalidTxnState) {
+		t.Errorf("after another batch: %v", err)
+	}
+}
+
+func TestALateBatchDoesNotHoldUpTheNextTransaction(t *testing.T) {
+	m := New(partition, nil)
+	m.Update(write{id: 1, transactional: true}.batch())
+	m.Update(end{id: 1, offset: 1, commit: true}.batch())
+	for _, sequence := range []int32{0, 1} { // The first is of the transaction that has ended.
+		_, err := m.StartVerification(Verification{ProducerID: 1, BaseSequence: sequence})
+		must(t, err)
+	}
+	_, err := m.Check(write{id: 1, sequence: 1, offset: 2, transactional: true}.batch(), record.Client)
+	must(t, err)
+}

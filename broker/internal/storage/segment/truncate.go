@@ -1,0 +1,194 @@
+package segment
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Truncate ends the segment before the first batch that reaches offset, and gives the
+// offset that is next then: offset, or less if it lay within a batch, or behind a gap that
+// compaction has left: a start would miss the records of one at the end. The files follow with
+// CutFiles, before which nothing may be appended. After an error nothing has changed.
+func (s *Segment) Truncate(offset kafka.Offset) (next kafka.Offset, err error) {
+	size, next := s.tail.load()
+	if offset >= next {
+		return next, nil
+	}
+	next = s.base
+	if size > 0 {
+		if size, next, err = s.endBelow(offset, size); err != nil {
+			return 0, err
+		}
+	}
+	s.tail.store(size, next)
+	return next, nil
+}
+
+// endBelow gives where the last batch ends that lies below offset as a whole.
+func (s *Segment) endBelow(offset kafka.Offset, size int64) (position int64, next kafka.Offset, err error) {
+	f, err := s.openLog()
+	if err != nil {
+		return 0, 0, err
+	}
+	defer s.dir.handles.unpin(&s.log)
+	if position, err = s.positionFor(offset - 1); err != nil {
+		return 0, 0, err
+	}
+	scan := s.scan(f, position, size)
+	defer scan.release()
+	for next = s.base; ; {
+		h, err := scan.next()
+		if err != nil && !errors.Is(err, io.EOF) {
+			return 0, 0, err
+		}
+		if err != nil || h.lastOffset >= offset {
+			return position, next, nil
+		}
+		position, next = h.end(), h.lastOffset+1
+	}
+}
+
+// CutFiles makes the files end where Truncate has put the end, and creates that of a segment
+// without. It syncs nothing. After an error that heals it may be called again. Readers that
+// are under way may see the end of the file before the end of their range.
+func (s *Segment) CutFiles(limits Limits) error {
+	size, next := s.tail.load()
+	flag := 0
+	if s.noFile {
+		flag = os.O_CREATE
+	}
+	f, err := s.open(&s.log, LogSuffix, flag)
+	if err != nil {
+		return err
+	}
+	defer s.dir.handles.unpin(&s.log)
+	s.noFile = false
+	if err := s.cutIndexes(next); err != nil {
+		return err
+	}
+	err = f.Truncate(size)
+	s.log.bytes.Changed(s.dir.disk)
+	if err != nil {
+		return err
+	}
+	s.reserved = 0
+	if err := s.truncateTxns(next); err != nil {
+		return err
+	}
+	consistent, err := s.LoadTail(limits)
+	if err == nil && !consistent {
+		err = &CorruptError{File: s.Path(), Position: size, Err: errors.New("no whole batch before the end of a truncation")}
+	}
+	if err != nil {
+		return err
+	}
+	s.tail.store(size, next)
+	return nil
+}
+
+// cutIndexes drops the index entries at or above offset, and those that are not in the
+// files yet: a scan makes up for them.
+func (s *Segment) cutIndexes(offset kafka.Offset) error {
+	relative := int64(offset - s.base)
+	below := func(e []byte) bool { return int64(parseOffsetEntry(e).relative) < relative }
+	if err := s.cutIndex(&s.offsetFile, &s.offsets, IndexSuffix, offsetEntrySize, below); err != nil {
+		return err
+	}
+	belowTime := func(e []byte) bool { return int64(parseTimeEntry(e).relative) < relative }
+	return s.cutIndex(&s.timeFile, &s.times, TimeIndexSuffix, timeEntrySize, belowTime)
+}
+
+// cutIndex leaves the entries of an index file for which keep holds.
+func (s *Segment) cutIndex(h *handle, x *index, suffix string, width int, keep func([]byte) bool) error {
+	inFile := x.bufferSnapshot(func([]byte) {})
+	n, err := s.searchFile(h, x, suffix, width, inFile, keep, func([]byte) {})
+	if err != nil {
+		return err
+	}
+	x.reset(int32(n))
+	return s.truncateIndex(h, suffix, int64(n)*int64(width))
+}
+
+// truncateIndex cuts an index file, if there is one, to n bytes.
+func (s *Segment) truncateIndex(h *handle, suffix string, n int64) error {
+	f, err := s.open(h, suffix, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer s.dir.handles.unpin(h)
+	size, err := f.Size()
+	if err == nil && size > n {
+		err = f.Truncate(n)
+		h.bytes.Changed(s.dir.disk)
+	}
+	return err
+}
+
+// MarkDeleted renames the files to their names with DeletedSuffix. Reads that
+// are under way go on. After an error some have their old names; it can be called again.
+func (s *Segment) MarkDeleted() error {
+	s.marked = true
+	var all error
+	for _, f := range s.files() {
+		from := s.dir.Join(FileName(s.base, f.suffix))
+		if err := s.dir.disk.Rename(from, from+DeletedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			all = errors.Join(all, err)
+		}
+	}
+	if all == nil {
+		s.deleted.Store(true)
+	}
+	return all
+}
+
+// Discard closes the files of a segment that is deleted, those in use when they
+// are released.
+func (s *Segment) Discard() {
+	for _, f := range s.files() {
+		s.dir.handles.discard(f.handle)
+	}
+}
+
+// Remove unlinks the files, under whichever names they have. Files that are
+// gone already are no error.
+func (s *Segment) Remove() error {
+	s.Discard()
+	return s.remove(LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix)
+}
+
+// RemoveInOrder is Remove so that a power failure leaves a whole segment, whose indexes are
+// built again, or none.
+func (s *Segment) RemoveInOrder() error {
+	s.Discard()
+	for _, suffixes := range [][]string{{IndexSuffix, TimeIndexSuffix}, {LogSuffix}, {TxnIndexSuffix}} {
+		err := s.remove(suffixes...)
+		if err == nil {
+			err = s.dir.disk.SyncDir(s.dir.Path())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Segment) remove(suffixes ...string) error {
+	var all error
+	for _, suffix := range suffixes {
+		err := vfs.RemoveIfExists(s.dir.disk, s.path(suffix))
+		if s.marked && !s.deleted.Load() {
+			err = errors.Join(err, vfs.RemoveIfExists(s.dir.disk, s.path(suffix+DeletedSuffix)))
+		}
+		s.noFile = s.noFile || err == nil && suffix == LogSuffix
+		all = errors.Join(all, err)
+	}
+	return all
+}

@@ -1,0 +1,116 @@
+package txn
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Addition is what a leader asks of a coordinator about partitions, which are sorted: to add them
+// to the transaction of a V2 client, or to verify that a V1 client has.
+type Addition struct {
+	txnstate.Request
+	Partitions []kafka.TopicPartition
+}
+
+// AddPartitions adds partitions to a transaction at its client's request.
+func (s *Service) AddPartitions(ctx context.Context, req txnstate.Request, partitions []kafka.TopicPartition) error {
+	return s.addPartitions(ctx, req, partitions, clientPatience)
+}
+
+func (s *Service) addPartitions(ctx context.Context, req txnstate.Request, partitions []kafka.TopicPartition, patience time.Duration) error {
+	_, err := s.decide(ctx, req, patience, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
+		return sh.AddPartitions(now, req, partitions)
+	})
+	return err
+}
+
+// AddOrVerify answers another broker, in the order of all. It hardly waits for transactions that are
+// ending: all producers of that broker wait with them.
+func (s *Service) AddOrVerify(ctx context.Context, all []Addition) []Failures {
+	failures := make([]Failures, len(all))
+	var running sync.WaitGroup
+	for i, a := range all {
+		answer := func() { failures[i] = s.addOrVerify(ctx, a, s.opts.Config().AddPartitionsToTxnRetryBackoff) }
+		if n := i + 1; n < len(all) && n%maxBatched != 0 {
+			running.Go(answer)
+			continue
+		}
+		answer()
+		running.Wait()
+	}
+	return failures
+}
+
+func (s *Service) addOrVerify(ctx context.Context, a Addition, patience time.Duration) (failures Failures) {
+	if a.Version == txnstate.V2 {
+		return FailAll(a.Partitions, s.addPartitions(ctx, a.Request, a.Partitions, patience))
+	}
+	var t *txnstate.Transaction
+	if _, err := s.decide(ctx, a.Request, 0, func(sh *shard, _ time.Time, req txnstate.Request) (d txnstate.Decision) {
+		t, d = sh.Owned(req)
+		return d
+	}); err != nil {
+		return FailAll(a.Partitions, err)
+	}
+	for _, tp := range a.Partitions {
+		if !t.Has(tp) {
+			failures.add(tp, kerr.TransactionAbortable)
+		}
+	}
+	return failures
+}
+
+// askCoordinator has an addition answered, wherever its coordinator is. While the transaction
+// before is ending it tries for add.partitions.to.txn.retry.backoff.max.ms.
+func (s *Service) askCoordinator(ctx context.Context, a Addition) Failures {
+	c := s.opts.Config()
+	for begun := time.Now(); ; {
+		p := s.opts.Replicas.Image().Partition(s.runtime.PartitionOf(a.TransactionalID))
+		switch {
+		case p == nil || p.Leader == kafka.NoNode:
+			return FailAll(a.Partitions, kerr.CoordinatorNotAvailable)
+		case p.Leader == s.opts.NodeID || !validID(a.TransactionalID): // No other producer's request is to fail with it.
+			return s.addOrVerify(ctx, a, c.AddPartitionsToTxnRetryBackoffMax)
+		}
+		asked := time.Now()
+		failures := s.additions.send(p.Leader, a.TransactionalID, a.Partitions, a).await(ctx)
+		if a.Version == txnstate.V1 || failures.count(kerr.ConcurrentTransactions) == 0 || time.Since(begun) >= c.AddPartitionsToTxnRetryBackoffMax ||
+			pause.For(ctx, c.AddPartitionsToTxnRetryBackoff-time.Since(asked)) != nil {
+			return failures
+		}
+	}
+}
+
+func additionsRequest(all []Addition) kmsg.Request {
+	req := &kmsg.AddPartitionsToTxnRequest{Version: 5}
+	for _, a := range all {
+		t := kmsg.AddPartitionsToTxnRequestTransaction{
+			TransactionalID: a.TransactionalID, ProducerID: int64(a.ID), ProducerEpoch: int16(a.Epoch), VerifyOnly: a.Version == txnstate.V1,
+		}
+		for topic, partitions := range txnstate.ByTopic(a.Partitions) {
+			t.Topics = append(t.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: topic, Partitions: partitions})
+		}
+		req.Transactions = append(req.Transactions, t)
+	}
+	return req
+}
+
+func additionsAnswers(resp kmsg.Response, each func(string, kafka.TopicPartition, int16)) error {
+	added := resp.(*kmsg.AddPartitionsToTxnResponse)
+	for _, a := range added.Transactions {
+		for _, t := range a.Topics {
+			for _, p := range t.Partitions {
+				each(a.TransactionalID, kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}, p.ErrorCode)
+			}
+		}
+	}
+	return kerr.ErrorForCode(added.ErrorCode)
+}

@@ -1,0 +1,107 @@
+package txn
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Describe gives what is committed of a transactional id, or TRANSACTIONAL_ID_NOT_FOUND.
+func (s *Service) Describe(ctx context.Context, id string) (*txnstate.Transaction, error) {
+	if !validID(id) {
+		return nil, kerr.InvalidRequest
+	}
+	var t *txnstate.Transaction
+	if err := coordinator.Wait(ctx, func(done func(error)) {
+		s.runtime.Read(s.runtime.PartitionOf(id), func(sh *shard) { t = sh.Get(id) }, done)
+	}); err != nil {
+		return nil, responseError(err)
+	}
+	if t == nil {
+		return nil, kerr.TransactionalIDNotFound
+	}
+	return t, nil
+}
+
+// Listing is what a broker coordinates.
+type Listing struct {
+	// Records are sorted by transactional id.
+	Records []txnstate.Record
+	// LeaderEpochs has the partitions of __transaction_state that were looked at.
+	LeaderEpochs map[int32]kafka.LeaderEpoch
+}
+
+// List gives the transactional ids that match, or COORDINATOR_LOAD_IN_PROGRESS. matches runs on the
+// event loops, and must be quick.
+func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) bool) (Listing, error) {
+	tps := s.runtime.Partitions()
+	found, epochs := make([][]txnstate.Record, len(tps)), make([]kafka.LeaderEpoch, len(tps))
+	errs := coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
+		s.runtime.Read(tps[i], func(sh *shard) {
+			epochs[i] = sh.leaderEpoch()
+			for id, t := range sh.All() {
+				if matches(t) {
+					found[i] = append(found[i], txnstate.Record{TransactionalID: id, Transaction: t, ValueVersion: 1})
+				}
+			}
+		}, done)
+	})
+	l := Listing{LeaderEpochs: map[int32]kafka.LeaderEpoch{}}
+	for i, err := range errs {
+		switch {
+		case err == nil:
+			l.Records, l.LeaderEpochs[tps[i].Partition] = append(l.Records, found[i]...), epochs[i]
+		case !errors.Is(err, kerr.NotCoordinator): // Otherwise it has moved, and another broker lists it.
+			return Listing{}, responseError(err)
+		}
+	}
+	slices.SortFunc(l.Records, func(a, b txnstate.Record) int { return strings.Compare(a.TransactionalID, b.TransactionalID) })
+	return l, nil
+}
+
+// ListingTag is the tagged field of ListTransactions by which one broker of Moldau asks another for
+// the whole Listing, and gets it. Kafka's answer cannot prove that a producer is unknown: it leaves
+// out without a word what has moved, and what ACLs hide. Apache Kafka ignores the field.
+//
+//	int32 count | partition int32, leader epoch int32 ... | int32 count | key bytes, value bytes ...
+const ListingTag = 10_000
+
+// Encode gives the content of ListingTag.
+func (l Listing) Encode() []byte {
+	b := kbin.AppendArrayLen(nil, len(l.LeaderEpochs))
+	for partition, epoch := range l.LeaderEpochs {
+		b = kbin.AppendInt32(kbin.AppendInt32(b, partition), int32(epoch))
+	}
+	b = kbin.AppendArrayLen(b, len(l.Records))
+	for _, r := range l.Records {
+		key, value := txnstate.Codec{}.Encode(r)
+		b = kbin.AppendBytes(kbin.AppendBytes(b, key), value)
+	}
+	return b
+}
+
+func decodeListing(b []byte) (Listing, error) {
+	l, in := Listing{LeaderEpochs: map[int32]kafka.LeaderEpoch{}}, kbin.Reader{Src: b}
+	for range in.ArrayLen() {
+		partition := in.Int32()
+		l.LeaderEpochs[partition] = kafka.LeaderEpoch(in.Int32())
+	}
+	for range in.ArrayLen() {
+		r, err := txnstate.Codec{}.Decode(in.Bytes(), in.Bytes())
+		if err != nil {
+			return Listing{}, err
+		}
+		if r.Transaction != nil {
+			l.Records = append(l.Records, r)
+		}
+	}
+	return l, in.Complete()
+}

@@ -1,0 +1,110 @@
+package txnstate
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/coordinator"
+)
+
+type golden struct {
+	scene      string
+	level      int16
+	key, value []byte
+}
+
+// kafkasRecords gives them with their partitions sorted: Kafka's are in the order of a hash.
+func kafkasRecords(t testing.TB) (all []golden) {
+	text, err := os.ReadFile("testdata/kafka_records.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range slices.Collect(strings.Lines(string(text)))[1:] {
+		var g golden
+		var v kmsg.TxnMetadataValue
+		if _, err := fmt.Sscanf(line, "%s %d %x %x", &g.scene, &g.level, &g.key, &g.value); err != nil {
+			t.Fatal(err)
+		}
+		if err := v.ReadFrom(g.value); err != nil || !bytes.Equal(v.AppendTo(nil), g.value) {
+			t.Fatalf("%s is not written as it was read: %v", line, err)
+		}
+		slices.SortFunc(v.Topics, func(a, b kmsg.TxnMetadataValueTopic) int { return strings.Compare(a.Topic, b.Topic) })
+		for _, topic := range v.Topics {
+			slices.Sort(topic.Partitions)
+		}
+		g.value = v.AppendTo(nil)
+		all = append(all, g)
+	}
+	return all
+}
+
+// Each record of Apache Kafka is what a shard writes after the one before, for the request that it tells of.
+func TestRecordsAreApacheKafkas(t *testing.T) {
+	var w *world
+	scene := ""
+	for i, g := range kafkasRecords(t) {
+		if g.scene != scene {
+			w, scene = newWorld(g.level), g.scene
+		}
+		r, err := Codec{}.Decode(g.key, g.value)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if before := w.shard.Get(r.TransactionalID); before == nil && r.Epoch == 0 || before != nil && r.Epoch-before.Epoch <= 1 {
+			decided := cause(w.shard, before, r).Records
+			if len(decided) != 1 {
+				t.Fatalf("line %d: %v does not lead to %v", i+2, before, r.Transaction)
+			}
+			r = decided[0]
+		} // Otherwise the scene has left out the records between.
+		if key, value := (Codec{}).Encode(r); !bytes.Equal(key, g.key) || !bytes.Equal(value, g.value) {
+			t.Errorf("line %d:\n got %x %x\nwant %x %x", i+2, key, value, g.key, g.value)
+		}
+		w.shard.Replay(0, coordinator.NoProducer, r)
+	}
+}
+
+func cause(s *Shard, before *Transaction, r Record) Result {
+	now, id := time.UnixMilli(r.UpdateMs), r.TransactionalID
+	req := Request{TransactionalID: id, Version: r.Version, FreshID: new(r.successor().ID)}
+	if before != nil {
+		req.Producer = before.Producer
+	}
+	switch {
+	case r.State == Empty:
+		if req.Producer == r.Producer {
+			req.Epoch--
+		}
+		return s.InitProducerID(now, req, r.TimeoutMs).Result
+	case r.State == Ongoing:
+		return s.AddPartitions(now, req, r.Partitions).Result
+	case r.complete():
+		return s.MarkersWritten(now, id, before)
+	case r.Version == V1 && r.Epoch > before.Epoch:
+		return s.InitProducerID(now, req, r.TimeoutMs).Result
+	default:
+		return s.EndTxn(now, req, r.State == PrepareCommit).Result
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	for _, g := range kafkasRecords(f)[:8] {
+		f.Add(g.key, g.value)
+	}
+	f.Fuzz(func(t *testing.T, key, value []byte) {
+		r, err := Codec{}.Decode(key, value)
+		if err != nil {
+			return
+		}
+		if again, err := (Codec{}).Decode(Codec{}.Encode(r)); err != nil || show(again) != show(r) {
+			t.Errorf("%s is read again as %s, %v", show(r), show(again), err)
+		}
+	})
+}

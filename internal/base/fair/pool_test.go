@@ -1,0 +1,166 @@
+package fair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"moldau.dev/moldau/internal/base/bubble"
+)
+
+// holder takes single units for one client and tracks which of them it still has.
+type holder struct {
+	client Client
+	leases []*Lease
+}
+
+func newHolder(principal, addr string) *holder {
+	return &holder{client: Client{Principal: principal, Addr: netip.MustParseAddr(addr)}}
+}
+
+func (h *holder) try(p *Pool) bool {
+	var l *Lease
+	c := h.client
+	c.Revoke = func(error) { h.leases = slices.DeleteFunc(h.leases, func(other *Lease) bool { return other == l }) }
+	l, err := p.TryAcquire(c, 1)
+	if err == nil {
+		h.leases = append(h.leases, l)
+	}
+	return err == nil
+}
+
+func TestGreedyClientsReachEqualSharesInAnyOrder(t *testing.T) {
+	for seed := range uint64(50) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		want := map[*holder]int{
+			newHolder("alice", "10.0.0.1"):    8,
+			newHolder("bob", "10.0.0.1"):      8, // Behind the same proxy as alice.
+			newHolder("eve", "10.0.0.2"):      4,
+			newHolder("eve", "2001:db8::1"):   2,
+			newHolder("eve", "2001:db8::2"):   2,
+			newHolder("", "2001:db8:1::1"):    4,
+			newHolder("", "2001:db8:2::1234"): 4,
+		}
+		holders := slices.Collect(maps.Keys(want))
+		slices.SortFunc(holders, func(a, b *holder) int { return a.client.Addr.Compare(b.client.Addr) })
+		p := NewPool(Limit{Size: 32, Revocable: true})
+		for holders[random.IntN(len(holders))].try(p) && random.IntN(8) > 0 {
+		}
+		for first := holders[random.IntN(len(holders))]; first.try(p); {
+		}
+		for range 1000 {
+			holders[random.IntN(len(holders))].try(p)
+		}
+		for h, share := range want {
+			if len(h.leases) != share {
+				t.Errorf("seed %d: %s at %v holds %d, want %d",
+					seed, h.client.Principal, h.client.Addr, len(h.leases), share)
+			}
+			for _, l := range h.leases {
+				l.Release()
+			}
+		}
+		if p.used != 0 || len(p.accounts) != 0 || p.revocable.Len() != 0 {
+			t.Fatalf("seed %d: the empty pool has %d units and %d accounts", seed, p.used, len(p.accounts))
+		}
+	}
+}
+
+func TestOneClientMayUseAnIdlePool(t *testing.T) {
+	p, h := NewPool(Limit{Name: "things", Size: 10, Revocable: true}), newHolder("User:ANONYMOUS", "10.0.0.1")
+	h.client.Stats = new(Stats)
+	for h.try(p) {
+	}
+	counts := h.client.Stats.Counts()
+	if len(h.leases) != 10 || !maps.Equal(counts, map[Error]int64{{"things", false}: 1}) {
+		t.Errorf("%d leases, counts %v", len(h.leases), counts)
+	}
+}
+
+func TestWaitersTakeTurns(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := NewPool(Limit{Size: 1})
+		first, _ := p.TryAcquire(Client{Principal: "a"}, 1)
+		var order string
+		for _, name := range []string{"a", "a", "a", "b", "b", "c"} {
+			go func() {
+				l, _ := p.Acquire(NewContext(t.Context(), Client{Principal: name}), 1)
+				order += name
+				l.Release()
+			}()
+			synctest.Wait()
+		}
+		first.Release()
+		if synctest.Wait(); order != "bcabaa" {
+			t.Errorf("order %s", order)
+		}
+	})
+}
+
+func TestAcquireRevokesOnlyRevocableLeasesOfOthers(t *testing.T) {
+	for _, test := range []struct {
+		principal          string
+		revocable, granted bool
+	}{{"other", true, true}, {"other", false, false}, {"greedy", true, false}} {
+		bubble.Test(t, func(t *testing.T) {
+			p, greedy := NewPool(Limit{Size: 4, Revocable: test.revocable}), newHolder("greedy", "10.0.0.1")
+			for greedy.try(p) {
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			began := time.Now()
+			_, err := p.Acquire(NewContext(ctx, newHolder(test.principal, "10.0.0.1").client), 2)
+			if test.granted && (err != nil || time.Since(began) != grace || len(greedy.leases) != 2) ||
+				!test.granted && (!errors.As(err, new(*Error)) || len(greedy.leases) != 4) || len(p.waiting) != 0 {
+				t.Errorf("%+v: %v after %v, and %d leases remain", test, err, time.Since(began), len(greedy.leases))
+			}
+		})
+	}
+}
+
+func TestSeizeRevokesTheOldestUnpinnedLeaseOfTheLargestHolder(t *testing.T) {
+	p := NewPool(Limit{Size: 5, Revocable: true})
+	var revoked []string
+	seize := func(principal string, n int) *Lease {
+		revoke := func(error) { revoked = append(revoked, fmt.Sprint(principal, n)) }
+		return p.Seize(Client{Principal: principal, Revoke: revoke}, 1)
+	}
+	seize("b", 1)
+	seize("a", 1).Pin()
+	renewed := seize("a", 2)
+	seize("a", 3)
+	seize("a", 4)
+	renewed.Renew()
+	seize("a", 5)
+	seize("c", 1)
+	if want := []string{"a3", "a4"}; !slices.Equal(revoked, want) {
+		t.Errorf("revoked %v, want %v", revoked, want)
+	}
+}
+
+func TestExpiredTurnGoesToTheFirstWaiter(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := NewPool(Limit{Size: 1, Revocable: true, Turn: 10 * grace})
+		newHolder("slow", "10.0.0.1").try(p)
+		granted := make(chan string)
+		// The second waiter is the first to look at the pool after the turn has ended.
+		for _, name := range []string{"first", "second"} {
+			time.Sleep(grace * 2 / 3)
+			go func() {
+				l, _ := p.Acquire(NewContext(t.Context(), Client{Principal: name}), 1)
+				granted <- name
+				l.Release()
+			}()
+		}
+		if order := <-granted + " " + <-granted; order != "first second" {
+			t.Errorf("order: %s", order)
+		}
+	})
+}

@@ -1,0 +1,143 @@
+package saferegexp
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+)
+
+var (
+	// ErrUnsupported is wrapped by the error for an expression that is valid in Java but cannot be evaluated here.
+	ErrUnsupported = errors.New("is not supported")
+	// ErrTooExpensive is returned when the caller's budget ends before there is a result.
+	ErrTooExpensive = errors.New("matching takes too long: avoid nested repetitions, or use shorter strings")
+)
+
+// ToRE2 translates an expression of java.util.regex into one with the same meaning and the same groups for package
+// regexp, for use on names without line terminators. The result is valid and has about 16,384 instructions at most.
+// The error wraps ErrUnsupported if the expression needs backtracking, such as for lookahead.
+func ToRE2(expression string) (string, error) {
+	p, err := parseJava(expression)
+	if err != nil {
+		return "", err
+	}
+	re, err := p.re2()
+	if err != nil {
+		return "", err
+	}
+	return re.String(), nil
+}
+
+// WholeJava returns a regexp that matches the names that an expression of java.util.regex matches as a whole. The
+// errors are those of ToRE2.
+func WholeJava(expression string) (*regexp.Regexp, error) {
+	translated, err := ToRE2(expression)
+	if err != nil {
+		return nil, err
+	}
+	return regexp.Compile(`\A` + translated + `\z`)
+}
+
+func (p *javaParser) re2() (*regexp.Regexp, error) {
+	switch {
+	case p.backtracks != "":
+		return nil, fmt.Errorf("%s %w here: write the expression without it", p.backtracks, ErrUnsupported)
+	case p.root.size > maxSize:
+		return nil, errTooLarge
+	}
+	var b strings.Builder
+	p.root.writeRE2(&b)
+	re, err := regexp.Compile(b.String())
+	if err != nil { // The parser has excluded all other causes.
+		return nil, fmt.Errorf("repeating more than 1,000 times %w here: use + or *", ErrUnsupported)
+	}
+	return re, nil
+}
+
+func (n *node) writeRE2(b *strings.Builder) {
+	list := func(open, separator string) {
+		b.WriteString(open)
+		for i, sub := range n.subs {
+			if i > 0 {
+				b.WriteString(separator)
+			}
+			sub.writeRE2(b)
+		}
+		b.WriteByte(')')
+	}
+	switch n.op {
+	case opSet:
+		n.set.writeRE2(b)
+	case opAnchor:
+		b.WriteString(n.text)
+	case opAlternate:
+		list("(?:", "|")
+	case opCapture:
+		if n.text != "" {
+			list("(?P<"+n.text+">", "")
+		} else {
+			list("(", "")
+		}
+	case opRepeat:
+		list("(?:", "")
+		if fmt.Fprintf(b, "{%d,", n.least); n.most < unbounded {
+			fmt.Fprint(b, n.most)
+		}
+		if b.WriteByte('}'); n.lazy {
+			b.WriteByte('?')
+		}
+	default:
+		list("(?:", "")
+	}
+}
+
+// Java is an expression of java.util.regex. Package regexp runs it where it can, in linear time. The rest (lookaround,
+// backreferences, atomic groups, long repetitions) runs by backtracking, within a budget. It is not safe for concurrent
+// use.
+type Java struct {
+	root   *node
+	groups int
+	// linear is nil if the expression needs backtracking.
+	linear *regexp.Regexp
+	// hasDollar is set if the expression has $ or \Z.
+	hasDollar bool
+	spend     func(steps int) bool
+}
+
+// CompileJava parses an expression. Compiling and matching pay for their work with spend, which reports whether that
+// many steps were left. A step takes up to about 100 ns.
+//
+// Unicode blocks, most binary Unicode properties, \G, \N, \X, the flags d and U, and backreferences that ignore case
+// give an error that wraps ErrUnsupported.
+func CompileJava(expression string, spend func(steps int) bool) (*Java, error) {
+	p, err := parseJava(expression)
+	if !spend(20*len(expression) + 10*p.ranges) {
+		return nil, ErrTooExpensive
+	}
+	if err != nil {
+		return nil, err
+	}
+	j := &Java{root: p.root, groups: p.groups, hasDollar: p.hasDollar, spend: spend}
+	if !p.hasLineAnchors && p.root.size <= maxSize && spend(20*p.root.size) {
+		j.linear, _ = p.re2() // Without it, Find backtracks.
+	}
+	return j, nil
+}
+
+// Find reports whether the expression matches anywhere in s. The only error is ErrTooExpensive.
+func (j *Java) Find(s string) (bool, error) {
+	if j.linear == nil {
+		return backtrack(j, s)
+	}
+	if !j.spend(1 + j.root.size*(len(s)/16+1)) {
+		return false, ErrTooExpensive
+	}
+	found := j.linear.MatchString(s)
+	// Java's $ also matches before a final line terminator, so it may have matches that package regexp does not find.
+	if last, _ := utf8.DecodeLastRuneInString(s); !found && j.hasDollar && isLineTerminator(last) {
+		return backtrack(j, s)
+	}
+	return found, nil
+}

@@ -1,0 +1,211 @@
+package saferegexp
+
+import (
+	"strings"
+	"unicode/utf8"
+)
+
+const (
+	// maxMatchDepth bounds the stack of a match to some tens of MiB. A repeated group takes several levels for each
+	// repetition, so it can repeat about ten thousand times. Java overflows its stack earlier.
+	maxMatchDepth = 50_000
+	// visitsPerStep is how many nodes or characters a match visits for one step of its budget.
+	visitsPerStep = 4
+)
+
+// backtracker is one search. Positions are byte offsets in text.
+type backtracker struct {
+	text  string
+	spend func(int) bool
+	// captures has the start and end of each group, with a start of -1 if the group has not matched.
+	captures      [][2]int
+	visits, depth int
+	// exhausted is set when the budget or the stack is used up. Everything fails from then on, and the result is void.
+	exhausted bool
+}
+
+func backtrack(j *Java, text string) (bool, error) {
+	m := backtracker{text: text, spend: j.spend, captures: make([][2]int, j.groups+1)}
+	for i := range m.captures {
+		m.captures[i][0] = -1
+	}
+	found := false
+	m.visit(len(m.captures))
+	for at := 0; at <= len(text) && !found && !m.exhausted; at++ {
+		found = m.isCharacterStart(at) && m.match(j.root, at, func(int) bool { return true })
+	}
+	if m.exhausted {
+		return false, ErrTooExpensive
+	}
+	return found, nil
+}
+
+// visit pays for n visits and reports whether the search may go on.
+func (m *backtracker) visit(n int) bool {
+	if m.visits += n; m.visits >= visitsPerStep {
+		m.exhausted = m.exhausted || !m.spend(m.visits/visitsPerStep)
+		m.visits %= visitsPerStep
+	}
+	return !m.exhausted
+}
+
+func (m *backtracker) isCharacterStart(at int) bool {
+	return at == len(m.text) || utf8.RuneStart(m.text[at])
+}
+
+// match tries each way in which n can match at a position, in Java's order of preference, and calls next with the end
+// of each until next returns true.
+func (m *backtracker) match(n *node, at int, next func(end int) bool) bool {
+	m.depth++
+	m.exhausted = m.exhausted || m.depth > maxMatchDepth
+	found := m.visit(1) && m.matchOp(n, at, next)
+	m.depth--
+	return found
+}
+
+func (m *backtracker) matchOp(n *node, at int, next func(int) bool) bool {
+	switch n.op {
+	case opSet:
+		end, ok := m.character(n.set, at)
+		return ok && next(end)
+	case opAnchor:
+		return n.holds(m.text[:at], m.text[at:]) && next(at)
+	case opConcat:
+		return m.concat(n.subs, at, next)
+	case opAlternate:
+		for _, sub := range n.subs {
+			if found := m.match(sub, at, next); found || m.exhausted {
+				return found
+			}
+		}
+		return false
+	case opRepeat:
+		if n.subs[0].op == opSet {
+			return m.repeatSet(n, at, next)
+		}
+		return m.repeat(n, 0, at, next)
+	case opCapture:
+		return m.match(n.subs[0], at, func(end int) bool {
+			before := m.captures[n.group]
+			if m.captures[n.group] = [2]int{at, end}; next(end) {
+				return true
+			}
+			m.captures[n.group] = before
+			return false
+		})
+	case opBackreference:
+		if n.group >= len(m.captures) || m.captures[n.group][0] < 0 {
+			return false
+		}
+		captured := m.text[m.captures[n.group][0]:m.captures[n.group][1]]
+		return m.visit(len(captured)/64) && strings.HasPrefix(m.text[at:], captured) && next(at+len(captured))
+	case opAtomic:
+		first := at
+		return m.match(n.subs[0], at, func(end int) bool { first = end; return true }) && next(first)
+	case opLookahead:
+		return m.match(n.subs[0], at, func(int) bool { return true }) != n.negated && next(at)
+	default:
+		return m.lookbehind(n.subs[0], at) != n.negated && next(at)
+	}
+}
+
+// character returns the end of the character at a position, and reports whether it is in the set.
+func (m *backtracker) character(set runeSet, at int) (end int, ok bool) {
+	r, size := utf8.DecodeRuneInString(m.text[at:])
+	return at + size, size > 0 && set.contains(r)
+}
+
+func (m *backtracker) concat(nodes []*node, at int, next func(int) bool) bool {
+	if len(nodes) == 0 {
+		return next(at)
+	}
+	return m.match(nodes[0], at, func(end int) bool { return m.concat(nodes[1:], end, next) })
+}
+
+// repeat continues a repetition that has matched count times.
+func (m *backtracker) repeat(n *node, count, at int, next func(int) bool) bool {
+	again := func() bool {
+		return count < n.most && m.match(n.subs[0], at, func(end int) bool {
+			if end == at { // An empty repetition would repeat for ever.
+				return next(end)
+			}
+			return m.repeat(n, count+1, end, next)
+		})
+	}
+	switch {
+	case count < n.least:
+		return again()
+	case n.lazy:
+		return next(at) || again()
+	}
+	return again() || m.visit(1) && next(at)
+}
+
+// repeatSet is repeat for a single character. It needs no stack, so it works on long strings.
+func (m *backtracker) repeatSet(n *node, at int, next func(int) bool) bool {
+	count := 0
+	for ; m.visit(1); count++ {
+		if n.lazy && count >= n.least && next(at) {
+			return true
+		}
+		end, ok := m.character(n.subs[0].set, at)
+		if !ok || count == n.most {
+			break
+		}
+		at = end
+	}
+	for ; !n.lazy && count >= n.least && m.visit(1); count-- {
+		if next(at) {
+			return true
+		}
+		_, size := utf8.DecodeLastRuneInString(m.text[:at])
+		at -= size
+	}
+	return false
+}
+
+// lookbehind reports whether n has a match that ends at a position.
+func (m *backtracker) lookbehind(n *node, at int) bool {
+	for start := at; start >= 0 && (at-start)/utf8.UTFMax <= n.width && m.visit(1); start-- {
+		if m.isCharacterStart(start) && m.match(n, start, func(end int) bool { return end == at }) {
+			return true
+		}
+	}
+	return false
+}
+
+// lineTerminators end a line in Java, as does "\r\n".
+const lineTerminators = "\n\r\u0085\u2028\u2029"
+
+func isLineTerminator(r rune) bool { return strings.ContainsRune(lineTerminators, r) }
+
+// The anchors get the text before and after a position.
+
+func atStart(before, _ string) bool { return before == "" }
+
+func atEnd(_, after string) bool { return after == "" }
+
+func insideCRLF(before, after string) bool {
+	return strings.HasSuffix(before, "\r") && strings.HasPrefix(after, "\n")
+}
+
+func atLineStart(before, after string) bool {
+	last, _ := utf8.DecodeLastRuneInString(before)
+	return after != "" && (before == "" || isLineTerminator(last) && !insideCRLF(before, after))
+}
+
+func atLineEnd(before, after string) bool {
+	first, _ := utf8.DecodeRuneInString(after)
+	return after == "" || isLineTerminator(first) && !insideCRLF(before, after)
+}
+
+func atLastLineEnd(before, after string) bool {
+	_, size := utf8.DecodeRuneInString(after)
+	return (size == len(after) || after == "\r\n") && atLineEnd(before, after)
+}
+
+// atWordBoundary counts only ASCII as word characters, as Java does since version 19.
+func atWordBoundary(before, after string) bool {
+	isWord := func(c byte) bool { return c == '_' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' }
+	return (before != "" && isWord(before[len(before)-1])) != (after != "" && isWord(after[0]))
+}

@@ -1,0 +1,83 @@
+// Package saferegexp evaluates the regular expressions that clients and operators supply, at a bounded cost.
+//
+// [Whole] takes the syntax of RE2, which Kafka uses for subscriptions and transactional IDs. Such an expression takes
+// time in proportion to its program, which x{1000} makes far larger than its text.
+//
+// [ToRE2] and [CompileJava] take the syntax of java.util.regex, which Kafka's configuration and Confluent's services
+// use. Package regexp rejects some of it, such as \u0041, and silently reads some of it differently, such as
+// [a-z&&[^x]]. These functions either match as Java does or return an error that names the cause.
+//
+// Apache Kafka has no bound.
+package saferegexp
+
+import (
+	"errors"
+	"regexp"
+	"regexp/syntax"
+	"strings"
+	"unicode/utf8"
+)
+
+// maxSize bounds the bytes and the Size of what Whole takes.
+const maxSize = 16 << 10
+
+var errTooLarge = errors.New("it is too large: write it with fewer alternatives, or shorter repetitions")
+
+// Whole gives what tells whether an expression matches all of a name, or says what is wrong with it.
+//
+// Differs from Kafka: a regular expression of more than 16,384 bytes, or instructions, is refused.
+func Whole(expression string) (func(name string) bool, error) {
+	if len(expression) > maxSize || FoldingSize(expression) > maxSize {
+		return nil, errTooLarge
+	}
+	expression = strings.ToValidUTF8(expression, "\ufffd") // As Java reads it.
+	if parsed, err := syntax.Parse(expression, syntax.Perl); err == nil && Size(parsed) > maxSize {
+		return nil, errTooLarge
+	}
+	re, err := regexp.Compile(expression)
+	if err != nil {
+		return nil, err
+	}
+	re.Longest()
+	return func(name string) bool {
+		at := re.FindStringIndex(name)
+		return at != nil && at[1]-at[0] == len(name)
+	}, nil
+}
+
+// Size gives about how many instructions and characters the program of an expression has.
+func Size(r *syntax.Regexp) int {
+	size := 1 + len(r.Rune)
+	for _, sub := range r.Sub {
+		size += Size(sub)
+	}
+	return size * max(1, r.Min, r.Max)
+}
+
+// FoldingSize estimates the work of parsing an expression that ignores case, in units that can be added to Size.
+// Call it before parsing. The parser folds each character of a range separately, so a range of a few bytes can take
+// milliseconds.
+func FoldingSize(expression string) int {
+	const (
+		lastFoldedRune = 0x1e943
+		runesPerUnit   = 8
+	)
+	ignoresCase := false
+	for _, flags := range strings.Split(expression, "(?")[1:] {
+		ignoresCase = ignoresCase || strings.HasPrefix(strings.TrimLeft(flags, "msU"), "i")
+	}
+	if !ignoresCase {
+		return 0
+	}
+	size := 0
+	for _, rest := range strings.Split(expression, "-")[1:] {
+		end, _ := utf8.DecodeRuneInString(rest)
+		if strings.HasPrefix(rest, `\x{`) {
+			end = lastFoldedRune
+		}
+		if rest != "" {
+			size += int(min(end, lastFoldedRune)) / runesPerUnit
+		}
+	}
+	return size
+}

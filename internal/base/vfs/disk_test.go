@@ -1,0 +1,105 @@
+package vfs_test
+
+import (
+	"errors"
+	"os"
+	"syscall"
+	"testing"
+
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+)
+
+func TestMarkKnowsWhatIsDurable(t *testing.T) {
+	mem := memfs.New()
+	fsys := faultfs.New(mem)
+	d, err := vfs.OpenDisk(fsys, "/")
+	if err != nil || !d.Whole() {
+		t.Fatal(err)
+	}
+	f, err := d.OpenFile("/f", os.O_RDWR|os.O_CREATE, 0o644)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var m vfs.Mark
+	syncs := func(want int) {
+		t.Helper()
+		before := fsys.Count(faultfs.Sync)
+		if err := m.Sync(d, f.Sync); err != nil {
+			t.Fatal(err)
+		}
+		if n := fsys.Count(faultfs.Sync) - before; n != want {
+			t.Errorf("%d syncs, want %d", n, want)
+		}
+	}
+	syncs(1) // Nobody knows what was there before.
+	syncs(0)
+	if _, err := f.WriteAt([]byte("x"), 0); err != nil {
+		t.Fatal(err)
+	}
+	m.Changed(d)
+	if !m.Lost(d) {
+		t.Error("a change that was not synced")
+	}
+	if err := d.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	if m.Lost(d) {
+		t.Error("a change before a sync of the whole")
+	}
+	syncs(0)
+	if data, err := vfs.ReadFile(mem.CrashClone(memfs.CrashOptions{}), "/f"); string(data) != "x" {
+		t.Errorf("after a power failure %q, %v", data, err)
+	}
+	m.Changed(d)
+	syncs(1)
+	m.Changed(d)
+	if err := m.Sync(d, func() error { return syscall.EMFILE }); !errors.Is(err, syscall.EMFILE) {
+		t.Fatal(err)
+	}
+	syncs(1) // What heals is tried again.
+}
+
+// The system tells of a failed sync only once, and the next one would say that all is well.
+func TestFailedSyncIsFinalForTheDisk(t *testing.T) {
+	for _, whole := range []bool{true, false} {
+		fsys := faultfs.New(memfs.New())
+		d, err := vfs.OpenDisk(fsys, "/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		fsys.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync, faultfs.SyncVolume}, Times: 1, Err: syscall.ENOSPC})
+		f, err := d.OpenFile("/f", os.O_RDWR|os.O_CREATE, 0o644)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var m, other vfs.Mark
+		if whole {
+			err = d.Sync()
+		} else {
+			err = m.Sync(d, f.Sync)
+		}
+		if !errors.Is(err, syscall.ENOSPC) || vfs.Heals(err) {
+			t.Fatal(err)
+		}
+		if m.Sync(d, f.Sync) == nil || other.Sync(d, f.Sync) == nil || d.Sync() == nil {
+			t.Error("a later sync succeeds")
+		}
+	}
+}
+
+func TestDiskOfTheSystem(t *testing.T) {
+	d, err := vfs.OpenDisk(vfs.Default, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if d.Whole() {
+		if err := d.Sync(); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := d.Close(); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,104 @@
+package records
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/browse"
+)
+
+type compareCommand struct {
+	env          *cmdline.Env
+	conn         *cmdline.Connection
+	output       *cmdline.Output
+	rightBrokers []string
+	keyAs        encoding
+	limit        int
+}
+
+func newCompare(env *cmdline.Env) *cobra.Command {
+	c := &compareCommand{env: env, keyAs: encodingText}
+	cmd := &cobra.Command{
+		Use:   "compare LEFT RIGHT",
+		Short: "Compare two topics: settings, missing and changed keys",
+		Long: `Compare the settings of two topics, and the newest committed value of each key,
+as compaction would leave them. Partitions, offsets and headers do not matter;
+records without a key are only counted. The exit code is 1 if keys differ.`,
+		Example: `  moldau compare orders orders-copy
+  moldau compare orders orders -b old:9092 --right-brokers new:9092`,
+		Args: cmdline.Args(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1]) },
+	}
+	c.conn, c.output = cmdline.NewConnection(env, cmd), cmdline.NewOutput(env, cmd)
+	cmd.ValidArgsFunction = c.conn.CompleteTopics
+	cmd.Flags().StringSliceVar(&c.rightBrokers, "right-brokers", nil, "`host:port` of another cluster that has RIGHT, and takes the same properties")
+	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
+	cmd.Flags().IntVarP(&c.limit, "number", "n", 20, "list at most this `number` of keys")
+	cmdline.OnlyIf(cmd, func([]string) bool { return !c.output.JSON() }, "on JSON output", "key-as")
+	completeEncodings(cmd, encodingNames(), "key-as")
+	return cmd
+}
+
+func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) error {
+	browser := browse.New(0)
+	left, err := connectTo(ctx, browser, c.conn, leftTopic)
+	if err != nil {
+		return err
+	}
+	defer left.Conn.Close()
+	var elsewhere []kgo.Opt
+	if len(c.rightBrokers) > 0 {
+		elsewhere = append(elsewhere, kgo.SeedBrokers(c.rightBrokers...))
+	}
+	right, err := connectTo(ctx, browser, c.conn, rightTopic, elsewhere...)
+	if len(elsewhere) > 0 && errors.As(err, new(*unknownTopicError)) { // The usual hint would name the left cluster.
+		brokers := cmdline.Word(strings.Join(c.rightBrokers, ","))
+		return cmdline.WithHint(err, "'moldau topics list -b %s' lists the topics of that cluster", brokers)
+	}
+	if err != nil {
+		return err
+	}
+	defer right.Conn.Close()
+	found, err := browse.Compare(ctx, left, right, c.limit)
+	if err != nil {
+		return explainRead(err)
+	}
+	if err := c.output.Write(found, func() error { return c.print(found) }); err != nil || found.Changed+found.OnlyLeft+found.OnlyRight == 0 {
+		return err
+	}
+	return cmdline.ErrReported
+}
+
+func (c *compareCommand) print(found *browse.Comparison) error {
+	settings, keys := cmdline.NewTable(c.env, "SETTING", "LEFT", "RIGHT"), cmdline.NewTable(c.env, "KEY", "DIFFERENCE", "LEFT", "RIGHT")
+	for _, s := range found.Settings {
+		settings.Row(s.Name, s.Left, s.Right)
+	}
+	place := func(p *browse.Place) string {
+		if p == nil {
+			return "-"
+		}
+		return fmt.Sprintf("%d@%d", p.Partition, p.Offset)
+	}
+	for _, d := range found.Differences {
+		keys.Row(strconv.Quote(string(text{}.append(nil, d.Key, c.keyAs))), d.Kind(), place(d.Left), place(d.Right))
+	}
+	var err error
+	if len(found.Settings) > 0 {
+		err = errors.Join(settings.Write(), c.env.Printf(""))
+	}
+	if len(found.Differences) > 0 {
+		err = errors.Join(err, keys.Write(), c.env.Printf(""))
+	}
+	if found.Keyless != [2]int64{} {
+		c.env.Notef("records without a key are not compared: %d left, %d right", found.Keyless[0], found.Keyless[1])
+	}
+	return errors.Join(err, c.env.Printf("keys: %d equal, %d changed, %d only left, %d only right", found.Equal, found.Changed, found.OnlyLeft, found.OnlyRight))
+}

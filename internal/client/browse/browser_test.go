@@ -1,0 +1,85 @@
+package browse
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/pause"
+)
+
+// requestOf returns the context of a principal's request. A pool may revoke it.
+func requestOf(t *testing.T, principal string) context.Context {
+	ctx, revoke := context.WithCancelCause(t.Context())
+	return fair.NewContext(ctx, fair.Client{Principal: principal, Revoke: revoke})
+}
+
+func TestSlowReaderLosesItsLargeBatchOnlyToAnotherClient(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b, slow := New(0), requestOf(t, "eve")
+		_, _ = awaitTurn(slow, b.large)
+		if _, err := awaitTurn(requestOf(t, "eve"), b.large); err == nil || slow.Err() != nil {
+			t.Fatal("a client revoked its own read")
+		}
+		next := requestOf(t, "alice")
+		if _, err := awaitTurn(next, b.large); err != nil || slow.Err() == nil {
+			t.Fatalf("the slow reader kept its turn: %v", err)
+		}
+		began := time.Now()
+		if _, err := awaitTurn(requestOf(t, "eve"), b.large); err != nil || time.Since(began) != largeTurnTime {
+			t.Errorf("the next turn lasted %v: %v", time.Since(began), err)
+		}
+	})
+}
+
+func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b, honest := New(0), requestOf(t, "alice")
+		fill := func() {
+			for range maxComparisons + 1 {
+				_, _ = awaitTurn(requestOf(t, "eve"), b.comparing)
+			}
+		}
+		fill()
+		if _, err := awaitTurn(honest, b.comparing); err != nil {
+			t.Fatal(err)
+		}
+		if fill(); honest.Err() != nil {
+			t.Error(context.Cause(honest))
+		}
+	})
+}
+
+func TestManyReadersOfOneClientDoNotTakeTheWholeQuota(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := New(fetchSize) // One fetch per second.
+		b.processors = fair.NewPool(fair.Limit{Size: 1})
+		// fetch uses the quota as a Reader does.
+		fetch := func(ctx context.Context) error {
+			if err := pause.For(ctx, time.Until(b.pay(0))); err != nil {
+				return err
+			}
+			time.Sleep(time.Millisecond) // The round trip to the broker.
+			return b.compute(ctx, func() error {
+				b.pay(fetchSize)
+				return nil
+			})
+		}
+		greedy, cancel := context.WithCancel(requestOf(t, "eve"))
+		for range MaxReaders - 1 {
+			go func() {
+				for fetch(greedy) == nil {
+				}
+			}()
+		}
+		time.Sleep(time.Second)
+		began := time.Now()
+		if err := fetch(requestOf(t, "alice")); err != nil || time.Since(began) > 4*time.Second {
+			t.Errorf("the fetch of another client took %v: %v", time.Since(began), err)
+		}
+		cancel()
+		time.Sleep(time.Second) // Lets the greedy readers end.
+	})
+}

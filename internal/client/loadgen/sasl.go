@@ -1,0 +1,36 @@
+package loadgen
+
+import (
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/security/sasl"
+)
+
+// mechanisms are those that a client authenticates with.
+func mechanisms(client *kgo.Client) []sasl.Client {
+	all, _ := client.OptValue(kgo.SASL).([]sasl.Client)
+	return all
+}
+
+// authenticate lets a connection be who the client is (KIP-152): with the first of
+// its mechanisms that the broker knows.
+func (c *Conn) authenticate(ctx context.Context, all []sasl.Client, addr string) (err error) {
+	for _, mechanism := range all {
+		_, err = sasl.Login(ctx, mechanism, addr, func(req kmsg.Request) (kmsg.Response, error) {
+			if kmsg.Key(req.Key()) == kmsg.SASLAuthenticate {
+				req.SetVersion(c.Version(req))
+			}
+			resp := req.ResponseKind()
+			return resp, c.Do(req, resp)
+		})
+		if !errors.Is(err, kerr.UnsupportedSaslMechanism) {
+			break
+		}
+	}
+	return err
+}

@@ -1,0 +1,156 @@
+package serde
+
+import (
+	"bytes"
+	"encoding/json"
+	"path"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// hidden stands in place of what is masked.
+const hidden = "***"
+
+// Mask has, for "key", "value" and "headers", the paths of what is hidden in them. Names match
+// whatever their case and underscores: Protobuf's card_number is cardNumber in JSON.
+type Mask map[string][][]string
+
+// MaskOf gives the mask of a topic for a user; it is empty if nothing is hidden from them.
+func MaskOf(c config.HTTP, principal, topic string) Mask {
+	mask := Mask{}
+	for _, field := range c.MaskedFields {
+		// The pattern has been checked.
+		if matches, _ := path.Match(field.Topics, topic); matches && !slices.Contains(c.UnmaskedUsers, principal) {
+			mask[field.Path[0]] = append(mask[field.Path[0]], field.Path[1:])
+		}
+	}
+	return mask
+}
+
+// aliases has the other names that a schema declares for its fields. A mask matches those names too.
+type aliases map[alias]bool
+
+// alias is the name of a field in JSON and another name of that field, both normalized.
+type alias struct{ shown, other string }
+
+func (a aliases) add(shown, other string) {
+	if shown, other = normalizeName(shown), normalizeName(other); shown != other {
+		a[alias{shown, other}] = true
+	}
+}
+
+func normalizeName(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+
+func isWildcard(pattern string) bool { return pattern == "*" || pattern == "**" }
+
+func namesMatch(pattern, name string) bool {
+	return isWildcard(pattern) || normalizeName(pattern) == normalizeName(name)
+}
+
+func (m Mask) headers(headers []kgo.RecordHeader) []kgo.RecordHeader {
+	if m["headers"] == nil {
+		return headers
+	}
+	headers = slices.Clone(headers)
+	for i, h := range headers {
+		if slices.ContainsFunc(m["headers"], func(p []string) bool { return len(p) == 0 || namesMatch(p[0], h.Key) }) {
+			headers[i].Value = []byte(hidden)
+		}
+	}
+	return headers
+}
+
+// hide replaces all of d.
+func (d *Data) hide() { *d = Data{Type: String, Bytes: []byte(hidden), Size: d.Size, Masked: true} }
+
+func (d *Data) mask(paths [][]string, aliases aliases) {
+	if !d.IsJSON() || slices.ContainsFunc(paths, func(p []string) bool { return len(p) == 0 }) {
+		d.hide()
+		return
+	}
+	m := masker{in: json.NewDecoder(bytes.NewReader(d.Bytes)), aliases: aliases}
+	m.in.UseNumber()
+	if m.value(selection{paths: paths, named: true}, 0); m.masked {
+		d.Bytes, d.Masked = m.out, true
+	}
+}
+
+// selection is the part of a mask that applies to one value of a document.
+type selection struct {
+	// paths are relative to the value. An empty path hides all of it.
+	paths [][]string
+	// named is set if a path reaches the value by its name rather than by a wildcard. The mask then expects an object.
+	// A scalar in its place is hidden, because it may hold the masked field in an encoding such as Base64.
+	named bool
+}
+
+// masker copies a valid document token by token, so that its order stays, and a name that an
+// object has twice is seen twice.
+type masker struct {
+	in      *json.Decoder
+	aliases aliases
+	out     []byte
+	masked  bool
+}
+
+func (m *masker) value(s selection, depth int) {
+	hide := depth > maxDepth || slices.ContainsFunc(s.paths, func(p []string) bool { return len(p) == 0 })
+	if hide || len(s.paths) == 0 {
+		var whole json.RawMessage
+		if m.in.Decode(&whole) != nil || hide {
+			whole, m.masked = appendString(nil, hidden), true
+		}
+		m.out = append(m.out, whole...)
+		return
+	}
+	token, _ := m.in.Token() // It is valid.
+	opening, nested := token.(json.Delim)
+	if !nested {
+		// The field may be in a document that is kept as a string.
+		text := strings.TrimLeftFunc(as[string](token), func(r rune) bool {
+			return unicode.IsSpace(r) || r == '"' || r == '\\' || r == '\ufeff'
+		})
+		if s.named && token != nil || strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") {
+			token, m.masked = hidden, true
+		}
+		m.out = append(m.out, Marshal(token)...)
+		return
+	}
+	m.out = append(m.out, byte(opening))
+	for comma := ""; m.in.More(); comma = "," {
+		m.out = append(m.out, comma...)
+		inner := s
+		if opening == '{' {
+			name, _ := m.in.Token()
+			m.out = append(appendString(m.out, as[string](name)), ':')
+			inner = m.within(s.paths, as[string](name))
+		}
+		m.value(inner, depth+1)
+	}
+	closing, _ := m.in.Token()
+	m.out = append(m.out, byte(as[json.Delim](closing)))
+}
+
+// within returns what remains of paths inside the field with the given name. None of the paths may be empty.
+func (m *masker) within(paths [][]string, name string) (inner selection) {
+	add := func(p []string) {
+		if !slices.ContainsFunc(inner.paths, func(q []string) bool { return slices.Equal(p, q) }) {
+			inner.paths = append(inner.paths, p)
+		}
+	}
+	for _, p := range paths {
+		for ; len(p) > 1 && p[0] == "**"; p = p[1:] {
+			add(p)
+		}
+		if namesMatch(p[0], name) || len(m.aliases) > 0 && m.aliases[alias{normalizeName(name), normalizeName(p[0])}] {
+			add(p[1:])
+			inner.named = inner.named || !isWildcard(p[0])
+		}
+	}
+	return inner
+}

@@ -1,0 +1,98 @@
+package sasl
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/security/ssl"
+)
+
+const (
+	// endpointTimeout stands for sasl.login.connect.timeout.ms and sasl.login.read.timeout.ms where
+	// they are not set.
+	endpointTimeout  = 10 * time.Second
+	maxResponseBytes = 1 << 20
+)
+
+// endpoint is where an identity provider has keys or tokens: a URL of HTTP, or of a file.
+type endpoint struct {
+	url    *url.URL
+	client *http.Client // Nil for a file.
+}
+
+// openEndpoint takes TLS settings from the options ssl.* of the JAAS entry.
+func openEndpoint(address string, o *Options, entry map[string]string) (*endpoint, error) {
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "https" && u.Scheme != "http" && u.Scheme != "file" {
+		return nil, errors.New("want an https:, http: or file: URL")
+	}
+	e := &endpoint{url: u}
+	if u.Scheme == "file" {
+		_, err := e.get()
+		return e, err
+	}
+	connect, read := cmp.Or(o.OAuth.ConnectTimeout, endpointTimeout), cmp.Or(o.OAuth.ReadTimeout, endpointTimeout)
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connect}).DialContext, DisableKeepAlives: true}
+	if len(prefixed(entry, "ssl.")) > 0 {
+		stores, err := ssl.Load(func(key string) string { return entry[key] })
+		if err != nil {
+			return nil, err
+		}
+		transport.TLSClientConfig = stores.ClientOf(u.Hostname())
+	}
+	e.client = &http.Client{Transport: transport, Timeout: connect + read, CheckRedirect: func(req *http.Request, via []*http.Request) error {
+		if req.URL.Scheme != u.Scheme || via[0].Method != http.MethodGet || len(via) > 5 { // Keys stay under TLS, secrets where they were sent.
+			return http.ErrUseLastResponse
+		}
+		return nil
+	}}
+	return e, nil
+}
+
+func (e *endpoint) String() string { return e.url.Redacted() }
+
+func (e *endpoint) get() ([]byte, error) {
+	if e.client == nil {
+		return readFile(cmp.Or(e.url.Path, e.url.Opaque))
+	}
+	return e.do(&http.Request{Method: http.MethodGet, URL: e.url, Header: http.Header{}})
+}
+
+// post sends a form, as the user if there is one.
+func (e *endpoint) post(form url.Values, user, password string) ([]byte, error) {
+	body := form.Encode()
+	req := &http.Request{
+		Method: http.MethodPost, URL: e.url, Header: http.Header{"Content-Type": {"application/x-www-form-urlencoded"}},
+		Body: io.NopCloser(strings.NewReader(body)), ContentLength: int64(len(body)),
+	}
+	if user != "" {
+		req.SetBasicAuth(user, password)
+	}
+	return e.do(req)
+}
+
+func (e *endpoint) do(req *http.Request) ([]byte, error) {
+	req.Header.Set("Accept", "application/json")
+	resp, err := e.client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }() // Only read.
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
+	if resp.StatusCode/100 != 2 {
+		problem := parseClaims(body) // RFC 6749, 5.2.
+		cause := strings.Fields(resp.Status + " " + problem.text("error") + " " + problem.text("error_description"))
+		return nil, fmt.Errorf("%s responds with %.400s", e, strings.Join(cause, " "))
+	}
+	if len(body) > maxResponseBytes {
+		return nil, fmt.Errorf("the response of %s has more than %d bytes", e, maxResponseBytes)
+	}
+	return body, err
+}

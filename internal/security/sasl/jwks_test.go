@@ -1,0 +1,180 @@
+package sasl
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/security/sasl/sasltest"
+)
+
+var (
+	rsaKey = sync.OnceValue(func() *rsa.PrivateKey { return must(rsa.GenerateKey(rand.Reader, 2048)) })
+	rawURL = base64.RawURLEncoding.EncodeToString
+)
+
+func alicesClaims() []byte {
+	now := time.Now().Unix()
+	return must(json.Marshal(claims{
+		"sub": "alice", "iss": sasltest.Issuer, "aud": sasltest.Audience, "iat": now, "exp": now + 3600,
+	}))
+}
+
+// signWith uses go-jose, which is independent of the code under test.
+func signWith(alg jose.SignatureAlgorithm, key any) string {
+	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: jose.JSONWebKey{Key: key, KeyID: "k"}}, nil))
+	return must(must(signer.Sign(alicesClaims())).CompactSerialize())
+}
+
+// signRS256 signs a token with any header, payload and encoding.
+func signRS256(header string, payload []byte, encode func([]byte) string) string {
+	text := encode([]byte(header)) + "." + encode(payload)
+	digest := sha256.Sum256([]byte(text))
+	return text + "." + encode(must(rsa.SignPKCS1v15(nil, rsaKey(), crypto.SHA256, digest[:])))
+}
+
+// keySet returns a set with one key, whose members are replaced by changes.
+func keySet(public any, changes claims) []byte {
+	members := parseClaims(must(jose.JSONWebKey{Key: public, KeyID: "k"}.MarshalJSON()))
+	maps.Copy(members, changes)
+	return must(json.Marshal(claims{"keys": []any{members}}))
+}
+
+type keyCase struct {
+	keys        []byte
+	token, want string
+}
+
+func keyCases() map[string]keyCase {
+	const ok = "User:alice"
+	public, token := rsaKey().Public(), signWith(jose.RS256, rsaKey())
+	modulus, plainKeys := rsaKey().N.Bytes(), keySet(public, nil)
+	withRSA := func(changes claims, want string) keyCase { return keyCase{keySet(public, changes), token, want} }
+	withToken := func(token, want string) keyCase { return keyCase{plainKeys, token, want} }
+	const header = `{"alg":"RS256","kid":"k"}`
+	cases := map[string]keyCase{
+		"padded modulus":         withRSA(claims{"n": base64.URLEncoding.EncodeToString(modulus)}, ok),
+		"standard alphabet":      withRSA(claims{"n": base64.StdEncoding.EncodeToString(modulus)}, ok),
+		"white space":            withRSA(claims{"n": " " + rawURL(modulus) + "\r\n"}, ok),
+		"leading zero":           withRSA(claims{"n": rawURL(append([]byte{0}, modulus...))}, ok),
+		"malformed thumbprint":   withRSA(claims{"x5t": "not a thumbprint", "x5u": "%"}, ok),
+		"another alg in the key": withRSA(claims{"alg": "RS512"}, ok),
+		"padded token":           withToken(signRS256(header, alicesClaims(), base64.URLEncoding.EncodeToString), ok),
+		"token without kid":      withToken(signRS256(`{"alg":"RS256"}`, alicesClaims(), rawURL), ok),
+
+		"damaged modulus":    withRSA(claims{"n": "!"}, "member n is not Base64"),
+		"missing exponent":   withRSA(claims{"e": ""}, "member e is missing"),
+		"large exponent":     withRSA(claims{"e": "AQAAAAE"}, "exponent has 33 bits"),
+		"short modulus":      withRSA(claims{"n": rawURL(modulus[192:])}, "bit keys are insecure"),
+		"encryption key":     withRSA(claims{"use": "enc"}, `its use is "enc"`),
+		"unknown key type":   withRSA(claims{"kty": "AKP"}, `key type "AKP"`),
+		"Ed448":              withRSA(claims{"kty": "OKP", "crv": "Ed448"}, `curve "Ed448"`),
+		"secp256k1":          withRSA(claims{"kty": "EC", "crv": "secp256k1"}, `curve "secp256k1"`),
+		"another kid":        withRSA(claims{"kid": "other"}, `no key has the kid "k"`),
+		"opaque token":       withToken("2YotnFZFEjr1zCsicMWpAA", "opaque or encrypted"),
+		"payload is no JSON": withToken(signRS256(header, []byte("text"), rawURL), "not a JSON object"),
+		"unknown algorithm":  withToken(signRS256(`{"alg":"ES256K"}`, alicesClaims(), rawURL), `algorithm "ES256K"`),
+		"critical header":    withToken(signRS256(`{"alg":"RS256","crit":["x"]}`, alicesClaims(), rawURL), "[x]"),
+		"public key as a secret": withToken(
+			signWith(jose.HS256, must(x509.MarshalPKIXPublicKey(public))), "does not fit the token's algorithm"),
+		"key set is HTML": {[]byte("<html>"), token, "invalid character '<'"},
+	}
+	for short := false; !short; { // One key in 256 has a first coordinate with a leading zero.
+		key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+		point := must(key.PublicKey.Bytes())
+		if short = point[1] == 0; short {
+			token := signWith(jose.ES256, key)
+			cases["short coordinate"] = keyCase{keySet(key.Public(), claims{"x": rawURL(point[2:33])}), token, ok}
+			long := append([]byte{0}, point[1:33]...)
+			cases["long coordinate"] = keyCase{keySet(key.Public(), claims{"x": rawURL(long)}), token, ok}
+			cases["not on the curve"] = keyCase{keySet(key.Public(), claims{"x": "AQ"}), token, "not on curve"}
+		}
+	}
+	return cases
+}
+
+// jose4j 0.9.6 accepts all the keys and tokens that are accepted here.
+func TestKeysAndTokensAreAcceptedOrExplained(t *testing.T) {
+	for name, test := range keyCases() {
+		t.Run(name, func(t *testing.T) {
+			expectBearer(t, oauthServerOf("file:"+write(t, test.keys)), test.token, test.want)
+		})
+	}
+}
+
+// A token is accepted exactly if its signature is intact and the key set has the key that signed it.
+func TestEveryAlgorithmWithEveryKey(t *testing.T) {
+	ec := func(curve elliptic.Curve) any { return must(ecdsa.GenerateKey(curve, rand.Reader)) }
+	keys := []struct {
+		private    any
+		algorithms []jose.SignatureAlgorithm
+	}{
+		{rsaKey(), []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512}},
+		{ec(elliptic.P256()), []jose.SignatureAlgorithm{jose.ES256}},
+		{ec(elliptic.P384()), []jose.SignatureAlgorithm{jose.ES384}},
+		{ec(elliptic.P521()), []jose.SignatureAlgorithm{jose.ES512}},
+		{ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), []jose.SignatureAlgorithm{jose.EdDSA}},
+		{[]byte(strings.Repeat("secret..", 8)), []jose.SignatureAlgorithm{jose.HS256, jose.HS384, jose.HS512}},
+	}
+	for i, known := range keys {
+		public := known.private
+		if signer, ok := public.(crypto.Signer); ok {
+			public = signer.Public()
+		}
+		server := oauthServerOf("file:" + write(t, keySet(public, nil)))
+		for j, signing := range keys {
+			for _, alg := range signing.algorithms {
+				token := signWith(alg, signing.private)
+				if i != j {
+					expectBearer(t, server, token, "does not fit")
+					continue
+				}
+				expectBearer(t, server, token, "User:alice")
+				parts := strings.Split(token, ".")
+				expectBearer(t, server, parts[0]+"."+rawURL(append(alicesClaims(), ' '))+"."+parts[2], "not signed by")
+				expectBearer(t, server, parts[0]+"."+parts[1]+".", "not signed by")
+			}
+		}
+	}
+}
+
+func TestProblemsOfTheProviderAreReported(t *testing.T) {
+	secret := []byte(strings.Repeat("secret..", 4))
+	for want, response := range map[string][]byte{
+		"accepted only from a file": keySet(secret, nil),
+		"has more than":             make([]byte, maxResponseBytes+1),
+	} {
+		provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Write(response)
+		}))
+		expectBearer(t, oauthServerOf(provider.URL), signWith(jose.HS256, secret), want)
+		provider.Close()
+	}
+	bubble.Test(t, func(t *testing.T) {
+		old := sasltest.New(t)
+		file := write(t, old.Keys())
+		server := oauthServerOf("file:" + file)
+		expectBearer(t, server, old.Token("a", nil), "User:a")
+		os.Remove(file)
+		time.Sleep(fetchPause)
+		expectBearer(t, server, sasltest.New(t).Token("a", nil), "the last fetch failed")
+	})
+}

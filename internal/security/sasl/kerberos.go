@@ -1,0 +1,181 @@
+package sasl
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	krbconfig "github.com/jcmturner/gokrb5/v8/config"
+	"github.com/jcmturner/gokrb5/v8/keytab"
+
+	"moldau.dev/moldau/internal/base/saferegexp"
+)
+
+func readKeytab(file string) (*keytab.Keytab, error) {
+	data, err := readFile(strings.TrimPrefix(file, "file:"))
+	if err != nil {
+		return nil, fmt.Errorf("keyTab: %w", err)
+	}
+	keys := keytab.New()
+	if contained(func() error { return keys.Unmarshal(data) }) != nil { // Its errors quote the keys.
+		return nil, fmt.Errorf("%s is no keytab: ktadd of kadmin writes one", file)
+	}
+	return keys, nil
+}
+
+func readKrb5Conf(file string) (conf *krbconfig.Config, err error) {
+	text, err := readIncluding(file, 4)
+	if err == nil {
+		err = contained(func() (err error) {
+			conf, err = krbconfig.NewFromString(text)
+			return err
+		})
+	}
+	if err != nil && !errors.As(err, new(krbconfig.UnsupportedDirective)) {
+		return nil, fmt.Errorf("moldau.sasl.kerberos.conf=%s: %w", file, err)
+	}
+	return conf, nil
+}
+
+// readIncluding gives a krb5.conf with the files that it includes, so many levels deep. Sections of
+// the same name become one, which gokrb5 needs.
+func readIncluding(file string, depth int) (string, error) {
+	sections := map[string]string{}
+	if err := readSections(file, depth, sections); err != nil {
+		return "", err
+	}
+	var text string
+	for _, name := range []string{"[libdefaults]", "[realms]", "[domain_realm]"} {
+		if sections[name] != "" {
+			text += name + "\n" + sections[name]
+		}
+	}
+	return text, nil
+}
+
+func readSections(file string, depth int, sections map[string]string) error {
+	text, err := readFile(file)
+	if err != nil {
+		return err
+	}
+	section := ""
+	for line := range strings.Lines(string(text)) {
+		switch words := strings.Fields(line); {
+		case len(words) == 0, strings.ContainsAny(words[0][:1], "#;"):
+		case strings.HasPrefix(words[0], "dns_canonicalize_hostname"): // It is not done, and gokrb5 does not know all values.
+		case words[0][0] == '[':
+			section = words[0]
+		case len(words) == 2 && words[0] == "include" && depth > 0:
+			err = errors.Join(err, readSections(words[1], depth-1, sections))
+		case len(words) == 2 && words[0] == "includedir" && depth > 0:
+			files, unreadable := os.ReadDir(words[1])
+			err = errors.Join(err, unreadable)
+			for _, f := range files {
+				if !f.IsDir() && (!strings.ContainsAny(f.Name(), ".~#") || strings.HasSuffix(f.Name(), ".conf")) {
+					err = errors.Join(err, readSections(filepath.Join(words[1], f.Name()), depth-1, sections))
+				}
+			}
+		default:
+			sections[section] += strings.TrimSpace(line) + "\n"
+		}
+	}
+	return err
+}
+
+// nameRule is one of sasl.kerberos.principal.to.local.rules:
+//
+//	RULE:[components:format](match)s/from/to/g/L
+//
+// The zero value is DEFAULT.
+type nameRule struct {
+	components  int
+	format      string
+	match, from *regexp.Regexp
+	to          string
+	everywhere  bool
+	letters     string // L, U or nothing.
+}
+
+func parseNameRules(texts []string) ([]nameRule, error) {
+	form := regexp.MustCompile(`^RULE:\[([1-9]):([^\]]*)](?:\(([^)]*)\))?(s/([^/]*)/([^/]*)/(g)?)?/?([LU])?$`)
+	rules := make([]nameRule, len(texts))
+	for i, text := range texts {
+		if text == "DEFAULT" {
+			continue
+		}
+		m := form.FindStringSubmatch(text)
+		if m == nil {
+			return nil, fmt.Errorf("%q is neither DEFAULT nor of the form RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//", text)
+		}
+		r := nameRule{components: int(m[1][0] - '0'), format: m[2], to: goReplacement(m[6]), everywhere: m[7] != "", letters: m[8]}
+		var err error
+		if m[3] != "" {
+			r.match, err = saferegexp.WholeJava(m[3])
+		}
+		if m[4] != "" && err == nil {
+			if m[5], err = saferegexp.ToRE2(m[5]); err == nil {
+				r.from, err = regexp.Compile(m[5])
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%q: %w", text, err)
+		}
+		rules[i] = r
+	}
+	return rules, nil
+}
+
+// goReplacement translates Java's: there $1x is the first group and an x, and a backslash escapes.
+func goReplacement(java string) string {
+	return regexp.MustCompile(`\\.|\$\d`).ReplaceAllStringFunc(java, func(s string) string {
+		if s[0] == '$' {
+			return "${" + s[1:] + "}"
+		}
+		return strings.ReplaceAll(s[1:], "$", "$$")
+	})
+}
+
+// localName gives the user that the first rule that applies makes of a principal.
+func localName(rules []nameRule, components []string, realm, defaultRealm string) (string, bool) {
+	if len(components) == 0 || len(components) > 2 || strings.ContainsAny(strings.Join(components, ""), "/@") {
+		return "", false
+	}
+	for _, r := range rules {
+		if r.components == 0 && realm == defaultRealm {
+			return components[0], components[0] != ""
+		}
+		if name, applies := r.apply(components, realm); applies {
+			return name, name != "" && !strings.ContainsAny(name, "/@")
+		}
+	}
+	return "", false
+}
+
+func (r *nameRule) apply(components []string, realm string) (string, bool) {
+	parameters := []string{"$0", realm}
+	for i, c := range components {
+		parameters = append(parameters, "$"+strconv.Itoa(i+1), c)
+	}
+	name := strings.NewReplacer(parameters...).Replace(r.format)
+	switch {
+	case len(components) != r.components, r.match != nil && !r.match.MatchString(name):
+		return "", false
+	case r.everywhere:
+		name = r.from.ReplaceAllString(name, r.to)
+	case r.from != nil:
+		if at := r.from.FindStringSubmatchIndex(name); at != nil {
+			name = name[:at[0]] + string(r.from.ExpandString(nil, r.to, name, at)) + name[at[1]:]
+		}
+	}
+	switch r.letters {
+	case "L":
+		name = strings.ToLower(name)
+	case "U":
+		name = strings.ToUpper(name)
+	}
+	return name, true
+}

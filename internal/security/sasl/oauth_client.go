@@ -1,0 +1,212 @@
+package sasl
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/twmb/franz-go/pkg/kerr"
+	franz "github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/ssl"
+)
+
+type oauthClient struct {
+	tokens     renewer[string]
+	extensions map[string]string
+}
+
+// opaqueLifetime is how long a token is used that does not tell its end.
+const opaqueLifetime = time.Minute
+
+func openOAuthClient(o *Options, entry map[string]string) (Client, error) {
+	retrieve, err := openRetriever(o, entry)
+	if err != nil {
+		return nil, err
+	}
+	c := &oauthClient{extensions: prefixed(entry, "extension_")}
+	if o.OAuth.TokenURL == "" {
+		c.extensions = prefixed(entry, "unsecuredLoginExtension_")
+	}
+	c.tokens.retry = o.Retry
+	c.tokens.fetch = func() (lease[string], error) {
+		token, err := retrieve()
+		_, payload, _ := splitToken(token)
+		return leaseUntil(token, cmp.Or(payload.time("exp"), time.Now().Add(opaqueLifetime)), o.OAuth.RefreshWindowFactor), err
+	}
+	return c, nil
+}
+
+func (*oauthClient) Name() string { return OAuthBearer }
+
+func (c *oauthClient) Authenticate(ctx context.Context, address string) (franz.Session, []byte, error) {
+	token, err := c.tokens.get(ctx, nil)
+	if err != nil {
+		// Not wrapped: what the provider's connection says is not about the broker's.
+		return nil, nil, errors.New("get a token by sasl.oauthbearer.token.endpoint.url: " + err.Error())
+	}
+	_, message, err := oauth.Auth{Token: token, Extensions: c.extensions}.AsMechanism().Authenticate(ctx, address)
+	return challenge(func(answer []byte) (bool, []byte, error) {
+		if len(answer) > 0 {
+			return false, nil, kafka.Errorf(kerr.SaslAuthenticationFailed, "%s", answer)
+		}
+		return true, nil, nil
+	}), message, err
+}
+
+// openRetriever gives the way to new tokens.
+func openRetriever(o *Options, entry map[string]string) (func() (string, error), error) {
+	const key = "sasl.oauthbearer.token.endpoint.url"
+	if o.OAuth.TokenURL == "" {
+		options := prefixed(entry, "unsecuredLogin")
+		if len(options) == 0 {
+			return nil, fmt.Errorf("OAUTHBEARER needs tokens: set %s to the token_endpoint of the identity provider, or to a file: that has one", o.key(key))
+		}
+		_, err := unsecuredToken(options)
+		return func() (string, error) { return unsecuredToken(options) }, err
+	}
+	from, err := openEndpoint(o.OAuth.TokenURL, o, entry)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", o.key(key), err)
+	}
+	if from.client == nil {
+		return func() (string, error) {
+			text, err := from.get()
+			return strings.TrimSpace(string(text)), err
+		}, nil
+	}
+	g := grant{OAuth: o.OAuth, from: from, bearer: strings.HasSuffix(o.Classes["sasl.oauthbearer.jwt.retriever.class"], ".JwtBearerJwtRetriever")}
+	g.ClientID, g.ClientSecret, g.Scope = cmp.Or(g.ClientID, entry["clientId"]), cmp.Or(g.ClientSecret, entry["clientSecret"]), cmp.Or(g.Scope, entry["scope"])
+	if g.asserts() {
+		_, err = assertion(g.Assertion)
+	} else if g.ClientID == "" || g.ClientSecret == "" {
+		err = fmt.Errorf("OAUTHBEARER needs an account at the identity provider: set %s and .secret", o.key("sasl.oauthbearer.client.credentials.client.id"))
+	}
+	return g.token, err
+}
+
+// grant asks for tokens with a secret (RFC 6749, 4.4), or with an assertion (RFC 7523) that stands
+// for the secret or, with bearer, for the whole grant.
+type grant struct {
+	config.OAuth
+	from   *endpoint
+	bearer bool
+}
+
+func (g *grant) asserts() bool { return g.bearer || g.Assertion.File+g.Assertion.Issuer != "" }
+
+func (g *grant) token() (string, error) {
+	form, user := url.Values{"grant_type": {"client_credentials"}}, g.ClientID
+	set := func(name, value string) {
+		if value != "" {
+			form.Set(name, value)
+		}
+	}
+	set("scope", g.Scope)
+	if g.asserts() {
+		signed, err := assertion(g.Assertion)
+		if err != nil {
+			return "", err
+		}
+		if user = ""; g.bearer {
+			set("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer")
+			set("assertion", signed)
+		} else {
+			set("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer")
+			set("client_assertion", signed)
+			set("client_id", g.ClientID)
+		}
+	}
+	body, err := g.from.post(form, user, g.ClientSecret)
+	if err != nil {
+		return "", err
+	}
+	answer := parseClaims(body)
+	if token := cmp.Or(answer.text("access_token"), answer.text("id_token")); token != "" {
+		return token, nil
+	}
+	return "", fmt.Errorf("%s answers without an access_token", g.from)
+}
+
+// assertion reads one, or signs one. The files are read each time: they are renewed under way.
+func assertion(a config.Assertion) (string, error) {
+	if a.File != "" {
+		text, err := readFile(a.File)
+		return strings.TrimSpace(string(text)), err
+	}
+	var template struct {
+		Header  map[jose.HeaderKey]any
+		Payload claims
+	}
+	if a.TemplateFile != "" {
+		text, err := readFile(a.TemplateFile)
+		if err = cmp.Or(err, json.Unmarshal(text, &template)); err != nil {
+			return "", fmt.Errorf("sasl.oauthbearer.assertion.template.file: %w", err)
+		}
+	}
+	text, unreadable := readFile(a.KeyFile)
+	key, err := ssl.ParsePrivateKey(text, a.Passphrase)
+	if err = cmp.Or(unreadable, err); err != nil {
+		return "", fmt.Errorf("sasl.oauthbearer.assertion.private.key.file: %w", err)
+	}
+	delete(template.Header, "alg")
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.SignatureAlgorithm(a.Algorithm), Key: key}, (&jose.SignerOptions{ExtraHeaders: template.Header}).WithType("JWT"))
+	if err != nil {
+		return "", fmt.Errorf("sasl.oauthbearer.assertion.algorithm=%s does not fit the key: %w", a.Algorithm, err)
+	}
+	payload, _ := json.Marshal(assertionClaims(a, template.Payload)) // Texts, numbers, and what was JSON.
+	signed, err := signer.Sign(payload)
+	if err != nil {
+		return "", err
+	}
+	return signed.CompactSerialize()
+}
+
+func assertionClaims(a config.Assertion, template claims) claims {
+	c, now := claims{"iss": a.Issuer, "sub": a.Subject, "aud": a.Audience}, time.Now()
+	maps.DeleteFunc(c, func(_ string, value any) bool { return value == "" })
+	maps.Copy(c, template)
+	c["iat"], c["nbf"], c["exp"] = now.Unix(), now.Add(-a.NotBefore).Unix(), now.Add(a.Lifetime).Unix()
+	if a.HasID {
+		c["jti"] = rand.Text()
+	}
+	return c
+}
+
+// unsecuredToken makes a token without a signature from the options unsecuredLogin* (KIP-255).
+func unsecuredToken(options map[string]string) (string, error) {
+	seconds, err := strconv.ParseInt(cmp.Or(options["LifetimeSeconds"], "3600"), 10, 32)
+	if err != nil {
+		return "", errors.New("unsecuredLoginLifetimeSeconds: want seconds")
+	}
+	c := claims{"iat": time.Now().Unix(), "exp": time.Now().Unix() + seconds}
+	for option, value := range options {
+		switch kind, name, _ := strings.Cut(option, "Claim_"); {
+		case kind == "String":
+			c[name] = value
+		case kind == "Number":
+			c[name] = json.Number(value)
+		case kind == "List" && value != "": // It begins with its separator.
+			c[name] = strings.Split(value[1:], value[:1])
+		}
+	}
+	payload, err := json.Marshal(c)
+	if err != nil {
+		return "", fmt.Errorf("unsecuredLoginNumberClaim: %w", err)
+	}
+	encode := base64.RawURLEncoding.EncodeToString
+	return encode([]byte(`{"alg":"none"}`)) + "." + encode(payload) + ".", nil
+}

@@ -1,0 +1,162 @@
+package sasl
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/sasl/sasltest"
+)
+
+func oauthServerOf(keys string) Server {
+	return must(OpenServer(options(OAuthBearer, " ", "sasl.oauthbearer.jwks.endpoint.url="+keys,
+		"sasl.oauthbearer.expected.audience=another,"+sasltest.Audience, "sasl.oauthbearer.expected.issuer="+sasltest.Issuer), nil))
+}
+
+func expectBearer(t *testing.T, server Server, token, want string) {
+	t.Helper()
+	got := server.Begin(netip.Addr{})(t.Context(), []byte("n,,\x01auth=Bearer "+token+"\x01\x01")).outcome()
+	if !strings.Contains(got, want) || strings.Contains(got, token) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+func TestSignedTokens(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p, now := sasltest.New(t), time.Now().Unix()
+		server := oauthServerOf("file:" + write(t, p.Keys()))
+		for _, test := range []struct {
+			claim string
+			value any
+			want  string
+		}{
+			{"aud", []string{"x", "kafka"}, "User:alice"},
+			{"aud", "x", "is for"},
+			{"aud", nil, "is for"},
+			{"iss", "x", "issuer"},
+			{"iss", []string{sasltest.Issuer}, "issuer"},
+			{"sub", 1, "no claim"},
+			{"exp", now - 29, "User:alice"},
+			{"exp", now - 30, "expired"},
+			{"exp", -1e300, "expired"},
+			{"exp", nil, "lacks"},
+			{"iat", nil, "lacks"},
+			{"nbf", now + 30, "User:alice"},
+			{"nbf", now + 31, "yet"},
+		} {
+			expectBearer(t, server, p.Token("alice", claims{test.claim: test.value}), test.want)
+		}
+		alice, admin := strings.Split(p.Token("alice", nil), "."), strings.Split(p.Token("admin", nil), ".")
+		expectBearer(t, server, alice[0]+"."+admin[1]+"."+alice[2], "not signed by")
+		// Downgrades: to no signature, and to one whose secret is the public key.
+		expectBearer(t, server, "eyJhbGciOiJub25lIn0."+admin[1]+".", `algorithm "none"`)
+		signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: p.Keys()}, nil))
+		expectBearer(t, server, must(must(signer.Sign([]byte("{}"))).CompactSerialize()), "does not fit")
+	})
+}
+
+func TestKeysChange(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		old, next := sasltest.New(t), sasltest.New(t)
+		file := write(t, old.Keys())
+		server := oauthServerOf("file://" + file)
+		expectBearer(t, server, old.Token("a", nil), "User:a")
+		os.WriteFile(file, next.Keys(), 0o600)
+		expectBearer(t, server, next.Token("a", nil), "not signed by") // Not each unknown key is asked for.
+		time.Sleep(fetchPause)
+		expectBearer(t, server, next.Token("a", nil), "User:a")
+		expectBearer(t, server, old.Token("a", nil), "not signed by")
+		os.WriteFile(file, old.Keys(), 0o600)
+		time.Sleep(time.Hour)
+		expectBearer(t, server, next.Token("a", nil), "not signed by") // It was withdrawn.
+		os.Remove(file)
+		time.Sleep(time.Hour)
+		expectBearer(t, server, old.Token("a", nil), "User:a")
+	})
+}
+
+func TestALeaseOutlastsItsService(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var fetches atomic.Int32
+		r := renewer[int32]{retry: config.Backoff{First: time.Minute, Max: time.Minute}, fetch: func() (lease[int32], error) {
+			if n := fetches.Add(1); n != 2 {
+				return leaseUntil(n, time.Now().Add(100*time.Second), 0.8), nil
+			}
+			time.Sleep(10 * time.Second)
+			return lease[int32]{}, errors.New("away")
+		}}
+		began := time.Now()
+		for _, step := range []struct{ at, value, took int32 }{{0, 1, 0}, {79, 1, 0}, {80, 1, 1}, {95, 1, 0}, {100, 0, 0}, {150, 3, 0}} {
+			at := began.Add(time.Duration(step.at) * time.Second)
+			time.Sleep(time.Until(at))
+			if got, err := r.get(t.Context(), nil); got != step.value || (err == nil) != (got > 0) || time.Since(at) != time.Duration(step.took)*time.Second {
+				t.Errorf("at %d: %d, %v after %v", step.at, got, err, time.Since(at))
+			}
+		}
+	})
+}
+
+func TestWaysToAToken(t *testing.T) {
+	p, key := sasltest.Start(t), must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	encrypted := httptest.NewTLSServer(p)
+	defer encrypted.Close()
+	trust := write(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: encrypted.Certificate().Raw}))
+	asserted := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		signed := must(jose.ParseSignedCompact(r.FormValue("assertion")+r.FormValue("client_assertion"), []jose.SignatureAlgorithm{jose.ES256}))
+		c := parseClaims(must(signed.Verify(key.Public())))
+		fmt.Fprintf(w, `{"access_token":%q}`, p.Token(c.text("iss")+c.text("more")+signed.Signatures[0].Header.KeyID+" "+r.FormValue("grant_type"), nil))
+	}))
+	defer asserted.Close()
+	const from, account, prefix = "sasl.oauthbearer.token.endpoint.url=", "clientSecret=" + sasltest.Secret + " clientId=", "sasl.oauthbearer.assertion."
+	asserting := []string{
+		from + asserted.URL, prefix + "algorithm=es256", prefix + "claim.iss=a",
+		prefix + "private.key.file=" + write(t, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})),
+		prefix + "template.file=" + write(t, []byte(`{"payload":{"more":"b"},"header":{"kid":"c"}}`)),
+	}
+	server := oauthServerOf(p.URL + "/keys")
+	for want, o := range map[string]Options{
+		"User:secret":                     options(OAuthBearer, account+"secret extension_a=b", from+p.URL),
+		"User:trusting":                   options(OAuthBearer, account+`trusting ssl.truststore.location="`+trust+`"`, from+encrypted.URL),
+		"certificate":                     options(OAuthBearer, account+"wary", from+encrypted.URL),
+		"401 Unauthorized invalid_client": options(OAuthBearer, "clientId=a clientSecret=wrong", from+p.URL),
+		"expired already":                 options(OAuthBearer, account+"expired", from+p.URL),
+		"User:filed":                      options(OAuthBearer, "", from+"file:"+write(t, []byte(p.Token("filed", nil)+"\n"))),
+		"User:abc client_credentials":     options(OAuthBearer, "", asserting...),
+		"User:abc urn:ietf:params:oauth":  options(OAuthBearer, "", append(asserting, "sasl.oauthbearer.jwt.retriever.class="+kafkaClasses+"oauthbearer.JwtBearerJwtRetriever")...),
+	} {
+		client := must(OpenClient(o))
+		if got, _ := logIn(server, client); !strings.Contains(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+		asked := p.Asked.Load()
+		if logIn(server, client); strings.HasPrefix(want, "User:") && p.Asked.Load() != asked {
+			t.Errorf("%s: the provider is asked for each login", want)
+		}
+	}
+}
+
+func TestUnsecuredTokens(t *testing.T) {
+	server := must(OpenServer(options(OAuthBearer, `unsecuredValidatorRequiredScope="a b"`), nil))
+	for scopes, want := range map[string]string{"|a|b": "User:alice", "|a": "scopes"} {
+		client := must(OpenClient(options(OAuthBearer, "unsecuredLoginStringClaim_sub=alice unsecuredLoginListClaim_scope="+scopes)))
+		if got, _ := logIn(server, client); !strings.Contains(got, want) || !Unsecured(server) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,110 @@
+package ssl
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"moldau.dev/moldau/internal/base/saferegexp"
+)
+
+var errNoRule = errors.New("no rule of ssl.principal.mapping.rules applies")
+
+// rules are ssl.principal.mapping.rules: the first that applies to a name counts.
+type rules []rule
+
+// rule is RULE:pattern/replacement/ with L or U behind it, or, the zero value, DEFAULT.
+type rule struct {
+	pattern, whole *regexp.Regexp
+	template       string // As regexp.Expand wants it.
+	// matchesEnd says that the pattern matches the nothing at the end of a name. Java replaces
+	// that too, and Go does not if another match ends there.
+	matchesEnd bool
+	letters    string
+}
+
+func parseRules(text string) (all rules, err error) {
+	if text = strings.TrimSpace(text); text == "" {
+		return rules{{}}, nil
+	}
+	form := regexp.MustCompile(`^(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,[,\s]*|$)`)
+	for text != "" {
+		m := form.FindStringSubmatch(text)
+		if m == nil {
+			return nil, fmt.Errorf("invalid rule `%s`: want DEFAULT or RULE:pattern/replacement/, with L or U behind it for small or capital letters", text)
+		}
+		var r rule
+		if m[1] == "" {
+			if r, err = newRule(m[2], m[3], m[4]); err != nil {
+				return nil, fmt.Errorf("invalid rule `%s`: %w", m[0], err)
+			}
+		}
+		all, text = append(all, r), text[len(m[0]):]
+	}
+	return all, nil
+}
+
+func newRule(expression, replacement, letters string) (r rule, err error) {
+	if expression, err = saferegexp.ToRE2(expression); err != nil {
+		return r, err
+	}
+	if r.pattern, err = regexp.Compile(expression); err != nil {
+		return r, err
+	}
+	if r.whole, err = regexp.Compile(`\A(?:` + expression + `)\z`); err != nil {
+		return r, err
+	}
+	r.template, r.letters = template(replacement, r.pattern.NumSubexp()), letters
+	r.matchesEnd, err = regexp.MatchString(`\A.(?:`+expression+`)\z`, "x")
+	return r, err
+}
+
+// template translates a replacement of Java's, where \ quotes, and $ takes as many digits as
+// name a group. What names none stands for itself.
+func template(replacement string, groups int) string {
+	return regexp.MustCompile(`\\.|\$\{\w+\}|\$\d*`).ReplaceAllStringFunc(replacement, func(s string) string {
+		switch {
+		case s[0] == '\\':
+			return strings.ReplaceAll(s[1:], "$", "$$")
+		case strings.HasPrefix(s, "${"):
+			return s
+		}
+		for end := len(s); end > 1; end-- {
+			if n, err := strconv.Atoi(s[1:end]); err == nil && n <= groups {
+				return "${" + strconv.Itoa(n) + "}" + s[end:]
+			}
+		}
+		return "$" + s
+	})
+}
+
+func (all rules) apply(name string) (string, error) {
+	for _, r := range all {
+		if r.pattern == nil {
+			return name, nil
+		}
+		if r.whole.MatchString(name) {
+			return r.replace(name), nil
+		}
+	}
+	return "", fmt.Errorf("%w to %s", errNoRule, name)
+}
+
+func (r rule) replace(name string) string {
+	user := r.pattern.ReplaceAllString(name, r.template)
+	if r.matchesEnd {
+		if matches := r.pattern.FindAllStringIndex(name, -1); matches[len(matches)-1][0] < len(name) {
+			user += r.pattern.ReplaceAllString("", r.template)
+		}
+	}
+	switch r.letters {
+	case "L":
+		return strings.ToLower(user)
+	case "U":
+		return strings.ToUpper(user)
+	default:
+		return user
+	}
+}

@@ -1,0 +1,153 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"runtime"
+	"time"
+
+	"moldau.dev/moldau/internal/base/fair"
+)
+
+const (
+	// headerLineCost is the memory in bytes that net/http needs for a header line in addition to its text. It was
+	// measured: 51,000 empty headers take 4.8 MB.
+	headerLineCost = 100
+	// smallHeader is the memory in bytes up to which a request header needs no lease.
+	smallHeader = 32 << 10
+)
+
+// listener admits connections to a Server.
+type listener struct {
+	net.Listener
+	server *Server
+}
+
+func (l listener) Accept() (net.Conn, error) {
+	raw, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	if tcp, ok := raw.(*net.TCPConn); ok {
+		_ = tcp.SetWriteBuffer(sendBuffer) // The connection also works with the default size.
+	}
+	s := l.server
+	c := &conn{Conn: raw, server: s, inHeader: true, client: fair.Client{
+		Addr:  parseAddr(raw.RemoteAddr().String()),
+		Stats: s.Stats,
+		// Close the socket and not the TLS connection, which would wait to send an alert.
+		Revoke: func(error) { _ = raw.Close() },
+	}}
+	c.lease = s.connections.Seize(c.client, 1)
+	if s.tls == nil {
+		return c, nil
+	}
+	c.Conn = tls.Server(raw, s.tls)
+	return tlsConn{c}, nil
+}
+
+// conn is a connection that charges its client for the memory that net/http holds for it. It is layered above TLS, so
+// it sees plain text.
+type conn struct {
+	net.Conn
+	server *Server
+	client fair.Client
+	// lease is the connection's unit of Server.connections.
+	lease *fair.Lease
+
+	// The header fields need no lock, because net/http never reads while it reports a change of state.
+	inHeader    bool
+	headerCost  int64
+	headerLease *fair.Lease
+}
+
+type connKey struct{}
+
+// newContext returns the base context of the connection's requests.
+func (c *conn) newContext(ctx context.Context) context.Context {
+	return context.WithValue(fair.NewContext(ctx, c.client), connKey{}, c)
+}
+
+// pinConn protects a request's connection from being closed in favor of a new connection, until unpin is called. It
+// does nothing if the request did not come through a Server.
+func pinConn(ctx context.Context) (unpin func()) {
+	c, ok := ctx.Value(connKey{}).(*conn)
+	if !ok {
+		return func() {}
+	}
+	c.lease.Pin()
+	return c.lease.Renew
+}
+
+func (c *conn) setState(state http.ConnState) {
+	switch state {
+	case http.StateNew:
+	case http.StateActive: // The header has been parsed. It stays in memory until the response has been sent.
+		c.inHeader = false
+		c.lease.Renew()
+	case http.StateIdle:
+		c.headerLease.Release()
+		c.inHeader, c.headerCost, c.headerLease = true, 0, nil
+		c.lease.Renew()
+	default:
+		c.headerLease.Release()
+		c.lease.Release()
+	}
+}
+
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.inHeader && n > 0 {
+		// The text counts twice, because net/http collects a long line in a growing buffer.
+		c.headerCost += int64(2*n + headerLineCost*bytes.Count(p[:n], []byte("\n")))
+		if c.headerCost > smallHeader {
+			c.headerLease.Release()
+			c.headerLease = c.server.headers.Seize(c.client, c.headerCost)
+			// A revoked connection frees its header only when its goroutine runs. Without yielding, every runnable
+			// connection would first parse a whole header: 2,000 of them were measured to take 1 GB.
+			runtime.Gosched()
+		}
+	}
+	return n, err
+}
+
+// Write holds a lease while the client receives a large response. The buffers of net/http pass large writes through,
+// so p is about as large as the handler's buffer. A Stream writes small pieces and has its own limits.
+func (c *conn) Write(p []byte) (int, error) {
+	if len(p) > smallBody {
+		defer c.server.responses.Seize(c.client, int64(len(p))).Release()
+	}
+	return c.Conn.Write(p)
+}
+
+// CloseWrite lets net/http deliver an error response before it closes a connection that has unread input.
+func (c *conn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return nil
+}
+
+// tlsConn is a conn whose Conn is a *tls.Conn.
+type tlsConn struct{ *conn }
+
+// ConnectionState performs the handshake. net/http calls it once, on the connection's goroutine, to set Request.TLS.
+// After a failed handshake the first read fails, which ends the connection.
+func (c tlsConn) ConnectionState() tls.ConnectionState {
+	secure := c.Conn.(*tls.Conn)
+	_ = c.SetDeadline(time.Now().Add(Timeout)) // It fails only if the connection is closed.
+	if err := secure.HandshakeContext(context.Background()); err != nil {
+		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
+			_, _ = io.WriteString(plain.Conn, "HTTP/1.0 400 Bad Request\r\n\r\nThis port expects HTTPS.\n")
+		}
+		c.server.Logger.Warn("TLS handshake of an HTTP client failed", "address", c.RemoteAddr(), "error", err)
+		_ = secure.NetConn().Close()
+	}
+	_ = c.SetDeadline(time.Time{})
+	return secure.ConnectionState()
+}

@@ -1,0 +1,232 @@
+package console
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+	"weak"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/cli/admin"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+// start gives a function that sends "METHOD path [body]" to a console, and wants a status and texts;
+// one that begins with ! must not be there.
+func start(t *testing.T, settings ...string) func(request string, status int, texts ...string) {
+	return requester(t, servicetest.Start(t, service.Services{Console: Open}, 1, settings...)[0])
+}
+
+// requester is start for a node that is already running.
+func requester(t *testing.T, node *servicetest.Node) func(request string, status int, texts ...string) {
+	return func(request string, status int, texts ...string) {
+		t.Helper()
+		parts := append(strings.SplitN(request, " ", 3), "")
+		if !strings.HasPrefix(parts[1], "/") {
+			parts[1] = "/api/v1/" + parts[1]
+		}
+		req, _ := http.NewRequest(parts[0], fmt.Sprint("http://127.0.0.1:", node.HTTPAddr().(*net.TCPAddr).Port, parts[1]), strings.NewReader(parts[2]))
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		if resp.StatusCode != status || slices.ContainsFunc(texts, func(text string) bool {
+			text, absent := strings.CutPrefix(text, "!")
+			return strings.Contains(fmt.Sprint(resp.Header, string(body)), text) == absent
+		}) {
+			t.Errorf("%s: %d %.600s\nwant %d %q", request, resp.StatusCode, body, status, texts)
+		}
+	}
+}
+
+func TestCommandsRunAndListsFollowAtOnce(t *testing.T) {
+	want := start(t)
+	want("GET /", 200, "User:ANONYMOUS", "default-src 'self'")
+	want("GET /app.js", 200, "text/javascript")
+	want("GET /nothing", 404)
+	want("GET overview", 200, `"topics":0`, `"behind":[]`, "!unwell")
+	want("POST topics/create?arg=a&arg=b&partitions=2", 200, "!problem")
+	want("POST topics/create?arg=a&arg=c&partitions=3", 200, "TOPIC_ALREADY_EXISTS", `"problem"`)
+	want("GET topics?sort=partitions", 200, `"rows":[{"topic":"c"`, `"total":3`)
+	want("GET topics?q=B&page=9", 200, `"rows":[{"topic":"b"`, `"first":0,"total":1`)
+	want("GET topics?sort=colour", 400, "partitions")
+	want("GET topics/describe?arg=d", 404, "there is no topic")
+	want("GET groups/reset?arg=g&topic=a&to-earliest=true&dry-run=true", 200, "would be moved")
+	want(`POST groups/reset?arg=g&from-file=- {"input":"a,1,0"}`, 200, `"moved"`)
+	want("GET groups/explain?arg=g", 200, "It keeps up")
+	want("GET groups?topic=a", 200, `"group":"g"`)
+	want("GET groups?topic=b", 200, `"total":0`)
+	want("POST topics/delete?arg=c", 200, "deleted")
+	want("GET topics", 200, `"total":2`, "!__consumer_offsets")
+}
+
+func TestSuggestedCommandsNameTheCluster(t *testing.T) {
+	want := start(t)
+	want("GET /", 200, "&#34;brokers&#34;:&#34;127.0.0.1:")
+	want("GET topics/describe?arg=nothing", 404, "moldau topics list -b 127.0.0.1:")
+}
+
+func TestHealthHintNamesTheCluster(t *testing.T) {
+	nodes := servicetest.Start(t, service.Services{Console: Open}, 2)
+	nodes[1].Stop()
+	client, err := kgo.NewClient(kgo.SeedBrokers(nodes[0].Kafka))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	for brokers := 2; brokers > 1; { // Wait until the remaining broker has learned of the shutdown.
+		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), client.SeedBrokers()[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		brokers = len(resp.Brokers)
+	}
+	requester(t, nodes[0])("GET overview", 200, "'moldau cluster status -b "+nodes[0].Kafka+"'")
+}
+
+// Commands share a client, which here keeps its metadata for as long as it can.
+func TestCommandsDoNotGoByWhatTheirClientRemembers(t *testing.T) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(servicetest.Start(t, service.Services{}, 1)[0].Kafka), kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	env := cmdline.NewEnv(nil, io.Discard, io.Discard)
+	env.Client = client
+	for i, step := range []struct {
+		verb string
+		want error
+	}{{"delete", admin.ErrMissing}, {"describe", admin.ErrMissing}, {"create", nil}, {"describe", nil}, {"delete", nil}, {"describe", admin.ErrMissing}} {
+		if err := execute(t.Context(), env, "topics "+step.verb, nil, []string{"t"}); !errors.Is(err, step.want) {
+			t.Fatalf("step %d, %s: %v, want %v", i, step.verb, err, step.want)
+		}
+	}
+}
+
+func TestOnlyTheTableRuns(t *testing.T) {
+	want := start(t, "moldau.http.read.only=true")
+	want("POST quorum/remove?arg=1", 404)
+	for _, flag := range []string{"brokers=elsewhere:1", "command-config=/etc/passwd", "property=a=b", "from-file=/etc/passwd", "from-file%3D-=x", "dry-run=false"} {
+		want("GET groups/reset?arg=g&dry-run=true&"+flag, 400, "does not take")
+	}
+	want("GET topics/describe?arg=--command-config=/etc/passwd", 404, "there is no topic")
+	for name, cmd := range commands() {
+		if path := strings.Replace(name, " ", "/", 1); cmd.changes {
+			want("GET "+path, 405)
+			want("POST "+path, 403, "moldau.http.read.only")
+		}
+	}
+}
+
+func TestAPortThatIsOpenForPrometheusServesNoData(t *testing.T) {
+	want := start(t, "moldau.http.listener=0.0.0.0:0")
+	want("GET /metrics", 200)
+	want("GET /", 200, "moldau.console.enable=true")
+	want("GET topics", 404)
+	want("GET /rest/topics", 404, "!error_code")
+	start(t, "moldau.http.listener=0.0.0.0:0", "moldau.console.enable=true")("GET topics", 200)
+}
+
+func TestARefusalNamesTheACL(t *testing.T) {
+	want := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	want("POST topics/create?arg=seen&arg=hidden", 200)
+	want("POST groups/reset?arg=g&topic=seen&to-earliest=true", 200, "!problem")
+	want("POST groups/reset?arg=h&topic=hidden&to-earliest=true", 200, "!problem")
+	want("POST acls/allow?arg=ANONYMOUS&arg=describe&topic=seen", 200)
+	want("POST acls/allow?arg=other&arg=all&topic=hidden", 200)
+	want("POST topics/add-partitions?arg=seen&to=2", 403, "User:ANONYMOUS", "ALTER on topic seen")
+	want("GET configs/describe?arg=topic&arg=seen", 403, "DESCRIBE_CONFIGS on topic seen")
+	want("GET topics/describe?arg=seen", 200, "!problem")
+	want("GET topics/describe?arg=hidden", 403, "DESCRIBE on topic hidden")
+	want("GET groups/explain?arg=g", 403, "READ", "topic seen")
+	want("GET groups/explain?arg=h", 200, "!hidden")
+	want("GET topics", 200, "seen", "!hidden")
+}
+
+func TestTheTableNamesWhatThereIs(t *testing.T) {
+	root := new(cobra.Command)
+	root.AddCommand(admin.New(cmdline.NewEnv(nil, nil, nil))...)
+	for name, c := range commands() {
+		cmd, rest, err := root.Find(strings.Fields(name))
+		if err != nil || len(rest) > 0 {
+			t.Errorf("there is no command %s", name)
+			continue
+		}
+		for flag := range strings.FieldsSeq(c.flags) {
+			if flag, _, _ = strings.Cut(flag, "="); cmd.Flag(flag) == nil {
+				t.Errorf("%s has no --%s", name, flag)
+			}
+		}
+		if !c.changes && (cmd.Flag("yes") != nil || cmd.Flag("dry-run") != nil) {
+			t.Errorf("%s seems to change something", name)
+		}
+	}
+}
+
+func TestCommandsLeaveNothingBehind(t *testing.T) {
+	env := &cmdline.Env{Client: new(kgo.Client)}
+	admin.New(env)
+	left := weak.Make(env)
+	if runtime.GC(); left.Value() != nil {
+		t.Error("each request keeps its commands for ever: does one call RegisterFlagCompletionFunc, and not Env.CompleteFlag?")
+	}
+}
+
+func TestRatesFollowFromTwoSurveys(t *testing.T) {
+	var v *view
+	look := func(second, written, position int64) string {
+		s := &admin.Survey{Topics: []admin.SurveyedTopic{{Written: written}}, Groups: []admin.SurveyedGroup{
+			{Topics: map[string]admin.Progress{"": {Position: position, Lag: written - position}}},
+		}}
+		v = newView(s, time.Unix(second, 0), 0, v)
+		return fmt.Sprint(or0(v.topics[0].In), or0(v.topics[0].Out), or0(v.groups[0].Trend), len(v.traffic))
+	}
+	got := []string{look(0, 100, 100), look(10, 200, 160), look(30, 200, 0), look(9000, 900, 0)}
+	if want := []string{"0 0 0 0", "10 6 4 1", "0 0 8 2", "0 0 0 0"}; !slices.Equal(got, want) {
+		t.Errorf("in, out, trend, points: %q, want %q", got, want)
+	}
+}
+
+func TestPagesAreFreshAndSmall(t *testing.T) {
+	files := []string{"ui/package.json"}
+	filepath.WalkDir("ui/src", func(path string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() && d.Name()[0] != '.' {
+			files = append(files, path)
+		}
+		return err
+	})
+	sum := sha256.New()
+	for _, file := range slices.Sorted(slices.Values(files)) {
+		text, _ := os.ReadFile(file)
+		sum.Write(text)
+	}
+	assets, err := readAssets()
+	if err != nil || string(assets["sources.sha256"].plain) != fmt.Sprintf("%x\n", sum.Sum(nil)) {
+		t.Errorf("dist is not built from what internal/service/console/ui has now: run make console (%v)", err)
+	}
+	size := 0
+	for _, a := range assets {
+		size += len(a.packed())
+	}
+	if size > 56_000 {
+		t.Errorf("the pages have %d bytes compressed; with headers and data they are to stay below 60 kB", size)
+	}
+}

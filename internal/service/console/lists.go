@@ -1,0 +1,133 @@
+package console
+
+import (
+	"cmp"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"moldau.dev/moldau/internal/service"
+)
+
+// pageRows is the length of a list's page, topRows that of a list on the overview.
+const pageRows, topRows = 25, 5
+
+// overview is the first page, in JSON. It counts no internal topics, but for their size.
+type overview struct {
+	ClusterID string `json:"clusterId"`
+	// Unwell says what is wrong with the cluster, Problem why groups are missing.
+	Unwell     string       `json:"unwell,omitempty"`
+	Problem    string       `json:"problem,omitempty"`
+	Brokers    int          `json:"brokers"`
+	Topics     int          `json:"topics"`
+	Partitions int          `json:"partitions"`
+	Groups     int          `json:"groups"`
+	SizeBytes  *int64       `json:"sizeBytes"`
+	Traffic    [][3]float64 `json:"traffic"`
+	Behind     []*groupRow  `json:"behind"`
+	Largest    []*topicRow  `json:"largest"`
+}
+
+// page is a part of a list, in JSON: First rows come before it, of Total.
+type page[R any] struct {
+	Rows    []R    `json:"rows"`
+	First   int    `json:"first"`
+	Total   int    `json:"total"`
+	Problem string `json:"problem,omitempty"`
+}
+
+// orders are the numbers by which rows can be sorted, the largest first; equal ones go by name.
+type orders[R any] map[string]func(R) float64
+
+func topicOrders() orders[*topicRow] {
+	return orders[*topicRow]{
+		"name":       func(*topicRow) float64 { return 0 },
+		"partitions": func(t *topicRow) float64 { return float64(t.Partitions) },
+		"records":    func(t *topicRow) float64 { return float64(or0(t.Records)) },
+		"size":       func(t *topicRow) float64 { return float64(or0(t.SizeBytes)) },
+		"in":         func(t *topicRow) float64 { return or0(t.In) },
+		"out":        func(t *topicRow) float64 { return or0(t.Out) },
+		"groups":     func(t *topicRow) float64 { return float64(t.Groups) },
+		"lag":        func(t *topicRow) float64 { return float64(or0(t.Lag)) },
+		"health":     func(t *topicRow) float64 { return 1e6*float64(t.Health.Offline) + float64(t.Health.UnderReplicated) },
+	}
+}
+
+func groupOrders() orders[*groupRow] {
+	return orders[*groupRow]{
+		"name":    func(*groupRow) float64 { return 0 },
+		"members": func(g *groupRow) float64 { return float64(g.Members) },
+		"out":     func(g *groupRow) float64 { return or0(g.Out) },
+		"lag":     func(g *groupRow) float64 { return float64(or0(g.Lag)) },
+		"trend":   func(g *groupRow) float64 { return or0(g.Trend) },
+	}
+}
+
+// surveyed makes a handler that answers from the user's view of the cluster.
+func (c *console) surveyed(answer func(*view, url.Values) (any, error)) http.HandlerFunc {
+	return api(func(r *http.Request, id *service.Identity) (any, error) {
+		v, err := c.surveys.get(r.Context(), id)
+		if err != nil {
+			return nil, err
+		}
+		return answer(v, r.URL.Query())
+	})
+}
+
+func (v *view) overviewPage(url.Values) (any, error) {
+	topics := pick(v.topics, topicOrders()["size"], func(t *topicRow) bool { return !t.Internal })
+	behind := pick(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return or0(g.Lag) > 0 })
+	o := overview{
+		ClusterID: v.survey.Status.ClusterID, Unwell: v.unhealthy, Problem: v.groupsProblem,
+		Brokers: len(v.survey.Status.Health.Brokers),
+		Topics:  len(topics), Groups: len(v.groups), Traffic: v.traffic,
+		Behind: behind[:min(topRows, len(behind))], Largest: topics[:min(topRows, len(topics))],
+	}
+	for _, t := range v.topics {
+		if !t.Internal {
+			o.Partitions += t.Partitions
+		}
+		if t.SizeBytes != nil {
+			o.SizeBytes = new(or0(o.SizeBytes) + *t.SizeBytes)
+		}
+	}
+	return o, nil
+}
+
+func (v *view) brokersPage(url.Values) (any, error) {
+	return v.survey.Status, nil
+}
+
+func (v *view) topicsPage(query url.Values) (any, error) {
+	return pageOf(v.topics, query, topicOrders(), func(t *topicRow) bool { return !t.Internal || query.Get("internal") == "true" })
+}
+
+func (v *view) groupsPage(query url.Values) (any, error) {
+	p, err := pageOf(v.groups, query, groupOrders(), func(g *groupRow) bool {
+		_, reads := g.Topics[query.Get("topic")]
+		return reads || !query.Has("topic")
+	})
+	p.Problem = v.groupsProblem
+	return p, err
+}
+
+// pageOf goes by the parameters q (a part of the name), sort and page (from 1; beyond the last is the last).
+func pageOf[R named](all []R, query url.Values, by orders[R], keep func(R) bool) (page[R], error) {
+	order, wanted := by[cmp.Or(query.Get("sort"), "name")], strings.ToLower(query.Get("q"))
+	number, err := strconv.Atoi(cmp.Or(query.Get("page"), "1"))
+	if order == nil || err != nil || number < 1 {
+		return page[R]{}, service.Errorf(http.StatusBadRequest, "Want a page from 1 on, and for sort one of %s", strings.Join(slices.Sorted(maps.Keys(by)), ", "))
+	}
+	rows := pick(all, order, func(r R) bool { return keep(r) && strings.Contains(strings.ToLower(r.name()), wanted) })
+	first := pageRows * min(number-1, max(0, len(rows)-1)/pageRows)
+	return page[R]{Rows: rows[first:min(first+pageRows, len(rows))], First: first, Total: len(rows)}, nil
+}
+
+func pick[R any](all []R, order func(R) float64, keep func(R) bool) []R {
+	rows := slices.DeleteFunc(append([]R{}, all...), func(r R) bool { return !keep(r) })
+	slices.SortStableFunc(rows, func(a, b R) int { return cmp.Compare(order(b), order(a)) })
+	return rows
+}

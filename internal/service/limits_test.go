@@ -1,0 +1,222 @@
+package service_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+func newServer(t *testing.T, connections int) *service.Server {
+	s := &service.Server{MaxConnections: connections, Logger: slog.New(slog.DiscardHandler), Stats: new(fair.Stats)}
+	t.Cleanup(s.Close)
+	return s
+}
+
+// serviceFunc is a service that has no protection of its own.
+type serviceFunc struct{ http.HandlerFunc }
+
+func (serviceFunc) Close() {}
+
+// hosted returns the console port of a host that has no login and serves two requests at once.
+func hosted(t *testing.T, handler http.HandlerFunc) http.Handler {
+	host := service.NewHost(service.Options{
+		Config: config.HTTP{MaxRequestBytes: 1 << 20}, MaxRequests: 2,
+		Services: service.Services{Console: func(*service.Host) (service.Handler, error) { return serviceFunc{handler}, nil }},
+		Cluster:  service.Cluster{User: func(context.Context, string, netip.Addr) []kgo.Opt { return nil }},
+	})
+	t.Cleanup(host.Close)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(service.Console, w, r) })
+}
+
+// waitOrRespond responds at once, except that /wait and /stream last until their context ends.
+func waitOrRespond(w http.ResponseWriter, r *http.Request) {
+	switch r.URL.Path {
+	case "/stream":
+		service.NewStream(w).Flush()
+		<-r.Context().Done()
+		fmt.Fprint(w, service.Cause(r.Context(), r.Context().Err()))
+	case "/wait":
+		<-r.Context().Done()
+		service.WriteError(w, r.Context().Err())
+	}
+}
+
+func get(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: x\r\n\r\n" }
+
+func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
+	port := servicetest.Listen(t, newServer(t, 4), hosted(t, waitOrRespond), "10.0.0.1")
+	stream := servicetest.Send(t, port, get("/stream"))
+	servicetest.Status(stream)
+	for _, path := range []string{"/", "/session"} {
+		for range 8 {
+			stalled := servicetest.Send(t, port, "POST "+path+" HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n"+
+				"Expect: 100-continue\r\n\r\n")
+			if status := servicetest.Status(stalled); status != http.StatusContinue {
+				t.Fatalf("POST %s: status %d", path, status)
+			}
+		}
+	}
+	// The first stream has kept its connection and its slot, so the second one takes the last slot.
+	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
+		if status := servicetest.Status(servicetest.Send(t, port, get("/stream"))); status != want {
+			t.Errorf("status %d, want %d", status, want)
+		}
+	}
+}
+
+func TestRequestOverItsShareIsStoppedAndToldWhy(t *testing.T) {
+	s, handler := newServer(t, 8), hosted(t, waitOrRespond)
+	greedy, other := servicetest.Listen(t, s, handler, "10.0.0.1"), servicetest.Listen(t, s, handler, "10.0.0.2")
+	oldest, err := http.Get("http://" + greedy + "/stream")
+	if err != nil {
+		t.Fatal(err)
+	}
+	servicetest.Status(servicetest.Send(t, greedy, get("/stream")))
+	if status := servicetest.Status(servicetest.Send(t, other, get("/"))); status != http.StatusOK {
+		t.Fatalf("another client gets status %d", status)
+	}
+	if body, _ := io.ReadAll(oldest.Body); !strings.Contains(string(body), "limit for requests and stopped") {
+		t.Errorf("the oldest stream ends with %q", body)
+	}
+}
+
+func TestStalledLargeBodiesMakeRoom(t *testing.T) {
+	t.Parallel()
+	s, handler := newServer(t, 8), hosted(t, waitOrRespond)
+	greedy, other := servicetest.Listen(t, s, handler, "10.0.0.1"), servicetest.Listen(t, s, handler, "10.0.0.2")
+	post := func(size, sent int) string {
+		return fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n", size) +
+			strings.Repeat(" ", sent)
+	}
+	stopped := make(chan int, 4)
+	for range 4 {
+		conn := servicetest.Send(t, greedy, post(1<<20, 70_000))
+		go func() { stopped <- servicetest.Status(conn) }()
+	}
+	for len(stopped) == 0 { // The first attempts may come before the stalled bodies have taken all memory.
+		conn := servicetest.Send(t, other, post(300_000, 300_000))
+		if status := servicetest.Status(conn); status != http.StatusOK {
+			t.Fatalf("another client gets status %d", status)
+		}
+		conn.Close()
+	}
+	if status := <-stopped; status != http.StatusTooManyRequests {
+		t.Errorf("the stalled sender gets status %d", status)
+	}
+}
+
+func TestOnlyStreamsOutliveTheTimeout(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		handler, bodies := hosted(t, waitOrRespond), make(chan string, 2)
+		for _, path := range []string{"/wait", "/stream"} {
+			go func() {
+				w := httptest.NewRecorder()
+				handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
+				bodies <- w.Body.String()
+			}()
+		}
+		time.Sleep(2 * service.Timeout)
+		if len(bodies) != 1 || !strings.Contains(<-bodies, "took longer than 30s") {
+			t.Error("want exactly one request to end, with a timeout error")
+		}
+	})
+}
+
+func TestUnfinishedHeadersShareALimit(t *testing.T) {
+	s := newServer(t, 100)
+	port := servicetest.Listen(t, s, http.NotFoundHandler(), "10.0.0.1")
+	closed := make(chan int, 14)
+	for range cap(closed) { // Each counts as 5.3 MB.
+		conn := servicetest.Send(t, port, "GET / HTTP/1.1\r\nHost: x\r\n"+strings.Repeat("a:\n", 50_000))
+		go func() { closed <- servicetest.Status(conn) }()
+	}
+	<-closed
+	if s.Stats.Counts()[fair.Error{Resource: "large headers", Revoked: true}] == 0 {
+		t.Errorf("counts %v", s.Stats.Counts())
+	}
+	if status := servicetest.Status(servicetest.Send(t, port, get("/?"+strings.Repeat("x", 200_000)))); status != 404 {
+		t.Errorf("a request with a long cursor gets status %d", status)
+	}
+}
+
+func TestUnreadResponsesShareALimit(t *testing.T) {
+	s, large, ended := newServer(t, 100), make([]byte, 100<<20), make(chan struct{}, 3)
+	port := servicetest.Listen(t, s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Write(large)
+		ended <- struct{}{}
+	}), "10.0.0.1")
+	for range cap(ended) {
+		servicetest.Send(t, port, get("/"))
+	}
+	<-ended
+	if s.Stats.Counts()[fair.Error{Resource: "large responses", Revoked: true}] != 1 {
+		t.Errorf("counts %v", s.Stats.Counts())
+	}
+}
+
+func TestNoRouteOfTheNodeLetsOneClientLockOthersOut(t *testing.T) {
+	node := servicetest.Start(t, service.Services{}, 1, "moldau.http.pprof=true")[0]
+	servicetest.Attack(t, node.Handler(), "/metrics", []string{
+		"GET /", "GET /healthz", "GET /readyz", "GET /metrics", "GET /debug/pprof/", "GET /debug/pprof/symbol",
+	})
+}
+
+func TestMonitoringMayUseAnyHostName(t *testing.T) {
+	handler := servicetest.Start(t, service.Services{}, 1)[0].Handler()
+	for agent, host := range map[string]string{
+		"Prometheus/3.5.0": "kafka-0.kafka.prod.svc.cluster.local", "kube-probe/1.33": "10.1.2.3",
+		"curl/8.5.0": "kafka", "Mozilla/5.0": "localhost",
+	} {
+		for _, path := range []string{"/metrics", "/healthz"} {
+			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://"+host+":9080"+path, nil)
+			r.Header.Set("User-Agent", agent)
+			if handler.ServeHTTP(w, r); w.Code != http.StatusOK {
+				t.Errorf("%s of %s at %s: %s", path, agent, host, w.Body)
+			}
+		}
+	}
+}
+
+// stalledWriter is a client that stops reading until the test ends.
+type stalledWriter struct {
+	http.ResponseWriter
+	stalled chan<- struct{}
+	end     <-chan struct{}
+}
+
+func (w stalledWriter) Write([]byte) (int, error) {
+	select {
+	case w.stalled <- struct{}{}:
+		<-w.end
+	case <-w.end:
+	}
+	return 0, io.ErrClosedPipe
+}
+
+func TestSlowScrapeDoesNotBlockOthers(t *testing.T) {
+	handler, stalled := servicetest.Start(t, service.Services{}, 1)[0].Handler(), make(chan struct{})
+	scrape := func(w http.ResponseWriter) {
+		handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	}
+	go scrape(stalledWriter{httptest.NewRecorder(), stalled, t.Context().Done()})
+	<-stalled
+	w := httptest.NewRecorder()
+	if scrape(w); w.Code != http.StatusOK {
+		t.Error(w.Body)
+	}
+}

@@ -1,0 +1,297 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"moldau.dev/moldau/internal/base/fair"
+	moldausasl "moldau.dev/moldau/internal/security/sasl"
+)
+
+const (
+	// maxIdentities bounds the users, each counted once per address, that are remembered.
+	maxIdentities = 4096
+	// maxLogins bounds the logins under way: SCRAM makes its client compute for milliseconds.
+	maxLogins = 8
+)
+
+var errCredentials = Errorf(40101, "The cluster does not take these credentials: check name and password, or get a new token")
+
+var errTokenExpired = Errorf(40101, "The bearer token has expired: get a new one from the identity provider")
+
+// credentials are a user with a password, a token, or nothing.
+type credentials struct{ user, password, token string }
+
+// mechanisms gives those of the enabled ones that the credentials fit, the safest first.
+func (c credentials) mechanisms(enabled []string) []sasl.Mechanism {
+	all := []sasl.Mechanism{oauth.Auth{Token: c.token}.AsMechanism()}
+	if c.token == "" {
+		salted := scram.Auth{User: c.user, Pass: c.password}
+		all = []sasl.Mechanism{salted.AsSha512Mechanism(), salted.AsSha256Mechanism(), plain.Auth{User: c.user, Pass: c.password}.AsMechanism()}
+	}
+	return slices.DeleteFunc(all, func(m sasl.Mechanism) bool { return !slices.Contains(enabled, m.Name()) })
+}
+
+// wellFormed refuses what could name one user here and another to the cluster: control characters
+// part the fields of SASL's messages.
+func (c credentials) wellFormed() bool {
+	return (c.token != "" || c.user != "" && c.password != "") && !strings.ContainsFunc(c.user+c.password+c.token, unicode.IsControl)
+}
+
+// principal returns the user that the credentials claim to be. It can be trusted once the cluster has accepted them.
+func (c credentials) principal(claim string) string {
+	if c.token == "" {
+		return "User:" + c.user
+	}
+	if name, _ := moldausasl.PeekToken(c.token, cmp.Or(claim, "sub")); name != "" {
+		return "User:" + name
+	}
+	return fmt.Sprintf("Token:%x", sha256.Sum256([]byte(c.token)))
+}
+
+// headerCredentials returns the credentials of the Authorization header. If it reports false, only a session cookie
+// can authenticate the request.
+func headerCredentials(r *http.Request) (c credentials, found bool) {
+	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+		return credentials{token: token}, true
+	}
+	c.user, c.password, found = r.BasicAuth()
+	return c, found
+}
+
+// identify finds who has sent a request. The caller releases the identity.
+func (h *Host) identify(r *http.Request) (*Identity, error) {
+	var c credentials
+	if len(h.cluster.Mechanisms) > 0 {
+		var found bool
+		if c, found = headerCredentials(r); !found {
+			return h.identifySession(r)
+		}
+	}
+	return h.identities.get(r.Context(), c, remoteAddr(r))
+}
+
+// identifySession is identify for a request with a session cookie. It ends a session whose credentials are refused.
+func (h *Host) identifySession(r *http.Request) (*Identity, error) {
+	c, found := h.sessions.credentials(r)
+	if !found {
+		return nil, ErrLogin
+	}
+	id, err := h.identities.get(r.Context(), c, remoteAddr(r))
+	if err != nil && AsError(err).Status() == http.StatusUnauthorized {
+		h.sessions.end(r)
+	}
+	return id, err
+}
+
+// identities remembers those whom the cluster has let in, so that not every request is a login.
+type identities struct {
+	host     *Host
+	logins   *fair.Pool
+	recheck  time.Duration
+	watchers sync.WaitGroup
+
+	mu  sync.Mutex // Guards all, and users and used of each.
+	all map[identityKey]*Identity
+}
+
+// identityKey has a hash of the credentials, so that the time of a look-up tells nothing of them.
+type identityKey struct {
+	hash [sha256.Size]byte
+	addr netip.Addr
+}
+
+// get gives the identity of credentials, held for the caller.
+func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*Identity, error) {
+	cluster := p.host.cluster
+	if len(cluster.Mechanisms) > 0 && !c.wellFormed() {
+		return nil, errCredentials
+	}
+	key := identityKey{sha256.Sum256([]byte(c.user + "\x00" + c.password + "\x00" + c.token)), addr}
+	if id := p.hold(key, nil); id != nil {
+		err := p.confirm(ctx, key, id)
+		if err == nil {
+			return id, nil
+		}
+		id.Release()
+		if !errors.Is(err, errCredentials) { // Otherwise another mechanism may still accept the password.
+			return nil, err
+		}
+	}
+	fresh := p.newIdentity(c, addr)
+	if len(cluster.Mechanisms) > 0 {
+		if err := p.login(ctx, fresh); err != nil {
+			fresh.end()
+			return nil, err
+		}
+	}
+	id := p.hold(key, fresh)
+	if id != fresh {
+		fresh.end()
+	}
+	if id == nil {
+		return nil, Errorf(http.StatusTooManyRequests, "This node serves %d users already: try again, or at another node", maxIdentities)
+	}
+	return id, nil
+}
+
+// newIdentity returns an identity that has not logged in yet. The caller must either pass it to
+// hold or cancel it with Identity.end.
+func (p *identities) newIdentity(c credentials, addr netip.Addr) *Identity {
+	cluster := p.host.cluster
+	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, wake: make(chan struct{}, 1)}
+	if len(cluster.Mechanisms) > 0 {
+		id.Principal = c.principal(cluster.SubjectClaim)
+		_, id.expires = moldausasl.PeekToken(c.token, "")
+	}
+	id.ctx, id.end = context.WithCancel(p.host.ctx)
+	id.options = slices.Concat(userDefaults(), cluster.User(id.ctx, id.Principal, addr))
+	return id
+}
+
+// login finds the mechanism by which the cluster knows a user.
+func (p *identities) login(ctx context.Context, id *Identity) error {
+	if id.expired() {
+		return errTokenExpired
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout*2/3)
+	defer cancel()
+	for _, m := range id.credentials.mechanisms(p.host.cluster.Mechanisms) {
+		id.mechanism = m.Name()
+		if err := p.verify(ctx, id, kgo.SASL(m)); !errors.Is(err, errCredentials) {
+			id.options = append(id.options, kgo.SASL(m))
+			return err
+		}
+	}
+	return errCredentials
+}
+
+// verify asks the cluster whether it accepts the credentials of an identity, and records the version of the password
+// if it does. A refusal is errCredentials or errTokenExpired.
+func (p *identities) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
+	turn, err := p.logins.Acquire(ctx, 1)
+	if err != nil {
+		return err
+	}
+	defer turn.Release()
+	version := id.passwordVersion() // Read it first, so that a change during the login is noticed afterwards.
+	err = p.try(ctx, id, opts...)
+	// The token may have expired meanwhile. A broker then accepts the login, because it allows for clock skew, but it
+	// closes the connection at the first request.
+	if id.expired() {
+		return errTokenExpired
+	}
+	if err == nil {
+		id.verified.Store(&version)
+	}
+	return err
+}
+
+// try logs in on a new connection.
+func (p *identities) try(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
+	ctx, cancel := context.WithTimeout(ctx, Timeout/2)
+	defer cancel()
+	client, err := id.NewClient(append(opts, kgo.WithContext(ctx))...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	err = client.Ping(ctx)
+	// A token is refused by a challenge, for which the client has no error of its own.
+	if errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) || err != nil && strings.Contains(err.Error(), "data in oauth response") {
+		return errCredentials
+	}
+	return err
+}
+
+// hold gives the identity of a key, which becomes fresh if there is none and room for one.
+func (p *identities) hold(key identityKey, fresh *Identity) *Identity {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	id := p.all[key]
+	if id == nil {
+		if fresh == nil || !p.makeRoomLocked() {
+			return nil
+		}
+		id, p.all[key] = fresh, fresh
+		p.watchers.Go(func() { p.watch(key, fresh) })
+	}
+	id.users++
+	return id
+}
+
+func (p *identities) makeRoomLocked() bool {
+	if p.all == nil {
+		p.all = map[identityKey]*Identity{}
+	}
+	for key, id := range p.all {
+		if len(p.all) < maxIdentities {
+			break
+		}
+		if id.users == 0 {
+			delete(p.all, key)
+			id.end()
+		}
+	}
+	return len(p.all) < maxIdentities
+}
+
+// watch runs until the identity is no longer used, its token expires, or the cluster refuses its credentials.
+func (p *identities) watch(key identityKey, id *Identity) {
+	var expiry <-chan time.Time
+	if !id.expires.IsZero() {
+		expiry = time.After(time.Until(id.expires))
+	}
+	_ = p.confirm(id.ctx, key, id) // PasswordsChanged did not see the identity while it was logging in.
+	for ticks := time.Tick(p.recheck); id.ctx.Err() == nil; {
+		select {
+		case <-id.ctx.Done():
+		case <-expiry:
+			p.revoke(key, id)
+		case <-id.wake:
+			_ = p.confirm(id.ctx, key, id) // If the cluster does not respond, the next tick tries again.
+		case <-ticks:
+			if id.credentials != (credentials{}) && errors.Is(p.try(id.ctx, id), errCredentials) {
+				p.revoke(key, id)
+			}
+			p.mu.Lock()
+			if p.all[key] == id && id.users == 0 && time.Since(id.used) > p.recheck {
+				delete(p.all, key)
+				id.end()
+			}
+			p.mu.Unlock()
+		}
+	}
+	id.retireProducer()
+	id.Client().Close() // Also for requests that have yet to ask for it.
+}
+
+// Hold keeps the identity beyond the request during which it is called, until Release.
+func (id *Identity) Hold() { id.use(1) }
+
+// Release ends a Hold.
+func (id *Identity) Release() { id.use(-1) }
+
+func (id *Identity) use(n int) {
+	id.host.identities.mu.Lock()
+	defer id.host.identities.mu.Unlock()
+	id.users += n
+	id.used = time.Now()
+}

@@ -1,0 +1,194 @@
+package service_test
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/oauth2"
+
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/ssl"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+// mirror tells who asks, and whether they may read the topic of the path; /wait does not end by itself.
+type mirror struct{}
+
+func (mirror) Close() {}
+
+func (mirror) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	switch id := service.Who(r); {
+	case id == nil:
+		fmt.Fprint(w, "nobody")
+	case r.URL.Path == "/wait":
+		service.NewStream(w).Flush()
+		<-r.Context().Done()
+	default:
+		fmt.Fprint(w, id.Principal, " ", id.Authorize(r.Context(), kmsg.ACLResourceTypeTopic, r.URL.Path[1:], kmsg.ACLOperationRead), id.Client().Ping(r.Context()))
+	}
+}
+
+func openMirror(*service.Host) (service.Handler, error) { return mirror{}, nil }
+
+// secured starts a broker with an open listener and, for clients, one of that protocol. It gives a browser that trusts it.
+func secured(t *testing.T, protocol string, settings ...string) (*servicetest.Node, browser) {
+	t.Helper()
+	authority, _ := ssl.NewAuthority("test", time.Hour)
+	own, _ := authority.Issue(ssl.Subject{Name: "node", Hosts: []string{"127.0.0.1"}}, time.Hour)
+	node := servicetest.Start(t, service.Services{Console: openMirror, REST: openMirror}, 1, append([]string{
+		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:" + protocol,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER", "connection.failed.authentication.delay.ms=0",
+		"listener.name.out.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+		"moldau.http.ssl.enable=true", "ssl.keystore.type=PEM", "ssl.keystore.key=" + string(own.PEM()), "ssl.keystore.certificate.chain=" + string(own.CertificatePEM()),
+	}, settings...)...)[0]
+	trust, err := ssl.Load(func(key string) string {
+		return map[string]string{"ssl.truststore.type": "PEM", "ssl.truststore.certificates": string(authority.CertificatePEM())}[key]
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	jar, _ := cookiejar.New(nil)
+	return node, browser{t, &http.Client{Jar: jar, Transport: &http.Transport{TLSClientConfig: trust.Client()}}}
+}
+
+type browser struct {
+	t *testing.T
+	*http.Client
+}
+
+func (b browser) want(method, url, body, want string, header ...string) http.Header {
+	b.t.Helper()
+	r, _ := http.NewRequest(method, url, strings.NewReader(body))
+	if header != nil {
+		r.Header.Set(header[0], header[1])
+	}
+	resp, err := b.Do(r)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if got, _ := io.ReadAll(resp.Body); !strings.Contains(string(got), want) {
+		b.t.Errorf("%s %s %s: %s, want %s", method, url, body, got, want)
+	}
+	return resp.Header
+}
+
+const alice = `{"user":"alice","password":"secret"}`
+
+func addAlice(t *testing.T, node *servicetest.Node) *kadm.Client {
+	t.Helper()
+	admin, _ := kadm.NewOptClient(kgo.SeedBrokers(node.Kafka))
+	t.Cleanup(admin.Close)
+	if _, err := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"}}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").AllowHosts().Topics("hers").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral)); err != nil {
+		t.Fatal(err)
+	}
+	return admin
+}
+
+func TestSessionOfAPassword(t *testing.T) {
+	node, b := secured(t, "SASL_SSL", "moldau.http.allowed.origins=*")
+	addAlice(t, node)
+	b.want("GET", node.Console+"/t", "", "nobody")
+	b.want("POST", node.Console+"/t", "", "40101")
+	b.want("GET", node.REST+"/t", "", "40101")
+	b.want("POST", node.Console+"/session", `{"user":"alice","password":"wrong"}`, "40101")
+	b.want("POST", node.Console+"/session", `{}`, "40101")
+	b.want("POST", node.Console+"/session", alice, "40304", "Origin", "https://evil.test")
+	cookie := b.want("POST", node.Console+"/session", alice, `"principal":"User:alice"`).Get("Set-Cookie")
+	if !strings.HasSuffix(cookie, "HttpOnly; Secure; SameSite=Strict") {
+		t.Error(cookie)
+	}
+	b.want("GET", node.Console+"/rest/hers", "", "User:alice <nil> <nil>")
+	b.want("GET", node.Console+"/rest/hers", "", "40101", "Origin", "https://evil.test")
+	b.want("GET", node.Console+"/other", "",
+		"moldau acls allow User:alice read --topic other -b "+node.Addr("OUT").String())
+	b.want("DELETE", node.Console+"/session", "", `"principal":""`)
+	b.want("GET", node.Console+"/t", "", "nobody", "Cookie", cookie)
+}
+
+func TestNoWayAroundCertificates(t *testing.T) {
+	node, b := secured(t, "SSL", "ssl.client.auth=required")
+	b.want("GET", node.REST+"/t", "", "40305")
+	b.want("GET", node.Console+"/metrics", "", "go_goroutines")
+}
+
+func TestApartFromABrokerADeletedUserIsThrownOut(t *testing.T) {
+	node, b := secured(t, "SASL_PLAINTEXT")
+	admin := addAlice(t, node)
+	host := service.NewHost(service.Options{Config: config.HTTP{MaxRequestBytes: 1000}, Services: service.Services{Console: openMirror}, Recheck: 50 * time.Millisecond, Cluster: service.Cluster{
+		Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"},
+		User: func(context.Context, string, netip.Addr) []kgo.Opt {
+			return []kgo.Opt{kgo.SeedBrokers(node.Addr("OUT").String())}
+		},
+	}})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(service.Console, w, r) }))
+	defer server.Close()
+	defer host.Close()
+	b.want("POST", server.URL+"/session", alice, "User:alice")
+	b.want("GET", server.URL+"/hers", "", "User:alice <nil>")
+	b.want("GET", server.URL+"/other", "", "lacks the ACL READ on topic other")
+	stream, err := b.Get(server.URL + "/wait")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := admin.AlterUserSCRAMs(t.Context(), []kadm.DeleteSCRAM{{User: "alice", Mechanism: kadm.ScramSha256}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	io.Copy(io.Discard, stream.Body)
+	b.want("GET", server.URL+"/hers", "", "nobody")
+}
+
+func TestOpenIDConnect(t *testing.T) {
+	token := func(user string, lifetime time.Duration) string {
+		part := base64.RawURLEncoding.EncodeToString
+		return part([]byte(`{"alg":"none"}`)) + "." + part(fmt.Appendf(nil, `{"sub":%q,"exp":%d}`, user, time.Now().Add(lifetime).Unix())) + "."
+	}
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch self := "http://" + r.Host; {
+		case r.URL.Path == "/authorize": // The code is the challenge, so that nothing has to be kept.
+			http.Redirect(w, r, r.FormValue("redirect_uri")+"?state="+r.FormValue("state")+"&code="+r.FormValue("code_challenge"), http.StatusFound)
+		case r.FormValue("code") == oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")):
+			service.WriteJSON(w, 200, map[string]any{"access_token": token("first", time.Hour), "expires_in": 1, "refresh_token": "r"})
+		case r.FormValue("refresh_token") == "r":
+			service.WriteJSON(w, 200, map[string]any{"access_token": token("renewed", time.Hour)})
+		default:
+			service.WriteJSON(w, 200, map[string]any{"issuer": self, "authorization_endpoint": self + "/authorize", "token_endpoint": self + "/token"})
+		}
+	}))
+	defer provider.Close()
+	node, b := secured(t, "SASL_SSL", "moldau.http.oidc.issuer="+provider.URL)
+	b.want("GET", node.REST+"/t", "", "User:job ", "Authorization", "Bearer "+token("job", time.Hour))
+	b.want("GET", node.REST+"/t", "", "40101", "Authorization", "Bearer "+token("job", -time.Hour))
+	b.want("GET", node.Console+"/session/oidc?code=planted&state=", "", "not begun in this browser")
+	b.want("GET", node.Console+"/session/oidc", "", "Continue")
+	b.want("GET", node.Console+"/session", "", `{"principal":"User:renewed","password":true,"oidc":true`)
+}
+
+func TestForeignRegistryGetsTheUsersCredentials(t *testing.T) {
+	foreign := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		user, _, _ := r.BasicAuth()
+		fmt.Fprint(w, user, r.RequestURI, r.Cookies())
+	}))
+	defer foreign.Close()
+	node, b := secured(t, "SASL_SSL", "moldau.registry.url="+foreign.URL+"/sr/")
+	addAlice(t, node)
+	b.want("POST", node.Console+"/session", alice, "User:alice")
+	b.want("GET", node.Console+"/registry/subjects/a%2Fb?x=1", "", "alice/sr/subjects/a%2Fb?x=1[]")
+}

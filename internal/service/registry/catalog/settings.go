@@ -1,0 +1,217 @@
+package catalog
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/internal/base/jackson"
+	"moldau.dev/moldau/internal/schema"
+)
+
+// Config is that of a subject or context. A field that is zero is not set.
+type Config struct {
+	Alias              Subject       `json:"alias,omitempty"`
+	AliasForDEKs       string        `json:"aliasForDeks,omitempty"`
+	Normalize          *bool         `json:"normalize,omitempty"`
+	ValidateFields     *bool         `json:"validateFields,omitempty"`
+	ValidateNewSchemas *bool         `json:"validateNewSchemas,omitempty"`
+	ValidateRules      *bool         `json:"validateRules,omitempty"`
+	Level              Level         `json:"compatibilityLevel,omitempty"`
+	Policy             schema.Policy `json:"compatibilityPolicy,omitempty"`
+	// Group names a property: only versions that have the same value for it are compared.
+	Group            string    `json:"compatibilityGroup,omitempty"`
+	DefaultMetadata  *Metadata `json:"defaultMetadata,omitempty"`
+	OverrideMetadata *Metadata `json:"overrideMetadata,omitempty"`
+	DefaultRuleSet   *RuleSet  `json:"defaultRuleSet,omitempty"`
+	OverrideRuleSet  *RuleSet  `json:"overrideRuleSet,omitempty"`
+}
+
+// Level says who must be able to read whom: BACKWARD, the new version the old; FORWARD; FULL; NONE.
+// With _TRANSITIVE the old one is every earlier version, not just the latest.
+type Level string
+
+var levels = []Level{"BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"}
+
+// Mode says what may be written.
+type Mode string
+
+// The modes.
+const (
+	ReadWrite Mode = "READWRITE"
+	ReadOnly  Mode = "READONLY"
+	// ReadOnlyOverride, on a context, holds whatever its subjects say.
+	ReadOnlyOverride Mode = "READONLY_OVERRIDE"
+	// Import takes schemas with their ids and versions, and does not compare them.
+	Import Mode = "IMPORT"
+)
+
+func isTrue(b *bool) bool { return b != nil && *b }
+
+// Config gives what holds for a subject or context: each field from the nearest scope that sets it.
+func (s *State) Config(subject Subject) Config {
+	c := Config{Level: "BACKWARD"}
+	for _, scope := range slices.Backward(subject.scopes()) {
+		from, to := reflect.ValueOf(s.configs[scope]), reflect.ValueOf(&c).Elem()
+		for i := range from.NumField() {
+			if !from.Field(i).IsZero() {
+				to.Field(i).Set(from.Field(i))
+			}
+		}
+	}
+	c.Alias = s.configs[subject].Alias
+	return c
+}
+
+// OwnConfig gives what is set on the subject itself, and the level that holds; or NoOwnConfig.
+func (s *State) OwnConfig(subject Subject) (Config, error) {
+	c, ok := s.configs[subject]
+	if !ok && subject != "" {
+		return c, Errorf(NoOwnConfig, "Subject '%s' does not have subject-level compatibility configured", subject)
+	}
+	c.Level = s.Config(subject).Level
+	return c, nil
+}
+
+// Unalias gives the subject that this one is another name for, or itself. An alias is followed once.
+func (s *State) Unalias(subject Subject) Subject {
+	if alias := s.configs[subject].Alias; alias != "" && subject.Name() != "" {
+		return alias.In(subject.Context())
+	}
+	return subject
+}
+
+// Aliases gives the other names of subjects, in order, as far as these have the prefix.
+func (s *State) Aliases(prefix Subject) map[Subject][]Subject {
+	aliases := map[Subject][]Subject{}
+	for _, alias := range slices.Sorted(maps.Keys(s.configs)) {
+		if subject := s.Unalias(alias); subject != alias && alias.hasPrefix(prefix) {
+			aliases[subject] = append(aliases[subject], alias)
+		}
+	}
+	return aliases
+}
+
+// Configure sets the fields that changes has, by their names in JSON, and unsets those that are
+// null. The level is called compatibility here.
+func (v *View) Configure(subject Subject, changes map[string]json.RawMessage) error {
+	var (
+		fields map[string]json.RawMessage
+		c      Config
+	)
+	_ = json.Unmarshal(marshal(v.configs[subject]), &fields) // It has just been written.
+	maps.Copy(fields, changes)
+	if level, ok := changes["compatibility"]; ok {
+		fields["compatibilityLevel"] = level
+	}
+	err := jackson.Unmarshal(marshal(fields), &c)
+	c.Level, c.Policy = Level(strings.ToUpper(string(c.Level))), schema.Policy(strings.ToUpper(string(c.Policy)))
+	switch {
+	case err != nil:
+		return Errorf(InvalidConfig, "Invalid configuration: %v", err)
+	case c.Level != "" && !slices.Contains(levels, c.Level):
+		return Errorf(InvalidConfig, "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive")
+	case !slices.Contains([]schema.Policy{"", schema.Strict, schema.Lenient}, c.Policy):
+		return Errorf(InvalidConfig, "Invalid compatibility policy %.40q: it is STRICT or LENIENT", c.Policy)
+	}
+	if err := cmp.Or(c.DefaultRuleSet.check(), c.OverrideRuleSet.check(), v.writable(subject), v.admit(subject)); err != nil {
+		return err
+	}
+	v.put(key{Type: configKey, Subject: subject}, value{Subject: subject, Config: c})
+	return nil
+}
+
+// DeleteConfig removes a subject's own config, and gives it.
+func (v *View) DeleteConfig(subject Subject) (Config, error) {
+	c, err := v.OwnConfig(subject)
+	if err != nil {
+		return c, noSubject(subject)
+	}
+	v.unset(configKey, subject)
+	return c, v.writable(subject)
+}
+
+func (v *View) unset(keyType string, subject Subject) {
+	if k := (key{Type: keyType, Subject: subject}); v.has(k) {
+		v.put(k, nil)
+	}
+}
+
+// Mode gives the mode that holds for a subject or context.
+func (s *State) Mode(subject Subject) Mode {
+	mode := ReadWrite
+	for _, scope := range slices.Backward(subject.scopes()) {
+		if mode != ReadOnlyOverride {
+			mode = cmp.Or(s.modes[scope], mode)
+		}
+	}
+	return mode
+}
+
+// OwnMode is Mode for a subject that has one of its own; else NoOwnMode.
+func (s *State) OwnMode(subject Subject) (Mode, error) {
+	if s.modes[subject] == "" && subject != "" {
+		return "", Errorf(NoOwnMode, "Subject '%s' does not have subject-level mode configured", subject)
+	}
+	return s.Mode(subject), nil
+}
+
+func (s *State) writable(subject Subject) error {
+	if mode := s.Mode(subject); mode == ReadOnly || mode == ReadOnlyOverride {
+		return Errorf(NotPermitted, "Subject %s is in read-only mode: set the mode to READWRITE first", cmp.Or(subject, ":.:"))
+	}
+	return nil
+}
+
+// SetMode sets the mode of a subject or context.
+func (v *View) SetMode(subject Subject, mode Mode) error {
+	if modes := []Mode{ReadWrite, ReadOnly, ReadOnlyOverride, Import}; !slices.Contains(modes, mode) {
+		return Errorf(InvalidMode, "Invalid mode %.40q: it is one of %v", mode, modes)
+	}
+	v.put(key{Type: modeKey, Subject: subject}, value{Subject: subject, Mode: mode})
+	if v.modes[subject] != "" {
+		return nil // Also in a full registry, or nothing could be deleted.
+	}
+	return v.admit(subject)
+}
+
+// ClearForImport removes the soft-deleted versions of a subject or context for good. It must have no others.
+func (v *View) ClearForImport(scope Subject) error {
+	for _, version := range v.coveredBy(scope) {
+		if !version.Deleted {
+			return Errorf(NotPermitted, "Cannot import since found existing subjects: delete them, or add force=true")
+		}
+		v.purge(version)
+	}
+	for _, from := range v.coveredBy(global) {
+		for _, r := range from.References {
+			if to := r.Subject.In(from.Subject.Context()); scope.covers(to) && !scope.covers(from.Subject) {
+				return stillReferenced(to, from)
+			}
+		}
+	}
+	return nil
+}
+
+// DeleteMode removes a subject's own mode, and gives it.
+func (v *View) DeleteMode(subject Subject) (Mode, error) {
+	mode, err := v.OwnMode(subject)
+	if err != nil {
+		return "", noSubject(subject)
+	}
+	v.unset(modeKey, subject)
+	return mode, nil
+}
+
+// DeleteModes removes the modes of a context and of all its subjects, and gives that of the context.
+func (v *View) DeleteModes(context Subject) Mode {
+	for _, subject := range slices.Sorted(maps.Keys(v.modes)) {
+		if context.covers(subject) {
+			v.unset(modeKey, subject)
+		}
+	}
+	return v.Mode(context)
+}

@@ -1,0 +1,227 @@
+package catalog
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"moldau.dev/moldau/internal/base/jackson"
+	"moldau.dev/moldau/internal/schema"
+)
+
+// State is what the records of _schemas say. It is immutable, and its zero value is the empty topic.
+//
+// States share their slices: one that follows may append to them, and copies them for all else.
+type State struct {
+	// subjects has the versions in ascending order, the soft-deleted ones too.
+	subjects map[Subject][]*Version
+	ids      map[contextID][]key
+	guids    map[schema.GUID][]key
+	// highestIDs never falls.
+	highestIDs map[string]int32
+	contexts   map[string]bool
+	configs    map[Subject]Config
+	modes      map[Subject]Mode
+	// spellings has the key bytes that hold a value in the topic, unless these are just the usual
+	// ones of a key that exists. Those of a key that was removed under other bytes are orphans:
+	// compaction would bring their value back.
+	spellings map[key][]string
+	// size estimates the memory of versions and configs, in bytes.
+	size int
+}
+
+type contextID struct {
+	context string
+	id      int32
+}
+
+// entrySize is about what an entry takes in memory beside the bytes of its record.
+const entrySize = 600
+
+// Replay gives the state after the records, which it does not keep. Those that cannot be read are
+// passed over, as Confluent's registry does, and told. It copies the state's maps, so give it many
+// at once; and call it at most once on each state.
+func (s *State) Replay(records []Record) (_ *State, skipped []error) {
+	next := &State{
+		subjects: clone(s.subjects), ids: clone(s.ids), guids: clone(s.guids), highestIDs: clone(s.highestIDs), contexts: clone(s.contexts),
+		configs: clone(s.configs), modes: clone(s.modes), spellings: clone(s.spellings), size: s.size,
+	}
+	for _, r := range records {
+		if err := next.replay(r); err != nil {
+			skipped = append(skipped, fmt.Errorf("record with the key %.200q: %w", r.Key, err))
+		}
+	}
+	return next, skipped
+}
+
+func clone[K comparable, V any](m map[K]V) map[K]V {
+	if m == nil {
+		return map[K]V{}
+	}
+	return maps.Clone(m)
+}
+
+func (s *State) replay(r Record) error {
+	var k key
+	if err := json.Unmarshal(r.Key, &k); err != nil {
+		return err
+	}
+	if k.Type == schemaKey {
+		return s.replayVersion(k, r)
+	}
+	var v value
+	present := r.Value != nil
+	if err := jackson.Unmarshal(r.Value, &v); err != nil && present {
+		return err
+	}
+	switch k.Type {
+	case configKey:
+		s.size += len(marshal(v.Config)) - len(marshal(s.configs[k.Subject]))
+		s.noteSpelling(k, r, store(s.configs, k.Subject, v.Config, present))
+	case modeKey:
+		s.noteSpelling(k, r, store(s.modes, k.Subject, v.Mode, present))
+	case contextKey:
+		s.noteSpelling(k, r, store(s.contexts, k.Context, true, present))
+	case deleteSubjectKey:
+		s.softDelete(k.Subject, v.Version)
+	case clearSubjectKey:
+		for _, version := range s.coveredBy(k.Subject) {
+			if present && version.Deleted {
+				s.remove(version)
+				s.noteSpelling(version.key(), Record{}, true)
+			}
+		}
+	case noopKey:
+		for context, id := range v.HighestIDs {
+			s.highestIDs[context] = max(s.highestIDs[context], id)
+		}
+	}
+	return nil
+}
+
+// store sets or removes an entry, and tells whether there was one.
+func store[K comparable, V any](m map[K]V, k K, v V, present bool) (existed bool) {
+	if _, existed = m[k]; present {
+		m[k] = v
+	} else {
+		delete(m, k)
+	}
+	return existed
+}
+
+func (s *State) noteSpelling(k key, r Record, existed bool) {
+	usual, spellings := k.bytes(), s.spellings[k]
+	if spellings == nil && bytes.Equal(r.Key, usual) {
+		return
+	}
+	if spellings == nil && existed {
+		spellings = []string{string(usual)}
+	}
+	if spellings = without(spellings, string(r.Key)); r.Value != nil {
+		spellings = append(spellings, string(r.Key))
+	}
+	store(s.spellings, k, spellings, len(spellings) > 0)
+}
+
+func (s *State) has(k key) (exists bool) {
+	switch k.Type {
+	case configKey:
+		_, exists = s.configs[k.Subject]
+	case modeKey:
+		_, exists = s.modes[k.Subject]
+	case contextKey:
+		exists = s.contexts[k.Context]
+	default:
+		exists = s.at(k) != nil
+	}
+	return exists
+}
+
+func without[T comparable](list []T, item T) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(other T) bool { return other == item })
+}
+
+func (s *State) replayVersion(k key, r Record) error {
+	v := &Version{TimestampMs: r.TimestampMs, size: len(r.Value)}
+	if err := jackson.Unmarshal(r.Value, v); err != nil && r.Value != nil {
+		return err
+	}
+	old := s.at(k)
+	if old != nil {
+		s.remove(old)
+	}
+	if s.noteSpelling(k, r, old != nil); r.Value == nil {
+		return nil
+	}
+	v.Subject, v.Version, v.GUID = k.Subject, k.Version, v.guid()
+	copy(v.GUID[:], v.MD5)
+	if v.Type == schema.Avro {
+		v.Type = ""
+	}
+	versions, id := s.subjects[v.Subject], contextID{v.Subject.Context(), v.ID}
+	i, _ := search(versions, v.Version)
+	if i < len(versions) {
+		versions = slices.Clone(versions)
+	}
+	s.subjects[v.Subject] = slices.Insert(versions, i, v)
+	s.ids[id], s.guids[v.GUID] = append(s.ids[id], v.key()), append(s.guids[v.GUID], v.key())
+	s.highestIDs[id.context] = max(s.highestIDs[id.context], v.ID)
+	s.size += v.size + entrySize
+	return nil
+}
+
+func (s *State) remove(v *Version) {
+	unlist(s.subjects, v.Subject, v)
+	unlist(s.ids, contextID{v.Subject.Context(), v.ID}, v.key())
+	unlist(s.guids, v.GUID, v.key())
+	s.size -= v.size + entrySize
+}
+
+func unlist[K, V comparable](m map[K][]V, k K, item V) {
+	rest := without(m[k], item)
+	store(m, k, rest, len(rest) > 0)
+}
+
+func (s *State) softDelete(subject Subject, upTo int32) {
+	versions := slices.Clone(s.subjects[subject])
+	for i, v := range versions {
+		if v.Version <= upTo {
+			versions[i] = v.asDeleted()
+		}
+	}
+	store(s.subjects, subject, versions, len(versions) > 0)
+}
+
+func (v *Version) asDeleted() *Version {
+	deleted := *v
+	deleted.Deleted = true
+	return &deleted
+}
+
+func search(versions []*Version, number int32) (int, bool) {
+	return slices.BinarySearchFunc(versions, number, func(v *Version, number int32) int { return cmp.Compare(v.Version, number) })
+}
+
+func (s *State) at(k key) *Version {
+	versions := s.subjects[k.Subject]
+	if i, found := search(versions, k.Version); found {
+		return versions[i]
+	}
+	return nil
+}
+
+// coveredBy gives the versions of a subject, or of all in a context.
+func (s *State) coveredBy(scope Subject) (versions []*Version) {
+	if scope.Name() != "" {
+		return s.subjects[scope]
+	}
+	for _, subject := range slices.Sorted(maps.Keys(s.subjects)) {
+		if scope.covers(subject) {
+			versions = append(versions, s.subjects[subject]...)
+		}
+	}
+	return versions
+}

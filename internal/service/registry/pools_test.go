@@ -1,0 +1,100 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/registry/catalog"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+// startOpened starts a node. It returns the URL of its registry, and a channel that gets the registry after the first
+// request.
+func startOpened(t *testing.T, settings ...string) (string, <-chan *registry) {
+	opened := make(chan *registry, 1)
+	open := func(host *service.Host) (service.Handler, error) {
+		handler, err := Open(host)
+		opened <- handler.(*registry)
+		return handler, err
+	}
+	t.Parallel()
+	return servicetest.Start(t, service.Services{Registry: open}, 1, settings...)[0].Registry, opened
+}
+
+// writeOvertaken writes for a call whose first decision another write has made stale.
+func writeOvertaken(t *testing.T, r *registry, handle func(*call) (any, error)) (any, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
+	defer cancel()
+	c := &call{ctx: ctx, route: &route{needs: none, handle: handle}}
+	return r.write(c, outcome{base: &snapshot{State: new(catalog.State)}, records: make([]catalog.Record, 1)})
+}
+
+func TestBusyPoolsDoNotStarveAWriteThatWasOvertaken(t *testing.T) {
+	base, opened := startOpened(t)
+	expect(t, ask(base, `PUT /config {"compatibility":"FULL"}`), "200")
+	r := <-opened
+	defer must(r.working.Acquire(t.Context(), math.MaxInt64)).Release()
+	if _, err := writeOvertaken(t, r, func(c *call) (any, error) { return nil, c.work() }); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestASlowDecisionIsRepeatedWhileOthersCanWrite(t *testing.T) {
+	base, opened := startOpened(t)
+	expect(t, ask(base, `PUT /config {"compatibility":"FULL"}`), "200")
+	r, decisions := <-opened, 0
+	_, err := writeOvertaken(t, r, func(c *call) (any, error) {
+		if decisions++; decisions == 1 {
+			await(t, "the end of the turn", func() bool { return c.work() != nil })
+			return nil, errors.New("a handler may report the end of its turn as another error")
+		}
+		writing, err := r.writing.TryAcquire(fair.Client{}, 1)
+		if writing.Release(); err != nil {
+			return nil, err
+		}
+		c.body = []byte(`{"compatibility":"NONE"}`)
+		return c.setConfig()
+	})
+	if err != nil || decisions != 2 {
+		t.Errorf("%d decisions: %v", decisions, err)
+	}
+	expect(t, ask(base, "GET /config"), "NONE")
+}
+
+func TestInspectParsesOnlyInItsTurn(t *testing.T) {
+	base, opened := startOpened(t)
+	for _, name := range []string{"A", "B"} {
+		text := fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, name)
+		expect(t, ask(base, fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, name, text)), "200")
+	}
+	r := <-opened
+	r.parsed.mu.Lock()
+	clear(r.parsed.schemas)
+	r.parsed.mu.Unlock()
+	inspect := func(timeout time.Duration, id byte) (service.Findings, error) {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		batch := record.NewBuilder(record.NewOptions(0))
+		batch.Append(0, nil, []byte{0, 0, 0, 0, id, 'x'})
+		rules := &config.SchemaValidation{ChecksValues: true, ValueSubject: config.RecordNameStrategy}
+		return r.Inspect(ctx, "t", rules, batch.Build())
+	}
+	if found, err := inspect(time.Minute, 1); found.Count != 0 || err != nil {
+		t.Errorf("with a free pool: %v, %v", found, err)
+	}
+	defer must(r.working.Acquire(t.Context(), math.MaxInt64)).Release()
+	if found, err := inspect(time.Minute, 1); found.Count != 0 || err != nil {
+		t.Errorf("a cached schema needs no turn: %v, %v", found, err)
+	}
+	if found, err := inspect(10*time.Millisecond, 2); found.Count != 0 || err == nil {
+		t.Errorf("a schema that was not parsed must give an error and no findings: %v, %v", found, err)
+	}
+}

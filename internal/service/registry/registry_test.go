@@ -1,0 +1,310 @@
+package registry
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/registry/catalog"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func start(t *testing.T, n int, settings ...string) []*servicetest.Node {
+	t.Parallel()
+	return servicetest.Start(t, service.Services{Registry: Open}, n, settings...)
+}
+
+func connect(t *testing.T, n *servicetest.Node, opts ...kgo.Opt) *kgo.Client {
+	client := must(kgo.NewClient(append(opts, kgo.SeedBrokers(n.Kafka))...))
+	t.Cleanup(client.Close)
+	return client
+}
+
+// ask sends "METHOD /path body", after "8 " as a client of version 8. In the body, a string may stand in backquotes.
+func ask(base, line string) string {
+	line, modern := strings.CutPrefix(strings.TrimSpace(line), "8 ")
+	words := append(strings.SplitN(line, " ", 3), "")
+	parts := strings.Split(words[2], "`")
+	for i := 1; i < len(parts); i += 2 {
+		parts[i] = string(schema.AppendQuoted(nil, parts[i]))
+	}
+	req := must(http.NewRequest(words[0], base+words[1], strings.NewReader(strings.Join(parts, ""))))
+	req.Header.Set("Confluent-Accept-Unknown-Properties", fmt.Sprint(modern))
+	resp := must(http.DefaultClient.Do(req))
+	defer resp.Body.Close()
+	return strings.TrimSpace(fmt.Sprintf("%d %s", resp.StatusCode, timestamps.ReplaceAll(must(io.ReadAll(resp.Body)), []byte(`"ts":0`))))
+}
+
+var timestamps = regexp.MustCompile(`"ts":\d+`)
+
+func expect(t *testing.T, got, part string) {
+	t.Helper()
+	if !strings.Contains(got, part) {
+		t.Errorf("got %.1000s\nwant %s in it", got, part)
+	}
+}
+
+func await(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("waited in vain for", what)
+		}
+	}
+}
+
+func TestAPI(t *testing.T) {
+	node := start(t, 1)[0]
+	datadriven.RunTest(t, "testdata/api", func(_ *testing.T, d *datadriven.TestData) (answers string) {
+		for line := range strings.Lines(d.Input) {
+			answers += ask(node.Registry, line) + "\n"
+		}
+		return answers
+	})
+	expect(t, ask(node.Registry, "POST /subjects/large/versions {\"schema\":`{\"type\":\"int\",\"a\":\""+strings.Repeat("a", 1100_000)+"\"}`}"), "raise its max.message.bytes")
+}
+
+func TestEveryRouteIsDocumented(t *testing.T) {
+	page := string(must(os.ReadFile("../../../docs/compat/registry.md")))
+	for _, r := range routes() {
+		if name := "`" + r.method + " /" + strings.Join(r.path, "/") + "`"; !strings.Contains(page, name) {
+			t.Error(name, "is missing")
+		}
+	}
+}
+
+// A registry that has been paused between deciding and sending must not get its records in.
+func TestTheLeaderTakesOneBatchForEachOffset(t *testing.T) {
+	s, ctx := newStore(connect(t, start(t, 1)[0]), slog.New(slog.DiscardHandler)), t.Context()
+	mode := func(m string) catalog.Record {
+		return catalog.Record{Key: []byte(`{"keytype":"MODE","magic":0}`), Value: []byte(`{"mode":"` + m + `"}`)}
+	}
+	var stale *snapshot
+	await(t, "the first write", func() bool {
+		stale = must(s.catchUp(ctx))
+		return must(s.append(ctx, stale, []catalog.Record{mode("IMPORT")}))
+	})
+	for range 10 { // More than the batches that a leader remembers of one producer.
+		must(s.append(ctx, must(s.catchUp(ctx)), []catalog.Record{mode("READWRITE")}))
+	}
+	for _, late := range [][]catalog.Record{{mode("READONLY")}, {mode("READONLY"), mode("READONLY")}} {
+		if err := stale.offer(ctx, stale.end, late); err != nil || must(s.append(ctx, stale, late)) {
+			t.Errorf("a late batch counts as appended: %v", err)
+		}
+	}
+	if at := must(s.catchUp(ctx)); at.end != 11 || at.Mode("") != catalog.ReadWrite {
+		t.Errorf("the topic ends at %d in the mode %s", at.end, at.Mode(""))
+	}
+}
+
+func TestReadsCreateNothingAndRetentionIsRefused(t *testing.T) {
+	node := start(t, 1)[0]
+	expect(t, ask(node.Registry, "GET /schemas/ids/1"), "40403")
+	must(kadm.NewClient(connect(t, node)).CreateTopic(t.Context(), 1, 1, nil, "_schemas"))
+	expect(t, ask(node.Registry, "PUT /config {}"), "cleanup.policy=delete")
+}
+
+func TestNothingIsWrittenWhileAnotherKindOfRegistryRuns(t *testing.T) {
+	node, ctx := start(t, 1, "offsets.topic.num.partitions=1")[0], t.Context()
+	expect(t, ask(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
+	other := connect(t, node)
+	join := &kmsg.JoinGroupRequest{
+		Group: "theirs", InstanceID: new("one"), SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000,
+		ProtocolType: "sr", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "v0"}},
+	}
+	await(t, "the group", func() bool {
+		resp, err := join.RequestWith(ctx, other)
+		return err == nil && resp.ErrorCode == 0
+	})
+	expect(t, ask(node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ") // So far it may be of another topic.
+	must(other.ProduceSync(ctx, &kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).First())
+	expect(t, ask(node.Registry, `PUT /config {"compatibility":"FULL"}`), "group theirs")
+	expect(t, ask(node.Registry, "GET /config"), "NONE")
+	must(kadm.NewClient(other).LeaveGroup(ctx, kadm.LeaveGroup("theirs").InstanceIDs("one")))
+	expect(t, ask(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
+}
+
+func TestRegistryURLThatLeadsBack(t *testing.T) {
+	proxy := httptest.NewUnstartedServer(nil)
+	defer proxy.Close()
+	node := start(t, 1, "moldau.registry.url=http://"+proxy.Listener.Addr().String())[0]
+	proxy.Config.Handler = httputil.NewSingleHostReverseProxy(must(url.Parse(node.Registry)))
+	proxy.Start()
+	expect(t, ask(node.Registry, "GET /subjects"), "508 ")
+}
+
+func TestRegistryWithoutRightsSaysWhichItNeeds(t *testing.T) {
+	node := start(t, 1, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")[0]
+	expect(t, ask(node.Registry, "GET /subjects"), "super.users")
+}
+
+func TestAListDoesNotWriteOneReferenceOutWithoutEnd(t *testing.T) {
+	base := start(t, 1)[0].Registry
+	expect(t, ask(base, "POST /subjects/large/versions {\"schema\":`{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\""+strings.Repeat("a", 900_000)+"\"}`}"), "200")
+	for i := range 5 {
+		expect(t, ask(base, fmt.Sprint("POST /subjects/s", i, `/versions {"schema":"\"F\"","references":[{"name":"F","subject":"large","version":1}]}`)), "200")
+	}
+	expect(t, ask(base, "GET /schemas?format=resolved"), "limit=4")
+	expect(t, ask(base, "GET /schemas?format=resolved&limit=4"), "200 [{")
+}
+
+func TestScalarsAreTakenAsJacksonTakesThem(t *testing.T) {
+	base := start(t, 1)[0].Registry
+	for _, c := range [][2]string{
+		{`POST /subjects/a/versions {"schema":"\"int\"","version":"1","metadata":{"properties":{"n":1}}}`, `"n":"1"`},
+		{`POST /subjects/b/versions {"schema":"[]","references":[{"name":"a","subject":"a","version":"1"}]}`, "200"},
+		{`POST /subjects/b/versions {"schema":"\"int\"","version":"one"}`, `version\" cannot be this string`},
+		{`PUT /config/a {"normalize":"true"}`, "200"},
+		{"GET /config/a", `"normalize":true`},
+	} {
+		expect(t, ask(base, c[0]), c[1])
+	}
+}
+
+func TestWorkOnSchemasComesAfterAuthorization(t *testing.T) {
+	base, opened := startOpened(t, securedSettings...)
+	alice := strings.Replace(base, "//", "//alice:p@", 1)
+	await(t, "the registry", func() bool { return ask(alice, "GET /subjects") == "200 []" })
+	defer must((<-opened).working.Acquire(t.Context(), math.MaxInt64)).Release() // The whole pool.
+	expect(t, ask(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
+}
+
+func TestReadOnlySwitch(t *testing.T) {
+	node := start(t, 1, "moldau.http.read.only=true")[0]
+	expect(t, ask(node.Registry, "POST /subjects/a/versions {\"schema\":`\"int\"`}"), "moldau.http.read.only")
+	expect(t, ask(node.Registry, "POST /compatibility/subjects/a/versions {\"schema\":`\"int\"`}"), "200")
+}
+
+// securedSettings give a node the super user root and the user alice, who has no ACLs.
+var securedSettings = []string{
+	"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+	"super.users=User:root;User:ANONYMOUS",
+	"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+	"inter.broker.listener.name=PLAINTEXT",
+	"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+	"listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required " +
+		`username="root" password="p" user_root="p" user_alice="p";`,
+}
+
+// startSecured starts a node with an authorizer. It returns the registry's URLs for a super user and for alice, who has
+// no ACLs, and a function that allows alice operations on a topic.
+func startSecured(t *testing.T) (node *servicetest.Node, root, alice string, allow func(string, ...kmsg.ACLOperation)) {
+	node = start(t, 1, securedSettings...)[0]
+	root = strings.Replace(node.Registry, "//", "//root:p@", 1)
+	alice = strings.Replace(node.Registry, "//", "//alice:p@", 1)
+	admin := kadm.NewClient(connect(t, node, kgo.SASL(plain.Auth{User: "root", Pass: "p"}.AsMechanism())))
+	return node, root, alice, func(topic string, operations ...kmsg.ACLOperation) {
+		acls := kadm.NewACLs().Allow("User:alice").Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral)
+		must(admin.CreateACLs(t.Context(), acls.Operations(operations...)))
+	}
+}
+
+func TestASubjectCountsAsItsTopic(t *testing.T) {
+	node, root, alice, allow := startSecured(t)
+	allow("orders", write, configure)
+	await(t, "the ACLs", func() bool {
+		return strings.HasPrefix(ask(alice, `PUT /config/orders-key {"alias":"wages-value"}`), "200")
+	})
+	expect(t, ask(root, `POST /subjects/wages-value/versions {"schema":"\"long\""}`), `{"id":1}`)
+	expect(t, ask(node.Registry, "GET /subjects"), "401")
+	for _, c := range [][2]string{
+		{`POST /subjects/orders-value/versions {"schema":"\"int\""}`, `{"id":2}`},
+		{"GET /schemas/ids/2", "200"},
+		{"GET /subjects", `["orders-value"]`},
+		{"GET /schemas?aliases=true&subjectPrefix=orders-key", "[]"},
+		{"GET /schemas/ids/1", "READ on the topic of a subject that has this schema"},
+		{"GET /schemas/ids/1/subjects", "403"},
+		{"GET /subjects/orders-key/versions/1", "READ on the topic of the subject that this alias refers to"},
+		{`POST /subjects/wages-value/versions {"schema":"\"long\""}`, "WRITE on topic wages"},
+		{`POST /subjects/orders-value/versions {"schema":"\"int\"","references":[{"name":"w","subject":"wages-value","version":1}]}`, "READ on topic wages"},
+		{"DELETE /subjects/orders-value", "DELETE on topic orders"},
+		{"PUT /config {}", "ALTER_CONFIGS on cluster"},
+		{`PUT /mode/orders-value?force=true {"mode":"IMPORT"}`, "ALTER_CONFIGS on cluster"},
+	} {
+		expect(t, ask(alice, c[0]), c[1])
+	}
+}
+
+func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
+	nodes := start(t, 2)
+	client := connect(t, nodes[0])
+	const values, strategy = "confluent.value.schema.validation=true", "confluent.value.subject.name.strategy=io.confluent.kafka.serializers.subject."
+	ids := map[string][16]byte{}
+	for name, settings := range map[string][]string{
+		"orders": {values}, "keys": {"confluent.key.schema.validation=true"}, "counted": {values, "moldau.schema.validation.count.only=true"},
+		"named": {values, strategy + "RecordNameStrategy"}, "both": {values, strategy + "TopicRecordNameStrategy"},
+	} {
+		topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}}}
+		for _, setting := range settings {
+			key, value, _ := strings.Cut(setting, "=")
+			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+		}
+		ids[name] = must((&kmsg.CreateTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(t.Context(), client)).Topics[0].TopicID
+	}
+	// produce gives the error code and the complaints. Each record has the same for key and value.
+	produce := func(topic string, header []byte, marks ...[]byte) (outcome string) {
+		options := record.NewOptions(0)
+		options.Codec = compress.LZ4
+		batch := record.NewBuilder(options)
+		for _, mark := range marks {
+			batch.Append(time.Now().UnixMilli(), mark, mark, record.Header{Key: schema.ValueIDHeader, Value: header})
+		}
+		req := kmsg.ProduceRequest{Topics: []kmsg.ProduceRequestTopic{{Topic: topic, TopicID: ids[topic], Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}}}}
+		await(t, "a final answer", func() bool {
+			p := must(req.RequestWith(t.Context(), client.Broker(1))).Topics[0].Partitions[0]
+			outcome = fmt.Sprint("code ", p.ErrorCode)
+			for _, r := range p.ErrorRecords {
+				outcome += fmt.Sprintf(" [%d] %s", r.RelativeOffset, *r.ErrorMessage)
+			}
+			return p.ErrorCode == 0 || len(p.ErrorRecords) > 0
+		})
+		return outcome
+	}
+	id := func(n int32, more ...byte) []byte { return append(schema.AppendID(nil, n), more...) }
+
+	expect(t, produce("orders", nil, id(1)), "code 87 [0] Record 0: its value has the schema id 1, which the registry does not know")
+	// The other node registers, and this one knows at once.
+	registered := ask(nodes[1].Registry, `8 POST /subjects/orders-value/versions {"schema":"\"int\""}`)
+	expect(t, produce("orders", nil, id(1, 2), nil, id(1)), "code 0")
+	for _, subject := range []string{"p.B", "both-p.A"} {
+		expect(t, ask(nodes[1].Registry, "POST /subjects/"+subject+`/versions {"schemaType":"PROTOBUF","schema":"package p; message A {} message B {}"}`), `{"id":2}`)
+	}
+	expect(t, produce("orders", nil, id(1), id(2), id(1)), "code 87 [1] Record 1: its value has schema 2, which is no version of orders-value")
+	expect(t, produce("orders", nil, id(1), []byte{}), "code 87 [1] Record 1: its value has no schema id")
+	guid, _ := schema.ParseGUID(regexp.MustCompile(`[-0-9a-f]{36}`).FindString(registered))
+	expect(t, produce("orders", append([]byte{1}, guid[:]...), []byte("x")), "code 0")
+	expect(t, produce("orders", id(2), id(1)), "code 87")
+	expect(t, produce("keys", nil, nil, id(1)), "code 87 [1] Record 1: its key has schema 1, which is no version of keys-key")
+	const unregistered = "code 87 [1] Record 1: its value has schema 2, which is not registered under the subject for"
+	expect(t, produce("named", nil, id(2, 2, 2), id(2, 0)), unregistered)
+	expect(t, produce("both", nil, id(2, 0), id(2, 2, 2)), unregistered)
+	expect(t, produce("counted", nil, []byte("x"), nil, []byte("y")), "code 0")
+	expect(t, ask(nodes[0].Console, "GET /metrics"), `moldau_schema_invalid_records_total{topic="counted"} 2`)
+}

@@ -1,0 +1,133 @@
+package registry
+
+import (
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/registry/catalog"
+)
+
+// config leaves out for old clients what version 8 has added.
+func (c *call) config(config catalog.Config, err error) (any, error) {
+	if !c.modern {
+		config.Policy, config.AliasForDEKs, config.ValidateNewSchemas = "", "", nil
+	}
+	return config, err
+}
+
+func (c *call) showConfig() (any, error) {
+	if c.flag("defaultToGlobal") || c.segment("{subject}") == "" {
+		return c.config(c.Config(c.subject), nil)
+	}
+	return c.config(c.OwnConfig(c.subject))
+}
+
+func (c *call) setConfig() (any, error) {
+	var changes map[string]json.RawMessage
+	if err := c.decode(&changes); err != nil {
+		return nil, err
+	}
+	return changes, c.Configure(c.subject, changes)
+}
+
+func (c *call) deleteConfig() (any, error) { return c.config(c.DeleteConfig(c.subject)) }
+
+type modeBody struct {
+	Mode catalog.Mode `json:"mode"`
+}
+
+func (c *call) showMode() (any, error) {
+	if c.flag("defaultToGlobal") || c.segment("{subject}") == "" {
+		return modeBody{c.Mode(c.subject)}, nil
+	}
+	mode, err := c.OwnMode(c.subject)
+	return modeBody{mode}, err
+}
+
+func (c *call) setMode() (any, error) {
+	var body modeBody
+	if err := c.decode(&body); err != nil {
+		return nil, err
+	}
+	var members map[string]json.RawMessage
+	if c.decode(&members) == nil && string(members["mode"]) == "null" {
+		_, _ = c.DeleteMode(c.subject) // It fails if there is none.
+		return members, nil
+	}
+	mode := catalog.Mode(strings.ToUpper(string(body.Mode)))
+	if mode == catalog.Import {
+		// Ids belong to all subjects: to choose them is not for the owner of one.
+		err := c.authorize("", configure)
+		if err == nil && !c.flag("force") && c.Mode(c.subject) != mode {
+			err = c.ClearForImport(c.subject)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return body, c.SetMode(c.subject, mode)
+}
+
+func (c *call) deleteMode() (any, error) {
+	if c.flag("recursive") && c.subject.Name() == "" {
+		return modeBody{c.DeleteModes(c.subject)}, nil
+	}
+	mode, err := c.DeleteMode(c.subject)
+	return modeBody{mode}, err
+}
+
+// listContexts lists the default context and those in which the caller may read a subject. A caller who may read the
+// settings of contexts gets all of them.
+func (c *call) listContexts() (any, error) {
+	if c.query.Has("schemaId") {
+		return c.contextsOfID(c.query.Get("schemaId"))
+	}
+	contexts := c.Contexts()
+	if !c.who.May(c.ctx, kmsg.ACLResourceTypeCluster, service.ClusterName, inspect) {
+		visible := map[string]bool{catalog.DefaultContext: true}
+		for _, subject := range c.Subjects(catalog.Subject("").In(catalog.AnyContext), catalog.All) {
+			visible[subject.Context()] = visible[subject.Context()] || c.sees(subject)
+		}
+		contexts = slices.DeleteFunc(contexts, func(context string) bool { return !visible[context] })
+	}
+	prefix := contextName(c.query.Get("contextPrefix"))
+	return page(c, slices.DeleteFunc(contexts, func(name string) bool { return !strings.HasPrefix(name, prefix) })), nil
+}
+
+// contextsOfID lists all contexts that have a schema with the given ID or GUID. Field masks rely on this list being
+// complete, so it fails if the caller may not read the schema in one of them.
+func (c *call) contextsOfID(text string) (any, error) {
+	id, ok := parseID(text, text)
+	if !ok {
+		return nil, service.Errorf(http.StatusBadRequest, "The parameter schemaId must be a schema ID or a GUID")
+	}
+	// uses has one version for each context, and a readable one if there is any.
+	uses := map[string]*catalog.Version{}
+	for v := range c.UsesInAllContexts(id) {
+		if context := v.Subject.Context(); uses[context] == nil || !c.sees(uses[context].Subject) {
+			uses[context] = v
+		}
+	}
+	contexts := slices.Sorted(maps.Keys(uses))
+	for _, context := range contexts {
+		if err := c.authorizeUse(uses[context]); err != nil {
+			return nil, err
+		}
+	}
+	return page(c, contexts), nil
+}
+
+func (c *call) deleteContext() (any, error) {
+	return nil, c.DeleteContext(contextName(c.segment("{context}")))
+}
+
+func (c *call) clusterIDs() (any, error) {
+	id, err := c.host.ClusterID(c.ctx)
+	return object{"scope": object{"path": []string{}, "clusters": object{"kafka-cluster": id, "schema-registry-cluster": "schema-registry"}}}, err
+}

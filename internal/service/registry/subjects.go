@@ -1,0 +1,176 @@
+package registry
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"moldau.dev/moldau/internal/service/registry/catalog"
+)
+
+// visible removes, in place, the subjects that the caller may not read.
+func (c *call) visible(subjects []catalog.Subject) []catalog.Subject {
+	return slices.DeleteFunc(subjects, func(s catalog.Subject) bool { return !c.sees(s) })
+}
+
+func (c *call) listSubjects() (any, error) {
+	prefix := c.prefix()
+	if !c.query.Has("subjectPrefix") { // Unlike the list of schemas, this one is of all contexts then.
+		prefix = catalog.Subject("").In(cmp.Or(c.context, catalog.AnyContext))
+	}
+	return page(c, c.visible(c.Subjects(prefix, c.filter()))), nil
+}
+
+func (c *call) numbers(versions []*catalog.Version, err error) (any, error) {
+	numbers := make([]int32, len(versions))
+	for i, v := range versions {
+		if numbers[i] = v.Version; v.Deleted && c.flag("deletedAsNegative") {
+			numbers[i] = -v.Version
+		}
+	}
+	return page(c, numbers), err
+}
+
+func (c *call) listVersions() (any, error) { return c.numbers(c.Versions(c.subject, c.filter())) }
+
+// version gives that of the path.
+func (c *call) version(subject catalog.Subject, f catalog.Filter) (*catalog.Version, error) {
+	number, err := c.number()
+	if err != nil {
+		return nil, err
+	}
+	return c.Version(subject, number, f)
+}
+
+func (c *call) showVersion() (any, error) { return c.show(c.version(c.Locate(c.subject), c.filter())) }
+
+func (c *call) versionByMetadata() (any, error) {
+	versions, err := c.Versions(c.Locate(c.subject), c.filter())
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range slices.Backward(versions) {
+		if v.Metadata != nil && slices.EqualFunc(c.query["key"], c.query["value"], func(key, value string) bool { return string(v.Metadata.Property(key)) == value }) {
+			return c.show(v, nil)
+		}
+	}
+	return nil, catalog.ErrNoSchema
+}
+
+func (c *call) referencedBy() (any, error) {
+	v, err := c.version(c.subject, catalog.All)
+	if err != nil {
+		return nil, err
+	}
+	var ids []int32
+	for _, from := range c.Referring(v.Subject, v.Version, c.filter()) {
+		if c.sees(from.Subject) {
+			ids = append(ids, from.ID)
+		}
+	}
+	slices.Sort(ids)
+	return page(c, slices.Compact(ids)), nil
+}
+
+// proposal reads the body. What a schema refers to can be read through it, and so needs that right.
+func (c *call) proposal() (catalog.Proposal, error) {
+	p := catalog.Proposal{Normalize: c.flag("normalize"), Force: c.flag("force")}
+	if err := c.decode(&p); err != nil {
+		return p, err
+	}
+	if len(p.References) > catalog.MaxImports { // Authorizing each may take a request to the cluster.
+		return p, catalog.ErrTooManyImports
+	}
+	for _, r := range p.References {
+		if err := c.authorize(r.Subject, read); err != nil {
+			return p, err
+		}
+	}
+	if p.Force {
+		return p, c.authorizeSubject(configure)
+	}
+	return p, nil
+}
+
+func (c *call) lookUp() (any, error) {
+	p, err := c.proposal()
+	if err != nil {
+		return nil, err
+	}
+	return c.show(c.Lookup(c.Locate(c.subject), p, c.filter()))
+}
+
+func (c *call) register() (any, error) {
+	p, err := c.proposal()
+	if err != nil {
+		return nil, err
+	}
+	return c.registered(c.Register(c.subject, p))
+}
+
+// registered tells an old client only the id, unless the schema has what old clients never send.
+func (c *call) registered(v *catalog.Version, err error) (any, error) {
+	s, err := c.show(v, err)
+	if err != nil {
+		return nil, err
+	}
+	if s.Subject = ""; !c.modern && v.Metadata == nil && v.RuleSet == nil {
+		s = &shown{ID: s.ID}
+	}
+	return s, nil
+}
+
+func (c *call) retag() (any, error) {
+	var r catalog.Retagging
+	if err := c.decode(&r); err != nil {
+		return nil, err
+	}
+	v, err := c.version(c.subject, catalog.Live)
+	if err != nil {
+		return nil, err
+	}
+	return c.registered(c.Retag(v, r))
+}
+
+func (c *call) check() (any, error) {
+	number, err := c.number()
+	if err != nil {
+		return nil, err
+	}
+	p, err := c.proposal()
+	if err != nil {
+		return nil, err
+	}
+	objections, err := c.Check(c.subject, number, p)
+	if e, ok := errors.AsType[*catalog.Error](err); ok && e.Code == catalog.InvalidSchema && c.flag("verbose") {
+		objections, err = []string{e.Message}, nil
+	}
+	answer := object{"is_compatible": len(objections) == 0}
+	if c.flag("verbose") {
+		answer["messages"] = append([]string{}, objections...)
+	}
+	return answer, err
+}
+
+func (c *call) deleteSubject() (any, error) {
+	if c.flag("permanent") {
+		return c.numbers(c.PurgeSubject(c.subject))
+	}
+	return c.numbers(c.DeleteSubject(c.subject))
+}
+
+func (c *call) deleteVersion() (any, error) {
+	number, err := c.number()
+	if err != nil {
+		return nil, err
+	}
+	deleteVersion := c.DeleteVersion
+	if c.flag("permanent") {
+		deleteVersion = c.PurgeVersion
+	}
+	v, err := deleteVersion(c.subject, number)
+	if err != nil {
+		return nil, err
+	}
+	return v.Version, nil
+}

@@ -1,0 +1,98 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"moldau.dev/moldau/internal/base/fair"
+)
+
+// lastWords is how long a client has to receive the rest of a response after its request was stopped.
+const lastWords = time.Second
+
+var errTimeout = Errorf(50003, "The request took longer than %v and was stopped. A change may have taken effect. "+
+	"Try again, or ask for less", Timeout)
+
+// response is the http.ResponseWriter that a Host passes to its services. It ties the connection to the request's
+// context: when the context ends, reads and writes that wait for the client fail, so that the handler returns and
+// releases what it holds.
+type response struct {
+	http.ResponseWriter
+	ctx context.Context
+	// timeout cancels the context after Timeout. NewStream stops it.
+	timeout *time.Timer
+	// unread is true while the handler may still read the body from the connection.
+	unread atomic.Bool
+	// id is nil before the login, and session is nil unless a session cookie authenticated the request.
+	id      *Identity
+	session *session
+	// replaced is true if WriteHeader has sent another response, so that the handler's body is discarded.
+	replaced bool
+
+	mu sync.Mutex // Orders changes of the write deadline, so that none undoes interrupt.
+}
+
+// interrupt is called when the context has ended.
+func (w *response) interrupt() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	// Errors are ignored, because not every writer has deadlines.
+	control := http.NewResponseController(w.ResponseWriter)
+	_ = control.SetWriteDeadline(time.Now().Add(lastWords))
+	// An expired read deadline makes net/http cancel all later requests on the connection, so set it only if the
+	// handler may still be reading the body.
+	if w.unread.Load() {
+		_ = control.SetReadDeadline(time.Now())
+	}
+}
+
+// WriteHeader replaces a server error with 401 if the request's login has ended. A service cannot tell that by itself,
+// because it sees only a cancelled context or a closed Kafka connection.
+func (w *response) WriteHeader(status int) {
+	if w.ctx.Err() != nil {
+		w.Header().Set("Connection", "close")
+		w.interrupt() // The handler may have needed longer than lastWords to stop.
+	}
+	if err := w.loginError(); err != nil && status >= http.StatusInternalServerError {
+		w.replaced = true
+		w.Header().Del("Content-Length")
+		w.Header().Del("Retry-After")
+		WriteError(w.ResponseWriter, err)
+		return
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *response) Write(p []byte) (int, error) {
+	if w.replaced {
+		return len(p), nil
+	}
+	return w.ResponseWriter.Write(p)
+}
+
+// SetWriteDeadline is for http.ResponseController. It fails after the context has ended.
+func (w *response) SetWriteDeadline(t time.Time) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.ctx.Err(); err != nil {
+		return err
+	}
+	return http.NewResponseController(w.ResponseWriter).SetWriteDeadline(t)
+}
+
+// Unwrap is for http.ResponseController.
+func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// Cause returns the reason why the host stopped the request of ctx. It returns err if the host did not stop it.
+// WriteError does this itself; a stream needs it to report an error in its body.
+func Cause(ctx context.Context, err error) error {
+	cause := context.Cause(ctx)
+	if _, revoked := errors.AsType[*fair.Error](cause); revoked || errors.Is(cause, errTimeout) {
+		return cause
+	}
+	return err
+}

@@ -1,0 +1,235 @@
+package rest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/service"
+)
+
+type namedOffset struct {
+	namedPartition
+	Offset   int64  `json:"offset"`
+	Metadata string `json:"metadata"`
+}
+
+// connectConsumer returns a connection that commits by topic name, because v2 has no topic IDs.
+func (p *proxy) connectConsumer(id *service.Identity) (*browse.Conn, error) {
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.OffsetCommit.Int16(), 9)
+	return p.browser.Connect(func(opts ...kgo.Opt) (*kgo.Client, error) {
+		return id.NewClient(append(opts, kgo.MaxVersions(versions))...)
+	})
+}
+
+func (k *consumer) resolve(ctx context.Context, at browse.Position, ids []kafka.TopicPartition) (positions, error) {
+	resolver := browse.Resolver{Client: k.conn.Client}
+	if !k.uncommitted {
+		resolver.Isolation = 1
+	}
+	return resolver.Resolve(ctx, at, ids)
+}
+
+func (k *consumer) seek(c *call) (any, error) {
+	var body struct {
+		Offsets    bounded[namedOffset]
+		Timestamps bounded[struct {
+			namedPartition
+			Timestamp instant
+		}]
+	}
+	if err := service.ReadJSON(c.r, &body); err != nil {
+		return nil, err
+	}
+	to := positions{}
+	for _, o := range body.Offsets {
+		if to[kafka.TopicPartition(o.namedPartition)] = o.Offset; o.Offset < 0 {
+			return nil, service.Errorf(http.StatusUnprocessableEntity, "An offset is not negative: for the ends there are positions/beginning and positions/end")
+		}
+	}
+	for _, t := range body.Timestamps {
+		found, err := k.resolve(c.ctx, browse.Since(t.Timestamp.Time), []kafka.TopicPartition{kafka.TopicPartition(t.namedPartition)})
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(to, found)
+	}
+	return nil, k.seekWithin(sorted(to), func() (positions, error) { return to, nil })
+}
+
+func (k *consumer) seekToBeginning(c *call) (any, error) { return nil, k.seekTo(c, browse.Position{}) }
+func (k *consumer) seekToEnd(c *call) (any, error)       { return nil, k.seekTo(c, browse.End()) }
+
+func (k *consumer) seekTo(c *call, at browse.Position) error {
+	ids, err := c.readPartitions()
+	if assigned, _ := k.snapshot(); len(ids) == 0 {
+		ids = sorted(assigned)
+	}
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	return k.seekWithin(ids, func() (positions, error) { return k.resolve(c.ctx, at, ids) })
+}
+
+// seekWithin moves to the positions that find gives, if all of the partitions are assigned.
+func (k *consumer) seekWithin(ids []kafka.TopicPartition, find func() (positions, error)) error {
+	assigned, revision := k.snapshot()
+	for _, id := range ids {
+		if _, ok := assigned[id]; !ok {
+			return service.Errorf(40903, "Illegal state: no current assignment for partition %v. Assign it, or poll until the group has", id)
+		}
+	}
+	to, err := find()
+	if err == nil && !k.move(revision, to) {
+		return service.Errorf(40903, "Illegal state: the group has rebalanced. Look at the assignments, and seek again")
+	}
+	return err
+}
+
+// findPositions fills in those that are unknown: what is committed, else by auto.offset.reset.
+func (k *consumer) findPositions(ctx context.Context, all positions) error {
+	var open []kafka.TopicPartition
+	for id, offset := range all {
+		if offset == unknown {
+			open = append(open, id)
+		}
+	}
+	committed, err := k.committed(ctx, open)
+	for _, o := range committed {
+		all[kafka.TopicPartition(o.namedPartition)] = o.Offset
+	}
+	if open = slices.DeleteFunc(open, func(id kafka.TopicPartition) bool { return all[id] != unknown }); err != nil || len(open) == 0 {
+		return err
+	}
+	at, err := browse.ParsePosition(k.reset, time.Time{})
+	if err != nil {
+		return service.Errorf(40903, "Illegal state: the group has no offset for %v, and auto.offset.reset is none. Seek to one", open[0])
+	}
+	found, err := k.resolve(ctx, at, open)
+	maps.Copy(all, found)
+	return err
+}
+
+func (k *consumer) committed(ctx context.Context, ids []kafka.TopicPartition) ([]namedOffset, error) {
+	found := []namedOffset{}
+	if len(ids) == 0 {
+		return found, nil
+	}
+	all, err := kadm.NewClient(k.conn.Client).FetchOffsets(ctx, k.name.group)
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		return found, nil
+	}
+	for _, id := range ids {
+		o, ok := all.Lookup(id.Topic, id.Partition)
+		if err = cmp.Or(err, o.Err); ok && o.At >= 0 {
+			found = append(found, namedOffset{namedPartition(id), o.At, o.Metadata})
+		}
+	}
+	return found, err
+}
+
+func (k *consumer) committedOffsets(c *call) (any, error) {
+	ids, err := c.readPartitions()
+	if err != nil {
+		return nil, err
+	}
+	if assigned, _ := k.snapshot(); len(ids) == 0 { // Many clients cannot send a GET with a body.
+		ids = sorted(assigned)
+	}
+	offsets, err := k.committed(c.ctx, ids)
+	return object{"offsets": offsets}, err
+}
+
+// commitOffsets takes the offsets of records that are done, and so commits the next ones.
+func (k *consumer) commitOffsets(c *call) (any, error) {
+	var body struct{ Offsets bounded[namedOffset] }
+	if err := service.ReadJSON(c.r, &body); err != nil {
+		return nil, err
+	}
+	for i := range body.Offsets {
+		body.Offsets[i].Offset++
+	}
+	if body.Offsets == nil {
+		body.Offsets = k.reached()
+	}
+	return []object{}, k.commit(c.ctx, k.member, body.Offsets)
+}
+
+func (k *consumer) reached() (offsets []namedOffset) {
+	all, _ := k.snapshot()
+	for _, id := range sorted(all) {
+		if all[id] != unknown {
+			offsets = append(offsets, namedOffset{namedPartition: namedPartition(id), Offset: all[id]})
+		}
+	}
+	return offsets
+}
+
+// commitDue is auto.commit.enable.
+func (k *consumer) commitDue(ctx context.Context, member *kgo.Client) error {
+	setDirty := func(dirty bool) bool {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.dirty, dirty = dirty, k.dirty
+		return dirty
+	}
+	if !k.autoCommit || !setDirty(false) {
+		return nil
+	}
+	err := k.commit(ctx, member, k.reached())
+	if err != nil {
+		setDirty(true)
+	}
+	return err
+}
+
+// commit commits as a member, or with nil as nobody.
+func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []namedOffset) error {
+	if len(offsets) == 0 {
+		return nil
+	}
+	req := kmsg.NewPtrOffsetCommitRequest()
+	if req.Group = k.name.group; member != nil {
+		req.MemberID, req.Generation = member.GroupMetadata()
+	}
+	for _, o := range offsets {
+		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != o.Topic {
+			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: o.Topic})
+		}
+		p, topic := kmsg.NewOffsetCommitRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
+		p.Partition, p.Offset, p.Metadata = o.Partition, o.Offset, &o.Metadata
+		topic.Partitions = append(topic.Partitions, p)
+	}
+	k.mu.Lock() // A rebalance commits without the turn.
+	owner, conn := k.owner, k.conn
+	k.mu.Unlock()
+	resp, err := req.RequestWith(ctx, conn.Client)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			switch code := kerr.TypedErrorForCode(p.ErrorCode); code {
+			case nil:
+			case kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID:
+				return service.Errorf(40903, "Illegal state: the group has rebalanced, or has members and this instance is none. Poll, and commit again (%s)", code.Message)
+			default:
+				return owner.Explain(code, kmsg.ACLResourceTypeTopic, t.Topic, kmsg.ACLOperationRead)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,169 @@
+package rest
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/internal/schema/serde"
+	"moldau.dev/moldau/internal/service"
+)
+
+const (
+	// pollSize bounds the answer of a poll, in bytes, but for its first record.
+	pollSize = 2 << 20
+	// pollTime bounds its wait.
+	pollTime = 20 * time.Second
+)
+
+// poll answers with the records that are there, after it has waited for fetch.min.bytes of them.
+func (k *consumer) poll(c *call) (any, error) {
+	if accepted := c.accepted(); !slices.Contains(accepted, k.format) && !slices.Contains(accepted, "") {
+		return nil, service.Errorf(40601, "The consumer instance has another format than Accept asks for: send Accept: %s", mediaOf(k.format))
+	}
+	q := c.parameters()
+	deadline := time.Now().Add(min(time.Duration(q.number("timeout", k.waitMs))*time.Millisecond, pollTime))
+	maxBytes := min(cmp.Or(q.number("max_bytes", 0), pollSize), pollSize)
+	if q.err != nil {
+		return nil, q.err
+	}
+	// A commit that a rebalance has overtaken is no reason not to read on.
+	if err := k.commitDue(c.ctx, k.member); err != nil && service.AsError(err).Code != 40903 {
+		return nil, err
+	}
+	c.w.Header().Set("Content-Type", mediaOf(k.format))
+	for {
+		from, revision := k.snapshot()
+		if k.member == nil && len(from) == 0 {
+			return nil, service.Errorf(40903, "Illegal state: the consumer has no topics or partitions. POST its subscription or assignments first")
+		}
+		if err := cmp.Or(k.refusal(), k.findPositions(c.ctx, from)); err != nil {
+			return nil, err
+		}
+		if len(from) > 0 && k.move(revision, from) {
+			if sent, err := k.deliver(c, from, revision, deadline, maxBytes); sent || err != nil {
+				return written{}, err
+			}
+		}
+		if time.Now().After(deadline) || pause.For(c.ctx, retryPause) != nil {
+			return []object{}, nil
+		}
+	}
+}
+
+// refusal gives the error with which the group keeps the member out.
+func (k *consumer) refusal() error {
+	if k.member == nil {
+		return nil
+	}
+	var immediately context.Context // The client's way to say so.
+	for _, e := range k.member.PollFetches(immediately).Errors() {
+		for _, final := range []error{kerr.GroupAuthorizationFailed, kerr.InconsistentGroupProtocol, kerr.GroupMaxSizeReached, kerr.InvalidGroupID, kerr.InvalidSessionTimeout} {
+			if errors.Is(e.Err, final) {
+				return final
+			}
+		}
+	}
+	return nil
+}
+
+// deliver reads and sends records, unless the assignment changes meanwhile. The reader stays open
+// until they are sent: so its bounds hold for them.
+func (k *consumer) deliver(c *call, from positions, revision int, deadline time.Time, maxBytes int) (sent bool, err error) {
+	reader, err := k.conn.Open(c.ctx, browse.Query{Offsets: from, Follow: true, Uncommitted: k.uncommitted, Render: k.renderer(c)})
+	if err != nil {
+		return false, err
+	}
+	defer reader.Close()
+	var records []byte
+	for len(records) < maxBytes {
+		size, ready := reader.Ready()
+		if ready && records != nil && len(records)+size > maxBytes {
+			break
+		}
+		if !ready {
+			if _, current := k.snapshot(); current != revision {
+				return false, nil
+			}
+			late, atEnd := time.Now().After(deadline), reader.Remaining() == 0
+			if late && (atEnd || records != nil || time.Since(deadline) > time.Second) || atEnd && len(records) >= max(k.minBytes, 1) {
+				break
+			}
+		}
+		record, err := reader.Next(max(0, min(time.Until(deadline), progressEvery)))
+		if err != nil && (records == nil || c.ctx.Err() != nil) {
+			return false, err
+		} else if err != nil {
+			break // The next poll meets it first.
+		} else if record != nil {
+			records = append(append(records, ','), record...)
+		}
+	}
+	if !k.move(revision, reader.Offsets()) || records == nil {
+		return false, nil
+	}
+	records[0] = '['
+	if _, err := service.NewStream(c.w).Write(append(records, ']')); err != nil {
+		k.move(revision, from)
+	}
+	return true, nil
+}
+
+type polledRecord struct {
+	Topic     string         `json:"topic"`
+	Key       any            `json:"key"`
+	Value     any            `json:"value"`
+	Partition int32          `json:"partition"`
+	Offset    int64          `json:"offset"`
+	Timestamp int64          `json:"timestamp"`
+	Headers   []polledHeader `json:"headers,omitempty"`
+}
+
+type polledHeader struct {
+	Key   string `json:"key"`
+	Value []byte `json:"value"`
+}
+
+func (k *consumer) renderer(c *call) func(*kgo.Record) ([]byte, error) {
+	view, topic := serde.View{Schemas: c.schemas(c.ctx, k.owner), Raw: !k.format.HasSchema(), TaggedUnions: true}, ""
+	return func(r *kgo.Record) ([]byte, error) {
+		if r.Topic != topic {
+			topic, view.Mask = r.Topic, serde.MaskOf(c.host.Config, k.name.principal, r.Topic)
+		}
+		shown := view.Show(r)
+		value, ok := k.embed(shown.Value)
+		if !ok {
+			return nil, service.Errorf(42207, "Offset %d of %s-%d: value deserialization error for format %s. Seek past it, or read it as binary. %s",
+				r.Offset, r.Topic, r.Partition, strings.ToLower(string(k.format)), shown.Value.Problem)
+		}
+		key, _ := k.embed(shown.Key) // Keys are often plain text beside values with a schema.
+		return serde.Marshal(polledRecord{r.Topic, key, value, r.Partition, r.Offset, r.Timestamp.UnixMilli(), each(shown.Headers, func(h kgo.RecordHeader) polledHeader {
+			return polledHeader(h)
+		})}), nil
+	}
+}
+
+// embed gives data in the consumer's format; if it has another, in Base64.
+func (k *consumer) embed(d *serde.Data) (_ any, fits bool) {
+	switch {
+	case d == nil:
+		return nil, true
+	case k.format == serde.Binary:
+		return d.Bytes, true
+	case d.Type.HasSchema() || k.format == serde.JSON && json.Valid(d.Bytes):
+		return json.RawMessage(d.Bytes), true
+	case d.Masked:
+		return string(d.Bytes), true
+	default:
+		return d.Bytes, false
+	}
+}

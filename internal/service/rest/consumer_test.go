@@ -1,0 +1,143 @@
+package rest
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+const (
+	instance = "/consumers/g/instances/i"
+	poll     = "GET " + instance + "/records?timeout=20000"
+)
+
+func TestConsumerWorksThroughAnyNode(t *testing.T) {
+	t.Parallel()
+	nodes := start(t, 3, "log.retention.ms=-1")
+	a, b, c := at(t, nodes[0].REST), at(t, nodes[1].REST), at(t, nodes[2].Console+"/rest")
+	a.create("t", 1)
+	awaitTopic(t, nodes)
+	a.sending("binary").want(`POST /topics/t {"records":[{"value":"MA==","timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},{"value":"MQ==","timestamp":5000},{"value":"ew=="},{"value":"Mw=="}]}`, 200)
+	a.sending("binary").want(`POST /topics/t {"records":[{"value":"MA==","partition":"7"}]}`, 404)
+	create := `POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`
+	b.want(create, 200, b.base+instance)
+	a.want(create, 409, "40902")
+	c.want(poll, 409, "40903")
+	c.want("POST "+instance+`/subscription {"topic_pattern":"\\u0074|u"}`, 204)
+	a.with("Accept", "application/vnd.kafka.avro.v2+json").want(poll, 406, "40601")
+	a.await(poll, 200, `[{"topic":"t","key":null,"value":0,"partition":0,"offset":0,"timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},`, `"offset":1`, `!"offset":3`)
+	c.want("GET "+instance+"/subscription", 200, `["t"]`)
+	c.want("GET "+instance+"/offsets", 200, `"offsets":[]`) // Nothing is committed until the client comes again.
+	c.want(poll, 422, "Offset 2 of t-0")
+	c.want("GET "+instance+"/offsets", 200, `"offset":2`)
+	b.want("POST "+instance+`/positions {"offsets":[{"topic":"t","partition":"0","offset":"3"}]}`, 204)
+	b.want("HEAD "+instance+"/records", 405) // It would lose them.
+	a.want(poll, 200, `"value":3`)
+	a.want("POST "+instance+`/offsets {"offsets":[{"topic":"t","partition":0,"offset":0,"metadata":"m"}]}`, 200)
+	a.want("GET "+instance+`/offsets {"partitions":[{"topic":"t","partition":0}]}`, 200, `"offset":1,"metadata":"m"`)
+	a.want("POST "+instance+`/positions {"timestamps":[{"topic":"t","partition":0,"timestamp":"1970-01-01T00:00:05Z"}]}`, 204)
+	a.want(poll, 200, `"value":1`, `!"value":0`)
+	a.want("POST "+instance+`/positions/beginning {"partitions":[{"topic":"t","partition":1}]}`, 409)
+	a.want("POST "+instance+"/positions/end", 204)
+	c.want("DELETE "+instance, 204)
+	a.want(poll, 404, "40403")
+
+	c.want(create, 200)
+	a.want("GET "+instance+`/offsets {"partitions":[{"topic":"t","partition":0}]}`, 200, `"offset":4`)
+	nodes[2].Stop()
+	a.want(poll, 404, "Create it again")
+}
+
+func TestConsumersShareAndHandOver(t *testing.T) {
+	t.Parallel()
+	u := at(t, start(t, 1)[0].REST).sending("json")
+	u.create("t", 2)
+	const other, send = "/consumers/g/instances/j", `POST /topics/t {"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
+	u.want(send, 200)
+	u.want(`POST /consumers/g {"name":"i","auto.offset.reset":"earliest"}`, 200)
+	u.want(`POST /consumers/g {"name":"j","auto.offset.reset":"none"}`, 200)
+	u.want("POST "+instance+`/subscription {"topics":["t"]}`, 204)
+	u.await(poll, 200, `"offset":0`, `"offset":0`)
+	u.want("POST "+other+`/subscription {"topics":["t"]}`, 204)
+	u.await("GET "+other+"/assignments", 200, `"topic":"t"`)
+	u.want(send, 200)
+	u.want(poll, 200, `"offset":1`, "!},{")
+	u.want("GET "+other+"/records?timeout=20000", 200, `"offset":1`, "!},{")
+}
+
+func TestIdleConsumerIsClosed(t *testing.T) {
+	t.Parallel()
+	u := at(t, start(t, 1, "moldau.rest.consumer.instance.timeout.ms=50")[0].REST)
+	u.want(`POST /consumers/g {"format":"xml"}`, 422, "42204")
+	u.want(`POST /consumers/g {"name":"i"}`, 200)
+	u.await("GET "+instance, 404)
+}
+
+func TestOneClientCannotKeepAllConsumerInstances(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1, "moldau.http.kafka.listener=PLAINTEXT")[0]
+	greedy, other := from(t, node, "10.0.0.1"), from(t, node, "10.0.0.2")
+	greedy.want(`POST /consumers/g {"name":"i"}`, 200)
+	greedy.want(`POST /consumers/g {"name":"unused"}`, 200)
+	for range maxConsumers - 2 {
+		greedy.want("POST /consumers/g {}", 200)
+	}
+	greedy.want("POST /consumers/g {}", 429, "limit for consumer instances")
+	greedy.want("GET "+instance+"/assignments", 200)
+	other.want("POST /consumers/g {}", 200)
+	greedy.await("GET /consumers/g/instances/unused", 404, "limit for consumer instances")
+	greedy.want("GET "+instance+"/assignments", 200)
+	at(t, node.Console).want("GET /metrics", 200,
+		`moldau_http_rejections_total{resource="consumer instances",action="rejected"} 1`,
+		`moldau_http_rejections_total{resource="consumer instances",action="revoked"} 1`)
+}
+
+// A group member connects with the client options of the address that subscribed. They expire with their identity.
+func TestMemberKeepsItsIdentityWhenTheCallerMoves(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1)[0]
+	at(t, node.REST).create("t", 1)
+	var lifetimes sync.Map // From an address to the context of its latest identity.
+	seed := []kgo.Opt{kgo.SeedBrokers(node.Kafka)}
+	host := service.NewHost(service.Options{
+		Config:   config.HTTP{MaxRequestBytes: 1 << 20, ConsumerInstanceTimeout: time.Hour},
+		Services: service.Services{REST: Open}, Recheck: 10 * time.Millisecond,
+		Cluster: service.Cluster{Own: seed, User: func(ctx context.Context, _ string, from netip.Addr) []kgo.Opt {
+			lifetimes.Store(from.String(), ctx)
+			return seed
+		}},
+	})
+	defer host.Close()
+	server := &service.Server{MaxConnections: 100, Logger: slog.New(slog.DiscardHandler)}
+	defer server.Close()
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(service.REST, w, r) })
+	caller := func(address string) user { return at(t, "http://"+servicetest.Listen(t, server, handler, address)) }
+	lifetime := func(address string) context.Context {
+		ctx, _ := lifetimes.Load(address)
+		return ctx.(context.Context)
+	}
+
+	first, second, idle := caller("10.0.0.1"), caller("10.0.0.2"), caller("10.0.0.3")
+	first.want(`POST /consumers/g {"name":"i"}`, 200)
+	first.want("POST "+instance+`/subscription {"topics":["t"]}`, 204)
+	second.want("GET "+instance+"/subscription", 200)
+	for range 3 { // Wait until unused identities have expired.
+		idle.want("GET /topics", 200)
+		<-lifetime("10.0.0.3").Done()
+	}
+	if lifetime("10.0.0.1").Err() != nil {
+		t.Fatal("the identity of the group member has expired")
+	}
+	second.want("DELETE "+instance+"/subscription", 204)
+	<-lifetime("10.0.0.1").Done()
+}

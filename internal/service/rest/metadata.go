@@ -1,0 +1,144 @@
+package rest
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/service"
+)
+
+type (
+	topicMetadata     = kmsg.MetadataResponseTopic
+	partitionMetadata = kmsg.MetadataResponseTopicPartition
+)
+
+// metadata asks the cluster, and no cache, and sorts the answer.
+func (c *call) metadata(req kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+	resp, err := req.RequestWith(c.ctx, c.id.Client())
+	if err != nil {
+		return nil, err
+	}
+	sorted := *resp // The client keeps parts of it.
+	sorted.Brokers = slices.SortedFunc(slices.Values(resp.Brokers), func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	sorted.Topics = slices.SortedFunc(slices.Values(resp.Topics), func(a, b topicMetadata) int { return cmp.Compare(*a.Topic, *b.Topic) })
+	for i, t := range sorted.Topics {
+		sorted.Topics[i].Partitions = slices.SortedFunc(slices.Values(t.Partitions), func(a, b partitionMetadata) int { return cmp.Compare(a.Partition, b.Partition) })
+	}
+	return &sorted, nil
+}
+
+func (c *call) clusterMetadata() (*kmsg.MetadataResponse, error) {
+	return c.metadata(kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
+}
+
+// topicsMetadata gives the topic of the path, or all if it has none.
+func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([]topicMetadata, error) {
+	name := c.r.PathValue("topic")
+	if name != "" {
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	}
+	// A topic that this request creates, or the last one has at another broker, takes a moment.
+	for attempt := 1; ; attempt++ {
+		resp, err := c.metadata(req)
+		if err != nil {
+			return nil, err
+		}
+		if name == "" {
+			return resp.Topics, nil
+		}
+		if err = kerr.UnknownTopicOrPartition; len(resp.Topics) == 1 {
+			err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+		}
+		if kerr.IsRetriable(err) && (attempt < 4 || req.AllowAutoTopicCreation && attempt < 40) && pause.For(c.ctx, retryPause) == nil {
+			continue
+		}
+		if errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return nil, service.Errorf(c.byVersion(40401, 40403), "Topic %s not found. To create it, run: %s",
+				name, c.id.Suggest("moldau topics create "+acl.Quote(name)))
+		}
+		return resp.Topics, c.onTopic(err, name, op)
+	}
+}
+
+// byVersion gives the code of an error that the two APIs tell differently.
+func (c *call) byVersion(v2, v3 int) int {
+	if strings.HasPrefix(c.r.URL.Path, "/v3/") {
+		return v3
+	}
+	return v2
+}
+
+// retryPause is the time before something is asked again.
+const retryPause = 50 * time.Millisecond
+
+func (c *call) topicMetadata() (*topicMetadata, error) {
+	topics, err := c.topicsMetadata(kmsg.MetadataRequest{}, kmsg.ACLOperationDescribe)
+	if err != nil {
+		return nil, err
+	}
+	return &topics[0], nil
+}
+
+// partitionOf gives the partition of the path.
+func (c *call) partitionOf(t *topicMetadata) (*partitionMetadata, error) {
+	number, err := strconv.ParseInt(c.r.PathValue("partition"), 10, 32)
+	if err != nil {
+		return nil, service.Errorf(http.StatusNotFound, "A partition is a number, not %q", c.r.PathValue("partition"))
+	}
+	if err := checkPartition(t, int32(number)); err != nil {
+		return nil, err
+	}
+	return &t.Partitions[number], nil
+}
+
+func checkPartition(t *topicMetadata, number int32) error {
+	if number < 0 || int(number) >= len(t.Partitions) {
+		return service.Errorf(40402, "Partition %d not found: %s has 0 to %d", number, *t.Topic, len(t.Partitions)-1)
+	}
+	return nil
+}
+
+func (c *call) partitionMetadata() (*partitionMetadata, error) {
+	t, err := c.topicMetadata()
+	if err != nil {
+		return nil, err
+	}
+	return c.partitionOf(t)
+}
+
+// ends gives where the partition of the path starts and ends.
+func (c *call) ends() (id kafka.TopicPartition, start, end int64, err error) {
+	p, err := c.partitionMetadata()
+	if err != nil {
+		return id, 0, 0, err
+	}
+	id = kafka.TopicPartition{Topic: c.r.PathValue("topic"), Partition: p.Partition}
+	resolver := browse.Resolver{Client: c.id.Client()}
+	starts, err := resolver.Resolve(c.ctx, browse.Position{}, []kafka.TopicPartition{id})
+	if err != nil {
+		return id, 0, 0, err
+	}
+	ends, err := resolver.Resolve(c.ctx, browse.End(), []kafka.TopicPartition{id})
+	return id, starts[id], ends[id], err
+}
+
+// each maps a list, to one that is not null in JSON.
+func each[T, U any](list []T, fn func(T) U) []U {
+	out := make([]U, len(list))
+	for i, element := range list {
+		out[i] = fn(element)
+	}
+	return out
+}

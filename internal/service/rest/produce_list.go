@@ -1,0 +1,126 @@
+package rest
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/schema/serde"
+	"moldau.dev/moldau/internal/service"
+)
+
+// listedRecord is one that is produced by v2.
+type listedRecord struct {
+	envelope
+	Key       json.RawMessage `json:"key"`
+	Value     json.RawMessage `json:"value"`
+	Partition *int32          `json:"partition"`
+}
+
+// produceList is the produce of v2. Nothing is sent unless all records can be made.
+func (c *call) produceList() (any, error) {
+	var body struct {
+		Records     bounded[listedRecord] `json:"records"`
+		KeySchema   string                `json:"key_schema"`
+		KeyID       string                `json:"key_schema_id"`
+		ValueSchema string                `json:"value_schema"`
+		ValueID     string                `json:"value_schema_id"`
+	}
+	format, err := c.sentFormat()
+	if err := cmp.Or(err, service.ReadJSON(c.r, &body)); err != nil {
+		return nil, err
+	}
+	if len(body.Records) == 0 || slices.ContainsFunc(body.Records, func(r listedRecord) bool { return r.Key == nil && r.Value == nil }) {
+		return nil, service.Errorf(http.StatusUnprocessableEntity, `The request has to have records, each with a key or a value: {"records":[{"value":…}]}`)
+	}
+	p, err := c.newProducer()
+	if err != nil {
+		return nil, err
+	}
+	var fixed *int32
+	if c.r.PathValue("partition") != "" {
+		partition, err := c.partitionOf(p.topic)
+		if err != nil {
+			return nil, err
+		}
+		fixed = &partition.Partition
+	}
+	keys := listedPart{name: "key", format: format, text: body.KeySchema, id: body.KeyID, codeMissing: 42201}
+	values := listedPart{name: "value", format: format, text: body.ValueSchema, id: body.ValueID, codeMissing: 42202}
+	records := make([]*kgo.Record, len(body.Records))
+	for i, listed := range body.Records {
+		if records[i], err = p.record(listed.envelope, cmp.Or(fixed, listed.Partition)); err == nil {
+			records[i].Key, err = keys.encode(p, listed.Key)
+		}
+		if err == nil {
+			records[i].Value, err = values.encode(p, listed.Value)
+		}
+		if err != nil {
+			return nil, service.Errorf(service.AsError(err).Code, "Record %d: %v", i, service.AsError(err))
+		}
+	}
+	offsets := make([]listedOffset, len(records))
+	for i, err := range p.send(records) {
+		if err == nil {
+			offsets[i] = listedOffset{Partition: &records[i].Partition, Offset: &records[i].Offset}
+			continue
+		}
+		e := *service.AsError(err)
+		switch e.Code {
+		case 40101, 40301:
+			c.status = e.Status()
+		case 50003, 50301, 40403, http.StatusTooManyRequests:
+			e.Code = 50003 // Worth another attempt.
+		default:
+			e.Code = 50002
+		}
+		offsets[i] = listedOffset{Code: &e.Code, Error: &e.Message}
+	}
+	return object{"offsets": offsets, "key_schema_id": keys.schemaID(), "value_schema_id": values.schemaID()}, nil
+}
+
+type listedOffset struct {
+	Partition *int32  `json:"partition"`
+	Offset    *int64  `json:"offset"`
+	Code      *int    `json:"error_code"`
+	Error     *string `json:"error"`
+}
+
+// listedPart is how all keys, or all values, of a list are written. They need no schema while they are null.
+type listedPart struct {
+	name, text  string
+	format      serde.Type
+	id          string
+	codeMissing int
+	chosen      *partEncoding
+}
+
+func (l *listedPart) encode(p *producer, data json.RawMessage) (b []byte, err error) {
+	if isNull(data) {
+		return nil, nil
+	}
+	if l.chosen == nil {
+		choice := schemaChoice{Type: l.format, part: l.name}
+		if l.format.HasSchema() {
+			id, _ := strconv.ParseInt(l.id, 10, 32) // What is no number is no id.
+			if choice.ID, choice.Text = int32(id), l.text; id == 0 && l.text == "" {
+				return nil, service.Errorf(l.codeMissing, "A %s of the format %s needs %[1]s_schema or %[1]s_schema_id", l.name, l.format)
+			}
+		}
+		if l.chosen, err = p.choose(choice); err != nil {
+			return nil, err
+		}
+	}
+	return p.encode(l.chosen, data)
+}
+
+func (l *listedPart) schemaID() *int32 {
+	if l.chosen == nil || l.chosen.schema == nil {
+		return nil
+	}
+	return &l.chosen.version.ID
+}

@@ -1,0 +1,225 @@
+package rest
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/registry"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+const v3 = "/v3/clusters/-"
+
+func start(t *testing.T, n int, settings ...string) []*servicetest.Node {
+	t.Helper()
+	return servicetest.Start(t, service.Services{REST: Open, Registry: registry.Open}, n, settings...)
+}
+
+// user sends requests to one port.
+type user struct {
+	t      *testing.T
+	base   string
+	header []string // Names and values.
+	client *http.Client
+}
+
+func at(t *testing.T, base string) user { return user{t: t, base: base} }
+
+func (u user) with(header ...string) user {
+	u.header = append(header, u.header...)
+	return u
+}
+
+func (u user) sending(format string) user {
+	return u.with("Content-Type", "application/vnd.kafka."+format+".v2+json")
+}
+
+// open sends "METHOD /path body".
+func (u user) open(request string) *http.Response {
+	u.t.Helper()
+	parts := append(strings.SplitN(request, " ", 3), "")
+	r, err := http.NewRequestWithContext(u.t.Context(), parts[0], u.base+parts[1], strings.NewReader(parts[2]))
+	if err != nil {
+		u.t.Fatal(err)
+	}
+	for i := 0; i < len(u.header); i += 2 {
+		r.Header.Set(u.header[i], u.header[i+1])
+	}
+	r.Host = r.Header.Get("Host")
+	resp, err := cmp.Or(u.client, http.DefaultClient).Do(r)
+	if err != nil {
+		u.t.Fatal(err)
+	}
+	return resp
+}
+
+// try tells what is wrong with an answer, which is to have the parts in order, but none that begins with !.
+func (u user) try(request string, status int, parts ...string) (string, error) {
+	u.t.Helper()
+	resp := u.open(request)
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	body, right := string(b), err == nil && resp.StatusCode == status
+	rest := body
+	for _, part := range parts {
+		found := !strings.Contains(body, part[1:])
+		if part[0] != '!' {
+			_, rest, found = strings.Cut(rest, part)
+		}
+		right = right && found
+	}
+	if !right {
+		return body, errors.Join(err, fmt.Errorf("%.300s\n got %d %.1500s\nwant %d %s", request, resp.StatusCode, body, status, parts))
+	}
+	return body, nil
+}
+
+func (u user) want(request string, status int, parts ...string) string {
+	u.t.Helper()
+	body, err := u.try(request, status, parts...)
+	if err != nil {
+		u.t.Error(err)
+	}
+	return body
+}
+
+// await repeats a request until it has the answer.
+func (u user) await(request string, status int, parts ...string) {
+	u.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		if _, err := u.try(request, status, parts...); err == nil {
+			return
+		} else if time.Now().After(deadline) {
+			u.t.Fatal(err)
+		}
+	}
+}
+
+func (u user) create(topic string, partitions int) {
+	u.t.Helper()
+	u.want(fmt.Sprintf(`POST %s/topics {"topic_name":%q,"partitions_count":%d}`, v3, topic, partitions), 201)
+}
+
+// awaitTopic waits until each of the nodes knows the topic t. Their proxies ask whichever they like.
+func awaitTopic(t *testing.T, nodes []*servicetest.Node) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for _, node := range nodes {
+		client, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
+		defer client.Close()
+		for ; ; time.Sleep(10 * time.Millisecond) {
+			resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).RequestWith(ctx, client.SeedBrokers()[0])
+			if err != nil {
+				t.Fatal(err)
+			}
+			if resp.Topics[0].ErrorCode == 0 {
+				break
+			}
+		}
+	}
+}
+
+func field(document, name string) string {
+	var fields map[string]any
+	_ = json.Unmarshal([]byte(document), &fields)
+	return fmt.Sprint(fields[name])
+}
+
+func TestEveryEndpointIsOnThePage(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/compat/rest.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	short := strings.NewReplacer("/v3/clusters/{cluster}/", "…/", "/consumers/{group}/instances/{instance}/", "…/", "{$}", "")
+	for _, route := range routes() {
+		method, path, _ := strings.Cut(short.Replace(route.pattern), " ")
+		if !regexp.MustCompile(`(?m)^\|[A-Z, ]*` + method + `[^|]*` + regexp.QuoteMeta("`"+path+"`")).Match(page) {
+			t.Errorf("%s %s is missing", method, path)
+		}
+	}
+}
+
+func TestAdministration(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1)[0]
+	u := at(t, node.REST)
+	u.want("GET /kafka/v3/clusters/", 200, `"resource_name":"crn:///kafka=`+node.ClusterID()+`"`, "KafkaClusterList")
+	u.want("GET /v3/clusters/other", 404)
+	u.want("PUT /topics", 405, `"error_code":405`)
+	u.want("POST "+v3+`/topics {"topic_name":"t","validate_only":true}`, 200)
+	u.want("GET "+v3+"/topics/t", 404, "40403")
+	u.want("GET /topics/t/partitions", 404, "40401")
+	u.want("POST "+v3+`/topics {"topic_name":"t","replicas_assignments":{"0":[1]},"configs":[{"name":"retention.ms","value":5000000}]}`, 201, `"partitions_count":1`)
+	u.want("POST "+v3+`/topics {"topic_name":"t"}`, 400, "40002", "already exists")
+	u.want("PATCH "+v3+`/topics/t {"partitions_count":2}`, 200, `"partitions_count":2`)
+	u.want("GET /topics/t", 200, `"retention.ms":"5000000"`, `"partition":1,"replicas":[{"broker":1,"in_sync":true,"leader":true}]`)
+	u.want("GET /topics/t/partitions/2", 404, "40402")
+	u.want("GET /brokers", 200, `{"brokers":[1]}`)
+	u.want("GET "+v3+"/topics/t?include_authorized_operations=true", 200, `"READ"`)
+	u.want("GET "+v3+"/topics/t/partitions/1/replicas/1", 200, `/topic=t/partition=1/replica=1"`)
+	u.want("GET "+v3+"/brokers/2/partition-replicas", 404)
+	for path, name := range map[string]string{"/topics/t/configs": "max.message.bytes", "/brokers/1/configs": "message.max.bytes", "/broker-configs": "log.retention.bytes"} {
+		u.want("PUT "+v3+path+"/"+name+` {"value":"77777"}`, 204)
+		u.want("POST "+v3+path+`:alter {"validate_only":true,"data":[{"name":"`+name+`","operation":"DELETE"}]}`, 204)
+		u.await("GET "+v3+path+"/"+name, 200, `"source":"DYNAMIC_`, `"value":"77777"`)
+		u.want("DELETE "+v3+path+"/"+name, 204)
+		u.await("GET "+v3+path, 200, `!"77777"`)
+	}
+	u.want("PUT "+v3+`/topics/t/configs/retention.ms {"value":"soon"}`, 400, "soon")
+	u.want("GET "+v3+"/topics/-/configs", 200, `"topic_name":"t"`)
+	at(t, node.Console).with("X-Forwarded-Proto", "https", "X-Forwarded-Host", "h", "X-Forwarded-Prefix", "/p").want("GET /rest"+v3, 200, `"https://h/p/rest/v3/clusters/`)
+	u.want("DELETE "+v3+"/topics/t", 204)
+	u.want("GET /topics", 200, "[]")
+}
+
+func TestEveryLinkLeadsSomewhere(t *testing.T) {
+	t.Parallel()
+	u := at(t, start(t, 1, authorizer, "super.users=User:ANONYMOUS")[0].REST)
+	u.sending("json").want(`POST /topics/t {"records":[{"value":1},{"value":2},{"value":3}]}`, 200)
+	u.want(`POST /consumers/a%2Fb {"name":"i","auto.offset.reset":"earliest"}`, 200)
+	u.want(`POST /consumers/a%2Fb/instances/i/subscription {"topics":["t"]}`, 204)
+	u.await("GET /consumers/a%2Fb/instances/i/records?max_bytes=1", 200, `"offset":0`)
+	u.want("POST /consumers/a%2Fb/instances/i/offsets", 200)
+	u.want("GET "+v3+"/consumer-groups/a%2Fb/lag-summary", 200, `"total_lag":2`)
+	u.want("GET "+v3+"/consumer-groups/none/lags", 404)
+	u.allow("User:a", "READ", "TOPIC", "t", "*")
+	link, seen := regexp.MustCompile(`"`+u.base+`([^"]*)"`), map[string]bool{}
+	for open := []string{"/v3/clusters"}; len(open) > 0; open = open[1:] {
+		for _, m := range link.FindAllStringSubmatch(u.want("GET "+open[0], 200), -1) {
+			if !seen[m[1]] && !strings.HasSuffix(m[1], "0/reassignment") && !strings.Contains(m[1], "/configs/") {
+				seen[m[1]], open = true, append(open, m[1])
+			}
+		}
+	}
+	if len(seen) < 25 {
+		t.Errorf("only %d links", len(seen))
+	}
+}
+
+func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1)[0]
+	at(t, node.REST).create("t", 1)
+	patterns := []string{
+		"GET " + records + "?format=sse", "GET " + records + "?format=ndjson&follow=true", "POST " + records,
+	}
+	for _, route := range routes() {
+		patterns = append(patterns, strings.Replace(route.pattern, "{cluster}", "-", 1))
+	}
+	node.AttackService(t, service.Services{REST: Open}, service.REST, "/topics", patterns)
+}

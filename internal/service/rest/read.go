@@ -1,0 +1,307 @@
+package rest
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/internal/schema/serde"
+	"moldau.dev/moldau/internal/service"
+)
+
+const (
+	// A stream tells its progress at most every progressEvery, and at least every heartbeat, for proxies.
+	progressEvery, heartbeat = 500 * time.Millisecond, 15 * time.Second
+	// pageTime is how long one page of JSON may search.
+	pageTime = 10 * time.Second
+)
+
+// readFormat is the frame around records.
+type readFormat string
+
+const (
+	asPage   readFormat = "json"
+	asLines  readFormat = "ndjson"
+	asEvents readFormat = "sse"
+)
+
+func (f readFormat) media() string {
+	return map[readFormat]string{asPage: "application/json", asLines: "application/x-ndjson", asEvents: "text/event-stream"}[f]
+}
+
+// reading is one read without state.
+type reading struct {
+	*call
+	query  browse.Query
+	format readFormat
+	// wait is how long to wait at the end for a first record; an endless read has none.
+	wait    time.Duration
+	endless bool
+
+	reader *browse.Reader
+	out    *service.Stream // Nil until the status is sent.
+	given  int
+}
+
+// progress is how far a read has come.
+type progress struct {
+	Cursor    browse.Cursor `json:"cursor"`
+	End       bool          `json:"end"`
+	Scanned   int64         `json:"scanned"`
+	Remaining int64         `json:"remaining"`
+	*service.Error
+}
+
+func (c *call) read() (any, error) {
+	r := &reading{call: c}
+	if err := r.parse(c.parameters()); err != nil {
+		return nil, err
+	}
+	conn, err := c.connect()
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	if r.reader, err = conn.Open(c.r.Context(), r.query); err != nil {
+		return nil, err
+	}
+	defer r.reader.Close()
+	if err = r.run(); err != nil && r.out == nil {
+		return nil, err
+	}
+	r.finish(err)
+	return written{}, nil
+}
+
+func (c *call) connect() (*browse.Conn, error) {
+	if err := c.browser.Admit(c.ctx); err != nil {
+		return nil, err
+	}
+	return c.browser.Connect(c.id.NewClient)
+}
+
+func (r *reading) parse(q *parameters) (err error) {
+	r.format = readFormat(q.choice("format", string(asPage), string(asLines), string(asEvents)))
+	for _, f := range []readFormat{asLines, asEvents} {
+		if q.Get("format") == "" && strings.Contains(r.r.Header.Get("Accept"), f.media()) {
+			r.format = f
+		}
+	}
+	r.endless = r.format != asPage && q.flag("follow") || r.format == asEvents && q.Get("follow") == ""
+	r.wait = min(time.Duration(q.number("wait", 0))*time.Millisecond, patience)
+	r.query = browse.Query{
+		Topic: r.r.PathValue("topic"), Cursor: browse.Cursor(cmp.Or(r.r.Header.Get("Last-Event-ID"), q.Get("cursor"))),
+		Follow: r.endless || r.wait > 0, Limit: q.number("limit", 0),
+		Uncommitted: q.choice("isolation_level", "read_committed", "read_uncommitted") == "read_uncommitted",
+	}
+	if r.format == asPage {
+		r.query.Limit = cmp.Or(r.query.Limit, 100)
+	}
+	r.query.From, err = browse.ParsePosition(cmp.Or(q.Get("from"), "earliest"), time.Now().UTC())
+	q.check("from", err)
+	for text := range strings.FieldsFuncSeq(strings.Join(q.Values["partition"], ","), func(c rune) bool { return c == ',' }) {
+		number, err := strconv.ParseUint(text, 10, 31)
+		q.check("partition", err)
+		r.query.Partitions = append(r.query.Partitions, int32(number))
+	}
+	if q.Has("key_base64") {
+		r.query.Key, err = base64.StdEncoding.DecodeString(q.Get("key_base64"))
+		q.check("key_base64", err)
+	} else if key := q.Get("key"); key != "" {
+		r.query.Key = []byte(key)
+	}
+	view := r.view(r.query.Topic)
+	if r.query.Key != nil && view.Mask["key"] != nil {
+		return masked(r.query.Topic)
+	}
+	r.query.Render, err = r.newRenderer(q, view)
+	return cmp.Or(err, q.err)
+}
+
+func (c *call) view(topic string) serde.View {
+	return serde.View{Schemas: c.schemas(c.r.Context(), c.id), Mask: serde.MaskOf(c.host.Config, c.id.Principal, topic)}
+}
+
+func masked(topic string) error {
+	return service.Errorf(40306, "This would tell what is masked in %s: it is for those in moldau.http.unmasked.users", topic)
+}
+
+func (c *call) newRenderer(q *parameters, view serde.View) (func(*kgo.Record) ([]byte, error), error) {
+	var filter *serde.Filter
+	if text := q.Get("filter"); text != "" {
+		var invalid error
+		if err := c.compute(func() { filter, invalid = serde.NewFilter(text) }); err != nil {
+			return nil, err
+		}
+		q.check("filter", invalid)
+	}
+	style := style{maxBytes: cmp.Or(q.number("max_bytes", 0), math.MaxInt), asText: q.flag("text")}
+	shown := view
+	shown.Raw = q.choice("type", "AUTO", string(serde.Binary)) == string(serde.Binary)
+	return func(r *kgo.Record) ([]byte, error) {
+		if filter != nil {
+			if matches, err := filter.Matches(c.r.Context(), view.Show(r)); !matches {
+				return nil, err
+			}
+		}
+		return serde.Marshal(style.record(shown.Show(r))), nil
+	}, nil
+}
+
+func (r *reading) run() error {
+	began := time.Now()
+	var told progress
+	var toldAt time.Time
+	for {
+		patience := progressEvery
+		if _, ready := r.reader.Ready(); !ready {
+			left, atEnd := time.Until(began.Add(r.wait)), r.reader.Remaining() == 0
+			if !r.endless && atEnd && (r.given > 0 || left <= 0) {
+				return nil
+			}
+			if !r.endless && atEnd {
+				patience = min(patience, left)
+			}
+			if since := time.Since(toldAt); r.format == asEvents && since >= progressEvery && (r.progress() != told || since >= heartbeat) {
+				told, toldAt = r.progress(), time.Now()
+				r.event("progress", told)
+			}
+			if r.format != asPage {
+				if err := r.stream().Flush(); err != nil {
+					return err
+				}
+			} else if time.Since(began) > max(pageTime, r.wait) {
+				return nil
+			}
+			if r.endless && atEnd {
+				time.Sleep(liveLinger)
+			}
+		}
+		record, err := r.reader.Next(patience)
+		if record != nil {
+			err = r.record(record)
+		} else if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// liveLinger lets records gather for half a frame of a screen: a fetch and a packet for each cost broker and browser more than the records do.
+const liveLinger = 8 * time.Millisecond
+
+func (r *reading) progress() progress {
+	return progress{Cursor: r.reader.Cursor(), End: r.reader.Remaining() == 0, Scanned: r.reader.Scanned(), Remaining: r.reader.Remaining()}
+}
+
+// stream sends the status when it is first called. Errors of writing stay, so that only some need a look.
+func (r *reading) stream() *service.Stream {
+	if r.out == nil {
+		r.w.Header().Set("Content-Type", r.format.media())
+		r.w.Header().Set("Cache-Control", "no-store")
+		if r.format == asLines {
+			r.w.Header().Set("Trailer", "Cursor")
+		}
+		if r.out = service.NewStream(r.w); r.format == asPage {
+			r.printf(`{"data":[`)
+		}
+	}
+	return r.out
+}
+
+func (r *reading) printf(format string, args ...any) { _, _ = fmt.Fprintf(r.stream(), format, args...) }
+
+func (r *reading) event(name string, p progress) {
+	r.printf("event: %s\nid: %s\ndata: %s\n\n", name, p.Cursor, serde.Marshal(p))
+}
+
+func (r *reading) record(record []byte) error {
+	switch r.given++; {
+	case r.format == asEvents:
+		r.printf("id: %s\ndata: ", r.reader.Cursor())
+		defer r.printf("\n\n")
+	case r.format == asLines: // Every line can be the last that arrives.
+		record = record[:len(record)-1]
+		defer r.printf(",\"cursor\":%q}\n", r.reader.Cursor())
+	case r.given > 1:
+		r.printf(",")
+	}
+	_, err := r.stream().Write(record)
+	return err
+}
+
+func (r *reading) finish(err error) {
+	p, name := r.progress(), "end"
+	if err != nil {
+		p.Error, name = r.explain(err), "failure"
+	}
+	switch r.format {
+	case asPage:
+		r.printf("],%s\n", serde.Marshal(p)[1:])
+	case asEvents:
+		if p.Error == nil || p.Status() != http.StatusServiceUnavailable { // Else a browser comes again by itself.
+			r.event(name, p)
+		}
+	case asLines:
+		if _ = r.stream().Flush(); err != nil {
+			r.printf("%s\n", serde.Marshal(p))
+		}
+		r.w.Header().Set("Cursor", string(p.Cursor))
+	}
+}
+
+func (c *call) compare() (any, error) {
+	q := c.parameters()
+	left, right, limit := c.r.PathValue("topic"), q.Get("with"), min(q.number("limit", 100), 1000)
+	style := style{maxBytes: math.MaxInt, asText: q.flag("text")}
+	if right == "" {
+		q.check("with", errors.New("it has to name the other topic"))
+	}
+	for _, topic := range []string{left, right} {
+		if err := cmp.Or(q.err, c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationDescribeConfigs)); err != nil {
+			return nil, err
+		}
+		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationRead); err != nil {
+			return nil, err
+		}
+		if mask := c.view(topic).Mask; mask["key"] != nil || mask["value"] != nil {
+			return nil, masked(topic)
+		}
+	}
+	conn, err := c.connect()
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	out := service.NewStream(c.w)
+	found, err := browse.Compare(c.r.Context(), browse.Side{Conn: conn, Topic: left}, browse.Side{Conn: conn, Topic: right}, limit)
+	if err != nil {
+		return nil, err
+	}
+	view := c.view(left)
+	c.w.Header().Set("Content-Type", "application/json")
+	_, _ = out.Write(serde.Marshal(object{ // Whoever asked is gone otherwise.
+		"configs": found.Settings, "equal": found.Equal, "only_left": found.OnlyLeft, "only_right": found.OnlyRight, "changed": found.Changed,
+		"keyless_left": found.Keyless[0], "keyless_right": found.Keyless[1],
+		"differences": each(found.Differences, func(d browse.Difference) object {
+			return object{
+				"kind": strings.ReplaceAll(d.Kind(), " ", "_"), "key": style.data(view.Show(&kgo.Record{Topic: left, Key: d.Key}).Key),
+				"left": style.place(d.Left), "right": style.place(d.Right),
+			}
+		}),
+	}))
+	return written{}, nil
+}

@@ -1,0 +1,207 @@
+package rest
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+const authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+
+func (u user) as(name string) user {
+	return u.with("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(name+":secret")))
+}
+
+func (u user) allow(principal, operation, kind, name, host string) {
+	u.t.Helper()
+	u.want(fmt.Sprintf(`POST %s/acls {"principal":%q,"operation":%q,"resource_type":%q,"resource_name":%q,"host":%q,"pattern_type":"LITERAL","permission":"ALLOW"}`,
+		v3, principal, operation, kind, name, host), 201)
+}
+
+// from is a user whose requests come to a node from another address.
+func from(t *testing.T, node *servicetest.Node, address string) user {
+	handler := node.Handler()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.RemoteAddr = address + ":1"
+		handler.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	return at(t, server.URL+"/rest")
+}
+
+// startSecured starts n nodes with an authorizer, the super user root, and the users alice and bob, who have no ACLs.
+func startSecured(t *testing.T, n int, settings ...string) []*servicetest.Node {
+	t.Helper()
+	return start(t, n, append(settings,
+		authorizer, "super.users=User:root;User:ANONYMOUS", "moldau.http.kafka.listener=PLAINTEXT",
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.name.plaintext.plain.sasl.jaas.config="+
+			"org.apache.kafka.common.security.plain.PlainLoginModule required "+
+			`username="root" password="secret" user_root="secret" user_alice="secret" user_bob="secret";`)...)
+}
+
+// A request that is both unauthorized and malformed must get 403. Any other status shows that it was parsed first.
+func TestRecordRoutesAuthorizeBeforeParsing(t *testing.T) {
+	t.Parallel()
+	u := at(t, startSecured(t, 1)[0].REST)
+	root, alice := u.as("root"), u.as("alice")
+	root.create("t", 1)
+	root.allow("User:alice", "DESCRIBE", "TOPIC", "t", "*")
+	root.allow("User:alice", "DESCRIBE_CONFIGS", "TOPIC", "t", "*")
+	alice.await("GET "+v3+"/topics/t/configs", 200)
+	placeholders := strings.NewReplacer("{cluster}", "-", "{topic}", "t", "{partition}", "0")
+	for _, route := range routes() {
+		if route.produces() || strings.HasSuffix(route.pattern, "/compare") {
+			alice.want(placeholders.Replace(route.pattern)+"?with=t&filter=( {", 403, "moldau acls allow User:alice")
+		}
+	}
+}
+
+func TestUserWhoMayNotReadTheGroupEvictsNoConsumerInstance(t *testing.T) {
+	t.Parallel()
+	u := at(t, startSecured(t, 1)[0].REST)
+	root, alice := u.as("root"), u.as("alice")
+	root.want(`POST /consumers/g {"name":"i"}`, 200)
+	for range maxConsumers - 1 {
+		root.want("POST /consumers/g {}", 200)
+	}
+	alice.want("POST /consumers/g {}", 403, "moldau acls allow User:alice read --group g")
+	root.want("GET "+instance+"/subscription", 200)
+}
+
+func TestUsersActAsThemselves(t *testing.T) {
+	t.Parallel()
+	nodes := startSecured(t, 2)
+	nobody := at(t, nodes[0].REST).sending("json")
+	root, alice := nobody.as("root"), nobody.as("alice")
+	nobody.want("GET /topics", 401, "40101")
+	nobody.as("eve").want("GET /topics", 401)
+	root.want("POST "+v3+`/topics {"topic_name":"t","replicas_assignments":{"0":[1],"1":[2]}}`, 201)
+	root.await("GET /topics/t/partitions/1/offsets", 200) // Broker 2 has it.
+	const send = `POST /topics/t {"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
+	root.want(send, 200)
+	root.want("GET "+records+"?key=k", 200) // From now on the index answers.
+	alice.want("GET /topics", 200, "[]")
+	refused := map[string]string{
+		send: "write --topic t", "GET " + records + "?key=k": "read --topic t", "DELETE " + v3 + "/topics/t": "delete --topic t",
+		"GET " + v3 + "/topics/t/configs": "describe-configs --topic t", "GET " + v3 + "/acls": "describe --cluster",
+		"POST " + v3 + `/topics {"topic_name":"u"}`: "create --topic u", "GET " + v3 + "/consumer-groups/g/lags": "describe --group g",
+		"PUT " + v3 + `/broker-configs/log.retention.ms {"value":1}`: "alter-configs --cluster", "GET " + v3 + "/topics/t/compare?with=t": "describe-configs --topic t",
+	}
+	for range 2 {
+		for request, acl := range refused {
+			alice.want(request, 403, "40301", "moldau acls allow User:alice "+acl)
+		}
+		root.allow("User:alice", "DESCRIBE", "TOPIC", "t", "*")
+		alice.await("GET /topics", 200, `"t"`)
+	}
+	root.allow("User:alice", "ALL", "TOPIC", "t", "*")
+	alice.await(send, 200, "!ACL", `!"offset":null`)
+	root.allow("User:alice", "READ", "GROUP", "g", "*")
+	alice.await(`POST /consumers/g {"name":"i"}`, 200)
+	root.want("DELETE "+v3+"/acls?principal=User:alice&resource_type=GROUP&pattern_type=ANY"+
+		"&operation=ANY&permission=ANY", 200)
+	for _, node := range nodes {
+		at(t, node.REST).as("alice").await("GET "+v3+"/consumer-groups/g/lags", 403)
+	}
+	at(t, nodes[1].REST).as("alice").await("POST "+instance+`/subscription {"topics":["t"]}`, 204)
+	alice.await(poll, 403, "read --group g")
+	at(t, nodes[1].REST).as("root").want(poll, 404)
+
+	// Rules for hosts are about where the user is, at every broker.
+	root.allow("User:bob", "READ", "TOPIC", "t", "10.1.2.3")
+	root.allow("User:bob", "WRITE", "TOPIC", "t", "127.0.0.1")
+	nobody.as("bob").await(send, 200, `!"offset":null`)
+	far := from(t, nodes[0], "10.1.2.3").as("bob").sending("json")
+	far.await("GET "+records+"?partition=1", 200, `"partition_id":1`)
+	far.want(send, 403, `!"error":null`)
+
+	// They also hold for a consumer instance that was created from another address, at its node and at any other.
+	root.allow("User:bob", "READ", "GROUP", "g", "*")
+	const assign = "POST " + instance + `/assignments {"partitions":[{"topic":"t","partition":0}]}`
+	far.await(`POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`, 200)
+	for _, node := range nodes {
+		near := at(t, node.REST).as("bob")
+		far.want("DELETE "+instance+"/subscription", 204)
+		near.want(assign, 204)
+		near.await(poll, 403, "read --topic t")
+		far.want("POST "+instance+"/positions/beginning", 204)
+		near.want("POST "+instance+"/positions/end", 403, "read --topic t")
+		near.want(poll, 403, "read --topic t")
+		far.await(poll, 200, `"value":1`)
+	}
+
+	root.want("DELETE "+v3+"/acls?principal=User:bob", 400)
+	root.want("DELETE "+v3+"/acls?principal=User:bob&resource_type=ANY&pattern_type=ANY&operation=READ&permission=ANY", 200, "10.1.2.3", "!WRITE")
+	far.await("GET "+records, 403)
+}
+
+func TestNobodyVouchesForThemselves(t *testing.T) {
+	t.Parallel()
+	for _, node := range start(t, 2) {
+		forged := kgo.SoftwareNameAndVersion(service.Software, "for-1-"+strings.Repeat("0", 32))
+		client, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka), forged)
+		if client.Ping(t.Context()) == nil {
+			t.Error("a forged voucher is taken")
+		}
+		client.Close()
+		from(t, node, "10.1.2.3").want("GET /topics", 403, "only for its own machine")
+	}
+}
+
+func TestReadOnlyRefusesEveryChange(t *testing.T) {
+	t.Parallel()
+	u := at(t, start(t, 1, "moldau.http.read.only=true")[0].REST)
+	for _, route := range routes() {
+		request := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.NewReplacer("{$}", "", "{cluster}", "-").Replace(route.pattern), "1")
+		if !strings.HasPrefix(request, "GET") || strings.Contains(request, "/instances/") {
+			u.want(request, 403, "moldau.http.read.only")
+		}
+	}
+	u.want("GET "+records, 404)
+	u.want("GET /topics", 200, "[]")
+}
+
+func TestForeignPagesCanDoNothing(t *testing.T) {
+	t.Parallel()
+	u := at(t, start(t, 1, "moldau.http.allowed.hosts=*.example.com", "moldau.http.allowed.origins=https://shop.test")[0].REST)
+	for attack, header := range map[string][]string{
+		"a form":                          {"Origin", "https://evil.test", "Sec-Fetch-Site", "cross-site", "Content-Type", "text/plain"},
+		"a form, over plain HTTP":         {"Origin", "http://evil.test"},
+		"a sandbox":                       {"Origin", "null"},
+		"an image":                        {"Sec-Fetch-Site", "cross-site"},
+		"an image, over plain HTTP":       {"Referer", "http://evil.test/"},
+		"another port":                    {"Origin", "http://127.0.0.1:3", "Sec-Fetch-Site", "same-site"},
+		"rebinding":                       {"Host", "evil.test", "Origin", "http://evil.test"},
+		"rebinding, a GET":                {"Host", "evil.test", "User-Agent", "Mozilla/5.0"},
+		"rebinding, another User-Agent":   {"Host", "evil.test", "Accept-Language", ""},
+		"rebinding, a name like a known":  {"Host", "a.example.com.evil.test", "User-Agent", "Mozilla/5.0"},
+		"rebinding, as if behind a proxy": {"Host", "evil.test", "X-Forwarded-Host", "localhost", "User-Agent", "Mozilla/5.0"},
+	} {
+		for _, request := range []string{"POST " + v3 + `/topics {"topic_name":"t"}`, "GET /topics", "OPTIONS /topics"} {
+			if _, err := u.with(header...).try(request, 403, "moldau.http.allowed."); err != nil {
+				t.Errorf("%s: %v", attack, err)
+			}
+		}
+	}
+	u.with("Host", "kafka").want("GET /topics", 200, "[]")
+	u.with("Host", "kafka", "Accept-Language", "*", "Sec-Fetch-Mode", "cors", "User-Agent", "node").want("GET /topics", 200)
+	u.with("Host", "a.example.com:80", "Origin", "http://a.example.com:80").want("POST /", 200)
+	for request, status := range map[string]int{"OPTIONS /topics": 204, "POST /": 200} {
+		resp := u.with("Origin", "https://shop.test", "Sec-Fetch-Site", "cross-site").open(request)
+		if resp.Body.Close(); resp.StatusCode != status || resp.Header.Get("Access-Control-Allow-Origin") != "https://shop.test" {
+			t.Errorf("%s of an allowed origin: %+v", request, resp)
+		}
+	}
+}

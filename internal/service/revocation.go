@@ -1,0 +1,102 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+)
+
+// PasswordsChanged makes the host verify the cached logins whose Cluster.PasswordVersion has changed. The requests,
+// clients and consumer instances of a login that the cluster refuses then end. PasswordsChanged does not block.
+func (h *Host) PasswordsChanged() {
+	h.identities.mu.Lock()
+	defer h.identities.mu.Unlock()
+	for _, id := range h.identities.all {
+		select {
+		case id.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// confirm returns nil if a cached identity is still valid. It logs in again only if the user's password has been set
+// or deleted since the last login, so an identity survives when the same password is set again.
+func (p *identities) confirm(ctx context.Context, key identityKey, id *Identity) error {
+	if err := id.refusal(); err != nil {
+		return err
+	}
+	if verified := id.verified.Load(); verified == nil || *verified == id.passwordVersion() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout*2/3)
+	defer cancel()
+	err := p.verify(ctx, id)
+	if errors.Is(err, errCredentials) {
+		p.revoke(key, id)
+	}
+	if err != nil && id.revoked.Load() { // A concurrent call may have revoked the identity and ended this login.
+		return errCredentials
+	}
+	return err
+}
+
+// revoke ends an identity whose credentials are no longer valid, even if it is in use.
+func (p *identities) revoke(key identityKey, id *Identity) {
+	id.revoked.Store(true)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.all[key] == id {
+		delete(p.all, key)
+	}
+	id.end()
+}
+
+func (id *Identity) passwordVersion() string {
+	if version := id.host.cluster.PasswordVersion; version != nil {
+		return version(id.mechanism, id.credentials.user)
+	}
+	return ""
+}
+
+func (id *Identity) expired() bool { return !id.expires.IsZero() && !time.Now().Before(id.expires) }
+
+// refusal returns the 401 error of an identity that is known to be invalid, and nil otherwise.
+func (id *Identity) refusal() error {
+	switch {
+	case id.expired():
+		return errTokenExpired
+	case id.revoked.Load():
+		return errCredentials
+	}
+	return nil
+}
+
+// bindToLogin ties a request to its identity and its console session. It calls cancel when either ends, until the
+// caller calls unbind.
+func (h *Host) bindToLogin(id *Identity, w *response, r *http.Request, cancel func()) (unbind func()) {
+	w.id = id
+	stopIdentity, stopSession := context.AfterFunc(id.ctx, cancel), func() bool { return false }
+	if _, inHeader := headerCredentials(r); !inHeader && len(h.cluster.Mechanisms) > 0 {
+		if w.session = h.sessions.find(r); w.session != nil {
+			stopSession = context.AfterFunc(w.session.ctx, cancel)
+		} else {
+			cancel() // The session has ended since the request was identified.
+		}
+	}
+	return func() {
+		stopIdentity()
+		stopSession()
+	}
+}
+
+// loginError returns the 401 error of a request whose identity or session has ended, and nil otherwise.
+func (w *response) loginError() error {
+	switch {
+	case w.session != nil && w.session.ctx.Err() != nil:
+		return ErrLogin
+	case w.id != nil:
+		return w.id.refusal()
+	}
+	return nil
+}

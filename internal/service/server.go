@@ -1,0 +1,85 @@
+package service
+
+import (
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"moldau.dev/moldau/internal/base/fair"
+)
+
+const (
+	// Timeout bounds the transfer of a request, and the time until its response is sent, but for a Stream.
+	Timeout = 30 * time.Second
+	// idleTimeout is how long a connection is kept without a request.
+	idleTimeout = 2 * time.Minute
+	// sendBuffer bounds, in bytes, what the kernel keeps for a client that does not read.
+	sendBuffer = 256 << 10
+	// maxHeaderBytes limits one request header. A cursor for thousands of partitions must fit.
+	maxHeaderBytes = 256 << 10
+	// headerMemory and responseMemory limit, in bytes, all large request headers and all large responses together.
+	headerMemory, responseMemory = 64 << 20, 256 << 20
+)
+
+// Server serves HTTP on several ports. The ports share limits on connections, on memory for request headers, and on
+// memory for responses that clients have not received yet. At a limit, the server closes the connection that has been
+// waiting longest, from the address that holds the most. A new client is therefore always served, even if stalled
+// clients share its address. The limit on connections never closes a connection whose request a Host is serving.
+type Server struct {
+	// MaxConnections must be positive.
+	MaxConnections int
+	// Logger gets the messages of net/http.
+	Logger *slog.Logger
+	// Stats, if not nil, counts the connections that were closed at a limit.
+	Stats *fair.Stats
+
+	tls     *tls.Config // Nil for plain HTTP.
+	servers []*http.Server
+	serving sync.WaitGroup
+
+	connections, headers, responses *fair.Pool
+}
+
+// Serve takes over a listener and returns at once. Calls of Serve and Close must not overlap.
+func (s *Server) Serve(l net.Listener, handler http.Handler) {
+	if s.servers == nil {
+		s.connections = fair.NewPool(fair.Limit{Name: "connections", Size: int64(s.MaxConnections), Revocable: true})
+		s.headers = fair.NewPool(fair.Limit{Name: "large headers", Size: headerMemory, Revocable: true})
+		s.responses = fair.NewPool(fair.Limit{Name: "large responses", Size: responseMemory, Revocable: true})
+	}
+	server := &http.Server{
+		Handler: handler, ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelWarn),
+		MaxHeaderBytes:    maxHeaderBytes,
+		ReadHeaderTimeout: Timeout, ReadTimeout: Timeout, WriteTimeout: Timeout, IdleTimeout: idleTimeout,
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return c.(tracked).newContext(ctx) },
+		ConnState:   func(c net.Conn, state http.ConnState) { c.(tracked).setState(state) },
+	}
+	s.servers = append(s.servers, server)
+	s.serving.Go(func() { _ = server.Serve(listener{l, s}) }) // It ends with Close, and only then.
+}
+
+// tracked is a *conn or a tlsConn.
+type tracked interface {
+	newContext(context.Context) context.Context
+	setState(http.ConnState)
+}
+
+// URL gives the address of a port for people.
+func (s *Server) URL(addr net.Addr) string {
+	if s.tls != nil {
+		return "https://" + addr.String()
+	}
+	return "http://" + addr.String()
+}
+
+// Close closes the listeners and all connections.
+func (s *Server) Close() {
+	for _, server := range s.servers {
+		_ = server.Close() // There is nothing to do about a listener that does not close.
+	}
+	s.serving.Wait()
+}

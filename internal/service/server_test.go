@@ -1,0 +1,50 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"log/slog"
+	"net"
+	"net/http"
+	"testing"
+	"time"
+)
+
+// What the HTTP server has to say is a line of the node's log like any other.
+func TestHTTPServerLogsWhereTheNodeDoes(t *testing.T) {
+	lines := make(chan []byte, 10)
+	logger := slog.New(slog.NewJSONHandler(writerFunc(func(line []byte) { lines <- bytes.Clone(line) }), nil))
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := Server{MaxConnections: 1, Logger: logger}
+	s.Serve(l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a fault") }))
+	defer s.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.URL(l.Addr()), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if resp, err := new(http.Transport).RoundTrip(req); err == nil {
+		_ = resp.Body.Close()
+		t.Fatal("answered")
+	}
+	select {
+	case line := <-lines:
+		if !json.Valid(line) {
+			t.Errorf("%s", line)
+		}
+	case <-ctx.Done():
+		t.Error("nothing is logged")
+	}
+}
+
+type writerFunc func([]byte)
+
+func (f writerFunc) Write(p []byte) (int, error) {
+	f(p)
+	return len(p), nil
+}

@@ -1,0 +1,128 @@
+package servicetest
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
+)
+
+// The limits under attack are small, so that a few connections exhaust them.
+const maxConnections, maxRequests = 12, 4
+
+// AttackService runs Attack against one service, on a separate host that uses the node as its cluster. Every service
+// should have a test that passes it all of its routes.
+func (n *Node) AttackService(t *testing.T, services service.Services, target service.Service, probe string, routes []string) {
+	t.Helper()
+	seed := []kgo.Opt{kgo.SeedBrokers(n.Kafka)}
+	host := service.NewHost(service.Options{
+		Config: config.HTTP{MaxRequestBytes: 1 << 20}, Services: services, MaxRequests: maxRequests,
+		Cluster: service.Cluster{Own: seed, User: func(context.Context, string, netip.Addr) []kgo.Opt { return seed }},
+	})
+	defer host.Close()
+	serve := func(w http.ResponseWriter, r *http.Request) { host.Serve(target, w, r) }
+	Attack(t, http.HandlerFunc(serve), probe, routes)
+}
+
+// Attack checks that no route lets one client lock another client out. For each route and each way to stall, one
+// address opens more connections than the server has. A GET of the path probe from another address must still succeed.
+// Attack also checks that each route refuses a browser after DNS rebinding. Routes are patterns of http.ServeMux.
+func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
+	t.Helper()
+	server := &service.Server{MaxConnections: maxConnections, Logger: slog.New(slog.DiscardHandler)}
+	defer server.Close()
+	attacker, victim := Listen(t, server, handler, "10.0.0.1"), Listen(t, server, handler, "10.0.0.2")
+	wildcard := regexp.MustCompile(`\{\w+\}`)
+	for _, route := range routes {
+		line := wildcard.ReplaceAllString(strings.TrimSuffix(route, "{$}"), "1") + " HTTP/1.1\r\n"
+		rebound := Send(t, attacker, line+"Host: evil.test\r\nUser-Agent: Mozilla/5.0\r\n\r\n")
+		if status := Status(rebound); status != http.StatusForbidden {
+			t.Errorf("%s after DNS rebinding: status %d, want 403", route, status)
+		}
+		_ = rebound.Close()
+		for name, rest := range map[string]string{
+			"body is never sent":     "Content-Length: 9\r\n\r\n",
+			"response is never read": "\r\n",
+		} {
+			var held []net.Conn
+			for range maxConnections + 1 {
+				held = append(held, Send(t, attacker, line+"Host: x\r\n"+rest))
+			}
+			// Connections are accepted in order, so the attack is in place when this one gets a response or ends.
+			last := Send(t, attacker, "OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n")
+			Status(last)
+			conn := Send(t, victim, "GET "+probe+" HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+			if status := Status(conn); status != http.StatusOK {
+				t.Errorf("%s whose %s: another client gets status %d", route, name, status)
+			}
+			_, _ = io.Copy(io.Discard, conn) // The server closes it after the request has released everything.
+			for _, c := range append(held, last, conn) {
+				_ = c.(*net.TCPConn).SetLinger(0) // Thousands of sockets in TIME_WAIT would use up the ports.
+				_ = c.Close()
+			}
+		}
+	}
+}
+
+// Listen adds a port to a server and returns its host:port. All clients of the port appear to have the address from.
+func Listen(t testing.TB, server *service.Server, handler http.Handler, from string) string {
+	t.Helper()
+	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server.Serve(disguisedListener{l, &net.TCPAddr{IP: net.ParseIP(from)}}, handler)
+	return l.Addr().String()
+}
+
+// Send opens a connection and writes text to it. The connection is closed at the end of the test at the latest.
+func Send(t testing.TB, address, text string) net.Conn {
+	t.Helper()
+	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	_, _ = io.WriteString(conn, text) // The server may close the connection at any time.
+	return conn
+}
+
+// Status waits for the header of a response and returns its status, or 0 if the connection ends first.
+func Status(conn net.Conn) int {
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil) //nolint:bodyclose // Closing would read the body.
+	if err != nil {
+		return 0
+	}
+	return resp.StatusCode
+}
+
+type disguisedListener struct {
+	net.Listener
+	from net.Addr
+}
+
+func (l disguisedListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return disguisedConn{conn, l.from}, nil
+}
+
+type disguisedConn struct {
+	net.Conn
+	from net.Addr
+}
+
+func (c disguisedConn) RemoteAddr() net.Addr { return c.from }

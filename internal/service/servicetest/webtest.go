@@ -1,0 +1,55 @@
+// Package servicetest runs brokers with HTTP services for the tests of those services.
+package servicetest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/service"
+)
+
+// Node is a running broker, with its data in memory.
+type Node struct {
+	*broker.Node
+	// Kafka is host:port of its listener PLAINTEXT.
+	Kafka string
+	// Console, Registry and REST are URLs without a slash at the end.
+	Console, Registry, REST string
+}
+
+// Start starts n brokers with the ids 1 to n, of which the first is also the only controller, until
+// the test ends. Settings are key=value.
+func Start(t testing.TB, services service.Services, n int, settings ...string) []*Node {
+	t.Helper()
+	var nodes []*Node
+	role := []string{"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "controller.quorum.bootstrap.servers=127.0.0.1:0"}
+	for id := 1; id <= n; id++ {
+		started, err := broker.Start(t.Context(), broker.Config{Services: services, FS: memfs.New(), Overrides: slices.Concat(role, []string{
+			fmt.Sprint("node.id=", id), "log.dirs=/data", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+			"moldau.http.listener=127.0.0.1:0", "moldau.registry.listener=127.0.0.1:0", "moldau.rest.listener=127.0.0.1:0",
+		}, settings)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		node := &Node{
+			Node: started, Kafka: started.Addr("PLAINTEXT").String(),
+			Console: started.URL(service.Console), Registry: started.URL(service.Registry), REST: started.URL(service.REST),
+		}
+		t.Cleanup(node.Stop)
+		nodes = append(nodes, node)
+		role = []string{"process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0", "controller.quorum.bootstrap.servers=" + nodes[0].Addr("CONTROLLER").String()}
+	}
+	return nodes
+}
+
+// Stop shuts the broker down; it may be called again.
+func (n *Node) Stop() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	_ = n.Shutdown(ctx) // Shutdowns have their own tests.
+}

@@ -1,0 +1,173 @@
+package service
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"hash/crc32"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/oauth2"
+)
+
+const (
+	sessionLifetime = 12 * time.Hour
+	// At either bound the oldest session ends; that of one user keeps them from ending others'.
+	maxSessions, maxSessionsOfUser = 10_000, 32
+)
+
+// sessions are the logins of browsers to this process. The cookie is only a random name for one.
+type sessions struct {
+	mu       sync.Mutex // Guards the fields below.
+	all      []*session // The oldest first.
+	byCookie map[[sha256.Size]byte]*session
+	provider *oauth2.Endpoint
+}
+
+type session struct {
+	cookie    [sha256.Size]byte
+	principal string
+	// ctx ends at logout or after sessionLifetime.
+	ctx      context.Context
+	end      context.CancelFunc
+	password credentials
+	// tokens is in place of password after a login by OpenID Connect.
+	tokens oauth2.TokenSource
+}
+
+// newCookie has the port in its name: browsers share cookies between all ports of a host.
+func newCookie(r *http.Request, purpose, value string) *http.Cookie {
+	return &http.Cookie{
+		Name: fmt.Sprintf("moldau-%s-%08x", purpose, crc32.ChecksumIEEE([]byte(r.Host))), Value: value, Path: "/",
+		HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: strings.HasPrefix(BaseURL(r), "https:"),
+	}
+}
+
+func cookieValue(r *http.Request, purpose string) string {
+	if cookie, err := r.Cookie(newCookie(r, purpose, "").Name); err == nil {
+		return cookie.Value
+	}
+	return ""
+}
+
+func dropCookie(w http.ResponseWriter, r *http.Request, purpose string) {
+	cookie := newCookie(r, purpose, "")
+	cookie.MaxAge = -1
+	http.SetCookie(w, cookie)
+}
+
+func (s *sessions) begin(w http.ResponseWriter, r *http.Request, fresh *session) {
+	cookie := newCookie(r, "session", rand.Text())
+	http.SetCookie(w, cookie)
+	fresh.cookie = sha256.Sum256([]byte(cookie.Value))
+	fresh.ctx, fresh.end = context.WithTimeout(context.Background(), sessionLifetime)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if own := slices.DeleteFunc(slices.Clone(s.all), func(o *session) bool { return o.principal != fresh.principal }); len(own) >= maxSessionsOfUser {
+		s.endLocked(own[0])
+	}
+	for len(s.all) >= maxSessions || len(s.all) > 0 && s.all[0].ctx.Err() != nil {
+		s.endLocked(s.all[0])
+	}
+	if s.byCookie == nil {
+		s.byCookie = map[[sha256.Size]byte]*session{}
+	}
+	s.all, s.byCookie[fresh.cookie] = append(s.all, fresh), fresh
+}
+
+func (s *sessions) find(r *http.Request) *session {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.byCookie[sha256.Sum256([]byte(cookieValue(r, "session")))]
+}
+
+// credentials gives those of a request's session. It may wait for the provider to renew a token.
+func (s *sessions) credentials(r *http.Request) (credentials, bool) {
+	found := s.find(r)
+	if found == nil || found.ctx.Err() != nil {
+		return credentials{}, false
+	}
+	if found.tokens == nil {
+		return found.password, true
+	}
+	token, err := found.tokens.Token()
+	if err != nil {
+		return credentials{}, false
+	}
+	return credentials{token: token.AccessToken}, true
+}
+
+func (s *sessions) end(r *http.Request) {
+	if found := s.find(r); found != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.endLocked(found)
+	}
+}
+
+func (s *sessions) endLocked(old *session) {
+	old.end()
+	delete(s.byCookie, old.cookie)
+	s.all = slices.DeleteFunc(s.all, func(o *session) bool { return o == old })
+}
+
+// Session is what a page has to know of its login.
+type Session struct {
+	// Principal is empty for somebody who has to log in.
+	Principal string `json:"principal"`
+	// Password and OIDC are the ways to log in.
+	Password bool `json:"password"`
+	OIDC     bool `json:"oidc"`
+	ReadOnly bool `json:"readOnly"`
+}
+
+// Session gives the answer of GET /session for an identity, which may be nil.
+func (h *Host) Session(id *Identity) Session {
+	s := Session{
+		Password: len(credentials{}.mechanisms(h.cluster.Mechanisms)) > 0, ReadOnly: h.Config.ReadOnly,
+		OIDC: h.Config.OIDCIssuer != "" && slices.Contains(h.cluster.Mechanisms, "OAUTHBEARER"),
+	}
+	if id != nil {
+		s.Principal = id.Principal
+	}
+	return s
+}
+
+func (h *Host) serveSession(w http.ResponseWriter, r *http.Request) error {
+	w.Header().Set("Cache-Control", "no-store")
+	var id *Identity
+	var err error
+	switch route, ways := r.Method+" "+r.URL.Path, h.Session(nil); {
+	case route == "GET /session":
+		if id, err = h.identify(r); err != nil && AsError(err).Status() != http.StatusUnauthorized {
+			return err
+		}
+	case route == "POST /session" && ways.Password:
+		var form struct{ User, Password string }
+		if err := ReadJSON(r, &form); err != nil {
+			return err
+		}
+		c := credentials{user: form.User, password: form.Password}
+		if id, err = h.identities.get(r.Context(), c, remoteAddr(r)); err != nil {
+			return err
+		}
+		h.sessions.begin(w, r, &session{principal: id.Principal, password: c})
+	case route == "DELETE /session":
+		h.sessions.end(r)
+		dropCookie(w, r, "session")
+	case route == "GET /session/oidc" && ways.OIDC:
+		return h.serveOIDC(w, r)
+	default:
+		return Errorf(http.StatusNotFound, "This way to log in is not set up: GET /session tells which are")
+	}
+	if id != nil {
+		defer id.Release()
+	}
+	WriteJSON(w, http.StatusOK, h.Session(id))
+	return nil
+}

@@ -1,0 +1,34 @@
+package service_test
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// Without -b, a command that a user copies from a response would act on the default cluster of the user's shell.
+func TestEverySuggestedCommandNamesACluster(t *testing.T) {
+	command := regexp.MustCompile(`".*moldau (acls|cluster|configs|groups|partitions|quotas|schemas|topics|users) `)
+	for _, dir := range []string{".", "console", "registry", "registry/catalog", "rest"} {
+		files, _ := filepath.Glob(filepath.Join(dir, "*.go"))
+		if len(files) == 0 {
+			t.Errorf("%s has no Go files", dir)
+		}
+		for _, file := range files {
+			if strings.HasSuffix(file, "_test.go") {
+				continue
+			}
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for line := range strings.Lines(string(text)) {
+				if command.MatchString(line) && !strings.Contains(line, " -b ") && !strings.Contains(line, "Suggest(") {
+					t.Errorf("%s suggests a command without -b; use Identity.Suggest:\n%s", file, line)
+				}
+			}
+		}
+	}
+}

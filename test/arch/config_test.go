@@ -1,0 +1,181 @@
+package arch
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"maps"
+	"path"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// TestEveryKeyHasAnEffectOrIsKnownToHaveNone sets each configuration key, looks which fields
+// of the resolved configuration change, and whether any package reads one of them. What has
+// no effect must be in the list of internal/kafka/config, so that whoever sets it is told, and what
+// is in the list must have none.
+func TestEveryKeyHasAnEffectOrIsKnownToHaveNone(t *testing.T) {
+	read := fieldsRead(t)
+	judge := func(k config.Key, fields map[string]bool) {
+		used := slices.ContainsFunc(slices.Collect(maps.Keys(fields)), func(name string) bool { return read[name] })
+		switch lack := k.Lack(); {
+		case !used && lack == "":
+			t.Errorf("%s is accepted and nobody reads it (it changes %v): read it, or add it to lacks of internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
+		case used && lack != "":
+			t.Errorf("%s has an effect now (%v): take it out of lacks of internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
+		}
+	}
+	plain := loadWith(t, nil)
+	least, most := groupWith("0", "1", "2", "100", "1000"), groupWith("2147483647") // They meet the broker's bounds.
+	for _, k := range slices.Concat(config.BrokerKeys().Keys(), config.OwnKeys().Keys()) {
+		if k.Name == "config.providers" || k.Name == "broker.id" {
+			continue // Load itself is their reader.
+		}
+		other := loadWith(t, map[string]string{k.Name: otherValue(t, k)}).Broker
+		fields := changed(plain.Broker, other)
+		for _, own := range []map[string]string{nil, least, most} {
+			maps.Copy(fields, changed(plain.Broker.ResolveGroup(own), other.ResolveGroup(own)))
+		}
+		judge(k, fields)
+	}
+	for _, k := range config.GroupKeys().Keys() {
+		judge(k, changed(plain.Broker.ResolveGroup(nil), plain.Broker.ResolveGroup(map[string]string{k.Name: otherValue(t, k)})))
+	}
+	for _, k := range config.DynamicQuotaKeys().Keys() {
+		judge(k, changed(plain.Broker, config.ResolveBroker(plain, map[string]string{k.Name: otherValue(t, k)}, nil)))
+	}
+	for _, k := range config.ClientMetricsKeys().Keys() {
+		unset, _ := config.ResolveClientMetrics(nil)
+		set, _ := config.ResolveClientMetrics(map[string]string{k.Name: otherValue(t, k)})
+		judge(k, changed(unset, set))
+	}
+	for _, k := range config.TopicKeys().Keys() {
+		judge(k, changed(plain.Broker.TopicDefaults, plain.Broker.ResolveTopic(map[string]string{k.Name: otherValue(t, k)})))
+	}
+}
+
+// loadWith gives the configuration of a node with one more setting.
+func loadWith(t *testing.T, more map[string]string) *config.Static {
+	t.Helper()
+	settings := map[string]string{
+		"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "controller.quorum.bootstrap.servers": "localhost:9093",
+		"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9094,CONTROLLER://localhost:9093", "log.dir": "/d",
+		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT",
+	}
+	maps.Copy(settings, more)
+	static, _, err := config.Load(config.Sources{Properties: settings})
+	if static == nil {
+		t.Fatal(err)
+	}
+	return static // Some settings do not go with the others: that is not the point.
+}
+
+// otherValues are for keys whose values have a form of their own.
+var otherValues = map[string]string{
+	"replica.selector.class": config.RackAwareReplicaSelector,
+	"moldau.audit.events":    "login", "moldau.audit.max.bytes": "100000000",
+	"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9095,CONTROLLER://localhost:9093", "advertised.listeners": "PLAINTEXT://a:1,OTHER://a:2",
+	"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:SSL,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "OTHER",
+	"controller.listener.names": "CONTROLLER,OTHER", "controller.quorum.voters": "1@localhost:9093", "controller.quorum.bootstrap.servers": "localhost:9095",
+	"max.connections.per.ip.overrides": "127.0.0.1:5", "moldau.http.listener": "localhost:1", "process.roles": "controller",
+	"moldau.registry.listener": "localhost:1", "moldau.rest.listener": "localhost:1", "moldau.registry.url": "http://a", "moldau.http.oidc.issuer": "http://a",
+	"moldau.http.masked.fields": "t:key", "moldau.telemetry.otlp.url": "http://a", "moldau.telemetry.otlp.headers": "a=b", "match": "client_id=a",
+	"consumer.session.timeout.ms": "50000", "share.session.timeout.ms": "50000", "streams.session.timeout.ms": "50000",
+	"consumer.heartbeat.interval.ms": "6000", "share.heartbeat.interval.ms": "6000", "streams.heartbeat.interval.ms": "6000",
+}
+
+// otherValue gives a value of the key that is neither its default nor loadWith's.
+func otherValue(t *testing.T, k config.Key) string {
+	t.Helper()
+	if value, ok := otherValues[k.Name]; ok {
+		return value
+	}
+	candidates := []string{
+		"7", "3", "2", "1", "0.25", "40000", "10001", "3000", "500", "10000001", "true", "false", "compact", "SSL", "gzip", "LogAppendTime", "required", "disabled", "ES256", "earliest",
+		"read_committed", "range", "classic", "*", "/other", "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+	}
+	for _, value := range candidates {
+		if parsed, err := k.Parse(value); err == nil && !reflect.DeepEqual(parsed, k.Default) {
+			return value
+		}
+	}
+	t.Fatalf("%s: no value to try; add one to otherValues", k.Name)
+	return ""
+}
+
+// changed names the exported fields, also of structs within, in which two structs differ.
+func changed(a, b any) map[string]bool {
+	names := map[string]bool{}
+	var compare func(a, b reflect.Value)
+	compare = func(a, b reflect.Value) {
+		for i := range a.NumField() {
+			field, x, y := a.Type().Field(i), a.Field(i), b.Field(i)
+			if x.Kind() == reflect.Pointer && x.Type().Elem().Kind() == reflect.Struct {
+				x, y = x.Elem(), y.Elem()
+			}
+			switch {
+			case !field.IsExported():
+			case x.Kind() == reflect.Struct && (field.Anonymous || field.Name == "TopicDefaults"):
+				compare(x, y)
+			case !reflect.DeepEqual(x.Interface(), y.Interface()):
+				names[field.Name] = true
+			}
+		}
+	}
+	compare(reflect.ValueOf(a).Elem(), reflect.ValueOf(b).Elem())
+	return names
+}
+
+// fieldsRead names what is selected of anything in the packages of the broker that import
+// internal/kafka/config. That is less than to know the types, and takes no compiler.
+func fieldsRead(t *testing.T) map[string]bool {
+	t.Helper()
+	selected, readers := map[string]map[string]bool{}, map[string]bool{}
+	for _, name := range sourceFiles(t) {
+		folder := path.Dir(name)
+		if !strings.HasPrefix(name, "broker/") {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool {
+			return i.Path.Value == `"moldau.dev/moldau/internal/kafka/config"` || strings.HasSuffix(i.Path.Value, `/group/modern"`) // It hands the configuration on.
+		}) {
+			readers[folder] = true
+		}
+		if selected[folder] == nil {
+			selected[folder] = map[string]bool{}
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			if s, ok := n.(*ast.SelectorExpr); ok {
+				selected[folder][s.Sel.Name] = true
+			}
+			return true
+		})
+	}
+	read := map[string]bool{}
+	for folder := range readers {
+		maps.Copy(read, selected[folder])
+	}
+	return read
+}
+
+// groupWith sets each key of a group to the first of the values that it takes.
+func groupWith(values ...string) map[string]string {
+	own := map[string]string{}
+	for _, k := range config.GroupKeys().Keys() {
+		for _, value := range slices.Backward(values) {
+			if _, err := k.Parse(value); err == nil {
+				own[k.Name] = value
+			}
+		}
+	}
+	return own
+}

@@ -1,4 +1,0 @@
-// Package console has a real browser use the console of the binary. The tests here set a cluster up;
-// what the browser does is in web/console/test. They run only with -binary: `make console-test` and
-// `make console-bench`.
-package console

@@ -1,0 +1,206 @@
+package console
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+var (
+	binary   = flag.String("binary", "", "the moldau to test")
+	pictures = flag.String("pictures", "", "a folder for a picture of each page")
+	topics   = flag.Int("topics", 1000, "for TestNumbers: so many topics of ten partitions, each with a group")
+)
+
+// node is a process, and a client that may do everything.
+type node struct {
+	*testing.T
+	kafka, http string
+	client      *kgo.Client
+}
+
+func start(t *testing.T, overrides ...string) *node {
+	if *binary == "" {
+		t.Skip("it needs Node and a browser: make console-test, make console-bench")
+	}
+	n := &node{T: t}
+	ports, err := moldau.FreeAddresses(4)
+	n.must(err)
+	n.kafka, n.http = ports[0], ports[1]
+	p, err := moldau.Start(t.Context(), moldau.Options{Binary: *binary, Dir: t.TempDir(), Overrides: append([]string{
+		fmt.Sprintf("listeners=PLAINTEXT://%s,PEOPLE://%s,CONTROLLER://%s", n.kafka, ports[2], ports[3]), "controller.quorum.bootstrap.servers=" + ports[3],
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEOPLE:PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"moldau.http.listener=" + n.http, "moldau.registry.listener=", "moldau.rest.listener=", "group.initial.rebalance.delay.ms=0",
+	}, overrides...)})
+	n.must(err)
+	t.Cleanup(p.Kill)
+	n.client = n.connect(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	return n
+}
+
+func (n *node) must(err error) {
+	n.Helper()
+	if err != nil {
+		n.Fatal(err)
+	}
+}
+
+func (n *node) connect(opts ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.kafka), kgo.ProducerLinger(0))...)
+	n.must(err)
+	n.Cleanup(client.Close)
+	return client
+}
+
+// moldau runs commands whose words have no spaces; where one wants a password, it is "secret".
+func (n *node) moldau(lines ...string) {
+	for _, line := range lines {
+		cmd := exec.Command(*binary, append(strings.Fields(line), "-b", n.kafka)...)
+		cmd.Stdin = strings.NewReader("secret")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			n.Fatalf("moldau %s: %v\n%s", line, err, out)
+		}
+	}
+}
+
+// meanwhile repeats a step until the test ends.
+func (n *node) meanwhile(step func(context.Context)) {
+	var running sync.WaitGroup
+	n.Cleanup(running.Wait)
+	running.Go(func() {
+		for n.Context().Err() == nil {
+			step(n.Context())
+		}
+	})
+}
+
+// tick writes so many records a second, each with the Unix milliseconds at which it was sent.
+func (n *node) tick(topic string, perSecond float64) {
+	began, sent := time.Now(), 0.0
+	n.meanwhile(func(ctx context.Context) {
+		for ; sent < time.Since(began).Seconds()*perSecond; sent++ {
+			n.client.Produce(ctx, &kgo.Record{Topic: topic, Value: fmt.Appendf(nil, `{"sent":%d,"page":"/shop/%.0f"}`, time.Now().UnixMilli(), sent)}, nil)
+		}
+		time.Sleep(time.Duration(float64(time.Second) / perSecond))
+	})
+}
+
+func (n *node) browse(script string, args ...string) {
+	cmd := exec.Command("node", append([]string{"../../../internal/service/console/ui/test/" + script}, args...)...)
+	cmd.Env = append(os.Environ(), "MOLDAU_BROKERS="+n.kafka, "PATH="+filepath.Dir(*binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
+	cmd.Stdout, cmd.Stderr = n.Output(), n.Output()
+	n.must(cmd.Run())
+}
+
+// shop is a cluster with logins, and something to see on every page.
+func shop(t *testing.T) *node {
+	n := start(t, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEOPLE:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-512",
+		"listener.name.people.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS;User:admin",
+		"moldau.http.masked.fields=payments:value.card", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+		"share.coordinator.state.topic.num.partitions=1")
+	n.moldau("users set admin", "topics create orders -p 3", "topics create clicks oddities payments", "topics create mirror -p 3 -c retention.ms=86400000")
+	records := []*kgo.Record{
+		{Topic: "oddities", Key: []byte("gone"), Headers: []kgo.RecordHeader{{Key: "none"}, {Key: "blank", Value: []byte{}}, {Key: "bytes", Value: []byte{0xff}}}},
+		{Topic: "oddities", Value: []byte{}},
+		{Topic: "oddities", Value: []byte(strings.Repeat("large ", 20_000) + "THE END")},
+		{Topic: "oddities", Value: []byte(`<img src=x onerror="alert(1)">`)},
+		{Topic: "oddities", Value: []byte{0xca, 0xfe, 0xba, 0xbe}},
+		{Topic: "payments", Value: []byte(`{"card":"4111111111111111","amount":12}`)},
+	}
+	for i := range int64(60) {
+		r := kgo.Record{
+			Topic: "orders", Partition: int32(i % 3), Key: fmt.Appendf(nil, "order-%d", i), Timestamp: time.Now().Add(time.Duration(i-59) * time.Hour),
+			Value:   fmt.Appendf(nil, `{"id":%d,"amount":%d,"city":"Praha","items":["tea","honey"]}`, 1<<53+i, 10*i),
+			Headers: []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
+		}
+		mirrored := r
+		if mirrored.Topic = "mirror"; i == 5 {
+			mirrored.Value = []byte("{}")
+		}
+		if records = append(records, &r); i != 6 {
+			records = append(records, &mirrored)
+		}
+	}
+	n.must(n.client.ProduceSync(t.Context(), records...).FirstErr())
+
+	n.moldau("groups reset billing -t orders --to-latest -y", "groups reset billing -t orders:1 --to-offset 12 -y")
+	for range 3 { // A member that one record stops each time.
+		member := n.connect(kgo.ClientID("invoicer"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		n.must(member.PollFetches(t.Context()).Err())
+		member.Close()
+	}
+	n.tick("clicks", 2)
+	reader := n.connect(kgo.ClientID("counter"), kgo.ConsumerGroup("analytics"), kgo.ConsumeTopics("clicks"), kgo.AutoCommitInterval(time.Second), kgo.ServerSideBalancer())
+	n.meanwhile(func(ctx context.Context) { reader.PollFetches(ctx) })
+	n.moldau("share reset packers -t mirror --to-offset 15 -y")
+	worker := n.connect(kgo.ClientID("archiver"), kgo.ShareGroup("archive"), kgo.ConsumeTopics("clicks"))
+	n.meanwhile(func(ctx context.Context) { worker.PollFetches(ctx) })
+	writer := n.connect(kgo.TransactionalID("payments-7"), kgo.TransactionTimeout(15*time.Minute))
+	n.must(writer.BeginTransaction())
+	n.must(writer.ProduceSync(t.Context(), &kgo.Record{Topic: "payments", Value: []byte("{}")}).FirstErr())
+	return n
+}
+
+func TestWalk(t *testing.T) {
+	t.Run("mouse", func(t *testing.T) {
+		n := shop(t)
+		n.browse("walk.js", "http://"+n.http+"/", "mouse", "light", "1280", *pictures)
+	})
+	t.Run("keyboard behind a proxy", func(t *testing.T) {
+		n := shop(t)
+		forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.http})
+		forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+		proxy := httptest.NewServer(http.StripPrefix("/tools/kafka", forward))
+		defer proxy.Close()
+		n.browse("walk.js", proxy.URL+"/tools/kafka/", "keyboard", "dark", "320", *pictures)
+	})
+}
+
+// TestNumbers prints what it measures, and judges no time.
+func TestNumbers(t *testing.T) {
+	n := start(t)
+	admin := kadm.NewClient(n.client)
+	admin.SetTimeoutMillis(120_000)
+	var names []string
+	for i := range *topics {
+		names = append(names, fmt.Sprintf("topic-%04d", i))
+	}
+	n.moldau("topics create ticks", "groups reset first -t ticks --to-earliest -y", "groups delete first -y")
+	for some := range slices.Chunk(names, 100) {
+		created, err := admin.CreateTopics(t.Context(), 10, 1, nil, some...)
+		n.must(err)
+		n.must(created.Error())
+	}
+	var records []*kgo.Record
+	for _, name := range names {
+		records = append(records, &kgo.Record{Topic: name, Value: []byte("{}")})
+		var offsets kadm.Offsets
+		for p := range int32(10) {
+			offsets.AddOffset(name, p, 0, -1)
+		}
+		n.must(admin.CommitAllOffsets(t.Context(), "group-of-"+name, offsets))
+	}
+	n.must(n.client.ProduceSync(t.Context(), records...).FirstErr())
+	n.browse("numbers.js", "http://"+n.http+"/", "pages")
+	n.client = n.connect()
+	n.tick("ticks", 1000)
+	n.browse("numbers.js", "http://"+n.http+"/", "live")
+}

@@ -1,0 +1,176 @@
+package process
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+// cluster is three processes, each a broker and a controller. The one with node.id i+1 is nodes[i].
+type cluster struct {
+	t         *testing.T
+	overrides []string
+	addresses []string // Of clients' listeners, then of controllers'.
+	dirs      []string
+	nodes     []*moldau.Process
+}
+
+const clusterSize = 3
+
+func startCluster(t *testing.T, overrides ...string) *cluster {
+	t.Helper()
+	addresses, err := moldau.FreeAddresses(2 * clusterSize)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cluster{t: t, overrides: overrides, addresses: addresses, nodes: make([]*moldau.Process, clusterSize)}
+	for i := range clusterSize {
+		c.dirs = append(c.dirs, t.TempDir())
+		c.launch(i)
+	}
+	for _, p := range c.nodes {
+		await(t, p)
+	}
+	return c
+}
+
+// launch starts a node and does not wait.
+func (c *cluster) launch(i int) {
+	c.t.Helper()
+	var voters []string
+	for n, address := range c.addresses[clusterSize:] {
+		voters = append(voters, fmt.Sprintf("%d@%s", n+1, address))
+	}
+	p, err := moldau.Launch(moldau.Options{
+		Binary: binary, Dir: c.dirs[i], Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"}, Overrides: append([]string{
+			fmt.Sprint("node.id=", i+1), "listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.addresses[clusterSize+i],
+			"controller.quorum.voters=" + strings.Join(voters, ","),
+		}, c.overrides...),
+	})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.nodes[i] = p
+}
+
+// stop stops all nodes together: the last one has no majority to ask whether it may.
+func (c *cluster) stop(ctx context.Context) {
+	c.t.Helper()
+	var stopping sync.WaitGroup
+	for _, p := range c.nodes {
+		stopping.Go(func() {
+			if err := p.Stop(ctx); err != nil {
+				c.t.Errorf("%v\n%s", err, p.Output())
+			}
+		})
+	}
+	stopping.Wait()
+}
+
+func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
+	c.t.Helper()
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.addresses[:clusterSize]...)}, opts...)...)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(cl.Close)
+	return cl
+}
+
+// When the active controller is killed, another one takes over, others lead its partitions, and no
+// record is lost; and the killed one comes back. Nobody waits for the end of its session, which
+// would take longer than the test.
+func TestClusterSurvivesItsActiveControllersDeath(t *testing.T) {
+	c := startCluster(t, "broker.session.timeout.ms=600000")
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	cl := c.client(kgo.RetryTimeout(time.Minute), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	admin := kadm.NewClient(cl)
+	if _, err := admin.CreateTopic(ctx, 3, 1, nil, "before"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := admin.CreateTopic(ctx, 3, 3, map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, "replicated"); err != nil {
+		t.Fatal(err)
+	}
+	const count = 3000
+	produce := func(from int) {
+		t.Helper()
+		for i := range count {
+			cl.Produce(ctx, &kgo.Record{Topic: "replicated", Value: fmt.Append(nil, from+i)}, func(_ *kgo.Record, err error) {
+				if err != nil {
+					t.Errorf("produce: %v", err)
+				}
+			})
+		}
+		if err := cl.Flush(ctx); err != nil {
+			t.Fatal(err)
+		}
+	}
+	produce(0)
+	leader := activeController(ctx, t, cl)
+	c.nodes[leader-1].Kill()
+	began := time.Now()
+	if _, err := admin.CreateTopic(ctx, 1, 1, nil, "after"); err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("metadata could be changed again after %v", time.Since(began).Round(time.Millisecond))
+	produce(count)
+	t.Logf("all partitions could be written again after %v", time.Since(began).Round(time.Millisecond))
+	cl.AddConsumeTopics("replicated")
+	seen := map[string]bool{}
+	for len(seen) < 2*count {
+		fetches := cl.PollFetches(ctx)
+		if ctx.Err() != nil {
+			t.Fatalf("%d of %d records were read", len(seen), 2*count)
+		}
+		fetches.EachRecord(func(r *kgo.Record) { seen[string(r.Value)] = true })
+	}
+	if next := activeController(ctx, t, cl); next == leader {
+		t.Errorf("node %d, which is dead, is said to lead", leader)
+	}
+	c.launch(int(leader - 1))
+	await(t, c.nodes[leader-1])
+	c.stop(ctx)
+}
+
+// activeController gives the node that leads the quorum.
+func activeController(ctx context.Context, t *testing.T, cl *kgo.Client) int32 {
+	t.Helper()
+	id, err := moldau.ActiveController(ctx, cl)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return id
+}
+
+// Without a majority nobody fences a broker that is paused, and commands meet it with each request.
+func TestStatusTellsOfAPausedBrokerWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, "broker.session.timeout.ms=600000")
+	for _, p := range c.nodes {
+		defer p.Kill()
+	}
+	for began := time.Now(); ; { // The node that is asked has to know the others.
+		if out, _ := command(t, c.nodes[2], "cluster", "status"); strings.Count(out, " up ") == clusterSize {
+			break
+		} else if time.Since(began) > time.Minute {
+			t.Fatal(out)
+		}
+	}
+	c.nodes[0].Signal(syscall.SIGSTOP)
+	c.nodes[1].Kill()
+	out, code := command(t, c.nodes[2], "cluster", "status")
+	if code != 1 || !strings.Contains(out, "there is no active controller") || !regexp.MustCompile(`(?m)^ +1 .* unreachable `).MatchString(out) {
+		t.Errorf("exit code %d: %s", code, out)
+	}
+}

@@ -1,0 +1,217 @@
+package process
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+const (
+	lostTopic = "orders"
+	lostGroup = "billing"
+)
+
+// serve starts a node, lets clients use it, and stops it.
+func serve(t *testing.T, dirs string, overrides []string, use func(ctx context.Context, cl *kgo.Client, admin *kadm.Client)) {
+	t.Helper()
+	p, err := moldau.Launch(moldau.Options{Binary: binary, Dir: dirs, Overrides: overrides})
+	if err != nil {
+		t.Fatal(err)
+	}
+	await(t, p)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(p.Addr()), kgo.ConsumeTopics(lostTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.DefaultProduceTopic(lostTopic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	use(ctx, cl, kadm.NewClient(cl))
+	stop(t, p)
+}
+
+// fill makes a topic, records in it, and committed offsets.
+func fill(t *testing.T, dirs string, overrides ...string) {
+	t.Helper()
+	serve(t, dirs, overrides, func(ctx context.Context, cl *kgo.Client, admin *kadm.Client) {
+		_, err := admin.CreateTopic(ctx, 3, 1, nil, lostTopic)
+		for i := range 30 {
+			err = errors.Join(err, cl.ProduceSync(ctx, kgo.StringRecord(fmt.Sprint(i))).FirstErr())
+		}
+		offsets := kadm.Offsets{}
+		for p := range int32(3) {
+			offsets.AddOffset(lostTopic, p, 7, -1)
+		}
+		if err = errors.Join(err, admin.CommitAllOffsets(ctx, lostGroup, offsets)); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+// complete checks that the topic has all records, and the group its offsets, and that both go on.
+func complete(t *testing.T, dirs string, overrides ...string) {
+	t.Helper()
+	serve(t, dirs, overrides, func(ctx context.Context, cl *kgo.Client, admin *kadm.Client) {
+		if err := cl.ProduceSync(ctx, kgo.StringRecord("30")).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		seen := map[string]bool{}
+		for len(seen) < 31 {
+			fetches := cl.PollFetches(ctx)
+			if err := fetches.Err0(); err != nil {
+				t.Fatalf("%d records: %v", len(seen), err)
+			}
+			fetches.EachRecord(func(r *kgo.Record) { seen[string(r.Value)] = true })
+		}
+		offsets, err := admin.FetchOffsets(ctx, lostGroup)
+		for p := range int32(3) {
+			if o, ok := offsets.Lookup(lostTopic, p); err != nil || !ok || o.At != 7 {
+				t.Errorf("the offset of partition %d is %+v: %v", p, o, err)
+			}
+		}
+	})
+}
+
+// refused starts a node that must not start, and gives its message.
+func refused(t *testing.T, dirs string, overrides ...string) string {
+	t.Helper()
+	args := []string{"start", "-o", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "-o", "moldau.http.listener=", "-o", "log.dirs=" + dirs}
+	for _, o := range overrides {
+		args = append(args, "-o", o)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, binary, args...).CombinedOutput()
+	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 1 {
+		t.Fatalf("the node starts: %v\n%s", err, out)
+	}
+	return string(out)
+}
+
+var adoptCommand = regexp.MustCompile(`moldau format --adopt.*`)
+
+// Whatever makes a node miss its metadata, it does not begin a new cluster, and does what its
+// message says bring everything back.
+func TestLostMetadataComesBackAsTheMessageSays(t *testing.T) {
+	const metadata = "__cluster_metadata-0"
+	for name, c := range map[string]struct {
+		overrides []string
+		harm      func(a, b string) error
+		dirs      string // log.dirs afterwards; A, B and NEW are folders.
+		cure      string // An override; empty is the command that the message names.
+	}{
+		"log.dirs in another order": {dirs: "B,A", cure: "metadata.log.dir=A"},
+		"a new disk in front":       {dirs: "NEW,A,B", cure: "metadata.log.dir=A"},
+		"metadata.log.dir is lost": {dirs: "A,B", overrides: []string{"metadata.log.dir=NEW"}, harm: func(a, _ string) error {
+			return os.RemoveAll(filepath.Join(filepath.Dir(a), "new"))
+		}},
+		metadata + " is lost": {dirs: "A,B", harm: func(a, _ string) error { return os.RemoveAll(filepath.Join(a, metadata)) }},
+		"folders of ZooKeeper's times": {dirs: "A,B", harm: func(a, b string) error {
+			err := os.RemoveAll(filepath.Join(a, metadata))
+			for _, dir := range []string{a, b} {
+				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "meta.properties"), []byte("version=0\nbroker.id=1\ncluster.id=4L6g3nShT-eMCtK--X86sw\n"), 0o600))
+				ids, _ := filepath.Glob(dir + "/*/partition.metadata")
+				for _, file := range ids {
+					err = errors.Join(err, os.Remove(file))
+				}
+			}
+			return err
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			root := t.TempDir()
+			a, b := filepath.Join(root, "a"), filepath.Join(root, "b")
+			place := strings.NewReplacer("A", a, "B", b, "NEW", filepath.Join(root, "new")).Replace
+			overrides := append([]string{"offsets.topic.num.partitions=5"}, c.overrides...)
+			for i := range overrides {
+				overrides[i] = place(overrides[i])
+			}
+			fill(t, a+","+b, overrides...)
+			if c.harm != nil {
+				if err := c.harm(a, b); err != nil {
+					t.Fatal(err)
+				}
+			}
+			message := refused(t, place(c.dirs), overrides...)
+			if c.cure != "" {
+				if !strings.Contains(message, place(c.cure)) {
+					t.Fatalf("the message does not name %s: %s", place(c.cure), message)
+				}
+				complete(t, place(c.dirs), append(overrides, place(c.cure))...)
+				return
+			}
+			adopt(t, message)
+			complete(t, place(c.dirs), overrides...)
+		})
+	}
+}
+
+// adopt does what the message of a refused start says.
+func adopt(t *testing.T, message string) {
+	t.Helper()
+	command := adoptCommand.FindString(message)
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", command+" --yes")
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"))
+	if out, err := cmd.CombinedOutput(); command == "" || err != nil {
+		t.Fatalf("%q: %v\n%s\n%s", command, err, out, message)
+	}
+}
+
+// The disk that held the metadata and all topics is not mounted, and the other one has never held
+// any: that is no new cluster either. If the disk is lost, there is a way on.
+func TestLostDiskWithAllTopicsIsMissed(t *testing.T) {
+	root := t.TempDir()
+	a, b := filepath.Join(root, "a"), filepath.Join(root, "b")
+	fill(t, a)
+	stop(t, start(t, a+","+b))
+	if err := os.Rename(a, a+".unmounted"); err != nil {
+		t.Fatal(err)
+	}
+	message := refused(t, a+","+b)
+	if err := errors.Join(os.RemoveAll(a), os.Rename(a+".unmounted", a)); err != nil {
+		t.Fatal(err)
+	}
+	complete(t, a+","+b)
+	if err := os.RemoveAll(a); err != nil {
+		t.Fatal(err)
+	}
+	adopt(t, message)
+	stop(t, start(t, a+","+b))
+}
+
+// An old copy of the metadata does not know the topic, and its folders are set aside. With the
+// newer one they are back.
+func TestTopicComesBackWithItsMetadata(t *testing.T) {
+	dir := t.TempDir()
+	metadata, old, newer := filepath.Join(dir, "__cluster_metadata-0"), t.TempDir()+"/old", t.TempDir()+"/newer"
+	stop(t, start(t, dir))
+	if err := os.CopyFS(old, os.DirFS(metadata)); err != nil {
+		t.Fatal(err)
+	}
+	fill(t, dir)
+	if err := errors.Join(os.Rename(metadata, newer), os.Rename(old, metadata)); err != nil {
+		t.Fatal(err)
+	}
+	p := start(t, dir)
+	stop(t, p)
+	if strays, _ := filepath.Glob(dir + "/orders-*-stray"); len(strays) != 3 || !strings.Contains(p.Output(), "logEndOffset=10") {
+		t.Fatalf("set aside: %v\n%s", strays, p.Output())
+	}
+	if err := errors.Join(os.RemoveAll(metadata), os.Rename(newer, metadata)); err != nil {
+		t.Fatal(err)
+	}
+	complete(t, dir)
+}

@@ -1,0 +1,203 @@
+package process
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+// operator starts nodes without a file, each in a folder of its own, and uses the command line.
+type operator struct {
+	t         *testing.T
+	ctx       context.Context
+	addresses []string
+}
+
+func newOperator(t *testing.T, addresses int) *operator {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	t.Cleanup(cancel)
+	o := &operator{t: t, ctx: ctx}
+	var err error
+	o.addresses, err = moldau.FreeAddresses(addresses)
+	o.must(err)
+	return o
+}
+
+func (o *operator) must(err error) {
+	o.t.Helper()
+	if err != nil {
+		o.t.Fatal(err)
+	}
+}
+
+func (o *operator) command(dir, line string) *exec.Cmd {
+	cmd := exec.CommandContext(o.ctx, binary, strings.Fields(line)...)
+	cmd.Dir, cmd.Env = dir, []string{}
+	return cmd
+}
+
+func (o *operator) launch(dir, flags string) *moldau.Process {
+	p, err := moldau.Run(o.command(dir, "start "+flags), nil)
+	o.must(err)
+	o.t.Cleanup(p.Kill)
+	return p
+}
+
+func (o *operator) start(dir, flags string) *moldau.Process {
+	o.t.Helper()
+	p := o.launch(dir, flags)
+	o.must(p.Await(o.ctx))
+	return p
+}
+
+func (o *operator) eventually(try func() error) {
+	o.t.Helper()
+	for err := try(); err != nil; {
+		select {
+		case <-o.ctx.Done():
+			o.t.Fatal(err)
+		case <-time.After(50 * time.Millisecond):
+		}
+		if next := try(); o.ctx.Err() == nil {
+			err = next
+		}
+	}
+}
+
+// until repeats a command until it says something.
+func (o *operator) until(at *moldau.Process, line, says string) {
+	o.t.Helper()
+	o.eventually(func() error {
+		if out, _ := o.command("", line+" -b "+at.Addr()).CombinedOutput(); !strings.Contains(string(out), says) {
+			return fmt.Errorf("moldau %s does not say %q:\n%s", line, says, out)
+		}
+		return nil
+	})
+}
+
+func (o *operator) client(at *moldau.Process) *kgo.Client {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(at.Addr()), kgo.MetadataMinAge(50*time.Millisecond))
+	o.must(err)
+	o.t.Cleanup(cl.Close)
+	return cl
+}
+
+// A node that was started by itself is joined by one that is told nothing but where it is, and by
+// a controller.
+func TestNodesJoinWithoutAFile(t *testing.T) {
+	o := newOperator(t, 2)
+	first := o.start(t.TempDir(), "-o moldau.http.listener= -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[0])
+	dir, told := t.TempDir(), "-o controller.quorum.bootstrap.servers="+o.addresses[0]
+	cl := o.client(first)
+	o.eventually(func() error { return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error() })
+	second := o.start(dir, told)
+	// Internal topics grow with the first replicated topic.
+	_, err := kadm.NewClient(cl).CreateTopic(o.ctx, 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "both")
+	o.must(err)
+	o.eventually(func() error {
+		topics, err := kadm.NewClient(cl).ListTopicsWithInternal(o.ctx, kafka.ConsumerOffsetsTopic)
+		if isr := topics[kafka.ConsumerOffsetsTopic].Partitions[0].ISR; len(isr) != 2 {
+			return errors.Join(err, fmt.Errorf("committed offsets are on %v, not on both brokers", isr))
+		}
+		return nil
+	})
+	o.must(second.Stop(o.ctx))
+	second = o.start(dir, told) // It is the same node again.
+	o.must(cl.ProduceSync(o.ctx, &kgo.Record{Topic: "both"}).FirstErr())
+
+	o.start(t.TempDir(), told+" -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[1])
+	o.until(second, "quorum describe", o.addresses[1])
+}
+
+// Five controllers begin together and do without two. These come back when the log has gone on
+// without them, one at another address; then one leaves for good.
+func TestLifeOfFiveControllers(t *testing.T) {
+	const size = 5
+	o := newOperator(t, size+1)
+	var initial, dirs []string
+	for i := range size {
+		initial, dirs = append(initial, fmt.Sprintf("%d@%s:%v", i+1, o.addresses[i], kafka.NewUUID())), append(dirs, t.TempDir())
+	}
+	common := " -o metadata.log.max.record.bytes.between.snapshots=1000 -o metadata.max.retention.bytes=1 -o moldau.http.listener=" +
+		" -o controller.quorum.auto.join.enable=false -o controller.quorum.bootstrap.servers=" + strings.Join(o.addresses[:size], ",")
+	flags := func(i int) string {
+		return fmt.Sprintf("-o process.roles=controller -o node.id=%d -o listeners=CONTROLLER://%s", i+1, o.addresses[i]) + common
+	}
+	var controllers []*moldau.Process
+	for i := range size {
+		if out, err := o.command(dirs[i], "format -t MoldauTestCluster00001 -I "+strings.Join(initial, ",")+" "+flags(i)).CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		controllers = append(controllers, o.launch(dirs[i], flags(i)))
+	}
+	broker, awayDir := o.start(t.TempDir(), common), t.TempDir()
+	away := o.start(awayDir, common+" -o node.id=9")
+	o.setFeature(broker, "eligible.leader.replicas.version", 0, moldau.SafeDowngrade) // It takes the registration of all five.
+	o.setFeature(away, "eligible.leader.replicas.version", 1, moldau.Upgrade)
+	o.until(broker, "cluster unregister 9", "stop it first")
+
+	o.must(away.Stop(o.ctx))
+	controllers[3].Kill()
+	controllers[4].Kill()
+	snapshots := func(dir string) []string { // The oldest first; the log begins there.
+		names, err := fs.Glob(os.DirFS(dir), "moldau-data/__cluster_metadata-0/*.checkpoint")
+		o.must(err)
+		return names
+	}
+	admin, topics := kadm.NewClient(o.client(broker)), 0
+	for range 4 { // Snapshots may have been under way.
+		newest := slices.Max(slices.Concat(snapshots(dirs[0]), snapshots(dirs[1]), snapshots(dirs[2])))
+		for slices.ContainsFunc(dirs[:3], func(dir string) bool {
+			return slices.ContainsFunc(snapshots(dir), func(name string) bool { return name <= newest })
+		}) {
+			topics++
+			o.eventually(func() error {
+				if _, err := admin.CreateTopic(o.ctx, 1, 1, nil, fmt.Sprint("t", topics)); !errors.Is(err, kerr.TopicAlreadyExists) {
+					return err
+				}
+				return nil
+			})
+		}
+	}
+	controllers[0].Kill() // The one that moves knows neither the leader nor its epoch.
+	controllers[3] = o.start(dirs[3], flags(3))
+	o.addresses[4] = o.addresses[size]
+	controllers[4], away = o.start(dirs[4], flags(4)), o.start(awayDir, common)
+	o.until(away, "quorum describe", o.addresses[size])
+	for _, p := range []*moldau.Process{controllers[3], controllers[4], away} {
+		o.eventually(func() error {
+			if !strings.Contains(p.Output(), "Installed a metadata snapshot") {
+				return fmt.Errorf("no snapshot has come:\n%s", p.Output())
+			}
+			return nil
+		})
+	}
+
+	o.until(broker, "cluster unregister --controller 1", "it is a voter")
+	o.until(broker, "quorum remove 1 --yes", "no voter") // The second time.
+	o.until(broker, "cluster unregister --controller 1", "CONTROLLER_ID_NOT_REGISTERED")
+	controllers[1].Kill() // The two that were away are needed for a majority now.
+	o.setFeature(away, "group.version", 0, moldau.SafeDowngrade)
+	o.until(away, "topics list", fmt.Sprint("t", topics))
+}
+
+// setFeature changes a level through a broker, and waits until that tells its clients of it.
+func (o *operator) setFeature(at *moldau.Process, name string, level int16, upgradeType int8) {
+	o.t.Helper()
+	broker := o.client(at).SeedBrokers()[0]
+	o.eventually(func() error { return moldau.SetFeature(o.ctx, broker, name, level, upgradeType) })
+}

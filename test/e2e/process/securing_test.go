@@ -1,0 +1,284 @@
+package process
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"moldau.dev/moldau/test/harness/history"
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+// The settings and commands are those of docs/ops/security.md. Producers write all the time, first
+// to the open listeners and then to the secured ones, and meet no error.
+func TestSecuringARunningClusterCostsNothing(t *testing.T) {
+	for _, quorum := range []string{fixedQuorum, "controller.quorum.bootstrap.servers"} {
+		t.Run(quorum, func(t *testing.T) {
+			w := newWalk(t, quorum)
+			w.begin()
+			t.Parallel() // Now that its ports are taken.
+			w.shell("moldau topics create orders --partitions 3 --replicas 3 -c min.insync.replicas=2")
+			ledger := history.NewLedger()
+			stopOpen := w.produce(ledger, "open", kgo.SeedBrokers(w.at(9092)...))
+
+			w.shell(w.next("sh"))
+			w.restartAll()
+
+			w.shell(w.next("sh"))
+			stopSecured := w.produce(ledger, "secured", w.as("shop")...)
+			w.restartAll()
+
+			stopOpen()
+			w.restartAll()
+			w.shell(w.next("sh"))
+			stopSecured()
+
+			t.Logf("%d records were acknowledged", ledger.AckedRecords())
+			w.must(ledger.ReadAll(w.ctx, w.client(w.as("billing")...)))
+			member := w.client(append(w.as("billing"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))...)
+			w.must(member.PollFetches(w.ctx).Err())
+			w.must(member.CommitUncommittedOffsets(w.ctx))
+			member.Close()
+			intruder := w.client(append(w.as("billing"), kgo.DisableIdempotentWrite())...)
+			if err := intruder.ProduceSync(w.ctx, &kgo.Record{Topic: "orders"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+				t.Errorf("who may only read has written: %v", err)
+			}
+			w.stop(w.ctx)
+			w.checkAudit()
+		})
+	}
+}
+
+const fixedQuorum = "controller.quorum.voters"
+
+var nodeNames = [clusterSize]string{"one", "two", "three"}
+
+// walk is a cluster on its way through the page.
+type walk struct {
+	*cluster
+	ctx         context.Context
+	dir, quorum string
+	// blocks are those of the page that are still to come: all of it, its language, its text.
+	blocks [][]string
+	// here puts this machine's addresses and folders for those of the page.
+	here *strings.Replacer
+	// settings are the blocks of properties so far, exports the shell's lines of that name.
+	settings, exports string
+	// reserved keep others from the ports that each node opens with its first restart.
+	reserved [clusterSize][]net.Listener
+}
+
+func newWalk(t *testing.T, quorum string) *walk {
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	t.Cleanup(cancel)
+	w := &walk{cluster: &cluster{t: t, nodes: make([]*moldau.Process, clusterSize)}, ctx: ctx, dir: t.TempDir(), quorum: quorum}
+	page, err := os.ReadFile("../../../docs/ops/security.md")
+	w.must(err)
+	w.blocks = regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	w.addresses, err = moldau.FreeAddresses(5 * clusterSize)
+	w.must(err)
+	pairs := []string{"/etc/moldau", w.dir, "/var/log/moldau", w.dir}
+	for i, name := range nodeNames {
+		for port := 9092; port <= 9096; port++ {
+			pairs = append(pairs, fmt.Sprint(name, ".example.com:", port), w.at(port)[i])
+			if port >= 9094 {
+				l, err := net.Listen("tcp", w.at(port)[i])
+				w.must(err)
+				w.reserved[i] = append(w.reserved[i], l)
+			}
+		}
+		pairs = append(pairs, name+".example.com", "127.0.0.1")
+		if quorum != fixedQuorum {
+			pairs = append(pairs, fixedQuorum, quorum, fmt.Sprint(i+1, "@"), "")
+		}
+	}
+	w.here, w.exports = strings.NewReplacer(pairs...), "export MOLDAU_BROKERS="+strings.Join(w.at(9092), ",")+"\n"
+	return w
+}
+
+func (w *walk) must(err error) {
+	w.t.Helper()
+	if err == nil {
+		return
+	}
+	for i, p := range w.nodes {
+		if p != nil {
+			w.t.Logf("node %d:\n%s", i+1, p.Output())
+		}
+	}
+	w.t.Fatal(err)
+}
+
+// at gives the addresses that stand for a port of the page.
+func (w *walk) at(port int) []string { return w.addresses[(port-9092)*clusterSize:][:clusterSize] }
+
+func (w *walk) next(language string) string {
+	if len(w.blocks) == 0 || w.blocks[0][1] != language {
+		w.t.Fatalf("the page does not go on with %s: %q", language, w.blocks)
+	}
+	text := w.blocks[0][2]
+	w.blocks = w.blocks[1:]
+	return text
+}
+
+func (w *walk) try(script string) error {
+	cmd := exec.CommandContext(w.ctx, "sh", "-ec", w.exports+script)
+	cmd.Dir, cmd.Env = w.dir, []string{"PATH=" + filepath.Dir(binary)}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", script, err, out)
+	}
+	return nil
+}
+
+func (w *walk) shell(script string) {
+	w.t.Helper()
+	script = w.here.Replace(script)
+	w.must(w.try(script))
+	w.exports += regexp.MustCompile("export .*\n").FindString(script)
+}
+
+// configure writes the next settings into the file of each node.
+func (w *walk) configure() {
+	w.settings += w.next("properties")
+	for i, name := range nodeNames {
+		text := fmt.Sprintf("node.id=%d\nprocess.roles=broker,controller\nlog.dirs=%s\nmoldau.http.listener=\n", i+1, filepath.Join(w.dir, name)) +
+			"offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n"
+		set := map[string]string{}
+		for line := range strings.Lines(w.here.Replace(strings.ReplaceAll(w.settings, "NODE", name))) {
+			key, _, _ := strings.Cut(line, "=")
+			set[key] = line
+		}
+		for _, line := range set {
+			text += line
+		}
+		w.must(os.WriteFile(filepath.Join(w.dir, name+".properties"), []byte(text), 0o600))
+	}
+}
+
+func (w *walk) begin() {
+	w.configure()
+	format := "moldau format --cluster-id MoldauTestCluster00001 "
+	if w.quorum != fixedQuorum {
+		var voters []string
+		for i, at := range w.at(9093) {
+			voters = append(voters, fmt.Sprintf("%d@%s:MoldauTestDirectory0%dA", i+1, at, i))
+		}
+		format += "--initial-controllers " + strings.Join(voters, ",")
+	}
+	for i, name := range nodeNames {
+		w.must(w.try(format + " " + name + ".properties"))
+		w.start(i)
+	}
+	for _, p := range w.nodes {
+		w.must(p.Await(w.ctx))
+	}
+}
+
+func (w *walk) start(i int) {
+	cmd := exec.Command(binary, "start", filepath.Join(w.dir, nodeNames[i]+".properties"))
+	cmd.Env = []string{}
+	p, err := moldau.Run(cmd, nil)
+	w.must(err)
+	w.t.Cleanup(p.Kill)
+	w.nodes[i] = p
+}
+
+func (w *walk) restartAll() {
+	w.t.Helper()
+	w.configure()
+	for i, p := range w.nodes {
+		w.must(p.Stop(w.ctx))
+		for _, l := range w.reserved[i] {
+			l.Close()
+		}
+		w.start(i)
+		w.must(w.nodes[i].Await(w.ctx))
+		for err := w.try("moldau cluster status"); err != nil; err = w.try("moldau cluster status") {
+			select {
+			case <-w.ctx.Done():
+				w.must(err)
+			case <-time.After(100 * time.Millisecond):
+			}
+		}
+	}
+}
+
+func (w *walk) read(name string) string {
+	text, err := os.ReadFile(filepath.Join(w.dir, name))
+	w.must(err)
+	return strings.TrimSpace(string(text))
+}
+
+// as gives what an application needs to come as that user.
+func (w *walk) as(user string) []kgo.Opt {
+	trusted := x509.NewCertPool()
+	trusted.AppendCertsFromPEM([]byte(w.read("certs/ca.pem")))
+	return []kgo.Opt{
+		kgo.SeedBrokers(w.at(9094)...), kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}),
+		kgo.SASL(scram.Auth{User: user, Pass: w.read(user + ".password")}.AsSha512Mechanism()),
+	}
+}
+
+func (w *walk) produce(ledger *history.Ledger, name string, opts ...kgo.Opt) (stop func()) {
+	// A broker that stops may close a connection that it has just accepted. By default, franz-go takes that for a
+	// missing TLS setting and fails the records.
+	opts = append(opts, kgo.AlwaysRetryEOF())
+	cl := w.client(append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))...)
+	ctx, cancel := context.WithCancel(w.ctx)
+	failures := make(chan error, 1)
+	var producing sync.WaitGroup
+	producing.Go(func() {
+		ledger.Produce(ctx, cl, history.Steady{Name: name, Topic: "orders", Partitions: 3, Interval: 5 * time.Millisecond, Fail: func(err error) {
+			select {
+			case failures <- err:
+			default:
+			}
+		}})
+	})
+	return func() {
+		cancel()
+		producing.Wait()
+		w.must(cl.Flush(w.ctx))
+		if cl.Close(); len(failures) > 0 {
+			w.must(<-failures)
+		}
+	}
+}
+
+// checkAudit wants the way in the trail, and nobody denied on it but the intruder.
+func (w *walk) checkAudit() {
+	var lines []string
+	for _, name := range nodeNames {
+		lines = append(lines, strings.Split(w.read("audit-"+name+".jsonl"), "\n")...)
+	}
+	intruder := `"denied".*User:billing.*"WRITE".*"orders"`
+	for _, want := range []string{
+		`"allowed".*User:ANONYMOUS.*"Produce"`, `"login","allowed":true.*User:CN=two.*"QUORUM".*"SSL"`, `"login","allowed":true.*User:shop.*SCRAM-SHA-512`,
+		`"change".*User:CN=admin.*user shop`, `"change".*User:CN=admin.*ALLOW User:shop WRITE`, `"allowed".*User:shop.*"Produce"`, intruder,
+	} {
+		if !slices.ContainsFunc(lines, regexp.MustCompile(want).MatchString) {
+			w.t.Errorf("no line of the audit trail is like %s", want)
+		}
+	}
+	for _, line := range slices.DeleteFunc(lines, regexp.MustCompile(intruder).MatchString) {
+		if strings.Contains(line, `"denied"`) {
+			w.t.Error(line)
+		}
+	}
+}

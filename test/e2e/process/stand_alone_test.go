@@ -1,0 +1,64 @@
+package process
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+func TestRESTProxyApartFromANodeWhosePortIsTaken(t *testing.T) {
+	addresses, err := moldau.FreeAddresses(2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	taken, busy := net.Listen("tcp", "127.0.0.1:8082")
+	node, err := moldau.Start(t.Context(), moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{"moldau.http.listener=" + addresses[0], "moldau.registry.listener="}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Kill()
+	if busy == nil { // Somebody else may have given it back meanwhile.
+		if taken.Close(); !strings.Contains(node.Output(), "Set moldau.rest.listener to another one") {
+			t.Errorf("no warning:\n%s", node.Output())
+		}
+	}
+	proxy, err := moldau.Run(exec.Command(binary, "rest", "-b", node.Addr(), "--listen", addresses[1]), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Kill()
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(proxy.Output(), "Service is ready"); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal(proxy.Output())
+		}
+	}
+	const path = "/v3/clusters/-/topics/t/records"
+	text := func(resp *http.Response, err error) string {
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		return string(body)
+	}
+	sent := text(http.Post("http://"+addresses[1]+path, "application/json", strings.NewReader(`{"value":{"type":"AVRO","schema":"\"long\"","data":7}}`)))
+	for _, base := range []string{addresses[1], addresses[0] + "/rest"} {
+		if got := text(http.Get("http://" + base + path)); !strings.Contains(got, `"type":"AVRO","data":7`) {
+			t.Errorf("sent %s, read %s", sent, got)
+		}
+	}
+	stream, err := http.Get("http://" + addresses[1] + path + "?format=sse")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Body.Close()
+	if err := proxy.Stop(t.Context()); err != nil {
+		t.Errorf("a stop while somebody follows: %v", err)
+	}
+}

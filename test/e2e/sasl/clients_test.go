@@ -1,0 +1,175 @@
+package sasl
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"moldau.dev/moldau/internal/security/sasl/sasltest"
+	"moldau.dev/moldau/internal/security/scram"
+	"moldau.dev/moldau/test/harness/apachekafka"
+)
+
+func TestEveryClientWithEveryMechanism(t *testing.T) {
+	w := newWorld(t)
+	n := w.start("PLAIN")[0]
+	admin := kadm.NewClient(w.franz(n.broker, login{"PLAIN", "alice", secret, false}))
+	token := func(lifetime time.Duration) login {
+		made := must(admin.CreateDelegationToken(w.ctx, kadm.CreateDelegationToken{MaxLifetime: lifetime}))
+		return login{"SCRAM-SHA-512", made.TokenID, scram.TokenPassword(made.HMAC), true}
+	}
+	good := []login{token(time.Hour), {"GSSAPI", "alice", "kafka", false}, {"OAUTHBEARER", "alice", secret, false}}
+	bad := []login{token(time.Millisecond), {"GSSAPI", "alice", "other", false}, {"OAUTHBEARER", "elsewhere", secret, false}, {"OAUTHBEARER", "expired", secret, false}}
+	for _, m := range mechanisms[:3] {
+		good, bad = append(good, login{m, "alice", secret, false}), append(bad, login{m, "alice", "wrong", false}, login{m, "nobody", secret, false})
+	}
+	admin.Close()
+	refused := regexp.MustCompile(`(?i)Authentication.failed|invalid_token|expired|unexpected data in oauth`)
+	for name, client := range map[string]func(string, []login) []string{"Java": w.java, "librdkafka": each(w.librdkafka), "franz-go": each(w.franzGo), "moldau": each(w.cli)} {
+		again, all := n.count("successful_reauthentication"), append(good, bad...)
+		for i, outcome := range client(n.broker, all) {
+			t.Logf("%s, %s as %s: %.150s", name, all[i].mechanism, all[i].user, strings.ReplaceAll(outcome, "\n", " "))
+			if outcome != noTokens && (i < len(good) && outcome != "ok" || i >= len(good) && !refused.MatchString(outcome)) {
+				t.Errorf("%s, %+v: %s", name, all[i], outcome)
+			}
+		}
+		if name != "moldau" && n.count("successful_reauthentication") == again {
+			t.Errorf("%s has not renewed a session", name)
+		}
+	}
+	// With what kinit has left.
+	w.do(*binary, "topics", "list", "-b", n.broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.service.name=kafka")
+}
+
+// Five nodes, of which each logs in with another mechanism, and Apache Kafka follow each other.
+func TestEveryMechanismBetweenNodes(t *testing.T) {
+	w := newWorld(t)
+	nodes := w.start(mechanisms...)
+	settings := w.settings("GSSAPI")
+	settings["controller.quorum.voters"] = voters(nodes)
+	kafka := must(must(apachekafka.Find()).NewNode(apachekafka.Options{
+		LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Controllers: nodes[0].controller, Properties: settings,
+	}))
+	must(0, kafka.Format(w.ctx, clusterID, ""))
+	running, err := kafka.Start(w.ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer running.Kill()
+	client := w.franz(kafka.Addr(), login{"SCRAM-SHA-256", "alice", secret, false})
+	defer client.Close()
+	must(kadm.NewClient(client).CreateTopic(w.ctx, 6, 6, map[string]*string{"min.insync.replicas": new("6")}, "t"))
+	for _, n := range nodes {
+		for before := n.count("successful_reauthentication"); n.count("successful_reauthentication") < before+len(nodes); time.Sleep(session / 10) {
+			for p := range int32(6) {
+				must(0, client.ProduceSync(w.ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr())
+			}
+		}
+		if failed := n.count("failed_authentication") + n.count("failed_reauthentication"); failed > 0 {
+			t.Errorf("%d logins have failed", failed)
+		}
+	}
+}
+
+func each(one func(broker string, l login) string) func(string, []login) []string {
+	return func(broker string, logins []login) (outcomes []string) {
+		for _, l := range logins {
+			outcomes = append(outcomes, one(broker, l))
+		}
+		return outcomes
+	}
+}
+
+// stay is how long a client keeps asking: with one mechanism for longer than a session.
+func (l login) stay() time.Duration {
+	if l.mechanism == "SCRAM-SHA-256" {
+		return session * 3 / 2
+	}
+	return 0
+}
+
+func (w *world) properties(broker string, l login) []string {
+	p := []string{
+		"bootstrap.servers=" + broker, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=" + l.mechanism,
+		"sasl.oauthbearer.token.endpoint.url=" + w.provider.URL + "/token", "sasl.jaas.config=" + w.jaas(l) + ";",
+	}
+	if l.mechanism == "OAUTHBEARER" {
+		p = append(p, "sasl.login.callback.handler.class="+classes+"oauthbearer.OAuthBearerLoginCallbackHandler")
+	}
+	return p
+}
+
+func (w *world) cli(broker string, l login) string {
+	return w.try(*binary, "topics", "list", "--command-config", w.write("cli", w.properties(broker, l)...))
+}
+
+func (w *world) java(broker string, logins []login) []string {
+	args := []string{"-XX:+UseSerialGC", "-Dlog4j2.level=OFF", "-cp", filepath.Join(os.Getenv("KAFKA_LIBS"), "*"), "testdata/Login.java"}
+	for i, l := range logins {
+		args = append(args, w.write(fmt.Sprint("java", i), append(w.properties(broker, l), fmt.Sprint("stay.ms=", l.stay().Milliseconds()))...))
+	}
+	out, err := exec.CommandContext(w.ctx, "java", args...).CombinedOutput()
+	var outcomes []string
+	for _, m := range regexp.MustCompile(`(?m)^outcome: (.*)$`).FindAllStringSubmatch(string(out), -1) {
+		outcomes = append(outcomes, m[1])
+	}
+	if err != nil || len(outcomes) != len(logins) {
+		w.Fatalf("Java: %v\n%s", err, out)
+	}
+	return outcomes
+}
+
+const noTokens = "the client has no delegation tokens"
+
+// librdkafka is that of Python, which is built without GSSAPI; for that it is the system's.
+func (w *world) librdkafka(broker string, l login) string {
+	args := append([]string{"testdata/login.py", fmt.Sprint("stay.ms=", l.stay().Milliseconds())}, w.properties(broker, l)[:4]...)
+	switch {
+	case l.token:
+		return noTokens
+	case l.mechanism == "GSSAPI":
+		return w.try("kcat", "-L", "-b", broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.service.name="+l.password, "-X", "sasl.kerberos.kinit.cmd=true")
+	case l.mechanism == "OAUTHBEARER":
+		args = append(args, "sasl.oauthbearer.method=oidc", "sasl.oauthbearer.client.id="+l.user, "sasl.oauthbearer.client.secret="+l.password)
+	default:
+		args = append(args, "sasl.username="+l.user, "sasl.password="+l.password)
+	}
+	return w.try(filepath.Join(*clients, "python", "bin", "python"), args...)
+}
+
+func (w *world) franzGo(broker string, l login) string {
+	if l.mechanism == "GSSAPI" {
+		return w.try("go", "run", "-C", "testdata/kerberos", ".", broker, w.path("keytab"), l.user, l.password)
+	}
+	client := w.franz(broker, l)
+	defer client.Close()
+	err := client.Ping(w.ctx)
+	for end := time.Now().Add(l.stay()); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		err = client.Ping(w.ctx)
+	}
+	if err != nil {
+		return err.Error()
+	}
+	return "ok"
+}
+
+func (w *world) franz(broker string, l login) *kgo.Client {
+	auth := franzscram.Auth{User: l.user, Pass: l.password, IsToken: l.token}
+	mechanism := map[string]sasl.Mechanism{
+		"PLAIN": plain.Auth{User: l.user, Pass: l.password}.AsMechanism(), "SCRAM-SHA-256": auth.AsSha256Mechanism(), "SCRAM-SHA-512": auth.AsSha512Mechanism(),
+		"OAUTHBEARER": oauth.Auth{Token: w.provider.Token(l.user, sasltest.Flaws(l.user))}.AsMechanism(),
+	}[l.mechanism]
+	return must(kgo.NewClient(kgo.SeedBrokers(broker), kgo.SASL(mechanism), kgo.RecordPartitioner(kgo.ManualPartitioner())))
+}

@@ -1,0 +1,211 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+const (
+	brokerPort, controllerPort = 9092, 9093
+	// sessionTimeout is how long a silent broker, or follower, is waited for: less than by default,
+	// so that more faults fit into a minute.
+	sessionTimeout = 3 * time.Second
+)
+
+// cluster belongs to the goroutine of its test.
+type cluster struct {
+	t      *testing.T
+	random *rand.Rand
+	nodes  []*node // The one with node.id i+1 is nodes[i].
+	voters []*node
+	client *kgo.Client
+	admin  *kadm.Client
+	load   *load
+	topics int // How many have been created.
+
+	secured secured
+}
+
+type node struct {
+	*host
+	id      int32
+	log     *os.File        // Of all its processes; go test -artifacts keeps it.
+	process *moldau.Process // nil while it is meant to be down.
+}
+
+func (n *node) String() string { return fmt.Sprint("node ", n.id) }
+func (n *node) dir() string    { return filepath.Join(n.disk, "data") }
+
+func startCluster(t *testing.T, network int, s shape) *cluster {
+	c := &cluster{t: t, random: rand.New(rand.NewPCG(*seed, uint64(network)))}
+	for i, h := range newHosts(t, network, s.nodes) {
+		c.nodes = append(c.nodes, &node{host: h, id: int32(i + 1), log: newLog(t, fmt.Sprint("node-", i+1))})
+	}
+	c.voters = c.nodes[:s.voters]
+	t.Cleanup(func() {
+		for _, n := range c.nodes {
+			if n.process != nil {
+				c.kill(n)
+			}
+			if t.Failed() {
+				_ = os.CopyFS(filepath.Join(t.ArtifactDir(), fmt.Sprint("node-", n.id)), os.DirFS(n.dir()))
+			}
+		}
+	})
+	c.secured = c.secure()
+	c.launch(c.nodes...)
+	c.awaitReady()
+	c.client = c.connect()
+	c.admin = kadm.NewClient(c.client)
+	return c
+}
+
+// newLog makes a file whose end is shown if the test fails.
+func newLog(t *testing.T, name string) *os.File {
+	f, err := os.Create(filepath.Join(t.ArtifactDir(), name+".log"))
+	must(t, err)
+	t.Cleanup(func() {
+		f.Close()
+		if t.Failed() {
+			logged, _ := os.ReadFile(f.Name())
+			t.Logf("the end of the log of %s:\n%s", name, logged[max(0, len(logged)-8<<10):])
+		}
+	})
+	return f
+}
+
+// launch starts nodes and does not wait.
+func (c *cluster) launch(nodes ...*node) {
+	var voters []string
+	for _, n := range c.voters {
+		voters = append(voters, fmt.Sprintf("%d@%s:%d", n.id, n.ip, controllerPort))
+	}
+	for _, n := range nodes {
+		roles, listeners := "broker", fmt.Sprintf("PLAINTEXT://%s:%d", n.ip, brokerPort)
+		if slices.Contains(c.voters, n) {
+			roles, listeners = "broker,controller", fmt.Sprintf("%s,CONTROLLER://%s:%d", listeners, n.ip, controllerPort)
+		}
+		var err error
+		n.process, err = moldau.Launch(moldau.Options{
+			Wrapper: n.inside(), Binary: *binary, Dir: n.dir(), Log: n.log, Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
+			Overrides: append([]string{
+				fmt.Sprint("node.id=", n.id), "process.roles=" + roles, "listeners=" + listeners,
+				"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
+				fmt.Sprint("broker.session.timeout.ms=", sessionTimeout.Milliseconds()), "broker.heartbeat.interval.ms=500",
+				fmt.Sprint("replica.lag.time.max.ms=", sessionTimeout.Milliseconds()),
+				"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=5",
+				"transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2", "transaction.state.log.num.partitions=3",
+				"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=1000",
+			}, c.secured.nodes[n]...),
+		})
+		must(c.t, err)
+	}
+}
+
+func (c *cluster) awaitReady() {
+	c.eventually("all nodes to serve", func(context.Context) error {
+		for _, n := range c.nodes {
+			if n.process.Addr() == "" {
+				return fmt.Errorf("%v is not ready", n)
+			}
+		}
+		return nil
+	})
+}
+
+// checkAlive fails the test if a node has ended by itself.
+func (c *cluster) checkAlive() {
+	for _, n := range c.nodes {
+		if n.process == nil {
+			continue
+		}
+		select {
+		case <-n.process.Exited():
+			c.t.Errorf("%v has ended with exit code %d", n, n.process.ExitCode())
+			n.process = nil
+			c.t.FailNow()
+		default:
+		}
+	}
+}
+
+func (c *cluster) signal(sig os.Signal, nodes ...*node) {
+	c.checkAlive()
+	c.logf("%v: %v", nodes, sig)
+	for _, n := range nodes {
+		n.process.Signal(sig)
+	}
+}
+
+func (c *cluster) kill(nodes ...*node) {
+	c.signal(os.Kill, nodes...)
+	for _, n := range nodes {
+		<-n.process.Exited()
+		n.process = nil
+	}
+}
+
+// stop stops nodes cleanly, all at once.
+func (c *cluster) stop(nodes ...*node) {
+	c.logf("%v: stop", nodes)
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	defer cancel()
+	var stopping sync.WaitGroup
+	for _, n := range nodes {
+		stopping.Go(func() {
+			if err := n.process.Stop(ctx); err != nil {
+				c.t.Errorf("stop %v: %v", n, err)
+			}
+			n.process = nil
+		})
+	}
+	stopping.Wait()
+}
+
+// controller gives the active one.
+func (c *cluster) controller() *node {
+	var id int32
+	c.eventually("an active controller", func(ctx context.Context) (err error) {
+		id, err = moldau.ActiveController(ctx, c.client)
+		return err
+	})
+	return c.nodes[id-1]
+}
+
+// others gives all nodes but these, in any order.
+func (c *cluster) others(but ...*node) []*node {
+	nodes := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(but, n) })
+	c.random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	return nodes
+}
+
+// victim gives the active controller as often as one of the others. Every node leads partitions.
+func (c *cluster) victim() *node {
+	controller := c.controller()
+	if c.random.IntN(2) == 0 {
+		c.logf("%v is the active controller", controller)
+		return controller
+	}
+	return c.others(controller)[0]
+}
+
+func (c *cluster) bootstrap() []string {
+	var addresses []string
+	for _, n := range c.nodes {
+		addresses = append(addresses, fmt.Sprintf("%s:%d", n.ip, brokerPort))
+	}
+	return addresses
+}

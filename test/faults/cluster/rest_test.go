@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/test/harness/history"
+)
+
+// internalTopics are those of offsets and of transactions.
+const internalTopics = 2
+
+// assignment gives the replicas of each partition.
+type assignment map[history.Partition][]int32
+
+// rest waits until the cluster is whole, holds the producers, and judges. It gives the bytes that all replicas have.
+func (c *cluster) rest() (compared int64) {
+	c.awaitReady()
+	replicas := c.awaitInSync()
+	c.load.pause()
+	c.load.judge()
+	c.load.table.judge(replicas)
+	c.eventually("equal replicas", func(ctx context.Context) error {
+		compared = 0
+		for p, ids := range replicas {
+			size, err := c.compare(ctx, p, ids)
+			if err != nil {
+				return err
+			}
+			compared += size
+		}
+		return nil
+	})
+	return compared
+}
+
+// awaitInSync waits until every node says that all partitions have three replicas in sync, and their preferred leader.
+func (c *cluster) awaitInSync() assignment {
+	var replicas assignment
+	c.eventually("replicas in sync", func(ctx context.Context) error {
+		replicas = assignment{}
+		for _, n := range c.nodes {
+			if err := c.inSync(ctx, n, replicas); err != nil {
+				_, electErr := c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
+				return errors.Join(fmt.Errorf("%v: %w", n, err), electErr)
+			}
+		}
+		return nil
+	})
+	return replicas
+}
+
+// inSync asks one node, which has to agree with what others have said, and adds to that.
+func (c *cluster) inSync(ctx context.Context, n *node, said assignment) error {
+	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client.SeedBrokers()[n.id-1])
+	if err != nil {
+		return err
+	}
+	if len(resp.Topics) != c.topics+internalTopics {
+		return fmt.Errorf("there are %d topics", len(resp.Topics))
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			name := history.Partition{Topic: *t.Topic, Partition: p.Partition}
+			if len(p.Replicas) != 3 || len(p.ISR) != 3 || p.Leader != p.Replicas[0] || said[name] != nil && !slices.Equal(said[name], p.Replicas) {
+				return fmt.Errorf("%v has leader %d, replicas %v, in sync %v", name, p.Leader, p.Replicas, p.ISR)
+			}
+			said[name] = p.Replicas
+		}
+	}
+	return nil
+}
+
+// compare tells whether the replicas have the same batches, wherever their segments end, and other nodes none.
+func (c *cluster) compare(ctx context.Context, p history.Partition, replicas []int32) (size int64, err error) {
+	leader := c.nodes[replicas[0]-1]
+	want, err := leader.segments(p)
+	if err != nil {
+		return 0, err
+	}
+	for _, n := range c.nodes {
+		got, err := n.segments(p)
+		switch isReplica := slices.Contains(replicas, n.id); {
+		case err != nil:
+			return 0, err
+		case isReplica:
+			if err := c.same(ctx, p.Topic, want, got); err != nil {
+				return 0, fmt.Errorf("%v: %v differs from %v: %w", p, n, leader, err)
+			}
+		case len(got) > 0:
+			return 0, fmt.Errorf("%v: %v is no replica, and keeps %d bytes", p, n, len(got))
+		}
+		size += int64(len(got))
+	}
+	return size, nil
+}
+
+func (n *node) segments(p history.Partition) ([]byte, error) {
+	files, err := filepath.Glob(filepath.Join(n.dir(), p.String(), "*.log"))
+	var all []byte
+	for _, file := range files {
+		segment, err := os.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, segment...)
+	}
+	return all, err
+}

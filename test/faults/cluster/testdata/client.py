@@ -1,0 +1,69 @@
+"""librdkafka as a client of test/faults/cluster: see the type program in client_test.go."""
+import functools
+import os
+import sys
+import threading
+
+from confluent_kafka import Consumer, Producer
+
+bootstrap, timeout, topics = sys.argv[1], int(sys.argv[2]), sys.argv[3:]
+common = {
+    "bootstrap.servers": bootstrap,
+    "socket.timeout.ms": timeout,
+    "socket.connection.setup.timeout.ms": timeout,
+    "reconnect.backoff.max.ms": 500,
+    "topic.metadata.refresh.interval.ms": timeout,
+} | dict(line.split("=", 1) for line in os.environ.get("LIBRDKAFKA_SETTINGS", "").splitlines())
+producer = Producer(common | {
+    "enable.idempotence": True,
+    "message.timeout.ms": 0,
+    "request.timeout.ms": timeout,
+    "compression.type": "zstd",
+})
+consumer = Consumer(common | {
+    "group.id": "librdkafka",
+    "auto.offset.reset": "earliest",
+    "check.crcs": True,
+    "heartbeat.interval.ms": 1000,
+    "session.timeout.ms": 2 * timeout,
+    "max.poll.interval.ms": 2 * timeout,
+})
+
+
+def say(*words):
+    os.write(1, (" ".join(map(str, words)) + "\n").encode())
+
+
+def answered(ticket, error, message):
+    if error:
+        say("produce:", error)
+    else:
+        say("acked", ticket, message.offset())
+
+
+def await_answers():
+    while True:
+        producer.poll(1)
+
+
+def consume():
+    consumer.subscribe(topics)
+    while True:
+        m = consumer.poll(1)
+        if m is None:
+            continue
+        if m.error():  # It tries again by itself.
+            print(m.error(), file=sys.stderr)
+            continue
+        header = ",".join(f"{name}={value.decode()}" for name, value in m.headers() or [])
+        say("read", m.offset(), m.topic(), m.partition(), (m.key() or b"-").decode(), header or "-", m.value().decode())
+
+
+threading.excepthook = lambda failure: say(repr(failure.exc_value))
+for work in await_answers, consume:
+    threading.Thread(target=work, daemon=True).start()
+for line in sys.stdin:
+    ticket, topic, partition, key, header, value = line[:-1].split(" ", 5)
+    producer.produce(topic, value, None if key == "-" else key, int(partition),
+                     headers=[] if header == "-" else [tuple(header.split("="))],
+                     on_delivery=functools.partial(answered, ticket))

@@ -1,0 +1,125 @@
+package hostile
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+const (
+	hugeBytes = 100_000_000
+	// httpMemoryBound has the readers, and one huge record: as a request, fetched, and on its way into JSON.
+	httpMemoryBound = collectorOverhead*(browse.MaxReaders*2*mib+4*hugeBytes) + atRest
+)
+
+// TestHostileBrowsersHarmNobody attacks the REST proxy in one way after the other, while a client of
+// the broker has to get every record through. With -v it tells what that client has felt.
+func TestHostileBrowsersHarmNobody(t *testing.T) {
+	addresses, err := moldau.FreeAddresses(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &siege{t: t, http: addresses[0]}
+	if s.process, err = moldau.Start(t.Context(), moldau.Options{Binary: *program, Dir: t.TempDir(), Overrides: []string{
+		"moldau.http.listener=" + s.http, "moldau.registry.listener=", "moldau.rest.listener=", "message.max.bytes=104000000",
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(s.process.Kill)
+	s.createTopics(t.Context())
+	s.fillForBrowsers()
+	loops := func(depth int) string {
+		return "lists/records?filter=" + url.QueryEscape("!"+strings.Repeat("all(value, ", depth)+"true"+strings.Repeat(")", depth))
+	}
+	for target, want := range map[string]string{loops(9): "budget", "huge/records?format=ndjson&max_bytes=3": `"data":"xxx","size":100000000,"truncated":true`} {
+		if got := s.get(t.Context(), target); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", target, got)
+		}
+	}
+	for _, attack := range []struct {
+		name, target string
+		clients      int
+		ask          func(context.Context, string) string
+	}{
+		{"nothing", "", 0, nil},
+		{"endless filters", loops(9), 32, s.get},
+		{"filters just within the budget", loops(2), 32, s.get},
+		{"records of 100 MB", "huge/records?max_bytes=65536", 32, s.get},
+		{"records of 100 MB that are not read", "huge/records", 32, s.neverRead},
+		{"1,000 browsers that do not read", "lists/records?format=sse", 1000, s.neverRead},
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		var clients sync.WaitGroup
+		for range attack.clients {
+			clients.Go(func() {
+				for ctx.Err() == nil {
+					attack.ask(ctx, attack.target)
+				}
+			})
+		}
+		s.peakRSS = 0
+		stop := s.watch()
+		s.measure(min(*duration/5, 20*time.Second), &s.during)
+		stop()
+		cancel()
+		clients.Wait()
+		t.Logf("%s: p50 %v, p99 %v, %d MiB", attack.name, s.during.percentile(50), s.during.percentile(99), s.peakRSS/mib)
+		if s.peakRSS > httpMemoryBound {
+			t.Errorf("%s: %d MiB", attack.name, s.peakRSS/mib)
+		}
+	}
+	if err := s.process.Stop(t.Context()); err != nil || strings.Contains(s.process.Output(), "panic") {
+		t.Errorf("%v\n%s", err, s.process.Output())
+	}
+}
+
+func (s *siege) fillForBrowsers() {
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.process.Addr()), kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.RequestTimeoutOverhead(time.Minute), kgo.ProducerBatchMaxBytesFn(func(topic string) int32 { return 64<<10 + map[string]int32{"huge": hugeBytes}[topic] }))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer client.Close()
+	records := []*kgo.Record{{Topic: "huge", Value: bytes.Repeat([]byte("x"), hugeBytes)}}
+	for range 10_000 {
+		records = append(records, &kgo.Record{Topic: "lists", Value: []byte("[0" + strings.Repeat(",0", 400) + "]")})
+	}
+	if err := client.ProduceSync(s.t.Context(), records...).FirstErr(); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+const topicsPath = "/rest/v3/clusters/-/topics/"
+
+func (s *siege) get(ctx context.Context, target string) string {
+	r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.http+topicsPath+target, nil)
+	resp, err := http.DefaultClient.Do(r)
+	if err != nil {
+		return err.Error()
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	return string(body)
+}
+
+func (s *siege) neverRead(ctx context.Context, target string) string {
+	if conn, err := new(net.Dialer).DialContext(ctx, "tcp", s.http); err == nil {
+		defer conn.Close()
+		fmt.Fprintf(conn, "GET %s%s HTTP/1.1\r\nHost: localhost\r\nUser-Agent: Mozilla/5.0\r\n\r\n", topicsPath, target)
+	}
+	<-ctx.Done()
+	return ""
+}

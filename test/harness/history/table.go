@@ -1,0 +1,238 @@
+package history
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// Table is the model of a compacted topic without transactions: every record that was ever
+// acknowledged. It is safe for concurrent use. Checks are for when all that was sent is acknowledged.
+type Table struct {
+	topic  string
+	minLag time.Duration
+
+	mu    sync.Mutex
+	made  int
+	acked map[int32]map[int64]*kgo.Record
+	read  []reading
+	next  map[int32]int64
+}
+
+// reading is a record that a consumer got at that time, when it asked for offset from.
+type reading struct {
+	*kgo.Record
+	from int64
+	at   time.Time
+}
+
+// NewTable returns the model of an empty topic with that min.compaction.lag.ms.
+func NewTable(topic string, minLag time.Duration) *Table {
+	return &Table{topic: topic, minLag: minLag, acked: map[int32]map[int64]*kgo.Record{}, next: map[int32]int64{}}
+}
+
+// Configs are those to create the topic with: it is cleaned often, and tombstones go soon.
+func (t *Table) Configs() map[string]*string {
+	return map[string]*string{
+		"cleanup.policy": new("compact"), "min.cleanable.dirty.ratio": new("0.1"), "delete.retention.ms": new("1000"),
+		"min.compaction.lag.ms": new(fmt.Sprint(t.minLag.Milliseconds())), "max.compaction.lag.ms": new(fmt.Sprint(2 * t.minLag.Milliseconds())),
+	}
+}
+
+// Record makes one to send; choose gives a number below n. Keys fall out of use, so that nothing
+// later covers up a value that was lost, or has come back.
+func (t *Table) Record(partition int32, choose func(n int) int) *kgo.Record {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.made++
+	r := &kgo.Record{Topic: t.topic, Partition: partition, Key: fmt.Append(nil, t.made/16+choose(8)), Timestamp: time.Now()}
+	if choose(3) > 0 {
+		r.Value = fmt.Append(nil, "value ", t.made)
+	}
+	return r
+}
+
+// Acked notes a record with its offset.
+func (t *Table) Acked(r *kgo.Record) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.acked[r.Partition] == nil {
+		t.acked[r.Partition] = map[int64]*kgo.Record{}
+	}
+	if t.acked[r.Partition][r.Offset] != nil {
+		return fmt.Errorf("records are lost: offset %d of %s-%d is acknowledged twice", r.Offset, t.topic, r.Partition)
+	}
+	t.acked[r.Partition][r.Offset] = r
+	return nil
+}
+
+// Read notes what the one consumer has got just now.
+func (t *Table) Read(r *kgo.Record) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.read = append(t.read, reading{r, t.next[r.Partition], time.Now()})
+	t.next[r.Partition] = r.Offset + 1
+}
+
+// CheckReads wants the consumer to have got what was sent, and all of it that was uncleanable.
+func (t *Table) CheckReads() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, r := range t.read {
+		acked := t.acked[r.Partition]
+		if sent := acked[r.Offset]; sent == nil || r.Offset < r.from || rowOf(sent) != rowOf(r.Record) {
+			return fmt.Errorf("compaction has changed a record: the consumer of %s-%d got %v for offset %d", t.topic, r.Partition, rowOf(r.Record), r.from)
+		}
+		for offset := r.from; offset < r.Offset; offset++ {
+			if !t.isCleanable(acked[offset], r.at) {
+				return fmt.Errorf("compaction came too early: the consumer of %s-%d has missed offset %d", t.topic, r.Partition, offset)
+			}
+		}
+	}
+	return nil
+}
+
+func (t *Table) isCleanable(r *kgo.Record, at time.Time) bool {
+	return r != nil && at.UnixMilli()-r.Timestamp.UnixMilli() >= t.minLag.Milliseconds()
+}
+
+// CheckReplica judges all batches of a replica: its records are as they were sent, none that is
+// uncleanable is gone, and each key has its latest value. It gives how many records are gone.
+func (t *Table) CheckReplica(partition int32, batches []byte) (removed int, err error) {
+	got, err := readCompacted(batches)
+	if err != nil {
+		return 0, err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	acked, want := t.acked[partition], newCompacted()
+	for offset := range int64(len(acked)) {
+		if _, there := got.rows[offset]; acked[offset] == nil || !there && !t.isCleanable(acked[offset], time.Now()) {
+			return 0, fmt.Errorf("compaction came too early, or nobody was told of offset %d", offset)
+		}
+		want.rows[offset] = rowOf(acked[offset])
+		want.commit(want.rows[offset])
+	}
+	return len(want.rows) - len(got.rows), want.compare(got)
+}
+
+// SameCompacted compares all batches of two replicas that their nodes have compacted each in its
+// own time: the records that both have, the latest committed value of each key, and whose
+// transactions are open.
+func SameCompacted(leader, follower []byte) error {
+	if bytes.Equal(leader, follower) {
+		return nil
+	}
+	want, err := readCompacted(leader)
+	if err != nil {
+		return err
+	}
+	got, err := readCompacted(follower)
+	if err != nil {
+		return err
+	}
+	if want.end != got.end {
+		return fmt.Errorf("they end at offsets %d and %d", want.end, got.end)
+	}
+	return want.compare(got)
+}
+
+// row is a record that can be compared.
+type row struct {
+	offset, timestampMs int64
+	key, value          string
+	tombstone           bool
+}
+
+func rowOf(r *kgo.Record) row {
+	return row{r.Offset, r.Timestamp.UnixMilli(), string(r.Key), string(r.Value), r.Value == nil}
+}
+
+// compacted is what a reader makes of a log.
+type compacted struct {
+	rows   map[int64]row
+	latest map[string]row
+	open   map[kafka.ProducerID][]row
+	end    kafka.Offset
+}
+
+func newCompacted() *compacted {
+	return &compacted{rows: map[int64]row{}, latest: map[string]row{}, open: map[kafka.ProducerID][]row{}}
+}
+
+func readCompacted(batches []byte) (*compacted, error) {
+	c := newCompacted()
+	for b, err := range record.Batches(batches) {
+		if err == nil {
+			err = b.Check()
+		}
+		if err == nil {
+			err = c.take(b)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+func (c *compacted) take(b record.Batch) error {
+	if b.BaseOffset() < c.end {
+		return fmt.Errorf("offset %d follows %d", b.BaseOffset(), c.end-1)
+	}
+	c.end = b.NextOffset()
+	var rows []row
+	for r, err := range b.Records(record.DefaultMaxDecompressed) {
+		if err != nil {
+			return err
+		}
+		found := row{int64(b.Offset(&r)), b.Timestamp(&r), string(r.Key), string(r.Value), r.Value == nil}
+		c.rows[found.offset], rows = found, append(rows, found)
+	}
+	switch id := b.ProducerID(); {
+	case !b.IsTransactional():
+		c.commit(rows...)
+	case !b.IsControl():
+		c.open[id] = append(c.open[id], rows...)
+	case len(rows) > 0:
+		if rows[0].key == string(record.ControlCommit.Key()) {
+			c.commit(c.open[id]...)
+		}
+		delete(c.open, id)
+	}
+	return nil
+}
+
+func (c *compacted) commit(rows ...row) {
+	for _, r := range rows {
+		if r.offset >= c.latest[r.key].offset {
+			c.latest[r.key] = r
+		}
+	}
+}
+
+func (c *compacted) compare(got *compacted) error {
+	for offset, r := range got.rows {
+		if want, both := c.rows[offset]; both && r != want {
+			return fmt.Errorf("compaction has changed a record: %+v is %+v", want, r)
+		}
+	}
+	for _, side := range []*compacted{c, got} {
+		for key, r := range side.latest {
+			if !r.tombstone && c.latest[key] != got.latest[key] {
+				return fmt.Errorf("compaction has changed the latest value of key %q: %+v is %+v", key, c.latest[key], got.latest[key])
+			}
+		}
+	}
+	if !maps.EqualFunc(c.open, got.open, func(a, b []row) bool { return len(a) == len(b) }) {
+		return fmt.Errorf("compaction has changed which transactions are open: %v are %v", c.open, got.open)
+	}
+	return nil
+}

@@ -1,0 +1,70 @@
+package acls
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka/acl"
+)
+
+// user is a column of the matrix.
+type user struct {
+	name, has string
+	// like is the user beside whom this one is not named if both get the same answer.
+	like *user
+	acls []acl.Binding
+}
+
+func right(permission kmsg.ACLPermissionType, op kmsg.ACLOperation, t kmsg.ACLResourceType) acl.Binding {
+	b := acl.Binding{Pattern: acl.Pattern{Type: t, Name: acl.Wildcard, PatternType: acl.Literal}, Host: acl.Wildcard, Operation: op, Permission: permission}
+	if t == kmsg.ACLResourceTypeCluster {
+		b.Name = acl.ClusterName
+	}
+	return b
+}
+
+// users gives them all. The first has nothing, the second everything.
+func users() []*user {
+	nothing, everything := &user{has: "nothing"}, &user{has: "everything"}
+	for t := kmsg.ACLResourceTypeTopic; t <= kmsg.ACLResourceTypeUser; t++ {
+		everything.acls = append(everything.acls, right(acl.Allow, kmsg.ACLOperationAll, t))
+	}
+	all := []*user{nothing, everything}
+	both := func(what string, b acl.Binding) {
+		denied := b
+		denied.Permission = acl.Deny
+		all = append(all, &user{has: "+" + what, like: nothing, acls: []acl.Binding{b}},
+			&user{has: "-" + what, like: everything, acls: append(slices.Clone(everything.acls), denied)})
+	}
+	for t := kmsg.ACLResourceTypeTopic; t <= kmsg.ACLResourceTypeUser; t++ {
+		for op := kmsg.ACLOperationAll; op <= acl.TwoPhaseCommit; op++ {
+			if op == kmsg.ACLOperationAll || acl.Operations(t)&(1<<op) != 0 || op == kmsg.ACLOperationDelete && t == kmsg.ACLResourceTypeCluster {
+				both(acl.Word(t)+":"+acl.Word(op), right(acl.Allow, op, t))
+			}
+		}
+	}
+	for _, narrow := range []struct {
+		what, name, host string
+		patternType      kmsg.ACLResourcePatternType
+	}{
+		{"topic=t1", "t1", "*", acl.Literal},
+		{"topic=t…", "t", "*", acl.Prefixed},
+		{"topic=*…", "*", "*", acl.Prefixed},
+		{"topic@127.0.0.1", "*", "127.0.0.1", acl.Literal},
+		{"topic@127.9.9.9/8", "*", "127.9.9.9/8", acl.Literal},
+		{"topic@10.0.0.0/8", "*", "10.0.0.0/8", acl.Literal},
+	} {
+		b := right(acl.Allow, kmsg.ACLOperationAll, kmsg.ACLResourceTypeTopic)
+		b.Name, b.Host, b.PatternType = narrow.name, narrow.host, narrow.patternType
+		both(narrow.what, b)
+	}
+	for i, u := range all {
+		u.name = fmt.Sprint("u", i)
+		for j := range u.acls {
+			u.acls[j].Principal = "User:" + u.name
+		}
+	}
+	return all
+}

@@ -1,0 +1,112 @@
+package compat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"moldau.dev/moldau/internal/cli/clitest"
+	"moldau.dev/moldau/test/harness/apachekafka"
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+// TestClusterCommandsOnApacheKafka runs the scripts for three nodes, which package cli runs on
+// Moldau, on three nodes of Apache Kafka.
+func TestClusterCommandsOnApacheKafka(t *testing.T) {
+	install, err := apachekafka.Find()
+	if errors.Is(err, apachekafka.ErrNotInstalled) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	c := newKafkaCluster(t, install)
+	clitest.Run(t, clitest.Params{
+		Dir: "../../../internal/cli/testdata/cluster", Software: clitest.Kafka, Serial: true,
+		Cluster: func(t *testing.T) clitest.Cluster {
+			if err := c.startAll(); err != nil { // A script that failed may have left one down.
+				t.Fatal(err)
+			}
+			if err := clitest.Clean(t.Context(), c.address); err != nil {
+				t.Fatal(err)
+			}
+			return clitest.Cluster{Address: c.address, Kill: c.kill, Start: c.start}
+		},
+	})
+}
+
+// kafkaCluster is three nodes of Apache Kafka, each a broker and a controller.
+type kafkaCluster struct {
+	t         *testing.T
+	address   string
+	nodes     []*apachekafka.Node
+	processes []*apachekafka.Process
+}
+
+func newKafkaCluster(t *testing.T, install *apachekafka.Install) *kafkaCluster {
+	t.Helper()
+	const size = 3
+	ports, err := moldau.FreeAddresses(2 * size)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var voters []string
+	for i := range size {
+		voters = append(voters, fmt.Sprintf("%d@%s", i+1, ports[size+i]))
+	}
+	c := &kafkaCluster{t: t, address: strings.Join(ports[:size], ","), processes: make([]*apachekafka.Process, size)}
+	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+	defer cancel()
+	for i := range size {
+		node, err := install.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), StaticVoters: true, Properties: map[string]string{
+			"node.id": fmt.Sprint(i + 1), "broker.rack": string(rune('a' + i)), "controller.quorum.voters": strings.Join(voters, ","),
+			"listeners":                        "PLAINTEXT://" + ports[i] + ",CONTROLLER://" + ports[size+i],
+			"offsets.topic.replication.factor": "3", "broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500",
+			"log.retention.check.interval.ms": "86400000", "log.initial.task.delay.ms": "86400000", "replication.quota.window.size.seconds": "600",
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := node.Format(ctx, "4L6g3nShT-eMCtK--X86sw", ""); err != nil {
+			t.Fatal(err)
+		}
+		c.nodes = append(c.nodes, node)
+	}
+	t.Cleanup(func() {
+		for _, p := range c.processes {
+			if p != nil {
+				_ = p.Kill() // Nobody looks at their data.
+			}
+		}
+	})
+	return c
+}
+
+// startAll starts the nodes that are down, together: none is ready without a majority.
+func (c *kafkaCluster) startAll() error {
+	var starting sync.WaitGroup
+	errs := make([]error, len(c.nodes))
+	for i := range c.nodes {
+		if c.processes[i] == nil {
+			starting.Go(func() { errs[i] = c.start(i + 1) })
+		}
+	}
+	starting.Wait()
+	return errors.Join(errs...)
+}
+
+func (c *kafkaCluster) kill(id int) error {
+	p := c.processes[id-1]
+	c.processes[id-1] = nil
+	return p.Kill()
+}
+
+func (c *kafkaCluster) start(id int) error {
+	ctx, cancel := context.WithTimeout(c.t.Context(), startTimeout)
+	defer cancel()
+	p, err := c.nodes[id-1].Start(ctx)
+	c.processes[id-1] = p
+	return err
+}

@@ -1,0 +1,275 @@
+package ecosystem
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/moldautest"
+	"moldau.dev/moldau/test/harness/apachekafka"
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+var (
+	binary   = flag.String("binary", "", "the `path` of moldau; without it nothing is run")
+	jars     = flag.String("jars", "", "the `folder` with the jars of pom.xml and the classes of testdata")
+	registry = flag.String("registry", "", "the `program` that becomes a schema registry")
+)
+
+// patience bounds every wait.
+const patience = 5 * time.Minute
+
+func TestEcosystem(t *testing.T) {
+	if *binary == "" {
+		t.Skip("it needs Java and Maven: make ecosystem")
+	}
+	for _, kind := range []string{"kafka", "moldau"} {
+		t.Run(kind, func(t *testing.T) {
+			b := newBroker(t, kind)
+			t.Run("streams in a classic group", func(t *testing.T) { streams(stage{t, b}, "classic") })
+			t.Run("streams in a streams group", func(t *testing.T) { streams(stage{t, b}, "streams") })
+			t.Run("streams handed over", func(t *testing.T) { handover(stage{t, b}) })
+			t.Run("streams with joins", func(t *testing.T) { joins(stage{t, b}) })
+			t.Run("connect", func(t *testing.T) { connect(stage{t, b}) })
+			t.Run("registry", func(t *testing.T) { schemaRegistry(stage{t, b}) })
+		})
+	}
+	t.Run("three nodes", func(t *testing.T) {
+		cluster := moldautest.StartCluster(t, 3, moldautest.WithConfig("group.streams.heartbeat.interval.ms=1000", "group.streams.min.heartbeat.interval.ms=1000"))
+		handover(stage{t, &broker{kind: "moldau", cluster: cluster}})
+	})
+}
+
+// broker is a node of either kind, whose cleaner is eager.
+type broker struct {
+	*apachekafka.Node
+	kind string
+	kill func()
+	// cluster, if it is set, stands in for the node.
+	cluster *moldautest.Cluster
+}
+
+func (b *broker) Addr() string {
+	if b.cluster != nil {
+		return b.cluster.Addr()
+	}
+	return b.Node.Addr()
+}
+
+func newBroker(t *testing.T, kind string) *broker {
+	s := stage{t, &broker{kind: kind, kill: func() {}}}
+	install, err := apachekafka.Find()
+	s.must(err)
+	s.Node, err = install.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Properties: map[string]string{
+		"log.roll.ms": "1000", "log.cleaner.backoff.ms": "500", "log.cleaner.min.cleanable.ratio": "0.01", "log.cleaner.dedupe.buffer.size": "2000000",
+		"broker.heartbeat.interval.ms": "500", "broker.session.timeout.ms": "4000", "auto.create.topics.enable": "false",
+		"group.streams.session.timeout.ms": "15000", "group.streams.min.session.timeout.ms": "15000",
+		"group.streams.heartbeat.interval.ms": "1000", "group.streams.min.heartbeat.interval.ms": "1000",
+	}})
+	s.must(err)
+	if kind == "kafka" {
+		s.must(s.Format(t.Context(), kafka.NewUUID().String(), ""))
+	}
+	t.Cleanup(func() { s.kill() })
+	s.restartBroker()
+	return s.broker
+}
+
+// stage is what a script plays on.
+type stage struct {
+	*testing.T
+	*broker
+}
+
+func (s stage) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+// restartBroker kills it, and waits until it serves again. Of a cluster it is the coordinator of all groups, and another takes over.
+func (s stage) restartBroker() {
+	if s.cluster != nil {
+		coordinator := s.cluster.Leader(kafka.ConsumerOffsetsTopic, 0)
+		coordinator.Kill()
+		s.cluster.Leader(kafka.ConsumerOffsetsTopic, 0)
+		coordinator.Start()
+		return
+	}
+	s.kill()
+	ctx, cancel := context.WithTimeout(s.Context(), patience)
+	defer cancel()
+	if s.kind == "kafka" {
+		p, err := s.Start(ctx)
+		s.must(err)
+		s.kill = func() { p.Kill() }
+		return
+	}
+	cmd := exec.Command(*binary, "start", s.PropertiesFile(), "--override", "moldau.http.listener=")
+	cmd.Env = []string{}
+	p, err := moldau.Run(cmd, nil)
+	s.must(err)
+	s.kill = p.Kill
+	s.must(p.Await(ctx))
+}
+
+// launch starts a program, and gives what ends it as kill -9 does.
+func (s stage) launch(name string, args ...string) (kill func()) {
+	var out bytes.Buffer
+	cmd := exec.Command(name, args...)
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &out, time.Second
+	s.must(cmd.Start())
+	kill = sync.OnceFunc(func() {
+		cmd.Process.Kill()
+		cmd.Wait()
+	})
+	s.Cleanup(func() {
+		if kill(); s.Failed() {
+			s.Logf("%s said:\n%s", name, out.Bytes()[max(out.Len()-8000, 0):])
+		}
+	})
+	return kill
+}
+
+func (s stage) java(args ...string) (kill func()) {
+	flags := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dlog4j2.level=WARN", "-Djava.io.tmpdir=" + s.TempDir(), "-cp", *jars + ":" + *jars + "/*"}
+	return s.launch("java", append(flags, args...)...)
+}
+
+func (s stage) file(lines ...string) string {
+	path := filepath.Join(s.TempDir(), "file")
+	s.must(os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600))
+	return path
+}
+
+func (s stage) freeAddress() string {
+	addresses, err := moldau.FreeAddresses(1)
+	s.must(err)
+	return addresses[0]
+}
+
+func (s stage) client(opts ...kgo.Opt) *kgo.Client {
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(s.Addr(), ",")...), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
+	s.must(err)
+	s.Cleanup(cl.Close)
+	return cl
+}
+
+func (s stage) createTopics(topics ...string) {
+	created, err := kadm.NewClient(s.client()).CreateTopics(s.Context(), 2, -1, nil, topics...)
+	s.must(errors.Join(err, created.Error()))
+}
+
+func (s stage) eventually(try func(context.Context) error) {
+	s.Helper()
+	for began := time.Now(); ; time.Sleep(300 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
+		err := try(ctx)
+		if cancel(); err == nil || time.Since(began) > patience {
+			s.must(err)
+			return
+		}
+	}
+}
+
+// cleaned gives an error until the first records of a topic show a gap.
+func (s stage) cleaned(ctx context.Context, topic string) error {
+	cl := s.client(kgo.ConsumeTopics(topic), kgo.KeepControlRecords())
+	defer cl.Close()
+	next := map[int32]int64{}
+	for r := range cl.PollFetches(ctx).RecordsAll() {
+		if r.Offset > next[r.Partition] {
+			return nil
+		}
+		next[r.Partition]++
+	}
+	return fmt.Errorf("nothing of %s is compacted", topic)
+}
+
+// call asks over HTTP until it is answered with success.
+func (s stage) call(method, url, body string) (answer string) {
+	s.Helper()
+	s.eventually(func(ctx context.Context) error {
+		req, err := http.NewRequestWithContext(ctx, method, "http://"+url, strings.NewReader(body))
+		s.must(err)
+		req.Header.Set("Content-Type", "application/json")
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		if answer = string(text); resp.StatusCode >= 300 {
+			return fmt.Errorf("%s %s: %s %s", method, url, resp.Status, text)
+		}
+		return err
+	})
+	return answer
+}
+
+// counter reads a topic in which the committed values of each key must be 1, 2, 3 and so on.
+type counter struct {
+	stage
+	topic string
+	cl    *kgo.Client
+	last  map[string]int
+	total int
+}
+
+func (s stage) counter(topic string) *counter {
+	return &counter{stage: s, topic: topic, last: map[string]int{}, cl: s.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))}
+}
+
+func (c *counter) await(total int) {
+	c.Helper()
+	c.eventually(func(ctx context.Context) error {
+		for c.total < total && ctx.Err() == nil {
+			for r := range c.cl.PollFetches(ctx).RecordsAll() {
+				c.total++
+				if c.last[string(r.Key)]++; string(r.Value) != strconv.Itoa(c.last[string(r.Key)]) {
+					c.Fatalf("not exactly once: record %d of key %q is %s", c.last[string(r.Key)], r.Key, r.Value)
+				}
+			}
+		}
+		if c.total < total {
+			return fmt.Errorf("%s has %d of %d records", c.topic, c.total, total)
+		}
+		return nil
+	})
+}
+
+// awaitOpen waits until a transaction is open in the topic, and gives a number that its records do not exceed.
+func (c *counter) awaitOpen() (records int) {
+	admin := kadm.NewClient(c.cl)
+	c.eventually(func(ctx context.Context) error {
+		ends, _ := admin.ListEndOffsets(ctx, c.topic)
+		stable, _ := admin.ListCommittedOffsets(ctx, c.topic)
+		err := errors.New("no transaction is open")
+		records = 0
+		stable.Each(func(o kadm.ListedOffset) {
+			end := ends[o.Topic][o.Partition].Offset
+			if records += int(end); o.Err == nil && o.Offset < end {
+				err = nil
+			}
+		})
+		return err
+	})
+	return records
+}

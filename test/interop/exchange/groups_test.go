@@ -1,0 +1,210 @@
+package exchange
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	mkafka "moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/test/harness/apachekafka"
+)
+
+// The members of a consumer, a share and a streams group do not notice that their broker is another
+// one: no epoch rises and nothing moves, until one more joins. Of a queue only that comes again which was released.
+func TestGroupsOutliveTheirBroker(t *testing.T) {
+	if kafkaError != nil {
+		t.Skip(kafkaError)
+	}
+	properties := map[string]string{
+		"broker.rack": "süd", "group.share.delivery.count.limit": "10", // Racks are in the hash of a group's topics.
+		"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
+	}
+	for _, kind := range []string{"group.consumer.", "group.share.", "group.streams."} {
+		properties[kind+"session.timeout.ms"], properties[kind+"max.session.timeout.ms"], properties[kind+"assignment.interval.ms"] = "600000", "600000", "0"
+	}
+	ch := newChain(t, scenario{static: true, properties: properties})
+	check(t, ch.node.Format(t.Context(), mkafka.NewUUID().String(), ""), "format")
+	g, left := &groups{}, ""
+	for i, kind := range []string{"kafka", "moldau", "kafka"} {
+		ch.visit(kind, func(ctx context.Context, w *writer) {
+			if g.writer = w; i == 0 {
+				g.begin(ctx)
+			} else if diff := cmp.Diff(left, g.settle(ctx)); diff != "" {
+				t.Errorf("the groups (-as they were left, +on %s):\n%s", kind, diff)
+			}
+			g.join(fmt.Sprint("member-", i))
+			left = g.settle(ctx)
+			g.work(ctx, int64(i))
+		})
+	}
+}
+
+// groups are one of each type, and named for it. They read the topic jobs.
+type groups struct {
+	*writer
+	topicID [16]byte
+	members []*heartbeats
+}
+
+// heartbeats are the next ones of a client that is in all three groups.
+type heartbeats struct {
+	consumer kmsg.ConsumerGroupHeartbeatRequest
+	share    kmsg.ShareGroupHeartbeatRequest
+	streams  kmsg.StreamsGroupHeartbeatRequest
+}
+
+// ask repeats a request while the code in its answer says so.
+func ask[R kmsg.Response](ctx context.Context, g *groups, req kmsg.Request, code func(R) int16) (resp R) {
+	g.t.Helper()
+	var err error
+	name := kmsg.NameForKey(req.Key())
+	g.poll(ctx, name, func() bool {
+		answer, failed := g.cl.Broker(apachekafka.NodeID).Request(ctx, req)
+		check(g.t, failed, name)
+		resp = answer.(R)
+		err = kerr.ErrorForCode(code(resp))
+		return !kerr.IsRetriable(err)
+	})
+	check(g.t, err, name)
+	return resp
+}
+
+func (g *groups) begin(ctx context.Context) {
+	created, err := g.adm.CreateTopic(ctx, 3, 1, nil, "jobs")
+	check(g.t, err, "create the topic")
+	g.topicID = created.ID
+	for kind, key := range map[int8]string{0: "share", 2: fmt.Sprintf("share:%v:0", mkafka.UUID(created.ID))} { // To ask creates their topics.
+		ask(ctx, g, &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKeys: []string{key}}, func(r *kmsg.FindCoordinatorResponse) int16 { return r.Coordinators[0].ErrorCode })
+	}
+	ask(ctx, g, &kmsg.AlterShareGroupOffsetsRequest{GroupID: "share", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+		{Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 0}, {Partition: 1}, {Partition: 2}}},
+	}}, func(r *kmsg.AlterShareGroupOffsetsResponse) int16 {
+		if r.ErrorCode != 0 {
+			return r.ErrorCode
+		}
+		return r.Topics[0].Partitions[0].ErrorCode
+	})
+}
+
+func (g *groups) join(id string) {
+	topics, none := []string{"jobs"}, []kmsg.TaskIDs{}
+	g.members = append(g.members, &heartbeats{
+		kmsg.ConsumerGroupHeartbeatRequest{
+			Group: "consumer", MemberID: id, InstanceID: &id, RackID: &id, RebalanceTimeoutMillis: 600_000, SubscribedTopicNames: topics,
+			Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+		},
+		kmsg.ShareGroupHeartbeatRequest{GroupID: "share", MemberID: id, RackID: &id, SubscribedTopicNames: topics},
+		kmsg.StreamsGroupHeartbeatRequest{
+			Group: "streams", MemberID: id, ProcessID: &id, RebalanceTimeoutMillis: 600_000, ActiveTasks: none, StandbyTasks: none, WarmupTasks: none,
+			UserEndpoint: &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: id, Port: 40_000},
+			ClientTags:   []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: id}},
+			Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+				{SubtopologyID: "0", SourceTopics: topics, RepartitionSinkTopics: []string{"repartition"}},
+				{SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "repartition"}}, StateChangelogTopics: []kmsg.TopicInfo{
+					{Topic: "changelog", Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}},
+				}},
+			}},
+		},
+	})
+}
+
+// settle lets all members do as they are told until the groups are stable, and describes these.
+func (g *groups) settle(ctx context.Context) (described string) {
+	g.poll(ctx, "stable groups", func() bool {
+		for _, m := range g.members {
+			g.beat(ctx, m)
+		}
+		consumer := ask(ctx, g, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"consumer"}}, func(r *kmsg.ConsumerGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
+		share := ask(ctx, g, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"share"}}, func(r *kmsg.ShareGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
+		streams := ask(ctx, g, &kmsg.StreamsGroupDescribeRequest{Groups: []string{"streams"}}, func(r *kmsg.StreamsGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
+		text, err := json.Marshal([]any{consumer, share, streams})
+		check(g.t, err, "print the groups")
+		var tree any
+		check(g.t, json.Unmarshal(text, &tree), "read the groups")
+		before := described
+		described = unordered(tree)
+		return described == before && strings.Count(described, "State Stable") == 3
+	})
+	return described
+}
+
+func (g *groups) beat(ctx context.Context, m *heartbeats) {
+	consumer := ask(ctx, g, &m.consumer, func(r *kmsg.ConsumerGroupHeartbeatResponse) int16 { return r.ErrorCode })
+	m.consumer.MemberEpoch, m.consumer.Topics = consumer.MemberEpoch, m.consumer.Topics[:0]
+	for _, t := range consumer.Assignment.Topics {
+		m.consumer.Topics = append(m.consumer.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic(t))
+	}
+	m.share.MemberEpoch = ask(ctx, g, &m.share, func(r *kmsg.ShareGroupHeartbeatResponse) int16 { return r.ErrorCode }).MemberEpoch
+	streams := ask(ctx, g, &m.streams, func(r *kmsg.StreamsGroupHeartbeatResponse) int16 { return r.ErrorCode })
+	if m.streams.MemberEpoch, m.streams.Topology = streams.MemberEpoch, nil; streams.ActiveTasks != nil {
+		m.streams.ActiveTasks, m.streams.StandbyTasks = streams.ActiveTasks, streams.StandbyTasks
+	}
+	// Kafka describes the sizes of internal topics only when it has written something since it worked them out.
+	ask(ctx, g, &kmsg.OffsetCommitRequest{Group: "streams", MemberID: streams.MemberID, Generation: streams.MemberEpoch, Topics: []kmsg.OffsetCommitRequestTopic{
+		{Topic: "jobs", TopicID: g.topicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}},
+	}}, func(r *kmsg.OffsetCommitResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+}
+
+// unordered prints JSON with its lists sorted: Kafka has them in the order of its hash maps.
+func unordered(tree any) string {
+	var parts []string
+	switch tree := tree.(type) {
+	case []any:
+		for _, element := range tree {
+			parts = append(parts, unordered(element))
+		}
+	case map[string]any:
+		for name, field := range tree {
+			parts = append(parts, name+" "+unordered(field))
+		}
+	default:
+		return fmt.Sprint(tree)
+	}
+	slices.Sort(parts)
+	return "(" + strings.Join(parts, "\n") + ")"
+}
+
+// work adds two records to the queue, takes all that there is, and accepts all but the very first.
+func (g *groups) work(ctx context.Context, round int64) {
+	const accept, release = 1, 2
+	check(g.t, g.cl.ProduceSync(ctx, &kgo.Record{Topic: "jobs"}, &kgo.Record{Topic: "jobs"}).FirstErr(), "produce")
+	deliveries, last := map[int64]int16{}, 2*round+1
+	fetch := &kmsg.ShareFetchRequest{
+		GroupID: new("share"), MemberID: &g.members[0].share.MemberID, MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 1 << 20, MaxRecords: 100, BatchSize: 100,
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: g.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
+	}
+	g.poll(ctx, "the records", func() bool {
+		for _, t := range ask(ctx, g, fetch, func(r *kmsg.ShareFetchResponse) int16 { return r.ErrorCode }).Topics {
+			for _, acquired := range t.Partitions[0].AcquiredRecords {
+				for offset := acquired.FirstOffset; offset <= acquired.LastOffset; offset++ {
+					deliveries[offset] = acquired.DeliveryCount
+				}
+			}
+		}
+		fetch.ShareSessionEpoch++
+		return deliveries[last] > 0
+	})
+	if want := map[int64]int16{0: int16(round + 1), last - 1: 1, last: 1}; !maps.Equal(deliveries, want) {
+		g.t.Errorf("the delivery counts by offset are %v, want %v", deliveries, want)
+	}
+	ask(ctx, g, &kmsg.ShareAcknowledgeRequest{
+		GroupID: fetch.GroupID, MemberID: fetch.MemberID, ShareSessionEpoch: fetch.ShareSessionEpoch,
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: g.topicID, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{
+			AcknowledgementBatches: []kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
+				{AcknowledgeTypes: []int8{release}}, {FirstOffset: max(last-1, 1), LastOffset: last, AcknowledgeTypes: []int8{accept}},
+			},
+		}}}},
+	}, func(r *kmsg.ShareAcknowledgeResponse) int16 {
+		check(g.t, kerr.ErrorForCode(r.ErrorCode), "the share session")
+		return r.Topics[0].Partitions[0].ErrorCode
+	})
+}

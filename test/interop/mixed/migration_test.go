@@ -1,0 +1,321 @@
+package mixed
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/test/harness/apachekafka"
+	"moldau.dev/moldau/test/harness/history"
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+// The recipe of docs/ops/migrate.md. Brokers of both kinds live through both changes of the
+// controllers, and through changes of metadata.version.
+func TestMigrationOfADynamicQuorum(t *testing.T) {
+	patient := maps.Clone(replicated)
+	patient["broker.session.timeout.ms"] = "60000" // A JVM that is fenced for being slow stays so while no controller is active.
+	c := newCluster(t, dynamic, patient, "controller", "controller", "controller", "broker", "broker", "broker", "broker")
+	controllers, theirs, ours := c.nodes[:3], c.nodes[3:5], c.nodes[5:]
+	c.release = "4.3"
+	c.begin(controllers...) // First: a broker of Kafka's that sees the very first leader fail may never learn the voters.
+	m := beginMigration(c, theirs)
+
+	c.start(byMoldau, ours...)
+	m.moveControllers(byMoldau, controllers)
+	m.setMetadataVersion(theirs[0], 31, moldau.Upgrade)
+	m.setMetadataVersion(ours[0], 30, moldau.SafeDowngrade)
+	m.setMetadataVersion(theirs[1], 33, moldau.Upgrade)
+	m.drain(ours)
+	m.retire(theirs)
+
+	c.start(byKafka, theirs...)
+	m.drain(theirs)
+	m.moveControllers(byKafka, controllers)
+	m.retire(ours)
+	m.end()
+}
+
+// The same for nodes that are broker and controller in one, in a static quorum.
+func TestMigrationOfCombinedNodes(t *testing.T) {
+	const both = "broker,controller"
+	c := newCluster(t, static, replicated, both, both, both, "broker", "broker")
+	combined, spare := c.nodes[:3], c.nodes[3:]
+	m := beginMigration(c, combined)
+
+	c.start(byMoldau, spare...)
+	for _, to := range []program{byMoldau, byKafka} {
+		m.drain(spare)
+		m.moveControllers(to, combined)
+		m.drain(combined)
+	}
+	m.retire(spare)
+	m.end()
+}
+
+var replicated = map[string]string{"offsets.topic.replication.factor": "2", "min.insync.replicas": "2"}
+
+const (
+	loadTopic, loadGroup = "events", "readers"
+	loadPartitions       = 4
+)
+
+// migration is a cluster under load: a producer that must meet no error, and a group that commits.
+type migration struct {
+	*cluster
+	serving  []*node // The brokers with the partitions.
+	admin    *kadm.Client
+	ledger   *history.Ledger
+	commits  *history.Commits
+	stopLoad func()
+	// marks are topics, changes of the metadata that were acknowledged.
+	marks []string
+	// stored are the acknowledged batches as they were first seen in anybody's files.
+	stored map[history.Partition]map[int64]record.Batch
+}
+
+func beginMigration(c *cluster, brokers []*node) *migration {
+	c.begin(brokers...)
+	m := &migration{
+		cluster: c, serving: brokers, admin: kadm.NewClient(c.client()), ledger: history.NewLedger(), commits: history.NewCommits(),
+		stored: map[history.Partition]map[int64]record.Batch{},
+	}
+	m.create(loadTopic, loadPartitions)
+	producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
+	consumer := c.client(kgo.ConsumeTopics(loadTopic), kgo.ConsumerGroup(loadGroup), kgo.DisableAutoCommit(), kgo.FetchMaxWait(500*time.Millisecond))
+	ctx, cancel := context.WithCancel(c.ctx)
+	var load sync.WaitGroup
+	load.Go(func() {
+		m.ledger.Produce(ctx, producer, history.Steady{
+			Name: "producer", Topic: loadTopic, Partitions: loadPartitions, Interval: 20 * time.Millisecond, Fail: func(err error) {
+				if c.ctx.Err() == nil {
+					c.t.Error(err)
+				}
+			},
+		})
+	})
+	load.Go(func() { m.consume(ctx, consumer) })
+	m.stopLoad = func() {
+		cancel()
+		load.Wait()
+		check(c.t, producer.Flush(c.ctx), "flush")
+		consumer.Close()
+	}
+	c.t.Cleanup(func() {
+		producer.Close()
+		load.Wait()
+	})
+	m.verify()
+	m.run("cluster", "check-migration")
+	return m
+}
+
+func (m *migration) consume(ctx context.Context, cl *kgo.Client) {
+	deliveries := history.NewDeliveries()
+	of := func(r *kgo.Record) history.GroupPartition {
+		return history.GroupPartition{Group: loadGroup, Partition: history.Partition{Topic: r.Topic, Partition: r.Partition}}
+	}
+	for pace := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-pace {
+		records := cl.PollFetches(ctx).Records()
+		for _, r := range records {
+			if err := deliveries.Delivered(of(r), r.Offset, 0); err != nil {
+				m.t.Error(err)
+			}
+			m.commits.Attempt(of(r), r.Offset+1)
+		}
+		if cl.CommitRecords(ctx, records...) == nil {
+			for _, r := range records {
+				m.commits.Acked(of(r), r.Offset+1)
+			}
+		}
+	}
+}
+
+// run repeats a command until it succeeds, as an operator does while controllers elect.
+func (m *migration) run(args ...string) {
+	m.eventually(func() error {
+		_, err := m.command(m.serving[0], args...)
+		if err != nil {
+			m.note("%v", err)
+		}
+		return err
+	})
+}
+
+func (m *migration) create(topic string, partitions int32) {
+	m.eventually(func() error {
+		if _, err := m.admin.CreateTopic(m.ctx, partitions, 2, nil, topic); !errors.Is(err, kerr.TopicAlreadyExists) {
+			return err
+		}
+		return nil
+	})
+	m.marks = append(m.marks, topic)
+}
+
+func (m *migration) setMetadataVersion(at *node, level int16, upgradeType int8) {
+	broker := m.client().Broker(at.id)
+	m.eventually(func() error { return moldau.SetFeature(m.ctx, broker, "metadata.version", level, upgradeType) })
+	m.progress()
+}
+
+func (m *migration) drain(to []*node) {
+	m.run("partitions", "move", "--to", ids(to), "--yes")
+	m.serving = to
+	m.verify()
+	m.note("the partitions are on nodes %s", ids(to))
+}
+
+func (m *migration) retire(brokers []*node) {
+	m.run("partitions", "move", "--from", ids(brokers), "--yes") // Of topics that were created meanwhile.
+	m.stop(brokers...)
+	for _, n := range brokers {
+		m.run("cluster", "unregister", fmt.Sprint(n.id))
+	}
+	m.verify()
+}
+
+// moveControllers is harder on them than the recipe: the first one misses a change, the others are
+// killed, and the last one lives on beside the new majority.
+func (m *migration) moveControllers(to program, nodes []*node) {
+	m.stop(nodes[0])
+	if to == byKafka {
+		m.readByKafkasTools(nodes[0])
+	}
+	m.launch(to, nodes[0])
+	m.create(fmt.Sprint("missed-", len(m.marks)), 1)
+	m.kill(nodes[1])
+	m.progress() // Neither kind has a majority.
+	m.start(to, nodes[1])
+	m.awaitReady(nodes[0])
+	m.kill(nodes[2])
+	m.start(to, nodes[2])
+	m.create(fmt.Sprint("after-", len(m.marks)), 1)
+	m.verify()
+	m.note("the controllers are %s's", to)
+}
+
+// readByKafkasTools has the dump tool and the metadata shell read what a stopped voter has.
+func (m *migration) readByKafkasTools(n *node) {
+	folder := filepath.Join(n.dir, "__cluster_metadata-0")
+	_, complaints, err := m.kafka.Dump(m.ctx, folder)
+	if err != nil || len(complaints) > 0 {
+		m.t.Errorf("the dump tool: %v %v", err, complaints)
+	}
+	snapshots, err := filepath.Glob(filepath.Join(folder, "*.checkpoint"))
+	check(m.t, err, "list the snapshots")
+	topics, _, err := m.kafka.Tool(m.ctx, apachekafka.MetadataShell, "--snapshot", slices.Max(snapshots), "ls", "/image/topics/byName")
+	if newest := m.marks[len(m.marks)-1]; err != nil || !strings.Contains(topics, newest) {
+		m.t.Errorf("the metadata shell does not find %s: %v\n%s", newest, err, topics)
+	}
+}
+
+// progress waits until records that are produced from now on are read and committed, in every partition.
+func (m *migration) progress() {
+	ends := m.ledger.Partitions()
+	m.eventually(func() error {
+		committed := m.commits.Snapshot()
+		for i := range int32(loadPartitions) {
+			p := history.Partition{Topic: loadTopic, Partition: i}
+			if at := committed[history.GroupPartition{Group: loadGroup, Partition: p}]; at < ends[p]+5 {
+				return fmt.Errorf("%v stands still: acknowledged up to %d, committed %d", p, m.ledger.Partitions()[p], at)
+			}
+		}
+		return nil
+	})
+}
+
+// verify wants a cluster that is well and has all that it has acknowledged.
+func (m *migration) verify() {
+	m.progress()
+	m.run("cluster", "health", "--wait", "1m")
+	m.eventually(func() error {
+		topics, err := m.admin.ListTopics(m.ctx, m.marks...)
+		return errors.Join(err, topics.Error())
+	})
+	m.eventually(m.compareCommits)
+	for p, end := range m.ledger.Partitions() {
+		m.eventually(func() error { return m.compareFiles(p, end) })
+	}
+}
+
+func (m *migration) compareCommits() error {
+	before := m.commits.Snapshot()
+	for g := range before {
+		offsets, err := m.admin.FetchOffsets(m.ctx, g.Group)
+		if err = errors.Join(err, offsets.Error()); err != nil {
+			return err
+		}
+		at, _ := offsets.Lookup(g.Topic, g.Partition.Partition)
+		check(m.t, m.commits.Check(g, at.At, before), "committed offsets")
+	}
+	// A group that commits once: no later commit covers a loss.
+	g, at := history.GroupPartition{Group: fmt.Sprint("once-", len(before)), Partition: history.Partition{Topic: loadTopic}}, int64(len(before))
+	m.commits.Attempt(g, at)
+	err := m.admin.CommitAllOffsets(m.ctx, g.Group, kadm.Offsets{loadTopic: {0: {Topic: loadTopic, At: at, LeaderEpoch: -1}}})
+	if err == nil {
+		m.commits.Acked(g, at)
+	}
+	return err
+}
+
+// compareFiles wants two replicas up to end, with the bytes that all replicas before them had.
+func (m *migration) compareFiles(p history.Partition, end int64) error {
+	if m.stored[p] == nil {
+		m.stored[p] = map[int64]record.Batch{}
+	}
+	whole := 0
+	for _, n := range m.serving {
+		batches, at := m.batches(n, p.String()), int64(0)
+		for ; at < end && batches[at] != nil; at = int64(batches[at].NextOffset()) {
+			if was, ok := m.stored[p][at]; ok && !bytes.Equal(was, batches[at]) {
+				m.t.Fatalf("%v: node %d has %v, which was %v", p, n.id, batches[at], was)
+			}
+			m.stored[p][at] = batches[at]
+		}
+		if at >= end {
+			whole++
+		}
+	}
+	if whole != 2 {
+		return fmt.Errorf("%v: %d of the nodes %s have it up to offset %d", p, whole, ids(m.serving), end)
+	}
+	return nil
+}
+
+func (m *migration) end() {
+	m.stopLoad()
+	check(m.t, m.ledger.ReadAll(m.ctx, m.client()), "read everything")
+	for p, end := range m.ledger.Partitions() {
+		m.eventually(func() error { return m.compareFiles(p, end) })
+	}
+	m.eventually(func() error { // The controllers have one log.
+		first := m.batches(m.nodes[0], "__cluster_metadata-0")
+		for _, n := range m.nodes[1:3] {
+			other := m.batches(n, "__cluster_metadata-0")
+			maps.DeleteFunc(other, func(at int64, _ record.Batch) bool { return first[at] == nil })
+			for at, b := range other {
+				if !bytes.Equal(b, first[at]) {
+					return fmt.Errorf("the metadata logs of nodes 1 and %d differ at offset %d", n.id, at)
+				}
+			}
+			if len(other) == 0 {
+				return fmt.Errorf("the metadata logs of nodes 1 and %d have nothing in common", n.id)
+			}
+		}
+		return nil
+	})
+	m.note("%d records are as they were acknowledged", m.ledger.AckedRecords())
+}

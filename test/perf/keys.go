@@ -1,0 +1,108 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka/record"
+	process "moldau.dev/moldau/test/harness/moldau"
+)
+
+// The topic that is searched: 1 GiB, and every key once.
+const searchedRecords, searchedValueSize, searchedBatch, searchedPartitions = 10_000_000, 91, 1000, 8
+
+// keys measures searches for a key, on a node that has just started and has its files in the cache.
+func (s *suite) keys(ctx context.Context) (err error) {
+	addrs, err := process.FreeAddresses(3)
+	if err != nil {
+		return err
+	}
+	b, err := s.installation.newNode(ctx, moldau, addrs[0], map[string]string{
+		"listeners": "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1], "controller.quorum.bootstrap.servers": addrs[1], "moldau.rest.listener": addrs[2],
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.remove()) }()
+	if err := startWithTopic(ctx, b, "searched", searchedPartitions); err != nil {
+		return err
+	}
+	if err := fillSearched(ctx, b); err != nil {
+		return err
+	}
+	for round := range s.options.rounds {
+		if err := errors.Join(s.stopWithin(ctx, b), b.start(anywhere), b.await(ctx), wait(ctx, awaitPause)); err != nil {
+			return err
+		}
+		var seconds []float64
+		for key := 4711; key < searchedRecords; key += searchedRecords / 11 {
+			began := time.Now()
+			if err := searchKey(ctx, addrs[2], key); err != nil {
+				return err
+			}
+			seconds = append(seconds, time.Since(began).Seconds())
+		}
+		s.note(measurement{Metric: "keys-first", Broker: moldau, Round: round, Value: seconds[0]})
+		s.note(measurement{Metric: "keys-again", Broker: moldau, Round: round, Value: middleOf(seconds[1:]) * 1e3})
+	}
+	return nil
+}
+
+func fillSearched(ctx context.Context, b *broker) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	described, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("searched")}}}).RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	value := make([]byte, searchedValueSize)
+	for n := range searchedRecords / searchedBatch {
+		builder, now := record.NewBuilder(record.NewOptions(0)), time.Now().UnixMilli()
+		for i := range searchedBatch {
+			builder.Append(now, []byte(strconv.Itoa(n*searchedBatch+i)), value)
+		}
+		req := kmsg.ProduceRequest{Acks: -1, Topics: []kmsg.ProduceRequestTopic{{
+			TopicID: described.Topics[0].TopicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(n % searchedPartitions), Records: builder.Build()}},
+		}}}
+		resp, err := req.RequestWith(ctx, client)
+		if err == nil {
+			err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// searchKey searches to the end of the topic, and wants one record.
+func searchKey(ctx context.Context, address string, key int) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s/v3/clusters/-/topics/searched/records?format=ndjson&key=%d", address, key), nil)
+	if err != nil {
+		return err
+	}
+	resp, err := http.DefaultClient.Do(r)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	var found struct{ Key struct{ Data string } }
+	if err == nil && (json.Unmarshal(body, &found) != nil || found.Key.Data != strconv.Itoa(key)) {
+		return fmt.Errorf("search for %d: %s", key, body)
+	}
+	return err
+}

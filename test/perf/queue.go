@@ -1,0 +1,144 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/loadgen"
+)
+
+const (
+	shareConsumers = 8
+	// The sizes of records.
+	largeRecords, smallRecords = 1024, 100
+	// The defaults of Java's batch.size and max.poll.records.
+	queueBatchBytes, recordsAtOnce = 16 << 10, 500
+)
+
+func queueOf(size int) string { return fmt.Sprint("queue-", size) }
+
+// queued is how many records a partition has: 256 MB in all, by default.
+func (s *suite) queued(size int) int64 { return int64(s.options.members * 64_000 / size) }
+
+func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
+	if err := createTopic(ctx, b, queueOf(size), shareConsumers); err != nil {
+		return err
+	}
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.DefaultProduceTopic(queueOf(size)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchMaxBytes(queueBatchBytes), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ManualFlushing(), kgo.MaxBufferedRecords(1<<20))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	// Flushed by count, so that both brokers get the same batches, however fast they are.
+	const atOnce = 10_000
+	value, first := make([]byte, size), kgo.AbortingFirstErrPromise(cl)
+	for left := s.queued(size); left > 0; left -= atOnce {
+		for i := range min(left, atOnce) * shareConsumers {
+			cl.Produce(ctx, &kgo.Record{Partition: int32(i % shareConsumers), Value: value}, first.Promise())
+		}
+		if err := cl.Flush(ctx); err != nil {
+			return err
+		}
+	}
+	return first.Err()
+}
+
+// drain measures the records a second that are fetched and accepted, by one new share group after
+// the other. Joining and the first fetch, which loads the share partition, do not count.
+func (s *suite) drain(size int) measure {
+	return func(ctx context.Context, b *broker) (_ float64, err error) {
+		var records int64
+		var took time.Duration
+		t := team{protocol: client.ShareGroup, topic: queueOf(size), size: shareConsumers, heartbeat: briskHeartbeat}
+		for began := time.Now(); err == nil && time.Since(began) < s.options.seconds/2; {
+			err = gather(ctx, b, []team{t}, func(ctx context.Context, g *gathering) error {
+				var sessions []*shareSession
+				for _, a := range g.groups[0] {
+					conn, err := loadgen.Dial(ctx, b.addr)
+					if err != nil {
+						return err
+					}
+					sessions = append(sessions, &shareSession{conn: conn, group: a.group, member: a.id, has: a.has.Load()})
+				}
+				if err := fetchUntil(sessions, func(s *shareSession) bool { return s.next > 0 }); err != nil {
+					return err
+				}
+				for _, session := range sessions {
+					session.end = s.queued(size)
+					records += session.end - session.next
+				}
+				began := time.Now()
+				defer func() { took += time.Since(began) }()
+				return fetchUntil(sessions, func(s *shareSession) bool { return s.closed })
+			})
+		}
+		return float64(records) / took.Seconds(), err
+	}
+}
+
+func fetchUntil(sessions []*shareSession, done func(*shareSession) bool) error {
+	var all errgroup.Group
+	for _, s := range sessions {
+		all.Go(func() (err error) {
+			for err == nil && !done(s) {
+				err = s.fetch()
+			}
+			return err
+		})
+	}
+	return all.Wait()
+}
+
+// shareSession is a share consumer that accepts with each fetch what the one before has brought.
+type shareSession struct {
+	conn          *loadgen.Conn
+	group, member string
+	has           *holding
+	epoch         int32
+	// Offsets from accepted to before next are acquired; at end the session is closed.
+	accepted, next, end int64
+	closed              bool
+}
+
+func (s *shareSession) fetch() error {
+	p := kmsg.ShareFetchRequestTopicPartition{Partition: s.has.partitions[0]}
+	if s.accepted < s.next {
+		p.AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+			{FirstOffset: s.accepted, LastOffset: s.next - 1, AcknowledgeTypes: []int8{int8(kgo.AckAccept)}},
+		}
+	}
+	if s.closed = s.next > 0 && s.next == s.end; s.closed {
+		s.epoch = -1
+	}
+	resp := kmsg.NewPtrShareFetchResponse()
+	if err := s.conn.Do(&kmsg.ShareFetchRequest{
+		Version: 2, GroupID: &s.group, MemberID: &s.member, ShareSessionEpoch: s.epoch,
+		MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 50 << 20, MaxRecords: recordsAtOnce, BatchSize: recordsAtOnce,
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: s.has.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{p}}},
+	}, resp); err != nil {
+		return err
+	}
+	s.epoch, s.accepted = s.epoch+1, s.next
+	code := resp.ErrorCode
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			code = cmp.Or(code, p.ErrorCode, p.AcknowledgeErrorCode)
+			for _, r := range p.AcquiredRecords {
+				if r.FirstOffset != s.next || len(p.Records) == 0 {
+					return fmt.Errorf("offset %d is delivered in %d bytes where %d is due", r.FirstOffset, len(p.Records), s.next)
+				}
+				s.next = r.LastOffset + 1
+			}
+		}
+	}
+	return kerr.ErrorForCode(code)
+}

@@ -1,0 +1,203 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/internal/client/loadgen"
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/record"
+	process "moldau.dev/moldau/test/harness/moldau"
+)
+
+const (
+	manySchemas    = 10_000
+	schemaReaders  = 16
+	checkedBatches = 2000
+)
+
+// schemaNode is a node with manySchemas, of which the first is that of the topic "checked".
+type schemaNode struct {
+	*broker
+	url  string
+	http http.Client
+}
+
+// registry measures the schema registry, which Apache Kafka does not have.
+func (s *suite) registry(ctx context.Context) (err error) {
+	addrs, err := process.FreeAddresses(3)
+	if err != nil {
+		return err
+	}
+	b, err := s.installation.newNode(ctx, moldau, addrs[0], map[string]string{
+		"listeners": "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1], "controller.quorum.bootstrap.servers": addrs[1], "moldau.registry.listener": addrs[2],
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.remove()) }()
+	n := &schemaNode{b, "http://" + addrs[2], http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: schemaReaders}}}
+	if err := n.fill(ctx); err != nil {
+		return err
+	}
+	for round := range s.options.rounds {
+		if err := s.stopWithin(ctx, b); err != nil {
+			return err
+		}
+		for _, m := range []struct {
+			metric  string
+			measure func() (float64, error)
+		}{
+			{"registry-ready", func() (float64, error) { return n.startReady(ctx, s.options.brokerCore) }},
+			{"registry-reads", func() (float64, error) { return n.readRate(ctx, s.options.seconds) }},
+			{"registry-produce", func() (float64, error) { return n.checkingCost(ctx, compress.None) }},
+			{"registry-produce-lz4", func() (float64, error) { return n.checkingCost(ctx, compress.LZ4) }},
+		} {
+			value, err := m.measure()
+			if err != nil {
+				return fmt.Errorf("%s: %w", m.metric, err)
+			}
+			s.note(measurement{Metric: m.metric, Broker: moldau, Round: round, Value: value})
+		}
+	}
+	return nil
+}
+
+// fill writes _schemas as another registry would have left it: a batch for each schema, of ten fields.
+func (n *schemaNode) fill(ctx context.Context) error {
+	if err := n.start(anywhere); err != nil {
+		return err
+	}
+	if err := n.await(ctx); err != nil {
+		return err
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(n.addr), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for topic, configs := range map[string]map[string]*string{
+		"_schemas": {"cleanup.policy": new("compact")}, "checked": {"confluent.value.schema.validation": new("true")}, "unchecked": nil,
+	} {
+		if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, 1, configs, topic); err != nil {
+			return err
+		}
+	}
+	fields, subject := "", "checked-value"
+	for i := range 10 {
+		fields += fmt.Sprintf(`,{"name":"field%d","type":"string"}`, i)
+	}
+	for id := 1; id <= manySchemas && err == nil; id++ {
+		err = client.ProduceSync(ctx, &kgo.Record{
+			Topic: "_schemas", Key: fmt.Appendf(nil, `{"keytype":"SCHEMA","subject":%q,"version":1,"magic":1}`, subject),
+			Value: fmt.Appendf(nil, `{"subject":%q,"version":1,"id":%d,"schema":%q,"deleted":false}`, subject, id, fmt.Sprintf(`{"type":"record","name":"R%d","fields":[%s]}`, id, fields[1:])),
+		}).FirstErr()
+		subject = fmt.Sprint("topic", id, "-value")
+	}
+	return err
+}
+
+func (n *schemaNode) read(ctx context.Context, id int) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprint(n.url, "/schemas/ids/", id), nil)
+	if err != nil {
+		return err
+	}
+	resp, err := n.http.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if _, err = io.Copy(io.Discard, resp.Body); resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
+	}
+	return err
+}
+
+// startReady gives the milliseconds from exec until the last schema is served.
+func (n *schemaNode) startReady(ctx context.Context, core int) (float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	begin := time.Now()
+	err := n.start(core)
+	for err == nil && n.read(ctx, manySchemas) != nil {
+		err = wait(ctx, retryPause)
+	}
+	return ms(time.Since(begin)), err
+}
+
+// cpuOf gives the node's CPU seconds during some work.
+func (n *schemaNode) cpuOf(work func() error) (float64, error) {
+	before, err := loadgen.ReadProcess(n.pid())
+	if err = errors.Join(err, work()); err != nil {
+		return 0, err
+	}
+	after, err := loadgen.ReadProcess(n.pid())
+	return after.CPUSeconds - before.CPUSeconds, err
+}
+
+func (n *schemaNode) readRate(ctx context.Context, d time.Duration) (float64, error) {
+	var reads atomic.Int64
+	cpu, err := n.cpuOf(func() error {
+		var readers errgroup.Group
+		for range schemaReaders {
+			readers.Go(func() (err error) {
+				for begin := time.Now(); err == nil && time.Since(begin) < d; reads.Add(1) {
+					err = n.read(ctx, 1+rand.N(manySchemas))
+				}
+				return err
+			})
+		}
+		return readers.Wait()
+	})
+	return float64(reads.Load()) / cpu, err
+}
+
+// checkingCost produces the same batches of 64 records of 1 KiB, half of each random, to both topics in turns.
+func (n *schemaNode) checkingCost(ctx context.Context, codec compress.Codec) (float64, error) {
+	if err := settle(); err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	conn, err := loadgen.Dial(ctx, n.addr)
+	if err != nil {
+		return 0, err
+	}
+	options, random := record.NewOptions(0), rand.NewChaCha8([32]byte{})
+	options.Codec = codec
+	batch, value := record.NewBuilder(options), []byte{4: 1, 1023: 0}
+	for range 64 {
+		_, _ = random.Read(value[512:]) // It never fails.
+		batch.Append(time.Now().UnixMilli(), nil, value)
+	}
+	partitions, cpu := []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}, map[string]float64{}
+	for _, topic := range slices.Repeat([]string{"checked", "unchecked", "unchecked", "checked"}, 3) {
+		req := kmsg.ProduceRequest{Version: 12, Acks: -1, TimeoutMillis: 10_000, Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: partitions}}}
+		seconds, err := n.cpuOf(func() (err error) {
+			for i := 0; i < checkedBatches && err == nil; i++ {
+				var resp kmsg.ProduceResponse
+				if err = conn.Do(&req, &resp); err == nil {
+					err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+				}
+			}
+			return err
+		})
+		if cpu[topic] += seconds; err != nil {
+			return 0, err
+		}
+	}
+	return cpu["checked"] / cpu["unchecked"], nil
+}
