@@ -1,0 +1,32 @@
+// Package testtier divides the tests into two tiers.
+//
+// The quick tier is what "go test ./..." runs. The full tier, which CI runs, adds slow tests and runs randomized tests
+// with more seeds. Select it with MOLDAU_TESTS=full or "make test-full".
+package testtier
+
+import (
+	"os"
+	"testing"
+)
+
+// IsFull reports whether the full tier is selected.
+//
+// Call it from a test, not from TestMain or from the initializer of a global variable. The go command tracks
+// environment variables only while tests run, so it would reuse a cached result of the other tier.
+func IsFull() bool { return os.Getenv("MOLDAU_TESTS") == "full" }
+
+// Pick returns the value for the selected tier, such as a number of seeds. The note on [IsFull] applies.
+func Pick[T any](quick, full T) T {
+	if IsFull() {
+		return full
+	}
+	return quick
+}
+
+// RequireFull skips the test unless the full tier is selected.
+func RequireFull(t testing.TB) {
+	t.Helper()
+	if !IsFull() {
+		t.Skip("slow test: set MOLDAU_TESTS=full to run it")
+	}
+}
