@@ -1,0 +1,39 @@
+// Package backoff computes exponentially growing delays between retries.
+//
+// It reads no clock and never sleeps, so deterministic state machines can use it. Use pause.For to wait for a delay.
+package backoff
+
+import "time"
+
+// Policy describes delays that start at Min and double after each retry until they reach Max.
+type Policy struct {
+	// Min is the first delay. It must not be negative.
+	Min time.Duration
+	// Max is the longest delay. It takes precedence if it is less than Min.
+	Max time.Duration
+}
+
+// Delay returns the delay before a retry. The first retry has the number 0, and negative numbers count as 0.
+func (p Policy) Delay(retry int) time.Duration {
+	retry = max(retry, 0)
+	// Shifting Max to the right cannot overflow, unlike shifting Min to the left.
+	if p.Min > p.Max>>retry {
+		return p.Max
+	}
+	return p.Min << retry
+}
+
+// Counter counts the retries since the last success. The zero value is ready to use. A Counter is not safe for
+// concurrent use.
+type Counter struct {
+	retries int
+}
+
+// Next returns the policy's delay before the next retry, and counts that retry.
+func (c *Counter) Next(p Policy) time.Duration {
+	c.retries++
+	return p.Delay(c.retries - 1)
+}
+
+// Reset makes the next delay the shortest one again. Call it after a success.
+func (c *Counter) Reset() { c.retries = 0 }
