@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -28,7 +29,7 @@ import (
 // A token consists of the issuing broker's ID and a random number. Only the issuer knows what it stands for, so other
 // brokers ask the issuer. It is valid for one principal, and it expires with that principal's cached HTTP login.
 const (
-	addressTokenPrefix      = "for-"
+	addressTokenPrefix      = extension.AddressTokenPrefix
 	addressTokenForm        = addressTokenPrefix + "%d-%x"
 	addressTokenRandomBytes = 16
 )

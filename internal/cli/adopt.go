@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -48,13 +49,13 @@ func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) erro
 	if err := a.show(found); err != nil || dryRun {
 		return err
 	}
-	if err := a.confirm.Ask(ctx, "Take %s into a new cluster of node %d?", cmdline.Count(len(found.Topics), "topic"), found.NodeID); err != nil {
+	if err := a.confirm.Ask(ctx, "Take %s into a new cluster of node %d?", human.Count(len(found.Topics), "topic"), found.NodeID); err != nil {
 		return err
 	}
 	if err := found.Apply(); err != nil {
 		return err
 	}
-	a.env.Notef("%s in cluster %s: 'moldau start' with the same arguments serves them", cmdline.Count(len(found.Topics), "topic"), found.ClusterID)
+	a.env.Notef("%s in cluster %s: 'moldau start' with the same arguments serves them", human.Count(len(found.Topics), "topic"), found.ClusterID)
 	return nil
 }
 
@@ -67,7 +68,7 @@ func (a *adoption) show(found *broker.Adoption) error {
 		for _, name := range slices.Sorted(maps.Keys(t.Configs)) {
 			configs = append(configs, name+"="+t.Configs[name])
 		}
-		table.Row(t.Name, t.Partitions, t.Offsets, cmdline.Bytes(t.Bytes), t.TopicID, strings.Join(configs, " "))
+		table.Row(t.Name, t.Partitions, t.Offsets, human.Bytes(t.Bytes), t.TopicID, strings.Join(configs, " "))
 		if !kafka.IsInternalTopic(t.Name) {
 			ordinary = append(ordinary, t.Name)
 			if t.Compacted {
@@ -80,13 +81,13 @@ func (a *adoption) show(found *broker.Adoption) error {
 	}
 	for _, t := range found.Topics {
 		if missing := cmdline.Partitions(t.Missing); len(missing) > 0 {
-			a.env.Notef("%s has no folder for %s, which will be empty: %v", t.Name, cmdline.Count(len(missing), "partition"), &missing)
+			a.env.Notef("%s has no folder for %s, which will be empty: %v", t.Name, human.Count(len(missing), "partition"), &missing)
 		}
 	}
 	if len(found.LeftOut) > 0 {
 		a.env.Notef("Stay set aside, since they are empty, or a topic of that name is there without them:\n  %s", strings.Join(found.LeftOut, "\n  "))
 	}
-	brokers := cmdline.Word(cmp.Or(found.Address, "HOST:PORT"))
+	brokers := human.Word(cmp.Or(found.Address, "HOST:PORT"))
 	if len(ordinary) > 0 {
 		a.env.Notef("The topics keep all records, since their configurations are lost. To let the broker's defaults hold again, once the node runs:\n"+
 			"  moldau configs unset topic %s cleanup.policy retention.ms retention.bytes -b %s", ordinary[0], brokers)

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -165,7 +166,7 @@ func (l *local) find() error {
 		l.nodes = append(l.nodes, n)
 	}
 	if len(l.nodes) > 0 && (l.counted && l.count != len(l.nodes) || l.placed || len(l.overrides) > 0) {
-		return cmdline.WithHint(cmdline.Usagef("%s has a cluster of %s already, which has its own settings", l.dir, cmdline.Count(len(l.nodes), "node")),
+		return cmdline.WithHint(cmdline.Usagef("%s has a cluster of %s already, which has its own settings", l.dir, human.Count(len(l.nodes), "node")),
 			"leave out the flags to go on with it, or name another folder with --dir")
 	}
 	return nil

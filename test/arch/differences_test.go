@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/test/harness/docgen"
 )
 
@@ -55,7 +55,7 @@ yet is in skipped.md, and what Apache Kafka's own answers are compared with is i
 				subject = strings.TrimSpace(subject + ": " + d.context)
 			}
 			item := subject + " *Differs from Kafka:* " + d.text
-			fmt.Fprintf(&page, "- %s\n", strings.TrimSpace(cmdline.Wrap(item, 120, "  ")))
+			fmt.Fprintf(&page, "- %s\n", strings.TrimSpace(human.Wrap(item, 120, "  ")))
 		}
 	}
 	docgen.Page(t, "docs/compat/differences.md", page.String())

@@ -3,6 +3,7 @@ package metadata
 import (
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // TopicRecord creates a topic; its partitions follow as records of their own.
@@ -78,10 +79,6 @@ type PartitionRecord struct {
 	FormerISR []kafka.NodeID
 }
 
-// formerISRTag is the tagged field of FormerISR, which Apache Kafka does not know and skips. It is far above Kafka's
-// own tags, which count from 0.
-const formerISRTag = 0x4d46
-
 // Key gives KeyPartition.
 func (*PartitionRecord) Key() int16 { return KeyPartition }
 
@@ -118,7 +115,7 @@ func (r *PartitionRecord) code(c *codec) {
 			flex.Tagged(2, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }),
 		)
 	}
-	known = append(known, flex.Tagged(formerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
+	known = append(known, flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
 	c.Tags(known...)
 }
 
@@ -192,7 +189,7 @@ func (r *PartitionChangeRecord) code(c *codec) {
 	if c.version >= 1 {
 		known = append(known, flex.Tagged(8, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }))
 	}
-	known = append(known, flex.Tagged(formerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
+	known = append(known, flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
 	c.Tags(known...)
 }
 

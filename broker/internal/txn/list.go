@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // Describe gives what is committed of a transactional id, or TRANSACTIONAL_ID_NOT_FOUND.
@@ -72,7 +73,7 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 // out without a word what has moved, and what ACLs hide. Apache Kafka ignores the field.
 //
 //	int32 count | partition int32, leader epoch int32 ... | int32 count | key bytes, value bytes ...
-const ListingTag = 10_000
+const ListingTag = extension.TransactionListingTag
 
 // Encode gives the content of ListingTag.
 func (l Listing) Encode() []byte {

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka/acl"
 )
@@ -38,7 +39,7 @@ func (t *tool) newACLsAdd(permission kmsg.ACLPermissionType) *cobra.Command {
 		Use:   verb + " PRINCIPAL OPERATION[,OPERATION]...",
 		Short: "Add ACLs that " + verb + " operations on resources",
 		Long: "Add an ACL for each operation on each resource, and wait until the brokers have them.\n" +
-			"The name '*' stands for all resources of a type. Flags may be repeated.\n\n" + cmdline.Wrap("Operations: "+strings.Join(operationWords(-1), ", ")+".", 88, ""),
+			"The name '*' stands for all resources of a type. Flags may be repeated.\n\n" + human.Wrap("Operations: "+strings.Join(operationWords(-1), ", ")+".", 88, ""),
 		Example: strings.ReplaceAll(`  moldau acls VERB billing read --topic orders --group billing
   moldau acls VERB shop write --topic shop. --transactional-id shop- --prefixed
   moldau acls VERB '*' describe,describe-configs --cluster --host 10.1.0.0/16`, "VERB", verb),
@@ -162,7 +163,7 @@ func (r *aclsRemove) run(ctx context.Context, s *session, args []string) error {
 	for _, b := range selected { // Just what was shown, whatever has been added since.
 		req.Filters, texts = append(req.Filters, kmsg.DeleteACLsRequestFilter(b.Filter())), append(texts, b.String())
 	}
-	if err := r.confirm.Ask(ctx, "Remove %s (%s)?", cmdline.Count(len(selected), "ACL"), some(texts)); err != nil {
+	if err := r.confirm.Ask(ctx, "Remove %s (%s)?", human.Count(len(selected), "ACL"), some(texts)); err != nil {
 		return err
 	}
 	resp, err := req.RequestWith(ctx, s.client)

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
 const (
@@ -38,10 +38,10 @@ func (s *session) awaitTopics(ctx context.Context, topics []string, what string,
 			return nil
 		}
 		if s.env.Now().After(deadline) {
-			s.env.Notef("moldau: %s still not %s after %v; 'moldau topics list' shows them", cmdline.Count(len(topics), "topic"), what, settleTimeout)
+			s.env.Notef("moldau: %s still not %s after %v; 'moldau topics list' shows them", human.Count(len(topics), "topic"), what, settleTimeout)
 			return nil
 		}
-		progress.Update("waiting for %s to be %s", cmdline.Count(len(topics), "topic"), what)
+		progress.Update("waiting for %s to be %s", human.Count(len(topics), "topic"), what)
 		if err := pause.For(ctx, pollInterval); err != nil {
 			return err
 		}

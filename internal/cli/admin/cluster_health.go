@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -324,16 +325,16 @@ func (h *clusterHealth) wrong() []string {
 		wrong = append(wrong, errNoController.Error())
 	}
 	if len(h.Fenced) > 0 {
-		wrong = append(wrong, cmdline.Count(len(h.Fenced), "broker")+" fenced")
+		wrong = append(wrong, human.Count(len(h.Fenced), "broker")+" fenced")
 	}
 	if len(h.SilentVoters) > 0 {
-		wrong = append(wrong, cmdline.Count(len(h.SilentVoters), "controller")+" silent")
+		wrong = append(wrong, human.Count(len(h.SilentVoters), "controller")+" silent")
 	}
 	if len(h.Offline) > 0 {
-		wrong = append(wrong, cmdline.Count(len(h.Offline), "partition")+" offline")
+		wrong = append(wrong, human.Count(len(h.Offline), "partition")+" offline")
 	}
 	if len(h.UnderReplicated) > 0 {
-		under := cmdline.Count(len(h.UnderReplicated), "partition") + " under-replicated"
+		under := human.Count(len(h.UnderReplicated), "partition") + " under-replicated"
 		if len(h.UnderMinISR) > 0 {
 			under += fmt.Sprintf(" (%d under min ISR)", len(h.UnderMinISR))
 		}

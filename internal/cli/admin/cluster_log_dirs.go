@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -113,7 +114,7 @@ func (c *clusterLogDirs) run(ctx context.Context, s *session, _ []string) error 
 			case d.Cordoned:
 				state = s.env.Warn("cordoned")
 			}
-			table.Row(d.Broker, d.Dir, d.Partitions, cmdline.Bytes(d.SizeBytes), knownSize(orUnknown(d.TotalBytes)), knownSize(orUnknown(d.UsableBytes)), state)
+			table.Row(d.Broker, d.Dir, d.Partitions, human.Bytes(d.SizeBytes), knownSize(orUnknown(d.TotalBytes)), knownSize(orUnknown(d.UsableBytes)), state)
 		}
 		return table.Write()
 	}), failed)
@@ -137,7 +138,7 @@ func (c *clusterLogDirs) writePartitions(s *session, described kadm.DescribedAll
 			if r.Future {
 				dir += " (moving there)"
 			}
-			table.Row(r.Topic, r.Partition, r.Broker, cmdline.Bytes(r.SizeBytes), r.OffsetLag, dir)
+			table.Row(r.Topic, r.Partition, r.Broker, human.Bytes(r.SizeBytes), r.OffsetLag, dir)
 		}
 		return table.Write()
 	}), failed)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -54,7 +55,7 @@ both hold back the features that they do not support.`,
 func (s *session) unregisterBroker(ctx context.Context, n *node) error {
 	switch {
 	case n.Replicas > 0:
-		return cmdline.WithHint(fmt.Errorf("it has %s", cmdline.Count(n.Replicas, "replica")), "'moldau partitions move --from %d' takes them away", n.NodeID)
+		return cmdline.WithHint(fmt.Errorf("it has %s", human.Count(n.Replicas, "replica")), "'moldau partitions move --from %d' takes them away", n.NodeID)
 	case n.Broker && !n.Fenced:
 		return cmdline.WithHint(fmt.Errorf("it serves at %s", n.address()), "stop it first")
 	}

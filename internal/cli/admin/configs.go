@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -214,7 +215,7 @@ func (s *session) describeKeys(ctx context.Context, r resource, names []string) 
 			return nil, cmdline.WithHint(err, "did you mean %s?", near)
 		}
 		return nil, cmdline.WithHint(err, "'moldau configs describe %s %s --all' lists them",
-			kindNames[r.kind], cmdline.Word(quotable(r)))
+			kindNames[r.kind], human.Word(quotable(r)))
 	}
 	return entries, nil
 }
@@ -251,7 +252,7 @@ func (s *session) explain(entries []entry) error {
 			return err
 		}
 		if doc := plainText(pointee(e.Documentation)); doc != "" {
-			if err := s.env.Printf("%s", cmdline.Wrap(doc, 80, "  ")); err != nil {
+			if err := s.env.Printf("%s", human.Wrap(doc, 80, "  ")); err != nil {
 				return err
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -66,7 +67,7 @@ func (d *groupsDelete) run(ctx context.Context, s *session, args []string) error
 		rows = append(rows, row)
 	}
 	if !d.dryRun && len(empty) > 0 {
-		question := cmdline.Count(len(empty), "group")
+		question := human.Count(len(empty), "group")
 		if len(empty) == 1 {
 			question = "group " + empty[0]
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
 )
@@ -80,10 +81,10 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 	}
 	if len(rows) == 0 {
 		return cmdline.WithHint(missingError{"group " + name + " has committed nothing for " + strings.Join(d.topics, ", ")},
-			"'moldau groups describe %s' shows what it has committed", cmdline.Word(name))
+			"'moldau groups describe %s' shows what it has committed", human.Word(name))
 	}
 	if !d.dryRun {
-		if err := d.confirm.Ask(ctx, "Remove %s of group %s?", cmdline.Count(len(rows), offsetNoun(g)), name); err != nil {
+		if err := d.confirm.Ask(ctx, "Remove %s of group %s?", human.Count(len(rows), offsetNoun(g)), name); err != nil {
 			return err
 		}
 		var errs partitionErrors

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
 )
@@ -98,7 +99,7 @@ func (s *session) writeGroup(g describedGroup) error {
 	for _, p := range g.Partitions {
 		cells := []any{p.Topic, p.Partition, number(p.CommittedOffset), number(p.EndOffset), s.paintLag(p.Lag)}
 		if n := len(p.members); n > 1 {
-			cells = append(cells, cmdline.Count(n, "member"))
+			cells = append(cells, human.Count(n, "member"))
 		} else if n == 1 {
 			cells = append(cells, p.members[0].Name(), *p.ClientID, *p.Host)
 		}

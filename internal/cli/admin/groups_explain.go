@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/lag"
 )
@@ -110,7 +111,7 @@ func (e *groupsExplain) explain(ctx context.Context, s *session, g *group) (expl
 		f.Cure, f.Command = s.env.SuggestIn(f.Cure), s.env.Suggest(f.Command)
 	}
 	for _, event := range slices.Backward(seen.Events) {
-		explained.Events = append(explained.Events, groupEvent{cmdline.Time(seen.at.Add(-event.Ago)), lag.Tell(event)})
+		explained.Events = append(explained.Events, groupEvent{human.Time(seen.at.Add(-event.Ago)), lag.Tell(event)})
 	}
 	return explained, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -140,7 +141,7 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 			return err
 		}
 	}
-	if err := r.confirm.Ask(ctx, "Move %s of group %s?", cmdline.Count(len(rows), offsetNoun(g)), name); err != nil {
+	if err := r.confirm.Ask(ctx, "Move %s of group %s?", human.Count(len(rows), offsetNoun(g)), name); err != nil {
 		return err
 	}
 	failed, err := s.move(ctx, g, rows)
@@ -172,9 +173,9 @@ func (s *session) mayReset(ctx context.Context, g *group) error {
 
 // busy is the error for a group that has members.
 func (s *session) busy(g *group) error {
-	return cmdline.WithHint(fmt.Errorf("it is %s with %s", g.State, cmdline.Count(len(g.Members), "member")),
+	return cmdline.WithHint(fmt.Errorf("it is %s with %s", g.State, human.Count(len(g.Members), "member")),
 		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+
-			"A member that is gone without a word leaves when its session timeout has passed", cmdline.Word(g.Group))
+			"A member that is gone without a word leaves when its session timeout has passed", human.Word(g.Group))
 }
 
 // plan says where each partition's offset goes.
@@ -194,7 +195,7 @@ func (r *groupsReset) plan(ctx context.Context, s *session, name string, fetched
 	}
 	var at kadm.ListedOffsets
 	if r.mode == toTime {
-		instant, err := cmdline.ParseInstant(r.time, s.env.Now())
+		instant, err := human.ParseInstant(r.time, s.env.Now())
 		if err != nil {
 			return nil, cmdline.Usagef("--to-time: %w", err)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -87,7 +88,7 @@ func (e *partitionsElect) run(ctx context.Context, s *session, args []string) er
 		if failed := s.emptyLeaders(ctx, details, elections); len(failed) > 0 {
 			return s.report(failed)
 		}
-		if err := e.confirm.Ask(ctx, "Elect leaders of %s that may lack acknowledged records?", cmdline.Count(len(elections), "partition")); err != nil {
+		if err := e.confirm.Ask(ctx, "Elect leaders of %s that may lack acknowledged records?", human.Count(len(elections), "partition")); err != nil {
 			return err
 		}
 	}
@@ -115,7 +116,7 @@ func (s *session) emptyLeaders(ctx context.Context, details kadm.TopicDetails, e
 			const hint = "make broker %d the first replica with 'moldau partitions move --plan FILE --no-wait', " +
 				"and elect again"
 			err := fmt.Errorf("broker %d would be elected with an empty log, while broker %d has %s",
-				logs[0].Broker, most.Broker, cmdline.Bytes(most.Size))
+				logs[0].Broker, most.Broker, human.Bytes(most.Size))
 			failed.add(cmdline.WithHint(err, hint, most.Broker), "elect a leader of %s-%d", e.Topic, e.Partition)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/placement"
@@ -160,7 +161,7 @@ func (p *plannedPlace) copies() int {
 func (p *plannedPlace) destination() string {
 	all := make([]string, len(p.Replicas))
 	for i, broker := range p.Replicas {
-		if all[i] = cmdline.Number(broker); len(p.LogDirs) > 0 && p.LogDirs[i] != anyLogDir {
+		if all[i] = human.Number(broker); len(p.LogDirs) > 0 && p.LogDirs[i] != anyLogDir {
 			all[i] = inLogDir(broker, p.LogDirs[i])
 		}
 	}
@@ -249,7 +250,7 @@ func (b *partitionsBalance) run(ctx context.Context, s *session, args []string) 
 type relocation struct {
 	confirm        *cmdline.Confirmation
 	dryRun, noWait bool
-	throttle       cmdline.Size
+	throttle       human.Size
 }
 
 func (r *relocation) addPlanFlags(env *cmdline.Env, cmd *cobra.Command) {
@@ -281,7 +282,7 @@ func (r *relocation) carryOut(ctx context.Context, s *session, planned []planned
 	if len(plan.Partitions) == 0 || r.dryRun {
 		return s.writePlan(plan)
 	}
-	question := fmt.Sprintf("Move %s of %s (%s)?", cmdline.Count(copies, "replica"), cmdline.Count(len(plan.Partitions), "partition"), cmdline.Bytes(bytes))
+	question := fmt.Sprintf("Move %s of %s (%s)?", human.Count(copies, "replica"), human.Count(len(plan.Partitions), "partition"), human.Bytes(bytes))
 	if s.env.ErrIsTerminal() && !s.out.JSON() && s.env.InIsTerminal() { // Who is asked sees what about.
 		if err := s.writePlan(plan); err != nil {
 			return err
@@ -405,13 +406,13 @@ func (s *session) awaitMoved(ctx context.Context, moving map[place]bool, read fu
 					left[place{topic: r.Topic, partition: r.Partition}] = true
 					copied, size = copied+max(0, orUnknown(r.CopiedBytes)), size+max(0, orUnknown(r.SizeBytes))
 				}
-				progress.Update("%d of %s moved, %s of %s still to copy", len(moving)-len(left), cmdline.Count(len(moving), "partition"), cmdline.Bytes(size-copied), cmdline.Bytes(size))
+				progress.Update("%d of %s moved, %s of %s still to copy", len(moving)-len(left), human.Count(len(moving), "partition"), human.Bytes(size-copied), human.Bytes(size))
 			}
 			err = pause.For(ctx, 2*pollInterval)
 		}
 		if err != nil {
 			progress.Done()
-			s.env.Notef("moldau: the cluster goes on to move %s: 'moldau partitions status' shows how far it is, 'moldau partitions cancel' stops it", cmdline.Count(len(moving), "partition"))
+			s.env.Notef("moldau: the cluster goes on to move %s: 'moldau partitions status' shows how far it is, 'moldau partitions cancel' stops it", human.Count(len(moving), "partition"))
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -37,7 +38,7 @@ nobody has waited for: they would slow down a broker that catches up after a res
   moldau partitions throttle off`,
 		Args: cmdline.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var rate cmdline.Size
+			var rate human.Size
 			if args[0] != "off" && (rate.Set(args[0]) != nil || rate == 0) {
 				return cmdline.Usagef("%s: want bytes a second, such as 50MB, or off", args[0])
 			}
@@ -47,7 +48,7 @@ nobody has waited for: they would slow down a broker that catches up after a res
 }
 
 // changeThrottle throttles all that moves; a rate of 0 removes all throttles.
-func (s *session) changeThrottle(ctx context.Context, rate cmdline.Size) error {
+func (s *session) changeThrottle(ctx context.Context, rate human.Size) error {
 	moves, err := s.readMoves(ctx)
 	switch {
 	case err != nil:
@@ -77,16 +78,16 @@ func (t throttles) add(r resource, key, value string) {
 }
 
 func brokerResource(id int32) resource {
-	return resource{kmsg.ConfigResourceTypeBroker, cmdline.Number(id)}
+	return resource{kmsg.ConfigResourceTypeBroker, human.Number(id)}
 }
 
 // throttlesOf gives what kafka-reassign-partitions sets for these moves: any replica that there is
 // may have to lead, and the new ones follow.
-func throttlesOf(moves []reassignment, rate cmdline.Size) throttles {
+func throttlesOf(moves []reassignment, rate human.Size) throttles {
 	t := throttles{}
 	for _, m := range moves {
 		if m.LogDir != nil {
-			t.add(brokerResource(m.LogDir.Broker), logDirsRateKey, cmdline.Number(rate))
+			t.add(brokerResource(m.LogDir.Broker), logDirsRateKey, human.Number(rate))
 		}
 		if len(m.Adding) == 0 {
 			continue
@@ -97,14 +98,14 @@ func throttlesOf(moves []reassignment, rate cmdline.Size) throttles {
 				key = followerReplicasKey
 			}
 			t.add(resource{kmsg.ConfigResourceTypeTopic, m.Topic}, key, fmt.Sprintf("%d:%d", m.Partition, broker))
-			t.add(brokerResource(broker), leaderRateKey, cmdline.Number(rate))
-			t.add(brokerResource(broker), followerRateKey, cmdline.Number(rate))
+			t.add(brokerResource(broker), leaderRateKey, human.Number(rate))
+			t.add(brokerResource(broker), followerRateKey, human.Number(rate))
 		}
 	}
 	return t
 }
 
-func (s *session) setThrottles(ctx context.Context, moves []reassignment, rate cmdline.Size) error {
+func (s *session) setThrottles(ctx context.Context, moves []reassignment, rate human.Size) error {
 	return s.alterThrottles(ctx, kmsg.IncrementalAlterConfigOpSet, throttlesOf(moves, rate))
 }
 

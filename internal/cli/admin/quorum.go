@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
@@ -211,7 +212,7 @@ func (s *session) askQuorum(ctx context.Context) (*quorum, error) {
 		for _, r := range replicas {
 			replica := quorumReplica{
 				NodeID: r.ReplicaID, DirectoryID: textOrNil(uuid(r.ReplicaDirectoryID)), Voter: voter, LogEndOffset: knownOrNil(r.LogEndOffset),
-				LastFetch: textOrNil(cmdline.Timestamp(r.LastFetchTimestamp)), LastCaughtUp: textOrNil(cmdline.Timestamp(r.LastCaughtUpTimestamp)),
+				LastFetch: textOrNil(human.Timestamp(r.LastFetchTimestamp)), LastCaughtUp: textOrNil(human.Timestamp(r.LastCaughtUpTimestamp)),
 				Endpoints: []endpoint{}, directoryID: r.ReplicaDirectoryID, lastFetch: r.LastFetchTimestamp,
 			}
 			if r.LogEndOffset >= 0 {
@@ -423,7 +424,7 @@ func (r *quorumRemove) run(ctx context.Context, s *session, args []string) error
 		return cmdline.WithHint(fmt.Errorf("controller %d is no voter", node), "the voters are %s", ids(q.voters()))
 	}
 	left := slices.DeleteFunc(q.voters(), func(id int32) bool { return id == node })
-	if err := r.confirm.Ask(ctx, "Take the vote of controller %d away? %s left, of which %d may fail.", node, cmdline.Count(len(left), "voter"), max(0, len(left)-1)/2); err != nil {
+	if err := r.confirm.Ask(ctx, "Take the vote of controller %d away? %s left, of which %d may fail.", node, human.Count(len(left), "voter"), max(0, len(left)-1)/2); err != nil {
 		return err
 	}
 	if voter.directoryID == [16]byte{} {

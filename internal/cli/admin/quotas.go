@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
@@ -169,7 +170,7 @@ func (q *quotas) set(ctx context.Context, s *session, args []string) error {
 		}
 		value, err := strconv.ParseFloat(text, 64)
 		if strings.HasSuffix(key, "byte_rate") {
-			var size cmdline.Size
+			var size human.Size
 			err = size.Set(strings.TrimSuffix(text, "/s"))
 			value = float64(size)
 		}
@@ -243,7 +244,7 @@ func (s *session) quotaTable(all []listedQuota, more ...string) *cmdline.Table {
 	for _, l := range all {
 		value := strconv.FormatFloat(l.Value, 'f', -1, 64)
 		if strings.HasSuffix(l.Key, "byte_rate") && l.Value < math.MaxInt64 {
-			value = cmdline.Bytes(int64(l.Value)) + "/s"
+			value = human.Bytes(int64(l.Value)) + "/s"
 		}
 		table.Row([]any{cmp.Or(l.User, "-"), cmp.Or(l.ClientID, "-"), cmp.Or(l.IP, "-"), l.Key, value, s.status(l.Status)}[:len(columns)]...)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -171,9 +172,9 @@ func gloss(key, value string) string {
 	case err != nil || n < 1000 || n == never || n == 1<<31-1:
 		return ""
 	case strings.HasSuffix(key, ".ms"):
-		return " (" + cmdline.Duration(time.Duration(min(n, never/1000000))*time.Millisecond) + ")"
+		return " (" + human.Duration(time.Duration(min(n, never/1000000))*time.Millisecond) + ")"
 	case strings.HasSuffix(key, ".bytes") && n >= 1024:
-		return " (" + cmdline.Bytes(n) + ")"
+		return " (" + human.Bytes(n) + ")"
 	default:
 		return ""
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/security/sasl"
 	"moldau.dev/moldau/internal/security/scram"
@@ -88,7 +89,7 @@ func listTokens(ctx context.Context, s *session, _ []string) error {
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "TOKEN", "~OWNER", "~RENEWERS", "EXPIRES", "RENEWABLE UNTIL")
 		for _, t := range rows {
-			table.Row(t.TokenID, t.Owner, strings.Join(t.Renewers, ","), cmdline.Timestamp(t.ExpiryTimestampMs), cmdline.Timestamp(t.MaxTimestampMs))
+			table.Row(t.TokenID, t.Owner, strings.Join(t.Renewers, ","), human.Timestamp(t.ExpiryTimestampMs), human.Timestamp(t.MaxTimestampMs))
 		}
 		return table.Write()
 	})
@@ -98,7 +99,7 @@ func listTokens(ctx context.Context, s *session, _ []string) error {
 func periodFlag(cmd *cobra.Command, ms *int64, name, usage string) {
 	*ms = -1
 	cmd.Flags().Func(name, usage, func(text string) error {
-		d, err := cmdline.ParseDuration(text)
+		d, err := human.ParseDuration(text)
 		*ms = max(d.Milliseconds(), 1) // 0 would be the cluster's limit.
 		return err
 	})
@@ -140,7 +141,7 @@ its renewers renews it.`,
 		made.IssueTimestampMs, made.ExpiryTimestampMs, made.MaxTimestampMs = resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp
 		awaitListed(ctx, s, tokens, func(all map[string]token) bool { return all[made.TokenID].hmac != nil })
 		return s.out.Write(made, func() error {
-			s.env.Notef("Token %s of %s expires at %s", made.TokenID, made.Owner, cmdline.Timestamp(made.ExpiryTimestampMs))
+			s.env.Notef("Token %s of %s expires at %s", made.TokenID, made.Owner, human.Timestamp(made.ExpiryTimestampMs))
 			return s.env.Printf("sasl.jaas.config=%s required tokenauth=true username=%q password=%q;", sasl.SCRAMModule, made.TokenID, made.Password)
 		})
 	})
@@ -211,5 +212,5 @@ func (s *session) changeToken(ctx context.Context, id string, change func(hmac [
 	awaitListed(ctx, s, tokens, func(all map[string]token) bool {
 		return all[id].hmac == nil || all[id].ExpiryTimestampMs == t.ExpiryTimestampMs
 	})
-	return s.out.Write(t, func() error { return s.env.Printf("Token %s ends at %s", id, cmdline.Timestamp(t.ExpiryTimestampMs)) })
+	return s.out.Write(t, func() error { return s.env.Printf("Token %s ends at %s", id, human.Timestamp(t.ExpiryTimestampMs)) })
 }

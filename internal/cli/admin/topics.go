@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
@@ -180,7 +181,7 @@ func known(n int64) string {
 	if n < 0 {
 		return ""
 	}
-	return cmdline.Number(n)
+	return human.Number(n)
 }
 
 // knownSize writes a size that may be unknown.
@@ -188,7 +189,7 @@ func knownSize(n int64) string {
 	if n < 0 {
 		return ""
 	}
-	return cmdline.Bytes(n)
+	return human.Bytes(n)
 }
 
 // health says what is wrong with a topic's partitions.
@@ -231,10 +232,10 @@ func (h health) paint(env *cmdline.Env) string {
 	case h.ok():
 		return env.Good("ok")
 	case h.Offline == 0:
-		return env.Warn(cmdline.Count(h.UnderReplicated, "partition") + " under-replicated")
+		return env.Warn(human.Count(h.UnderReplicated, "partition") + " under-replicated")
 	case h.UnderReplicated == 0:
-		return env.Bad(cmdline.Count(h.Offline, "partition") + " offline")
+		return env.Bad(human.Count(h.Offline, "partition") + " offline")
 	default:
-		return env.Bad(cmdline.Count(h.Offline, "partition")+" offline") + ", " + env.Warn(cmdline.Number(int64(h.UnderReplicated))+" under-replicated")
+		return env.Bad(human.Count(h.Offline, "partition")+" offline") + ", " + env.Warn(human.Number(int64(h.UnderReplicated))+" under-replicated")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -156,7 +157,7 @@ func number[N int16 | int32 | int64](n *N) string {
 	if n == nil || *n < 0 {
 		return ""
 	}
-	return cmdline.Number(*n)
+	return human.Number(*n)
 }
 
 // status paints what became of a thing.

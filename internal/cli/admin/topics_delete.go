@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -80,12 +81,12 @@ func (d *topicsDelete) run(ctx context.Context, s *session, args []string) error
 
 // ask shows what would be lost, and asks.
 func (d *topicsDelete) ask(ctx context.Context, s *session, topics []deletedTopic) error {
-	question := "Delete " + cmdline.Count(len(topics), "topic") + " with all records?"
+	question := "Delete " + human.Count(len(topics), "topic") + " with all records?"
 	if len(topics) == 1 {
-		question = "Delete topic " + topics[0].Topic + " with " + cmdline.Count(max(0, orUnknown(topics[0].Records)), "record") + "?"
+		question = "Delete topic " + topics[0].Topic + " with " + human.Count(max(0, orUnknown(topics[0].Records)), "record") + "?"
 	} else if s.env.ErrIsTerminal() {
 		for _, t := range topics {
-			s.env.Notef("  %s  %s", t.Topic, cmdline.Count(max(0, orUnknown(t.Records)), "record"))
+			s.env.Notef("  %s  %s", t.Topic, human.Count(max(0, orUnknown(t.Records)), "record"))
 		}
 	}
 	return d.confirm.Ask(ctx, "%s", question)

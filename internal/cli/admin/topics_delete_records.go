@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -83,7 +84,7 @@ func (d *topicsDeleteRecords) run(ctx context.Context, s *session, args []string
 		for _, r := range rows {
 			total += r.Records
 		}
-		if err := d.confirm.Ask(ctx, "Delete %s of %s?", cmdline.Count(total, "record"), strings.Join(names, ", ")); err != nil {
+		if err := d.confirm.Ask(ctx, "Delete %s of %s?", human.Count(total, "record"), strings.Join(names, ", ")); err != nil {
 			return err
 		}
 		if err := d.do(ctx, s, rows, &failed); err != nil {
@@ -107,7 +108,7 @@ func (d *topicsDeleteRecords) plan(ctx context.Context, s *session, details kadm
 	}
 	targets := logs.ends
 	if d.time != "" {
-		at, err := cmdline.ParseInstant(d.time, s.env.Now())
+		at, err := human.ParseInstant(d.time, s.env.Now())
 		if err != nil {
 			return nil, cmdline.Usagef("--before: %w", err)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -66,7 +67,7 @@ func (o *topicsOffsets) run(ctx context.Context, s *session, args []string) erro
 	var at time.Time
 	if o.at != "" {
 		var err error
-		if at, err = cmdline.ParseInstant(o.at, s.env.Now()); err != nil {
+		if at, err = human.ParseInstant(o.at, s.env.Now()); err != nil {
 			return cmdline.Usagef("--at: %w", err)
 		}
 	}
@@ -125,7 +126,7 @@ func findIn(listed kadm.ListedOffsets, topic string, partition int32) *found {
 	if !ok || l.Err != nil {
 		return nil
 	}
-	return &found{knownOrNil(l.Offset), textOrNil(cmdline.Timestamp(l.Timestamp))}
+	return &found{knownOrNil(l.Offset), textOrNil(human.Timestamp(l.Timestamp))}
 }
 
 func (o *topicsOffsets) table(s *session, rows []partitionOffsets) *cmdline.Table {

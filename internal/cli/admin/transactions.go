@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -109,11 +110,11 @@ func (t *transaction) openFor() string {
 	if t.OpenForMs == nil {
 		return ""
 	}
-	return cmdline.Duration(time.Duration(*t.OpenForMs) * time.Millisecond)
+	return human.Duration(time.Duration(*t.OpenForMs) * time.Millisecond)
 }
 
 func (t *transaction) timeout() string {
-	return cmdline.Duration(time.Duration(t.TimeoutMs) * time.Millisecond)
+	return human.Duration(time.Duration(t.TimeoutMs) * time.Millisecond)
 }
 
 func (t *tool) newTransactionsList() *cobra.Command {

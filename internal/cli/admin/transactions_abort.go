@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -105,7 +106,7 @@ func (a *transactionsAbort) mark(ctx context.Context, s *session) error {
 	t := open[i]
 	if t.owner != "" {
 		return cmdline.WithHint(fmt.Errorf("the transaction at %s does not hang, and would be torn", where),
-			"'moldau transactions abort %s' aborts all of it", cmdline.Word(t.owner))
+			"'moldau transactions abort %s' aborts all of it", human.Word(t.owner))
 	}
 	written, err := s.admin.WriteTxnMarkers(ctx, kadm.TxnMarkers{
 		ProducerID: t.ProducerID, ProducerEpoch: t.ProducerEpoch, CoordinatorEpoch: max(t.CoordinatorEpoch, 0), Topics: partition,

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -127,7 +128,7 @@ func findHanging(ctx context.Context, s *session, args []string) error {
 	}
 	rows = slices.DeleteFunc(rows, func(t partitionTransaction) bool { return t.owner != "" })
 	if len(rows) > 0 {
-		failed = append(failed, cmdline.WithHint(fmt.Errorf("found %s", cmdline.Count(len(rows), "hanging transaction")),
+		failed = append(failed, cmdline.WithHint(fmt.Errorf("found %s", human.Count(len(rows), "hanging transaction")),
 			"'moldau transactions abort --topic %s --partition %d --start-offset %d' ends the first", rows[0].Topic, rows[0].Partition, rows[0].StartOffset))
 	} else if len(failed) == 0 {
 		s.env.Notef("no transaction hangs")
@@ -135,7 +136,7 @@ func findHanging(ctx context.Context, s *session, args []string) error {
 	return s.finish(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START OFFSET", ">PRODUCER", ">EPOCH", "LAST RECORD")
 		for _, t := range rows {
-			table.Row(t.Topic, t.Partition, t.StartOffset, t.ProducerID, t.ProducerEpoch, cmdline.Timestamp(t.LastTimestamp))
+			table.Row(t.Topic, t.Partition, t.StartOffset, t.ProducerID, t.ProducerEpoch, human.Timestamp(t.LastTimestamp))
 		}
 		return table.WriteDone()
 	}), failed)

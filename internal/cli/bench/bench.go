@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
@@ -49,8 +50,8 @@ type session struct {
 	topic    loadgen.Topic
 	configs  []string
 	window   loadgen.Window
-	bytes    cmdline.Size
-	maxBytes cmdline.Size
+	bytes    human.Size
+	maxBytes human.Size
 	// forNewTopic are the given flags that apply only if the run creates the topic.
 	forNewTopic []string
 
@@ -219,9 +220,9 @@ func name(c *loadgen.Cluster) string { return strings.Join(c.Info().Bootstrap, "
 
 // progressLine tells of a run on one line.
 func (s *session) progressLine(c *loadgen.Cluster, p loadgen.Progress) string {
-	line := fmt.Sprintf("%s  %s", name(c), cmdline.Duration(p.Elapsed.Truncate(time.Second)))
+	line := fmt.Sprintf("%s  %s", name(c), human.Duration(p.Elapsed.Truncate(time.Second)))
 	if p.Total > 0 {
-		line += " of " + cmdline.Duration(p.Total)
+		line += " of " + human.Duration(p.Total)
 	}
 	if p.WarmingUp {
 		return line + " of warm-up"

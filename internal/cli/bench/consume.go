@@ -3,6 +3,7 @@ package bench
 import (
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
@@ -21,7 +22,7 @@ first; one that holds records is read as it is.`,
 	}
 	s := newSession(env, cmd)
 	var o loadgen.ConsumeOptions
-	fetch, fill, recordSize, batchSize := cmdline.Size(1<<20), cmdline.Size(1<<30), cmdline.Size(1<<10), cmdline.Size(64<<10)
+	fetch, fill, recordSize, batchSize := human.Size(1<<20), human.Size(1<<30), human.Size(1<<10), human.Size(64<<10)
 	flags := cmd.Flags()
 	flags.IntVarP(&o.Consumers, "consumers", "c", 8, "consumers that fetch at the same time")
 	flags.Var(&fetch, "fetch-size", "`size` that is asked of a partition at most (max.partition.fetch.bytes)")

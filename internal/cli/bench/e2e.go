@@ -3,6 +3,7 @@ package bench
 import (
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
@@ -21,7 +22,7 @@ every record that had to wait for it.`,
 	s := newSession(env, cmd)
 	var o loadgen.EndToEndOptions
 	var acks string
-	recordSize, batchSize := cmdline.Size(1<<10), cmdline.Size(64<<10)
+	recordSize, batchSize := human.Size(1<<10), human.Size(64<<10)
 	flags := cmd.Flags()
 	flags.Float64Var(&o.Rate, "rate", 10_000, "`records` a second, over all producers")
 	flags.IntVar(&o.Producers, "producers", 1, "connections that produce, each sending at once what is due")

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
@@ -26,7 +27,7 @@ func (s *session) writeResult(r *loadgen.Result) error {
 	}
 	if u := r.Broker; u != nil {
 		facts.Add("Broker", listed(fmt.Sprintf("%.2f cores", u.Cores), costs(u.CPUMicrosPerRequest, "µs of CPU per request"),
-			costs(u.CPUSecondsPerGB, "s of CPU per GB"), "RSS "+cmdline.Bytes(u.RSS), "pid "+pids(u.PIDs)))
+			costs(u.CPUSecondsPerGB, "s of CPU per GB"), "RSS "+human.Bytes(u.RSS), "pid "+pids(u.PIDs)))
 	}
 	if err := facts.Write(); err != nil {
 		return err
@@ -58,7 +59,7 @@ func notes(r *loadgen.Result) []string {
 		add("The cluster did not bear the rate: at the end the load was %.1f s behind.", r.BehindSeconds)
 	}
 	if r.Missing > 0 {
-		add("%s were acknowledged and never came.", cmdline.Count(r.Missing, "record"))
+		add("%s were acknowledged and never came.", human.Count(r.Missing, "record"))
 	}
 	if available := float64(r.Load.MaxProcs) * r.Seconds; r.Load.CPUSeconds > saturated*available && available > 0 {
 		add("The load used all its processors: it may be what was measured.")
@@ -75,7 +76,7 @@ func (s *session) writeComparison(a, b *loadgen.Cluster, c *loadgen.Comparison) 
 	if err := t.Write(); err != nil {
 		return err
 	}
-	s.env.Notef("A is %s, B is %s; medians of %s on each, in turns.", name(a), name(b), cmdline.Count(len(c.A), "round"))
+	s.env.Notef("A is %s, B is %s; medians of %s on each, in turns.", name(a), name(b), human.Count(len(c.A), "round"))
 	return nil
 }
 

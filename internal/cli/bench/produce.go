@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/internal/kafka/compress"
@@ -19,8 +20,8 @@ func seeds(brokers []string) kgo.Opt { return kgo.SeedBrokers(brokers...) }
 type produceFlags struct {
 	*session
 	options     loadgen.ProduceOptions
-	recordSize  cmdline.Size
-	batchSize   cmdline.Size
+	recordSize  human.Size
+	batchSize   human.Size
 	acks        string
 	codec       string
 	transaction time.Duration
@@ -68,7 +69,7 @@ send them that wait for each record or write seldom.`,
 }
 
 // common adds the flags of both kinds of loads, with their defaults.
-func (f *produceFlags) common(cmd *cobra.Command, connections, inFlight int, recordSize cmdline.Size) {
+func (f *produceFlags) common(cmd *cobra.Command, connections, inFlight int, recordSize human.Size) {
 	f.recordSize = recordSize
 	flags := cmd.Flags()
 	flags.IntVarP(&f.options.Connections, "connections", "c", connections, "connections that send at the same time")

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -175,7 +176,7 @@ func (c *Connection) noteIgnored(keys []string) {
 			file, strings.Join(ofOtherProtocol, ", "), c.securityProtocol())
 	}
 	if unnamed > 0 {
-		others = append(others, Count(unnamed, "unrecognized line"))
+		others = append(others, human.Count(unnamed, "unrecognized line"))
 	}
 	if len(others) > 0 {
 		c.env.Notef("%s: ignoring properties that this command does not use: %s", file, strings.Join(others, ", "))

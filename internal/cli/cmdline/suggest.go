@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // Suggest returns a command line, such as "moldau groups delete billing", with the flags that send it to the same
@@ -38,15 +40,15 @@ func (e *Env) SuggestIn(message string) string {
 // be secrets.
 func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
 	if list, origin := c.brokerList(); origin == fromCommandLine || origin == fromEnvironment {
-		flags = append(flags, "-b", Word(list))
+		flags = append(flags, "-b", human.Word(list))
 	}
 	if file, _ := c.configFile(); file != "" {
-		flags = append(flags, "--command-config", Word(file))
+		flags = append(flags, "--command-config", human.Word(file))
 	}
 	// A URL with user information contains a password.
 	if url, origin := c.registryURL(); origin != fromFile && url != "" && !strings.Contains(url, "@") {
 		if cmd.Parent().PersistentFlags().Lookup("registry") != nil { // Other commands use it only for some encodings.
-			flags = append(flags, "--registry", Word(url))
+			flags = append(flags, "--registry", human.Word(url))
 		}
 	}
 	return flags

@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // usageError marks an error of the command line itself.
@@ -46,12 +48,12 @@ func Args(least, most int) cobra.PositionalArgs {
 		case most == 0:
 			return WithHint(Usagef("%s takes no arguments, and got %q", title(cmd), args), "'%s --help' explains it", cmd.CommandPath())
 		}
-		want := Count(least, "argument")
+		want := human.Count(least, "argument")
 		switch {
 		case least != most && n < least:
 			want += " at least"
 		case least != most:
-			want = Count(most, "argument") + " at most"
+			want = human.Count(most, "argument") + " at most"
 		}
 		return WithHint(Usagef("%s wants %s, and got %d", title(cmd), want, n), "the usage is: %s", cmd.UseLine())
 	}

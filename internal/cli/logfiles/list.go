@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/broker/offline"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -45,7 +46,7 @@ if there is an error. Warnings are repaired by the next start.`,
 				if p.HighWatermark < 0 {
 					highWatermark = ""
 				}
-				table.Row(p.Topic, p.Partition, p.State, p.Segments, cmdline.Bytes(p.Size), p.LogStartOffset, p.LogEndOffset, highWatermark, p.TopicID, p.Dir)
+				table.Row(p.Topic, p.Partition, p.State, p.Segments, human.Bytes(p.Size), p.LogStartOffset, p.LogEndOffset, highWatermark, p.TopicID, p.Dir)
 			}
 			return table.Write()
 		})

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/broker/offline"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -50,7 +51,7 @@ these are: of several log directories give also the one with __cluster_metadata-
 		if err := output.Write(repairs, func() error { return printRepairs(env, repairs) }); err != nil || dryRun || len(repairs) == 0 {
 			return err
 		}
-		if err := confirm.Ask(cmd.Context(), "Repair %s? Copies of the files stay, ending in .damaged.", cmdline.Count(len(repairs), "partition")); err != nil {
+		if err := confirm.Ask(cmd.Context(), "Repair %s? Copies of the files stay, ending in .damaged.", human.Count(len(repairs), "partition")); err != nil {
 			return err
 		}
 		for _, r := range repairs {
@@ -90,7 +91,7 @@ func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 func repairText(env *cmdline.Env, s *offline.SegmentRepair) string {
 	var parts []string
 	if s.Mended > 0 {
-		parts = append(parts, env.Good(cmdline.Count(s.Mended, "batch")+" mended"))
+		parts = append(parts, env.Good(human.Count(s.Mended, "batch")+" mended"))
 	}
 	for _, lost := range s.Lost {
 		parts = append(parts, env.Bad(fmt.Sprintf("the records of offsets %d to %d are lost", lost.First, lost.Last)))

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/broker/offline"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -42,7 +43,7 @@ The exit code is 1 if there is an error. Warnings are repaired by the next start
 		progress := env.NewProgress()
 		result := verifyResult{Findings: []*offline.Finding{}}
 		summary, err := offline.Verify(cmd.Context(), args, offline.VerifyOptions{Progress: func(p offline.Progress) {
-			progress.Update("%d of %d partitions, %s of %s", p.Partitions, p.TotalPartitions, cmdline.Bytes(p.Bytes), cmdline.Bytes(p.TotalBytes))
+			progress.Update("%d of %d partitions, %s of %s", p.Partitions, p.TotalPartitions, human.Bytes(p.Bytes), human.Bytes(p.TotalBytes))
 		}}, func(f *offline.Finding) error {
 			if quiet && f.Severity == offline.Info {
 				return nil
@@ -74,13 +75,13 @@ func summaryText(env *cmdline.Env, s *offline.Summary) string {
 	verdict := env.Good("all is well")
 	switch {
 	case s.Errors > 0:
-		verdict = env.Bad(cmdline.Count(s.Errors, "error"))
+		verdict = env.Bad(human.Count(s.Errors, "error"))
 	case s.Warnings > 0:
 		verdict = env.Warn("no errors")
 	}
 	if s.Warnings > 0 {
-		verdict += ", " + env.Warn(cmdline.Count(s.Warnings, "warning"))
+		verdict += ", " + env.Warn(human.Count(s.Warnings, "warning"))
 	}
-	return fmt.Sprintf("%s: %s, %s, %d batches, %s, %s", verdict, cmdline.Count(s.Partitions, "partition"), cmdline.Count(s.Segments, "segment"),
-		s.Batches, cmdline.Count(s.Records, "record"), cmdline.Bytes(s.Bytes))
+	return fmt.Sprintf("%s: %s, %s, %d batches, %s, %s", verdict, human.Count(s.Partitions, "partition"), human.Count(s.Segments, "segment"),
+		s.Batches, human.Count(s.Records, "record"), human.Bytes(s.Bytes))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
 )
@@ -59,7 +60,7 @@ func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) 
 	}
 	right, err := connectTo(ctx, browser, c.conn, rightTopic, elsewhere...)
 	if len(elsewhere) > 0 && errors.As(err, new(*unknownTopicError)) { // The usual hint would name the left cluster.
-		brokers := cmdline.Word(strings.Join(c.rightBrokers, ","))
+		brokers := human.Word(strings.Join(c.rightBrokers, ","))
 		return cmdline.WithHint(err, "'moldau topics list -b %s' lists the topics of that cluster", brokers)
 	}
 	if err != nil {

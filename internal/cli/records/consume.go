@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
 )
@@ -321,7 +322,7 @@ func (s selector) list(ctx context.Context, admin *kadm.Client) (kadm.TopicDetai
 // describe names the topics for a message.
 func (s selector) describe() string {
 	if s.patterns == nil && len(s.names) > 3 {
-		return cmdline.Count(len(s.names), "topic")
+		return human.Count(len(s.names), "topic")
 	}
 	return strings.Join(s.names, ", ")
 }
@@ -456,7 +457,7 @@ func (s *session) summarize() {
 	r := s.reader
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	line := cmdline.Count(r.printer.printed, "record")
+	line := human.Count(r.printer.printed, "record")
 	if passed := r.seen - r.printer.printed; passed > 0 {
 		line += fmt.Sprintf(" of %d", r.seen)
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -227,7 +227,7 @@ func parseJSONTime(raw json.RawMessage, now time.Time) (time.Time, error) {
 	if err := json.Unmarshal(raw, &s); err != nil {
 		return time.Time{}, fmt.Errorf("timestamp: %s is neither milliseconds since 1970 nor a time as text", quoteShort(raw))
 	}
-	t, err := cmdline.ParseInstant(s, now)
+	t, err := human.ParseInstant(s, now)
 	if err != nil {
 		return time.Time{}, fmt.Errorf("timestamp: %w", err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
 )
@@ -478,7 +479,7 @@ func (d *display) tick() error {
 	if !d.quiet {
 		records, bytes := d.sender.progress()
 		seconds := max(d.env.Now().Sub(d.begun).Seconds(), 0.001)
-		d.sender.line.Update("%s, %s, %s/s", cmdline.Count(records, "record"), cmdline.Bytes(bytes), cmdline.Bytes(int64(float64(bytes)/seconds)))
+		d.sender.line.Update("%s, %s, %s/s", human.Count(records, "record"), human.Bytes(bytes), human.Bytes(int64(float64(bytes)/seconds)))
 	}
 	return d.sender.flushAcks()
 }
@@ -493,11 +494,11 @@ func (s *sender) summary(elapsed time.Duration, acknowledged bool) string {
 	t := &s.total
 	where := s.stamp.topic
 	if len(t.topics) > 1 {
-		where = cmdline.Count(len(t.topics), "topic")
+		where = human.Count(len(t.topics), "topic")
 	} else if t.last != nil {
 		where = t.last.Topic
 	}
-	line := cmdline.Count(t.records, "record")
+	line := human.Count(t.records, "record")
 	if where != "" {
 		line += " to " + where
 	}
@@ -508,9 +509,9 @@ func (s *sender) summary(elapsed time.Duration, acknowledged bool) string {
 		return fmt.Sprintf("%s, partition %d, offset %d", line, t.last.Partition, t.last.Offset)
 	case elapsed >= rateFrom:
 		seconds := elapsed.Seconds()
-		return fmt.Sprintf("%s, %s in %s (%.0f records/s, %s/s)", line, cmdline.Bytes(t.bytes), cmdline.Duration(elapsed),
-			float64(t.records)/seconds, cmdline.Bytes(int64(float64(t.bytes)/seconds)))
+		return fmt.Sprintf("%s, %s in %s (%.0f records/s, %s/s)", line, human.Bytes(t.bytes), human.Duration(elapsed),
+			float64(t.records)/seconds, human.Bytes(int64(float64(t.bytes)/seconds)))
 	default:
-		return fmt.Sprintf("%s, %s", line, cmdline.Bytes(t.bytes))
+		return fmt.Sprintf("%s, %s", line, human.Bytes(t.bytes))
 	}
 }

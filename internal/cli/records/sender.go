@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
@@ -237,7 +238,7 @@ func (s *sender) meet(ctx context.Context, topic string) (partitions int, err er
 		created, err := s.admin.CreateTopic(ctx, -1, -1, nil, topic)
 		switch {
 		case err == nil:
-			s.env.Notef("created topic %s with %s", topic, cmdline.Count(created.NumPartitions, "partition"))
+			s.env.Notef("created topic %s with %s", topic, human.Count(created.NumPartitions, "partition"))
 		case !errors.Is(err, kerr.TopicAlreadyExists):
 			return 0, fmt.Errorf("create topic %s: %w", topic, cmdline.KafkaError(err, ""))
 		}
@@ -332,7 +333,7 @@ func (s *sender) finish() error {
 
 // stalledLocked says what is known of records that nobody has acknowledged.
 func (s *sender) stalledLocked() error {
-	err := fmt.Errorf("%w: of %s, %d are written for sure", errStalled, cmdline.Count(s.sent, "record"), s.total.records)
+	err := fmt.Errorf("%w: of %s, %d are written for sure", errStalled, human.Count(s.sent, "record"), s.total.records)
 	cure := "'moldau topics describe' shows whether the partitions have leaders"
 	if cause := s.retries.cause(); cause != nil {
 		why := s.explain(cause)
@@ -359,7 +360,7 @@ func (s *sender) refusalLocked(number int64, r *kgo.Record, err error) error {
 	switch sentence := s.refusals.Sentence(r, s.topicIDs[r.Topic], err); {
 	case errors.Is(err, kerr.MessageTooLarge):
 		limit := s.limits.get(r.Topic)
-		text := fmt.Sprintf("%s are more than the topic takes: max.message.bytes is %d", cmdline.Bytes(size), limit)
+		text := fmt.Sprintf("%s are more than the topic takes: max.message.bytes is %d", human.Bytes(size), limit)
 		return cmdline.WithHint(fmt.Errorf("%s: %w", where, cmdline.KafkaError(kerr.MessageTooLarge, text)),
 			"'moldau configs set topic %s max.message.bytes=%d' lets it in", r.Topic, size+batchOverhead)
 	case sentence != "":

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
 )
@@ -127,7 +128,7 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 		return cmdline.WithHint(fmt.Errorf("acknowledge records of group %s: %w", group, cmdline.KafkaError(err, "")), "the group will get some of these records again")
 	}
 	if !c.quiet {
-		c.env.Notef("%s from %s", cmdline.Count(printer.printed, "record"), selector{names: topics}.describe())
+		c.env.Notef("%s from %s", human.Count(printer.printed, "record"), selector{names: topics}.describe())
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -55,6 +56,6 @@ func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client,
 	default:
 		return cmdline.WithHint(fmt.Errorf("commit: %w", cmdline.KafkaError(err, "")),
 			"all records are committed or none: 'moldau transactions describe %s' tells which",
-			cmdline.Word(c.transactionalID))
+			human.Word(c.transactionalID))
 	}
 }

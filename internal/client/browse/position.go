@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // Position is a place in every partition at once, as --from and --to name it. The zero
@@ -54,7 +54,7 @@ func ParsePosition(s string, now time.Time) (Position, error) {
 		if n, err := strconv.ParseInt(ms, 10, 64); err == nil && n >= 0 {
 			return Position{kind: atTime, at: time.UnixMilli(n)}, nil
 		}
-		at, err := cmdline.ParseInstant(ms, now)
+		at, err := human.ParseInstant(ms, now)
 		if err != nil {
 			return Position{}, fmt.Errorf("after the @: %w", err)
 		}
@@ -69,7 +69,7 @@ func ParsePosition(s string, now time.Time) (Position, error) {
 		}
 		return Position{kind: atOffset, n: n}, nil
 	}
-	at, err := cmdline.ParseInstant(s, now)
+	at, err := human.ParseInstant(s, now)
 	if err != nil {
 		return Position{}, fmt.Errorf("%q is not a position: want %s", s, strings.ReplaceAll(PositionHelp, "\n", " "))
 	}
@@ -95,7 +95,7 @@ func (p Position) String() string {
 	case beforeEnd:
 		return strconv.FormatInt(-p.n, 10)
 	case atTime:
-		return cmdline.Time(p.at)
+		return human.Time(p.at)
 	default:
 		return strconv.FormatInt(p.n, 10)
 	}

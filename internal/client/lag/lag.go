@@ -15,7 +15,7 @@ import (
 	"slices"
 	"time"
 
-	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -155,7 +155,7 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 	case e.Lag == 0:
 		e.Sentence = "It keeps up: there is nothing to read."
 	default:
-		e.Sentence = fmt.Sprintf("It keeps up: %s to %s, none older than %s.", cmdline.Count(e.Lag, "record"), verb, span(longestWait(open)))
+		e.Sentence = fmt.Sprintf("It keeps up: %s to %s, none older than %s.", human.Count(e.Lag, "record"), verb, span(longestWait(open)))
 	}
 	return e
 }

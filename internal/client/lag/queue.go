@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // queueCauses are those of a share group. Its leaders know of each record who has it, so that
@@ -63,7 +63,7 @@ func (q *inquiry) locksExpire(ps []*Partition) Finding {
 		Cause: LocksExpire, Sentence: fmt.Sprintf("Locks on records of %s run out before they are acknowledged, so that the work is done again.", names(ps)),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
 		Cure:     "Take fewer at a time (max.poll.records with share.acquire.mode=record_limit), renew the locks, or give them more time.",
-		Command:  "moldau configs describe group " + cmdline.Word(q.Name) + " share.record.lock.duration.ms",
+		Command:  "moldau configs describe group " + human.Word(q.Name) + " share.record.lock.duration.ms",
 	}
 }
 
@@ -96,7 +96,7 @@ func (q *inquiry) heldRecord(ps []*Partition) Finding {
 func (q *inquiry) backlog(ps []*Partition) Finding {
 	f := Finding{
 		Cause:    TooFewMembers,
-		Sentence: fmt.Sprintf("With %s it works on records that have waited for %s.", cmdline.Count(len(q.Members), "member"), span(longestWait(ps))),
+		Sentence: fmt.Sprintf("With %s it works on records that have waited for %s.", human.Count(len(q.Members), "member"), span(longestWait(ps))),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
 		Cure:     "If that time does not shrink, add members: a share group may have more of them than there are partitions.",
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode"
 
-	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -25,10 +25,10 @@ func (q *inquiry) retention(ps []*Partition) Finding {
 	p, f := ps[0], Finding{Cause: Retention, Cure: "Keep records for longer until the group has caught up."}
 	switch left := p.Retention.Time - p.UnreadAge; {
 	case p.lost() > 0:
-		f.Sentence = fmt.Sprintf("%s of %s were deleted before the group had committed them.", cmdline.Count(p.lost(), "record"), p)
+		f.Sentence = fmt.Sprintf("%s of %s were deleted before the group had committed them.", human.Count(p.lost(), "record"), p)
 		f.Evidence = []string{fmt.Sprintf("%s starts at offset %d; the group has committed %d", p, p.LogStartOffset, p.Committed)}
 		f.Cure = "They are gone. With auto.offset.reset=latest members would skip the rest too: move the group to what is left, and raise the retention."
-		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest", cmdline.Word(q.Name), p.Topic, p.Index)
+		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest", human.Word(q.Name), p.Topic, p.Index)
 		if q.Share { // A reset would have it do again what it has done.
 			f.Cure, f.Command = "They are gone, and the group goes on with what is left. Raise the retention.", ""
 		}
@@ -42,11 +42,11 @@ func (q *inquiry) retention(ps []*Partition) Finding {
 		f.Command = fmt.Sprintf("moldau topics alter %s -c retention.ms=%d", p.Topic, 2*max(p.Retention.Time, p.UnreadAge).Milliseconds())
 	default:
 		f.Sentence = fmt.Sprintf("Retention is about to delete unread records of %s: they fill most of retention.bytes.", p)
-		f.Evidence = []string{fmt.Sprintf("about %s are unread; retention.bytes is %s", cmdline.Bytes(int64(p.unreadBytes())), cmdline.Bytes(p.Retention.Bytes))}
+		f.Evidence = []string{fmt.Sprintf("about %s are unread; retention.bytes is %s", human.Bytes(int64(p.unreadBytes())), human.Bytes(p.Retention.Bytes))}
 		f.Command = fmt.Sprintf("moldau topics alter %s -c retention.bytes=%d", p.Topic, 2*max(p.Retention.Bytes, p.Retention.SizeBytes))
 	}
 	if len(ps) > 1 {
-		f.Evidence = append(f.Evidence, "also in danger: "+cmdline.Count(len(ps)-1, "other partition"))
+		f.Evidence = append(f.Evidence, "also in danger: "+human.Count(len(ps)-1, "other partition"))
 	}
 	return f
 }
@@ -81,7 +81,7 @@ func (q *inquiry) poisonRecord(ps []*Partition) Finding {
 			return fmt.Sprintf("reading began %d times at offset %d; %s", starts(q.starters(p)), p.position(), q.commit(p))
 		}), latest(q.departures)...),
 		Cure:    "Look at the record and at the member's log, and mend the consumer. Or stop the members and skip the record.",
-		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d", cmdline.Word(q.Name), p.Topic, p.Index, p.Unread+1),
+		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d", human.Word(q.Name), p.Topic, p.Index, p.Unread+1),
 	}
 	// A member that ends leaves its other partitions where they are, too. No good record is to be skipped for that.
 	if len(ps) > 1 {
@@ -90,7 +90,7 @@ func (q *inquiry) poisonRecord(ps []*Partition) Finding {
 			suspects = append(suspects, fmt.Sprintf("%d of %s", p.Unread, p))
 		}
 		if len(ps) > shown {
-			suspects = append(suspects, "the next of "+cmdline.Count(len(ps)-shown, "other partition"))
+			suspects = append(suspects, "the next of "+human.Count(len(ps)-shown, "other partition"))
 		}
 		f.Sentence = fmt.Sprintf("One record stops %s each time: %s, or one soon after it.", who, strings.Join(suspects, ", or "))
 		f.Cure, f.Command = "The member's log tells which. Mend the consumer, or stop the members and skip that record with 'moldau groups reset'.", ""
@@ -100,7 +100,7 @@ func (q *inquiry) poisonRecord(ps []*Partition) Finding {
 
 func (q *inquiry) endlessRebalances(ps []*Partition) Finding {
 	f := Finding{
-		Cause: Rebalances, Command: "moldau groups members " + cmdline.Word(q.Name),
+		Cause: Rebalances, Command: "moldau groups members " + human.Word(q.Name),
 		Sentence: fmt.Sprintf("A rebalance has been waiting for a member for %s.", span(q.InState)),
 		Evidence: append(latest(q.Events), waiting(ps)),
 		Cure:     "A member takes too long between two polls: lower max.poll.records, or raise max.poll.interval.ms.",
@@ -121,7 +121,7 @@ func (q *inquiry) endlessRebalances(ps []*Partition) Finding {
 		}
 	}
 	f.Sentence = fmt.Sprintf("It rebalances without end, %d times in %s: %s, %s.",
-		len(q.rebalances), span(q.rebalances[0].Ago), Tell(most), cmdline.Count(counts[most], "time"))
+		len(q.rebalances), span(q.rebalances[0].Ago), Tell(most), human.Count(counts[most], "time"))
 	switch {
 	case tooSlow(most):
 	case most.Kind == observed.SessionEnded:
@@ -139,7 +139,7 @@ func (q *inquiry) nobodyReads(ps []*Partition) Finding {
 	if len(q.Members) > 0 {
 		f.Sentence = fmt.Sprintf("Nobody reads %s: the members have other partitions.", names(ps))
 		f.Cure = "Subscribe to the topic again. If the group is done with it, remove its offsets."
-		f.Command = fmt.Sprintf("moldau groups delete-offsets %s -t %s", cmdline.Word(q.Name), ps[0].Topic)
+		f.Command = fmt.Sprintf("moldau groups delete-offsets %s -t %s", human.Word(q.Name), ps[0].Topic)
 		return f
 	}
 	f.Sentence = "Nobody reads: the group has no members."
@@ -148,7 +148,7 @@ func (q *inquiry) nobodyReads(ps []*Partition) Finding {
 		f.Sentence = fmt.Sprintf("Nobody has been reading for %s, since the last member, %s, %s.", span(last.Ago), name(last.Client), last.Kind)
 		f.Evidence = append(f.Evidence, latest(q.departures[n-1:])...)
 	}
-	f.Cure, f.Command = "Start its consumers. If the group is no longer needed, delete it.", "moldau groups delete "+cmdline.Word(q.Name)
+	f.Cure, f.Command = "Start its consumers. If the group is no longer needed, delete it.", "moldau groups delete "+human.Word(q.Name)
 	return f
 }
 
@@ -165,7 +165,7 @@ func (q *inquiry) openTransaction(ps []*Partition) Finding {
 		Command: "moldau transactions list",
 	}
 	if p.TransactionalID != "" {
-		f.Command = "moldau transactions describe " + cmdline.Word(p.TransactionalID)
+		f.Command = "moldau transactions describe " + human.Word(p.TransactionalID)
 	}
 	return f
 }
@@ -235,13 +235,13 @@ func (q *inquiry) tooFewMembers(ps []*Partition) Finding {
 	needed := max(members+1, int(math.Ceil(float64(members)*in/out)))
 	f := Finding{
 		Cause:    TooFewMembers,
-		Sentence: fmt.Sprintf("It has too few members: %s come in, and with %s it reads %s.", perSecond(in), cmdline.Count(members, "member"), perSecond(out)),
+		Sentence: fmt.Sprintf("It has too few members: %s come in, and with %s it reads %s.", perSecond(in), human.Count(members, "member"), perSecond(out)),
 		Evidence: append(each(ps, q.flow), waiting(ps)),
 		Cure:     fmt.Sprintf("Run at least %d members; %d partitions allow %d more than now.", needed, room, room-members),
 	}
 	if needed > room {
 		f.Cure = fmt.Sprintf("It needs %d members, and the topic has %s: make processing faster, or add partitions (keys then change theirs) and members.",
-			needed, cmdline.Count(room, "partition"))
+			needed, human.Count(room, "partition"))
 		f.Command = fmt.Sprintf("moldau topics add-partitions %s --to %d", ps[0].Topic, needed)
 	}
 	return f
@@ -298,7 +298,7 @@ func (q *inquiry) flow(p *Partition) string {
 }
 
 func waiting(ps []*Partition) string {
-	return fmt.Sprintf("waiting: %s in %s, the oldest for %s", cmdline.Count(total(ps), "record"), cmdline.Count(len(ps), "partition"), span(longestWait(ps)))
+	return fmt.Sprintf("waiting: %s in %s, the oldest for %s", human.Count(total(ps), "record"), human.Count(len(ps), "partition"), span(longestWait(ps)))
 }
 
 func each(ps []*Partition, line func(*Partition) string) (lines []string) {
@@ -319,7 +319,7 @@ func names(ps []*Partition) string {
 	if len(ps) == 1 {
 		return ps[0].String()
 	}
-	return ps[0].String() + " and " + cmdline.Count(len(ps)-1, "other partition")
+	return ps[0].String() + " and " + human.Count(len(ps)-1, "other partition")
 }
 
 // Tell puts an event into words, without its time.
@@ -349,9 +349,9 @@ func printable(s string) string {
 
 func span(d time.Duration) string {
 	if d < time.Second {
-		return cmdline.Duration(d.Round(time.Millisecond))
+		return human.Duration(d.Round(time.Millisecond))
 	}
-	return cmdline.Duration(d.Round(time.Second))
+	return human.Duration(d.Round(time.Second))
 }
 
 func perSecond(records float64) string {

@@ -6,10 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// FetchMinPriorityTag is a tagged field of FetchRequest with which a broker tells the controller that the
-// disk of its metadata log is full. Apache Kafka skips it.
-const FetchMinPriorityTag = 20_000
-
 // Decode reads the body of a request in the version of its header. The version
 // must be one that kmsg knows (at most kmsg's MaxVersion for the key);
 // otherwise, and for bytes that are no such request, the error is a
@@ -40,7 +36,7 @@ func newRequest(key int16) kmsg.Request {
 // DecodeInto is Decode into a request that the caller keeps, for the hot path.
 // The request must be of the header's key. Those of Produce and Fetch use the memory
 // again that the request has, so nothing of it may outlive the next call but strings;
-// they have no unknown tagged fields except FetchMinPriorityTag. Others must be new: kmsg
+// they have no unknown tagged fields except extension.FetchMinPriorityTag. Others must be new: kmsg
 // resets no field that the body does not have.
 func DecodeInto(req kmsg.Request, h Header, body []byte) error {
 	if h.Version < 0 || h.Version > req.MaxVersion() {

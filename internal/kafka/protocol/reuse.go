@@ -5,6 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // The requests of the hot path are decoded here, into memory that they have already: kmsg
@@ -104,8 +106,8 @@ func decodeFetch(req *kmsg.FetchRequest, body []byte) error {
 			content.nullableText(&req.ClusterID)
 		case 1:
 			req.ReplicaState.ID, req.ReplicaState.Epoch = content.Int32(), content.Int64()
-		case FetchMinPriorityTag:
-			req.UnknownTags.Set(FetchMinPriorityTag, content.Src)
+		case extension.FetchMinPriorityTag:
+			req.UnknownTags.Set(extension.FetchMinPriorityTag, content.Src)
 		}
 	}
 	return r.Complete()

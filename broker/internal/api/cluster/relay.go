@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // relayTag is the tagged field with a message between the HTTP services of two brokers.
@@ -16,7 +17,7 @@ import (
 // Differs from Kafka: brokers pass requests of registry, REST proxy and console to each other in the
 // tagged field 20000 of DescribeCluster, which needs CLUSTER_ACTION. Apache Kafka skips the field, and
 // clients see no API that they do not know.
-const relayTag = 20_000
+const relayTag = extension.RelayTag
 
 // RelayRequest wraps a message for Handlers.Relayed of another broker.
 func RelayRequest(message []byte) kmsg.Request {

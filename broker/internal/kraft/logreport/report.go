@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // State is the condition of a replica's log.
@@ -96,21 +97,18 @@ func (r *Report) Contains(other *Report) bool {
 		(mine == theirs || mine == kafka.NoLeaderEpoch || theirs == kafka.NoLeaderEpoch)
 }
 
-// tag is far above the tags of Apache Kafka, which count from 0.
-const tag = 0x4d4c
-
 // Attach puts the reports into a heartbeat. A heartbeat with no reports still shows that the broker can send them.
 func Attach(req *kmsg.BrokerHeartbeatRequest, reports []Report) {
 	c := flex.Encoder(nil)
 	code(&c, &reports)
-	req.UnknownTags.Set(tag, c.Buffer())
+	req.UnknownTags.Set(extension.LogReportTag, c.Buffer())
 }
 
 // Extract returns the reports of a heartbeat. Supported is false if Attach was not called for it, as with a broker
 // of Apache Kafka. The error says that the field is malformed.
 func Extract(req *kmsg.BrokerHeartbeatRequest) (reports []Report, supported bool, err error) {
 	req.UnknownTags.Each(func(key uint32, value []byte) {
-		if key == tag {
+		if key == extension.LogReportTag {
 			c := flex.Decoder(value)
 			code(&c, &reports)
 			supported, err = true, c.Err()

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/base/flex"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 func TestCompareAndContains(t *testing.T) {
@@ -51,7 +52,7 @@ func FuzzExtract(f *testing.F) {
 	f.Add([]byte{0xff, 0xff, 0xff, 0x7f})
 	f.Fuzz(func(t *testing.T, field []byte) {
 		var req, again kmsg.BrokerHeartbeatRequest
-		req.UnknownTags.Set(tag, field)
+		req.UnknownTags.Set(extension.LogReportTag, field)
 		reports, _, err := Extract(&req)
 		if err != nil {
 			return

@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // Every node must store what the leader appends, and disks do not fill at the same moment. So every node
@@ -25,14 +25,14 @@ import (
 // SetMinPriority adds to req the lowest priority for which the fetching node has room.
 func SetMinPriority(req *kmsg.FetchRequest, p metadatalog.Priority) {
 	if p > metadatalog.PriorityIdle {
-		req.UnknownTags.Set(protocol.FetchMinPriorityTag, []byte{byte(p)})
+		req.UnknownTags.Set(extension.FetchMinPriorityTag, []byte{byte(p)})
 	}
 }
 
 // MinPriorityOf returns what SetMinPriority has added to req, or PriorityIdle.
 func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == protocol.FetchMinPriorityTag && len(value) == 1 {
+		if tag == extension.FetchMinPriorityTag && len(value) == 1 {
 			p = metadatalog.Priority(value[0])
 		}
 	})

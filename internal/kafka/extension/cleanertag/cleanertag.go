@@ -8,10 +8,9 @@ import (
 	"encoding/json"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-)
 
-// tag is far above those of Apache Kafka, which count from 0.
-const tag = 0x4d43
+	"moldau.dev/moldau/internal/kafka/extension"
+)
 
 // Status is the state of compaction in one replica.
 type Status struct {
@@ -29,7 +28,9 @@ type Status struct {
 }
 
 // Ask makes the request one for the Status of its partitions, too.
-func Ask(req *kmsg.DescribeLogDirsRequest) { req.UnknownTags.Set(tag, []byte{1}) }
+func Ask(req *kmsg.DescribeLogDirsRequest) {
+	req.UnknownTags.Set(extension.CleanerStatusTag, []byte{1})
+}
 
 // IsAsked tells whether Ask was called for the request.
 func IsAsked(req *kmsg.DescribeLogDirsRequest) bool { return find(&req.UnknownTags) != nil }
@@ -37,7 +38,7 @@ func IsAsked(req *kmsg.DescribeLogDirsRequest) bool { return find(&req.UnknownTa
 // Answer puts the Status into a partition of the response.
 func Answer(p *kmsg.DescribeLogDirsResponseDirTopicPartition, s Status) {
 	value, _ := json.Marshal(s) // Strings, integers and booleans cannot fail.
-	p.UnknownTags.Set(tag, value)
+	p.UnknownTags.Set(extension.CleanerStatusTag, value)
 }
 
 // Of gives what Answer has put there; nil if there is nothing that can be read.
@@ -51,7 +52,7 @@ func Of(p *kmsg.DescribeLogDirsResponseDirTopicPartition) *Status {
 
 func find(tags *kmsg.Tags) (found []byte) {
 	tags.Each(func(key uint32, value []byte) {
-		if key == tag {
+		if key == extension.CleanerStatusTag {
 			found = value
 		}
 	})

@@ -20,10 +20,12 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // Tag is the number of the tagged field, far above those that Kafka hands out, which grow from 0.
-const Tag = 20_000
+const Tag = extension.DiagnosticsTag
 
 // Value is what the tagged field can hold.
 type Value interface {

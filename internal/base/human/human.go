@@ -1,4 +1,5 @@
-package cmdline
+// Package human formats and parses sizes, durations, times and counts for people.
+package human
 
 import (
 	"fmt"

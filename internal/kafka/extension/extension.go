@@ -1,0 +1,45 @@
+// Package extension lists Moldau's private extensions to the Kafka protocol and to the KRaft records.
+//
+// Moldau adds no API keys and no API versions. An extension is a tagged field (KIP-482), which Apache Kafka and its
+// clients skip, or a special value in an existing field. The tag numbers are far above Kafka's own, which count from 0.
+// A number must be unique within the structure that carries it, and it must never change or be reused.
+//
+// Declare every new extension here. The subpackages define the payloads that both brokers and clients read.
+package extension
+
+// Tagged fields between clients and brokers. A broker sets them only if the request asks for them.
+const (
+	// DiagnosticsTag carries data for the diagnosis of consumer lag in DescribeGroups, DescribeProducers and
+	// ListOffsets. Package observed defines the payloads.
+	DiagnosticsTag = 20_000
+
+	// CleanerStatusTag carries the compaction status of partitions in DescribeLogDirs. Package cleanertag defines the
+	// payload.
+	CleanerStatusTag = 0x4d43
+)
+
+// Tagged fields between nodes.
+const (
+	// RelayTag carries a request of an HTTP service to another broker in DescribeCluster, and the response back. It
+	// requires the CLUSTER_ACTION permission.
+	RelayTag = 20_000
+
+	// TransactionListingTag carries, in ListTransactions, the state of a transaction coordinator for the detection of
+	// hanging transactions. Package txn defines the payload.
+	TransactionListingTag = 10_000
+
+	// LogReportTag carries, in BrokerHeartbeat, the last epoch and the end offset of logs, so that the controller can
+	// elect the most complete replica. Package logreport defines the payloads.
+	LogReportTag = 0x4d4c
+
+	// FetchMinPriorityTag indicates, in a Fetch request for the metadata log, that the disk of the broker's metadata
+	// log is full.
+	FetchMinPriorityTag = 20_000
+)
+
+// FormerISRTag is the tagged field of PartitionRecord and PartitionChangeRecord that stores the former ISR (ADR 9).
+const FormerISRTag = 0x4d46
+
+// AddressTokenPrefix marks a client software version (KIP-511) as an address token. An HTTP service presents such a
+// token when it connects on behalf of a user, so that ACLs and the audit log see the user's address.
+const AddressTokenPrefix = "for-"
