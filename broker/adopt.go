@@ -33,7 +33,7 @@ type Adoption struct {
 	Address string
 	// Topics are sorted by name.
 	Topics []*AdoptedTopic
-	// LeftOut are folders that were set aside and stay so.
+	// LeftOut are directories that were set aside and stay so.
 	LeftOut []string
 
 	cfg    Config
@@ -41,12 +41,12 @@ type Adoption struct {
 	dirs   *logDirs
 }
 
-// AdoptedTopic is a topic as its folders tell of it.
+// AdoptedTopic is a topic as its directories tell of it.
 type AdoptedTopic struct {
 	Name string
-	// TopicID is new for folders of before Kafka 2.8.
+	// TopicID is new for directories of before Kafka 2.8.
 	TopicID kafka.UUID
-	// Partitions counts those up to the highest number; Missing are those without a folder,
+	// Partitions counts those up to the highest number; Missing are those without a directory,
 	// which begin empty.
 	Partitions int32
 	Missing    []int32
@@ -64,7 +64,7 @@ type AdoptedTopic struct {
 	folders map[int32]storage.Content
 }
 
-// maxMissingPartitions bounds the partitions that a single folder's name can call for.
+// maxMissingPartitions bounds the partitions that a single directory's name can call for.
 const maxMissingPartitions = 10_000
 
 // keepAll are the configurations of an adopted topic: nobody knows whether its records may go.
@@ -119,7 +119,7 @@ func FindAdoption(ctx context.Context, cfg Config) (_ *Adoption, err error) {
 // Close lets nodes start again.
 func (a *Adoption) Close() { a.dirs.unlock() }
 
-// gather makes topics of the folders of partitions.
+// gather makes topics of the directories of partitions.
 func (a *Adoption) gather(ctx context.Context, found *survey) error {
 	folders, err := a.read(ctx, found.partitions)
 	if err != nil {
@@ -149,7 +149,7 @@ func (a *Adoption) gather(ctx context.Context, found *survey) error {
 	return a.complete(ctx, byName)
 }
 
-// read tells what the folders hold.
+// read tells what the directories hold.
 func (a *Adoption) read(ctx context.Context, folders []string) ([]storage.Content, error) {
 	contents := make([]storage.Content, 0, len(folders))
 	for _, path := range folders {
@@ -162,7 +162,7 @@ func (a *Adoption) read(ctx context.Context, folders []string) ([]storage.Conten
 	return contents, nil
 }
 
-// topic gives the topic of a folder.
+// topic returns the topic of a directory.
 func (a *Adoption) topic(byName map[string]*AdoptedTopic, c storage.Content) *AdoptedTopic {
 	name := c.Partition.Topic
 	t := byName[name]
@@ -179,7 +179,7 @@ func (t *AdoptedTopic) has(partition int32) bool {
 	return ok
 }
 
-// complete works out what the folders of each topic say together.
+// complete works out what the directories of each topic say together.
 func (a *Adoption) complete(ctx context.Context, byName map[string]*AdoptedTopic) error {
 	slices.SortFunc(a.Topics, func(x, y *AdoptedTopic) int { return strings.Compare(x.Name, y.Name) })
 	byID := map[kafka.UUID]*AdoptedTopic{}
@@ -193,19 +193,19 @@ func (a *Adoption) complete(ctx context.Context, byName map[string]*AdoptedTopic
 			return err
 		}
 		if other := byID[t.TopicID]; other != nil {
-			return fmt.Errorf("the topics %s and %s have the same id %v, so that one is a copy: move the folders of the one that you do not need away", other.Name, t.Name, t.TopicID)
+			return fmt.Errorf("the topics %s and %s have the same id %v, so that one is a copy: move the directories of the one that you do not need away", other.Name, t.Name, t.TopicID)
 		}
 		byID[t.TopicID] = t
 	}
 	return a.noteCompacted(byName)
 }
 
-// add takes a folder. Of two of the same partition the one that never held a record gives
+// add takes a directory. Of two of the same partition the one that never held a record gives
 // way, as at a start.
 func (t *AdoptedTopic) add(c storage.Content) error {
 	p := c.Partition.Partition
 	if other, ok := t.folders[p]; ok && other.LogEndOffset > 0 && c.LogEndOffset > 0 {
-		return fmt.Errorf("partition %v has records in %s and in %s: move the folder that is stale away", c.Partition, other.Path, c.Path)
+		return fmt.Errorf("partition %v has records in %s and in %s: move the directory that is stale away", c.Partition, other.Path, c.Path)
 	} else if ok && c.LogEndOffset == 0 {
 		return nil
 	}
@@ -213,14 +213,14 @@ func (t *AdoptedTopic) add(c storage.Content) error {
 		t.TopicID = c.TopicID
 	}
 	if !c.TopicID.IsZero() && c.TopicID != t.TopicID {
-		return fmt.Errorf("topic %s was deleted and created again: %s is of the topic with the id %v, other folders of that with the id %v. Move the folders of the older one away",
+		return fmt.Errorf("topic %s was deleted and created again: %s is of the topic with the id %v, other directories of that with the id %v. Move the directories of the older one away",
 			t.Name, c.Path, c.TopicID, t.TopicID)
 	}
 	t.folders[p] = c
 	return nil
 }
 
-// complete works out what all folders together say.
+// complete works out what all directories together say.
 func (t *AdoptedTopic) complete() error {
 	highest := int32(0)
 	for p, c := range t.folders {
@@ -229,7 +229,7 @@ func (t *AdoptedTopic) complete() error {
 		t.Bytes += c.Bytes
 	}
 	if int(highest)-len(t.folders) >= maxMissingPartitions {
-		return fmt.Errorf("%s would give topic %s more than %d partitions without a folder: move it away", t.folders[highest].Path, t.Name, maxMissingPartitions)
+		return fmt.Errorf("%s would give topic %s more than %d partitions without a directory: move it away", t.folders[highest].Path, t.Name, maxMissingPartitions)
 	}
 	t.Partitions = max(t.Partitions, highest+1)
 	for p := range t.Partitions {
@@ -243,7 +243,7 @@ func (t *AdoptedTopic) complete() error {
 	return nil
 }
 
-// configsFor gives the configurations of an internal topic as they always are, and for any
+// configsFor returns the configurations of an internal topic as they always are, and for any
 // other those that keep every record.
 func (a *Adoption) configsFor(name string) map[string]string {
 	configs := maps.Clone(keepAll)

@@ -17,7 +17,7 @@ import (
 )
 
 // countCoordinators finds out how many partitions __consumer_offsets or __transaction_state had.
-// The number decides where a group's offsets are, and the highest folder does not tell it, if
+// The number decides where a group's offsets are, and the highest directory does not tell it, if
 // that was on a disk that is lost. But each id in the records must lead to the partition that
 // it is in.
 func (a *Adoption) countCoordinators(ctx context.Context, t *AdoptedTopic) error {
@@ -55,7 +55,7 @@ func (a *Adoption) countCoordinators(ctx context.Context, t *AdoptedTopic) error
 	return nil
 }
 
-// coordinatedIDs gives the ids of groups, or transactions, that the first records of a partition
+// coordinatedIDs returns the ids of groups, or transactions, that the first records of a partition
 // are about.
 func coordinatedIDs(fsys vfs.FS, c storage.Content) ([]string, error) {
 	const enough, enoughIDs = 1 << 20, 20

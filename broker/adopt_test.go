@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// lost gives the files of a node that has lost its metadata log, and what its clients were
+// lost returns the files of a node that has lost its metadata log, and what its clients were
 // told.
 func lost(t *testing.T) (*memfs.FS, *history) {
 	t.Helper()
@@ -168,7 +168,7 @@ func TestRefusedStartTouchesNothing(t *testing.T) {
 	}
 }
 
-// A new volume has folders of its own, and an old one, too.
+// A new volume has directories of its own, and an old one, too.
 func TestFoldersOfAVolumeAreNoData(t *testing.T) {
 	fs := memfs.New()
 	for _, name := range []string{"lost+found", ".snapshot", ".Trash-1000/files", "..data"} {
@@ -185,7 +185,7 @@ func TestFoldersOfAVolumeAreNoData(t *testing.T) {
 	}
 }
 
-// What an adoption finds, it tells: gaps, folders that contradict each other, old topics.
+// What an adoption finds, it tells: gaps, directories that contradict each other, old topics.
 func TestAdoptionTellsWhatItFound(t *testing.T) {
 	id, other := kafka.NewUUID(), kafka.NewUUID()
 	for name, c := range map[string]struct {
@@ -198,7 +198,7 @@ func TestAdoptionTellsWhatItFound(t *testing.T) {
 		"a gap":               {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-4": {}}, missing: 3},
 		"created again":       {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-1": other}, want: "deleted and created again"},
 		"a copy":              {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/u-0": id}, want: "the same id"},
-		"a ridiculous number": {ids: map[string]kafka.UUID{"/a/t-2147483647": id}, want: "partitions without a folder"},
+		"a ridiculous number": {ids: map[string]kafka.UUID{"/a/t-2147483647": id}, want: "partitions without a directory"},
 	} {
 		fs := memfs.New()
 		for path, id := range c.ids {

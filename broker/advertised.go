@@ -53,7 +53,7 @@ func (n *Node) logUnreachable(l config.Listener, err error) {
 	}
 	n.logger.Warn("Clients are told to connect to an address that this machine cannot reach: "+
 		"they find the broker and then time out", "listener", l.Name, "advertised", address, "error", err,
-		"cure", "set advertised.listeners to a host and port that clients can reach, for example "+
+		"hint", "set advertised.listeners to a host and port that clients can reach, for example "+
 			l.Name+"://localhost:"+port+" if they all run on this machine")
 }
 

@@ -16,14 +16,14 @@ func (n *Node) startAudit(ctx context.Context, static *config.Static) error {
 	b := static.Broker
 	if n.audit = audit.New(b, n.logger); n.audit == nil {
 		if b.AuditTopic != "" {
-			n.logger.Warn("This controller keeps no audit trail: only brokers write to moldau.audit.topic", "cure", "set moldau.audit.file")
+			n.logger.Warn("This controller keeps no audit trail: only brokers write to moldau.audit.topic", "hint", "set moldau.audit.file")
 		}
 		return nil
 	}
 	if outlet := n.audit.File; outlet != nil {
 		file := audit.File{FS: n.cfg.FS, Name: b.AuditFile, MaxBytes: b.AuditMaxBytes}
 		if err := file.Write(ctx, nil); err != nil {
-			return fmt.Errorf("moldau.audit.file, set %s: %w; name a file in a folder that exists, and that this user may write to", static.Place("moldau.audit.file"), err)
+			return fmt.Errorf("moldau.audit.file, set %s: %w; name a file in a directory that exists, and that this user may write to", static.Place("moldau.audit.file"), err)
 		}
 		n.onStop("audit file", func(ctx context.Context) error { return outlet.Flush(ctx, file) })
 		n.run("audit file", func(ctx context.Context) error { return outlet.Run(ctx, file) })
@@ -55,7 +55,7 @@ func (n *Node) openAuditTopic(_ context.Context, static *config.Static) error {
 	n.onStop("audit topic", func(ctx context.Context) error {
 		defer n.auditTopic.Brokers.Close()
 		if err := n.audit.Topic.Flush(ctx, n.auditTopic); err != nil {
-			n.logger.Warn("The last lines of the audit trail are not in its topic", "error", err, "cure", "set moldau.audit.file too, which needs no other broker")
+			n.logger.Warn("The last lines of the audit trail are not in its topic", "error", err, "hint", "set moldau.audit.file too, which needs no other broker")
 		}
 		return nil
 	})

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// startAuthorizer gives the node an authorizer if it is to enforce ACLs, or to record what is done.
+// startAuthorizer returns the node an authorizer if it is to enforce ACLs, or to record what is done.
 func (n *Node) startAuthorizer(_ context.Context, static *config.Static) error {
 	b := static.Broker
 	if !b.HasAuthorizer && n.audit == nil {

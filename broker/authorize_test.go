@@ -107,9 +107,9 @@ func TestRightsHoldAtABrokerOfAnotherController(t *testing.T) {
 		resp.(*kmsg.DescribeClusterResponse).ErrorCode != kerr.ClusterAuthorizationFailed.Code {
 		t.Errorf("a client speaks as the HTTP services of a broker: %+v, %v", resp, err)
 	}
-	for _, cure := range []string{"moldau acls remove --deny User:alice read --topic t", "moldau acls allow User:alice write --topic NAME"} {
-		if !strings.Contains(logged(), cure) {
-			t.Errorf("the log does not say %q:\n%s", cure, logged())
+	for _, hint := range []string{"moldau acls remove --deny User:alice read --topic t", "moldau acls allow User:alice write --topic NAME"} {
+		if !strings.Contains(logged(), hint) {
+			t.Errorf("the log does not say %q:\n%s", hint, logged())
 		}
 	}
 	if n.scrape().want(4, "kafka_server_plugins_acls_total_count"); n.scrape().value("moldau_authorizations_total", "result", "denied") < 2 {
@@ -149,7 +149,7 @@ func TestAFetchSessionIsOnlyItsOwners(t *testing.T) {
 
 // Without a majority a controller cannot know whether the cluster has ACLs.
 func TestAControllerWithoutTheACLsServesOnlySuperUsers(t *testing.T) {
-	for settings, cure := range map[string]string{
+	for settings, hint := range map[string]string{
 		"allow.everyone.if.no.acl.found=true":                        "add User:ANONYMOUS to super.users",
 		"super.users=User:ANONYMOUS early.start.listeners=PLAINTEXT": "add it to early.start.listeners",
 		"super.users=User:ANONYMOUS":                                 "",
@@ -172,7 +172,7 @@ func TestAControllerWithoutTheACLsServesOnlySuperUsers(t *testing.T) {
 			return !errors.Is(err, peer.ErrNotDelivered)
 		})
 		cancel()
-		if <-ended; (err == nil) != (cure == "") || !strings.Contains(logged(), cure) {
+		if <-ended; (err == nil) != (hint == "") || !strings.Contains(logged(), hint) {
 			t.Errorf("%s: %v\n%s", settings, err, logged())
 		}
 	}

@@ -26,7 +26,7 @@ func startNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 	return n
 }
 
-// prepareNodeOn gives the node that startNodeOn starts.
+// prepareNodeOn returns the node that startNodeOn starts.
 func prepareNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 	t.Helper()
 	return &testNode{t: t, cfg: Config{FS: fsys, Logger: testLogger(t), Overrides: append([]string{

@@ -85,7 +85,7 @@ func (c Config) load() (*config.Static, error) {
 	return static, errors.Join(err, checkSupported(static))
 }
 
-// joiningID gives an id to a node that joins a cluster without one: the one it had, or one of
+// joiningID returns an id to a node that joins a cluster without one: the one it had, or one of
 // seven digits by chance. The next free one would be the same for nodes that start together.
 func (c Config) joiningID(b *config.Broker) kafka.NodeID {
 	for _, dir := range append([]string{b.MetadataDir}, b.LogDirs...) {

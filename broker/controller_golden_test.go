@@ -81,7 +81,7 @@ func (r *replay) ask(req kmsg.Request) (frame []byte) {
 	return frame
 }
 
-// errorsWithin gives the error codes of what an Envelope holds.
+// errorsWithin returns the error codes of what an Envelope holds.
 func errorsWithin(t *testing.T, e *kmsg.EnvelopeRequest, data []byte) any {
 	t.Helper()
 	h, body, err := protocol.ParseHeader(e.RequestData)

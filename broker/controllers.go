@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// newRaftChannel gives the way to the other controllers of the quorum.
+// newRaftChannel returns the way to the other controllers of the quorum.
 func (n *Node) newRaftChannel(static *config.Static) *peer.RaftChannel {
 	b := static.Broker
 	peers := n.peers(b)
@@ -118,7 +118,7 @@ func (n *Node) watchMajority(ctx context.Context) error {
 			}
 			n.logger.Warn("Waiting for a majority of the controllers: until then no broker starts, and no leader is replaced",
 				"for", time.Since(since).Round(time.Second).String(), "error", n.raft.Trouble(),
-				"cure", "start the others, and see that they reach each other at these addresses")
+				"hint", "start the others, and see that they reach each other at these addresses")
 		}
 	}
 	return nil
@@ -127,7 +127,7 @@ func (n *Node) watchMajority(ctx context.Context) error {
 // leaderless is how long a broker that wants to stop waits without an active controller.
 const leaderless = 3 * time.Second
 
-// whileControlled gives a context that ends when there has been no active controller for a while.
+// whileControlled returns a context that ends when there has been no active controller for a while.
 // Who stops a whole cluster leaves the last nodes without a majority, and nobody can let them go.
 func (n *Node) whileControlled(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -149,7 +149,7 @@ func (n *Node) whileControlled(ctx context.Context) (context.Context, context.Ca
 	return ctx, cancel
 }
 
-// severalControllers tells whether a configuration names more controllers than this node.
+// severalControllers reports whether a configuration names more controllers than this node.
 func severalControllers(b *config.Broker) bool {
 	return len(b.Voters) > 1 || len(b.BootstrapServers) > 1
 }

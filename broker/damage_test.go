@@ -71,7 +71,7 @@ func damageNode(t *testing.T, fs vfs.FS) *testNode {
 	return n
 }
 
-// sound gives the files of a node that was stopped, and of one that was killed when its
+// sound returns the files of a node that was stopped, and of one that was killed when its
 // storedRecords were on disk.
 func sound(t *testing.T) map[string]*memfs.FS {
 	mem := memfs.New()
@@ -109,7 +109,7 @@ func sound(t *testing.T) map[string]*memfs.FS {
 	return map[string]*memfs.FS{"killed": killed, "stopped": mem}
 }
 
-// tree gives the content of all files below a folder.
+// tree returns the content of all files below a directory.
 func tree(t *testing.T, fs vfs.FS, folder string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -132,7 +132,7 @@ func tree(t *testing.T, fs vfs.FS, folder string) map[string]string {
 	return files
 }
 
-// storedRecords gives the files with the records of topics, by their last names: the folder may
+// storedRecords returns the files with the records of topics, by their last names: the directory may
 // be set aside.
 func storedRecords(files map[string]string) map[string]string {
 	logs := map[string]string{}
@@ -183,7 +183,7 @@ func TestLostMetadataLogIsNoNewCluster(t *testing.T) {
 		cfg := damageNode(t, fs).cfg
 		cfg.Overrides = append(cfg.Overrides, override)
 		_, err := Start(t.Context(), cfg)
-		if err == nil || !strings.Contains(err.Error(), "restore the folder "+damagedMetadata) {
+		if err == nil || !strings.Contains(err.Error(), "restore the directory "+damagedMetadata) {
 			t.Fatalf("it starts with %s: %v", override, err)
 		}
 	}
@@ -192,7 +192,7 @@ func TestLostMetadataLogIsNoNewCluster(t *testing.T) {
 	}
 }
 
-// A folder in front of the one with the metadata log gets no second one: the topics and
+// A directory in front of the one with the metadata log gets no second one: the topics and
 // configurations of the first would be gone.
 func TestMetadataLogInAnotherFolderIsNamed(t *testing.T) {
 	for name, override := range map[string]string{"bootstrap servers": "node.id=1", "static voters": "controller.quorum.voters=1@localhost:9093"} {

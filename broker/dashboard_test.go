@@ -73,7 +73,7 @@ func TestPublicDashboardsFindTheirMetrics(t *testing.T) {
 	}
 }
 
-// seriesOf gives the labels that each series name has, those of Prometheus included.
+// seriesOf returns the labels that each series name has, those of Prometheus included.
 func seriesOf(s *scrape) map[string]map[string]bool {
 	known := map[string]map[string]bool{"up": {"instance": true, "job": true}}
 	if runtime.GOOS != "linux" { // Others do not tell all of the process.
@@ -191,8 +191,8 @@ func alertQueries(t *testing.T) []string {
 				t.Errorf("%s has the severity %q", r.Alert, r.Labels["severity"])
 			}
 			// What is wrong, and what to do.
-			if wrong, cure, _ := strings.Cut(r.Annotations["summary"], ": "); len(wrong) < 20 || len(cure) < 20 {
-				t.Errorf("%s: the summary %q does not name a cure", r.Alert, r.Annotations["summary"])
+			if wrong, hint, _ := strings.Cut(r.Annotations["summary"], ": "); len(wrong) < 20 || len(hint) < 20 {
+				t.Errorf("%s: the summary %q does not name a hint", r.Alert, r.Annotations["summary"])
 			}
 			if r.Annotations["description"] == "" {
 				t.Errorf("%s has no description", r.Alert)

@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/broker"
 )
 
-// local gives the settings of a node that has its data in dir and takes any free
+// local returns the settings of a node that has its data in dir and takes any free
 // ports of localhost.
 func local(dir string) broker.Config {
 	return broker.Config{

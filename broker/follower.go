@@ -18,7 +18,7 @@ type follower struct {
 	// attached says that replicas and groups exist.
 	attached bool
 	// left are the replicas that this broker has lost as far back as its own copy of the
-	// metadata goes: until attached, it may still have their folders.
+	// metadata goes: until attached, it may still have their directories.
 	left map[metadata.Replica]struct{}
 }
 

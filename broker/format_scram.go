@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// scramRecords gives the first users of a cluster. Its errors quote nothing: they would have passwords.
+// scramRecords returns the first users of a cluster. Its errors quote nothing: they would have passwords.
 func (o *FormatOptions) scramRecords() ([]metadata.Record, error) {
 	var records []metadata.Record
 	for i, text := range o.AddSCRAM {

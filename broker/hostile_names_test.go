@@ -52,7 +52,7 @@ func TestLargeAnswersTakeLittleMemory(t *testing.T) {
 	}
 }
 
-// kindsOf gives the types of resources that an API is asked for.
+// kindsOf returns the types of resources that an API is asked for.
 func kindsOf(key int16) []int64 {
 	if key := kmsg.Key(key); key == kmsg.DescribeConfigs || key == kmsg.IncrementalAlterConfigs || key == kmsg.AlterConfigs {
 		return []int64{2, 4, 8, 16, 32}

@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// bomb gives a valid batch of a few KiB or MiB that holds one record of 150 MiB.
+// bomb returns a valid batch of a few KiB or MiB that holds one record of 150 MiB.
 func bomb(codec compress.Codec) []byte {
 	o := record.NewOptions(0)
 	o.Codec = codec
@@ -68,7 +68,7 @@ func TestDecompressionBombsAreRefused(t *testing.T) {
 	}
 }
 
-// TestGiantGroupsAreRefused gives the group coordinator more than it should keep.
+// TestGiantGroupsAreRefused returns the group coordinator more than it should keep.
 func TestGiantGroupsAreRefused(t *testing.T) {
 	n := startNodeOn(t, memfs.New(), "group.initial.rebalance.delay.ms=0", "group.max.size=5")
 	n.createTopic("t", 1, nil)

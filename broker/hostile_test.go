@@ -25,7 +25,7 @@ import (
 
 var givenSeed = flag.Uint64("seed", 0, "the `seed` of what tests leave to chance; 0 takes one from the clock")
 
-// seedOf gives the seed of what a test leaves to chance. It is written at once, and
+// seedOf returns the seed of what a test leaves to chance. It is written at once, and
 // not to the test's log, which is lost when a panic of the node ends the process.
 func seedOf(t *testing.T) uint64 {
 	seed := *givenSeed
@@ -60,7 +60,7 @@ func readFrame(conn net.Conn) ([]byte, error) {
 	return body, err
 }
 
-// heap gives the bytes in use after a collection.
+// heap returns the bytes in use after a collection.
 func heap() int64 {
 	runtime.GC()
 	var m runtime.MemStats

@@ -160,10 +160,10 @@ func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
 	return nil
 }
 
-// HTTPAddr gives the address of moldau.http.listener; nil if there is none.
+// HTTPAddr returns the address of moldau.http.listener; nil if there is none.
 func (n *Node) HTTPAddr() net.Addr { return n.http.addrs[service.Console] }
 
-// URL gives the address of the own port of one of Config.Services; empty if it has none.
+// URL returns the address of the own port of one of Config.Services; empty if it has none.
 func (n *Node) URL(service service.Service) string {
 	if addr := n.http.addrs[service]; addr != nil {
 		return n.http.URL(addr)

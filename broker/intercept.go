@@ -25,7 +25,7 @@ type ClientRequest struct {
 	raw *network.Request
 }
 
-// Decode gives the request's content, or an error if it is malformed. It must
+// Decode returns the request's content, or an error if it is malformed. It must
 // not be changed, and aliases memory that the node uses again after Intercept.
 func (r *ClientRequest) Decode() (kmsg.Request, error) {
 	return protocol.Decode(r.raw.Header, r.raw.Body)
@@ -49,7 +49,7 @@ type interceptor struct {
 	next      network.Handler
 }
 
-// intercepted gives the handler of a kind of listener.
+// intercepted returns the handler of a kind of listener.
 func (n *Node) intercepted(next network.Handler, kind api.Listener) network.Handler {
 	if n.cfg.Intercept == nil || kind != api.Broker {
 		return next

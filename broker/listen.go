@@ -54,7 +54,7 @@ func listenAll(ctx context.Context, address string, lookup func(ctx context.Cont
 	return all, nil
 }
 
-// lookupAddresses gives the addresses of a name.
+// lookupAddresses returns the addresses of a name.
 func lookupAddresses(ctx context.Context, host string) ([]netip.Addr, error) {
 	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 }

@@ -92,7 +92,7 @@ func TestFailedLogDirTakesOnlyItsPartitions(t *testing.T) {
 }
 
 // TestFailureBeforeALogIsSetAsideTakesOnlyItsDirectory lets one of two disks fail at the moment when
-// a start moves a folder out of the way that the cluster does not know.
+// a start moves a directory out of the way that the cluster does not know.
 func TestFailureBeforeALogIsSetAsideTakesOnlyItsDirectory(t *testing.T) {
 	mem := memfs.New()
 	faulty := faultfs.New(mem)

@@ -62,7 +62,7 @@ func openLogDirs(cfg Config, static *config.Static) (_ *logDirs, err error) {
 		d.dirs = append(d.dirs, logDir{path: path, lock: lock})
 	}
 	if !slices.ContainsFunc(d.dirs, func(dir logDir) bool { return slices.Contains(b.LogDirs, dir.path) }) {
-		return nil, fmt.Errorf("none of the log directories %v can be used: see the errors above, or choose other folders with log.dirs", b.LogDirs)
+		return nil, fmt.Errorf("none of the log directories %v can be used: see the errors above, or choose other directories with log.dirs", b.LogDirs)
 	}
 	if err := d.identify(static); err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func lockLogDir(fsys vfs.FS, path string) (io.Closer, error) {
 	lock, err := fsys.Lock(filepath.Join(path, lockFile))
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
-		return nil, fmt.Errorf("log directory %s is in use by another process: stop that process, or choose another folder with log.dirs", path)
+		return nil, fmt.Errorf("log directory %s is in use by another process: stop that process, or choose another directory with log.dirs", path)
 	case err != nil:
 		return nil, unusable(path, err)
 	}
@@ -97,9 +97,9 @@ func (e *unusableError) Unwrap() error { return e.err }
 
 func (e *unusableError) Error() string {
 	if errors.Is(e.err, fs.ErrPermission) {
-		return fmt.Sprintf("log directory %s is not writable: %v; give this user the right to write there, or choose another folder with log.dirs", e.path, e.err)
+		return fmt.Sprintf("log directory %s is not writable: %v; give this user the right to write there, or choose another directory with log.dirs", e.path, e.err)
 	}
-	return fmt.Sprintf("log directory %s cannot be used: %v; choose another folder with log.dirs", e.path, e.err)
+	return fmt.Sprintf("log directory %s cannot be used: %v; choose another directory with log.dirs", e.path, e.err)
 }
 
 // identify reads whose directories these are.
@@ -115,11 +115,11 @@ func (d *logDirs) identify(static *config.Static) error {
 			return fmt.Errorf("log directory %s: %w", dir.path, err)
 		}
 		if meta.NodeID == kafka.NoNode || meta.ClusterID == "" { // Without a version, as ZooKeeper's were, it may be incomplete.
-			return fmt.Errorf("%s does not name a node and a cluster: restore the file (version=1, node.id and cluster.id are what it needs), or choose another folder with log.dirs",
+			return fmt.Errorf("%s does not name a node and a cluster: restore the file (version=1, node.id and cluster.id are what it needs), or choose another directory with log.dirs",
 				filepath.Join(dir.path, checkpoint.MetaPropertiesFile))
 		}
 		if meta.NodeID != static.Broker.NodeID {
-			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d: set node.id=%d, or choose another folder with log.dirs",
+			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d: set node.id=%d, or choose another directory with log.dirs",
 				dir.path, meta.NodeID, static.Broker.NodeID, meta.NodeID)
 		}
 		if d.clusterID != "" && meta.ClusterID != d.clusterID {
@@ -131,13 +131,13 @@ func (d *logDirs) identify(static *config.Static) error {
 }
 
 // otherCluster says which of the two is to be changed: what the environment asks
-// for, or the list of folders.
+// for, or the list of directories.
 func otherCluster(dir *logDir, has, want, environment string) error {
 	if environment != "" {
-		return fmt.Errorf("log directory %s belongs to cluster %s, not to cluster %s: if the folder is right, correct CLUSTER_ID or --cluster-id; else choose another with log.dirs, or empty it if it was formatted by mistake",
+		return fmt.Errorf("log directory %s belongs to cluster %s, not to cluster %s: if the directory is right, correct CLUSTER_ID or --cluster-id; else choose another with log.dirs, or empty it if it was formatted by mistake",
 			dir.path, has, want)
 	}
-	return fmt.Errorf("log directory %s belongs to cluster %s, and the one before it to cluster %s: choose the folders of one cluster with log.dirs",
+	return fmt.Errorf("log directory %s belongs to cluster %s, and the one before it to cluster %s: choose the directories of one cluster with log.dirs",
 		dir.path, has, want)
 }
 
@@ -145,7 +145,7 @@ func (d *logDirs) metadataDir(b *config.Broker) logDir {
 	return d.dirs[slices.IndexFunc(d.dirs, func(dir logDir) bool { return dir.path == b.MetadataDir })]
 }
 
-// format gives every directory that has none its identity.
+// format returns every directory that has none its identity.
 func (d *logDirs) format(b *config.Broker, logger *slog.Logger) error {
 	fresh := d.clusterID == "" || !slices.ContainsFunc(d.dirs, func(dir logDir) bool { return dir.meta.ClusterID != "" })
 	if d.clusterID == "" {
@@ -178,7 +178,7 @@ func (d *logDirs) formatMetadata(b *config.Broker, endpoints []quorum.Endpoint, 
 	return quorum.Format(d.fs, d.metadata.path, o, time.Now())
 }
 
-// syncAncestors makes the folder's own name durable, and those of the folders
+// syncAncestors makes the directory's own name durable, and those of the directories
 // above it: the start may have created them, and without them a power failure
 // would take everything.
 func syncAncestors(fsys vfs.FS, path string) error {
@@ -200,7 +200,7 @@ func (d *logDirs) unlock() {
 	}
 }
 
-// ids gives the directory ids of those paths.
+// ids returns the directory ids of those paths.
 func (d *logDirs) ids(paths []string) []kafka.UUID {
 	var ids []kafka.UUID
 	for _, dir := range d.dirs {
@@ -211,7 +211,7 @@ func (d *logDirs) ids(paths []string) []kafka.UUID {
 	return ids
 }
 
-// previousBrokerEpoch gives the broker epoch that has shut all of those
+// previousBrokerEpoch returns the broker epoch that has shut all of those
 // directories down cleanly; checkpoint.NoBrokerEpoch if there is none.
 func (d *logDirs) previousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	previous := checkpoint.NoBrokerEpoch
@@ -225,9 +225,9 @@ func (d *logDirs) previousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	return previous
 }
 
-// complete tells whether the partitions that had records in a log directory when it was shut down
-// still have their folders. If not, its replicas must not stay eligible to lead (KIP-966). One that
-// was on its way there has its folder in another of all.
+// complete reports whether the partitions that had records in a log directory when it was shut down
+// still have their directories. If not, its replicas must not stay eligible to lead (KIP-966). One that
+// was on its way there has its directory in another of all.
 func (d *logDirs) complete(path string, all []string) bool {
 	points, err := checkpoint.ReadOffsets(d.fs, filepath.Join(path, checkpoint.RecoveryPointFile))
 	for tp, point := range points {

@@ -44,7 +44,7 @@ func (n *testNode) scrape() *scrape {
 	return &scrape{n.t, families}
 }
 
-// find gives the one sample of a metric that has exactly these labels, given as
+// find returns the one sample of a metric that has exactly these labels, given as
 // name and value in turns.
 func (s *scrape) find(name string, labels ...string) *dto.Metric {
 	s.t.Helper()
@@ -99,7 +99,7 @@ func (s *scrape) want(want float64, name string, labels ...string) {
 	}
 }
 
-// values gives the distinct values that a label of a metric has.
+// values returns the distinct values that a label of a metric has.
 func (s *scrape) values(name, label string) []string {
 	seen := map[string]bool{}
 	for _, m := range s.families[name].GetMetric() {

@@ -96,7 +96,7 @@ func TestThrottledMoveIsCancelledOrGoesOnAfterARestart(t *testing.T) {
 	checkDense(t, moved.Topic, n.consume(moved.Topic, 500), 500)
 }
 
-// The checkpoints of the destination name the partition, which has no folder of that name there.
+// The checkpoints of the destination name the partition, which has no directory of that name there.
 func TestShutdownDuringAMoveIsClean(t *testing.T) {
 	n, _ := withThreeDisks(t)
 	n.throttleMoves(0)

@@ -211,7 +211,7 @@ func (n *Node) failure() error {
 	return n.err
 }
 
-// whileAlive gives a context that ends when a part of the node fails: who waits
+// whileAlive returns a context that ends when a part of the node fails: who waits
 // for that part would wait in vain.
 func (n *Node) whileAlive(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -249,10 +249,10 @@ func (n *Node) run(name string, run func(ctx context.Context) error) {
 	})
 }
 
-// ClusterID gives the id of the cluster.
+// ClusterID returns the id of the cluster.
 func (n *Node) ClusterID() string { return n.dirs.clusterID }
 
-// Addr gives the address on which the listener of that name (PLAINTEXT)
+// Addr returns the address on which the listener of that name (PLAINTEXT)
 // accepts connections; nil if there is none.
 func (n *Node) Addr(name string) net.Addr {
 	for _, l := range n.listeners {
@@ -328,9 +328,9 @@ func listenError(key, address string, err error) error {
 	if errors.As(err, &op) {
 		err = op.Err // The rest is the address again.
 	}
-	cure := "choose"
+	hint := "choose"
 	if errors.Is(err, syscall.EADDRINUSE) {
-		cure = "is another broker running? Stop it, or choose"
+		hint = "is another broker running? Stop it, or choose"
 	}
-	return fmt.Errorf("cannot listen on %s: %w; %s another address with %s", address, err, cure, key)
+	return fmt.Errorf("cannot listen on %s: %w; %s another address with %s", address, err, hint, key)
 }

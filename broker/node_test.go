@@ -21,7 +21,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// testNode is a node in a folder of its own, with the clients that drive it.
+// testNode is a node in a directory of its own, with the clients that drive it.
 type testNode struct {
 	*Node
 	t   *testing.T
@@ -60,7 +60,7 @@ func (n *testNode) stop() {
 	}
 }
 
-// restart stops the node cleanly and starts it again on its folder.
+// restart stops the node cleanly and starts it again on its directory.
 func (n *testNode) restart() {
 	n.t.Helper()
 	n.stop()
@@ -366,7 +366,7 @@ func TestFlushMessagesAcknowledgesWhatIsOnDisk(t *testing.T) {
 }
 
 // TestLeaderRecoversAfterACrash starts a second node on a copy of the first one's
-// folder, taken while it runs: nothing says that it was shut down cleanly.
+// directory, taken while it runs: nothing says that it was shut down cleanly.
 func TestLeaderRecoversAfterACrash(t *testing.T) {
 	n := startNode(t)
 	n.createTopic("t", 3, nil)
@@ -445,7 +445,7 @@ func TestUnusableLogDirectoryLeavesTheOthersServing(t *testing.T) {
 	}
 }
 
-// TestLogOfADeletedTopicIsNotTakenForItsSuccessor puts the folder of a deleted
+// TestLogOfADeletedTopicIsNotTakenForItsSuccessor puts the directory of a deleted
 // topic back where its successor of the same name belongs: what is left when the
 // node dies between the deletion in the metadata and on the disk.
 func TestLogOfADeletedTopicIsNotTakenForItsSuccessor(t *testing.T) {
@@ -468,7 +468,7 @@ func TestLogOfADeletedTopicIsNotTakenForItsSuccessor(t *testing.T) {
 	checkDense(t, "t", n.consume("t", 3), 3)
 	strays, err := filepath.Glob(n.dir + "/t-0.*-stray")
 	if err != nil || len(strays) != 0 { // The node's metadata say that it was deleted.
-		t.Fatalf("folders set aside: %v, %v", strays, err)
+		t.Fatalf("directories set aside: %v, %v", strays, err)
 	}
 }
 
@@ -495,7 +495,7 @@ func TestUnreachableAdvertisedListenerIsExplained(t *testing.T) {
 	}()
 	select {
 	case line := <-warnings.seen:
-		if !strings.Contains(line, "cure=\"set advertised.listeners") || !strings.Contains(line, address) {
+		if !strings.Contains(line, "hint=\"set advertised.listeners") || !strings.Contains(line, address) {
 			t.Fatalf("the warning says %s", line)
 		}
 	case <-time.After(10 * time.Second):
@@ -503,11 +503,11 @@ func TestUnreachableAdvertisedListenerIsExplained(t *testing.T) {
 	}
 }
 
-// warningLog hands over the lines that tell of a cure.
+// warningLog hands over the lines that tell of a hint.
 type warningLog struct{ seen chan string }
 
 func (w *warningLog) Write(p []byte) (int, error) {
-	if strings.Contains(string(p), "cure=") {
+	if strings.Contains(string(p), "hint=") {
 		w.seen <- string(p)
 	}
 	return len(p), nil
@@ -543,8 +543,8 @@ func TestForeignFoldersAreRefused(t *testing.T) {
 	other.stop()
 	cfg = n.cfg
 	cfg.Overrides = append(cfg.Overrides, "log.dirs="+n.dir+","+other.dir)
-	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "choose the folders of one cluster") {
-		t.Errorf("folders of two clusters: %v", err)
+	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "choose the directories of one cluster") {
+		t.Errorf("directories of two clusters: %v", err)
 	}
 	file := n.dir + "/meta.properties"
 	for _, damaged := range []string{"", "garbage\n", "broker.id=1\n"} {

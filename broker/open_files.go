@@ -59,7 +59,7 @@ func (n *Node) checkOpenFiles(context.Context, *config.Static) error {
 	share, partitions := n.openFiles.logs(), len(n.logs.Logs())
 	if share < segment.DefaultMaxOpen && partitions > share {
 		n.logger.Warn("The limit of open files is too low for this node's partitions: it closes files and opens them again, which costs time",
-			"limit", int(n.openFiles), "partitions", partitions, "cure", fmt.Sprintf("raise it to %d at least: LimitNOFILE of the systemd unit, --ulimit nofile of the container, ulimit -n of the shell", 4*min(partitions, segment.DefaultMaxOpen)))
+			"limit", int(n.openFiles), "partitions", partitions, "hint", fmt.Sprintf("raise it to %d at least: LimitNOFILE of the systemd unit, --ulimit nofile of the container, ulimit -n of the shell", 4*min(partitions, segment.DefaultMaxOpen)))
 	}
 	return nil
 }

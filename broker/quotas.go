@@ -22,7 +22,7 @@ func (n *Node) followQuotas() {
 	n.metrics.Attach(func(s *metrics.Sources) { s.Quotas = n.quotas })
 }
 
-// localController gives the way of clients' requests to this node's own controller.
+// localController returns the way of clients' requests to this node's own controller.
 func (n *Node) localController() *peer.Local {
 	local := peer.NewLocal(n.quorum)
 	local.Quotas = n.quotas

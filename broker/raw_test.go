@@ -114,7 +114,7 @@ func (c *rawClient) logDirs(topic string) (partitions map[string][]int32, errs m
 	return partitions, errs
 }
 
-// leader gives a partition's leader by the metadata, -1 for none.
+// leader returns a partition's leader by the metadata, -1 for none.
 func (c *rawClient) leader(topic string, partition int32) int32 {
 	c.t.Helper()
 	req := kmsg.NewPtrMetadataRequest()

@@ -90,7 +90,7 @@ func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
 
 var eventsPartition = kafka.TopicPartition{Topic: "events"}
 
-// leaderOf gives the place of the node that leads the topic's first partition.
+// leaderOf returns the place of the node that leads the topic's first partition.
 func (c *testCluster) leaderOf(topic string) (place int) {
 	c.t.Helper()
 	topics, err := kadm.NewClient(c.client()).ListTopics(c.t.Context(), topic)

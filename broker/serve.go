@@ -29,7 +29,7 @@ import (
 
 func (n *Node) nodeID() kafka.NodeID { return n.settings.static.Broker.NodeID }
 
-// port gives the port a listener is advertised with: 0 stands for the one that
+// port returns the port a listener is advertised with: 0 stands for the one that
 // the system has chosen.
 func (n *Node) port(l config.Listener) int {
 	if l.Port != 0 {
@@ -46,7 +46,7 @@ func (n *Node) port(l config.Listener) int {
 	return 0
 }
 
-// handlers gives the handlers of what both kinds of listeners offer. Forward answers what the
+// handlers returns the handlers of what both kinds of listeners offer. Forward answers what the
 // active controller decides on.
 func (n *Node) handlers(forward request.Handler, image func() *metadata.Image) api.Handlers {
 	return api.Handlers{

@@ -88,10 +88,10 @@ func (s *settings) dynamic(image *metadata.Image, broker string) map[string]stri
 	return image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker, Name: broker})
 }
 
-// broker gives the node's effective configuration.
+// broker returns the node's effective configuration.
 func (s *settings) broker() *config.Broker { return s.current.Load().broker }
 
-// topic gives a topic's effective configuration. Topics that set nothing share one.
+// topic returns a topic's effective configuration. Topics that set nothing share one.
 func (s *settings) topic(name string) *config.Topic {
 	now := s.current.Load()
 	own := now.image.TopicConfig(name)
@@ -105,7 +105,7 @@ func (s *settings) topic(name string) *config.Topic {
 	return resolved.(*config.Topic)
 }
 
-// group gives a group's effective configuration.
+// group returns a group's effective configuration.
 func (s *settings) group(id string) *config.Group {
 	now := s.current.Load()
 	own := now.image.GroupConfig(id)
@@ -119,7 +119,7 @@ func (s *settings) group(id string) *config.Group {
 	return resolved.(*config.Group)
 }
 
-// limits gives the network's limits.
+// limits returns the network's limits.
 func (s *settings) limits() network.Limits {
 	b := s.broker()
 	overrides := make(map[netip.Addr]int, len(b.MaxConnectionsPerIPOverrides))

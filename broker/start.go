@@ -124,7 +124,7 @@ func (n *Node) startQuorum(ctx context.Context, static *config.Static) error {
 	return n.checkVoter(ctx)
 }
 
-// beginMetadata gives a controller that has no metadata log the beginning of one.
+// beginMetadata returns a controller that has no metadata log the beginning of one.
 func (n *Node) beginMetadata(static *config.Static) error {
 	b, dir := static.Broker, n.dirs.metadata.path
 	switch formatted, err := quorum.IsFormatted(n.cfg.FS, dir); {

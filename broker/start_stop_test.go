@@ -39,7 +39,7 @@ func TestFailedStartLeavesNothingBehind(t *testing.T) {
 		"broker port in use": {override: "listeners=PLAINTEXT://" + occupied.Addr().String() + ",CONTROLLER://localhost:0", want: "cannot listen on " + occupied.Addr().String() + ": bind: address already in use; is another broker running? Stop it, or choose another address with listeners"},
 		"second port in use": {override: "listeners=PLAINTEXT://localhost:0,CONTROLLER://" + occupied.Addr().String(), want: "another address with listeners"},
 		"http port in use":   {override: "moldau.http.listener=" + occupied.Addr().String(), want: "moldau.http.listener"},
-		"unusable folder":    {override: "node.id=1", fault: faultfs.Fault{Kinds: []faultfs.Kind{faultfs.MkdirAll}, Path: "/a", Err: syscall.EROFS}, want: "log.dirs"},
+		"unusable directory": {override: "node.id=1", fault: faultfs.Fault{Kinds: []faultfs.Kind{faultfs.MkdirAll}, Path: "/a", Err: syscall.EROFS}, want: "log.dirs"},
 		"metadata log":       {override: "node.id=1", fault: faultfs.Fault{Path: "/a/__cluster_metadata-0/*.log", Err: syscall.EIO}, want: "input/output error"},
 		"unknown cluster":    {override: "controller.quorum.voters=7@localhost:1", want: "voters"},
 		"not a number":       {override: "num.partitions=many", want: "num.partitions"},
@@ -149,7 +149,7 @@ func TestShutdownDoesNotWaitForThoseWhoWait(t *testing.T) {
 	wg.Wait()
 }
 
-// TestShutdownWithoutTimeStillStops gives a stop no time at all: it must leave
+// TestShutdownWithoutTimeStillStops returns a stop no time at all: it must leave
 // nothing running, and the records must be there after the next start.
 func TestShutdownWithoutTimeStillStops(t *testing.T) {
 	mem := memfs.New()

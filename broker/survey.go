@@ -19,9 +19,9 @@ import (
 type survey struct {
 	// metadata is the log directory with the metadata log, empty if there is none.
 	metadata string
-	// partitions are the folders of partitions in service, strays those that were set aside.
+	// partitions are the directories of partitions in service, strays those that were set aside.
 	partitions, strays []string
-	// unformatted are the folders in directories without meta.properties.
+	// unformatted are the directories in directories without meta.properties.
 	unformatted []string
 }
 
@@ -78,7 +78,7 @@ func (s *survey) add(d *logDirs, dir logDir, serves bool) error {
 }
 
 // checkStart refuses a start that would begin anew beside what is there: a second metadata
-// log, a new cluster on top of partitions, a new identity for somebody's folder.
+// log, a new cluster on top of partitions, a new identity for somebody's directory.
 // founds says that the node would found a cluster if it had no metadata log.
 func (d *logDirs) checkStart(b *config.Broker, cfg Config, founds bool) error {
 	s, err := d.survey(b)
@@ -91,7 +91,7 @@ func (d *logDirs) checkStart(b *config.Broker, cfg Config, founds bool) error {
 	alone := s.metadata == "" && founds
 	if alone && len(s.partitions) > 0 {
 		return fmt.Errorf("there is no metadata log in %s, but there are partitions (%s, %d in all), which a new cluster would not know: "+
-			"restore the folder %s-0, or set metadata.log.dir to where it is; if it is lost, or the metadata was in ZooKeeper, "+
+			"restore the directory %s-0, or set metadata.log.dir to where it is; if it is lost, or the metadata was in ZooKeeper, "+
 			"take the topics into a new cluster with: %s", b.MetadataDir, s.partitions[0], len(s.partitions), kafka.ClusterMetadataTopic, cfg.adoptCommand())
 	}
 	formatted := slices.IndexFunc(d.dirs, func(dir logDir) bool { return dir.meta.ClusterID != "" })
@@ -102,7 +102,7 @@ func (d *logDirs) checkStart(b *config.Broker, cfg Config, founds bool) error {
 	}
 	if len(s.unformatted) > 0 {
 		dir, folder := filepath.Split(s.unformatted[0])
-		return fmt.Errorf("log directory %s has no %s, but holds the folder %s: restore the file if this is a Kafka data folder, or choose an empty folder with log.dirs",
+		return fmt.Errorf("log directory %s has no %s, but holds the directory %s: restore the file if this is a Kafka data directory, or choose an empty directory with log.dirs",
 			filepath.Clean(dir), checkpoint.MetaPropertiesFile, folder)
 	}
 	return nil
@@ -114,7 +114,7 @@ func (s *survey) checkMoved(b *config.Broker) error {
 	if s.metadata == "" || s.metadata == b.MetadataDir {
 		return nil
 	}
-	return fmt.Errorf("the metadata log is in %s, not in %s: set metadata.log.dir=%s, or put that folder first in log.dirs", s.metadata, b.MetadataDir, s.metadata)
+	return fmt.Errorf("the metadata log is in %s, not in %s: set metadata.log.dir=%s, or put that directory first in log.dirs", s.metadata, b.MetadataDir, s.metadata)
 }
 
 // adoptCommand is what takes the node's topics into a new cluster, with the arguments of this

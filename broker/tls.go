@@ -49,5 +49,5 @@ func (n *Node) handshakeDone(c *network.Conn, err error) {
 	n.audit.Login(audit.OriginOfLogin(c, "SSL", c.Principal(), ""), err)
 }
 
-// dialer gives the way to other nodes' listeners of that name.
+// dialer returns the way to other nodes' listeners of that name.
 func (n *Node) dialer(listener string) certs.Dial { return n.keyring.Dialer(listener, n.cfg.Dial) }

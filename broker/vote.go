@@ -55,7 +55,7 @@ func (n *Node) keepVote(ctx context.Context, static *config.Static) error {
 	return nil
 }
 
-// wantedVote gives the change of the voters that this controller wants, nil if none; settled
+// wantedVote returns the change of the voters that this controller wants, nil if none; settled
 // says that it is a voter as it should be.
 func (n *Node) wantedVote(static *config.Static) (req kmsg.Request, settled bool) {
 	b, directory, endpoints := static.Broker, n.dirs.metadata.meta.DirectoryID, n.controllerEndpoints(static)
@@ -114,13 +114,13 @@ func (n *Node) followWithoutVote(ctx context.Context, b *config.Broker) error {
 		return err
 	}
 	p := resp.Topics[0].Partitions[0]
-	leader, cure := quorum.Voter{ID: kafka.NodeID(p.LeaderID)}, fmt.Sprint("moldau quorum add ", b.NodeID)
+	leader, hint := quorum.Voter{ID: kafka.NodeID(p.LeaderID)}, fmt.Sprint("moldau quorum add ", b.NodeID)
 	for _, v := range p.CurrentVoters {
 		if v.ReplicaID == p.LeaderID {
 			leader.DirectoryID = v.ReplicaDirectoryID
 		}
 		if v.ReplicaID == int32(b.NodeID) {
-			cure = fmt.Sprintf("a voter has this node.id with another disk; if that was replaced: moldau quorum remove %d, then %s", b.NodeID, cure)
+			hint = fmt.Sprintf("a voter has this node.id with another disk; if that was replaced: moldau quorum remove %d, then %s", b.NodeID, hint)
 		}
 	}
 	for _, node := range resp.Nodes {
@@ -130,12 +130,12 @@ func (n *Node) followWithoutVote(ctx context.Context, b *config.Broker) error {
 			}
 		}
 	}
-	n.logger.Info("Following the metadata quorum without a vote", "leader", p.LeaderID, "cure", cure)
+	n.logger.Info("Following the metadata quorum without a vote", "leader", p.LeaderID, "hint", hint)
 	n.quorum.Follow(ctx, leader)
 	return nil
 }
 
-// describeQuorum gives the leader's answer, which has a partition.
+// describeQuorum returns the leader's answer, which has a partition.
 func (n *Node) describeQuorum(ctx context.Context, b *config.Broker) (*kmsg.DescribeQuorumResponse, error) {
 	resp, err := n.askLeader(ctx, b, describeQuorumRequest())
 	if err != nil {

@@ -43,7 +43,7 @@ func (n *Node) brokerHungUp(p peer.Process) bool {
 	return n.watcher.HungUp(p) && !n.inbound.SendsHeartbeats(p)
 }
 
-// others gives the processes that this node watches, and where they listen.
+// others returns the processes that this node watches, and where they listen.
 func (n *Node) others(image *metadata.Image) map[peer.Process]string {
 	others := map[peer.Process]string{}
 	if n.quorum != nil {

@@ -28,7 +28,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// hasServices tells whether the node has any of registry, REST proxy and console.
+// hasServices reports whether the node has any of registry, REST proxy and console.
 func (n *Node) hasServices() bool {
 	s := n.cfg.Services
 	return n.settings.static.Broker.IsBroker && (s.Registry != nil || s.REST != nil || s.Console != nil)
@@ -45,7 +45,7 @@ func (n *Node) service(name service.Service) http.Handler {
 	})
 }
 
-// inspector gives the registry, for the topics that check schema ids.
+// inspector returns the registry, for the topics that check schema ids.
 func (n *Node) inspector() (service.Inspector, error) {
 	if n.cfg.Services.Registry == nil {
 		return nil, errors.New("this program embeds the broker without a schema registry; switch the topic's schema validation off")
@@ -148,7 +148,7 @@ func listenerForUsers(b *config.Broker) (config.Listener, error) {
 	return slices.MaxFunc(b.AdvertisedListeners, func(x, y config.Listener) int { return cmp.Compare(rank(x), rank(y)) }), nil
 }
 
-// wantsCertificate tells whether a listener lets only clients with a certificate in. One with SASL
+// wantsCertificate reports whether a listener lets only clients with a certificate in. One with SASL
 // does so only by a key of its own (KIP-684).
 func wantsCertificate(b *config.Broker, l config.Listener) bool {
 	return l.SecurityProtocol.TLS() && strings.EqualFold(b.SSL.Of(l.Name, l.SecurityProtocol)["ssl.client.auth"], "required")

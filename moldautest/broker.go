@@ -177,7 +177,7 @@ func (b *Broker) take(stop func(node *broker.Node, wires *wires)) {
 	<-watched
 }
 
-// runs tells whether the broker has been started and not ended.
+// runs reports whether the broker has been started and not ended.
 func (b *Broker) runs() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

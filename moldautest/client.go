@@ -40,7 +40,7 @@ func (c *clients) DialContext(ctx context.Context, network, address string) (net
 	return (&net.Dialer{}).DialContext(ctx, network, address)
 }
 
-// Client gives a franz-go client, which is closed at the end of the
+// Client returns a franz-go client, which is closed at the end of the
 // test. The options go after those that connect it, and that let it ask for
 // metadata again at once after an error, where franz-go by default waits for seconds.
 func (c *clients) Client(opts ...kgo.Opt) *kgo.Client {
@@ -76,7 +76,7 @@ func (c *clients) prepare(f func(ctx context.Context, cl *kgo.Client) error, opt
 	}
 }
 
-// newClient gives a client of our own, which faults do not hit.
+// newClient returns a client of our own, which faults do not hit.
 func (c *clients) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(c.addresses...), kgo.Dialer(c.DialContext), kgo.ClientID(ownClientID),

@@ -118,7 +118,7 @@ func (c *Cluster) configure(o options) {
 	c.brokers[0].checkConfig()
 }
 
-// inBubble tells whether this is a bubble of testing/synctest: it begins in the
+// inBubble reports whether this is a bubble of testing/synctest: it begins in the
 // year 2000, which no other clock shows any more.
 func inBubble() bool { return time.Now().Year() < 2010 }
 
@@ -138,7 +138,7 @@ func (c *Cluster) end() {
 	})
 }
 
-// Broker gives the broker with that node.id, from 1 on.
+// Broker returns the broker with that node.id, from 1 on.
 func (c *Cluster) Broker(id int) *Broker {
 	c.t.Helper()
 	if id < 1 || id > len(c.brokers) {
@@ -147,10 +147,10 @@ func (c *Cluster) Broker(id int) *Broker {
 	return c.brokers[id-1]
 }
 
-// Brokers gives all brokers, those that are down too.
+// Brokers returns all brokers, those that are down too.
 func (c *Cluster) Brokers() []*Broker { return slices.Clone(c.brokers) }
 
-// Leader gives the broker that leads a partition. After its end it waits for the next one.
+// Leader returns the broker that leads a partition. After its end it waits for the next one.
 func (c *Cluster) Leader(topic string, partition int) *Broker {
 	c.t.Helper()
 	return c.await(fmt.Sprintf("leader of %s-%d", topic, partition), func(ctx context.Context, cl *kgo.Client) (int32, error) {
@@ -174,7 +174,7 @@ func (c *Cluster) Leader(topic string, partition int) *Broker {
 	})
 }
 
-// Controller gives the active controller. After its end it waits for the next one.
+// Controller returns the active controller. After its end it waits for the next one.
 func (c *Cluster) Controller() *Broker {
 	c.t.Helper()
 	return c.await("active controller", func(ctx context.Context, cl *kgo.Client) (int32, error) {

@@ -38,7 +38,7 @@ func newDisk(t testing.TB, tempDir bool) *disk {
 	return &disk{dir: "/kafka", mem: mem, faulty: faultfs.New(mem)}
 }
 
-// files gives the next run of the broker its file system.
+// files returns the next run of the broker its file system.
 func (d *disk) files() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -74,7 +74,7 @@ func (d *disk) plugIn() {
 	}
 }
 
-// broken tells whether the broker may have come to its end by a failed sync.
+// broken reports whether the broker may have come to its end by a failed sync.
 func (d *disk) broken() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -10,7 +10,7 @@
 //
 // Every test has a broker of its own, so tests may run in parallel. It keeps its
 // data in memory and listens on a free port of loopback, which any client of Kafka
-// can use. With WithTempDir the data is in a folder of the test; with
+// can use. With WithTempDir the data is in a directory of the test; with
 // WithVirtualNetwork there is no socket either, and broker and clients can live in
 // a bubble of testing/synctest, where days pass in milliseconds: sessions time
 // out, retention deletes, committed offsets expire.

@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// errorResponse gives the response that refuses a request, as Kafka's own does; nil where the
+// errorResponse returns the response that refuses a request, as Kafka's own does; nil where the
 // client expects none, or it has no place for the error. self is what metadata tells of the
 // broker, without which a client would ask nobody again.
 func errorResponse(req kmsg.Request, err *kerr.Error, self kmsg.MetadataResponseBroker) kmsg.Response {

@@ -101,7 +101,7 @@ func (f *faults) clear() {
 	f.all = nil
 }
 
-// hit gives the fault that hits a request; nil for none.
+// hit returns the fault that hits a request; nil for none.
 func (f *faults) hit(r *broker.ClientRequest) *Injected {
 	if r.ClientID == ownClientID {
 		return nil
@@ -131,7 +131,7 @@ func (i *Injected) matches(r *broker.ClientRequest) bool {
 	return err == nil && i.fault.Match(req)
 }
 
-// due counts a matching request and tells whether it is hit.
+// due counts a matching request and reports whether it is hit.
 func (i *Injected) due() bool {
 	i.faults.mu.Lock()
 	defer i.faults.mu.Unlock()

@@ -186,7 +186,7 @@ func rawRequest(t *testing.T, b *moldautest.Broker, req kmsg.Request) kmsg.Respo
 	return resp
 }
 
-// one gives every list one element, and every name a value.
+// one returns every list one element, and every name a value.
 func one(v reflect.Value) {
 	for i := range v.NumField() {
 		f := v.Field(i)

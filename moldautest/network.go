@@ -27,7 +27,7 @@ type place struct {
 	host       *simnet.Host
 	kafka      string // The address for clients.
 	controller string
-	// release gives the port back; nil on the virtual network.
+	// release returns the port back; nil on the virtual network.
 	release func()
 }
 

@@ -61,7 +61,7 @@ func (c *clients) WantRecords(topic string, values ...string) {
 	}
 }
 
-// Records gives all committed records of the topic, by partition and offset, as soon as there are
+// Records returns all committed records of the topic, by partition and offset, as soon as there are
 // count of them; when they are not there after ten seconds the test ends. Faults do not hit it.
 func (c *clients) Records(topic string, count int) []*kgo.Record {
 	c.t.Helper()
@@ -125,7 +125,7 @@ type reading struct {
 	heldBack bool
 }
 
-// stableEnds gives the last stable offsets. A commit is answered before its markers are written,
+// stableEnds returns the last stable offsets. A commit is answered before its markers are written,
 // so it waits for the transactions that are ending.
 func (r *reading) stableEnds(ctx context.Context) (map[int32]int64, error) {
 	written, err := r.offsets(ctx, latest, readUncommitted)
@@ -197,7 +197,7 @@ func (r *reading) poll(ctx context.Context) error {
 	return fetches.Err()
 }
 
-// offsets gives the offset of every partition at a timestamp as ListOffsets takes it.
+// offsets returns the offset of every partition at a timestamp as ListOffsets takes it.
 func (r *reading) offsets(ctx context.Context, timestamp int64, isolation int8) (map[int32]int64, error) {
 	metadata := kmsg.NewPtrMetadataRequest()
 	asked := kmsg.NewMetadataRequestTopic()

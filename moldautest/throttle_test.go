@@ -70,7 +70,7 @@ func TestReplicationIsThrottled(t *testing.T) {
 	}
 }
 
-// reassign gives how long it takes until these are the replicas, a minute at most.
+// reassign returns how long it takes until these are the replicas, a minute at most.
 func reassign(t *testing.T, admin *kadm.Client, replicas ...int32) time.Duration {
 	t.Helper()
 	began := time.Now()

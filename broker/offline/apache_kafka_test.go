@@ -64,7 +64,7 @@ func compareDump(t *testing.T, path string, lines []string) int {
 	return len(want)
 }
 
-// normal gives a line of kafka-dump-log with its JSON in one form.
+// normal returns a line of kafka-dump-log with its JSON in one form.
 func normal(t *testing.T, line string) string {
 	line, payload, found := strings.Cut(line, " payload: ")
 	if !found {
@@ -99,7 +99,7 @@ func canonical(t *testing.T, text string) string {
 	return string(b)
 }
 
-// isDefault tells whether a tagged field has its default, which dump-log leaves out.
+// isDefault reports whether a tagged field has its default, which dump-log leaves out.
 func isDefault(name string, field any) bool {
 	switch name {
 	case "leaderRecoveryState":
@@ -133,7 +133,7 @@ func withoutNull(v any) any {
 	return v
 }
 
-// dumpLogLine gives an entry as kafka-dump-log prints it.
+// dumpLogLine returns an entry as kafka-dump-log prints it.
 func dumpLogLine(t *testing.T, e Entry) string {
 	optional := func(n int64) string {
 		if n < 0 {
@@ -228,7 +228,7 @@ func screaming(name string) string {
 	return strings.ToUpper(b.String())
 }
 
-// TestVerifyLikesWhatApacheKafkaLeaves copies the folder, since a checkout may lose files that begin
+// TestVerifyLikesWhatApacheKafkaLeaves copies the directory, since a checkout may lose files that begin
 // with a dot, and adds the marker of a clean shutdown.
 func TestVerifyLikesWhatApacheKafkaLeaves(t *testing.T) {
 	exists, err := vfs.Exists(vfs.Default, filepath.Join(kafkaDir, ".kafka_cleanshutdown"))

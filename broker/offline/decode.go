@@ -82,7 +82,7 @@ func decodeCoordinator(types map[int16]recordType, key, value []byte) (*Decoded,
 
 var errShort = errors.New("it ends in the middle of a field")
 
-// decode gives the fields as a JSON object.
+// decode returns the fields as a JSON object.
 func (m *message) decode(version int16, b []byte) (json.RawMessage, error) {
 	d := schemaDecoder{Reader: kbin.Reader{Src: b}, version: version, flexible: m.flexible.has(version)}
 	d.object(m.fields)
@@ -247,7 +247,7 @@ func (d *schemaDecoder) number(n int64) {
 
 func (d *schemaDecoder) quote(s string) { d.out.Write(quoted(s)) }
 
-// quoted gives a text as JSON.
+// quoted returns a text as JSON.
 func quoted(s string) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)

@@ -1,10 +1,10 @@
 // Package offline reads the files of a node that is stopped: it dumps single
-// files, lists and verifies whole data folders, prints the cluster's metadata, and
+// files, lists and verifies whole data directories, prints the cluster's metadata, and
 // repairs damaged logs.
 //
 // Dump decodes one file into entries. List tells what log directories hold.
 // Verify reads every byte of them and reports what is wrong as Findings, each with
-// the file, the position, the cause and the cure. FindRepairs says what can be done for
+// the file, the position, the cause and the hint. FindRepairs says what can be done for
 // logs that are damaged, and Repair.Apply does it. LoadMetadata builds the metadata
 // from the newest snapshot and the log after it. The files may be Moldau's or
 // Apache Kafka's: the formats are the same (docs/formats).
@@ -13,7 +13,7 @@
 //
 //   - Nothing is written, created or locked but by Repair.Apply, which keeps a copy of
 //     all that it changes.
-//   - Memory is bounded by the largest batch, not by the folder: see
+//   - Memory is bounded by the largest batch, not by the directory: see
 //     maxBatchBytes.
 //   - Bytes that make no sense give a Finding, never a panic, and never an
 //     allocation of a size that they claim.

@@ -23,7 +23,7 @@ type DumpOptions struct {
 	// Records shows the records of batches too.
 	Records bool
 	// Topic decides how records are decoded, such as __consumer_offsets; empty
-	// takes it from the folder's name. A topic that is none of the cluster's own
+	// takes it from the directory's name. A topic that is none of the cluster's own
 	// shows records as they are.
 	Topic string
 	// Secrets shows credentials in the cluster's metadata, which are left out otherwise.
@@ -63,7 +63,7 @@ func dump(ctx context.Context, fsys vfs.FS, path string, o DumpOptions, emit fun
 		return err
 	}
 	if info.IsDir() {
-		return fmt.Errorf("%s is a folder: name its files", path)
+		return fmt.Errorf("%s is a directory: name its files", path)
 	}
 	if o.Topic == "" {
 		abs, err := filepath.Abs(path)

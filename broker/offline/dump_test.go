@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// dump gives the entries of a file after the first, which tells of the file itself.
+// dump returns the entries of a file after the first, which tells of the file itself.
 func (w *world) dump(path string, o DumpOptions) []Entry {
 	w.t.Helper()
 	var entries []Entry
@@ -270,7 +270,7 @@ func offsetsBatch() []byte {
 	return b.Build()
 }
 
-// FuzzVerify changes the bytes of one file of a folder: a verification ends without error of
+// FuzzVerify changes the bytes of one file of a directory: a verification ends without error of
 // its own, and what it finds is complete.
 func FuzzVerify(f *testing.F) {
 	f.Add(uint8(0), uint16(100), []byte{1})
@@ -295,7 +295,7 @@ func FuzzVerify(f *testing.F) {
 		})
 		findings, _ := w.verify()
 		for _, finding := range findings {
-			if reflect.ValueOf(*finding).IsZero() || finding.Cure == "" {
+			if reflect.ValueOf(*finding).IsZero() || finding.Hint == "" {
 				t.Errorf("%+v", finding)
 			}
 		}

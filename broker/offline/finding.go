@@ -18,7 +18,7 @@ const (
 	Info Severity = "info"
 )
 
-// Finding is one thing that is wrong, or worth knowing, in a data folder.
+// Finding is one thing that is wrong, or worth knowing, in a data directory.
 type Finding struct {
 	Type     string   `json:"type"` // "finding".
 	Severity Severity `json:"severity"`
@@ -26,19 +26,19 @@ type Finding struct {
 	Code string `json:"code"`
 	// Partition is topic-partition, empty for the files of a log directory.
 	Partition string `json:"partition,omitempty"`
-	// File is the path of the file or folder.
+	// File is the path of the file or directory.
 	File string `json:"file"`
 	// Position is where in the file, in bytes; nil if it is about all of it.
 	Position *int64 `json:"position,omitempty"`
 	// Offset is that of a record or batch; nil if it is about none.
 	Offset *int64 `json:"offset,omitempty"`
-	// Problem says what is wrong, Cause how that comes about, Cure what to do.
+	// Problem says what is wrong, Cause how that comes about, Hint what to do.
 	Problem string `json:"problem"`
 	Cause   string `json:"cause"`
-	Cure    string `json:"cure"`
+	Hint    string `json:"hint"`
 }
 
-// String gives the finding in one line, without cause and cure.
+// String returns the finding in one line, without cause and hint.
 func (f *Finding) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s: %s", f.Severity, f.Code, f.File)
@@ -95,7 +95,7 @@ func badChecksum(file string, b *batch) *Finding {
 func found(code *Code, file, format string, args ...any) *Finding {
 	return &Finding{
 		Type: "finding", Severity: code.Severity, Code: code.Name, File: file,
-		Problem: fmt.Sprintf(format, args...), Cause: code.Cause, Cure: code.Cure,
+		Problem: fmt.Sprintf(format, args...), Cause: code.Cause, Hint: code.Hint,
 	}
 }
 

@@ -29,11 +29,11 @@ type logDir struct {
 	// clean says that the node was shut down cleanly.
 	clean   bool
 	folders []*folder
-	// single says that the directory was not named, but only a folder in it.
+	// single says that the directory was not named, but only a directory in it.
 	single bool
 	// metaReported says that something is wrong with meta.properties.
 	metaReported bool
-	// unknown are folders that are not a partition's.
+	// unknown are directories that are not a partition's.
 	unknown []string
 	// offsets are the checkpoints, by file name.
 	offsets map[string][]checkpoint.PartitionOffset
@@ -50,7 +50,7 @@ func (d *logDir) offset(file string, tp kafka.TopicPartition) (kafka.Offset, boo
 	return offset, ok
 }
 
-// folder is the folder of one partition.
+// directory is the directory of one partition.
 type folder struct {
 	dir   *logDir
 	path  string
@@ -69,7 +69,7 @@ type folder struct {
 	size                                   int64 // Of all files, in bytes.
 }
 
-// segmentFiles is what a folder has of one segment.
+// segmentFiles is what a directory has of one segment.
 type segmentFiles struct {
 	base kafka.Offset
 	size int64 // Of the .log, in bytes.
@@ -156,7 +156,7 @@ func (d *logDir) noteFile(fsys vfs.FS, name string, report func(*Finding)) {
 	}
 }
 
-// scanFolder reads the names in a partition's folder.
+// scanFolder reads the names in a partition's directory.
 func scanFolder(fsys vfs.FS, path string) (*folder, error) {
 	entries, err := fsys.ReadDir(path)
 	if err != nil {

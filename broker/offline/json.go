@@ -25,7 +25,7 @@ func recordName(r metadata.Record) string {
 	return name
 }
 
-// metadataJSON gives the fields of a metadata record with Kafka's names.
+// metadataJSON returns the fields of a metadata record with Kafka's names.
 func metadataJSON(r metadata.Record, secrets bool) json.RawMessage {
 	if !secrets {
 		r = redacted(r)
@@ -33,7 +33,7 @@ func metadataJSON(r metadata.Record, secrets bool) json.RawMessage {
 	return toJSON(r)
 }
 
-// redacted gives a copy of a record without its credentials.
+// redacted returns a copy of a record without its credentials.
 func redacted(r metadata.Record) metadata.Record {
 	hidden := Redacted
 	switch r := r.(type) {
@@ -51,7 +51,7 @@ func redacted(r metadata.Record) metadata.Record {
 	return r
 }
 
-// isSecret tells whether a config holds, or may hold, a password: of keys that
+// isSecret reports whether a config holds, or may hold, a password: of keys that
 // this software does not know nobody can tell.
 func isSecret(t metadata.ResourceType, name string) bool {
 	if t != metadata.ResourceBroker {
@@ -149,7 +149,7 @@ func isUnsetExtension(f reflect.StructField, v reflect.Value) bool {
 	return f.Name == "FormerISR" && v.IsNil()
 }
 
-// kafkaName gives the name of a field that Kafka calls otherwise than we do.
+// kafkaName returns the name of a field that Kafka calls otherwise than we do.
 func kafkaName(of, name string) (string, bool) {
 	switch name {
 	case "ELR":
@@ -186,7 +186,7 @@ func fieldName(of, name string) string {
 	return string(runes)
 }
 
-// fieldsNode gives a struct as a folder whose leaves are its fields.
+// fieldsNode returns a struct as a directory whose leaves are its fields.
 func fieldsNode(name string, v any) *Node {
 	n := dirNode(name)
 	s := reflect.ValueOf(v).Elem()

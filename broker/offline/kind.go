@@ -56,7 +56,7 @@ func ParseKind(s string) (Kind, error) {
 var transitSuffixes = []string{segment.DeletedSuffix, segment.CleanedSuffix, segment.SwapSuffix, ".tmp", ".part"}
 
 // KindOf tells the format of a file from its name; false for a name that is
-// none of a data folder's.
+// none of a data directory's.
 func KindOf(path string) (Kind, bool) {
 	name := filepath.Base(path)
 	for _, suffix := range transitSuffixes {

@@ -15,15 +15,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Partition is one folder of a log directory.
+// Partition is one directory of a log directory.
 type Partition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// State is ok, deleted, stray or future. A folder that the cluster's metadata
+	// State is ok, deleted, stray or future. A directory that the cluster's metadata
 	// does not know is stray too.
 	State   string `json:"state"`
 	TopicID string `json:"topicId,omitempty"`
-	// Dir is the log directory, Folder the folder's name in it.
+	// Dir is the log directory, Folder the directory's name in it.
 	Dir      string `json:"dir"`
 	Folder   string `json:"folder"`
 	Segments int    `json:"segments"`
@@ -126,7 +126,7 @@ func (v *verifier) describe(f *folder, report func(*Finding)) (Partition, error)
 	return p, err
 }
 
-// logEnd gives the offset after the last batch of the last segment, or noOffset.
+// logEnd returns the offset after the last batch of the last segment, or noOffset.
 func (v *verifier) logEnd(f *folder, s *segmentFiles, report func(*Finding)) (kafka.Offset, error) {
 	path := f.file(s.base, segment.LogSuffix)
 	win, err := openWindow(v.fs, path)
@@ -158,7 +158,7 @@ func (v *verifier) logEnd(f *folder, s *segmentFiles, report func(*Finding)) (ka
 	return w.next, nil
 }
 
-// lastIndexed gives the position of the last whole batch that the index knows, if a batch
+// lastIndexed returns the position of the last whole batch that the index knows, if a batch
 // is there; else the beginning. A torn batch is indexed too, and does not tell where the
 // one before it ends.
 func (v *verifier) lastIndexed(f *folder, s *segmentFiles, log *window) int64 {

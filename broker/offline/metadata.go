@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// metadataReader reads the metadata log of a folder.
+// metadataReader reads the metadata log of a directory.
 type metadataReader struct {
 	fs     vfs.FS
 	folder *folder
@@ -33,7 +33,7 @@ type loaded struct {
 var errBroken = errors.New("the metadata cannot be read on")
 
 // load builds the image from the newest snapshot that is whole, and the log after it.
-// It gives nil if that is not possible; then a finding was reported.
+// It returns nil if that is not possible; then a finding was reported.
 func (m *metadataReader) load(ctx context.Context) (*loaded, error) {
 	snapshots := slices.Clone(m.folder.metadataSnapshots)
 	slices.Reverse(snapshots)
@@ -249,5 +249,5 @@ func findMetadata(fsys vfs.FS, dirs []string) (*folder, error) {
 		f.tp = kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
 		return f, nil
 	}
-	return nil, fmt.Errorf("no folder %s in %v: a node that is only a broker has one too, in metadata.log.dir or the first of log.dirs", metadataFolderName, dirs)
+	return nil, fmt.Errorf("no directory %s in %v: a node that is only a broker has one too, in metadata.log.dir or the first of log.dirs", metadataFolderName, dirs)
 }

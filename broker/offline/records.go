@@ -64,7 +64,7 @@ func (d *dumper) checked(b *batch) {
 	}
 }
 
-// headerOf gives the header of a batch of any version.
+// headerOf returns the header of a batch of any version.
 func headerOf(b *batch) *Batch {
 	e := &Batch{
 		Type: "batch", BaseOffset: int64(b.Offset), LastOffset: int64(b.Offset), Count: 1, Position: b.position, Size: int64(b.Size),

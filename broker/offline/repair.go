@@ -55,7 +55,7 @@ func (r *Repair) checkMetadata() error {
 	return nil
 }
 
-// Diverges tells whether the repair would leave this replica without records that others may have.
+// Diverges reports whether the repair would leave this replica without records that others may have.
 // Nobody would notice: it has all offsets, is in sync, and consumers miss them whenever it leads.
 func (r *Repair) Diverges() bool {
 	return len(r.Replicas) > 1 && slices.ContainsFunc(r.Segments, func(s *SegmentRepair) bool { return len(s.Lost) > 0 })
@@ -112,7 +112,7 @@ func (s *SegmentRepair) lose(first, end kafka.Offset) {
 
 func (s *SegmentRepair) changes() bool { return s.Mended > 0 || len(s.Lost) > 0 || s.Cut > 0 }
 
-// FindRepairs reads the logs of a stopped node, or single folders of partitions, and gives
+// FindRepairs reads the logs of a stopped node, or single directories of partitions, and gives
 // what can be done for those that are damaged. It changes nothing. What a start of the
 // node cuts off or builds anew by itself is no damage.
 func FindRepairs(ctx context.Context, dirs []string) ([]*Repair, error) {
@@ -158,7 +158,7 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 	return all, findReplicas(ctx, fsys, dirs, all)
 }
 
-// findReplicas fills in Replicas if the metadata is in one of dirs, or beside a damaged folder, and
+// findReplicas fills in Replicas if the metadata is in one of dirs, or beside a damaged directory, and
 // can be read.
 func findReplicas(ctx context.Context, fsys vfs.FS, dirs []string, all []*Repair) error {
 	if len(all) == 0 {
@@ -231,7 +231,7 @@ func (f *folder) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, error) {
 	return r, nil
 }
 
-// indexed gives the last offset that the time index of a segment knows.
+// indexed returns the last offset that the time index of a segment knows.
 func (f *folder) indexed(fsys vfs.FS, base kafka.Offset) kafka.Offset {
 	data, err := vfs.ReadFile(fsys, f.file(base, segment.TimeIndexSuffix))
 	n := len(data) / segment.TimeIndexEntrySize
@@ -322,7 +322,7 @@ func (s *segmentRepairer) unframed(w *window, position int64) error {
 	return nil
 }
 
-// batch takes a batch that is framed, and tells whether it is whole or could be mended.
+// batch takes a batch that is framed, and reports whether it is whole or could be mended.
 func (s *segmentRepairer) batch(b *batch) bool {
 	if b.Magic != record.Magic || b.data == nil {
 		if !b.valid() {

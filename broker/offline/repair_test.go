@@ -178,7 +178,7 @@ func TestRepairOfMetadata(t *testing.T) {
 	}
 }
 
-// The node names the folder of a damaged partition for the repair: it can be given even when
+// The node names the directory of a damaged partition for the repair: it can be given even when
 // all of its segments are lost.
 func TestRepairTakesAFolderWithoutSegments(t *testing.T) {
 	w := newWorld(t)

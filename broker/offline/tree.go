@@ -28,16 +28,16 @@ type Metadata struct {
 	Root *Node
 }
 
-// Node is a folder with children, or a leaf with a value.
+// Node is a directory with children, or a leaf with a value.
 type Node struct {
 	Name string
-	// Value is a leaf's; nil for a folder.
+	// Value is a leaf's; nil for a directory.
 	Value json.RawMessage
 	// Children are in order: numbers by value, names by letter.
 	Children []*Node
 }
 
-// MarshalJSON gives folders as objects.
+// MarshalJSON gives directories as objects.
 func (n *Node) MarshalJSON() ([]byte, error) {
 	if n.Value != nil {
 		return n.Value, nil
@@ -58,7 +58,7 @@ func (n *Node) MarshalJSON() ([]byte, error) {
 	return append(b, '}'), nil
 }
 
-// Get gives the node at a path such as /topics/events/partitions/0; the root for an
+// Get returns the node at a path such as /topics/events/partitions/0; the root for an
 // empty one. The error tells how far the path leads.
 func (n *Node) Get(path string) (*Node, error) {
 	at := ""

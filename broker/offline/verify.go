@@ -66,7 +66,7 @@ type verifier struct {
 	err     error // The first of emit.
 }
 
-// Verify reads all log directories of a stopped node, or single folders of
+// Verify reads all log directories of a stopped node, or single directories of
 // partitions, and hands what is wrong to emit, which is never called twice at a time. Findings of a partition come
 // together, partitions in any order. It ends with the first error of emit or the
 // context; other errors say that a directory cannot be read.
@@ -122,7 +122,7 @@ func (v *verifier) failed() error {
 	return v.err
 }
 
-// scan reads the names in one directory, which may be a partition's own folder.
+// scan reads the names in one directory, which may be a partition's own directory.
 func (v *verifier) scan(dir string) (*logDir, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
@@ -145,7 +145,7 @@ func (v *verifier) scan(dir string) (*logDir, error) {
 		return nil, err
 	}
 	if len(d.folders) == 0 && !d.formatted {
-		return nil, fmt.Errorf("%s is no log directory: it holds neither meta.properties nor folders of partitions", dir)
+		return nil, fmt.Errorf("%s is no log directory: it holds neither meta.properties nor directories of partitions", dir)
 	}
 	locked, err := v.isLocked(filepath.Join(dir, lockFile))
 	if err != nil {

@@ -9,13 +9,13 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// checkFolders compares the folders with each other, with the checkpoints and with
+// checkFolders compares the directories with each other, with the checkpoints and with
 // the cluster's metadata.
 func (v *verifier) checkFolders() {
 	seen := map[kafka.TopicPartition]*folder{}
 	for _, d := range v.dirs {
 		for _, path := range d.unknown {
-			v.report(found(codeFolderName, path, "the folder is not called as a partition's"))
+			v.report(found(codeFolderName, path, "the directory is not called as a partition's"))
 		}
 		inDir := map[kafka.TopicPartition]bool{}
 		for _, f := range d.folders {
@@ -32,7 +32,7 @@ func (v *verifier) checkFolders() {
 		for _, name := range checkpointFiles {
 			for _, e := range d.offsets[name] {
 				if !inDir[e.Partition] {
-					v.report(found(codeCheckpointStay, filepath.Join(d.path, name), "%v has offset %d, but no folder", e.Partition, e.Offset))
+					v.report(found(codeCheckpointStay, filepath.Join(d.path, name), "%v has offset %d, but no directory", e.Partition, e.Offset))
 				}
 			}
 		}
@@ -45,11 +45,11 @@ func (v *verifier) reportOf(f *folder, finding *Finding) {
 	v.report(finding)
 }
 
-// checkFolder compares one folder with the cluster's metadata.
+// checkFolder compares one directory with the cluster's metadata.
 func (v *verifier) checkFolder(f *folder) {
 	switch {
 	case f.state == storage.FolderStray:
-		v.reportOf(f, found(codeStray, f.path, "the folder was set aside as stray, with %d bytes", f.size))
+		v.reportOf(f, found(codeStray, f.path, "the directory was set aside as stray, with %d bytes", f.size))
 		return
 	case f.state != storage.FolderOK || f.isMetadata() || v.image == nil:
 		return
@@ -62,7 +62,7 @@ func (v *verifier) checkFolder(f *folder) {
 	p := topic.Partition(f.tp.Partition)
 	switch {
 	case !f.topicID.IsZero() && topic.ID != f.topicID:
-		v.reportOf(f, found(codeTopicID, f.path, "the folder belongs to topic id %v, but the cluster's topic %s has %v", f.topicID, topic.Name, topic.ID))
+		v.reportOf(f, found(codeTopicID, f.path, "the directory belongs to topic id %v, but the cluster's topic %s has %v", f.topicID, topic.Name, topic.ID))
 	case p == nil:
 		v.reportOf(f, found(codeStray, f.path, "topic %s has %d partitions", topic.Name, topic.NumPartitions()))
 	case v.node != kafka.NoNode && !p.HasReplica(v.node):

@@ -57,7 +57,7 @@ func (s *segmentCheck) close() {
 	}
 }
 
-// peek gives the bytes of the next entry; false at the end. What was preallocated and not used
+// peek returns the bytes of the next entry; false at the end. What was preallocated and not used
 // is no entry.
 func (x *indexCursor) peek(s *segmentCheck) ([]byte, bool) {
 	if x.broken || x.at+int64(x.width) > x.window.size {
@@ -99,12 +99,12 @@ func (x *indexCursor) fail(s *segmentCheck, f *Finding) bool {
 // reportIndex takes a finding about an index; the next start repairs one that may be torn.
 func (s *segmentCheck) reportIndex(f *Finding) {
 	if s.unsure && f.Severity == Error {
-		f.as(Warning).Cure = cureStart
+		f.as(Warning).Hint = hintStart
 	}
 	s.report(f)
 }
 
-// offsetEntry gives the next entry of an .index.
+// offsetEntry returns the next entry of an .index.
 func (x *indexCursor) offsetEntry(s *segmentCheck) (segment.OffsetIndexEntry, bool) {
 	b, ok := x.peek(s)
 	if !ok {

@@ -64,7 +64,7 @@ func newPartitionCheck(v *verifier, f *folder, report func(*Finding)) *partition
 	return c
 }
 
-// retentionOf tells whether a topic is compacted.
+// retentionOf reports whether a topic is compacted.
 func (v *verifier) retentionOf(topic string) retention {
 	switch topic {
 	case kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic:
@@ -90,7 +90,7 @@ func (c *partitionCheck) run(ctx context.Context) error {
 		c.report(found(codeOrphan, path, "there is no .log file of the same name"))
 	}
 	if len(c.segments) == 0 && !c.isMetadata() {
-		c.report(found(codeEmptyFolder, c.path, "the folder has no .log file"))
+		c.report(found(codeEmptyFolder, c.path, "the directory has no .log file"))
 		return nil
 	}
 	c.readEpochs()
@@ -104,7 +104,7 @@ func (c *partitionCheck) run(ctx context.Context) error {
 	return nil
 }
 
-// unsure tells whether the files of the i-th segment may be behind or torn, since the
+// unsure reports whether the files of the i-th segment may be behind or torn, since the
 // node did not stop cleanly, or within a swap: the next start looks at them.
 func (c *partitionCheck) unsure(i int) bool {
 	return c.unfinished || !c.dir.clean && (i+1 == len(c.segments) || c.segments[i+1].base >= c.recoveryPoint)
@@ -227,7 +227,7 @@ func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, unsu
 		f = found(codeEpochWrong, file, "the batch at offset %d has leader epoch %d, but the file says %d from offset %d on", v2.BaseOffset(), epoch, known, start)
 	}
 	if unsure {
-		f.as(Warning).Cure = cureStart
+		f.as(Warning).Hint = hintStart
 	}
 	c.report(f.offset(int64(v2.BaseOffset())))
 }
@@ -239,7 +239,7 @@ func (c *partitionCheck) checkEnd() {
 		if c.epochsRead && kafka.Offset(e.StartOffset) > end && !c.lost {
 			f := found(codeEpochWrong, filepath.Join(c.path, leaderepoch.File), "epoch %d begins at offset %d, but the log ends at %d", e.Epoch, e.StartOffset, end)
 			if !c.dir.clean {
-				f.as(Warning).Cure = cureStart
+				f.as(Warning).Hint = hintStart
 			}
 			c.report(f)
 		}
@@ -250,7 +250,7 @@ func (c *partitionCheck) checkEnd() {
 }
 
 // checkCheckpoints looks for offsets in the directory's checkpoints beyond the log's end.
-// They are of the folder in service, not of one set aside.
+// They are of the directory in service, not of one set aside.
 func (f *folder) checkCheckpoints(end kafka.Offset, report func(*Finding)) {
 	if f.state != storage.FolderOK {
 		return
@@ -410,5 +410,5 @@ func (s *segmentCheck) finish(end int64) {
 	s.checkTxnIndex()
 }
 
-// missing tells whether an error says that there is no such file.
+// missing reports whether an error says that there is no such file.
 func missing(err error) bool { return errors.Is(err, fs.ErrNotExist) }

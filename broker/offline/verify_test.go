@@ -28,11 +28,11 @@ func TestVerifyFindsNothingInWhatANodeLeaves(t *testing.T) {
 		t.Errorf("too little was read: %+v", s)
 	}
 	if findings, _ := w.verify(testFolder); len(findings) > 0 {
-		t.Errorf("the folder alone: %v", findings)
+		t.Errorf("the directory alone: %v", findings)
 	}
 }
 
-// nthBatch gives the position of the n-th batch in a .log file.
+// nthBatch returns the position of the n-th batch in a .log file.
 func nthBatch(b []byte, n int) int {
 	position := 0
 	for range n {
@@ -59,7 +59,7 @@ func rebuilt(b []byte, position int, change func(batch record.Batch)) []byte {
 	return b
 }
 
-// damages change one thing in a folder, and tell what must be found: codes with the
+// damages change one thing in a directory, and tell what must be found: codes with the
 // severity, the file and, unless it is 0, the position.
 var damages = []struct {
 	name string
@@ -211,12 +211,12 @@ var damages = []struct {
 	{"leader epochs that are missing", func(w *world) {
 		w.must(w.fs.Remove(testFolder + "/" + leaderepoch.File))
 	}, []string{"error leader-epoch-mismatch"}},
-	{"a folder without files", func(w *world) {
+	{"a directory without files", func(w *world) {
 		w.must(w.fs.RemoveAll(testFolder))
 		w.must(w.fs.MkdirAll(testFolder, 0o755))
 		w.must(checkpoint.WritePartitionMetadata(w.fs, testFolder, checkpoint.PartitionMetadata{TopicID: testTopicID}))
 	}, []string{"error no-segments"}},
-	{"a folder that is missing", func(w *world) {
+	{"a directory that is missing", func(w *world) {
 		w.must(w.fs.RemoveAll(testFolder))
 	}, []string{"error partition-missing"}},
 	{"a topic id", func(w *world) {
@@ -276,7 +276,7 @@ func (w *world) file2(n int, suffix string) string {
 	return w.file(n, suffix)
 }
 
-// removed gives the base offset of the segment whose .log is gone.
+// removed returns the base offset of the segment whose .log is gone.
 func (w *world) removed() int64 {
 	f, err := scanFolder(w.fs, testFolder)
 	w.must(err)
@@ -301,7 +301,7 @@ func (w *world) copyFolder(from, to string) {
 	}
 }
 
-// told gives the severity and code of each finding, without what is only worth knowing.
+// told returns the severity and code of each finding, without what is only worth knowing.
 func told(findings []*Finding) (codes []string) {
 	for _, f := range findings {
 		if f.Severity != Info {
@@ -322,7 +322,7 @@ func TestVerifyFindsWhatIsDamaged(t *testing.T) {
 				if f.Severity == Info {
 					continue
 				}
-				if f.Problem == "" || f.Cause == "" || f.Cure == "" || f.File == "" {
+				if f.Problem == "" || f.Cause == "" || f.Hint == "" || f.File == "" {
 					t.Errorf("an incomplete finding: %+v", f)
 				}
 			}

@@ -49,7 +49,7 @@ func openWindow(fsys vfs.FS, path string) (*window, error) {
 
 func (w *window) close() { _ = w.file.Close() } // Only read.
 
-// at gives the n bytes from position on, or fewer where the file ends; they are
+// at returns the n bytes from position on, or fewer where the file ends; they are
 // valid until the next call.
 func (w *window) at(position int64, n int) ([]byte, error) {
 	n = int(max(0, min(int64(n), w.size-position)))
@@ -75,7 +75,7 @@ func (w *window) at(position int64, n int) ([]byte, error) {
 	return w.buf[:n], nil
 }
 
-// zeros tells whether only zero bytes follow position.
+// zeros reports whether only zero bytes follow position.
 func (w *window) zeros(position int64) (bool, error) {
 	for position < w.size {
 		b, err := w.at(position, windowBytes)
@@ -110,7 +110,7 @@ func (b *batch) valid() bool { return b.stored == b.computed }
 // end is the position after the batch.
 func (b *batch) end() int64 { return b.position + int64(b.Size) }
 
-// v2 gives the header as a batch of magic 2.
+// v2 returns the header as a batch of magic 2.
 func (b *batch) v2() record.Batch { return record.Batch(b.header) }
 
 // walker walks the batches of a .log file or a snapshot, and goes on behind bytes that are none.
@@ -271,7 +271,7 @@ func (w *walker) search(ctx context.Context) (position int64, ok bool, err error
 	return 0, false, nil
 }
 
-// plausible gives the size of the batch that may begin with b; 0 if none does.
+// plausible returns the size of the batch that may begin with b; 0 if none does.
 func (w *walker) plausible(b []byte, rest int64) int {
 	const magicAt = 16
 	if b[magicAt] != record.Magic {

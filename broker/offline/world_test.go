@@ -34,7 +34,7 @@ var (
 	testDirectory = kafka.UUID{0: 9, 15: 9}
 )
 
-// world is a data folder in memory that a node has left after a clean stop:
+// world is a data directory in memory that a node has left after a clean stop:
 // topic events with several segments, idempotent and transactional producers,
 // committed and aborted transactions, and the cluster's metadata.
 type world struct {
@@ -85,7 +85,7 @@ func (w *world) writeMetadata() {
 
 func pointer(s string) *string { return &s }
 
-// metadataBatches gives a batch for each record.
+// metadataBatches returns a batch for each record.
 func metadataBatches(base kafka.Offset, records ...metadata.Record) []byte {
 	var all []byte
 	for _, r := range records {
@@ -163,7 +163,7 @@ func (w *world) read(path string) []byte {
 	return data
 }
 
-// segments gives the base offsets of the segments of events.
+// segments returns the base offsets of the segments of events.
 func (w *world) segments() []kafka.Offset {
 	w.t.Helper()
 	f, err := scanFolder(w.fs, testFolder)
@@ -189,7 +189,7 @@ func (w *world) edit(path string, change func(b []byte) []byte) {
 	w.write(path, change(w.read(path)))
 }
 
-// verify gives the findings, without those that are only worth knowing.
+// verify returns the findings, without those that are only worth knowing.
 func (w *world) verify(dirs ...string) (findings []*Finding, s *Summary) {
 	w.t.Helper()
 	if len(dirs) == 0 {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestProgramServesBoth starts the program twice on one folder.
+// TestProgramServesBoth starts the program twice on one directory.
 func TestProgramServesBoth(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {

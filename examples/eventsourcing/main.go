@@ -31,7 +31,7 @@ type shelf struct{ bottles int }
 
 func (s *shelf) apply(e event) { s.bottles += e.Put - e.Taken }
 
-// replay gives the state at the end that the log has now.
+// replay returns the state at the end that the log has now.
 func replay(ctx context.Context, cl *kgo.Client) (*shelf, error) {
 	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topic)
 	if err != nil {

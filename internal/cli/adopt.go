@@ -81,7 +81,7 @@ func (a *adoption) show(found *broker.Adoption) error {
 	}
 	for _, t := range found.Topics {
 		if missing := cmdline.Partitions(t.Missing); len(missing) > 0 {
-			a.env.Notef("%s has no folder for %s, which will be empty: %v", t.Name, human.Count(len(missing), "partition"), &missing)
+			a.env.Notef("%s has no directory for %s, which will be empty: %v", t.Name, human.Count(len(missing), "partition"), &missing)
 		}
 	}
 	if len(found.LeftOut) > 0 {

@@ -3,7 +3,7 @@
 // (admin, ...) over package cmdline.
 //
 // A command is a noun or a verb, built by a function that gets the Env; root.go
-// lists them all. Errors are printed once, here, with a cause and a cure; the
+// lists them all. Errors are printed once, here, with a cause and a hint; the
 // exit code is 0 for success, 1 for a failure, 2 for wrong usage and 130 for an
 // interrupted command.
 //

@@ -33,7 +33,7 @@ func newLocal(env *cmdline.Env) *cobra.Command {
 		Long: `Run a cluster on this machine, to try things out: three nodes, each a process of its own,
 which replicate to each other. Kill one of them and see what happens; Enter starts it again.
 
-Each node has its folder with its server.properties, data and log below --dir. The same
+Each node has its directory with its server.properties, data and log below --dir. The same
 command goes on with them the next time. A node whose data was removed joins the others anew.`,
 		Example: `  moldau cluster local
   moldau cluster local --nodes 5 --dir /tmp/five --port 19092`,
@@ -47,7 +47,7 @@ command goes on with them the next time. A node whose data was removed joins the
 		},
 	}
 	cmd.Flags().IntVar(&l.count, "nodes", 3, "how many `nodes`")
-	cmd.Flags().StringVar(&l.dir, "dir", "moldau-cluster", "`folder` of the nodes")
+	cmd.Flags().StringVar(&l.dir, "dir", "moldau-cluster", "`directory` of the nodes")
 	cmd.Flags().Uint16Var(&l.port, "port", usualPort, "`port` for clients of the first node; without it, others if this one is taken")
 	cmd.Flags().StringArrayVar(&l.overrides, "override", nil, "set `key=value` of new nodes as in server.properties (repeatable)")
 	_ = cmd.MarkFlagDirname("dir") // It was added above.
@@ -90,7 +90,7 @@ type localNode struct {
 func (n *localNode) file() string { return filepath.Join(n.dir, "server.properties") }
 func (n *localNode) log() string  { return filepath.Join(n.dir, "log") }
 
-// down tells whether the process has ended, or was never started.
+// down reports whether the process has ended, or was never started.
 func (n *localNode) down() bool {
 	if n.cmd == nil {
 		return true
@@ -167,7 +167,7 @@ func (l *local) find() error {
 	}
 	if len(l.nodes) > 0 && (l.counted && l.count != len(l.nodes) || l.placed || len(l.overrides) > 0) {
 		return cmdline.WithHint(cmdline.Usagef("%s has a cluster of %s already, which has its own settings", l.dir, human.Count(len(l.nodes), "node")),
-			"leave out the flags to go on with it, or name another folder with --dir")
+			"leave out the flags to go on with it, or name another directory with --dir")
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (l *local) create(ctx context.Context) error {
 // clientFile has what clients need to know.
 func (l *local) clientFile() string { return filepath.Join(l.dir, "client.properties") }
 
-// free tells whether nobody listens on a port of this machine.
+// free reports whether nobody listens on a port of this machine.
 func free(port int) bool {
 	listener, err := new(net.ListenConfig).Listen(context.Background(), "tcp", fmt.Sprint("localhost:", port))
 	return err == nil && listener.Close() == nil

@@ -26,7 +26,7 @@ func (l *logging) addFlags(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions([]string{"trace", "debug", "info", "warn", "error", "fatal"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// open gives the logger that writes to w, and its level, which may be changed.
+// open returns the logger that writes to w, and its level, which may be changed.
 func (l *logging) open(w io.Writer, getenv func(string) string) (*slog.Logger, *slog.LevelVar, error) {
 	level := new(slog.LevelVar)
 	name, origin := l.level, "--log-level"

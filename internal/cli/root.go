@@ -86,7 +86,7 @@ func markErrors(cmd *cobra.Command) {
 	}
 }
 
-// NewRoot gives the whole command line: to run it, or to write manual pages and
+// NewRoot returns the whole command line: to run it, or to write manual pages and
 // completions from it.
 func NewRoot(env *cmdline.Env) *cobra.Command {
 	root := &cobra.Command{

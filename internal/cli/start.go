@@ -89,7 +89,7 @@ func checkOverrides(overrides []string) error {
 }
 
 // neighbour are the settings of a node whose port is not the usual one: the other ports
-// keep their distance to it, and the data has a folder of its own.
+// keep their distance to it, and the data has a directory of its own.
 func neighbour(port uint16) []string {
 	settings := []string{fmt.Sprintf("listeners=PLAINTEXT://localhost:%d", port)}
 	if http := int(port) - usualPort + usualHTTP; port != usualPort && http > 0 {

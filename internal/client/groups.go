@@ -125,7 +125,7 @@ type description struct {
 	failed []error
 }
 
-// answered gives the group to fill in, without members; after an error, one that nobody looks at.
+// answered returns the group to fill in, without members; after an error, one that nobody looks at.
 func (d *description) answered(name string, coordinator int32, err error) *Group {
 	if g := d.groups[name]; g != nil && err == nil {
 		g.Coordinator, g.Members = coordinator, []Member{}
@@ -307,7 +307,7 @@ func tasksOf(told []kmsg.TaskIDs) Assignment {
 	return a.sorted()
 }
 
-// inputOf gives the partitions that tasks read: a task has the one of its number, of each source
+// inputOf returns the partitions that tasks read: a task has the one of its number, of each source
 // that has so many.
 func (d *description) inputOf(ctx context.Context, topology *kmsg.StreamsGroupDescribeResponseGroupTopology, tasks Assignment) Assignment {
 	a := Assignment{}

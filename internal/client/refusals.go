@@ -48,7 +48,7 @@ func (r *Refusals) Overhear(dial Dial) kgo.Opt {
 	})
 }
 
-// Sentence gives the last that came with a record's error for its partition; empty if none did.
+// Sentence returns the last that came with a record's error for its partition; empty if none did.
 func (r *Refusals) Sentence(record *kgo.Record, topicID [16]byte, err error) string {
 	code, ok := errors.AsType[*kerr.Error](err)
 	if !ok {

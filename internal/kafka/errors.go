@@ -21,5 +21,5 @@ func Errorf(code *kerr.Error, format string, args ...any) error {
 
 func (e *Error) Error() string { return e.Code.Message + ": " + e.Message }
 
-// Unwrap gives the code.
+// Unwrap returns the code.
 func (e *Error) Unwrap() error { return e.Code }

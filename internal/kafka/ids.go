@@ -54,7 +54,7 @@ type TopicPartition struct {
 	Partition int32
 }
 
-// String gives the name of the partition's folder: topic-partition.
+// String returns the name of the partition's directory: topic-partition.
 func (tp TopicPartition) String() string {
 	return tp.Topic + "-" + strconv.Itoa(int(tp.Partition))
 }
@@ -102,7 +102,7 @@ func NewUUID() UUID {
 	}
 }
 
-// IsZero tells whether the UUID is the "none" value.
+// IsZero reports whether the UUID is the "none" value.
 func (u UUID) IsZero() bool { return u == UUID{} }
 
 // String gives Kafka's text form: 22 characters of unpadded URL-safe base64.

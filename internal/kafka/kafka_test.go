@@ -18,7 +18,7 @@ func TestHashCodeIsJavas(t *testing.T) {
 }
 
 func TestCoordinatorPartitionIsKafkas(t *testing.T) {
-	for id, want := range map[string]int32{ // Found in the folders of an Apache Kafka with 4 partitions.
+	for id, want := range map[string]int32{ // Found in the directories of an Apache Kafka with 4 partitions.
 		"classic": 2, "join-instance-6": 3, "join-instance-8": 1, "listed": 3, "protocols": 1,
 		"polygenelubricants": 0, // Has the only hash without an absolute value.
 	} {

@@ -19,11 +19,11 @@ const (
 // SchemasTopic is where schema registries keep their state. To clients it is a topic like any other.
 const SchemasTopic = "_schemas"
 
-// maxTopicNameLength bounds topic names, so that a partition's folder with its
+// maxTopicNameLength bounds topic names, so that a partition's directory with its
 // longest suffix still is a legal file name.
 const maxTopicNameLength = 249
 
-// IsInternalTopic tells whether clients see the topic marked as internal.
+// IsInternalTopic reports whether clients see the topic marked as internal.
 func IsInternalTopic(topic string) bool {
 	return topic == ConsumerOffsetsTopic || topic == TransactionStateTopic || topic == ShareGroupStateTopic
 }

@@ -142,7 +142,7 @@ func avroPartKey(kind string) string {
 	return "items"
 }
 
-// mention gives the type of a name, which may be defined later.
+// mention returns the type of a name, which may be defined later.
 func (p *avroParser) mention(name, space string) *avroType {
 	if isAvroPrimitive(name) {
 		return &avroType{kind: name}

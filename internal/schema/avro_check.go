@@ -40,7 +40,7 @@ func (c *comparison) avro(reader, writer *avroType, path string) (found []Differ
 	return found
 }
 
-// missing gives those of wanted that are not among had.
+// missing returns those of wanted that are not among had.
 func (b *budget) missing(had, wanted []string) []string {
 	for _, s := range slices.Concat(had, wanted) {
 		b.spend(1 + len(s)/64)

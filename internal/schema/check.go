@@ -23,8 +23,8 @@ type Difference struct {
 	Kind string
 	// Path names the field: Order.total, or #/properties/total.
 	Path string
-	// Cause and Cure are halves of a sentence. They speak of "the reader" and "the writer".
-	Cause, Cure string
+	// Cause and Hint are halves of a sentence. They speak of "the reader" and "the writer".
+	Cause, Hint string
 }
 
 const (
@@ -35,7 +35,7 @@ const (
 	maxWalk = 4 * maxDepth
 )
 
-// Check gives the first 20 reasons why data written with writer may not be readable with reader:
+// Check returns the first 20 reasons why data written with writer may not be readable with reader:
 // none if they are compatible. Schemas whose comparison outruns its budget are not.
 //
 // A schema is always compatible with itself and with its normalized form, however complex it is.
@@ -84,7 +84,7 @@ type budget struct{ steps, depth int }
 
 func (b *budget) spent() bool { return b.steps > maxSteps }
 
-// spend tells whether there were that many steps left.
+// spend reports whether there were that many steps left.
 func (b *budget) spend(steps int) bool {
 	b.steps += steps
 	return !b.spent()
@@ -136,8 +136,8 @@ func (c *comparison) once(reader, writer any, compare func() []Difference) []Dif
 	return v.found
 }
 
-func differ(kind, path, cure, cause string, args ...any) []Difference {
-	return []Difference{{Kind: kind, Path: path, Cure: cure, Cause: fmt.Sprintf(cause, args...)}}
+func differ(kind, path, hint, cause string, args ...any) []Difference {
+	return []Difference{{Kind: kind, Path: path, Hint: hint, Cause: fmt.Sprintf(cause, args...)}}
 }
 
 // gather adds what is not yet found, up to maxDifferences.

@@ -163,7 +163,7 @@ func (l *jsonLinker) walk(n *node, base *url.URL) error {
 	return nil
 }
 
-// refOf gives a schema's reference. A dynamic one leads where it would if nothing extended the schema.
+// refOf returns a schema's reference. A dynamic one leads where it would if nothing extended the schema.
 func refOf(n *node) *node { return cmp.Or(n.get("$ref"), n.get("$dynamicRef"), n.get("$recursiveRef")) }
 
 func (l *jsonLinker) link(n *node) error {
@@ -204,7 +204,7 @@ func follow(n *node, pointer string) *node {
 	return n
 }
 
-// tuple gives the schemas of an array's first items, and that of all others (nil: any).
+// tuple returns the schemas of an array's first items, and that of all others (nil: any).
 func tuple(s *node) (first []*node, others *node) {
 	if items := s.get("items"); items.is(array) {
 		return items.items, s.get("additionalItems")

@@ -35,7 +35,7 @@ var typeKeywords = [][]string{
 func (f facet) isProduct() bool { return f.what == "" || f.what == "allOf" }
 func (f facet) isSum() bool     { return f.what == "types" || f.what == "anyOf" || f.what == "oneOf" }
 
-// parts gives the facets of which all (a product) or one (a sum) must hold.
+// parts returns the facets of which all (a product) or one (a sum) must hold.
 func (c jsonComparison) parts(f facet) (parts []facet) {
 	defer func() { c.spend(len(parts)) }()
 	s := f.of

@@ -8,7 +8,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 
-// expand gives one of the forms, with each @ in it replaced by something of inner.
+// expand returns one of the forms, with each @ in it replaced by something of inner.
 func expand(r *rand.Rand, inner func() string, forms ...string) string {
 	form := forms[r.IntN(len(forms))]
 	for strings.Contains(form, "@") {

@@ -43,7 +43,7 @@ const (
 //go:embed well_known.txt
 var wellKnown string
 
-// Descriptor gives the file of a Protobuf schema, linked with its imports; nil for the others.
+// Descriptor returns the file of a Protobuf schema, linked with its imports; nil for the others.
 func (s *Schema) Descriptor() protoreflect.FileDescriptor {
 	if m, ok := s.model.(*protoSchema); ok {
 		return m.linked
@@ -51,7 +51,7 @@ func (s *Schema) Descriptor() protoreflect.FileDescriptor {
 	return nil
 }
 
-// Message gives the message of a Protobuf schema that a record's indexes name (ReadIndexes).
+// Message returns the message of a Protobuf schema that a record's indexes name (ReadIndexes).
 func (s *Schema) Message(indexes []int) (protoreflect.MessageDescriptor, error) {
 	if s.Type() != Protobuf || len(indexes) == 0 {
 		return nil, errors.New("a message is named by a Protobuf schema and at least one index")
@@ -139,7 +139,7 @@ func parseProtobuf(source Source) (_ *protoSchema, err error) {
 	return newLinker().compile(protoFileName, source.Text)
 }
 
-// decompile gives the text of a FileDescriptorProto.
+// decompile returns the text of a FileDescriptorProto.
 func (l *protoLinker) decompile(descriptor []byte) (string, error) {
 	file, again := new(descriptorpb.FileDescriptorProto), new(descriptorpb.FileDescriptorProto)
 	reading := proto.UnmarshalOptions{RecursionLimit: maxProtoDepth, DiscardUnknown: true}
@@ -350,7 +350,7 @@ func (l *protoLinker) load(name string) (file linker.File, err error) {
 	return file, err
 }
 
-// inner gives the messages that are directly in m.
+// inner returns the messages that are directly in m.
 func inner(m protoreflect.Message) (messages []protoreflect.Message) {
 	for f, v := range m.Range {
 		switch {
@@ -376,7 +376,7 @@ func visit[T proto.Message](m proto.Message, f func(T)) {
 	}
 }
 
-// serialize gives the FileDescriptorProto in Base64, with nothing that the text does not say.
+// serialize returns the FileDescriptorProto in Base64, with nothing that the text does not say.
 func (s *protoSchema) serialize() string {
 	file := proto.Clone(s.linked.FileDescriptorProto())
 	visit(file, func(m proto.Message) {

@@ -117,9 +117,9 @@ func wireKind(f protoreflect.FieldDescriptor) protoreflect.Kind {
 }
 
 func (c *comparison) field(r, w protoreflect.FieldDescriptor) []Difference {
-	const cure = "leave it as it was, and add a field with a new number"
+	const hint = "leave it as it was, and add a field with a new number"
 	changed := func(kind string) []Difference {
-		return differ(kind, localName(r), cure, "(number %d) is %s for the reader and %s for the writer", r.Number(), typeName(r), typeName(w))
+		return differ(kind, localName(r), hint, "(number %d) is %s for the reader and %s for the writer", r.Number(), typeName(r), typeName(w))
 	}
 	switch {
 	case r.IsMap() != w.IsMap() || (r.Message() == nil) != (w.Message() == nil):
@@ -131,7 +131,7 @@ func (c *comparison) field(r, w protoreflect.FieldDescriptor) []Difference {
 	case r.Message() != nil:
 		return c.message(r.Message(), w.Message())
 	case r.Cardinality() != w.Cardinality() && wireKind(r) != protoreflect.BytesKind:
-		return differ("FIELD_NUMERIC_LABEL_CHANGED", localName(r), cure, "is %s for the reader and %s for the writer", r.Cardinality(), w.Cardinality())
+		return differ("FIELD_NUMERIC_LABEL_CHANGED", localName(r), hint, "is %s for the reader and %s for the writer", r.Cardinality(), w.Cardinality())
 	}
 	return nil
 }

@@ -136,7 +136,7 @@ func described(keyword, name string, options proto.Message) *element {
 	return e
 }
 
-// describedMessage gives the fields in the order of their declaration, then the extensions, whose names get brackets.
+// describedMessage returns the fields in the order of their declaration, then the extensions, whose names get brackets.
 func describedMessage(m protoreflect.Message, left, right string) *node {
 	var fields []protoreflect.FieldDescriptor
 	for f := range m.Range {

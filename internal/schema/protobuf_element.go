@@ -58,7 +58,7 @@ func (e *element) add(child *element) *element {
 	return child
 }
 
-// of gives the children of one keyword, in a slice of their own.
+// of returns the children of one keyword, in a slice of their own.
 func (e *element) of(keyword string) []*element {
 	return slices.DeleteFunc(slices.Clone(e.children), func(c *element) bool { return c.keyword != keyword })
 }
@@ -119,7 +119,7 @@ func word(n *ast.KeywordNode) string {
 	return n.Val
 }
 
-// declaration gives the element that n begins, or nil.
+// declaration returns the element that n begins, or nil.
 func declaration(n ast.Node) *element {
 	tag := func(n *ast.UintLiteralNode) int64 { return int64(cmp.Or(n, new(ast.UintLiteralNode)).Val) }
 	switch n := n.(type) {

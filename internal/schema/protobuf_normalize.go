@@ -15,7 +15,7 @@ type protoNormalizer struct {
 	visible map[protoreflect.FullName]protoreflect.Descriptor
 }
 
-// normalize gives a copy of e, which stands in scope, that is the same whether a person wrote it or a
+// normalize returns a copy of e, which stands in scope, that is the same whether a person wrote it or a
 // serializer made it of a descriptor. It is nil for a map's entry.
 func (s protoNormalizer) normalize(e *element, scope string) *element {
 	n := &element{keyword: e.keyword, label: e.label, name: e.name, number: e.number, types: e.types, spans: e.spans}
@@ -90,7 +90,7 @@ func (s protoNormalizer) find(fullName string) protoreflect.Descriptor {
 	return s.linked.FindDescriptorByName(protoreflect.FullName(fullName))
 }
 
-// resolve gives the full name of what is called name in scope.
+// resolve returns the full name of what is called name in scope.
 func (s protoNormalizer) resolve(scope, name string) string {
 	for outer := protoreflect.FullName(scope); outer != ""; outer = outer.Parent() {
 		if d := s.visible[outer+"."+protoreflect.FullName(name)]; d != nil {
@@ -139,7 +139,7 @@ func (s protoNormalizer) normalOptions(options []option, scope string) (normal [
 	return normal
 }
 
-// normalValue gives a copy with sorted keys, decimal numbers, and no lists of one or none.
+// normalValue returns a copy with sorted keys, decimal numbers, and no lists of one or none.
 func normalValue(n *node) *node {
 	normal := &node{kind: n.kind, text: n.text}
 	switch n.kind {

@@ -55,7 +55,7 @@ type Schema struct {
 type model interface {
 	print(style) string
 	name() string
-	// hasField tells whether the outermost record has the field.
+	// hasField reports whether the outermost record has the field.
 	hasField(name string) bool
 	// places lists what can carry tags.
 	places() []place
@@ -104,16 +104,16 @@ func Parse(source Source) (*Schema, error) {
 	return &Schema{source: source, text: m.print(plain), model: m}, nil
 }
 
-// Type gives the language.
+// Type returns the language.
 func (s *Schema) Type() Type { return s.source.Type }
 
-// Text gives the schema as a registry stores and returns it, without comments and with spaces of its own.
+// Text returns the schema as a registry stores and returns it, without comments and with spaces of its own.
 func (s *Schema) Text() string { return s.text }
 
 // Normalized is Text with all that has no order sorted, and with full names in Protobuf.
 func (s *Schema) Normalized() string { return s.model.print(normalized) }
 
-// Resolved gives an Avro schema with the types of its imports written out; Text for the others.
+// Resolved returns an Avro schema with the types of its imports written out; Text for the others.
 func (s *Schema) Resolved() string { return s.model.print(resolved) }
 
 // Format prints as the API's parameter format asks: "resolved" (Avro), "serialized" or
@@ -122,9 +122,9 @@ func (s *Schema) Format(format string) string {
 	return s.model.print(map[string]style{"resolved": resolved, "serialized": serialized, "ignore_extensions": withoutExtensions}[format])
 }
 
-// Name gives the record name of the subject name strategies: the full name of the Avro type or of
+// Name returns the record name of the subject name strategies: the full name of the Avro type or of
 // the first Protobuf message, the title of a JSON Schema. It may be empty.
 func (s *Schema) Name() string { return s.model.name() }
 
-// HasField tells whether the outermost record, message or object has a field of that name.
+// HasField reports whether the outermost record, message or object has a field of that name.
 func (s *Schema) HasField(name string) bool { return s.model.hasField(name) }

@@ -49,7 +49,7 @@ func (s *Schema) Tags() (all []Tags) {
 	return all
 }
 
-// Retag gives a schema that has the tags of inherit where it has such entities, and those of add,
+// Retag returns a schema that has the tags of inherit where it has such entities, and those of add,
 // but not those of remove. It is an error if it lacks an entity of the last two.
 func (s *Schema) Retag(inherit, add, remove []Tags) (*Schema, error) {
 	own, err := Parse(s.source)

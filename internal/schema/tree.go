@@ -69,7 +69,7 @@ func (n *node) all() []*node {
 	return n.items
 }
 
-// string gives the content of a string, and "" for all else.
+// string returns the content of a string, and "" for all else.
 func (n *node) string() string {
 	if !n.is(text) {
 		return ""
@@ -77,7 +77,7 @@ func (n *node) string() string {
 	return n.text
 }
 
-// strings gives the strings of an array, or the one that n is.
+// strings returns the strings of an array, or the one that n is.
 func (n *node) strings() []string {
 	if n.is(text) {
 		return []string{n.text}
@@ -105,7 +105,7 @@ func (n *node) get(key string) *node {
 	return nil
 }
 
-// set gives an object a member, in the place of an earlier one of that key.
+// set returns an object a member, in the place of an earlier one of that key.
 func (n *node) set(key string, member *node) {
 	member.key, member.parent = key, n
 	if i := n.find(key); i >= 0 {

@@ -117,7 +117,7 @@ func ReadJSON(r *http.Request, v any) error {
 	return JSONError(jackson.Unmarshal(body, v))
 }
 
-// JSONError gives an error of decoding a request as ReadJSON does.
+// JSONError returns an error of decoding a request as ReadJSON does.
 func JSONError(err error) error {
 	if shape, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return Errorf(http.StatusUnprocessableEntity, "In the request, %q cannot be this %s", shape.Field, shape.Value)

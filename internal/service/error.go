@@ -46,7 +46,7 @@ func (e *Error) Status() int {
 	return e.Code
 }
 
-// AsError gives an error as clients are told it. Those of Kafka get the codes of Confluent's REST proxy.
+// AsError returns an error as clients are told it. Those of Kafka get the codes of Confluent's REST proxy.
 func AsError(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e

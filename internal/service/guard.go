@@ -112,7 +112,7 @@ func fromBrowser(r *http.Request) bool {
 // maxBaseURL bounds in bytes what BaseURL is made of: an answer may have it a hundred thousand times.
 const maxBaseURL = 512
 
-// BaseURL gives the address of a request's service as its client sees it, without a slash at the
+// BaseURL returns the address of a request's service as its client sees it, without a slash at the
 // end. It believes X-Forwarded-Proto, -Host and -Prefix: it is for links, not for decisions.
 func BaseURL(r *http.Request) string {
 	forwarded := func(name string) string {

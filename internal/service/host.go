@@ -162,7 +162,7 @@ func clientDefaults() []kgo.Opt {
 	}
 }
 
-// ClusterID gives the id of the cluster, for which a host outside a broker has to ask once.
+// ClusterID returns the id of the cluster, for which a host outside a broker has to ask once.
 func (h *Host) ClusterID(ctx context.Context) (string, error) {
 	if h.Node != nil {
 		return h.Node.ClusterID, nil
@@ -183,7 +183,7 @@ func (h *Host) ClusterID(ctx context.Context) (string, error) {
 	return *resp.ClusterID, nil
 }
 
-// Writable gives the refusal of a change if the host is read-only.
+// Writable returns the refusal of a change if the host is read-only.
 func (h *Host) Writable() error {
 	if h.Config.ReadOnly {
 		return Errorf(40302, "Nothing can be changed over HTTP here, since moldau.http.read.only is set: use the moldau command or a Kafka client")

@@ -88,7 +88,7 @@ func (id *Identity) At(ctx context.Context, addr netip.Addr) (*Identity, error) 
 	return id.host.identities.get(ctx, id.credentials, addr)
 }
 
-// Client gives the user's client for administration, which the caller does not close; nil if Forwarded.
+// Client returns the user's client for administration, which the caller does not close; nil if Forwarded.
 func (id *Identity) Client() *kgo.Client {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -150,7 +150,7 @@ func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, o
 func (id *Identity) denied(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
 	action := acl.Action{Principal: id.Principal, Operation: op, Resource: acl.Resource{Type: kind, Name: name}}
 	return Errorf(codeDenied, "%s lacks the ACL %v on %s %s. Unless a rule denies it, this grants it: %s",
-		id.Principal, op, acl.Word(kind), name, id.Suggest(action.Cure(acl.Decision{})))
+		id.Principal, op, acl.Word(kind), name, id.Suggest(action.Hint(acl.Decision{})))
 }
 
 // Brokers returns the bootstrap servers at which the user's own tools reach the cluster.

@@ -39,7 +39,7 @@ var errTokenExpired = Errorf(40101, "The bearer token has expired: get a new one
 // credentials are a user with a password, a token, or nothing.
 type credentials struct{ user, password, token string }
 
-// mechanisms gives those of the enabled ones that the credentials fit, the safest first.
+// mechanisms returns those of the enabled ones that the credentials fit, the safest first.
 func (c credentials) mechanisms(enabled []string) []sasl.Mechanism {
 	all := []sasl.Mechanism{oauth.Auth{Token: c.token}.AsMechanism()}
 	if c.token == "" {
@@ -118,7 +118,7 @@ type identityKey struct {
 	addr netip.Addr
 }
 
-// get gives the identity of credentials, held for the caller.
+// get returns the identity of credentials, held for the caller.
 func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*Identity, error) {
 	cluster := p.host.cluster
 	if len(cluster.Mechanisms) > 0 && !c.wellFormed() {
@@ -221,7 +221,7 @@ func (p *identities) try(ctx context.Context, id *Identity, opts ...kgo.Opt) err
 	return err
 }
 
-// hold gives the identity of a key, which becomes fresh if there is none and room for one.
+// hold returns the identity of a key, which becomes fresh if there is none and room for one.
 func (p *identities) hold(key identityKey, fresh *Identity) *Identity {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -21,7 +21,7 @@ import (
 type Node struct {
 	ID        int32
 	ClusterID string
-	// Brokers gives the ids of the brokers that are not fenced, this one included.
+	// Brokers returns the ids of the brokers that are not fenced, this one included.
 	Brokers func() []int32
 	// Authorize asks the broker's authorizer.
 	Authorize func(Action) bool

@@ -68,7 +68,7 @@ type tracked interface {
 	setState(http.ConnState)
 }
 
-// URL gives the address of a port for people.
+// URL returns the address of a port for people.
 func (s *Server) URL(addr net.Addr) string {
 	if s.tls != nil {
 		return "https://" + addr.String()

@@ -86,7 +86,7 @@ func (s *sessions) find(r *http.Request) *session {
 	return s.byCookie[sha256.Sum256([]byte(cookieValue(r, "session")))]
 }
 
-// credentials gives those of a request's session. It may wait for the provider to renew a token.
+// credentials returns those of a request's session. It may wait for the provider to renew a token.
 func (s *sessions) credentials(r *http.Request) (credentials, bool) {
 	found := s.find(r)
 	if found == nil || found.ctx.Err() != nil {
@@ -126,7 +126,7 @@ type Session struct {
 	ReadOnly bool `json:"readOnly"`
 }
 
-// Session gives the answer of GET /session for an identity, which may be nil.
+// Session returns the answer of GET /session for an identity, which may be nil.
 func (h *Host) Session(id *Identity) Session {
 	s := Session{
 		Password: len(credentials{}.mechanisms(h.cluster.Mechanisms)) > 0, ReadOnly: h.Config.ReadOnly,

@@ -65,7 +65,7 @@ func goFiles(t *testing.T) []string {
 	return files
 }
 
-// skipped tells of a folder whether the go command looks elsewhere for it: what
+// skipped tells of a directory whether the go command looks elsewhere for it: what
 // is hidden or built, data, and other modules.
 func skipped(folder string) bool {
 	name := filepath.Base(folder)
@@ -119,7 +119,7 @@ func documented(file *ast.File) bool {
 	return file.Doc != nil && len(strings.TrimSpace(file.Doc.Text())) > 0
 }
 
-// readLayers gives each package's line number in the policy.
+// readLayers returns each package's line number in the policy.
 func readLayers(t *testing.T) map[string]int {
 	t.Helper()
 	f, err := os.Open("layers.txt")

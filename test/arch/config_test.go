@@ -59,7 +59,7 @@ func TestEveryKeyHasAnEffectOrIsKnownToHaveNone(t *testing.T) {
 	}
 }
 
-// loadWith gives the configuration of a node with one more setting.
+// loadWith returns the configuration of a node with one more setting.
 func loadWith(t *testing.T, more map[string]string) *config.Static {
 	t.Helper()
 	settings := map[string]string{
@@ -89,7 +89,7 @@ var otherValues = map[string]string{
 	"consumer.heartbeat.interval.ms": "6000", "share.heartbeat.interval.ms": "6000", "streams.heartbeat.interval.ms": "6000",
 }
 
-// otherValue gives a value of the key that is neither its default nor loadWith's.
+// otherValue returns a value of the key that is neither its default nor loadWith's.
 func otherValue(t *testing.T, k config.Key) string {
 	t.Helper()
 	if value, ok := otherValues[k.Name]; ok {

@@ -24,7 +24,7 @@ var disk = map[string][]string{
 
 // besideTheDoor tells what need not go through vfs: the door itself, the command
 // line and its benchmark, which read what their user names, server.properties,
-// which is no part of a data folder, and packages for tests.
+// which is no part of a data directory, and packages for tests.
 func besideTheDoor(file, function string) bool {
 	switch {
 	case strings.HasPrefix(file, "internal/base/vfs/"), strings.HasPrefix(file, "internal/cli/"), strings.HasPrefix(file, "test/harness/docgen/"),

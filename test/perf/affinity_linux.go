@@ -44,7 +44,7 @@ func syncDisks() { unix.Sync() }
 // dropCaches has the system forget what it has in memory of its disks, which only root
 // may ask for. ext4 without a journal gives nobody the inode of a file that was deleted
 // in the last minutes, and knows those from what it has in memory: while it remembers
-// tens of thousands, it searches past them for each new file or folder, and making
+// tens of thousands, it searches past them for each new file or directory, and making
 // 30,000 may take more than ten seconds instead of one. It has to forget the blocks of the
 // disk (1) for that; its inodes and names (2) alone do not help.
 func dropCaches() error {
@@ -88,7 +88,7 @@ func touchMemory(bytes int64) error {
 	return nil
 }
 
-// fileSystem names the file system of a folder.
+// fileSystem names the file system of a directory.
 func fileSystem(dir string) string {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {

@@ -32,7 +32,7 @@ type installation struct {
 	made   int
 }
 
-// broker is one node on its own folder, of either kind.
+// broker is one node on its own directory, of either kind.
 type broker struct {
 	kind    string
 	addr    string
@@ -72,7 +72,7 @@ func (i *installation) newBrokerWith(ctx context.Context, kind string, propertie
 
 const clusterID = "bW9sZGF1LWJlbmNoLTAwMQ"
 
-// newNode makes a node with an empty folder, formatted as it needs to be, and with these
+// newNode makes a node with an empty directory, formatted as it needs to be, and with these
 // properties beside the defaults.
 func (i *installation) newNode(ctx context.Context, kind, addr string, overrides map[string]string) (*broker, error) {
 	i.made++
@@ -131,7 +131,7 @@ func (b *broker) start(pin int) error {
 // pid is the node's process.
 func (b *broker) pid() int { return b.cmd.Process.Pid }
 
-// running tells whether the process lives.
+// running reports whether the process lives.
 func (b *broker) running() bool {
 	if b.cmd == nil {
 		return false
@@ -185,7 +185,7 @@ func (b *broker) kill() error {
 	return err
 }
 
-// remove ends the process and removes its folder.
+// remove ends the process and removes its directory.
 func (b *broker) remove() error { return errors.Join(b.kill(), os.RemoveAll(b.dir)) }
 
 // output is the end of what the process has logged.

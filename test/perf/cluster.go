@@ -82,7 +82,7 @@ type nodes struct {
 	producing []kgo.Opt
 }
 
-// newCluster makes the nodes with empty folders.
+// newCluster makes the nodes with empty directories.
 func (i *installation) newCluster(ctx context.Context, kind string) (*nodes, error) {
 	addrs, err := process.FreeAddresses(2 * clusterSize)
 	if err != nil {
@@ -146,7 +146,7 @@ func (c *nodes) start(ctx context.Context) error {
 	return err
 }
 
-// connect gives a client of the nodes that run. Its records name their partitions.
+// connect returns a client of the nodes that run. Its records name their partitions.
 func (c *nodes) connect(options ...kgo.Opt) (*kgo.Client, error) {
 	var seeds []string
 	for _, b := range c.nodes {
@@ -185,7 +185,7 @@ func (c *nodes) settle(ctx context.Context) error {
 	}
 }
 
-// controller gives the place of the active controller.
+// controller returns the place of the active controller.
 func (c *nodes) controller(ctx context.Context) (int, error) {
 	id, err := process.ActiveController(ctx, c.client)
 	return int(id) - 1, err
@@ -403,7 +403,7 @@ func (p *producer) next(ctx context.Context, after time.Time) (time.Time, error)
 	}
 }
 
-// longestWait gives the longest time that a record sent since then waited.
+// longestWait returns the longest time that a record sent since then waited.
 func (p *producer) longestWait(since time.Time) (longest time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -62,7 +62,7 @@ func (s *suite) compactOn(ctx context.Context, b *broker) error {
 	return nil
 }
 
-// compact gives the CPU-seconds per GB of keys and values until a new topic is clean, and the most
+// compact returns the CPU-seconds per GB of keys and values until a new topic is clean, and the most
 // resident bytes meanwhile.
 func compact(ctx context.Context, b *broker, client *kgo.Client, topic string, keys int) (perGB float64, rss int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute)

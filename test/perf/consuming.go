@@ -119,7 +119,7 @@ func (s *suite) idleGroups(ctx context.Context, b *broker) (percent float64, err
 	return percent, err
 }
 
-// configure gives a group the team's timers, and returns when the broker knows them.
+// configure returns a group the team's timers, and returns when the broker knows them.
 func (t team) configure(ctx context.Context, b *broker, group string) error {
 	if t.heartbeat == 0 || t.protocol == client.ClassicGroup {
 		return nil

@@ -3,7 +3,7 @@
 // targets, medians, spreads and verdicts into docs/performance.md, where a target
 // was missed too.
 //
-// Both brokers get the same server.properties with Kafka's defaults, folders on the
+// Both brokers get the same server.properties with Kafka's defaults, directories on the
 // same file system, and the same load, `moldau bench`, as processes of their own.
 // Under load the broker is pinned to one processor and the load to another, so
 // that they do not compete; what a person waits for (starts, restarts, ten

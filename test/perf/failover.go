@@ -13,7 +13,7 @@ import (
 )
 
 // failover measures three nodes with ten thousand partitions, of which one goes and comes back.
-// The folders stay until the end, as with onNewNodes.
+// The directories stay until the end, as with onNewNodes.
 func (s *suite) failover(ctx context.Context) (err error) {
 	var brokers []*broker
 	defer func() { err = errors.Join(err, remove(brokers)) }()

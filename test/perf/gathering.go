@@ -76,7 +76,7 @@ func gather(ctx context.Context, b *broker, teams []team, meanwhile func(context
 	return leaving.Wait()
 }
 
-// unstable tells whether not yet all members are in one epoch, each with a partition of its own.
+// unstable reports whether not yet all members are in one epoch, each with a partition of its own.
 func unstable(members []*attendee) bool {
 	first, taken := members[0].has.Load(), make([]bool, len(members))
 	for _, a := range members {

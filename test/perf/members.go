@@ -248,7 +248,7 @@ func (m *member) step(ctx context.Context) error {
 	return nil
 }
 
-// handle takes back what an error makes untrue, and tells whether to go on at once.
+// handle takes back what an error makes untrue, and reports whether to go on at once.
 func (m *member) handle(err error) bool {
 	if m.counted > 0 && !errors.Is(err, kerr.CoordinatorLoadInProgress) {
 		// Not alive until the next heartbeat is fine.

@@ -28,7 +28,7 @@ const (
 // partitions measures a node with ten thousand partitions.
 func (s *suite) partitions(ctx context.Context) error { return s.onNewNodes(ctx, s.partitionsOf) }
 
-// slowRounds gives the rounds and their brokers where Apache Kafka takes some minutes for one,
+// slowRounds returns the rounds and their brokers where Apache Kafka takes some minutes for one,
 // and gets fewer.
 func (s *suite) slowRounds(group string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
@@ -47,7 +47,7 @@ func (s *suite) slowRounds(group string) iter.Seq2[int, string] {
 	}
 }
 
-// onNewNodes measures in slow rounds, each on a new node. All folders stay until the last round
+// onNewNodes measures in slow rounds, each on a new node. All directories stay until the last round
 // is over, or one has failed: what a round deletes, the next would pay for (dropCaches says how).
 func (s *suite) onNewNodes(ctx context.Context, measure func(ctx context.Context, b *broker, round int) error) (err error) {
 	var brokers []*broker
@@ -65,7 +65,7 @@ func (s *suite) onNewNodes(ctx context.Context, measure func(ctx context.Context
 	return nil
 }
 
-// stopwatch gives what measures the seconds of one step, and tells whether that came to its end in time.
+// stopwatch gives what measures the seconds of one step, and reports whether that came to its end in time.
 func (s *suite) stopwatch(ctx context.Context, kind string, round int) func(metric string, work func() error) (bool, error) {
 	return func(metric string, work func() error) (bool, error) {
 		begin := time.Now()

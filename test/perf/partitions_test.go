@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// What a round deletes, the next pays for: its folder stays, and nothing stays of a
+// What a round deletes, the next pays for: its directory stays, and nothing stays of a
 // group that is over, or has failed.
 func TestTheFoldersOfAllRoundsStayUntilTheLast(t *testing.T) {
 	broken := errors.New("broken")
@@ -35,7 +35,7 @@ func TestTheFoldersOfAllRoundsStayUntilTheLast(t *testing.T) {
 			err := s.onNewNodes(t.Context(), func(_ context.Context, _ *broker, round int) error {
 				rounds++
 				if n := folders(); n != rounds {
-					t.Errorf("round %d: %d folders are there, want %d", round, n, rounds)
+					t.Errorf("round %d: %d directories are there, want %d", round, n, rounds)
 				}
 				if round == test.fails {
 					return broken
@@ -46,7 +46,7 @@ func TestTheFoldersOfAllRoundsStayUntilTheLast(t *testing.T) {
 				t.Error(err)
 			}
 			if rounds != test.rounds || folders() != 0 {
-				t.Errorf("%d rounds, want %d; %d folders are left", rounds, test.rounds, folders())
+				t.Errorf("%d rounds, want %d; %d directories are left", rounds, test.rounds, folders())
 			}
 		})
 	}

@@ -22,7 +22,7 @@ type raw struct {
 	// Versions of what was measured.
 	Versions map[string]string `json:"versions"`
 	// Properties are what both brokers' server.properties had in common beyond ids,
-	// addresses and folders.
+	// addresses and directories.
 	Properties map[string]string `json:"properties"`
 	// KafkaFlags are the flags of Apache Kafka's JVM.
 	KafkaFlags []string `json:"kafkaFlags"`
@@ -84,7 +84,7 @@ func (r *raw) save(dir string) (string, error) {
 	return file, os.WriteFile(file, append(text, '\n'), 0o644)
 }
 
-// readRaws reads the raw files of a folder, oldest first.
+// readRaws reads the raw files of a directory, oldest first.
 func readRaws(dir string) ([]*raw, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.json"))
 	if err != nil {

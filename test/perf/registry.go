@@ -126,7 +126,7 @@ func (n *schemaNode) read(ctx context.Context, id int) error {
 	return err
 }
 
-// startReady gives the milliseconds from exec until the last schema is served.
+// startReady returns the milliseconds from exec until the last schema is served.
 func (n *schemaNode) startReady(ctx context.Context, core int) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -138,7 +138,7 @@ func (n *schemaNode) startReady(ctx context.Context, core int) (float64, error) 
 	return ms(time.Since(begin)), err
 }
 
-// cpuOf gives the node's CPU seconds during some work.
+// cpuOf returns the node's CPU seconds during some work.
 func (n *schemaNode) cpuOf(work func() error) (float64, error) {
 	before, err := loadgen.ReadProcess(n.pid())
 	if err = errors.Join(err, work()); err != nil {

@@ -24,7 +24,7 @@ const (
 )
 
 // start measures from exec to the first acknowledged record, into a topic that the
-// node had before; the folder was formatted before, too.
+// node had before; the directory was formatted before, too.
 func (s *suite) start(ctx context.Context) error {
 	var brokers []*broker
 	defer func() { _ = remove(brokers) }() // An error before is the one to tell.

@@ -114,7 +114,7 @@ func (s *suite) runPinned(ctx context.Context, groups []group) (err error) {
 	return err
 }
 
-// forgetDeleted gives a measurement that makes many files a file system that does not
+// forgetDeleted returns a measurement that makes many files a file system that does not
 // pay for the files that others have deleted: those of earlier groups and runs. If that is not
 // granted, the raw data and the page say so.
 func (s *suite) forgetDeleted(group string) {
@@ -148,7 +148,7 @@ func (s *suite) kinds() []string {
 	return []string{kafka, moldau}
 }
 
-// order gives the brokers of a round: every round begins with the other one.
+// order returns the brokers of a round: every round begins with the other one.
 func order[T any](round int, of []T) []T {
 	of = slices.Clone(of)
 	if round%2 == 1 {
@@ -228,14 +228,14 @@ func (s *suite) inTurns(ctx context.Context, pair []*broker, g group) error {
 	return nil
 }
 
-// settle gives a measurement a machine that does not pay for what was there before:
+// settle returns a measurement a machine that does not pay for what was there before:
 // nothing that waits to be written, and memory to write to.
 func settle() error {
 	syncDisks()
 	return touchMemory(written)
 }
 
-// remove ends brokers and removes their folders.
+// remove ends brokers and removes their directories.
 func remove(brokers []*broker) error {
 	var err error
 	for _, b := range brokers {

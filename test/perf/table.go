@@ -76,7 +76,7 @@ func (o outcome) ratio() float64 {
 	return o.theirs.Median / o.ours.Median
 }
 
-// met tells whether the target is reached; known is false without Apache Kafka.
+// met reports whether the target is reached; known is false without Apache Kafka.
 func (o outcome) met() (met, known bool) {
 	t := o.row.target
 	if o.raw == nil {
@@ -267,7 +267,7 @@ const pageFoot = `
 ## How it is measured
 
 - **Same for both**: one node, a server.properties with Kafka's defaults (replication factors of the internal topics are 1, because
-  there is one node), folders on the same file system, the same load. Nothing that weakens a default guarantee is set. Apache Kafka has
+  there is one node), directories on the same file system, the same load. Nothing that weakens a default guarantee is set. Apache Kafka has
   the JVM flags of its own start script (1 GiB of heap, G1).
 - **The load** is ` + "`moldau bench`" + `, a process of its own: raw connections and requests that are encoded once, so that the broker is measured and not a
   client. Answers are checked, fetched records are skipped. End-to-end latency counts from when a record was due, not from when it could be sent. The
@@ -285,7 +285,7 @@ const pageFoot = `
   while it is free; whoever writes to it next, a page cache for instance, would pay some seconds per GB for its return, in the same way for both brokers
   and many times what is to be compared. A page of each MiB stays taken, so that the hypervisor is not told of the rest, which it would take within
   seconds, and hold up a processor for that. For the same reason files of the end-to-end loads are not removed before all is over.
-- **Files deleted before**: with ten thousand partitions the folders of all rounds stay until the last one is over, and the system's caches are dropped before
+- **Files deleted before**: with ten thousand partitions the directories of all rounds stay until the last one is over, and the system's caches are dropped before
   each (a run that may not, for want of root, says so), because ext4 without a journal searches past every inode that was deleted in the last minutes
   whenever it makes a file, which can take longer than all that the brokers do.
 - **Fewer rounds**: with ten thousand partitions Apache Kafka takes minutes, and is measured once; idle nodes and groups three times.

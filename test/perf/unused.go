@@ -76,7 +76,7 @@ func startWithTopic(ctx context.Context, b *broker, topic string, partitions int
 	return createTopic(ctx, b, topic, partitions)
 }
 
-// startOnce gives the time to the first acknowledged record, and the resident memory then.
+// startOnce returns the time to the first acknowledged record, and the resident memory then.
 func (s *suite) startOnce(ctx context.Context, b *broker) (ms, mib float64, err error) {
 	began := time.Now()
 	if err := b.start(anywhere); err != nil {

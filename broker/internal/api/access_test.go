@@ -75,7 +75,7 @@ func TestTheTableKeepsOutWhoHasNoRight(t *testing.T) {
 	}
 }
 
-// nameOneOfEach gives every list of a request an element: some are refused thing by thing.
+// nameOneOfEach returns every list of a request an element: some are refused thing by thing.
 func nameOneOfEach(v reflect.Value) {
 	if v.Kind() != reflect.Struct || v.Type() == reflect.TypeFor[protocol.RaftMessagesRequest]() {
 		return
@@ -88,7 +88,7 @@ func nameOneOfEach(v reflect.Value) {
 	}
 }
 
-// firstCode gives the error code that stands highest in a response.
+// firstCode returns the error code that stands highest in a response.
 func firstCode(v reflect.Value) int16 {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() {
 		return int16(code.Int())

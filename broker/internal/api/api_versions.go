@@ -18,7 +18,7 @@ type apiVersions struct {
 	image     func() *metadata.Image
 	clusterID string
 	nodeID    kafka.NodeID
-	// kraftVersion gives the level of kraft.version; nil is 0.
+	// kraftVersion returns the level of kraft.version; nil is 0.
 	kraftVersion func() int16
 }
 

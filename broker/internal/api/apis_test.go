@@ -101,7 +101,7 @@ func (a kafkaAPI) stable() int16 {
 	return a.last
 }
 
-// rows gives the table by key. An API that has a row for each kind of listener has the first one
+// rows returns the table by key. An API that has a row for each kind of listener has the first one
 // here, with both; the rows have to agree on the rest. The one that is not Kafka's is left out.
 func rows(t *testing.T) map[int16]API {
 	t.Helper()

@@ -60,7 +60,7 @@ func (e *envelopes) Envelope(ctx context.Context, rc *request.Context, req *kmsg
 	return resp, nil
 }
 
-// find gives the row of an API that brokers forward: those that both kinds of listeners offer,
+// find returns the row of an API that brokers forward: those that both kinds of listeners offer,
 // and that controllers decide on.
 func (e *envelopes) find(h protocol.Header) *API {
 	for i := range e.table {

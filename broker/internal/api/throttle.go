@@ -32,7 +32,7 @@ func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Du
 	return wait
 }
 
-// exempt tells whether a request counts to no quota. At a broker each does whose client lacks the right.
+// exempt reports whether a request counts to no quota. At a broker each does whose client lacks the right.
 //
 // Differs from Kafka: no quota delays what only nodes may ask, such as a broker's heartbeat; nor the
 // ApiVersions of anonymous clients, which all are before they log in.

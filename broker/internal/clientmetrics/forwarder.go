@@ -139,7 +139,7 @@ func (f *Forwarder) Run(ctx context.Context) error {
 			f.forwarded.Add(pushes)
 		} else if f.lost.Add(pushes); !failing && ctx.Err() == nil {
 			f.logger.Warn("Metrics of clients do not reach the OTLP receiver, and are dropped until they do", "error", err,
-				"cure", "check that the receiver runs, and moldau.telemetry.otlp.url (HTTP, mostly port 4318 and /v1/metrics) and moldau.telemetry.otlp.headers")
+				"hint", "check that the receiver runs, and moldau.telemetry.otlp.url (HTTP, mostly port 4318 and /v1/metrics) and moldau.telemetry.otlp.headers")
 		}
 		failing = err != nil
 	}

@@ -62,7 +62,7 @@ func New(options Options) *Manager {
 // SetSubscriptions replaces all subscriptions. A client learns of it by its next request.
 func (m *Manager) SetSubscriptions(all []*config.ClientMetrics) { m.subscriptions.Store(&all) }
 
-// Wanted tells whether clients are to be told of the APIs.
+// Wanted reports whether clients are to be told of the APIs.
 //
 // Differs from Kafka: the APIs of client telemetry are advertised if there is a subscription or
 // moldau.telemetry.otlp.url is set; Kafka does so if a plug-in is loaded.
@@ -221,7 +221,7 @@ type Snapshot struct {
 	Forwarded, Lost int64
 }
 
-// Snapshot gives the latest metrics of all clients.
+// Snapshot returns the latest metrics of all clients.
 func (m *Manager) Snapshot() Snapshot {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -58,7 +58,7 @@ func attributes(pairs ...string) (all []*common.KeyValue) {
 	return all
 }
 
-// gauge gives a payload; payloads in a row are one.
+// gauge returns a payload; payloads in a row are one.
 func gauge(name string, labels ...string) string {
 	point := &otlp.NumberDataPoint{Attributes: attributes(labels...), Value: &otlp.NumberDataPoint_AsInt{AsInt: 7}}
 	encoded, _ := proto.Marshal(&otlp.MetricsData{ResourceMetrics: []*otlp.ResourceMetrics{{

@@ -45,7 +45,7 @@ func (p *partition[S, R]) write(now time.Time, r Result[R], done func(error)) {
 // stands still.
 const maxUncommitted = 1 << 17
 
-// writable gives the error with which a write is refused now.
+// writable returns the error with which a write is refused now.
 func (p *partition[S, R]) writable() error {
 	if p.env.Journal.Len() >= maxUncommitted {
 		return fmt.Errorf("%d changes are not committed: %w", maxUncommitted, kerr.CoordinatorNotAvailable)

@@ -30,7 +30,7 @@ func ResponseError(err error) error {
 	}
 }
 
-// producersFault tells whether the log has refused a transaction's batch for the state of its producer.
+// producersFault reports whether the log has refused a transaction's batch for the state of its producer.
 func producersFault(err error) bool {
 	return errors.Is(err, producerstate.ErrMayBeLate) || errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.InvalidTxnState)
 }

@@ -13,7 +13,7 @@ import (
 // any partition; one that this broker does not lead is refused with
 // NOT_LEADER_OR_FOLLOWER.
 type Log interface {
-	// CheckAppend gives the error with which Append would refuse any batch now:
+	// CheckAppend returns the error with which Append would refuse any batch now:
 	// NOT_LEADER_OR_FOLLOWER, also for another leader epoch; NOT_ENOUGH_REPLICAS
 	// when fewer than min.insync.replicas are in sync; KAFKA_STORAGE_ERROR.
 	CheckAppend(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) error

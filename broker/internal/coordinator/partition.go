@@ -356,7 +356,7 @@ func (p *partition[S, R]) next() (next time.Time, some bool) {
 	return next, some
 }
 
-// notLeader tells whether the log has refused because of a change of leader.
+// notLeader reports whether the log has refused because of a change of leader.
 func notLeader(err error) bool {
 	return errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) ||
 		errors.Is(err, kerr.UnknownTopicOrPartition)

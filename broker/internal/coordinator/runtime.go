@@ -77,7 +77,7 @@ type Runtime[S Shard[R], R any] struct {
 	}
 }
 
-// New gives a Runtime without any partition.
+// New returns a Runtime without any partition.
 func New[S Shard[R], R any](opts Options[S, R]) *Runtime[S, R] {
 	invariant.Assert(opts.Topic != "" && opts.Log != nil && opts.Codec != nil && opts.NewShard != nil && opts.Logger != nil,
 		"runtime %q lacks a part", opts.Name)

@@ -61,10 +61,10 @@ func (t *Timers) Cancel(key TimerKey) {
 	}
 }
 
-// Armed tells whether the key's timer is set.
+// Armed reports whether the key's timer is set.
 func (t *Timers) Armed(key TimerKey) bool { return t.byKey[key] != nil }
 
-// Next gives the earliest time.
+// Next returns the earliest time.
 func (t *Timers) Next() (at time.Time, ok bool) {
 	if len(t.heap) == 0 {
 		return time.Time{}, false

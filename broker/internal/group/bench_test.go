@@ -122,7 +122,7 @@ func load(b *testing.B, log *coordinatortest.Log, tp kafka.TopicPartition) {
 	stop()
 }
 
-// loaded gives a coordinator that has loaded its only partition.
+// loaded returns a coordinator that has loaded its only partition.
 func loaded(b *testing.B, log *coordinatortest.Log, topic string) (service *Service, stop func()) {
 	loaded := make(chan struct{})
 	service = NewService(Options{

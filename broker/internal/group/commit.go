@@ -73,5 +73,5 @@ func utf16Len(s string) int {
 	return n
 }
 
-// tooLarge tells whether the records do not fit into one batch.
+// tooLarge reports whether the records do not fit into one batch.
 func (c *commit) tooLarge() bool { return c.limit > 0 && c.size > c.limit }

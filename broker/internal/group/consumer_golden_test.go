@@ -137,7 +137,7 @@ func (s *consumerScene) exchange(at time.Duration, request, response []byte) {
 
 var clockOrOffset = regexp.MustCompile(`(Timestamp|Version)":[1-9]\d*`)
 
-// outline gives the order of the types, and the values that each key has had, without targets and clocks.
+// outline returns the order of the types, and the values that each key has had, without targets and clocks.
 func (s *consumerScene) outline(records []Record) (types []common.RecordType, values map[string][]string) {
 	values = map[string][]string{}
 	for _, r := range records {

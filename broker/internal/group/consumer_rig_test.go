@@ -67,7 +67,7 @@ func (r *consumerRig) nextID() string {
 	return fmt.Sprint(r.ids)
 }
 
-// replayed gives a shard that has read these records from their bytes.
+// replayed returns a shard that has read these records from their bytes.
 func (r *consumerRig) replayed(records []Record) *Shard {
 	log := slog.New(slog.NewTextHandler(&r.errors, &slog.HandlerOptions{Level: slog.LevelError}))
 	s := newShard(func() Config { return ConfigOf(r.broker) }, log, coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}, r.nextID)
@@ -85,7 +85,7 @@ func (r *consumerRig) replayed(records []Record) *Shard {
 
 func (r *consumerRig) load() { r.Shard = r.replayed(r.stored) }
 
-// failover gives the log to a new coordinator, with that many of the pending decisions.
+// failover returns the log to a new coordinator, with that many of the pending decisions.
 func (r *consumerRig) failover(surviving int) {
 	for _, d := range r.pending[:surviving] {
 		r.stored = append(r.stored, d.Records...)
@@ -95,7 +95,7 @@ func (r *consumerRig) failover(surviving int) {
 	r.load()
 }
 
-// compacted gives the log without those records that have a successor and that drop chooses.
+// compacted returns the log without those records that have a successor and that drop chooses.
 func (r *consumerRig) compacted(drop func() bool) (kept []Record) {
 	seen, dropping := map[string]bool{}, map[string]bool{}
 	for _, record := range slices.Backward(r.stored) {

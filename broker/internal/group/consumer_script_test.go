@@ -183,7 +183,7 @@ func (s *consumerScript) show(record Record) string {
 	}
 }
 
-// word gives one of the arguments without a value.
+// word returns one of the arguments without a value.
 func (s *consumerScript) word(index int) string {
 	for _, arg := range s.d.CmdArgs {
 		if len(arg.Vals) == 0 {

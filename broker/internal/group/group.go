@@ -27,9 +27,9 @@ type group interface {
 	protocolType() string
 	// size is the number of members.
 	size() int
-	// isEmpty tells whether the group has no members and may be deleted.
+	// isEmpty reports whether the group has no members and may be deleted.
 	isEmpty() bool
-	// subscribed tells whether a member consumes the topic; true when in doubt.
+	// subscribed reports whether a member consumes the topic; true when in doubt.
 	subscribed(topic string) bool
 	// expiry says when the group's offsets expire.
 	expiry() offset.Expiry

@@ -28,7 +28,7 @@ type Client = classic.Client
 type Options struct {
 	NodeID kafka.NodeID
 	Log    coordinator.Log
-	// Config gives the configuration, of which parts may change while it runs.
+	// Config returns the configuration, of which parts may change while it runs.
 	Config func() Config
 	Logger *slog.Logger
 	// SharePersister is required for share groups.
@@ -49,7 +49,7 @@ type Service struct {
 	rebalances map[*common.Kind]*atomic.Int64
 }
 
-// NewService gives a coordinator of no partition.
+// NewService returns a coordinator of no partition.
 func NewService(opts Options) *Service {
 	if opts.MemberIDSuffix == nil {
 		opts.MemberIDSuffix = randomSuffix
@@ -88,7 +88,7 @@ func (s *Service) Run(ctx context.Context) error {
 	return s.runtime.Run(ctx)
 }
 
-// Offers tells whether group.coordinator.rebalance.protocols has that type of groups.
+// Offers reports whether group.coordinator.rebalance.protocols has that type of groups.
 func (s *Service) Offers(t Type) bool {
 	return slices.Contains(s.opts.Config().Broker.RebalanceProtocols, string(t))
 }
@@ -106,7 +106,7 @@ func (s *Service) EndTransaction(partition int32, m coordinator.Marker, done fun
 	s.runtime.EndTransaction(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: partition}, m, done)
 }
 
-// PartitionOf gives the partition of __consumer_offsets that a group lives in.
+// PartitionOf returns the partition of __consumer_offsets that a group lives in.
 func (s *Service) PartitionOf(id string) kafka.TopicPartition { return s.runtime.PartitionOf(id) }
 
 // maxProtocols bounds the protocols of a member; clients have one for each of their
@@ -185,7 +185,7 @@ func (s *Service) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) *km
 	}
 }
 
-// offer gives the first answer; later ones, of an operation that has timed out
+// offer returns the first answer; later ones, of an operation that has timed out
 // meanwhile, have no taker.
 func offer[T any](answers chan<- T, answer T) (taken bool) {
 	select {
@@ -247,7 +247,7 @@ func (s *Service) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) *
 	return resp
 }
 
-// refuse gives the response to a request that has failed as a whole.
+// refuse returns the response to a request that has failed as a whole.
 func refuse[Resp kmsg.Response](s *Service, req kmsg.Request, err error) Resp {
 	return protocol.ErrorResponse(req, s.code(kmsg.Key(req.Key()), err)).(Resp)
 }

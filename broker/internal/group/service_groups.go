@@ -168,7 +168,7 @@ func (s *Service) newCommit(group string) *commit {
 func (s *Service) store(ctx context.Context, c *commit, op func(*Shard, now) (result, error)) error {
 	if c.tooLarge() {
 		s.opts.Logger.Warn("Refused an offset commit that is larger than a batch may be", "group", c.group, "max.message.bytes", c.limit,
-			"cure", "commit fewer partitions at once, or raise max.message.bytes of "+kafka.ConsumerOffsetsTopic)
+			"hint", "commit fewer partitions at once, or raise max.message.bytes of "+kafka.ConsumerOffsetsTopic)
 		return kerr.InvalidCommitOffsetSize
 	}
 	return s.runtime.Write(ctx, s.runtime.PartitionOf(c.group), op)

@@ -20,7 +20,7 @@ func (s *Service) decide(ctx context.Context, id string, op func(*Shard, now) er
 	})
 }
 
-// explain gives the error code and the message, if there is one, that a client is told.
+// explain returns the error code and the message, if there is one, that a client is told.
 func (s *Service) explain(api kmsg.Key, err error) (code int16, message *string) {
 	if said, ok := errors.AsType[*kafka.Error](err); ok {
 		message = &said.Message

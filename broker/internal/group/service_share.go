@@ -58,7 +58,7 @@ func (s *Service) runShareJobs(ctx context.Context) {
 			running.Go(func() error {
 				if outcome, err := s.doShareJob(ctx, job); err == nil && outcome.Err() != nil {
 					s.opts.Logger.Warn("A share group waits for its state", "group", job.Group, "error", outcome.Err(),
-						"cure", "it is tried again; see that "+kafka.ShareGroupStateTopic+" can be created and has enough replicas in sync")
+						"hint", "it is tried again; see that "+kafka.ShareGroupStateTopic+" can be created and has enough replicas in sync")
 				}
 				return nil
 			})
@@ -87,7 +87,7 @@ func (s *Service) ShareGroupDescribe(ctx context.Context, ids []string) []kmsg.S
 	})
 }
 
-// SharePartitions gives those for which a group has state; none if it is no share group.
+// SharePartitions returns those for which a group has state; none if it is no share group.
 func (s *Service) SharePartitions(ctx context.Context, id string) (common.Assignment, error) {
 	var partitions common.Assignment
 	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {

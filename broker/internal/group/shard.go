@@ -52,7 +52,7 @@ type Shard struct {
 	offsets *offset.Store
 }
 
-// newShard gives an empty shard. suffix makes member ids unique.
+// newShard returns an empty shard. suffix makes member ids unique.
 func newShard(config func() Config, log *slog.Logger, lent coordinator.Env, suffix func() string) *Shard {
 	c := config()
 	s := &Shard{
@@ -116,7 +116,7 @@ func (s *Shard) setClassic(g *classic.Group) {
 	coordinator.Set(s.journal, s.groups, g.ID(), group(classicGroup{g}))
 }
 
-// has tells whether it is this group that goes by its id.
+// has reports whether it is this group that goes by its id.
 func (s *Shard) has(g *classic.Group) bool { return s.groups[g.ID()] == group(classicGroup{g}) }
 
 // ReplayEndTransaction is coordinator.Shard's.

@@ -59,7 +59,7 @@ func (s *Shard) downgrade(now time.Time, id string, roster classic.Roster) (prot
 	return g.Roster().Protocol
 }
 
-// consumers gives the consumer group of that id, or nil.
+// consumers returns the consumer group of that id, or nil.
 func (s *Shard) consumers(id string) *consumer.Group {
 	g, _ := s.groups[id].(modernGroup)
 	c, _ := g.Group.(*consumer.Group)

@@ -20,7 +20,7 @@ import (
 // kinds are the types of groups beside the classic one.
 var kinds = []*common.Kind{consumer.Kind, share.Kind, streams.Kind}
 
-// kindOf gives the kind that has such records, or nil.
+// kindOf returns the kind that has such records, or nil.
 func kindOf(t common.RecordType) *common.Kind {
 	for _, kind := range kinds {
 		if _, ok := kind.Formats[t]; ok {
@@ -92,7 +92,7 @@ func (s *Shard) writeModern(r common.Record) {
 	s.write(Modern{Record: r, live: g.Group})
 }
 
-// find gives the group of that kind, whose Go type is G, or GROUP_ID_NOT_FOUND.
+// find returns the group of that kind, whose Go type is G, or GROUP_ID_NOT_FOUND.
 func find[G common.Group](s *Shard, kind *common.Kind, id string) (G, error) {
 	var none G
 	switch g, ok := s.groups[id].(modernGroup); {

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// validateCommit tells whether a member may commit. A group that does not exist
+// validateCommit reports whether a member may commit. A group that does not exist
 // may be committed to by anybody who does not claim to be a member: it is a
 // simple group, and comes into being with its first offset.
 func (s *Shard) validateCommit(id string, c common.Commit, records []Record) error {
@@ -68,7 +68,7 @@ func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof produce
 	}}, nil
 }
 
-// validateFetch tells whether who asks for offsets is what it claims to be.
+// validateFetch reports whether who asks for offsets is what it claims to be.
 func (s *Shard) validateFetch(req *kmsg.OffsetFetchRequestGroup) error {
 	g, ok := s.groups[req.Group].(modernGroup)
 	if !ok || !g.Kind().Offsets || req.MemberID == nil && req.MemberEpoch < 0 {
@@ -85,7 +85,7 @@ type topicOffsets struct {
 	unstable map[int32]bool
 }
 
-// lookUp gives the offsets that OffsetFetch asks a group for; without topics (nil), all that it
+// lookUp returns the offsets that OffsetFetch asks a group for; without topics (nil), all that it
 // has committed. It takes no longer than there are offsets, however many partitions are named.
 func (s *Shard) lookUp(group string, topics []kmsg.OffsetFetchRequestGroupTopic, requireStable bool) []topicOffsets {
 	if topics == nil {

@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// ACLRecord gives the record that adds an ACL under that id.
+// ACLRecord returns the record that adds an ACL under that id.
 func ACLRecord(id kafka.UUID, b acl.Binding) *AccessControlEntryRecord {
 	return &AccessControlEntryRecord{
 		ID: id, ResourceType: int8(b.Type), ResourceName: b.Name, PatternType: int8(b.PatternType),
@@ -15,7 +15,7 @@ func ACLRecord(id kafka.UUID, b acl.Binding) *AccessControlEntryRecord {
 	}
 }
 
-// Binding gives the ACL that the record adds.
+// Binding returns the ACL that the record adds.
 func (r *AccessControlEntryRecord) Binding() acl.Binding {
 	return acl.Binding{
 		Pattern:   acl.Pattern{Type: kmsg.ACLResourceType(r.ResourceType), Name: r.ResourceName, PatternType: kmsg.ACLResourcePatternType(r.PatternType)},
@@ -23,7 +23,7 @@ func (r *AccessControlEntryRecord) Binding() acl.Binding {
 	}
 }
 
-// Bindings gives the ACLs that a filter selects, in the order of their ids. The slice is the caller's.
+// Bindings returns the ACLs that a filter selects, in the order of their ids. The slice is the caller's.
 func (im *Image) Bindings(filter acl.Filter) (selected []acl.Binding) {
 	for r := range im.ACLs() {
 		if b := r.Binding(); filter.Matches(b) {

@@ -43,7 +43,7 @@ type ConfigResource struct {
 	Name string
 }
 
-// String gives the form of Kafka's messages.
+// String returns the form of Kafka's messages.
 func (r ConfigResource) String() string {
 	return fmt.Sprintf("ConfigResource(type=%v, name='%s')", r.Type, r.Name)
 }

@@ -104,10 +104,10 @@ func NewDelta(base *Image) *Delta {
 	return d
 }
 
-// Base gives the Image the Delta started from.
+// Base returns the Image the Delta started from.
 func (d *Delta) Base() *Image { return d.base }
 
-// InTransaction tells whether a metadata transaction is open.
+// InTransaction reports whether a metadata transaction is open.
 func (d *Delta) InTransaction() bool { return d.before != nil }
 
 // Apply returns the Image after the records replayed so far, as of the offset
@@ -163,7 +163,7 @@ func (d *Delta) abort() error {
 	return nil
 }
 
-// visible gives the state and changes that readers of Apply's Image see.
+// visible returns the state and changes that readers of Apply's Image see.
 func (d *Delta) visible() (*state, *changes) {
 	if d.before != nil {
 		return &d.before.state, &d.before.changes
@@ -253,19 +253,19 @@ func (d *Delta) Configs() []ConfigResource {
 	return slices.SortedFunc(maps.Keys(changed.configs), ConfigResource.compare)
 }
 
-// FeaturesChanged tells whether a feature level changed.
+// FeaturesChanged reports whether a feature level changed.
 func (d *Delta) FeaturesChanged() bool { _, c := d.visible(); return c.features }
 
-// ProducerIDsChanged tells whether a block of producer ids was handed out.
+// ProducerIDsChanged reports whether a block of producer ids was handed out.
 func (d *Delta) ProducerIDsChanged() bool { _, c := d.visible(); return c.producerIDs }
 
-// ClientQuotasChanged tells whether a client quota changed.
+// ClientQuotasChanged reports whether a client quota changed.
 func (d *Delta) ClientQuotasChanged() bool { _, c := d.visible(); return c.quotas }
 
-// ACLsChanged tells whether an ACL was added or removed.
+// ACLsChanged reports whether an ACL was added or removed.
 func (d *Delta) ACLsChanged() bool { _, c := d.visible(); return c.acls }
 
-// ScramChanged tells whether a SCRAM credential changed.
+// ScramChanged reports whether a SCRAM credential changed.
 func (d *Delta) ScramChanged() bool { _, c := d.visible(); return c.scram }
 
 // ScramRemoved reports whether a replayed record removed the user's credential for a mechanism, even if a later
@@ -275,7 +275,7 @@ func (d *Delta) ScramRemoved(mechanism int8, user string) bool {
 	return slices.Contains(c.removedScram, scramKey{mechanism, user})
 }
 
-// DelegationTokensChanged tells whether a delegation token changed.
+// DelegationTokensChanged reports whether a delegation token changed.
 func (d *Delta) DelegationTokensChanged() bool { _, c := d.visible(); return c.tokens }
 
 // Diff returns the Delta from base to next, where next was loaded from a

@@ -54,7 +54,7 @@ const (
 const metadataVersionNames = "3.3-IV3* 3.4-IV0* 3.5-IV0 3.5-IV1 3.5-IV2* 3.6-IV0 3.6-IV1* 3.6-IV2* 3.7-IV0* 3.7-IV1 3.7-IV2* 3.7-IV3 3.7-IV4 " +
 	"3.8-IV0 3.9-IV0 4.0-IV0 4.0-IV1* 4.0-IV2 4.0-IV3 4.1-IV0 4.1-IV1 4.2-IV0 4.2-IV1 4.3-IV0* 4.4-IV0 4.4-IV1* 4.4-IV2*"
 
-// String gives the level's release name, such as 4.4-IV2.
+// String returns the level's release name, such as 4.4-IV2.
 func (v MetadataVersion) String() string {
 	if !v.Known() {
 		return fmt.Sprintf("level %d", int16(v))
@@ -76,7 +76,7 @@ func ParseMetadataVersion(name string) (MetadataVersion, bool) {
 	return 0, false
 }
 
-// Known tells whether this software works with the level.
+// Known reports whether this software works with the level.
 func (v MetadataVersion) Known() bool {
 	return v >= OldestMetadataVersion && v <= NewestMetadataVersion
 }
@@ -85,7 +85,7 @@ func (v MetadataVersion) name() string {
 	return strings.Fields(metadataVersionNames)[v-OldestMetadataVersion]
 }
 
-// MetadataChangedSince tells whether a level above from, up to and with v,
+// MetadataChangedSince reports whether a level above from, up to and with v,
 // changed the metadata, so that going back from v to from would lose something.
 func (v MetadataVersion) MetadataChangedSince(from MetadataVersion) bool {
 	for level := v; level > from; level-- {
@@ -96,7 +96,7 @@ func (v MetadataVersion) MetadataChangedSince(from MetadataVersion) bool {
 	return false
 }
 
-// RegisterBrokerVersion gives the version of RegisterBrokerRecord to write.
+// RegisterBrokerVersion returns the version of RegisterBrokerRecord to write.
 func (v MetadataVersion) RegisterBrokerVersion() int16 {
 	switch {
 	case v >= MetadataVersion43IV0:
@@ -110,7 +110,7 @@ func (v MetadataVersion) RegisterBrokerVersion() int16 {
 	}
 }
 
-// PartitionVersion gives the version of PartitionRecord and PartitionChangeRecord to write.
+// PartitionVersion returns the version of PartitionRecord and PartitionChangeRecord to write.
 func (v MetadataVersion) PartitionVersion() int16 {
 	switch {
 	case v >= MetadataVersion40IV1:
@@ -122,25 +122,25 @@ func (v MetadataVersion) PartitionVersion() int16 {
 	}
 }
 
-// TransactionsSupported tells whether metadata transactions may be written.
+// TransactionsSupported reports whether metadata transactions may be written.
 func (v MetadataVersion) TransactionsSupported() bool { return v >= MetadataVersion36IV1 }
 
-// DirectoriesSupported tells whether replicas know their log directories (KIP-858).
+// DirectoriesSupported reports whether replicas know their log directories (KIP-858).
 func (v MetadataVersion) DirectoriesSupported() bool { return v >= MetadataVersion37IV2 }
 
-// ELRSupported tells whether records can carry eligible leader replicas (KIP-966).
+// ELRSupported reports whether records can carry eligible leader replicas (KIP-966).
 func (v MetadataVersion) ELRSupported() bool { return v >= MetadataVersion40IV1 }
 
-// CordonedSupported tells whether brokers may cordon log directories.
+// CordonedSupported reports whether brokers may cordon log directories.
 func (v MetadataVersion) CordonedSupported() bool { return v >= MetadataVersion43IV0 }
 
-// ControllerRegistrationSupported tells whether controllers register (KIP-919).
+// ControllerRegistrationSupported reports whether controllers register (KIP-919).
 func (v MetadataVersion) ControllerRegistrationSupported() bool { return v >= MetadataVersion37IV0 }
 
-// ControllerUnregistrationSupported tells whether controllers can be unregistered (KIP-1312).
+// ControllerUnregistrationSupported reports whether controllers can be unregistered (KIP-1312).
 func (v MetadataVersion) ControllerUnregistrationSupported() bool { return v >= MetadataVersion44IV2 }
 
-// BumpsLeaderEpochOnISRShrink tells whether a smaller ISR raises the leader epoch.
+// BumpsLeaderEpochOnISRShrink reports whether a smaller ISR raises the leader epoch.
 func (v MetadataVersion) BumpsLeaderEpochOnISRShrink() bool { return v < MetadataVersion36IV0 }
 
 // Feature is a feature this software supports.
@@ -170,7 +170,7 @@ func SupportedFeatures() []Feature {
 	}
 }
 
-// DefaultLevel gives the feature's level in a new cluster of that metadata.version.
+// DefaultLevel returns the feature's level in a new cluster of that metadata.version.
 func (f Feature) DefaultLevel(v MetadataVersion) int16 {
 	level := int16(0)
 	for i, from := range f.defaults {
@@ -181,7 +181,7 @@ func (f Feature) DefaultLevel(v MetadataVersion) int16 {
 	return level
 }
 
-// Needs gives the metadata.version that the level of the feature requires.
+// Needs returns the metadata.version that the level of the feature requires.
 func (f Feature) Needs(level int16) MetadataVersion {
 	if level < 1 || int(level) > len(f.needs) {
 		return OldestMetadataVersion
@@ -199,7 +199,7 @@ func LookupFeature(name string) (Feature, bool) {
 	return Feature{}, false
 }
 
-// BootstrapRecords gives the first records of a new cluster of that
+// BootstrapRecords returns the first records of a new cluster of that
 // metadata.version, as kafka-storage format writes them. Kafka's kraft.version
 // is not among them: it lives in the log's control records.
 func BootstrapRecords(v MetadataVersion) []Record {

@@ -64,13 +64,13 @@ func EmptyImage() *Image {
 	}
 }
 
-// Offset gives the offset of the last record the Image contains; -1 for the empty Image.
+// Offset returns the offset of the last record the Image contains; -1 for the empty Image.
 func (im *Image) Offset() kafka.Offset { return im.offset }
 
-// Epoch gives the leader epoch of that record.
+// Epoch returns the leader epoch of that record.
 func (im *Image) Epoch() kafka.LeaderEpoch { return im.epoch }
 
-// InTransaction tells whether a metadata transaction is open at this offset.
+// InTransaction reports whether a metadata transaction is open at this offset.
 // What it has changed so far does not show.
 func (im *Image) InTransaction() bool { return im.txn != nil }
 
@@ -82,10 +82,10 @@ func (im *Image) At(offset kafka.Offset, epoch kafka.LeaderEpoch) *Image {
 	return &next
 }
 
-// MetadataVersion gives the finalized metadata.version; 0 before there is one.
+// MetadataVersion returns the finalized metadata.version; 0 before there is one.
 func (im *Image) MetadataVersion() MetadataVersion { return im.metadataVersion }
 
-// Feature gives the finalized level of a feature; 0 when it is off.
+// Feature returns the finalized level of a feature; 0 when it is off.
 func (im *Image) Feature(name string) int16 {
 	if name == FeatureMetadataVersion {
 		return int16(im.metadataVersion)
@@ -116,22 +116,22 @@ func (im *Image) Features() iter.Seq2[string, int16] {
 	}
 }
 
-// ELREnabled tells whether eligible leader replicas are switched on.
+// ELREnabled reports whether eligible leader replicas are switched on.
 func (im *Image) ELREnabled() bool { return im.Feature(FeatureEligibleLeaderReplicas) >= 1 }
 
-// Broker gives a broker's registration, or nil.
+// Broker returns a broker's registration, or nil.
 func (im *Image) Broker(id kafka.NodeID) *Broker {
 	b, _ := im.brokers.get(id)
 	return b
 }
 
-// NumBrokers gives how many brokers are registered, fenced ones too.
+// NumBrokers returns how many brokers are registered, fenced ones too.
 func (im *Image) NumBrokers() int { return im.brokers.len() }
 
 // Brokers yields the brokers in the order of their ids.
 func (im *Image) Brokers() iter.Seq[*Broker] { return values(im.brokers.all()) }
 
-// Controller gives a controller's registration, or nil.
+// Controller returns a controller's registration, or nil.
 func (im *Image) Controller(id kafka.NodeID) *Controller {
 	c, _ := im.controllers.get(id)
 	return c
@@ -140,19 +140,19 @@ func (im *Image) Controller(id kafka.NodeID) *Controller {
 // Controllers yields the controllers in the order of their ids.
 func (im *Image) Controllers() iter.Seq[*Controller] { return values(im.controllers.all()) }
 
-// Topic gives a topic by name, or nil.
+// Topic returns a topic by name, or nil.
 func (im *Image) Topic(name string) *Topic {
 	t, _ := im.topicsByName.get(name)
 	return t
 }
 
-// TopicByID gives a topic by id, or nil.
+// TopicByID returns a topic by id, or nil.
 func (im *Image) TopicByID(id kafka.UUID) *Topic {
 	t, _ := im.topicsByID.get(id)
 	return t
 }
 
-// Partition gives a partition, or nil.
+// Partition returns a partition, or nil.
 func (im *Image) Partition(tp kafka.TopicPartition) *Partition {
 	t := im.Topic(tp.Topic)
 	if t == nil {
@@ -161,10 +161,10 @@ func (im *Image) Partition(tp kafka.TopicPartition) *Partition {
 	return t.Partition(tp.Partition)
 }
 
-// NumTopics gives how many topics there are.
+// NumTopics returns how many topics there are.
 func (im *Image) NumTopics() int { return im.topicsByName.len() }
 
-// NumPartitions gives how many partitions all topics have together.
+// NumPartitions returns how many partitions all topics have together.
 func (im *Image) NumPartitions() int { return im.partitions }
 
 // Topics yields the topics in the order of their names.
@@ -173,14 +173,14 @@ func (im *Image) Topics() iter.Seq[*Topic] { return values(im.topicsByName.all()
 // TopicsFrom yields the topics whose names are not less than name, in order.
 func (im *Image) TopicsFrom(name string) iter.Seq[*Topic] { return values(im.topicsByName.from(name)) }
 
-// Config gives the explicit configs of a resource; nil when it has none. The
+// Config returns the explicit configs of a resource; nil when it has none. The
 // caller must not change the map.
 func (im *Image) Config(resource ConfigResource) map[string]string {
 	configs, _ := im.configs.get(resource)
 	return configs
 }
 
-// TopicConfig gives the explicit configs of a topic, read-only.
+// TopicConfig returns the explicit configs of a topic, read-only.
 func (im *Image) TopicConfig(topic string) map[string]string {
 	return im.Config(ConfigResource{ResourceTopic, topic})
 }
@@ -196,16 +196,16 @@ func (im *Image) Configs() iter.Seq2[ConfigResource, map[string]string] { return
 // ClientQuotas yields all quotas.
 func (im *Image) ClientQuotas() iter.Seq[*ClientQuota] { return values(im.quotas.all()) }
 
-// ClientQuota gives the quotas of exactly that entity, or nil.
+// ClientQuota returns the quotas of exactly that entity, or nil.
 func (im *Image) ClientQuota(entity []QuotaEntity) *ClientQuota {
 	q, _ := im.quotas.get(quotaKey(entity))
 	return q
 }
 
-// NextProducerID gives the first producer id that no broker was given yet.
+// NextProducerID returns the first producer id that no broker was given yet.
 func (im *Image) NextProducerID() kafka.ProducerID { return max(im.nextProducerID, 0) }
 
-// ACL gives an ACL by id, or nil.
+// ACL returns an ACL by id, or nil.
 func (im *Image) ACL(id kafka.UUID) *AccessControlEntryRecord {
 	acl, _ := im.acls.get(id)
 	return acl
@@ -214,7 +214,7 @@ func (im *Image) ACL(id kafka.UUID) *AccessControlEntryRecord {
 // ACLs yields the ACLs in the order of their ids.
 func (im *Image) ACLs() iter.Seq[*AccessControlEntryRecord] { return values(im.acls.all()) }
 
-// ScramCredential gives a user's credential for a mechanism, or nil.
+// ScramCredential returns a user's credential for a mechanism, or nil.
 func (im *Image) ScramCredential(mechanism int8, user string) *UserScramCredentialRecord {
 	s, _ := im.scram.get(scramKey{mechanism, user})
 	return s
@@ -236,7 +236,7 @@ func (im *Image) ScramCredentials() iter.Seq[*UserScramCredentialRecord] {
 	return values(im.scram.all())
 }
 
-// DelegationToken gives a token by id, or nil.
+// DelegationToken returns a token by id, or nil.
 func (im *Image) DelegationToken(id string) *DelegationTokenRecord {
 	t, _ := im.tokens.get(id)
 	return t
@@ -245,7 +245,7 @@ func (im *Image) DelegationToken(id string) *DelegationTokenRecord {
 // DelegationTokens yields the tokens in the order of their ids.
 func (im *Image) DelegationTokens() iter.Seq[*DelegationTokenRecord] { return values(im.tokens.all()) }
 
-// Equal tells whether both Images say the same about the cluster, whatever
+// Equal reports whether both Images say the same about the cluster, whatever
 // their offsets.
 func (im *Image) Equal(other *Image) bool {
 	return im.metadataVersion == other.metadataVersion && im.NextProducerID() == other.NextProducerID() &&

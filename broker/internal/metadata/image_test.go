@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// replay gives the Image after the records, in one Delta.
+// replay returns the Image after the records, in one Delta.
 func replay(t testing.TB, base *Image, records ...Record) *Image {
 	t.Helper()
 	return apply(t, NewDelta(base), records...)

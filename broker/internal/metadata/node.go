@@ -45,7 +45,7 @@ func sortedUUIDs(ids []kafka.UUID) []kafka.UUID {
 	return ids
 }
 
-// Endpoint gives the broker's endpoint of a listener.
+// Endpoint returns the broker's endpoint of a listener.
 func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 	i := slices.IndexFunc(b.Endpoints, func(e Endpoint) bool { return e.Name == listener })
 	if i < 0 {
@@ -54,10 +54,10 @@ func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 	return b.Endpoints[i], true
 }
 
-// Active tells whether the broker may lead partitions and join ISRs.
+// Active reports whether the broker may lead partitions and join ISRs.
 func (b *Broker) Active() bool { return !b.Fenced && !b.InControlledShutdown }
 
-// HasOnlineDirectory tells whether replicas in the directory are served. The
+// HasOnlineDirectory reports whether replicas in the directory are served. The
 // broker is taken at its word for directories that are not known yet.
 func (b *Broker) HasOnlineDirectory(dir kafka.UUID) bool {
 	switch {
@@ -70,13 +70,13 @@ func (b *Broker) HasOnlineDirectory(dir kafka.UUID) bool {
 	}
 }
 
-// HasUncordonedDirectory tells whether new replicas can be placed on the broker.
+// HasUncordonedDirectory reports whether new replicas can be placed on the broker.
 func (b *Broker) HasUncordonedDirectory() bool {
 	return len(b.Directories) == 0 || b.CordonedDirectories == nil ||
 		slices.ContainsFunc(b.Directories, func(d kafka.UUID) bool { return !slices.Contains(b.CordonedDirectories, d) })
 }
 
-// Record gives the record that describes the whole registration.
+// Record returns the record that describes the whole registration.
 func (b *Broker) Record(v MetadataVersion) *RegisterBrokerRecord {
 	r := &RegisterBrokerRecord{
 		Version:              v.RegisterBrokerVersion(),
@@ -129,7 +129,7 @@ type Controller struct {
 	Features         []FeatureRange
 }
 
-// Record gives the record that describes the registration.
+// Record returns the record that describes the registration.
 func (c *Controller) Record() *RegisterControllerRecord {
 	return &RegisterControllerRecord{
 		ControllerID:     c.ID,

@@ -22,7 +22,7 @@ type ClientQuota struct {
 	Values map[string]float64
 }
 
-// quotaKey gives a text that is the same for the same entity only.
+// quotaKey returns a text that is the same for the same entity only.
 func quotaKey(entity []QuotaEntity) string {
 	var b strings.Builder
 	for _, e := range sortedEntity(entity) {

@@ -42,9 +42,9 @@ const (
 // Record is one metadata record: a pointer to one of the Record types of this
 // package. A record must not be changed once it has been handed on.
 type Record interface {
-	// Key gives the record's API key.
+	// Key returns the record's API key.
 	Key() int16
-	// WireVersion gives the version it is encoded in: the one it was made for,
+	// WireVersion returns the version it is encoded in: the one it was made for,
 	// or a newer one if its fields need that.
 	WireVersion() int16
 	// code walks the fields in the order of the wire.
@@ -54,7 +54,7 @@ type Record interface {
 // frameVersion is the only version there is of the frame around a record.
 const frameVersion = 1
 
-// Encode gives the value of the record in the metadata log:
+// Encode returns the value of the record in the metadata log:
 //
 //	frame version (uvarint, 1) | API key (uvarint) | version (uvarint) | fields | tagged fields
 func Encode(r Record) []byte { return AppendRecord(nil, r) }
@@ -103,7 +103,7 @@ func Decode(b []byte) (Record, error) {
 	return r, nil
 }
 
-// newRecord gives an empty record for the key, with the defaults of fields that
+// newRecord returns an empty record for the key, with the defaults of fields that
 // the version may leave out, and the newest version this software knows.
 func newRecord(key, version uint32) (r Record, newest uint32) {
 	v := int16(min(version, 1<<15-1))

@@ -56,7 +56,7 @@ type RegisterBrokerRecord struct {
 // Key gives KeyRegisterBroker.
 func (*RegisterBrokerRecord) Key() int16 { return KeyRegisterBroker }
 
-// WireVersion gives the version it is encoded in.
+// WireVersion returns the version it is encoded in.
 func (r *RegisterBrokerRecord) WireVersion() int16 {
 	switch {
 	case r.CordonedLogDirs != nil:
@@ -181,7 +181,7 @@ type BrokerRegistrationChangeRecord struct {
 // Key gives KeyBrokerRegistrationChange.
 func (*BrokerRegistrationChangeRecord) Key() int16 { return KeyBrokerRegistrationChange }
 
-// WireVersion gives the version it is encoded in.
+// WireVersion returns the version it is encoded in.
 func (r *BrokerRegistrationChangeRecord) WireVersion() int16 {
 	switch {
 	case r.CordonedLogDirs != nil:

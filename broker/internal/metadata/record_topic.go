@@ -82,7 +82,7 @@ type PartitionRecord struct {
 // Key gives KeyPartition.
 func (*PartitionRecord) Key() int16 { return KeyPartition }
 
-// WireVersion gives the version it is encoded in.
+// WireVersion returns the version it is encoded in.
 func (r *PartitionRecord) WireVersion() int16 {
 	switch {
 	case r.ELR != nil || r.LastKnownELR != nil:
@@ -156,7 +156,7 @@ func NewPartitionChange(version int16, partition int32, topicID kafka.UUID) *Par
 // Key gives KeyPartitionChange.
 func (*PartitionChangeRecord) Key() int16 { return KeyPartitionChange }
 
-// WireVersion gives the version it is encoded in.
+// WireVersion returns the version it is encoded in.
 func (r *PartitionChangeRecord) WireVersion() int16 {
 	switch {
 	case r.ELR != nil || r.LastKnownELR != nil:

@@ -16,10 +16,10 @@ type Topic struct {
 	partitions tree[int32, *Partition]
 }
 
-// NumPartitions gives how many partitions the topic has.
+// NumPartitions returns how many partitions the topic has.
 func (t *Topic) NumPartitions() int { return t.partitions.len() }
 
-// Partition gives one partition, or nil.
+// Partition returns one partition, or nil.
 func (t *Topic) Partition(partition int32) *Partition {
 	p, _ := t.partitions.get(partition)
 	return p
@@ -55,7 +55,7 @@ type Partition struct {
 	PartitionEpoch      kafka.PartitionEpoch
 }
 
-// HasReplica tells whether the node is one of the replicas.
+// HasReplica reports whether the node is one of the replicas.
 func (p *Partition) HasReplica(node kafka.NodeID) bool { return slices.Contains(p.Replicas, node) }
 
 // RecoveryCandidates returns the replicas outside the ISR that may have acknowledged records which all others lack:
@@ -64,22 +64,22 @@ func (p *Partition) RecoveryCandidates() []kafka.NodeID {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.ELR, p.LastKnownELR, p.FormerISR))))
 }
 
-// loses tells whether a replica of p is none in next.
+// loses reports whether a replica of p is none in next.
 func (p *Partition) loses(next *Partition) bool {
 	return slices.ContainsFunc(p.Replicas, func(id kafka.NodeID) bool { return !next.HasReplica(id) })
 }
 
-// HasPreferredLeader tells whether the first replica leads.
+// HasPreferredLeader reports whether the first replica leads.
 func (p *Partition) HasPreferredLeader() bool {
 	return len(p.Replicas) > 0 && p.Leader == p.Replicas[0]
 }
 
-// Reassigning tells whether a reassignment is under way.
+// Reassigning reports whether a reassignment is under way.
 func (p *Partition) Reassigning() bool {
 	return len(p.AddingReplicas) > 0 || len(p.RemovingReplicas) > 0
 }
 
-// Directory gives the log directory of a replica; ok is false for a node that
+// Directory returns the log directory of a replica; ok is false for a node that
 // is not a replica.
 func (p *Partition) Directory(node kafka.NodeID) (dir kafka.UUID, ok bool) {
 	i := slices.Index(p.Replicas, node)
@@ -161,7 +161,7 @@ func (p *Partition) Merge(r *PartitionChangeRecord) (*Partition, error) {
 	return &next, nil
 }
 
-// Record gives the record that describes the whole partition.
+// Record returns the record that describes the whole partition.
 func (p *Partition) Record(topicID kafka.UUID, id int32, v MetadataVersion) *PartitionRecord {
 	r := &PartitionRecord{
 		Version:             v.PartitionVersion(),
@@ -191,7 +191,7 @@ func (p *Partition) Record(topicID kafka.UUID, id int32, v MetadataVersion) *Par
 	return r
 }
 
-// Equal tells whether both say the same.
+// Equal reports whether both say the same.
 func (p *Partition) Equal(q *Partition) bool {
 	return p == q || p != nil && q != nil &&
 		p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch &&
@@ -202,7 +202,7 @@ func (p *Partition) Equal(q *Partition) bool {
 		slices.Equal(p.AddingReplicas, q.AddingReplicas) && slices.Equal(p.RemovingReplicas, q.RemovingReplicas)
 }
 
-// Equal tells whether both say the same.
+// Equal reports whether both say the same.
 func (t *Topic) Equal(u *Topic) bool {
 	if t == u {
 		return true

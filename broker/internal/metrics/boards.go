@@ -9,7 +9,7 @@ type alias struct {
 	labels []string
 }
 
-// aliases gives the other names of a metric: that of Confluent's boards for meters, that of
+// aliases returns the other names of a metric: that of Confluent's boards for meters, that of
 // Strimzi's for metrics with an attribute and for percentages, and those of the exporters
 // for groups that people run beside Kafka.
 func (m *metric) aliases() []alias {

@@ -205,7 +205,7 @@ var (
 	otherSoftware   = network.ClientSoftware{Name: "(others)", Version: "(others)"}
 )
 
-// commonest gives the kinds of clients that are shown, and adds the rest up.
+// commonest returns the kinds of clients that are shown, and adds the rest up.
 func commonest(software map[network.ListenerSoftware]int) []network.ListenerSoftware {
 	kinds := slices.SortedFunc(maps.Keys(software), func(a, b network.ListenerSoftware) int {
 		return cmp.Or(software[b]-software[a], cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version), cmp.Compare(a.Listener, b.Listener))

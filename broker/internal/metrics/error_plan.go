@@ -28,7 +28,7 @@ func planOf(resp kmsg.Response) *errorPlan {
 	return &errorPlan{code: -1}
 }
 
-// planOfType gives nil for a type without any error code. The types of messages
+// planOfType returns nil for a type without any error code. The types of messages
 // do not contain themselves.
 func planOfType(t reflect.Type) *errorPlan {
 	plan := &errorPlan{code: -1}

@@ -126,7 +126,7 @@ const (
 // SetState notes the broker's state.
 func (x *Exporter) SetState(s BrokerState) { x.state.Store(int32(s)) }
 
-// State gives the broker's state.
+// State returns the broker's state.
 func (x *Exporter) State() BrokerState { return BrokerState(x.state.Load()) }
 
 // Attach has change make parts of the node known.

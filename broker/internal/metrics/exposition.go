@@ -33,7 +33,7 @@ func newExposition(w io.Writer) *exposition {
 	return &exposition{w: bufio.NewWriterSize(w, 32<<10), line: make([]byte, 0, 512)}
 }
 
-// flush gives the first error of all writes.
+// flush returns the first error of all writes.
 func (e *exposition) flush() error {
 	e.end()
 	return e.w.Flush()

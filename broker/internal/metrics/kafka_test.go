@@ -41,7 +41,7 @@ func TestEveryMBeanIsKafkas(t *testing.T) {
 	}
 }
 
-// fixed gives an MBean's type and name.
+// fixed returns an MBean's type and name.
 func fixed(keys [][2]string) [][2]string {
 	return slices.DeleteFunc(slices.Clone(keys), func(kv [2]string) bool { return kv[0] != "type" && kv[0] != "name" })
 }

@@ -11,13 +11,13 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// load remembers how much processor time was used when somebody looked last.
+// load remembers how much CPU time was used when somebody looked last.
 type load struct {
 	at   time.Time
 	used time.Duration
 }
 
-// idle gives the share of the machine's processor time that the process has left to others
+// idle returns the share of the machine's CPU time that the process has left to others
 // since the last call, from 0 to 1.
 func (l *load) idle(now time.Time, used time.Duration) float64 {
 	share := 1.0

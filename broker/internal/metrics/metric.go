@@ -26,10 +26,10 @@ type metric struct {
 	help string
 }
 
-// isOwn tells whether Kafka has no MBean for the metric.
+// isOwn reports whether Kafka has no MBean for the metric.
 func (m *metric) isOwn() bool { return !strings.Contains(m.mbean, ":") }
 
-// Name gives the metric's name: the MBean's domain, type, name and attribute,
+// Name returns the metric's name: the MBean's domain, type, name and attribute,
 // joined by underscores and in lower case, with dots and dashes as underscores.
 // The PerSec of a meter becomes _total, since the counter behind it is shown and
 // rates are Prometheus's to take. Metrics without an MBean have their own name.
@@ -60,7 +60,7 @@ func (m *metric) isMeter() bool {
 	})
 }
 
-// Labels gives the names of the labels: the MBean's other keys, in lower case.
+// Labels returns the names of the labels: the MBean's other keys, in lower case.
 func (m *metric) Labels() []string {
 	if m.isOwn() {
 		return m.own

@@ -69,7 +69,7 @@ func (x *Exporter) writeReplicas(e *exposition, replicas *replica.Manager, logs 
 	return omitted
 }
 
-// look gives the replicas sorted by partition.
+// look returns the replicas sorted by partition.
 func (x *Exporter) look(replicas *replica.Manager) []hosted {
 	image := replicas.Image()
 	all := make([]hosted, 0, 64)

@@ -178,5 +178,5 @@ func (s *RequestStats) write(e *exposition) {
 	}
 }
 
-// seconds gives a duration as Prometheus counts it.
+// seconds returns a duration as Prometheus counts it.
 func seconds(d time.Duration) float64 { return d.Seconds() }

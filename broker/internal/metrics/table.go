@@ -641,7 +641,7 @@ func exporterPartition(name, help string) metric {
 }
 
 // idleHelp is of metrics that in Apache Kafka are about threads, which there are none of.
-const idleHelp = "Share of the machine's processor time that this node has not used since the metrics were read before, from 0 to 1."
+const idleHelp = "Share of the machine's CPU time that this node has not used since the metrics were read before, from 0 to 1."
 
 func logDirectory(name, help string) metric {
 	return metric{"moldau_log_directory_" + name, []string{"logdirectory"}, gauge, help}

@@ -24,11 +24,11 @@ const maxNameBytes = 256
 
 func clip(name string) string { return strings.Clone(name[:min(len(name), maxNameBytes)]) }
 
-// logShort says that the limit of open files is too low, and the cure.
+// logShort says that the limit of open files is too low, and the hint.
 func (s *Server) logShort(message string, attrs ...any) {
 	limit := s.limits.Load().OpenFiles
 	attrs = append(attrs, "limit", loglimit.Source("ulimit -n "+strconv.Itoa(limit.Limit)), "connections", limit.Connections,
-		"cure", "raise the limit: LimitNOFILE of the systemd unit, --ulimit nofile of the container, ulimit -n of the shell; or look for a client that leaves connections open")
+		"hint", "raise the limit: LimitNOFILE of the systemd unit, --ulimit nofile of the container, ulimit -n of the shell; or look for a client that leaves connections open")
 	s.options.Logger.Warn(message, attrs...) //nolint:sloglint // The callers have constants.
 }
 

@@ -109,7 +109,7 @@ func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr) *Conn {
 	return c
 }
 
-// ClientHost gives a client's address as Kafka prints it, "/127.0.0.1".
+// ClientHost returns a client's address as Kafka prints it, "/127.0.0.1".
 func ClientHost(ip netip.Addr) string { return "/" + javaAddress(ip) }
 
 // javaAddress is the text form that Java gives an address, and so the one that

@@ -27,7 +27,7 @@ func setBacklog(l net.Listener, backlog int) error {
 	return listenErr
 }
 
-// temporary tells whether Accept may succeed later.
+// temporary reports whether Accept may succeed later.
 func temporary(err error) bool {
 	for _, errno := range []syscall.Errno{unix.EMFILE, unix.ENFILE, unix.ENOBUFS, unix.ENOMEM, unix.ECONNABORTED, unix.EINTR, unix.EPROTO} {
 		if errors.Is(err, errno) {

@@ -92,7 +92,7 @@ func (m *requestMemory) addLocked(n int64, small bool) {
 	}
 }
 
-// release gives all n bytes of a connection's frame back.
+// release returns all n bytes of a connection's frame back.
 func (m *requestMemory) release(c *Conn, n int64) {
 	c.frameBytes.Add(-n)
 	m.mu.Lock()
@@ -172,7 +172,7 @@ func (a *arrival) stalled(now time.Time) bool {
 	return late > 0 && float64(a.got) < late.Seconds()*stallRate
 }
 
-// stalled tells whether the connection holds memory for frames without need: it
+// stalled reports whether the connection holds memory for frames without need: it
 // sends no more, or does not read the answer.
 func (c *Conn) stalled(now time.Time) bool {
 	if c.frameBytes.Load() <= stallHarmless || c.phase.Load() >= closing {
@@ -192,7 +192,7 @@ func (s *Server) closeStalled(now time.Time) {
 	for _, c := range s.openConns() {
 		if c.stalled(now) {
 			s.options.Logger.Warn("Closing connection that stalls with a large request while others wait for memory", "connection", c.ID, "listener", c.Listener,
-				"cure", "raise queued.max.request.bytes if this client may be so slow")
+				"hint", "raise queued.max.request.bytes if this client may be so slow")
 			c.close(ClosedStalled)
 		}
 	}

@@ -51,7 +51,7 @@ const (
 	CloseReasons int = iota
 )
 
-// String gives the reason's name in logs and metrics.
+// String returns the reason's name in logs and metrics.
 func (r CloseReason) String() string {
 	switch r {
 	case ClosedByClient:

@@ -89,7 +89,7 @@ func (q *connectionQuotas) delay(listener string, now time.Time) time.Duration {
 	return wait
 }
 
-// leave gives the slot back.
+// leave returns the slot back.
 func (q *connectionQuotas) leave(listener string, ip netip.Addr) {
 	q.mu.Lock()
 	q.total--
@@ -128,7 +128,7 @@ func (q *connectionQuotas) crowdedLocked() int {
 	return max(0, q.total-(most-most/8))
 }
 
-// protected tells whether the listener's connections are never pushed out.
+// protected reports whether the listener's connections are never pushed out.
 func (q *connectionQuotas) protected(listener string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

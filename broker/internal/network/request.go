@@ -125,7 +125,7 @@ func (r *Request) Suspend(hurry func()) {
 	c.mu.Unlock()
 }
 
-// Release gives the frame's memory back before the response, for requests that
+// Release returns the frame's memory back before the response, for requests that
 // wait long. Body must not be used afterwards. The caller must be the one that
 // will respond, or be ordered before it.
 func (r *Request) Release() {

@@ -15,7 +15,7 @@ import (
 const (
 	// sendfileMin is the size of a file range from which sendfile is cheaper
 	// than reading it into the staging buffer (measured on loopback: at 64 KiB
-	// they are equal, at 128 KiB sendfile takes 60 % of the processor time).
+	// they are equal, at 128 KiB sendfile takes 60 % of the CPU time).
 	sendfileMin = 64 << 10
 	// stageMax bounds how much is staged before it is written. It is also the
 	// unit of progress of a slow client: a write of so much, at most, must

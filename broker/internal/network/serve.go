@@ -37,7 +37,7 @@ const (
 	turnSteps = 8
 )
 
-// prompt tells whether the handler of an API does not wait, so that requests may be
+// prompt reports whether the handler of an API does not wait, so that requests may be
 // handled while earlier ones are unanswered. All others come one by one, as in Kafka.
 func (c *Conn) prompt(key int16) bool {
 	return key == int16(kmsg.Produce) || key == int16(kmsg.Fetch) && !c.server.options.FetchBlocks

@@ -148,7 +148,7 @@ func (s *Server) Serve(l net.Listener, name string) error {
 				return fmt.Errorf("accept on listener %s: %w", name, err)
 			}
 			s.options.Logger.Warn("Accept failed, trying again", "listener", name, "error", err,
-				"cure", "if there are too many open files, raise the limit (ulimit -n)")
+				"hint", "if there are too many open files, raise the limit (ulimit -n)")
 			continue
 		}
 		backoff.reset()
@@ -184,7 +184,7 @@ func (s *Server) admit(conn net.Conn, listener string) {
 			s.options.Observer.ConnectionRefused(listener)
 		}
 		s.options.Logger.Warn("Connection refused: its address has the configured maximum of connections",
-			"address", ip, "listener", listener, "cure", "raise max.connections.per.ip, or add the address to max.connections.per.ip.overrides")
+			"address", ip, "listener", listener, "hint", "raise max.connections.per.ip, or add the address to max.connections.per.ip.overrides")
 		_ = conn.Close()
 		return
 	case refusedOpenFiles:
@@ -298,7 +298,7 @@ func (s *Server) addConn(c *Conn, conn net.Conn) bool {
 	}
 	if !errors.Is(err, errors.ErrUnsupported) {
 		s.options.Logger.Warn("A connection is served by goroutines of its own, at a higher cost", "connection", c.ID, "error", err,
-			"cure", "if the system is out of memory or watches, raise fs.epoll.max_user_watches")
+			"hint", "if the system is out of memory or watches, raise fs.epoll.max_user_watches")
 	}
 	newBlocking(c, conn)
 	return true

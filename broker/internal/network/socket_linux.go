@@ -27,7 +27,7 @@ type socket struct {
 	turn uint64
 }
 
-// duplicate gives a descriptor of the connection that outlives it, and that Go does not watch.
+// duplicate returns a descriptor of the connection that outlives it, and that Go does not watch.
 func duplicate(conn *net.TCPConn) (fd int, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -101,7 +101,7 @@ func (s *socket) send(p *Part, more bool) error {
 	return nil
 }
 
-// sendfileFailed tells whether the socket has failed, the file, or the way.
+// sendfileFailed reports whether the socket has failed, the file, or the way.
 func sendfileFailed(p *Part, err error) error {
 	switch err {
 	case unix.EINVAL, unix.ENOSYS, unix.EOPNOTSUPP: //nolint:errorlint // A system call returns it bare.

@@ -14,7 +14,7 @@ import (
 
 // TLS is how a listener encrypts.
 type TLS struct {
-	// Context gives the certificates as they are now. It is asked when a handshake begins.
+	// Context returns the certificates as they are now. It is asked when a handshake begins.
 	Context func() *ssl.Context
 	// Authenticates says that the client's certificate names its principal: SSL, not SASL_SSL.
 	Authenticates bool
@@ -49,7 +49,7 @@ type secure struct {
 	err    error // What reading gives from now on.
 }
 
-// setLink gives the connection its way to the client, before it is served for the first time.
+// setLink returns the connection its way to the client, before it is served for the first time.
 func (c *Conn) setLink(l link) {
 	if c.server.options.TLS[c.Listener].Context != nil {
 		l = &secure{link: l, conn: c, starved: true, records: records{link: l, conn: c}}
@@ -162,7 +162,7 @@ func (s *secure) refuse() {
 		// The alert internal_error, as Java sends it. Clients know it, and say that TLS is wanted.
 		_, _ = s.records.Write([]byte{21, 3, 3, 0, 2, 2, 80})
 	}
-	c.Blame("Failed authentication: SSL handshake failed", "", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Cure(s.err)))
+	c.Blame("Failed authentication: SSL handshake failed", "", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Hint(s.err)))
 	s.err = errWait
 	c.after(refusalTime, func() { c.close(ClosedAuthentication) })
 }

@@ -33,7 +33,7 @@ type ChannelOptions struct {
 	NodeID kafka.NodeID
 	// Local is this node's own controller; nil if it is a broker only.
 	Local *Local
-	// Leader gives the active controller as far as this node knows, kafka.NoNode if none.
+	// Leader returns the active controller as far as this node knows, kafka.NoNode if none.
 	Leader func() (kafka.NodeID, kafka.LeaderEpoch)
 	// Peers says how other controllers are reached.
 	Peers Options
@@ -119,7 +119,7 @@ func remote[Resp kmsg.Response](ctx context.Context, client *Client, leader kafk
 	return none, fmt.Errorf("%w: %w", errNoActiveController, err)
 }
 
-// errorCode gives the refusal of a whole request, which Local returns as an error.
+// errorCode returns the refusal of a whole request, which Local returns as an error.
 func errorCode(resp kmsg.Response) int16 {
 	switch resp := resp.(type) {
 	case *kmsg.EnvelopeResponse:

@@ -20,7 +20,7 @@ type Courier[K comparable, Item, Answers any] struct {
 	Request func([]Item) kmsg.Request
 	// Parse reads a response once for all of its items.
 	Parse func(kmsg.Response) (Answers, error)
-	// Together tells whether two items can go in one request; nil is always.
+	// Together reports whether two items can go in one request; nil is always.
 	Together func(a, b Item) bool
 
 	mu      sync.Mutex // Guards waiting, which has a broker as long as a request to it is under way.

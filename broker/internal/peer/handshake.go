@@ -96,7 +96,7 @@ func (l *link) askVersions() (*kmsg.ApiVersionsResponse, error) {
 	}
 }
 
-// unsupported tells whether a response to ApiVersions, correlation id first, says that
+// unsupported reports whether a response to ApiVersions, correlation id first, says that
 // its version is not known.
 func unsupported(frame []byte) bool {
 	return len(frame) >= 6 && int16(binary.BigEndian.Uint16(frame[4:])) == kerr.UnsupportedVersion.Code

@@ -83,7 +83,7 @@ func (l *link) run() {
 	}
 }
 
-// wanted tells whether there is a request to connect for. If not, the goroutine is over.
+// wanted reports whether there is a request to connect for. If not, the goroutine is over.
 func (l *link) wanted() bool {
 	c := l.client
 	c.mu.Lock()
@@ -201,7 +201,7 @@ func (l *link) serve() {
 	}
 }
 
-// next gives the next request when there is one; ok is false when the connection is
+// next returns the next request when there is one; ok is false when the connection is
 // to be closed.
 func (l *link) next() (next *call, ok bool) {
 	c := l.client
@@ -286,7 +286,7 @@ func (l *link) ask(req kmsg.Request, resp kmsg.Response, buffer *[]byte) error {
 	return nil
 }
 
-// cause gives the reason of an error that disconnectLocked has caused.
+// cause returns the reason of an error that disconnectLocked has caused.
 func (l *link) cause(err error) error {
 	if l.ctx.Err() != nil {
 		return errDisconnected
@@ -310,7 +310,7 @@ func (l *link) write(req kmsg.Request) error {
 // trustBytes is how much memory a response gets beyond what has come of it.
 const trustBytes = 64 << 10
 
-// read gives the next response, without its size. While nothing comes, it holds no memory.
+// read returns the next response, without its size. While nothing comes, it holds no memory.
 func (l *link) read(buffer *[]byte) ([]byte, error) {
 	n, err := io.ReadAtLeast(l.conn, l.start[:], 4)
 	if err != nil {

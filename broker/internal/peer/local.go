@@ -127,7 +127,7 @@ func do[Resp any](ctx context.Context, q *quorum.Quorum, timeout time.Duration, 
 	return resp, nil
 }
 
-// timeoutOf gives how long the client wants to wait, 0 if it says nothing. As in
+// timeoutOf returns how long the client wants to wait, 0 if it says nothing. As in
 // Apache Kafka a timeout of 0 or less has run out before the controller begins, and
 // UpdateFeatures and ListPartitionReassignments do not heed theirs.
 func timeoutOf(req kmsg.Request) (timeout time.Duration, late bool) {

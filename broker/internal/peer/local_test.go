@@ -23,7 +23,7 @@ var directory = kafka.UUID{0: 9, 15: 200}
 
 var caller = Caller{Principal: "User:ANONYMOUS"}
 
-// newLocal gives the channel to a running controller with one unfenced broker.
+// newLocal returns the channel to a running controller with one unfenced broker.
 func newLocal(t *testing.T) *Local {
 	t.Helper()
 	return newLocalOn(t, memfs.New())

@@ -36,7 +36,7 @@ func onLoopback(t testing.TB, s *server, o Options) *Client {
 	return c
 }
 
-// certificate gives a certificate for localhost that is its own authority.
+// certificate returns a certificate for localhost that is its own authority.
 func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -112,7 +112,7 @@ func TestLargeResponsesUseMemoryAgain(t *testing.T) {
 	}
 }
 
-// bytesPerRun gives how much memory f allocates.
+// bytesPerRun returns how much memory f allocates.
 func bytesPerRun(runs uint64, f func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

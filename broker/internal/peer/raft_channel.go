@@ -318,7 +318,7 @@ var fromVoters = []raftpb.MessageType{
 	raftpb.MsgTransferLeader,
 }
 
-// raftMessage gives a message that has come over the network. It keeps nothing of w's memory.
+// raftMessage returns a message that has come over the network. It keeps nothing of w's memory.
 func raftMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 	kind := raftpb.MessageType(w.Type)
 	switch {

@@ -149,7 +149,7 @@ func (w *Watcher) Settle(ctx context.Context, relevant func(broker kafka.NodeID)
 	}
 }
 
-// HungUp tells whether the connection to a process has ended a moment ago. Whoever takes
+// HungUp reports whether the connection to a process has ended a moment ago. Whoever takes
 // connections there now may be the next one, started too soon for anybody to be refused.
 func (w *Watcher) HungUp(p Process) bool {
 	w.mu.Lock()

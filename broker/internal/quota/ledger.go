@@ -71,7 +71,7 @@ func (l *ledger) entityOf(q *metadata.ClientQuota) rate.Entity {
 	if ip, err := netip.ParseAddr(e.User); err == nil {
 		e.User = ip.Unmap().WithZone("").String()
 	} else {
-		l.logger.Warn("A quota for a host name has no effect here", "host", e.User, "cure", "set it for the host's addresses: moldau quotas set --ip")
+		l.logger.Warn("A quota for a host name has no effect here", "host", e.User, "hint", "set it for the host's addresses: moldau quotas set --ip")
 	}
 	return e
 }
@@ -166,8 +166,8 @@ func (l *ledger) log(c rate.Client, e rate.Entity, bound float64, wait time.Dura
 	if l.kind == Connection {
 		message, first, attrs = "Connection refused: its address opens more than its quota allows", metadata.QuotaIP, []any{"address", c.User}
 	}
-	cure := fmt.Sprintf("if it is to have more: moldau quotas set%s%s %v=...", flag(first, e.User, e.UserMatch), flag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
-	l.logger.Info(message, append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "cure", cure)...) //nolint:sloglint // One of two constants.
+	hint := fmt.Sprintf("if it is to have more: moldau quotas set%s%s %v=...", flag(first, e.User, e.UserMatch), flag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
+	l.logger.Info(message, append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "hint", hint)...) //nolint:sloglint // One of two constants.
 }
 
 // flag names a part of an entity as the command line does.

@@ -24,7 +24,7 @@ const (
 	kinds
 )
 
-// String gives the key by which the quota is set.
+// String returns the key by which the quota is set.
 func (k Kind) String() string {
 	return [kinds]string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"}[k]
 }
@@ -70,7 +70,7 @@ func ClientOf(principal, clientID string) rate.Client {
 	return rate.Client{User: principal[strings.IndexByte(principal, ':')+1:], ClientID: clientID}
 }
 
-// Has tells whether anybody has a quota of that kind.
+// Has reports whether anybody has a quota of that kind.
 func (m *Manager) Has(k Kind) bool { return m != nil && m.ledgers[k].bounds.Load() != nil }
 
 // charge has use count for the client, if it has a quota, and say how long it has to wait.
@@ -86,7 +86,7 @@ func (m *Manager) Produce(c rate.Client, size int) time.Duration {
 	return m.charge(Produce, c, func(a *account, now time.Time) time.Duration { return a.record(now, int64(size)) })
 }
 
-// FetchMaxBytes gives the most that a client may be sent at once.
+// FetchMaxBytes returns the most that a client may be sent at once.
 func (m *Manager) FetchMaxBytes(c rate.Client) int {
 	if m.Has(Fetch) {
 		if _, _, bound, ok := m.ledgers[Fetch].find(c); ok {

@@ -47,7 +47,7 @@ func TestProduce(t *testing.T) {
 		}
 	})
 	if strings.Count(log, "moldau quotas set --default-user --default-client-id producer_byte_rate=") != 1 {
-		t.Errorf("not one line with the cure:\n%s", log)
+		t.Errorf("not one line with the hint:\n%s", log)
 	}
 }
 

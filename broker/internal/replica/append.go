@@ -103,7 +103,7 @@ func (r *Replica) append(
 	return a, nil
 }
 
-// checkAppend gives the epoch in which this node leads, or why it takes no batch. The
+// checkAppend returns the epoch in which this node leads, or why it takes no batch. The
 // ISR may become too small before the batch is in the log, as it may right after: the
 // high watermark stands still then, and Acknowledged tells.
 func (r *Replica) checkAppend(epoch kafka.LeaderEpoch, acks Acks) (kafka.LeaderEpoch, error) {
@@ -122,7 +122,7 @@ func (r *Replica) checkAppend(epoch kafka.LeaderEpoch, acks Acks) (kafka.LeaderE
 	return current, nil
 }
 
-// Acknowledged tells whether what acks asks for has come true; an error is the
+// Acknowledged reports whether what acks asks for has come true; an error is the
 // answer instead: NOT_ENOUGH_REPLICAS_AFTER_APPEND, KAFKA_STORAGE_ERROR, or
 // NOT_LEADER_OR_FOLLOWER when the leader has changed meanwhile. An only replica
 // that does not lead any more, as in the stop of its node, still has the batch when
@@ -149,14 +149,14 @@ func (a *Appended) Acknowledged() (bool, error) {
 	return true, r.core.CheckCommittedEnough(r.Log().Config().MinInSyncReplicas)
 }
 
-// kept tells whether the log still has the records: a leader that has followed another
+// kept reports whether the log still has the records: a leader that has followed another
 // one meanwhile may have others at their offsets.
 func (a *Appended) kept() bool {
 	epoch, ok := a.replica.Log().EpochForOffset(a.LastOffset)
 	return ok && epoch == a.epoch
 }
 
-// reached tells whether end has passed the offset, with an error if it never will.
+// reached reports whether end has passed the offset, with an error if it never will.
 func (r *Replica) reached(end, offset kafka.Offset) (bool, error) {
 	if end > offset {
 		return true, nil
@@ -193,7 +193,7 @@ func (m *Manager) Await(batches []Appended, timeout time.Duration, done func(exp
 	}, keys...)
 }
 
-// settled tells whether every batch is acknowledged or refused.
+// settled reports whether every batch is acknowledged or refused.
 func settled(batches []Appended) bool {
 	for i := range batches {
 		if ok, _ := batches[i].Acknowledged(); !ok {
@@ -203,7 +203,7 @@ func settled(batches []Appended) bool {
 	return true
 }
 
-// StorageError tells whether err means that the log directory cannot be written.
+// StorageError reports whether err means that the log directory cannot be written.
 func StorageError(err error) bool { return errors.Is(err, kerr.KafkaStorageError) }
 
 // unknown is the answer for partitions that this node does not host.

@@ -51,7 +51,7 @@ func (a *dirAssignments) lose(r *Replica) {
 }
 
 // find takes back what lose said of replicas that can be written to again, and of those that nobody
-// leads instead: all disks may be full at once. It tells whether any are left.
+// leads instead: all disks may be full at once. It reports whether any are left.
 func (a *dirAssignments) find() (left bool) {
 	var found []*Replica
 	a.mu.Lock()
@@ -167,7 +167,7 @@ func (m *Manager) runAssignments(ctx context.Context) error {
 	}
 }
 
-// assign sends one request and tells whether the controller took it. What it
+// assign sends one request and reports whether the controller took it. What it
 // refuses for single partitions is left: they have been deleted or moved meanwhile.
 func (m *Manager) assign(ctx context.Context, replicas []*Replica) (ok bool) {
 	resp, err := m.options.Controller.AssignReplicasToDirs(ctx, m.assignRequest(replicas))

@@ -125,7 +125,7 @@ type brokers struct {
 	net        *simnet.Network
 	controller *metadataLog
 	topic      config.Topic
-	// lag gives how long the next change of the metadata takes to a broker.
+	// lag returns how long the next change of the metadata takes to a broker.
 	lag  func() time.Duration
 	life sync.WaitGroup
 	// replicated is how many replicas the topic has at first, on brokers 1 and on.
@@ -244,7 +244,7 @@ func (all *brokers) crash(options memfs.CrashOptions, crashed ...*broker) map[ka
 	return disks
 }
 
-// isDead tells whether what a broker does has no effect any more.
+// isDead reports whether what a broker does has no effect any more.
 func (b *broker) isDead() bool {
 	b.all.mu.Lock()
 	defer b.all.mu.Unlock()
@@ -545,7 +545,7 @@ func (all *brokers) inSync() bool {
 	return p != nil && len(p.ISR) == len(p.Replicas) && !p.Reassigning()
 }
 
-// atRest tells whether all replicas end at the same offset, and know that all is committed, and
+// atRest reports whether all replicas end at the same offset, and know that all is committed, and
 // whether nobody else has a log.
 func (all *brokers) atRest() bool {
 	var ends []kafka.Offset
@@ -569,7 +569,7 @@ func (all *brokers) atRest() bool {
 	return len(slices.Compact(ends)) == 1 && all.inSync()
 }
 
-// equalRecords gives the records of all replicas, which must be the same. They may begin at
+// equalRecords returns the records of all replicas, which must be the same. They may begin at
 // different offsets: a leader can be gone before the others have heard what it has deleted.
 func (all *brokers) equalRecords() []byte {
 	all.t.Helper()

@@ -16,7 +16,7 @@ import (
 // topics: it is the coordinator package's Log.
 type CoordinatorLog struct{ *Manager }
 
-// CheckAppend gives the error with which Append would refuse a batch now.
+// CheckAppend returns the error with which Append would refuse a batch now.
 func (c CoordinatorLog) CheckAppend(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) error {
 	r, err := c.Replica(tp)
 	if err != nil {

@@ -151,7 +151,7 @@ func (m *Manager) Fetch(f *Fetch) bool {
 	return false
 }
 
-// mayGetMore tells whether there is anything to wait for.
+// mayGetMore reports whether there is anything to wait for.
 func (f *Fetch) mayGetMore() bool {
 	return f.Session != nil && f.Session.Resting() || slices.ContainsFunc(f.Wanted, func(w Wanted) bool { return w.Err == nil })
 }
@@ -311,7 +311,7 @@ func endsEarly(records *storage.Slice, end kafka.Offset) bool {
 	return records.Size > 0 && records.UpperBound < end
 }
 
-// readable gives an answer without records, and up to where there are some to read: all
+// readable returns an answer without records, and up to where there are some to read: all
 // that the lock is needed for.
 func (r *Replica) readable(params FetchParams, w *Wanted) (f Fetched, end kafka.Offset, err error) {
 	r.mu.RLock()
@@ -333,7 +333,7 @@ func (r *Replica) readable(params FetchParams, w *Wanted) (f Fetched, end kafka.
 	return f, r.fetchEndLocked(params, w), err
 }
 
-// nearby gives a replica in the rack that has the record; none if this node is there itself.
+// nearby returns a replica in the rack that has the record; none if this node is there itself.
 //
 // In Apache Kafka: RackAwareReplicaSelector.
 func (r *Replica) nearby(rack string, offset kafka.Offset) (kafka.NodeID, bool) {
@@ -445,7 +445,7 @@ func (r *Replica) followerFetched(params FetchParams, w *Wanted, got *Fetched, n
 	r.manager.deletes.Check(r)
 }
 
-// ready tells whether the fetch would be answered now. It is called whenever a
+// ready reports whether the fetch would be answered now. It is called whenever a
 // high watermark or leader changes, on the goroutine that changed it.
 func (f *Fetch) ready() bool {
 	if !f.again() {
@@ -473,7 +473,7 @@ func (f *Fetch) ready() bool {
 	return false
 }
 
-// available gives the bytes that could be read, at most about enough of them.
+// available returns the bytes that could be read, at most about enough of them.
 // tell is set when waiting is useless: there is an error or news, or the records are in an older segment.
 func (r *Replica) available(params FetchParams, w *Wanted, enough int) (size int, tell bool) {
 	if r.Log().Offline() != nil {

@@ -50,7 +50,7 @@ func newFetchers(m *Manager) *fetchers {
 	return &fetchers{manager: m, number: max(m.options.Fetch.Fetchers, 1), all: map[fetcherID]*replicaFetcher{}}
 }
 
-// of gives the fetcher of a partition, nil if this node fetches nothing.
+// of returns the fetcher of a partition, nil if this node fetches nothing.
 func (f *fetchers) of(leader kafka.NodeID, tp kafka.TopicPartition) *replicaFetcher {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -50,7 +50,7 @@ func (r *Replica) fetchState() fetcher.State {
 	return fetcher.State{LogEndOffset: r.Log().LogEndOffset(), LogStartOffset: r.Log().LogStartOffset(), LastFetchedEpoch: r.Log().LastEpoch()}
 }
 
-// isDurable tells whether the leader may take all of the log for replicated. With
+// isDurable reports whether the leader may take all of the log for replicated. With
 // flush.messages that is what the disk has: then an acknowledged record survives even if all
 // nodes lose their power at once.
 func (r *Replica) isDurable() bool { return r.Log().DurableEnd() >= r.Log().LogEndOffset() }

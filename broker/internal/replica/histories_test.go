@@ -162,7 +162,7 @@ func (h *history) produceTo(b *broker, m *replica.Manager, batch record.Batch) b
 	return true
 }
 
-// hasAcknowledged tells whether a batch was acknowledged in the topic that there is now.
+// hasAcknowledged reports whether a batch was acknowledged in the topic that there is now.
 func (h *history) hasAcknowledged() bool {
 	h.controller.mu.Lock()
 	topicID := h.controller.core.Image().Topic(events.Topic).ID
@@ -366,7 +366,7 @@ func (h *history) check() {
 }
 
 // checkStrays looks whether replicas were deleted that the broker has left while it was away. A power
-// failure may have taken the id of a topic, and then nobody knows whose folder it is.
+// failure may have taken the id of a topic, and then nobody knows whose directory it is.
 func (h *history) checkStrays(b *broker) {
 	folders, err := b.disk.ReadDir("/data")
 	if err != nil {

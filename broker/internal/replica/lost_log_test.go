@@ -24,13 +24,13 @@ func afterEachLoss(t *testing.T, test func(all *brokers, lose func(*broker) *mem
 	t.Helper()
 	for name, lose := range map[string]func(*broker) *memfs.FS{
 		"disk replaced": func(b *broker) *memfs.FS { return nthDisk(b.all.t, b.id, 2) },
-		"folder removed": func(b *broker) *memfs.FS {
+		"directory removed": func(b *broker) *memfs.FS {
 			if err := b.disk.RemoveAll("/data/" + events.String()); err != nil {
 				b.all.t.Fatal(err)
 			}
 			return b.disk
 		},
-		"folder removed after a crash": func(b *broker) *memfs.FS {
+		"directory removed after a crash": func(b *broker) *memfs.FS {
 			// Nothing was synced: only the high watermark tells of records.
 			if err := errors.Join(b.disk.RemoveAll("/data/"+events.String()), checkpoint.RemoveCleanShutdown(b.disk, "/data"),
 				checkpoint.WriteOffsets(b.disk, "/data/"+checkpoint.RecoveryPointFile, nil)); err != nil {

@@ -30,7 +30,7 @@ type Options struct {
 	ReplicaLagTimeMax time.Duration
 	// Controller is asked for changes of ISRs and told of log directories.
 	Controller Controller
-	// BrokerEpoch gives the epoch of this broker's registration.
+	// BrokerEpoch returns the epoch of this broker's registration.
 	BrokerEpoch func() kafka.BrokerEpoch
 	// OnLogReport, if not nil, is called when LogReports has a new report. It must not block.
 	OnLogReport func()
@@ -113,7 +113,7 @@ func (m *Manager) Run(ctx context.Context) error {
 
 func (m *Manager) now() time.Time { return time.Now() }
 
-// Image gives the metadata that the replicas follow.
+// Image returns the metadata that the replicas follow.
 func (m *Manager) Image() *metadata.Image { return m.image.Load() }
 
 // Replica gives this node's replica of a partition, or an error:
@@ -139,7 +139,7 @@ func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 	}
 }
 
-// All gives the replicas in no order.
+// All returns the replicas in no order.
 func (m *Manager) All() []*Replica {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -150,7 +150,7 @@ func (m *Manager) All() []*Replica {
 	return all
 }
 
-// isEligible tells whether the controller would accept the node into the ISR.
+// isEligible reports whether the controller would accept the node into the ISR.
 //
 // Differs from Kafka: a replica whose log directory is offline is not expected to join either. There
 // a leader waits for it with each record, until replica.lag.time.max.ms are over.
@@ -168,7 +168,7 @@ func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	return ok && b.HasOnlineDirectory(dir)
 }
 
-// superseded tells whether the node has registered anew since that epoch.
+// superseded reports whether the node has registered anew since that epoch.
 func (m *Manager) superseded(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	b := m.image.Load().Broker(id)
 	return epoch >= 0 && b != nil && b.Epoch > epoch
@@ -251,7 +251,7 @@ func registrationOf(p *metadata.Partition) partition.Registration {
 	}
 }
 
-// host gives the replica, creating it and its log if need be.
+// host returns the replica, creating it and its log if need be.
 func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool) (*Replica, error) {
 	m.mu.RLock()
 	r, ok := m.replicas[tp]
@@ -304,7 +304,7 @@ func (m *Manager) remove(tp kafka.TopicPartition, topicID kafka.UUID) {
 
 // RemoveStrays takes the logs on disk out of service that, by the metadata, are not this node's.
 // Those that the node is known to have left while it was down, since their topic was deleted or
-// the partition moved away, are deleted. Of the others nobody knows: their folders are set aside,
+// the partition moved away, are deleted. Of the others nobody knows: their directories are set aside,
 // for they may be the only copies in a cluster that has lost its metadata. One that cannot be
 // moved stays, and is not taken for that of another topic.
 func (m *Manager) RemoveStrays(image *metadata.Image, left map[metadata.Replica]struct{}) {
@@ -324,12 +324,12 @@ func (m *Manager) RemoveStrays(image *metadata.Image, left map[metadata.Replica]
 	}
 }
 
-// Waiting gives the number of operations in each purgatory, by Kafka's name.
+// Waiting returns the number of operations in each purgatory, by Kafka's name.
 func (m *Manager) Waiting() map[string]int {
 	return map[string]int{"Produce": m.produces.Size(), "Fetch": m.fetches.Size(), "DeleteRecords": m.deletes.Size()}
 }
 
-// UpdateConfigs gives the logs of the topics, or all logs if topics is nil, the
+// UpdateConfigs returns the logs of the topics, or all logs if topics is nil, the
 // configuration now in force.
 func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *config.Topic) {
 	for _, r := range m.All() {

@@ -96,7 +96,7 @@ func TestStrays(t *testing.T) {
 // TestPartitionWithoutLogIsTriedAgain: a full disk is no reason to restart.
 func TestPartitionWithoutLogIsTriedAgain(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		// The folder of an older topic with that name is in the way.
+		// The directory of an older topic with that name is in the way.
 		if _, err := w.logs.Create(events, kafka.NewUUID(), dirA); err != nil {
 			t.Fatal(err)
 		}

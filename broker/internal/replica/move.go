@@ -74,7 +74,7 @@ func (ms *moves) prefer(tp kafka.TopicPartition, dir string) {
 	ms.preferred[tp] = dir
 }
 
-// dirOfNew gives the log directory of a new replica: the one that somebody has asked for, or else
+// dirOfNew returns the log directory of a new replica: the one that somebody has asked for, or else
 // the one that the metadata has.
 func (m *Manager) dirOfNew(tp kafka.TopicPartition, assigned kafka.UUID) kafka.UUID {
 	m.moves.mu.Lock()
@@ -199,7 +199,7 @@ func (mv move) catchUp(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// isAssigned tells whether the metadata has the replica in the new directory, or knows of none.
+// isAssigned reports whether the metadata has the replica in the new directory, or knows of none.
 func (mv move) isAssigned() bool {
 	m := mv.replica.manager
 	image := m.Image()

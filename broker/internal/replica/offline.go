@@ -29,7 +29,7 @@ func newOfflinePartitions() *offlinePartitions {
 	return &offlinePartitions{partitions: map[kafka.TopicPartition]bool{}, wake: make(chan struct{}, 1)}
 }
 
-// set notes whether a partition is offline, and tells whether that is new.
+// set notes whether a partition is offline, and reports whether that is new.
 func (o *offlinePartitions) set(tp kafka.TopicPartition, isNew, offline bool) (changed bool) {
 	o.mu.Lock()
 	_, was := o.partitions[tp]

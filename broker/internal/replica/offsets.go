@@ -76,7 +76,7 @@ func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetAnsw
 }
 
 // AwaitHighWatermark waits, on the caller's goroutine, until the partition has no more cause
-// to answer OFFSET_NOT_AVAILABLE, and tells whether that was so before the deadline.
+// to answer OFFSET_NOT_AVAILABLE, and reports whether that was so before the deadline.
 func (m *Manager) AwaitHighWatermark(ctx context.Context, tp kafka.TopicPartition, deadline time.Time) bool {
 	r, err := m.Replica(tp)
 	return err != nil || m.produces.Wait(ctx, deadline, func() bool {

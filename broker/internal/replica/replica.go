@@ -49,13 +49,13 @@ type Replica struct {
 // TopicPartition names the partition.
 func (r *Replica) TopicPartition() kafka.TopicPartition { return r.Log().TopicPartition() }
 
-// TopicID gives the topic's id.
+// TopicID returns the topic's id.
 func (r *Replica) TopicID() kafka.UUID { return r.topicID }
 
-// Stats gives the counters of the replica's topic.
+// Stats returns the counters of the replica's topic.
 func (r *Replica) Stats() *TopicStats { return r.stats }
 
-// Log gives the replica's log, for reading its offsets and sizes.
+// Log returns the replica's log, for reading its offsets and sizes.
 func (r *Replica) Log() *storage.Log { return r.log.Load() }
 
 // write is how the log is changed, but for its high watermark: it is not replaced meanwhile.
@@ -72,7 +72,7 @@ func (r *Replica) fence(epoch kafka.LeaderEpoch) {
 	r.Log().Follow(epoch)
 }
 
-// Leadership gives the leader and leader epoch in force, and whether this node leads.
+// Leadership returns the leader and leader epoch in force, and whether this node leads.
 func (r *Replica) Leadership() (leader kafka.NodeID, epoch kafka.LeaderEpoch, isLeader bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

@@ -426,7 +426,7 @@ func (s *sim) durable() kafka.Offset {
 	return s.r.Log().RecoveryPoint()
 }
 
-// bounds gives how far the high watermark must be and may be: where all replicas are, and
+// bounds returns how far the high watermark must be and may be: where all replicas are, and
 // where those in the ISR are. It never goes back.
 func (s *sim) bounds() (lowest, highest kafka.Offset) {
 	if !s.leads {

@@ -64,7 +64,7 @@ func (m *Manager) SetQuotas(s config.QuotaSettings) {
 	m.throttles.alterLogDirs.set(s.ReplicaAlterLogDirsIOMaxBytesPerSecond)
 }
 
-// ThrottledRates gives the bytes a second that count against each of the quotas.
+// ThrottledRates returns the bytes a second that count against each of the quotas.
 func (m *Manager) ThrottledRates() (leader, follower, alterLogDirs float64) {
 	return m.throttles.leader.byteRate(), m.throttles.follower.byteRate(), m.throttles.alterLogDirs.byteRate()
 }
@@ -90,12 +90,12 @@ func (r *Replica) fetchEndLocked(params FetchParams, w *Wanted) kafka.Offset {
 	return end
 }
 
-// isThrottledFollower tells whether what the replica fetches counts against the quota.
+// isThrottledFollower reports whether what the replica fetches counts against the quota.
 func (r *Replica) isThrottledFollower() bool {
 	return r.Log().Config().FollowerThrottledReplicas.Has(r.TopicPartition().Partition, r.manager.options.NodeID)
 }
 
-// mayWait tells whether the replica is not fetched while the quota is exceeded: it is throttled,
+// mayWait reports whether the replica is not fetched while the quota is exceeded: it is throttled,
 // and records are committed without it. It takes no lock.
 func (r *Replica) mayWait() bool {
 	if !r.isThrottledFollower() || r.Lag() == 0 {

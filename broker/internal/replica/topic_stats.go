@@ -47,7 +47,7 @@ type topicStats struct {
 	others TopicStats
 }
 
-// hold gives a replica the stats of its topic.
+// hold returns a replica the stats of its topic.
 func (t *topicStats) hold(topic string) *TopicStats {
 	s := t.byName[topic]
 	if s == nil {
@@ -67,7 +67,7 @@ func (t *topicStats) drop(topic string, s *TopicStats) {
 	delete(t.byName, topic)
 }
 
-// TopicStats gives the stats of every topic that has replicas here, and the sum of
+// TopicStats returns the stats of every topic that has replicas here, and the sum of
 // these and of all other topics, ever.
 func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats) {
 	m.mu.RLock()
@@ -81,7 +81,7 @@ func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats
 	return byName, total
 }
 
-// StatsFor gives the stats that a request for the topic counts in; never nil.
+// StatsFor returns the stats that a request for the topic counts in; never nil.
 func (m *Manager) StatsFor(topic string) *TopicStats {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

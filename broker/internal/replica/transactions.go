@@ -21,7 +21,7 @@ func (m *Manager) StartVerification(tp kafka.TopicPartition, v producerstate.Ver
 	return r.Log().StartVerification(v)
 }
 
-// OpenTransactions gives the producers with an open transaction, of those partitions that this node
+// OpenTransactions returns the producers with an open transaction, of those partitions that this node
 // leads and whose readers one holds back.
 func (m *Manager) OpenTransactions() iter.Seq2[kafka.TopicPartition, producerstate.Entry] {
 	return func(yield func(kafka.TopicPartition, producerstate.Entry) bool) {

@@ -437,7 +437,7 @@ func (c *fakeController) AssignReplicasToDirs(_ context.Context, req *kmsg.Assig
 	return req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse), nil
 }
 
-// asked gives the AlterPartition requests so far.
+// asked returns the AlterPartition requests so far.
 func (c *fakeController) asked() []*kmsg.AlterPartitionRequest {
 	synctest.Wait()
 	c.mu.Lock()

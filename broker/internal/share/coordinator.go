@@ -89,7 +89,7 @@ func (c *Coordinator) keepPruned(ctx context.Context) {
 		for _, tp := range c.runtime.Partitions() {
 			if err := c.prune(ctx, tp); err != nil && ctx.Err() == nil && !kerr.IsRetriable(err) {
 				c.opts.Logger.Warn("Share state is not pruned, and its log grows", "partition", tp.String(), "error", err,
-					"cure", "the topic must have cleanup.policy=delete")
+					"hint", "the topic must have cleanup.policy=delete")
 			}
 		}
 	}

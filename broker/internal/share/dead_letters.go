@@ -56,10 +56,10 @@ func (p *partition) bury(dead []sharepartition.DeadLetters) {
 		log := p.opts.Logger.With("group", p.key.Group, "partition", p.replica.TopicPartition().String(),
 			"offset", int64(max(b.written, dead[0].FirstOffset)), "queue", p.opts.GroupConfig(p.key.Group).DeadLetterQueueTopicName, "error", err)
 		if kerr.IsRetriable(err) {
-			log.Warn("Records wait for their dead-letter queue", "cure", "give the queue its leaders and min.insync.replicas, or the group another queue")
+			log.Warn("Records wait for their dead-letter queue", "hint", "give the queue its leaders and min.insync.replicas, or the group another queue")
 			continue
 		}
-		log.Warn("Records are archived without reaching their dead-letter queue", "cure", "mend what the error says; brokers need the right WRITE on the queue")
+		log.Warn("Records are archived without reaching their dead-letter queue", "hint", "mend what the error says; brokers need the right WRITE on the queue")
 		for _, d := range dead {
 			p.Stats.DeadLettersDropped.Add(max(0, int64(d.LastOffset+1-max(d.FirstOffset, b.written))))
 		}
@@ -91,7 +91,7 @@ func (b *burial) attempt(dead []sharepartition.DeadLetters) error {
 	return nil
 }
 
-// collects tells whether there is a next record, and there may be room for its letter.
+// collects reports whether there is a next record, and there may be room for its letter.
 func (b *burial) collects() bool { return len(b.dead) > 0 && !b.full }
 
 func (b *burial) findQueue(name string) error {

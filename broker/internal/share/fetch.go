@@ -131,7 +131,7 @@ func (p *partition) leave(w waiter) {
 	}
 }
 
-// try acquires what there is, if that is enough, and tells whether the request is to be answered.
+// try acquires what there is, if that is enough, and reports whether the request is to be answered.
 func (f *fetching) try() bool {
 	if f.MinBytes > 1 && !f.hasEnough() {
 		return f.failed

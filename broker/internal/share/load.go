@@ -55,7 +55,7 @@ func (p *partition) load(tickets int) error {
 // countComplete goes by the batches: ReadShareGroupState does not tell the number.
 func countComplete(s sharestate.State) int32 { return s.Below(s.End()).DeliveryCompleteCount }
 
-// divergence gives the offset from which the stored state is about records that the log has lost, and
+// divergence returns the offset from which the stored state is about records that the log has lost, and
 // may have replaced since. That takes the epoch of the leader who wrote it, which this one's first
 // read overwrites. Epoch 0 tells nothing: an operator's reset has it, too. Nor does another tell more than
 // that it was not this leader: a broker of Apache Kafka writes the epoch of its first fetch for as long as
@@ -80,7 +80,7 @@ func (p *partition) divergence() (kafka.Offset, error) {
 	default:
 		p.opts.Logger.Warn("A share group may have passed over records", "group", p.key.Group,
 			"partition", p.replica.TopicPartition().String(), "from", int64(end), "to", int64(stored.End()),
-			"cure", "none if Apache Kafka has led the partition; if its log has lost records, reset the group to the offset in from")
+			"hint", "none if Apache Kafka has led the partition; if its log has lost records, reset the group to the offset in from")
 	}
 	return nowhere, err
 }
@@ -93,7 +93,7 @@ func (p *partition) divergence() (kafka.Offset, error) {
 func (p *partition) rewind(stored sharestate.State, end kafka.Offset) (sharestate.State, error) {
 	p.opts.Logger.Warn("A share group is ahead of the log, and goes back", "group", p.key.Group,
 		"partition", p.replica.TopicPartition().String(), "from", int64(stored.End()), "to", int64(end),
-		"cure", "unless it was reset to there, the log has lost records: see unclean.leader.election.enable and flush.messages")
+		"hint", "unless it was reset to there, the log has lost records: see unclean.leader.election.enable and flush.messages")
 	stored = stored.Below(end)
 	for _, api := range []kmsg.Key{kmsg.InitializeShareGroupState, kmsg.ReadShareGroupState, kmsg.WriteShareGroupState} {
 		if _, err := p.persist(api, stored); err != nil {

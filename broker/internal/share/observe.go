@@ -30,7 +30,7 @@ func (s *Service) Observe(group string) map[kafka.TopicPartition]*observed.Queue
 	return queues
 }
 
-// Positions gives those of the share partitions that this broker coordinates, in use or not, sorted
+// Positions returns those of the share partitions that this broker coordinates, in use or not, sorted
 // by group and partition. What is not loaded, or not read before ctx ends, is left out.
 func (s *Service) Positions(ctx context.Context) (all []sharestate.Position) {
 	runtime := s.coordinator.runtime

@@ -58,7 +58,7 @@ type use struct {
 	ticket int
 }
 
-// useLocked gives a hold on a share partition, which is loaded in the background.
+// useLocked returns a hold on a share partition, which is loaded in the background.
 func (s *Service) useLocked(key sharestate.Key, tp kafka.TopicPartition) (use, error) {
 	r, epoch, err := s.led(key.TopicID, tp)
 	if err != nil {
@@ -263,7 +263,7 @@ func (p *partition) persistAs(leaderEpoch kafka.LeaderEpoch, api kmsg.Key, state
 		case !errors.Is(a.err, kerr.InvalidRequest):
 			p.opts.Logger.Warn("The state of a share partition cannot be read or written", "group", p.key.Group,
 				"partition", p.replica.TopicPartition().String(), "error", a.err,
-				"cure", "give "+kafka.ShareGroupStateTopic+" its leaders and min.insync.replicas, and brokers the right CLUSTER_ACTION")
+				"hint", "give "+kafka.ShareGroupStateTopic+" its leaders and min.insync.replicas, and brokers the right CLUSTER_ACTION")
 		}
 		if !p.persister.passing(p.key, a.err) {
 			return a.State, kafka.Errorf(kerr.UnknownServerError, "%v", a.err) // Consumers give up at codes that they do not expect.

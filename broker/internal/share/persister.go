@@ -95,7 +95,7 @@ func (p *Persister) ask(ctx context.Context, all ...sharestate.Request) []answer
 	return answers
 }
 
-// passing tells whether an error goes away by itself.
+// passing reports whether an error goes away by itself.
 func (p *Persister) passing(key sharestate.Key, err error) bool {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) { // The coordinator may not have heard of it yet.
 		_, unknown := Partition{key.TopicID, key.Partition}.Resolve(p.opts.Replicas.Image())

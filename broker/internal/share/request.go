@@ -26,7 +26,7 @@ type Request struct {
 	Renews bool
 	// Fetch is nil for ShareAcknowledge.
 	Fetch *Fetch
-	// Authorize tells whether the client may read a topic.
+	// Authorize reports whether the client may read a topic.
 	Authorize func(topic string) error
 }
 
@@ -89,7 +89,7 @@ func (f *Fetch) validate() error {
 	return nil
 }
 
-// Acknowledges tells whether there is any acknowledgement.
+// Acknowledges reports whether there is any acknowledgement.
 func (r *Request) Acknowledges() bool {
 	return slices.ContainsFunc(r.Named, func(n Named) bool { return len(n.Acknowledgements) > 0 })
 }
@@ -116,7 +116,7 @@ type Outcome struct {
 	Acquired []sharestate.Batch
 }
 
-// of gives a partition's outcome, which is valid until the next call.
+// of returns a partition's outcome, which is valid until the next call.
 func (r *Response) of(p Partition, name kafka.TopicPartition) *Outcome {
 	if _, ok := r.index[p]; !ok {
 		r.index[p] = len(r.Outcomes)

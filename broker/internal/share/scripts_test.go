@@ -105,7 +105,7 @@ func (w *world) ask(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// number gives the value of the word name=value.
+// number returns the value of the word name=value.
 func number(words []string, name string, otherwise int32) int32 {
 	for _, word := range words {
 		fmt.Sscanf(word, name+"=%d", &otherwise)

@@ -39,7 +39,7 @@ type Partition struct {
 	Partition int32
 }
 
-// Resolve gives its name, UNKNOWN_TOPIC_ID, or its name and UNKNOWN_TOPIC_OR_PARTITION.
+// Resolve returns its name, UNKNOWN_TOPIC_ID, or its name and UNKNOWN_TOPIC_OR_PARTITION.
 func (p Partition) Resolve(image *metadata.Image) (kafka.TopicPartition, error) {
 	topic := image.TopicByID(p.TopicID)
 	if topic == nil {
@@ -78,7 +78,7 @@ type Service struct {
 	tasks   sync.WaitGroup
 }
 
-// NewService gives a Service without sessions, which coordinates nothing.
+// NewService returns a Service without sessions, which coordinates nothing.
 func NewService(opts Options) *Service {
 	s := &Service{opts: opts, sessions: map[Member]*session{}, partitions: map[sharestate.Key]*partition{}}
 	connect := func(name string) *peer.Client {
@@ -95,7 +95,7 @@ func NewService(opts Options) *Service {
 // Coordinator gives what answers the persisters of other brokers.
 func (s *Service) Coordinator() *Coordinator { return s.coordinator }
 
-// Persister gives the way to all share coordinators.
+// Persister returns the way to all share coordinators.
 func (s *Service) Persister() *Persister { return s.persister }
 
 // Run serves until ctx ends.
@@ -140,7 +140,7 @@ func (s *Service) all() []*partition {
 	return slices.Collect(maps.Values(s.partitions))
 }
 
-// led gives the replica of a partition that this broker leads.
+// led returns the replica of a partition that this broker leads.
 func (s *Service) led(topicID kafka.UUID, tp kafka.TopicPartition) (*replica.Replica, kafka.LeaderEpoch, error) {
 	r, err := s.opts.Replicas.Replica(tp)
 	if err != nil {

@@ -44,7 +44,7 @@ type PartitionInfo struct {
 	Activity
 }
 
-// Snapshot gives the share partitions, sorted by group and partition.
+// Snapshot returns the share partitions, sorted by group and partition.
 func (s *Service) Snapshot() (all []PartitionInfo) {
 	for _, p := range s.all() {
 		p.mu.Lock()
@@ -61,7 +61,7 @@ func (s *Service) Snapshot() (all []PartitionInfo) {
 	return all
 }
 
-// Sessions gives the number of share sessions, and of the partitions in them.
+// Sessions returns the number of share sessions, and of the partitions in them.
 func (s *Service) Sessions() (sessions, partitions int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -110,7 +110,7 @@ var bugs = []bug{
 		right:      "f.node.replicas.RemoveStrays(f.latest, f.left)",
 		wrong:      "",
 		simulation: nodes("kill"),
-		violation:  "stray folder|reborn",
+		violation:  "stray directory|reborn",
 	},
 	{
 		name:       "leave producer ids out of snapshots",
@@ -185,7 +185,7 @@ var bugs = []bug{
 		violation:  "have .* active",
 	},
 	{
-		name:       "give two threads one folder",
+		name:       "give two threads one directory",
 		file:       "group/streams/reconcile.go",
 		right:      "taken(claim{task: t, processID: g.Members[id].ProcessID}), ",
 		wrong:      "",

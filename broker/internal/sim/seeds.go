@@ -29,7 +29,7 @@ func (s *Seeds) String() string { return fmt.Sprintf("%d:%d", s.First, s.End) }
 // Dice make all choices of a history. They belong to one goroutine.
 type Dice struct{ *rand.Rand }
 
-// NewDice gives the same choices for the same seed.
+// NewDice returns the same choices for the same seed.
 func NewDice(seed uint64) Dice { return Dice{rand.New(rand.NewPCG(seed, 0))} } //nolint:gosec // No secret.
 
 // Fork gives dice for another goroutine.
@@ -38,10 +38,10 @@ func (d Dice) Fork() Dice { return NewDice(d.Uint64()) }
 // OneIn is true once in n times.
 func (d Dice) OneIn(n int) bool { return d.IntN(n) == 0 }
 
-// UpTo gives a duration above zero.
+// UpTo returns a duration above zero.
 func (d Dice) UpTo(most time.Duration) time.Duration { return 1 + time.Duration(d.Int64N(int64(most))) }
 
-// Pick gives one of the choices.
+// Pick returns one of the choices.
 func Pick[T any](d Dice, choices ...T) T { return choices[d.IntN(len(choices))] }
 
 // Some gives n different ones of the choices, in any order.

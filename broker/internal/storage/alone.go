@@ -15,10 +15,10 @@ import (
 
 // Alone describes a log that no Manager looks after: nobody syncs it for flush.ms, deletes
 // its old segments or leaves the marker of a clean stop. Its recovery point is in a
-// checkpoint of its own, in the partition's folder.
+// checkpoint of its own, in the partition's directory.
 type Alone struct {
 	FS vfs.FS
-	// Dir is the partition's folder; a missing one is created.
+	// Dir is the partition's directory; a missing one is created.
 	Dir       string
 	Partition kafka.TopicPartition
 	Config    *config.Topic

@@ -267,7 +267,7 @@ func (l *Log) appendedLocked(info *AppendInfo) {
 	l.syncIfDue()
 }
 
-// duplicateLocked gives the answer that the batch got the first time.
+// duplicateLocked returns the answer that the batch got the first time.
 func (l *Log) duplicateLocked(d *producerstate.BatchMeta, stamped bool) AppendInfo {
 	info := AppendInfo{
 		FirstOffset: d.FirstOffset(), LastOffset: d.LastOffset, LogAppendTime: record.NoTimestamp,

@@ -18,7 +18,7 @@ const flushCheckInterval = 100 * time.Millisecond
 type task struct {
 	every time.Duration
 	do    func()
-	// idle tells whether it can wait until something else is done; nil if it never can. So
+	// idle reports whether it can wait until something else is done; nil if it never can. So
 	// nodes without work sleep.
 	idle func() bool
 	// urgent says that it is also done when somebody calls wakeUp.

@@ -216,7 +216,7 @@ func (m *Manager) noteOutdated(d *logDir, c checkpoints, entries []fs.DirEntry) 
 	if d.clean {
 		return
 	}
-	// After a crash the checkpoints may be about a folder that has another name.
+	// After a crash the checkpoints may be about a directory that has another name.
 	for _, entry := range entries {
 		if tp, state, ok := ParseFolderName(entry.Name()); ok && (state == FolderDeleted || state == FolderFuture) {
 			delete(d.gone, tp)

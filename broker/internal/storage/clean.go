@@ -160,7 +160,7 @@ func (c *cleaning) beginPass() error {
 	return nil
 }
 
-// check gives an error if the cleaning must end, or the first of the segments has left the log.
+// check returns an error if the cleaning must end, or the first of the segments has left the log.
 func (c *cleaning) check(segments ...*segment.Segment) error {
 	if err := c.Offline(); err != nil {
 		return err
@@ -226,7 +226,7 @@ func (c *cleaning) secure() error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	return c.producers.DeleteSnapshotsBefore(unsynced{c.dir.disk}, c.Dir(), end) // A swap syncs the folder first.
+	return c.producers.DeleteSnapshotsBefore(unsynced{c.dir.disk}, c.Dir(), end) // A swap syncs the directory first.
 }
 
 // walk is Segment.Batches at the pace of Throttle. What is damaged must not get a new checksum.

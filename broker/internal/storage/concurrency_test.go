@@ -301,7 +301,7 @@ func TestFoldersInTransit(t *testing.T) {
 	}
 	m.dirs[0].removeDue(o.Now().UnixMilli() + 60_000)
 	if ok, _ := vfs.Exists(fs, "/data/orders-1.0123456789abcdef0123456789abcdef-delete"); ok {
-		t.Error("the folder of a deleted partition is left")
+		t.Error("the directory of a deleted partition is left")
 	}
 	if err := m.SetAside(testPartition); err != nil || len(m.strays) != 2 {
 		t.Errorf("strays: %v, %v", m.strays, err)
@@ -499,7 +499,7 @@ func TestManySyncsBesideCheckpoints(t *testing.T) {
 	mustClose(t, m)
 }
 
-// The folder has another name then.
+// The directory has another name then.
 func TestDeletionDuringACheckpointOfRecoveryPoints(t *testing.T) {
 	for _, partitions := range []int32{1, 100} {
 		fs := faultfs.New(memfs.New())
@@ -606,7 +606,7 @@ func TestDeletionDuringASync(t *testing.T) {
 	_ = l.Flush(context.Background(), 1)
 	l.dir.flusher.wait()
 	if !once.Load() {
-		t.Fatal("the folder was not synced")
+		t.Fatal("the directory was not synced")
 	}
 	if err := m.Dirs()[0].Err; err != nil {
 		t.Errorf("the directory is offline: %v", err)

@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// dirPerm is the mode of the folders we create, as Kafka's before the umask.
+// dirPerm is the mode of the directories we create, as Kafka's before the umask.
 const dirPerm fs.FileMode = 0o755
 
 // Create makes the log of a partition that is new on this node, or gives the one that
@@ -50,15 +50,15 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	for _, d := range m.dirs {
 		if end := d.gone[tp]; end > 0 {
 			delete(d.gone, tp)
-			m.env.logger.Error("The folder of a partition that had records is gone: it begins empty",
+			m.env.logger.Error("The directory of a partition that had records is gone: it begins empty",
 				"partition", tp.String(), "dir", d.path, "offset", int64(end))
 		}
 	}
 	return m.create(tp, topicID, dirID)
 }
 
-// Lost tells whether a log that was in the directory with that id is known to be gone: that
-// directory is none of this node's any more, or a checkpoint tells of records whose folder is not there.
+// Lost reports whether a log that was in the directory with that id is known to be gone: that
+// directory is none of this node's any more, or a checkpoint tells of records whose directory is not there.
 func (m *Manager) Lost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool {
 	m.creating.Lock()
 	defer m.creating.Unlock()
@@ -76,7 +76,7 @@ func (m *Manager) Lost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool 
 	return !known
 }
 
-// hiding gives a directory that is offline and may have the logs of the one with that id.
+// hiding returns a directory that is offline and may have the logs of the one with that id.
 func (m *Manager) hiding(dirID kafka.UUID) (offline *logDir) {
 	for _, d := range m.dirs {
 		if d.err() != nil {
@@ -88,7 +88,7 @@ func (m *Manager) hiding(dirID kafka.UUID) (offline *logDir) {
 	return offline
 }
 
-// adopt gives the log if it can be used for the topic with that id, which it takes over
+// adopt returns the log if it can be used for the topic with that id, which it takes over
 // if its own is not known.
 func (l *Log) adopt(topicID kafka.UUID) (*Log, error) {
 	have := l.TopicID()
@@ -106,7 +106,7 @@ func (l *Log) adopt(topicID kafka.UUID) (*Log, error) {
 	return l, l.ioError("write the topic id of", l.dir.postpone(err))
 }
 
-// IsOf tells whether the log can be of the topic with that id: its own is the same or
+// IsOf reports whether the log can be of the topic with that id: its own is the same or
 // not known, or differs in one character. Ids are random, so that this is a bit that the
 // disk has flipped.
 func (l *Log) IsOf(topicID kafka.UUID) bool {
@@ -128,7 +128,7 @@ func (m *Manager) create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	if err != nil {
 		return nil, err
 	}
-	for _, other := range m.dirs { // No power failure may bring back a folder that was deleted elsewhere.
+	for _, other := range m.dirs { // No power failure may bring back a directory that was deleted elsewhere.
 		if other != d && other.outdated[tp] && other.err() == nil {
 			if err := other.names.Sync(other.disk, func() error { return other.disk.SyncDir(other.path) }); err != nil {
 				return nil, other.trouble(fmt.Errorf("delete %v: %w", tp, err))
@@ -157,12 +157,12 @@ func (m *Manager) enlist(l *Log) (*Log, error) {
 	return l, nil
 }
 
-// isReserved tells whether a directory id names no directory, so that any will do.
+// isReserved reports whether a directory id names no directory, so that any will do.
 func isReserved(id kafka.UUID) bool {
 	return id == kafka.UnassignedDirectory || id == kafka.LostDirectory || id == kafka.MigratingDirectory
 }
 
-// pickDir gives the directory for a new log.
+// pickDir returns the directory for a new log.
 func (m *Manager) pickDir(id kafka.UUID) (*logDir, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -184,7 +184,7 @@ func (m *Manager) pickDir(id kafka.UUID) (*logDir, error) {
 	return best, nil
 }
 
-// noDir says why there is no directory for a log, and the cure.
+// noDir says why there is no directory for a log, and the hint.
 func (m *Manager) noDir(id kafka.UUID) error {
 	if isReserved(id) {
 		return kafka.Errorf(kerr.KafkaStorageError, "all log directories are offline: repair or replace the disks, and restart the broker")
@@ -197,7 +197,7 @@ func (m *Manager) noDir(id kafka.UUID) error {
 	return kafka.Errorf(kerr.KafkaStorageError, "the partition's log directory, with directory.id=%v in its meta.properties, is not among log.dirs: add it again, and restart the broker", id)
 }
 
-// createIn makes the folder with partition.metadata and an empty first segment.
+// createIn makes the directory with partition.metadata and an empty first segment.
 // Neither is synced before the first sync of the log itself: until there are
 // records that must survive, the metadata log knows all of it.
 func (m *Manager) createIn(d *logDir, folder string, tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
@@ -227,7 +227,7 @@ func (m *Manager) createIn(d *logDir, folder string, tp kafka.TopicPartition, to
 	return l, nil
 }
 
-// removeUnborn takes back the folder of a log that could not be created, as far as the disk lets it.
+// removeUnborn takes back the directory of a log that could not be created, as far as the disk lets it.
 // Nobody else would: the topic may be deleted before the next try, or that may choose another directory.
 func (d *logDir) removeUnborn(path string) {
 	_ = d.disk.Remove(filepath.Join(path, checkpoint.PartitionMetadataFile))
@@ -235,7 +235,7 @@ func (d *logDir) removeUnborn(path string) {
 	d.names.Changed(d.disk)
 }
 
-// Delete removes a partition's log: its folder is renamed at once, so that the
+// Delete removes a partition's log: its directory is renamed at once, so that the
 // topic may be created again, and removed after file.delete.delay.ms. What is
 // being read or waited for ends with KAFKA_STORAGE_ERROR. A partition that is not
 // here is no error.
@@ -262,7 +262,7 @@ func (m *Manager) delete(l *Log) error {
 	return nil
 }
 
-// SetAside takes a partition's log out of service and keeps its files in a folder ending in
+// SetAside takes a partition's log out of service and keeps its files in a directory ending in
 // -stray: the cluster does not know the partition here. ReportStrays tells of it. After
 // an error that heals the log is where it was.
 func (m *Manager) SetAside(tp kafka.TopicPartition) error {
@@ -318,7 +318,7 @@ func (l *Log) leaveDir() {
 	d.highWatermarksChanged.Store(true)
 }
 
-// retire takes a log out of service and renames its folder. It gives nil if there is nothing left
+// retire takes a log out of service and renames its directory. It gives nil if there is nothing left
 // of it to take care of.
 func (m *Manager) retire(l *Log, suffix string) (_ *Log, path string, err error) {
 	if l == nil {
@@ -352,7 +352,7 @@ func (m *Manager) retire(l *Log, suffix string) (_ *Log, path string, err error)
 	return l, path, nil
 }
 
-// removeInPlace removes the folder of a deleted log under its own name, since a full disk has
+// removeInPlace removes the directory of a deleted log under its own name, since a full disk has
 // no room for a longer one. The file that tells whose log it is goes last, or what a crash
 // leaves would be taken for that of the next topic with this name.
 func (l *Log) removeInPlace() error {
@@ -376,7 +376,7 @@ func (l *Log) removeInPlace() error {
 	return disk.SyncDir(l.dir.path)
 }
 
-// rename gives the log's folder another name.
+// rename returns the log's directory another name.
 func (l *Log) rename(path string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// logFiles gives the content of the .log files of the test partition, wherever its
-// folder is.
+// logFiles returns the content of the .log files of the test partition, wherever its
+// directory is.
 func logFiles(t *testing.T, fs *memfs.FS, folder string) map[string]string {
 	t.Helper()
 	files := map[string]string{}

@@ -54,7 +54,7 @@ func (e *env) settingsFor(c *config.Topic) *settings {
 // logDir is one log directory. Once failed it stays offline until a restart.
 type logDir struct {
 	env     *env
-	manager *Manager // nil for the folder of a log that is Alone.
+	manager *Manager // nil for the directory of a log that is Alone.
 	alone   *Log
 	path    string
 	disk    *vfs.Disk
@@ -75,7 +75,7 @@ type logDir struct {
 	startOffsetsChanged   atomic.Bool
 	recoveryPointsChanged atomic.Bool
 	cleanedChanged        atomic.Bool
-	// renaming is shared by syncs, which find files by their paths, and held alone while the folder of
+	// renaming is shared by syncs, which find files by their paths, and held alone while the directory of
 	// a log in use gets another name; above Log.finishing and checkpointing.
 	renaming       sync.RWMutex
 	checkpointing  sync.Mutex // Serialises checkpoint writes; below no other lock.
@@ -95,7 +95,7 @@ type logDir struct {
 	// wake has the background look at the directory now.
 	wake chan struct{}
 
-	// names says whether the names of the partitions' folders are durable.
+	// names says whether the names of the partitions' directories are durable.
 	names  vfs.Mark
 	doomed doomed
 	// retentionAsked says that some of the logs are to be looked at now; see Log.
@@ -104,7 +104,7 @@ type logDir struct {
 	flusher flusher
 }
 
-// newLogDir gives the directory at path, of which nothing is read yet.
+// newLogDir returns the directory at path, of which nothing is read yet.
 func newLogDir(e *env, path string) *logDir {
 	return &logDir{
 		env: e, path: path, brokerEpoch: checkpoint.NoBrokerEpoch,
@@ -112,7 +112,7 @@ func newLogDir(e *env, path string) *logDir {
 	}
 }
 
-// logs gives the logs that the checkpoints of the directory are about.
+// logs returns the logs that the checkpoints of the directory are about.
 func (d *logDir) logs() []*Log {
 	if d.manager == nil {
 		return []*Log{d.alone}
@@ -120,7 +120,7 @@ func (d *logDir) logs() []*Log {
 	return d.manager.logsIn(d)
 }
 
-// syncNames makes the names of the partitions' folders durable.
+// syncNames makes the names of the partitions' directories durable.
 func (d *logDir) syncNames() error {
 	return d.names.Sync(d.disk, func() error { return d.disk.SyncDir(d.path) })
 }
@@ -148,7 +148,7 @@ var errTruncated = kafka.Errorf(kerr.NotLeaderForPartition, "the records were tr
 // errClosed answers operations on a log that was closed or deleted.
 var errClosed = kafka.Errorf(kerr.KafkaStorageError, "the log is closed")
 
-// usable gives the error for a log that cannot be used any more.
+// usable returns the error for a log that cannot be used any more.
 func (l *Log) usable() error {
 	if err := l.Offline(); err != nil {
 		return err
@@ -175,7 +175,7 @@ func (l *Log) ioError(operation string, err error) error {
 		return err
 	}
 	if notExist(err) && l.deleted.Load() {
-		return errClosed // The folder has another name by now.
+		return errClosed // The directory has another name by now.
 	}
 	return l.dir.trouble(fmt.Errorf("%s %v: %w", operation, l.tp, err))
 }

@@ -81,7 +81,7 @@ func (l *Log) OpenTransactions() []producerstate.Entry {
 // skip.
 type AbortedTxn = producerstate.AbortedTxn
 
-// AbortedIn gives the aborted transactions that a reader of a slice, which is not empty, has to know
+// AbortedIn returns the aborted transactions that a reader of a slice, which is not empty, has to know
 // from an offset on. It is OFFSET_OUT_OF_RANGE if retention has taken their index since it was read.
 func (l *Log) AbortedIn(slice *Slice, from kafka.Offset) ([]AbortedTxn, error) {
 	end, err := slice.AbortedEnd()
@@ -95,7 +95,7 @@ func (l *Log) AbortedIn(slice *Slice, from kafka.Offset) ([]AbortedTxn, error) {
 	return all, err
 }
 
-// CollectAborted gives the aborted transactions that overlap the offsets from
+// CollectAborted returns the aborted transactions that overlap the offsets from
 // from to upTo, exclusive. It gives none for offsets that are gone.
 func (l *Log) CollectAborted(from, upTo kafka.Offset) ([]AbortedTxn, error) {
 	all, err := l.abortedTxns(from, upTo)
@@ -129,7 +129,7 @@ func (l *Log) StartVerification(v producerstate.Verification) (producerstate.Gua
 	return l.producers.StartVerification(v)
 }
 
-// HasOngoingTransaction tells whether the producer has a transaction open here.
+// HasOngoingTransaction reports whether the producer has a transaction open here.
 func (l *Log) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.ProducerEpoch) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

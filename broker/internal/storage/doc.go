@@ -36,9 +36,9 @@
 //	a segment's records                    Segment, per file    cut off, if above the recovery point
 //	aborted transactions, indexes          Segment, per file    found again in the records
 //	the producers' state before a segment  Segment.snapshot     an older one and more records are read
-//	names in the partition's folder        Log.names            the log ends where the next one is missing
-//	the folder and partition.metadata      Log.folder           the metadata log knows the partition
-//	the folder's name for deletion         logDir.names         its files are not removed before
+//	names in the partition's directory        Log.names            the log ends where the next one is missing
+//	the directory and partition.metadata      Log.folder           the metadata log knows the partition
+//	the directory's name for deletion         logDir.names         its files are not removed before
 //
 // The recovery point moves up when the records and names are durable up to there: what it has
 // passed may be acknowledged (DurableEnd). A start trusts its checkpoint, which follows when

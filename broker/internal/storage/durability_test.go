@@ -73,7 +73,7 @@ func spans(start, end kafka.Offset) func(*testing.T, *Log) bool {
 	return func(_ *testing.T, l *Log) bool { return l.LogStartOffset() == start && l.LogEndOffset() == end }
 }
 
-// knows tells whether a batch of producer 7 is taken for one that was sent before.
+// knows reports whether a batch of producer 7 is taken for one that was sent before.
 func knows(sequence int32) func(*testing.T, *Log) bool {
 	return func(t *testing.T, l *Log) bool { return mustAppend(t, l, producerBatch(7, sequence, false)).Duplicate }
 }

@@ -97,7 +97,7 @@ func (l *loader) judgeSegment(i int, rest segment.Rest) (found ending, damage er
 	return damaged, &segment.CorruptError{File: s.Path(), Position: s.Size(), Err: fmt.Errorf("the record of offset %d is missing: %w", end, reason)}
 }
 
-// findMissing gives an error if the folder has lost a .log file, or its content, whose
+// findMissing returns an error if the directory has lost a .log file, or its content, whose
 // indexes tell that it had records which must be there.
 func (l *loader) findMissing() error {
 	for _, base := range l.folder.missing {
@@ -119,7 +119,7 @@ func (l *loader) findMissing() error {
 	return nil
 }
 
-// keepDamaged gives a damaged log its place among the others. It cannot be used, but
+// keepDamaged returns a damaged log its place among the others. It cannot be used, but
 // its checkpoints are kept, and it can be deleted.
 func keepDamaged(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k known, damage error) *Log {
 	l := newLog(d, tp, path, c)

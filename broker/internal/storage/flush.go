@@ -47,7 +47,7 @@ type syncWaiter struct {
 // A fast directory has one at a time. What costs there is each sync, not the wait for
 // it, and the more are under way, the fewer clients each of them serves: with 64 clients
 // on 8 logs and 0.3 ms a sync, one flusher acknowledged 30,000 records a second for
-// 26 µs of processor time each, four flushers 20,000 for 39 µs.
+// 26 µs of CPU time each, four flushers 20,000 for 39 µs.
 const flushersPerDir = 4
 
 // slowSync is how long the syncs of a slow directory take.
@@ -88,7 +88,7 @@ func (q *logQueue) push(l *Log) {
 	q.length++
 }
 
-// pop gives nil if there is none.
+// pop returns nil if there is none.
 func (q *logQueue) pop() *Log {
 	l := q.first
 	if l == nil {
@@ -211,7 +211,7 @@ func (f *flusher) pop() *Log {
 	return l
 }
 
-// popMany gives all logs of the queues if one sync of the disk is cheaper than one of each.
+// popMany returns all logs of the queues if one sync of the disk is cheaper than one of each.
 // The caller does not count as running until it has synced them.
 func (f *flusher) popMany() (many []*Log) {
 	f.mu.Lock()
@@ -264,7 +264,7 @@ func (f *flusher) putOff(l *Log) bool {
 	return true
 }
 
-// gather tells whether the sync had better wait for the other logs' in the queue:
+// gather reports whether the sync had better wait for the other logs' in the queue:
 // the clients that the last one served are sending their next records now, and
 // a sync costs as much for one as for all of them.
 func (l *Log) gather() bool {
@@ -361,7 +361,7 @@ type syncPoint struct {
 	truncations uint32
 }
 
-// syncPoint gives the point for a sync that must reach target. If that lies in the active
+// syncPoint returns the point for a sync that must reach target. If that lies in the active
 // segment, everything appended so far goes along.
 func (l *Log) syncPoint(target kafka.Offset) syncPoint {
 	p := syncPoint{truncations: l.truncations.Load(), end: l.LogEndOffset()}
@@ -465,13 +465,13 @@ func (l *Log) syncFiles(from, end kafka.Offset) error {
 		err = l.syncNames()
 	}
 	if l.deleted.Load() {
-		return nil // The folder has another name by now.
+		return nil // The directory has another name by now.
 	}
 	return err
 }
 
 // writeAborted writes the aborted transactions above an offset that an error has kept out
-// of their index, and tells whether there were any.
+// of their index, and reports whether there were any.
 func (l *Log) writeAborted(from kafka.Offset) (wrote bool, err error) {
 	list := l.list()
 	for _, s := range list[floor(list, from):] {
@@ -496,7 +496,7 @@ func (l *Log) ignoreDeleted(s *segment.Segment, err error) error {
 	return err
 }
 
-// syncNames makes the names of new files durable, and the folder's own.
+// syncNames makes the names of new files durable, and the directory's own.
 func (l *Log) syncNames() error {
 	disk := l.dir.disk
 	if err := l.names.Sync(disk, func() error { return disk.SyncDir(l.Dir()) }); err != nil {

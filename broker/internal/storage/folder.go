@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Suffixes of a partition's folder in transit.
+// Suffixes of a partition's directory in transit.
 const (
 	deleteSuffix = "-delete"
 	straySuffix  = "-stray"
@@ -21,7 +21,7 @@ const (
 // maxFileName is the longest file name that every usual file system allows.
 const maxFileName = 255
 
-// parseFolder reads the name of a partition's folder.
+// parseFolder reads the name of a partition's directory.
 func parseFolder(name string) (kafka.TopicPartition, bool) {
 	dash := strings.LastIndexByte(name, '-')
 	if dash <= 0 {
@@ -34,7 +34,7 @@ func parseFolder(name string) (kafka.TopicPartition, bool) {
 	return kafka.TopicPartition{Topic: name[:dash], Partition: int32(n)}, true
 }
 
-// transitName gives the name that a folder takes before it is deleted or set
+// transitName returns the name that a directory takes before it is deleted or set
 // aside: topic-partition.<32 hex digits><suffix>, the topic cut if that is too
 // long for a file name.
 func transitName(tp kafka.TopicPartition, suffix string) string {
@@ -42,7 +42,7 @@ func transitName(tp kafka.TopicPartition, suffix string) string {
 	return tp.Topic[:min(len(tp.Topic), maxFileName-len(rest))] + rest
 }
 
-// parseTransit gives the partition of a folder in transit.
+// parseTransit returns the partition of a directory in transit.
 func parseTransit(name, suffix string) (kafka.TopicPartition, bool) {
 	name, ok := strings.CutSuffix(name, suffix)
 	if !ok {
@@ -55,20 +55,20 @@ func parseTransit(name, suffix string) (kafka.TopicPartition, bool) {
 	return parseFolder(name[:dot])
 }
 
-// segmentFiles is what a folder has of one segment.
+// segmentFiles is what a directory has of one segment.
 type segmentFiles struct {
 	base                       kafka.Offset
 	size                       int64
 	index, timeIndex, txnIndex bool
 }
 
-// lacksIndexes tells whether index files are missing that a segment of this size
+// lacksIndexes reports whether index files are missing that a segment of this size
 // must have.
 func (f *segmentFiles) lacksIndexes(limits segment.Limits) bool {
 	return (!f.index || !f.timeIndex) && f.size > int64(limits.IndexInterval)
 }
 
-// folder is the files of a partition's folder.
+// directory is the files of a partition's directory.
 type folder struct {
 	segments          []segmentFiles // In order.
 	snapshots         []kafka.Offset // The producer snapshots.
@@ -81,7 +81,7 @@ type folder struct {
 	orphans []string
 }
 
-// scanFolder lists a folder, and finishes or undoes a compaction that a crash
+// scanFolder lists a directory, and finishes or undoes a compaction that a crash
 // interrupted: either the old or the new segments stay.
 func scanFolder(d *logDir, path string) (folder, error) {
 	f, unfinished, err := listFolder(d.env, path)
@@ -96,7 +96,7 @@ func scanFolder(d *logDir, path string) (folder, error) {
 	return f, err
 }
 
-// listFolder gives the files, and says whether there is output of a compaction.
+// listFolder returns the files, and says whether there is output of a compaction.
 func listFolder(e *env, path string) (f folder, unfinished bool, err error) {
 	entries, err := e.fs.ReadDir(path)
 	if err != nil {

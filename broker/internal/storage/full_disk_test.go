@@ -275,7 +275,7 @@ func TestLogThatCannotBeCreatedLeavesNoFolder(t *testing.T) {
 		t.Fatalf("a new log on a full disk: %v", err)
 	}
 	if _, err := mem.Stat("/data/" + testPartition.String()); !notExist(err) {
-		t.Errorf("its folder stays: %v", err)
+		t.Errorf("its directory stays: %v", err)
 	}
 	mustClose(t, m)
 }

@@ -17,14 +17,14 @@ import (
 )
 
 // Future is the copy of a log in another log directory that is to take its place (KIP-113), in a
-// folder topic-partition.<32 hex digits>-future. It follows that log as a follower does its leader:
+// directory topic-partition.<32 hex digits>-future. It follows that log as a follower does its leader:
 // by their leader epochs it finds what was truncated, also before a start.
 //
 // The two change places in three steps, each durable before the next:
 //
 //	step                                    a start after it
 //	the copy gets the last records          goes on with the move
-//	the log's folder is renamed to -delete  finds the copy alone, and takes the last step
+//	the log's directory is renamed to -delete  finds the copy alone, and takes the last step
 //	the copy's gets the partition's name    finds nothing to do
 //
 // So there are never two logs of a partition, and one of the two always has everything.
@@ -47,7 +47,7 @@ type Future struct {
 
 var errMoveEnded = errors.New("the move has ended")
 
-// Log gives the copy. Nobody else changes it before Promote.
+// Log returns the copy. Nobody else changes it before Promote.
 func (f *Future) Log() *Log { return f.log }
 
 // Lag is how many offsets the copy lacks.
@@ -110,7 +110,7 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 	return slice.Size, f.log.LogEndOffset() == end, f.log.IncrementLogStartOffset(start)
 }
 
-// sameUpTo gives the end of what the copy has of the log's records from start to end. Two logs
+// sameUpTo returns the end of what the copy has of the log's records from start to end. Two logs
 // whose records at an offset are of one leader epoch are the same up to there (KIP-101).
 func (f *Future) sameUpTo(start, end kafka.Offset) kafka.Offset {
 	if f.log.LogStartOffset() > start {
@@ -186,7 +186,7 @@ func (f *Future) Promote(ctx context.Context) error {
 		return old.ioError("move", err)
 	}
 	if d.insist(d.syncNames); d.err() != nil {
-		return d.offline() // Which name the folder has, only a start can tell.
+		return d.offline() // Which name the directory has, only a start can tell.
 	}
 	f.takePlace()
 	closeOld := sync.OnceFunc(old.close)
@@ -284,7 +284,7 @@ func (d *logDir) insist(do func() error) {
 	}
 }
 
-// Survives takes note of an error of the other methods, and tells whether to try again. If not, the
+// Survives takes note of an error of the other methods, and reports whether to try again. If not, the
 // copy is deleted, unless it is the log that has failed: then it may be all that is left.
 //
 // Differs from Kafka: a move that fills its destination is given up, and the space is back at once.
@@ -294,9 +294,9 @@ func (f *Future) Survives(err error) bool {
 	switch {
 	case f.ended.Load():
 	case f.current.usable() != nil:
-		logger.Error("The move of a partition has stopped, since its log is offline", "cure", "repair the disk and restart: the move goes on")
+		logger.Error("The move of a partition has stopped, since its log is offline", "hint", "repair the disk and restart: the move goes on")
 	case f.Err() != nil, errors.Is(err, kerr.CorruptMessage), errors.Is(err, kerr.OffsetOutOfRange):
-		logger.Error("The move of a partition is given up: it stays where it is", "cure", "mend what the error names, or choose another log directory, and move it again")
+		logger.Error("The move of a partition is given up: it stays where it is", "hint", "mend what the error names, or choose another log directory, and move it again")
 		f.cancel()
 	default:
 		logger.Warn("The move of a partition was interrupted, trying again")

@@ -42,7 +42,7 @@ func mustMove(t *testing.T, m *Manager, dir string) *Future {
 	return f
 }
 
-// folders lists those of the partition that are not deleted, without the random part.
+// directories lists those of the partition that are not deleted, without the random part.
 func folders(t *testing.T, fs vfs.FS) string {
 	t.Helper()
 	var all []string
@@ -116,7 +116,7 @@ func TestFutureFollowsItsLog(t *testing.T) {
 					}
 				default:
 					if l = promote(t, f); folders(t, fs) != l.LogDir() {
-						t.Fatalf("%v has the folders %s", l, folders(t, fs))
+						t.Fatalf("%v has the directories %s", l, folders(t, fs))
 					}
 				}
 			}
@@ -178,7 +178,7 @@ func verifyMoved(t *testing.T, fs *memfs.FS, acked int64, after any) {
 		l = promote(t, f)
 	}
 	if int64(2*len(readAll(t, l, 0))) < acked || folders(t, fs) != l.LogDir() {
-		t.Fatalf("%v with %d acknowledged records, and the folders %s", l, acked, folders(t, fs))
+		t.Fatalf("%v with %d acknowledged records, and the directories %s", l, acked, folders(t, fs))
 	}
 }
 
@@ -276,7 +276,7 @@ func TestFutureIsNotTakenForALogThatIsOutOfReach(t *testing.T) {
 	fs.Clear()
 	must(t, m.SetAside(testPartition))
 	if got := folders(t, fs); got != "/a /b-stray" {
-		t.Errorf("the folders are %s", got)
+		t.Errorf("the directories are %s", got)
 	}
 }
 
@@ -308,7 +308,7 @@ func TestLogIsLostAfterACrashUnlessItWasDeleted(t *testing.T) {
 			t.Errorf("%s: lost is %t", name, lost)
 		}
 		mustClose(t, after)
-		_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch) // It may miss the folder.
+		_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch) // It may miss the directory.
 	}
 }
 
@@ -319,7 +319,7 @@ func TestFutureGoesWithItsLog(t *testing.T) {
 		f := mustMove(t, m, "/b")
 		must(t, remove(m, testPartition))
 		if err := f.Promote(t.Context()); err == nil || f.Survives(err) || folders(t, fs) != want {
-			t.Errorf("%v, with the folders %q, want %q", err, folders(t, fs), want)
+			t.Errorf("%v, with the directories %q, want %q", err, folders(t, fs), want)
 		}
 		mustClose(t, m)
 	}

@@ -79,7 +79,7 @@ func TestFolderOfAnApacheKafkaFollowerWithGaps(t *testing.T) {
 	}
 }
 
-// Nobody remembers what the log cleaner has done in a folder that was set aside. An adopted topic
+// Nobody remembers what the log cleaner has done in a directory that was set aside. An adopted topic
 // is not even a compacted one any more.
 func TestCompactedPartitionThatWasSetAsideComesBackWhole(t *testing.T) {
 	for _, c := range []*config.Topic{compacted(), topicConfig(150)} {

@@ -62,7 +62,7 @@ func (a *allowed) check(l *Log, got []record.Batch) error {
 	return nil
 }
 
-// matches tells whether got is a part of the history without gaps.
+// matches reports whether got is a part of the history without gaps.
 func matches(history, got []record.Batch) bool {
 	if len(got) == 0 {
 		return true
@@ -221,7 +221,7 @@ func healConfig() *config.Topic {
 	return c
 }
 
-// healsAt lets some operations fail from the n-th on, and tells whether there were as many.
+// healsAt lets some operations fail from the n-th on, and reports whether there were as many.
 func healsAt(t *testing.T, n, times int, cause error) bool {
 	mem := memfs.New()
 	fs := faultfs.New(mem)

@@ -13,10 +13,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// FolderState says what the name of a partition's folder tells about it.
+// FolderState says what the name of a partition's directory tells about it.
 type FolderState string
 
-// The states of a folder.
+// The states of a directory.
 const (
 	FolderOK      FolderState = "ok"
 	FolderDeleted FolderState = "deleted"
@@ -24,7 +24,7 @@ const (
 	FolderFuture  FolderState = "future"
 )
 
-// ParseFolderName reads the name of a folder in a log directory; false if it is
+// ParseFolderName reads the name of a directory in a log directory; false if it is
 // not a partition's. The topic of a deleted or stray one may be cut.
 func ParseFolderName(name string) (kafka.TopicPartition, FolderState, bool) {
 	for suffix, state := range map[string]FolderState{deleteSuffix: FolderDeleted, straySuffix: FolderStray, futureSuffix: FolderFuture} {
@@ -36,7 +36,7 @@ func ParseFolderName(name string) (kafka.TopicPartition, FolderState, bool) {
 	return tp, FolderOK, ok
 }
 
-// OfVolume tells whether a folder in a log directory is the volume's own, and nobody's data:
+// OfVolume reports whether a directory in a log directory is the volume's own, and nobody's data:
 // lost+found of ext4, .snapshot of NFS, ..data of Kubernetes, the .Trash-1000 of a desktop.
 // A topic's name may begin with a dot, too.
 func OfVolume(name string) bool {
@@ -45,26 +45,26 @@ func OfVolume(name string) bool {
 	return name == "lost+found" || strings.HasPrefix(name, ".") && (!isPartition || tp.Topic == trash && tp.Partition >= firstUser)
 }
 
-// Content is what the folder of a partition holds.
+// Content is what the directory of a partition holds.
 type Content struct {
 	Path string
-	// Partition is that of the folder's name: the topic of a stray one may be cut.
+	// Partition is that of the directory's name: the topic of a stray one may be cut.
 	Partition kafka.TopicPartition
 	// TopicID is zero if it is not known.
 	TopicID kafka.UUID
 	// LogStartOffset is that of the first segment.
 	LogStartOffset, LogEndOffset kafka.Offset
-	// LeaderEpoch is the newest that the folder knows of, NoLeaderEpoch if none.
+	// LeaderEpoch is the newest that the directory knows of, NoLeaderEpoch if none.
 	LeaderEpoch kafka.LeaderEpoch
 	Bytes       int64 // Of records.
 	// Written is when the last record was written; zero without any segment.
 	Written time.Time
 }
 
-// NameIsCut tells whether the topic's name may be longer than that of Partition.
+// NameIsCut reports whether the topic's name may be longer than that of Partition.
 func (c *Content) NameIsCut() bool { return len(filepath.Base(c.Path)) == maxFileName }
 
-// ReadContent tells what a partition's folder holds. It changes nothing, and reads little: the
+// ReadContent tells what a partition's directory holds. It changes nothing, and reads little: the
 // names, and the end of the last segment.
 func ReadContent(fsys vfs.FS, path string) (Content, error) {
 	c := Content{Path: path, LeaderEpoch: kafka.NoLeaderEpoch}

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// loader opens the log in one folder.
+// loader opens the log in one directory.
 type loader struct {
 	*Log
 	env    *env
@@ -28,7 +28,7 @@ type loader struct {
 	limits segment.Limits
 }
 
-// loadLog opens the log in a folder that exists. Nothing above the recovery point is
+// loadLog opens the log in a directory that exists. Nothing above the recovery point is
 // trusted unless the log was closed in order. A *segment.CorruptError says that the log
 // is damaged: its records are as they were then.
 func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k known) (*Log, error) {
@@ -47,7 +47,7 @@ func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k
 	return l, nil
 }
 
-// newLog gives a Log without segments.
+// newLog returns a Log without segments.
 func newLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic) *Log {
 	l := &Log{
 		tp: tp, name: tp.String(), dir: d, path: segment.NewDir(d.disk, path, d.env.handles),
@@ -59,7 +59,7 @@ func newLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic) *L
 	return l
 }
 
-// folderChanged says that the folder, or what is in it, is new. Without that the next sync
+// folderChanged says that the directory, or what is in it, is new. Without that the next sync
 // would take it for one that an earlier sync of the whole disk had made durable.
 func (l *Log) folderChanged() {
 	l.names.Changed(l.dir.disk)
@@ -69,7 +69,7 @@ func (l *Log) folderChanged() {
 // slowLoad is how long it may take to open a log without a line about it.
 const slowLoad = time.Second
 
-// begin gives a new log its first segment.
+// begin returns a new log its first segment.
 func (l *Log) begin(first *segment.Segment, topicID kafka.UUID) {
 	first.NoTxnIndex()
 	l.folderChanged()
@@ -209,7 +209,7 @@ func (l *loader) checkEpochs() error {
 	return nil
 }
 
-// epochIsRight tells whether the history knows the epoch of the batch that holds offset.
+// epochIsRight reports whether the history knows the epoch of the batch that holds offset.
 func (l *loader) epochIsRight(offset kafka.Offset) (right bool, err error) {
 	right = true
 	list := l.list()
@@ -242,7 +242,7 @@ func (l *Log) takeEpoch(b record.Batch) {
 	}
 }
 
-// openSegments makes the list from the folder's files without reading them. An empty one
+// openSegments makes the list from the directory's files without reading them. An empty one
 // below the recovery point is what a roll has left that failed, while the segment before
 // went on, or what Apache Kafka's cleaner has: then the first one tells where the log starts.
 func (l *loader) openSegments() error {
@@ -506,5 +506,5 @@ func (l *loader) setOffsets(end kafka.Offset) {
 	l.recovery.Store(int64(min(l.known.recoveryPoint, end)))
 }
 
-// notExist tells whether an error says that a file is gone.
+// notExist reports whether an error says that a file is gone.
 func notExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

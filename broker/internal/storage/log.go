@@ -49,7 +49,7 @@ type Log struct {
 	truncations atomic.Uint32
 	// finishing is held while a truncation is finished, while files leave that it could
 	// create again, while those of a cleaned segment get or change their names, and while the
-	// folder of a log in use is renamed; above mu.
+	// directory of a log in use is renamed; above mu.
 	finishing sync.Mutex
 	// truncated are segments that a truncation has taken out of the list, and whose files are
 	// still there; guarded by mu before truncations is odd, and by finishing then.
@@ -78,7 +78,7 @@ type Log struct {
 	// the log became idle, -1 without one.
 	settledSnapshot kafka.Offset
 
-	// names says whether the names in the folder are durable, folder whether its own is,
+	// names says whether the names in the directory are durable, directory whether its own is,
 	// with partition.metadata.
 	names, folder vfs.Mark
 	lastFlush     atomic.Int64 // When the log was synced, or opened, ms.
@@ -107,10 +107,10 @@ func (l *Log) TopicID() kafka.UUID {
 	return kafka.UUID{}
 }
 
-// Dir is the path of the partition's folder.
+// Dir is the path of the partition's directory.
 func (l *Log) Dir() string { return l.path.Path() }
 
-// LogDir is the path of the log directory that holds the folder.
+// LogDir is the path of the log directory that holds the directory.
 func (l *Log) LogDir() string { return l.dir.path }
 
 // DirectoryID is the id of the log directory, zero if it has none.
@@ -154,7 +154,7 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 	}
 }
 
-// limitsLocked gives the segment's limits with this log's jitter.
+// limitsLocked returns the segment's limits with this log's jitter.
 func (l *Log) limitsLocked() segment.Limits {
 	limits := l.settings.Load().limits
 	limits.SegmentMs -= l.jitterMs.Load()
@@ -162,7 +162,7 @@ func (l *Log) limitsLocked() segment.Limits {
 	return limits
 }
 
-// list gives the segments; the caller must not change the slice.
+// list returns the segments; the caller must not change the slice.
 func (l *Log) list() []*segment.Segment { return *l.segments.Load() }
 
 // active is the segment that is appended to.

@@ -27,11 +27,11 @@ type Options struct {
 	Dirs []string
 	// Locked says that the caller holds the locks of the directories.
 	Locked bool
-	// ConfigFor gives the configuration of a topic. It is called for each
+	// ConfigFor returns the configuration of a topic. It is called for each
 	// partition that is opened or created.
 	ConfigFor func(topic string) *config.Topic
 	// Assigned says of which topic, and in which directory, the metadata has this node's replica of a
-	// partition: zero ids if there is none. It decides between two folders; with nil nothing does.
+	// partition: zero ids if there is none. It decides between two directories; with nil nothing does.
 	Assigned func(kafka.TopicPartition) (topicID, dirID kafka.UUID)
 	Logger   *slog.Logger
 	// Now is the clock; time.Now if nil.
@@ -179,7 +179,7 @@ func (m *Manager) lockDirs() error {
 	return nil
 }
 
-// makeDurableDir creates a folder, and those above it, so that they survive a
+// makeDurableDir creates a directory, and those above it, so that they survive a
 // power failure.
 func makeDurableDir(fsys vfs.FS, path string) error {
 	exists, err := vfs.Exists(fsys, path)
@@ -251,7 +251,7 @@ type duplicateError struct {
 }
 
 func (e *duplicateError) Error() string {
-	return fmt.Sprintf("partition %v is in two log directories, %s and %s: move the folder that is stale out of the way", e.tp, e.a, e.b)
+	return fmt.Sprintf("partition %v is in two log directories, %s and %s: move the directory that is stale out of the way", e.tp, e.a, e.b)
 }
 
 func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
@@ -314,7 +314,7 @@ func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
 	return nil
 }
 
-// load opens the log in a folder. One that is damaged gets its place among the others, offline.
+// load opens the log in a directory. One that is damaged gets its place among the others, offline.
 func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k known) (*Log, error) {
 	config := m.opts.ConfigFor(tp.Topic)
 	l, err := loadLog(d, tp, path, config, k)
@@ -329,7 +329,7 @@ func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k known)
 	return l, nil
 }
 
-// classify tells whether a folder holds a log to open, and takes care of those
+// classify reports whether a directory holds a log to open, and takes care of those
 // that were on their way out.
 func (m *Manager) classify(d *logDir, name string) (kafka.TopicPartition, bool) {
 	path := filepath.Join(d.path, name)
@@ -346,7 +346,7 @@ func (m *Manager) classify(d *logDir, name string) (kafka.TopicPartition, bool) 
 	}
 	tp, ok := parseFolder(name)
 	if !ok {
-		m.env.logger.Warn("Ignoring a folder that is not named topic-partition", "dir", path)
+		m.env.logger.Warn("Ignoring a directory that is not named topic-partition", "dir", path)
 		return tp, false
 	}
 	// The metadata log belongs to the quorum.
@@ -376,7 +376,7 @@ func (m *Manager) add(l *Log) (loser *Log, err error) {
 // what a failed creation has left. Others were deleted while their directory was offline, or just before a
 // power failure, and the partition has come back to another one.
 //
-// Differs from Kafka: it refuses to start with two folders of a partition, whatever the metadata says.
+// Differs from Kafka: it refuses to start with two directories of a partition, whatever the metadata says.
 func (m *Manager) staleOf(a, b *Log) *Log {
 	switch {
 	case a.neverUsed():
@@ -401,7 +401,7 @@ func (m *Manager) staleOf(a, b *Log) *Log {
 	return nil
 }
 
-// dismiss takes the stale one of a partition's two folders out of the way. Records are kept.
+// dismiss takes the stale one of a partition's two directories out of the way. Records are kept.
 func (m *Manager) dismiss(l *Log) {
 	if l.neverUsed() {
 		m.removeUnused(l)
@@ -413,7 +413,7 @@ func (m *Manager) dismiss(l *Log) {
 	err := l.rename(filepath.Join(d.path, transitName(l.tp, straySuffix)))
 	d.names.Changed(d.disk)
 	if err != nil && !d.heals(err) {
-		d.fail(fmt.Errorf("set the stale folder of %v aside: %w", l.tp, err))
+		d.fail(fmt.Errorf("set the stale directory of %v aside: %w", l.tp, err))
 		return
 	}
 	m.addStray(d, l.Dir())
@@ -425,12 +425,12 @@ func (l *Log) neverUsed() bool {
 
 func (m *Manager) removeUnused(l *Log) {
 	path := l.Dir()
-	m.env.logger.Warn("A partition has two folders. The one that never held a record is removed.", "partition", l.name, "dir", path)
+	m.env.logger.Warn("A partition has two directories. The one that never held a record is removed.", "partition", l.name, "dir", path)
 	l.deleted.Store(true)
 	l.close()
 	l.discardFiles()
 	if err := m.env.fs.RemoveAll(path); err != nil {
-		l.dir.fail(fmt.Errorf("remove the unused folder of %v: %w", l.tp, err))
+		l.dir.fail(fmt.Errorf("remove the unused directory of %v: %w", l.tp, err))
 	}
 }
 
@@ -447,7 +447,7 @@ func (m *Manager) dropLogs(d *logDir) {
 	}
 }
 
-// Log gives the log of a partition that this node holds.
+// Log returns the log of a partition that this node holds.
 func (m *Manager) Log(tp kafka.TopicPartition) (*Log, bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -455,7 +455,7 @@ func (m *Manager) Log(tp kafka.TopicPartition) (*Log, bool) {
 	return l, ok
 }
 
-// Logs gives all logs, in no order.
+// Logs returns all logs, in no order.
 func (m *Manager) Logs() []*Log {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -466,14 +466,14 @@ func (m *Manager) Logs() []*Log {
 	return logs
 }
 
-// Damaged gives the logs that are offline because they are damaged, by partition.
+// Damaged returns the logs that are offline because they are damaged, by partition.
 func (m *Manager) Damaged() []*Log {
 	damaged := slices.DeleteFunc(m.Logs(), func(l *Log) bool { return l.damage == nil })
 	slices.SortFunc(damaged, func(a, b *Log) int { return a.tp.Compare(b.tp) })
 	return damaged
 }
 
-// logsIn gives the logs of a directory, future ones first: in checkpoints the last one counts.
+// logsIn returns the logs of a directory, future ones first: in checkpoints the last one counts.
 func (m *Manager) logsIn(d *logDir) []*Log {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

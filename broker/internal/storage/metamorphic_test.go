@@ -255,7 +255,7 @@ func (w *world) deleteRecords(t *rapid.T) {
 		t.Fatal(err)
 	}
 	w.faults.Clear()
-	// Real file systems make the names of one folder durable in order; this one
+	// Real file systems make the names of one directory durable in order; this one
 	// would bring back any.
 	if err := w.fs.SyncDir(w.log.Dir()); err != nil {
 		t.Fatal(err)

@@ -15,9 +15,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Destination gives the id of the log directory with that absolute path, if the partition could
+// Destination returns the id of the log directory with that absolute path, if the partition could
 // move there. Errors are LOG_DIR_NOT_FOUND, KAFKA_STORAGE_ERROR if it is offline, and
-// INVALID_TOPIC_EXCEPTION if the topic's name is too long for the folder of a Future.
+// INVALID_TOPIC_EXCEPTION if the topic's name is too long for the directory of a Future.
 func (m *Manager) Destination(tp kafka.TopicPartition, path string) (kafka.UUID, error) {
 	d, err := m.destination(tp, path)
 	if err != nil {
@@ -69,7 +69,7 @@ func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := f.log.ioError("move", f.log.syncNames()); err != nil { // Nothing but the folder tells a start of the move.
+	if err := f.log.ioError("move", f.log.syncNames()); err != nil { // Nothing but the directory tells a start of the move.
 		f.cancel()
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID)
 	return kept.log.Offline()
 }
 
-// Future gives the move of a partition that was created or resumed, nil if there is none.
+// Future returns the move of a partition that was created or resumed, nil if there is none.
 func (m *Manager) Future(tp kafka.TopicPartition) *Future {
 	for _, f := range m.futuresOf(tp) {
 		if f.current != nil {
@@ -159,10 +159,10 @@ func (m *Manager) Future(tp kafka.TopicPartition) *Future {
 	return nil
 }
 
-// IsMoving tells whether a partition has a future log.
+// IsMoving reports whether a partition has a future log.
 func (m *Manager) IsMoving(tp kafka.TopicPartition) bool { return len(m.futuresOf(tp)) > 0 }
 
-// AllLogs gives the logs and the future logs as of one moment, in no order.
+// AllLogs returns the logs and the future logs as of one moment, in no order.
 func (m *Manager) AllLogs() (current, future []*Log) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -174,7 +174,7 @@ func (m *Manager) AllLogs() (current, future []*Log) {
 	return slices.Collect(maps.Values(m.logs)), future
 }
 
-// AbandonedFutures gives the future logs that are all there is of their partitions. Resume, Delete and
+// AbandonedFutures returns the future logs that are all there is of their partitions. Resume, Delete and
 // SetAside take them for the logs.
 func (m *Manager) AbandonedFutures() []*Log {
 	_, future := m.AllLogs()

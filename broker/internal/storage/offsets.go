@@ -191,7 +191,7 @@ func (l *Log) LastEpoch() kafka.LeaderEpoch {
 	return epoch
 }
 
-// writableLocked gives the error for appends in the name of that epoch's leader;
+// writableLocked returns the error for appends in the name of that epoch's leader;
 // kafka.NoLeaderEpoch is any.
 func (l *Log) writableLocked(epoch kafka.LeaderEpoch) error {
 	if epoch != kafka.NoLeaderEpoch && epoch < l.leaderEpoch {

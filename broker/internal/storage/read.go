@@ -106,7 +106,7 @@ func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 	return Slice{}, nil
 }
 
-// floor gives the index of the segment that holds offset, or would.
+// floor returns the index of the segment that holds offset, or would.
 func floor(list []*segment.Segment, offset kafka.Offset) int {
 	n := len(list)
 	if n == 0 || list[n-1].BaseOffset() <= offset {
@@ -115,13 +115,13 @@ func floor(list []*segment.Segment, offset kafka.Offset) int {
 	return max(sort.Search(n, func(i int) bool { return list[i].BaseOffset() > offset })-1, 0)
 }
 
-// OffsetForTimestamp gives the first record whose timestamp is at least
+// OffsetForTimestamp returns the first record whose timestamp is at least
 // timestamp (ms). It may lie above the high watermark.
 func (l *Log) OffsetForTimestamp(timestamp int64) (Found, error) {
 	return l.lookUp(func() (Found, error) { return l.findTimestamp(timestamp) })
 }
 
-// MaxTimestampOffset gives the first record that has the largest timestamp of
+// MaxTimestampOffset returns the first record that has the largest timestamp of
 // the log.
 func (l *Log) MaxTimestampOffset() (Found, error) { return l.lookUp(l.findLargest) }
 

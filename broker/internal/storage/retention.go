@@ -66,7 +66,7 @@ func (e *expired) reason(l *Log) string {
 	return strings.Join(all, "; ")
 }
 
-// rollExpired begins a new segment if all there are may go, and tells whether it did.
+// rollExpired begins a new segment if all there are may go, and reports whether it did.
 func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 	if err := l.ready(); err != nil {
 		return false, err
@@ -123,7 +123,7 @@ func (l *Log) expire(now time.Time) (expired, error) {
 	return old, nil
 }
 
-// expiredLocked gives the leading segments that may go.
+// expiredLocked returns the leading segments that may go.
 func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 	list, c := l.list(), l.settings.Load().config
 	start, high := l.LogStartOffset(), l.HighWatermark()
@@ -166,7 +166,7 @@ func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 	return old, nil
 }
 
-// newestOf gives the largest timestamp of a segment (ms). Records without timestamp, or
+// newestOf returns the largest timestamp of a segment (ms). Records without timestamp, or
 // damaged ones, are as old as the file.
 func newestOf(s *segment.Segment) (int64, error) {
 	largest, err := s.LargestTimestamp()
@@ -219,7 +219,7 @@ func (l *Log) deleteExpired(old expired) error {
 	return l.readError(err)
 }
 
-// takeOut gives the segments that are out of the list then.
+// takeOut returns the segments that are out of the list then.
 func (l *Log) takeOut(old expired) ([]*segment.Segment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -266,7 +266,7 @@ func (l *Log) removeLeaving() error {
 	return nil
 }
 
-// startIsOnDisk tells whether a start would know that the log begins at offset or above.
+// startIsOnDisk reports whether a start would know that the log begins at offset or above.
 func (l *Log) startIsOnDisk(offset kafka.Offset) bool {
 	l.dir.checkpointing.Lock()
 	defer l.dir.checkpointing.Unlock()
@@ -339,7 +339,7 @@ func (d *logDir) removeDue(nowMs int64) {
 	d.doomed.add(again...)
 }
 
-// removeFolder removes the folder of a deleted partition. Its new name, and those of all that
+// removeFolder removes the directory of a deleted partition. Its new name, and those of all that
 // were deleted with it, must be on disk before, or a power failure brings back the old one
 // with some of the files.
 func (d *logDir) removeFolder(path string) error {

@@ -62,5 +62,5 @@ func (s *settings) setCodec() {
 	}
 }
 
-// timedFlush tells whether flush.ms asks for syncs.
+// timedFlush reports whether flush.ms asks for syncs.
 func (s *settings) timedFlush() bool { return s.config.FlushMs < math.MaxInt64 }

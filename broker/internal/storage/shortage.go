@@ -25,7 +25,7 @@ type Shortage struct {
 	Err error
 }
 
-// Shortages gives the log directories that are short of something just now, in the order of
+// Shortages returns the log directories that are short of something just now, in the order of
 // the configuration.
 func (m *Manager) Shortages() []Shortage {
 	var all []Shortage
@@ -37,16 +37,16 @@ func (m *Manager) Shortages() []Shortage {
 	return all
 }
 
-// Full tells whether the disk of the log's directory has no space.
+// Full reports whether the disk of the log's directory has no space.
 func (l *Log) Full() bool { return l.dir.full() }
 
-// full tells whether the disk of the directory has no space.
+// full reports whether the disk of the directory has no space.
 func (d *logDir) full() bool {
 	s := d.shortage.Load()
 	return s != nil && vfs.Classify(s.Err) == vfs.Full
 }
 
-// heals tells whether an error is one that passes, and takes note of the shortage that is
+// heals reports whether an error is one that passes, and takes note of the shortage that is
 // its cause. Of several the log tells the worst.
 func (d *logDir) heals(err error) bool {
 	if !vfs.Heals(err) {
@@ -66,13 +66,13 @@ func (d *logDir) heals(err error) bool {
 			break
 		}
 	}
-	message, cure := "The disk of a log directory is full: appends, new partitions and checkpoints are refused until there is space, reads go on",
+	message, hint := "The disk of a log directory is full: appends, new partitions and checkpoints are refused until there is space, reads go on",
 		"delete topics or records, lower retention.ms or retention.bytes, or enlarge the disk"
 	if vfs.Classify(err) != vfs.Full {
-		message, cure = "The system lets the broker open no more files: what needs another one in this log directory is refused until it can",
+		message, hint = "The system lets the broker open no more files: what needs another one in this log directory is refused until it can",
 			"raise the limit of open files (ulimit -n, LimitNOFILE) and restart"
 	}
-	d.env.logger.Error(message, "dir", d.path, "error", err, "cure", cure) //nolint:sloglint // It is one of two constants.
+	d.env.logger.Error(message, "dir", d.path, "error", err, "hint", hint) //nolint:sloglint // It is one of two constants.
 	d.wakeUp()
 	return true
 }

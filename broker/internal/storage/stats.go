@@ -14,7 +14,7 @@ type Loading struct {
 	found, opened atomic.Int64
 }
 
-// Logs gives the number of logs that are open, and of those that were found in the
+// Logs returns the number of logs that are open, and of those that were found in the
 // log directories so far. They are equal in the end, but for directories that
 // have failed.
 func (l *Loading) Logs() (opened, found int) {
@@ -45,7 +45,7 @@ func (l *Log) NumProducers() int {
 	return l.producers.Len()
 }
 
-// TimestampAt gives the timestamp (ms) of the batch that holds the record at
+// TimestampAt returns the timestamp (ms) of the batch that holds the record at
 // offset, or of the next one if there is none: of its first record or, with
 // LogAppendTime, of its append. It is -1 if there is nothing at offset or the
 // batch has no timestamp. It reads the batch's header.

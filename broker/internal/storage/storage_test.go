@@ -198,7 +198,7 @@ func (m *Manager) removeDoomed() {
 	}
 }
 
-// A partition's folder may be a link to another disk.
+// A partition's directory may be a link to another disk.
 func TestLinkedFolderIsOpened(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	o := testOptions(vfs.Default, topicConfig(1<<20), dir)

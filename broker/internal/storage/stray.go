@@ -9,9 +9,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// stray is a folder that was set aside, because the metadata did not know its partition on
+// stray is a directory that was set aside, because the metadata did not know its partition on
 // this node. It may be the only copy: when the metadata knows the partition again, the
-// folder comes back, and nothing but a person removes it.
+// directory comes back, and nothing but a person removes it.
 type stray struct {
 	dir *logDir
 	Content
@@ -20,14 +20,14 @@ type stray struct {
 func (m *Manager) addStray(d *logDir, path string) {
 	c, err := ReadContent(m.env.fs, path)
 	if err != nil {
-		m.env.logger.Warn("Cannot read all of a folder that was set aside", "dir", path, "error", err)
+		m.env.logger.Warn("Cannot read all of a directory that was set aside", "dir", path, "error", err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.strays = append(m.strays, stray{d, c})
 }
 
-// existing gives the log of a partition that is here, or that was set aside and comes back;
+// existing returns the log of a partition that is here, or that was set aside and comes back;
 // nil if there is none. A log that never held a record gives way to one that did. The caller
 // holds creating.
 func (m *Manager) existing(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
@@ -54,7 +54,7 @@ func (m *Manager) existing(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, e
 	return back.adopt(topicID)
 }
 
-// strayOf gives the folder with records that was set aside for a partition of the topic with
+// strayOf returns the directory with records that was set aside for a partition of the topic with
 // that id. Of several it is the one that goes on longest.
 func (m *Manager) strayOf(tp kafka.TopicPartition, topicID kafka.UUID) (best stray, found bool) {
 	m.mu.RLock()
@@ -67,10 +67,10 @@ func (m *Manager) strayOf(tp kafka.TopicPartition, topicID kafka.UUID) (best str
 	return best, found
 }
 
-// takeBack opens the log in a folder that was set aside, and gives the folder its name again.
+// takeBack opens the log in a directory that was set aside, and gives the directory its name again.
 // Nobody vouches for any of its records any more, so that all are read, nor knows where
 // compaction has left gaps. After an error, or a
-// crash, the folder has either name, and the next attempt goes on from there.
+// crash, the directory has either name, and the next attempt goes on from there.
 func (m *Manager) takeBack(s stray, tp kafka.TopicPartition) (*Log, error) {
 	l, err := m.load(s.dir, tp, s.Path, known{logStart: kafka.UnknownOffset, cleaned: math.MaxInt64})
 	if err == nil {
@@ -90,12 +90,12 @@ func (m *Manager) takeBack(s stray, tp kafka.TopicPartition) (*Log, error) {
 	m.mu.Lock()
 	m.strays = slices.DeleteFunc(m.strays, func(other stray) bool { return other.Path == s.Path })
 	m.mu.Unlock()
-	m.env.logger.Info("The cluster knows a partition again that was set aside, and its folder is back",
+	m.env.logger.Info("The cluster knows a partition again that was set aside, and its directory is back",
 		"partition", tp.String(), "dir", l.Dir(), "logStartOffset", int64(l.LogStartOffset()), "logEndOffset", int64(l.LogEndOffset()))
 	return l, nil
 }
 
-// makeWay gives a folder the name of one that was set aside, if a full disk had no room for that
+// makeWay returns a directory the name of one that was set aside, if a full disk had no room for that
 // then, before another log takes its place.
 func (m *Manager) makeWay(d *logDir, tp kafka.TopicPartition) error {
 	m.mu.Lock()
@@ -114,7 +114,7 @@ func (m *Manager) makeWay(d *logDir, tp kafka.TopicPartition) error {
 	return nil
 }
 
-// ReportStrays tells of the folders that are set aside, with what they hold. It is for when
+// ReportStrays tells of the directories that are set aside, with what they hold. It is for when
 // all partitions that the metadata knows have been resumed.
 func (m *Manager) ReportStrays() {
 	type replica struct {
@@ -135,10 +135,10 @@ func (m *Manager) ReportStrays() {
 		logger := m.env.logger.With("dir", s.Path, "topic.id", s.TopicID.String(), "logStartOffset", int64(s.LogStartOffset),
 			"logEndOffset", int64(s.LogEndOffset), "bytes", s.Bytes, "lastWritten", s.Written)
 		if other, ok := here[replica{s.TopicID, s.Partition.Partition}]; ok && !s.TopicID.IsZero() && s.LogEndOffset > 0 {
-			logger.Warn("A partition has two folders with records, and the one that was set aside is not used",
-				"other", other, "cure", "to use it instead, stop the node, move the other one out of the log directory, and start again")
+			logger.Warn("A partition has two directories with records, and the one that was set aside is not used",
+				"other", other, "hint", "to use it instead, stop the node, move the other one out of the log directory, and start again")
 			continue
 		}
-		logger.Warn("The folder of a partition is set aside, since by the cluster's metadata it does not belong here; it may be the only copy of its records")
+		logger.Warn("The directory of a partition is set aside, since by the cluster's metadata it does not belong here; it may be the only copy of its records")
 	}
 }

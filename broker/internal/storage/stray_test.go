@@ -89,7 +89,7 @@ func TestEmptyPartitionGivesWayToTheOneSetAside(t *testing.T) {
 		}
 		checkRecords(t, l, 20)
 		if there, _ := vfs.Exists(fs, "/b/orders-3"); there {
-			t.Error("the empty folder is still there")
+			t.Error("the empty directory is still there")
 		}
 		mustClose(t, m)
 	}
@@ -117,14 +117,14 @@ func TestTwoFoldersWithRecordsStayAsTheyAre(t *testing.T) {
 	}
 	checkRecords(t, l, 3)
 	m.ReportStrays()
-	for _, want := range []string{"two folders with records", "dir=" + m.strays[0].Path, "other=/b/orders-3", "topic.id=" + id.String(), "logEndOffset=20", "bytes=", "lastWritten="} {
+	for _, want := range []string{"two directories with records", "dir=" + m.strays[0].Path, "other=/b/orders-3", "topic.id=" + id.String(), "logEndOffset=20", "bytes=", "lastWritten="} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log lacks %q: %s", want, log.String())
 		}
 	}
 }
 
-// Whatever fails while a folder comes back, and wherever the power goes, its records are there at
+// Whatever fails while a directory comes back, and wherever the power goes, its records are there at
 // the next attempt, and once only.
 func TestComingBackCanBeRepeated(t *testing.T) {
 	base := memfs.New()
@@ -173,7 +173,7 @@ func TestComingBackCanBeRepeated(t *testing.T) {
 	}
 }
 
-// A log is set aside at a start, which a full disk must not end. Then the folder makes way when
+// A log is set aside at a start, which a full disk must not end. Then the directory makes way when
 // another topic of that name needs it.
 func TestSettingAsideOnAFullDisk(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EMFILE} {
@@ -188,7 +188,7 @@ func TestSettingAsideOnAFullDisk(t *testing.T) {
 			t.Fatalf("%v: %v, %v", cause, err, m.dirs[0].err())
 		}
 		if _, err := m.Create(testPartition, kafka.NewUUID(), kafka.UUID{}); !errors.Is(err, kerr.KafkaStorageError) {
-			t.Errorf("another topic begins in the same folder: %v", err)
+			t.Errorf("another topic begins in the same directory: %v", err)
 		}
 		fs.Clear()
 		if l, err := m.Create(testPartition, kafka.NewUUID(), kafka.UUID{}); err != nil || l.LogEndOffset() != 0 {

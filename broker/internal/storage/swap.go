@@ -68,7 +68,7 @@ func (l *Log) abandon(cleaned *segment.Cleaned) {
 	l.inTransit = cleaned
 }
 
-// finishSwap gives the files of a segment that was swapped in their names, or removes those of one
+// finishSwap returns the files of a segment that was swapped in their names, or removes those of one
 // that was abandoned. After an error that heals the log is read and appended to all the same.
 func (l *Log) finishSwap() error {
 	l.finishing.Lock()
@@ -83,7 +83,7 @@ func (l *Log) finishSwapLocked() error {
 		return nil
 	}
 	if l.usable() != nil {
-		l.inTransit.Retire() // The rest is for whoever opens the folder next.
+		l.inTransit.Retire() // The rest is for whoever opens the directory next.
 	} else if err := finishSwaps(l.dir, l.Dir()); err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (l *Log) finishSwapLocked() error {
 	return nil
 }
 
-// swapSteps are the names of a folder's files that compaction has yet to deal with, in the order
+// swapSteps are the names of a directory's files that compaction has yet to deal with, in the order
 // of the steps.
 type swapSteps struct {
 	unfinished, cleaned, replaced []string // To be removed.

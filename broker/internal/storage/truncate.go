@@ -64,7 +64,7 @@ func (l *Log) truncate(epoch kafka.LeaderEpoch, beginLocked func() error) error 
 	return l.ready()
 }
 
-// ready gives the error for a log that cannot be written to. It finishes a truncation that
+// ready returns the error for a log that cannot be written to. It finishes a truncation that
 // an error has interrupted, and then blocks for syncs.
 func (l *Log) ready() error {
 	if !l.truncating() {
@@ -81,7 +81,7 @@ func (l *Log) readyLocked() error {
 	return l.usable()
 }
 
-// truncating tells whether there is a truncation to be finished.
+// truncating reports whether there is a truncation to be finished.
 func (l *Log) truncating() bool { return l.truncations.Load()&1 != 0 }
 
 func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
@@ -284,7 +284,7 @@ func (l *Log) replayProducers(from, end kafka.Offset) error {
 	return nil
 }
 
-// unsynced is a file system whose folders are synced by somebody else, or need
+// unsynced is a file system whose directories are synced by somebody else, or need
 // not be.
 type unsynced struct{ vfs.FS }
 

@@ -18,7 +18,7 @@ import (
 // Failures has the errors of those partitions that have one.
 type Failures map[kafka.TopicPartition]error
 
-// FailAll gives all partitions the same error, or none.
+// FailAll returns all partitions the same error, or none.
 func FailAll(partitions []kafka.TopicPartition, err error) (f Failures) {
 	for _, tp := range partitions {
 		f.add(tp, err)
@@ -80,7 +80,7 @@ type receipt struct {
 	answer     chan Failures
 }
 
-// await gives the answer. Without one from the broker it is NETWORK_EXCEPTION.
+// await returns the answer. Without one from the broker it is NETWORK_EXCEPTION.
 func (r receipt) await(ctx context.Context) Failures {
 	select {
 	case f := <-r.answer:

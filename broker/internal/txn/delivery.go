@@ -91,7 +91,7 @@ func (s *Service) finish(ctx context.Context, tp kafka.TopicPartition, epoch kaf
 			quietSince = time.Now()
 			s.opts.Logger.Warn("A transaction cannot end: its markers are not written", "transactional.id", id, "partitions", len(missing),
 				"error", fmt.Errorf("%v: %w", m.Partitions[0], missing[m.Partitions[0]]),
-				"cure", "give the partition a leader and min.insync.replicas, and brokers the right CLUSTER_ACTION; they are sent until then")
+				"hint", "give the partition a leader and min.insync.replicas, and brokers the right CLUSTER_ACTION; they are sent until then")
 		}
 		leaderless := missing.count(kerr.LeaderNotAvailable)
 		s.Stats.Leaderless.Add(leaderless)

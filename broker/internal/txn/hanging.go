@@ -55,7 +55,7 @@ func (s *Service) watchOpen(ctx context.Context) {
 		}
 		if err := s.endHanging(ctx, suspects); err != nil && len(late) > 0 && ctx.Err() == nil {
 			s.opts.Logger.Warn("Transactions are open for too long, and their coordinators cannot be asked", "partitions", len(late), "error", err,
-				"cure", "see moldau transactions find-hanging")
+				"hint", "see moldau transactions find-hanging")
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (s *Service) endHanging(ctx context.Context, suspects map[opening]producers
 			s.Stats.HangingEnded.Add(1)
 			s.opts.Logger.Warn("Ended a hanging transaction, which no coordinator knew of", "partition", m.Partitions[0].String(),
 				"producer.id", int64(m.ID), "offset", int64(m.IfUnchanged.CurrentTxnFirstOffset), "committed", m.Committed,
-				"cure", "readers go on by themselves; docs/ops/transactions.md says how it comes about")
+				"hint", "readers go on by themselves; docs/ops/transactions.md says how it comes about")
 		}
 	}
 	return nil

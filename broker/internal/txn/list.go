@@ -40,7 +40,7 @@ type Listing struct {
 	LeaderEpochs map[int32]kafka.LeaderEpoch
 }
 
-// List gives the transactional ids that match, or COORDINATOR_LOAD_IN_PROGRESS. matches runs on the
+// List returns the transactional ids that match, or COORDINATOR_LOAD_IN_PROGRESS. matches runs on the
 // event loops, and must be quick.
 func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) bool) (Listing, error) {
 	tps := s.runtime.Partitions()
@@ -75,7 +75,7 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 //	int32 count | partition int32, leader epoch int32 ... | int32 count | key bytes, value bytes ...
 const ListingTag = extension.TransactionListingTag
 
-// Encode gives the content of ListingTag.
+// Encode returns the content of ListingTag.
 func (l Listing) Encode() []byte {
 	b := kbin.AppendArrayLen(nil, len(l.LeaderEpochs))
 	for partition, epoch := range l.LeaderEpochs {

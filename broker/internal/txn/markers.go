@@ -81,7 +81,7 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 	return failures
 }
 
-// asLeader gives an error of the group coordinator as one of a partition's leader: the transaction
+// asLeader returns an error of the group coordinator as one of a partition's leader: the transaction
 // coordinator of Apache Kafka knows no others.
 func asLeader(err error) error {
 	if unavailable(err) || errors.Is(err, context.Canceled) {
@@ -90,7 +90,7 @@ func asLeader(err error) error {
 	return err
 }
 
-// unavailable tells whether an error says that no coordinator answers just now.
+// unavailable reports whether an error says that no coordinator answers just now.
 func unavailable(err error) bool {
 	return errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.CoordinatorNotAvailable) ||
 		errors.Is(err, kerr.CoordinatorLoadInProgress) || errors.Is(err, kerr.NetworkException)

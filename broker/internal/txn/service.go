@@ -31,9 +31,9 @@ type Options struct {
 	Groups   *group.Service
 	// Brokers says how other brokers are reached.
 	Brokers peer.Options
-	// NextProducerID gives an id that nobody has had.
+	// NextProducerID returns an id that nobody has had.
 	NextProducerID func(context.Context) (kafka.ProducerID, error)
-	// Config gives the configuration, of which parts may change while it runs.
+	// Config returns the configuration, of which parts may change while it runs.
 	Config func() *config.TransactionSettings
 	Logger *slog.Logger
 }
@@ -75,7 +75,7 @@ type Service struct {
 // maxLoops bounds the coordinator's event loops.
 const maxLoops = 4
 
-// NewService gives a coordinator of no partition.
+// NewService returns a coordinator of no partition.
 func NewService(opts Options) *Service {
 	s := &Service{opts: opts, elected: make(chan struct{}, 1)}
 	s.runtime = coordinator.New(coordinator.Options[*shard, txnstate.Record]{
@@ -147,7 +147,7 @@ func (s *Service) spawn(f func()) {
 // Differs from Kafka: it answers CONCURRENT_TRANSACTIONS at once, and the client backs off for 20 to 100 ms.
 const clientPatience = time.Second
 
-// InitProducerID gives the producer of a transactional id its id and epoch.
+// InitProducerID returns the producer of a transactional id its id and epoch.
 func (s *Service) InitProducerID(ctx context.Context, req txnstate.Request, timeoutMs int32) (txnstate.Producer, error) {
 	if most := s.opts.Config().TransactionMaxTimeout.Milliseconds(); validID(req.TransactionalID) && (timeoutMs <= 0 || int64(timeoutMs) > most) {
 		return coordinator.NoProducer, kafka.Errorf(kerr.InvalidTransactionTimeout,
@@ -165,7 +165,7 @@ func (s *Service) EndTxn(ctx context.Context, req txnstate.Request, outcome txns
 	})
 }
 
-// validID tells whether the key of a record can hold a transactional id.
+// validID reports whether the key of a record can hold a transactional id.
 func validID(id string) bool { return id != "" && len(id) <= math.MaxInt16 }
 
 // decide has the id's shard decide a request, and gets it what it lacks for that: a producer id, or

@@ -50,7 +50,7 @@ func (s *Service) Verify(ctx context.Context, w *Write, done func()) {
 	})
 }
 
-// startVerification gives the partitions that the coordinator has to be asked about.
+// startVerification returns the partitions that the coordinator has to be asked about.
 func (s *Service) startVerification(w *Write) (unknown []kafka.TopicPartition) {
 	if w.Version == txnstate.V1 && !s.opts.Config().TransactionPartitionVerificationEnable {
 		return nil
@@ -69,7 +69,7 @@ func (s *Service) startVerification(w *Write) (unknown []kafka.TopicPartition) {
 	return unknown
 }
 
-// refusal gives a coordinator's error as one that the client expects of a write.
+// refusal returns a coordinator's error as one that the client expects of a write.
 func (w *Write) refusal(err error) error {
 	switch {
 	case errors.Is(err, kerr.ProducerFenced):

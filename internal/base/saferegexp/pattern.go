@@ -23,7 +23,7 @@ const maxSize = 16 << 10
 
 var errTooLarge = errors.New("it is too large: write it with fewer alternatives, or shorter repetitions")
 
-// Whole gives what tells whether an expression matches all of a name, or says what is wrong with it.
+// Whole gives what reports whether an expression matches all of a name, or says what is wrong with it.
 //
 // Differs from Kafka: a regular expression of more than 16,384 bytes, or instructions, is refused.
 func Whole(expression string) (func(name string) bool, error) {

@@ -87,7 +87,7 @@ func (n *Network) setLinks(a, b *Host, l Link) {
 	n.changedLocked()
 }
 
-// linkLocked gives a link with the latency of the network in its delay.
+// linkLocked returns a link with the latency of the network in its delay.
 func (n *Network) linkLocked(from, to *Host) Link {
 	l := n.links[way{from, to}]
 	l.Delay += n.latency
@@ -104,7 +104,7 @@ func (n *Network) changedLocked() {
 	n.changed = make(chan struct{})
 }
 
-// Host gives the host of that name, and adds it to the network if it is new.
+// Host returns the host of that name, and adds it to the network if it is new.
 func (n *Network) Host(name string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -260,7 +260,7 @@ func (h *Host) connect(to endpoint, ip netip.Addr) (*Conn, *Listener, error) {
 	return dialed, l, nil
 }
 
-// resolveLocked gives the endpoint that an address means to this host, and the IP
+// resolveLocked returns the endpoint that an address means to this host, and the IP
 // address it is reached by.
 func (h *Host) resolveLocked(network, address string) (endpoint, netip.Addr, error) {
 	if network != "tcp" && network != "tcp4" {
@@ -293,7 +293,7 @@ func (h *Host) resolveLocked(network, address string) (endpoint, netip.Addr, err
 	return endpoint{to, uint16(port)}, ip, nil
 }
 
-// freePortLocked gives a port nobody listens on, 0 if there is none.
+// freePortLocked returns a port nobody listens on, 0 if there is none.
 func (h *Host) freePortLocked() uint16 {
 	for range lastPort - firstPort + 1 {
 		if port := h.nearPortLocked(); h.network.listeners[endpoint{h, port}] == nil {
@@ -303,7 +303,7 @@ func (h *Host) freePortLocked() uint16 {
 	return 0
 }
 
-// nearPortLocked gives the ports in turn.
+// nearPortLocked returns the ports in turn.
 func (h *Host) nearPortLocked() uint16 {
 	port := h.nextPort
 	if h.nextPort++; h.nextPort > lastPort {

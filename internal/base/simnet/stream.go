@@ -205,7 +205,7 @@ func (s *stream) closeWriter() {
 	s.finishLocked()
 }
 
-// closeReader is Close at the end that reads. It tells whether bytes were left unread.
+// closeReader is Close at the end that reads. It reports whether bytes were left unread.
 func (s *stream) closeReader() (unread bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

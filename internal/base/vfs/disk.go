@@ -33,7 +33,7 @@ func NewDisk(fsys FS) *Disk {
 	return d
 }
 
-// OpenDisk gives the file system that holds dir. It stays open, since the system tells of
+// OpenDisk returns the file system that holds dir. It stays open, since the system tells of
 // a failed write-back only those who were there when it happened.
 func OpenDisk(fsys FS, dir string) (*Disk, error) {
 	d := NewDisk(fsys)
@@ -45,10 +45,10 @@ func OpenDisk(fsys FS, dir string) (*Disk, error) {
 	return d, err
 }
 
-// Whole tells whether Sync works.
+// Whole reports whether Sync works.
 func (d *Disk) Whole() bool { return d.volume != nil }
 
-// PreferWhole tells whether Sync costs less than to sync that many things on their own.
+// PreferWhole reports whether Sync costs less than to sync that many things on their own.
 func (d *Disk) PreferWhole(n int) bool { return d.volume != nil && n >= wholeFrom }
 
 // wholeFrom is from how many things on that is so.
@@ -71,7 +71,7 @@ func (d *Disk) Sync() error {
 	}
 }
 
-// Close gives the file system back.
+// Close returns the file system back.
 func (d *Disk) Close() error {
 	if d.volume == nil {
 		return nil
@@ -100,7 +100,7 @@ const (
 	clean   int64 = -1
 )
 
-// Mark says whether one thing is durable: the bytes of a file, or the names in a folder.
+// Mark says whether one thing is durable: the bytes of a file, or the names in a directory.
 // The zero Mark is that of a thing from before the Disk was opened, of which nobody knows: the
 // first Sync sees to it, or that of the whole. Whatever is new must be Changed. It is safe for
 // concurrent use.
@@ -112,7 +112,7 @@ type Mark struct {
 // Changed is called after each change, before anybody is told of it.
 func (m *Mark) Changed(d *Disk) { m.at.Store(d.begun.Load()) }
 
-// Lost tells whether something could be lost without a word if the file were closed now:
+// Lost reports whether something could be lost without a word if the file were closed now:
 // there were changes since the last sync, and none has failed yet.
 func (m *Mark) Lost(d *Disk) bool {
 	at := m.at.Load()

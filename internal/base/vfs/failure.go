@@ -53,6 +53,6 @@ func classifyErrno(errno syscall.Errno) Failure {
 	}
 }
 
-// Heals tells whether err is one that passes: what failed can be tried again, and the disk
+// Heals reports whether err is one that passes: what failed can be tried again, and the disk
 // is in order.
 func Heals(err error) bool { return err != nil && Classify(err) != Failed }

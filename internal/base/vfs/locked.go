@@ -6,7 +6,7 @@ import (
 	"os"
 )
 
-// Locked tells whether a process holds the exclusive lock of the named file. It
+// Locked reports whether a process holds the exclusive lock of the named file. It
 // neither creates the file nor takes a lock. On systems that cannot tell, the
 // answer is false.
 func Locked(name string) (bool, error) {

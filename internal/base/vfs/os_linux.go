@@ -40,7 +40,7 @@ func blockSize(s *unix.Statfs_t) int64 {
 	return int64(s.Bsize)
 }
 
-// volume is a folder of the file system.
+// volume is a directory of the file system.
 type volume struct{ folder *os.File }
 
 func openVolume(name string) (Volume, error) {

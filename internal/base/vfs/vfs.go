@@ -39,7 +39,7 @@ type FS interface {
 	// errors.ErrUnsupported where that cannot be synced as a whole, or would not tell of
 	// errors.
 	OpenVolume(name string) (Volume, error)
-	// DiskUsage gives the total and usable bytes of the file system that holds name.
+	// DiskUsage returns the total and usable bytes of the file system that holds name.
 	DiskUsage(name string) (total, usable int64, err error)
 }
 
@@ -63,9 +63,9 @@ type File interface {
 	// Preallocate reserves space for [position, position+size) and leaves the
 	// file's size as it is. It is a hint: a file system without support returns nil.
 	Preallocate(position, size int64) error
-	// Size gives the current size in bytes.
+	// Size returns the current size in bytes.
 	Size() (int64, error)
-	// OSFile gives the operating system's file for sendfile, or nil.
+	// OSFile returns the operating system's file for sendfile, or nil.
 	OSFile() *os.File
 	Name() string
 }

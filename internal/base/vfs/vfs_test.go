@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// fileSystems gives every implementation with an empty directory in it.
+// fileSystems returns every implementation with an empty directory in it.
 func fileSystems(t *testing.T) map[string]struct {
 	fsys vfs.FS
 	dir  string

@@ -99,7 +99,7 @@ func RemoveIfExists(fsys FS, name string) error {
 	return nil
 }
 
-// Exists tells whether a name is there. Any error but "does not exist" is returned.
+// Exists reports whether a name is there. Any error but "does not exist" is returned.
 func Exists(fsys FS, name string) (bool, error) {
 	_, err := fsys.Stat(name)
 	switch {
@@ -112,7 +112,7 @@ func Exists(fsys FS, name string) (bool, error) {
 	}
 }
 
-// IsDir tells whether an entry of the directory dir is a directory, or a symbolic
+// IsDir reports whether an entry of the directory dir is a directory, or a symbolic
 // link to one. A link that leads nowhere is none.
 func IsDir(fsys FS, dir string, entry fs.DirEntry) bool {
 	if entry.Type()&fs.ModeSymlink == 0 {

@@ -135,7 +135,7 @@ func operationWords(bits int32) (words []string) {
 	return words
 }
 
-// readACLs gives all ACLs, in order.
+// readACLs returns all ACLs, in order.
 func readACLs(ctx context.Context, from kmsg.Requestor) ([]acl.Binding, error) {
 	resp, err := acl.Everything().Request().RequestWith(ctx, from)
 	if err == nil {

@@ -63,7 +63,7 @@ func (t *tool) newACLsAdd(permission kmsg.ACLPermissionType) *cobra.Command {
 	return cmd
 }
 
-// bindings gives the ACLs that are meant, and refuses those that brokers would take and never apply.
+// bindings returns the ACLs that are meant, and refuses those that brokers would take and never apply.
 func (c *aclChange) bindings(permission kmsg.ACLPermissionType, principal, operations string) (all []acl.Binding, err error) {
 	ops, err := aclOperations(operations)
 	if err != nil {
@@ -194,7 +194,7 @@ func (r *aclsRemove) selected(ctx context.Context, s *session, args []string) (_
 	}), err
 }
 
-// leavesOut tells whether some are named, and this is not among them.
+// leavesOut reports whether some are named, and this is not among them.
 func leavesOut[T comparable](named []T, this T) bool {
 	return len(named) > 0 && !slices.Contains(named, this)
 }

@@ -43,7 +43,7 @@ type aclsExplain struct {
 type explanation struct {
 	Allowed bool        `json:"allowed"`
 	Rule    string      `json:"rule"`
-	Cure    string      `json:"cure,omitempty"`
+	Hint    string      `json:"hint,omitempty"`
 	Notes   []string    `json:"notes,omitempty"`
 	ACLs    []listedACL `json:"acls"`
 }
@@ -70,13 +70,13 @@ func (e *aclsExplain) run(ctx context.Context, s *session, args []string) error 
 	}
 	told, verdict := explanation{Allowed: d.Allowed, Rule: d.String(), Notes: notes, ACLs: listACLs(all)}, "Allowed"
 	if !d.Allowed {
-		told.Cure, verdict = s.env.Suggest(action.Cure(d)), "Denied"
+		told.Hint, verdict = s.env.Suggest(action.Hint(d)), "Denied"
 	}
 	return s.out.Write(told, func() error {
 		facts := cmdline.NewFacts(s.env)
 		facts.Add(verdict, fmt.Sprintf("%s %s on %v", action.Principal, acl.Name(action.Operation), action.Resource))
 		if facts.Add("Rule", told.Rule); !d.Allowed {
-			facts.Add("To change", told.Cure)
+			facts.Add("To change", told.Hint)
 		}
 		for _, note := range notes {
 			facts.Add("Note", note)

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// New gives the commands of this package.
+// New returns the commands of this package.
 func New(env *cmdline.Env) []*cobra.Command {
 	return []*cobra.Command{
 		newTopics(env), newGroups(env), newShare(env), newTransactions(env), newConfigs(env),
@@ -80,7 +80,7 @@ func (t *tool) run(f func(ctx context.Context, s *session, args []string) error)
 	}
 }
 
-// may tells whether it is worth asking for an extra that takes this right.
+// may reports whether it is worth asking for an extra that takes this right.
 func (s *session) may(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
 	return s.env.May == nil || s.env.May(ctx, kind, name, op)
 }
@@ -150,7 +150,7 @@ func (sel *selection) addFlags(cmd *cobra.Command, things string) {
 	cmd.Flags().BoolVarP(&sel.regex, "regex", "r", false, "the arguments are regular expressions, each for whole names of "+things)
 }
 
-// pick gives the names that exist and were meant, sorted, and an error for each
+// pick returns the names that exist and were meant, sorted, and an error for each
 // argument that means none.
 func (sel *selection) pick(args, names []string, thing string) ([]string, failures, error) {
 	var picked []string

@@ -11,7 +11,7 @@ import (
 // nextBrokerAfter is how long a broker may be silent before the next one is asked as well.
 const nextBrokerAfter = time.Second
 
-// askAny gives the first answer of any broker to a request that changes nothing. The client alone
+// askAny returns the first answer of any broker to a request that changes nothing. The client alone
 // insists on the one that the metadata name, and without a controller those name the dead.
 // What is still under way ends with the client at the latest.
 func askAny[Req, Resp any](ctx context.Context, client *kgo.Client, req *Req, ask func(*Req, context.Context, kmsg.Requestor) (*Resp, error)) (*Resp, error) {

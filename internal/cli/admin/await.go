@@ -118,7 +118,7 @@ func coordinatorMoves(err error) bool {
 	return errors.Is(err, kerr.CoordinatorNotAvailable) || errors.Is(err, kerr.CoordinatorLoadInProgress) || errors.Is(err, kerr.NotCoordinator)
 }
 
-// onlyIf gives an error if it is of a kind.
+// onlyIf returns an error if it is of a kind.
 func onlyIf(is func(error) bool, err error) error {
 	if is(err) {
 		return err

@@ -219,7 +219,7 @@ func (s *session) readDisks(ctx context.Context) disks {
 	return d
 }
 
-// isFull tells whether a log directory takes no writes for want of space.
+// isFull reports whether a log directory takes no writes for want of space.
 func isFull(totalBytes, usableBytes int64) bool { return totalBytes > 0 && usableBytes == 0 }
 
 func (o *overview) clusterHealth(d disks) *clusterHealth {
@@ -271,16 +271,16 @@ func (h *clusterHealth) err() error {
 	if h.Healthy {
 		return nil
 	}
-	cure := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
+	hint := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
 	if h.leaderless {
-		cure = noControllerCure
+		hint = noControllerHint
 	} else if awaited := h.awaited(); len(awaited) > 0 {
-		cure = fmt.Sprintf(awaitedHint, ids(awaited))
+		hint = fmt.Sprintf(awaitedHint, ids(awaited))
 	} else if len(h.FullLogDirs) > 0 {
-		cure = "a broker with a full disk goes on to serve reads, and takes writes again by itself when there is space: delete topics or records,\n" +
+		hint = "a broker with a full disk goes on to serve reads, and takes writes again by itself when there is space: delete topics or records,\n" +
 			"lower retention.ms or retention.bytes, or enlarge the disk"
 	}
-	return cmdline.WithHint(errors.New("the cluster is not well: "+strings.Join(h.wrong(), ", ")), "%s", cure)
+	return cmdline.WithHint(errors.New("the cluster is not well: "+strings.Join(h.wrong(), ", ")), "%s", hint)
 }
 
 const awaitedHint = "partitions are waiting for broker %s, which may have the only copy of some records;\n" +

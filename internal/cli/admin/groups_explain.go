@@ -18,7 +18,7 @@ func (t *tool) newGroupsExplain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "explain NAME...",
 		Aliases: []string{"why"},
-		Short:   "Say why a group lags: one sentence, its evidence, a cure",
+		Short:   "Say why a group lags: one sentence, its evidence, a hint",
 		Long: `Say why a group lags, from what the brokers have seen of its fetches, commits and
 rebalances: nobody reads; a member is busy with one batch; one record stops it each
 time; rebalances without end; reads without commits; an open transaction; one
@@ -108,7 +108,7 @@ func (e *groupsExplain) explain(ctx context.Context, s *session, g *group) (expl
 	explained := explainedGroup{g.Group, lag.Explain(&seen.Group, e.tolerance), []groupEvent{}}
 	for i := range explained.Findings {
 		f := &explained.Findings[i]
-		f.Cure, f.Command = s.env.SuggestIn(f.Cure), s.env.Suggest(f.Command)
+		f.Hint, f.Command = s.env.SuggestIn(f.Hint), s.env.Suggest(f.Command)
 	}
 	for _, event := range slices.Backward(seen.Events) {
 		explained.Events = append(explained.Events, groupEvent{human.Time(seen.at.Add(-event.Ago)), lag.Tell(event)})
@@ -131,7 +131,7 @@ func (g *explainedGroup) text(env *cmdline.Env) string {
 			text += fmt.Sprintf("\n  %-8s  %s", label, line)
 			label = ""
 		}
-		text += "\n  Cure      " + f.Cure
+		text += "\n  Hint      " + f.Hint
 		if f.Command != "" {
 			text += "\n            " + env.Bold(f.Command)
 		}

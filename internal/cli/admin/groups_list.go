@@ -122,7 +122,7 @@ func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	}), failed)
 }
 
-// matches tells whether a value is one of those asked for, in any case; none
+// matches reports whether a value is one of those asked for, in any case; none
 // asks for all.
 func matches(wanted []string, value string) bool {
 	return len(wanted) == 0 || slices.ContainsFunc(wanted, func(w string) bool { return strings.EqualFold(w, value) })

@@ -151,7 +151,7 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 	return s.finish(s.out.Write(rows, func() error { return s.movedTable(g, rows).WriteDone() }), failed)
 }
 
-// findGroup gives a group as it is listed; if there is none, the one that a reset makes, without a state.
+// findGroup returns a group as it is listed; if there is none, the one that a reset makes, without a state.
 func (s *session) findGroup(ctx context.Context, name string) (*group, error) {
 	all, err := s.listGroups(ctx)
 	return cmp.Or(all[name], &group{Group: name, Type: s.groupType}), err

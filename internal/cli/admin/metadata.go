@@ -51,7 +51,7 @@ func (u uncached) Metadata(ctx context.Context, topics ...string) (kadm.Metadata
 	return m, nil
 }
 
-// ListTopicsWithInternal gives the topics of Metadata.
+// ListTopicsWithInternal returns the topics of Metadata.
 func (u uncached) ListTopicsWithInternal(ctx context.Context, topics ...string) (kadm.TopicDetails, error) {
 	m, err := u.Metadata(ctx, topics...)
 	return m.Topics, err

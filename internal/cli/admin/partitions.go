@@ -52,7 +52,7 @@ func (sel *partitionSelection) has(partition int32) bool {
 	return len(*sel.partitions) == 0 || slices.Contains(*sel.partitions, partition)
 }
 
-// pickPartitions gives all topics there are, and whether a partition was meant. All that the
+// pickPartitions returns all topics there are, and whether a partition was meant. All that the
 // arguments name has to be there: half of a plan is none.
 func (s *session) pickPartitions(ctx context.Context, sel *partitionSelection, args []string) (kadm.TopicDetails, func(topic string, partition int32) bool, error) {
 	names, failed, details, err := s.pickTopics(ctx, &sel.selection, args)

@@ -135,7 +135,7 @@ func (q *quorum) voters() []int32 {
 var errNoController = errors.New("there is no active controller")
 
 const (
-	noControllerCure = "a majority of the controllers must run and reach each other; /readyz and the log of a node say which are missing.\n" +
+	noControllerHint = "a majority of the controllers must run and reach each other; /readyz and the log of a node say which are missing.\n" +
 		"Until then no leader is replaced, and brokers tell what they knew last"
 	// electionTime is how long a quorum may say that it has no leader before that is believed.
 	electionTime = 3 * time.Second
@@ -154,7 +154,7 @@ func (s *session) readQuorum(ctx context.Context) (*quorum, error) {
 			return q, err
 		}
 		if time.Since(began) > electionTime {
-			return nil, cmdline.WithHint(errNoController, noControllerCure)
+			return nil, cmdline.WithHint(errNoController, noControllerHint)
 		}
 		if err := pause.For(ctx, pollInterval); err != nil {
 			return nil, err
@@ -172,7 +172,7 @@ func (s *session) watchController(ctx context.Context) (stop func()) {
 			return
 		}
 		if _, err := s.readQuorum(ctx); errors.Is(err, errNoController) && ctx.Err() == nil {
-			s.env.Notef("moldau: still waiting, and %v: %s", err, noControllerCure)
+			s.env.Notef("moldau: still waiting, and %v: %s", err, noControllerHint)
 		}
 	})
 	return func() {
@@ -361,12 +361,12 @@ func (a *quorumAdd) read() ([]endpoint, error) {
 // controllerEndpoints asks the active controller where another one has said that it is reached.
 // Brokers do not tell of controllers.
 func (s *session) controllerEndpoints(ctx context.Context, q *quorum, node int32) ([]endpoint, error) {
-	cure := func(err error) error {
+	hint := func(err error) error {
 		return cmdline.WithHint(err, "say where the others reach it: --endpoint CONTROLLER://host:port, as its listeners have it")
 	}
 	leader := q.replica(q.LeaderID)
 	if leader == nil || len(leader.Endpoints) == 0 {
-		return nil, cure(fmt.Errorf("the cluster does not say where controller %d is", node))
+		return nil, hint(fmt.Errorf("the cluster does not say where controller %d is", node))
 	}
 	client, err := s.conn.Direct(leader.address())
 	if err != nil {
@@ -377,18 +377,18 @@ func (s *session) controllerEndpoints(ctx context.Context, q *quorum, node int32
 	req.EndpointType = 2 // Of controllers.
 	answer, err := client.SeedBrokers()[0].Request(ctx, req)
 	if err != nil {
-		return nil, cure(fmt.Errorf("ask the active controller, at %s, where controller %d is: %w", leader.address(), node, err))
+		return nil, hint(fmt.Errorf("ask the active controller, at %s, where controller %d is: %w", leader.address(), node, err))
 	}
 	resp := answer.(*kmsg.DescribeClusterResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, cure(cmdline.KafkaError(err, pointee(resp.ErrorMessage)))
+		return nil, hint(cmdline.KafkaError(err, pointee(resp.ErrorMessage)))
 	}
 	for _, c := range resp.Brokers {
 		if c.NodeID == node {
 			return []endpoint{{leader.Endpoints[0].Listener, c.Host, uint16(c.Port)}}, nil
 		}
 	}
-	return nil, cure(fmt.Errorf("node %d has not registered as a controller", node))
+	return nil, hint(fmt.Errorf("node %d has not registered as a controller", node))
 }
 
 func (t *tool) newQuorumRemove() *cobra.Command {

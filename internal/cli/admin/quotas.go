@@ -124,7 +124,7 @@ func (q *quotas) entity(least int) (entity kadm.ClientQuotaEntity, err error) {
 	return entity, nil
 }
 
-// describeQuotas gives the quotas of the entities that have these parts, and if strict no others.
+// describeQuotas returns the quotas of the entities that have these parts, and if strict no others.
 func (s *session) describeQuotas(ctx context.Context, entity kadm.ClientQuotaEntity, strict bool) ([]listedQuota, error) {
 	filter := make([]kadm.DescribeClientQuotaComponent, len(entity))
 	for i, part := range entity {

@@ -107,16 +107,16 @@ var sources = map[kmsg.ConfigSource]string{
 
 func sourceName(s kmsg.ConfigSource) string { return cmp.Or(sources[s], s.String()) }
 
-// set tells whether somebody has set the value, somewhere.
+// set reports whether somebody has set the value, somewhere.
 func (e *entry) set() bool { return e.source != kmsg.ConfigSourceDefaultConfig }
 
-// differs tells whether the value is set on the resource itself, or is another
+// differs reports whether the value is set on the resource itself, or is another
 // than Kafka's default because of the broker.
 func (e *entry) differs(kind kmsg.ConfigResourceType) bool {
 	return e.own(kind) || e.set() && (e.Sensitive || e.Value == nil || e.Default == nil || *e.Value != *e.Default)
 }
 
-// own tells whether the value is set on the resource itself, and can be unset.
+// own reports whether the value is set on the resource itself, and can be unset.
 func (e *entry) own(kind kmsg.ConfigResourceType) bool {
 	switch e.source {
 	case kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigSourceGroupConfig, kmsg.ConfigSourceClientMetricsConfig, kmsg.ConfigSourceDynamicBrokerLoggerConfig:

@@ -42,7 +42,7 @@ var shareHelp = map[string]struct{ short, more string }{
 	"list": {"List share groups with state, members and lag", "LAG counts the records that are neither accepted nor given up."},
 	"describe": {"Show how far a share group is in each partition", `Below START every record is done with; it is "-" until a member has fetched.
 LAG counts the records from there on that are neither accepted nor given up.`},
-	"explain": {"Say why a share group lags: one sentence, its evidence, a cure", `It finds: nobody reads; locks run out; records are released again and again; a member
+	"explain": {"Say why a share group lags: one sentence, its evidence, a hint", `It finds: nobody reads; locks run out; records are released again and again; a member
 holds a record for long; an open transaction; too few members; retention is about to
 overtake. It needs Describe on the group and Read on its topics, and Moldau's brokers.`},
 	"members": {"Show the members of share groups and what they consume", "Several members may have the same partition."},

@@ -53,7 +53,7 @@ type token struct {
 	hmac []byte
 }
 
-// tokens gives those that the client may see, by their ids.
+// tokens returns those that the client may see, by their ids.
 func tokens(ctx context.Context, from kmsg.Requestor) (map[string]token, error) {
 	resp, err := kmsg.NewPtrDescribeDelegationTokenRequest().RequestWith(ctx, from)
 	if err == nil {

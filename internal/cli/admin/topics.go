@@ -136,7 +136,7 @@ func partial(err error) error {
 	return err
 }
 
-// offset gives the offset of a partition, -1 if it is not known.
+// offset returns the offset of a partition, -1 if it is not known.
 func offset(listed kadm.ListedOffsets, topic string, partition int32) int64 {
 	l, ok := listed.Lookup(topic, partition)
 	if !ok || l.Err != nil {
@@ -145,7 +145,7 @@ func offset(listed kadm.ListedOffsets, topic string, partition int32) int64 {
 	return l.Offset
 }
 
-// size gives the size of a partition, -1 if it is not known.
+// size returns the size of a partition, -1 if it is not known.
 func (l *logs) size(topic string, partition int32) int64 {
 	if leader, ok := l.leaders[kafka.TopicPartition{Topic: topic, Partition: partition}]; ok {
 		return leader.size
@@ -153,7 +153,7 @@ func (l *logs) size(topic string, partition int32) int64 {
 	return -1
 }
 
-// records gives how many offsets a partition has, -1 if it is not known. A
+// records returns how many offsets a partition has, -1 if it is not known. A
 // compacted topic has fewer records, and a transactional one some that are marks.
 func (l *logs) records(topic string, partition int32) int64 {
 	start, end := offset(l.starts, topic, partition), offset(l.ends, topic, partition)

@@ -129,7 +129,7 @@ func (c *topicsCreate) done() string {
 // what was asked for.
 const statusFailed = "failed"
 
-// inOrder gives the responses in the order of the arguments, each once.
+// inOrder returns the responses in the order of the arguments, each once.
 func inOrder[R any](args []string, responses map[string]R) []R {
 	var ordered []R
 	seen := map[string]bool{}

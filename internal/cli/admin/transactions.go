@@ -58,7 +58,7 @@ type transaction struct {
 	partitions kadm.TopicsSet
 }
 
-// listTransactionalIDs gives those of some producers, or all, sorted. Every broker has to answer.
+// listTransactionalIDs returns those of some producers, or all, sorted. Every broker has to answer.
 func (s *session) listTransactionalIDs(ctx context.Context, producerIDs []int64) (names []string, err error) {
 	err = s.patiently(ctx, func() error {
 		listed, err := s.admin.ListTransactions(ctx, producerIDs, nil)

@@ -72,7 +72,7 @@ type partitionTransaction struct {
 	owner string
 }
 
-// partitionTransactions gives those that are open before and after the coordinators are asked. So one without
+// partitionTransactions returns those that are open before and after the coordinators are asked. So one without
 // an owner has not merely ended meanwhile, and nobody has to wait until it is suspiciously old.
 func (s *session) partitionTransactions(ctx context.Context, partitions kadm.TopicsSet) ([]partitionTransaction, failures, error) {
 	all := []partitionTransaction{}

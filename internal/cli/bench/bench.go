@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// New gives the commands of this package.
+// New returns the commands of this package.
 func New(env *cmdline.Env) []*cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",

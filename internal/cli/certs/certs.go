@@ -29,20 +29,20 @@ const (
 	maxDays       = 36500
 )
 
-// folder is where the files are, and the flags.
+// directory is where the files are, and the flags.
 type folder struct {
 	env  *cmdline.Env
 	dir  string
 	days int
 }
 
-// New gives the command.
+// New returns the command.
 func New(env *cmdline.Env) *cobra.Command {
 	f := &folder{env: env}
 	cmd := &cobra.Command{
 		Use:   "certs",
 		Short: "Make certificates for nodes and clients, and look into key stores",
-		Long: `Make a certificate authority, and certificates for nodes and clients, in a folder:
+		Long: `Make a certificate authority, and certificates for nodes and clients, in a directory:
 
   ca.pem           the authority's certificate: everybody's trust store
   ca.key           its key: who has it can be anybody, so keep it off the nodes
@@ -57,7 +57,7 @@ a running node notices the new file.`,
 		Args: cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.PersistentFlags().StringVar(&f.dir, "dir", "certs", "the folder")
+	cmd.PersistentFlags().StringVar(&f.dir, "dir", "certs", "the directory")
 	cmd.AddCommand(&cobra.Command{
 		Use: "ca [NAME]", Short: "Make the certificate authority", Example: `  moldau certs ca "Example Kafka CA" --days 1825`,
 		Args: cmdline.Args(0, 1), RunE: func(_ *cobra.Command, args []string) error {
@@ -152,7 +152,7 @@ func (f *folder) hosts(name string, given []string) []string {
 	return hosts
 }
 
-// formerHosts gives those of the certificate of that name, if there is one.
+// formerHosts returns those of the certificate of that name, if there is one.
 func (f *folder) formerHosts(name string) []string {
 	if before, _ := ssl.ReadCertificates(f.path(name+".pem"), ""); len(before) > 0 {
 		return ssl.Hosts(before[0])

@@ -28,7 +28,7 @@ func (f *folder) newShow() *cobra.Command {
 		Use:     "show [FILE...]",
 		Aliases: []string{"list", "ls"},
 		Short:   "Show principal, hosts and expiry of the certificates in stores",
-		Long: `Show the certificates in key stores and trust stores (PEM, PKCS12, JKS), or in the folder.
+		Long: `Show the certificates in key stores and trust stores (PEM, PKCS12, JKS), or in the directory.
 The principal is the one for ACLs and super.users, unless ssl.principal.mapping.rules
 make another of it. PKCS12 needs its password in $MOLDAU_STORE_PASSWORD.`,
 		Example: `  moldau certs show

@@ -51,7 +51,7 @@ const (
 
 // Params say what to run, and on what.
 type Params struct {
-	// Dir is the folder of the scripts.
+	// Dir is the directory of the scripts.
 	Dir string
 	// Software is what Cluster starts.
 	Software Software
@@ -73,7 +73,7 @@ type Cluster struct {
 
 var update = flag.Bool("update", false, "write what the commands print into the scripts")
 
-// Run runs the scripts of a folder. Beside what testscript has, they may say:
+// Run runs the scripts of a directory. Beside what testscript has, they may say:
 //
 //	seed TOPIC[:PARTITION] COUNT   produce records: key k<i>, value v<i>, header h=<i>, a second apart from 2020-01-01T00:00:00Z
 //	begin ID TOPIC                 leave a transaction open, with a record in partition 0
@@ -140,7 +140,7 @@ func onNode(what func(Cluster) func(id int) error) func(*testscript.TestScript, 
 	}
 }
 
-// testOf gives the test that a script is.
+// testOf returns the test that a script is.
 func testOf(t testscript.T) *testing.T {
 	if s, ok := t.(serial); ok {
 		return s.T

@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// producer gives a client and its patience, until the script ends.
+// producer returns a client and its patience, until the script ends.
 func producer(ts *testscript.TestScript, opts ...kgo.Opt) (context.Context, *kgo.Client) {
 	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(ts.Getenv("BROKER"), ",")...),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))...)

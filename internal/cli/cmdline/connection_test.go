@@ -120,7 +120,7 @@ func drain(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
 // read reads something.
 func read(conn net.Conn) { _, _ = conn.Read(make([]byte, 1024)) }
 
-func TestErrorsNameCauseAndCure(t *testing.T) {
+func TestErrorsNameCauseAndHint(t *testing.T) {
 	plain := func(f func(net.Conn)) string {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		return serve(t, listener, err, f)

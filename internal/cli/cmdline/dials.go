@@ -45,7 +45,7 @@ func (d *dials) note(address string, err error) {
 	d.failures[address] = err
 }
 
-// failed gives the addresses whose last attempt failed.
+// failed returns the addresses whose last attempt failed.
 func (d *dials) failed() map[string]error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

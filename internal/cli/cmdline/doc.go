@@ -1,7 +1,7 @@
 // Package cmdline is what the commands of the command line share: the streams
 // and the terminal behind them (Env), the connection to a cluster and its flags
 // (Connection), output as a table or JSON (Output, Table), errors that name the
-// cause and the cure (Usage, WithHint, Connection.Explain), times and sizes as a
+// cause and the hint (Usage, WithHint, Connection.Explain), times and sizes as a
 // person writes and reads them, questions, progress and completion.
 //
 // What always holds: results go to standard output, everything else to standard

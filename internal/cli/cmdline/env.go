@@ -40,7 +40,7 @@ type Env struct {
 	conn *Connection
 }
 
-// NewEnv gives the Env of a process with these streams, environment variables of
+// NewEnv returns the Env of a process with these streams, environment variables of
 // that process, and the wall clock.
 func NewEnv(in io.Reader, out, err io.Writer) *Env {
 	return &Env{In: in, Out: out, Err: err, Getenv: os.Getenv, Now: time.Now, color: colorAuto}
@@ -51,19 +51,19 @@ func (e *Env) AddFlags(flags *pflag.FlagSet) {
 	flags.Var(&e.color, "color", "colour the output: auto (on a terminal, unless NO_COLOR is set), always or never")
 }
 
-// InIsTerminal tells whether somebody types at standard input.
+// InIsTerminal reports whether somebody types at standard input.
 func (e *Env) InIsTerminal() bool { return isTerminal(e.In) }
 
-// OutIsTerminal tells whether a person, not a pipe or a file, gets standard output.
+// OutIsTerminal reports whether a person, not a pipe or a file, gets standard output.
 func (e *Env) OutIsTerminal() bool { return isTerminal(e.Out) }
 
-// ErrIsTerminal tells whether a person gets standard error.
+// ErrIsTerminal reports whether a person gets standard error.
 func (e *Env) ErrIsTerminal() bool { return isTerminal(e.Err) }
 
-// Colored tells whether standard output takes colours.
+// Colored reports whether standard output takes colours.
 func (e *Env) Colored() bool { return e.colored(e.OutIsTerminal()) }
 
-// ErrColored tells whether standard error takes colours.
+// ErrColored reports whether standard error takes colours.
 func (e *Env) ErrColored() bool { return e.colored(e.ErrIsTerminal()) }
 
 func (e *Env) colored(terminal bool) bool {

@@ -26,7 +26,7 @@ var ErrReported = errors.New("some of it failed; see above")
 // otherwise: the process exits with ExitOK.
 var ErrDone = errors.New("done")
 
-// hinted is an error with a cure.
+// hinted is an error with a hint.
 type hinted struct {
 	err  error
 	hint string
@@ -44,7 +44,7 @@ func WithHint(err error, format string, args ...any) error {
 	return hinted{err, fmt.Sprintf(format, args...)}
 }
 
-// Hint is the cure that the outermost WithHint gave, if there is any.
+// Hint is the hint that the outermost WithHint gave, if there is any.
 func Hint(err error) (string, bool) {
 	var h hinted
 	if !errors.As(err, &h) {
@@ -54,7 +54,7 @@ func Hint(err error) (string, bool) {
 }
 
 // Report writes an error to standard error as the whole command line does it,
-// its cause and its cure.
+// its cause and its hint.
 func (e *Env) Report(err error) {
 	e.Notef("%s %s", e.paintErr(red, "moldau:"), strings.ReplaceAll(err.Error(), "\n", "\n  "))
 	if hint, ok := Hint(err); ok {

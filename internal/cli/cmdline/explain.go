@@ -19,7 +19,7 @@ import (
 )
 
 // Explain turns an error of a client of this connection into one that names the
-// address, the cause and a cure. Errors it has nothing to add to stay as they
+// address, the cause and a hint. Errors it has nothing to add to stay as they
 // are, nil too.
 func (c *Connection) Explain(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrReported) {
@@ -97,13 +97,13 @@ func (c *Connection) explainCertificate(err error) error {
 		return WithHint(fmt.Errorf("%s: the broker's certificate is for another name: %w", c.address(), name),
 			"name the broker as its certificate does, or take any name: -X ssl.endpoint.identification.algorithm=")
 	case errors.As(err, new(*tls.CertificateVerificationError)), strings.Contains(err.Error(), "remote error: tls:"):
-		return WithHint(fmt.Errorf("%s: SSL handshake failed: %w", c.address(), err), "%s", ssl.Cure(err))
+		return WithHint(fmt.Errorf("%s: SSL handshake failed: %w", c.address(), err), "%s", ssl.Hint(err))
 	default:
 		return nil
 	}
 }
 
-// isSeed tells whether an address was given by the person; the port may have
+// isSeed reports whether an address was given by the person; the port may have
 // been left out.
 func isSeed(seeds []string, address string) bool {
 	host, port, err := net.SplitHostPort(address)

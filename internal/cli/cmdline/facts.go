@@ -13,7 +13,7 @@ type Facts struct {
 	values []string
 }
 
-// NewFacts gives an empty list of facts.
+// NewFacts returns an empty list of facts.
 func NewFacts(env *Env) *Facts { return &Facts{env: env} }
 
 // Add adds a fact; an empty value is written as "-".

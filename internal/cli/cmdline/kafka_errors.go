@@ -9,7 +9,7 @@ import (
 )
 
 // KafkaError makes an error of Kafka's readable: the broker's own message if it
-// gave one, else what the code means, the code's name, and a cure where one is
+// gave one, else what the code means, the code's name, and a hint where one is
 // known. Other errors stay as they are, nil too.
 func KafkaError(err error, message string) error {
 	var k *kerr.Error
@@ -25,8 +25,8 @@ func KafkaError(err error, message string) error {
 	}
 	text := fmt.Sprintf("%s (%s)", meaning, k.Message)
 	e := error(kafkaError{strings.Replace(err.Error(), k.Error(), text, 1), err})
-	if cure := meanings[k.Message].cure; cure != "" {
-		e = WithHint(e, "%s", cure)
+	if hint := meanings[k.Message].hint; hint != "" {
+		e = WithHint(e, "%s", hint)
 	}
 	return e
 }
@@ -40,7 +40,7 @@ type kafkaError struct {
 func (e kafkaError) Error() string { return e.text }
 func (e kafkaError) Unwrap() error { return e.err }
 
-type meaning struct{ means, cure string }
+type meaning struct{ means, hint string }
 
 const askForACL = "an ACL must allow it for your principal: the broker's log has the command, 'moldau acls explain' the reason"
 

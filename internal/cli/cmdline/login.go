@@ -34,7 +34,7 @@ func loginProperties() []Property {
 	return properties
 }
 
-// login gives how a client with these properties logs in; nil is not at all. As Kafka's tools do,
+// login returns how a client with these properties logs in; nil is not at all. As Kafka's tools do,
 // it finds a JAAS file and krb5.conf in $KAFKA_OPTS.
 func (p *security) login(properties map[string]string, env *Env) (sasl.Client, error) {
 	own := map[string]string{}

@@ -53,7 +53,7 @@ func NewOutput(env *Env, cmd *cobra.Command, formats ...Format) *Output {
 // Format is what was asked for.
 func (o *Output) Format() Format { return o.format }
 
-// JSON tells whether the result is one JSON document.
+// JSON reports whether the result is one JSON document.
 func (o *Output) JSON() bool { return o.format == FormatJSON }
 
 // Write writes the result: as JSON the value, as a table what table writes.

@@ -76,7 +76,7 @@ func milliseconds(value string) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// Nearest gives the name closest to a misspelled one; not ok says that none is
+// Nearest returns the name closest to a misspelled one; not ok says that none is
 // close enough to be meant.
 func Nearest(name string, candidates []string) (string, bool) {
 	return config.Nearest(name, slices.Values(candidates))

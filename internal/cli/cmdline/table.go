@@ -38,7 +38,7 @@ type Table struct {
 	rows    [][]string
 }
 
-// NewTable gives an empty table.
+// NewTable returns an empty table.
 func NewTable(env *Env, names ...string) *Table {
 	return &Table{env: env, columns: Columns(names...)}
 }
@@ -93,7 +93,7 @@ func (t *Table) Write() error {
 	return err
 }
 
-// widths gives the columns that the widest cell of each takes.
+// widths returns the columns that the widest cell of each takes.
 func (t *Table) widths() []int {
 	widths := make([]int, len(t.columns))
 	for i, c := range t.columns {

@@ -53,7 +53,7 @@ func (k sslKeys) nameStores() bool {
 	return k["ssl.truststore.location"]+k["ssl.truststore.certificates"]+k["ssl.keystore.location"]+k["ssl.keystore.key"] != ""
 }
 
-// load gives the configuration for each host.
+// load returns the configuration for each host.
 func (k sslKeys) load() (func(host string) *tls.Config, error) {
 	c, err := ssl.Load(func(key string) string { return k[key] })
 	if err != nil {

@@ -18,7 +18,7 @@ type usageError struct{ err error }
 func (e usageError) Error() string { return e.err.Error() }
 func (e usageError) Unwrap() error { return e.err }
 
-// Usagef gives an error of the command line itself, for ExitUsage.
+// Usagef returns an error of the command line itself, for ExitUsage.
 func Usagef(format string, args ...any) error {
 	return usageError{fmt.Errorf(format, args...)}
 }

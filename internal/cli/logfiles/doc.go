@@ -3,7 +3,7 @@
 // hold, and metadata prints what the cluster's metadata log says.
 //
 // The work is done by package broker/offline; this package prints. Nothing is ever
-// written to the folders.
+// written to the directories.
 //
 // In Apache Kafka: DumpLogSegments, MetadataShell.
 package logfiles

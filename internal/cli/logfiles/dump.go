@@ -17,15 +17,15 @@ func newDump(env *cmdline.Env) *cobra.Command {
 	var kind string
 	cmd := &cobra.Command{
 		Use:   "dump FILE...",
-		Short: "Print what is in files of a data folder",
-		Long: `Print what is in files of a data folder: segments (.log), their indexes (.index,
+		Short: "Print what is in files of a data directory",
+		Long: `Print what is in files of a data directory: segments (.log), their indexes (.index,
 .timeindex, .txnindex), producer snapshots (.snapshot), snapshots of the
 cluster's metadata (.checkpoint), leader-epoch-checkpoint, the offset checkpoints,
 partition.metadata, meta.properties, quorum-state and .kafka_cleanshutdown.
 
 Of segments the batches are shown, with --records the records too. Records of
 the cluster's own topics are decoded: __cluster_metadata, __consumer_offsets,
-__transaction_state and __share_group_state, as the folder's name says.
+__transaction_state and __share_group_state, as the directory's name says.
 
 What makes no sense is reported where it is found, and the exit code is 1.`,
 		Example: `  moldau log dump data/events-0/00000000000000000000.log
@@ -37,7 +37,7 @@ What makes no sense is reported where it is found, and the exit code is 1.`,
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.Records, "records", "r", false, "print the records, not only the batches")
 	flags.StringVarP(&kind, "type", "t", "", "`type` of the files, if their names do not tell: "+strings.Join(kindNames(), ", "))
-	flags.StringVar(&o.Topic, "topic", "", "decode records as those of this `topic`, if the folder's name does not tell; \"-\" decodes none")
+	flags.StringVar(&o.Topic, "topic", "", "decode records as those of this `topic`, if the directory's name does not tell; \"-\" decodes none")
 	flags.BoolVar(&o.Secrets, "secrets", false, "show passwords and credentials of the cluster's metadata")
 	cmdline.OnlyWith(cmd, "records", "topic", "secrets")
 	// The flag was added above.
@@ -137,7 +137,7 @@ func (p *printer) close() error {
 	return p.env.Printf("\n]")
 }
 
-// entryText gives an entry in one line, with the names of its JSON fields.
+// entryText returns an entry in one line, with the names of its JSON fields.
 func entryText(env *cmdline.Env, e offline.Entry) string {
 	switch e := e.(type) {
 	case *offline.File:
@@ -173,7 +173,7 @@ func entryText(env *cmdline.Env, e offline.Entry) string {
 	}
 }
 
-// fieldsText gives the fields of a struct that keep holds for, as name: value.
+// fieldsText returns the fields of a struct that keep holds for, as name: value.
 func fieldsText(e any, keep func(name string) bool) string {
 	var b strings.Builder
 	v := reflect.ValueOf(e).Elem()
@@ -191,7 +191,7 @@ func fieldsText(e any, keep func(name string) bool) string {
 	return b.String()
 }
 
-// valueText gives a value as it is where it is one word, else as JSON.
+// valueText returns a value as it is where it is one word, else as JSON.
 func valueText(v any) string {
 	switch v := v.(type) {
 	case string:

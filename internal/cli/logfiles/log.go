@@ -10,13 +10,13 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// New gives the command log with its children.
+// New returns the command log with its children.
 func New(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
 		Short: "Read and repair the files of a stopped node",
 		Long: `Read the files of a stopped node, of Moldau or of Apache Kafka. Damage is reported with
-its cause and cure. Only repair writes anything, after a question.`,
+its cause and hint. Only repair writes anything, after a question.`,
 		Example: `  moldau log list /var/lib/moldau                      # partitions, offsets, sizes
   moldau log verify /data1 /data2                      # every byte of all log directories
   moldau log dump --records /data1/events-0/*.log      # what is in a segment
@@ -29,12 +29,12 @@ its cause and cure. Only repair writes anything, after a question.`,
 	return cmd
 }
 
-// directories completes the names of folders.
+// directories completes the names of directories.
 func directories(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return nil, cobra.ShellCompDirectiveFilterDirs
 }
 
-// findingText gives a finding for a person: what, where, why and what to do.
+// findingText returns a finding for a person: what, where, why and what to do.
 func findingText(env *cmdline.Env, f *offline.Finding) string {
 	severity := string(f.Severity)
 	switch f.Severity {
@@ -53,11 +53,11 @@ func findingText(env *cmdline.Env, f *offline.Finding) string {
 	if f.Offset != nil {
 		fmt.Fprintf(&b, ", offset %d", *f.Offset)
 	}
-	fmt.Fprintf(&b, "\n  %s\n  cause: %s\n  cure:  %s", f.Problem, f.Cause, f.Cure)
+	fmt.Fprintf(&b, "\n  %s\n  cause: %s\n  hint:  %s", f.Problem, f.Cause, f.Hint)
 	return b.String()
 }
 
 // noteFinding tells of a finding on standard error, beside a result.
 func noteFinding(env *cmdline.Env, f *offline.Finding) {
-	env.Notef("%s: %s\n  cause: %s\n  cure:  %s", f.Severity, strings.TrimPrefix(f.String(), string(f.Severity)+" "), f.Cause, f.Cure)
+	env.Notef("%s: %s\n  cause: %s\n  hint:  %s", f.Severity, strings.TrimPrefix(f.String(), string(f.Severity)+" "), f.Cause, f.Hint)
 }

@@ -17,7 +17,7 @@ func newMetadata(env *cmdline.Env) *cobra.Command {
 		Short: "Print the cluster's metadata",
 		Long: `Print the cluster's metadata as the metadata log of a stopped node has it: features,
 brokers, controllers, topics, configs, quotas, producer ids, ACLs, SCRAM users and
-delegation tokens. DIR is the log directory with __cluster_metadata-0, or that folder. PATH
+delegation tokens. DIR is the log directory with __cluster_metadata-0, or that directory. PATH
 prints a part of it. Records at the very end may not be committed.`,
 		Example: `  moldau log metadata /data
   moldau log metadata /data /topics/events/partitions/0/isr
@@ -59,7 +59,7 @@ prints a part of it. Records at the very end may not be committed.`,
 	return cmd
 }
 
-// printTree prints a node: a leaf as its value, the children of a folder each on its
+// printTree prints a node: a leaf as its value, the children of a directory each on its
 // line, indented.
 func printTree(env *cmdline.Env, n *offline.Node, depth int) error {
 	if n.Value != nil {
@@ -83,7 +83,7 @@ func printTree(env *cmdline.Env, n *offline.Node, depth int) error {
 	return nil
 }
 
-// leafText gives a value as JSON, but a plain word without quotes.
+// leafText returns a value as JSON, but a plain word without quotes.
 func leafText(n *offline.Node) string {
 	text := string(n.Value)
 	if word := strings.Trim(text, `"`); len(word)+2 == len(text) && fmt.Sprintf("%q", word) == text {

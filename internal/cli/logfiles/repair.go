@@ -18,7 +18,7 @@ func newRepair(env *cmdline.Env) *cobra.Command {
 		Use:   "repair DIR...",
 		Short: "Bring damaged partitions of a stopped node back",
 		Long: `Bring back partitions that are offline because their logs are damaged. The node must
-be stopped. Give its log directories, or the folders of single partitions.
+be stopped. Give its log directories, or the directories of single partitions.
 
 Every batch that can be read stays. A single bit that was flipped is turned back. In
 the place of records that are lost comes an empty batch, so that their offsets are not
@@ -27,7 +27,7 @@ remove it when nobody misses anything.
 
 The cluster's metadata are mended only if no record is lost.
 
-With other replicas there is a better way: move the partition's folder away and start
+With other replicas there is a better way: move the partition's directory away and start
 the node, which copies the partition again. A repair that loses records of such a
 partition is refused, since this replica alone would lack them. The metadata tell which
 these are: of several log directories give also the one with __cluster_metadata-0.`,
@@ -80,7 +80,7 @@ func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 			}
 		}
 		if r.Diverges() {
-			if err := env.Printf("  %s", env.Warn("other replicas may have these records: move the folder away instead")); err != nil {
+			if err := env.Printf("  %s", env.Warn("other replicas may have these records: move the directory away instead")); err != nil {
 				return err
 			}
 		}

@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { clitest.Main(m) }
 
-// TestScripts runs the scripts of testdata/script, each with a copy of the folder that
+// TestScripts runs the scripts of testdata/script, each with a copy of the directory that
 // Apache Kafka wrote as data. They may say:
 //
 //	flip FILE POSITION    turn a bit of the byte

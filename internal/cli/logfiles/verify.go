@@ -22,13 +22,13 @@ func newVerify(env *cmdline.Env) *cobra.Command {
 		Use:   "verify DIR...",
 		Short: "Check every byte of log directories",
 		Long: `Check every byte of a stopped node's log directories. Give all of log.dirs and
-metadata.log.dir, so that they can be compared; or single folders of partitions.
+metadata.log.dir, so that they can be compared; or single directories of partitions.
 
 Checked are: the checksum, structure and records of every batch; that offsets
 have no gaps and leader epochs do not fall; that every entry of the indexes is what
 the records say; producer snapshots and aborted transactions against a replay of
 the records; leader epochs; checkpoints against what is there; topic ids and
-replicas against the cluster's metadata; folders that are there twice, or belong
+replicas against the cluster's metadata; directories that are there twice, or belong
 to nobody; and that the metadata can be read from its snapshot to its end.
 
 The exit code is 1 if there is an error. Warnings are repaired by the next start.`,

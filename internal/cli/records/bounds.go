@@ -54,7 +54,7 @@ func (c *cursors) advance(cur *cursor, next int64) {
 	}
 }
 
-// partitionsOf gives all partitions of topics, or the chosen ones of each.
+// partitionsOf returns all partitions of topics, or the chosen ones of each.
 func partitionsOf(topics kadm.TopicDetails, chosen []int32) ([]partitionID, error) {
 	var ids []partitionID
 	for _, topic := range topics.Sorted() {

@@ -171,7 +171,7 @@ func (c *consumeCommand) run(cmd *cobra.Command, args []string) error {
 	return c.conn.Explain(err)
 }
 
-// isEnd tells whether an error is only how a command ends: it has done what it
+// isEnd reports whether an error is only how a command ends: it has done what it
 // was asked for, nobody reads its output any more, or it was interrupted, which
 // is how following ends.
 func isEnd(ctx context.Context, err error) bool {
@@ -300,7 +300,7 @@ func compileWhole(expressions []string) ([]*regexp.Regexp, error) {
 	return patterns, nil
 }
 
-// list gives the topics there are. Names that are not there are an error;
+// list returns the topics there are. Names that are not there are an error;
 // patterns may match none, and match no internal topic.
 func (s selector) list(ctx context.Context, admin *kadm.Client) (kadm.TopicDetails, error) {
 	if s.patterns == nil {

@@ -6,7 +6,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// New gives the commands of this package.
+// New returns the commands of this package.
 func New(env *cmdline.Env) []*cobra.Command {
 	return []*cobra.Command{newProduce(env), newConsume(env, watchEvery), newFind(env), newCompare(env)}
 }

@@ -79,7 +79,7 @@ func (e encoding) size() int {
 	}
 }
 
-// isNumber tells whether the text of the encoding is a JSON number.
+// isNumber reports whether the text of the encoding is a JSON number.
 func (e encoding) isNumber() bool {
 	switch e {
 	case encodingShort, encodingInteger, encodingLong, encodingFloat, encodingDouble:
@@ -89,7 +89,7 @@ func (e encoding) isNumber() bool {
 	}
 }
 
-// fits tells whether b can be written in the encoding, so that parse gives b
+// fits reports whether b can be written in the encoding, so that parse gives b
 // back.
 func (e encoding) fits(b []byte) bool {
 	size := e.size()
@@ -146,7 +146,7 @@ func appendIndented(dst, b []byte) []byte {
 	return buf.Bytes()
 }
 
-// parse gives the bytes that text stands for. The result may share memory with
+// parse returns the bytes that text stands for. The result may share memory with
 // text.
 func (e encoding) parse(text []byte) ([]byte, error) {
 	switch e {

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// unescape gives the bytes that a separator, a delimiter or a literal of a
+// unescape returns the bytes that a separator, a delimiter or a literal of a
 // format stands for: \n, \r, \t, \0, \\, \a, \e and \xHH are one byte each, all
 // else stands for itself.
 func unescape(s string) ([]byte, error) {
@@ -26,7 +26,7 @@ func unescape(s string) ([]byte, error) {
 	return out, nil
 }
 
-// escaped gives the byte of the escape sequence whose text after the backslash
+// escaped returns the byte of the escape sequence whose text after the backslash
 // s begins with, and how many bytes of s belong to it.
 func escaped(s string) (b byte, width int, err error) {
 	if s == "" {
@@ -109,7 +109,7 @@ func appendPrintable(dst, b []byte) []byte {
 	return dst
 }
 
-// isDirection tells whether r embeds, overrides or isolates a direction of
+// isDirection reports whether r embeds, overrides or isolates a direction of
 // writing, by which a text can look like another one.
 func isDirection(r rune) bool {
 	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069

@@ -36,7 +36,7 @@ func newFind(env *cmdline.Env) *cobra.Command {
 whichever partition they are. The exit code is 1 if there is none.
 
 The first search reads the topic. It leaves 2 bytes for each record, at most
-64 MiB, in moldau/keys of the user's cache folder, which may be deleted. With
+64 MiB, in moldau/keys of the user's cache directory, which may be deleted. With
 them the next search, for any key, reads only what is new or may have that key.`,
 		Example: `  moldau find orders order-4711
   moldau find balances 42 --key-as long --from 7d -o jsonl`,
@@ -49,7 +49,7 @@ them the next search, for any key, reads only what is new or may have that key.`
 	flags := cmd.Flags()
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at, as for consume")
 	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "of the key", "to print values in")
-	flags.BoolVar(&c.noCache, "no-cache", false, "neither use nor leave anything in the cache folder")
+	flags.BoolVar(&c.noCache, "no-cache", false, "neither use nor leave anything in the cache directory")
 	onlyDecoded(cmd, &c.codec.value)
 	return cmd
 }

@@ -77,7 +77,7 @@ func served(ctx context.Context, cl *kgo.Client, key kmsg.Key, what string) erro
 	return cmdline.WithHint(fmt.Errorf("the cluster has no %s", what), "upgrade its brokers; 'moldau cluster api-versions' shows what they speak")
 }
 
-// settled tells whether every partition has a member, and this one has read its own. Under KIP-848
+// settled reports whether every partition has a member, and this one has read its own. Under KIP-848
 // they come bit by bit, and a first assignment may well be empty.
 func (s *session) settled(ctx context.Context) (bool, error) {
 	self, _ := s.reader.client.GroupMetadata()

@@ -260,7 +260,7 @@ func (f *files) next(name string) error {
 	return nil
 }
 
-// newInput gives the input that reads a stream in a format.
+// newInput returns the input that reads a stream in a format.
 func newInput(format inputFormat, delimiter []byte, t *template, now func() time.Time) func(io.Reader) input {
 	return func(r io.Reader) input {
 		switch format {

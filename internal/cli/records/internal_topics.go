@@ -23,7 +23,7 @@ func isInternal(topic string) bool {
 	return topic == consumerOffsets || topic == transactionState || topic == shareGroupState
 }
 
-// decodeInternal gives a record of an internal topic with key and value as JSON
+// decodeInternal returns a record of an internal topic with key and value as JSON
 // documents. What it does not know stays as it is.
 func decodeInternal(r *kgo.Record) *kgo.Record {
 	decoded := *r
@@ -46,7 +46,7 @@ func decodeInternal(r *kgo.Record) *kgo.Record {
 	return &decoded
 }
 
-// decodeAsDumped gives a record with Kafka's names for its type and fields, as `moldau log dump` does.
+// decodeAsDumped returns a record with Kafka's names for its type and fields, as `moldau log dump` does.
 func decodeAsDumped(r *kgo.Record) (key, value any) {
 	d, err := offline.Decode(r.Topic, r.Key, r.Value)
 	if err != nil {

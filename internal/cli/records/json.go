@@ -67,7 +67,7 @@ func newJSONReader(r io.Reader, keyAs, valueAs encoding, now func() time.Time) *
 	return &jsonReader{decoder: decoder, buffered: buffered, keyAs: keyAs, valueAs: valueAs, now: now}
 }
 
-// read gives the next record, or io.EOF. Its partition is anyPartition and its
+// read returns the next record, or io.EOF. Its partition is anyPartition and its
 // topic empty if the document names none.
 func (j *jsonReader) read() (*kgo.Record, error) {
 	if !j.begun {
@@ -99,7 +99,7 @@ func (j *jsonReader) read() (*kgo.Record, error) {
 	return doc.record(j.keyAs, j.valueAs, j.now())
 }
 
-// more tells whether another document can be had without waiting, as far as that
+// more reports whether another document can be had without waiting, as far as that
 // is sure: the rest of a line is at hand.
 func (j *jsonReader) more() bool {
 	rest, ok := j.decoder.Buffered().(*bytes.Reader)
@@ -112,7 +112,7 @@ func (j *jsonReader) more() bool {
 	return bytes.IndexByte(head[:n], '\n') >= 0
 }
 
-// firstByte gives the first byte that is no white space and leaves it in r.
+// firstByte returns the first byte that is no white space and leaves it in r.
 func firstByte(r *bufio.Reader) (byte, error) {
 	for {
 		b, err := r.ReadByte()
@@ -175,7 +175,7 @@ func (d *jsonRecord) record(keyAs, valueAs encoding, now time.Time) (*kgo.Record
 
 func isNull(raw json.RawMessage) bool { return len(raw) == 0 || raw[0] == 'n' }
 
-// parseJSONBytes gives the bytes of a key, a value or a header: of a string its
+// parseJSONBytes returns the bytes of a key, a value or a header: of a string its
 // text in the encoding, of any other document the document without spaces.
 func parseJSONBytes(field string, raw json.RawMessage, inBase64 *string, as encoding) ([]byte, error) {
 	if inBase64 != nil {

@@ -29,8 +29,8 @@ func newSplitter(r io.Reader, delimiter []byte) *splitter {
 	return &splitter{r: r, delimiter: delimiter}
 }
 
-// next gives the next piece without its delimiter. The last one need not have a
-// delimiter, but it is none if it is empty. more tells whether the piece after
+// next returns the next piece without its delimiter. The last one need not have a
+// delimiter, but it is none if it is empty. more reports whether the piece after
 // it can be had without waiting.
 func (s *splitter) next() (piece []byte, more bool, err error) {
 	for {

@@ -82,7 +82,7 @@ func newPrinter(w io.Writer, c printerConfig) *printer {
 	return p
 }
 
-// shown gives the record as it is to be filtered and printed.
+// shown returns the record as it is to be filtered and printed.
 func (p *printer) shown(r *kgo.Record) *kgo.Record {
 	if p.decode && isInternal(r.Topic) {
 		return decodeInternal(r)

@@ -103,7 +103,7 @@ func (r *reader) release() {
 	}
 }
 
-// finished tells whether every partition has been read to its end, and says so
+// finished reports whether every partition has been read to its end, and says so
 // once where reading goes on.
 func (r *reader) finished() bool {
 	r.mu.Lock()
@@ -237,7 +237,7 @@ func explainRead(err error) error {
 	return err
 }
 
-// explainFetch says why there are no records of a partition, and the cure.
+// explainFetch says why there are no records of a partition, and the hint.
 func explainFetch(topic string, partition int32, err error) error {
 	where := topic
 	if partition >= 0 { // Else it is about the whole topic.

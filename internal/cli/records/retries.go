@@ -99,7 +99,7 @@ func fromOutside(err error) bool {
 	return errors.As(err, &answer) || errors.As(err, &connection) || errors.As(err, &closed) || errors.Is(err, io.EOF)
 }
 
-// errorNamed gives an error of Kafka's by its name, nil if there is none.
+// errorNamed returns an error of Kafka's by its name, nil if there is none.
 func errorNamed(name string) error {
 	const newest = 200 // Codes are dense, and there are fewer.
 	for code := range int16(newest) {

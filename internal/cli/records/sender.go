@@ -129,13 +129,13 @@ func (s *sender) options(dial client.Dial) []kgo.Opt {
 	}
 }
 
-// connect gives the sender its client. writing ends when there is no hope of an
+// connect returns the sender its client. writing ends when there is no hope of an
 // acknowledgement any more.
 func (s *sender) connect(writing context.Context, client *kgo.Client) {
 	s.writing, s.client, s.admin = writing, client, kadm.NewClient(client)
 }
 
-// send gives a record to the client, and waits while too many are under way. An
+// send returns a record to the client, and waits while too many are under way. An
 // error is about this record, which is not sent.
 func (s *sender) send(r *kgo.Record) error {
 	s.sent++
@@ -334,15 +334,15 @@ func (s *sender) finish() error {
 // stalledLocked says what is known of records that nobody has acknowledged.
 func (s *sender) stalledLocked() error {
 	err := fmt.Errorf("%w: of %s, %d are written for sure", errStalled, human.Count(s.sent, "record"), s.total.records)
-	cure := "'moldau topics describe' shows whether the partitions have leaders"
+	hint := "'moldau topics describe' shows whether the partitions have leaders"
 	if cause := s.retries.cause(); cause != nil {
 		why := s.explain(cause)
 		err = fmt.Errorf("%w. The last answer was: %w", err, why)
 		if hint, ok := cmdline.Hint(why); ok {
-			cure = hint
+			hint = hint
 		}
 	}
-	return cmdline.WithHint(err, "%s; -X delivery.timeout.ms waits longer", cure)
+	return cmdline.WithHint(err, "%s; -X delivery.timeout.ms waits longer", hint)
 }
 
 func hintOf(err error) string {
@@ -353,7 +353,7 @@ func hintOf(err error) string {
 	return hint
 }
 
-// refusalLocked says why a record was refused, and the cure.
+// refusalLocked says why a record was refused, and the hint.
 func (s *sender) refusalLocked(number int64, r *kgo.Record, err error) error {
 	where := fmt.Sprintf("record %d to %s", number, r.Topic)
 	size := recordSize(r)

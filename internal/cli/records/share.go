@@ -39,7 +39,7 @@ type shareCommand struct {
 	quiet  bool
 }
 
-// NewShareConsume gives the verb consume of the noun share.
+// NewShareConsume returns the verb consume of the noun share.
 func NewShareConsume(env *cmdline.Env) *cobra.Command {
 	c := new(shareCommand)
 	cmd := &cobra.Command{

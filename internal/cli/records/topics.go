@@ -22,7 +22,7 @@ const (
 	unknownTopicPause = 100 * time.Millisecond
 )
 
-// findTopics gives the topics of these names, or an error that names the one
+// findTopics returns the topics of these names, or an error that names the one
 // that is not there and what to do.
 func findTopics(ctx context.Context, admin *kadm.Client, names []string) (kadm.TopicDetails, error) {
 	for try := 1; ; try++ {
@@ -79,7 +79,7 @@ func unknownTopic(ctx context.Context, admin *kadm.Client, name string) error {
 	return cmdline.WithHint(err, "%s", err.hint(""))
 }
 
-// partitionNumbers gives the partitions of a topic in order.
+// partitionNumbers returns the partitions of a topic in order.
 func partitionNumbers(topic kadm.TopicDetail) []int32 {
 	numbers := make([]int32, 0, len(topic.Partitions))
 	for p := range topic.Partitions {

@@ -18,7 +18,7 @@ type tool struct {
 	registry *cmdline.Registry
 }
 
-// New gives the command.
+// New returns the command.
 func New(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "schemas",

@@ -119,7 +119,7 @@ func (x *Index) candidate(p *partition, hash uint64) int64 {
 	return next
 }
 
-// after gives the index of the first block that ends after an offset.
+// after returns the index of the first block that ends after an offset.
 func (l *indexedLog) after(offset int64) int {
 	return sort.Search(len(l.Blocks), func(i int) bool { return l.Blocks[i].End > offset })
 }
@@ -188,7 +188,7 @@ func (x *Index) dropLocked(log *indexedLog, n int) {
 	log.Blocks = slices.Delete(log.Blocks, 0, n)
 }
 
-// MarshalBinary gives the index for a cache: in gob, with its XXH64 behind it.
+// MarshalBinary returns the index for a cache: in gob, with its XXH64 behind it.
 func (x *Index) MarshalBinary() ([]byte, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

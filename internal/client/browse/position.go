@@ -82,7 +82,7 @@ func End() Position { return Position{kind: atEnd} }
 // Since is the first record whose timestamp is not before a time.
 func Since(t time.Time) Position { return Position{kind: atTime, at: t} }
 
-// Time gives the time of a position that is one.
+// Time returns the time of a position that is one.
 func (p Position) Time() (time.Time, bool) { return p.at, p.kind == atTime }
 
 // String is the position for messages.

@@ -49,7 +49,7 @@ const (
 	metadataAge = 30 * time.Second
 )
 
-// Reader gives the results of a query: those of a partition in its order, those of different ones
+// Reader returns the results of a query: those of a partition in its order, those of different ones
 // by their timestamps. It is for one goroutine.
 type Reader struct {
 	conn  *Conn
@@ -215,7 +215,7 @@ func (q *Query) wants(id kafka.TopicPartition) bool {
 	return len(q.Partitions) == 0 || slices.Contains(q.Partitions, id.Partition)
 }
 
-// Next gives the next result; io.EOF at the end or the limit. If none is ready it waits for one
+// Next returns the next result; io.EOF at the end or the limit. If none is ready it waits for one
 // answer of a broker, for about patience at most, and may then give nil.
 func (r *Reader) Next(patience time.Duration) ([]byte, error) {
 	if r.query.Limit > 0 && r.given >= r.query.Limit {
@@ -254,7 +254,7 @@ func (r *Reader) Each(fn func([]byte) error) error {
 	}
 }
 
-// Ready gives the size of the result that Next would give without waiting.
+// Ready returns the size of the result that Next would give without waiting.
 func (r *Reader) Ready() (size int, ok bool) {
 	if p := r.due(); p != nil {
 		return len(p.queue[0].rendered), true
@@ -262,7 +262,7 @@ func (r *Reader) Ready() (size int, ok bool) {
 	return 0, false
 }
 
-// due gives the partition with the oldest result, unless another may yet have an older one.
+// due returns the partition with the oldest result, unless another may yet have an older one.
 func (r *Reader) due() *partition {
 	var oldest *partition
 	horizon := int64(math.MaxInt64)
@@ -280,7 +280,7 @@ func (r *Reader) due() *partition {
 	return oldest
 }
 
-// Offsets gives the first offset of each partition whose result has not been given.
+// Offsets returns the first offset of each partition whose result has not been given.
 func (r *Reader) Offsets() map[kafka.TopicPartition]int64 {
 	offsets := make(map[kafka.TopicPartition]int64, len(r.partitions))
 	for _, p := range r.partitions {

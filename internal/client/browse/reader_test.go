@@ -40,7 +40,7 @@ func produce(t *testing.T, by *kgo.Client, records ...*kgo.Record) {
 	}
 }
 
-// read gives the values of the topic t without their padding, and the reader, closed.
+// read returns the values of the topic t without their padding, and the reader, closed.
 func read(t *testing.T, c *Conn, q Query) (values []string, r *Reader) {
 	t.Helper()
 	q.Topic, q.Render = "t", func(r *kgo.Record) ([]byte, error) { return slices.Clone(r.Value), nil }

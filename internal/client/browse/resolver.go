@@ -33,7 +33,7 @@ type Resolver struct {
 	starts, ends map[kafka.TopicPartition]int64 // Filled by the first need.
 }
 
-// Resolve gives the offset of a position in each of the partitions. It is within
+// Resolve returns the offset of a position in each of the partitions. It is within
 // the log: an offset outside is moved to the nearer end.
 func (r *Resolver) Resolve(ctx context.Context, p Position, partitions []kafka.TopicPartition) (map[kafka.TopicPartition]int64, error) {
 	if err := r.load(ctx, partitions); err != nil {

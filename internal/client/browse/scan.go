@@ -108,7 +108,7 @@ func (s *scan) messageSet(p *partition, data []byte) error {
 	return got.Err
 }
 
-// pass moves over a record, and tells whether its key is wanted. Aborted records are in the index
+// pass moves over a record, and reports whether its key is wanted. Aborted records are in the index
 // too, which so holds for both levels of isolation.
 func (s *scan) pass(p *partition, offset, timestampMs int64, key []byte, valueSize int) bool {
 	const overhead = 8 // Of the smallest record.
@@ -164,7 +164,7 @@ func newAborts(all []kmsg.FetchResponseTopicPartitionAbortedTransaction) aborts 
 	return aborts{all, map[int64]bool{}}
 }
 
-// cover tells whether the next batch is of an aborted transaction.
+// cover reports whether the next batch is of an aborted transaction.
 func (a *aborts) cover(b record.Batch) bool {
 	for ; len(a.ahead) > 0 && a.ahead[0].FirstOffset <= int64(b.LastOffset()); a.ahead = a.ahead[1:] {
 		a.open[a.ahead[0].ProducerID] = true

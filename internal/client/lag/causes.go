@@ -54,12 +54,12 @@ func (q *inquiry) behind(holds func(*Partition) bool) func(*Partition) bool {
 	return func(p *Partition) bool { return p.waited() > q.tolerance && holds(p) }
 }
 
-// endangered tells whether retention has overtaken the group, or is about to.
+// endangered reports whether retention has overtaken the group, or is about to.
 func (q *inquiry) endangered(p *Partition) bool {
 	return p.lost() > 0 || p.waited() > q.tolerance && (p.expiresByTime() || p.expiresBySize())
 }
 
-// poisoned tells whether reading begins at the committed offset again and again, because members
+// poisoned reports whether reading begins at the committed offset again and again, because members
 // end or go back there: neither because they are slow, nor because rebalances send them back.
 func (q *inquiry) poisoned(p *Partition) bool {
 	starters, stuck := q.starters(p), q.sinceCommit(p)
@@ -91,7 +91,7 @@ func starts(readers []observed.Reader) (n int) {
 	return n
 }
 
-// tooSlow tells whether a member has gone because max.poll.interval.ms had passed, by the
+// tooSlow reports whether a member has gone because max.poll.interval.ms had passed, by the
 // coordinator's clock or in the words of Java's client.
 func tooSlow(e observed.Event) bool {
 	return e.Kind == observed.TooLate || strings.Contains(e.Reason, "poll timeout")
@@ -101,7 +101,7 @@ func (q *inquiry) rebalancing() bool {
 	return strings.HasSuffix(q.State, "Rebalance") || q.State == "Assigning" || q.State == "Reconciling"
 }
 
-// restless tells whether one rebalance does not end, or many have not come to an end: the calm since
+// restless reports whether one rebalance does not end, or many have not come to an end: the calm since
 // the last is no longer than calms between them were.
 func (q *inquiry) restless() bool {
 	n := len(q.rebalances)
@@ -119,7 +119,7 @@ func (q *inquiry) restless() bool {
 	return q.rebalances[n-1].Ago <= 2*calms[len(calms)-2] // The longest may be that before a deployment.
 }
 
-// abandoned tells whether no member has the partition, and nobody reads it without being one, as
+// abandoned reports whether no member has the partition, and nobody reads it without being one, as
 // Flink and Spark do.
 func (q *inquiry) abandoned(p *Partition) bool {
 	return p.Owner == nil && !q.rebalancing() && q.reader(p) == nil
@@ -135,7 +135,7 @@ func (q *inquiry) throttled(p *Partition) bool {
 	return r != nil && r.Throttle > 0 && r.ThrottledAgo < r.Throttle+q.tolerance
 }
 
-// stalled tells whether the offset has not moved although its member has had the time.
+// stalled reports whether the offset has not moved although its member has had the time.
 func (q *inquiry) stalled(p *Partition) bool { return min(q.sinceCommit(p), q.settled) > q.tolerance }
 
 func (q *inquiry) busy(p *Partition) bool {
@@ -151,13 +151,13 @@ func (q *inquiry) uncommitted(p *Partition) bool {
 	return r != nil && q.stalled(p) && r.Last.Offset > p.Unread
 }
 
-// outrun tells whether records come in about as fast as they are read, or faster.
+// outrun reports whether records come in about as fast as they are read, or faster.
 func (q *inquiry) outrun(p *Partition) bool {
 	out := q.outflow(p)
 	return out > 0 && p.inflow() >= 0.95*out
 }
 
-// hot tells whether the partition is outrun with most of its topic's records, or with four times its share.
+// hot reports whether the partition is outrun with most of its topic's records, or with four times its share.
 func (q *inquiry) hot(p *Partition) bool {
 	share, fair := q.share(p), 1/float64(q.topics[p.Topic].partitions)
 	return q.outrun(p) && (share > max(0.5, 1.5*fair) || share > 4*fair)

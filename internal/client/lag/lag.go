@@ -1,4 +1,4 @@
-// Package lag says why a consumer group is behind: one sentence, its evidence, and a cure.
+// Package lag says why a consumer group is behind: one sentence, its evidence, and a hint.
 //
 // Explain is a pure function of what the brokers have observed. A partition is behind if its oldest
 // uncommitted record has waited longer than a tolerance; how many records wait says little. Each such
@@ -89,8 +89,8 @@ type Finding struct {
 	Cause    Cause    `json:"cause"`
 	Sentence string   `json:"sentence"`
 	Evidence []string `json:"evidence"`
-	Cure     string   `json:"cure"`
-	// Command is for a shell, and goes with the cure; it may be empty.
+	Hint     string   `json:"hint"`
+	// Command is for a shell, and goes with the hint; it may be empty.
 	Command string `json:"command,omitempty"`
 	// Topic, Partition and Offset are the first unread record of the partition that shows it best.
 	Topic     string `json:"topic"`

@@ -107,8 +107,8 @@ func TestCausesAreToldApart(t *testing.T) {
 		e := Explain(g, DefaultTolerance)
 		var got []Cause
 		for _, f := range e.Findings {
-			if got = append(got, f.Cause); len(f.Evidence) == 0 || f.Cure == "" {
-				t.Errorf("%s: evidence or cure is missing: %+v", c.name, f)
+			if got = append(got, f.Cause); len(f.Evidence) == 0 || f.Hint == "" {
+				t.Errorf("%s: evidence or hint is missing: %+v", c.name, f)
 			}
 		}
 		if !slices.Equal(got, c.want) || !strings.Contains(e.Sentence, c.says) {

@@ -53,7 +53,7 @@ func (p *Partition) waited() time.Duration {
 	return waited
 }
 
-// blocks tells whether a reader has all that an open transaction lets it have.
+// blocks reports whether a reader has all that an open transaction lets it have.
 func (p *Partition) blocks(r observed.Reader) bool {
 	return r.ReadCommitted && p.LastStableOffset < p.HighWatermark && r.Last.Offset >= p.LastStableOffset
 }

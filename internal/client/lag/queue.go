@@ -33,14 +33,14 @@ func (q *inquiry) subscribes(topic string) bool {
 	return len(q.Members) > 0 && slices.Contains(q.Topics, topic)
 }
 
-// redelivers tells whether the oldest record has come back, or most do: then the oldest may just
+// redelivers reports whether the oldest record has come back, or most do: then the oldest may just
 // have been given up.
 func (p *Partition) redelivers() bool {
 	s := p.Queue
 	return s != nil && (s.Deliveries > 1 || s.Expired+s.Released > s.Accepted+s.Rejected)
 }
 
-// held tells whether a member has the oldest record, while nothing is acknowledged, or nearly all
+// held reports whether a member has the oldest record, while nothing is acknowledged, or nearly all
 // that came after it has been.
 func (q *inquiry) held(p *Partition) bool {
 	if p.Queue == nil {
@@ -54,7 +54,7 @@ func (q *inquiry) noFetches(ps []*Partition) Finding {
 	return Finding{
 		Cause: BusyMember, Sentence: fmt.Sprintf("%s has %s, but does not fetch from it.", q.who(ps[0]), ps[0]),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
-		Cure:     "Look at what the member waits for (a thread dump). It must also be allowed to read the topic, and reach its leader.",
+		Hint:     "Look at what the member waits for (a thread dump). It must also be allowed to read the topic, and reach its leader.",
 	}
 }
 
@@ -62,7 +62,7 @@ func (q *inquiry) locksExpire(ps []*Partition) Finding {
 	return Finding{
 		Cause: LocksExpire, Sentence: fmt.Sprintf("Locks on records of %s run out before they are acknowledged, so that the work is done again.", names(ps)),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
-		Cure:     "Take fewer at a time (max.poll.records with share.acquire.mode=record_limit), renew the locks, or give them more time.",
+		Hint:     "Take fewer at a time (max.poll.records with share.acquire.mode=record_limit), renew the locks, or give them more time.",
 		Command:  "moldau configs describe group " + human.Word(q.Name) + " share.record.lock.duration.ms",
 	}
 }
@@ -75,7 +75,7 @@ func (q *inquiry) released(ps []*Partition) Finding {
 	return Finding{
 		Cause: Released, Sentence: sentence,
 		Evidence: append(each(ps, deliveries), latest(q.departures)...),
-		Cure:     "Look at the record and at the members' logs. Reject what cannot succeed; by itself it is given up at share.delivery.count.limit.",
+		Hint:     "Look at the record and at the members' logs. Reject what cannot succeed; by itself it is given up at share.delivery.count.limit.",
 		Command:  fmt.Sprintf("moldau consume %s -p %d --from %d -n 1 -o full", p.Topic, p.Index, p.Queue.StartOffset),
 	}
 }
@@ -85,10 +85,10 @@ func (q *inquiry) heldRecord(ps []*Partition) Finding {
 	f := Finding{
 		Cause: BusyMember, Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.", name(cmp.Or(p.Holder, *p.Owner)), p.Queue.StartOffset, p),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
-		Cure:     "Look at what the member waits for (a thread dump). Another gets the record when the lock runs out, unless it is renewed.",
+		Hint:     "Look at what the member waits for (a thread dump). Another gets the record when the lock runs out, unless it is renewed.",
 	}
 	if p.full() {
-		f.Cure += " Until then nobody gets new ones: raise share.partition.max.record.locks of the group."
+		f.Hint += " Until then nobody gets new ones: raise share.partition.max.record.locks of the group."
 	}
 	return f
 }
@@ -98,10 +98,10 @@ func (q *inquiry) backlog(ps []*Partition) Finding {
 		Cause:    TooFewMembers,
 		Sentence: fmt.Sprintf("With %s it works on records that have waited for %s.", human.Count(len(q.Members), "member"), span(longestWait(ps))),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
-		Cure:     "If that time does not shrink, add members: a share group may have more of them than there are partitions.",
+		Hint:     "If that time does not shrink, add members: a share group may have more of them than there are partitions.",
 	}
 	if ps[0].full() {
-		f.Cure += " Raise share.partition.max.record.locks of the group first, or they get nothing."
+		f.Hint += " Raise share.partition.max.record.locks of the group first, or they get nothing."
 	}
 	return f
 }

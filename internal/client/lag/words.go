@@ -22,15 +22,15 @@ func (q *inquiry) retention(ps []*Partition) Finding {
 	slices.SortStableFunc(ps, func(a, b *Partition) int {
 		return cmp.Or(cmp.Compare(b.lost(), a.lost()), cmp.Compare(a.Retention.Time-a.UnreadAge, b.Retention.Time-b.UnreadAge))
 	})
-	p, f := ps[0], Finding{Cause: Retention, Cure: "Keep records for longer until the group has caught up."}
+	p, f := ps[0], Finding{Cause: Retention, Hint: "Keep records for longer until the group has caught up."}
 	switch left := p.Retention.Time - p.UnreadAge; {
 	case p.lost() > 0:
 		f.Sentence = fmt.Sprintf("%s of %s were deleted before the group had committed them.", human.Count(p.lost(), "record"), p)
 		f.Evidence = []string{fmt.Sprintf("%s starts at offset %d; the group has committed %d", p, p.LogStartOffset, p.Committed)}
-		f.Cure = "They are gone. With auto.offset.reset=latest members would skip the rest too: move the group to what is left, and raise the retention."
+		f.Hint = "They are gone. With auto.offset.reset=latest members would skip the rest too: move the group to what is left, and raise the retention."
 		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest", human.Word(q.Name), p.Topic, p.Index)
 		if q.Share { // A reset would have it do again what it has done.
-			f.Cure, f.Command = "They are gone, and the group goes on with what is left. Raise the retention.", ""
+			f.Hint, f.Command = "They are gone, and the group goes on with what is left. Raise the retention.", ""
 		}
 	case p.expiresByTime():
 		when := "at any moment"
@@ -55,7 +55,7 @@ func (*inquiry) unavailable(ps []*Partition) Finding {
 	return Finding{
 		Cause: Unavailable, Sentence: fmt.Sprintf("No leader answers for %s.", names(ps)),
 		Evidence: each(ps, func(p *Partition) string { return p.Problem }),
-		Cure:     "Bring the brokers back that hold the replicas.", Command: "moldau cluster status",
+		Hint:     "Bring the brokers back that hold the replicas.", Command: "moldau cluster status",
 	}
 }
 
@@ -64,7 +64,7 @@ func (q *inquiry) notReady() Finding {
 	f := Finding{
 		Cause: NotReady, Sentence: "No member gets tasks: the topics do not fit the topology.",
 		Evidence: append([]string{"the group is NotReady"}, latest(q.Events)...),
-		Cure:     "The application's log names the topic. Sources must be there, those that are joined need equally many partitions, and it must be allowed to create its internal topics.",
+		Hint:     "The application's log names the topic. Sources must be there, those that are joined need equally many partitions, and it must be allowed to create its internal topics.",
 	}
 	if len(q.Missing) > 0 {
 		f.Sentence = "No member gets tasks: the topology needs " + printable(strings.Join(q.Missing, ", ")) + ", which the cluster does not have."
@@ -80,7 +80,7 @@ func (q *inquiry) poisonRecord(ps []*Partition) Finding {
 		Evidence: append(each(ps, func(p *Partition) string {
 			return fmt.Sprintf("reading began %d times at offset %d; %s", starts(q.starters(p)), p.position(), q.commit(p))
 		}), latest(q.departures)...),
-		Cure:    "Look at the record and at the member's log, and mend the consumer. Or stop the members and skip the record.",
+		Hint:    "Look at the record and at the member's log, and mend the consumer. Or stop the members and skip the record.",
 		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d", human.Word(q.Name), p.Topic, p.Index, p.Unread+1),
 	}
 	// A member that ends leaves its other partitions where they are, too. No good record is to be skipped for that.
@@ -93,7 +93,7 @@ func (q *inquiry) poisonRecord(ps []*Partition) Finding {
 			suspects = append(suspects, "the next of "+human.Count(len(ps)-shown, "other partition"))
 		}
 		f.Sentence = fmt.Sprintf("One record stops %s each time: %s, or one soon after it.", who, strings.Join(suspects, ", or "))
-		f.Cure, f.Command = "The member's log tells which. Mend the consumer, or stop the members and skip that record with 'moldau groups reset'.", ""
+		f.Hint, f.Command = "The member's log tells which. Mend the consumer, or stop the members and skip that record with 'moldau groups reset'.", ""
 	}
 	return f
 }
@@ -103,7 +103,7 @@ func (q *inquiry) endlessRebalances(ps []*Partition) Finding {
 		Cause: Rebalances, Command: "moldau groups members " + human.Word(q.Name),
 		Sentence: fmt.Sprintf("A rebalance has been waiting for a member for %s.", span(q.InState)),
 		Evidence: append(latest(q.Events), waiting(ps)),
-		Cure:     "A member takes too long between two polls: lower max.poll.records, or raise max.poll.interval.ms.",
+		Hint:     "A member takes too long between two polls: lower max.poll.records, or raise max.poll.interval.ms.",
 	}
 	// Whoever asks for a rebalance mostly does so because another has gone.
 	triggers := where(q.departures, func(e observed.Event) bool { return e.Ago < lately })
@@ -125,11 +125,11 @@ func (q *inquiry) endlessRebalances(ps []*Partition) Finding {
 	switch {
 	case tooSlow(most):
 	case most.Kind == observed.SessionEnded:
-		f.Cure = "The member is killed, paused or cut off: look at its host, or raise session.timeout.ms (outside of classic groups a setting of the group)."
+		f.Hint = "The member is killed, paused or cut off: look at its host, or raise session.timeout.ms (outside of classic groups a setting of the group)."
 	case most.Kind.Departure():
-		f.Cure = "Look in the member's log for why it leaves; max.poll.interval.ms may be too short. With group.instance.id a restart needs no rebalance."
+		f.Hint = "Look in the member's log for why it leaves; max.poll.interval.ms may be too short. With group.instance.id a restart needs no rebalance."
 	default:
-		f.Cure = "Have members subscribe once, all to the same topics, and keep their consumers open."
+		f.Hint = "Have members subscribe once, all to the same topics, and keep their consumers open."
 	}
 	return f
 }
@@ -138,7 +138,7 @@ func (q *inquiry) nobodyReads(ps []*Partition) Finding {
 	f := Finding{Cause: NobodyReads, Evidence: append([]string{waiting(ps)}, each(ps, q.commit)...)}
 	if len(q.Members) > 0 {
 		f.Sentence = fmt.Sprintf("Nobody reads %s: the members have other partitions.", names(ps))
-		f.Cure = "Subscribe to the topic again. If the group is done with it, remove its offsets."
+		f.Hint = "Subscribe to the topic again. If the group is done with it, remove its offsets."
 		f.Command = fmt.Sprintf("moldau groups delete-offsets %s -t %s", human.Word(q.Name), ps[0].Topic)
 		return f
 	}
@@ -148,7 +148,7 @@ func (q *inquiry) nobodyReads(ps []*Partition) Finding {
 		f.Sentence = fmt.Sprintf("Nobody has been reading for %s, since the last member, %s, %s.", span(last.Ago), name(last.Client), last.Kind)
 		f.Evidence = append(f.Evidence, latest(q.departures[n-1:])...)
 	}
-	f.Cure, f.Command = "Start its consumers. If the group is no longer needed, delete it.", "moldau groups delete "+human.Word(q.Name)
+	f.Hint, f.Command = "Start its consumers. If the group is no longer needed, delete it.", "moldau groups delete "+human.Word(q.Name)
 	return f
 }
 
@@ -161,7 +161,7 @@ func (q *inquiry) openTransaction(ps []*Partition) Finding {
 		Evidence: each(ps, func(p *Partition) string {
 			return fmt.Sprintf("the last stable offset is %d, the high watermark %d; %s reads with read_committed", p.LastStableOffset, p.HighWatermark, q.who(p))
 		}),
-		Cure:    "Have the producer commit or abort, or end the transaction for it. By itself it ends with its transaction.timeout.ms.",
+		Hint:    "Have the producer commit or abort, or end the transaction for it. By itself it ends with its transaction.timeout.ms.",
 		Command: "moldau transactions list",
 	}
 	if p.TransactionalID != "" {
@@ -177,7 +177,7 @@ func (q *inquiry) quota(ps []*Partition) Finding {
 			r := q.reader(p)
 			return fmt.Sprintf("%s was made to wait for %s, %s ago", q.who(p), span(r.Throttle), span(r.ThrottledAgo))
 		}), waiting(ps)),
-		Cure: "Raise consumer_byte_rate, or request_percentage, of its user or client id.", Command: "moldau quotas list",
+		Hint: "Raise consumer_byte_rate, or request_percentage, of its user or client id.", Command: "moldau quotas list",
 	}
 }
 
@@ -188,11 +188,11 @@ func (q *inquiry) busyMember(ps []*Partition) Finding {
 		Sentence: fmt.Sprintf("%s has been busy with the records from offset %d of %s for %s.",
 			q.who(p), p.Unread, p, span(min(q.sinceCommit(p), q.settled, p.waited()))),
 		Evidence: append(each(ps, q.fetchAndCommit), "it is still a member, so its heartbeats go on", waiting(ps)),
-		Cure:     "Look at what the member waits for (a thread dump), and whether it has paused the partition. If it is only slow, lower max.poll.records.",
+		Hint:     "Look at what the member waits for (a thread dump), and whether it has paused the partition. If it is only slow, lower max.poll.records.",
 	}
 	if q.reader(p) == nil {
 		f.Sentence = fmt.Sprintf("%s has %s, but does not fetch from it.", q.who(p), p)
-		f.Cure += " It must also be allowed to read the topic, and reach its leader."
+		f.Hint += " It must also be allowed to read the topic, and reach its leader."
 	}
 	return f
 }
@@ -204,7 +204,7 @@ func (q *inquiry) noCommits(ps []*Partition) Finding {
 	}
 	return Finding{
 		Cause: NoCommits, Sentence: fmt.Sprintf("%s reads %s, but %s.", q.who(ps[0]), ps[0], since), Evidence: each(ps, q.fetchAndCommit),
-		Cure: "Commit after processing, or set enable.auto.commit=true: a restart loses its place. " +
+		Hint: "Commit after processing, or set enable.auto.commit=true: a restart loses its place. " +
 			"If it does commit, its client has fetched ahead while processing stands still.",
 	}
 }
@@ -214,7 +214,7 @@ func (q *inquiry) skew(ps []*Partition) Finding {
 	f := Finding{
 		Cause: Skew, Sentence: fmt.Sprintf("Partition %d gets %.0f %% of the records of %s", p.Index, 100*q.share(p), p.Topic),
 		Evidence: append(each(ps, q.flow), fmt.Sprintf("all %d partitions together get %s", q.topics[p.Topic].partitions, perSecond(q.topics[p.Topic].inflow))),
-		Cure:     "More members do not help, as a partition has one reader. Have producers spread the records by a finer key, or another partitioner.",
+		Hint:     "More members do not help, as a partition has one reader. Have producers spread the records by a finer key, or another partitioner.",
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.Keys)) {
 		if n := p.Keys[key]; 2*n > p.Sampled {
@@ -237,10 +237,10 @@ func (q *inquiry) tooFewMembers(ps []*Partition) Finding {
 		Cause:    TooFewMembers,
 		Sentence: fmt.Sprintf("It has too few members: %s come in, and with %s it reads %s.", perSecond(in), human.Count(members, "member"), perSecond(out)),
 		Evidence: append(each(ps, q.flow), waiting(ps)),
-		Cure:     fmt.Sprintf("Run at least %d members; %d partitions allow %d more than now.", needed, room, room-members),
+		Hint:     fmt.Sprintf("Run at least %d members; %d partitions allow %d more than now.", needed, room, room-members),
 	}
 	if needed > room {
-		f.Cure = fmt.Sprintf("It needs %d members, and the topic has %s: make processing faster, or add partitions (keys then change theirs) and members.",
+		f.Hint = fmt.Sprintf("It needs %d members, and the topic has %s: make processing faster, or add partitions (keys then change theirs) and members.",
 			needed, human.Count(room, "partition"))
 		f.Command = fmt.Sprintf("moldau topics add-partitions %s --to %d", ps[0].Topic, needed)
 	}
@@ -252,14 +252,14 @@ func (q *inquiry) catchingUp(ps []*Partition) Finding {
 	seconds := min(float64(total(ps))/(out-in), forever.Seconds()/2)
 	return Finding{
 		Cause: CatchingUp, Sentence: fmt.Sprintf("It is catching up, and will be done in about %s.", span(time.Duration(seconds*float64(time.Second)))),
-		Evidence: append(each(ps, q.flow), waiting(ps)), Cure: "Wait, or add members while there are more partitions than members.",
+		Evidence: append(each(ps, q.flow), waiting(ps)), Hint: "Wait, or add members while there are more partitions than members.",
 	}
 }
 
 func (q *inquiry) unknown(ps []*Partition) Finding {
 	return Finding{
 		Cause: Unknown, Sentence: fmt.Sprintf("It is behind in %s, and the brokers have not yet seen enough to say why.", names(ps)),
-		Evidence: append(each(ps, q.fetchAndCommit), waiting(ps)), Cure: "Ask again in a minute: a rebalance or a new leader begins the observation anew.",
+		Evidence: append(each(ps, q.fetchAndCommit), waiting(ps)), Hint: "Ask again in a minute: a rebalance or a new leader begins the observation anew.",
 	}
 }
 

@@ -83,7 +83,7 @@ func Open(ctx context.Context, config Config) (*Cluster, error) {
 	return c, nil
 }
 
-// Close gives the connections back.
+// Close returns the connections back.
 func (c *Cluster) Close() { c.client.Close() }
 
 // Info tells which cluster it is.

@@ -77,7 +77,7 @@ func Compare(ctx context.Context, a, b *Cluster, rounds int, load Load, told fun
 	return comparison, nil
 }
 
-// relate gives the metrics that results of both sides have.
+// relate returns the metrics that results of both sides have.
 func relate(a, b []*Result) []Metric {
 	var metrics []Metric
 	add := func(name, unit string, higher bool, of func(*Result) (float64, bool)) {

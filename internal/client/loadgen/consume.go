@@ -89,7 +89,7 @@ func (c *Cluster) fill(ctx context.Context, t *topic, o ConsumeOptions) error {
 	return err
 }
 
-// startOffsets gives the log start offset of every partition.
+// startOffsets returns the log start offset of every partition.
 func (c *Cluster) startOffsets(ctx context.Context, t *topic) (map[int32]int64, error) {
 	listed, err := c.admin.ListStartOffsets(ctx, t.name)
 	if err == nil {
@@ -222,7 +222,7 @@ func firstDifference(a, b []byte) int {
 	return min(len(a), len(b))
 }
 
-// encode gives the request for the next offset.
+// encode returns the request for the next offset.
 func (f *fetchFrame) encode() []byte {
 	binary.BigEndian.PutUint64(f.request[f.offsetAt:], uint64(f.offset))
 	return f.request

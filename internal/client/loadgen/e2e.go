@@ -257,7 +257,7 @@ func newFollower(e *endToEnd, conn *Conn, i, n int) *follower {
 	return f
 }
 
-// assign gives the i-th of n consumers its partitions of its leader.
+// assign returns the i-th of n consumers its partitions of its leader.
 func (f *follower) assign(i, n int) {
 	leaders := f.topic.leaders
 	rank, of := i/len(leaders), (n-i%len(leaders)+len(leaders)-1)/len(leaders)

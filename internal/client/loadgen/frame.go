@@ -15,7 +15,7 @@ import (
 // Codec is a compression codec; as text it is its name.
 type Codec compress.Codec
 
-// MarshalText gives the codec's name.
+// MarshalText returns the codec's name.
 func (c Codec) MarshalText() ([]byte, error) { return []byte(compress.Codec(c).String()), nil }
 
 // batch is a record batch that is sent many times.

@@ -53,7 +53,7 @@ func newMeter() *meter {
 	return m
 }
 
-// shard gives the shard of the i-th connection.
+// shard returns the shard of the i-th connection.
 func (m *meter) shard(i int) *shard { return &m.shards[i%meterShards] }
 
 // count counts an answer without a latency.

@@ -153,7 +153,7 @@ func lost(ctx context.Context, err error) error {
 	return err
 }
 
-// take gives the next request when it is due, and nil at the end of the run or the transaction.
+// take returns the next request when it is due, and nil at the end of the run or the transaction.
 func (p *producer) take() (*frame, time.Duration, error) {
 	f, due := &p.frames[p.next%len(p.frames)], p.run.now()
 	if p.transactor != nil && max(due, p.due) >= p.transactor.until {

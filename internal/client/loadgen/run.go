@@ -115,7 +115,7 @@ func (r *run) spend(n int) bool {
 	return r.phase.Load() != ended && r.left.Add(-int64(n)) > -int64(n)
 }
 
-// dueCounts tells whether what was due then belongs to the measurement of an open
+// dueCounts reports whether what was due then belongs to the measurement of an open
 // loop. It does however late it came: leaving out what is late at the end would
 // leave out the worst.
 func (r *run) dueCounts(due time.Duration) bool {

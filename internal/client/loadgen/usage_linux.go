@@ -72,7 +72,7 @@ func listener(addr string) (pid int, ok bool) {
 	return 0, false
 }
 
-// isLocal tells whether a host name is an address of this machine.
+// isLocal reports whether a host name is an address of this machine.
 func isLocal(host string) bool {
 	ips, err := net.LookupIP(host) //nolint:noctx // A name of a broker that we are connected to.
 	if err != nil {

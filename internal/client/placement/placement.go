@@ -144,7 +144,7 @@ func (p *plan) neighbours(i, place int, broker int32) int {
 	return count
 }
 
-// best gives the broker that a replica of the partition is best put on instead of the one in
+// best returns the broker that a replica of the partition is best put on instead of the one in
 // that place: in a rack of its own, then where the fewest others are.
 func (p *plan) best(i, place int) (int32, bool) {
 	topic := p.ofTopic[p.partitions[i].Topic]
@@ -198,7 +198,7 @@ func (p *plan) tooFew(replicas int) error {
 	return fmt.Errorf("%d replicas need as many brokers, and only %d may have them", replicas, len(p.takers))
 }
 
-// leastNeeded gives the place of the replica that is best given up: one that has to go anyway,
+// leastNeeded returns the place of the replica that is best given up: one that has to go anyway,
 // then one that shares its rack, then one on the fullest broker; the preferred leader last.
 func (p *plan) leastNeeded(i int) int {
 	replicas, least := p.partitions[i].Replicas, 0

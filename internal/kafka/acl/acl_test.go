@@ -97,7 +97,7 @@ func TestCuresAreSafeToPaste(t *testing.T) {
 		"secrets":      "moldau acls remove --deny 'User:*' all --topic secret --prefixed --host 10.0.0.0/8",
 	} {
 		a := Action{"User:CN=A B", "10.0.0.1", read, Resource{Type: topic, Name: name}}
-		if got := a.Cure(Policy{}.Decide(x, a)); got != want {
+		if got := a.Hint(Policy{}.Decide(x, a)); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}

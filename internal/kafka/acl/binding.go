@@ -59,7 +59,7 @@ func Name(value fmt.Stringer) string {
 	return value.String()
 }
 
-// Word gives the Name as the command line has it: transactional-id.
+// Word returns the Name as the command line has it: transactional-id.
 func Word(value fmt.Stringer) string {
 	return strings.ReplaceAll(strings.ToLower(Name(value)), "_", "-")
 }
@@ -98,7 +98,7 @@ type Pattern struct {
 	PatternType kmsg.ACLResourcePatternType
 }
 
-// Covers tells whether the resource of that name, and of the pattern's type, is among them.
+// Covers reports whether the resource of that name, and of the pattern's type, is among them.
 func (p Pattern) Covers(name string) bool {
 	if p.PatternType == Prefixed {
 		return strings.HasPrefix(name, p.Name)
@@ -145,7 +145,7 @@ func (b Binding) Compare(other Binding) int {
 		cmp.Compare(b.Host, other.Host))
 }
 
-// HasRange tells whether the host is meant to be in CIDR notation.
+// HasRange reports whether the host is meant to be in CIDR notation.
 func (b Binding) HasRange() bool { return strings.Contains(b.Host, "/") }
 
 // Validate gives INVALID_REQUEST for what cannot be an ACL. Like Kafka it lets pass what merely
@@ -178,7 +178,7 @@ func (b Binding) Validate() error {
 	return nil
 }
 
-// hostsOf gives the addresses that an ACL's host stands for; it is invalid if there are none.
+// hostsOf returns the addresses that an ACL's host stands for; it is invalid if there are none.
 //
 // Differs from Kafka: an IPv6 address in an ACL counts however it is written; there ::1 matches
 // nobody, and only 0:0:0:0:0:0:0:1 does.
@@ -213,7 +213,7 @@ func (b Binding) operations() uint32 {
 
 func bit(op kmsg.ACLOperation) uint32 { return 1 << uint8(op) }
 
-// Creation gives the ACL as CreateAcls has it.
+// Creation returns the ACL as CreateAcls has it.
 func (b Binding) Creation() kmsg.CreateACLsRequestCreation {
 	return kmsg.CreateACLsRequestCreation{
 		ResourceType: b.Type, ResourceName: b.Name, ResourcePatternType: b.PatternType,
@@ -226,12 +226,12 @@ func Created(c kmsg.CreateACLsRequestCreation) Binding {
 	return Binding{Pattern{c.ResourceName, c.ResourceType, c.ResourcePatternType}, c.Principal, c.Host, c.Operation, c.PermissionType}
 }
 
-// Deleted gives an ACL that DeleteAcls has answered with.
+// Deleted returns an ACL that DeleteAcls has answered with.
 func Deleted(m kmsg.DeleteACLsResponseResultMatchingACL) Binding {
 	return Binding{Pattern{m.ResourceName, m.ResourceType, m.ResourcePatternType}, m.Principal, m.Host, m.Operation, m.PermissionType}
 }
 
-// Described gives the ACLs that DescribeAcls has answered with. Its error code is the caller's to look at.
+// Described returns the ACLs that DescribeAcls has answered with. Its error code is the caller's to look at.
 func Described(resp *kmsg.DescribeACLsResponse) (all []Binding) {
 	for _, r := range resp.Resources {
 		for _, a := range r.ACLs {

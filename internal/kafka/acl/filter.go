@@ -59,7 +59,7 @@ func (f Filter) Validate() error {
 
 func known[T ~int8](value, last T) bool { return value > 0 && value <= last }
 
-// Matches tells whether the filter selects the ACL.
+// Matches reports whether the filter selects the ACL.
 func (f Filter) Matches(b Binding) bool {
 	return f.matchesPattern(b.Pattern) && is(f.Principal, b.Principal) && is(f.Host, b.Host) &&
 		(f.Operation == kmsg.ACLOperationAny || f.Operation == b.Operation) &&

@@ -48,7 +48,7 @@ func NewIndex(bindings []Binding) *Index {
 	return x
 }
 
-// Len gives the number of ACLs.
+// Len returns the number of ACLs.
 func (x *Index) Len() int { return x.size }
 
 func (p *patterns) add(r *rule) {

@@ -84,9 +84,9 @@ func (d Decision) String() string {
 	}
 }
 
-// Cure gives the command that takes away what the action was denied for. It is safe to paste into
+// Hint returns the command that takes away what the action was denied for. It is safe to paste into
 // a shell, whatever names a client has made up.
-func (a Action) Cure(d Decision) string {
+func (a Action) Hint(d Decision) string {
 	if d.Rule != nil {
 		return "moldau acls remove --deny " + d.Rule.arguments()
 	}

@@ -45,7 +45,7 @@ var (
 	ErrUnknownCodec = errors.New("unknown compression codec")
 )
 
-// Valid tells whether c is one of the codecs of the wire format.
+// Valid reports whether c is one of the codecs of the wire format.
 func (c Codec) Valid() bool { return c >= None && c <= Zstd }
 
 // String gives Kafka's name of the codec.

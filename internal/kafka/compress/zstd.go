@@ -48,7 +48,7 @@ func compressZstd(dst []byte, level int, src []byte) []byte {
 	return dst
 }
 
-// inBubble tells whether this is a bubble of testing/synctest, whose time begins in
+// inBubble reports whether this is a bubble of testing/synctest, whose time begins in
 // the year 2000. The library's encoders and decoders have channels; one that was
 // made in a bubble would end the process if it were used outside of it.
 func inBubble() bool { return time.Now().Year() < 2020 }
@@ -111,7 +111,7 @@ func decompressZstd(dst, src []byte, maxSize int) ([]byte, error) {
 	}
 }
 
-// checkZstdHeader gives the window of the first frame. It refuses a frame whose
+// checkZstdHeader returns the window of the first frame. It refuses a frame whose
 // content size is beyond the bound, or beyond what so many bytes can hold: the
 // decoder allocates by it.
 func checkZstdHeader(src []byte, maxSize int) (window int, err error) {

@@ -81,7 +81,7 @@ type Broker struct {
 	raw    map[string]string // Every value set, by the name it was set under.
 }
 
-// Value gives the text of a broker key's effective value; not ok is null or
+// Value returns the text of a broker key's effective value; not ok is null or
 // unknown. Values of sensitive keys are given too: they are for connecting.
 func (b *Broker) Value(name string) (string, bool) {
 	if v := b.values[name]; v != nil {
@@ -91,7 +91,7 @@ func (b *Broker) Value(name string) (string, bool) {
 	return raw, ok
 }
 
-// ListenerValue gives a key's value for one listener:
+// ListenerValue returns a key's value for one listener:
 // listener.name.<listener>.<name> if set, else the value of the key itself.
 // With a SASL mechanism, name is "<mechanism>.<key>", both parts in lower case.
 func (b *Broker) ListenerValue(listener, name string) (string, bool) {
@@ -101,7 +101,7 @@ func (b *Broker) ListenerValue(listener, name string) (string, bool) {
 	return b.Value(name)
 }
 
-// Raw gives every value that was set, by name: the node's and the dynamic
+// Raw returns every value that was set, by name: the node's and the dynamic
 // ones. The map is a copy.
 func (b *Broker) Raw() map[string]string { return maps.Clone(b.raw) }
 

@@ -348,7 +348,7 @@ func groupCoordinatorSettings(v values) GroupCoordinatorSettings {
 	}
 }
 
-// consumerAssignors gives the names of the assignors, also of those named by Kafka's classes.
+// consumerAssignors returns the names of the assignors, also of those named by Kafka's classes.
 func consumerAssignors(v values) []string {
 	var names []string
 	for _, name := range v.list("group.consumer.assignors") {

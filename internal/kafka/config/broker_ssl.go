@@ -127,7 +127,7 @@ func sslSettings(v values, raw map[string]string) SSLSettings {
 	return s
 }
 
-// Of gives the keys of one listener, without its prefix. With SASL_SSL clients are asked for
+// Of returns the keys of one listener, without its prefix. With SASL_SSL clients are asked for
 // certificates only if the listener itself says so (KIP-684).
 func (s SSLSettings) Of(listener string, protocol SecurityProtocol) map[string]string {
 	keys := map[string]string{}

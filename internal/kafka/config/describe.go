@@ -245,7 +245,7 @@ func (d *describer) brokerEntry(name string, value *string) Entry {
 	return e.finish()
 }
 
-// IsPublic tells whether the value of a key is known to be no secret.
+// IsPublic reports whether the value of a key is known to be no secret.
 func IsPublic(of kmsg.ConfigResourceType, name string) bool {
 	lookup := describedKey
 	switch of {

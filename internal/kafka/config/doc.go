@@ -8,7 +8,7 @@
 //
 //   - Load reads a node's start-up configuration from server.properties, the
 //     environment and the command line, checks it as a whole, and answers what
-//     is wrong with the cause and the cure;
+//     is wrong with the cause and the hint;
 //   - ResolveBroker and ResolveTopic lay the dynamic
 //     configurations of the metadata over it and give typed structs;
 //   - DescribeBroker and its siblings answer DescribeConfigs;

@@ -85,7 +85,7 @@ var synonymGroups = [][]string{
 	{"log.retention.ms", "log.retention.minutes", "log.retention.hours"},
 }
 
-// brokerSynonyms gives the names under which a broker key's value may be set,
+// brokerSynonyms returns the names under which a broker key's value may be set,
 // the first that is set counts. With listeners, the override of a listener
 // falls back on the key without prefix.
 func brokerSynonyms(name string, listeners bool) []string {

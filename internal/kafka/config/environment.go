@@ -19,7 +19,7 @@ var imageVariables = map[string]bool{
 // Bitnami's container image, CLUSTER_ID in the official one.
 var clusterIDVariables = []string{"KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID", "CLUSTER_ID"}
 
-// EnvironmentKey gives the configuration key that a variable of the official
+// EnvironmentKey returns the configuration key that a variable of the official
 // container image sets: KAFKA_LOG_DIRS is log.dirs; two underscores stand for
 // one, three for a dash. In Bitnami's image it is KAFKA_CFG_LOG_DIRS. Not ok is a
 // variable that sets none.

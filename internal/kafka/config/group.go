@@ -30,7 +30,7 @@ type Group struct {
 	DeadLetterQueueCopyRecordEnable bool          // errors.deadletterqueue.copy.record.enable
 }
 
-// ResolveGroup gives the configuration of a group with these own values. One beyond the broker's
+// ResolveGroup returns the configuration of a group with these own values. One beyond the broker's
 // bounds, which may have changed since it was set, counts as the bound. Groups that set nothing
 // share one; for others it takes some microseconds.
 func (b *Broker) ResolveGroup(own map[string]string) *Group {
@@ -101,7 +101,7 @@ var groupBounds = []groupBound{
 	{"streams.num.warmup.replicas", "", "group.streams.max.warmup.replicas"},
 }
 
-// groupValues gives the value of every group key, not clamped.
+// groupValues returns the value of every group key, not clamped.
 func groupValues(broker values, group map[string]string) values {
 	v := make(values, len(groupDef.keys))
 	for i := range groupDef.keys {

@@ -119,7 +119,7 @@ func whyIdle(name string, listeners []string) string {
 	return why
 }
 
-// ofMechanism tells whether a name is a key of logins behind the name of a mechanism.
+// ofMechanism reports whether a name is a key of logins behind the name of a mechanism.
 func ofMechanism(name string) bool {
 	mechanism, key, _ := strings.Cut(name, ".")
 	_, known := staticKey(key)

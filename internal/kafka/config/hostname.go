@@ -10,7 +10,7 @@ import (
 // lookupTimeout bounds the wait for a name service that does not answer.
 const lookupTimeout = 2 * time.Second
 
-// Hostname gives the name by which other machines reach this one: the host's
+// Hostname returns the name by which other machines reach this one: the host's
 // name where it has an address, else the first address that is not loopback,
 // else "localhost".
 //

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// adaptToJoin gives a node that is told of other controllers the defaults of one that joins them:
+// adaptToJoin returns a node that is told of other controllers the defaults of one that joins them:
 // it is a broker only, unless roles or listeners say more, and listens where they reach it.
 func (l *loader) adaptToJoin() {
 	if !l.given("controller.quorum.bootstrap.servers") || l.given("controller.quorum.voters") {
@@ -84,7 +84,7 @@ func sameMachine(a, b string) bool {
 	return strings.EqualFold(a, b) || strings.EqualFold(a, shortB) || strings.EqualFold(shortA, b)
 }
 
-// controllerListener gives the listener by which controllers reach this node.
+// controllerListener returns the listener by which controllers reach this node.
 func (l *loader) controllerListener() (Listener, bool) {
 	names := l.list("controller.listener.names")
 	for _, listener := range l.listeners("listeners") {

@@ -96,7 +96,7 @@ func newDef(areas ...[]Key) *Def {
 	return d
 }
 
-// Keys gives the keys in the order of their tables. The slice is shared: do
+// Keys returns the keys in the order of their tables. The slice is shared: do
 // not change it.
 func (d *Def) Keys() []Key { return d.keys }
 

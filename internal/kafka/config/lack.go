@@ -146,7 +146,7 @@ func (k *Key) lacking(raw string) *lack {
 	return k.lack
 }
 
-// refusing gives the lack for which a setting of a broker, or of one of its listeners, is refused; nil
+// refusing returns the lack for which a setting of a broker, or of one of its listeners, is refused; nil
 // if it is not.
 func refusing(name, raw string) *lack {
 	base, _ := listenerBase(name)

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// AppendToList gives the value of a LIST key after adding the elements of added,
+// AppendToList returns the value of a LIST key after adding the elements of added,
 // separated by commas, that it has not yet. It starts from current, or from the
 // key's default if current is nil: the key is not set.
 func (d *Def) AppendToList(name string, current *string, added string) string {

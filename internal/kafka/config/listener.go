@@ -26,10 +26,10 @@ var securityProtocolNames = [...]string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "S
 
 func (p SecurityProtocol) String() string { return securityProtocolNames[p] }
 
-// TLS tells whether connections are encrypted.
+// TLS reports whether connections are encrypted.
 func (p SecurityProtocol) TLS() bool { return p == SSL || p == SASLSSL }
 
-// SASL tells whether clients log in by SASL.
+// SASL reports whether clients log in by SASL.
 func (p SecurityProtocol) SASL() bool { return p == SASLPlaintext || p == SASLSSL }
 
 // ParseSecurityProtocol reads the name in any case.
@@ -51,7 +51,7 @@ type Listener struct {
 	Derived bool
 }
 
-// HostFor gives the host to tell a client that came in on this local address.
+// HostFor returns the host to tell a client that came in on this local address.
 //
 // Differs from Kafka: a client on the same machine, connected over loopback to
 // a node that was not told what to advertise, is sent back over loopback. The
@@ -66,7 +66,7 @@ func (l Listener) HostFor(local netip.Addr) string {
 // Address gives host:port for net.Listen and net.Dial.
 func (l Listener) Address() string { return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)) }
 
-// String gives the form of the listeners key.
+// String returns the form of the listeners key.
 func (l Listener) String() string { return l.Name + "://" + l.Address() }
 
 var listenerURI = regexp.MustCompile(`^(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:(-?[0-9]+)$`)
@@ -97,7 +97,7 @@ func ParseListeners(list []string, protocols map[string]SecurityProtocol, distin
 func listenersError(list []string, err error) error {
 	whole := &Error{Reason: fmt.Sprintf("Error creating broker listeners from '%s': %v", show(list), err)}
 	if e := (*Error)(nil); errors.As(err, &e) {
-		whole.Cure = e.Cure
+		whole.Hint = e.Hint
 	}
 	return whole
 }
@@ -107,21 +107,21 @@ const endpointForm = "Write NAME://host:port, for instance PLAINTEXT://localhost
 func parseListener(entry string, protocols map[string]SecurityProtocol) (Listener, error) {
 	m := listenerURI.FindStringSubmatch(entry)
 	if m == nil {
-		return Listener{}, &Error{Reason: "Unable to parse " + entry + " to a broker endpoint", Cure: endpointForm}
+		return Listener{}, &Error{Reason: "Unable to parse " + entry + " to a broker endpoint", Hint: endpointForm}
 	}
 	l := Listener{Name: strings.ToUpper(m[1]), Host: m[2]}
 	port, err := strconv.ParseInt(m[3], 10, 32)
 	if err != nil || port < 0 || port > 65535 {
 		// Differs from Kafka: it lets a negative port pass and fails to bind a
 		// large one.
-		return Listener{}, &Error{Reason: "Unable to parse " + entry + " to a broker endpoint: the port must be between 0 and 65535", Cure: endpointForm}
+		return Listener{}, &Error{Reason: "Unable to parse " + entry + " to a broker endpoint: the port must be between 0 and 65535", Hint: endpointForm}
 	}
 	l.Port = int(port)
 	protocol, ok := protocols[l.Name]
 	if !ok {
 		return Listener{}, &Error{
 			Reason: "No security protocol defined for listener " + l.Name,
-			Cure:   "Add the listener's name to listener.security.protocol.map, for instance " + l.Name + ":PLAINTEXT.",
+			Hint:   "Add the listener's name to listener.security.protocol.map, for instance " + l.Name + ":PLAINTEXT.",
 		}
 	}
 	l.SecurityProtocol = protocol
@@ -182,7 +182,7 @@ func parseProtocolMap(raw string) (map[string]SecurityProtocol, error) {
 		if !ok {
 			return nil, &Error{
 				Reason: fmt.Sprintf("Invalid security protocol `%s` defined in %s", protocol, name),
-				Cure:   "Use one of " + strings.Join(securityProtocolNames[:], ", ") + ".",
+				Hint:   "Use one of " + strings.Join(securityProtocolNames[:], ", ") + ".",
 			}
 		}
 		protocols[strings.ToUpper(listener)] = p

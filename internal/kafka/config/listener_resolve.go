@@ -63,7 +63,7 @@ func addControllerProtocols(protocols map[string]SecurityProtocol, controllers, 
 	}
 }
 
-// IsControllerListener tells whether controller.listener.names has the name.
+// IsControllerListener reports whether controller.listener.names has the name.
 func (b *Broker) IsControllerListener(name string) bool {
 	return slices.ContainsFunc(b.ControllerListenerNames, func(c string) bool { return strings.EqualFold(c, name) })
 }
@@ -78,7 +78,7 @@ func (b *Broker) brokerListeners(all []Listener) []Listener {
 	return out
 }
 
-// controllerListeners gives one advertised endpoint per controller listener:
+// controllerListeners returns one advertised endpoint per controller listener:
 // from advertised.listeners, else the listener itself, with the address of
 // controller.quorum.voters where the default listener is on all interfaces.
 func (b *Broker) controllerListeners(advertised []Listener) []Listener {
@@ -106,10 +106,10 @@ func (b *Broker) controllerListeners(advertised []Listener) []Listener {
 	return out
 }
 
-// wildcard tells whether the listener is on all interfaces.
+// wildcard reports whether the listener is on all interfaces.
 func (l Listener) wildcard() bool { return isWildcard(l.Host) }
 
-// isWildcard tells whether a host stands for all interfaces, where nobody can connect to.
+// isWildcard reports whether a host stands for all interfaces, where nobody can connect to.
 func isWildcard(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "" || err == nil && ip.IsUnspecified()
@@ -124,14 +124,14 @@ func (b *Broker) setInterBroker(v values) error {
 	if _, set := b.raw["security.inter.broker.protocol"]; set {
 		return &Error{
 			Reason: "Only one of inter.broker.listener.name and security.inter.broker.protocol should be set.",
-			Keys:   []string{"inter.broker.listener.name", "security.inter.broker.protocol"}, Cure: "Remove the latter.",
+			Keys:   []string{"inter.broker.listener.name", "security.inter.broker.protocol"}, Hint: "Remove the latter.",
 		}
 	}
 	b.InterBrokerListener = strings.ToUpper(name)
 	if _, ok := b.ListenerProtocols[b.InterBrokerListener]; !ok {
 		return &Error{
 			Reason: fmt.Sprintf("Listener with name %s defined in inter.broker.listener.name not found in listener.security.protocol.map.", b.InterBrokerListener),
-			Keys:   []string{"inter.broker.listener.name"}, Cure: "Set it to the name of one of the listeners.",
+			Keys:   []string{"inter.broker.listener.name"}, Hint: "Set it to the name of one of the listeners.",
 		}
 	}
 	return nil

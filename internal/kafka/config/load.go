@@ -27,7 +27,7 @@ type Sources struct {
 	Environ []string
 	// Overrides are "key=value", from --override.
 	Overrides []string
-	// Hostname gives the name of this machine by which other machines reach it.
+	// Hostname returns the name of this machine by which other machines reach it.
 	// It is asked only where a listener is on all interfaces and nothing is
 	// advertised. nil means Hostname.
 	Hostname func() string
@@ -154,7 +154,7 @@ func (l *loader) gather() error {
 	return nil
 }
 
-// configuredByEnvironment tells whether the environment holds a node's whole
+// configuredByEnvironment reports whether the environment holds a node's whole
 // configuration, as with the official image, or did so in ZooKeeper's times: then our
 // defaults, those for a single node, would only be in the way.
 func (l *loader) configuredByEnvironment() bool {
@@ -199,7 +199,7 @@ func (l *loader) adaptDefaults() {
 	}
 }
 
-// given tells whether a key was set by somebody, not by the defaults.
+// given reports whether a key was set by somebody, not by the defaults.
 func (l *loader) given(name string) bool { return l.origins[name] != "" }
 
 func (l *loader) list(name string) []string { return splitList(javaTrim(l.explicit[name])) }
@@ -250,7 +250,7 @@ func (l *loader) build() *Static {
 	}
 }
 
-// parse gives the value of every key, that of a node without settings where another one
+// parse returns the value of every key, that of a node without settings where another one
 // cannot be used.
 func (l *loader) parse() values {
 	v := defaultValues()
@@ -290,7 +290,7 @@ func (l *loader) parse() values {
 	return v
 }
 
-// quoted tells whether somebody has put a value in quotes, which properties files do not
+// quoted reports whether somebody has put a value in quotes, which properties files do not
 // know.
 func quoted(value string) bool {
 	return len(value) > 1 && (value[0] == '"' || value[0] == '\'') && value[len(value)-1] == value[0]
@@ -315,11 +315,11 @@ func (l *loader) explain(k *Key, err error) error {
 	if k.Sensitive() {
 		err = fmt.Errorf("the value of %s is not valid", k.Name)
 	}
-	cure := advice(k)
+	hint := advice(k)
 	if quoted(l.explicit[k.Name]) {
-		cure = "Remove the quotes: here they are a part of the value."
+		hint = "Remove the quotes: here they are a part of the value."
 	}
-	return fmt.Errorf("%s%s. %s", strings.TrimSuffix(err.Error(), "."), l.setAt(k.Name), cure)
+	return fmt.Errorf("%s%s. %s", strings.TrimSuffix(err.Error(), "."), l.setAt(k.Name), hint)
 }
 
 // setAt says in brackets where a value was set; it is empty for a default.
@@ -350,14 +350,14 @@ func (l *loader) failTogether(errs []error) {
 				are = append(are, value)
 			}
 		}
-		l.fail(fmt.Errorf("%s (%s). %s", strings.TrimSuffix(err.Error(), "."), cmp.Or(strings.Join(are, ", "), "not set"), e.Cure))
+		l.fail(fmt.Errorf("%s (%s). %s", strings.TrimSuffix(err.Error(), "."), cmp.Or(strings.Join(are, ", "), "not set"), e.Hint))
 	}
 	for _, key := range wrong {
 		l.wrong[key] = true
 	}
 }
 
-// valueOf gives a value as it was set, and where; empty if it is not set and has no default.
+// valueOf returns a value as it was set, and where; empty if it is not set and has no default.
 func (l *loader) valueOf(key string) string {
 	k, _ := brokerDef.Lookup(key)
 	value, set := l.explicit[key]
@@ -429,7 +429,7 @@ func typeInWords(t Type) string {
 
 // missing complains about required keys that are not set.
 func (l *loader) missing() {
-	cures := map[string]string{
+	hints := map[string]string{
 		"process.roles":             "Set it to broker,controller for a node that is both, or to one of them.",
 		"node.id":                   "Give every node of the cluster a number of its own, from 0.",
 		"controller.listener.names": "Name the listener of the controllers, for instance CONTROLLER.",
@@ -443,7 +443,7 @@ func (l *loader) missing() {
 	}
 	for _, k := range brokerDef.keys {
 		if _, set := l.explicit[k.Name]; k.Required && !set {
-			l.fail(&Error{Reason: fmt.Sprintf("Missing required configuration %q which has no default value. %s", k.Name, cures[k.Name])}, k.Name)
+			l.fail(&Error{Reason: fmt.Sprintf("Missing required configuration %q which has no default value. %s", k.Name, hints[k.Name])}, k.Name)
 		}
 	}
 }
@@ -451,7 +451,7 @@ func (l *loader) missing() {
 // zookeeperConnect is what every broker of former times had.
 const zookeeperConnect = "zookeeper.connect"
 
-// withoutZooKeeper gives the lines that a broker of former times needs now, or the variables.
+// withoutZooKeeper returns the lines that a broker of former times needs now, or the variables.
 func (l *loader) withoutZooKeeper() error {
 	listeners := cmp.Or(l.explicit["listeners"], everywhere(l.explicit["advertised.listeners"]), "PLAINTEXT://:9092")
 	port := 9093

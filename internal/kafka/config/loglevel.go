@@ -15,7 +15,7 @@ var logLevels = []struct {
 	{"TRACE", slog.LevelDebug - 4},
 }
 
-// ParseLogLevel gives the level of one of Kafka's names, in upper case.
+// ParseLogLevel returns the level of one of Kafka's names, in upper case.
 func ParseLogLevel(name string) (level slog.Level, ok bool) {
 	for _, l := range logLevels {
 		if l.name == name {

@@ -2,7 +2,7 @@ package config
 
 import "iter"
 
-// Nearest gives the key whose name is closest to a misspelled one, by the
+// Nearest returns the key whose name is closest to a misspelled one, by the
 // number of letters to change, insert, drop or swap. Not ok says that none is
 // close enough to be meant.
 func (d *Def) Nearest(name string) (string, bool) {
@@ -15,7 +15,7 @@ func (d *Def) Nearest(name string) (string, bool) {
 	})
 }
 
-// Nearest gives the candidate that is closest to a misspelled name, of any kind
+// Nearest returns the candidate that is closest to a misspelled name, of any kind
 // of name, by the number of bytes to change, insert, drop or swap. Not ok says
 // that none is close enough to be meant.
 func Nearest(name string, candidates iter.Seq[string]) (string, bool) {

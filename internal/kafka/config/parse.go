@@ -21,8 +21,8 @@ type Error struct {
 	Reason string
 	// Keys are those whose values do not go together, where it is not about one alone.
 	Keys []string
-	// Cure says what to do. It is no part of Kafka's message.
-	Cure string
+	// Hint says what to do. It is no part of Kafka's message.
+	Hint string
 }
 
 func (e *Error) Error() string {
@@ -178,7 +178,7 @@ func distinct(l []string) []string {
 	return out
 }
 
-// format gives the text of a parsed value as DescribeConfigs shows it. Null
+// format returns the text of a parsed value as DescribeConfigs shows it. Null
 // has no text: check for nil before.
 func format(value any) string {
 	switch v := value.(type) {

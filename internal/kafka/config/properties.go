@@ -91,7 +91,7 @@ func (s *lineScanner) next() bool {
 	return len(s.line) > 0 || lone
 }
 
-// natural gives the bytes up to the next line end, which may be \n, \r or both.
+// natural returns the bytes up to the next line end, which may be \n, \r or both.
 func (s *lineScanner) natural() []byte {
 	s.number++
 	rest := s.text[s.pos:]

@@ -12,7 +12,7 @@ import (
 	"github.com/magiconair/properties"
 )
 
-// latin1 gives the bytes of a text whose characters are all below 256.
+// latin1 returns the bytes of a text whose characters are all below 256.
 func latin1(s string) []byte {
 	var b []byte
 	for _, r := range s {
@@ -21,7 +21,7 @@ func latin1(s string) []byte {
 	return b
 }
 
-// latin1UTF8 gives the same text in UTF-8.
+// latin1UTF8 returns the same text in UTF-8.
 func latin1UTF8(b []byte) []byte {
 	var out []byte
 	for _, c := range b {

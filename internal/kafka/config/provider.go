@@ -121,7 +121,7 @@ func (l *loader) environmentProvider(allowed string) (provider, error) {
 	}, nil
 }
 
-// within tells whether the path lies in one of the allowed folders; an empty
+// within reports whether the path lies in one of the allowed directories; an empty
 // list allows all.
 func within(path string, allowed []string) bool {
 	if len(allowed) == 0 {

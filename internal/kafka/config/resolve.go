@@ -79,7 +79,7 @@ func clampIntervals(v values, raw map[string]string) {
 	}
 }
 
-// IgnoredDynamic gives the names that ResolveBroker leaves out of a dynamic
+// IgnoredDynamic returns the names that ResolveBroker leaves out of a dynamic
 // configuration, this broker's own if perBroker, sorted. They are worth a line
 // in the log: another version of the cluster let them in.
 func IgnoredDynamic(dynamic map[string]string, perBroker bool) []string {

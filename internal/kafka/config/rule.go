@@ -21,9 +21,9 @@ func checkTogether(b *Broker, v values) []error {
 type about []string
 
 // require adds Kafka's message, with the keys that it is about and what to do about it.
-func require(errs *[]error, ok bool, keys about, cure, format string, args ...any) {
+func require(errs *[]error, ok bool, keys about, hint, format string, args ...any) {
 	if !ok {
-		*errs = append(*errs, &Error{Reason: fmt.Sprintf(format, args...), Keys: keys, Cure: cure})
+		*errs = append(*errs, &Error{Reason: fmt.Sprintf(format, args...), Keys: keys, Hint: hint})
 	}
 }
 
@@ -36,7 +36,7 @@ func requirements(b *Broker, v values) []error {
 	require(&errs, v.rollJitterMs() >= 0, about{"log.roll.jitter.ms"}, "Set 0 or more.", "log.roll.jitter.ms must be greater than or equal to 0")
 	require(&errs, retention >= 1 || retention == -1, about{"log.retention.ms", "log.retention.minutes", "log.retention.hours"}, "Set the one that counts to -1 or to 1 and more.",
 		"log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
-	require(&errs, len(b.LogDirs) > 0, about{"log.dirs", "log.dir"}, "Name a folder with log.dirs.", "At least one log directory must be defined via log.dirs or log.dir.")
+	require(&errs, len(b.LogDirs) > 0, about{"log.dirs", "log.dir"}, "Name a directory with log.dirs.", "At least one log directory must be defined via log.dirs or log.dir.")
 	if b.LogCleanerThreads > 0 {
 		require(&errs, b.LogCleanerDedupeBufferSize/int64(b.LogCleanerThreads) > 1<<20, about{"log.cleaner.dedupe.buffer.size", "log.cleaner.threads"}, "Increase the former or decrease the latter.",
 			"log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.")

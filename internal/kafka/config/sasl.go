@@ -73,7 +73,7 @@ func SASLPrefix(listener, mechanism string) string {
 	return strings.ToLower("listener.name." + listener + "." + mechanism + ".")
 }
 
-// SASLOf gives the settings of one mechanism of a listener, or with an empty mechanism of the
+// SASLOf returns the settings of one mechanism of a listener, or with an empty mechanism of the
 // listener: a key with both prefixes goes before one with the listener's, and that before the plain
 // one. As in Apache Kafka sasl.jaas.config counts only with both. The error names a value that
 // cannot be used.
@@ -88,7 +88,7 @@ func (b *Broker) SASLOf(listener, mechanism string) (SASL, error) {
 	return saslSettings(v), nil
 }
 
-// ClientSASL gives the settings of a client with these properties; javaOptions is $KAFKA_OPTS. The
+// ClientSASL returns the settings of a client with these properties; javaOptions is $KAFKA_OPTS. The
 // error names a value that cannot be used.
 func ClientSASL(properties map[string]string, javaOptions string) (SASL, error) {
 	v, all := defaultValues(), javaProperties(javaOptions)
@@ -112,7 +112,7 @@ func (v values) setPrefixed(raw map[string]string, prefix string) error {
 	return nil
 }
 
-// javaProperties gives the keys that stand here for what options of a Java machine set.
+// javaProperties returns the keys that stand here for what options of a Java machine set.
 func javaProperties(options string) map[string]string {
 	set := map[string]string{}
 	for option := range strings.FieldsSeq(options) {

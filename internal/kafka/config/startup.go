@@ -23,7 +23,7 @@ func (b *Broker) fillAdvertised(hostname func() string) {
 	}
 }
 
-// hostOf gives a host name for an example: this machine's if the node is this one.
+// hostOf returns a host name for an example: this machine's if the node is this one.
 func (l *loader) hostOf(b *Broker, id kafka.NodeID) string {
 	if id == b.NodeID {
 		return l.src.Hostname()

@@ -26,7 +26,7 @@ type Static struct {
 	hostname func() string
 }
 
-// Get gives the value of a key of server.properties as text: as it was set, or
+// Get returns the value of a key of server.properties as text: as it was set, or
 // the default. Not ok is null or an unknown key that is not set.
 func (s *Static) Get(name string) (string, bool) {
 	if raw, ok := s.explicit[name]; ok {

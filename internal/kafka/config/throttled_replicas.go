@@ -38,7 +38,7 @@ func parseThrottledReplicas(items []string) (t ThrottledReplicas) {
 	return t
 }
 
-// Has tells whether the replica of a partition on a broker is among them.
+// Has reports whether the replica of a partition on a broker is among them.
 func (t ThrottledReplicas) Has(partition int32, broker kafka.NodeID) bool {
 	return t.all || t.named != nil && t.named[namedReplica{partition, broker}]
 }

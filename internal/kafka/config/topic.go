@@ -56,7 +56,7 @@ type Topic struct {
 // Cleanup says what happens to old records. Neither keeps them forever.
 type Cleanup struct{ Delete, Compact bool }
 
-// String gives the value of cleanup.policy.
+// String returns the value of cleanup.policy.
 func (c Cleanup) String() string {
 	var policies []string
 	if c.Compact {
@@ -95,7 +95,7 @@ func (t *Topic) MaxSegmentMs() int64 {
 	return t.SegmentMs
 }
 
-// topicValues gives the value of every topic key, from the broker's values and
+// topicValues returns the value of every topic key, from the broker's values and
 // the topic's own, which are parsed. Own values that do not parse are skipped.
 func topicValues(broker values, topic map[string]string) values {
 	v := make(values, len(topicDef.keys))
@@ -178,7 +178,7 @@ func parseCleanup(policies []string) Cleanup {
 	}
 }
 
-// ResolveTopic gives the effective configuration of a topic with these own
+// ResolveTopic returns the effective configuration of a topic with these own
 // values. Values that cannot be parsed count as not set: they were refused
 // when a client tried to set them, and a topic must stay usable.
 //
@@ -187,7 +187,7 @@ func ResolveTopic(static *Static, dynDefault, dynBroker, topic map[string]string
 	return ResolveBroker(static, dynDefault, dynBroker).ResolveTopic(topic)
 }
 
-// ResolveTopic gives the effective configuration of a topic with these own
+// ResolveTopic returns the effective configuration of a topic with these own
 // values. Topics without any share one struct.
 func (b *Broker) ResolveTopic(topic map[string]string) *Topic {
 	if len(topic) == 0 {

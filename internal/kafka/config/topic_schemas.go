@@ -11,7 +11,7 @@ type SchemaValidation struct {
 	OnlyCounts bool
 }
 
-// Enabled tells whether anything is checked.
+// Enabled reports whether anything is checked.
 func (v *SchemaValidation) Enabled() bool { return v.ChecksKeys || v.ChecksValues }
 
 // SubjectStrategy says under which subject a record's schema must be registered.

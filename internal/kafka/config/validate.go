@@ -21,7 +21,7 @@ func invalid(err error) error {
 	return kafka.Errorf(kerr.InvalidConfig, "%v", err)
 }
 
-// Splittable tells whether a key of the table is a list, to which alterations
+// Splittable reports whether a key of the table is a list, to which alterations
 // may append and from which they may subtract.
 func (d *Def) Splittable(name string) bool {
 	k, ok := d.index[name]

@@ -10,7 +10,7 @@ import (
 // values holds the parsed value of every broker key, nil for null.
 type values map[string]any
 
-// defaultValues gives the defaults of all broker keys.
+// defaultValues returns the defaults of all broker keys.
 func defaultValues() values {
 	v := make(values, len(brokerDef.keys)+len(ownDef.keys)+len(dynamicQuotaDef.keys))
 	for _, d := range []*Def{brokerDef, ownDef, dynamicQuotaDef} {

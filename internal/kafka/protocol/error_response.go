@@ -55,7 +55,7 @@ func thingsOf(req kmsg.Request) reflect.Value {
 	return reflect.ValueOf(all)
 }
 
-// errorAt tells whether the error stands at the top of a response, and whether at each thing
+// errorAt reports whether the error stands at the top of a response, and whether at each thing
 // that the request names. Some say it twice, others have moved it between versions.
 func errorAt(req kmsg.Request, resp reflect.Value) (top, each bool) {
 	version := req.GetVersion()

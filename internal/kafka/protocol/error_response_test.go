@@ -125,7 +125,7 @@ func askApacheKafka(t *testing.T, libs string) {
 	}
 }
 
-// comparable gives a response without its messages, which Kafka has at some places and not at
+// comparable returns a response without its messages, which Kafka has at some places and not at
 // others, and with its lists sorted, which are in the order of Kafka's hash maps.
 func comparable(t *testing.T, resp kmsg.Response) any {
 	t.Helper()

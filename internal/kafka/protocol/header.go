@@ -102,7 +102,7 @@ func (h *Header) malformed(reason string) error {
 	return &MalformedError{Key: h.Key, Version: h.Version, Reason: reason}
 }
 
-// Flexible tells whether requests and responses of that version have tagged
+// Flexible reports whether requests and responses of that version have tagged
 // fields and compact lengths (KIP-482). It is false for unknown keys.
 func Flexible(key, version int16) bool {
 	return key >= 0 && key <= MaxKey && version >= firstFlexible[key]

@@ -25,7 +25,7 @@ func Decode(h Header, body []byte) (kmsg.Request, error) {
 	return req, nil
 }
 
-// newRequest gives an empty request, nil if there is no such API.
+// newRequest returns an empty request, nil if there is no such API.
 func newRequest(key int16) kmsg.Request {
 	if key == RaftMessagesKey {
 		return new(RaftMessagesRequest)

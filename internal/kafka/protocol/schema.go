@@ -48,7 +48,7 @@ func checkBody(h Header, body []byte) string {
 	return check(schema, h.Version, Flexible(h.Key, h.Version), body)
 }
 
-// schemasOf gives the schemas of an API that exists.
+// schemasOf returns the schemas of an API that exists.
 func schemasOf(key int16) (request, response []field) {
 	if key == RaftMessagesKey {
 		return raftMessagesRequest, raftMessagesResponse

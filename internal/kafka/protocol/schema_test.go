@@ -64,7 +64,7 @@ func TestSchemasAreThoseOfKmsg(t *testing.T) {
 		return
 	}
 	if got, err := os.ReadFile("schema_gen.go"); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("schema_gen.go is not what kmsg's decoders say (%v): run go generate in this folder", err)
+		t.Errorf("schema_gen.go is not what kmsg's decoders say (%v): run go generate in this directory", err)
 	}
 }
 

@@ -69,7 +69,7 @@ const (
 	LogAppendTime TimestampType = 1
 )
 
-// String gives the value of the topic config message.timestamp.type.
+// String returns the value of the topic config message.timestamp.type.
 func (t TimestampType) String() string {
 	if t == LogAppendTime {
 		return "LogAppendTime"
@@ -113,7 +113,7 @@ func (b Batch) Magic() int8 { return int8(b[offMagic]) }
 // CRC is the stored CRC-32C of everything from the attributes on.
 func (b Batch) CRC() uint32 { return binary.BigEndian.Uint32(b[offCRC:]) }
 
-// Attributes gives the raw flags.
+// Attributes returns the raw flags.
 func (b Batch) Attributes() Attributes { return Attributes(b.int16(offAttributes)) }
 
 // Codec is the codec of the payload. It may be one that does not exist; Check
@@ -128,14 +128,14 @@ func (b Batch) TimestampType() TimestampType {
 	return CreateTime
 }
 
-// IsTransactional tells whether the batch belongs to a transaction.
+// IsTransactional reports whether the batch belongs to a transaction.
 func (b Batch) IsTransactional() bool { return b.Attributes()&attrTransactional != 0 }
 
-// IsControl tells whether the records are control records, which consumers
+// IsControl reports whether the records are control records, which consumers
 // never see.
 func (b Batch) IsControl() bool { return b.Attributes()&attrControl != 0 }
 
-// HasProducerID tells whether an idempotent or transactional producer wrote
+// HasProducerID reports whether an idempotent or transactional producer wrote
 // the batch.
 func (b Batch) HasProducerID() bool { return b.ProducerID() > kafka.NoProducerID }
 
@@ -273,11 +273,11 @@ func (b Batch) SetFrame() {
 	b[offMagic] = Magic
 }
 
-// ChecksumHolds tells whether the checksum is right for the bytes given, whatever
+// ChecksumHolds reports whether the checksum is right for the bytes given, whatever
 // the length field says.
 func (b Batch) ChecksumHolds() bool { return b.computeCRC() == b.CRC() }
 
-// Clone gives a copy with memory of its own.
+// Clone returns a copy with memory of its own.
 func (b Batch) Clone() Batch { return append(Batch(nil), b...) }
 
 // String describes the header, for logs.

@@ -32,7 +32,7 @@ type Options struct {
 	HasDeleteHorizon bool
 }
 
-// NewOptions gives the options of an uncompressed batch at that offset without
+// NewOptions returns the options of an uncompressed batch at that offset without
 // producer id and leader epoch.
 func NewOptions(base kafka.Offset) Options {
 	return Options{
@@ -61,7 +61,7 @@ type Builder struct {
 	lastOffsetSet   bool
 }
 
-// NewBuilder gives a Builder for one batch.
+// NewBuilder returns a Builder for one batch.
 func NewBuilder(o Options) *Builder {
 	b := &Builder{}
 	b.Reset(o)
@@ -142,7 +142,7 @@ func (b *Builder) Count() int { return int(b.count) }
 // NextOffset is where Append would put the next record.
 func (b *Builder) NextOffset() kafka.Offset { return b.nextOffset }
 
-// Build gives the finished batch; nil if it has no records and no last offset
+// Build returns the finished batch; nil if it has no records and no last offset
 // was set. Until Reset nothing may be appended; without a codec the batch lies
 // in the builder's memory.
 func (b *Builder) Build() Batch {

@@ -184,7 +184,7 @@ func ParseVoters(value []byte) (*Voters, error) {
 	return m, endControl(&r, ControlVoters)
 }
 
-// endControl skips the closing tags and tells whether everything was read.
+// endControl skips the closing tags and reports whether everything was read.
 func endControl(r *kbin.Reader, t ControlType) error {
 	skipTags(r)
 	if !r.Ok() {

@@ -68,7 +68,7 @@ func (f *frame) scan(payload []byte, at int) (reason string) {
 	return ""
 }
 
-// record gives the record that was scanned; its headers are appended to
+// record returns the record that was scanned; its headers are appended to
 // headers[:0]. Key, value and header values alias payload.
 func (f *frame) record(payload []byte, headers []Header) Record {
 	r := Record{

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// golden gives the batches in testdata/golden.txt, which Apache Kafka 4.4's
+// golden returns the batches in testdata/golden.txt, which Apache Kafka 4.4's
 // MemoryRecordsBuilder wrote.
 func golden(t testing.TB) map[string][]byte {
 	t.Helper()

@@ -2,7 +2,7 @@ package record
 
 // Marks calls visit for each record of a client's batch with what marks its key and its value: the
 // value of the last header of that name, else the key or value itself; nil if the key or value is
-// null. The slices are valid until it returns, and visit must not wait. It tells whether all records were
+// null. The slices are valid until it returns, and visit must not wait. It reports whether all records were
 // well formed, and allocates nothing for them.
 func (b Batch) Marks(keyHeader, valueHeader string, visit func(index int32, key, value []byte)) bool {
 	payload, scratch, err := b.unpackGated(DefaultMaxDecompressed)

@@ -3,7 +3,7 @@ package record
 import "math/bits"
 
 // Mend turns back the one bit of a batch that was flipped on the disk, in place, and
-// tells whether that makes it whole. The checksum says which bit it is: no two of a batch
+// reports whether that makes it whole. The checksum says which bit it is: no two of a batch
 // change it in the same way. Base offset and leader epoch lie outside of it.
 func (b Batch) Mend() bool {
 	if len(b) < HeaderSize || b.Magic() != Magic {

@@ -13,7 +13,7 @@ import (
 // zstdMinVersion is the first version of the Produce API that takes zstd.
 const zstdMinVersion = 7
 
-// ReadProduce gives the one batch that the records of a partition in a Produce
+// ReadProduce returns the one batch that the records of a partition in a Produce
 // request of that version must consist of. Errors carry the protocol error:
 // INVALID_RECORD (none, several, cut, an old message set), CORRUPT_MESSAGE
 // (nonsense), UNSUPPORTED_COMPRESSION_TYPE (zstd before version 7). Checksum and

@@ -52,7 +52,7 @@ func Peek(header []byte) (Peeked, error) {
 	}, nil
 }
 
-// PeekSize gives the size in bytes, with LogOverhead, of the batch that starts
+// PeekSize returns the size in bytes, with LogOverhead, of the batch that starts
 // with header, of any magic. Errors as Peek's.
 func PeekSize(header []byte) (int, error) {
 	p, err := Peek(header)

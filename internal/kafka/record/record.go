@@ -27,7 +27,7 @@ type Header struct {
 	Value []byte
 }
 
-// Clone gives a copy with memory of its own.
+// Clone returns a copy with memory of its own.
 func (r Record) Clone() Record {
 	r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
 	r.Headers = slices.Clone(r.Headers)

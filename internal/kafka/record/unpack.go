@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// unpack gives the records' bytes: the payload itself, or its decompressed form
+// unpack returns the records' bytes: the payload itself, or its decompressed form
 // in scratch memory that the caller releases. An empty batch, which compaction
 // leaves behind, has no payload whatever its codec says.
 func (b Batch) unpack(maxSize int) ([]byte, *scratch, error) {
@@ -52,7 +52,7 @@ const maxPooledScratch = 4 << 20
 
 var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
 
-// release gives the memory back; it may be called on nil.
+// release returns the memory back; it may be called on nil.
 func (s *scratch) release() {
 	if s == nil {
 		return

@@ -29,7 +29,7 @@ const (
 	Replication
 )
 
-// String gives the origin's name for logs.
+// String returns the origin's name for logs.
 func (o Origin) String() string {
 	switch o {
 	case Client:
@@ -226,7 +226,7 @@ func (v *Validation) maxDecompressed() int {
 	return DefaultMaxDecompressed
 }
 
-// unpackError gives the client's error for records that do not decompress.
+// unpackError returns the client's error for records that do not decompress.
 //
 // Differs from Kafka: it answers UNKNOWN_SERVER_ERROR to undecodable records,
 // and has no bound on what a batch decompresses to. MESSAGE_TOO_LARGE makes

@@ -42,14 +42,14 @@ func produced(codec compress.Codec, count int) Batch {
 	return b.Build()
 }
 
-// changed gives a batch with other header bytes and a right checksum.
+// changed returns a batch with other header bytes and a right checksum.
 func changed(b Batch, change func(b Batch)) Batch {
 	change(b)
 	b.updateCRC()
 	return b
 }
 
-// raw gives an uncompressed batch around these bytes.
+// raw returns an uncompressed batch around these bytes.
 func raw(codec compress.Codec, count int32, records []byte) Batch {
 	packed, err := compress.Compress(make([]byte, HeaderSize), codec, compress.DefaultLevel, records)
 	if err != nil {

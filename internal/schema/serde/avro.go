@@ -40,7 +40,7 @@ type avroType struct {
 	decimal float64
 }
 
-// String gives its name as a branch of a union.
+// String returns its name as a branch of a union.
 func (t *avroType) String() string { return cmp.Or(t.name, t.kind) }
 
 // parseAvro reads a schema that is known to be valid, and adds the aliases of its fields to aliases.

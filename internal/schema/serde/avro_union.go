@@ -121,7 +121,7 @@ func (n *documentPreparer) union(t *avroType, v any) any {
 	return v
 }
 
-// namedIn gives the branch that is the only member's name, in full or else without its namespace.
+// namedIn returns the branch that is the only member's name, in full or else without its namespace.
 func (t *avroType) namedIn(members map[string]any) (*avroType, string) {
 	if len(members) != 1 {
 		return nil, ""
@@ -139,7 +139,7 @@ func (t *avroType) namedIn(members map[string]any) (*avroType, string) {
 	return nil, ""
 }
 
-// resembles tells whether a value may be of a type, by its outermost level.
+// resembles reports whether a value may be of a type, by its outermost level.
 func (t *avroType) resembles(v any) bool {
 	switch v := v.(type) {
 	case bool:

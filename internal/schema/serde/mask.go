@@ -20,7 +20,7 @@ const hidden = "***"
 // whatever their case and underscores: Protobuf's card_number is cardNumber in JSON.
 type Mask map[string][][]string
 
-// MaskOf gives the mask of a topic for a user; it is empty if nothing is hidden from them.
+// MaskOf returns the mask of a topic for a user; it is empty if nothing is hidden from them.
 func MaskOf(c config.HTTP, principal, topic string) Mask {
 	mask := Mask{}
 	for _, field := range c.MaskedFields {

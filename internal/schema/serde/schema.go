@@ -133,7 +133,7 @@ func (s *Schema) Type() Type {
 // Name is the record name of the subject name strategies.
 func (s *Schema) Name() string { return s.source.Name() }
 
-// Encode gives a JSON document as a key or value with the id in front. Of Protobuf it is the first
+// Encode returns a JSON document as a key or value with the id in front. Of Protobuf it is the first
 // message; the unions of Avro need to name their branch only where several fit.
 func (s *Schema) Encode(id int32, document []byte) ([]byte, error) {
 	if len(document) > maxDecoded {

@@ -110,7 +110,7 @@ type stored struct {
 	} `json:"references,omitempty"`
 }
 
-// ByID gives the schema of an id. The subject, which may be empty, tells in which context to look first.
+// ByID returns the schema of an id. The subject, which may be empty, tells in which context to look first.
 // A subject of the form ":.context:" restricts the search to that context.
 func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
 	if time.Since(s.since) > lookupTime {
@@ -219,13 +219,13 @@ func (s *Schemas) Parse(kind Type, text string) (*Schema, error) {
 	return s.Cache.parse(schema.Source{Type: kind.language(), Text: text})
 }
 
-// Version gives a version of a subject; -1 is the latest.
+// Version returns a version of a subject; -1 is the latest.
 func (s *Schemas) Version(subject string, number int) (v Version, err error) {
 	err = s.Ask(http.MethodGet, versionsOf(subject)+"/"+strconv.Itoa(number), nil, &v)
 	return v, err
 }
 
-// VersionOf gives the version of a subject that has an id; the zero value if there is none.
+// VersionOf returns the version of a subject that has an id; the zero value if there is none.
 func (s *Schemas) VersionOf(subject string, id int32) (Version, error) {
 	var all []Version
 	err := s.Ask(http.MethodGet, fmt.Sprintf("/schemas/ids/%d/versions", id), nil, &all)

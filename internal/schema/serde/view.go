@@ -135,10 +135,10 @@ func IsText(b []byte) bool {
 	return !slices.ContainsFunc(b, func(c byte) bool { return c < ' ' && c != '\t' && c != '\n' && c != '\r' }) && utf8.Valid(b)
 }
 
-// IsJSON tells whether Bytes are a JSON document.
+// IsJSON reports whether Bytes are a JSON document.
 func (d *Data) IsJSON() bool { return d.Type != Binary && d.Type != String }
 
-// tree gives the document with its numbers as json.Number, or else the bytes as a string.
+// tree returns the document with its numbers as json.Number, or else the bytes as a string.
 func (d *Data) tree() (tree any) {
 	switch {
 	case d == nil:
@@ -152,7 +152,7 @@ func (d *Data) tree() (tree any) {
 	return tree
 }
 
-// Marshal gives a value that has a form in JSON on one line, with <, > and & as they are.
+// Marshal returns a value that has a form in JSON on one line, with <, > and & as they are.
 func Marshal(v any) []byte {
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)

@@ -46,7 +46,7 @@ func OpenClient(o Options) (Client, error) {
 	return auth.AsSha512Mechanism(), nil
 }
 
-// Failing gives a client whose every login ends with that error.
+// Failing returns a client whose every login ends with that error.
 func Failing(mechanism string, err error) Client { return failing{mechanism, err} }
 
 type failing struct {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Authorization gives the credentials of a client as that header of HTTP; empty for Kerberos, which
+// Authorization returns the credentials of a client as that header of HTTP; empty for Kerberos, which
 // has no such form. It may wait for a token.
 func Authorization(ctx context.Context, o Options) (string, error) {
 	entry, err := o.entry()

@@ -28,7 +28,7 @@ func parseJAASConfig(text string) (jaasEntry, error) {
 	return entry, p.err
 }
 
-// parseJAASFile gives the entries by their sections. The error begins with the number of the line.
+// parseJAASFile returns the entries by their sections. The error begins with the number of the line.
 func parseJAASFile(text string) (map[string][]jaasEntry, error) {
 	p := jaasParser{rest: text}
 	sections := map[string][]jaasEntry{}
@@ -74,7 +74,7 @@ func (p *jaasParser) fail(why string) {
 
 const jaasSpace = " \t\r\n\f"
 
-// more skips spaces and comments, and tells whether something follows.
+// more skips spaces and comments, and reports whether something follows.
 func (p *jaasParser) more() bool {
 	for p.err == nil {
 		switch p.rest = strings.TrimLeft(p.rest, jaasSpace); {

@@ -41,7 +41,7 @@ func readKrb5Conf(file string) (conf *krbconfig.Config, err error) {
 	return conf, nil
 }
 
-// readIncluding gives a krb5.conf with the files that it includes, so many levels deep. Sections of
+// readIncluding returns a krb5.conf with the files that it includes, so many levels deep. Sections of
 // the same name become one, which gokrb5 needs.
 func readIncluding(file string, depth int) (string, error) {
 	sections := map[string]string{}
@@ -139,7 +139,7 @@ func goReplacement(java string) string {
 	})
 }
 
-// localName gives the user that the first rule that applies makes of a principal.
+// localName returns the user that the first rule that applies makes of a principal.
 func localName(rules []nameRule, components []string, realm, defaultRealm string) (string, bool) {
 	if len(components) == 0 || len(components) > 2 || strings.ContainsAny(strings.Join(components, ""), "/@") {
 		return "", false

@@ -80,7 +80,7 @@ func (s *kerberosServer) Begin(client netip.Addr) Exchange {
 			return Step{Answer: answer}
 		}
 		if err := in.verify(initiator, message); err != nil {
-			return Step{Refusal: &Refusal{User: in.user, Reason: err.Error(), Cure: "have the client ask for authentication only (qop auth); SASL_SSL encrypts"}}
+			return Step{Refusal: &Refusal{User: in.user, Reason: err.Error(), Hint: "have the client ask for authentication only (qop auth); SASL_SSL encrypts"}}
 		}
 		return Step{Identity: identityOf(in.user)}
 	}
@@ -102,21 +102,21 @@ func (s *kerberosServer) admit(token []byte, client netip.Addr) (*admission, *Re
 	if err := contained(func() error { return s.verify(&req, client) }); err != nil {
 		return nil, &Refusal{
 			Reason: fmt.Sprintf("the ticket for %.200s@%.100s is not taken: %.500v", req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, err),
-			Cure:   "see that this is the node's principal, that " + s.keytab + " has its newest key (kvno, klist -k), and that the clocks agree; then kinit again",
+			Hint:   "see that this is the node's principal, that " + s.keytab + " has its newest key (kvno, klist -k), and that the clocks agree; then kinit again",
 		}
 	}
 	// The name is the ticket's: the realm in the authenticator is whatever the client likes.
 	ticket := &req.Ticket.DecryptedEncPart
 	principal := ticket.CName.PrincipalNameString() + "@" + ticket.CRealm
 	if !s.seen.add(req.EncryptedAuthenticator.Cipher, 2*s.skew) {
-		return nil, &Refusal{User: principal, Reason: "the login is a replay of an earlier one", Cure: "find out who listens on the network, and use SASL_SSL"}
+		return nil, &Refusal{User: principal, Reason: "the login is a replay of an earlier one", Hint: "find out who listens on the network, and use SASL_SSL"}
 	}
 	in := &admission{gssContext: gssContext{ticket.Key, uint32(req.Authenticator.SeqNumber)}}
 	if in.user, ok = localName(s.rules, ticket.CName.NameString, ticket.CRealm, s.defaultRealm); !ok {
-		return nil, &Refusal{User: principal, Reason: "no rule makes a name without / and @ of the principal", Cure: "add one to sasl.kerberos.principal.to.local.rules"}
+		return nil, &Refusal{User: principal, Reason: "no rule makes a name without / and @ of the principal", Hint: "add one to sasl.kerberos.principal.to.local.rules"}
 	}
 	if err := contained(func() error { return in.answer(&req) }); err != nil {
-		return nil, &Refusal{User: principal, Reason: err.Error(), Cure: "give the principals AES keys, and permit those in the client's krb5.conf"}
+		return nil, &Refusal{User: principal, Reason: err.Error(), Hint: "give the principals AES keys, and permit those in the client's krb5.conf"}
 	}
 	return in, nil
 }
@@ -170,7 +170,7 @@ type Replays struct {
 	since        time.Time // Of newer.
 }
 
-// add tells whether the authenticator is new.
+// add reports whether the authenticator is new.
 func (r *Replays) add(authenticator []byte, keep time.Duration) bool {
 	sum := sha256.Sum256(authenticator)
 	key := [16]byte(sum[:])

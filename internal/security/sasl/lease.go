@@ -42,7 +42,7 @@ type renewer[T any] struct {
 	fetched   chan struct{} // Closed at the end of the fetch under way; nil without one.
 }
 
-// get gives a value that holds. One that is not enough is renewed early; enough may be nil.
+// get returns a value that holds. One that is not enough is renewed early; enough may be nil.
 func (r *renewer[T]) get(ctx context.Context, enough func(T) bool) (value T, err error) {
 	if fetched, usable := r.renewIfDue(enough); fetched != nil {
 		var impatient <-chan time.Time

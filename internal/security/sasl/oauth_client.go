@@ -67,7 +67,7 @@ func (c *oauthClient) Authenticate(ctx context.Context, address string) (franz.S
 	}), message, err
 }
 
-// openRetriever gives the way to new tokens.
+// openRetriever returns the way to new tokens.
 func openRetriever(o *Options, entry map[string]string) (func() (string, error), error) {
 	const key = "sasl.oauthbearer.token.endpoint.url"
 	if o.OAuth.TokenURL == "" {

@@ -134,22 +134,22 @@ func (s *oauthServer) check(ctx context.Context, token string) Step {
 // maxTokenBytes bounds the JSON that a stranger has decoded. HTTP servers take far less.
 const maxTokenBytes = 128 << 10
 
-// open gives the claims of a token that is signed as it has to be.
+// open returns the claims of a token that is signed as it has to be.
 func (s *oauthServer) open(ctx context.Context, token string) (claims, *Refusal) {
 	if len(token) > maxTokenBytes {
-		return nil, &Refusal{Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes), Cure: "have the identity provider put fewer claims into it"}
+		return nil, &Refusal{Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes), Hint: "have the identity provider put fewer claims into it"}
 	}
 	header, payload, signature := splitToken(token)
 	if Unsecured(s) {
 		if header.text("alg") != "none" || signature != "" {
-			return nil, &Refusal{Reason: "the listener takes only JSON Web Tokens without a signature", Cure: "set sasl.oauthbearer.jwks.endpoint.url to take signed ones"}
+			return nil, &Refusal{Reason: "the listener takes only JSON Web Tokens without a signature", Hint: "set sasl.oauthbearer.jwks.endpoint.url to take signed ones"}
 		}
 		return payload, nil
 	}
 	refuse := func(format string, args ...any) (claims, *Refusal) {
 		return nil, &Refusal{
 			Reason: fmt.Sprintf(format, args...),
-			Cure:   "have the client get a signed JSON Web Token: sasl.oauthbearer.token.endpoint.url",
+			Hint:   "have the client get a signed JSON Web Token: sasl.oauthbearer.token.endpoint.url",
 		}
 	}
 	alg, supported := parseAlgorithm(header.text("alg"))
@@ -182,7 +182,7 @@ func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, t
 	if err != nil {
 		return &Refusal{
 			Reason: "the keys of the identity provider cannot be fetched: " + err.Error(),
-			Cure:   "see that this node reaches sasl.oauthbearer.jwks.endpoint.url",
+			Hint:   "see that this node reaches sasl.oauthbearer.jwks.endpoint.url",
 		}
 	}
 	var causes []string
@@ -204,14 +204,14 @@ func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, t
 	}
 	return &Refusal{
 		Reason: fmt.Sprintf("the token is not signed by a usable key (%.1000s)", strings.Join(causes, "; ")),
-		Cure:   "check the keys at sasl.oauthbearer.jwks.endpoint.url, and that the client uses the same provider",
+		Hint:   "check the keys at sasl.oauthbearer.jwks.endpoint.url, and that the client uses the same provider",
 	}
 }
 
 func (s *oauthServer) checkClaims(c claims, now time.Time) *Refusal {
 	const clocks = "compare the clocks of this node and the identity provider"
-	refuse := func(cure, format string, args ...any) *Refusal {
-		return &Refusal{Reason: fmt.Sprintf(format, args...), Cure: cure}
+	refuse := func(hint, format string, args ...any) *Refusal {
+		return &Refusal{Reason: fmt.Sprintf(format, args...), Hint: hint}
 	}
 	scopes := strings.Fields(strings.Join(c.list(s.scopeClaim), " "))
 	switch latest := now.Add(s.ClockSkew); {

@@ -32,7 +32,7 @@ type Options struct {
 	Replays *Replays
 }
 
-// key gives the name under which a setting is to be written, for messages.
+// key returns the name under which a setting is to be written, for messages.
 func (o *Options) key(name string) string {
 	if o.Listener == "" {
 		return name
@@ -50,7 +50,7 @@ const (
 	SCRAMModule = kafkaClasses + "scram.ScramLoginModule"
 )
 
-// module gives the mechanism's login module; it is empty if there is no such mechanism.
+// module returns the mechanism's login module; it is empty if there is no such mechanism.
 func (o *Options) module() string {
 	if _, ok := scram.Parse(o.Mechanism); ok {
 		return SCRAMModule
@@ -127,7 +127,7 @@ func (o *Options) entries() ([]jaasEntry, error) {
 	return sections["KafkaServer"], nil
 }
 
-// prefixed gives the options whose names begin so, by the rest of their names.
+// prefixed returns the options whose names begin so, by the rest of their names.
 func prefixed(options map[string]string, prefix string) map[string]string {
 	found := map[string]string{}
 	for name, value := range options {
@@ -138,5 +138,5 @@ func prefixed(options map[string]string, prefix string) map[string]string {
 	return found
 }
 
-// readFile reads a file that the configuration names, which is no part of a data folder.
+// readFile reads a file that the configuration names, which is no part of a data directory.
 func readFile(name string) ([]byte, error) { return os.ReadFile(name) }

@@ -50,8 +50,8 @@ func (s *plainServer) Begin(netip.Addr) Exchange {
 func (s *plainServer) check(user, password string) Step {
 	want, known := s.passwords[sha256.Sum256([]byte(user))]
 	got := sha256.Sum256([]byte(password))
-	refuse := func(message, reason, cure string) Step {
-		return Step{Refusal: &Refusal{Message: "Authentication failed: " + message, User: user, Reason: reason, Cure: cure}}
+	refuse := func(message, reason, hint string) Step {
+		return Step{Refusal: &Refusal{Message: "Authentication failed: " + message, User: user, Reason: reason, Hint: hint}}
 	}
 	switch right := hmac.Equal(want[:], got[:]); {
 	case user == "":

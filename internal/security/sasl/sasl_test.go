@@ -82,7 +82,7 @@ func (s Step) outcome() string {
 	return s.Refusal.Error()
 }
 
-// converse gives the outcome, and the client's messages.
+// converse returns the outcome, and the client's messages.
 func converse(server Server, session franz.Session, message []byte, err error) (outcome string, said [][]byte) {
 	for exchange := server.Begin(netip.IPv6Loopback()); err == nil; {
 		said = append(said, message)
@@ -247,7 +247,7 @@ func FuzzMessages(f *testing.F) {
 			if step.Refusal == nil && step.Identity == nil {
 				step = exchange(t.Context(), second)
 			}
-			if step.Identity != nil || step.Refusal.Cure == "" || len(step.Refusal.Error()) > 4<<10 {
+			if step.Identity != nil || step.Refusal.Hint == "" || len(step.Refusal.Error()) > 4<<10 {
 				t.Errorf("%T: %s", server, step.outcome())
 			}
 		}

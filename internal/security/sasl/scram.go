@@ -26,7 +26,7 @@ type Users interface {
 	// nil while there are none. They must not follow from a password: anybody could try guesses at
 	// that against the salts that are made of them.
 	Secret() []byte
-	// Token gives the password and the owner of a delegation token; nil if there is none.
+	// Token returns the password and the owner of a delegation token; nil if there is none.
 	Token(id string) (password string, owner *Identity)
 	// NeedsQuorum tells that the server is that of a controller, which knows nobody until the other
 	// controllers have logged in.
@@ -108,7 +108,7 @@ func (s *scramServer) Begin(netip.Addr) Exchange {
 		case !first && answer == xdg.ErrOtherError:
 			return Step{Refusal: &Refusal{
 				User: user, Reason: "the client's proof is not for the nonce that it was given",
-				Cure: "upgrade it: librdkafka before 2.6.1 has this fault, which Apache Kafka refuses too since 4.0",
+				Hint: "upgrade it: librdkafka before 2.6.1 has this fault, which Apache Kafka refuses too since 4.0",
 			}}
 		case err != nil:
 			return malformed(s.mechanism.String())
@@ -134,7 +134,7 @@ func (s *scramServer) user(name string) *account {
 		who.StoredKey = credential.StoredKey
 	}
 	a := &account{credential, who, Refusal{
-		User: name, Reason: "the password is wrong", Cure: "correct the client's username and password, or set a password with " + set,
+		User: name, Reason: "the password is wrong", Hint: "correct the client's username and password, or set a password with " + set,
 	}}
 	if !known {
 		a.Credential, a.identity, a.refusal.Reason = decoy, nil, "there is no such user, or not for this mechanism"
@@ -147,7 +147,7 @@ func (s *scramServer) user(name string) *account {
 // Differs from Kafka: a delegation token that has expired is refused. There it logs in until it is
 // swept away, and the connection is closed at its first request.
 func (s *scramServer) token(id string) *account {
-	a := &account{Credential: s.model, refusal: Refusal{User: id, Cure: "get a new one with moldau tokens create"}}
+	a := &account{Credential: s.model, refusal: Refusal{User: id, Hint: "get a new one with moldau tokens create"}}
 	a.Salt = scram.NewSalt() // Not the decoy of that name, by which to tell whether a user's salt is one.
 	switch password, owner := s.users.Token(id); {
 	case owner == nil:
@@ -156,7 +156,7 @@ func (s *scramServer) token(id string) *account {
 		a.refusal.Reason = fmt.Sprintf("the delegation token has expired at %s", owner.Expires.UTC().Format(time.RFC3339))
 	default:
 		a.refusal.Reason = "the password of the delegation token is wrong"
-		a.refusal.Cure = "it is the token's HMAC in base64, and all nodes need the same delegation.token.secret.key"
+		a.refusal.Hint = "it is the token's HMAC in base64, and all nodes need the same delegation.token.secret.key"
 		if credential, err := s.mechanism.Derive(password, a.Salt, scram.MinIterations); err == nil {
 			a.Credential, a.identity = credential, owner
 		}

@@ -46,15 +46,15 @@ type Refusal struct {
 	Message string
 	// User is who the client claims to be, as far as that is known. It may be of any size.
 	User         string
-	Reason, Cure string
+	Reason, Hint string
 }
 
-func (r *Refusal) Error() string { return r.Reason + ": " + r.Cure }
+func (r *Refusal) Error() string { return r.Reason + ": " + r.Hint }
 
 // malformed refuses a message that is none of the mechanism.
 func malformed(mechanism string) Step {
 	return Step{Refusal: &Refusal{
-		Reason: fmt.Sprintf("the message is not one of %s", mechanism), Cure: "see that the client's sasl.jaas.config fits its sasl.mechanism",
+		Reason: fmt.Sprintf("the message is not one of %s", mechanism), Hint: "see that the client's sasl.jaas.config fits its sasl.mechanism",
 	}}
 }
 
@@ -62,7 +62,7 @@ func malformed(mechanism string) Step {
 func impersonation(user string) Step {
 	return Step{Refusal: &Refusal{
 		Message: "Authentication failed: Client requested an authorization id that is different from username",
-		User:    user, Reason: "the client wants to act as another user", Cure: "leave the authorization id empty",
+		User:    user, Reason: "the client wants to act as another user", Hint: "leave the authorization id empty",
 	}}
 }
 

@@ -32,7 +32,7 @@ const (
 	MaxIterations = 16384
 )
 
-// Mechanisms gives all that there are.
+// Mechanisms returns all that there are.
 func Mechanisms() []Mechanism { return []Mechanism{SHA256, SHA512} }
 
 // Parse finds a mechanism by its name, such as SCRAM-SHA-512.
@@ -45,7 +45,7 @@ func Parse(name string) (Mechanism, bool) {
 	return 0, false
 }
 
-// Known tells whether there is such a mechanism.
+// Known reports whether there is such a mechanism.
 func (m Mechanism) Known() bool { return m == SHA256 || m == SHA512 }
 
 func (m Mechanism) String() string {
@@ -58,7 +58,7 @@ func (m Mechanism) String() string {
 	return "UNKNOWN"
 }
 
-// Hash gives a new hash of a mechanism that is known.
+// Hash returns a new hash of a mechanism that is known.
 func (m Mechanism) Hash() hash.Hash {
 	if m == SHA256 {
 		return sha256.New()
@@ -101,14 +101,14 @@ func (m Mechanism) Derive(password string, salt []byte, iterations int32) (Crede
 	return m.Credential(salted, salt, iterations), nil
 }
 
-// NewSalt gives a random salt.
+// NewSalt returns a random salt.
 func NewSalt() []byte {
 	var random [17]byte
 	_, _ = rand.Read(random[:]) // It never fails.
 	return SaltOf(random)
 }
 
-// SaltOf gives a salt that looks like those of Kafka's tools: 130 bits in base 36.
+// SaltOf returns a salt that looks like those of Kafka's tools: 130 bits in base 36.
 func SaltOf(random [17]byte) []byte {
 	random[0] &= 3
 	return new(big.Int).SetBytes(random[:]).Append(nil, 36)

@@ -22,13 +22,13 @@ type Identity struct {
 	key         any
 }
 
-// PEM gives a key store: the key, not encrypted, and the certificate.
+// PEM returns a key store: the key, not encrypted, and the certificate.
 func (i *Identity) PEM() []byte {
 	der, _ := x509.MarshalPKCS8PrivateKey(i.key) // It was made, or parsed, as a kind that x509 knows.
 	return append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), i.CertificatePEM()...)
 }
 
-// CertificatePEM gives the certificate alone: of an Authority, a trust store.
+// CertificatePEM returns the certificate alone: of an Authority, a trust store.
 func (i *Identity) CertificatePEM() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: i.Certificate.Raw})
 }
@@ -91,7 +91,7 @@ func (a *Authority) Issue(s Subject, validity time.Duration) (*Identity, error) 
 	return sign(c, min(validity, time.Until(a.Certificate.NotAfter)), a.Identity)
 }
 
-// sign gives the certificate a new key, with which it signs itself if there is no issuer.
+// sign returns the certificate a new key, with which it signs itself if there is no issuer.
 func sign(c *x509.Certificate, validity time.Duration, issuer *Identity) (*Identity, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

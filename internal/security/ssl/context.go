@@ -71,7 +71,7 @@ func (c *Context) config() *tls.Config {
 	}
 }
 
-// Anonymous gives the context of a client that shows no certificate, and that trusts, beside
+// Anonymous returns the context of a client that shows no certificate, and that trusts, beside
 // those whom c trusts, c's own certificates and their authorities.
 func (c *Context) Anonymous() *Context {
 	a := *c
@@ -86,18 +86,18 @@ func (c *Context) Anonymous() *Context {
 	return &a
 }
 
-// Server gives a configuration for accepting connections, which the caller may change.
+// Server returns a configuration for accepting connections, which the caller may change.
 func (c *Context) Server() *tls.Config { return c.server.Clone() }
 
-// Accept gives the server's side of a connection, before its handshake.
+// Accept returns the server's side of a connection, before its handshake.
 func (c *Context) Accept(conn net.Conn) *tls.Conn {
 	return tls.Server(&narrowed{Conn: conn}, c.server)
 }
 
-// Client gives a configuration for those who set ServerName themselves, as net/http does.
+// Client returns a configuration for those who set ServerName themselves, as net/http does.
 func (c *Context) Client() *tls.Config { return c.config() }
 
-// ClientOf gives the configuration for connecting to a host, which the server's certificate has to
+// ClientOf returns the configuration for connecting to a host, which the server's certificate has to
 // name.
 func (c *Context) ClientOf(host string) *tls.Config {
 	return c.client(host, func(leaf *x509.Certificate) error { return CheckHost(leaf, host) })
@@ -164,7 +164,7 @@ func poolOf(certificates []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// Principal gives the user of a connection that was accepted: User: and what
+// Principal returns the user of a connection that was accepted: User: and what
 // ssl.principal.mapping.rules make of the name in its certificate, User:ANONYMOUS without one.
 // It is an error if no rule applies.
 func (c *Context) Principal(state tls.ConnectionState) (string, error) {
@@ -178,7 +178,7 @@ func (c *Context) Principal(state tls.ConnectionState) (string, error) {
 	return "User:" + name, nil
 }
 
-// Own gives the certificates of the key store, each key's before those of its authorities.
+// Own returns the certificates of the key store, each key's before those of its authorities.
 func (c *Context) Own() (all []*x509.Certificate) {
 	for _, own := range c.own {
 		all = append(all, parsed(own)...)
@@ -191,10 +191,10 @@ func parsed(own tls.Certificate) []*x509.Certificate {
 	return chain
 }
 
-// Trusted gives the certificates of the trust store, which the caller must not change.
+// Trusted returns the certificates of the trust store, which the caller must not change.
 func (c *Context) Trusted() []*x509.Certificate { return c.trusted }
 
-// Stale reads the files of the stores, and tells whether one is not what it was.
+// Stale reads the files of the stores, and reports whether one is not what it was.
 func (c *Context) Stale() bool { return c.files.changed() }
 
 // CheckMutual says why two nodes that both have this context would refuse each other, host
@@ -244,7 +244,7 @@ func (c *Context) CheckRenewal(next *Context, allowed Changes, now time.Time) er
 	return nil
 }
 
-// Hosts gives the host names and addresses among a certificate's alternative names.
+// Hosts returns the host names and addresses among a certificate's alternative names.
 func Hosts(certificate *x509.Certificate) []string {
 	hosts := slices.Clone(certificate.DNSNames)
 	for _, ip := range certificate.IPAddresses {

@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// Cure says what to change after a handshake has failed with err, on either side of it.
-func Cure(err error) string {
+// Hint says what to change after a handshake has failed with err, on either side of it.
+func Hint(err error) string {
 	if refused, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		leaf := refused.UnverifiedCertificates[0]
-		return fmt.Sprintf("the certificate of %.200s, issued by %.200s, %s", Name(leaf.RawSubject), Name(leaf.RawIssuer), certificateCure(refused.Err))
+		return fmt.Sprintf("the certificate of %.200s, issued by %.200s, %s", Name(leaf.RawSubject), Name(leaf.RawIssuer), certificateHint(refused.Err))
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		return "the other side does not speak TLS: a client needs security.protocol=SSL or SASL_SSL, and nodes the same listener.security.protocol.map"
@@ -38,7 +38,7 @@ func Cure(err error) string {
 	}
 }
 
-func certificateCure(err error) string {
+func certificateHint(err error) string {
 	if name, ok := errors.AsType[x509.HostnameError](err); ok {
 		return "is for other hosts: have one issued that names " + name.Host + ", or advertise a name that it has"
 	}

@@ -2,7 +2,7 @@
 // servers and the command line alike.
 //
 // Load reads key store and trust store (PEM, PKCS12 or JKS) into a Context, which never changes:
-// a renewed certificate is a new Context. An Authority issues certificates, and Cure says what
+// a renewed certificate is a new Context. An Authority issues certificates, and Hint says what
 // to do about a handshake that has failed.
 //
 // What always holds:

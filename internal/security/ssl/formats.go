@@ -46,7 +46,7 @@ func decodeStore(data []byte, p passwords) (s store, err error) {
 	}
 }
 
-// ParsePrivateKey gives the first private key of a text in PEM. The password is for one that is
+// ParsePrivateKey returns the first private key of a text in PEM. The password is for one that is
 // encrypted.
 func ParsePrivateKey(text []byte, password string) (any, error) {
 	s, err := decodeStore(text, passwords{store: password, key: password, wantKeys: true})

@@ -35,7 +35,7 @@ func says(t *testing.T, what any, err error, want string) {
 	}
 }
 
-// shake gives the server's view of a handshake, and the error of either side, the client's first.
+// shake returns the server's view of a handshake, and the error of either side, the client's first.
 func shake(server *Context, client *tls.Config) (tls.ConnectionState, error) {
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
@@ -207,7 +207,7 @@ func TestWhatOnlyJavaAcceptsIsExplained(t *testing.T) {
 	} {
 		leaf := *node.Own()[0]
 		change(&leaf)
-		if hint := Cure(node.CheckClient([]*x509.Certificate{&leaf})); !strings.Contains(hint, want) {
+		if hint := Hint(node.CheckClient([]*x509.Certificate{&leaf})); !strings.Contains(hint, want) {
 			t.Errorf("%q, want %q", hint, want)
 		}
 	}

@@ -102,7 +102,7 @@ func (f files) trustStore(get func(string) string) ([]*x509.Certificate, error) 
 	return s.certificates, nil
 }
 
-// ReadCertificates gives the certificates of a key store or trust store in any of the formats.
+// ReadCertificates returns the certificates of a key store or trust store in any of the formats.
 // Only PKCS12 needs the password.
 func ReadCertificates(path, password string) ([]*x509.Certificate, error) {
 	data, err := files{}.read(path)
@@ -124,7 +124,7 @@ type store struct {
 	issuers []*x509.Certificate
 }
 
-// identities gives each key with its chain.
+// identities returns each key with its chain.
 func (s store) identities() (all []tls.Certificate, err error) {
 	if len(s.keys) == 0 {
 		return nil, errors.New("it holds no private key: a key store has the key and its certificate")
@@ -144,7 +144,7 @@ func (s store) identities() (all []tls.Certificate, err error) {
 	return all, nil
 }
 
-// chain gives a certificate and, as far as the store has them, its authorities, in order.
+// chain returns a certificate and, as far as the store has them, its authorities, in order.
 func (s store) chain(last *x509.Certificate) (chain [][]byte) {
 	for rest := slices.Concat(s.issuers, s.certificates); ; {
 		chain = append(chain, last.Raw)

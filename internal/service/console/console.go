@@ -33,7 +33,7 @@ type console struct {
 	surveys  surveys
 }
 
-// Open gives the console of a host.
+// Open returns the console of a host.
 func Open(h *service.Host) (service.Handler, error) {
 	assets, err := readAssets()
 	if err != nil {

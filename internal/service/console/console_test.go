@@ -27,7 +27,7 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-// start gives a function that sends "METHOD path [body]" to a console, and wants a status and texts;
+// start returns a function that sends "METHOD path [body]" to a console, and wants a status and texts;
 // one that begins with ! must not be there.
 func start(t *testing.T, settings ...string) func(request string, status int, texts ...string) {
 	return requester(t, servicetest.Start(t, service.Services{Console: Open}, 1, settings...)[0])

@@ -128,7 +128,7 @@ func execute(ctx context.Context, env *cmdline.Env, name string, flags, args []s
 	return root.ExecuteContext(ctx)
 }
 
-// tell gives cause and cure; nothing for nil.
+// tell gives cause and hint; nothing for nil.
 func tell(err error) string {
 	if err == nil {
 		return ""

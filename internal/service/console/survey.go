@@ -50,7 +50,7 @@ type attempt struct {
 	err   error
 }
 
-// get gives a view of the cluster, which must not be changed.
+// get returns a view of the cluster, which must not be changed.
 func (s *surveys) get(ctx context.Context, id *service.Identity) (*view, error) {
 	usable, next := s.ask(id)
 	if usable != nil && (next == nil || usable.took > patience) {
@@ -70,7 +70,7 @@ func (s *surveys) get(ctx context.Context, id *service.Identity) (*view, error) 
 	}
 }
 
-// ask gives the last view if it may be shown, and unless it is fresh the attempt at the next.
+// ask returns the last view if it may be shown, and unless it is fresh the attempt at the next.
 func (s *surveys) ask(id *service.Identity) (usable *view, next *attempt) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -124,7 +124,7 @@ func (c *call) filter() catalog.Filter {
 	return catalog.Live
 }
 
-// number gives the version of the path, and 0 if that has none.
+// number returns the version of the path, and 0 if that has none.
 func (c *call) number() (int32, error) {
 	text := strings.TrimSpace(c.segment("{version}"))
 	switch n, err := strconv.ParseInt(text, 10, 32); {
@@ -146,7 +146,7 @@ func (c *call) decode(v any) error {
 	return service.JSONError(jackson.Unmarshal(c.body, v))
 }
 
-// page gives the part of a list that offset and limit ask for; never nil.
+// page returns the part of a list that offset and limit ask for; never nil.
 func page[T any](c *call, list []T) []T {
 	offset, _ := strconv.Atoi(c.query.Get("offset")) // What is no number counts as not given.
 	limit, _ := strconv.Atoi(c.query.Get("limit"))
@@ -170,7 +170,7 @@ type shown struct {
 	Deleted     *bool             `json:"deleted,omitempty"`
 }
 
-// show gives a version as format, referenceFormat and findTags ask. It passes an error on.
+// show returns a version as format, referenceFormat and findTags ask. It passes an error on.
 func (c *call) show(v *catalog.Version, err error) (*shown, error) {
 	if err != nil {
 		return nil, err

@@ -146,7 +146,7 @@ type position struct {
 	foreign bool
 }
 
-// fetch gives the records of at least one batch, for which it waits a moment, and of about maxBytes at most.
+// fetch returns the records of at least one batch, for which it waits a moment, and of about maxBytes at most.
 func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (records []catalog.Record, to position, _ error) {
 	req, part := kmsg.NewFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 	part.CurrentLeaderEpoch, part.FetchOffset, part.LastFetchedEpoch, part.PartitionMaxBytes = p.leaderEpoch, int64(from.end), int32(from.lastEpoch), maxBytes

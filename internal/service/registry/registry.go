@@ -42,7 +42,7 @@ const (
 	followEvery = time.Second
 )
 
-// Open gives the registry of a host. It creates nothing in the cluster before the first write.
+// Open returns the registry of a host. It creates nothing in the cluster before the first write.
 func Open(host *service.Host) (service.Handler, error) {
 	client, err := host.NewClient(kgo.ClientID("moldau-registry"), kgo.RequestRetries(0))
 	if err != nil {

@@ -268,7 +268,7 @@ func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
 		}
 		ids[name] = must((&kmsg.CreateTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(t.Context(), client)).Topics[0].TopicID
 	}
-	// produce gives the error code and the complaints. Each record has the same for key and value.
+	// produce returns the error code and the complaints. Each record has the same for key and value.
 	produce := func(topic string, header []byte, marks ...[]byte) (outcome string) {
 		options := record.NewOptions(0)
 		options.Codec = compress.LZ4

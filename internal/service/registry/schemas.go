@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// uses gives the versions with the id of the path that the caller may read: at least one, and no
+// uses returns the versions with the id of the path that the caller may read: at least one, and no
 // more than most unless that is 0.
 func (c *call) uses(most int) (visible []*catalog.Version, _ error) {
 	id, ok := parseID(c.segment("{id}"), c.segment("{guid}"))

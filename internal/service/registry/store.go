@@ -85,7 +85,7 @@ func retry(ctx context.Context, try func(context.Context) error) (last error) {
 	}
 }
 
-// catchUp gives all that the leader had acknowledged when it was called.
+// catchUp returns all that the leader had acknowledged when it was called.
 func (s *store) catchUp(ctx context.Context) (at *snapshot, err error) {
 	err = retry(ctx, func(ctx context.Context) (err error) {
 		at, err = s.round(ctx)
@@ -94,7 +94,7 @@ func (s *store) catchUp(ctx context.Context) (at *snapshot, err error) {
 	return at, err
 }
 
-// catchUpSurely gives all that any leader had acknowledged.
+// catchUpSurely returns all that any leader had acknowledged.
 func (s *store) catchUpSurely(ctx context.Context) (at *snapshot, err error) {
 	err = retry(ctx, func(ctx context.Context) (err error) {
 		if at, err = s.round(ctx); err == nil && at.exists {
@@ -124,7 +124,7 @@ func (s *store) round(ctx context.Context) (*snapshot, error) {
 	}
 	if errors.Is(err, errDiverged) {
 		s.logger.Error("The topic of the schema registry has lost records, and is read anew", "topic", kafka.SchemasTopic, "readUpTo", s.read.end,
-			"cure", "import the schemas that are missing before new ones get their ids")
+			"hint", "import the schemas that are missing before new ones get their ids")
 		s.read.State = nil
 	}
 	if s.failing.Store(err != nil); err != nil {
@@ -175,7 +175,7 @@ func (s *store) readToEnd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// If the end lies before what has been read, the fetch tells whether records are lost.
+	// If the end lies before what has been read, the fetch reports whether records are lost.
 	for behind := r.end != end; behind; behind = r.end < end {
 		records, to, err := r.fetch(ctx, r.position, fetchBytes)
 		if err != nil {
@@ -189,7 +189,7 @@ func (s *store) readToEnd(ctx context.Context) error {
 	return nil
 }
 
-// append tells whether the records are now the next after base. If not, and without an error, they
+// append reports whether the records are now the next after base. If not, and without an error, they
 // are not in the topic and never will be. After an error they may be, or may come.
 func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Record) (appended bool, err error) {
 	err = retry(ctx, func(ctx context.Context) error {

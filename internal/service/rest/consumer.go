@@ -140,7 +140,7 @@ func (k *consumer) unsubscribe(c *call) (any, error) {
 	return nil, nil
 }
 
-// leave gives all partitions up, and commits nothing: the last answer may not have arrived.
+// leave returns all partitions up, and commits nothing: the last answer may not have arrived.
 func (k *consumer) leave() {
 	k.reassign(func(p positions) { clear(p) })
 	if k.member != nil {

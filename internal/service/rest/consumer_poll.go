@@ -60,7 +60,7 @@ func (k *consumer) poll(c *call) (any, error) {
 	}
 }
 
-// refusal gives the error with which the group keeps the member out.
+// refusal returns the error with which the group keeps the member out.
 func (k *consumer) refusal() error {
 	if k.member == nil {
 		return nil

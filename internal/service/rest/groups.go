@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// describeGroups gives the group of the path, or all that consume if it has none.
+// describeGroups returns the group of the path, or all that consume if it has none.
 func (c *call) describeGroups() ([]*client.Group, error) {
 	turn, err := c.describing.Acquire(c.ctx, 1)
 	if err != nil {

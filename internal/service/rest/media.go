@@ -39,7 +39,7 @@ func formatOf(media string) (serde.Type, bool) {
 	return parseFormat(rest[1:])
 }
 
-// accepted gives the formats of those media types of Accept that are known.
+// accepted returns the formats of those media types of Accept that are known.
 func (c *call) accepted() (formats []serde.Type) {
 	for media := range strings.SplitSeq(strings.Join(c.r.Header.Values("Accept"), ","), ",") {
 		if format, ok := formatOf(media); ok {
@@ -59,7 +59,7 @@ func (c *call) negotiate() error {
 	return nil
 }
 
-// sentFormat gives the format of the records in the request.
+// sentFormat returns the format of the records in the request.
 func (c *call) sentFormat() (serde.Type, error) {
 	media := c.r.Header.Get("Content-Type")
 	format, ok := formatOf(media)

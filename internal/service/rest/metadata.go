@@ -43,7 +43,7 @@ func (c *call) clusterMetadata() (*kmsg.MetadataResponse, error) {
 	return c.metadata(kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
 }
 
-// topicsMetadata gives the topic of the path, or all if it has none.
+// topicsMetadata returns the topic of the path, or all if it has none.
 func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([]topicMetadata, error) {
 	name := c.r.PathValue("topic")
 	if name != "" {
@@ -72,7 +72,7 @@ func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([
 	}
 }
 
-// byVersion gives the code of an error that the two APIs tell differently.
+// byVersion returns the code of an error that the two APIs tell differently.
 func (c *call) byVersion(v2, v3 int) int {
 	if strings.HasPrefix(c.r.URL.Path, "/v3/") {
 		return v3
@@ -91,7 +91,7 @@ func (c *call) topicMetadata() (*topicMetadata, error) {
 	return &topics[0], nil
 }
 
-// partitionOf gives the partition of the path.
+// partitionOf returns the partition of the path.
 func (c *call) partitionOf(t *topicMetadata) (*partitionMetadata, error) {
 	number, err := strconv.ParseInt(c.r.PathValue("partition"), 10, 32)
 	if err != nil {

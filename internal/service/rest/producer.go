@@ -188,7 +188,7 @@ func (p *producer) findSchema(e *partEncoding, choice schemaChoice) (err error) 
 
 func isNull(data json.RawMessage) bool { return len(data) == 0 || string(data) == "null" }
 
-// encode gives the bytes of a key or value that is not null.
+// encode returns the bytes of a key or value that is not null.
 func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err error) {
 	switch e.kind {
 	case serde.JSON:

@@ -164,7 +164,7 @@ func (c *call) compute(work func()) error {
 	return nil
 }
 
-// explain gives the errors of reading their codes.
+// explain returns the errors of reading their codes.
 func (c *call) explain(err error) *service.Error {
 	switch read, isRead := errors.AsType[*browse.PartitionError](err); {
 	case errors.Is(err, browse.ErrCursor), errors.Is(err, serde.ErrBudget):
@@ -243,7 +243,7 @@ func (p *parameters) number(name string, otherwise int) int {
 	return min(n, 1<<31-1)
 }
 
-// choice gives one of the choices, by default the first.
+// choice returns one of the choices, by default the first.
 func (p *parameters) choice(name string, choices ...string) string {
 	for _, choice := range choices {
 		if p.Get(name) == "" || strings.EqualFold(p.Get(name), choice) {

@@ -45,7 +45,7 @@ func (c *call) resource(kind string, p place, fields object) object {
 	return fields
 }
 
-// selects tells whether the path has that value for a name, or leaves it open.
+// selects reports whether the path has that value for a name, or leaves it open.
 func (c *call) selects(name string, value any) bool {
 	named := c.r.PathValue(name)
 	return named == "" || named == "-" || named == fmt.Sprint(value)

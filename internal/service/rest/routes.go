@@ -12,7 +12,7 @@ type route struct {
 	serve   func(*call) (any, error)
 }
 
-// produces tells whether its body has records.
+// produces reports whether its body has records.
 func (r route) produces() bool {
 	return strings.HasPrefix(r.pattern, "POST /topics/") || strings.Contains(r.pattern, "{topic}/records")
 }

@@ -25,7 +25,7 @@ import (
 
 var (
 	binary   = flag.String("binary", "", "the moldau to test")
-	pictures = flag.String("pictures", "", "a folder for a picture of each page")
+	pictures = flag.String("pictures", "", "a directory for a picture of each page")
 	topics   = flag.Int("topics", 1000, "for TestNumbers: so many topics of ten partitions, each with a group")
 )
 

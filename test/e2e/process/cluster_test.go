@@ -143,7 +143,7 @@ func TestClusterSurvivesItsActiveControllersDeath(t *testing.T) {
 	c.stop(ctx)
 }
 
-// activeController gives the node that leads the quorum.
+// activeController returns the node that leads the quorum.
 func activeController(ctx context.Context, t *testing.T, cl *kgo.Client) int32 {
 	t.Helper()
 	id, err := moldau.ActiveController(ctx, cl)

@@ -41,7 +41,7 @@ func flip(t *testing.T, file string, at int64) {
 	}
 }
 
-// Whoever cannot read damaged records is told what they are, and led to the cure.
+// Whoever cannot read damaged records is told what they are, and led to the hint.
 func TestConsumerIsLedToTheRepairOfDamage(t *testing.T) {
 	dir := t.TempDir()
 	n := start(t, dir)

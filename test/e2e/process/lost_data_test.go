@@ -109,16 +109,16 @@ func TestLostMetadataComesBackAsTheMessageSays(t *testing.T) {
 	for name, c := range map[string]struct {
 		overrides []string
 		harm      func(a, b string) error
-		dirs      string // log.dirs afterwards; A, B and NEW are folders.
-		cure      string // An override; empty is the command that the message names.
+		dirs      string // log.dirs afterwards; A, B and NEW are directories.
+		hint      string // An override; empty is the command that the message names.
 	}{
-		"log.dirs in another order": {dirs: "B,A", cure: "metadata.log.dir=A"},
-		"a new disk in front":       {dirs: "NEW,A,B", cure: "metadata.log.dir=A"},
+		"log.dirs in another order": {dirs: "B,A", hint: "metadata.log.dir=A"},
+		"a new disk in front":       {dirs: "NEW,A,B", hint: "metadata.log.dir=A"},
 		"metadata.log.dir is lost": {dirs: "A,B", overrides: []string{"metadata.log.dir=NEW"}, harm: func(a, _ string) error {
 			return os.RemoveAll(filepath.Join(filepath.Dir(a), "new"))
 		}},
 		metadata + " is lost": {dirs: "A,B", harm: func(a, _ string) error { return os.RemoveAll(filepath.Join(a, metadata)) }},
-		"folders of ZooKeeper's times": {dirs: "A,B", harm: func(a, b string) error {
+		"directories of ZooKeeper's times": {dirs: "A,B", harm: func(a, b string) error {
 			err := os.RemoveAll(filepath.Join(a, metadata))
 			for _, dir := range []string{a, b} {
 				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "meta.properties"), []byte("version=0\nbroker.id=1\ncluster.id=4L6g3nShT-eMCtK--X86sw\n"), 0o600))
@@ -146,11 +146,11 @@ func TestLostMetadataComesBackAsTheMessageSays(t *testing.T) {
 				}
 			}
 			message := refused(t, place(c.dirs), overrides...)
-			if c.cure != "" {
-				if !strings.Contains(message, place(c.cure)) {
-					t.Fatalf("the message does not name %s: %s", place(c.cure), message)
+			if c.hint != "" {
+				if !strings.Contains(message, place(c.hint)) {
+					t.Fatalf("the message does not name %s: %s", place(c.hint), message)
 				}
-				complete(t, place(c.dirs), append(overrides, place(c.cure))...)
+				complete(t, place(c.dirs), append(overrides, place(c.hint))...)
 				return
 			}
 			adopt(t, message)
@@ -192,7 +192,7 @@ func TestLostDiskWithAllTopicsIsMissed(t *testing.T) {
 	stop(t, start(t, a+","+b))
 }
 
-// An old copy of the metadata does not know the topic, and its folders are set aside. With the
+// An old copy of the metadata does not know the topic, and its directories are set aside. With the
 // newer one they are back.
 func TestTopicComesBackWithItsMetadata(t *testing.T) {
 	dir := t.TempDir()

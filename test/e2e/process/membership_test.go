@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// operator starts nodes without a file, each in a folder of its own, and uses the command line.
+// operator starts nodes without a file, each in a directory of its own, and uses the command line.
 type operator struct {
 	t         *testing.T
 	ctx       context.Context

@@ -77,7 +77,7 @@ func TestSignalsStopCleanly(t *testing.T) {
 	}
 }
 
-func TestPortInUseIsSaidWithItsCure(t *testing.T) {
+func TestPortInUseIsSaidWithItsHint(t *testing.T) {
 	p := start(t, t.TempDir())
 	out, err := exec.CommandContext(t.Context(), binary, "start", "-o", "log.dirs="+t.TempDir(), "-o", "listeners=PLAINTEXT://"+p.Addr()+",CONTROLLER://localhost:0",
 		"-o", "moldau.http.listener=").CombinedOutput()

@@ -42,7 +42,7 @@ type registered struct {
 	Version, ID     int
 }
 
-// ask gives the status, or 0 if no answer came.
+// ask returns the status, or 0 if no answer came.
 func (r *registrars) ask(ctx context.Context, address, method, path, body string, answer any) int {
 	req, _ := http.NewRequestWithContext(ctx, method, "http://"+address+path, strings.NewReader(body))
 	req.Header.Set("Confluent-Accept-Unknown-Properties", "true")

@@ -76,7 +76,7 @@ type walk struct {
 	dir, quorum string
 	// blocks are those of the page that are still to come: all of it, its language, its text.
 	blocks [][]string
-	// here puts this machine's addresses and folders for those of the page.
+	// here puts this machine's addresses and directories for those of the page.
 	here *strings.Replacer
 	// settings are the blocks of properties so far, exports the shell's lines of that name.
 	settings, exports string
@@ -125,7 +125,7 @@ func (w *walk) must(err error) {
 	w.t.Fatal(err)
 }
 
-// at gives the addresses that stand for a port of the page.
+// at returns the addresses that stand for a port of the page.
 func (w *walk) at(port int) []string { return w.addresses[(port-9092)*clusterSize:][:clusterSize] }
 
 func (w *walk) next(language string) string {

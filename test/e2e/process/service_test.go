@@ -39,7 +39,7 @@ func TestServiceManagerIsToldTheState(t *testing.T) {
 }
 
 // The container's start command takes its settings from where that of Apache
-// Kafka's image does. Here its folders lie elsewhere.
+// Kafka's image does. Here its directories lie elsewhere.
 func TestContainerTakesKafkasSettings(t *testing.T) {
 	for name, c := range map[string]struct {
 		mounted string // The text of a mounted server.properties.

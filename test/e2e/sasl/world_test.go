@@ -23,7 +23,7 @@ import (
 
 var (
 	binary  = flag.String("binary", "", "the moldau to test")
-	clients = flag.String("clients", "", "the folder into which test/interop/clients/run has installed python")
+	clients = flag.String("clients", "", "the directory into which test/interop/clients/run has installed python")
 )
 
 var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"}
@@ -115,7 +115,7 @@ type login struct {
 	token                     bool
 }
 
-// jaas gives its entry without the semicolon.
+// jaas returns its entry without the semicolon.
 func (w *world) jaas(l login) string {
 	switch l.mechanism {
 	case "GSSAPI":

@@ -16,7 +16,7 @@ import (
 
 var (
 	binary  = flag.String("binary", "", "the `path` of moldau; without it nothing is run")
-	clients = flag.String("clients", "", "the `folder` that test/interop/clients/run has installed into")
+	clients = flag.String("clients", "", "the `directory` that test/interop/clients/run has installed into")
 	rounds  = flag.Int("rounds", 1, "how often each fault strikes each cluster")
 	only    = flag.String("faults", "", "only the faults whose name matches this `regexp`")
 	seed    = flag.Uint64("seed", 0, "chooses the order of faults and their victims; 0 for any")

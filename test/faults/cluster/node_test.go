@@ -175,7 +175,7 @@ func (c *cluster) stop(nodes ...*node) {
 	stopping.Wait()
 }
 
-// controller gives the active one.
+// controller returns the active one.
 func (c *cluster) controller() *node {
 	var id int32
 	c.eventually("an active controller", func(ctx context.Context) (err error) {
@@ -185,14 +185,14 @@ func (c *cluster) controller() *node {
 	return c.nodes[id-1]
 }
 
-// others gives all nodes but these, in any order.
+// others returns all nodes but these, in any order.
 func (c *cluster) others(but ...*node) []*node {
 	nodes := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(but, n) })
 	c.random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	return nodes
 }
 
-// victim gives the active controller as often as one of the others. Every node leads partitions.
+// victim returns the active controller as often as one of the others. Every node leads partitions.
 func (c *cluster) victim() *node {
 	controller := c.controller()
 	if c.random.IntN(2) == 0 {

@@ -17,7 +17,7 @@ import (
 // internalTopics are those of offsets and of transactions.
 const internalTopics = 2
 
-// assignment gives the replicas of each partition.
+// assignment returns the replicas of each partition.
 type assignment map[history.Partition][]int32
 
 // rest waits until the cluster is whole, holds the producers, and judges. It gives the bytes that all replicas have.
@@ -78,7 +78,7 @@ func (c *cluster) inSync(ctx context.Context, n *node, said assignment) error {
 	return nil
 }
 
-// compare tells whether the replicas have the same batches, wherever their segments end, and other nodes none.
+// compare reports whether the replicas have the same batches, wherever their segments end, and other nodes none.
 func (c *cluster) compare(ctx context.Context, p history.Partition, replicas []int32) (size int64, err error) {
 	leader := c.nodes[replicas[0]-1]
 	want, err := leader.segments(p)

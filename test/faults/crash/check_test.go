@@ -46,7 +46,7 @@ func (w *world) check(t *testing.T, addr string) (records int64, err error) {
 	return w.checkRecords(ctx, t, addr, ends)
 }
 
-// ends gives the ends of the partitions that have records, or must have some.
+// ends returns the ends of the partitions that have records, or must have some.
 func (w *world) ends(ctx context.Context, adm *kadm.Client, listed kadm.TopicDetails) (map[history.Partition]int64, error) {
 	var names []string
 	for name := range listed {

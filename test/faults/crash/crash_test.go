@@ -105,7 +105,7 @@ func (w *world) createLoadTopic(t *testing.T, addr string) {
 	w.topics.Created(loadTopic, created.ID)
 }
 
-// randomFor gives the choices of one round.
+// randomFor returns the choices of one round.
 func randomFor(kind string, round int) *rand.Rand {
 	return rand.New(rand.NewPCG(*seed, uint64(round)<<8|uint64(len(kind)))) //nolint:gosec // No secret.
 }

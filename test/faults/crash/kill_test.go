@@ -50,7 +50,7 @@ type killed struct {
 }
 
 // TestKilledProcessLosesNothing kills a process again and again on the same data
-// folder. Some rounds sync before they acknowledge. Some starts are killed, too:
+// directory. Some rounds sync before they acknowledge. Some starts are killed, too:
 // recovery must bear its own interruption.
 func TestKilledProcessLosesNothing(t *testing.T) {
 	t.Logf("seed %d", *seed)
@@ -93,7 +93,7 @@ func (k *killed) start(random *rand.Rand) *moldau.Process {
 	return p
 }
 
-// with gives the options of a start, some of them by chance.
+// with returns the options of a start, some of them by chance.
 func (k *killed) with(random *rand.Rand) moldau.Options {
 	o := k.options
 	o.Overrides = append(slices.Clone(settings), "listeners=PLAINTEXT://"+k.addr+",CONTROLLER://127.0.0.1:0")

@@ -37,7 +37,7 @@ var outages = []outage{
 	{name: "a change of metadata", kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, path: "/__cluster_metadata-", most: 30},
 	{name: "the creation or deletion of a topic", kinds: []faultfs.Kind{faultfs.MkdirAll, faultfs.Rename, faultfs.RemoveAll}, path: "/topic-", most: 20},
 	{name: "a checkpoint", kinds: []faultfs.Kind{faultfs.Rename}, path: "checkpoint", most: 8},
-	{name: "the sync of a folder", kinds: []faultfs.Kind{faultfs.SyncDir}, most: 40},
+	{name: "the sync of a directory", kinds: []faultfs.Kind{faultfs.SyncDir}, most: 40},
 	{name: "a start", most: 150},
 	{name: "anything", most: 4000},
 }
@@ -149,7 +149,7 @@ func howItFails(random *rand.Rand) memfs.CrashOptions {
 	return how
 }
 
-// dataDir holds the data folders in the file system in memory.
+// dataDir holds the data directories in the file system in memory.
 const dataDir = "/data"
 
 // memNode is a broker inside the test.

@@ -55,7 +55,7 @@ func (r *tally) end(w *world) {
 const inspectTimeout = 10 * time.Minute
 
 // inspect lets Apache Kafka's dump tool, if there is one, and our own read every
-// file of a folder.
+// file of a directory.
 func inspect(t *testing.T, r *tally, dir string, logDirs ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), inspectTimeout)

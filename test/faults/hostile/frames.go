@@ -29,7 +29,7 @@ func Frame(req kmsg.Request, correlation int32) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("hostile")).AppendRequest(nil, req, correlation)
 }
 
-// Next gives a request of any API in any version with its size in front,
+// Next returns a request of any API in any version with its size in front,
 // well-formed or nearly so.
 func (f *Frames) Next() []byte {
 	req := kmsg.RequestForKey(int16(f.random.IntN(apiKeys)))
@@ -160,7 +160,7 @@ func (f *Frames) bytes() []byte {
 // bombSize is what a bomb unpacks to: more than a request may have.
 const bombSize = 150 << 20
 
-// Bomb gives a valid batch of one record that unpacks to that many bytes.
+// Bomb returns a valid batch of one record that unpacks to that many bytes.
 func Bomb(codec compress.Codec, size int) []byte {
 	o := record.NewOptions(0)
 	o.Codec = codec

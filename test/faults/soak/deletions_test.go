@@ -78,7 +78,7 @@ func isLasting(topic string) bool {
 	return false
 }
 
-// allowed gives the offset below which records may be gone by now.
+// allowed returns the offset below which records may be gone by now.
 func (d *deletions) allowed(p history.Partition) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()

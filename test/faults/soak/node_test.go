@@ -21,7 +21,7 @@ type node struct {
 	killed     bool // Whether this generation follows a kill.
 }
 
-// startNode starts a node over a folder.
+// startNode starts a node over a directory.
 func startNode(dir string) (*node, error) {
 	addresses, err := moldau.FreeAddresses(2)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// write writes the results of a run into a folder.
+// write writes the results of a run into a directory.
 func (s *soak) write(dir string, curve []sample, v verdict) error {
 	var csv strings.Builder
 	csv.WriteString("seconds,generation,up_seconds," + strings.Join(columnNames[:], ",") + "\n")

@@ -154,7 +154,7 @@ func (m *sampler) take() sample {
 	return out
 }
 
-// procStatus gives the numbers of /proc/PID/status; absent ones are below 0.
+// procStatus returns the numbers of /proc/PID/status; absent ones are below 0.
 func procStatus(pid int) map[string]float64 {
 	numbers := map[string]float64{"VmRSS": -1024, "Threads": -1}
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -172,7 +172,7 @@ func procStatus(pid int) map[string]float64 {
 	return numbers
 }
 
-// procCPU gives the CPU seconds of a process, -1 if unknown.
+// procCPU returns the CPU seconds of a process, -1 if unknown.
 func procCPU(pid int) float64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -193,7 +193,7 @@ func procCPU(pid int) float64 {
 	return (user + system) / ticks
 }
 
-// ownCPU gives the CPU seconds of this process.
+// ownCPU returns the CPU seconds of this process.
 func ownCPU() float64 {
 	var usage syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) != nil {
@@ -202,7 +202,7 @@ func ownCPU() float64 {
 	return float64(usage.Utime.Sec+usage.Stime.Sec) + float64(usage.Utime.Usec+usage.Stime.Usec)/1e6
 }
 
-// scrape gives the metrics without labels of a node.
+// scrape returns the metrics without labels of a node.
 func scrape(addr string) (map[string]float64, error) {
 	client := http.Client{Timeout: 2 * time.Second}
 	resp, err := client.Get("http://" + addr + "/metrics")
@@ -225,7 +225,7 @@ func scrape(addr string) (map[string]float64, error) {
 	return metrics, lines.Err()
 }
 
-// diskMiB sums what the files of a folder take on disk; apart those of topics from which
+// diskMiB sums what the files of a directory take on disk; apart those of topics from which
 // nothing is deleted, which grow as they are written.
 func diskMiB(dir string) (bounded, kept float64) {
 	bytes := map[bool]int64{}
@@ -243,7 +243,7 @@ func diskMiB(dir string) (bounded, kept float64) {
 	return float64(bytes[false]) / (1 << 20), float64(bytes[true]) / (1 << 20)
 }
 
-// isKept tells whether a folder is a partition's from which nothing is deleted. What
+// isKept reports whether a directory is a partition's from which nothing is deleted. What
 // groups commit is compacted only when a segment of 100 MiB is full.
 func isKept(folder string) bool {
 	return strings.HasPrefix(folder, keptTopic+"-") || strings.HasPrefix(folder, "__consumer_offsets-")

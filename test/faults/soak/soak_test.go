@@ -22,8 +22,8 @@ import (
 var (
 	duration = flag.Duration("duration", 5*time.Second, "how long to keep up the load")
 	binary   = flag.String("binary", "", "the `path` of moldau; empty builds it")
-	data     = flag.String("data", "", "the data `folder`, which is kept; empty for one that is not")
-	report   = flag.String("report", "", "the `folder` to write soak.md, soak.svg and soak.csv to; empty for none")
+	data     = flag.String("data", "", "the data `directory`, which is kept; empty for one that is not")
+	report   = flag.String("report", "", "the `directory` to write soak.md, soak.svg and soak.csv to; empty for none")
 )
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -170,7 +170,7 @@ func (s *soak) load() []sample {
 	return curve
 }
 
-// wait waits and tells whether to go on. Half the time is by chance, so that
+// wait waits and reports whether to go on. Half the time is by chance, so that
 // loops meet in every way.
 func wait(ctx context.Context, d time.Duration) bool {
 	select {

@@ -22,13 +22,13 @@ var complaints = regexp.MustCompile(`Exception|invalid bytes at the end|Mismatch
 // filesPerRun bounds the command line, and what one run of the tool prints.
 const filesPerRun = 500
 
-// Dump lets DumpLogSegments read every file of a data folder, or of its metadata log, in every way that
+// Dump lets DumpLogSegments read every file of a data directory, or of its metadata log, in every way that
 // applies to it. The node must be stopped. It returns how many files it read, and
 // what the tool complains of; topics that are compacted may have gaps.
 func (i *Install) Dump(ctx context.Context, dir string, compacted ...string) (files int, complaints []string, err error) {
 	data, offsets, metadata, indexes, err := dumpFiles(dir)
 	if err != nil {
-		return 0, nil, fmt.Errorf("list the data folder: %w", err)
+		return 0, nil, fmt.Errorf("list the data directory: %w", err)
 	}
 	if len(metadata) == 0 || len(data) == 0 && filepath.Dir(metadata[0]) != dir {
 		return 0, nil, fmt.Errorf("%s holds no data", dir)

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// LibsVariable is the environment variable that names the folder of jars.
+// LibsVariable is the environment variable that names the directory of jars.
 const LibsVariable = "KAFKA_LIBS"
 
 // ErrNotInstalled is what Find's errors wrap: Java or the jars are missing.
@@ -33,11 +33,11 @@ const (
 	toolsPackage         = "org.apache.kafka.tools."
 )
 
-// toolsFolder is a folder beside the broker's jars with those of the tools, if
+// toolsFolder is a directory beside the broker's jars with those of the tools, if
 // they are of another release: the jars of two releases do not mix.
 const toolsFolder = "tools"
 
-// Install is Java and a folder of Apache Kafka's jars.
+// Install is Java and a directory of Apache Kafka's jars.
 type Install struct {
 	java, libs, tools string
 }
@@ -47,7 +47,7 @@ type Install struct {
 func Find() (*Install, error) {
 	libs := os.Getenv(LibsVariable)
 	if libs == "" {
-		return nil, fmt.Errorf("%w: %s does not name a folder of its jars; `make exchange` fetches them", ErrNotInstalled, LibsVariable)
+		return nil, fmt.Errorf("%w: %s does not name a directory of its jars; `make exchange` fetches them", ErrNotInstalled, LibsVariable)
 	}
 	libs, err := filepath.Abs(libs)
 	if err != nil {
@@ -88,7 +88,7 @@ var StartScriptFlags = []string{
 	"-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true",
 }
 
-// command gives the command that runs a main class.
+// command returns the command that runs a main class.
 func (i *Install) command(ctx context.Context, log4j, class string, args ...string) *exec.Cmd {
 	libs := i.libs
 	if strings.HasPrefix(class, toolsPackage) {
@@ -100,7 +100,7 @@ func (i *Install) command(ctx context.Context, log4j, class string, args ...stri
 	return cmd
 }
 
-// jvm gives the command that runs a main class with these flags.
+// jvm returns the command that runs a main class with these flags.
 func (i *Install) jvm(ctx context.Context, libs, log4j string, flags []string, class string, args ...string) *exec.Cmd {
 	all := slices.Clone(flags)
 	if log4j != "" {

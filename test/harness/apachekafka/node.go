@@ -15,7 +15,7 @@ import (
 // Options describe a node: broker and controller in one, alone in its cluster, unless
 // Controllers or ControllerOnly say otherwise.
 type Options struct {
-	// LogDirs are the data folders (log.dirs), which must exist; their names
+	// LogDirs are the data directories (log.dirs), which must exist; their names
 	// must not hold a comma.
 	LogDirs []string
 	// WorkDir is where the node's settings go; none of LogDirs.
@@ -108,13 +108,13 @@ func (n *Node) ControllerAddr() string { return n.controller }
 // PropertiesFile is the path of the node's server.properties.
 func (n *Node) PropertiesFile() string { return n.file }
 
-// Command gives the command that runs the node as it is run in production: with the
+// Command returns the command that runs the node as it is run in production: with the
 // JVM flags of Apache Kafka's start script. The caller runs and ends it.
 func (n *Node) Command() *exec.Cmd {
 	return n.install.jvm(context.Background(), n.install.libs, n.log4j, StartScriptFlags, brokerClass, n.file)
 }
 
-// Format makes the node's empty data folder one of that cluster, as kafka-storage
+// Format makes the node's empty data directory one of that cluster, as kafka-storage
 // does: with the features of a release of Apache Kafka, such as 4.0, or, if
 // release is empty, its newest.
 func (n *Node) Format(ctx context.Context, clusterID, release string) error {

@@ -29,7 +29,7 @@ func Page(t *testing.T, name, text string) {
 	}
 }
 
-// moduleRoot looks upwards for go.mod: tests run in the folder of their package.
+// moduleRoot looks upwards for go.mod: tests run in the directory of their package.
 func moduleRoot() (string, error) {
 	dir, err := filepath.Abs(".")
 	for err == nil {

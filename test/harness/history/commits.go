@@ -39,14 +39,14 @@ func (c *Commits) Acked(g GroupPartition, offset int64) {
 	c.committed[g] = max(c.committed[g], offset)
 }
 
-// Snapshot gives the offsets that a broker which is asked from now on must know.
+// Snapshot returns the offsets that a broker which is asked from now on must know.
 func (c *Commits) Snapshot() map[GroupPartition]int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.committed)
 }
 
-// Clone gives a copy of what is known now.
+// Clone returns a copy of what is known now.
 func (c *Commits) Clone() *Commits {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// at gives a record as a consumer gets it.
+// at returns a record as a consumer gets it.
 func at(a Attempt, offset int64) *kgo.Record {
 	r := *a.Record
 	r.Offset = offset

@@ -147,7 +147,7 @@ func (l *Ledger) Snapshot() *Ledger {
 	return s
 }
 
-// lost gives an error if an acknowledged record has an offset in [from, to).
+// lost returns an error if an acknowledged record has an offset in [from, to).
 // Callers hold the lock.
 func (t *told) lost(from, to int64) error {
 	var offsets []int64

@@ -23,7 +23,7 @@ func (l *Ledger) Reader() *Reader {
 	return &Reader{ledger: l, next: map[Partition]int64{}, last: map[Partition]map[string]int64{}}
 }
 
-// Next gives the offset that has to come next.
+// Next returns the offset that has to come next.
 func (r *Reader) Next(p Partition) int64 { return r.next[p] }
 
 // Read compares the next record of a partition, and goes on after it in any case.
@@ -114,7 +114,7 @@ func (r *Reader) AtEnd(p Partition) error {
 	return nil
 }
 
-// Partitions gives the partitions with acknowledged records, and the end of those.
+// Partitions returns the partitions with acknowledged records, and the end of those.
 func (l *Ledger) Partitions() map[Partition]int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

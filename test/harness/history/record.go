@@ -38,7 +38,7 @@ func (i id) String() string {
 // letters are what padding is made of: half of it can be compressed.
 const letters = "the quick brown fox jumps over the lazy dog; 0123456789 pack my box with five dozen liquor jugs. "
 
-// record gives the record of an id: it follows from the id, so that whoever reads
+// record returns the record of an id: it follows from the id, so that whoever reads
 // it can tell whether it is whole.
 func (i id) record(size int) *kgo.Record {
 	value := fmt.Appendf(nil, "%s %s %d %d %d ", i.producer, i.Topic, i.Partition.Partition, i.number, size)

@@ -51,7 +51,7 @@ func (t *Topics) Counts() (created, deleted int) {
 	return len(t.created), len(t.deleted)
 }
 
-// Snapshot gives a copy of what is known now.
+// Snapshot returns a copy of what is known now.
 func (t *Topics) Snapshot() *Topics {
 	t.mu.Lock()
 	defer t.mu.Unlock()

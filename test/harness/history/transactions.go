@@ -70,10 +70,10 @@ func NewTransactions(plain, compacted string) *Transactions {
 	return &Transactions{compacted: map[string]bool{plain: false, compacted: true}, writes: map[string]*write{}}
 }
 
-// Topics gives their names.
+// Topics returns their names.
 func (h *Transactions) Topics() []string { return slices.Sorted(maps.Keys(h.compacted)) }
 
-// Count gives how many transactions are known as committed, and how many others there are.
+// Count returns how many transactions are known as committed, and how many others there are.
 func (h *Transactions) Count() (commits, others int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -182,7 +182,7 @@ func (h *Transactions) ReadOutcome(ctx context.Context, connect func(...kgo.Opt)
 	return o, nil
 }
 
-// stableEnds gives the ends of the partitions that are not empty.
+// stableEnds returns the ends of the partitions that are not empty.
 func stableEnds(ctx context.Context, admin *kadm.Client, topics []string) (map[Partition]int64, error) {
 	stable, stableErr := admin.ListCommittedOffsets(ctx, topics...)
 	all, allErr := admin.ListEndOffsets(ctx, topics...)

@@ -25,7 +25,7 @@ type Transactor struct {
 	Partitions int32
 	Timeout    time.Duration
 	Random     *rand.Rand
-	// Connect gives a client with these options, too.
+	// Connect returns a client with these options, too.
 	Connect func(...kgo.Opt) *kgo.Client
 
 	client *kgo.Client // nil while it is down.
@@ -74,7 +74,7 @@ func (a *Transactor) Close() {
 
 func (a *Transactor) id() string { return fmt.Sprintf("%s.%d", a.Name, a.departures) }
 
-// start tells whether there is a new producer, so that those before it are fenced.
+// start reports whether there is a new producer, so that those before it are fenced.
 func (a *Transactor) start(ctx context.Context) bool {
 	versions := kversion.V4_0_0()
 	if a.Version == 1 {
@@ -134,7 +134,7 @@ func (a *Transactor) commitOffset(ctx context.Context, t *transaction) error {
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// end tells whether the transaction has ended that way. If not, the application starts again.
+// end reports whether the transaction has ended that way. If not, the application starts again.
 func (a *Transactor) end(ctx context.Context, how kgo.TransactionEndTry) bool {
 	if ctx.Err() != nil || a.client.EndTransaction(ctx, how) != nil {
 		a.Close()

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Build compiles the binary of this module into a folder and returns its path.
+// Build compiles the binary of this module into a directory and returns its path.
 // The caller must be inside the module.
 func Build(dir string) (string, error) {
 	binary := filepath.Join(dir, "moldau")

@@ -21,7 +21,7 @@ type Options struct {
 	Binary string
 	// Wrapper is a command that executes its arguments in its own place, as nsenter does; nil for none.
 	Wrapper []string
-	// Dir is the data folder (log.dirs).
+	// Dir is the data directory (log.dirs).
 	Dir string
 	// Overrides are settings as key=value. Unless they say otherwise the process
 	// listens on free ports of the loopback interface and serves no HTTP.
@@ -49,7 +49,7 @@ type Process struct {
 // keptLines bounds what Output remembers: the newest ones.
 const keptLines = 2000
 
-// readyLine gives the address of the first listener, which is the broker's.
+// readyLine returns the address of the first listener, which is the broker's.
 var readyLine = regexp.MustCompile(`msg="Node is ready".*?://([^ \]]+)`)
 
 // Launch starts a process and returns at once.
@@ -189,7 +189,7 @@ func (p *Process) Kill() {
 	<-p.exited
 }
 
-// ExitCode gives the exit code of a process that has ended, -1 if a signal ended it.
+// ExitCode returns the exit code of a process that has ended, -1 if a signal ended it.
 func (p *Process) ExitCode() int {
 	<-p.exited
 	exit := (*exec.ExitError)(nil)

@@ -37,7 +37,7 @@ type node struct {
 	serial int
 }
 
-// newNode gives the settings of a node that is yet to be started, at four addresses. It speaks to itself without SASL.
+// newNode returns the settings of a node that is yet to be started, at four addresses. It speaks to itself without SASL.
 func newNode(t *testing.T, at []string) *node {
 	n := &node{t: t, users: users(), addresses: map[string]string{"broker": at[2], "controller": at[3]}, conns: map[[2]string]net.Conn{}}
 	jaas := `org.apache.kafka.common.security.plain.PlainLoginModule required user_root="secret"`
@@ -90,7 +90,7 @@ func (n *node) ask(who, at string, req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// exchange gives nil if the node hangs up.
+// exchange returns nil if the node hangs up.
 func (n *node) exchange(who, at string, frame []byte) []byte {
 	key := [2]string{who, at}
 	if n.conns[key] == nil {
@@ -163,7 +163,7 @@ func (n *node) createTopic(name string) [16]byte {
 	return id
 }
 
-// served gives those of Kafka's APIs that a listener has.
+// served returns those of Kafka's APIs that a listener has.
 func (n *node) served(at string) (keys []int16) {
 	for _, k := range n.ask(root, at, new(kmsg.ApiVersionsRequest)).(*kmsg.ApiVersionsResponse).ApiKeys {
 		if kmsg.RequestForKey(k.ApiKey) != nil { // That Moldau's own need CLUSTER_ACTION is tested with the table of APIs.

@@ -145,7 +145,7 @@ func (m *matrix) askAll(d *datadriven.TestData, at, version string) string {
 		req := m.request(d, u.name, version)
 		resp, logged := m.askAndLook(u.name, at, req)
 		if answers[u] = summary(resp); !logged && refusal.MatchString(answers[u]) && !d.HasArg("incurable") {
-			answers[u] += ", and the log has no cure"
+			answers[u] += ", and the log has no hint"
 		}
 		if d.HasArg("without-ids") {
 			answers[u] = strings.ReplaceAll(answers[u], " #", "")
@@ -165,7 +165,7 @@ func (m *matrix) askAll(d *datadriven.TestData, at, version string) string {
 // refusal finds what fails for want of a right. A topic is created even if its configs are not shown.
 var refusal = regexp.MustCompile(`\B!\w+_AUTHORIZATION_FAILED`)
 
-// askAndLook also tells whether the node has logged a refusal.
+// askAndLook also reports whether the node has logged a refusal.
 func (m *matrix) askAndLook(who, at string, req kmsg.Request) (resp kmsg.Response, logged bool) {
 	if m.denials == nil {
 		return m.ask(who, at, req), true

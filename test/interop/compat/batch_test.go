@@ -56,7 +56,7 @@ func compressed(b *kmsg.RecordBatch, codec kgo.CompressionCodec, attribute int16
 	return b
 }
 
-// seal gives the batch's bytes with the right length and CRC.
+// seal returns the batch's bytes with the right length and CRC.
 func seal(b *kmsg.RecordBatch) []byte {
 	b.Length = int32(headerSize - 12 + len(b.Records))
 	raw := b.AppendTo(nil)

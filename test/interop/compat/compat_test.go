@@ -31,7 +31,7 @@ type scenario struct {
 	run   func(c *client)
 }
 
-// advertisedAt gives the APIs that Moldau has at one of its listeners.
+// advertisedAt returns the APIs that Moldau has at one of its listeners.
 var advertisedAt func(controller bool) map[int16]kmsg.ApiVersionsResponseApiKey
 
 // scenarios are all of them, in the order in which they run.

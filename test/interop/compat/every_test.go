@@ -52,20 +52,20 @@ func everyByte(c *client) {
 	}
 }
 
-// racesTheClock tells whether a frame has a timeout that a busy machine may miss: after a changed
+// racesTheClock reports whether a frame has a timeout that a busy machine may miss: after a changed
 // count, another field is taken for it.
 func racesTheClock(frame []byte) bool {
 	timed, ok := requestOf(frame).(kmsg.TimeoutRequest)
 	return ok && timed.Timeout() > 0 && timed.Timeout() < 10_000
 }
 
-// asksNoTransaction tells whether a frame is a broker's AddPartitionsToTxn without any: Apache Kafka never answers it.
+// asksNoTransaction reports whether a frame is a broker's AddPartitionsToTxn without any: Apache Kafka never answers it.
 func asksNoTransaction(frame []byte) bool {
 	add, ok := requestOf(frame).(*kmsg.AddPartitionsToTxnRequest)
 	return ok && add.Version >= 4 && len(add.Transactions) == 0
 }
 
-// requestOf gives nil for a frame that is none.
+// requestOf returns nil for a frame that is none.
 func requestOf(frame []byte) kmsg.Request {
 	header, body, err := protocol.ParseHeader(frame[4:])
 	if err != nil {
@@ -140,7 +140,7 @@ func tagHeader(frame []byte) []byte {
 	return slices.Concat(frame[:at], []byte{1, 77, 3, 'a', 'b', 'c'}, frame[at+1:])
 }
 
-// populate gives every list one element, and every field a value that names
+// populate returns every list one element, and every field a value that names
 // nothing that exists.
 func populate(v reflect.Value) {
 	switch v.Kind() {

@@ -177,7 +177,7 @@ func fetchWaiting(c *client) {
 	c.longPoll(id)
 }
 
-// waited tells whether a fetch took most of the time that it was given.
+// waited reports whether a fetch took most of the time that it was given.
 func waited(start time.Time, maxWait int32) bool {
 	return maxWait > 0 && time.Since(start) > time.Duration(maxWait)*time.Millisecond*2/3
 }

@@ -32,7 +32,7 @@ var masks = []struct{ what, why string }{
 	{"the last digits of throttle times", "they shrink while the script runs; they are compared in hundredths of the time over which quotas are measured"},
 	{"ids, HMACs and times of delegation tokens", "random, or of the broker's clock; their sizes are compared, how the HMAC is made, and the times in hours"},
 	{"ids of fetch sessions", "random; whether there is one is compared"},
-	{"settings of the broker that name its addresses and folders, and moldau.*", "each broker has its own, and the latter only Moldau"},
+	{"settings of the broker that name its addresses and directories, and moldau.*", "each broker has its own, and the latter only Moldau"},
 	{"log directories and the sizes of their volumes", "each broker has its own"},
 	{"the words of error messages and statuses", "they are for people; whether there is a message is compared"},
 	{"bytes of compressed records", "they depend on the compressor's implementation where the broker compresses; the records in them are compared"},

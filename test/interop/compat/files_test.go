@@ -25,10 +25,10 @@ import (
 )
 
 // fileScenario writes records whose every byte is known, for comparing what is
-// in the data folder after a clean stop: each file is a step.
+// in the data directory after a clean stop: each file is a step.
 type fileScenario struct {
 	scenario
-	// dirs are the folders of partitions that the script fills.
+	// dirs are the directories of partitions that the script fills.
 	dirs []string
 }
 
@@ -45,7 +45,7 @@ func fileScenarios() []fileScenario {
 }
 
 // compareFiles runs the scripts on two new brokers, stops both, and compares
-// their data folders.
+// their data directories.
 func compareFiles(t *testing.T, install *apachekafka.Install) []result {
 	t.Helper()
 	kafka, moldau := startBoth(t, install)
@@ -85,13 +85,13 @@ func compareFiles(t *testing.T, install *apachekafka.Install) []result {
 	return results
 }
 
-// leftOut are folders that compareLeft does not compare: the metadata log and
+// leftOut are directories that compareLeft does not compare: the metadata log and
 // deleted partitions; where the broker has stamped or compressed records; where
 // the brokers differ on purpose (the scenarios of the topics' names, and the groups whose
 // commits name a partition twice, which is stored once).
 var leftOut = regexp.MustCompile(`^(__cluster_metadata-0|__consumer_offsets-3|.*-delete|(list-)?append-time-0|codec-.*|(twice|surplus|deltas|marked)-0)$`)
 
-// compareLeft compares what all scenarios have left in the data folders.
+// compareLeft compares what all scenarios have left in the data directories.
 func compareLeft(t *testing.T, kafka, moldau *node) result {
 	t.Helper()
 	kafka.stop()
@@ -221,7 +221,7 @@ func fillOffsets(c *client) {
 	c.quiet(del)
 }
 
-// readDir adds a step for each file of a folder.
+// readDir adds a step for each file of a directory.
 func (s *script) readDir(root, dir string) error {
 	entries, err := os.ReadDir(filepath.Join(root, dir))
 	if err != nil {
@@ -423,7 +423,7 @@ func offsetsRecord(key, value []byte) string {
 	return fmt.Sprintf("key %q value %q", key, value)
 }
 
-// Two folders that differ in one byte must not be taken for equal.
+// Two directories that differ in one byte must not be taken for equal.
 func TestFilesThatDifferAreTold(t *testing.T) {
 	batch := seal(newBatch(value("a"), value("b")))
 	other := bytes.Clone(batch)

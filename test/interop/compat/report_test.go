@@ -11,7 +11,7 @@ import (
 func writeAnswers(file string, results []result, covered coverage) error {
 	var b strings.Builder
 	b.WriteString("# Answers, compared with Apache Kafka's\n\n")
-	b.WriteString("`make compat` runs `test/interop/compat`, which sends the same requests to Moldau and to Apache Kafka 4.4.0, compares every field of the answers and, after a clean stop, the files in the data folders byte by byte, and writes this page.\n\n")
+	b.WriteString("`make compat` runs `test/interop/compat`, which sends the same requests to Moldau and to Apache Kafka 4.4.0, compares every field of the answers and, after a clean stop, the files in the data directories byte by byte, and writes this page.\n\n")
 	b.WriteString("| scenario | requests | result |\n|---|---|---|\n")
 	requests, same := 0, 0
 	for _, r := range results {

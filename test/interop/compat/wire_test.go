@@ -28,7 +28,7 @@ type node struct {
 	clusterID string
 	// versions are what the node advertises.
 	versions map[int16]kmsg.ApiVersionsResponseApiKey
-	// dir is the data folder, which may be read after stop.
+	// dir is the data directory, which may be read after stop.
 	dir  string
 	stop func()
 	// controller tells that this is the controller's listener of a node, and

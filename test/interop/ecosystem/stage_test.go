@@ -28,7 +28,7 @@ import (
 
 var (
 	binary   = flag.String("binary", "", "the `path` of moldau; without it nothing is run")
-	jars     = flag.String("jars", "", "the `folder` with the jars of pom.xml and the classes of testdata")
+	jars     = flag.String("jars", "", "the `directory` with the jars of pom.xml and the classes of testdata")
 	registry = flag.String("registry", "", "the `program` that becomes a schema registry")
 )
 
@@ -189,7 +189,7 @@ func (s stage) eventually(try func(context.Context) error) {
 	}
 }
 
-// cleaned gives an error until the first records of a topic show a gap.
+// cleaned returns an error until the first records of a topic show a gap.
 func (s stage) cleaned(ctx context.Context, topic string) error {
 	cl := s.client(kgo.ConsumeTopics(topic), kgo.KeepControlRecords())
 	defer cl.Close()

@@ -88,7 +88,7 @@ func (a *accounts) check(p *partitionState) {
 	}
 }
 
-// isClean tells whether no key is there twice below the last stable offset.
+// isClean reports whether no key is there twice below the last stable offset.
 func isClean(p *partitionState) bool {
 	seen := map[string]bool{}
 	for _, r := range withoutMarkers(p.Records) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// dumpAll lets Apache Kafka's dump-log read every file of a data folder in every way
+// dumpAll lets Apache Kafka's dump-log read every file of a data directory in every way
 // that applies to it. The node must be stopped.
 func dumpAll(ctx context.Context, t *testing.T, dir string) {
 	t.Helper()
@@ -17,7 +17,7 @@ func dumpAll(ctx context.Context, t *testing.T, dir string) {
 	}
 }
 
-// count gives the number of files that match.
+// count returns the number of files that match.
 func count(t *testing.T, pattern ...string) int {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(pattern...))

@@ -21,7 +21,7 @@ import (
 // segment is more than one segment of the topics with small ones.
 const segment = 2_300_000
 
-// chain is one data folder on its way between the brokers.
+// chain is one data directory on its way between the brokers.
 type chain struct {
 	t *testing.T
 	scenario
@@ -87,10 +87,10 @@ func TestExchange(t *testing.T) {
 	}
 }
 
-// scenario is one way of a data folder.
+// scenario is one way of a data directory.
 type scenario struct {
 	name string
-	// byMoldau says who formats the folder and writes first.
+	// byMoldau says who formats the directory and writes first.
 	byMoldau bool
 	// static names the quorum by controller.quorum.voters.
 	static bool
@@ -100,7 +100,7 @@ type scenario struct {
 	snapshots bool
 	// dirs is the number of log directories; 0 is one.
 	dirs int
-	// release is the release of Apache Kafka whose features the folder has.
+	// release is the release of Apache Kafka whose features the directory has.
 	release string
 	// properties are further settings of both brokers.
 	properties map[string]string
@@ -111,7 +111,7 @@ func newChain(t *testing.T, c scenario) *chain {
 	ch := &chain{t: t, root: t.TempDir(), scenario: c, producerIDs: map[int64]bool{}}
 	for i := range max(c.dirs, 1) {
 		dir := filepath.Join(ch.root, fmt.Sprintf("data%d", i))
-		check(t, os.Mkdir(dir, 0o755), "make the data folder")
+		check(t, os.Mkdir(dir, 0o755), "make the data directory")
 		ch.dirs = append(ch.dirs, dir)
 	}
 	properties := map[string]string{
@@ -129,7 +129,7 @@ func newChain(t *testing.T, c scenario) *chain {
 	return ch
 }
 
-// visit starts a broker on the folder, checks that everything is as the last one
+// visit starts a broker on the directory, checks that everything is as the last one
 // left it, lets work write, and ends the broker.
 func (ch *chain) visit(kind string, work func(ctx context.Context, w *writer)) {
 	ch.t.Helper()
@@ -203,8 +203,8 @@ func (ch *chain) compareWithLast(now *world) {
 	compare(ch.t, ch.last, now, func(topic string) bool { return strings.HasPrefix(topic, "__") || topic == openTxnTopic })
 }
 
-// troubles are lines that a broker which likes its folder does not log. Of Apache
-// Kafka those of the classes count that read the folder: others warn of all sorts
+// troubles are lines that a broker which likes its directory does not log. Of Apache
+// Kafka those of the classes count that read the directory: others warn of all sorts
 // of things while it starts.
 var troubles = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|UnifiedLog|LocalLog|ProducerStateManager|KafkaMetadataLog|KafkaRaft|Recording|Snapshot|` +
 	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|ShareCoordinatorShard|TransactionState|OffsetIndex|TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)

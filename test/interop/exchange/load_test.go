@@ -178,7 +178,7 @@ func (w *writer) openTransaction(ctx context.Context) {
 }
 
 // consume lets a member of a group read some records of a topic, commit and leave.
-// It gives the offset of the first record of partition 0, which is where the
+// It returns the offset of the first record of partition 0, which is where the
 // group had been.
 func (w *writer) consume(ctx context.Context, group, topic string, opts ...kgo.Opt) int64 {
 	w.t.Helper()

@@ -338,7 +338,7 @@ func compareRecords(t *testing.T, where string, before, after []recordState) {
 	}
 }
 
-// cutTo gives a without what has come after b.
+// cutTo returns a without what has come after b.
 func cutTo(b, a *topicState) *topicState {
 	cut := &topicState{ID: a.ID, Configs: a.Configs, Partitions: map[int32]*partitionState{}}
 	for id, ap := range a.Partitions {

@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// cluster is nodes, each a server.properties and a folder, that either program may run.
+// cluster is nodes, each a server.properties and a directory, that either program may run.
 type cluster struct {
 	t     *testing.T
 	ctx   context.Context
@@ -222,7 +222,7 @@ func (c *cluster) eventually(try func() error) {
 	}
 }
 
-// batches gives the whole batches in a node's files of a partition, by their offsets.
+// batches returns the whole batches in a node's files of a partition, by their offsets.
 func (c *cluster) batches(n *node, folder string) map[int64]record.Batch {
 	files, err := filepath.Glob(filepath.Join(n.dir, folder, "*.log"))
 	check(c.t, err, "list "+folder)

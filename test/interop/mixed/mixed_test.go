@@ -147,7 +147,7 @@ func live(ctx context.Context, t *testing.T, c controller) {
 	check(t, w.stopController(ctx), "stop the controller")
 }
 
-// startBroker gives how long it took until the broker served.
+// startBroker returns how long it took until the broker served.
 func (w *world) startBroker() time.Duration {
 	w.t.Helper()
 	began := time.Now()

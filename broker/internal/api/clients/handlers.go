@@ -18,7 +18,7 @@ import (
 // Handlers serve the APIs of client telemetry.
 type Handlers struct{ Telemetry *clientmetrics.Manager }
 
-// Wanted tells whether the APIs are advertised; nil Handlers are not.
+// Wanted reports whether the APIs are advertised; nil Handlers are not.
 func (h *Handlers) Wanted() bool { return h != nil && h.Telemetry.Wanted() }
 
 // GetTelemetrySubscriptions tells a client which metrics to push, and how often.

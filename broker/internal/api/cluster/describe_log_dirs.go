@@ -70,7 +70,7 @@ func (h *Handlers) describeCleaning(topics []kmsg.DescribeLogDirsResponseDirTopi
 	}
 }
 
-// wantedLogs gives the partitions that the request asks for; nil for all.
+// wantedLogs returns the partitions that the request asks for; nil for all.
 func wantedLogs(req *kmsg.DescribeLogDirsRequest) map[kafka.TopicPartition]bool {
 	if req.Topics == nil {
 		return nil

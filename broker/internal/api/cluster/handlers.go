@@ -18,10 +18,10 @@ type Logs interface {
 
 // Handlers serve the cluster APIs. Their fields are set once, before serving.
 type Handlers struct {
-	// Image gives the committed metadata of this node.
+	// Image returns the committed metadata of this node.
 	Image     func() *metadata.Image
 	ClusterID string
-	// ActiveController gives the active controller, kafka.NoNode if there is none.
+	// ActiveController returns the active controller, kafka.NoNode if there is none.
 	ActiveController func() kafka.NodeID
 	// Logs and Cleaner are nil on a node that is no broker.
 	Logs    Logs

@@ -93,7 +93,7 @@ func (h *Handlers) AlterConfigs(ctx context.Context, rc *request.Context, req *k
 	return resp, nil
 }
 
-// undecided gives the resources of the alterations that are not done.
+// undecided returns the resources of the alterations that are not done.
 func undecided[Resource any](alterations []alteration, resources []Resource) (rest []Resource) {
 	for i := range alterations {
 		if !alterations[i].done {
@@ -103,7 +103,7 @@ func undecided[Resource any](alterations []alteration, resources []Resource) (re
 	return rest
 }
 
-// settle gives the alterations that were forwarded the controller's answers.
+// settle returns the alterations that were forwarded the controller's answers.
 func settle(alterations []alteration, answers []answer) {
 	byResource := make(map[metadata.ConfigResource]answer, len(answers))
 	for _, r := range answers {
@@ -226,7 +226,7 @@ func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
 	return nil
 }
 
-// next gives a broker's configs as they will be.
+// next returns a broker's configs as they will be.
 func (a *alteration) next(existing map[string]string) (map[string]string, error) {
 	next := map[string]string{}
 	if !a.legacy {

@@ -113,7 +113,7 @@ func askedOnce(resources []kmsg.DescribeConfigsRequestResource) []kmsg.DescribeC
 	})
 }
 
-// check gives the error for a resource that has no configs.
+// check returns the error for a resource that has no configs.
 func (h *Handlers) check(image *metadata.Image, resource metadata.ConfigResource) error {
 	switch resource.Type {
 	case metadata.ResourceTopic:
@@ -150,7 +150,7 @@ func (h *Handlers) check(image *metadata.Image, resource metadata.ConfigResource
 	return nil
 }
 
-// describe gives the configs of a resource that has some.
+// describe returns the configs of a resource that has some.
 func (h *Handlers) describe(image *metadata.Image, resource metadata.ConfigResource) []config.Entry {
 	cluster, node := h.dynamic(image)
 	own := image.Config(resource)

@@ -17,7 +17,7 @@ import (
 type Handlers struct {
 	// Forward hands a request to the active controller.
 	Forward request.Handler
-	// Image gives the committed metadata of this node.
+	// Image returns the committed metadata of this node.
 	Image func() *metadata.Image
 	// Config is what the node was started with.
 	Config *config.Static
@@ -37,7 +37,7 @@ func (h *Handlers) nodeResource() metadata.ConfigResource {
 	return metadata.ConfigResource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(h.nodeID()))}
 }
 
-// dynamic gives the dynamic configs of all brokers and of this one.
+// dynamic returns the dynamic configs of all brokers and of this one.
 func (h *Handlers) dynamic(image *metadata.Image) (cluster, node map[string]string) {
 	return image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker}), image.Config(h.nodeResource())
 }

@@ -15,7 +15,7 @@ import (
 // rootLogger is the only logger there is.
 const rootLogger = "root"
 
-// checkLogger gives the error for a broker whose loggers are not here.
+// checkLogger returns the error for a broker whose loggers are not here.
 func (h *Handlers) checkLogger(broker string) error {
 	if broker == "" {
 		return kafka.Errorf(kerr.InvalidRequest, "Broker id must not be empty")

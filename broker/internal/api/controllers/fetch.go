@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Fetch gives the metadata log to a node that follows it (KIP-595). It waits on the
+// Fetch returns the metadata log to a node that follows it (KIP-595). It waits on the
 // connection's goroutine: as many as there are brokers.
 func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {

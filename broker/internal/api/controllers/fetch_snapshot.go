@@ -18,7 +18,7 @@ import (
 // snapshotEndpoints is the version of FetchSnapshot that tells where the leader is (KIP-853).
 const snapshotEndpoints = 1
 
-// FetchSnapshot gives a piece of a snapshot's file (KIP-630).
+// FetchSnapshot returns a piece of a snapshot's file (KIP-630).
 func (h *Handlers) FetchSnapshot(_ context.Context, rc *request.Context, req *kmsg.FetchSnapshotRequest) (*kmsg.FetchSnapshotResponse, error) {
 	if err := h.Quorum.CheckCluster(req.ClusterID); err != nil {
 		return nil, err

@@ -31,7 +31,7 @@ type Handlers struct {
 // CheckActive gives NOT_CONTROLLER if another controller is the active one, or none.
 func (h *Handlers) CheckActive() error { return h.Quorum.CheckActive() }
 
-// Decide gives the handler of an API that the active controller decides on.
+// Decide returns the handler of an API that the active controller decides on.
 func Decide[Req kmsg.Request, Resp kmsg.Response](h *Handlers, decide func(*peer.Local, context.Context, Req) (Resp, error)) request.Handler {
 	return request.Adapt(func(ctx context.Context, _ *request.Context, req Req) (none Resp, err error) {
 		if err := h.CheckActive(); err != nil {

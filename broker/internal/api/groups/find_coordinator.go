@@ -132,7 +132,7 @@ func (f *finder) findTopic(ctx context.Context, name string) {
 	f.missing = kerr.CoordinatorNotAvailable
 	if err != nil && ctx.Err() == nil {
 		f.Logger.Warn("An internal topic could not be created, and its coordinators do not work without it", "topic", name, "error", err,
-			"cure", "mend what the error says; it is tried again whenever a client asks")
+			"hint", "mend what the error says; it is tried again whenever a client asks")
 		if reason := protocol.Message(err); reason != nil {
 			f.missing = kafka.Errorf(kerr.CoordinatorNotAvailable, "The internal topic %s could not be created: %s", name, *reason)
 		}

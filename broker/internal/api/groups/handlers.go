@@ -25,7 +25,7 @@ import (
 type Handlers struct {
 	Groups       *group.Service
 	Transactions *txn.Service
-	// Image gives the newest metadata.
+	// Image returns the newest metadata.
 	Image func() *metadata.Image
 	// CoordinatorTopics names the internal topic of each coordinator that
 	// FindCoordinator knows, by key type.

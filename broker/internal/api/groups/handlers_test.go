@@ -114,7 +114,7 @@ func commitRequest(version int16, topic string, id kafka.UUID, partitions ...int
 	return req
 }
 
-// codes gives the error of each partition of a response's only topic.
+// codes returns the error of each partition of a response's only topic.
 func codes(t *testing.T, resp *kmsg.OffsetCommitResponse) map[int32]int16 {
 	t.Helper()
 	if len(resp.Topics) != 1 {

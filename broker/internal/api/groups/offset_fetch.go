@@ -107,7 +107,7 @@ func flatten(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.OffsetFet
 	return flat
 }
 
-// resolve gives the topics their names and the ids they have now; those that are not known, or
+// resolve returns the topics their names and the ids they have now; those that are not known, or
 // that the client may not know, become answers. Nil, for all topics, stays nil.
 //
 // Differs from Kafka: for topics that are named it goes by the name alone, and hands out

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// mayShare tells whether there are share groups, and the client may do that to this one.
+// mayShare reports whether there are share groups, and the client may do that to this one.
 func (h *Handlers) mayShare(rc *request.Context, op kmsg.ACLOperation, id string) error {
 	if err := h.needs(metadata.FeatureShareVersion); err != nil {
 		return err

@@ -46,7 +46,7 @@ func (h *Handlers) DescribeShareGroupOffsets(ctx context.Context, rc *request.Co
 	return resp, nil
 }
 
-// sharedTopics gives those of a group that the client may know of.
+// sharedTopics returns those of a group that the client may know of.
 func (h *Handlers) sharedTopics(ctx context.Context, rc *request.Context, id string) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
 	partitions, err := h.Groups.SharePartitions(ctx, id)
 	for topicID, indexes := range partitions.Topics() {
@@ -116,7 +116,7 @@ func (h *Handlers) shareProgress(ctx context.Context, id string, partitions map[
 	return progress
 }
 
-// readable gives a topic that exists and that the client may read.
+// readable returns a topic that exists and that the client may read.
 func (h *Handlers) readable(rc *request.Context, name string) (*metadata.Topic, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Topic(name)); err != nil {
 		return nil, err

@@ -250,7 +250,7 @@ func (f *fetching) want(image *metadata.Image) {
 	}
 }
 
-// readable gives the name of a partition's topic, if the client may read it.
+// readable returns the name of a partition's topic, if the client may read it.
 func (f *fetching) readable(image *metadata.Image, p *fetchsession.Partition) (string, error) {
 	name, err := topicOf(image, f.req.Version >= fetchTopicIDs, p.Topic, p.TopicID)
 	if err == nil && !f.fromReplica() {

@@ -49,7 +49,7 @@ func (h *Handlers) countError(key kmsg.Key, fromFollower bool, code int16, n int
 	}
 }
 
-// codeOf gives the code for an error of a partition. One that tells the client nothing is for
+// codeOf returns the code for an error of a partition. One that tells the client nothing is for
 // the log.
 func (h *Handlers) codeOf(key kmsg.Key, tp kafka.TopicPartition, err error) int16 {
 	code := protocol.Code(err)
@@ -78,7 +78,7 @@ func (h *Handlers) leaderHint(tp kafka.TopicPartition, rc *request.Context) (lea
 	return leader, epoch, ok
 }
 
-// topicOf gives the name of a topic, which some versions name by id. The error is
+// topicOf returns the name of a topic, which some versions name by id. The error is
 // UNKNOWN_TOPIC_ID for an id that is not known.
 func topicOf(image *metadata.Image, byID bool, name string, id kafka.UUID) (string, error) {
 	if !byID {

@@ -57,7 +57,7 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	return id, nil
 }
 
-// InitProducerID gives an idempotent or transactional producer its id and epoch.
+// InitProducerID returns an idempotent or transactional producer its id and epoch.
 func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
 	err := authorizeProducer(rc, req)
 	var p txnstate.Producer

@@ -161,7 +161,7 @@ func (p *production) collectWrite() error {
 	return nil
 }
 
-// closedTo tells whether a topic is for coordinators only.
+// closedTo reports whether a topic is for coordinators only.
 func (p *production) closedTo(topic string) bool {
 	return kafka.IsInternalTopic(topic) && p.rc.ClientID != adminClientID
 }
@@ -241,7 +241,7 @@ func (p *production) nextTopic(partitions int) *kmsg.ProduceResponseTopic {
 	return topic
 }
 
-// isTransactional tells whether the request has a transactional batch.
+// isTransactional reports whether the request has a transactional batch.
 func (p *production) isTransactional() bool {
 	for i := range p.req.Topics {
 		for j := range p.req.Topics[i].Partitions {
@@ -318,7 +318,7 @@ func tellsLogStart(err error) bool {
 	return true
 }
 
-// batchOf gives the one batch that a Produce request may carry for a partition.
+// batchOf returns the one batch that a Produce request may carry for a partition.
 func (p *production) batchOf(tp kafka.TopicPartition, records []byte) (record.Batch, producerstate.Proof, error) {
 	batch, err := record.ReadProduce(records, p.req.Version)
 	if err != nil || !batch.IsTransactional() {

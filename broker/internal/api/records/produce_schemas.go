@@ -74,7 +74,7 @@ func (p *production) collectInspections() {
 	}
 }
 
-// settleDoubts judges the batches that are in doubt, unless the registry has failed, and tells whether any still is.
+// settleDoubts judges the batches that are in doubt, unless the registry has failed, and reports whether any still is.
 func (p *production) settleDoubts(ctx context.Context, inspector service.Inspector, failure error) (doubtful bool) {
 	if failure != nil {
 		failure = fmt.Errorf("the topic %s cannot be read: %w", kafka.SchemasTopic, failure)

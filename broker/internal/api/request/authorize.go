@@ -60,7 +60,7 @@ func (rc *Context) Authorize(op kmsg.ACLOperation, resources ...Resource) error 
 	return nil
 }
 
-// Allows tells whether the client may do this to a resource, where the request does not fail
+// Allows reports whether the client may do this to a resource, where the request does not fail
 // if it may not.
 func (rc *Context) Allows(op kmsg.ACLOperation, resource Resource) bool {
 	return rc.may(op, resource, Sufficient)

@@ -77,7 +77,7 @@ type Context struct {
 // Node is what a request has to know of the node that serves it.
 type Node struct {
 	ID kafka.NodeID
-	// SelfHost gives the host that a client of that listener and local address
+	// SelfHost returns the host that a client of that listener and local address
 	// reaches this node by, if it is not the advertised one; it may be nil.
 	SelfHost func(listener string, local net.Addr) string
 	// Authorizer decides what clients may do; nil allows everything.
@@ -110,7 +110,7 @@ func (rc *Context) Wait(wait func()) {
 	rc.Waited += time.Since(began)
 }
 
-// Refuse gives the response to a request that has failed as a whole. An error that tells the
+// Refuse returns the response to a request that has failed as a whole. An error that tells the
 // client nothing is for the log, unless it only says that the client has gone.
 func (rc *Context) Refuse(req kmsg.Request, err error) kmsg.Response {
 	rc.Refused = err
@@ -158,7 +158,7 @@ func Forward(controller peer.Controller) Handler {
 	}
 }
 
-// Caller gives the client as a controller is to see it.
+// Caller returns the client as a controller is to see it.
 func (rc *Context) Caller() peer.Caller {
 	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/")) // Not every network has addresses.
 	return peer.Caller{Principal: rc.Principal, ByToken: rc.ByToken, ClientID: rc.ClientID, Addr: addr}

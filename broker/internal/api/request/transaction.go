@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Transaction gives the request as a transaction coordinator sees it. Its version tells which
+// Transaction returns the request as a transaction coordinator sees it. Its version tells which
 // protocol the client speaks (KIP-890).
 func (rc *Context) Transaction(id string, producerID int64, epoch int16) txnstate.Request {
 	req := txnstate.Request{TransactionalID: id, Producer: txnstate.Producer{ID: kafka.ProducerID(producerID), Epoch: kafka.ProducerEpoch(epoch)}}
@@ -32,7 +32,7 @@ func (rc *Context) Connection() producerstate.Connection {
 	return producerstate.Connection{Number: rc.Conn.Number, OpenedMs: rc.Conn.OpenedAt.UnixMilli()}
 }
 
-// TransactionError gives an error of a transaction coordinator as the client knows it: PRODUCER_FENCED
+// TransactionError returns an error of a transaction coordinator as the client knows it: PRODUCER_FENCED
 // came with KIP-588.
 func (rc *Context) TransactionError(err error) error {
 	old := rc.Version < 2 || kmsg.Key(rc.Key) == kmsg.InitProducerID && rc.Version < 4

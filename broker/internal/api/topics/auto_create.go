@@ -166,7 +166,7 @@ func (c *Creator) Run(ctx context.Context) error {
 			if err != nil && ctx.Err() == nil {
 				attrs := []any{"topics", loglimit.Source(strings.Join(w.names(), ",")), "error", err}
 				if errors.Is(err, kerr.InvalidReplicationFactor) {
-					attrs = append(attrs, "cure", "start more brokers, or lower default.replication.factor")
+					attrs = append(attrs, "hint", "start more brokers, or lower default.replication.factor")
 				}
 				c.logger.Warn("Auto topic creation failed", attrs...)
 			}

@@ -60,7 +60,7 @@ func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsRespon
 	return &c
 }
 
-// wantedNames gives the names from the cursor on, sorted, each once.
+// wantedNames returns the names from the cursor on, sorted, each once.
 func wantedNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) []string {
 	from := ""
 	if req.Cursor != nil {

@@ -13,7 +13,7 @@ import (
 type Handlers struct {
 	// Forward hands a request to the active controller.
 	Forward request.Handler
-	// Image gives the committed metadata of this node.
+	// Image returns the committed metadata of this node.
 	Image     func() *metadata.Image
 	ClusterID string
 	// Creator creates topics that a client asks for without creating them; nil

@@ -66,7 +66,7 @@ func leadsRequested(image *metadata.Image, broker kafka.NodeID, req *kmsg.Metada
 	return false
 }
 
-// validTopics tells whether topics are named as the version allows: by id from
+// validTopics reports whether topics are named as the version allows: by id from
 // version 12 on, by name always, and not by neither.
 func validTopics(req *kmsg.MetadataRequest) bool {
 	ids := byID(req)
@@ -80,7 +80,7 @@ func wantsAll(req *kmsg.MetadataRequest) bool {
 	return req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 }
 
-// byID tells whether the request names topics by id; then names in it do not
+// byID reports whether the request names topics by id; then names in it do not
 // count.
 func byID(req *kmsg.MetadataRequest) bool {
 	return slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return !kafka.UUID(t.TopicID).IsZero() })

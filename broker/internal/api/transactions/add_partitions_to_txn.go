@@ -83,7 +83,7 @@ func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *k
 	return resp, nil
 }
 
-// check gives nil if all partitions may be added, otherwise an error for each.
+// check returns nil if all partitions may be added, otherwise an error for each.
 func (h *Handlers) check(partitions []kafka.TopicPartition, denied map[string]bool) txn.Failures {
 	image, refused := h.Image(), txn.Failures{}
 	for _, tp := range partitions {

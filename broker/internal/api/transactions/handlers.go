@@ -17,7 +17,7 @@ import (
 // Handlers serve the APIs of transactions. Their fields are set once, before serving.
 type Handlers struct {
 	Transactions *txn.Service
-	// Image gives the newest metadata.
+	// Image returns the newest metadata.
 	Image func() *metadata.Image
 	// PartitionOfGroup gives where a group's offsets are stored.
 	PartitionOfGroup func(id string) kafka.TopicPartition

@@ -51,7 +51,7 @@ func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, re
 	return resp, nil
 }
 
-// matcher gives what tells whether a pattern (RE2) matches a whole id. Without one all match.
+// matcher gives what reports whether a pattern (RE2) matches a whole id. Without one all match.
 func matcher(expression *string) (func(id string) bool, error) {
 	if expression == nil || *expression == "" {
 		return func(string) bool { return true }, nil

@@ -56,7 +56,7 @@ func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req
 	return resp, nil
 }
 
-// mayBeLate tells whether a coordinator's markers come on another connection than those before, which
+// mayBeLate reports whether a coordinator's markers come on another connection than those before, which
 // may be one that it has given up.
 //
 // Differs from Kafka: they are written only when they are sent again. With transaction version 1 a late

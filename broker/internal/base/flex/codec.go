@@ -31,10 +31,10 @@ type Codec struct {
 	err      error
 }
 
-// Encoder gives a Codec that appends to dst.
+// Encoder returns a Codec that appends to dst.
 func Encoder(dst []byte) Codec { return Codec{buf: dst} }
 
-// Decoder gives a Codec that reads src, and keeps none of it in what it decodes.
+// Decoder returns a Codec that reads src, and keeps none of it in what it decodes.
 func Decoder(src []byte) Codec { return Codec{buf: src, decoding: true} }
 
 // Decoding tells the direction.
@@ -43,7 +43,7 @@ func (c *Codec) Decoding() bool { return c.decoding }
 // Buffer gives what is encoded, or what is left to decode.
 func (c *Codec) Buffer() []byte { return c.buf }
 
-// Err gives the first error.
+// Err returns the first error.
 func (c *Codec) Err() error { return c.err }
 
 // Fail ends the walk with an error, unless it has one.

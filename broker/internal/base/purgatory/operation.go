@@ -8,7 +8,7 @@ import (
 // Operation is one delayed operation. The caller fills in the exported fields,
 // gives it to Watch once, and does not touch it afterwards.
 type Operation struct {
-	// TryComplete tells whether what the operation waits for has come, and if
+	// TryComplete reports whether what the operation waits for has come, and if
 	// so does what is to be done then. It is never called again after it has
 	// returned true, nor after OnExpire, and never twice at the same time. It
 	// runs on the goroutine of whoever calls Watch or Check, must not block, and

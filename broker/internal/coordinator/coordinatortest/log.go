@@ -44,7 +44,7 @@ type partition struct {
 
 var _ coordinator.Log = (*Log)(nil)
 
-// NewLog gives an empty log whose high watermark follows the appends.
+// NewLog returns an empty log whose high watermark follows the appends.
 func NewLog() *Log {
 	return &Log{partitions: make(map[kafka.TopicPartition]*partition), maxBatchSize: 1 << 20}
 }

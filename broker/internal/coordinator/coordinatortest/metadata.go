@@ -6,7 +6,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Led gives the metadata of a cluster that has one topic, all partitions of which
+// Led returns the metadata of a cluster that has one topic, all partitions of which
 // the node leads in that epoch, as a runtime follows it.
 func Led(topic string, partitions int32, leader kafka.NodeID, epoch kafka.LeaderEpoch) (*metadata.Delta, *metadata.Image) {
 	id := kafka.UUID{0xff}
@@ -19,7 +19,7 @@ func Led(topic string, partitions int32, leader kafka.NodeID, epoch kafka.Leader
 	return Changed(metadata.EmptyImage(), records...)
 }
 
-// Changed gives the metadata after more records.
+// Changed returns the metadata after more records.
 func Changed(image *metadata.Image, records ...metadata.Record) (*metadata.Delta, *metadata.Image) {
 	d := metadata.NewDelta(image)
 	for _, r := range records {

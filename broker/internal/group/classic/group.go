@@ -96,7 +96,7 @@ type Group struct {
 	lastSubscribed map[string]struct{}
 }
 
-// NewGroup gives an empty group.
+// NewGroup returns an empty group.
 func NewGroup(now time.Time, id string, env *Env) *Group {
 	return &Group{
 		id: id, env: env, state: Empty, previousState: Dead, stateTime: now,
@@ -123,10 +123,10 @@ func (g *Group) ProtocolType() string { return g.protocolType }
 // Size is the number of members.
 func (g *Group) Size() int { return len(g.order) }
 
-// IsEmpty tells whether the group has no members and may be deleted.
+// IsEmpty reports whether the group has no members and may be deleted.
 func (g *Group) IsEmpty() bool { return g.state == Empty }
 
-// IsSimple tells whether the group only exists because offsets were committed
+// IsSimple reports whether the group only exists because offsets were committed
 // for it: there is no record of it.
 func (g *Group) IsSimple() bool {
 	return g.protocolType == "" && g.state == Empty && len(g.pendingJoin) == 0
@@ -135,13 +135,13 @@ func (g *Group) IsSimple() bool {
 // EmptySince is when the group became empty; false if unknown.
 func (g *Group) EmptySince() (time.Time, bool) { return g.stateTime, !g.stateTime.IsZero() }
 
-// IsConsumer tells whether the members are consumers.
+// IsConsumer reports whether the members are consumers.
 func (g *Group) IsConsumer() bool { return g.protocolType == ConsumerProtocolType }
 
-// SubscriptionsKnown tells whether Subscribed is more than a guess.
+// SubscriptionsKnown reports whether Subscribed is more than a guess.
 func (g *Group) SubscriptionsKnown() bool { return g.subscribed != nil }
 
-// Subscribed tells whether a member consumes the topic; true when in doubt.
+// Subscribed reports whether a member consumes the topic; true when in doubt.
 func (g *Group) Subscribed(topic string) bool {
 	if g.subscribed == nil {
 		return g.IsConsumer()
@@ -246,7 +246,7 @@ func (g *Group) update(m *member, protocols []Protocol, rebalanceTimeout, sessio
 	m.join = reply
 }
 
-// replaceStatic gives a static member a new member id; the old one is fenced.
+// replaceStatic returns a static member a new member id; the old one is fenced.
 func (g *Group) replaceStatic(instanceID, newID string) *member {
 	old := g.members[g.static[instanceID]]
 	g.completeJoin(old, joinError(old.id, kerr.FencedInstanceID))
@@ -293,7 +293,7 @@ func (g *Group) assertCommonProtocol() {
 	invariant.Assert(false, "group %q has no protocol in common: %v", g.id, g.supported)
 }
 
-// allJoined tells whether nobody is missing in the join phase.
+// allJoined reports whether nobody is missing in the join phase.
 func (g *Group) allJoined() bool {
 	return len(g.order) == g.awaitingJoin && len(g.pendingJoin) == 0
 }
@@ -307,7 +307,7 @@ func (g *Group) rebalanceTimeout() time.Duration {
 	return longest
 }
 
-// supports tells whether a member with these protocols can be in the group.
+// supports reports whether a member with these protocols can be in the group.
 func (g *Group) supports(protocolType string, protocols []Protocol) bool {
 	if g.state == Empty {
 		return protocolType != "" && len(protocols) > 0
@@ -384,7 +384,7 @@ func (g *Group) completeJoin(m *member, resp *kmsg.JoinGroupResponse) {
 	}
 }
 
-// completeSync answers the member's parked sync, if any, and tells whether
+// completeSync answers the member's parked sync, if any, and reports whether
 // there was one.
 func completeSync(m *member, resp *kmsg.SyncGroupResponse) bool {
 	if m.sync == nil {

@@ -44,7 +44,7 @@ func (g *Group) StoreNew() *Store {
 	return &Store{Value: value}
 }
 
-// accepts tells whether the group has room. While it prepares a rebalance the
+// accepts reports whether the group has room. While it prepares a rebalance the
 // members that wait are counted: if group.max.size was lowered, the last to
 // rejoin are left out.
 func (g *Group) accepts(memberID string) bool {

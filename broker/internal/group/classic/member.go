@@ -21,7 +21,7 @@ type Protocol struct {
 	Metadata []byte
 }
 
-// Equal tells whether the two say the same.
+// Equal reports whether the two say the same.
 func (p Protocol) Equal(q Protocol) bool {
 	return p.Name == q.Name && bytes.Equal(p.Metadata, q.Metadata)
 }
@@ -57,12 +57,12 @@ func (m *member) metadata(protocol string) ([]byte, bool) {
 	return nil, false
 }
 
-// heartbeatSatisfied tells whether the member needs no heartbeat: it waits for us.
+// heartbeatSatisfied reports whether the member needs no heartbeat: it waits for us.
 func (m *member) heartbeatSatisfied() bool {
 	return !m.isNew && (m.join != nil || m.sync != nil)
 }
 
-// matches tells whether the member joins with what it joined with before.
+// matches reports whether the member joins with what it joined with before.
 func (m *member) matches(protocols []Protocol) bool {
 	return slices.EqualFunc(m.protocols, protocols, Protocol.Equal)
 }
@@ -85,7 +85,7 @@ func (m *member) instance() string {
 	return *m.instanceID
 }
 
-// ProtocolsOf gives the protocols of a request. Of a name that is given twice
+// ProtocolsOf returns the protocols of a request. Of a name that is given twice
 // only the first counts.
 func ProtocolsOf(req *kmsg.JoinGroupRequest) []Protocol {
 	protocols := make([]Protocol, 0, len(req.Protocols))

@@ -26,7 +26,7 @@ type RosterMember struct {
 	Assignment                           []byte
 }
 
-// Roster gives the group as it is.
+// Roster returns the group as it is.
 func (g *Group) Roster() Roster {
 	r := Roster{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Rebalancing: g.state != Stable}
 	for _, m := range g.order {
@@ -59,7 +59,7 @@ func (g *Group) Resume(now time.Time) {
 	}
 }
 
-// FromRoster gives a running group of at least one member, and its record. The members have a
+// FromRoster returns a running group of at least one member, and its record. The members have a
 // protocol in common.
 //
 // Differs from Kafka: the record of a consumer group that becomes classic and must rebalance has one

@@ -84,7 +84,7 @@ func (g *Group) leave(now time.Time, l kmsg.LeaveGroupRequestMember) *kerr.Error
 	return nil
 }
 
-// ValidateCommit tells whether offsets may be committed with this generation.
+// ValidateCommit reports whether offsets may be committed with this generation.
 // Without one (-1) they may if nobody else is in the group; in transactions
 // always, since old clients do not say who they are.
 func (g *Group) ValidateCommit(memberID string, instanceID *string, generation int32, transactional bool) *kerr.Error {
@@ -117,7 +117,7 @@ func (g *Group) Committed(now time.Time, memberID string) {
 	}
 }
 
-// ValidateDelete tells whether the group may be deleted.
+// ValidateDelete reports whether the group may be deleted.
 func (g *Group) ValidateDelete() *kerr.Error {
 	switch g.state {
 	case Empty:
@@ -129,7 +129,7 @@ func (g *Group) ValidateDelete() *kerr.Error {
 	}
 }
 
-// ValidateOffsetDelete tells whether offsets may be deleted; of a consumer group
+// ValidateOffsetDelete reports whether offsets may be deleted; of a consumer group
 // with members those of topics that are not subscribed may.
 func (g *Group) ValidateOffsetDelete() *kerr.Error {
 	if g.IsConsumer() && g.state != Dead {

@@ -147,7 +147,7 @@ func (s *simulation) check() {
 	s.highest = s.group.Generation()
 }
 
-// failover gives the group another coordinator, which knows what was written.
+// failover returns the group another coordinator, which knows what was written.
 func (s *simulation) failover() {
 	if s.last == nil {
 		return

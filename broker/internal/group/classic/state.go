@@ -23,7 +23,7 @@ const (
 	Dead
 )
 
-// String gives the name as clients see it.
+// String returns the name as clients see it.
 func (s State) String() string {
 	switch s {
 	case Empty:
@@ -39,7 +39,7 @@ func (s State) String() string {
 	}
 }
 
-// follows tells whether a group may go from one state to the next.
+// follows reports whether a group may go from one state to the next.
 func (s State) follows(from State) bool {
 	switch s {
 	case Empty, CompletingRebalance:

@@ -59,7 +59,7 @@ func (g *Group) validateSync(req *kmsg.SyncGroupRequest) *kerr.Error {
 	return kerr.InconsistentGroupProtocol
 }
 
-// inconsistent tells whether both sides name a protocol, and not the same.
+// inconsistent reports whether both sides name a protocol, and not the same.
 func inconsistent(theirs *string, ours string) bool {
 	return theirs != nil && ours != "" && *theirs != ours
 }

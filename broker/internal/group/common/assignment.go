@@ -30,7 +30,7 @@ func NewAssignment(partitions []Partition) Assignment {
 	return slices.Compact(partitions)
 }
 
-// Has tells whether the partition is in the set.
+// Has reports whether the partition is in the set.
 func (a Assignment) Has(p Partition) bool {
 	_, found := slices.BinarySearchFunc(a, p, Partition.Compare)
 	return found

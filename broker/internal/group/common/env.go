@@ -22,7 +22,7 @@ type Env struct {
 	Journal *coordinator.Journal
 	Timers  *coordinator.Timers
 	Logger  *slog.Logger
-	// Broker gives the configuration, which may change.
+	// Broker returns the configuration, which may change.
 	Broker func() *config.Broker
 	// Write adds a record to the decision that is being made, and replays it.
 	Write func(Record)
@@ -69,10 +69,10 @@ func (e *Env) Follow(topics []metadata.TopicChange, image *metadata.Image) {
 	}
 }
 
-// SameTopicsSince tells whether the names of the topics are known to be those of the image at that offset.
+// SameTopicsSince reports whether the names of the topics are known to be those of the image at that offset.
 func (e *Env) SameTopicsSince(offset kafka.Offset) bool { return offset >= e.lastNewTopic }
 
-// Racks gives those of a partition's replicas, sorted.
+// Racks returns those of a partition's replicas, sorted.
 func (e *Env) Racks(p *metadata.Partition) []string {
 	var racks []string
 	for _, id := range p.Replicas {

@@ -20,7 +20,7 @@ type Kind struct {
 	// Offsets says that its groups commit offsets. They take the place of an empty classic group and
 	// give theirs to one, and go when they are empty and their last offset has expired.
 	Offsets bool
-	// New gives a group of which the log says nothing yet; k is this Kind.
+	// New returns a group of which the log says nothing yet; k is this Kind.
 	New func(k *Kind, id string, env *Env) Group
 }
 
@@ -29,7 +29,7 @@ type Group interface {
 	Kind() *Kind
 	// Size is the number of members.
 	Size() int
-	// Subscribed tells whether a member consumes the topic.
+	// Subscribed reports whether a member consumes the topic.
 	Subscribed(topic string) bool
 	Observe(now time.Time) observed.Group
 	// TopicsDeleted decides what follows from that; it gets their ids by name.
@@ -43,9 +43,9 @@ type Group interface {
 	Loaded(now time.Time)
 	// Expire decides what follows from a timer, which may be of an earlier group with that id.
 	Expire(now time.Time, key coordinator.TimerKey)
-	// ValidateCommit gives the error of OffsetCommit and TxnOffsetCommit, if the kind has offsets.
+	// ValidateCommit returns the error of OffsetCommit and TxnOffsetCommit, if the kind has offsets.
 	ValidateCommit(c Commit) error
-	// ValidateFetch gives the error of OffsetFetch, if the kind has offsets and the request names a member or an epoch.
+	// ValidateFetch returns the error of OffsetFetch, if the kind has offsets and the request names a member or an epoch.
 	ValidateFetch(memberID string, memberEpoch int32) error
 	// Tombstones are the records that delete the group from the log.
 	Tombstones() []Record

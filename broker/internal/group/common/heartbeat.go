@@ -66,7 +66,7 @@ func (b *Base[M, T, C]) RestIfEmpty() {
 	}
 }
 
-// Same tells whether two values, neither nil, are written alike.
+// Same reports whether two values, neither nil, are written alike.
 func Same[V Value](v, w V) bool {
 	c := flex.Encoder(make([]byte, 0, 256))
 	v.Code(&c)

@@ -6,7 +6,7 @@ type Quota struct{ each, spare int }
 // NewQuota is for so many things, and at least one member.
 func NewQuota(things, members int) Quota { return Quota{things / members, things % members} }
 
-// Allows tells whether a member that has so many may have one more.
+// Allows reports whether a member that has so many may have one more.
 func (q *Quota) Allows(has int) bool { return has < q.each || has == q.each && q.spare > 0 }
 
 // Give notes that a member that has so many gets one more.

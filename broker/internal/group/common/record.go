@@ -38,7 +38,7 @@ type Format struct {
 	Name string
 	// Named says that the key has a Record.Name.
 	Named bool
-	// New gives a value with the defaults of its tagged fields.
+	// New returns a value with the defaults of its tagged fields.
 	New func() Value
 }
 

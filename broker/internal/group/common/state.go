@@ -164,7 +164,7 @@ func (b *Base[M, T, C]) Observe(now time.Time) observed.Group {
 // MemberIDs gives them sorted.
 func (b *Base[M, T, C]) MemberIDs() []string { return slices.Sorted(maps.Keys(b.Members)) }
 
-// Member gives a member's metadata, or UNKNOWN_MEMBER_ID.
+// Member returns a member's metadata, or UNKNOWN_MEMBER_ID.
 func (b *Base[M, T, C]) Member(id string) (M, error) {
 	m, ok := b.Members[id]
 	if !ok {
@@ -173,7 +173,7 @@ func (b *Base[M, T, C]) Member(id string) (M, error) {
 	return m, nil
 }
 
-// Topics gives the subscribed ones, sorted, in a slice that nobody may change.
+// Topics returns the subscribed ones, sorted, in a slice that nobody may change.
 func (b *Base[M, T, C]) Topics() []string {
 	if b.topics.names == nil && len(b.subscribers) > 0 {
 		b.topics.names = slices.Sorted(maps.Keys(b.subscribers))
@@ -189,7 +189,7 @@ func (b *Base[M, T, C]) Hash() int64 {
 	return b.topics.hash
 }
 
-// Config gives the group's configuration as it is now.
+// Config returns the group's configuration as it is now.
 func (b *Base[M, T, C]) Config() *config.Group {
 	broker, own := b.Env.Broker(), b.Env.Image.GroupConfig(b.ID)
 	if broker != b.config.broker || !maps.Equal(own, b.config.own) {
@@ -198,7 +198,7 @@ func (b *Base[M, T, C]) Config() *config.Group {
 	return b.config.Group
 }
 
-// AssignmentDue tells whether the target is behind the group, and old enough to be replaced
+// AssignmentDue reports whether the target is behind the group, and old enough to be replaced
 // (KIP-1263). One from the future, by the clock of another coordinator, is.
 func (b *Base[M, T, C]) AssignmentDue(now time.Time, interval time.Duration) bool {
 	age := now.UnixMilli() - b.AssignmentTimestamp
@@ -228,7 +228,7 @@ func (b *Base[M, T, C]) WriteRemoval(memberID string) {
 	b.Write(b.kind.Member, memberID, nil)
 }
 
-// TombstonesWith gives those of members and target, in the order that Kafka insists on, and
+// TombstonesWith returns those of members and target, in the order that Kafka insists on, and
 // then one of each of the types.
 func (b *Base[M, T, C]) TombstonesWith(types ...RecordType) []Record {
 	var records []Record

@@ -13,7 +13,7 @@ import (
 type problem struct {
 	members []candidate
 	topics  []subscribed
-	// racks gives those of a partition's replicas.
+	// racks returns those of a partition's replicas.
 	racks func(common.Partition) []string
 }
 

@@ -184,7 +184,7 @@ func (g *Group) appendNamed(to []common.Partition, topic string, indexes []int32
 	return to
 }
 
-// writeAssignment gives a ConsumerProtocolAssignment in the version of the member's subscription.
+// writeAssignment returns a ConsumerProtocolAssignment in the version of the member's subscription.
 func (g *Group) writeAssignment(a common.Assignment, p classic.Protocol) []byte {
 	var v kmsg.ConsumerMemberAssignment
 	if len(p.Metadata) >= 2 {

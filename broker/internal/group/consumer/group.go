@@ -106,7 +106,7 @@ func (g *Group) countCurrent(c, other *Current, by int) {
 	}
 }
 
-// current gives how far a member has got: a new one, nowhere.
+// current returns how far a member has got: a new one, nowhere.
 func (g *Group) current(id string) Current {
 	if c := g.Current[id]; c != nil {
 		return *c
@@ -156,7 +156,7 @@ func (g *Group) heard(now time.Time, id string) {
 	g.SetTimer(common.SessionTimer, id, now, timeout)
 }
 
-// await gives a member its rebalance timeout: to revoke, or in the classic protocol to join or sync.
+// await returns a member its rebalance timeout: to revoke, or in the classic protocol to join or sync.
 func (g *Group) await(now time.Time, id string) {
 	g.SetTimer(common.RebalanceTimer, id, now, millis(g.Members[id].RebalanceTimeoutMs))
 }
@@ -237,7 +237,7 @@ func (v *Member) stale() error {
 	return kerr.StaleMemberEpoch
 }
 
-// Describe gives the group as ConsumerGroupDescribe has it. What a member must give up is still its own.
+// Describe returns the group as ConsumerGroupDescribe has it. What a member must give up is still its own.
 func (g *Group) Describe() kmsg.ConsumerGroupDescribeResponseGroup {
 	d := kmsg.NewConsumerGroupDescribeResponseGroup()
 	d.Group, d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.ID, g.State(), g.Epoch, g.AssignmentEpoch, g.assignor()
@@ -255,7 +255,7 @@ func (g *Group) Describe() kmsg.ConsumerGroupDescribeResponseGroup {
 	return d
 }
 
-// named gives the partitions of the topics that still exist.
+// named returns the partitions of the topics that still exist.
 func (g *Group) named(a common.Assignment) (named kmsg.Assignment) {
 	for id, indexes := range a.Topics() {
 		if topic := g.Env.Image.TopicByID(id); topic != nil {

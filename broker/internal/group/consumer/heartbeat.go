@@ -141,7 +141,7 @@ func (g *Group) accept(now time.Time, h Heartbeat) error {
 	return nil
 }
 
-// holder gives the member that has an instance id.
+// holder returns the member that has an instance id.
 func (g *Group) holder(instanceID *string) (id string, ok bool) {
 	if instanceID != nil {
 		id, ok = g.instances[*instanceID]
@@ -179,7 +179,7 @@ func (g *Group) checkEpoch(h Heartbeat) error {
 	return g.Fenced(h.MemberEpoch, c.MemberEpoch)
 }
 
-// replace gives all that a static member has to its next instance.
+// replace returns all that a static member has to its next instance.
 func (g *Group) replace(now time.Time, old, id string) {
 	g.note(now, observed.Restarted, old)
 	m, target, c := g.Members[old], g.target(old), g.current(old)
@@ -225,7 +225,7 @@ func (g *Group) step(now time.Time, id string, m Member, owned report) {
 	g.heard(now, id)
 }
 
-// update stores a member, and tells whether it subscribes to something else than before.
+// update stores a member, and reports whether it subscribes to something else than before.
 func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) {
 	old, assignor, event := g.Members[id], g.assignor(), observed.Rejoined
 	if old == nil {

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// allows tells whether group.consumer.migration.policy has that direction: upgrade or downgrade.
+// allows reports whether group.consumer.migration.policy has that direction: upgrade or downgrade.
 func (g *Group) allows(direction string) bool {
 	policy := g.Env.Broker().GroupConsumerMigrationPolicy
 	return policy == direction || policy == "bidirectional"
@@ -79,7 +79,7 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	return nil
 }
 
-// covered tells whether the targets, which do not overlap, are just what the members subscribe to.
+// covered reports whether the targets, which do not overlap, are just what the members subscribe to.
 func (g *Group) covered() bool {
 	missing := 0
 	for _, name := range g.Topics() {
@@ -117,7 +117,7 @@ func (g *Group) readAssignment(assignment []byte) (partitions []common.Partition
 	return partitions, nil
 }
 
-// mayDowngrade tells whether those that stay are a classic group.
+// mayDowngrade reports whether those that stay are a classic group.
 func (g *Group) mayDowngrade(leaving []string) bool {
 	staying, classics := g.Size()-len(leaving), g.classicMembers
 	for _, id := range leaving {

@@ -13,12 +13,12 @@ type report struct {
 	partitions common.Assignment
 }
 
-// mayOwn tells whether the member may still have one of these.
+// mayOwn reports whether the member may still have one of these.
 func (r report) mayOwn(some Holdings) bool {
 	return slices.ContainsFunc(some, func(h Holding) bool { return !r.given || r.partitions.Has(h.Partition) })
 }
 
-// within tells whether the member is known to have nothing but these.
+// within reports whether the member is known to have nothing but these.
 func (r report) within(all Holdings) bool {
 	return r.given && !slices.ContainsFunc(r.partitions, func(p common.Partition) bool {
 		_, ok := all.find(p)

@@ -150,7 +150,7 @@ func (v *Current) Code(c *flex.Codec) {
 	c.Tags()
 }
 
-// holds gives the epoch in which the member got a partition that it may still have.
+// holds returns the epoch in which the member got a partition that it may still have.
 func (v *Current) holds(p common.Partition) (since int32, ok bool) {
 	if since, ok = v.Assigned.find(p); ok {
 		return since, true
@@ -158,7 +158,7 @@ func (v *Current) holds(p common.Partition) (since int32, ok bool) {
 	return v.Revoking.find(p)
 }
 
-// all gives the partitions that the member may have.
+// all returns the partitions that the member may have.
 func (v *Current) all() common.Assignment {
 	return common.NewAssignment(append(v.Assigned.Partitions(), v.Revoking.Partitions()...))
 }

@@ -34,7 +34,7 @@ type Query struct {
 	next   string
 }
 
-// Query gives the member's regular expression if it is time to resolve it, or nil. It does so
+// Query returns the member's regular expression if it is time to resolve it, or nil. It does so
 // again and again until an Answer comes.
 //
 // Differs from Kafka: a regular expression is resolved with the rights of a member that subscribes to

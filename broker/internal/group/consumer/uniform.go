@@ -55,7 +55,7 @@ func uniform(p *problem) [][]common.Partition {
 	return parts
 }
 
-// poolsOf gives the pools as the last target left them, those with the least choice first.
+// poolsOf returns the pools as the last target left them, those with the least choice first.
 func poolsOf(p *problem) []*pool {
 	owners := make(map[common.Partition]int)
 	for i, m := range p.members {
@@ -96,7 +96,7 @@ func poolsOf(p *problem) []*pool {
 }
 
 // level sets the quotas as water fills a basin whose ground is what the members have of other
-// pools. It tells whether any has changed.
+// pools. It reports whether any has changed.
 func (pl *pool) level(loads []int) (moved bool) {
 	ground := func(s seat) int { return loads[s.member] - s.quota }
 	volume := func(height int) (n int) {

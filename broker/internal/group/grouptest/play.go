@@ -68,7 +68,7 @@ func (s *Stage) Script(path string, own func(d *datadriven.TestData) string) {
 	})
 }
 
-// Values gives those of a directive's argument; nil if it is not there.
+// Values returns those of a directive's argument; nil if it is not there.
 func Values(d *datadriven.TestData, key string) []string {
 	for _, arg := range d.CmdArgs {
 		if arg.Key == key {

@@ -172,7 +172,7 @@ func (s *Stage) entries() (entries []entry) {
 	return entries
 }
 
-// Written gives the kind's records since it was last called, or since the failover, when the coordinator is at rest.
+// Written returns the kind's records since it was last called, or since the failover, when the coordinator is at rest.
 func (s *Stage) Written() (records []common.Record) {
 	synctest.Wait()
 	for _, e := range s.entries()[s.seen:] {

@@ -9,11 +9,11 @@ type Expiry struct {
 	// Since, if not zero, is when the group came out of use; the retention is
 	// counted from then. Otherwise it is counted from each commit.
 	Since time.Time
-	// InUse tells whether a topic is consumed, so that its offsets stay; nil is none.
+	// InUse reports whether a topic is consumed, so that its offsets stay; nil is none.
 	InUse func(topic string) bool
 }
 
-// Expired lists the group's offsets that have expired at now. all tells whether
+// Expired lists the group's offsets that have expired at now. all reports whether
 // nothing of the group remains without them. Offsets that an open transaction is
 // about to change stay.
 func (s *Store) Expired(group string, e Expiry, now time.Time, retention time.Duration) (keys []Key, all bool) {

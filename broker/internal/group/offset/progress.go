@@ -20,7 +20,7 @@ type mark struct {
 	offset kafka.Offset
 }
 
-// after gives the progress with one more commit. One that goes back begins anew.
+// after returns the progress with one more commit. One that goes back begins anew.
 func (p progress) after(c Committed) progress {
 	m := mark{c.CommitTimestamp, c.Offset}
 	switch {

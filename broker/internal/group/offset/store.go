@@ -57,7 +57,7 @@ type topicPartition struct {
 // groups are offsets by group, topic and partition. No inner map is empty.
 type groups map[string]map[string]map[int32]Committed
 
-// NewStore gives an empty store that changes with the journal.
+// NewStore returns an empty store that changes with the journal.
 func NewStore(journal *coordinator.Journal) *Store {
 	return &Store{
 		journal:   journal,
@@ -113,7 +113,7 @@ func (s *Store) EndTransaction(id kafka.ProducerID, committed bool) {
 	}
 }
 
-// Get gives a committed offset.
+// Get returns a committed offset.
 func (s *Store) Get(k Key) (Committed, bool) {
 	v, ok := s.committed[k.Group][k.Topic][k.Partition]
 	return v, ok
@@ -123,18 +123,18 @@ func (s *Store) Get(k Key) (Committed, bool) {
 // changed, nor be looked at after the next change of the store.
 func (s *Store) OfTopic(group, topic string) map[int32]Committed { return s.committed[group][topic] }
 
-// Pending tells whether an open transaction has committed an offset for k, so
+// Pending reports whether an open transaction has committed an offset for k, so
 // that the committed one is about to change.
 func (s *Store) Pending(k Key) bool {
 	return len(s.open[k.Group][topicPartition{k.Topic, k.Partition}]) > 0
 }
 
-// Empty tells whether there is nothing for the group, pending offsets included.
+// Empty reports whether there is nothing for the group, pending offsets included.
 func (s *Store) Empty(group string) bool {
 	return len(s.committed[group]) == 0 && len(s.open[group]) == 0
 }
 
-// Len gives the number of offsets that the group has committed.
+// Len returns the number of offsets that the group has committed.
 func (s *Store) Len(group string) int {
 	n := 0
 	for _, partitions := range s.committed[group] {
@@ -143,7 +143,7 @@ func (s *Store) Len(group string) int {
 	return n
 }
 
-// HasPending tells whether an open transaction has offsets for the group.
+// HasPending reports whether an open transaction has offsets for the group.
 func (s *Store) HasPending(group string) bool { return len(s.open[group]) > 0 }
 
 // Topics lists the topics the group has committed offsets for, sorted.

@@ -144,7 +144,7 @@ func (g *Group) admit(req *kmsg.ShareGroupHeartbeatRequest) error {
 	return unknown
 }
 
-// update stores what a member says of itself, and tells whether its subscription is new.
+// update stores what a member says of itself, and reports whether its subscription is new.
 func (g *Group) update(now time.Time, clientID, clientHost string, req *kmsg.ShareGroupHeartbeatRequest) bool {
 	old, event := g.Members[req.MemberID], observed.Rejoined
 	if old == nil {
@@ -173,7 +173,7 @@ func (g *Group) bump() {
 	g.Write(metadataType, "", &groupMetadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
 }
 
-// pending gives the subscribed partitions without state, and tells whether one with state is in nobody's target.
+// pending returns the subscribed partitions without state, and reports whether one with state is in nobody's target.
 func (g *Group) pending() (uninitialized common.Assignment, unassigned bool) {
 	at := moment{g.state, g.Hash(), g.AssignmentEpoch}
 	if at == g.settled {
@@ -210,7 +210,7 @@ func (g *Group) assign(now time.Time) {
 	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].gets} }, common.Same)
 }
 
-// reconcile gives a member its target, which may be older than its subscription.
+// reconcile returns a member its target, which may be older than its subscription.
 func (g *Group) reconcile(id string) {
 	before := g.current(id)
 	after := &current{MemberEpoch: g.AssignmentEpoch, PreviousMemberEpoch: before.MemberEpoch}

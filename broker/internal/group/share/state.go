@@ -28,7 +28,7 @@ type Job struct {
 // Outcome has an entry for each partition of a Job: nil, or why it may not have been done.
 type Outcome map[common.Partition]error
 
-// Err gives one of the errors, or nil.
+// Err returns one of the errors, or nil.
 func (o Outcome) Err() error { return cmp.Or(slices.Collect(maps.Values(o))...) }
 
 // retryBackoff is the pause after an initialization that has failed.
@@ -38,10 +38,10 @@ func (g *Group) jobTimeout() time.Duration {
 	return max(g.Env.Broker().GroupShareInitializeRetryInterval, g.Env.Broker().OffsetsCommitTimeout)
 }
 
-// Initialized gives the partitions that have state.
+// Initialized returns the partitions that have state.
 func (g *Group) Initialized() common.Assignment { return flatten(g.state.Initialized) }
 
-// HasState tells whether the share coordinator may have anything of the group.
+// HasState reports whether the share coordinator may have anything of the group.
 func (g *Group) HasState() bool {
 	return len(g.state.Initializing)+len(g.state.Initialized)+len(g.state.Deleting) > 0
 }
@@ -74,7 +74,7 @@ func (g *Group) AlterOffsets(now time.Time, offsets map[common.Partition]int64) 
 	return g.beginAt(now, offsets), nil
 }
 
-// beginAt gives each job a state epoch of its own. An earlier one that arrives late is then fenced, and
+// beginAt returns each job a state epoch of its own. An earlier one that arrives late is then fenced, and
 // this one is not taken for its repetition.
 func (g *Group) beginAt(now time.Time, offsets map[common.Partition]int64) *Job {
 	if g.stateEpoch >= g.Epoch {

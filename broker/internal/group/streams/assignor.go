@@ -121,7 +121,7 @@ func (a *assignor) level(stateful []task, among func(task) []*worker) {
 	}
 }
 
-// standbyFor gives the best of those who fit and whose process does not get the task, or nil.
+// standbyFor returns the best of those who fit and whose process does not get the task, or nil.
 func (a *assignor) standbyFor(t task, among []*worker, fits func(*worker) bool) *worker {
 	return first(among, func(w *worker) bool { return fits(w) && a.holderIn(w.process, t) == nil },
 		func(v, w *worker) int { return cmp.Or(a.byCost(t, v, w), byLoad(v, w)) })
@@ -158,7 +158,7 @@ func (a *assignor) takeBack(t task, w *worker) {
 	w.process.tasks--
 }
 
-// first gives the first in that order of those who fit, or nil.
+// first returns the first in that order of those who fit, or nil.
 func first(workers []*worker, fits func(*worker) bool, order func(a, b *worker) int) (best *worker) {
 	for _, w := range workers {
 		if (best == nil || order(w, best) < 0) && fits(w) {

@@ -8,7 +8,7 @@
 // must, and gets what others have given up.
 //
 // What always holds: no task is active on two members, and no two members of one process, who
-// share its folder, have the same task in whatever role. In a stable group every task is active.
+// share its directory, have the same task in whatever role. In a stable group every task is active.
 //
 // As in Kafka 4.4, a group's topology cannot change, and sources are no patterns.
 //

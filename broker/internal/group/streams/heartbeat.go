@@ -73,7 +73,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	}
 	if req.ShutdownApplication && g.shutdownBy == "" {
 		g.shutdownBy = id
-		g.Env.Logger.Warn("A member has asked its whole application to shut down", "group", g.ID, "member", id, "cure", "see the log of that member")
+		g.Env.Logger.Warn("A member has asked its whole application to shut down", "group", g.ID, "member", id, "hint", "see the log of that member")
 	}
 	resp.MemberID, resp.MemberEpoch, resp.Status = id, req.MemberEpoch, []Status{}
 	if req.MemberEpoch < 0 {
@@ -165,7 +165,7 @@ func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	m, target, c := g.Members[holder], g.Targets[holder], *g.current(holder)
 	g.note(now, observed.Restarted, holder)
 	g.WriteRemoval(holder)
-	// If it is in another process now, a thread that has come before it may have the folder of one of its tasks.
+	// If it is in another process now, a thread that has come before it may have the directory of one of its tasks.
 	c.MemberEpoch, c.PreviousMemberEpoch, c.Assigned = common.JoinEpoch, common.JoinEpoch, maps.Clone(c.Assigned)
 	maps.DeleteFunc(c.Assigned, func(t task, _ role) bool {
 		return g.claims[claim{task: t, processID: *cmp.Or(req.ProcessID, &m.ProcessID)}] > 0
@@ -176,7 +176,7 @@ func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	return nil
 }
 
-// holderOf gives the member that has the request's instance id, or "".
+// holderOf returns the member that has the request's instance id, or "".
 func (g *Group) holderOf(req *request) string {
 	if req.InstanceID == nil {
 		return ""

@@ -144,10 +144,10 @@ func some(topics []string) string {
 	return strings.Join(topics, ", ")
 }
 
-// has tells whether there is such a task.
+// has reports whether there is such a task.
 func (l *layout) has(t task) bool { return t.partition >= 0 && t.partition < l.tasks[t.subtopology] }
 
-// all gives the tasks in their order.
+// all returns the tasks in their order.
 func (l *layout) all() (tasks []task) {
 	for _, id := range slices.Sorted(maps.Keys(l.tasks)) {
 		for partition := range l.tasks[id] {

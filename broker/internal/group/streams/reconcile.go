@@ -7,14 +7,14 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 )
 
-// claim is what only one member may have at a time: to run a task, or its folder in one process.
+// claim is what only one member may have at a time: to run a task, or its directory in one process.
 type claim struct {
 	task
 	running   bool
 	processID string
 }
 
-// claimsOf gives those of a member, also for what it has yet to give up.
+// claimsOf returns those of a member, also for what it has yet to give up.
 func (g *Group) claimsOf(id string) map[claim]int {
 	m, c := g.Members[id], g.Current[id]
 	if m == nil || c == nil {
@@ -98,7 +98,7 @@ func (v *current) reached(assignmentEpoch int32) bool {
 	return v.State == stable && v.MemberEpoch == assignmentEpoch
 }
 
-// clings tells whether the member may still have something that it must give up.
+// clings reports whether the member may still have something that it must give up.
 func (v *current) clings(has tasks) bool {
 	for t := range v.PendingRevocation {
 		if has == nil || has[t] == active || has[t] != "" && v.Assigned[t] == "" {

@@ -213,14 +213,14 @@ func (v *storedTopology) Code(c *flex.Codec) {
 	c.Tags()
 }
 
-// encode gives the same bytes for topologies that differ only in the order of their subtopologies.
+// encode returns the same bytes for topologies that differ only in the order of their subtopologies.
 func encode(t *Topology) []byte {
 	encoder := flex.Encoder(nil)
 	(&storedTopology{Epoch: t.Epoch, Subtopologies: byID(t.Subtopologies)}).Code(&encoder)
 	return encoder.Buffer()
 }
 
-// copyOf gives a topology that shares nothing with a request.
+// copyOf returns a topology that shares nothing with a request.
 func copyOf(t *Topology) *storedTopology {
 	decoder, stored := flex.Decoder(encode(t)), &storedTopology{}
 	stored.Code(&decoder)

@@ -37,7 +37,7 @@ type thread struct {
 	epoch       int32
 	// sent is what it last said it has; nil after an error.
 	has, told, sent map[string]int
-	// folders are the tasks that it has ever had.
+	// directories are the tasks that it has ever had.
 	folders map[string]int
 	// endpoints are as it was last told.
 	endpoints     []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint
@@ -149,7 +149,7 @@ func (s *simulation) step() {
 			th.epoch = -2
 		}
 		s.beat(th, true, false)
-		if th.id, th.epoch = s.newID(), 0; n < 87 { // Its folder is gone, and with it the id of its process.
+		if th.id, th.epoch = s.newID(), 0; n < 87 { // Its directory is gone, and with it the id of its process.
 			th.process, th.folders = fmt.Sprint(s.IntN(4)), map[string]int{}
 		}
 	case n < 92:

@@ -72,7 +72,7 @@ func (ts tasks) ids(of ...role) []kmsg.TaskIDs {
 	return list
 }
 
-// within tells whether all are among the others, in the same role.
+// within reports whether all are among the others, in the same role.
 func (ts tasks) within(others tasks) bool {
 	for t, r := range ts {
 		if others[t] != r {

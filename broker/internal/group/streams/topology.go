@@ -26,7 +26,7 @@ const (
 	maxTopologySize  = 4 << 20
 )
 
-// Topics gives all topics that a topology names, sorted, each once; none for nil. It refuses, with
+// Topics returns all topics that a topology names, sorted, each once; none for nil. It refuses, with
 // STREAMS_INVALID_TOPOLOGY, too many, and names that no topology may have.
 func Topics(t *Topology) (topics []string, err error) {
 	if t == nil {
@@ -174,7 +174,7 @@ func inKafkasOrder(subtopologies []subtopology) []subtopology {
 	return slices.SortedStableFunc(slices.Values(subtopologies), func(a, b subtopology) int { return cmp.Compare(bucket(a), bucket(b)) })
 }
 
-// repartitionCounts gives each repartition topic as many partitions as the topology says, or else as
+// repartitionCounts returns each repartition topic as many partitions as the topology says, or else as
 // the widest input of its writer has. It leaves out those to which no source topic leads.
 func repartitionCounts(subtopologies []subtopology, partitions func(topic string) int32) map[string]int32 {
 	counts := map[string]int32{}

@@ -53,7 +53,7 @@ func (g *Group) warmups() int {
 	return g.Config().StreamsNumWarmupReplicas
 }
 
-// warm tells whether there is no point in waiting for the member that has reported so.
+// warm reports whether there is no point in waiting for the member that has reported so.
 func (g *Group) warm(now time.Time, r *report, t task) bool {
 	if r == nil || r.offsets == nil {
 		return r != nil
@@ -67,7 +67,7 @@ func (g *Group) warm(now time.Time, r *report, t task) bool {
 	return warming && now.Sub(since) >= 2*g.Config().StreamsTaskOffsetInterval
 }
 
-// warmedUp tells whether a warm-up in a member's target is over.
+// warmedUp reports whether a warm-up in a member's target is over.
 func (g *Group) warmedUp(now time.Time, id string) bool {
 	for t := range g.reports[id].warming {
 		if g.Targets[id][t] == warmup && (g.warmups() == 0 || g.warm(now, g.reports[id], t)) {

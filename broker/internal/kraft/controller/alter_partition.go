@@ -53,7 +53,7 @@ func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Resu
 	return Result{Records: append(records, c.restoreMinISR(records)...), Response: resp}
 }
 
-// alterPartition gives the record of one partition's change, if anything
+// alterPartition returns the record of one partition's change, if anything
 // changes, and fills its part of the response.
 func (c *Core) alterPartition(
 	broker kafka.NodeID, topic *metadata.Topic,
@@ -98,7 +98,7 @@ func (c *Core) alterPartition(
 	return record, nil
 }
 
-// refuseForGood gives the record that ends a partition epoch in which an ISR was refused, unless that
+// refuseForGood returns the record that ends a partition epoch in which an ISR was refused, unless that
 // names a broker epoch which is over. The leader will commit without the replica, while a copy of its request
 // that it has given up may still be on its way.
 //
@@ -123,7 +123,7 @@ func fillAlterPartition(resp *kmsg.AlterPartitionResponseTopicPartition, p *meta
 	resp.PartitionEpoch = int32(p.PartitionEpoch)
 }
 
-// wantedISR gives the ISR with broker epochs; requests of before version 3 have
+// wantedISR returns the ISR with broker epochs; requests of before version 3 have
 // none, which skips their check.
 func wantedISR(req *kmsg.AlterPartitionRequestTopicPartition) []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR {
 	if len(req.NewISR) == 0 {
@@ -170,7 +170,7 @@ func (c *Core) checkAlterPartition(
 	return nil
 }
 
-// validISR tells whether the ISR has the leader and only replicas, each once.
+// validISR reports whether the ISR has the leader and only replicas, each once.
 func validISR(p *metadata.Partition, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
 	seen := map[int32]bool{}
 	for _, member := range isr {

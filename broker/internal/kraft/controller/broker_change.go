@@ -19,7 +19,7 @@ type leadershipChange struct {
 	unclean kafka.NodeID
 }
 
-// partitionChanges gives the records that follow from the change for the
+// partitionChanges returns the records that follow from the change for the
 // partitions that concern picks, in the order of topics and partitions.
 func (c *Core) partitionChanges(change leadershipChange, concern func(*metadata.Partition) bool) []metadata.Record {
 	live := func(id kafka.NodeID) bool {
@@ -161,7 +161,7 @@ func sameDirectories(a, b []kafka.UUID) bool {
 
 func not[T any](f func(T) bool) func(T) bool { return func(v T) bool { return !f(v) } }
 
-// defaultDirectory gives the directory of a new replica.
+// defaultDirectory returns the directory of a new replica.
 func (c *Core) defaultDirectory(id kafka.NodeID) kafka.UUID {
 	b := c.image.Broker(id)
 	switch {
@@ -174,7 +174,7 @@ func (c *Core) defaultDirectory(id kafka.NodeID) kafka.UUID {
 	}
 }
 
-// newReplicaDirectory gives the directory of a new replica on a broker with these: with only
+// newReplicaDirectory returns the directory of a new replica on a broker with these: with only
 // one there is no choice, with several the broker chooses and says so later.
 func newReplicaDirectory(directories []kafka.UUID) kafka.UUID {
 	switch len(directories) {

@@ -29,7 +29,7 @@ type configChange struct {
 	altered, implied []*metadata.ConfigRecord
 }
 
-// set gives a config a value, or deletes it. Nothing is recorded if that
+// set returns a config a value, or deletes it. Nothing is recorded if that
 // changes nothing, except for brokers: they take it as a sign to read the files
 // again that a config names (KAFKA-14136).
 func (change *configChange) set(name string, value *string) {
@@ -45,7 +45,7 @@ func (change *configChange) record(name string, value *string) *metadata.ConfigR
 	return &metadata.ConfigRecord{ResourceType: change.resource.Type, ResourceName: change.resource.Name, Name: name, Value: value}
 }
 
-// next gives all configs as they will be.
+// next returns all configs as they will be.
 func (change *configChange) next() map[string]string {
 	next := maps.Clone(change.existing)
 	if next == nil {
@@ -208,13 +208,13 @@ func (c *Core) checkResourceExists(resource metadata.ConfigResource) error {
 	return nil
 }
 
-// knownResource tells whether the protocol has the type at all.
+// knownResource reports whether the protocol has the type at all.
 func knownResource(t metadata.ResourceType) bool { return t.String() != "UNKNOWN" }
 
 // resourceCount counts how often each resource is in a request.
 type resourceCount map[metadata.ConfigResource]int
 
-// duplicate tells whether the resource is in the request more than once, and
+// duplicate reports whether the resource is in the request more than once, and
 // whether that was answered already.
 func (n resourceCount) duplicate(r metadata.ConfigResource) (duplicate, answered bool) {
 	count := n[r]
@@ -320,7 +320,7 @@ func (change *configChange) alterList(op *kmsg.IncrementalAlterConfigsRequestRes
 	return def.AppendToList(op.Name, current, *op.Value), nil
 }
 
-// definitions gives the table of configs of a type of resource that has lists
+// definitions returns the table of configs of a type of resource that has lists
 // one may append to, or nil: as in Kafka those of groups and client metrics are
 // set as a whole.
 func definitions(t metadata.ResourceType) *config.Def {

@@ -115,7 +115,7 @@ func New(options Options) *Core {
 	return c
 }
 
-// ClusterID gives the id of the cluster.
+// ClusterID returns the id of the cluster.
 func (c *Core) ClusterID() string { return c.options.ClusterID }
 
 // Load replaces all metadata by that of the Image and forgets all soft state:
@@ -167,7 +167,7 @@ func (c *Core) Replay(records ...metadata.Record) error {
 	return nil
 }
 
-// after gives a Core that decides as if the records were replayed. An operation that may change
+// after returns a Core that decides as if the records were replayed. An operation that may change
 // a partition twice goes on with it: a change names only what differs from the state before, and
 // two that were made from the same one do not fit together.
 func (c *Core) after(records ...metadata.Record) *Core {
@@ -183,7 +183,7 @@ func (c *Core) after(records ...metadata.Record) *Core {
 	return &next
 }
 
-// Image gives the metadata as the Core sees it, with records that are not
+// Image returns the metadata as the Core sees it, with records that are not
 // committed yet. The Image itself never changes.
 func (c *Core) Image() *metadata.Image { return c.image }
 
@@ -261,10 +261,10 @@ func (c *Core) Deactivate() {
 	c.brokers = map[kafka.NodeID]*brokerState{}
 }
 
-// version gives the finalized metadata.version, which says what may be written.
+// version returns the finalized metadata.version, which says what may be written.
 func (c *Core) version() metadata.MetadataVersion { return c.image.MetadataVersion() }
 
-// unifyCollisionChars gives the form of a topic's name in metrics that do not
+// unifyCollisionChars returns the form of a topic's name in metrics that do not
 // know '.'; ok is false if the name has no character that could collide.
 func unifyCollisionChars(topic string) (unified string, ok bool) {
 	return strings.ReplaceAll(topic, ".", "_"), strings.ContainsAny(topic, "._")

@@ -112,7 +112,7 @@ func operation[R kmsg.Request](b *bench, newRequest func() R, op func(time.Time,
 	}
 }
 
-// registration gives a request as a broker of this software sends it.
+// registration returns a request as a broker of this software sends it.
 func registration(id int32, incarnation byte) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4

@@ -79,7 +79,7 @@ func (c *Core) checkTotalPartitions(topics []kmsg.CreateTopicsRequestTopic, coun
 	return nil
 }
 
-// createTopic gives the records that create one topic, and fills its part of
+// createTopic returns the records that create one topic, and fills its part of
 // the response.
 func (c *Core) createTopic(t *kmsg.CreateTopicsRequestTopic, duplicate bool, resp *kmsg.CreateTopicsResponseTopic) ([]metadata.Record, error) {
 	if err := c.checkNewTopicName(t.Topic, duplicate); err != nil {
@@ -168,7 +168,7 @@ func (c *Core) newPartitionRecord(topicID kafka.UUID, id int32, a newAssignment)
 	return p.Record(topicID, id, c.version())
 }
 
-// assignNewTopic gives the assignments of the topic's partitions, chosen by the
+// assignNewTopic returns the assignments of the topic's partitions, chosen by the
 // client or placed here. There is at least one.
 func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment, error) {
 	switch {

@@ -63,7 +63,7 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 	return Result{Records: records, Response: resp, Atomic: true}.bounded()
 }
 
-// removedConfigs gives the records that take a topic's configuration away.
+// removedConfigs returns the records that take a topic's configuration away.
 //
 // Differs from Kafka: RemoveTopicRecord does that by itself, but Apache Kafka
 // overlooks it when it replays a log in which the topic was also created: after
@@ -94,7 +94,7 @@ func (d *deletion) count(t *kmsg.DeleteTopicsRequestTopic) {
 	}
 }
 
-// resolve gives the topic to delete, or why not, then with the topic if naming it
+// resolve returns the topic to delete, or why not, then with the topic if naming it
 // tells the client nothing new. Answered says that it is a
 // duplicate and the client has its answer.
 func (d *deletion) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metadata.Topic, err error, answered bool) {

@@ -23,7 +23,7 @@ func brokerResource(id kafka.NodeID) metadata.ConfigResource {
 // clusterResource names the configs that hold for all brokers.
 var clusterResource = metadata.ConfigResource{Type: metadata.ResourceBroker}
 
-// dynamicTopicConfig gives a topic's config where it is set dynamically: for
+// dynamicTopicConfig returns a topic's config where it is set dynamically: for
 // the topic, for this node, or for the cluster, in this order. Both configs
 // that are asked for have the same name at all three levels.
 func (c *Core) dynamicTopicConfig(topic, name string) (string, bool) {
@@ -41,7 +41,7 @@ func (c *Core) staticMinInSyncReplicas() int {
 	return c.options.Config.Broker.TopicDefaults.MinInSyncReplicas
 }
 
-// effectiveMinISR gives how many replicas of the topic must be in sync for
+// effectiveMinISR returns how many replicas of the topic must be in sync for
 // records to be committed. It is never more than the topic has.
 func (c *Core) effectiveMinISR(topic *metadata.Topic) int {
 	minISR := c.staticMinInSyncReplicas()
@@ -56,7 +56,7 @@ func (c *Core) effectiveMinISR(topic *metadata.Topic) int {
 	return minISR
 }
 
-// uncleanElectionEnabled tells whether the topic rather loses records than
+// uncleanElectionEnabled reports whether the topic rather loses records than
 // having no leader.
 func (c *Core) uncleanElectionEnabled(topic string) bool {
 	if value, ok := c.dynamicTopicConfig(topic, uncleanLeaderElectionEnable); ok {

@@ -95,6 +95,6 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 	return record, nil
 }
 
-// described gives the error with the code's own description as its message,
+// described returns the error with the code's own description as its message,
 // where Kafka tells it to clients.
 func described(code *kerr.Error) error { return kafka.Errorf(code, "%s", code.Description) }

@@ -33,7 +33,7 @@ type brokerState struct {
 	lacksLogReports bool
 }
 
-// brokerState gives the soft state of a registered broker, new if there is none
+// brokerState returns the soft state of a registered broker, new if there is none
 // for this registration.
 func (c *Core) brokerState(b *metadata.Broker) *brokerState {
 	state := c.brokers[b.ID]
@@ -44,18 +44,18 @@ func (c *Core) brokerState(b *metadata.Broker) *brokerState {
 	return state
 }
 
-// sessionTimeout gives how long a broker may stay silent.
+// sessionTimeout returns how long a broker may stay silent.
 func (c *Core) sessionTimeout() time.Duration { return c.options.Config.Broker.BrokerSessionTimeout }
 
 func (s *brokerState) expires(timeout time.Duration) time.Time { return s.lastContact.Add(timeout) }
 
-// hasSession tells whether the broker was heard of within the session timeout.
+// hasSession reports whether the broker was heard of within the session timeout.
 func (c *Core) hasSession(b *metadata.Broker, now time.Time) bool {
 	state := c.brokerState(b)
 	return !state.lastContact.IsZero() && !now.After(state.expires(c.sessionTimeout()))
 }
 
-// isActive tells whether the broker may lead partitions and join ISRs.
+// isActive reports whether the broker may lead partitions and join ISRs.
 func (c *Core) isActive(id kafka.NodeID) bool {
 	b := c.image.Broker(id)
 	return b != nil && b.Active()
@@ -183,7 +183,7 @@ func (c *Core) leadsAny(id kafka.NodeID) bool {
 	return false
 }
 
-// lowestActiveOffset gives the offset up to which every active broker knows the
+// lowestActiveOffset returns the offset up to which every active broker knows the
 // metadata.
 func (c *Core) lowestActiveOffset() kafka.Offset {
 	lowest := kafka.Offset(math.MaxInt64)
@@ -233,7 +233,7 @@ func (c *Core) endSession(b *metadata.Broker, why string) []metadata.Record {
 	return c.fenceBroker(b)
 }
 
-// nextExpiry gives the earliest end of a session, if there is one.
+// nextExpiry returns the earliest end of a session, if there is one.
 func (c *Core) nextExpiry() (at time.Time, ok bool) {
 	for b := range c.image.Brokers() {
 		state := c.brokerState(b)

@@ -30,7 +30,7 @@ func (c *Core) internalTopics() []internalTopic {
 	}
 }
 
-// internalReplicas gives how many replicas a new internal topic gets: as many as there are
+// internalReplicas returns how many replicas a new internal topic gets: as many as there are
 // brokers that take any, up to its replication factor.
 //
 // Differs from Kafka: it refuses to create the topic, and no group of a cluster with fewer
@@ -50,7 +50,7 @@ func (c *Core) internalReplicas(topic string, replicationFactor int) int {
 	return brokers
 }
 
-// takingReplicas gives the brokers that take replicas, but for those that have only registered so
+// takingReplicas returns the brokers that take replicas, but for those that have only registered so
 // far: nobody knows whether they will ever come.
 func (c *Core) takingReplicas() []kafka.NodeID {
 	var taking []kafka.NodeID
@@ -63,7 +63,7 @@ func (c *Core) takingReplicas() []kafka.NodeID {
 	return taking
 }
 
-// hosts gives the brokers that have any replica.
+// hosts returns the brokers that have any replica.
 func (c *Core) hosts() map[kafka.NodeID]bool {
 	hosts := map[kafka.NodeID]bool{}
 	for topic := range c.image.Topics() {

@@ -95,7 +95,7 @@ func (p *partitionChange) acceptable(id kafka.NodeID) bool {
 	return p.live(id) && broker != nil && isReplica && broker.HasOnlineDirectory(dir)
 }
 
-// record gives the record that makes the change, or nil if nothing changes.
+// record returns the record that makes the change, or nil if nothing changes.
 func (p *partitionChange) record() *metadata.PartitionChangeRecord {
 	r := metadata.NewPartitionChange(p.version.PartitionVersion(), p.id, p.topicID)
 	p.completeReassignment()
@@ -213,7 +213,7 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 	return leader, leader != kafka.NoNode
 }
 
-// eligible tells whether the replica has all committed records and may lead.
+// eligible reports whether the replica has all committed records and may lead.
 func (p *partitionChange) eligible(replica kafka.NodeID) bool {
 	inSync := slices.Contains(p.isr, replica) || len(p.isr) == 0 && slices.Contains(p.elr, replica)
 	return inSync && p.acceptable(replica)

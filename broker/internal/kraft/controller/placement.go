@@ -120,7 +120,7 @@ func compareRacks(a, b *string) int {
 	}
 }
 
-// place gives the replicas of that many new partitions, or
+// place returns the replicas of that many new partitions, or
 // INVALID_REPLICATION_FACTOR.
 func (p *placer) place(partitions, replicationFactor int) ([][]kafka.NodeID, error) {
 	switch {

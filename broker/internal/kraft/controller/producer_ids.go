@@ -14,7 +14,7 @@ import (
 // producerIDBlockSize is how many producer ids a broker gets at a time.
 const producerIDBlockSize = 1000
 
-// AllocateProducerIDs gives a broker a block of producer ids that no other
+// AllocateProducerIDs returns a broker a block of producer ids that no other
 // broker ever gets (KIP-730). STALE_BROKER_EPOCH refuses it.
 func (c *Core) AllocateProducerIDs(_ time.Time, req *kmsg.AllocateProducerIDsRequest) Result {
 	if _, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch)); err != nil {

@@ -172,7 +172,7 @@ func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) ([]metadata.Q
 	return entity, nil
 }
 
-// quotaKeys gives the quotas that the kind of entity may have.
+// quotaKeys returns the quotas that the kind of entity may have.
 func quotaKeys(entity []metadata.QuotaEntity) (map[string]quotaKind, error) {
 	at := slices.IndexFunc(entity, func(e metadata.QuotaEntity) bool { return e.Type == metadata.QuotaIP })
 	switch {

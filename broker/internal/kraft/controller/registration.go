@@ -136,7 +136,7 @@ func (c *Core) checkDirectories(req *kmsg.BrokerRegistrationRequest) error {
 	return nil
 }
 
-// isReserved tells whether the directory id is one of the first hundred, which
+// isReserved reports whether the directory id is one of the first hundred, which
 // have meanings of their own.
 func isReserved(dir kafka.UUID) bool {
 	return !slices.ContainsFunc(dir[:15], func(b byte) bool { return b != 0 }) && dir[15] < 100

@@ -75,7 +75,7 @@ func (c *Core) countScram(user string) (n int) {
 	return n
 }
 
-// ScramRecord gives the record that sets a credential, in memory of its own, or why there can be none.
+// ScramRecord returns the record that sets a credential, in memory of its own, or why there can be none.
 //
 // Differs from Kafka: an empty salted password is UNACCEPTABLE_CREDENTIAL instead of
 // UNKNOWN_SERVER_ERROR, and so are a name and a salt of more than 4 KiB.

@@ -232,7 +232,7 @@ func expiring(t metadata.DelegationTokenRecord, atMs int64) *metadata.Delegation
 	return &t
 }
 
-// atMost gives the limit also to who wishes nothing.
+// atMost returns the limit also to who wishes nothing.
 func atMost(wishMs, limitMs int64) int64 {
 	if wishMs <= 0 {
 		return limitMs

@@ -105,7 +105,7 @@ func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, pr
 		return c.updateMetadataVersion(metadata.MetadataVersion(level), update.UpgradeType == unsafeDowngrade)
 	case update.Feature == metadata.FeatureKRaftVersion && level > current:
 		// Differs from Kafka: a quorum of controller.quorum.voters cannot be upgraded to kraft.version 1.
-		return nil, refuse("These controllers cannot make a static quorum dynamic yet. Those of Apache Kafka can, on the same folders: see docs/ops/migrate.md.")
+		return nil, refuse("These controllers cannot make a static quorum dynamic yet. Those of Apache Kafka can, on the same directories: see docs/ops/migrate.md.")
 	case update.Feature == metadata.FeatureKRaftVersion && level < current:
 		return nil, refuse("Can't downgrade the version of this feature.")
 	case update.Feature == metadata.FeatureKRaftVersion:
@@ -122,7 +122,7 @@ func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, pr
 	return &metadata.FeatureLevelRecord{Name: update.Feature, Level: level}, nil
 }
 
-// finalized gives the level of now. That of kraft.version is in the control
+// finalized returns the level of now. That of kraft.version is in the control
 // records of the log and cannot be changed.
 func (c *Core) finalized(feature string) int16 {
 	if feature == metadata.FeatureKRaftVersion {
@@ -162,7 +162,7 @@ func (c *Core) unsupported(feature string, level int16) string {
 	return ""
 }
 
-// rangeOf gives the levels a node supports; none is 0 to 0.
+// rangeOf returns the levels a node supports; none is 0 to 0.
 func rangeOf(features []metadata.FeatureRange, name string) metadata.FeatureRange {
 	for _, f := range features {
 		if f.Name == name {

@@ -13,7 +13,7 @@ import (
 // RegisterController tells the active controller, through o.Controller, that this
 // node is a controller too: where it listens and which feature levels it supports
 // (KIP-919). o.Listeners are its controller listeners. It tries until it succeeds,
-// ctx ends, or the refusal is one that waiting does not cure. Nothing waits for
+// ctx ends, or the refusal is one that waiting does not hint. Nothing waits for
 // it, so it may run beside the rest of the start.
 func RegisterController(ctx context.Context, o Options, incarnation kafka.UUID) error {
 	req := kmsg.NewPtrControllerRegistrationRequest()

@@ -28,7 +28,7 @@ const (
 
 // Metadata is the broker's own copy of the cluster's metadata.
 type Metadata interface {
-	// PublishedOffset gives the last offset that every part of the broker has
+	// PublishedOffset returns the last offset that every part of the broker has
 	// seen; -1 at first.
 	PublishedOffset() kafka.Offset
 	// WaitOffset returns when that has reached offset, or with ctx's error.
@@ -104,20 +104,20 @@ func New(o Options) *Lifecycle {
 	return l
 }
 
-// BrokerEpoch gives the epoch of this incarnation; -1 before Register.
+// BrokerEpoch returns the epoch of this incarnation; -1 before Register.
 func (l *Lifecycle) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(l.epoch.Load()) }
 
 // IncarnationID identifies this process.
 func (l *Lifecycle) IncarnationID() kafka.UUID { return l.incarnation }
 
-// Fenced tells whether the controller keeps clients away from this broker.
+// Fenced reports whether the controller keeps clients away from this broker.
 func (l *Lifecycle) Fenced() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.fenced
 }
 
-// Lost gives the refusal by which this incarnation has learnt that the controller
+// Lost returns the refusal by which this incarnation has learnt that the controller
 // does not know it any more, nil while it does: it was unregistered, or another
 // incarnation has its id. Only a restart brings the broker back.
 func (l *Lifecycle) Lost() error {
@@ -128,7 +128,7 @@ func (l *Lifecycle) Lost() error {
 
 // Register registers this incarnation, fenced, and returns once the broker's own
 // metadata has the registration. It tries until RegistrationTimeout; refusals that
-// waiting does not cure are returned at once.
+// waiting does not hint are returned at once.
 func (l *Lifecycle) Register(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, l.o.RegistrationTimeout)
 	defer cancel()
@@ -210,7 +210,7 @@ func (l *Lifecycle) registration() *kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-// retriable tells whether a registration may succeed later.
+// retriable reports whether a registration may succeed later.
 func retriable(err error) bool {
 	for _, final := range []error{
 		kerr.InconsistentClusterID, kerr.InvalidRegistration, kerr.UnsupportedVersion, kerr.BrokerIDNotRegistered,
@@ -316,7 +316,7 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 func (l *Lifecycle) logLost(err error) {
 	l.o.Logger.Error("The broker is not registered any more and gets no clients", "brokerId", int32(l.o.NodeID), "brokerEpoch", l.epoch.Load(), "err", err,
 		"cause", "it was unregistered (UnregisterBroker) while it was running, or another process with the same node.id has registered",
-		"cure", "restart this node and it registers anew, or stop it if it was to leave the cluster; of two nodes with one node.id give one another")
+		"hint", "restart this node and it registers anew, or stop it if it was to leave the cluster; of two nodes with one node.id give one another")
 }
 
 // SetOfflineDirs says which log directories have failed; the controller hears of

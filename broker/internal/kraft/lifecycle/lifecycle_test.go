@@ -455,7 +455,7 @@ func TestALostRegistrationIsToldOnce(t *testing.T) {
 				}
 				said := log.String()
 				if strings.Count(said, "\n") != 1 || !strings.Contains(said, "level=ERROR") || !strings.Contains(said, "STALE_BROKER_EPOCH") ||
-					!strings.Contains(said, "cause=") || !strings.Contains(said, "cure=") {
+					!strings.Contains(said, "cause=") || !strings.Contains(said, "hint=") {
 					t.Errorf("it said:\n%s", said)
 				}
 			})

@@ -31,7 +31,7 @@ func (l *Lifecycle) retirePredecessor(ctx context.Context) {
 	_, _ = l.o.Controller.BrokerHeartbeat(ctx, req) // The next registration tells.
 }
 
-// succeeds tells whether b is gone: this process has its addresses, and the lock of a directory of it.
+// succeeds reports whether b is gone: this process has its addresses, and the lock of a directory of it.
 // One of the two alone may be a copy of its configuration, or of its disk.
 func (l *Lifecycle) succeeds(b *metadata.Broker) bool {
 	for _, e := range b.Endpoints {

@@ -2,7 +2,7 @@ package lifecycle
 
 import "time"
 
-// Stale tells whether the cluster's metadata have gone on without this broker for a session's time. It
+// Stale reports whether the cluster's metadata have gone on without this broker for a session's time. It
 // would be given partitions and never hear of them, so it asks to be fenced. It does not hear of that
 // either, and takes itself for a leader still: it must not answer clients.
 //
@@ -23,6 +23,6 @@ func (l *Lifecycle) checkMetadata() {
 		l.stalledSince = time.Now()
 	case time.Since(l.stalledSince) >= l.o.SessionTimeout && !l.stale.Swap(true):
 		l.o.Logger.Error("The broker cannot follow the metadata: it leaves its partitions and clients to the others until it can", "err", err,
-			"cure", "if the disk of the metadata log is full, enlarge it or make space on it; no restart is needed")
+			"hint", "if the disk of the metadata log is full, enlarge it or make space on it; no restart is needed")
 	}
 }

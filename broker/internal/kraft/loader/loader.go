@@ -42,7 +42,7 @@ func New() *Loader {
 	return l
 }
 
-// Image gives the committed metadata. It is never nil.
+// Image returns the committed metadata. It is never nil.
 func (l *Loader) Image() *metadata.Image { return l.image.Load() }
 
 // Load replaces the metadata by those of a snapshot.
@@ -129,7 +129,7 @@ func (l *Loader) told(offset kafka.Offset) {
 	})
 }
 
-// PublishedOffset gives the last offset that all subscribers have seen; -1 at first.
+// PublishedOffset returns the last offset that all subscribers have seen; -1 at first.
 func (l *Loader) PublishedOffset() kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,7 +7,7 @@
 //
 // What is committed, and who may write, is not known here: package quorum knows it from
 // raft, package observer from the leader. Snapshots are files of package snapshot in the
-// same folder.
+// same directory.
 //
 // In Apache Kafka: KafkaRaftLog.
 package metadatalog

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// Folder is the partition's folder in its log directory.
+	// Folder is the partition's directory in its log directory.
 	Folder = kafka.ClusterMetadataTopic + "-0"
 	// MaxBatchBytes bounds one batch of metadata, as in Apache Kafka.
 	MaxBatchBytes = 8 << 20
@@ -30,7 +30,7 @@ const (
 // Options says how the log is kept.
 type Options struct {
 	FS  vfs.FS
-	Dir string // The partition's folder, which exists; see CreateFolder.
+	Dir string // The partition's directory, which exists; see CreateFolder.
 	// SegmentBytes is metadata.log.segment.bytes, SegmentAge metadata.log.segment.ms.
 	SegmentBytes int64
 	SegmentAge   time.Duration
@@ -48,8 +48,8 @@ type Log struct {
 	reserve reserve
 }
 
-// CreateFolder makes the partition's folder in a log directory what Apache Kafka expects,
-// and gives its path.
+// CreateFolder makes the partition's directory in a log directory what Apache Kafka expects,
+// and returns its path.
 func CreateFolder(fsys vfs.FS, logDir string) (string, error) {
 	dir := filepath.Join(logDir, Folder)
 	exists, err := vfs.Exists(fsys, filepath.Join(dir, checkpoint.PartitionMetadataFile))

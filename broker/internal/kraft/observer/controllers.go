@@ -57,7 +57,7 @@ func (c *controllers) learnVoters(h snapshot.Header) {
 	c.voters = h.Voters
 }
 
-// learnLeader takes over where a controller says that the leader is, and tells whether that
+// learnLeader takes over where a controller says that the leader is, and reports whether that
 // is news.
 func (c *controllers) learnLeader(id kafka.NodeID, host string, port int32) (news bool) {
 	c.mu.Lock()
@@ -67,7 +67,7 @@ func (c *controllers) learnLeader(id kafka.NodeID, host string, port int32) (new
 	return was != c.leaderAddress
 }
 
-// known gives the voters, which nobody may change.
+// known returns the voters, which nobody may change.
 func (c *controllers) known() []record.Voter {
 	c.mu.Lock()
 	defer c.mu.Unlock()

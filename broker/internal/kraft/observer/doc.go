@@ -2,7 +2,7 @@
 // a broker that is not a controller too.
 //
 // An Observer fetches __cluster_metadata from the leader of the quorum, keeps the log in its
-// own folder, and hands what is committed to the Loader (package loader) and the snapshots
+// own directory, and hands what is committed to the Loader (package loader) and the snapshots
 // (package snapshot), as package quorum does on a controller. When it has been away for
 // long, or is new, the leader sends it to a snapshot first. It speaks Apache Kafka's Fetch
 // and FetchSnapshot, so the controllers may be Apache Kafka's.

@@ -175,7 +175,7 @@ func fatalf(format string, args ...any) error { return &fatalError{fmt.Errorf(fo
 
 func (e *fatalError) Unwrap() error { return e.error }
 
-// partition gives the answer for the metadata log, which is all that was asked for.
+// partition returns the answer for the metadata log, which is all that was asked for.
 func partition(resp *kmsg.FetchResponse) (*kmsg.FetchResponseTopicPartition, error) {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, err
@@ -260,7 +260,7 @@ func (x *Observer) truncate(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 // lostMetadata says that the controllers lack what they had committed.
 func (x *Observer) lostMetadata(end kafka.Offset) error {
 	return fatalf("the controllers' metadata log agrees with this broker's only up to offset %d, but all up to %d was committed: the controllers have lost metadata, or were restored from an older copy. "+
-		"If they are right now, move the folder %s away and start this broker again", end, x.applied.Offset, x.dir)
+		"If they are right now, move the directory %s away and start this broker again", end, x.applied.Offset, x.dir)
 }
 
 // append writes what the leader has sent. Its end may be half a batch, which comes again.

@@ -24,7 +24,7 @@ import (
 // quorum. Its methods may be called from any goroutine; the fields marked so belong to Run.
 type Observer struct {
 	o   Options
-	dir string // The folder of __cluster_metadata-0.
+	dir string // The directory of __cluster_metadata-0.
 	log *metadatalog.Log
 
 	// Metadata is what is committed, and Snapshots what this node has of them on disk.
@@ -70,7 +70,7 @@ func Open(o Options) (*Observer, error) {
 		}
 		err = fmt.Errorf("open the metadata log in %s: %w", x.dir, err)
 		if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
-			err = fmt.Errorf("%w. The controllers have all of it: move the folder away, and this broker fetches it again", err)
+			err = fmt.Errorf("%w. The controllers have all of it: move the directory away, and this broker fetches it again", err)
 		}
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (x *Observer) WaitCaughtUp(ctx context.Context) error {
 	}
 }
 
-// Leader gives the active controller and its epoch; kafka.NoNode if none is known to answer.
+// Leader returns the active controller and its epoch; kafka.NoNode if none is known to answer.
 func (x *Observer) Leader() (kafka.NodeID, kafka.LeaderEpoch) {
 	return kafka.NodeID(x.gauges.leader.Load()), kafka.LeaderEpoch(x.gauges.epoch.Load())
 }
@@ -218,16 +218,16 @@ func (x *Observer) Stalled() error {
 	return nil
 }
 
-// KRaftVersion gives the level of the feature kraft.version: 1 if the log names the voters,
+// KRaftVersion returns the level of the feature kraft.version: 1 if the log names the voters,
 // 0 if controller.quorum.voters does.
 func (x *Observer) KRaftVersion() int16 { return int16(x.gauges.kraftVersion.Load()) }
 
-// HighWatermark gives the end of what is committed, as far as it has come here; exclusive.
+// HighWatermark returns the end of what is committed, as far as it has come here; exclusive.
 func (x *Observer) HighWatermark() kafka.Offset { return x.log.HighWatermark() }
 
-// LogEndOffset gives the end of this node's copy, exclusive.
+// LogEndOffset returns the end of this node's copy, exclusive.
 func (x *Observer) LogEndOffset() kafka.Offset { return x.log.LogEndOffset() }
 
-// Voters gives the voters as this node knows them: by the log, or by
+// Voters returns the voters as this node knows them: by the log, or by
 // controller.quorum.voters. They must not be changed.
 func (x *Observer) Voters() []record.Voter { return x.controllers.known() }

@@ -18,7 +18,7 @@ import (
 // controllers are. Sizes and times that are 0 have Kafka's defaults.
 type Options struct {
 	FS vfs.FS
-	// Dir is the metadata log directory (metadata.log.dir); the log lies in its folder
+	// Dir is the metadata log directory (metadata.log.dir); the log lies in its directory
 	// __cluster_metadata-0, which is created if it is missing.
 	Dir string
 	// NodeID and DirectoryID identify this replica of the log. DirectoryID is that of Dir's

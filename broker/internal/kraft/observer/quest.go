@@ -104,7 +104,7 @@ func (q *quest) ask(now time.Time, others []kafka.NodeID) (kafka.NodeID, time.Du
 	return kafka.NoNode, wait
 }
 
-// backoff gives the pause after so many failures before this one.
+// backoff returns the pause after so many failures before this one.
 func backoff(failures int) time.Duration { return min(minBackoff<<min(failures, 10), maxBackoff) }
 
 // failed notes that a controller did not answer, or nothing that makes sense.
@@ -118,7 +118,7 @@ func (q *quest) failed(now time.Time, id kafka.NodeID) {
 	}
 }
 
-// waits tells whether the answer of a controller may wait until it has news.
+// waits reports whether the answer of a controller may wait until it has news.
 func (q *quest) waits(id kafka.NodeID) bool { return q.contact(id).told == q.epoch }
 
 // rest keeps a controller that has answered from being asked again for a while.
@@ -129,7 +129,7 @@ func (q *quest) rest(now time.Time, id kafka.NodeID, pause time.Duration) {
 // doubt lets the others be asked as well.
 func (q *quest) doubt(now time.Time) { q.trusted, q.pause, q.next = false, minPause, now }
 
-// answered takes in what a controller says, and tells whether it is news who leads. What
+// answered takes in what a controller says, and reports whether it is news who leads. What
 // is said of an epoch that is over, or against what is known of this one, is ignored.
 func (q *quest) answered(now time.Time, id kafka.NodeID, said claim) (news bool) {
 	c := q.contact(id)

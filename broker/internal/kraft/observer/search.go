@@ -29,7 +29,7 @@ func NewSearch(o Options) *Search {
 // Trouble says why no controller has answered yet.
 func (s *Search) Trouble() error { return s.controllers.trouble() }
 
-// ClusterID gives the id of the controllers' cluster. It asks until one answers, or ctx ends.
+// ClusterID returns the id of the controllers' cluster. It asks until one answers, or ctx ends.
 func (s *Search) ClusterID(ctx context.Context) (string, error) {
 	client := peer.New(peer.Options{
 		ClientID: fmt.Sprint(s.o.NodeID), Address: s.controllers.address, Dial: s.o.Dial, SASL: s.o.SASL,

@@ -300,7 +300,7 @@ func (w *world) fetch(ctx context.Context, id kafka.NodeID, req *kmsg.FetchReque
 	}
 }
 
-// answerLocked gives the answer of a controller, and whether it has no news.
+// answerLocked returns the answer of a controller, and whether it has no news.
 func (w *world) answerLocked(id kafka.NodeID, asked *kmsg.FetchRequestTopicPartition) (p kmsg.FetchResponseTopicPartition, waits bool) {
 	said, own := w.stubborn[id]
 	if !own {
@@ -436,5 +436,5 @@ func run(t *testing.T, test func(t *testing.T, w *world)) {
 	})
 }
 
-// folder is where the log of the broker is.
+// directory is where the log of the broker is.
 var folder = filepath.Join("/data", metadatalog.Folder)

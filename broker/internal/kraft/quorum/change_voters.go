@@ -196,7 +196,7 @@ func (q *Quorum) announceVoters() error {
 	return q.proposeBatch(b)
 }
 
-// followJoin gives the vote to a learner that keeps up with the log, and forgets
+// followJoin returns the vote to a learner that keeps up with the log, and forgets
 // one that nobody waits for any more.
 func (q *Quorum) followJoin() {
 	j := q.joining

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// contents gives the files of the metadata folder.
+// contents returns the files of the metadata directory.
 func contents(t *testing.T, fsys vfs.FS) map[string][]byte {
 	t.Helper()
 	dir := filepath.Join(testDir, metadatalog.Folder)
@@ -33,7 +33,7 @@ func contents(t *testing.T, fsys vfs.FS) map[string][]byte {
 	return files
 }
 
-// TestDamagedFilesLoseNothing starts with every file of the folder damaged in turn, in
+// TestDamagedFilesLoseNothing starts with every file of the directory damaged in turn, in
 // many places. Either the node has all of its metadata, from what is whole, or it refuses
 // to start, says which file is wrong, and leaves all as it is.
 func TestDamagedFilesLoseNothing(t *testing.T) {

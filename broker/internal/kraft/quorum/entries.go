@@ -53,7 +53,7 @@ func (q *Quorum) pack(m *raftpb.Message) {
 	}
 }
 
-// unpack gives a message the entries of its batches, as far as they follow each other.
+// unpack returns a message the entries of its batches, as far as they follow each other.
 func (q *Quorum) unpack(m *raftpb.Message) {
 	packed := m.GetEntries()
 	if len(packed) == 0 {

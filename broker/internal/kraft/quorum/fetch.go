@@ -151,7 +151,7 @@ type bell struct {
 	rung chan struct{} // nil while nobody waits.
 }
 
-// next gives a channel that is closed at the next ring.
+// next returns a channel that is closed at the next ring.
 func (b *bell) next() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -34,7 +34,7 @@ func StandaloneVoter(id kafka.NodeID, directory kafka.UUID, endpoints ...Endpoin
 	return Voter{ID: id, DirectoryID: directory, Endpoints: endpoints, MinKRaftVersion: minKRaftVersion, MaxKRaftVersion: maxKRaftVersion}
 }
 
-// IsFormatted tells whether a metadata log directory has a metadata log, or the
+// IsFormatted reports whether a metadata log directory has a metadata log, or the
 // snapshot that one begins with.
 func IsFormatted(fsys vfs.FS, dir string) (bool, error) {
 	folder := filepath.Join(dir, metadatalog.Folder)

@@ -17,11 +17,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// The folders below testdata/kafka were written by Apache Kafka 4.4.0: formatted,
+// The directories below testdata/kafka were written by Apache Kafka 4.4.0: formatted,
 // started, a topic or two created, stopped; once with kraft.version 1 ("dynamic")
 // and once with controller.quorum.voters ("static").
 
-// kafkaFolder copies such a folder into a file system in memory.
+// kafkaFolder copies such a directory into a file system in memory.
 func kafkaFolder(t testing.TB, kind string) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
@@ -50,7 +50,7 @@ func golden(t testing.TB, kind, name string) []byte {
 	return b
 }
 
-// kafkaVoter is the voter that the dynamic folder names.
+// kafkaVoter is the voter that the dynamic directory names.
 func kafkaVoter(t testing.TB) Voter {
 	directory, err := kafka.ParseUUID("qrJwD7OMSpCnBBS5X3C5PA")
 	if err != nil {

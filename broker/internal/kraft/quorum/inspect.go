@@ -2,7 +2,7 @@ package quorum
 
 import "moldau.dev/moldau/internal/kafka"
 
-// StateFile is the name of raft's state in the metadata partition's folder.
+// StateFile is the name of raft's state in the metadata partition's directory.
 const StateFile = quorumStateFile
 
 // State is the content of a quorum-state file.

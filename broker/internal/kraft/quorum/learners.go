@@ -64,7 +64,7 @@ func (q *Quorum) addLearner(id uint64) {
 	q.applyChange(raftpb.ConfChangeAddLearnerNode, id)
 }
 
-// learners gives the others that are sent the log and have no vote.
+// learners returns the others that are sent the log and have no vote.
 func (q *Quorum) learners() (ids []uint64) {
 	q.node.WithProgress(func(id uint64, kind raft.ProgressType, _ tracker.Progress) {
 		if kind == raft.ProgressTypeLearner && id != q.id {

@@ -132,7 +132,7 @@ func (l *metadataLog) append(ctx context.Context, batches []record.Batch) error 
 	return nil
 }
 
-// epochOf gives the leader epoch of the record with that index, for floor and what follows.
+// epochOf returns the leader epoch of the record with that index, for floor and what follows.
 func (l *metadataLog) epochOf(index uint64) (kafka.LeaderEpoch, bool) {
 	if index == l.floor.index() {
 		return l.floor.epoch, true
@@ -143,14 +143,14 @@ func (l *metadataLog) epochOf(index uint64) (kafka.LeaderEpoch, bool) {
 	return l.epochs[before(l.epochs, index)].epoch, true
 }
 
-// before gives the last of the positions that is not behind index; there is one.
+// before returns the last of the positions that is not behind index; there is one.
 func before(positions []logPosition, index uint64) int {
 	i := sort.Search(len(positions), func(i int) bool { return positions[i].index() > index }) - 1
 	invariant.Assert(i >= 0, "index %d lies before the log", index)
 	return i
 }
 
-// read gives the batches that have the offsets [from, to), which must lie in
+// read returns the batches that have the offsets [from, to), which must lie in
 // [floor, end); fewer than asked for if they exceed maxBytes, but at least one.
 // The batches are shared: nobody may change them.
 func (l *metadataLog) read(from, to kafka.Offset, maxBytes uint64) (found []record.Batch, err error) {

@@ -57,7 +57,7 @@ type leadership struct {
 	directories                    map[uint64]kafka.UUID // Of the learners.
 }
 
-// deciding tells whether this node is the active controller, means to stay it, and can write.
+// deciding reports whether this node is the active controller, means to stay it, and can write.
 func (q *Quorum) deciding() bool { return q.active && q.handing == nil && q.unwritable == nil }
 
 func (q *Quorum) core() *controller.Core { return q.o.Core }
@@ -96,7 +96,7 @@ func (q *Quorum) start() error {
 	return nil
 }
 
-// alone tells whether this node is the only voter: then nothing ticks.
+// alone reports whether this node is the only voter: then nothing ticks.
 func (q *Quorum) alone() bool {
 	return len(q.conf.voters) == 1 && raftIDOf(q.conf.voters[0]) == q.id
 }
@@ -216,7 +216,7 @@ func (q *Quorum) setTimer(timer *alarm) {
 	}
 }
 
-// writesNoOps tells whether the log must go on without operations: followers
+// writesNoOps reports whether the log must go on without operations: followers
 // tell by it that they are up to date.
 func (q *Quorum) writesNoOps() bool { return q.o.MaxIdleInterval > 0 && !q.alone() }
 
@@ -290,7 +290,7 @@ func (q *Quorum) step(m *raftpb.Message) {
 	from := m.GetFrom()
 	if err := q.checkMessage(m); err != nil {
 		q.logger.Warn("Dropping a message of raft that cannot be true", "type", m.GetType().String(), "from", int32(nodeOf(from)), "error", err,
-			"cure", "let only the nodes of this cluster reach the controllers' listener")
+			"hint", "let only the nodes of this cluster reach the controllers' listener")
 		return
 	}
 	switch {
@@ -365,7 +365,7 @@ func (q *Quorum) settle(ctx context.Context) error {
 	return nil
 }
 
-// heals tells whether an error of the metadata log is one that passes, as that of a full disk.
+// heals reports whether an error of the metadata log is one that passes, as that of a full disk.
 func (q *Quorum) heals(err error) bool {
 	return vfs.Heals(err) || errors.Is(err, kerr.KafkaStorageError) && q.log.records.Failure() == nil
 }

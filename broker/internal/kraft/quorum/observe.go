@@ -5,7 +5,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ReadState reads quorum-state in the folder of the metadata log; without one there is no
+// ReadState reads quorum-state in the directory of the metadata log; without one there is no
 // leader and epoch 0.
 func ReadState(fsys vfs.FS, dir string) (State, error) {
 	s, err := readQuorumState(fsys, dir)

@@ -41,7 +41,7 @@ func (o *observers) note(node kafka.NodeID, directory kafka.UUID, offset, highWa
 	o.byNode[node] = status
 }
 
-// list gives those who have fetched lately, and forgets the others.
+// list returns those who have fetched lately, and forgets the others.
 func (o *observers) list(now time.Time) []VoterStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 type Options struct {
 	FS vfs.FS
 	// Dir is the metadata log directory (metadata.log.dir); the log lies in its
-	// folder __cluster_metadata-0, which is created if it is missing.
+	// directory __cluster_metadata-0, which is created if it is missing.
 	Dir string
 	// NodeID and DirectoryID identify this controller. DirectoryID is that of
 	// Dir's meta.properties.

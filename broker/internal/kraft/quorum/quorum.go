@@ -49,7 +49,7 @@ const (
 // called from any goroutine; the fields marked so belong to the loop.
 type Quorum struct {
 	o      Options
-	dir    string // The folder of __cluster_metadata-0.
+	dir    string // The directory of __cluster_metadata-0.
 	logger *slog.Logger
 	log    *metadataLog
 	id     uint64 // This node in raft.
@@ -166,7 +166,7 @@ func (q *Quorum) open() error {
 	return q.openRaft()
 }
 
-// votersOf gives the voters that hold at the end of a snapshot: its own, or the
+// votersOf returns the voters that hold at the end of a snapshot: its own, or the
 // configured ones if it names none (kraft.version 0).
 func (q *Quorum) votersOf(h snapshot.Header) voterSet {
 	if h.KRaftVersion > 0 {
@@ -214,7 +214,7 @@ func (q *Quorum) ownRaftID() uint64 {
 	return raftID(q.o.NodeID, q.o.DirectoryID)
 }
 
-// votedRaftID gives the vote of the current epoch. A leader that Kafka recorded
+// votedRaftID returns the vote of the current epoch. A leader that Kafka recorded
 // without its vote got this node's vote at least in effect: no other candidate of
 // that epoch may have it.
 func (q *Quorum) votedRaftID(logEpoch kafka.LeaderEpoch) uint64 {
@@ -281,7 +281,7 @@ func (q *Quorum) checkpoint(ctx context.Context) error {
 // Close closes the files. Run must have returned, or never been called.
 func (q *Quorum) Close() error { return q.log.records.Close() }
 
-// Leader gives the active controller and its epoch; kafka.NoNode if none is known.
+// Leader returns the active controller and its epoch; kafka.NoNode if none is known.
 func (q *Quorum) Leader() (kafka.NodeID, kafka.LeaderEpoch) {
 	both := q.gauges.leader.Load()
 	return kafka.NodeID(both >> 32), kafka.LeaderEpoch(int32(both))
@@ -307,7 +307,7 @@ func (q *Quorum) awaitLed(ctx context.Context, led bool) error {
 	return ctx.Err()
 }
 
-// Voters gives the voters as this node knows them: by the log, or by
+// Voters returns the voters as this node knows them: by the log, or by
 // controller.quorum.voters. They must not be changed.
 func (q *Quorum) Voters() []Voter { return q.gauges.voters.Load().voters }
 
@@ -349,7 +349,7 @@ func (q *Quorum) noteMisaddressed(from uint64) {
 	}
 }
 
-// IsActive tells whether this node is the active controller.
+// IsActive reports whether this node is the active controller.
 func (q *Quorum) IsActive() bool { return q.gauges.active.Load() }
 
 // CheckCluster refuses who means another cluster; nil is who does not say.
@@ -370,16 +370,16 @@ func (q *Quorum) CheckActive() error {
 	return errNotController(leader)
 }
 
-// KRaftVersion gives the level of the feature kraft.version: 1 if the log names
+// KRaftVersion returns the level of the feature kraft.version: 1 if the log names
 // the voters, 0 if controller.quorum.voters does.
 func (q *Quorum) KRaftVersion() int16 { return q.gauges.voters.Load().kraftVersion }
 
-// HighWatermark gives the end of what is committed, exclusive.
+// HighWatermark returns the end of what is committed, exclusive.
 func (q *Quorum) HighWatermark() kafka.Offset {
 	return kafka.Offset(q.gauges.highWatermark.Load())
 }
 
-// LogEndOffset gives the end of the log, exclusive.
+// LogEndOffset returns the end of the log, exclusive.
 func (q *Quorum) LogEndOffset() kafka.Offset { return kafka.Offset(q.gauges.logEndOffset.Load()) }
 
 func (q *Quorum) noteGauges() {

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// quorumStateFile lies in the metadata partition's folder.
+// quorumStateFile lies in the metadata partition's directory.
 const quorumStateFile = "quorum-state"
 
 // quorumState is raft's hard state as Kafka keeps it: who leads in which epoch,
@@ -52,7 +52,7 @@ type quorumStateV1 struct {
 	DataVersion      int16  `json:"data_version"`
 }
 
-// encode gives the file's content. The voters are only written in version 0.
+// encode returns the file's content. The voters are only written in version 0.
 func (s quorumState) encode(v voterSet) []byte {
 	var data any
 	if v.kraftVersion == 0 {

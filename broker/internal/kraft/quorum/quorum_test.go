@@ -43,7 +43,7 @@ func testOptions(t testing.TB, fsys vfs.FS) Options {
 	}
 }
 
-// formatted gives a file system with a standalone quorum of node 1.
+// formatted returns a file system with a standalone quorum of node 1.
 func formatted(t testing.TB) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()

@@ -176,7 +176,7 @@ func (q *Quorum) truncate(first uint64) error {
 	return nil
 }
 
-// batchOf gives the batch of an entry that is to be stored at offset.
+// batchOf returns the batch of an entry that is to be stored at offset.
 func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, error) {
 	epoch := kafka.LeaderEpoch(e.GetTerm())
 	if len(e.GetData()) == 0 { // The only entry that raft makes itself begins an epoch.
@@ -224,7 +224,7 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 	}
 }
 
-// voterOf gives the voter of a raft id. A node that is joining does not know the
+// voterOf returns the voter of a raft id. A node that is joining does not know the
 // voters yet; then only the node's id is known.
 func (q *Quorum) voterOf(raftID uint64) Voter {
 	if v, ok := q.conf.byRaftID(raftID); ok {

@@ -28,7 +28,7 @@ func (r *recentBatches) push(b record.Batch) {
 	r.batches = slices.Delete(r.batches, 0, drop)
 }
 
-// from gives the batch that has the offset and those after it, until the next change; none if it
+// from returns the batch that has the offset and those after it, until the next change; none if it
 // is not here.
 func (r *recentBatches) from(offset kafka.Offset) []record.Batch {
 	if len(r.batches) == 0 || offset < r.batches[0].BaseOffset() {

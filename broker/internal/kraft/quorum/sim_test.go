@@ -153,7 +153,7 @@ func emptySimulation(t *testing.T, seed uint64) *simulation {
 	}
 }
 
-// replaceDisk gives a node an empty disk, with which it can join.
+// replaceDisk returns a node an empty disk, with which it can join.
 func (s *simulation) replaceDisk(n *simNode) {
 	s.t.Helper()
 	*n = simNode{id: n.id, fs: memfs.New(), voter: simVoter(n.id, n.disks), disks: n.disks + 1}
@@ -320,7 +320,7 @@ func (s *simulation) deliver() {
 	}
 }
 
-// hand gives a message to its receiver, if that is up.
+// hand returns a message to its receiver, if that is up.
 func (s *simulation) hand(m simMessage) {
 	n := s.nodes[m.to]
 	if n.q == nil {
@@ -450,7 +450,7 @@ func (s *simulation) changeVoters() {
 	s.settle(leader)
 }
 
-// leader gives the node that leads in the newest epoch, nil if there is none.
+// leader returns the node that leads in the newest epoch, nil if there is none.
 func (s *simulation) leader() (leader *simNode) {
 	for _, id := range s.ids {
 		n := s.nodes[id]
@@ -500,7 +500,7 @@ func (s *simulation) converge() {
 	s.t.Fatal("the cluster did not come to rest")
 }
 
-// atRest tells whether there is a leader and all its voters have all it has.
+// atRest reports whether there is a leader and all its voters have all it has.
 func (s *simulation) atRest() bool {
 	leader := s.leader()
 	if leader == nil || leader.q.log.end != leader.q.applied {
@@ -514,7 +514,7 @@ func (s *simulation) atRest() bool {
 	return true
 }
 
-// members gives the nodes that the leader has as voters; nil for one that is not there.
+// members returns the nodes that the leader has as voters; nil for one that is not there.
 func (s *simulation) members(leader *simNode) (members []*simNode) {
 	for _, v := range leader.q.conf.voters {
 		n := s.nodes[v.ID]

@@ -35,7 +35,7 @@ type Latency struct {
 	Max time.Duration
 }
 
-// Stats gives the numbers as of now. It is for one reader: see Latency.Max.
+// Stats returns the numbers as of now. It is for one reader: see Latency.Max.
 func (q *Quorum) Stats() Stats {
 	s := &q.stats
 	return Stats{

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// leftByKafka gives a voter's folder as Apache Kafka leaves it: a snapshot of the first changes,
+// leftByKafka returns a voter's directory as Apache Kafka leaves it: a snapshot of the first changes,
 // and a log of those up to end. Each is a batch of ten records.
 func leftByKafka(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 	t.Helper()

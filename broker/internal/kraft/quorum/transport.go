@@ -22,5 +22,5 @@ type Transport interface {
 	FetchSnapshot(ctx context.Context, from Voter, id snapshot.ID, w io.Writer) error
 }
 
-// Sender gives the node that a message is from.
+// Sender returns the node that a message is from.
 func Sender(m *raftpb.Message) kafka.NodeID { return nodeOf(m.GetFrom()) }

@@ -23,7 +23,7 @@ func equalVoters(a, b Voter) bool {
 		a.MinKRaftVersion == b.MinKRaftVersion && a.MaxKRaftVersion == b.MaxKRaftVersion
 }
 
-// raftIDOf gives the voter's id in raft, which must not be 0 and must never be
+// raftIDOf returns the voter's id in raft, which must not be 0 and must never be
 // used again: a controller that comes back with a new disk is a new voter
 // (KIP-853), so the directory id takes part.
 func raftIDOf(v Voter) uint64 { return raftID(v.ID, v.DirectoryID) }
@@ -37,7 +37,7 @@ func raftID(node kafka.NodeID, directory kafka.UUID) uint64 {
 	return id | uint64(crc32.ChecksumIEEE(directory[:])&0x7fffffff)<<32
 }
 
-// nodeOf gives the node of a raft id, or kafka.NoNode.
+// nodeOf returns the node of a raft id, or kafka.NoNode.
 func nodeOf(raftID uint64) kafka.NodeID {
 	if raftID == 0 {
 		return kafka.NoNode
@@ -96,7 +96,7 @@ func (s voterSet) byNode(id kafka.NodeID) (Voter, bool) {
 	return s.voters[i], true
 }
 
-// without gives the raft ids of the voters that o does not have.
+// without returns the raft ids of the voters that o does not have.
 func (s voterSet) without(o voterSet) []uint64 {
 	var ids []uint64
 	for _, v := range s.voters {
@@ -113,7 +113,7 @@ type voterHistory []voterSet
 
 func (h voterHistory) latest() voterSet { return h[len(h)-1] }
 
-// before gives the set that holds for a snapshot that ends at offset.
+// before returns the set that holds for a snapshot that ends at offset.
 func (h voterHistory) before(offset kafka.Offset) voterSet {
 	for i := len(h) - 1; i > 0; i-- {
 		if h[i].offset < offset {

@@ -1,8 +1,8 @@
-// Package snapshot keeps snapshots of the cluster's metadata in the folder of
+// Package snapshot keeps snapshots of the cluster's metadata in the directory of
 // __cluster_metadata-0: Kafka's .checkpoint files, from which a node starts and by
 // which it catches up when the log no longer has what it misses.
 //
-// Write and Read are the format. A Store is the files of one folder: it finds the
+// Write and Read are the format. A Store is the files of one directory: it finds the
 // newest one at a start, writes one when enough has been committed since the last,
 // takes in those of other nodes, and deletes old ones with the log below them. Who
 // feeds it, raft or Fetch, does not matter to it.

@@ -34,7 +34,7 @@ func golden(t testing.TB, name string) []byte {
 
 func begin(ID) error { return nil }
 
-// folder gives a file system with Kafka's snapshot in it.
+// directory returns a file system with Kafka's snapshot in it.
 func folder(t testing.TB) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()

@@ -23,7 +23,7 @@ const checkInterval = time.Hour
 // Options says where the snapshots are, when to write one, and how long to keep it.
 type Options struct {
 	FS     vfs.FS
-	Dir    string // The folder of __cluster_metadata-0, which exists.
+	Dir    string // The directory of __cluster_metadata-0, which exists.
 	Logger *slog.Logger
 	Now    func() time.Time
 	// Bytes is metadata.log.max.record.bytes.between.snapshots, Interval
@@ -44,7 +44,7 @@ type Log interface {
 	DeleteBefore(ctx context.Context, s Header) error
 }
 
-// Store is the snapshots of one folder. Its methods may be called from any goroutine.
+// Store is the snapshots of one directory. Its methods may be called from any goroutine.
 type Store struct {
 	o    Options
 	wake chan struct{} // Capacity 1.
@@ -70,7 +70,7 @@ type pending struct {
 	image *metadata.Image
 }
 
-// Open finds the snapshots in the folder, removes what is left of those that never
+// Open finds the snapshots in the directory, removes what is left of those that never
 // became one, and reads the newest that is whole. Without any it gives an empty one. It
 // finishes an installation that a crash interrupted: replace lets the log begin at the
 // end of the snapshot, whatever is left of it.
@@ -132,7 +132,7 @@ func (s *Store) list(replace func(ID) error) error {
 	return nil
 }
 
-// Oldest gives the oldest snapshot, before which nobody misses anything.
+// Oldest returns the oldest snapshot, before which nobody misses anything.
 func (s *Store) Oldest() ID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,7 +142,7 @@ func (s *Store) Oldest() ID {
 	return s.files[0].ID
 }
 
-// Newest gives the header of the newest snapshot that the node's metadata goes on from.
+// Newest returns the header of the newest snapshot that the node's metadata goes on from.
 func (s *Store) Newest() Header {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -290,7 +290,7 @@ func (s *Store) deleteOldest(ctx context.Context, log Log) bool {
 	return true
 }
 
-// exceeded tells whether the oldest snapshot must go.
+// exceeded reports whether the oldest snapshot must go.
 func (s *Store) exceeded(files []file, logSize int64) bool {
 	if s.o.Retention >= 0 && s.o.Now().UnixMilli()-files[0].Timestamp > s.o.Retention.Milliseconds() {
 		return true

@@ -46,7 +46,7 @@ func create(fsys vfs.FS, path string, fill func(vfs.File) error) error {
 	return nil
 }
 
-// rename gives a file another name, durably.
+// rename returns a file another name, durably.
 func rename(fsys vfs.FS, from, to string) error {
 	if err := fsys.Rename(from, to); err != nil {
 		return err

@@ -26,7 +26,7 @@ type Entity struct {
 // Bounds are the quotas of one kind.
 type Bounds map[Entity]float64
 
-// Find gives the most specific of the eight entities that may stand for a client, the user counting
+// Find returns the most specific of the eight entities that may stand for a client, the user counting
 // before the client id, and those with whom the client shares its bound.
 //
 // Differs from Kafka: a client without an id does not escape the default for client ids.

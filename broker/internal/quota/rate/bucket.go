@@ -16,7 +16,7 @@ func (b *Bucket) Take(now time.Time, n, bound float64, w Windows) (left float64)
 	return bound*w.All().Seconds() - b.taken
 }
 
-// PaidAfter gives how long a bucket with so many tokens left stays in debt.
+// PaidAfter returns how long a bucket with so many tokens left stays in debt.
 func PaidAfter(left, bound float64) time.Duration {
 	return time.Duration(min(max(-left, 0)/bound*float64(time.Second), float64(maxThrottleTime)))
 }

@@ -14,13 +14,13 @@ type Windows struct {
 	Size time.Duration
 }
 
-// One gives the length of a window.
+// One returns the length of a window.
 func (w Windows) One() time.Duration { return cmp.Or(w.Size, time.Second) }
 
-// All gives the length of all windows.
+// All returns the length of all windows.
 func (w Windows) All() time.Duration { return time.Duration(w.number()) * w.One() }
 
-// Shortest gives the least time over which a rate is measured: when a window has just begun.
+// Shortest returns the least time over which a rate is measured: when a window has just begun.
 func (w Windows) Shortest() time.Duration { return max(w.All()-w.One(), w.One()) }
 
 func (w Windows) number() int { return cmp.Or(w.Number, 11) }
@@ -48,13 +48,13 @@ func (r *Rate) Record(now time.Time, n int64) {
 	r.total += n
 }
 
-// PerSecond gives the units that are used in a second.
+// PerSecond returns the units that are used in a second.
 func (r *Rate) PerSecond(now time.Time) float64 {
 	span := r.advance(now)
 	return float64(r.total) / span.Seconds()
 }
 
-// ThrottleTime gives how long nothing must be used for what has been to make no more than bound
+// ThrottleTime returns how long nothing must be used for what has been to make no more than bound
 // units a second; 0 if that is so already. The windows may forget it sooner.
 func (r *Rate) ThrottleTime(now time.Time, bound float64) time.Duration {
 	span := r.advance(now)

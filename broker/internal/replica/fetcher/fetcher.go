@@ -132,7 +132,7 @@ func (f *Fetcher) change(p *partition) {
 	}
 }
 
-// Next gives the request to send now; ok is false if there is nothing to fetch until
+// Next returns the request to send now; ok is false if there is nothing to fetch until
 // Resumes, or until Follow.
 func (f *Fetcher) Next(now time.Time) (r Request, ok bool) {
 	if now.Before(f.refusedUntil) {
@@ -202,7 +202,7 @@ func (f *Fetcher) tellAll(r *Request) {
 	}
 }
 
-// fetched tells whether the partition is part of requests.
+// fetched reports whether the partition is part of requests.
 func (p *partition) fetched() bool { return p.followed && p.resumes.IsZero() }
 
 func (f *Fetcher) drop(p *partition) {
@@ -252,7 +252,7 @@ func (f *Fetcher) Refused(now time.Time) {
 // forgetSession has the next request name all partitions. It ends the old session.
 func (f *Fetcher) forgetSession() { f.sessionEpoch = fetchsession.InitialEpoch }
 
-// pauseAfter gives how long to pause after so many failures, the last one included. It
+// pauseAfter returns how long to pause after so many failures, the last one included. It
 // begins short: a follower that hears of a new leader before that one itself is not to wait
 // for a second.
 func (f *Fetcher) pauseAfter(failures int) time.Duration {

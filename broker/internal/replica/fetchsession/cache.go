@@ -111,7 +111,7 @@ func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
 	return nil
 }
 
-// hasLongName tells whether a name is longer than any topic's, and so not to be kept.
+// hasLongName reports whether a name is longer than any topic's, and so not to be kept.
 func (r *Request) hasLongName() bool {
 	const longest = 249
 	return !r.UsesTopicIDs && slices.ContainsFunc(r.Partitions, func(p Partition) bool { return len(p.Topic) > longest })
@@ -140,7 +140,7 @@ func (c *Cache) use(s *Session, size int, now time.Time) bool {
 	return true
 }
 
-// hasRoomLocked tells whether there may be n more partitions.
+// hasRoomLocked reports whether there may be n more partitions.
 func (c *Cache) hasRoomLocked(privileged bool, n int) bool {
 	if privileged || n <= 0 {
 		return true
@@ -163,7 +163,7 @@ func (c *Cache) close(id int32) {
 	}
 }
 
-// create gives the request a session if there is room; nil otherwise.
+// create returns the request a session if there is room; nil otherwise.
 func (c *Cache) create(r Request, now time.Time) *Session {
 	if len(r.Partitions) > maxPartitions || r.hasLongName() {
 		return nil

@@ -130,7 +130,7 @@ func (f *Fetch) Again() bool {
 	return true
 }
 
-// Resting tells whether there are partitions that may have something to tell later.
+// Resting reports whether there are partitions that may have something to tell later.
 func (f *Fetch) Resting() bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()

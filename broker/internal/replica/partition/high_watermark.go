@@ -14,7 +14,7 @@ type Limits struct {
 	MinInSyncReplicas int
 	// ReplicaLagTimeMax is replica.lag.time.max.ms.
 	ReplicaLagTimeMax time.Duration
-	// Eligible tells whether the controller would let a replica join the ISR now: not
+	// Eligible reports whether the controller would let a replica join the ISR now: not
 	// fenced, not shutting down, and fetching under its current broker epoch (KIP-903).
 	Eligible func(id kafka.NodeID, fetchedUnder kafka.BrokerEpoch) bool
 }
@@ -41,7 +41,7 @@ func (p *Partition) HighWatermark(logEndOffset kafka.Offset, limits Limits, now 
 	return offset, true
 }
 
-// WaitsFor tells whether nothing is committed before that follower has it.
+// WaitsFor reports whether nothing is committed before that follower has it.
 func (p *Partition) WaitsFor(id kafka.NodeID, now time.Time) bool {
 	f := p.follower(id)
 	return f != nil && p.holdsBack(f, now)
@@ -71,11 +71,11 @@ func (p *Partition) inMaximalISR(id kafka.NodeID) bool {
 	return slices.Contains(p.registration.ISR, id) || p.pending != nil && slices.Contains(p.pending.ISR, id)
 }
 
-// Sole tells whether this node is the whole maximal ISR and no other replica
+// Sole reports whether this node is the whole maximal ISR and no other replica
 // could hold the high watermark back: every append is committed at once.
 func (p *Partition) Sole() bool { return p.role == leader && p.Alone() }
 
-// Alone tells whether this node is the only replica, leading or not: nobody else
+// Alone reports whether this node is the only replica, leading or not: nobody else
 // has the records, or can have others in their place.
 func (p *Partition) Alone() bool {
 	return p.role != retired && len(p.registration.Replicas) == 1 && p.registration.Replicas[0] == p.self

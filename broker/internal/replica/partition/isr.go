@@ -222,11 +222,11 @@ func (p *Partition) brokerEpoch(id kafka.NodeID) kafka.BrokerEpoch {
 	return -1
 }
 
-// Settled tells whether the follower is in the ISR: then there is nothing to decide about it
+// Settled reports whether the follower is in the ISR: then there is nothing to decide about it
 // until it, or the leader's log, moves.
 func (p *Partition) Settled(id kafka.NodeID) bool { return slices.Contains(p.registration.ISR, id) }
 
-// ReadReplica gives the follower that a consumer may read from at the offset, among those that
+// ReadReplica returns the follower that a consumer may read from at the offset, among those that
 // near accepts: in sync, and with the record. Of several it is the one that has most.
 func (p *Partition) ReadReplica(offset kafka.Offset, near func(kafka.NodeID) bool) (id kafka.NodeID, ok bool) {
 	best := offset - 1

@@ -49,7 +49,7 @@ const (
 // New returns a partition of which nothing is known yet.
 func New(self kafka.NodeID) *Partition { return &Partition{self: self} }
 
-// BeginsEpoch tells whether Update will make this node leader or follower anew. The log
+// BeginsEpoch reports whether Update will make this node leader or follower anew. The log
 // must know of it before: it notes where the epoch starts, and turns away what still
 // comes from older ones.
 func (p *Partition) BeginsEpoch(r Registration) bool {
@@ -80,7 +80,7 @@ func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.T
 // neither leads nor follows any more.
 func (p *Partition) Retire() { p.role, p.followers, p.pending = retired, nil, nil }
 
-// Retired tells whether Retire was called.
+// Retired reports whether Retire was called.
 func (p *Partition) Retired() bool { return p.role == retired }
 
 // refreshFollowers keeps what is known of replicas that stay. A new leader
@@ -102,18 +102,18 @@ func (p *Partition) refreshFollowers(reset bool, now time.Time) {
 	}
 }
 
-// IsLeader tells whether this node leads the partition.
+// IsLeader reports whether this node leads the partition.
 func (p *Partition) IsLeader() bool { return p.role == leader }
 
-// Follows tells whether this node follows the leader of that epoch.
+// Follows reports whether this node follows the leader of that epoch.
 func (p *Partition) Follows(epoch kafka.LeaderEpoch) bool {
 	return p.role == followerOf && p.registration.LeaderEpoch == epoch
 }
 
-// Registration gives the metadata in force.
+// Registration returns the metadata in force.
 func (p *Partition) Registration() Registration { return p.registration }
 
-// LeaderEpoch gives the leader epoch in force.
+// LeaderEpoch returns the leader epoch in force.
 func (p *Partition) LeaderEpoch() kafka.LeaderEpoch { return p.registration.LeaderEpoch }
 
 // EpochStart is the log end offset at which this leader took over. While the

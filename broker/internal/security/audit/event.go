@@ -33,7 +33,7 @@ type Origin struct {
 	Forwarded bool
 }
 
-// OriginOf gives the origin of a request.
+// OriginOf returns the origin of a request.
 func OriginOf(rc *request.Context) Origin {
 	return Origin{
 		Principal: rc.Principal, Host: strings.TrimPrefix(rc.ClientHost, "/"), Listener: rc.Listener, ClientID: rc.ClientID,
@@ -41,7 +41,7 @@ func OriginOf(rc *request.Context) Origin {
 	}
 }
 
-// OriginOfLogin gives the origin of a login on that connection.
+// OriginOfLogin returns the origin of a login on that connection.
 func OriginOfLogin(c *network.Conn, mechanism, principal, clientID string) Origin {
 	return Origin{Principal: principal, Host: strings.TrimPrefix(c.ClientHost, "/"), Listener: c.Listener, ClientID: clientID, Via: mechanism}
 }
@@ -70,7 +70,7 @@ func (e *event) texts() [5]*string {
 	return [...]*string{&e.Principal, &e.ClientID, &e.Via, &e.action.Resource.Name, &e.failure}
 }
 
-// source gives a refusal without all that its client can choose.
+// source returns a refusal without all that its client can choose.
 func (e *event) source() event {
 	s := event{Origin: Origin{Host: e.Host, Listener: e.Listener}, kind: e.kind, various: true}
 	if e.kind != kindLogin {
@@ -127,7 +127,7 @@ func (e event) line(count int64) Line {
 	return l
 }
 
-// encode gives the line as of now, without a line feed.
+// encode returns the line as of now, without a line feed.
 func (l Line) encode(node kafka.NodeID) []byte {
 	l.Time, l.Node = time.Now().UTC().Truncate(time.Millisecond), node
 	text, _ := json.Marshal(l) // It has nothing that can fail.

@@ -54,7 +54,7 @@ func New(b *config.Broker, logger *slog.Logger) *Trail {
 	return t
 }
 
-// Outlets gives those that there are. The slice is shared.
+// Outlets returns those that there are. The slice is shared.
 func (t *Trail) Outlets() []*Outlet { return t.outlets }
 
 // Login records a login by the mechanism origin.Via, which has failed if err is not nil. Then the

@@ -102,11 +102,11 @@ func (c *conversation) handshake(r *network.Request) {
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 		c.refuse(r, resp, &sasl.Refusal{
 			Reason: fmt.Sprintf("the client wants the mechanism %.40q", req.Mechanism),
-			Cure:   "set its sasl.mechanism to " + c.offer() + ", or add its own to sasl.enabled.mechanisms",
+			Hint:   "set its sasl.mechanism to " + c.offer() + ", or add its own to sasl.enabled.mechanisms",
 		})
 		return
 	case c.mechanism != nil && chosen != c.mechanism:
-		c.report(r, &sasl.Refusal{Reason: "the client wants to change the mechanism to " + chosen.name, Cure: "have it open a new connection for that"})
+		c.report(r, &sasl.Refusal{Reason: "the client wants to change the mechanism to " + chosen.name, Hint: "have it open a new connection for that"})
 	default:
 		c.mechanism, c.exchange = chosen, chosen.server.Begin(r.Conn.IP())
 	}
@@ -173,7 +173,7 @@ func (c *conversation) accept(ctx context.Context, conn *network.Conn, who *sasl
 			Message: fmt.Sprintf("Cannot change principals during re-authentication from %.256s: %.256s",
 				dotted(c.principal), dotted(who.Principal)),
 			Reason: fmt.Sprintf("the client wants to become %.256s", who.Principal),
-			Cure:   "have it open a new connection for that",
+			Hint:   "have it open a new connection for that",
 		}
 	}
 	if refusal := c.logins.checkNodePrincipal(c.mechanism.name, who); refusal != nil {
@@ -232,7 +232,7 @@ func (c *conversation) refuseRequest(r *network.Request) {
 	}
 	c.refuse(r, resp, &sasl.Refusal{
 		Reason: "the client sends " + protocol.KeyName(r.Header.Key) + " without having logged in",
-		Cure:   fmt.Sprintf("set its security.protocol to %v, its sasl.mechanism to %s, and give it credentials", c.listener.SecurityProtocol, c.offer()),
+		Hint:   fmt.Sprintf("set its security.protocol to %v, its sasl.mechanism to %s, and give it credentials", c.listener.SecurityProtocol, c.offer()),
 	})
 }
 
@@ -240,7 +240,7 @@ func (c *conversation) refuseRequest(r *network.Request) {
 func decode[Req kmsg.Request](c *conversation, r *network.Request) (req Req, ok bool) {
 	decoded, err := protocol.Decode(r.Header, r.Body)
 	if err != nil {
-		c.refuse(r, nil, &sasl.Refusal{Reason: err.Error(), Cure: "use a client that asks with ApiVersions what is spoken here"})
+		c.refuse(r, nil, &sasl.Refusal{Reason: err.Error(), Hint: "use a client that asks with ApiVersions what is spoken here"})
 		return req, false
 	}
 	return decoded.(Req), true

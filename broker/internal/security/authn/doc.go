@@ -11,7 +11,7 @@
 // What always holds: of a client that is not admitted only ApiVersions reaches the APIs, and no frame
 // is larger than sasl.server.max.receive.size. A connection has one attempt: after a refusal nothing
 // more is read, the answer comes after connection.failed.authentication.delay.ms, and the log has a
-// line with the cure. Neither principal nor mechanism of a connection ever change. No request that
+// line with the hint. Neither principal nor mechanism of a connection ever change. No request that
 // comes after the end of a session is served.
 //
 // A connection is closed when the SCRAM credential or delegation token that it logged in with is removed from the

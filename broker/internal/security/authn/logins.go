@@ -18,7 +18,7 @@ import (
 type Options struct {
 	// Config is the one that the node has started with.
 	Config *config.Broker
-	// Image gives the metadata, with SCRAM's users and the delegation tokens. It is asked at each login.
+	// Image returns the metadata, with SCRAM's users and the delegation tokens. It is asked at each login.
 	Image func() *metadata.Image
 	// TLS returns the current certificates of a listener that uses TLS.
 	TLS    func(listener string) *ssl.Context
@@ -75,7 +75,7 @@ type mechanism struct {
 	maxReauth time.Duration
 }
 
-// Open reads the files that the settings name. The error has all that is wrong, each with its cure.
+// Open reads the files that the settings name. The error has all that is wrong, each with its hint.
 func Open(o Options) (*Logins, error) {
 	b, all := o.Config, &Logins{o: o, sessions: sessions{image: o.Image, logger: o.Logger}}
 	var errs []error
@@ -124,7 +124,7 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 	}
 	if sasl.Unsecured(server) {
 		all.o.Logger.Warn("Anybody can log in as anybody: OAUTHBEARER takes tokens without a signature", "listener", l.Name,
-			"cure", "unless this is a test, set sasl.oauthbearer.jwks.endpoint.url")
+			"hint", "unless this is a test, set sasl.oauthbearer.jwks.endpoint.url")
 	}
 	l.mechanisms[name] = &mechanism{name, server, settings.MaxReauth}
 	return nil

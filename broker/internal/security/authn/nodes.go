@@ -43,12 +43,12 @@ func (all *Logins) checkNodePrincipal(mechanism string, who *sasl.Identity) *sas
 	if reserved && !slices.ContainsFunc(all.own, func(own ownLogin) bool { return own.mechanism == mechanism }) {
 		return &sasl.Refusal{
 			User: name, Reason: "the name is reserved for nodes and super users that authenticate without SASL",
-			Cure: "give the user another name, or choose another claim in sasl.oauthbearer.sub.claim.name",
+			Hint: "give the user another name, or choose another claim in sasl.oauthbearer.sub.claim.name",
 		}
 	}
 	all.o.Logger.Warn("A SASL client has the same principal as a node, and so has the permissions of a node",
 		"principal", loglimit.Source(who.Principal), "mechanism", mechanism,
-		"cure", "unless the client is a node, rename its user or the nodes")
+		"hint", "unless the client is a node, rename its user or the nodes")
 	return nil
 }
 

@@ -56,7 +56,7 @@ func (all *sessions) add(
 	if s.passwordChanged(all.image()) || all.checkTokenLocked(s) != "" {
 		return nil, &sasl.Refusal{
 			User: s.user(), Reason: "the credential was revoked or replaced during the login",
-			Cure: "log in with a current credential",
+			Hint: "log in with a current credential",
 		}
 	}
 	if all.open == nil {

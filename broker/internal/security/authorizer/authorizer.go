@@ -50,10 +50,10 @@ func (a *Authorizer) Image() *metadata.Image { return a.image.Load() }
 // CompleteLoad says that Follow has seen all that was committed when the node started.
 func (a *Authorizer) CompleteLoad() { a.loaded.Store(true) }
 
-// Loaded tells whether there are decisions about others than super users.
+// Loaded reports whether there are decisions about others than super users.
 func (a *Authorizer) Loaded() bool { return a.policy.Open || a.loaded.Load() }
 
-// IsSuperUser tells whether super.users names the principal.
+// IsSuperUser reports whether super.users names the principal.
 func (a *Authorizer) IsSuperUser(principal string) bool {
 	return slices.Contains(a.policy.SuperUsers, principal)
 }
@@ -100,23 +100,23 @@ func (a *Authorizer) tell(origin audit.Origin, action acl.Action, d acl.Decision
 	action.Resource.Name = audit.Clip(action.Resource.Name)
 	a.logger.Warn("Denied operation", "principal", action.Principal, "operation", acl.Name(action.Operation), "resource", action.Resource.String(),
 		"request", origin.Request(), "address", action.Host, "listener", origin.Listener, "client.id", audit.Clip(origin.ClientID),
-		"rule", d.String(), "cure", loglimit.Source(cure(action, d)))
+		"rule", d.String(), "hint", loglimit.Source(hint(action, d)))
 }
 
-func cure(action acl.Action, d acl.Decision) string {
+func hint(action acl.Action, d acl.Decision) string {
 	switch {
 	case d.Reason == acl.NotLoaded:
 		return "wait until the node is ready"
 	case action.Operation == kmsg.ACLOperationClusterAction && action.Principal != request.Anonymous:
 		return "only if it is a node of this cluster: add " + action.Principal + " to super.users of every node"
 	case action.Principal == request.Anonymous:
-		return "have it log in, with SASL or a certificate; or, for all who do not: " + action.Cure(d)
+		return "have it log in, with SASL or a certificate; or, for all who do not: " + action.Hint(d)
 	default:
-		return "if it should be allowed: " + action.Cure(d)
+		return "if it should be allowed: " + action.Hint(d)
 	}
 }
 
-// Stats gives the number of ACLs, and how often requests were allowed and denied something.
+// Stats returns the number of ACLs, and how often requests were allowed and denied something.
 func (a *Authorizer) Stats() (acls int, allowed, denied int64) {
 	return a.index.Load().Len(), a.allowed.Load(), a.denied.Load()
 }

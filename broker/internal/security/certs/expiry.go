@@ -25,7 +25,7 @@ type Certificate struct {
 	NotBefore, NotAfter time.Time
 }
 
-// Certificates gives those of all stores. Of several with one name in a store it gives the one that
+// Certificates returns those of all stores. Of several with one name in a store it gives the one that
 // lasts longest: the others have been renewed.
 func (k *Keyring) Certificates() (all []Certificate) {
 	add := func(listener, store string, certificates []*x509.Certificate) {
@@ -49,7 +49,7 @@ func (k *Keyring) warnOfExpiry(now time.Time) {
 	for _, c := range k.Certificates() {
 		attrs := []any{
 			"listener", c.Listener, "subject", c.Subject, "expires", c.NotAfter.Format(time.RFC3339),
-			"cure", "put a renewed one in the file of ssl." + c.Store + ".location: the node reads it without a restart",
+			"hint", "put a renewed one in the file of ssl." + c.Store + ".location: the node reads it without a restart",
 		}
 		switch left := c.NotAfter.Sub(now); {
 		case left < 0:

@@ -85,11 +85,11 @@ func (k *Keyring) advise(l *listener, b *config.Broker) {
 	now := l.loaded.Load()
 	if err := l.checkMutual(now); err != nil {
 		k.logger.Warn("Nodes with this configuration do not trust each other", "listener", l.name, "error", err,
-			"cure", "set ssl.truststore.location to the authority's certificate; a node's own must be valid now, and for serverAuth and clientAuth")
+			"hint", "set ssl.truststore.location to the authority's certificate; a node's own must be valid now, and for serverAuth and clientAuth")
 	}
 	if l.served && len(now.Trusted()) == 0 && now.Server().ClientAuth != tls.NoClientCert {
 		k.logger.Warn("Clients are let in with a certificate of any authority that this machine trusts", "listener", l.name,
-			"cure", "set ssl.truststore.location to the authorities of your clients")
+			"hint", "set ssl.truststore.location to the authorities of your clients")
 	}
 	for _, a := range slices.Concat(b.AdvertisedListeners, b.AdvertisedControllerListeners) {
 		if a.Name != l.name || !l.served || l.static[identification] == "" {
@@ -97,14 +97,14 @@ func (k *Keyring) advise(l *listener, b *config.Broker) {
 		}
 		if err := ssl.CheckHost(now.Own()[0], a.Host); err != nil {
 			k.logger.Warn("The certificate does not name the advertised host: clients will refuse it", "listener", l.name, "error", err,
-				"cure", "have one issued for "+a.Host+", or change advertised.listeners")
+				"hint", "have one issued for "+a.Host+", or change advertised.listeners")
 		}
 	}
 }
 
 const identification = "ssl.endpoint.identification.algorithm"
 
-// Context gives the way to a listener's certificates as they are at each call; nil without TLS.
+// Context returns the way to a listener's certificates as they are at each call; nil without TLS.
 func (k *Keyring) Context(name string) func() *ssl.Context {
 	if l := k.find(name); l != nil {
 		return func() *ssl.Context { return l.loaded.Load().Context }
@@ -125,7 +125,7 @@ var ErrHandshake = errors.New("SSL handshake")
 // Dial is net.Dialer.DialContext.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Dialer gives the way to other nodes' listeners of that name: plain itself, which may be nil for
+// Dialer returns the way to other nodes' listeners of that name: plain itself, which may be nil for
 // TCP, or TLS over it.
 func (k *Keyring) Dialer(name string, plain Dial) Dial {
 	return k.dialer(name, plain, func(c *ssl.Context) *ssl.Context { return c })
@@ -160,7 +160,7 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 		if err := conn.HandshakeContext(ctx); err != nil {
 			_ = raw.Close()
 			if ctx.Err() == nil {
-				k.logger.Warn("SSL handshake with another node failed", "listener", name, "address", loglimit.Source(address), "error", err, "cure", ssl.Cure(err))
+				k.logger.Warn("SSL handshake with another node failed", "listener", name, "address", loglimit.Source(address), "error", err, "hint", ssl.Hint(err))
 			}
 			return nil, fmt.Errorf("%w with %s: %w", ErrHandshake, address, err)
 		}
@@ -267,11 +267,11 @@ func (k *Keyring) refreshLocked(l *listener) {
 	} else if err.Error() != l.refusal {
 		l.refusal = err.Error()
 		k.logger.Warn("A changed key or trust store cannot be used: the one before stays", "listener", l.name, "error", err,
-			"cure", "mend or restore it before the node is started again")
+			"hint", "mend or restore it before the node is started again")
 	}
 }
 
-// keysOf gives the listener's keys. Those that are not dynamic do not become so by its prefix.
+// keysOf returns the listener's keys. Those that are not dynamic do not become so by its prefix.
 func (l *listener) keysOf(b *config.Broker) map[string]string {
 	keys := b.SSL.Of(l.name, b.ListenerProtocols[l.name])
 	for name := range keys {

@@ -39,7 +39,7 @@ func (p *Partition) NextFetchOffset() (kafka.Offset, bool) {
 	return r.first, ok
 }
 
-// nextDeliverable gives the first run, from that offset on, that can be acquired. It may be the one
+// nextDeliverable returns the first run, from that offset on, that can be acquired. It may be the one
 // that follows those in flight.
 func (p *Partition) nextDeliverable(from kafka.Offset) (run, bool) {
 	for _, r := range p.runs[p.find(from):] {
@@ -96,7 +96,7 @@ type acquisition struct {
 	suspects bool
 }
 
-// take acquires from one batch of the log, and tells whether to go on with the next.
+// take acquires from one batch of the log, and reports whether to go on with the next.
 func (a *acquisition) take(at, end kafka.Offset) bool {
 	p := a.p
 	for {

@@ -79,10 +79,10 @@ func New(config Config, stored sharestate.State) *Partition {
 // Version is that of the last decision.
 func (p *Partition) Version() Version { return p.version }
 
-// IsSaved tells whether no change of leader undoes the decisions up to that one.
+// IsSaved reports whether no change of leader undoes the decisions up to that one.
 func (p *Partition) IsSaved(v Version) bool { return v <= p.saved }
 
-// Unsaved gives the write that saves the present Version, but for its epochs.
+// Unsaved returns the write that saves the present Version, but for its epochs.
 //
 // Differs from Kafka: a share partition's start offset is written with the acknowledgement that moves
 // it, not with the next one.
@@ -221,7 +221,7 @@ func (p *Partition) split(at kafka.Offset) int {
 	return i + 1
 }
 
-// find gives the index of the first run that ends after the offset.
+// find returns the index of the first run that ends after the offset.
 func (p *Partition) find(offset kafka.Offset) int {
 	return sort.Search(len(p.runs), func(i int) bool { return p.runs[i].end > offset })
 }

@@ -11,7 +11,7 @@ type Position struct {
 	Complete int64
 }
 
-// Positions gives those of the share partitions that have begun, in no order.
+// Positions returns those of the share partitions that have begun, in no order.
 func (s *Shard) Positions() (all []Position) {
 	for key, state := range s.states {
 		topic := s.image.TopicByID(key.TopicID)

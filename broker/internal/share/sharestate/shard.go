@@ -50,7 +50,7 @@ type Request struct {
 	State
 }
 
-// NewShard gives an empty shard.
+// NewShard returns an empty shard.
 func NewShard(opts Options) *Shard {
 	return &Shard{opts: opts, image: metadata.EmptyImage(), states: map[Key]*stored{}}
 }
@@ -79,7 +79,7 @@ func (s *Shard) Replay(offset kafka.Offset, _ coordinator.Producer, r Record) {
 	coordinator.Set(s.opts.Journal, s.states, r.Key, &next)
 }
 
-// with gives the state after an update.
+// with returns the state after an update.
 func (s State) with(update State) State {
 	s.LeaderEpoch, s.StartOffset = max(s.LeaderEpoch, update.LeaderEpoch), max(s.StartOffset, update.StartOffset)
 	s.DeliveryCompleteCount = update.DeliveryCompleteCount
@@ -216,7 +216,7 @@ func (s *Shard) Expire(now time.Time, _ coordinator.TimerKey) Result {
 	return r
 }
 
-// OldestNeeded gives the offset of the oldest snapshot that a state rests on, at most limit.
+// OldestNeeded returns the offset of the oldest snapshot that a state rests on, at most limit.
 func (s *Shard) OldestNeeded(limit kafka.Offset) kafka.Offset {
 	for _, state := range s.states {
 		limit = min(limit, state.snapshotAt)

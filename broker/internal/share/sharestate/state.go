@@ -15,7 +15,7 @@ type Key struct {
 	Partition int32
 }
 
-// String gives the key of FindCoordinator, whose hash chooses the partition of __share_group_state.
+// String returns the key of FindCoordinator, whose hash chooses the partition of __share_group_state.
 func (k Key) String() string {
 	return k.Group + ":" + k.TopicID.String() + ":" + strconv.Itoa(int(k.Partition))
 }
@@ -32,7 +32,7 @@ const (
 	Archived
 )
 
-// Complete tells whether nothing more happens to such a record.
+// Complete reports whether nothing more happens to such a record.
 func (s DeliveryState) Complete() bool { return s == Acknowledged || s == Archived }
 
 func (s DeliveryState) String() string {

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// replay gives the Image that records lead to, which must be the one that others have come to in other steps.
+// replay returns the Image that records lead to, which must be the one that others have come to in other steps.
 func (w *world) replay(node kafka.NodeID, base *metadata.Image, records []metadata.Record, last kafka.Offset) *metadata.Image {
 	delta := metadata.NewDelta(base)
 	for _, r := range records {

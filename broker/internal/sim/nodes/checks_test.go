@@ -233,7 +233,7 @@ func (m *machine) batches(log *storage.Log, next kafka.Offset) (all []byte, err 
 	return all, nil
 }
 
-// noStrays looks for folders that are neither in use nor set aside.
+// noStrays looks for directories that are neither in use nor set aside.
 func (c *cluster) noStrays() error {
 	for _, m := range c.brokers {
 		used := map[string]bool{path.Join(c.dirs()[0], kafka.ClusterMetadataTopic+"-0"): true}
@@ -251,7 +251,7 @@ func (c *cluster) noStrays() error {
 			}
 			for _, e := range entries {
 				if folder := path.Join(dir, e.Name()); e.IsDir() && !used[folder] && !strings.HasSuffix(folder, "-stray") && !strings.HasSuffix(folder, "-delete") {
-					return fmt.Errorf("stray folder: %v still has %s", m, folder)
+					return fmt.Errorf("stray directory: %v still has %s", m, folder)
 				}
 			}
 		}

@@ -99,7 +99,7 @@ func (c *cluster) boot(machines ...*machine) {
 	}
 }
 
-// client gives one that lives as long as the cluster, on one of clientHosts.
+// client returns one that lives as long as the cluster, on one of clientHosts.
 func (c *cluster) client(host int, opts ...kgo.Opt) *kgo.Client {
 	var addresses []string
 	for _, m := range c.brokers {
@@ -147,7 +147,7 @@ func (c *cluster) must(err error) {
 	}
 }
 
-// image gives the newest metadata that a serving node has.
+// image returns the newest metadata that a serving node has.
 func (c *cluster) image() *metadata.Image {
 	newest := metadata.EmptyImage()
 	for _, m := range c.machines {
@@ -171,7 +171,7 @@ func (c *cluster) leader(topic string, partition int32) *machine {
 	return nil
 }
 
-// pause waits, and tells whether ctx still lives.
+// pause waits, and reports whether ctx still lives.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

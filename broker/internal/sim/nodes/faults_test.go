@@ -41,7 +41,7 @@ const (
 	loses
 )
 
-// faults gives those that a cluster has to survive.
+// faults returns those that a cluster has to survive.
 func faults(l layout) []fault {
 	all := []fault{
 		{"kill", weakens, (*strike).kill},

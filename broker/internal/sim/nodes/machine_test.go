@@ -61,7 +61,7 @@ func (m *machine) config() broker.Config {
 	return broker.Config{Properties: m.cluster.properties(m), Logger: m.cluster.logger.With("node", int(m.id))}
 }
 
-// insertDisk gives the machine a disk that has just been formatted.
+// insertDisk returns the machine a disk that has just been formatted.
 func (m *machine) insertDisk(o broker.FormatOptions) {
 	disk, cfg := memfs.New(), m.config()
 	if !m.isController || !m.cluster.dynamicQuorum {
@@ -158,7 +158,7 @@ func (m *machine) current() (*process, *memfs.FS) {
 	return m.process, m.disk
 }
 
-// parts gives the insides of the node if that serves.
+// parts returns the insides of the node if that serves.
 func (m *machine) parts() (_ metrics.Sources, serves bool) {
 	if p, _ := m.current(); p != nil {
 		if node := p.node.Load(); node != nil {

@@ -33,7 +33,7 @@ func (n *network) add(name string) *simnet.Host {
 	return n.Host(name)
 }
 
-// border gives the ways out of some hosts to all others, and those back.
+// border returns the ways out of some hosts to all others, and those back.
 func (n *network) border(inside ...*simnet.Host) (out, in []way) {
 	for _, a := range inside {
 		for _, b := range n.hosts {

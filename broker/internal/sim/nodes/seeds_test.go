@@ -46,10 +46,10 @@ func TestRegressions(t *testing.T) {
 		faults string
 	}{
 		"a node with a new disk gets its vote and its replicas again": {4, "new disk"},
-		"a full disk leaves no folder":                                {8, "full disk"},
+		"a full disk leaves no directory":                             {8, "full disk"},
 		"a metadata log that cannot be read is no panic":              {11, "restart storm,disk error,log directory move,blackout"},
 		"a voter that was removed hears of it":                        {11, "voter removed"},
-		"a deleted folder does not come back beside its successor":    {135, "blackout"},
+		"a deleted directory does not come back beside its successor": {135, "blackout"},
 	} {
 		t.Run(name, func(t *testing.T) { liveThrough(t, found.seed, found.faults) })
 	}

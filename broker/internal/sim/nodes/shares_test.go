@@ -134,7 +134,7 @@ type worker struct {
 	held   []int64
 }
 
-// step acknowledges what it holds and fetches more. It tells whether an acknowledgement was confirmed.
+// step acknowledges what it holds and fetches more. It reports whether an acknowledgement was confirmed.
 func (w *worker) step(ctx context.Context, d sim.Dice) (confirmed bool) {
 	if w.epoch == 0 {
 		if w.id, w.held, w.broker = fmt.Sprint(d.Uint64()), nil, w.leader(keptTopic, w.partition); w.broker == nil {

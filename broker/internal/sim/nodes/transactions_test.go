@@ -40,7 +40,7 @@ func transactions(l *load) func() error {
 		})
 	}
 	reader := l.client(1, kgo.ConsumeTopics(h.Topics()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.Rack(sim.Pick(l.Dice, "", l.brokers[0].String())))
-	// Judge tells whether what was read is lost. franz-go's own alarm is false here: it passes over markers and
+	// Judge reports whether what was read is lost. franz-go's own alarm is false here: it passes over markers and
 	// aborted records without taking their leader epoch.
 	l.repeat("read_committed", 500*time.Millisecond, func(ctx context.Context, _ sim.Dice) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)

@@ -37,7 +37,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// put gives a file system with one file in its root.
+// put returns a file system with one file in its root.
 func put(t testing.TB, name string, data []byte) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()

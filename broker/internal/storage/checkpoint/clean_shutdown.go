@@ -24,7 +24,7 @@ func WriteCleanShutdown(fsys vfs.FS, dir string, epoch kafka.BrokerEpoch) error 
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, CleanShutdownFile), []byte(text))
 }
 
-// ReadCleanShutdown tells whether the directory was shut down cleanly, and by
+// ReadCleanShutdown reports whether the directory was shut down cleanly, and by
 // which registration of the broker. The file's presence decides, as in Apache
 // Kafka: one that cannot be parsed gives NoBrokerEpoch, since versions before
 // 3.8 left it empty.

@@ -61,7 +61,7 @@ func WriteMetaProperties(fsys vfs.FS, dir string, m MetaProperties, now time.Tim
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, MetaPropertiesFile), m.encode(now))
 }
 
-// IsFormatted tells whether the directory has a meta.properties.
+// IsFormatted reports whether the directory has a meta.properties.
 func IsFormatted(fsys vfs.FS, dir string) (bool, error) {
 	_, err := fsys.Stat(filepath.Join(dir, MetaPropertiesFile))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -13,10 +13,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// PartitionMetadataFile is the name of the file in each partition's folder.
+// PartitionMetadataFile is the name of the file in each partition's directory.
 const PartitionMetadataFile = "partition.metadata"
 
-// PartitionMetadata says to which topic a partition's folder belongs, since a
+// PartitionMetadata says to which topic a partition's directory belongs, since a
 // topic may be deleted and created again under its old name.
 type PartitionMetadata struct {
 	// Version is 0 in all files so far; higher ones are read as 0.
@@ -25,7 +25,7 @@ type PartitionMetadata struct {
 	TopicID kafka.UUID
 }
 
-// ReadPartitionMetadata reads the file of a partition's folder. A missing file,
+// ReadPartitionMetadata reads the file of a partition's directory. A missing file,
 // or what a crash may leave of one that was written without a sync (nothing, a
 // prefix, zeros), gives a zero TopicID: unknown. Anything else that does not
 // parse is a *CorruptError.
@@ -46,7 +46,7 @@ func WritePartitionMetadata(fsys vfs.FS, dir string, m PartitionMetadata) error 
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, PartitionMetadataFile), m.encode())
 }
 
-// WritePartitionMetadataUnsynced writes the file of a folder that has none yet
+// WritePartitionMetadataUnsynced writes the file of a directory that has none yet
 // and leaves it to the system, or to a later sync of the caller's, when it
 // becomes durable: the creation of ten thousand partitions must not wait for as
 // many syncs. Until then the metadata log is what knows the topic's id.
@@ -89,7 +89,7 @@ func parsePartitionMetadata(name string, data []byte) (PartitionMetadata, error)
 	return PartitionMetadata{Version: int(n), TopicID: id}, nil
 }
 
-// cutShort tells whether data is the beginning of a file that we wrote, up to
+// cutShort reports whether data is the beginning of a file that we wrote, up to
 // but without its last character.
 func cutShort(data []byte) bool {
 	const head = "version: 0\ntopic_id: "

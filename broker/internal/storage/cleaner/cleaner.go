@@ -21,9 +21,9 @@ import (
 // Options is what a Cleaner needs; all must be set.
 type Options struct {
 	Logs *storage.Manager
-	// Config gives the settings in force. See Reconfigure.
+	// Config returns the settings in force. See Reconfigure.
 	Config func() *config.CleanerSettings
-	// InSync tells whether all replicas of a partition are in its ISR.
+	// InSync reports whether all replicas of a partition are in its ISR.
 	//
 	// Differs from Kafka: tombstones and transaction markers are not removed while a replica is out
 	// of sync. There one that is away for longer than delete.retention.ms misses them: it keeps
@@ -67,7 +67,7 @@ const (
 // minBackoff keeps log.cleaner.backoff.ms=0 from taking a processor.
 const minBackoff = 10 * time.Millisecond
 
-// New gives a Cleaner that does nothing before Run.
+// New returns a Cleaner that does nothing before Run.
 func New(o Options) *Cleaner {
 	return &Cleaner{
 		o: o, wake: make(chan struct{}, 1), rolled: map[*storage.Log]time.Time{}, stats: Stats{LastRun: time.Now()},
@@ -130,7 +130,7 @@ type candidate struct {
 	compaction.Backlog
 }
 
-// survey gives the logs that are due, the most urgent first.
+// survey returns the logs that are due, the most urgent first.
 //
 // Differs from Kafka: max.compaction.lag.ms also holds for a partition that nobody writes to any
 // more. Kafka rolls the active segment with the next record only.
@@ -183,7 +183,7 @@ func (c *Cleaner) roll(l *storage.Log) bool {
 // writeBackTime is twice what Linux takes by default to write what nobody syncs.
 const writeBackTime = time.Minute
 
-// checkInSync tells whether all replicas have been in sync for writeBackTime, whenever it was called. One that has
+// checkInSync reports whether all replicas have been in sync for writeBackTime, whenever it was called. One that has
 // just caught up loses in a power failure the very tombstones that were kept for it.
 func (c *Cleaner) checkInSync(l *storage.Log) bool {
 	inSync := c.o.InSync(l.TopicPartition())
@@ -195,7 +195,7 @@ func (c *Cleaner) checkInSync(l *storage.Log) bool {
 	return time.Since(c.lagged[l]) >= writeBackTime
 }
 
-// isFree tells whether a cleaning of the log may begin.
+// isFree reports whether a cleaning of the log may begin.
 func (c *Cleaner) isFree(l *storage.Log) bool {
 	if c.o.Logs.IsMoving(l.TopicPartition()) {
 		return false
@@ -252,11 +252,11 @@ func (c *Cleaner) finish(ctx context.Context, done candidate, err error) {
 	case vfs.Heals(err), len(c.o.Logs.Shortages()) > 0:
 		backoff = shortageBackoff
 		c.o.Logger.Warn("Marking a partition as uncleanable for a minute", "partition", tp.String(), "error", err,
-			"cure", "compaction needs free space for one segment (segment.bytes), and six open files")
+			"hint", "compaction needs free space for one segment (segment.bytes), and six open files")
 	default:
 		backoff = damageBackoff
 		c.o.Logger.Error("Marking a partition as uncleanable: it grows until that is mended", "partition", tp.String(), "error", err,
-			"cure", "moldau log verify tells what is damaged; move the replica away and back, or stop the node and run moldau log repair")
+			"hint", "moldau log verify tells what is damaged; move the replica away and back, or stop the node and run moldau log repair")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -34,7 +34,7 @@ type Cleaning struct {
 	BufferUtilization, RecopyRatio float64
 }
 
-// Stats gives the numbers of this moment.
+// Stats returns the numbers of this moment.
 func (c *Cleaner) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -47,7 +47,7 @@ const (
 	TooYoung      Obstacle = "min.compaction.lag.ms"
 )
 
-// Assess gives the backlog of a log with these segments, the last of which is the active one.
+// Assess returns the backlog of a log with these segments, the last of which is the active one.
 func Assess(segments []Segment, firstDirtyOffset, lastStableOffset kafka.Offset, c *config.Topic, nowMs int64) Backlog {
 	delayMs := func(s Segment) int64 {
 		if s.Size == 0 || s.FirstTimestampMs < 0 {
@@ -84,7 +84,7 @@ func (b Backlog) DirtyRatio() float64 {
 	return float64(b.DirtyBytes) / float64(max(b.CleanBytes+b.DirtyBytes, 1))
 }
 
-// Group gives how many of the leading segments become one, at least 1: as many as are sure to
+// Group returns how many of the leading segments become one, at least 1: as many as are sure to
 // fit segment.bytes, segment.index.bytes and the 31 bits of an index's offsets.
 func Group(segments []Segment, c *config.Topic) int {
 	const timeEntrySize = 12

@@ -53,7 +53,7 @@ const (
 	MinMemory = 4 * entrySize
 )
 
-// MemoryFor gives how many bytes, up to limit, a Pass over that many dirty offsets has use for.
+// MemoryFor returns how many bytes, up to limit, a Pass over that many dirty offsets has use for.
 func MemoryFor(offsets, limit int64, loadFactor float64) int {
 	ample := float64(offsets+2) * entrySize * 1.5 / boundLoad(loadFactor)
 	return int(max(min(ample, float64(limit), math.MaxInt32), MinMemory))
@@ -122,7 +122,7 @@ func (m *offsetMap) insert(e entry) {
 	}
 }
 
-// isReplaced tells whether a later record has the key of one that was put, or lies below base.
+// isReplaced reports whether a later record has the key of one that was put, or lies below base.
 // Nothing may be pending.
 func (m *offsetMap) isReplaced(key []byte, offset kafka.Offset) bool {
 	if index := uint64(offset - m.base); index/8 < uint64(len(m.replaced)) {
@@ -138,7 +138,7 @@ func (m *offsetMap) home(e entry) int {
 	return int(slot) * entrySize
 }
 
-// seek gives the first slot from position on whose digest is not above that of e.
+// seek returns the first slot from position on whose digest is not above that of e.
 func (m *offsetMap) seek(position int, e entry) (int, entry) {
 	for {
 		slot := m.table[position : position+entrySize]

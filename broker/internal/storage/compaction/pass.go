@@ -49,7 +49,7 @@ type Pass struct {
 	keyless       int64
 }
 
-// NewPass gives a Pass that has seen nothing.
+// NewPass returns a Pass that has seen nothing.
 func NewPass(o Options) *Pass {
 	p := &Pass{
 		o: o, end: o.FirstUncleanableOffset, latest: newOffsetMap(o.FirstDirtyOffset, o.Memory, o.LoadFactor, o.Secret),
@@ -103,7 +103,7 @@ func (p *Pass) checkMarker(b record.Batch) error {
 	return nil
 }
 
-// readMarker gives how a control batch ends a transaction, if it does.
+// readMarker returns how a control batch ends a transaction, if it does.
 func readMarker(b record.Batch) (marker record.ControlType, found bool, err error) {
 	for r, err := range b.Records(record.MaxStoredDecompressed) {
 		if err == nil {
@@ -114,7 +114,7 @@ func readMarker(b record.Batch) (marker record.ControlType, found bool, err erro
 	return 0, false, nil
 }
 
-// AbortedTxn gives the aborted transaction that a batch belongs to, or is the marker of.
+// AbortedTxn returns the aborted transaction that a batch belongs to, or is the marker of.
 func (p *Pass) AbortedTxn(b record.Batch) (producerstate.AbortedTxn, bool) {
 	if b.IsTransactional() {
 		all := p.aborted[b.ProducerID()]
@@ -159,7 +159,7 @@ func (p *Pass) Filter(b record.Batch) (kept record.Batch, err error) {
 	return kept, err
 }
 
-// Placeholder gives a batch without records and producer that has the offsets, the leader epoch
+// Placeholder returns a batch without records and producer that has the offsets, the leader epoch
 // and the time of one of which nothing stays. It is valid until the next call.
 func (p *Pass) Placeholder(b record.Batch) record.Batch {
 	o := record.NewOptions(b.BaseOffset())
@@ -228,7 +228,7 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 	return p.rewrite(b, p.withHorizon(b), stays)
 }
 
-// rewrite gives a batch of the records that stay: b if that would be the same, nil without any.
+// rewrite returns a batch of the records that stay: b if that would be the same, nil without any.
 func (p *Pass) rewrite(b record.Batch, o record.Options, stays func(offset kafka.Offset, key, value []byte) bool) (record.Batch, error) {
 	p.builder.Reset(o)
 	next, last := b.BaseOffset(), b.LastOffset()
@@ -262,14 +262,14 @@ func (p *Pass) empty(b record.Batch, o record.Options) record.Batch {
 	return p.builder.Build()
 }
 
-// horizon gives the delete horizon of a batch, if it counts. A dirty batch has its own from the
+// horizon returns the delete horizon of a batch, if it counts. A dirty batch has its own from the
 // leader, or from a client: here what it deletes has been readable until now.
 func (p *Pass) horizon(b record.Batch) (horizonMs int64, ok bool) {
 	horizonMs, ok = b.DeleteHorizon()
 	return horizonMs, ok && b.NextOffset() <= p.o.FirstDirtyOffset
 }
 
-// isExpired tells whether the tombstones of a batch may go, or its marker.
+// isExpired reports whether the tombstones of a batch may go, or its marker.
 func (p *Pass) isExpired(b record.Batch) bool {
 	horizonMs, ok := p.horizon(b)
 	return ok && horizonMs <= p.o.NowMs && !p.o.KeepsDeletes

@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// File is the name of the checkpoint in a partition's folder.
+// File is the name of the checkpoint in a partition's directory.
 const File = "leader-epoch-checkpoint"
 
 // UndefinedOffset answers questions about an epoch that is not known.
@@ -229,7 +229,7 @@ func (c *Cache) Clear() {
 	c.entries = nil
 }
 
-// SetPath says where the file is after the partition's folder was renamed.
+// SetPath says where the file is after the partition's directory was renamed.
 func (c *Cache) SetPath(path string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -289,7 +289,7 @@ type flush struct {
 	data      []byte
 }
 
-// Behind tells whether FlushUpTo has something to write.
+// Behind reports whether FlushUpTo has something to write.
 func (c *Cache) Behind(logEndOffset kafka.Offset) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -25,7 +25,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// cacheOf gives a history from pairs of epoch and start offset.
+// cacheOf returns a history from pairs of epoch and start offset.
 func cacheOf(pairs ...[2]int64) *Cache {
 	c := New(memfs.New(), "/"+File)
 	for _, p := range pairs {

@@ -19,7 +19,7 @@ func wantCode(t *testing.T, err error, code *kerr.Error, message string) {
 	}
 }
 
-// managerWith gives the state after these batches.
+// managerWith returns the state after these batches.
 func managerWith(batches ...record.Batch) *Manager {
 	m := New(partition, nil)
 	for _, b := range batches {
@@ -150,7 +150,7 @@ func TestCheckMarkers(t *testing.T) {
 	}
 }
 
-// controlBatch gives a control batch of producer 1 with this one record.
+// controlBatch returns a control batch of producer 1 with this one record.
 func controlBatch(key, value []byte) record.Batch {
 	o := record.NewOptions(0)
 	o.ProducerID, o.ProducerEpoch, o.Control, o.Transactional = 1, 0, true, true

@@ -53,7 +53,7 @@ func ParseSnapshot(b []byte) ([]SnapshotEntry, error) {
 	return entries, nil
 }
 
-// SnapshotEntries gives the state of every producer now, by producer id.
+// SnapshotEntries returns the state of every producer now, by producer id.
 func (m *Manager) SnapshotEntries() []SnapshotEntry {
 	entries := make([]SnapshotEntry, 0, len(m.producers))
 	for id, p := range m.producers {

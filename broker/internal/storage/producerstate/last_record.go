@@ -10,7 +10,7 @@ type LastRecord struct {
 	LastDataOffset kafka.Offset
 }
 
-// LastRecords gives those of all known producers. Batches from the high watermark on do not
+// LastRecords returns those of all known producers. Batches from the high watermark on do not
 // count: they may be truncated.
 func (m *Manager) LastRecords(highWatermark kafka.Offset) map[kafka.ProducerID]LastRecord {
 	all := make(map[kafka.ProducerID]LastRecord, len(m.producers))

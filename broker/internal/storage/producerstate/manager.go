@@ -179,7 +179,7 @@ func (m *Manager) endTxn(b record.Batch, mk marker) *CompletedTxn {
 	return completed
 }
 
-// Unstable gives the transactions that are open, or whose marker was not below the last
+// Unstable returns the transactions that are open, or whose marker was not below the last
 // OnHighWatermark; nil if there is none. It allocates only after one has begun or ended.
 func (m *Manager) Unstable() *Unstable {
 	if m.unstable == nil && len(m.ongoing)+len(m.unreplicated) > 0 {
@@ -276,7 +276,7 @@ func (m *Manager) OpenTransactions() []Entry {
 	return entries
 }
 
-// HasOngoingTransaction tells whether the producer has a transaction open in this
+// HasOngoingTransaction reports whether the producer has a transaction open in this
 // epoch.
 func (m *Manager) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.ProducerEpoch) bool {
 	p := m.producers[id]

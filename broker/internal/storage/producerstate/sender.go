@@ -42,7 +42,7 @@ const maxRefused = 16
 // Trust notes that the producer is on this connection now.
 func (s *Sender) Trust(c Connection) { *s = Sender{trusted: c.Number} }
 
-// Admit tells whether a request is certainly meant. If not, it must be refused so that it is sent
+// Admit reports whether a request is certainly meant. If not, it must be refused so that it is sent
 // again: on the same connection, or on one that is opened from now on.
 func (s *Sender) Admit(c Connection, nowMs int64) bool {
 	if c.Number == s.trusted || slices.Contains(s.refused, c.Number) || len(s.refused) > 0 && c.OpenedMs > s.refusedMs {
@@ -84,7 +84,7 @@ func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 	return nil
 }
 
-// awaitsRepetition tells whether a batch of the producer has been refused on the connection, and has not come again.
+// awaitsRepetition reports whether a batch of the producer has been refused on the connection, and has not come again.
 func (m *Manager) awaitsRepetition(b record.Batch, c Connection) bool {
 	s := m.senders[b.ProducerID()]
 	return s != nil && s.epoch == b.ProducerEpoch() && slices.Contains(s.refused, c.Number)

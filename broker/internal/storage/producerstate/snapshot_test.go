@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// golden gives a file that Apache Kafka 4.4.0 wrote.
+// golden returns a file that Apache Kafka 4.4.0 wrote.
 func golden(t testing.TB, name string) []byte {
 	t.Helper()
 	data, err := os.ReadFile("testdata/" + name)
@@ -103,7 +103,7 @@ func TestSnapshotRemembersEveryBatchInFlight(t *testing.T) {
 	}
 }
 
-// resealed gives a snapshot with its CRC made right after a change.
+// resealed returns a snapshot with its CRC made right after a change.
 func resealed(data []byte, change func(b []byte) []byte) []byte {
 	b := change(bytes.Clone(data))
 	binary.BigEndian.PutUint32(b[2:], crc32.Checksum(b[snapshotCRCEnd:], castagnoli))

@@ -74,7 +74,7 @@ type CompletedTxn struct {
 	Aborted bool
 }
 
-// AbortedTxn gives the transaction index entry of an aborted transaction.
+// AbortedTxn returns the transaction index entry of an aborted transaction.
 func (c *CompletedTxn) AbortedTxn() AbortedTxn {
 	return AbortedTxn{
 		ProducerID:       c.ProducerID,

@@ -61,7 +61,7 @@ func newBatchReader(f vfs.File, position, limit int64) batchReader {
 	return batchReader{file: f, position: position, limit: limit, buf: buf, start: position}
 }
 
-// next gives the next batch, valid until the following call; errors as those
+// next returns the next batch, valid until the following call; errors as those
 // of scanner.next.
 func (r *batchReader) next() (header, []byte, error) {
 	if r.position == r.limit {
@@ -91,7 +91,7 @@ func (r *batchReader) next() (header, []byte, error) {
 // recoverChunk is how much is read at once.
 const recoverChunk = 256 << 10
 
-// atLeast gives the bytes from position on: n, or fewer where the file ends.
+// atLeast returns the bytes from position on: n, or fewer where the file ends.
 func (r *batchReader) atLeast(n int) ([]byte, error) {
 	r.buf.Next(int(r.position - r.start))
 	r.start = r.position

@@ -16,7 +16,7 @@ type Cleaned struct {
 	pinned []segmentFile
 }
 
-// NewCleaned gives an empty segment without files.
+// NewCleaned returns an empty segment without files.
 func NewCleaned(dir *Dir, base kafka.Offset, nowMs int64) *Cleaned {
 	c := &Cleaned{Segment: New(dir, base, nowMs)}
 	c.NoTxnIndex()
@@ -82,7 +82,7 @@ func (c *Cleaned) Prepare(aborted []AbortedTxn) error {
 	return err
 }
 
-// Commit gives the .log file SwapSuffix, too: a start that finds all of them so has the segment
+// Commit returns the .log file SwapSuffix, too: a start that finds all of them so has the segment
 // replace those whose offsets it covers.
 func (c *Cleaned) Commit() error { return c.markSwap(LogSuffix) }
 

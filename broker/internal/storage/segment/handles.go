@@ -37,7 +37,7 @@ func NewHandles(limit int) *Handles {
 	return &Handles{max: limit}
 }
 
-// Open gives the number of files that are open now.
+// Open returns the number of files that are open now.
 func (hs *Handles) Open() int {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -67,7 +67,7 @@ type handle struct {
 	slot    int        // Place in Handles.files while it is open; guarded by Handles.mu.
 }
 
-// pin gives the open file if there is one. unpin must follow.
+// pin returns the open file if there is one. unpin must follow.
 func (h *handle) pin() (vfs.File, bool) {
 	for {
 		n := h.pins.Load()

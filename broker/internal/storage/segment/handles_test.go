@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// unsyncedSegment is a segment in a folder of its own, with one batch that was not
+// unsyncedSegment is a segment in a directory of its own, with one batch that was not
 // synced.
 func unsyncedSegment(t *testing.T, fs vfs.FS, handles *Handles, dir string) *Segment {
 	t.Helper()

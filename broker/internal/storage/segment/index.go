@@ -145,7 +145,7 @@ func (x *index) addTime(e timeEntry) (buffered int) {
 	return buffered
 }
 
-// searchBuffer gives the last entry of the sorted encoded entries for which
+// searchBuffer returns the last entry of the sorted encoded entries for which
 // keep holds; false when it holds for none.
 func searchBuffer(b []byte, width int, keep func(entry []byte) bool) (entry []byte, ok bool) {
 	n := sort.Search(len(b)/width, func(i int) bool { return !keep(b[i*width:]) })

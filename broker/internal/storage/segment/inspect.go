@@ -38,7 +38,7 @@ func ParseTimeIndexEntry(base kafka.Offset, b []byte) TimestampOffset {
 	return TimestampOffset{Timestamp: e.timestamp, Offset: base + kafka.Offset(e.relative)}
 }
 
-// FindEnd gives the offset after the last whole batch of a .log file that is not part of an
+// FindEnd returns the offset after the last whole batch of a .log file that is not part of an
 // open log, and the newest leader epoch that it met on the way: epochs rise, so that it is
 // the newest of all. It begins at the last entry of the index, if there is one, and changes nothing.
 func FindEnd(fsys vfs.FS, path string, base kafka.Offset) (next kafka.Offset, epoch kafka.LeaderEpoch, err error) {
@@ -68,7 +68,7 @@ func FindEnd(fsys vfs.FS, path string, base kafka.Offset) (next kafka.Offset, ep
 	}
 }
 
-// lastIndexed gives the position of the last batch that a segment's index knows; 0 without
+// lastIndexed returns the position of the last batch that a segment's index knows; 0 without
 // an index, or if it is wrong.
 func lastIndexed(fsys vfs.FS, log vfs.File, base kafka.Offset, size int64) int64 {
 	final := strings.TrimSuffix(log.Name(), SwapSuffix)

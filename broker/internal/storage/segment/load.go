@@ -108,7 +108,7 @@ func (s *Segment) setIndexes(offsets, times int, lastTime []byte) {
 // forgetIndexes empties both indexes.
 func (s *Segment) forgetIndexes() { s.setIndexes(0, 0, nil) }
 
-// lastEntry gives the number of entries in an index file and the last one.
+// lastEntry returns the number of entries in an index file and the last one.
 func (s *Segment) lastEntry(h *handle, suffix string, width int) (n int, entry []byte, err error) {
 	if s.noIndexFiles {
 		return 0, nil, nil
@@ -256,7 +256,7 @@ func (s *Segment) loadIndexesBelow(from kafka.Offset, size int64) (last offsetEn
 	return last, nil
 }
 
-// follows gives an error unless a batch is whole and continues the segment at next.
+// follows returns an error unless a batch is whole and continues the segment at next.
 func (s *Segment) follows(h header, b []byte, next kafka.Offset) error {
 	if err := checkBatch(h, b); err != nil {
 		return err

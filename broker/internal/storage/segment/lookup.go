@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// positionFor gives a position from which a scan forwards meets the first
+// positionFor returns a position from which a scan forwards meets the first
 // batch whose last offset is at least target: the batch of the last index
 // entry that is not above target.
 func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
@@ -43,7 +43,7 @@ func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
 	return 0, nil
 }
 
-// leadsToBatch tells whether a batch that is not above an entry's offset begins where it
+// leadsToBatch reports whether a batch that is not above an entry's offset begins where it
 // says.
 func (s *Segment) leadsToBatch(e offsetEntry) (bool, error) {
 	if int64(e.position) >= s.Size() || e.position < 0 {
@@ -64,7 +64,7 @@ func (s *Segment) leadsToBatch(e offsetEntry) (bool, error) {
 	return err == nil && h.baseOffset >= s.base && h.lastOffset <= s.base+kafka.Offset(e.relative), nil
 }
 
-// timeEntryFor gives the last entry of the time index whose timestamp is not
+// timeEntryFor returns the last entry of the time index whose timestamp is not
 // above target; false when there is none.
 func (s *Segment) timeEntryFor(target int64) (entry timeEntry, ok bool, err error) {
 	keep := func(e []byte) bool { return parseTimeEntry(e).timestamp <= target }

@@ -29,7 +29,7 @@ const (
 // offsetDigits is the width of an offset in a file name.
 const offsetDigits = 20
 
-// FileName gives the name of a segment's file: the base offset in 20 digits
+// FileName returns the name of a segment's file: the base offset in 20 digits
 // and the suffix.
 func FileName(base kafka.Offset, suffix string) string {
 	var digits [offsetDigits]byte
@@ -55,7 +55,7 @@ func ParseFileName(name string) (base kafka.Offset, suffix string, ok bool) {
 	return kafka.Offset(n), name[dot:], true
 }
 
-// Dir is the folder of one partition. It may be renamed while segments are in
+// Dir is the directory of one partition. It may be renamed while segments are in
 // use: open files stay valid, later opens take the new path.
 type Dir struct {
 	disk    *vfs.Disk
@@ -63,7 +63,7 @@ type Dir struct {
 	path    atomic.Pointer[string]
 }
 
-// NewDir gives the folder at path of a vfs.Disk, or of a file system that becomes one. Its
+// NewDir returns the directory at path of a vfs.Disk, or of a file system that becomes one. Its
 // files are opened under that bound.
 func NewDir(fsys vfs.FS, path string, handles *Handles) *Dir {
 	d := &Dir{disk: vfs.NewDisk(fsys), handles: handles}
@@ -71,13 +71,13 @@ func NewDir(fsys vfs.FS, path string, handles *Handles) *Dir {
 	return d
 }
 
-// Path is the current path of the folder.
+// Path is the current path of the directory.
 func (d *Dir) Path() string { return *d.path.Load() }
 
-// SetPath tells where the folder has been renamed to.
+// SetPath tells where the directory has been renamed to.
 func (d *Dir) SetPath(path string) { d.path.Store(&path) }
 
-// Join gives the path of a file in the folder.
+// Join returns the path of a file in the directory.
 func (d *Dir) Join(name string) string { return filepath.Join(d.Path(), name) }
 
 // CorruptError says that the bytes of a segment are not what was written.

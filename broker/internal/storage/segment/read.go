@@ -29,7 +29,7 @@ type Slice struct {
 	UpperBound kafka.Offset
 }
 
-// File gives the open file for sendfile, valid until Release, and the range in
+// File returns the open file for sendfile, valid until Release, and the range in
 // it. It is nil when the file is not the operating system's.
 func (s *Slice) File() (f *os.File, position int64, size int) {
 	if s.seg == nil {
@@ -104,7 +104,7 @@ func (s *Slice) Release() {
 	}
 }
 
-// Read gives the batches from the one that holds offset from (or the next one,
+// Read returns the batches from the one that holds offset from (or the next one,
 // if compaction left a gap) to the last one below upTo, no more than maxBytes
 // of them; with minOne at least the first batch whatever its size. found is
 // false when the segment ends before from.
@@ -154,7 +154,7 @@ func (s *Segment) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOn
 	}, true, nil
 }
 
-// checkGap gives an error if the indexes know of records from offset from on, although the
+// checkGap returns an error if the indexes know of records from offset from on, although the
 // file ends before: then it was not compaction that took them.
 func (s *Segment) checkGap(from kafka.Offset, size int64) error {
 	relative := int64(from - s.base)
@@ -170,7 +170,7 @@ func (s *Segment) checkGap(from kafka.Offset, size int64) error {
 	return err
 }
 
-// endFor gives the position of the first batch that reaches upTo, searched
+// endFor returns the position of the first batch that reaches upTo, searched
 // from the batch first on.
 func (s *Segment) endFor(first header, size int64, upTo kafka.Offset) (int64, error) {
 	if first.lastOffset >= upTo {

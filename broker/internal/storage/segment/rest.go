@@ -70,7 +70,7 @@ func restOf(f vfs.File, position, size int64, next kafka.Offset, wrong error) (R
 	return rest, nil
 }
 
-// lacksSector tells whether all that a sector has of the batch at position is zero.
+// lacksSector reports whether all that a sector has of the batch at position is zero.
 func lacksSector(b []byte, position int64, next kafka.Offset) bool {
 	at := 0
 	if len(b) >= 8 && binary.BigEndian.Uint64(b) == uint64(next) {
@@ -86,7 +86,7 @@ func lacksSector(b []byte, position int64, next kafka.Offset) bool {
 	return false
 }
 
-// holdsUpTo tells whether a batch whose size leads beyond the end of the file is
+// holdsUpTo reports whether a batch whose size leads beyond the end of the file is
 // whole all the same: its checksum is right up to the end, or up to a place where a
 // batch with offset next may begin. Then not its end is missing, but its size is wrong.
 func holdsUpTo(b []byte, next kafka.Offset) bool {

@@ -75,12 +75,12 @@ type scanner struct {
 	bufLen    int
 }
 
-// newScanner gives a scanner; release must follow.
+// newScanner returns a scanner; release must follow.
 func newScanner(f vfs.File, position, limit int64) scanner {
 	return scanner{file: f, position: position, limit: limit, high: math.MaxInt64, buf: scratchPool.Get().(*scratch)}
 }
 
-// scan gives a scanner that knows which offsets the segment can have: they lie outside of
+// scan returns a scanner that knows which offsets the segment can have: they lie outside of
 // the batches' checksums. release must follow.
 func (s *Segment) scan(f vfs.File, position, limit int64) scanner {
 	scan := newScanner(f, position, limit)
@@ -93,7 +93,7 @@ func (s *scanner) release() {
 	s.buf = nil
 }
 
-// next gives the next header; io.EOF exactly at the limit, *CorruptError when
+// next returns the next header; io.EOF exactly at the limit, *CorruptError when
 // the bytes up to the limit do not start with a whole batch.
 func (s *scanner) next() (header, error) {
 	if s.position >= s.limit { // A truncation may have come between an index and the limit.
@@ -139,7 +139,7 @@ func (s *scanner) fill() error {
 	return nil
 }
 
-// find gives the first batch from position on whose last offset is at least
+// find returns the first batch from position on whose last offset is at least
 // target; false if there is none before limit.
 func (s *Segment) find(f vfs.File, position, limit int64, target kafka.Offset) (header, bool, error) {
 	scan := s.scan(f, position, limit)

@@ -150,8 +150,8 @@ func Create(dir *Dir, base kafka.Offset, limits Limits, nowMs int64) (*Segment, 
 	return s, f.Close()
 }
 
-// New gives an empty segment that has no file before the first append, for a
-// folder in which none can be created just now.
+// New returns an empty segment that has no file before the first append, for a
+// directory in which none can be created just now.
 func New(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	s := newSegment(dir, base, nowMs)
 	s.forgetIndexes()
@@ -160,7 +160,7 @@ func New(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	return s
 }
 
-// Open gives an existing segment of that size without touching its files. next
+// Open returns an existing segment of that size without touching its files. next
 // is the offset after its last record, or the base offset of the segment that
 // follows. The last segment of a log must be loaded with LoadTail or Recover
 // before it is used.
@@ -191,7 +191,7 @@ func (s *Segment) Size() int64 { return s.tail.size.Load() }
 // NextOffset is the offset after the last record.
 func (s *Segment) NextOffset() kafka.Offset { return kafka.Offset(s.tail.next.Load()) }
 
-// path gives the current path of one of the files.
+// path returns the current path of one of the files.
 func (s *Segment) path(suffix string) string {
 	if s.deleted.Load() {
 		suffix += DeletedSuffix
@@ -202,12 +202,12 @@ func (s *Segment) path(suffix string) string {
 // Path is the path of the .log file.
 func (s *Segment) Path() string { return s.path(LogSuffix) }
 
-// Fits tells whether an offset can be stored relative to the base offset.
+// Fits reports whether an offset can be stored relative to the base offset.
 func (s *Segment) Fits(offset kafka.Offset) bool {
 	return offset >= s.base && offset-s.base <= math.MaxInt32
 }
 
-// ShouldRoll tells whether batches of that many bytes, with that last offset
+// ShouldRoll reports whether batches of that many bytes, with that last offset
 // and largest timestamp, belong into a new segment.
 func (s *Segment) ShouldRoll(bytes int, last kafka.Offset, maxTimestamp, nowMs int64, limits Limits) (bool, error) {
 	size := s.Size()
@@ -339,7 +339,7 @@ func (s *Segment) note(h header, interval int) error {
 }
 
 // noteTime adds an entry to the time index if the largest timestamp has grown,
-// and tells whether the buffer is full.
+// and reports whether the buffer is full.
 func (s *Segment) noteTime(largest TimestampOffset) (full bool) {
 	if largest.Timestamp <= s.lastTime {
 		return false

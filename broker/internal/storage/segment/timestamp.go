@@ -16,7 +16,7 @@ type Found struct {
 	LeaderEpoch kafka.LeaderEpoch
 }
 
-// LargestTimestamp gives the largest timestamp, reading it from the time index
+// LargestTimestamp returns the largest timestamp, reading it from the time index
 // of a segment that was not written by this process.
 func (s *Segment) LargestTimestamp() (TimestampOffset, error) {
 	if t := s.Largest(); t.Timestamp != unknownTimestamp {
@@ -44,7 +44,7 @@ func (s *Segment) LargestTimestamp() (TimestampOffset, error) {
 	return t, nil
 }
 
-// hasTimestamp tells whether the batch that holds an offset has that largest timestamp.
+// hasTimestamp reports whether the batch that holds an offset has that largest timestamp.
 func (s *Segment) hasTimestamp(t TimestampOffset) (bool, error) {
 	position, err := s.positionFor(t.Offset)
 	if err != nil {
@@ -83,7 +83,7 @@ func (s *Segment) scanLargest(counts func(header) bool) (TimestampOffset, error)
 	}
 }
 
-// FindTimestamp gives the first record at or after offset from whose timestamp
+// FindTimestamp returns the first record at or after offset from whose timestamp
 // is at least target.
 func (s *Segment) FindTimestamp(target int64, from kafka.Offset) (Found, bool, error) {
 	largest, err := s.LargestTimestamp()
@@ -105,7 +105,7 @@ func (s *Segment) FindTimestamp(target int64, from kafka.Offset) (Found, bool, e
 	})
 }
 
-// FindLargest gives the first record that has the largest timestamp of the segment's records. That
+// FindLargest returns the first record that has the largest timestamp of the segment's records. That
 // is less than LargestTimestamp if compaction has emptied its batch.
 func (s *Segment) FindLargest() (Found, bool, error) {
 	largest, err := s.LargestTimestamp()
@@ -130,7 +130,7 @@ func (s *Segment) firstOf(largest TimestampOffset) (Found, bool, error) {
 	})
 }
 
-// firstRecord gives the first record that fits, looking only into batches that
+// firstRecord returns the first record that fits, looking only into batches that
 // may hold one, from the batch of offset start on.
 func (s *Segment) firstRecord(start kafka.Offset, batchFits func(*header) bool, fits func(kafka.Offset, int64) bool) (Found, bool, error) {
 	size, next := s.tail.load()

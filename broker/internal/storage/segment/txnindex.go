@@ -109,7 +109,7 @@ func (s *Segment) AppendAborted(t AbortedTxn) error {
 	return err
 }
 
-// WriteAborted writes what an error has kept AppendAborted from writing, and tells whether
+// WriteAborted writes what an error has kept AppendAborted from writing, and reports whether
 // there was anything. It may be called without the log's lock.
 func (s *Segment) WriteAborted() (wrote bool, err error) {
 	s.txns.mu.Lock()
@@ -203,7 +203,7 @@ func (s *Segment) Aborted(dst []AbortedTxn, from, upTo kafka.Offset) (all []Abor
 // fewAborted is how many aborted transactions cost less in a response than to look where its records end.
 const fewAborted = 64
 
-// AbortedEnd gives the offset up to which the reader of a range, which is not empty, is told of aborted
+// AbortedEnd returns the offset up to which the reader of a range, which is not empty, is told of aborted
 // transactions. UpperBound may be a gigabyte away, and no limit of a fetch counts them: where there may be
 // many, it reads the headers of the range.
 func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {

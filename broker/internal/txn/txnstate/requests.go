@@ -106,7 +106,7 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 	return Decision{Result: s.write(req.TransactionalID, next)}
 }
 
-// Owned gives the state of the id if the request is its producer's, and no transaction is ending;
+// Owned returns the state of the id if the request is its producer's, and no transaction is ending;
 // otherwise nil and the refusal.
 func (s *Shard) Owned(req Request) (*Transaction, Decision) {
 	switch t := s.transactions[req.TransactionalID]; {
@@ -156,7 +156,7 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	return Decision{Result: s.write(id, next), Producer: next.successor()}
 }
 
-// endedBy tells whether an EndTxn is about the transaction that is complete.
+// endedBy reports whether an EndTxn is about the transaction that is complete.
 func (t *Transaction) endedBy(req Request) bool {
 	if req.Version == V1 {
 		return t.complete() && t.Producer == req.Producer
@@ -179,7 +179,7 @@ func (s *Shard) endAgain(now time.Time, req Request, t *Transaction, outcome Out
 	return Decision{Result: s.write(req.TransactionalID, next), Producer: next.Producer}
 }
 
-// admit tells whether an EndTxn is certainly meant for the transaction that is open now.
+// admit reports whether an EndTxn is certainly meant for the transaction that is open now.
 func (s *Shard) admit(now time.Time, req Request, t *Transaction) bool {
 	if req.Connection.OpenedMs > t.StartMs {
 		return true
@@ -214,5 +214,5 @@ func (t *Transaction) decided(now time.Time, outcome Outcome, version Version) *
 	return next
 }
 
-// Fencing gives the epoch of a marker after which a producer of that epoch cannot write.
+// Fencing returns the epoch of a marker after which a producer of that epoch cannot write.
 func Fencing(epoch kafka.ProducerEpoch) kafka.ProducerEpoch { return min(epoch, lastEpoch) + 1 }

@@ -59,7 +59,7 @@ const (
 // retryBackoff is when the coordinator tries again what it could not write.
 const retryBackoff = 250 * time.Millisecond
 
-// NewShard gives an empty shard.
+// NewShard returns an empty shard.
 func NewShard(opts Options) *Shard {
 	return &Shard{opts: opts, transactions: map[string]*Transaction{}, markers: map[string]markers{}, senders: map[string]producerstate.Sender{}}
 }
@@ -91,10 +91,10 @@ func (s *Shard) Follow(_ time.Time, _ []metadata.TopicChange, image *metadata.Im
 	return Result{Soft: true}
 }
 
-// Get gives the state of a transactional id, nil if it is not known.
+// Get returns the state of a transactional id, nil if it is not known.
 func (s *Shard) Get(id string) *Transaction { return s.transactions[id] }
 
-// All gives every transactional id, in no order.
+// All returns every transactional id, in no order.
 func (s *Shard) All() iter.Seq2[string, *Transaction] { return maps.All(s.transactions) }
 
 // Expire is coordinator.Shard's.

@@ -56,19 +56,19 @@ type Transaction struct {
 	previousEpoch kafka.ProducerEpoch
 }
 
-// Has tells whether the partition is still to get a marker of this transaction.
+// Has reports whether the partition is still to get a marker of this transaction.
 func (t *Transaction) Has(tp kafka.TopicPartition) bool {
 	_, found := slices.BinarySearchFunc(t.Partitions, tp, kafka.TopicPartition.Compare)
 	return found
 }
 
-// Committed tells whether all that the producer wrote in its epoch is known to be committed. Only
+// Committed reports whether all that the producer wrote in its epoch is known to be committed. Only
 // V2 can know: there an epoch is one transaction.
 func (t *Transaction) Committed(p Producer) bool {
 	return t.State == CompleteCommit && t.Version >= V2 && t.follows(p)
 }
 
-// follows tells whether the producer is the one that comes right after p.
+// follows reports whether the producer is the one that comes right after p.
 func (t *Transaction) follows(p Producer) bool {
 	if p.ID == t.ID {
 		return p.Epoch >= 0 && p.Epoch == t.Epoch-1

@@ -63,7 +63,7 @@ func (i *Injected) Remove() {
 	i.fsys.faults = slices.DeleteFunc(i.fsys.faults, func(other *Injected) bool { return other == i })
 }
 
-// due counts a matching operation and tells whether it is hit.
+// due counts a matching operation and reports whether it is hit.
 func (i *Injected) due() bool {
 	i.seen++
 	if i.seen <= i.fault.Skip || i.fault.Times > 0 && i.hit >= i.fault.Times {

@@ -42,7 +42,7 @@ func (k Kind) String() string {
 	return kindNames[k]
 }
 
-// Changes tells whether the operation can change what is on disk.
+// Changes reports whether the operation can change what is on disk.
 func (k Kind) Changes() bool {
 	switch k {
 	case Create, Write, Sync, Truncate, Preallocate, Remove, RemoveAll, Rename, MkdirAll, SyncDir, SyncVolume:
@@ -64,7 +64,7 @@ type Op struct {
 	Position, Length int64
 }
 
-// String gives a line for traces.
+// String returns a line for traces.
 func (o Op) String() string {
 	switch o.Kind {
 	case Rename:

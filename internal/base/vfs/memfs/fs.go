@@ -95,7 +95,7 @@ func (f *FS) collect(n *node) {
 
 func fail(op, name string, err error) error { return &fs.PathError{Op: op, Path: name, Err: err} }
 
-// split gives the components of a name below the root.
+// split returns the components of a name below the root.
 func split(name string) []string {
 	clean := path.Clean("/" + strings.TrimPrefix(filepath.ToSlash(name), filepath.VolumeName(name)))
 	if clean == "/" {
@@ -259,7 +259,7 @@ func (f *FS) rename(oldName, newName string) error {
 	return nil
 }
 
-// contains tells whether dir is n or lies below it.
+// contains reports whether dir is n or lies below it.
 func (n *node) contains(dir *node) bool {
 	if n == dir {
 		return true

@@ -32,7 +32,7 @@ func Ask(req *kmsg.DescribeLogDirsRequest) {
 	req.UnknownTags.Set(extension.CleanerStatusTag, []byte{1})
 }
 
-// IsAsked tells whether Ask was called for the request.
+// IsAsked reports whether Ask was called for the request.
 func IsAsked(req *kmsg.DescribeLogDirsRequest) bool { return find(&req.UnknownTags) != nil }
 
 // Answer puts the Status into a partition of the response.

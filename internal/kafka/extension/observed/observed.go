@@ -117,7 +117,7 @@ const (
 	TooLate      Kind = "missed a rebalance for max.poll.interval.ms"
 )
 
-// Departure tells whether a member has gone with the event.
+// Departure reports whether a member has gone with the event.
 func (k Kind) Departure() bool {
 	return k == Left || k == Restarted || k == SessionEnded || k == TooLate
 }

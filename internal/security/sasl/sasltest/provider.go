@@ -42,7 +42,7 @@ func Start(t testing.TB) *Provider {
 	return p
 }
 
-// New gives a provider with a key of its own, and without a URL.
+// New returns a provider with a key of its own, and without a URL.
 func New(t testing.TB) *Provider {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -76,7 +76,7 @@ func (p *Provider) Keys() []byte {
 	return p.marshal(map[string]any{"keys": []any{map[string]string{"kty": "future"}, p.key.Public()}})
 }
 
-// Token gives a good one, but for the claims that are said to be otherwise.
+// Token returns a good one, but for the claims that are said to be otherwise.
 func (p *Provider) Token(user string, otherwise map[string]any) string {
 	claims := map[string]any{"sub": user, "iss": Issuer, "aud": Audience, "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
 	maps.Copy(claims, otherwise)

@@ -8,7 +8,7 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// Check gives a sentence for each reason why the proposal cannot follow a version of the subject;
+// Check returns a sentence for each reason why the proposal cannot follow a version of the subject;
 // with the number 0, why it cannot be registered. Anything may follow the Latest of none.
 func (v *View) Check(subject Subject, number int32, p Proposal) ([]string, error) {
 	earlier := v.versions(subject, Live)
@@ -48,7 +48,7 @@ func (v *View) objections(c *candidate, earlier []*Version) ([]string, error) {
 		compare := func(reader, writer *schema.Schema, backward bool) {
 			roles := strings.NewReplacer("the reader", names[backward], "the writer", names[!backward])
 			for _, d := range schema.Check(reader, writer, c.config.Policy) {
-				sentences = append(sentences, fmt.Sprintf("%s %s: %s (%s, %s against %s).", d.Path, roles.Replace(d.Cause), roles.Replace(d.Cure), d.Kind, c.config.Level, names[false]))
+				sentences = append(sentences, fmt.Sprintf("%s %s: %s (%s, %s against %s).", d.Path, roles.Replace(d.Cause), roles.Replace(d.Hint), d.Kind, c.config.Level, names[false]))
 			}
 		}
 		if level != "FORWARD" {

@@ -112,7 +112,7 @@ func (c Content) guid() schema.GUID {
 	return md5.Sum(b)
 }
 
-// Property gives a property, empty if there is none; m may be nil.
+// Property returns a property, empty if there is none; m may be nil.
 func (m *Metadata) Property(name string) string {
 	if m == nil {
 		return ""
@@ -120,7 +120,7 @@ func (m *Metadata) Property(name string) string {
 	return m.Properties[name]
 }
 
-// withVersion gives a copy with that versionProperty, or without any; nil if nothing is left.
+// withVersion returns a copy with that versionProperty, or without any; nil if nothing is left.
 func (m *Metadata) withVersion(version string) *Metadata {
 	m = mergeMetadata(m, &Metadata{Properties: map[string]string{versionProperty: version}})
 	if version == "" {
@@ -152,7 +152,7 @@ func mergeMetadata(layers ...*Metadata) (merged *Metadata) {
 	return merged
 }
 
-// Rules gives the rules of all phases; s may be nil.
+// Rules returns the rules of all phases; s may be nil.
 func (s *RuleSet) Rules() []Rule {
 	if s == nil {
 		return nil
@@ -179,7 +179,7 @@ func (s *RuleSet) names() (names []string) {
 	return names
 }
 
-// mergeRules gives a new set in which a rule replaces that of its name in earlier layers; nil if all are.
+// mergeRules returns a new set in which a rule replaces that of its name in earlier layers; nil if all are.
 func mergeRules(layers ...*RuleSet) (merged *RuleSet) {
 	for _, s := range layers {
 		if s == nil {

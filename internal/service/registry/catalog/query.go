@@ -18,7 +18,7 @@ const (
 	DeletedOnly
 )
 
-// Takes tells whether the version is chosen.
+// Takes reports whether the version is chosen.
 func (f Filter) Takes(v *Version) bool { return f == All || v.Deleted == (f == DeletedOnly) }
 
 // Latest stands for the number of the highest version.
@@ -40,7 +40,7 @@ func (s *State) Contexts() []string {
 	return slices.Compact(append([]string{DefaultContext}, slices.Sorted(maps.Keys(s.contexts))...))
 }
 
-// Locate gives the subject or, if the default context lacks it, the first of its name in another.
+// Locate returns the subject or, if the default context lacks it, the first of its name in another.
 func (s *State) Locate(subject Subject) Subject {
 	for _, context := range s.Contexts() {
 		if there := subject.In(context); s.subjects[there] != nil {
@@ -54,7 +54,7 @@ func (s *State) versions(subject Subject, f Filter) []*Version {
 	return slices.DeleteFunc(slices.Clone(s.subjects[subject]), func(v *Version) bool { return !f.Takes(v) })
 }
 
-// Versions gives a subject's versions in ascending order, in a slice of their own; or SubjectNotFound.
+// Versions returns a subject's versions in ascending order, in a slice of their own; or SubjectNotFound.
 func (s *State) Versions(subject Subject, f Filter) ([]*Version, error) {
 	versions := s.versions(subject, f)
 	if len(versions) == 0 && (f == Live || s.subjects[subject] == nil) {
@@ -63,7 +63,7 @@ func (s *State) Versions(subject Subject, f Filter) ([]*Version, error) {
 	return versions, nil
 }
 
-// Version gives one by its number, or Latest; else SubjectNotFound or VersionNotFound.
+// Version returns one by its number, or Latest; else SubjectNotFound or VersionNotFound.
 func (s *State) Version(subject Subject, number int32, f Filter) (*Version, error) {
 	versions, err := s.Versions(subject, f)
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *State) Version(subject Subject, number int32, f Filter) (*Version, erro
 	return nil, Errorf(VersionNotFound, "Version %d not found.", number)
 }
 
-// Having gives the subject's newest version with that id, soft-deleted or not; or nil.
+// Having returns the subject's newest version with that id, soft-deleted or not; or nil.
 func (s *State) Having(subject Subject, id schema.ID) *Version {
 	for _, v := range slices.Backward(s.subjects[subject]) {
 		if id == (schema.ID{Number: v.ID}) || id.GUID == v.GUID {
@@ -88,7 +88,7 @@ func (s *State) Having(subject Subject, id schema.ID) *Version {
 	return nil
 }
 
-// Uses gives all versions with an id, soft-deleted or not; that of subject, which may be empty,
+// Uses returns all versions with an id, soft-deleted or not; that of subject, which may be empty,
 // first. A number is looked for in the subject's context, or in that which has it under the subject's name.
 func (s *State) Uses(id schema.ID, subject Subject) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
@@ -132,7 +132,7 @@ func (s *State) UsesInAllContexts(id schema.ID) iter.Seq[*Version] {
 	}
 }
 
-// HighestID gives the highest id that a context has ever had.
+// HighestID returns the highest id that a context has ever had.
 func (s *State) HighestID(context string) int32 { return s.highestIDs[context] }
 
 // Referring gives, in no order, the versions that refer to a version of the subject, or to any if number is 0.

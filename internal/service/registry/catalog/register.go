@@ -121,7 +121,7 @@ func invalid(t schema.Type, err error) error {
 	return Errorf(code, "Invalid schema of type %.20s: %.2000s", cmp.Or(t, schema.Avro), err.Error())
 }
 
-// Lookup gives the subject's newest version with that schema; else SubjectNotFound or SchemaNotFound.
+// Lookup returns the subject's newest version with that schema; else SubjectNotFound or SchemaNotFound.
 func (v *View) Lookup(subject Subject, p Proposal, f Filter) (*Version, error) {
 	versions, err := v.Versions(subject, f)
 	if err != nil {
@@ -137,7 +137,7 @@ func (v *View) Lookup(subject Subject, p Proposal, f Filter) (*Version, error) {
 	return nil, ErrNoSchema
 }
 
-// match gives the newest version with one of the contents, which differ in metadata and rules only.
+// match returns the newest version with one of the contents, which differ in metadata and rules only.
 // One that is just the first goes before those that also have their number: a serializer keeps its id.
 func (v *View) match(versions []*Version, contents ...Content) *Version {
 	for _, version := range slices.Backward(versions) {
@@ -163,7 +163,7 @@ func (v *View) match(versions []*Version, contents ...Content) *Version {
 	return nil
 }
 
-// respell gives a version as a client may send it: older registries have stored other spellings,
+// respell returns a version as a client may send it: older registries have stored other spellings,
 // and Avro's generated classes have their references written out.
 func (v *View) respell(old *Version, like Content) Content {
 	c := old.Content
@@ -175,7 +175,7 @@ func (v *View) respell(old *Version, like Content) Content {
 	return c
 }
 
-// Register gives the live version that has the schema, in every mode; or makes a new one.
+// Register returns the live version that has the schema, in every mode; or makes a new one.
 func (v *View) Register(subject Subject, p Proposal) (*Version, error) {
 	importing, referable := v.Mode(subject) == Import, Live
 	if importing {

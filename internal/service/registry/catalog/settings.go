@@ -76,7 +76,7 @@ func (s *State) OwnConfig(subject Subject) (Config, error) {
 	return c, nil
 }
 
-// Unalias gives the subject that this one is another name for, or itself. An alias is followed once.
+// Unalias returns the subject that this one is another name for, or itself. An alias is followed once.
 func (s *State) Unalias(subject Subject) Subject {
 	if alias := s.configs[subject].Alias; alias != "" && subject.Name() != "" {
 		return alias.In(subject.Context())
@@ -84,7 +84,7 @@ func (s *State) Unalias(subject Subject) Subject {
 	return subject
 }
 
-// Aliases gives the other names of subjects, in order, as far as these have the prefix.
+// Aliases returns the other names of subjects, in order, as far as these have the prefix.
 func (s *State) Aliases(prefix Subject) map[Subject][]Subject {
 	aliases := map[Subject][]Subject{}
 	for _, alias := range slices.Sorted(maps.Keys(s.configs)) {
@@ -140,7 +140,7 @@ func (v *View) unset(keyType string, subject Subject) {
 	}
 }
 
-// Mode gives the mode that holds for a subject or context.
+// Mode returns the mode that holds for a subject or context.
 func (s *State) Mode(subject Subject) Mode {
 	mode := ReadWrite
 	for _, scope := range slices.Backward(subject.scopes()) {

@@ -41,7 +41,7 @@ type contextID struct {
 // entrySize is about what an entry takes in memory beside the bytes of its record.
 const entrySize = 600
 
-// Replay gives the state after the records, which it does not keep. Those that cannot be read are
+// Replay returns the state after the records, which it does not keep. Those that cannot be read are
 // passed over, as Confluent's registry does, and told. It copies the state's maps, so give it many
 // at once; and call it at most once on each state.
 func (s *State) Replay(records []Record) (_ *State, skipped []error) {
@@ -102,7 +102,7 @@ func (s *State) replay(r Record) error {
 	return nil
 }
 
-// store sets or removes an entry, and tells whether there was one.
+// store sets or removes an entry, and reports whether there was one.
 func store[K comparable, V any](m map[K]V, k K, v V, present bool) (existed bool) {
 	if _, existed = m[k]; present {
 		m[k] = v
@@ -213,7 +213,7 @@ func (s *State) at(k key) *Version {
 	return nil
 }
 
-// coveredBy gives the versions of a subject, or of all in a context.
+// coveredBy returns the versions of a subject, or of all in a context.
 func (s *State) coveredBy(scope Subject) (versions []*Version) {
 	if scope.Name() != "" {
 		return s.subjects[scope]

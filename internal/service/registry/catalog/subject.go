@@ -20,7 +20,7 @@ const (
 	maxSubject = 1024
 )
 
-// In gives the subject in its shortest spelling, and in that context unless it names one.
+// In returns the subject in its shortest spelling, and in that context unless it names one.
 func (s Subject) In(context string) Subject {
 	own, name := s.split()
 	if name != string(s) {
@@ -40,19 +40,19 @@ func (s Subject) split() (context, name string) {
 	return context, name
 }
 
-// Context gives the name of the context, which begins with a dot.
+// Context returns the name of the context, which begins with a dot.
 func (s Subject) Context() string {
 	context, _ := s.split()
 	return context
 }
 
-// Name gives the subject without its context.
+// Name returns the subject without its context.
 func (s Subject) Name() string {
 	_, name := s.split()
 	return name
 }
 
-// Topic gives the topic whose ACLs hold for the subject: orders for orders-key, orders-value and
+// Topic returns the topic whose ACLs hold for the subject: orders for orders-key, orders-value and
 // orders-shop.Order, whose record name is known by its capital; else the subject's own name.
 func (s Subject) Topic() string {
 	name := s.Name()
@@ -70,7 +70,7 @@ func (s Subject) hasPrefix(prefix Subject) bool {
 	return (context == AnyContext || context == s.Context()) && strings.HasPrefix(s.Name(), name)
 }
 
-// covers tells whether s is the other subject, or its context.
+// covers reports whether s is the other subject, or its context.
 func (s Subject) covers(other Subject) bool {
 	return s == other || s == global || s.Name() == "" && s.Context() == other.Context()
 }

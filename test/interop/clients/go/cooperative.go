@@ -44,7 +44,7 @@ func (c *consumed) records() int {
 	return len(c.times)
 }
 
-// once tells whether each of n records was read, and none twice.
+// once reports whether each of n records was read, and none twice.
 func (c *consumed) once(n int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -134,7 +134,7 @@ func (m *committer) error() error {
 	return m.err
 }
 
-// owns gives the partitions, sorted.
+// owns returns the partitions, sorted.
 func (m *committer) owns() []int32 {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -89,7 +89,7 @@ function ACLs() {
 function Explain() {
   const { principal, operation = "read", kind = "topic", name, host } = route().query;
   const explain = principal && resources.includes(kind) ? command("acls explain", [principal, operation], { ...resource(kind, name), host }) : undefined;
-  const told = useCommand<{ allowed: boolean; rule: string; cure?: string; notes?: string[]; acls: ACL[] }>(explain, 0);
+  const told = useCommand<{ allowed: boolean; rule: string; hint?: string; notes?: string[]; acls: ACL[] }>(explain, 0);
   return (
     <>
       <Ask submit="Explain">
@@ -106,7 +106,7 @@ function Explain() {
               <section class={`note ${t.allowed ? "good" : "bad"}`} role="status">
                 <p><strong>{t.allowed ? "Allowed" : "Denied"}:</strong> {t.rule}</p>
                 {t.notes?.map((note) => <p>{note}</p>)}
-                {t.cure && <Shell of={t.cure} />}
+                {t.hint && <Shell of={t.hint} />}
               </section>
               <Table label="ACLs of the resource" rows={t.acls} columns={aclColumns} empty="No ACL bears on the resource." />
               <Shell of={explain} />

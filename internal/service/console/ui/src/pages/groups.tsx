@@ -45,7 +45,7 @@ export interface Described {
 interface Explained {
   sentence: string;
   waitedMs: number;
-  findings: { cause: string; sentence: string; evidence: string[]; cure: string; command?: string; topic: string; partition: number; offset: Long }[];
+  findings: { cause: string; sentence: string; evidence: string[]; hint: string; command?: string; topic: string; partition: number; offset: Long }[];
   events: { time: string; what: string }[];
 }
 
@@ -163,7 +163,7 @@ function Why({ group, is }: { group: string; is: Explained }) {
             </div>
           )}
           {f.cause === "released" && <div class="row"><Peek topic={f.topic} partition={f.partition} offset={f.offset} /></div>}
-          <p><strong>What to do.</strong> {f.cure}</p>
+          <p><strong>What to do.</strong> {f.hint}</p>
           {f.command && <Shell of={f.command} />}
         </section>
       ))}
