@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/security/audit"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -50,7 +51,7 @@ func (n *Node) openAuditTopic(_ context.Context, static *config.Static) error {
 	peers.ClientID = audit.ClientID
 	n.auditTopic = audit.Topic{
 		Name: b.AuditTopic, NodeID: b.NodeID, Image: n.replicas.Image, Brokers: peer.New(peers),
-		Create: func(ctx context.Context) error { return n.creator.Create(ctx, peer.Caller{}, b.AuditTopic) },
+		Create: func(ctx context.Context) error { return n.creator.Create(ctx, channel.Caller{}, b.AuditTopic) },
 	}
 	n.onStop("audit topic", func(ctx context.Context) error {
 		defer n.auditTopic.Brokers.Close()

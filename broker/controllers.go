@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/controllers"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
@@ -17,16 +18,16 @@ import (
 )
 
 // newRaftChannel returns the way to the other controllers of the quorum.
-func (n *Node) newRaftChannel(static *config.Static) *peer.RaftChannel {
+func (n *Node) newRaftChannel(static *config.Static) *channel.RaftChannel {
 	b := static.Broker
 	peers := n.peers(b)
 	peers.ClientID = "raft-client-" + peers.ClientID
 	peers.RequestTimeout = b.ControllerQuorumRequestTimeout
-	o := peer.RaftOptions{NodeID: b.NodeID, Peers: peers, SnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes, Logger: n.logger}
+	o := channel.RaftOptions{NodeID: b.NodeID, Peers: peers, SnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes, Logger: n.logger}
 	if endpoints := n.controllerEndpoints(static); len(endpoints) > 0 {
 		o.Endpoint = endpoints[0]
 	}
-	return peer.NewRaftChannel(o)
+	return channel.NewRaftChannel(o)
 }
 
 // peers says how this node reaches controllers.
@@ -74,7 +75,7 @@ func (n *Node) controllerEndpoint(id kafka.NodeID, listener string) (quorum.Endp
 
 // serveControllers lets other nodes in that ask this controller, from the moment on that it
 // takes part in the quorum: without each other the controllers have no leader.
-func (n *Node) serveControllers(static *config.Static, raft *peer.RaftChannel) {
+func (n *Node) serveControllers(static *config.Static, raft *channel.RaftChannel) {
 	own := &controllers.Handlers{
 		Quorum: n.quorum, Local: n.localController(), Raft: raft, Inbound: n.inbound, Endpoint: n.controllerEndpoint,
 		FetchMaxBytes: static.Broker.ControllerQuorumFetchMaxBytes, SnapshotMaxBytes: static.Broker.ControllerQuorumFetchSnapshotMaxBytes,
@@ -95,7 +96,7 @@ func (n *Node) awaitController(ctx context.Context, _ *config.Static) error {
 // voter is a controller's part in the quorum, with what its channel knows of the others.
 type voter struct {
 	*quorum.Quorum
-	channel *peer.RaftChannel
+	channel *channel.RaftChannel
 }
 
 // Trouble implements raft.

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/base/loglimit"
 	"moldau.dev/moldau/broker/internal/clientmetrics"
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
@@ -52,11 +53,11 @@ type Node struct {
 	logins      *authn.Logins
 	quorum      *quorum.Quorum // nil on a node that is a broker only.
 	raft        raft
-	raftChannel *peer.RaftChannel // nil on a node that is a broker only.
+	raftChannel *channel.RaftChannel // nil on a node that is a broker only.
 	metadata    *loader.Loader
 	watcher     *peer.Watcher
-	inbound     *peer.Inbound
-	controller  peer.Controller
+	inbound     *channel.Inbound
+	controller  channel.Controller
 	lifecycle   *lifecycle.Lifecycle
 	logs        *storage.Manager
 	replicas    *replica.Manager

@@ -1,9 +1,9 @@
 package broker
 
 import (
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
-	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/broker/internal/quota/rate"
 )
@@ -23,8 +23,8 @@ func (n *Node) followQuotas() {
 }
 
 // localController returns the way of clients' requests to this node's own controller.
-func (n *Node) localController() *peer.Local {
-	local := peer.NewLocal(n.quorum)
+func (n *Node) localController() *channel.Local {
+	local := channel.NewLocal(n.quorum)
 	local.Quotas = n.quotas
 	return local
 }

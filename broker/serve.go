@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/api/transactions"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/network"
@@ -96,7 +97,7 @@ func (n *Node) serve(context.Context, *config.Static) error {
 			groups.GroupKey: kafka.ConsumerOffsetsTopic, groups.TransactionKey: kafka.TransactionStateTopic, groups.ShareKey: kafka.ShareGroupStateTopic,
 		},
 		CreateInternalTopic: func(ctx context.Context, topic string) error {
-			return n.creator.Create(ctx, peer.Caller{}, topic)
+			return n.creator.Create(ctx, channel.Caller{}, topic)
 		},
 		RequestTopics: n.creator.RequestAs,
 		NodeID:        n.settings.static.Broker.NodeID, Replicas: n.replicas, Brokers: leaders,

@@ -16,12 +16,12 @@ import (
 	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
-	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
@@ -174,10 +174,10 @@ func (n *Node) checkVoter(ctx context.Context) error {
 
 // openControllerChannel lets the node ask the active controller, which is found at address,
 // or is its own, local.
-func (n *Node) openControllerChannel(b *config.Broker, local *peer.Local, address func(kafka.NodeID) (string, bool)) {
+func (n *Node) openControllerChannel(b *config.Broker, local *channel.Local, address func(kafka.NodeID) (string, bool)) {
 	peers := n.peers(b)
 	peers.Address = address
-	channel := peer.NewControllerChannel(peer.ChannelOptions{
+	channel := channel.NewControllerChannel(channel.ControllerOptions{
 		NodeID: b.NodeID, Local: local, Leader: n.raft.Leader, Peers: peers, SessionTimeout: b.BrokerSessionTimeout,
 	})
 	n.controller = channel

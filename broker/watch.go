@@ -5,6 +5,7 @@ import (
 	"net"
 	"strconv"
 
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 )
@@ -13,7 +14,7 @@ import (
 // ends. The controllers act on it, each of them: the next active one need not have been active
 // when a broker died. Brokers have clients wait for the new leaders.
 func (n *Node) watchOthers() {
-	n.inbound = peer.NewInbound(n.settings.static.Broker.BrokerSessionTimeout)
+	n.inbound = channel.NewInbound(n.settings.static.Broker.BrokerSessionTimeout)
 	n.watcher = peer.NewWatcher(n.cfg.Dial, n.listenerDown)
 	n.onStop("watch of the other nodes", func(context.Context) error {
 		n.watcher.Close()
@@ -34,7 +35,7 @@ func (n *Node) listenerDown(ctx context.Context, p peer.Process) {
 		n.quorum.NoteGone(ctx, p.Node)
 	default:
 		// This fails if another controller is active. That controller detects the failure itself.
-		_ = peer.NewLocal(n.quorum).FenceIfDisconnected(ctx, p, n.inbound)
+		_ = channel.NewLocal(n.quorum).FenceIfDisconnected(ctx, p, n.inbound)
 	}
 }
 

@@ -9,15 +9,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // noController refuses everything.
-type noController struct{ peer.Controller }
+type noController struct{ channel.Controller }
 
-func (noController) Forward(context.Context, peer.Caller, kmsg.Request) (kmsg.Response, error) {
+func (noController) Forward(context.Context, channel.Caller, kmsg.Request) (kmsg.Response, error) {
 	return nil, kafka.Errorf(kerr.PolicyViolation, "no")
 }
 

@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/api/transactions"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -129,13 +129,13 @@ func Table(h Handlers) []API {
 		remote(kmsg.ReadShareGroupStateSummary, 0, 1, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Data.ShareState),
 		{Key: kmsg.Fetch, Min: 4, AdvertisedMin: 4, Max: 18, Listeners: Controller, Access: ByHandler, Quota: FetchBytes, Remote: true, Handle: request.Adapt(h.Controllers.Fetch)},
 		remote(kmsg.FetchSnapshot, 0, 1, Controller, kmsg.ACLOperationClusterAction, NoQuota, request.Adapt(h.Controllers.FetchSnapshot)),
-		remote(kmsg.BrokerRegistration, 0, 4, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*peer.Local).RegisterOther)),
+		remote(kmsg.BrokerRegistration, 0, 4, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*channel.Local).RegisterOther)),
 		remote(kmsg.BrokerHeartbeat, 0, 2, Controller, kmsg.ACLOperationClusterAction, RequestTime,
 			request.Adapt(h.Controllers.BrokerHeartbeat)),
-		remote(kmsg.ControllerRegistration, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*peer.Local).RegisterController)),
-		remote(kmsg.AllocateProducerIDs, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*peer.Local).AllocateProducerIDs)),
-		remote(kmsg.AlterPartition, 2, 3, Controller, kmsg.ACLOperationClusterAction, NoQuota, controllers.Decide(h.Controllers, (*peer.Local).AlterPartition)),
-		remote(kmsg.AssignReplicasToDirs, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*peer.Local).AssignReplicasToDirs)),
+		remote(kmsg.ControllerRegistration, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*channel.Local).RegisterController)),
+		remote(kmsg.AllocateProducerIDs, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*channel.Local).AllocateProducerIDs)),
+		remote(kmsg.AlterPartition, 2, 3, Controller, kmsg.ACLOperationClusterAction, NoQuota, controllers.Decide(h.Controllers, (*channel.Local).AlterPartition)),
+		remote(kmsg.AssignReplicasToDirs, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*channel.Local).AssignReplicasToDirs)),
 		remote(kmsg.AddRaftVoter, 0, 1, Broker|Controller, kmsg.ACLOperationAlter, NoQuota, h.Forward),
 		remote(kmsg.RemoveRaftVoter, 0, 0, Broker|Controller, kmsg.ACLOperationAlter, NoQuota, h.Forward),
 		remote(kmsg.UpdateRaftVoter, 0, 0, Controller, kmsg.ACLOperationClusterAction, NoQuota, request.Adapt(h.Controllers.UpdateRaftVoter)),

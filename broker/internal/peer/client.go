@@ -28,7 +28,7 @@ var ErrInvalidFrame = errors.New("invalid frame")
 var (
 	errUnknownNode  = errors.New("no address of the node is known")
 	errTooMany      = errors.New("too many requests are waiting for the node")
-	errDisconnected = errors.New("disconnected")
+	ErrDisconnected = errors.New("disconnected")
 )
 
 func notDelivered(to kafka.NodeID, req kmsg.Request, err error) error {

@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"moldau.dev/moldau/broker/internal/peer/peertest"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/kafka"
@@ -31,13 +32,13 @@ import (
 func TestOneConnectionCarriesAllRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
-		s := w.serve("one", &server{})
+		s := w.serve("one", &peertest.Server{})
 		var wg sync.WaitGroup
 		for i := range int64(100) {
 			wg.Go(func() { w.mustDo(i) })
 		}
 		wg.Wait()
-		if n := s.accepted.Load(); n != 1 {
+		if n := s.Accepted.Load(); n != 1 {
 			t.Errorf("%d connections", n)
 		}
 	})
@@ -48,7 +49,7 @@ func TestOneConnectionCarriesAllRequests(t *testing.T) {
 func TestDoneMaySendTheNextRequest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
-		s := w.serve("one", &server{})
+		s := w.serve("one", &peertest.Server{})
 		ended := make(chan struct{})
 		next := int64(0)
 		var done func(resp kmsg.Response, err error)
@@ -68,7 +69,7 @@ func TestDoneMaySendTheNextRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-ended
-		if n := s.accepted.Load(); n != 1 {
+		if n := s.Accepted.Load(); n != 1 {
 			t.Errorf("%d connections", n)
 		}
 	})
@@ -125,11 +126,11 @@ func TestConnectionLostAtEveryByte(t *testing.T) {
 			for n := 0; !answered; n++ {
 				bubble.Test(t, func(t *testing.T) {
 					w := newWorld(t, Options{})
-					var s *server
-					s = w.serve("one", &server{accept: func(conn net.Conn) net.Conn {
+					var s *peertest.Server
+					s = w.serve("one", &peertest.Server{Accept: func(conn net.Conn) net.Conn {
 						cut := &cutConn{Conn: conn.(*simnet.Conn), read: -1, write: -1, reset: reset}
 						switch {
-						case s.accepted.Load() > 1:
+						case s.Accepted.Load() > 1:
 						case direction == "read":
 							cut.read = n
 						default:
@@ -138,10 +139,10 @@ func TestConnectionLostAtEveryByte(t *testing.T) {
 						return cut
 					}})
 					got, _, err := w.do(7)
-					seen := s.hasSeen(7)
+					seen := s.HasSeen(7)
 					switch {
 					case err == nil:
-						answered = got == 7 && s.accepted.Load() == 1
+						answered = got == 7 && s.Accepted.Load() == 1
 						if got != 7 {
 							t.Errorf("%s of %d bytes: answer %d", direction, n, got)
 						}
@@ -165,7 +166,7 @@ func TestSilence(t *testing.T) {
 	t.Run("node answers nothing", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, o)
-			s := w.serve("one", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
+			s := w.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 			var waited atomic.Int32
 			if err := w.client.Send(1, request(1), func(_ kmsg.Response, err error) {
 				if errors.Is(err, ErrNotDelivered) || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -177,7 +178,7 @@ func TestSilence(t *testing.T) {
 			}
 			synctest.Wait()
 			_, took, err := w.do(2)
-			if took != o.RequestTimeout || !errors.Is(err, ErrNotDelivered) || s.hasSeen(2) || waited.Load() != 1 {
+			if took != o.RequestTimeout || !errors.Is(err, ErrNotDelivered) || s.HasSeen(2) || waited.Load() != 1 {
 				t.Errorf("behind it: %v after %v", err, took)
 			}
 		})
@@ -185,7 +186,7 @@ func TestSilence(t *testing.T) {
 	t.Run("node accepts and says nothing", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, o)
-			w.serve("one", &server{accept: func(conn net.Conn) net.Conn {
+			w.serve("one", &peertest.Server{Accept: func(conn net.Conn) net.Conn {
 				_, _ = conn.Read(make([]byte, 1000))
 				_, _ = conn.Read(make([]byte, 1000))
 				return nil
@@ -198,7 +199,7 @@ func TestSilence(t *testing.T) {
 	t.Run("nobody is there", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, o)
-			w.serve("one", &server{})
+			w.serve("one", &peertest.Server{})
 			w.net.Cut(w.net.Host("client"), w.net.Host("one"))
 			for _, want := range []time.Duration{o.SetupTimeout, o.SetupTimeoutMax, o.SetupTimeoutMax} {
 				if _, took, err := w.do(1); took != want || !errors.Is(err, ErrNotDelivered) {
@@ -212,17 +213,17 @@ func TestSilence(t *testing.T) {
 	t.Run("the caller has less time", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, o)
-			s := w.serve("one", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
+			s := w.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 			for i, want := range []bool{false, true} { // The second waits behind the first.
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				_, err := w.client.Do(ctx, 1, request(int64(i)))
 				cancel()
-				if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrNotDelivered) != want || s.hasSeen(int64(i)) == want {
+				if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrNotDelivered) != want || s.HasSeen(int64(i)) == want {
 					t.Errorf("request %d: %v", i, err)
 				}
 			}
 			time.Sleep(time.Minute)
-			if s.hasSeen(1) {
+			if s.HasSeen(1) {
 				t.Error("a request was sent whose caller had gone")
 			}
 		})
@@ -251,8 +252,8 @@ func TestHostileResponses(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				w := newWorld(t, Options{})
 				hostile := true
-				s := w.serve("one", &server{})
-				s.write = func(conn net.Conn, frame []byte) {
+				s := w.serve("one", &peertest.Server{})
+				s.Write = func(conn net.Conn, frame []byte) {
 					if hostile {
 						hostile = false
 						test.write(conn, frame)
@@ -265,7 +266,7 @@ func TestHostileResponses(t *testing.T) {
 					t.Errorf("%v after %v, want %q", err, took, test.want)
 				}
 				w.mustDo(2)
-				if n := s.accepted.Load(); n != 2 {
+				if n := s.Accepted.Load(); n != 2 {
 					t.Errorf("%d connections: what follows such a response cannot be trusted", n)
 				}
 			})
@@ -276,19 +277,19 @@ func TestHostileResponses(t *testing.T) {
 // FuzzNode has a node answer with any bytes, from the first request on or from the second,
 // and fall silent. The request ends in time, and what was made of the bytes was their answer.
 func FuzzNode(f *testing.F) {
-	versions := (&server{}).apiVersions(5)
+	versions := (&peertest.Server{}).APIVersions(5)
 	answer := kmsg.NewPtrAllocateProducerIDsResponse()
 	answer.ProducerIDStart = 7
 	f.Add(true, protocol.AppendResponse(protocol.AppendResponse(nil, 1, versions), 2, answer))
 	f.Add(false, protocol.AppendResponse(nil, 2, answer))
-	f.Add(true, protocol.AppendResponse(nil, 1, (&server{maxVersions: 3}).apiVersions(5)))
+	f.Add(true, protocol.AppendResponse(nil, 1, (&peertest.Server{MaxVersions: 3}).APIVersions(5)))
 	f.Fuzz(func(t *testing.T, fromStart bool, bytes []byte) {
 		bubble.Test(t, func(t *testing.T) {
 			o := Options{RequestTimeout: time.Minute, MaxResponseBytes: 1 << 20}
 			w := newWorld(t, o)
-			var s *server
-			s = w.serve("one", &server{accept: func(conn net.Conn) net.Conn {
-				if !fromStart && !s.answer(conn) {
+			var s *peertest.Server
+			s = w.serve("one", &peertest.Server{Accept: func(conn net.Conn) net.Conn {
+				if !fromStart && !s.ServeOne(conn) {
 					return nil
 				}
 				_, _ = conn.Read(make([]byte, 1000))
@@ -308,7 +309,7 @@ func FuzzNode(f *testing.F) {
 func TestAnnouncedBytesCostNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{RequestTimeout: time.Second})
-		w.serve("one", &server{write: func(conn net.Conn, _ []byte) {
+		w.serve("one", &peertest.Server{Write: func(conn net.Conn, _ []byte) {
 			_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, 90<<20), 0, 0, 0, 2))
 		}})
 		if spent := bytesPerRun(5, func() {
@@ -324,14 +325,12 @@ func TestAnnouncedBytesCostNothing(t *testing.T) {
 func TestBytesNobodyAskedFor(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
-		s := w.serve("one", &server{})
+		s := w.serve("one", &peertest.Server{})
 		w.mustDo(1)
-		s.mu.Lock()
-		_, _ = s.conns[0].Write([]byte{1})
-		s.mu.Unlock()
+		_, _ = s.Conns()[0].Write([]byte{1})
 		synctest.Wait()
 		w.mustDo(2)
-		if n := s.accepted.Load(); n != 2 {
+		if n := s.Accepted.Load(); n != 2 {
 			t.Errorf("%d connections", n)
 		}
 	})
@@ -351,7 +350,7 @@ func TestRefusedConnections(t *testing.T) {
 		if want := []time.Duration{0, 50, 100, 200, 400, 800, 1000}; !slices.Equal(pauses, want) {
 			t.Errorf("pauses %d, want %d", pauses, want)
 		}
-		w.serve("one", &server{})
+		w.serve("one", &peertest.Server{})
 		w.mustDo(1)
 	})
 }
@@ -366,7 +365,7 @@ func TestRepeatingIsPaced(t *testing.T) {
 				var attempts atomic.Int64
 				var again func(kmsg.Response, error)
 				again = func(_ kmsg.Response, err error) {
-					if attempts.Add(1); !errors.Is(err, net.ErrClosed) && !errors.Is(err, errDisconnected) {
+					if attempts.Add(1); !errors.Is(err, net.ErrClosed) && !errors.Is(err, ErrDisconnected) {
 						_ = w.client.Send(1, request(1), again)
 					}
 				}
@@ -386,15 +385,15 @@ func TestNodeRestarts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
 		for i := range int64(5) {
-			s := w.serve("one", &server{})
+			s := w.serve("one", &peertest.Server{})
 			w.mustDo(i)
-			s.handle = func(protocol.Header, kmsg.Request) kmsg.Response { go s.hangUp(); return nil }
+			s.Handle = func(protocol.Header, kmsg.Request) kmsg.Response { go s.CloseConns(); return nil }
 			if _, took, err := w.do(i); err == nil || errors.Is(err, ErrNotDelivered) || took > 0 {
 				t.Errorf("in flight: %v after %v", err, took)
 			}
-			s.handle = nil
+			s.Handle = nil
 			w.mustDo(i)
-			s.stop()
+			s.Stop()
 			synctest.Wait()
 		}
 	})
@@ -403,11 +402,11 @@ func TestNodeRestarts(t *testing.T) {
 func TestNodeMoves(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
-		before, after := w.serve("one", &server{}), w.serve("elsewhere", &server{})
+		before, after := w.serve("one", &peertest.Server{}), w.serve("elsewhere", &peertest.Server{})
 		w.mustDo(1)
 		w.move(1, "elsewhere:9092")
 		w.mustDo(2)
-		if !after.hasSeen(2) {
+		if !after.HasSeen(2) {
 			t.Error("the request went to the old address")
 		}
 		w.move(1, "")
@@ -433,14 +432,14 @@ func TestNodeMoves(t *testing.T) {
 				t.Errorf("the new address: %v after %v", err, took)
 			}
 			synctest.Wait()
-			if len(errs) != 2 || errors.Is(errs[0], ErrNotDelivered) == connected || !errors.Is(errs[0], errDisconnected) || !errors.Is(errs[1], ErrNotDelivered) {
+			if len(errs) != 2 || errors.Is(errs[0], ErrNotDelivered) == connected || !errors.Is(errs[0], ErrDisconnected) || !errors.Is(errs[1], ErrNotDelivered) {
 				t.Error(errs)
 			}
 			w.move(1, "one:9092")
 			w.disconnect(1)
 		}
 		w.net.Heal(w.net.Host("client"), w.net.Host("one"))
-		if before.hasSeen(2) {
+		if before.HasSeen(2) {
 			t.Error("the old address was asked")
 		}
 	})
@@ -449,14 +448,14 @@ func TestNodeMoves(t *testing.T) {
 func TestDisconnectWhileBusy(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{})
-		s := w.serve("one", &server{})
+		s := w.serve("one", &peertest.Server{})
 		for i := range int64(3) {
 			if err := w.client.Send(1, request(i), func(kmsg.Response, error) { w.disconnect(1) }); err != nil {
 				t.Fatal(err)
 			}
 		}
 		synctest.Wait()
-		if s.hasSeen(1) || len(w.client.byNode) > 0 {
+		if s.HasSeen(1) || len(w.client.byNode) > 0 {
 			t.Error("the connection is still used")
 		}
 	})
@@ -465,12 +464,12 @@ func TestDisconnectWhileBusy(t *testing.T) {
 func TestIdleConnectionIsClosed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{MaxIdle: time.Minute})
-		s := w.serve("one", &server{})
+		s := w.serve("one", &peertest.Server{})
 		for i := range int64(5) {
 			w.mustDo(i)
 			time.Sleep(time.Minute - 1)
 		}
-		if n := s.accepted.Load(); n != 1 {
+		if n := s.Accepted.Load(); n != 1 {
 			t.Errorf("%d connections for requests within the time", n)
 		}
 		time.Sleep(time.Nanosecond)
@@ -485,11 +484,11 @@ func TestIdleConnectionIsClosed(t *testing.T) {
 func TestWaitingRequestsAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{MaxWaiting: 3})
-		s := w.serve("one", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
+		s := w.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 		ended := 0
 		send := func(epoch int64) error {
 			return w.client.Send(1, request(epoch), func(_ kmsg.Response, err error) {
-				if err == nil || errors.Is(err, ErrNotDelivered) == s.hasSeen(epoch) {
+				if err == nil || errors.Is(err, ErrNotDelivered) == s.HasSeen(epoch) {
 					t.Errorf("request %d: %v", epoch, err)
 				}
 				ended++
@@ -519,7 +518,7 @@ func TestVersions(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, Options{ClusterID: "cluster"})
 		var got int16
-		s := w.serve("one", &server{maxVersions: 3, handle: func(h protocol.Header, req kmsg.Request) kmsg.Response {
+		s := w.serve("one", &peertest.Server{MaxVersions: 3, Handle: func(h protocol.Header, req kmsg.Request) kmsg.Response {
 			got = h.Version
 			return req.ResponseKind()
 		}})
@@ -530,7 +529,7 @@ func TestVersions(t *testing.T) {
 				t.Errorf("version %d of Fetch was sent as %d: %v", test.asked, got, err)
 			}
 		}
-		if n := s.accepted.Load(); n != 1 {
+		if n := s.Accepted.Load(); n != 1 {
 			t.Errorf("%d connections", n)
 		}
 	})
@@ -552,7 +551,7 @@ func TestLogsInAndAgainBeforeTheSessionEnds(t *testing.T) {
 		var right atomic.Bool
 		var logins atomic.Int32
 		w := newWorld(t, Options{SASL: plain.Auth{User: "node", Pass: "secret"}.AsMechanism()})
-		s := w.serve("one", &server{handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
+		s := w.serve("one", &peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
 			resp := req.ResponseKind()
 			if auth, ok := resp.(*kmsg.SASLAuthenticateResponse); ok {
 				logins.Add(1)
@@ -573,8 +572,8 @@ func TestLogsInAndAgainBeforeTheSessionEnds(t *testing.T) {
 			if refused := errors.Is(err, ErrNotDelivered) && errors.Is(err, kerr.SaslAuthenticationFailed); step.right && err != nil || !step.right && !refused {
 				t.Errorf("step %d: %v", i, err)
 			}
-			if logins.Load() != step.logins || s.accepted.Load() != step.connections {
-				t.Errorf("step %d: %d logins on %d connections", i, logins.Load(), s.accepted.Load())
+			if logins.Load() != step.logins || s.Accepted.Load() != step.connections {
+				t.Errorf("step %d: %d logins on %d connections", i, logins.Load(), s.Accepted.Load())
 			}
 		}
 	})
@@ -597,10 +596,10 @@ func randomFaults(t *testing.T, r *rand.Rand) {
 	o := Options{RequestTimeout: 5 * time.Second, SetupTimeout: time.Second, SetupTimeoutMax: 2 * time.Second, MaxIdle: 3 * time.Second, MaxWaiting: 20}
 	w := newWorld(t, o)
 	hosts := []string{"one", "two"}
-	var servers [2]*server
+	var servers [2]*peertest.Server
 	slow := make([]atomic.Int64, 2)
 	start := func(i int) {
-		servers[i] = w.serve(hosts[i], &server{handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
+		servers[i] = w.serve(hosts[i], &peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
 			time.Sleep(time.Duration(slow[i].Load()))
 			resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
 			resp.ProducerIDStart = req.(*kmsg.AllocateProducerIDsRequest).BrokerEpoch
@@ -609,7 +608,7 @@ func randomFaults(t *testing.T, r *rand.Rand) {
 	}
 	start(0)
 	start(1)
-	all := append([]*server(nil), servers[:]...)
+	all := append([]*peertest.Server(nil), servers[:]...)
 	w.net.SetLatency(time.Millisecond)
 	type outcome struct {
 		ends int
@@ -641,11 +640,11 @@ func randomFaults(t *testing.T, r *rand.Rand) {
 		host := w.net.Host(hosts[i])
 		switch r.IntN(25) {
 		case 0:
-			servers[i].stop()
+			servers[i].Stop()
 			start(i)
 			all = append(all, servers[i])
 		case 1:
-			servers[i].hangUp()
+			servers[i].CloseConns()
 		case 2:
 			w.net.Cut(w.net.Host("client"), host)
 		case 3, 4, 5:
@@ -676,7 +675,7 @@ func randomFaults(t *testing.T, r *rand.Rand) {
 	mu.Lock()
 	defer mu.Unlock()
 	for epoch, result := range outcomes {
-		seen := slices.ContainsFunc(all, func(s *server) bool { return s.hasSeen(epoch) })
+		seen := slices.ContainsFunc(all, func(s *peertest.Server) bool { return s.HasSeen(epoch) })
 		switch {
 		case result.ends != 1 || result.late > 0:
 			t.Errorf("request %d has ended %d times, %v late: %v", epoch, result.ends, result.late, result.err)

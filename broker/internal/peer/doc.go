@@ -1,38 +1,23 @@
-// Package peer speaks to other nodes.
+// Package peer is the client with which a node sends requests to other nodes.
 //
-// A Client sends requests by node id. It owns one connection to each node it has
-// something to ask: made when there is a request, for the address that the node has
-// then; ready after ApiVersions and, if need be, authentication; closed when it has
-// been idle, when the address has changed, or when anything on it cannot be trusted. A
-// connection carries one request at a time, as in Apache Kafka, and its goroutine calls
-// back with the response. Who must not wait behind another has a Client of its own: a
-// long poll, a heartbeat.
+// A Client addresses requests by node ID and keeps at most one connection to each node. It opens the connection for
+// the first request, to the node's current address, and then performs ApiVersions and, if configured, SASL
+// authentication. It closes the connection when it is idle, when the node's address changes, and after any protocol
+// error. As in Apache Kafka, a connection carries one request at a time. The connection's goroutine runs the response
+// callback. Traffic that must not queue behind other requests, such as a long poll or a heartbeat, needs its own Client.
 //
-// What always holds: each request ends once, within RequestTimeout, in one of three
-// ways: answered; ErrNotDelivered, and the node has not seen it; any other error, and
-// it may have. A lost connection ends the request in flight, those that wait get the
-// next one; if that cannot be made, because nobody listens or the node is registered no
-// more, they end too. Disconnect ends all that waits for a node that is known to be gone.
-// Nothing is sent twice. At MaxWaiting requests for a node Send refuses, and a response
-// takes memory as its bytes come, up to MaxResponseBytes. Close ends everything and waits
-// for the callbacks.
+// Invariants:
 //
-// ControllerChannel is what a broker asks of the active controller, wherever that is:
-// the admin requests of clients, the broker's registration and heartbeats, changes of
-// ISRs, blocks of producer ids. Where this node is the controller, Local calls its
-// quorum, and there is no connection. A nil error means that the result is committed;
-// NOT_CONTROLLER and REQUEST_TIMED_OUT leave open whether it will be.
+//   - Each request completes exactly once, within RequestTimeout, in one of three ways: with a response; with
+//     ErrNotDelivered, if the node has certainly not received it; or with another error, if the node may have.
+//   - A lost connection fails the request in flight. Queued requests use the next connection. They fail too if that
+//     connection cannot be opened, because the node is not listening or is no longer registered.
+//   - No request is sent twice.
+//   - Send rejects a request if MaxWaiting requests are queued for the node. Memory for a response is allocated as its
+//     bytes arrive, up to MaxResponseBytes.
+//   - Disconnect fails all requests to the given nodes. Close fails all requests and waits for their callbacks.
 //
-// RaftChannel carries raft's messages between the controllers of the quorum, whose heartbeats
-// and elections never wait for what is being appended.
+// A Watcher detects immediately when the listener of another node goes down.
 //
-// A Watcher notices at once when the listener of another node goes down, and Inbound knows whether that node is still
-// connected to this controller. If both show that its process has ended, the active controller need not wait for the
-// end of a broker's session, nor the voters for an election timeout.
-//
-// It decides nothing, and it checks no permissions: who may ask is settled before a
-// request is forwarded.
-//
-// In Apache Kafka: NetworkClient, InterBrokerSendThread, NodeToControllerChannelManager,
-// ForwardingManager, and the dispatch of ControllerApis. KIP-500, KIP-590, KIP-631.
+// In Apache Kafka: NetworkClient and InterBrokerSendThread.
 package peer

@@ -173,7 +173,7 @@ func (l *link) adopt(conn net.Conn, setupUntil time.Time) error {
 	defer l.client.mu.Unlock()
 	l.conn = conn // For hangUp in any case.
 	if l.ctx.Err() != nil {
-		return errDisconnected
+		return ErrDisconnected
 	}
 	return conn.SetDeadline(setupUntil)
 }
@@ -289,7 +289,7 @@ func (l *link) ask(req kmsg.Request, resp kmsg.Response, buffer *[]byte) error {
 // cause returns the reason of an error that disconnectLocked has caused.
 func (l *link) cause(err error) error {
 	if l.ctx.Err() != nil {
-		return errDisconnected
+		return ErrDisconnected
 	}
 	return err
 }

@@ -17,19 +17,20 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/peer/peertest"
 	"moldau.dev/moldau/internal/base/race"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // onLoopback starts a server on a real socket, and a client that finds it there.
-func onLoopback(t testing.TB, s *server, o Options) *Client {
+func onLoopback(t testing.TB, s *peertest.Server, o Options) *Client {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.serve(t, l)
+	s.Serve(t, l)
 	o.Address = func(kafka.NodeID) (string, bool) { return l.Addr().String(), true }
 	c := New(o)
 	t.Cleanup(c.Close)
@@ -76,7 +77,7 @@ func TestSocketsWithAndWithoutTLS(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &server{accept: test.accept}
+			s := &peertest.Server{Accept: test.accept}
 			c := onLoopback(t, s, Options{Dial: test.dial})
 			for i := range int64(200) {
 				resp, err := c.Do(t.Context(), 1, request(i))
@@ -87,7 +88,7 @@ func TestSocketsWithAndWithoutTLS(t *testing.T) {
 					time.Sleep(time.Millisecond) // Most likely it is idle then; no answer depends on it.
 				}
 			}
-			if n := s.accepted.Load(); n != 1 {
+			if n := s.Accepted.Load(); n != 1 {
 				t.Errorf("%d connections", n)
 			}
 		})
@@ -134,9 +135,9 @@ func newFetcher(t testing.TB) func() {
 	topic.Partitions = append(topic.Partitions, partition)
 	resp.Topics = append(resp.Topics, topic)
 	frame := protocol.AppendResponse(nil, 0, resp)
-	s := &server{}
-	s.accept = func(conn net.Conn) net.Conn {
-		s.answer(conn) // ApiVersions.
+	s := &peertest.Server{}
+	s.Accept = func(conn net.Conn) net.Conn {
+		s.ServeOne(conn) // ApiVersions.
 		request := make([]byte, 4096)
 		for {
 			if _, err := io.ReadFull(conn, request[:4]); err != nil {

@@ -17,16 +17,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // node is a controller's core without a log: what it decides is committed.
 type node struct {
-	peer.Controller
+	channel.Controller
 	t    *testing.T
 	core *controller.Core
 	next kafka.Offset
@@ -47,8 +47,8 @@ func (n *node) do(result controller.Result) (any, error) {
 	return result.Response, nil
 }
 
-// Forward implements peer.Controller.
-func (n *node) Forward(_ context.Context, _ peer.Caller, req kmsg.Request) (kmsg.Response, error) {
+// Forward implements channel.Controller.
+func (n *node) Forward(_ context.Context, _ channel.Caller, req kmsg.Request) (kmsg.Response, error) {
 	now := time.Now()
 	var result controller.Result
 	switch req := req.(type) {
@@ -146,7 +146,7 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 		switch line.Op {
 		case "create-topics":
 			serve(t, kmsg.NewPtrCreateTopicsRequest(), line.Req, func(ctx context.Context, _ *request.Context, req *kmsg.CreateTopicsRequest) (kmsg.Response, error) {
-				return n.Forward(ctx, peer.Caller{}, req)
+				return n.Forward(ctx, channel.Caller{}, req)
 			})
 		case "incremental":
 			got = serve(t, kmsg.NewPtrIncrementalAlterConfigsRequest(), line.Req, h.IncrementalAlterConfigs)

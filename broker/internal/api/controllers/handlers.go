@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
@@ -17,10 +18,10 @@ import (
 type Handlers struct {
 	Quorum *quorum.Quorum
 	// Local asks the quorum.
-	Local *peer.Local
-	Raft  *peer.RaftChannel
+	Local *channel.Local
+	Raft  *channel.RaftChannel
 	// Inbound is told on which connections other nodes send heartbeats, fetches and Raft messages.
-	Inbound *peer.Inbound
+	Inbound *channel.Inbound
 	// Endpoint gives where a controller is reached by the listener of that name.
 	Endpoint func(node kafka.NodeID, listener string) (endpoint quorum.Endpoint, ok bool)
 	// FetchMaxBytes is controller.quorum.fetch.max.bytes, SnapshotMaxBytes
@@ -32,7 +33,7 @@ type Handlers struct {
 func (h *Handlers) CheckActive() error { return h.Quorum.CheckActive() }
 
 // Decide returns the handler of an API that the active controller decides on.
-func Decide[Req kmsg.Request, Resp kmsg.Response](h *Handlers, decide func(*peer.Local, context.Context, Req) (Resp, error)) request.Handler {
+func Decide[Req kmsg.Request, Resp kmsg.Response](h *Handlers, decide func(*channel.Local, context.Context, Req) (Resp, error)) request.Handler {
 	return request.Adapt(func(ctx context.Context, _ *request.Context, req Req) (none Resp, err error) {
 		if err := h.CheckActive(); err != nil {
 			return none, err

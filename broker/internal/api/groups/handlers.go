@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -36,7 +37,7 @@ type Handlers struct {
 	Logger              *slog.Logger
 
 	// RequestTopics has topics created in the background, and tells why that has failed lately.
-	RequestTopics func(peer.Caller, []kmsg.CreateTopicsRequestTopic) error
+	RequestTopics func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error
 	// Replicas tells where the partitions end that NodeID leads, Brokers where the others do.
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager

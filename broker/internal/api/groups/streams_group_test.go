@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 )
 
 // mayCreate allows that, on these resources.
@@ -28,7 +28,7 @@ func TestInternalTopicsAreCreatedOnlyForWhoMayCreateThemAll(t *testing.T) {
 		{mayCreate{request.Topic("a")}, false},
 	} {
 		created := false
-		h := &Handlers{RequestTopics: func(peer.Caller, []kmsg.CreateTopicsRequestTopic) error {
+		h := &Handlers{RequestTopics: func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error {
 			created = true
 			return nil
 		}}

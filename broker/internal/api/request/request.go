@@ -32,9 +32,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/internal/kafka"
@@ -148,7 +148,7 @@ func Answer[Req kmsg.Request, Resp kmsg.Response](
 
 // Forward returns the handler of what the active controller answers, whichever node the
 // client has asked. When it gives an answer, this node has seen the change.
-func Forward(controller peer.Controller) Handler {
+func Forward(controller channel.Controller) Handler {
 	return func(ctx context.Context, rc *Context, req kmsg.Request) kmsg.Response {
 		resp, err := controller.Forward(ctx, rc.Caller(), req)
 		if err != nil {
@@ -159,7 +159,7 @@ func Forward(controller peer.Controller) Handler {
 }
 
 // Caller returns the client as a controller is to see it.
-func (rc *Context) Caller() peer.Caller {
+func (rc *Context) Caller() channel.Caller {
 	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/")) // Not every network has addresses.
-	return peer.Caller{Principal: rc.Principal, ByToken: rc.ByToken, ClientID: rc.ClientID, Addr: addr}
+	return channel.Caller{Principal: rc.Principal, ByToken: rc.ByToken, ClientID: rc.ClientID, Addr: addr}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/base/loglimit"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -27,7 +27,7 @@ const maxCreating = 1000
 // for (auto.create.topics.enable) and the cluster's own, with the configs that
 // they must have. It may be used from any goroutine.
 type Creator struct {
-	controller peer.Controller
+	controller channel.Controller
 	config     *config.Static
 	logger     *slog.Logger
 	queue      chan wish
@@ -48,7 +48,7 @@ const failureBackoff = 10 * time.Second
 
 // wish are the topics that one request lacked.
 type wish struct {
-	caller peer.Caller
+	caller channel.Caller
 	topics []kmsg.CreateTopicsRequestTopic
 }
 
@@ -60,7 +60,7 @@ func (w wish) names() (names []string) {
 }
 
 // NewCreator returns a Creator. Request needs Run to have an effect.
-func NewCreator(controller peer.Controller, static *config.Static, logger *slog.Logger) *Creator {
+func NewCreator(controller channel.Controller, static *config.Static, logger *slog.Logger) *Creator {
 	return &Creator{
 		controller: controller, config: static, logger: logger,
 		queue: make(chan wish, maxCreating), waiting: map[string]struct{}{}, failed: map[string]failure{},
@@ -70,7 +70,7 @@ func NewCreator(controller peer.Controller, static *config.Static, logger *slog.
 // Create creates the topics and returns when this node knows of them. Topics
 // that exist are fine. The error is that of the first topic that could not be
 // created; all are tried.
-func (c *Creator) Create(ctx context.Context, caller peer.Caller, names ...string) error {
+func (c *Creator) Create(ctx context.Context, caller channel.Caller, names ...string) error {
 	w := wish{caller: caller}
 	for _, name := range names {
 		w.topics = append(w.topics, Describe(c.config, name))
@@ -113,7 +113,7 @@ func (c *Creator) create(ctx context.Context, w wish) error {
 // Request has the topics created in the background for that caller, each once however
 // often it is asked for meanwhile. It never blocks; what goes beyond maxCreating topics is
 // left out, since whoever needs them asks again.
-func (c *Creator) Request(caller peer.Caller, names ...string) {
+func (c *Creator) Request(caller channel.Caller, names ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := wish{caller: caller}
@@ -127,7 +127,7 @@ func (c *Creator) Request(caller peer.Caller, names ...string) {
 
 // RequestAs is Request for topics that the caller describes. The error is why the last attempt at
 // one of them has failed; after that there is a pause.
-func (c *Creator) RequestAs(caller peer.Caller, topics []kmsg.CreateTopicsRequestTopic) (err error) {
+func (c *Creator) RequestAs(caller channel.Caller, topics []kmsg.CreateTopicsRequestTopic) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := wish{caller: caller}

@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -239,12 +239,12 @@ func TestMetadataNamesTopicsAsItsVersionDoes(t *testing.T) {
 
 // fakeController answers every CreateTopics by remembering it.
 type fakeController struct {
-	peer.Controller
+	channel.Controller
 	created []string
 	answer  func(req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error)
 }
 
-func (f *fakeController) Forward(_ context.Context, _ peer.Caller, req kmsg.Request) (kmsg.Response, error) {
+func (f *fakeController) Forward(_ context.Context, _ channel.Caller, req kmsg.Request) (kmsg.Response, error) {
 	create := req.(*kmsg.CreateTopicsRequest)
 	for i := range create.Topics {
 		f.created = append(f.created, fmt.Sprintf("%s/%d/%d/%d", create.Topics[i].Topic, create.Topics[i].NumPartitions, create.Topics[i].ReplicationFactor, len(create.Topics[i].Configs)))
@@ -324,7 +324,7 @@ func TestCreateTellsTheFirstFailure(t *testing.T) {
 		}
 		return resp, nil
 	}}
-	err := creator(t, f).Create(t.Context(), peer.Caller{}, "a", "b", "c")
+	err := creator(t, f).Create(t.Context(), channel.Caller{}, "a", "b", "c")
 	if !errors.Is(err, kerr.InvalidReplicationFactor) || !strings.Contains(err.Error(), `"c"`) {
 		t.Errorf("got %v", err)
 	}
@@ -335,10 +335,10 @@ func TestTopicsAreCreatedInTheBackgroundOnce(t *testing.T) {
 		f := &fakeController{}
 		c := creator(t, f)
 		for range 3 {
-			c.Request(peer.Caller{}, "x")
+			c.Request(channel.Caller{}, "x")
 		}
 		for i := range maxCreating {
-			c.Request(peer.Caller{}, fmt.Sprint(i), fmt.Sprint("more", i))
+			c.Request(channel.Caller{}, fmt.Sprint(i), fmt.Sprint("more", i))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { _ = c.Run(ctx) }()
@@ -346,7 +346,7 @@ func TestTopicsAreCreatedInTheBackgroundOnce(t *testing.T) {
 		if len(f.created) != maxCreating || f.created[0] != "x/-1/-1/0" {
 			t.Errorf("created %d, first %v", len(f.created), f.created[:1])
 		}
-		c.Request(peer.Caller{}, "x")
+		c.Request(channel.Caller{}, "x")
 		synctest.Wait()
 		if len(f.created) != maxCreating+1 {
 			t.Error("a topic cannot be requested again")

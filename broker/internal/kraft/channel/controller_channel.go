@@ -1,4 +1,4 @@
-package peer
+package channel
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -28,15 +29,15 @@ const (
 // errNoActiveController is what other nodes can be told while none is found.
 var errNoActiveController = kafka.Errorf(kerr.NotController, "The active controller cannot be reached.")
 
-// ChannelOptions say who this node is and how it finds the active controller.
-type ChannelOptions struct {
+// ControllerOptions say who this node is and how it finds the active controller.
+type ControllerOptions struct {
 	NodeID kafka.NodeID
 	// Local is this node's own controller; nil if it is a broker only.
 	Local *Local
 	// Leader returns the active controller as far as this node knows, kafka.NoNode if none.
 	Leader func() (kafka.NodeID, kafka.LeaderEpoch)
 	// Peers says how other controllers are reached.
-	Peers Options
+	Peers peer.Options
 	// SessionTimeout is broker.session.timeout.ms. A connection that swallows a heartbeat is given
 	// up in time for another one.
 	SessionTimeout time.Duration
@@ -45,19 +46,19 @@ type ChannelOptions struct {
 // ControllerChannel is the way to the active controller, wherever that is. What this
 // node decides itself takes no other way than through Local.
 type ControllerChannel struct {
-	o ChannelOptions
+	o ControllerOptions
 	// A connection carries one request at a time: what clients ask for must not hold up
 	// a heartbeat, nor a change of an ISR that acknowledgements wait for.
-	heartbeats, replicas, clients *Client
+	heartbeats, replicas, clients *peer.Client
 }
 
 var _ Controller = (*ControllerChannel)(nil)
 
 // NewControllerChannel returns a channel that has no connection yet.
-func NewControllerChannel(o ChannelOptions) *ControllerChannel {
+func NewControllerChannel(o ControllerOptions) *ControllerChannel {
 	hasty := o.Peers
 	hasty.RequestTimeout = cmp.Or(o.SessionTimeout/2, hasty.RequestTimeout)
-	return &ControllerChannel{o: o, heartbeats: New(hasty), replicas: New(o.Peers), clients: New(o.Peers)}
+	return &ControllerChannel{o: o, heartbeats: peer.New(hasty), replicas: peer.New(o.Peers), clients: peer.New(o.Peers)}
 }
 
 // FollowLeader ends what still waits for a controller that leads no more; the next one
@@ -76,7 +77,9 @@ func (c *ControllerChannel) Close() {
 	}
 }
 
-func (c *ControllerChannel) all() []*Client { return []*Client{c.heartbeats, c.replicas, c.clients} }
+func (c *ControllerChannel) all() []*peer.Client {
+	return []*peer.Client{c.heartbeats, c.replicas, c.clients}
+}
 
 // ask has the active controller answer, and the next one if that is not active any more
 // and another is known to be. While there is no leader, a controller of this node is
@@ -103,7 +106,7 @@ func ask[Resp any](c *ControllerChannel, here func(*Local) (Resp, error), there 
 
 // remote asks another controller. The error is errNoActiveController if it is none, or
 // cannot be reached.
-func remote[Resp kmsg.Response](ctx context.Context, client *Client, leader kafka.NodeID, req kmsg.Request) (none Resp, err error) {
+func remote[Resp kmsg.Response](ctx context.Context, client *peer.Client, leader kafka.NodeID, req kmsg.Request) (none Resp, err error) {
 	resp, err := client.Do(ctx, leader, req)
 	switch {
 	case err == nil:
@@ -145,7 +148,7 @@ func errorCode(resp kmsg.Response) int16 {
 }
 
 // askAPI asks by an API that controllers serve to other nodes.
-func askAPI[Req kmsg.Request, Resp kmsg.Response](ctx context.Context, c *ControllerChannel, client *Client, req Req,
+func askAPI[Req kmsg.Request, Resp kmsg.Response](ctx context.Context, c *ControllerChannel, client *peer.Client, req Req,
 	local func(*Local, context.Context, Req) (Resp, error),
 ) (Resp, error) {
 	return ask(c,

@@ -1,4 +1,4 @@
-package peer
+package channel
 
 import (
 	"context"
@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/peer/peertest"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -28,11 +30,11 @@ type channel struct {
 	leader atomic.Int32
 }
 
-func (w *world) channel(leader kafka.NodeID, local *Local) *channel {
+func (w *fixture) channel(leader kafka.NodeID, local *Local) *channel {
 	c := &channel{}
 	c.leader.Store(int32(leader))
-	c.ControllerChannel = NewControllerChannel(ChannelOptions{
-		NodeID: 9, Local: local, Peers: w.client.o,
+	c.ControllerChannel = NewControllerChannel(ControllerOptions{
+		NodeID: 9, Local: local, Peers: w.options,
 		Leader: func() (kafka.NodeID, kafka.LeaderEpoch) { return kafka.NodeID(c.leader.Load()), 1 },
 	})
 	w.t.Cleanup(c.Close)
@@ -40,8 +42,8 @@ func (w *world) channel(leader kafka.NodeID, local *Local) *channel {
 }
 
 // controllerOf serves the APIs of a controller by a local one.
-func controllerOf(t *testing.T, l *Local) *server {
-	return &server{handle: func(h protocol.Header, req kmsg.Request) kmsg.Response {
+func controllerOf(t *testing.T, l *Local) *peertest.Server {
+	return &peertest.Server{Handle: func(h protocol.Header, req kmsg.Request) kmsg.Response {
 		resp, err := serveLocally(l, req)
 		if err == nil {
 			return resp
@@ -106,14 +108,14 @@ func TestControllerHereAndElsewhere(t *testing.T) {
 	for _, here := range []bool{true, false} {
 		t.Run(fmt.Sprintf("here=%v", here), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				w, local := newWorld(t, Options{}), newLocal(t)
+				w, local := newFixture(t), newLocal(t)
 				s := w.serve("one", controllerOf(t, local))
 				c := w.channel(9, local)
 				if !here {
 					c = w.channel(1, nil)
 				}
 				useController(t, c, local)
-				if n := s.accepted.Load(); here && n > 0 || !here && n != 3 {
+				if n := s.Accepted.Load(); here && n > 0 || !here && n != 3 {
 					t.Errorf("%d connections", n)
 				}
 			})
@@ -132,8 +134,8 @@ func useController(t *testing.T, c Controller, local *Local) {
 	if topic := imageOf(local).Topic("a"); topic == nil || topic.ID != kafka.UUID(id) {
 		t.Error("topic a is not in the metadata")
 	}
-	ids := request(epoch)
-	ids.BrokerID = 1
+	ids := kmsg.NewPtrAllocateProducerIDsRequest()
+	ids.BrokerID, ids.BrokerEpoch = 1, epoch
 	if resp, err := c.AllocateProducerIDs(t.Context(), ids); err != nil || resp.ProducerIDLen <= 0 {
 		t.Errorf("AllocateProducerIds: %+v, %v", resp, err)
 	}
@@ -160,12 +162,12 @@ func useController(t *testing.T, c Controller, local *Local) {
 }
 
 func TestActiveControllerMoves(t *testing.T) {
-	notController := &server{handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
+	notController := &peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
 		return refuse(req, kerr.NotController)
 	}}
 	for name, before := range map[string]struct {
 		leader kafka.NodeID
-		server *server // Of node 2.
+		server *peertest.Server // Of node 2.
 	}{
 		"it is dead":           {2, nil},
 		"it is not active now": {2, notController},
@@ -173,7 +175,7 @@ func TestActiveControllerMoves(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				w, local := newWorld(t, Options{}), newLocal(t)
+				w, local := newFixture(t), newLocal(t)
 				w.serve("one", controllerOf(t, local))
 				if before.server != nil {
 					w.serve("two", before.server)
@@ -200,7 +202,7 @@ func TestActiveControllerMoves(t *testing.T) {
 // A controller that learns from its own quorum that another one leads asks that one.
 func TestNextControllerIsAskedAtOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w, local := newWorld(t, Options{}), newLocal(t)
+		w, local := newFixture(t), newLocal(t)
 		c := w.channel(9, local)
 		began, asked := time.Now(), kafka.NoNode
 		_, err := ask(c.ControllerChannel,
@@ -238,9 +240,9 @@ func TestEnvelopeIsKafkas(t *testing.T) {
 // of the next one as soon as it is elected, not when the request has timed out.
 func TestActiveControllerIsLostWithoutAWord(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w, local := newWorld(t, Options{}), newLocal(t)
+		w, local := newFixture(t), newLocal(t)
 		w.serve("one", controllerOf(t, local))
-		w.serve("two", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
+		w.serve("two", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 		c := w.channel(2, nil)
 		c.FollowLeader()
 		time.AfterFunc(3*time.Second, func() {
@@ -271,14 +273,13 @@ func TestControllersComeAndGo(t *testing.T) {
 
 func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 	const election, atMost = 2 * time.Second, 4 * time.Second
-	w, local := newWorld(t, Options{}), newLocal(t)
-	w.move(3, "three:9092")
+	w, local := newFixture(t), newLocal(t)
 	hosts := []string{1: "one", 2: "two", 3: "three"}
 	c := w.channel(1, nil)
-	start := func(id kafka.NodeID) *server {
+	start := func(id kafka.NodeID) *peertest.Server {
 		active := controllerOf(t, local)
-		answer := active.handle
-		active.handle = func(h protocol.Header, req kmsg.Request) kmsg.Response {
+		answer := active.Handle
+		active.Handle = func(h protocol.Header, req kmsg.Request) kmsg.Response {
 			if kafka.NodeID(c.leader.Load()) == id {
 				return answer(h, req)
 			}
@@ -286,7 +287,7 @@ func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 		}
 		return w.serve(hosts[id], active)
 	}
-	servers := []*server{1: start(1), 2: start(2), 3: start(3)}
+	servers := []*peertest.Server{1: start(1), 2: start(2), 3: start(3)}
 	ended := make(chan struct{})
 	time.AfterFunc(2*time.Minute, func() { close(ended) })
 	var wg sync.WaitGroup
@@ -340,7 +341,7 @@ func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 		repair = func() {}
 		switch r.IntN(3) {
 		case 0:
-			servers[old].stop()
+			servers[old].Stop()
 			repair = func() { servers[old] = start(old) }
 		case 1:
 			w.net.Cut(w.net.Host("client"), w.net.Host(hosts[old]))
@@ -359,11 +360,11 @@ func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 
 func TestChannelIsClosed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, Options{})
-		w.serve("one", &server{handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
+		w := newFixture(t)
+		w.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 		c := w.channel(1, nil)
 		time.AfterFunc(time.Second, c.Close)
-		if _, err := c.BrokerHeartbeat(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest()); !errors.Is(err, kerr.NotController) || errors.Is(err, ErrNotDelivered) {
+		if _, err := c.BrokerHeartbeat(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest()); !errors.Is(err, kerr.NotController) || errors.Is(err, peer.ErrNotDelivered) {
 			t.Error(err)
 		}
 	})

@@ -1,10 +1,11 @@
-package peer
+package channel
 
 import (
 	"maps"
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -30,7 +31,7 @@ type Inbound struct {
 
 // inboundRequest is the latest request on a connection.
 type inboundRequest struct {
-	sender Process
+	sender peer.Process
 	at     time.Time
 }
 
@@ -41,7 +42,7 @@ func NewInbound(retention time.Duration) *Inbound {
 
 // Record notes that an authorized request has arrived on conn. The sender has a broker epoch only if the request is
 // a broker heartbeat.
-func (in *Inbound) Record(conn InboundConn, sender Process) {
+func (in *Inbound) Record(conn InboundConn, sender peer.Process) {
 	now := time.Now()
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -54,20 +55,20 @@ func (in *Inbound) Record(conn InboundConn, sender Process) {
 
 // Connected reports whether the node has an open connection to this controller.
 func (in *Inbound) Connected(node kafka.NodeID) bool {
-	return in.contains(func(conn InboundConn, sender Process) bool { return sender.Node == node && conn.IsOpen() })
+	return in.contains(func(conn InboundConn, sender peer.Process) bool { return sender.Node == node && conn.IsOpen() })
 }
 
 // SendsHeartbeats reports whether this incarnation of a broker has an open connection for its heartbeats.
-func (in *Inbound) SendsHeartbeats(broker Process) bool {
-	return in.contains(func(conn InboundConn, sender Process) bool { return sender == broker && conn.IsOpen() })
+func (in *Inbound) SendsHeartbeats(broker peer.Process) bool {
+	return in.contains(func(conn InboundConn, sender peer.Process) bool { return sender == broker && conn.IsOpen() })
 }
 
 // seen reports whether the node has recently sent a request, even if the connection has been closed since.
 func (in *Inbound) seen(node kafka.NodeID) bool {
-	return in.contains(func(_ InboundConn, sender Process) bool { return sender.Node == node })
+	return in.contains(func(_ InboundConn, sender peer.Process) bool { return sender.Node == node })
 }
 
-func (in *Inbound) contains(match func(InboundConn, Process) bool) bool {
+func (in *Inbound) contains(match func(InboundConn, peer.Process) bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for conn, r := range in.latest {

@@ -1,4 +1,4 @@
-package peer
+package channel
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
@@ -149,10 +150,10 @@ func TestFenceIfDisconnected(t *testing.T) {
 				l, inbound := newLocal(t), NewInbound(sessionTimeout)
 				test.prepare(world{t: t, l: l, connect: func() *inboundConn {
 					conn := new(inboundConn)
-					inbound.Record(conn, Process{1, NoBrokerEpoch})
+					inbound.Record(conn, peer.Process{Node: 1, BrokerEpoch: peer.NoBrokerEpoch})
 					return conn
 				}})
-				began, broker := time.Now(), Process{1, imageOf(l).Broker(1).Epoch}
+				began, broker := time.Now(), peer.Process{Node: 1, BrokerEpoch: imageOf(l).Broker(1).Epoch}
 				if err := l.FenceIfDisconnected(t.Context(), broker, inbound); err != nil {
 					t.Fatal(err)
 				}
@@ -165,10 +166,11 @@ func TestFenceIfDisconnected(t *testing.T) {
 }
 
 func TestInboundTellsIncarnationsApartAndForgetsOldConnections(t *testing.T) {
+	someProcess := peer.Process{Node: 1, BrokerEpoch: 5}
 	bubble.Test(t, func(t *testing.T) {
 		inbound, old := NewInbound(sessionTimeout), new(inboundConn)
 		inbound.Record(old, someProcess)
-		inbound.Record(new(inboundConn), Process{someProcess.Node, NoBrokerEpoch})
+		inbound.Record(new(inboundConn), peer.Process{Node: someProcess.Node, BrokerEpoch: peer.NoBrokerEpoch})
 		if !inbound.SendsHeartbeats(someProcess) {
 			t.Error("the open heartbeat connection is not found")
 		}

@@ -1,4 +1,4 @@
-package peer
+package channel
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
@@ -21,7 +22,7 @@ import (
 type Local struct {
 	quorum *quorum.Quorum
 	// HungUp, if set before the first request, reports whether a broker has just closed its connections.
-	HungUp func(Process) bool
+	HungUp func(peer.Process) bool
 	// Quotas, if set before the first request, bound how fast clients create and delete partitions.
 	Quotas *quota.Manager
 }
@@ -145,9 +146,9 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, late bool) {
 // RegisterOther registers the broker of another process. If the one with its id has just hung up,
 // and had its log directory, that one is gone: its partitions need not wait for the end of its session.
 func (l *Local) RegisterOther(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.HungUp != nil && l.HungUp(Process{old.ID, old.Epoch}) &&
+	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.HungUp != nil && l.HungUp(peer.Process{old.ID, old.Epoch}) &&
 		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 && slices.Contains(old.Directories, req.LogDirs[0]) {
-		_ = l.endSession(ctx, Process{old.ID, old.Epoch}) // The registration fails for the same reason.
+		_ = l.endSession(ctx, peer.Process{old.ID, old.Epoch}) // The registration fails for the same reason.
 	}
 	return do[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterBroker, req))
 }
@@ -180,7 +181,7 @@ const connectGrace = 200 * time.Millisecond
 //
 // If the node has not been connected recently, this controller may have just been elected, and the missing
 // connection proves nothing yet. The node then gets connectGrace from the end of the election.
-func (l *Local) FenceIfDisconnected(ctx context.Context, p Process, inbound *Inbound) error {
+func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound *Inbound) error {
 	if !inbound.seen(p.Node) {
 		awaitActive := func(*controller.Core, time.Time) controller.Result { return controller.Result{} }
 		if _, err := l.quorum.Do(ctx, 0, awaitActive); err != nil {
@@ -200,7 +201,7 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p Process, inbound *Inb
 }
 
 // endSession tells the active controller, if this is it, that the process of a broker is gone.
-func (l *Local) endSession(ctx context.Context, p Process) error {
+func (l *Local) endSession(ctx context.Context, p peer.Process) error {
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result { return c.EndSession(p.Node, p.BrokerEpoch) })
 	return err
 }

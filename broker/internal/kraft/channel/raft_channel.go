@@ -1,4 +1,4 @@
-package peer
+package channel
 
 import (
 	"context"
@@ -19,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -40,7 +41,7 @@ type RaftOptions struct {
 	Endpoint quorum.Endpoint
 	// Peers says how the others are reached. Where its Address knows none, the channel goes by
 	// what a controller says of itself: one that joins does not know the voters.
-	Peers Options
+	Peers peer.Options
 	// SnapshotBytes is controller.quorum.fetch.snapshot.max.bytes.
 	SnapshotBytes int
 	Logger        *slog.Logger
@@ -57,7 +58,7 @@ type RaftChannel struct {
 	// known is Peers.Address as it was given.
 	known           func(kafka.NodeID) (string, bool)
 	appends, others raftLane
-	snapshots       *Client
+	snapshots       *peer.Client
 
 	mu sync.Mutex // Guards the fields below.
 	// learned is where controllers say that they are, and lost why the last request
@@ -80,16 +81,16 @@ func NewRaftChannel(o RaftOptions) *RaftChannel {
 		address, ok := c.learned[node]
 		return address, ok
 	}
-	c.snapshots = New(c.o.Peers)
+	c.snapshots = peer.New(c.o.Peers)
 	for _, lane := range []*raftLane{&c.appends, &c.others} {
-		*lane = raftLane{channel: c, client: New(c.o.Peers), queues: map[kafka.NodeID]*raftQueue{}}
+		*lane = raftLane{channel: c, client: peer.New(c.o.Peers), queues: map[kafka.NodeID]*raftQueue{}}
 	}
 	return c
 }
 
 // Close ends what is under way.
 func (c *RaftChannel) Close() {
-	for _, client := range []*Client{c.appends.client, c.others.client, c.snapshots} {
+	for _, client := range []*peer.Client{c.appends.client, c.others.client, c.snapshots} {
 		client.Close()
 	}
 }
@@ -124,7 +125,7 @@ func (o *outgoing) size() (size int) {
 // raftLane is one of the ways to each of the others.
 type raftLane struct {
 	channel *RaftChannel
-	client  *Client
+	client  *peer.Client
 
 	mu     sync.Mutex // Guards queues and what is in them.
 	queues map[kafka.NodeID]*raftQueue
@@ -218,7 +219,7 @@ func (c *RaftChannel) note(node kafka.NodeID, err error) {
 	c.lost[node] = err
 	c.mu.Unlock()
 	switch {
-	case lost == before || errors.Is(err, errDisconnected):
+	case lost == before || errors.Is(err, peer.ErrDisconnected):
 	case lost:
 		c.o.Logger.Warn("A controller of the quorum cannot be reached", "node", int32(node), "error", err)
 	default:

@@ -1,4 +1,4 @@
-package peer
+package channel
 
 import (
 	"context"
@@ -18,6 +18,8 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/peer/peertest"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -52,7 +54,7 @@ func startVoter(t *testing.T, n *simnet.Network, id kafka.NodeID, disk *memfs.FS
 	v := &voter{id: id, host: n.Host(hostOf(id))}
 	v.channel = NewRaftChannel(RaftOptions{
 		NodeID: id, Endpoint: voterOf(id).Endpoints[0], SnapshotBytes: 1000, Logger: slog.New(slog.DiscardHandler),
-		Peers: Options{
+		Peers: peer.Options{
 			ClusterID: "cluster", Dial: v.host.DialContext, RequestTimeout: 2 * time.Second,
 			Address: func(node kafka.NodeID) (string, bool) {
 				for _, other := range v.Voters() {
@@ -77,7 +79,7 @@ func startVoter(t *testing.T, n *simnet.Network, id kafka.NodeID, disk *memfs.FS
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := (&server{handle: v.handle}).serve(t, l)
+	s := (&peertest.Server{Handle: v.handle}).Serve(t, l)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- v.Run(ctx) }()
@@ -85,7 +87,7 @@ func startVoter(t *testing.T, n *simnet.Network, id kafka.NodeID, disk *memfs.FS
 		cancel()
 		err := <-done
 		v.channel.Close()
-		s.stop()
+		s.Stop()
 		if err := errors.Join(err, v.Close()); err != nil {
 			t.Error(err)
 		}
@@ -223,7 +225,7 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 			t.Fatal(err)
 		}
 		came, release := make(chan []protocol.RaftMessage, 100), make(chan struct{})
-		(&server{handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
+		(&peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
 			messages := req.(*protocol.RaftMessagesRequest).Messages
 			if messages[0].Type == int8(raftpb.MsgApp) {
 				<-release
@@ -233,8 +235,8 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 			}
 			came <- messages
 			return req.ResponseKind()
-		}}).serve(t, listener)
-		c := NewRaftChannel(RaftOptions{NodeID: 1, Logger: slog.New(slog.DiscardHandler), Peers: Options{
+		}}).Serve(t, listener)
+		c := NewRaftChannel(RaftOptions{NodeID: 1, Logger: slog.New(slog.DiscardHandler), Peers: peer.Options{
 			Dial: n.Host("own").DialContext, Address: func(kafka.NodeID) (string, bool) { return "other:9093", true },
 		}})
 		c.Quorum = l.quorum
@@ -273,7 +275,7 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 
 func TestWhatIsNotForThisControllerIsRefused(t *testing.T) {
 	l := newLocal(t)
-	c := NewRaftChannel(RaftOptions{NodeID: 1, Peers: Options{ClusterID: "cluster"}, Logger: slog.New(slog.DiscardHandler)})
+	c := NewRaftChannel(RaftOptions{NodeID: 1, Peers: peer.Options{ClusterID: "cluster"}, Logger: slog.New(slog.DiscardHandler)})
 	defer c.Close()
 	c.Quorum = l.quorum
 	b := record.NewBuilder(record.NewOptions(0))

@@ -1,4 +1,4 @@
-package peer
+package channel
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/peer/peertest"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -20,12 +22,17 @@ import (
 // A supervisor may start a broker again before its port has refused anybody.
 func TestBrokerThatIsBackAtOnceDoesNotWaitForItsSession(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		l, m := newLocal(t), &machine{accepts: make(chan net.Conn, 100)}
+		l, accepted := newLocal(t), make(chan net.Conn, 100)
+		dial := func(context.Context, string, string) (net.Conn, error) {
+			client, server := net.Pipe()
+			accepted <- server
+			return client, nil
+		}
 		unfenceBroker(t, l)
-		w := NewWatcher(m.dial, func(context.Context, Process) { t.Error("nobody was refused") })
+		w := peer.NewWatcher(dial, func(context.Context, peer.Process) { t.Error("nobody was refused") })
 		defer w.Close()
 		l.HungUp = w.HungUp
-		w.Follow(map[Process]string{{1, imageOf(l).Broker(1).Epoch}: "one:9092"})
+		w.Follow(map[peer.Process]string{{Node: 1, BrokerEpoch: imageOf(l).Broker(1).Epoch}: "one:9092"})
 		register := func(who string, directory kafka.UUID, want error) {
 			synctest.Wait()
 			if _, err := l.RegisterOther(t.Context(), registration(directory)); !errors.Is(err, want) {
@@ -33,7 +40,7 @@ func TestBrokerThatIsBackAtOnceDoesNotWaitForItsSession(t *testing.T) {
 			}
 		}
 		register("a copy of a broker that lives", directory, kerr.DuplicateBrokerRegistration)
-		_ = (<-m.accepts).Close()
+		_ = (<-accepted).Close()
 		register("another node with its id", kafka.NewUUID(), kerr.DuplicateBrokerRegistration)
 		register("its next process", directory, nil)
 	})
@@ -42,16 +49,16 @@ func TestBrokerThatIsBackAtOnceDoesNotWaitForItsSession(t *testing.T) {
 func TestLostHeartbeatDoesNotCostTheSession(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const session = 9 * time.Second
-		w := newWorld(t, Options{})
+		w := newFixture(t)
 		var swallowed atomic.Bool
-		w.serve("one", &server{handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
+		w.serve("one", &peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
 			if !swallowed.Swap(true) {
 				return nil
 			}
 			return req.ResponseKind()
 		}})
-		c := NewControllerChannel(ChannelOptions{
-			NodeID: 9, Peers: w.client.o, SessionTimeout: session, Leader: func() (kafka.NodeID, kafka.LeaderEpoch) { return 1, 1 },
+		c := NewControllerChannel(ControllerOptions{
+			NodeID: 9, Peers: w.options, SessionTimeout: session, Leader: func() (kafka.NodeID, kafka.LeaderEpoch) { return 1, 1 },
 		})
 		defer c.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), session)

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -57,7 +57,7 @@ type Options struct {
 	// PreviousBrokerEpoch is the epoch of the last clean shutdown, -1 after an
 	// unclean one: only then do replicas count as complete (KIP-966).
 	PreviousBrokerEpoch kafka.BrokerEpoch
-	Controller          peer.Controller
+	Controller          channel.Controller
 	Metadata            Metadata
 	// Stalled, if not nil, says why the cluster's metadata go on without this broker, if they do.
 	Stalled func() error

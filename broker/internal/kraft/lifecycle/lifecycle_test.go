@@ -14,11 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -30,7 +30,7 @@ var directory = kafka.UUID{0: 9, 15: 200}
 // node is a controller and the broker beside it.
 type node struct {
 	*loader.Loader
-	controller peer.Controller
+	controller channel.Controller
 	stop       func()
 }
 
@@ -50,7 +50,7 @@ func startNode(t *testing.T, fsys *memfs.FS) *node {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- q.Run(ctx) }()
-	return &node{q.Metadata, peer.NewLocal(q), func() {
+	return &node{q.Metadata, channel.NewLocal(q), func() {
 		cancel()
 		if err := errors.Join(<-done, q.Close()); err != nil {
 			t.Error(err)
@@ -83,7 +83,7 @@ func options(n *node) Options {
 	}
 }
 
-func createTopic(t *testing.T, c peer.Controller, name string) {
+func createTopic(t *testing.T, c channel.Controller, name string) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = req.MaxVersion()
@@ -91,7 +91,7 @@ func createTopic(t *testing.T, c peer.Controller, name string) {
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 2, 1
 	req.Topics = append(req.Topics, topic)
-	resp, err := c.Forward(context.Background(), peer.Caller{}, req)
+	resp, err := c.Forward(context.Background(), channel.Caller{}, req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func TestHeartbeatsKeepTheSession(t *testing.T) {
 
 // slowController delivers the first heartbeat only when all else is at rest.
 type slowController struct {
-	peer.Controller
+	channel.Controller
 	late atomic.Bool
 }
 
@@ -237,7 +237,7 @@ func TestCrashedBrokerIsBackAtOnce(t *testing.T) {
 // clean stop.
 type foreign struct {
 	*node
-	peer.Controller
+	channel.Controller
 	heard time.Time
 }
 
@@ -390,7 +390,7 @@ func TestAStoppedBrokerStaysFenced(t *testing.T) {
 
 // counted counts the heartbeats that reach the controller.
 type counted struct {
-	peer.Controller
+	channel.Controller
 	heartbeats atomic.Int64
 }
 
@@ -406,7 +406,7 @@ func TestALostRegistrationIsToldOnce(t *testing.T) {
 		"unregistered": func(t *testing.T, n *node) {
 			req := kmsg.NewPtrUnregisterBrokerRequest()
 			req.BrokerID = 1
-			if _, err := n.controller.Forward(t.Context(), peer.Caller{}, req); err != nil {
+			if _, err := n.controller.Forward(t.Context(), channel.Caller{}, req); err != nil {
 				t.Fatal(err)
 			}
 		},

@@ -7,13 +7,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 // elsewhere is the controller of another process.
-type elsewhere struct{ *peer.Local }
+type elsewhere struct{ *channel.Local }
 
 func (c elsewhere) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
 	return c.RegisterOther(ctx, req)
@@ -37,7 +37,7 @@ func TestOnlyItsSuccessorEndsTheSessionOfABroker(t *testing.T) {
 					t.Fatal(err)
 				}
 				o := options(n)
-				o.Controller, o.RegistrationTimeout = elsewhere{n.controller.(*peer.Local)}, 2*retryBackoff
+				o.Controller, o.RegistrationTimeout = elsewhere{n.controller.(*channel.Local)}, 2*retryBackoff
 				c.change(&o)
 				err := New(o).Register(t.Context())
 				if fenced := n.Image().Broker(1).Fenced; (err == nil) != c.registers || fenced != c.registers {

@@ -1,0 +1,173 @@
+// Package peertest provides a fake node for tests of clients that send requests to other nodes.
+package peertest
+
+import (
+	"encoding/binary"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+// Server is a node that answers AllocateProducerIds with the broker epoch of the
+// request, unless a test wants it otherwise.
+type Server struct {
+	t        testing.TB
+	listener net.Listener
+	wg       sync.WaitGroup
+	Accepted atomic.Int32
+	stopped  atomic.Bool
+
+	// MaxVersions is the newest version of ApiVersions; 0 means all.
+	MaxVersions int16
+	// Handle, if set, answers what is not ApiVersions; nil is no answer.
+	Handle func(h protocol.Header, req kmsg.Request) kmsg.Response
+	// Write, if set, sends the response.
+	Write func(conn net.Conn, frame []byte)
+	// Accept, if set, may wrap a connection, or do all there is to do with it.
+	Accept func(conn net.Conn) net.Conn
+
+	mu    sync.Mutex // Guards the fields below.
+	conns []net.Conn
+	seen  []int64 // The broker epochs that have come.
+}
+
+// Serve begins to answer on a listener, and ends with the test.
+func (s *Server) Serve(t testing.TB, l net.Listener) *Server {
+	s.t, s.listener = t, l
+	s.wg.Go(func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			s.Accepted.Add(1)
+			s.mu.Lock()
+			s.conns = append(s.conns, conn)
+			s.mu.Unlock()
+			s.wg.Go(func() {
+				defer func() { _ = conn.Close() }()
+				served := conn
+				if s.Accept != nil {
+					served = s.Accept(conn)
+				}
+				for served != nil && s.ServeOne(served) {
+				}
+			})
+		}
+	})
+	t.Cleanup(s.Stop)
+	return s
+}
+
+// Stop is what the end of a process does to its connections.
+func (s *Server) Stop() {
+	if s.stopped.Swap(true) {
+		return
+	}
+	_ = s.listener.Close()
+	s.CloseConns()
+	s.wg.Wait()
+}
+
+func (s *Server) CloseConns() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, conn := range s.conns {
+		_ = conn.Close()
+	}
+	s.conns = nil
+}
+
+func (s *Server) ServeOne(conn net.Conn) bool {
+	size := make([]byte, 4)
+	if _, err := io.ReadFull(conn, size); err != nil {
+		return false
+	}
+	frame := make([]byte, binary.BigEndian.Uint32(size))
+	if _, err := io.ReadFull(conn, frame); err != nil {
+		return false
+	}
+	h, body, err := protocol.ParseHeader(frame)
+	if err != nil {
+		s.t.Errorf("request: %v", err)
+		return false
+	}
+	req, err := protocol.Decode(h, body)
+	if err != nil {
+		s.t.Errorf("request: %v", err)
+		return false
+	}
+	resp := s.respond(h, req)
+	if resp == nil {
+		return true
+	}
+	out := protocol.AppendResponse(nil, h.CorrelationID, resp)
+	if s.Write != nil && h.Key != protocol.APIVersionsKey {
+		s.Write(conn, out)
+		return true
+	}
+	_, err = conn.Write(out)
+	return err == nil
+}
+
+func (s *Server) respond(h protocol.Header, req kmsg.Request) kmsg.Response {
+	if h.Key == protocol.APIVersionsKey {
+		return s.APIVersions(h.Version)
+	}
+	if ids, ok := req.(*kmsg.AllocateProducerIDsRequest); ok {
+		s.mu.Lock()
+		s.seen = append(s.seen, ids.BrokerEpoch)
+		s.mu.Unlock()
+	}
+	if s.Handle != nil {
+		return s.Handle(h, req)
+	}
+	resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
+	resp.ProducerIDStart = req.(*kmsg.AllocateProducerIDsRequest).BrokerEpoch
+	return resp
+}
+
+func (s *Server) APIVersions(version int16) kmsg.Response {
+	resp := kmsg.NewPtrApiVersionsResponse()
+	resp.Version = version
+	if s.MaxVersions > 0 && version > s.MaxVersions {
+		resp.Version, resp.ErrorCode = 0, 35
+	}
+	for key := range protocol.MaxKey + 1 {
+		api := kmsg.NewApiVersionsResponseApiKey()
+		api.ApiKey, api.MaxVersion = key, kmsg.RequestForKey(key).MaxVersion()
+		if key == protocol.APIVersionsKey && s.MaxVersions > 0 {
+			api.MaxVersion = s.MaxVersions
+		}
+		resp.ApiKeys = append(resp.ApiKeys, api)
+	}
+	raft := kmsg.NewApiVersionsResponseApiKey()
+	raft.ApiKey = protocol.RaftMessagesKey
+	resp.ApiKeys = append(resp.ApiKeys, raft)
+	return resp
+}
+
+func (s *Server) HasSeen(epoch int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, seen := range s.seen {
+		if seen == epoch {
+			return true
+		}
+	}
+	return false
+}
+
+// Conns returns the connections that were accepted since the last call of CloseConns.
+func (s *Server) Conns() []net.Conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.conns)
+}
