@@ -78,7 +78,7 @@ func (n *Node) mappingTarget(l config.Listener) (port int, ok bool) {
 // given their advertised listeners also counts.
 func (c Config) inContainer() bool {
 	for _, marker := range []string{"/.dockerenv", "/run/.containerenv"} {
-		if _, err := c.FS.Stat(marker); err == nil {
+		if _, err := c.fs.Stat(marker); err == nil {
 			return true
 		}
 	}

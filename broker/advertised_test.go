@@ -49,7 +49,7 @@ func TestMappedContainerPortIsNoWarning(t *testing.T) {
 		var log strings.Builder
 		advertised := config.Listener{Name: "PLAINTEXT", Host: "localhost", Port: 29092}
 		n := &Node{
-			cfg: Config{FS: disk, Environ: []string{test.variable}}, logger: slog.New(slog.NewTextHandler(&log, nil)),
+			cfg: Config{fs: disk, Environ: []string{test.variable}}, logger: slog.New(slog.NewTextHandler(&log, nil)),
 			listeners: []*listener{{Listener: advertised, opened: boundListener{address: test.bound}}},
 		}
 		n.logUnreachable(advertised, test.err)

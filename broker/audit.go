@@ -22,7 +22,7 @@ func (n *Node) startAudit(ctx context.Context, static *config.Static) error {
 		return nil
 	}
 	if outlet := n.audit.File; outlet != nil {
-		file := audit.File{FS: n.cfg.FS, Name: b.AuditFile, MaxBytes: b.AuditMaxBytes}
+		file := audit.File{FS: n.cfg.fs, Name: b.AuditFile, MaxBytes: b.AuditMaxBytes}
 		if err := file.Write(ctx, nil); err != nil {
 			return fmt.Errorf("moldau.audit.file, set %s: %w; name a file in a directory that exists, and that this user may write to", static.Place("moldau.audit.file"), err)
 		}

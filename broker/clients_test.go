@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // startNodeOn starts a node whose files are in fsys, below /.
@@ -29,7 +30,7 @@ func startNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 // prepareNodeOn returns the node that startNodeOn starts.
 func prepareNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 	t.Helper()
-	return &testNode{t: t, cfg: Config{FS: fsys, Logger: testLogger(t), Overrides: append([]string{
+	return &testNode{t: t, cfg: Config{Internal: nodehooks.Hooks{FS: fsys}, Logger: testLogger(t), Overrides: append([]string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a,/b",
 		"controller.quorum.bootstrap.servers=localhost:0",
 	}, overrides...)}}

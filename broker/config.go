@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
-	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // Config says where a node takes its settings from. The zero Config is a
@@ -50,20 +50,21 @@ type Config struct {
 	// come after it on that connection. It must return soon after ctx has ended.
 	// It is there for tests of clients, and costs every request a little.
 	Intercept func(ctx context.Context, r *ClientRequest) Interception
-	// FS is the file system; nil is the operating system's. Its type is internal:
-	// only packages of this module can set it, such as moldautest.
-	FS vfs.FS
-	// Services are schema registry, REST proxy and console. Their type is internal, too: the
-	// command moldau has them, a program that embeds a node does not pay for them.
-	Services service.Services
+	// Internal is reserved for the packages of this module.
+	Internal any
+
+	fs    vfs.FS
+	hooks nodehooks.Hooks
 }
 
 func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.FS == nil {
-		c.FS = vfs.Default
+	c.hooks, _ = c.Internal.(nodehooks.Hooks)
+	c.fs = c.hooks.FS
+	if c.fs == nil {
+		c.fs = vfs.Default
 	}
 	return c
 }
@@ -89,7 +90,7 @@ func (c Config) load() (*config.Static, error) {
 // seven digits by chance. The next free one would be the same for nodes that start together.
 func (c Config) joiningID(b *config.Broker) kafka.NodeID {
 	for _, dir := range append([]string{b.MetadataDir}, b.LogDirs...) {
-		if meta, err := checkpoint.ReadMetaProperties(c.FS, dir); err == nil && meta.NodeID != kafka.NoNode {
+		if meta, err := checkpoint.ReadMetaProperties(c.fs, dir); err == nil && meta.NodeID != kafka.NoNode {
 			return meta.NodeID
 		}
 	}

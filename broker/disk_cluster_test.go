@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // One of three nodes has a log directory that fails, or whose disk is full, with leaders and
@@ -34,11 +35,11 @@ func TestClusterGoesOnWithoutADisk(t *testing.T) {
 			c := newTestCluster(t, 3, staticVoters)
 			faulty := faultfs.New(memfs.New())
 			for i := range c.configs {
-				c.configs[i].FS = memfs.New()
+				c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New()}
 				o := c.configs[i].Overrides
 				o[slices.IndexFunc(o, func(s string) bool { return strings.HasPrefix(s, "log.dirs=") })] = "log.dirs=/a,/b"
 			}
-			c.configs[1].FS = faulty
+			c.configs[1].Internal = nodehooks.Hooks{FS: faulty}
 			c.start(0, 1, 2)
 			c.createTopic(c.client(), "events", partitions, map[string]*string{"min.insync.replicas": new("2")})
 			topic := func() *metadata.Topic { return c.nodes[0].metadata.Image().Topic("events") }

@@ -79,7 +79,7 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 			"--initial-controllers, --add-scram, --release-version and --feature")
 	}
 	if o.DryRun {
-		cfg.FS = dryRunFS{cfg.FS}
+		cfg.fs = dryRunFS{cfg.fs}
 	}
 	if o.ClusterID != "" {
 		static.ClusterID = o.ClusterID
@@ -102,7 +102,7 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 		Already: dir.meta.ClusterID != "",
 	}
 	if b.IsController {
-		if f.Already, err = quorum.IsFormatted(cfg.FS, dir.path); err != nil {
+		if f.Already, err = quorum.IsFormatted(cfg.fs, dir.path); err != nil {
 			return f, err
 		}
 	}
@@ -122,7 +122,7 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	}
 	if self := slices.IndexFunc(initial, func(v quorum.Voter) bool { return v.ID == b.NodeID }); self >= 0 && !initial[self].DirectoryID.IsZero() {
 		dir.meta.DirectoryID = initial[self].DirectoryID
-		if err := checkpoint.WriteMetaProperties(cfg.FS, dir.path, dir.meta, time.Now()); err != nil {
+		if err := checkpoint.WriteMetaProperties(cfg.fs, dir.path, dir.meta, time.Now()); err != nil {
 			return f, unusable(dir.path, err)
 		}
 		f.DirectoryID = dir.meta.DirectoryID
@@ -134,7 +134,7 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	if joins {
 		format.Records = nil // The cluster has its own.
 	}
-	return f, quorum.Format(cfg.FS, dir.path, format, time.Now())
+	return f, quorum.Format(cfg.fs, dir.path, format, time.Now())
 }
 
 // dryRunFS lets Format inspect log directories without creating or locking them. A missing directory looks empty.

@@ -66,7 +66,7 @@ func detectionTime(static *config.Static) time.Duration {
 // n.joinsQuorum if so. It writes nothing. It returns an error if the node can neither join nor found a cluster.
 func (n *Node) detectCluster(ctx context.Context, static *config.Static) error {
 	b := static.Broker
-	if formatted, err := quorum.IsFormatted(n.cfg.FS, b.MetadataDir); formatted || err != nil || !b.IsController {
+	if formatted, err := quorum.IsFormatted(n.cfg.fs, b.MetadataDir); formatted || err != nil || !b.IsController {
 		return nil // The step that formats the directories reports the error.
 	}
 	if !namesOnlyItself(b) {

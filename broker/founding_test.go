@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 const (
@@ -46,7 +47,7 @@ func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtu
 	for id := 1; id <= n; id++ {
 		host := network.Host(fmt.Sprint("node", id))
 		v := &virtualNode{t: t, cfg: Config{
-			Logger: testLogger(t).With("node", id), FS: memfs.New(),
+			Logger: testLogger(t).With("node", id), Internal: nodehooks.Hooks{FS: memfs.New()},
 			Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
 			Listen:  host.Listen,
 			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -101,7 +102,7 @@ func (v *virtualNode) stop() {
 
 func (v *virtualNode) replaceDisk() {
 	v.stop()
-	v.cfg.FS = memfs.New()
+	v.cfg.Internal = nodehooks.Hooks{FS: memfs.New()}
 }
 
 // state returns "starting", "serving", or the error with which the node has ended.
@@ -228,7 +229,7 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 		nodes := grownCluster(t, 3, 3)
 		nodes[0].createTopic("replicated", 3)
 		nodes[0].stop()
-		if err := nodes[0].cfg.FS.RemoveAll("/data/__cluster_metadata-0"); err != nil {
+		if err := nodes[0].cfg.withDefaults().fs.RemoveAll("/data/__cluster_metadata-0"); err != nil {
 			t.Fatal(err)
 		}
 		nodes[0].cfg.Properties["metadata.log.dir"] = "/new-disk"

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // FuzzFrame sends frames to a node. It must answer or close the connection, and
@@ -23,7 +24,7 @@ func FuzzFrame(f *testing.F) {
 			}
 		}
 	}
-	node, err := Start(f.Context(), Config{FS: memfs.New(), Overrides: []string{
+	node, err := Start(f.Context(), Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a",
 		"controller.quorum.bootstrap.servers=localhost:0", "group.initial.rebalance.delay.ms=0",
 	}})

@@ -22,7 +22,7 @@ import (
 // httpPorts are the node's ports for HTTP. That of the console also has health and metrics.
 type httpPorts struct {
 	service.Server
-	addrs map[service.Service]net.Addr
+	addrs map[service.Name]net.Addr
 	// rejections counts what the ports and the services have rejected at their limits.
 	rejections fair.Stats
 }
@@ -60,7 +60,7 @@ func (n *Node) Handler() http.Handler {
 		mux.Handle("/", n.service(service.Console))
 		mux.Handle("/debug/", http.NotFoundHandler())
 	}
-	if !services || n.cfg.Services.Console == nil {
+	if !services || !n.cfg.hooks.Services.Has(service.Console) {
 		page := indexPage
 		if n.hasServices() && !services {
 			page += consoleOff
@@ -118,7 +118,7 @@ func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 // is told how far it is.
 func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
 	b := static.Broker
-	n.http.MaxConnections, n.http.Logger, n.http.addrs = n.openFiles.http(), n.logger, map[service.Service]net.Addr{}
+	n.http.MaxConnections, n.http.Logger, n.http.addrs = n.openFiles.http(), n.logger, map[service.Name]net.Addr{}
 	n.http.Stats = &n.http.rejections
 	n.metrics.Attach(func(s *metrics.Sources) { s.HTTP = &n.http.rejections })
 	if err := n.http.Secure(b); err != nil {
@@ -128,17 +128,19 @@ func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
 		n.http.Close()
 		return nil
 	})
-	for _, port := range []struct {
-		service            service.Service
+	type httpPort struct {
+		service            service.Name
 		what, key, address string
-		wanted             bool
 		handler            http.Handler
-	}{
-		{service.Console, "Health and metrics are", "moldau.http.listener", b.HTTPListener, true, n.Handler()},
-		{service.Registry, "The schema registry is", "moldau.registry.listener", b.HTTP.RegistryListener, b.IsBroker && n.cfg.Services.Registry != nil, n.service(service.Registry)},
-		{service.REST, "The REST proxy is", "moldau.rest.listener", b.HTTP.RESTListener, b.IsBroker && n.cfg.Services.REST != nil, n.service(service.REST)},
-	} {
-		if !port.wanted || port.address == "" {
+	}
+	ports := []httpPort{{service.Console, "Health and metrics are", "moldau.http.listener", b.HTTPListener, n.Handler()}}
+	for _, d := range n.cfg.hooks.Services {
+		if b.IsBroker {
+			ports = append(ports, httpPort{d.Name, "The " + d.Title + " is", d.ListenerKey, b.HTTP.ServiceListeners[d.ListenerKey], n.service(d.Name)})
+		}
+	}
+	for _, port := range ports {
+		if port.address == "" {
 			continue
 		}
 		listeners, err := listenAll(ctx, port.address, lookupAddresses, func(ctx context.Context, address string) (net.Listener, error) {
@@ -163,8 +165,8 @@ func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
 // HTTPAddr returns the address of moldau.http.listener; nil if there is none.
 func (n *Node) HTTPAddr() net.Addr { return n.http.addrs[service.Console] }
 
-// URL returns the address of the own port of one of Config.Services; empty if it has none.
-func (n *Node) URL(service service.Service) string {
+// serviceURL returns the address of the own port of one of Config.Services; empty if it has none.
+func (n *Node) serviceURL(service service.Name) string {
 	if addr := n.http.addrs[service]; addr != nil {
 		return n.http.URL(addr)
 	}

@@ -41,7 +41,7 @@ type logDirs struct {
 // error that says what to do. One that cannot be used is left out, and the others live on
 // (KIP-112), unless it is the metadata log's or the last one.
 func openLogDirs(cfg Config, static *config.Static) (_ *logDirs, err error) {
-	d := &logDirs{fs: cfg.FS}
+	d := &logDirs{fs: cfg.fs}
 	defer func() {
 		if err != nil {
 			d.unlock()
@@ -51,7 +51,7 @@ func openLogDirs(cfg Config, static *config.Static) (_ *logDirs, err error) {
 	// The metadata log's comes first and is formatted first: as long as it is new, so are the others.
 	paths := append([]string{b.MetadataDir}, slices.DeleteFunc(slices.Clone(b.LogDirs), func(path string) bool { return path == b.MetadataDir })...)
 	for _, path := range paths {
-		lock, err := lockLogDir(cfg.FS, path)
+		lock, err := lockLogDir(cfg.fs, path)
 		if unusable := (*unusableError)(nil); errors.As(err, &unusable) && path != b.MetadataDir {
 			cfg.Logger.Error("A log directory is offline, and so are the partitions in it", "dir", path, "error", err)
 			continue

@@ -30,13 +30,6 @@ func (n *Node) beginStop() {
 	n.metrics.SetState(metrics.PendingControlledShutdown)
 }
 
-// Parts gives what the metrics of the node are read from. Its type is internal: it is for
-// the simulation, which looks at them more closely.
-func (n *Node) Parts() (parts metrics.Sources) {
-	n.metrics.Attach(func(s *metrics.Sources) { parts = *s })
-	return parts
-}
-
 // showGroups adds the groups to the metrics, with a way to the leaders that know their lag.
 func (n *Node) showGroups(b *config.Broker) {
 	o := n.brokerPeers(b)

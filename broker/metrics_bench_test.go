@@ -9,12 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // BenchmarkScrape10000Partitions is /metrics of a node with 10,000 partitions, all
 // of which a group lags behind in.
 func BenchmarkScrape10000Partitions(b *testing.B) {
-	node, err := Start(b.Context(), Config{FS: memfs.New(), Overrides: []string{
+	node, err := Start(b.Context(), Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a", "controller.quorum.bootstrap.servers=localhost:0",
 	}})
 	if err != nil {

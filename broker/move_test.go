@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 var moved = kafka.TopicPartition{Topic: "moved"}
@@ -148,7 +149,7 @@ func TestMoveMeetsABadDisk(t *testing.T) {
 func TestReplicasMoveUnderLoad(t *testing.T) {
 	c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
 	for i := range c.configs {
-		c.configs[i].FS = memfs.New()
+		c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New()}
 	}
 	c.start(0, 1, 2)
 	client := c.client(kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))

@@ -39,6 +39,7 @@ import (
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -158,6 +159,19 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	limit.Start()
 	n.logger.Info("Node is ready", "node.id", int(static.Broker.NodeID), "cluster.id", n.dirs.clusterID,
 		"listeners", n.addresses(), "log.dirs", static.Broker.LogDirs, "took", time.Since(began).Round(time.Millisecond).String())
+	if cfg.hooks.OnReady != nil {
+		cfg.hooks.OnReady(nodehooks.Probe{
+			ServiceURL: n.serviceURL,
+			AuthorizationDenials: func() int64 {
+				_, _, denied := n.authorizer.Stats()
+				return denied
+			},
+			Components: func() (components any) {
+				n.metrics.Attach(func(s *metrics.Sources) { components = *s })
+				return components
+			},
+		})
+	}
 	return n, nil
 }
 

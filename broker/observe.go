@@ -59,7 +59,7 @@ func (n *Node) startObserver(ctx context.Context, static *config.Static) error {
 
 func (n *Node) observerOptions(b *config.Broker) observer.Options {
 	return observer.Options{
-		FS: n.cfg.FS, Dir: n.dirs.metadata.path, NodeID: b.NodeID, DirectoryID: n.dirs.metadata.meta.DirectoryID, ClusterID: n.dirs.clusterID,
+		FS: n.cfg.fs, Dir: n.dirs.metadata.path, NodeID: b.NodeID, DirectoryID: n.dirs.metadata.meta.DirectoryID, ClusterID: n.dirs.clusterID,
 		Bootstrap: b.BootstrapServers, Voters: n.staticVoters(b), Listener: b.ControllerListenerNames[0], Dial: n.dialer(b.ControllerListenerNames[0]), Logger: n.logger,
 		SASL:           n.logins.AtControllers,
 		RequestTimeout: b.ControllerQuorumRequestTimeout, FetchBytes: b.ControllerQuorumFetchMaxBytes, FetchSnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes,

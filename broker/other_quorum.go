@@ -100,12 +100,12 @@ func (n *Node) markSecondCluster(leader kafka.NodeID, address string) error {
 		"add %s to controller.quorum.bootstrap.servers, run moldau format --cluster-id %s --no-initial-controllers, "+
 		"and start the node",
 		n.dirs.clusterID, leader, address, address, n.dirs.clusterID)
-	return errors.Join(errors.New(reason), vfs.WriteFileAtomic(n.cfg.FS, n.secondClusterPath(), []byte(reason)))
+	return errors.Join(errors.New(reason), vfs.WriteFileAtomic(n.cfg.fs, n.secondClusterPath(), []byte(reason)))
 }
 
 // checkSecondCluster returns an error if markSecondCluster was called in an earlier run.
 func (n *Node) checkSecondCluster() error {
-	reason, err := vfs.ReadFile(n.cfg.FS, n.secondClusterPath())
+	reason, err := vfs.ReadFile(n.cfg.fs, n.secondClusterPath())
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil

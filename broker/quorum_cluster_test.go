@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // Without auto-join a new controller serves as a broker, and shows all that it takes to add it.
@@ -57,7 +58,7 @@ func TestBrokerWithStaleMetadataStandsAside(t *testing.T) {
 			c := newTestCluster(t, 3, func(all []string) string { return staticVoters(all[:voters]) },
 				"broker.heartbeat.interval.ms=100", "metadata.max.idle.interval.ms=50")
 			disk, third := faultfs.New(memfs.New()), &c.configs[2]
-			third.FS, third.Overrides = disk, append(third.Overrides, "broker.session.timeout.ms=1000")
+			third.Internal, third.Overrides = nodehooks.Hooks{FS: disk}, append(third.Overrides, "broker.session.timeout.ms=1000")
 			if role == "observer" {
 				third.Overrides = append(slices.Delete(third.Overrides, 1, 2), "process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[2])
 			}
@@ -96,7 +97,7 @@ func TestNodeWithoutAMajoritySaysWhoIsInTheWay(t *testing.T) {
 	await(t, says("this node; 2@127.0.0.1:"))
 
 	stranger := c.configs[1]
-	stranger.FS, stranger.Environ = memfs.New(), []string{"CLUSTER_ID=AnotherTestCluster0001"}
+	stranger.Internal, stranger.Environ = nodehooks.Hooks{FS: memfs.New()}, []string{"CLUSTER_ID=AnotherTestCluster0001"}
 	ctx, cancel := context.WithCancel(t.Context())
 	var starting sync.WaitGroup
 	defer starting.Wait()

@@ -97,7 +97,7 @@ func (n *Node) startQuorum(ctx context.Context, static *config.Static) error {
 		return nil
 	})
 	n.quorum, err = quorum.Open(quorum.Options{
-		FS: n.cfg.FS, Dir: dir.path, NodeID: b.NodeID, DirectoryID: dir.meta.DirectoryID, Voters: n.staticVoters(b),
+		FS: n.cfg.fs, Dir: dir.path, NodeID: b.NodeID, DirectoryID: dir.meta.DirectoryID, Voters: n.staticVoters(b),
 		Listeners: n.controllerEndpoints(static), Core: core, Bootstrap: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Transport: raft, Logger: n.logger,
 		SegmentBytes: int64(b.MetadataLogSegmentBytes), SegmentAge: b.MetadataLogSegment,
 		RetentionBytes: b.MetadataMaxRetentionBytes, Retention: b.MetadataMaxRetention,
@@ -127,16 +127,16 @@ func (n *Node) startQuorum(ctx context.Context, static *config.Static) error {
 // beginMetadata returns a controller that has no metadata log the beginning of one.
 func (n *Node) beginMetadata(static *config.Static) error {
 	b, dir := static.Broker, n.dirs.metadata.path
-	switch formatted, err := quorum.IsFormatted(n.cfg.FS, dir); {
+	switch formatted, err := quorum.IsFormatted(n.cfg.fs, dir); {
 	case formatted || err != nil:
 		return err
 	case len(b.Voters) > 1: // Without bootstrap records, the voter does not assume that the cluster is new.
-		return quorum.Format(n.cfg.FS, dir, quorum.FormatOptions{}, time.Now())
+		return quorum.Format(n.cfg.fs, dir, quorum.FormatOptions{}, time.Now())
 	case n.joinsQuorum:
 		n.logger.Info("There is no metadata log: joining the quorum of the other controllers",
 			"controller.quorum.bootstrap.servers", b.BootstrapServers,
 			"hint", "to found a new cluster instead, empty the log directories and run moldau format --standalone")
-		return quorum.Format(n.cfg.FS, dir, quorum.FormatOptions{NoInitialVoters: true}, time.Now())
+		return quorum.Format(n.cfg.fs, dir, quorum.FormatOptions{NoInitialVoters: true}, time.Now())
 	case !namesOnlyItself(b):
 		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names several controllers: "+
 			"run moldau format, which says who the first voters are, with the same cluster id on each node", dir)
@@ -271,7 +271,7 @@ func (n *Node) startReplicas(ctx context.Context, static *config.Static) error {
 	n.metrics.Attach(func(s *metrics.Sources) { s.Loading = &n.loading })
 	logs, err := storage.Open(ctx, storage.Options{
 		Loading: &n.loading,
-		FS:      n.cfg.FS, Dirs: b.LogDirs, Locked: true, ConfigFor: n.settings.topic, Assigned: n.assigned, Logger: n.logger,
+		FS:      n.cfg.fs, Dirs: b.LogDirs, Locked: true, ConfigFor: n.settings.topic, Assigned: n.assigned, Logger: n.logger,
 		RecoveryThreads:        n.settings.broker().NumRecoveryThreadsPerDataDir,
 		RetentionCheckInterval: b.LogRetentionCheckInterval,
 		RecoveryPointInterval:  b.LogFlushOffsetCheckpointInterval,

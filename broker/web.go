@@ -7,12 +7,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
+
+	"moldau.dev/moldau/internal/schema/validation"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -30,12 +33,11 @@ import (
 
 // hasServices reports whether the node has any of registry, REST proxy and console.
 func (n *Node) hasServices() bool {
-	s := n.cfg.Services
-	return n.settings.static.Broker.IsBroker && (s.Registry != nil || s.REST != nil || s.Console != nil)
+	return n.settings.static.Broker.IsBroker && len(n.cfg.hooks.Services) > 0
 }
 
 // service is the handler of a service's port, which is open before there is a broker behind it.
-func (n *Node) service(name service.Service) http.Handler {
+func (n *Node) service(name service.Name) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := n.web.Load(); host != nil {
 			host.Serve(name, w, r)
@@ -46,8 +48,8 @@ func (n *Node) service(name service.Service) http.Handler {
 }
 
 // inspector returns the registry, for the topics that check schema ids.
-func (n *Node) inspector() (service.Inspector, error) {
-	if n.cfg.Services.Registry == nil {
+func (n *Node) inspector() (validation.Inspector, error) {
+	if !n.cfg.hooks.Services.Has(service.Registry) {
 		return nil, errors.New("this program embeds the broker without a schema registry; switch the topic's schema validation off")
 	}
 	if host := n.web.Load(); host != nil {
@@ -68,7 +70,7 @@ func (n *Node) hostServices(_ context.Context, static *config.Static) error {
 		return err
 	}
 	host := service.NewHost(service.Options{
-		Config: b.HTTP, Services: n.cfg.Services, Cluster: way, Names: hostNames(b), Logger: n.logger,
+		Config: b.HTTP, Services: n.cfg.hooks.Services, Cluster: way, Names: hostNames(b), Logger: n.logger,
 		Stats:       &n.http.rejections,
 		MaxRequests: n.openFiles.http() * 3 / 4, // The rest is for health and metrics.
 		Node: &service.Node{
@@ -76,6 +78,7 @@ func (n *Node) hostServices(_ context.Context, static *config.Static) error {
 		},
 	})
 	n.web.Store(host)
+	host.Start()
 	n.onStop("HTTP services", func(context.Context) error {
 		host.Close()
 		return nil
@@ -88,7 +91,7 @@ func hostNames(b *config.Broker) (names []string) {
 	for _, l := range b.AdvertisedListeners {
 		names = append(names, l.Host)
 	}
-	for _, address := range []string{b.HTTPListener, b.HTTP.RegistryListener, b.HTTP.RESTListener} {
+	for _, address := range slices.AppendSeq([]string{b.HTTPListener}, maps.Values(b.HTTP.ServiceListeners)) {
 		name, _, _ := config.ParseHostPort(address)
 		names = append(names, name)
 	}

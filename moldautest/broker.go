@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // patience bounds what never takes long; it ends tests that would hang.
@@ -73,7 +74,7 @@ func (b *Broker) start() error {
 	defer cancel()
 	wires := newWires(b.place)
 	node, err := broker.Start(ctx, broker.Config{
-		Environ: []string{"CLUSTER_ID=" + b.clusterID}, Overrides: b.overrides, Logger: b.logger, FS: b.disk.files(),
+		Environ: []string{"CLUSTER_ID=" + b.clusterID}, Overrides: b.overrides, Logger: b.logger, Internal: nodehooks.Hooks{FS: b.disk.files()},
 		Listen: wires.Listen, Dial: wires.Dial, Intercept: b.intercept,
 	})
 	if err != nil {

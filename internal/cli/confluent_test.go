@@ -35,7 +35,7 @@ func TestConfluentWireFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := servicetest.Start(t, service.Services{Registry: registry.Open, REST: rest.Open}, 1)[0]
+	node := servicetest.Start(t, service.Services{registry.Definition(), rest.Definition()}, 1)[0]
 	records := node.REST + "/v3/clusters/-/topics/t/records"
 	callHTTP(t, "PUT", node.Registry+"/config", `{"compatibility":"NONE"}`)
 	callHTTP(t, "POST", node.REST+"/v3/clusters/-/topics", `{"topic_name":"t","partitions_count":1}`)

@@ -26,14 +26,19 @@ import (
 	"moldau.dev/moldau/internal/service/rest"
 )
 
-// services are the HTTP services of the binary, in a node and apart from one.
+// services returns the HTTP services of the binary. A node hosts all of them, and each has a command that runs it
+// outside a node. To add a service, add its definition here, after the services that it calls.
 func services() service.Services {
-	return service.Services{Registry: registry.Open, REST: rest.Open, Console: console.Open}
+	return service.Services{
+		registry.Definition(),
+		rest.Definition(),
+		console.Definition(),
+	}
 }
 
 // standAlone is a service that runs apart from a node.
 type standAlone struct {
-	service   service.Service
+	service   service.Name
 	conn      *cmdline.Connection
 	listen    string
 	overrides []string
@@ -45,18 +50,21 @@ const standAloneConnections = 2048
 
 func addServices(root *cobra.Command, env *cmdline.Env) {
 	add(root, groupData, schemas.New(env))
-	add(root, groupNode,
-		newService(env, service.Console, "the web console", "localhost:9080"),
-		newService(env, service.Registry, "a schema registry", "localhost:8081"),
-		newService(env, service.REST, "a REST proxy", "localhost:8082"),
-	)
+	for _, d := range services() {
+		add(root, groupNode, newService(env, d))
+	}
 }
 
-func newService(env *cmdline.Env, service service.Service, what, address string) *cobra.Command {
-	s := standAlone{service: service}
+func newService(env *cmdline.Env, d service.Definition) *cobra.Command {
+	s := standAlone{service: d.Name}
+	what := "the " + d.Title
+	address := "localhost:0"
+	if key, ok := config.OwnKeys().Lookup(d.ListenerKey); ok {
+		address = key.Default.(string)
+	}
 	var log logging
 	cmd := &cobra.Command{
-		Use:   string(service),
+		Use:   string(d.Name),
 		Short: "Run " + what + " for any Kafka cluster",
 		Long: "Run " + what + ` for any Kafka cluster. A node of 'moldau start'
 has one already.
@@ -67,7 +75,7 @@ another schema registry writes that topic, name it in moldau.registry.url.
 
 --override takes the keys moldau.http.*, moldau.registry.* and moldau.rest.* of a
 node, except for its listeners, and ssl.* for HTTPS.`,
-		Example: fmt.Sprintf("  moldau %s -b kafka:9092\n  moldau %[1]s -b kafka:9092 --listen :8000 -o moldau.http.read.only=true", service),
+		Example: fmt.Sprintf("  moldau %s -b kafka:9092\n  moldau %[1]s -b kafka:9092 --listen :8000 -o moldau.http.read.only=true", d.Name),
 		Args:    cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			logger, _, err := log.open(cmd.ErrOrStderr(), os.Getenv)
@@ -89,8 +97,13 @@ node, except for its listeners, and ssl.* for HTTPS.`,
 // checkServiceOverrides rejects the keys that only a node uses.
 func checkServiceOverrides(overrides []string) error {
 	used := []string{
-		"moldau.http.", "moldau.registry.", "moldau.rest.", "ssl.", "listener.name.http.", "config.providers",
+		"moldau.http.", "ssl.", "listener.name.http.", "config.providers",
 		"sasl.oauthbearer.sub.claim.name",
+	}
+	for _, d := range services() {
+		if d.Name != service.Console { // moldau.console.enable applies only to a node.
+			used = append(used, "moldau."+string(d.Name)+".")
+		}
 	}
 	for _, o := range overrides {
 		key, _, _ := config.CutSetting(o)
@@ -126,12 +139,18 @@ func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {
 		return cmdline.WithHint(err, "choose another address with --listen")
 	}
 	name, _, _ := config.ParseHostPort(s.listen)
-	host := service.NewHost(service.Options{Config: static.Broker.HTTP, Services: services(), Cluster: cluster, Names: []string{name}, Logger: logger})
+	hosted := services()
+	for i := range hosted {
+		// The other services are present only so that the chosen service can call them.
+		hosted[i].Eager = hosted[i].Eager && hosted[i].Name == s.service
+	}
+	host := service.NewHost(service.Options{Config: static.Broker.HTTP, Services: hosted, Cluster: cluster, Names: []string{name}, Logger: logger})
 	server.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" {
 			host.Serve(s.service, w, r)
 		}
 	}))
+	host.Start()
 	logger.Info("Service is ready", "service", s.service, "url", server.URL(listener.Addr()))
 	<-ctx.Done()
 	host.Close()

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // shutdownTimeout bounds a clean stop. What is not flushed by then is recovered
@@ -45,7 +46,7 @@ It logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 			if err != nil {
 				return err
 			}
-			cfg := broker.Config{Overrides: overrides, Environ: os.Environ(), Logger: logger, LogLevel: level, Services: services()}
+			cfg := broker.Config{Overrides: overrides, Environ: os.Environ(), Logger: logger, LogLevel: level, Internal: nodehooks.Hooks{Services: services()}}
 			if len(args) == 1 {
 				cfg.File = args[0]
 			}

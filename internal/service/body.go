@@ -9,8 +9,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"path"
-	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/base/fair"
@@ -25,16 +23,6 @@ const (
 	// maxLoginBody limits, in bytes, the body of a client that has not logged in. It is less than smallBody.
 	maxLoginBody = 16 << 10
 )
-
-// isStream tells the one request whose body has no end: REST's stream of records. It goes by the
-// segments that are routed, in which a %2F is no slash.
-func isStream(service Service, r *http.Request) bool {
-	if service != REST || r.Method != http.MethodPost {
-		return false
-	}
-	matches, _ := path.Match("/v3/clusters/*/topics/*/records", strings.TrimPrefix(path.Clean(r.URL.EscapedPath()), "/kafka")) // The pattern is valid.
-	return matches
-}
 
 // Body reads a request's body in pieces that are held in memory, such as the records of a stream.
 // A piece that is larger than moldau.http.max.request.bytes gives an *http.MaxBytesError, and a

@@ -39,7 +39,7 @@ func (g Guard) Protect(handler http.Handler) http.Handler {
 }
 
 // check refuses what a foreign page has sent, and answers the preflights of allowed ones.
-func (g Guard) check(service Service, w http.ResponseWriter, r *http.Request) (responded bool, err error) {
+func (g Guard) check(service Name, w http.ResponseWriter, r *http.Request) (responded bool, err error) {
 	header := w.Header()
 	header.Set("X-Content-Type-Options", "nosniff")
 	if len(r.Host)+len(r.Header.Get("X-Forwarded-Proto"))+len(r.Header.Get("X-Forwarded-Host"))+len(r.Header.Get("X-Forwarded-Prefix")) > maxBaseURL {
@@ -78,7 +78,7 @@ func (g Guard) check(service Service, w http.ResponseWriter, r *http.Request) (r
 
 // isOwn tells that no foreign page is behind a request, or only a link to the console. A GET is not
 // harmless here: it polls a consumer, or has gigabytes searched.
-func (g Guard) isOwn(service Service, r *http.Request) bool {
+func (g Guard) isOwn(service Name, r *http.Request) bool {
 	dest := r.Header.Get("Sec-Fetch-Dest") // Over plain HTTP there is none.
 	if service == Console && r.Method == http.MethodGet && (dest == "document" || dest == "" && r.Header.Get("Origin") == "") {
 		return true
@@ -124,12 +124,8 @@ func BaseURL(r *http.Request) string {
 		scheme = "https"
 	}
 	mount := ""
-	if sent, err := url.ParseRequestURI(r.RequestURI); err == nil {
-		for _, service := range []Service{Registry, REST} {
-			if strings.HasPrefix(sent.Path, "/"+string(service)+"/") {
-				mount = "/" + string(service)
-			}
-		}
+	if r.RequestURI != "" { // A request from Host.Call has none, and must not inherit its caller's mount point.
+		mount, _ = r.Context().Value(mountKey{}).(string)
 	}
 	return cmp.Or(forwarded("Proto"), scheme) + "://" + cmp.Or(forwarded("Host"), r.Host) + strings.TrimSuffix(forwarded("Prefix"), "/") + mount
 }

@@ -19,28 +19,6 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Service names one of the three services.
-type Service string
-
-// The services.
-const (
-	Registry Service = "registry"
-	REST     Service = "rest"
-	Console  Service = "console"
-)
-
-// Handler is a service that has been opened. Close is called once, after its last request.
-type Handler interface {
-	http.Handler
-	Close()
-}
-
-// Services open the services; one that is nil is not served. After an error the next request
-// tries again.
-type Services struct {
-	Registry, REST, Console func(*Host) (Handler, error)
-}
-
 // Cluster is the way to a Kafka cluster.
 type Cluster struct {
 	// Brokers is the value of -b with which a user's shell reaches the cluster, for the commands that errors suggest.
@@ -90,13 +68,17 @@ type Host struct {
 	// Node is nil outside a broker.
 	Node *Node
 
-	cluster     Cluster
-	services    map[Service]*sleeper
-	ownRegistry *sleeper
-	guard       Guard
-	identities  identities
-	sessions    sessions
-	clusterID   atomic.Pointer[string]
+	cluster Cluster
+	// services is in the order of Options.Services.
+	services []*lazyService
+	// builtinRegistry is the registry of Options.Services, even if an external registry replaces it in services.
+	builtinRegistry *lazyService
+	// starting tracks the goroutines that open eager services.
+	starting   sync.WaitGroup
+	guard      Guard
+	identities identities
+	sessions   sessions
+	clusterID  atomic.Pointer[string]
 
 	ctx  context.Context
 	stop context.CancelFunc
@@ -117,9 +99,14 @@ func NewHost(o Options) *Host {
 			Name: "large request bodies", Size: largeBodies * o.Config.MaxRequestBytes, Revocable: true,
 		}),
 	}
-	h.services = map[Service]*sleeper{Registry: {open: o.Services.Registry}, REST: {open: o.Services.REST}, Console: {open: o.Services.Console}}
-	if h.ownRegistry = h.services[Registry]; o.Config.RegistryURL != "" {
-		h.services[Registry] = &sleeper{open: openForeignRegistry}
+	for _, d := range o.Services {
+		h.services = append(h.services, &lazyService{Definition: d})
+	}
+	h.builtinRegistry = h.find(Registry)
+	if o.Config.RegistryURL != "" {
+		external := Definition{Name: Registry, Path: "/registry", Open: openForeignRegistry}
+		h.services = slices.DeleteFunc(h.services, func(s *lazyService) bool { return s == h.builtinRegistry })
+		h.services = slices.Insert(h.services, 0, &lazyService{Definition: external})
 	}
 	logins := fair.NewPool(fair.Limit{Name: "logins", Size: maxLogins})
 	h.identities = identities{host: h, logins: logins, recheck: cmp.Or(o.Recheck, 30*time.Second)}
@@ -127,15 +114,51 @@ func NewHost(o Options) *Host {
 	return h
 }
 
+// Start opens the eager services in the background and returns at once. Call it once, when the cluster accepts
+// clients, and before Close.
+func (h *Host) Start() {
+	for _, s := range h.services {
+		if s.Eager {
+			h.starting.Go(func() { s.openEagerly(h) })
+		}
+	}
+}
+
+// find returns the service with the given name, or nil if the host has none.
+func (h *Host) find(name Name) *lazyService {
+	for _, s := range h.services {
+		if s.Name == name {
+			return s
+		}
+	}
+	return nil
+}
+
+// mountedAt returns the service that the main port serves for a URL path, or nil if the path belongs to the console.
+func (h *Host) mountedAt(path string) *lazyService {
+	for _, s := range h.services {
+		if s.Path != "" && strings.HasPrefix(path, s.Path+"/") {
+			return s
+		}
+	}
+	return nil
+}
+
+// mountKey is the context key of the Definition.Path under which a request arrived on the main port.
+type mountKey struct{}
+
 // Close ends all requests, waits for them, and closes the services and their clients.
 func (h *Host) Close() {
 	h.stop()
 	h.serving.Lock()
 	defer h.serving.Unlock()
-	for _, name := range []Service{Console, REST, Registry} {
-		h.services[name].close()
+	h.starting.Wait()
+	for _, s := range slices.Backward(h.services) {
+		s.close()
 	}
-	h.ownRegistry.close()
+	if h.builtinRegistry != nil {
+		h.builtinRegistry.close()
+	}
 	h.identities.watchers.Wait()
 }
 
@@ -197,10 +220,11 @@ func (h *Host) Writable() error {
 // The context that a service gets ends when the client disconnects, when Timeout passes (except for a Stream), when
 // the credentials become invalid, when a pool revokes one of the request's leases, and when the host closes. It
 // carries a fair.Client, so every fair.Pool of a service is divided by principal and address, and is counted in Stats.
-func (h *Host) Serve(service Service, w http.ResponseWriter, r *http.Request) {
-	first, _, nested := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-	if inner := Service(first); service == Console && nested && (inner == Registry || inner == REST) {
-		http.StripPrefix("/"+first, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.Serve(inner, w, r) })).ServeHTTP(w, r)
+func (h *Host) Serve(service Name, w http.ResponseWriter, r *http.Request) {
+	if inner := h.mountedAt(r.URL.Path); inner != nil && service == Console {
+		serveInner := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.Serve(inner.Name, w, r) })
+		r = r.WithContext(context.WithValue(r.Context(), mountKey{}, inner.Path))
+		http.StripPrefix(inner.Path, serveInner).ServeHTTP(w, r)
 		return
 	}
 	if err := h.enter(); err != nil {
@@ -254,7 +278,7 @@ func (h *Host) enter() error {
 
 // serve takes a unit of requests only after the login and after the body has arrived. Until then the request holds
 // only its connection, which the Server may close, so a stalled sender cannot keep other requests out.
-func (h *Host) serve(service Service, w *response, r *http.Request, cancel context.CancelCauseFunc) error {
+func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.CancelCauseFunc) error {
 	if answered, err := h.guard.check(service, w, r); answered || err != nil {
 		return err
 	}
@@ -280,7 +304,7 @@ func (h *Host) serve(service Service, w *response, r *http.Request, cancel conte
 	if id == nil {
 		r.Body = http.MaxBytesReader(w.ResponseWriter, r.Body, maxLoginBody)
 	}
-	if !isStream(service, r) {
+	if s := h.find(service); s == nil || s.IsStream == nil || !s.IsStream(r) {
 		release, err := h.bufferBody(r)
 		if err != nil {
 			return err
@@ -303,7 +327,7 @@ func (h *Host) serve(service Service, w *response, r *http.Request, cancel conte
 // visit is what the context of a request tells.
 type visit struct {
 	id      *Identity
-	service Service
+	service Name
 	// request is method and path, for the audit trail.
 	request string
 }
@@ -317,52 +341,17 @@ func visitOf(ctx context.Context) visit {
 // to log in.
 func Who(r *http.Request) *Identity { return visitOf(r.Context()).id }
 
-func (h *Host) dispatch(service Service, id *Identity, w http.ResponseWriter, r *http.Request) error {
-	s := h.services[service]
-	if s == nil || s.open == nil {
+func (h *Host) dispatch(service Name, id *Identity, w http.ResponseWriter, r *http.Request) error {
+	s := h.find(service)
+	if s == nil {
 		return Errorf(http.StatusNotFound, "This process has no %s: 'moldau %[1]s' runs one", service)
 	}
-	handler, err := s.wake(h)
+	handler, err := s.handler(h)
 	if err != nil {
 		return err
 	}
 	handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), visit{}, visit{id, service, r.Method + " " + r.URL.Path})))
 	return nil
-}
-
-// sleeper is a service that is opened when it is first needed.
-type sleeper struct {
-	open    func(*Host) (Handler, error)
-	awake   atomic.Pointer[Handler]
-	opening sync.Mutex
-}
-
-func (s *sleeper) wake(h *Host) (Handler, error) {
-	if handler := s.awake.Load(); handler != nil {
-		return *handler, nil
-	}
-	s.opening.Lock()
-	defer s.opening.Unlock()
-	if handler := s.awake.Load(); handler != nil {
-		return *handler, nil
-	}
-	if h.ctx.Err() != nil {
-		return nil, ErrNotReady
-	}
-	handler, err := s.open(h)
-	if err == nil {
-		s.awake.Store(&handler)
-	}
-	return handler, err
-}
-
-func (s *sleeper) close() {
-	s.opening.Lock()
-	handler := s.awake.Swap(nil)
-	s.opening.Unlock()
-	if handler != nil {
-		(*handler).Close()
-	}
 }
 
 func remoteAddr(r *http.Request) netip.Addr { return parseAddr(r.RemoteAddr) }

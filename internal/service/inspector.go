@@ -1,37 +1,14 @@
 package service
 
-import (
-	"context"
+import "moldau.dev/moldau/internal/schema/validation"
 
-	"moldau.dev/moldau/internal/kafka/config"
-	"moldau.dev/moldau/internal/kafka/record"
-)
-
-// Inspector is what a registry does for the broker around it: it judges the schema ids of records.
-type Inspector interface {
-	// Inspect judges a batch by what is known now. It finds nothing in one that is malformed, which the log will
-	// refuse. To parse a schema for its record name, it waits for a turn on behalf of the context's fair.Client. It
-	// returns an error only if ctx ends before it has all the names.
-	Inspect(ctx context.Context, topic string, rules *config.SchemaValidation, batch record.Batch) (Findings, error)
-	// CatchUp learns of all schemas that any node has acknowledged.
-	CatchUp(ctx context.Context) error
-}
-
-// Findings are the bad records of a batch.
-type Findings struct {
-	// Count counts them, and Errors has the first ones.
-	Count  int
-	Errors []record.RecordError
-	// Doubtful says that some may be good after CatchUp, and that it is worth waiting for.
-	Doubtful bool
-}
-
-// Inspector wakes the built-in registry, which the host must have.
-// That reads _schemas also if moldau.registry.url names who writes it.
-func (h *Host) Inspector() (Inspector, error) {
-	handler, err := h.ownRegistry.wake(h)
+// Inspector returns the built-in schema registry as a validator of schema IDs, and opens the registry if necessary.
+// The host must have the service Registry. The built-in registry reads _schemas even if moldau.registry.url names
+// another registry that writes that topic.
+func (h *Host) Inspector() (validation.Inspector, error) {
+	handler, err := h.builtinRegistry.handler(h)
 	if err != nil {
 		return nil, err
 	}
-	return handler.(Inspector), nil
+	return handler.(validation.Inspector), nil
 }

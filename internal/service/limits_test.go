@@ -36,8 +36,10 @@ func (serviceFunc) Close() {}
 func hosted(t *testing.T, handler http.HandlerFunc) http.Handler {
 	host := service.NewHost(service.Options{
 		Config: config.HTTP{MaxRequestBytes: 1 << 20}, MaxRequests: 2,
-		Services: service.Services{Console: func(*service.Host) (service.Handler, error) { return serviceFunc{handler}, nil }},
-		Cluster:  service.Cluster{User: func(context.Context, string, netip.Addr) []kgo.Opt { return nil }},
+		Services: service.Services{servicetest.Stub(service.Console, func(*service.Host) (service.Handler, error) {
+			return serviceFunc{handler}, nil
+		})},
+		Cluster: service.Cluster{User: func(context.Context, string, netip.Addr) []kgo.Opt { return nil }},
 	})
 	t.Cleanup(host.Close)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(service.Console, w, r) })

@@ -48,7 +48,7 @@ func secured(t *testing.T, protocol string, settings ...string) (*servicetest.No
 	t.Helper()
 	authority, _ := ssl.NewAuthority("test", time.Hour)
 	own, _ := authority.Issue(ssl.Subject{Name: "node", Hosts: []string{"127.0.0.1"}}, time.Hour)
-	node := servicetest.Start(t, service.Services{Console: openMirror, REST: openMirror}, 1, append([]string{
+	node := servicetest.Start(t, service.Services{servicetest.Stub(service.REST, openMirror), servicetest.Stub(service.Console, openMirror)}, 1, append([]string{
 		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:" + protocol,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER", "connection.failed.authentication.delay.ms=0",
@@ -132,7 +132,7 @@ func TestNoWayAroundCertificates(t *testing.T) {
 func TestApartFromABrokerADeletedUserIsThrownOut(t *testing.T) {
 	node, b := secured(t, "SASL_PLAINTEXT")
 	admin := addAlice(t, node)
-	host := service.NewHost(service.Options{Config: config.HTTP{MaxRequestBytes: 1000}, Services: service.Services{Console: openMirror}, Recheck: 50 * time.Millisecond, Cluster: service.Cluster{
+	host := service.NewHost(service.Options{Config: config.HTTP{MaxRequestBytes: 1000}, Services: service.Services{servicetest.Stub(service.Console, openMirror)}, Recheck: 50 * time.Millisecond, Cluster: service.Cluster{
 		Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"},
 		User: func(context.Context, string, netip.Addr) []kgo.Opt {
 			return []kgo.Opt{kgo.SeedBrokers(node.Addr("OUT").String())}
@@ -191,4 +191,14 @@ func TestForeignRegistryGetsTheUsersCredentials(t *testing.T) {
 	addAlice(t, node)
 	b.want("POST", node.Console+"/session", alice, "User:alice")
 	b.want("GET", node.Console+"/registry/subjects/a%2Fb?x=1", "", "alice/sr/subjects/a%2Fb?x=1[]")
+}
+
+func TestOpenIDProviderWithAnotherIssuerIsRejected(t *testing.T) {
+	t.Parallel()
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		service.WriteJSON(w, 200, map[string]any{"issuer": "https://evil.test"})
+	}))
+	defer provider.Close()
+	node, b := secured(t, "SASL_SSL", "moldau.http.oidc.issuer="+provider.URL)
+	b.want("GET", node.Console+"/session/oidc", "", "the provider's issuer is")
 }

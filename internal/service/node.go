@@ -48,7 +48,7 @@ const Here int32 = -1
 
 // call is a request that does not come by a port, and in JSON the message of Node.Relay.
 type call struct {
-	Service   Service     `json:"service"`
+	Service   Name        `json:"service"`
 	Principal string      `json:"principal"`
 	Addr      netip.Addr  `json:"addr"`
 	Method    string      `json:"method"`
@@ -78,7 +78,7 @@ func (a *Answer) Decode(v any) error {
 
 // Call asks a service, Here or (only REST) on another broker, in somebody's name. target is path and query, and
 // body JSON or nil. The error says that no answer came; the request may have had its effect.
-func (h *Host) Call(ctx context.Context, id *Identity, node int32, service Service, method, target string, body []byte) (*Answer, error) {
+func (h *Host) Call(ctx context.Context, id *Identity, node int32, service Name, method, target string, body []byte) (*Answer, error) {
 	return h.send(ctx, id, node, call{Service: service, Method: method, Target: target, Header: http.Header{"Content-Type": {"application/json"}}, Body: body})
 }
 
@@ -127,7 +127,7 @@ func (h *Host) Relayed(ctx context.Context, message []byte) (answer []byte, err 
 	if err := json.Unmarshal(message, &c); err != nil {
 		return nil, err
 	}
-	if c.Service != REST { // The others keep nothing that only one node has.
+	if s := h.find(c.Service); s == nil || !s.Relayable {
 		return nil, fmt.Errorf("requests of %.20q are not relayed", c.Service)
 	}
 	if err := h.enter(); err != nil {

@@ -3,11 +3,12 @@ package service
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
 
-	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 )
 
@@ -19,8 +20,8 @@ const returnPage = `<!DOCTYPE html><html lang="en"><title>Moldau</title><meta ht
 // browser alone keeps the state. Nothing is believed of the token until the cluster has taken it.
 func (h *Host) serveOIDC(w http.ResponseWriter, r *http.Request) error {
 	client := &http.Client{Timeout: Timeout / 3}
-	ctx := oidc.ClientContext(r.Context(), client)
-	endpoint, err := h.sessions.discover(ctx, h.Config.OIDCIssuer)
+	ctx := context.WithValue(r.Context(), oauth2.HTTPClient, client)
+	endpoint, err := h.sessions.discover(ctx, client, h.Config.OIDCIssuer)
 	if err != nil {
 		return Errorf(http.StatusBadGateway, "The OpenID provider cannot be asked; check moldau.http.oidc.issuer: %v", err)
 	}
@@ -54,26 +55,60 @@ func (h *Host) serveOIDC(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer id.Release()
-	ctx = oidc.ClientContext(h.ctx, client) // Renewals outlive this request.
+	ctx = context.WithValue(h.ctx, oauth2.HTTPClient, client) // Renewals outlive this request.
 	h.sessions.begin(w, r, &session{principal: id.Principal, tokens: flow.TokenSource(ctx, token)})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	_, _ = io.WriteString(w, returnPage) // Whoever asked is gone otherwise.
 	return nil
 }
 
-func (s *sessions) discover(ctx context.Context, issuer string) (*oauth2.Endpoint, error) {
+// discover returns the endpoints of the OpenID provider. It caches the first successful result.
+func (s *sessions) discover(ctx context.Context, client *http.Client, issuer string) (*oauth2.Endpoint, error) {
 	s.mu.Lock()
 	known := s.provider
 	s.mu.Unlock()
 	if known != nil {
 		return known, nil
 	}
-	provider, err := oidc.NewProvider(ctx, issuer)
+	endpoint, err := fetchProviderEndpoint(ctx, client, issuer)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.provider = new(provider.Endpoint())
+	s.provider = endpoint
 	return s.provider, nil
+}
+
+// maxProviderConfigBytes limits the size of an OpenID provider's configuration document.
+const maxProviderConfigBytes = 1 << 20
+
+// fetchProviderEndpoint reads the configuration document of an OpenID provider (OpenID Connect Discovery 1.0, section
+// 4). It rejects a document that names another issuer, as section 4.3 requires.
+func fetchProviderEndpoint(ctx context.Context, client *http.Client, issuer string) (*oauth2.Endpoint, error) {
+	address := strings.TrimSuffix(issuer, "/") + "/.well-known/openid-configuration"
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("GET %s: %s", address, resp.Status)
+	}
+	var document struct {
+		Issuer   string `json:"issuer"`
+		AuthURL  string `json:"authorization_endpoint"`
+		TokenURL string `json:"token_endpoint"`
+	}
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxProviderConfigBytes)).Decode(&document); err != nil {
+		return nil, fmt.Errorf("decode %s: %w", address, err)
+	}
+	if document.Issuer != issuer {
+		return nil, fmt.Errorf("the provider's issuer is %q, not %q", document.Issuer, issuer)
+	}
+	return &oauth2.Endpoint{AuthURL: document.AuthURL, TokenURL: document.TokenURL}, nil
 }

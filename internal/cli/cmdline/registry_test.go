@@ -51,8 +51,8 @@ func TestWhichRegistryGetsTheLoginOfTheCluster(t *testing.T) {
 }
 
 func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
-	a := servicetest.Start(t, service.Services{Registry: registry.Open}, 1)[0]
-	b := servicetest.Start(t, service.Services{Registry: registry.Open}, 1)[0]
+	a := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
+	b := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
 	anonymous := httptest.NewServer(http.NotFoundHandler()) // A registry that reports no cluster ID.
 	defer anonymous.Close()
 	fileOfA := filepath.Join(t.TempDir(), "a.properties")

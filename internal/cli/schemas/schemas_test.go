@@ -13,7 +13,7 @@ import (
 )
 
 func TestALifeOfASubject(t *testing.T) {
-	node := servicetest.Start(t, service.Services{Registry: registry.Open}, 1)[0]
+	node := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
 	for _, step := range []struct{ line, in, want string }{
 		{"register money -", `{"type":"fixed","name":"Money","size":8}`, "version 1 of money, with the id 1"},
 		{"register a/b - --reference Money=money --metadata owner=me", `["Money"]`, "version 1 of a/b, with the id 2"},

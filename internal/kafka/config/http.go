@@ -89,17 +89,19 @@ var httpKeys = []Key{
 // HTTP is the configuration of schema registry, REST proxy and console. A field is named for its
 // key, which is under moldau.http. unless the name tells otherwise.
 type HTTP struct {
-	RegistryListener, RESTListener string // host:port; empty is none.
-	ConsoleEnable                  bool
-	RegistryURL                    string
-	KafkaListener                  string
-	SSLEnable                      bool
-	AllowedHosts, AllowedOrigins   []string
-	ReadOnly                       bool
-	MaskedFields                   []MaskedField
-	UnmaskedUsers                  []string
-	ReadBytesPerSecond             int64
-	MaxRequestBytes                int64
+	// ServiceListeners maps the key of each service's own port, such as moldau.rest.listener, to its host:port. An
+	// empty address means that the service has no port of its own.
+	ServiceListeners             map[string]string
+	ConsoleEnable                bool
+	RegistryURL                  string
+	KafkaListener                string
+	SSLEnable                    bool
+	AllowedHosts, AllowedOrigins []string
+	ReadOnly                     bool
+	MaskedFields                 []MaskedField
+	UnmaskedUsers                []string
+	ReadBytesPerSecond           int64
+	MaxRequestBytes              int64
 
 	OIDCIssuer, OIDCClientID, OIDCClientSecret string
 	OIDCScopes                                 []string
@@ -132,7 +134,7 @@ func httpSettings(v values, raw map[string]string) HTTP {
 	host, _, _ := ParseHostPort(v.text("moldau.http.listener"))
 	_, chosen := raw["moldau.console.enable"]
 	h := HTTP{
-		RegistryListener: port("moldau.registry.listener"), RESTListener: port("moldau.rest.listener"),
+		ServiceListeners:        map[string]string{},
 		ConsoleEnable:           v.bool("moldau.console.enable") && (chosen || isLoopback(host)),
 		RegistryURL:             v.text("moldau.registry.url"),
 		KafkaListener:           strings.ToUpper(v.text("moldau.http.kafka.listener")),
@@ -148,6 +150,11 @@ func httpSettings(v values, raw map[string]string) HTTP {
 		OIDCClientSecret:        v.text("moldau.http.oidc.client.secret"),
 		OIDCScopes:              v.list("moldau.http.oidc.scopes"),
 		ConsumerInstanceTimeout: v.duration("moldau.rest.consumer.instance.timeout.ms", time.Millisecond),
+	}
+	for _, key := range httpKeys {
+		if _, isListener := key.Valid.(hostPortText); isListener {
+			h.ServiceListeners[key.Name] = port(key.Name)
+		}
 	}
 	for _, text := range v.list("moldau.http.masked.fields") {
 		field, _ := parseMaskedField(text) // The key's validator has seen it.

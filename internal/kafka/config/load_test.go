@@ -487,8 +487,8 @@ func TestSuperUsersWithCommasAreWarnedOf(t *testing.T) {
 
 func TestAnotherRegistryKeepsItsPort(t *testing.T) {
 	s, _, err := Load(Sources{Overrides: []string{"moldau.registry.url=http://localhost:8081"}})
-	if h := s.Broker.HTTP; err != nil || h.RegistryListener != "" || h.RESTListener == "" {
-		t.Error(h.RegistryListener, h.RESTListener, err)
+	if h := s.Broker.HTTP; err != nil || h.ServiceListeners["moldau.registry.listener"] != "" || h.ServiceListeners["moldau.rest.listener"] == "" {
+		t.Error(h.ServiceListeners["moldau.registry.listener"], h.ServiceListeners["moldau.rest.listener"], err)
 	}
 }
 

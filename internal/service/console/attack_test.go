@@ -27,12 +27,12 @@ func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
 		routes = append(routes, method+" /api/v1/"+strings.Replace(name, " ", "/", 1))
 	}
 	node := servicetest.Start(t, service.Services{}, 1)[0]
-	node.AttackService(t, service.Services{Console: Open}, service.Console, "/api/v1/overview", routes)
+	node.AttackService(t, service.Services{Definition()}, service.Console, "/api/v1/overview", routes)
 }
 
 // An algorithm that is quadratic in the size of these assignments exceeds the timeout of the request.
 func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
-	node := servicetest.Start(t, service.Services{Console: Open}, 1, "group.initial.rebalance.delay.ms=0")[0]
+	node := servicetest.Start(t, service.Services{Definition()}, 1, "group.initial.rebalance.delay.ms=0")[0]
 	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
 
 // A response repeats the names of topic and member for each partition, so it must not list invented partitions.
 func TestInventedPartitionsDoNotInflateResponses(t *testing.T) {
-	services := service.Services{Console: Open, REST: rest.Open}
+	services := service.Services{rest.Definition(), Definition()}
 	node := servicetest.Start(t, services, 1, "group.initial.rebalance.delay.ms=0")[0]
 	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
 	if err != nil {

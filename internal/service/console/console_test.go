@@ -30,7 +30,7 @@ import (
 // start returns a function that sends "METHOD path [body]" to a console, and wants a status and texts;
 // one that begins with ! must not be there.
 func start(t *testing.T, settings ...string) func(request string, status int, texts ...string) {
-	return requester(t, servicetest.Start(t, service.Services{Console: Open}, 1, settings...)[0])
+	return requester(t, servicetest.Start(t, service.Services{Definition()}, 1, settings...)[0])
 }
 
 // requester is start for a node that is already running.
@@ -85,7 +85,7 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 }
 
 func TestHealthHintNamesTheCluster(t *testing.T) {
-	nodes := servicetest.Start(t, service.Services{Console: Open}, 2)
+	nodes := servicetest.Start(t, service.Services{Definition()}, 2)
 	nodes[1].Stop()
 	client, err := kgo.NewClient(kgo.SeedBrokers(nodes[0].Kafka))
 	if err != nil {

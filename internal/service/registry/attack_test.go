@@ -12,5 +12,5 @@ func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
 	for _, r := range routes() {
 		patterns = append(patterns, r.method+" /"+strings.Join(r.path, "/"))
 	}
-	start(t, 1)[0].AttackService(t, service.Services{Registry: Open}, service.Registry, "/subjects", patterns)
+	start(t, 1)[0].AttackService(t, service.Services{Definition()}, service.Registry, "/subjects", patterns)
 }

@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 
+	"moldau.dev/moldau/internal/schema/validation"
+
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/schema"
-	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
@@ -20,16 +21,16 @@ const (
 	maxMarks = 1000
 )
 
-// CatchUp implements service.Inspector.
+// CatchUp implements validation.Inspector.
 func (r *registry) CatchUp(ctx context.Context) error {
 	_, err := r.store.catchUpSurely(ctx)
 	return err
 }
 
-// Inspect implements service.Inspector.
+// Inspect implements validation.Inspector.
 func (r *registry) Inspect(
 	ctx context.Context, topic string, rules *config.SchemaValidation, batch record.Batch,
-) (found service.Findings, late error) {
+) (found validation.Findings, late error) {
 	view := catalog.View{State: r.store.known(), Parse: func(source schema.Source) (*schema.Schema, error) {
 		s, err := r.parseInTurn(ctx, source)
 		if errors.Is(err, errNoTurn) {
@@ -58,7 +59,7 @@ func (r *registry) Inspect(
 		}
 	})
 	if late != nil || !sound || found.Count > 0 && !batch.ChecksumHolds() {
-		return service.Findings{}, late
+		return validation.Findings{}, late
 	}
 	// Counting must not make producers wait for a topic that is known to be away.
 	found.Doubtful = (keys.doubtful || values.doubtful) && (!rules.OnlyCounts || !r.store.failing.Load())

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/schema/validation"
+
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -26,7 +28,7 @@ func startOpened(t *testing.T, settings ...string) (string, <-chan *registry) {
 		return handler, err
 	}
 	t.Parallel()
-	return servicetest.Start(t, service.Services{Registry: open}, 1, settings...)[0].Registry, opened
+	return servicetest.Start(t, service.Services{servicetest.Stub(service.Registry, open)}, 1, settings...)[0].Registry, opened
 }
 
 // writeOvertaken writes for a call whose first decision another write has made stale.
@@ -79,7 +81,7 @@ func TestInspectParsesOnlyInItsTurn(t *testing.T) {
 	r.parsed.mu.Lock()
 	clear(r.parsed.schemas)
 	r.parsed.mu.Unlock()
-	inspect := func(timeout time.Duration, id byte) (service.Findings, error) {
+	inspect := func(timeout time.Duration, id byte) (validation.Findings, error) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		batch := record.NewBuilder(record.NewOptions(0))

@@ -38,7 +38,7 @@ func must[T any](v T, err error) T {
 
 func start(t *testing.T, n int, settings ...string) []*servicetest.Node {
 	t.Parallel()
-	return servicetest.Start(t, service.Services{Registry: Open}, n, settings...)
+	return servicetest.Start(t, service.Services{Definition()}, n, settings...)
 }
 
 func connect(t *testing.T, n *servicetest.Node, opts ...kgo.Opt) *kgo.Client {

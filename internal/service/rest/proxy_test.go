@@ -26,7 +26,7 @@ const v3 = "/v3/clusters/-"
 
 func start(t *testing.T, n int, settings ...string) []*servicetest.Node {
 	t.Helper()
-	return servicetest.Start(t, service.Services{REST: Open, Registry: registry.Open}, n, settings...)
+	return servicetest.Start(t, service.Services{registry.Definition(), Definition()}, n, settings...)
 }
 
 // user sends requests to one port.
@@ -221,5 +221,5 @@ func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
 	for _, route := range routes() {
 		patterns = append(patterns, strings.Replace(route.pattern, "{cluster}", "-", 1))
 	}
-	node.AttackService(t, service.Services{REST: Open}, service.REST, "/topics", patterns)
+	node.AttackService(t, service.Services{Definition()}, service.REST, "/topics", patterns)
 }

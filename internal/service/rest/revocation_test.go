@@ -46,7 +46,9 @@ func startWithCredentials(t *testing.T) *securedNode {
 		n.proxy.Store(handler.(*proxy))
 		return handler, err
 	}
-	n.Node = servicetest.Start(t, service.Services{REST: open, Console: Open}, 1, authorizer,
+	observed := Definition()
+	observed.Open = open
+	n.Node = servicetest.Start(t, service.Services{observed, servicetest.Stub(service.Console, Open)}, 1, authorizer,
 		"super.users=User:root;User:ANONYMOUS", "allow.everyone.if.no.acl.found=true",
 		"delegation.token.secret.key=key",
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",

@@ -23,7 +23,7 @@ const maxConnections, maxRequests = 12, 4
 
 // AttackService runs Attack against one service, on a separate host that uses the node as its cluster. Every service
 // should have a test that passes it all of its routes.
-func (n *Node) AttackService(t *testing.T, services service.Services, target service.Service, probe string, routes []string) {
+func (n *Node) AttackService(t *testing.T, services service.Services, target service.Name, probe string, routes []string) {
 	t.Helper()
 	seed := []kgo.Opt{kgo.SeedBrokers(n.Kafka)}
 	host := service.NewHost(service.Options{

@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -29,7 +30,9 @@ func Start(t testing.TB, services service.Services, n int, settings ...string) [
 	var nodes []*Node
 	role := []string{"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "controller.quorum.bootstrap.servers=127.0.0.1:0"}
 	for id := 1; id <= n; id++ {
-		started, err := broker.Start(t.Context(), broker.Config{Services: services, FS: memfs.New(), Overrides: slices.Concat(role, []string{
+		var probe nodehooks.Probe
+		hooks := nodehooks.Hooks{Services: services, FS: memfs.New(), OnReady: func(p nodehooks.Probe) { probe = p }}
+		started, err := broker.Start(t.Context(), broker.Config{Internal: hooks, Overrides: slices.Concat(role, []string{
 			fmt.Sprint("node.id=", id), "log.dirs=/data", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
 			"moldau.http.listener=127.0.0.1:0", "moldau.registry.listener=127.0.0.1:0", "moldau.rest.listener=127.0.0.1:0",
 		}, settings)})
@@ -38,7 +41,7 @@ func Start(t testing.TB, services service.Services, n int, settings ...string) [
 		}
 		node := &Node{
 			Node: started, Kafka: started.Addr("PLAINTEXT").String(),
-			Console: started.URL(service.Console), Registry: started.URL(service.Registry), REST: started.URL(service.REST),
+			Console: probe.ServiceURL(service.Console), Registry: probe.ServiceURL(service.Registry), REST: probe.ServiceURL(service.REST),
 		}
 		t.Cleanup(node.Stop)
 		nodes = append(nodes, node)
@@ -52,4 +55,14 @@ func (n *Node) Stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	_ = n.Shutdown(ctx) // Shutdowns have their own tests.
+}
+
+// Stub returns the definition of a service with the conventional path and listener key for its name.
+func Stub(name service.Name, open func(*service.Host) (service.Handler, error)) service.Definition {
+	d := service.Definition{Name: name, Title: string(name), Open: open}
+	if name != service.Console {
+		d.Path = "/" + string(name)
+		d.ListenerKey = "moldau." + string(name) + ".listener"
+	}
+	return d
 }

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // outage says just before which operation of the file system the power fails.
@@ -164,7 +165,7 @@ func startNode(t *testing.T, fsys vfs.FS) *memNode {
 	ctx, cancel := bounded(t)
 	defer cancel()
 	log := &logTail{}
-	node, err := broker.Start(ctx, broker.Config{FS: fsys, Logger: slog.New(slog.NewTextHandler(log, nil)), Overrides: append([]string{
+	node, err := broker.Start(ctx, broker.Config{Internal: nodehooks.Hooks{FS: fsys}, Logger: slog.New(slog.NewTextHandler(log, nil)), Overrides: append([]string{
 		"log.dirs=" + dataDir + "/a," + dataDir + "/b", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "moldau.http.listener=",
 		"controller.quorum.bootstrap.servers=127.0.0.1:0", synced,
 	}, settings...)})

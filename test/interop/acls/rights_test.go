@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/test/harness/apachekafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -31,16 +32,13 @@ func TestMoldauAnswersAsWritten(t *testing.T) {
 		t.Fatal("the answers are Apache Kafka's to write: add -run ApacheKafka")
 	}
 	n := newNode(t, slices.Repeat([]string{"127.0.0.1:0"}, 4))
+	hooks := nodehooks.Hooks{FS: memfs.New(), OnReady: func(p nodehooks.Probe) { n.denials = p.AuthorizationDenials }}
 	running, err := broker.Start(t.Context(), broker.Config{
-		Properties: n.settings, Overrides: []string{"log.dirs=/data", "moldau.http.listener="}, FS: memfs.New(), LogLevel: new(slog.LevelVar),
+		Properties: n.settings, Overrides: []string{"log.dirs=/data", "moldau.http.listener="}, Internal: hooks, LogLevel: new(slog.LevelVar),
 	})
 	check(t, err)
 	n.addresses["broker"], n.addresses["controller"] = running.Addr("B").String(), running.Addr("C").String()
 	t.Cleanup(func() { check(t, running.Shutdown(context.Background())) })
-	n.denials = func() int64 {
-		_, _, denied := running.Parts().Authorizer.Stats()
-		return denied
-	}
 	m := runMatrix(n)
 	for at := range n.addresses {
 		for _, key := range n.served(at) {

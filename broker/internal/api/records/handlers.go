@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"time"
 
+	"moldau.dev/moldau/internal/schema/validation"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -17,7 +19,6 @@ import (
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
-	"moldau.dev/moldau/internal/service"
 )
 
 // Handlers serve the data APIs. Their fields are set once, before serving.
@@ -27,7 +28,7 @@ type Handlers struct {
 	Shares      *share.Service
 	ProducerIDs *ProducerIDs
 	// Inspector gives who judges schema ids. It is called only for topics that check them.
-	Inspector func() (service.Inspector, error)
+	Inspector func() (validation.Inspector, error)
 	// FetchMaxBytes is fetch.max.bytes.
 	FetchMaxBytes int
 	// RackAware has consumers read from a replica in their rack, as replica.selector.class says.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"moldau.dev/moldau/internal/schema/validation"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/replica"
@@ -12,7 +14,6 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
-	"moldau.dev/moldau/internal/service"
 )
 
 // inspection is what has been found of the schema ids in one batch of a request.
@@ -21,7 +22,7 @@ type inspection struct {
 	// rules is nil if the batch has not been looked at.
 	rules *config.SchemaValidation
 	batch record.Batch
-	service.Findings
+	validation.Findings
 	// err is why the findings cannot be trusted.
 	err error
 }
@@ -67,7 +68,7 @@ func (p *production) collectInspections() {
 			}
 			if batch, err := record.ReadProduce(partitions[j].Records, p.req.Version); err == nil {
 				p.inspections = append(p.inspections, make([]inspection, first+j+1-len(p.inspections))...)
-				p.inspections[first+j] = inspection{topic: topic.name, rules: rules, batch: batch, Findings: service.Findings{Doubtful: true}}
+				p.inspections[first+j] = inspection{topic: topic.name, rules: rules, batch: batch, Findings: validation.Findings{Doubtful: true}}
 			}
 		}
 		first += len(partitions)
@@ -75,7 +76,7 @@ func (p *production) collectInspections() {
 }
 
 // settleDoubts judges the batches that are in doubt, unless the registry has failed, and reports whether any still is.
-func (p *production) settleDoubts(ctx context.Context, inspector service.Inspector, failure error) (doubtful bool) {
+func (p *production) settleDoubts(ctx context.Context, inspector validation.Inspector, failure error) (doubtful bool) {
 	if failure != nil {
 		failure = fmt.Errorf("the topic %s cannot be read: %w", kafka.SchemasTopic, failure)
 	}

@@ -21,6 +21,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 var errKilled = errors.New("the process has been killed")
@@ -44,7 +45,7 @@ type machine struct {
 // process is one run of a node.
 type process struct {
 	files *faultfs.FS
-	node  atomic.Pointer[broker.Node] // From when it is ready until it begins to end.
+	probe atomic.Pointer[nodehooks.Probe] // From when it is ready until it begins to end.
 	// terminate is SIGTERM; abandon has the process wait for nothing.
 	terminate, abandon context.CancelFunc
 	// excused says that it has met a disk for which a node may end.
@@ -67,7 +68,8 @@ func (m *machine) insertDisk(o broker.FormatOptions) {
 	if !m.isController || !m.cluster.dynamicQuorum {
 		o = broker.FormatOptions{}
 	}
-	cfg.FS, o.ClusterID = disk, clusterID
+	cfg.Internal = nodehooks.Hooks{FS: disk}
+	o.ClusterID = clusterID
 	_, err := broker.Format(m.cluster.ctx, cfg, o)
 	m.cluster.check(err)
 	m.mu.Lock()
@@ -91,17 +93,16 @@ func (m *machine) runProcess(ctx context.Context) {
 		return
 	}
 	cfg := m.config()
-	cfg.FS = p.files
+	cfg.Internal = nodehooks.Hooks{FS: p.files, OnReady: func(probe nodehooks.Probe) { p.probe.Store(&probe) }}
 	cfg.Listen = func(ctx context.Context, _, address string) (net.Listener, error) { return m.listen(ctx, p, address) }
 	cfg.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.dial(ctx, p, address) }
 	node, err := broker.Start(wanted, cfg)
 	if err == nil {
-		p.node.Store(node)
 		select {
 		case <-wanted.Done():
 		case <-node.Done():
 		}
-		p.node.Store(nil)
+		p.probe.Store(nil)
 		err = node.Shutdown(alive)
 	} else if wanted.Err() != nil || errors.Is(err, kerr.StaleBrokerEpoch) { // The registration of a predecessor has arrived late.
 		err = nil
@@ -161,8 +162,8 @@ func (m *machine) current() (*process, *memfs.FS) {
 // parts returns the insides of the node if that serves.
 func (m *machine) parts() (_ metrics.Sources, serves bool) {
 	if p, _ := m.current(); p != nil {
-		if node := p.node.Load(); node != nil {
-			return node.Parts(), true
+		if probe := p.probe.Load(); probe != nil {
+			return probe.Components().(metrics.Sources), true
 		}
 	}
 	return metrics.Sources{}, false

@@ -1,0 +1,27 @@
+package nodehooks
+
+import (
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/service"
+)
+
+// Hooks is the type of broker.Config.Internal. The zero value changes nothing.
+type Hooks struct {
+	// FS replaces the file system of the operating system if it is not nil.
+	FS vfs.FS
+	// Services are the HTTP services that the node hosts. Only the caller links their code.
+	Services service.Services
+	// OnReady, if not nil, is called once, just before a successful broker.Start returns.
+	OnReady func(Probe)
+}
+
+// Probe gives tests access to a running node. Its functions are safe for concurrent use.
+type Probe struct {
+	// ServiceURL returns the URL of a service's own port, or "" if the service has none.
+	ServiceURL func(service.Name) string
+	// AuthorizationDenials returns the number of operations that the authorizer has denied.
+	AuthorizationDenials func() int64
+	// Components returns the subsystems of the node as a metrics.Sources. This package cannot name that type, because
+	// it is in broker/internal.
+	Components func() any
+}

@@ -1,0 +1,29 @@
+package validation
+
+import (
+	"context"
+
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// Inspector validates the schema IDs of records. The schema registry implements it.
+type Inspector interface {
+	// Inspect validates a batch against the schemas that this node knows now. It reports no findings for a malformed
+	// batch, because the log rejects such a batch. If it must parse a schema to get its record name, it waits for a
+	// slot on behalf of the context's fair.Client. It returns an error only if ctx ends before it has all the names.
+	Inspect(ctx context.Context, topic string, rules *config.SchemaValidation, batch record.Batch) (Findings, error)
+	// CatchUp waits until this node knows every schema that any node has acknowledged.
+	CatchUp(ctx context.Context) error
+}
+
+// Findings describes the records of a batch that fail validation.
+type Findings struct {
+	// Count is the number of invalid records.
+	Count int
+	// Errors describes the first invalid records.
+	Errors []record.RecordError
+	// Doubtful is true if some of the records may become valid after CatchUp, so that the caller should call CatchUp
+	// and inspect the batch again.
+	Doubtful bool
+}

@@ -1,0 +1,30 @@
+package rest
+
+import (
+	"net/http"
+	"path"
+	"strings"
+
+	"moldau.dev/moldau/internal/service"
+)
+
+// Definition describes the REST proxy as an HTTP service.
+func Definition() service.Definition {
+	return service.Definition{
+		Name:        service.REST,
+		Title:       "REST proxy",
+		Path:        "/rest",
+		ListenerKey: "moldau.rest.listener",
+		Open:        Open,
+		Relayable:   true, // A consumer instance exists only on the node that created it.
+		IsStream:    isRecordStream,
+	}
+}
+
+// isRecordStream reports whether r is the streaming produce request of API v3. It matches the escaped path, as the
+// router does, so %2F does not separate segments.
+func isRecordStream(r *http.Request) bool {
+	route := strings.TrimPrefix(path.Clean(r.URL.EscapedPath()), "/kafka")
+	matches, _ := path.Match("/v3/clusters/*/topics/*/records", route) // The pattern is valid.
+	return matches && r.Method == http.MethodPost
+}
