@@ -167,7 +167,7 @@ func TestFloodsOfLogLinesAreThinnedOut(t *testing.T) {
 	var garbage, topics atomic.Int64
 	n.cfg.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line []byte) {
 		switch {
-		case strings.Contains(string(line), "Closing connection that sent no valid request"):
+		case strings.Contains(string(line), "Closing connection that sent an invalid request"):
 			garbage.Add(1)
 		case strings.Contains(string(line), "Auto topic creation failed") && strings.Contains(string(line), "lower default.replication.factor"):
 			topics.Add(1)

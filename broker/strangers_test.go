@@ -27,9 +27,9 @@ func TestStrangersAreExplained(t *testing.T) {
 		listener, send string
 		want           []string
 	}{
-		"HTTP":            {"PLAINTEXT", "GET /healthz HTTP/1.1\r\n\r\n", []string{"an HTTP request came to a Kafka listener", "moldau.http.listener"}},
-		"TLS":             {"PLAINTEXT", string(tls), []string{"a TLS handshake came to a plaintext listener", "security.protocol=PLAINTEXT"}},
-		"text":            {"PLAINTEXT", "hello\r\n", []string{`text that begins with \"hell\"`, "no Kafka client"}},
+		"HTTP":            {"PLAINTEXT", "GET /healthz HTTP/1.1\r\n\r\n", []string{"an HTTP request on a Kafka listener", "moldau.http.listener"}},
+		"TLS":             {"PLAINTEXT", string(tls), []string{"a TLS handshake on a plaintext listener", "security.protocol=PLAINTEXT"}},
+		"text":            {"PLAINTEXT", "hello\r\n", []string{`text starting with \"hell\"`, "not a Kafka client"}},
 		"an old client":   {"PLAINTEXT", request(kmsg.NewPtrFetchRequest(), 3), []string{"the client is too old: it sends version 3 of Fetch", "the oldest is 4", "Upgrade it", "client.id=billing"}},
 		"one that tells":  {"PLAINTEXT", request(introduced, 3) + request(kmsg.NewPtrFetchRequest(), 3), []string{`software="sarama 1.19"`}},
 		"a newer client":  {"PLAINTEXT", request(kmsg.NewPtrMetadataRequest(), 99), []string{"the newest here is 13"}},

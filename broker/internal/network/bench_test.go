@@ -9,50 +9,50 @@ import (
 	"testing"
 )
 
-// fixed answers every request with the same small body, without allocating.
-type fixed struct{ parts []Part }
+// fixedHandler responds to every request with the same small body, without allocating.
+type fixedHandler struct{ parts []Part }
 
-func (f *fixed) Handle(_ context.Context, r *Request) { r.Respond(Response{Parts: f.parts}) }
+func (f *fixedHandler) Handle(_ context.Context, r *Request) { r.Respond(Response{Parts: f.parts}) }
 
-// byOther parks every request and lets one other goroutine answer it.
-type byOther struct {
-	fixed
+// asyncHandler parks every request and responds to it from one separate goroutine.
+type asyncHandler struct {
+	fixedHandler
 	requests chan *Request
 }
 
-func (o *byOther) Handle(_ context.Context, r *Request) {
+func (o *asyncHandler) Handle(_ context.Context, r *Request) {
 	r.Park()
 	o.requests <- r
 }
 
-func (o *byOther) run() {
+func (o *asyncHandler) run() {
 	for r := range o.requests {
-		o.fixed.Handle(context.Background(), r)
+		o.fixedHandler.Handle(context.Background(), r)
 	}
 }
 
 func benchmarkSmall(b *testing.B, conns, pipeline int) {
-	benchmarkHandler(b, &fixed{parts: []Part{{Bytes: make([]byte, 40)}}}, conns, pipeline)
+	benchmarkHandler(b, &fixedHandler{parts: []Part{{Bytes: make([]byte, 40)}}}, conns, pipeline)
 }
 
 func benchmarkParked(b *testing.B, conns, pipeline int) {
-	o := &byOther{fixed{parts: []Part{{Bytes: make([]byte, 40)}}}, make(chan *Request, 1000)}
+	o := &asyncHandler{fixedHandler{parts: []Part{{Bytes: make([]byte, 40)}}}, make(chan *Request, 1000)}
 	go o.run()
 	defer close(o.requests)
 	benchmarkHandler(b, o, conns, pipeline)
 }
 
 // benchmarkEach runs a benchmark over polled and blocking links.
-func benchmarkEach(b *testing.B, run func(b *testing.B, w wire)) {
-	b.Run("polled", func(b *testing.B) { run(b, wire{pollers: poll(b)}) })
-	b.Run("blocking", func(b *testing.B) { run(b, wire{}) })
+func benchmarkEach(b *testing.B, run func(b *testing.B, w transport)) {
+	b.Run("polled", func(b *testing.B) { run(b, transport{pollers: startPollers(b)}) })
+	b.Run("blocking", func(b *testing.B) { run(b, transport{}) })
 }
 
 func benchmarkHandler(b *testing.B, handler Handler, conns, pipeline int) {
-	benchmarkEach(b, func(b *testing.B, w wire) { benchmarkWire(b, w, handler, conns, pipeline) })
+	benchmarkEach(b, func(b *testing.B, w transport) { benchmarkTransport(b, w, handler, conns, pipeline) })
 }
 
-func benchmarkWire(b *testing.B, w wire, handler Handler, conns, pipeline int) {
+func benchmarkTransport(b *testing.B, w transport, handler Handler, conns, pipeline int) {
 	_, address := w.start(b, Options{Handler: handler})
 	request := frame(1, make([]byte, 180))
 	burst := make([]byte, 0, pipeline*len(request))
@@ -94,10 +94,10 @@ func BenchmarkParked64Conns(b *testing.B)      { benchmarkParked(b, 64, 1) }
 func BenchmarkParked64ConnsPipe5(b *testing.B) { benchmarkParked(b, 64, 5) }
 
 func benchmarkFile(b *testing.B, size int64, conns int) {
-	benchmarkEach(b, func(b *testing.B, w wire) { benchmarkFileWire(b, w, size, conns) })
+	benchmarkEach(b, func(b *testing.B, w transport) { benchmarkFileTransport(b, w, size, conns) })
 }
 
-func benchmarkFileWire(b *testing.B, w wire, size int64, conns int) {
+func benchmarkFileTransport(b *testing.B, w transport, size int64, conns int) {
 	name := filepath.Join(b.TempDir(), "segment")
 	if err := os.WriteFile(name, make([]byte, 64<<20), 0o600); err != nil {
 		b.Fatal(err)
@@ -108,7 +108,7 @@ func benchmarkFileWire(b *testing.B, w wire, size int64, conns int) {
 	}
 	defer f.Close()
 	parts := []Part{{Bytes: make([]byte, 60)}, {File: f, Position: 4096, Size: size}}
-	_, address := w.start(b, Options{Handler: &fixed{parts: parts}})
+	_, address := w.start(b, Options{Handler: &fixedHandler{parts: parts}})
 	b.SetBytes(size)
 	b.ReportAllocs()
 	b.ResetTimer()

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// Frame buffers come in size classes, four to each doubling, from 1 KiB to
-// maxPooledBytes. A batch of 1 MiB plus its header thus takes 1.25 MiB, not 2.
+// Frame buffers are pooled in size classes from 1 KiB to maxPooledBytes, with four classes per power of two. A batch of
+// 1 MiB plus its header therefore takes 1.25 MiB instead of 2 MiB.
 const (
 	minBufferBytes = 1 << 10
 	maxPooledBytes = 32 << 20
@@ -17,14 +17,14 @@ const (
 // buffer is pooled frame memory, owned by one request at a time.
 type buffer struct {
 	bytes []byte
-	class int // -1: too large for the pool.
+	class int // class is -1 if the buffer is too large to be pooled.
 }
 
-// buffers are the free buffers by class.
-type buffers [bufferClasses]sync.Pool
+// bufferPool holds the free buffers, indexed by size class.
+type bufferPool [bufferClasses]sync.Pool
 
 // get returns a buffer of at least n bytes, with unspecified content.
-func (p *buffers) get(n int) *buffer {
+func (p *bufferPool) get(n int) *buffer {
 	if n > maxPooledBytes {
 		return &buffer{bytes: make([]byte, n), class: -1}
 	}
@@ -35,22 +35,22 @@ func (p *buffers) get(n int) *buffer {
 	return &buffer{bytes: make([]byte, size), class: class}
 }
 
-// put takes a buffer back. The caller has no reference left.
-func (p *buffers) put(b *buffer) {
+// put returns a buffer to the pool. The caller must not use the buffer afterwards.
+func (p *bufferPool) put(b *buffer) {
 	if b.class >= 0 {
 		p[b.class].Put(b)
 	}
 }
 
-// bufferClass is the smallest class that holds n bytes, and its size.
+// bufferClass returns the smallest size class that holds n bytes, and the buffer size of that class.
 func bufferClass(n int) (class, size int) {
 	if n <= minBufferBytes {
 		return 0, minBufferBytes
 	}
-	// The octave [base, 2*base) that n-1 falls into, cut into quarters.
+	// Find the range [base, 2*base) that contains n-1, and divide it into quarters.
 	base := 1 << (bits.Len(uint(n-1)) - 1)
 	quarter := base / classesPerStep
-	k := (n - base + quarter - 1) / quarter // 1 to 4: the class ends at base + k*quarter.
+	k := (n - base + quarter - 1) / quarter // k is 1 to 4, and the size of the class is base + k*quarter.
 	octave := bits.Len(uint(base)) - bits.Len(uint(minBufferBytes))
 	return octave*classesPerStep + k, base + k*quarter
 }

@@ -14,24 +14,24 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// anonymous is the principal before, or without, authentication.
+// anonymous is the principal of a connection that is not authenticated.
 const anonymous = "User:ANONYMOUS"
 
-// ClientSoftware is what a client says it is (KIP-511).
+// ClientSoftware is the software name and version that a client reports (KIP-511).
 type ClientSoftware struct {
 	Name, Version string
 }
 
-// Conn is one client's connection. One goroutine at a time serves it: reads, has requests
-// handled, and writes. Everybody else changes what mu guards, and wakes it.
+// Conn is a client connection. At most one goroutine at a time serves it, that is, reads requests, calls the handler
+// and writes responses. Other goroutines only change the fields that mu guards and then wake the connection.
 type Conn struct {
-	// ID names the connection in logs, as in Kafka: local address, remote
-	// address and a number that makes it unique.
+	// ID identifies the connection in logs. As in Kafka, it consists of the local address, the remote address and a
+	// sequence number.
 	ID string
-	// Number is that number, from 1 on, and OpenedAt when the connection was accepted.
+	// Number is the sequence number in ID, starting at 1. OpenedAt is the time at which the connection was accepted.
 	Number   int64
 	OpenedAt time.Time
-	// Listener is the name of the listener it came in by.
+	// Listener is the name of the listener that accepted the connection.
 	Listener string
 	// ClientHost is the client's address as Kafka prints it, "/127.0.0.1".
 	ClientHost string
@@ -48,44 +48,44 @@ type Conn struct {
 	byToken       atomic.Bool
 	// certificates is the chain that the client presented in the TLS handshake, or nil.
 	certificates atomic.Pointer[[]*x509.Certificate]
-	// ctx is the context of the handlers, which cancel ends with the connection.
+	// ctx is the context passed to handlers. It is canceled when the connection closes.
 	ctx    context.Context
 	cancel context.CancelFunc
-	// service is asleep, awake or woken.
-	service atomic.Int32
-	// phase changes with mu held.
+	// runState is stateIdle, stateRunning or stateNotified.
+	runState atomic.Int32
+	// phase is the lifecycle phase of the connection. It is written only with mu held.
 	phase atomic.Int32
-	// gone is set by the link when the client has closed its side, or the connection is
-	// broken: there is an end behind what is still to be read.
-	gone atomic.Bool
-	// lastMoved is when bytes last moved in either direction, in nanoseconds
-	// since the server's start.
-	lastMoved atomic.Int64
-	// arrival is how the frame that is being read comes in.
-	arrival arrival
-	// frameBytes is what the connection's frames take of the server's memory.
+	// peerClosed is set by the link when the client has closed its side or the connection is broken. Unread data may
+	// still precede the end of the stream.
+	peerClosed atomic.Bool
+	// lastActivity is the last time at which bytes were sent or received, in nanoseconds since the server started.
+	lastActivity atomic.Int64
+	// progress tracks how fast the partially read frame is arriving.
+	progress frameProgress
+	// frameBytes is the amount of the server's request memory that this connection's frames use.
 	frameBytes atomic.Int64
 
-	// The fields up to mu belong to whoever serves the connection.
+	// The fields from here to mu are owned by the goroutine that serves the connection.
 
-	handler  Handler
-	framing  Framing
-	in       inbox
-	incoming incoming
-	header   protocol.Header // Of the latest request; keeps its client id.
-	out      *sender         // What is being written, nil if nothing is.
-	// largest is the largest frame this client has really sent: how much
-	// memory it is trusted with before its bytes are there.
-	largest int
-	alarm   *time.Timer // Wakes the connection, or ends it.
-	// stillSends says that the client does, while the connection lingers.
-	stillSends bool
+	handler Handler
+	framing Framing
+	in      readBuffer
+	partial partialFrame
+	header  protocol.Header // header is the latest request header, kept to reuse its client ID.
+	out     *sender         // out holds the responses that are being written, or is nil.
+	// largestFrame is the size of the largest complete frame that the client has sent. It determines how much memory is
+	// reserved for a new frame before the bytes arrive.
+	largestFrame int
+	timer        *time.Timer // timer wakes or closes the connection.
+	// stillSending is true if the client has sent more data while the connection lingers.
+	stillSending bool
 
 	mu sync.Mutex
-	// head to tail are the requests in flight in their order, but for those that are being written.
+	// head and tail delimit the ordered list of in-flight requests. The list excludes requests whose responses are
+	// being written.
 	head, tail *Request
 	inFlight   int
-	writing    bool // It is the client's turn to read.
+	writing    bool // writing is true while responses are being written to the client.
 	mutedUntil time.Time
 	reason     CloseReason
 }
@@ -93,7 +93,7 @@ type Conn struct {
 func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr) *Conn {
 	c := &Conn{
 		Listener: listener, server: s, ip: ip, local: conn.LocalAddr(), remote: conn.RemoteAddr(),
-		largest: initialTrust,
+		largestFrame: initialLargestFrame,
 	}
 	c.Number, c.OpenedAt = s.accepted.Add(1), time.Now()
 	number := strconv.FormatInt(c.Number, 10)
@@ -102,7 +102,7 @@ func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr) *Conn {
 		c.ClientHost = ClientHost(ip)
 	}
 	c.ctx, c.cancel = context.WithCancel(s.handlers)
-	c.moved(time.Now())
+	c.markActive(time.Now())
 	if c.handler = s.options.Handler; s.options.Login != nil {
 		c.handler = s.options.Login(c, c.handler)
 	}
@@ -112,8 +112,8 @@ func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr) *Conn {
 // ClientHost returns a client's address as Kafka prints it, "/127.0.0.1".
 func ClientHost(ip netip.Addr) string { return "/" + javaAddress(ip) }
 
-// javaAddress is the text form that Java gives an address, and so the one that
-// Kafka's tools and ACLs know: IPv6 without ::.
+// javaAddress formats an IP address as Java does, without the "::" abbreviation for IPv6. Kafka's tools and ACLs use
+// this form.
 func javaAddress(ip netip.Addr) string {
 	if ip.Is4() {
 		return ip.String()
@@ -128,15 +128,15 @@ func javaAddress(ip netip.Addr) string {
 
 // IsOpen reports whether neither side has closed the connection. It notices that the client has closed its side
 // even while a handler blocks. It may be called from any goroutine.
-func (c *Conn) IsOpen() bool { return !c.gone.Load() && c.phase.Load() < closing }
+func (c *Conn) IsOpen() bool { return !c.peerClosed.Load() && c.phase.Load() < phaseClosing }
 
-// RemoteAddr is the client's address.
+// RemoteAddr returns the client's address.
 func (c *Conn) RemoteAddr() net.Addr { return c.remote }
 
-// LocalAddr is the address the client connected to.
+// LocalAddr returns the address that the client connected to.
 func (c *Conn) LocalAddr() net.Addr { return c.local }
 
-// Software is what SetSoftware stored, or nothing. It may be called at any time.
+// Software returns the value stored by SetSoftware, or the zero value. It may be called from any goroutine.
 func (c *Conn) Software() ClientSoftware {
 	if s := c.software.Load(); s != nil {
 		return *s
@@ -144,12 +144,12 @@ func (c *Conn) Software() ClientSoftware {
 	return ClientSoftware{}
 }
 
-// SetSoftware stores the name and version that the client gave in ApiVersions, up to 256 bytes of each.
+// SetSoftware stores the software name and version from the client's ApiVersions request, each truncated to 256 bytes.
 func (c *Conn) SetSoftware(name, version string) {
-	c.software.Store(&ClientSoftware{Name: clip(name), Version: clip(version)})
+	c.software.Store(&ClientSoftware{Name: truncateName(name), Version: truncateName(version)})
 }
 
-// Principal is the authenticated user, at first User:ANONYMOUS.
+// Principal returns the authenticated user, or User:ANONYMOUS before authentication.
 func (c *Conn) Principal() string {
 	if p := c.principal.Load(); p != nil {
 		return *p

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// frameOf is frame as a request of another API.
+// frameOf is like frame, but builds a request with the given API key and version.
 func frameOf(key kmsg.Key, version uint16, correlationID int32, body string) []byte {
 	b := frame(correlationID, body)
 	binary.BigEndian.PutUint16(b[4:], uint16(key))
@@ -18,7 +18,7 @@ func frameOf(key kmsg.Key, version uint16, correlationID int32, body string) []b
 	return b
 }
 
-// sendTimes notes when responses began to be sent.
+// sendTimes is an Observer that records when the server started to send each response.
 type sendTimes struct {
 	*counters
 	began chan time.Time
@@ -29,31 +29,31 @@ func (s *sendTimes) RequestDone(c *Conn, t RequestTimes) {
 	s.counters.RequestDone(c, t)
 }
 
-func TestAnswersToPipelinedProducesAreWrittenTogether(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestPipelinedProduceResponsesAreWrittenTogether(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		times := &sendTimes{newCounters(), make(chan time.Time, 100)}
 		_, address := w.start(t, Options{Handler: handlerFunc(echo), Observer: times})
 		c := w.dial(t, address)
 		var burst []byte
-		for i := range int32(turnSteps) {
+		for i := range int32(stepsPerSlice) {
 			burst = append(burst, frame(i, "x")...)
 		}
 		if _, err := c.Write(burst); err != nil {
 			t.Fatal(err)
 		}
-		for i := range int32(turnSteps) {
+		for i := range int32(stepsPerSlice) {
 			c.expect(i, "x")
 		}
 		first := <-times.began
-		for range turnSteps - 1 {
+		for range stepsPerSlice - 1 {
 			if next := <-times.began; !next.Equal(first) {
-				t.Errorf("written %v later", next.Sub(first))
+				t.Errorf("response was written %v after the first one, want a single write", next.Sub(first))
 			}
 		}
 	})
 }
 
-// A frame that is larger than what is read beyond the one before it.
+// The frames in this test are larger than the read-ahead at the end of the preceding frame.
 func TestLargePipelinedProduces(t *testing.T) {
 	eachClient(t, Options{Handler: handlerFunc(echo)}, func(t *testing.T, c *client) {
 		body := strings.Repeat("x", 100<<10)
@@ -76,13 +76,13 @@ func TestLargePipelinedProduces(t *testing.T) {
 	})
 }
 
-// An answer does not wait for the rest of a request that may never come.
-func TestDeferredAnswersAreWrittenBeforeTheReaderWaits(t *testing.T) {
+// A response must not wait for the remainder of the next request, which may never arrive.
+func TestDeferredResponsesAreFlushedBeforeWaitingForInput(t *testing.T) {
 	eachClient(t, Options{Handler: handlerFunc(echo)}, func(t *testing.T, c *client) {
 		for _, size := range []int{10, 100 << 10} {
 			next := frame(2, strings.Repeat("y", size))
 			sent := make(chan error, 1)
-			go func() { // The network in memory holds nothing: who writes waits for the reader.
+			go func() { // The in-memory network is unbuffered, so Write blocks until the server reads.
 				_, err := c.Write(append(frame(1, "x"), next[:len(next)-1]...))
 				sent <- err
 			}()
@@ -98,15 +98,15 @@ func TestDeferredAnswersAreWrittenBeforeTheReaderWaits(t *testing.T) {
 	})
 }
 
-// Nor does it wait for a request whose handler waits.
-func TestDeferredAnswersAreWrittenBeforeAHandlerWaits(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+// A deferred Produce response must not wait for a later request whose handler blocks.
+func TestDeferredResponsesAreFlushedBeforeHandlerBlocks(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		release := make(chan struct{})
 		handler := handlerFunc(func(_ context.Context, r *Request) {
 			if r.Header.Key != int16(kmsg.Produce) {
 				<-release
 			}
-			answer(r, string(r.Body))
+			respondWith(r, string(r.Body))
 		})
 		_, address := w.start(t, Options{Handler: handler})
 		c := w.dial(t, address)
@@ -119,8 +119,8 @@ func TestDeferredAnswersAreWrittenBeforeAHandlerWaits(t *testing.T) {
 	})
 }
 
-// Nor does it hold the memory that the next request waits for.
-func TestDeferredAnswersGiveTheirMemoryBack(t *testing.T) {
+// A deferred Produce response must not hold the request memory that the next request is waiting for.
+func TestDeferredResponsesReleaseRequestMemory(t *testing.T) {
 	limits := DefaultLimits()
 	limits.QueuedMaxRequestBytes = 1000
 	eachClient(t, Options{Handler: handlerFunc(echo), Limits: limits}, func(t *testing.T, c *client) {

@@ -1,45 +1,31 @@
-// Package network serves the connections of Kafka clients: it accepts them
-// within the limits, reads request frames, calls the handler, and writes the
-// responses in the order of the requests.
+// Package network serves the connections of Kafka clients. It accepts connections within the configured limits, reads
+// request frames, calls the handler, and writes the responses in request order.
 //
-// Server owns the listeners and limits, Conn one connection, Request one
-// request from its frame to its response. A link is a connection's way to its client:
-// a socket, which Pollers watch (Linux), or a blocking one for everything else, with TLS on top of either. What stands
-// above the link is the same for both.
+// A Server owns the listeners and the limits, a Conn represents one connection, and a Request represents one request
+// from its frame to its response. A link is the transport of a connection. It is either a non-blocking socket that is
+// registered with Pollers (Linux only) or a portable wrapper around a blocking net.Conn. TLS can be layered on either
+// kind, and the code above the link is the same for all of them.
 //
-// One goroutine at a time serves a connection (serve.go): it reads, calls the handler, and
-// writes, until there is nothing to do; then the connection sleeps, without a goroutine. Whoever
-// changes something that it may wait for wakes it: the link when the client has sent or read
-// something, whoever answers a request or parks it, a timer, memory that becomes free. To wake
-// is always right and never blocks.
+// At most one goroutine serves a connection at a time. It reads, calls the handler and writes until no work is left,
+// and then the connection becomes idle. The comment at the top of serve.go describes the states of a connection, and
+// the comment on Pollers describes how goroutines are assigned to connections.
 //
-//	        wake                  a goroutine takes it
-//	asleep ──────► woken ──────────────────────────────► awake
-//	   ▲             ▲            (it looks again)         │ │
-//	   │             └──────────────── wake ───────────────┘ │
-//	   └──────────────────── nothing left to do ─────────────┘
+// After a handler has returned, the connection's next request is read only after the response or after Request.Park. A
+// Produce request that waits for replicas therefore lets the next batch be appended, while a Produce request that must
+// wait before it appends cannot be overtaken. Only Produce and Fetch requests, whose handlers do not block, start while
+// earlier requests are still in flight. A response that becomes ready while such a handler runs is written after the
+// handler returns.
 //
-// Its phases only go forward:
+// The package maintains these invariants:
+//   - Responses are written in request order.
+//   - A goroutine that completes a request never blocks on the client's socket.
+//   - Memory is allocated for the bytes that a client has sent, not for the frame size that it has announced.
+//   - Every queue and buffer is bounded. At the bound, the server applies back-pressure by not reading the connection.
+//   - An idle connection holds no frame buffer.
+//   - A connection whose client makes no progress in either direction for connections.max.idle.ms is closed.
 //
-//	open ──► draining ──► lingering ──► closing ──► ended
-//	     the server    all is       the client has gone,
-//	     stops         answered     or close was called in any phase
+// The package does not decode request bodies (see package protocol) and does not implement SASL authentication.
 //
-// When a handler has returned, the client's next request is read after the answer, or after
-// Request.Park: so a Produce that waits for replicas lets the next one be appended, and one that
-// must wait before it appends is not overtaken. Only Produce and Fetch, whose handlers do not
-// wait, begin while earlier requests are unanswered; an earlier answer that comes in the middle of such a handler
-// is written after it.
-//
-// What always holds: responses leave in the order of the requests; a goroutine
-// that completes a request never waits for the client's socket; what a
-// client has not sent is not allocated for; every queue and buffer has a bound,
-// and the answer at the bound is back-pressure: the connection is not read. An
-// idle connection holds no frame buffer. A client that makes no progress for
-// connections.max.idle.ms, in either direction, is closed.
-//
-// It does not decode bodies (protocol), knows no API beyond that, and does not authenticate.
-//
-// In Apache Kafka: SocketServer, Acceptor, Processor, ConnectionQuotas,
-// RequestChannel, Selector.
+// The corresponding classes in Apache Kafka are SocketServer, Acceptor, Processor, ConnectionQuotas, RequestChannel and
+// Selector.
 package network

@@ -11,24 +11,22 @@ import (
 )
 
 const (
-	// inboxBytes is what one read may bring beyond a size field: small requests
-	// arrive with a single system call, several of them if they are pipelined. It
-	// is the only buffer of an idle connection.
-	inboxBytes = 2 << 10
-	// initialTrust is half the memory a new connection gets for a frame of which
-	// little has come yet. A client that announces 100 MiB and sends nothing
-	// costs this much. After that a connection is trusted with twice of what it
-	// has sent in one frame before.
-	initialTrust = 4 << 10
+	// readBufferBytes is the size of a connection's read buffer, which is the only buffer that an idle connection
+	// holds. It is large enough for one system call to read a small request, or several pipelined requests.
+	readBufferBytes = 2 << 10
+	// initialLargestFrame is the initial value of Conn.largestFrame. Before a frame's bytes arrive, the server reserves
+	// at most twice the size of the connection's largest frame so far. A new client that announces 100 MiB and sends
+	// nothing therefore costs only twice this amount.
+	initialLargestFrame = 4 << 10
 )
 
-// inbox is what has been read and not been looked at: bytes[start:end].
-type inbox struct {
-	bytes      [inboxBytes]byte
+// readBuffer holds data that has been read but not yet consumed, in bytes[start:end].
+type readBuffer struct {
+	bytes      [readBufferBytes]byte
 	start, end int
 }
 
-func (in *inbox) buffered() []byte { return in.bytes[in.start:in.end] }
+func (in *readBuffer) buffered() []byte { return in.bytes[in.start:in.end] }
 
 // fill reads until at least n bytes are buffered.
 func (c *Conn) fill(n int) error {
@@ -41,46 +39,46 @@ func (c *Conn) fill(n int) error {
 	}
 	for in.end-in.start < n {
 		m, err := c.link.read(in.bytes[in.end:])
-		if err == io.EOF && in.end > in.start { //nolint:errorlint // io.Reader returns it bare.
+		if err == io.EOF && in.end > in.start { //nolint:errorlint // io.EOF is never wrapped.
 			err = io.ErrUnexpectedEOF
 		}
 		if err != nil {
 			return err
 		}
 		in.end += m
-		c.moved(time.Now())
+		c.markActive(time.Now())
 	}
 	return nil
 }
 
-// incoming is a frame of which a part has come.
-type incoming struct {
-	frame *buffer // nil if there is none.
-	// size is the frame's, held for how much of it there is room, which is counted,
-	// and n how much has come.
-	size, held, n int
+// partialFrame is a frame that has been received only in part.
+type partialFrame struct {
+	frame *buffer // frame is nil if no frame is being read.
+	// size is the total size of the frame, reserved is the number of bytes charged to the request memory so far, and n
+	// is the number of bytes received.
+	size, reserved, n int
 }
 
-// next reads the next request. After errWait it goes on where it stopped.
+// next reads the next request. After it has returned errWouldBlock, the next call resumes at the same position.
 func (c *Conn) next() (*Request, error) {
-	if c.phase.Load() != open {
-		return nil, errWait
+	if c.phase.Load() != phaseOpen {
+		return nil, errWouldBlock
 	}
-	if c.incoming.frame == nil {
+	if c.partial.frame == nil {
 		if err := c.beginFrame(); err != nil {
 			return nil, err
 		}
 	}
-	if c.incoming.n < c.incoming.size {
-		if err := c.readRest(); err != nil {
+	if c.partial.n < c.partial.size {
+		if err := c.readRemainder(); err != nil {
 			return nil, err
 		}
-		c.arrival.end()
+		c.progress.end()
 	}
 	now := time.Now()
-	c.moved(now)
-	size, frame := c.incoming.size, c.incoming.frame
-	c.largest = max(c.largest, size)
+	c.markActive(now)
+	size, frame := c.partial.size, c.partial.frame
+	c.largestFrame = max(c.largestFrame, size)
 	body, err := c.parse(frame.bytes[:size])
 	if err != nil {
 		return nil, err
@@ -88,11 +86,11 @@ func (c *Conn) next() (*Request, error) {
 	r := c.server.newRequest()
 	r.Conn, r.Header, r.Body, r.Size, r.ReceivedAt, r.frame = c, c.header, body, size, now, frame
 	r.raw = c.framing.Raw
-	c.incoming = incoming{}
+	c.partial = partialFrame{}
 	return r, nil
 }
 
-// parse reads the header of a frame, and gives its body.
+// parse parses the header of a frame and returns the body.
 func (c *Conn) parse(frame []byte) ([]byte, error) {
 	if c.framing.Raw {
 		c.header.Key, c.header.Version = int16(kmsg.SASLAuthenticate), 0
@@ -101,25 +99,25 @@ func (c *Conn) parse(frame []byte) ([]byte, error) {
 	return c.header.Parse(frame)
 }
 
-// beginFrame reads the size of the next frame and its API key, and takes what has come with
-// them, if the request may begin.
+// beginFrame reads the size and the API key of the next frame. If the request may start, beginFrame reserves memory and
+// moves the buffered bytes into a frame buffer.
 func (c *Conn) beginFrame() error {
 	if err := c.fill(4); err != nil {
 		return err
 	}
 	size := int(int32(binary.BigEndian.Uint32(c.in.buffered())))
 	limit, key := c.server.maxRequestBytes(), "socket.request.max.bytes"
-	if less := c.framing.MaxBytes; less > 0 && less < limit {
-		limit, key = less, "sasl.server.max.receive.size"
+	if override := c.framing.MaxBytes; override > 0 && override < limit {
+		limit, key = override, "sasl.server.max.receive.size"
 	}
 	if size < 0 || size > limit {
-		return &frameError{size: size, limit: limit, key: key, hint: hint(c.in.buffered())}
+		return &frameError{size: size, limit: limit, key: key, hint: protocolHint(c.in.buffered())}
 	}
 	if c.framing.Raw {
 		if err := c.mayBegin(int16(kmsg.SASLAuthenticate)); err != nil {
 			return err
 		}
-	} else if size >= 2 { // Else its header is refused.
+	} else if size >= 2 { // A shorter frame has no API key, and parse rejects it.
 		if err := c.fill(6); err != nil {
 			return err
 		}
@@ -127,68 +125,67 @@ func (c *Conn) beginFrame() error {
 			return err
 		}
 	}
-	held := min(size, 2*c.largest)
-	if !c.server.memory.begin(c, int64(held)) {
-		return errWait
+	reserved := min(size, 2*c.largestFrame)
+	if !c.server.memory.begin(c, int64(reserved)) {
+		return errWouldBlock
 	}
 	c.in.start += 4
-	room := held
+	room := reserved
 	if len(c.in.buffered()) < size {
-		room += inboxBytes // See readRest.
+		room += readBufferBytes // readRemainder reads past the end of the frame.
 	}
 	b := c.server.buffers.get(room)
-	n := copy(b.bytes[:held], c.in.buffered())
+	n := copy(b.bytes[:reserved], c.in.buffered())
 	c.in.start += n
-	c.incoming = incoming{frame: b, size: size, held: held, n: n}
+	c.partial = partialFrame{frame: b, size: size, reserved: reserved, n: n}
 	if n < size {
-		c.arrival.begin()
+		c.progress.begin()
 	}
 	return nil
 }
 
-// readRest reads what is missing of a frame, into a buffer that grows with what
-// really comes, as does what is counted of it. What comes behind the frame is the beginning
-// of the next one: it is read with the same system call, and put where it belongs.
-func (c *Conn) readRest() error {
-	f := &c.incoming
+// readRemainder reads the missing part of the current frame. The buffer and the memory reservation grow as bytes
+// arrive. The last read may also return the start of the next frame, which is moved to the read buffer.
+func (c *Conn) readRemainder() error {
+	f := &c.partial
 	for f.n < f.size {
-		if f.n == f.held {
+		if f.n == f.reserved {
 			if err := c.growFrame(); err != nil {
 				return err
 			}
 		}
-		end := f.held
+		end := f.reserved
 		if end == f.size {
-			end += inboxBytes
+			end += readBufferBytes
 		}
 		m, err := c.link.read(f.frame.bytes[f.n:end])
-		if err == io.EOF { //nolint:errorlint // io.Reader returns it bare.
+		if err == io.EOF { //nolint:errorlint // io.EOF is never wrapped.
 			err = io.ErrUnexpectedEOF
 		}
 		if err != nil {
 			return err
 		}
-		c.arrival.add(m)
-		c.moved(time.Now())
+		c.progress.add(m)
+		c.markActive(time.Now())
 		f.n += m
 	}
-	// The inbox is empty since the frame's beginning was taken from it.
+	// The read buffer is empty, because beginFrame moved its contents into this frame.
 	c.in.start, c.in.end = 0, copy(c.in.bytes[:], f.frame.bytes[f.size:f.n])
 	f.n = f.size
 	return nil
 }
 
-// growFrame makes room for as much again as has come.
+// growFrame doubles the space reserved for the current frame, up to the frame's size.
 func (c *Conn) growFrame() error {
-	f := &c.incoming
-	more := min(f.size, 2*f.n) - f.held
-	c.arrival.end()
+	f := &c.partial
+	more := min(f.size, 2*f.n) - f.reserved
+	c.progress.end()
 	if !c.server.memory.grow(c, int64(more)) {
-		return errWait
+		return errWouldBlock
 	}
-	f.held += more
-	c.arrival.begin()
-	if larger := f.held + inboxBytes; larger > len(f.frame.bytes) {
+	f.reserved += more
+	c.progress.begin()
+	if larger := f.reserved + readBufferBytes; larger > len(f.frame.bytes) {
 		b := c.server.buffers.get(larger)
 		copy(b.bytes, f.frame.bytes[:f.n])
 		c.server.buffers.put(f.frame)
@@ -197,19 +194,19 @@ func (c *Conn) growFrame() error {
 	return nil
 }
 
-// dropFrame lets go of a frame that will never be whole.
+// dropFrame releases the memory of a frame that will never be completed.
 func (c *Conn) dropFrame() {
-	f := c.incoming
+	f := c.partial
 	if f.frame == nil {
 		return
 	}
-	c.incoming = incoming{}
-	c.arrival.end()
+	c.partial = partialFrame{}
+	c.progress.end()
 	c.server.buffers.put(f.frame)
-	c.server.memory.release(c, int64(f.held))
+	c.server.memory.release(c, int64(f.reserved))
 }
 
-// frameError is a size that no Kafka client sends.
+// frameError reports an invalid frame size.
 type frameError struct {
 	size, limit int
 	key, hint   string
@@ -220,30 +217,30 @@ func (e *frameError) Error() string {
 		return e.hint
 	}
 	if e.size < 0 {
-		return fmt.Sprintf("a request frame of negative size %d: the client does not speak Kafka's protocol, or the stream is broken", e.size)
+		return fmt.Sprintf("request frame has negative size %d: the client does not use the Kafka protocol, or the stream is corrupt", e.size)
 	}
-	return fmt.Sprintf("a request frame of %d bytes is larger than %s (%d): raise it, or look at what the client sends", e.size, e.key, e.limit)
+	return fmt.Sprintf("request frame of %d bytes is larger than %s (%d): raise the limit, or check what the client sends", e.size, e.key, e.limit)
 }
 
-// hint names the other protocol that a connection's bytes look like, with what
-// to do about it, or is empty.
-func hint(b []byte) string {
+// protocolHint returns a message with a hint if the first bytes of a frame look like another protocol, such as HTTP or
+// TLS. Otherwise it returns "".
+func protocolHint(b []byte) string {
 	if len(b) < 4 {
 		return ""
 	}
 	switch string(b[:4]) {
 	case "GET ", "POST", "HEAD", "PUT ", "DELE", "OPTI", "PATC", "CONN", "PRI ":
-		return "an HTTP request came to a Kafka listener: health checks, scrapers and browsers belong to the address of moldau.http.listener"
+		return "received an HTTP request on a Kafka listener: point health checks, scrapers and browsers at the address in moldau.http.listener"
 	case "SSH-":
-		return "an SSH client came to a Kafka listener: check the port"
+		return "an SSH client connected to a Kafka listener: check the port"
 	case "PROX", "\r\n\r\n":
-		return "a PROXY protocol header came to a Kafka listener: switch the PROXY protocol off in the load balancer"
+		return "received a PROXY protocol header on a Kafka listener: disable the PROXY protocol in the load balancer"
 	}
 	if b[0] == 0x16 && b[1] == 3 {
-		return "a TLS handshake came to a plaintext listener: set security.protocol=PLAINTEXT in the client, or SASL_PLAINTEXT if it logs in"
+		return "received a TLS handshake on a plaintext listener: set security.protocol=PLAINTEXT in the client, or SASL_PLAINTEXT if it authenticates"
 	}
 	if !bytes.ContainsFunc(b[:4], func(r rune) bool { return r < ' ' || r > '~' }) {
-		return fmt.Sprintf("text that begins with %q came to a Kafka listener: whoever sends it is no Kafka client", b[:4])
+		return fmt.Sprintf("received text starting with %q on a Kafka listener: the sender is not a Kafka client", b[:4])
 	}
 	return ""
 }

@@ -9,15 +9,17 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// larger is more than a socket's buffers hold, on either side.
-const larger = 8 << 20
+// exceedsSocketBuffers is a size in bytes that does not fit in the client's and the server's socket buffers.
+const exceedsSocketBuffers = 8 << 20
 
-// A client that does not read its answer has no goroutine, if a poller watches it, and its next
-// request waits. It gets all of it when it reads.
-func TestClientsThatDoNotRead(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+// If a client does not read its response, its next request is delayed, and a polled connection uses no goroutine. The
+// client receives all responses once it reads.
+func TestBackPressureOnClientsThatDoNotRead(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		body := strings.Repeat("0123456789abcdef", 1<<15)
 		large := []Part{{Bytes: []byte(body)}}
 		handled := make(chan string, 1000)
@@ -27,14 +29,14 @@ func TestClientsThatDoNotRead(t *testing.T) {
 				r.Respond(Response{Parts: large})
 				return
 			}
-			answer(r, string(r.Body))
+			respondWith(r, string(r.Body))
 		})})
-		const clients = 20
+		clients := testtier.Pick(10, 20)
 		begin := runtime.NumGoroutine()
 		var slow []*client
 		for range clients {
 			c := w.dial(t, address)
-			c.readLittle()
+			c.shrinkReadBuffer()
 			if _, err := c.Write(append(fetchFrame(1, "large"), frame(2, "next")...)); err != nil {
 				t.Fatal(err)
 			}
@@ -42,7 +44,7 @@ func TestClientsThatDoNotRead(t *testing.T) {
 		}
 		for range clients {
 			if got := <-handled; got != "large" {
-				t.Fatalf("%q was handled before the answer to the one before it was sent", got)
+				t.Fatalf("%q was handled before the previous response was sent", got)
 			}
 		}
 		other := w.dial(t, address)
@@ -51,7 +53,7 @@ func TestClientsThatDoNotRead(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := <-handled; got != "other" {
-				t.Fatalf("%q was handled before the answer to the one before it was sent", got)
+				t.Fatalf("%q was handled before the previous response was sent", got)
 			}
 			other.expect(id, "other")
 		}
@@ -69,27 +71,27 @@ func TestClientsThatDoNotRead(t *testing.T) {
 	})
 }
 
-// Whatever ends a connection whose client does not read, its answer is let go of.
-func TestTheEndOfClientsThatDoNotRead(t *testing.T) {
+// A response that the client does not read is released, regardless of why the connection closes.
+func TestUnreadResponseIsReleasedOnClose(t *testing.T) {
 	for name, end := range map[string]func(s *Server, c *client){
-		"the client goes": func(_ *Server, c *client) { _ = c.Close() },
-		"the server closes it": func(s *Server, _ *client) {
+		"client disconnects": func(_ *Server, c *client) { _ = c.Close() },
+		"server closes the connection": func(s *Server, _ *client) {
 			for _, conn := range s.openConns() {
 				conn.close(ClosedIdle)
 			}
 		},
-		"the server stops": func(s *Server, _ *client) {
+		"server shuts down": func(s *Server, _ *client) {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 			defer cancel()
 			_ = s.Shutdown(ctx)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			eachWire(t, func(t *testing.T, w wire) {
+			eachTransport(t, func(t *testing.T, w transport) {
 				observer := newCounters()
 				released, handled := make(chan struct{}), make(chan struct{})
 				s, address := w.start(t, Options{Observer: observer, Handler: handlerFunc(func(_ context.Context, r *Request) {
-					r.Respond(Response{Parts: []Part{{Bytes: make([]byte, larger)}}, Done: func() { close(released) }})
+					r.Respond(Response{Parts: []Part{{Bytes: make([]byte, exceedsSocketBuffers)}}, Done: func() { close(released) }})
 					close(handled)
 				})})
 				c := w.dial(t, address)
@@ -106,13 +108,13 @@ func TestTheEndOfClientsThatDoNotRead(t *testing.T) {
 	}
 }
 
-// A stop lets a client that reads slowly read to the end.
-func TestDrainingDeliversLargeAnswers(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
-		body := strings.Repeat("x", larger)
+// A graceful shutdown lets a slow client read its whole response.
+func TestShutdownDeliversLargeResponses(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
+		body := strings.Repeat("x", exceedsSocketBuffers)
 		handled := make(chan struct{})
 		s, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) {
-			answer(r, body)
+			respondWith(r, body)
 			close(handled)
 		})})
 		c := w.dial(t, address)

@@ -10,40 +10,39 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A client that goes while its request is worked on, as one that is killed in
-// JoinGroup does, must not keep a connection and a goroutine for as long as the
-// request may take. The request's context ends with it.
-func TestAClientThatHangsUpEndsItsRequest(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+// If a client disconnects while its request is in progress, for example because it is killed during JoinGroup, the
+// server must close the connection and cancel the request's context instead of waiting for the request.
+func TestClientDisconnectCancelsRequestContext(t *testing.T) {
+	eachTransportConcurrently(t, func(t *testing.T, w transport) {
 		limits := DefaultLimits()
-		limits.ConnectionsMaxIdle = 3 * time.Second // The sweeper looks sixteen times as often.
+		limits.ConnectionsMaxIdle = 3 * time.Second // The sweeper runs 16 times per idle timeout.
 		began, ended := make(chan struct{}, 2), make(chan struct{}, 2)
 		observer := newCounters()
 		s, address := w.start(t, Options{Limits: limits, Observer: observer, Handler: handlerFunc(func(ctx context.Context, r *Request) {
 			began <- struct{}{}
 			<-ctx.Done()
 			ended <- struct{}{}
-			answer(r, "")
+			respondWith(r, "")
 		})})
-		gone, stays := w.dial(t, address), w.dial(t, address)
-		_, _ = gone.Write(frameOf(kmsg.JoinGroup, 0, 1, ""))
+		leaving, staying := w.dial(t, address), w.dial(t, address)
+		_, _ = leaving.Write(frameOf(kmsg.JoinGroup, 0, 1, ""))
 		if w.pollers != nil {
-			gone.send(2, "") // What is still to be read hides nothing.
+			leaving.send(2, "") // Unread data must not hide the disconnect.
 		}
-		_, _ = stays.Write(frameOf(kmsg.JoinGroup, 0, 3, ""))
+		_, _ = staying.Write(frameOf(kmsg.JoinGroup, 0, 3, ""))
 		<-began
 		<-began
-		_ = gone.Close()
+		_ = leaving.Close()
 		<-ended
 		observer.await(&observer.closed, 1)
 		if n := s.Connections(); n != 1 {
-			t.Errorf("%d connections are open, want that of the client that waits", n)
+			t.Errorf("got %d open connections, want 1 for the client that is still waiting", n)
 		}
 	})
 }
 
-// A client that does not read its response must not hold up the end for longer
-// than a moment: an orchestrator would kill the node in the middle of it.
+// A client that does not read its response must delay the shutdown only briefly. Otherwise an orchestrator would kill
+// the node during the shutdown.
 func TestShutdownDoesNotWaitForClientsThatDoNotRead(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		s := serveOn(t, Options{Handler: handlerFunc(echo)}, l)
@@ -53,7 +52,7 @@ func TestShutdownDoesNotWaitForClientsThatDoNotRead(t *testing.T) {
 		body := string(make([]byte, 10*stageMax))
 		stuck.send(1, body)
 		slow.send(2, body)
-		synctest.Wait() // What is not handled yet would not be.
+		synctest.Wait() // Let the server read the requests before Shutdown stops reading.
 		received := make(chan bool)
 		go func() {
 			buf := make([]byte, stageMax/2)
@@ -77,20 +76,20 @@ func TestShutdownDoesNotWaitForClientsThatDoNotRead(t *testing.T) {
 		}
 		_ = slow.Close()
 		if err := <-done; err != nil || time.Since(begin) > 30*time.Second {
-			t.Errorf("%v after %v", err, time.Since(begin))
+			t.Errorf("Shutdown returned %v after %v, want nil within 30s", err, time.Since(begin))
 		}
 	})
 }
 
 // A controller must notice at once that a broker has been killed, even though the broker's Fetch is still waiting.
-func TestHangUpIsVisibleWhileFetchBlocks(t *testing.T) {
+func TestDisconnectIsDetectedWhileFetchBlocks(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		conns, release := make(chan *Conn), make(chan struct{})
 		defer close(release)
 		serveOn(t, Options{FetchBlocks: true, Handler: handlerFunc(func(_ context.Context, r *Request) {
 			conns <- r.Conn
 			<-release
-			answer(r, "")
+			respondWith(r, "")
 		})}, l)
 		client := l.dial()
 		_, _ = client.Write(frameOf(kmsg.Fetch, 0, 1, ""))

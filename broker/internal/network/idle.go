@@ -5,31 +5,29 @@ import (
 	"time"
 )
 
-// The sweeper looks at the connections this often within
-// connections.max.idle.ms, so that an idle one is closed at most a sixteenth
-// too late. Read deadlines would be exact, and cost a timer change per request.
+// The sweeper checks all connections sweepsPerIdle times per connections.max.idle.ms, so an idle connection is closed
+// at most one sixteenth of the timeout late. Read deadlines would be exact, but would cost a timer update per request.
 const (
 	sweepsPerIdle    = 16
 	minSweepInterval = 10 * time.Millisecond
 	maxSweepInterval = time.Minute
-	// sweepPause is at least between two looks, however often the sweeper is woken: each
-	// looks at every connection.
+	// sweepPause is the minimum delay before a sweep that was triggered by a wake-up, because each sweep visits every
+	// connection.
 	sweepPause = 100 * time.Millisecond
-	// crowdedInterval is how often the sweeper looks while there are nearly as many connections
-	// as open files allow, and crowdedIdle for how long those that it closes then have been
-	// idle: longer than the heartbeats of a group's members are apart.
-	crowdedInterval = time.Second
-	crowdedIdle     = 5 * time.Second
+	// fdPressureInterval is the sweep interval while the number of connections is close to the limit on open files.
+	// fdPressureMinIdle is how long a connection must have been idle to be evicted in that situation. It is longer than
+	// the heartbeat interval of group members.
+	fdPressureInterval = time.Second
+	fdPressureMinIdle  = 5 * time.Second
 )
 
-// sweepIdle closes connections on which nothing has moved for
-// connections.max.idle.ms, while it was the client's turn to move: it sends
-// nothing, stops in the middle of a frame, or does not read its response.
+// sweepIdle runs the sweeper until the server stops. The sweeper closes connections on which the server has waited for
+// the client for connections.max.idle.ms, because the client sends nothing, stops in the middle of a frame, or does not
+// read its response.
 //
-// Differs from Kafka: a connection whose request is being worked on, for
-// instance a JoinGroup that waits for a slow rebalance, is not idle. If its
-// client hangs up meanwhile, which a connection that is not read would not tell,
-// it is closed, and the request's context ends.
+// Differs from Kafka: a connection with a request in progress, such as a JoinGroup that waits for a slow rebalance,
+// does not count as idle. If its client disconnects in the meantime, the sweeper closes the connection and cancels the
+// request's context.
 func (s *Server) sweepIdle() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -47,18 +45,18 @@ func (s *Server) sweepIdle() {
 		}
 		idle := s.limits.Load().ConnectionsMaxIdle
 		interval := maxSweepInterval
-		s.closeHungUp()
+		s.closeDisconnected()
 		if idle > 0 {
 			s.closeIdle(time.Now(), idle, ClosedIdle)
 			interval = min(max(idle/sweepsPerIdle, minSweepInterval), maxSweepInterval)
 		}
-		if s.memory.isPressed() {
+		if s.memory.hasWaiters() {
 			s.closeStalled(time.Now())
 			interval = min(interval, stallInterval)
 		}
-		if excess := s.quotas.crowded(); excess > 0 {
-			s.relieve(time.Now(), excess)
-			interval = min(interval, crowdedInterval)
+		if excess := s.quotas.fdExcess(); excess > 0 {
+			s.evictIdle(time.Now(), excess)
+			interval = min(interval, fdPressureInterval)
 		}
 		timer.Reset(interval)
 	}
@@ -72,52 +70,51 @@ func (s *Server) closeIdle(now time.Time, idle time.Duration, reason CloseReason
 	}
 }
 
-// relieve closes as many connections, of those that idle the ones that have done so for longest.
-// Their clients open them again when they need them.
-func (s *Server) relieve(now time.Time, excess int) {
-	type idler struct {
+// evictIdle closes up to excess idle connections, starting with the connection that has been idle longest. Clients
+// reconnect when they need to.
+func (s *Server) evictIdle(now time.Time, excess int) {
+	type idleConn struct {
 		conn  *Conn
 		since time.Time
 	}
-	var idle []idler
+	var idle []idleConn
 	for _, c := range s.openConns() {
-		if since, clientsTurn := c.idleSince(); clientsTurn && now.Sub(since) >= crowdedIdle && c.phase.Load() == open && !s.quotas.protected(c.Listener) {
-			idle = append(idle, idler{c, since})
+		if since, waitingForClient := c.idleSince(); waitingForClient && now.Sub(since) >= fdPressureMinIdle && c.phase.Load() == phaseOpen && !s.quotas.protected(c.Listener) {
+			idle = append(idle, idleConn{c, since})
 		}
 	}
-	slices.SortFunc(idle, func(a, b idler) int { return a.since.Compare(b.since) })
+	slices.SortFunc(idle, func(a, b idleConn) int { return a.since.Compare(b.since) })
 	idle = idle[:min(excess, len(idle))]
 	if len(idle) == 0 {
 		return
 	}
-	s.logShort("Closing the connections that have been idle for longest, since the process may have too few open files", "closed", len(idle))
+	s.logOpenFilesLimit("Closing the longest-idle connections because the process is close to its limit on open files", "closed", len(idle))
 	for _, i := range idle {
 		i.conn.close(ClosedForOpenFiles)
 	}
 }
 
-// closeHungUp closes connections whose clients have gone without awaiting their
-// answers. The others notice by themselves, when they read or write.
-func (s *Server) closeHungUp() {
+// closeDisconnected closes connections whose clients disconnected while a request was in progress. Other connections
+// detect a disconnect on their next read or write.
+func (s *Server) closeDisconnected() {
 	for _, c := range s.openConns() {
-		if _, clientsTurn := c.idleSince(); !clientsTurn && c.gone.Load() {
+		if _, waitingForClient := c.idleSince(); !waitingForClient && c.peerClosed.Load() {
 			c.close(ClosedByClient)
 		}
 	}
 }
 
-// makeRoom closes as many connections as are too many since the inter-broker
-// listener was let in above max.connections: those of other listeners that
-// have been idle longest.
-func (s *Server) makeRoom() {
+// evictForInterBroker restores max.connections after an inter-broker connection was admitted above the limit. It closes
+// the longest-idle connections of the other listeners.
+func (s *Server) evictForInterBroker() {
 	excess := s.quotas.excess()
 	if excess == 0 {
 		return
 	}
 	conns := slices.DeleteFunc(s.openConns(), func(c *Conn) bool {
-		return c.phase.Load() >= closing || s.quotas.protected(c.Listener)
+		return c.phase.Load() >= phaseClosing || s.quotas.protected(c.Listener)
 	})
-	slices.SortFunc(conns, func(a, b *Conn) int { return int(a.lastMoved.Load() - b.lastMoved.Load()) })
+	slices.SortFunc(conns, func(a, b *Conn) int { return int(a.lastActivity.Load() - b.lastActivity.Load()) })
 	for _, c := range conns[:min(excess, len(conns))] {
 		c.close(ClosedForInterBroker)
 	}

@@ -10,55 +10,51 @@ import (
 type Limits struct {
 	// MaxRequestBytes is socket.request.max.bytes: a larger frame closes its connection.
 	MaxRequestBytes int
-	// QueuedMaxRequestBytes is queued.max.request.bytes: the memory of all
-	// frames in flight; not positive for no bound. At the bound connections are
-	// not read.
+	// QueuedMaxRequestBytes is queued.max.request.bytes, the limit on the memory of all in-flight frames. At the limit,
+	// the server stops reading from connections. Zero or less means no limit.
 	QueuedMaxRequestBytes int64
-	// ConnectionsMaxIdle is connections.max.idle.ms: a connection on which
-	// nothing moves for so long is closed, unless the client waits for us. Not
-	// positive for no bound.
+	// ConnectionsMaxIdle is connections.max.idle.ms. A connection without traffic for this long is closed, unless the
+	// client is waiting for a response. Zero or less means no limit.
 	ConnectionsMaxIdle time.Duration
-	// MaxConnections is max.connections: at the bound no connection is
-	// accepted, except from InterBrokerListener if there are others. Not
-	// positive for no bound.
+	// MaxConnections is max.connections. At the limit, no connection is accepted, except on InterBrokerListener if the
+	// server also has other listeners. Zero or less means no limit.
 	MaxConnections int
-	// OpenFiles bounds the connections by what the process may have open.
+	// OpenFiles limits the connections according to the process's limit on open files.
 	OpenFiles OpenFiles
-	// InterBrokerListener is the listener (by name) that brokers use.
+	// InterBrokerListener is the name of the listener that brokers use to connect to each other.
 	InterBrokerListener string
-	// MaxConnectionsPerIP is max.connections.per.ip: connections beyond are
-	// closed; 0 closes all but those with an override.
+	// MaxConnectionsPerIP is max.connections.per.ip. Connections above the limit are closed. Zero rejects all addresses
+	// that have no override.
 	MaxConnectionsPerIP int
 	// MaxConnectionsPerIPOverrides is max.connections.per.ip.overrides, by address.
 	MaxConnectionsPerIPOverrides map[netip.Addr]int
-	// MaxConnectionCreationRate is max.connection.creation.rate, per second.
-	// Beyond it the acceptor waits. Not positive for no bound.
+	// MaxConnectionCreationRate is max.connection.creation.rate, in connections per second. Above this rate, the
+	// acceptor delays new connections. Zero or less means no limit.
 	MaxConnectionCreationRate int
-	// Listeners are further limits by listener name (listener.name.x.max.connections).
+	// Listeners holds additional limits by listener name, such as listener.name.x.max.connections.
 	Listeners map[string]ListenerLimits
-	// SendBufferBytes and ReceiveBufferBytes are socket.send.buffer.bytes and
-	// socket.receive.buffer.bytes of new connections; not positive for the system's own.
+	// SendBufferBytes and ReceiveBufferBytes are socket.send.buffer.bytes and socket.receive.buffer.bytes. They apply
+	// to new connections. Zero or less selects the operating system's default.
 	SendBufferBytes, ReceiveBufferBytes int
 }
 
-// OpenFiles is a share of the descriptors that the system gives to the process. Beyond it
-// new connections are refused, so that there are some left for files and for the HTTP port;
-// before that, connections that idle are closed. The zero value is no bound.
+// OpenFiles is the share of the process's file descriptors that connections may use. Above it, new connections are
+// rejected so that descriptors remain for files and for the HTTP listener. Close to it, idle connections are evicted.
+// The zero value means no limit.
 type OpenFiles struct {
-	// Connections is how many connections there may be.
+	// Connections is the maximum number of connections.
 	Connections int
-	// Limit is the process's limit (ulimit -n), for the log.
+	// Limit is the process's limit on open files (ulimit -n). It is used only in log messages.
 	Limit int
 }
 
-// ListenerLimits are limits of one listener, beside those of the server. Zero
-// for no bound.
+// ListenerLimits are the limits of one listener, which apply in addition to the server's limits. Zero means no limit.
 type ListenerLimits struct {
 	MaxConnections            int
 	MaxConnectionCreationRate int
 }
 
-// DefaultLimits are Kafka's defaults.
+// DefaultLimits returns Kafka's default limits.
 func DefaultLimits() Limits {
 	return Limits{
 		MaxRequestBytes:           100 << 20,

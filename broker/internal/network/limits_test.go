@@ -42,17 +42,17 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := s.Connections(); n != 2 {
-			t.Errorf("%d connections are open, want the active one and the one that waits", n)
+			t.Errorf("got %d open connections, want the active one and the one with a request in progress", n)
 		}
 		clients["waits"].expect(1, "long")
 
-		// A lower limit counts at once.
+		// A lowered idle timeout takes effect immediately.
 		time.Sleep(5 * time.Second)
 		limits.ConnectionsMaxIdle = time.Second
 		s.UpdateLimits(limits)
 		synctest.Wait()
 		if n := s.Connections(); n != 0 {
-			t.Errorf("%d connections are open", n)
+			t.Errorf("got %d open connections, want 0", n)
 		}
 		for _, c := range clients {
 			_ = c.Close()
@@ -60,24 +60,24 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	})
 }
 
-// A goroutine that completes a parked request must not meet the client's socket.
-func TestSlowReaderDoesNotHoldTheCompleter(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
-		p := &parking{make(chan *Request, 10)}
+// A goroutine that completes a parked request must not block on the client's socket.
+func TestRespondDoesNotBlockOnSlowClient(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
+		p := &parkingHandler{make(chan *Request, 10)}
 		_, address := w.start(t, Options{Handler: p})
 		c := w.dial(t, address)
 		c.send(1, "")
 		c.send(2, "")
-		big := string(make([]byte, larger))
+		big := string(make([]byte, exceedsSocketBuffers))
 		for range 2 {
-			answer(<-p.requests, big) // Would hang here.
+			respondWith(<-p.requests, big) // This call would hang if Respond wrote to the socket.
 		}
 		c.expect(1, big)
 	})
 }
 
-func TestFrameSizes(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestInvalidFramesAreRejectedAndLogged(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		limits := DefaultLimits()
 		limits.MaxRequestBytes = 1000
 		var log syncBuffer
@@ -91,8 +91,8 @@ func TestFrameSizes(t *testing.T) {
 			{"\xff\xff\xff\xff", "negative size -1"},
 			{"\x00\x00\x00\x00", "only 0 bytes"},
 			{"\x00\x00\x00\x0a\x7f\x7f\x00\x00\x00\x00\x00\x01\xff\xff", "unknown API key 32639"},
-			{"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "HTTP request came to a Kafka listener"},
-			{"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "TLS handshake came to a plaintext listener"},
+			{"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "HTTP request on a Kafka listener"},
+			{"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "TLS handshake on a plaintext listener"},
 			{"SSH-2.0-OpenSSH_9.9\r\n", "SSH client"},
 			{"PROXY TCP4 1.2.3.4 5.6.7.8 9 10\r\n", "PROXY protocol"},
 		}
@@ -133,9 +133,9 @@ func (b *syncBuffer) reset() {
 	b.b.Reset()
 }
 
-// A size without bytes must not cost its memory.
-func TestAnnouncedFramesCostNothing(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+// The server must not allocate the announced size of a frame before the bytes arrive.
+func TestAnnouncedFrameSizeIsNotAllocated(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		observer := newCounters()
 		s, address := w.start(t, Options{Handler: handlerFunc(echo), Observer: observer})
 		c := w.dial(t, address)
@@ -143,7 +143,7 @@ func TestAnnouncedFramesCostNothing(t *testing.T) {
 		c.closeWrite()
 		c.expectClosed()
 		observer.await(&observer.closed, 1)
-		class, _ := bufferClass(2*initialTrust + inboxBytes)
+		class, _ := bufferClass(2*initialLargestFrame + readBufferBytes)
 		for i := range s.buffers {
 			if b := s.buffers[i].Get(); b != nil && i > class {
 				t.Errorf("a buffer of %d bytes was allocated", len(b.(*buffer).bytes))
@@ -152,7 +152,7 @@ func TestAnnouncedFramesCostNothing(t *testing.T) {
 	})
 }
 
-func TestMaxConnectionsHoldsTheAcceptor(t *testing.T) {
+func TestMaxConnectionsBlocksAcceptor(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		limits := DefaultLimits()
 		limits.Listeners = map[string]ListenerLimits{"PLAINTEXT": {MaxConnections: 2}}
@@ -164,7 +164,7 @@ func TestMaxConnectionsHoldsTheAcceptor(t *testing.T) {
 		go func() { _, _ = third.Write(frame(3, "")) }()
 		synctest.Wait()
 		if n := s.Connections(); n != 2 {
-			t.Fatalf("%d connections", n)
+			t.Fatalf("got %d connections, want 2", n)
 		}
 		_ = a.Close()
 		third.expect(3, "")
@@ -180,7 +180,7 @@ func TestMaxConnectionsHoldsTheAcceptor(t *testing.T) {
 }
 
 func TestMaxConnectionsPerIP(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		limits := DefaultLimits()
 		limits.MaxConnectionsPerIP = 0
 		limits.MaxConnectionsPerIPOverrides = map[netip.Addr]int{netip.MustParseAddr("127.0.0.1"): 2}
@@ -199,32 +199,51 @@ func TestMaxConnectionsPerIP(t *testing.T) {
 		again.expect(2, "")
 		observer.mu.Lock()
 		defer observer.mu.Unlock()
-		if observer.refused != 1 || observer.opened != 3 {
-			t.Errorf("refused %d, opened %d", observer.refused, observer.opened)
+		if observer.rejected != 1 || observer.opened != 3 {
+			t.Errorf("got %d rejected and %d opened connections, want 1 and 3", observer.rejected, observer.opened)
 		}
 	})
 }
 
-func TestCreationRate(t *testing.T) {
+func TestConnectionCreationRateIsLimited(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		limits := DefaultLimits()
 		limits.MaxConnectionCreationRate = 10
 		serveOn(t, Options{Handler: handlerFunc(echo), Limits: limits}, l)
 		begin := time.Now()
-		for range 30 { // A burst of 10, then one each tenth of a second.
+		for range 30 { // The limit allows a burst of 10 connections, and then one every 100 ms.
 			c := &client{t, l.dial()}
 			c.send(1, "")
 			c.expect(1, "")
 			_ = c.Close()
 		}
 		if d := time.Since(begin).Round(10 * time.Millisecond); d != 2*time.Second {
-			t.Errorf("30 connections took %v", d)
+			t.Errorf("30 connections took %v, want 2s", d)
 		}
 	})
 }
 
-// The inter-broker listener is let in at max.connections, in place of the
-// connection of another listener that has been idle longest.
+func TestCreationRateChangeKeepsUnusedFractionOfBurst(t *testing.T) {
+	var quotas connectionQuotas
+	quotas.init(Limits{MaxConnectionCreationRate: 10}, func() {})
+	now := time.Now()
+	expectDelays := func(want ...time.Duration) {
+		t.Helper()
+		for i, want := range want {
+			if got := quotas.delay("PLAINTEXT", now).Round(time.Microsecond); got != want {
+				t.Errorf("connection %d: got delay %v, want %v", i, got, want)
+			}
+		}
+	}
+	expectDelays(0, 0, 0, 0, 0) // Five connections use half of the burst.
+	quotas.update(Limits{MaxConnectionCreationRate: 4})
+	expectDelays(0, 0, 250*time.Millisecond, 500*time.Millisecond)
+	quotas.update(Limits{Listeners: map[string]ListenerLimits{"PLAINTEXT": {MaxConnectionCreationRate: 1}}})
+	expectDelays(0, time.Second)
+}
+
+// At max.connections, an inter-broker connection is admitted and evicts the longest-idle connection of another
+// listener.
 func TestInterBrokerListenerIsProtected(t *testing.T) {
 	eachMemory(t, func(t *testing.T, clients *memListener) {
 		brokers := newMemListener()
@@ -254,8 +273,8 @@ func TestInterBrokerListenerIsProtected(t *testing.T) {
 	})
 }
 
-// Idle connections must not keep new ones out, nor take what files need.
-func TestOpenFilesAreKeptBack(t *testing.T) {
+// Idle connections must neither block new connections nor use the descriptors that are reserved for files.
+func TestIdleConnectionsAreEvictedNearOpenFilesLimit(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		limits := DefaultLimits()
 		limits.OpenFiles = OpenFiles{Connections: 16, Limit: 64}
@@ -270,21 +289,21 @@ func TestOpenFilesAreKeptBack(t *testing.T) {
 			c.send(1, "")
 			c.expect(1, "")
 		}
-		refused := &client{t, l.dial()}
-		refused.expectClosed()
-		for range 3 * crowdedIdle / time.Second { // Members of groups do that.
+		rejected := &client{t, l.dial()}
+		rejected.expectClosed()
+		for range 3 * fdPressureMinIdle / time.Second { // Send requests regularly, like the heartbeats of a group member.
 			time.Sleep(time.Second)
 			busy.send(2, "")
 			busy.expect(2, "")
 		}
 		if n := s.Connections(); n != 14 {
-			t.Errorf("%d connections are left", n)
+			t.Errorf("got %d connections, want 14", n)
 		}
 		late := &client{t, l.dial()}
 		defer late.Close()
 		late.send(3, "")
 		late.expect(3, "")
-		for _, want := range []string{"Connection refused: ", "Closing the connections that have been idle for longest", `limit="ulimit -n 64"`, "LimitNOFILE"} {
+		for _, want := range []string{"Rejected connection ", "Closing the longest-idle connections", `limit="ulimit -n 64"`, "LimitNOFILE"} {
 			if !strings.Contains(log.String(), want) {
 				t.Errorf("no %q in the log:\n%s", want, log.String())
 			}
@@ -292,8 +311,8 @@ func TestOpenFilesAreKeptBack(t *testing.T) {
 	})
 }
 
-func TestConn(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestConnReportsClientDetails(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		conns := make(chan *Conn, 1)
 		_, address := w.start(t, Options{Handler: handlerFunc(func(ctx context.Context, r *Request) {
 			conns <- r.Conn
@@ -312,12 +331,12 @@ func TestConn(t *testing.T) {
 		conn.SetSoftware("librdkafka", "2.11")
 		conn.SetPrincipal("User:alice")
 		if conn.Software().Name != "librdkafka" || conn.Principal() != "User:alice" {
-			t.Error("not stored")
+			t.Error("SetSoftware or SetPrincipal did not store its value")
 		}
 	})
 }
 
-func TestClientHostIsJavas(t *testing.T) {
+func TestClientHostUsesJavaFormat(t *testing.T) {
 	for ip, want := range map[string]string{"10.0.0.1": "10.0.0.1", "::1": "0:0:0:0:0:0:0:1", "fe80::a:0:1": "fe80:0:0:0:0:a:0:1"} {
 		if got := javaAddress(netip.MustParseAddr(ip)); got != want {
 			t.Errorf("%s is %s, want %s", ip, got, want)
@@ -326,8 +345,8 @@ func TestClientHostIsJavas(t *testing.T) {
 }
 
 func TestServingAllocatesNothing(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
-		_, address := w.start(t, Options{Handler: &fixed{parts: []Part{{Bytes: make([]byte, 40)}}}, Observer: newCounters()})
+	eachTransport(t, func(t *testing.T, w transport) {
+		_, address := w.start(t, Options{Handler: &fixedHandler{parts: []Part{{Bytes: make([]byte, 40)}}}, Observer: newCounters()})
 		c := w.dial(t, address)
 		request, response := frame(1, make([]byte, 180)), make([]byte, 48)
 		n := testing.AllocsPerRun(200, func() {
@@ -338,7 +357,7 @@ func TestServingAllocatesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		if n >= 1 && !race.Enabled && w.server == nil { // But TLS does.
+		if n >= 1 && !race.Enabled && w.server == nil { // crypto/tls allocates, so TLS transports are exempt.
 			t.Errorf("%v allocations per request", n)
 		}
 	})
@@ -369,7 +388,7 @@ func FuzzStream(f *testing.F) {
 	limits := DefaultLimits()
 	limits.MaxRequestBytes = 1 << 20
 	f.Fuzz(func(t *testing.T, stream []byte) {
-		for _, w := range []watcher{nil, simulation{}} {
+		for _, w := range []linkProvider{nil, simulatedPollers{}} {
 			l := newMemListener()
 			s := New(Options{Handler: handlerFunc(echo), Limits: limits, Logger: slog.New(slog.DiscardHandler), Pollers: w})
 			var run sync.WaitGroup
@@ -383,7 +402,7 @@ func FuzzStream(f *testing.F) {
 				t.Error(err)
 			}
 			run.Wait()
-			s.expectNothingLeft(t)
+			s.expectNoLeaks(t)
 		}
 	})
 }

@@ -7,49 +7,50 @@ import (
 	"time"
 )
 
-// link is a connection's way to its client. There are two kinds: a socket that a poller
-// watches, and a blocking one; TLS (secure) goes on top of either. Where there is nothing to read, or no room to write, a link says
-// errWait, and wakes the connection when that may have changed.
+// link is the transport of a connection. It is implemented by socket (epoll), by blockingLink (portable), and by
+// tlsLink, which wraps either of the two. If there is no data to read or no space to write, a link returns
+// errWouldBlock, and it wakes the connection when that may have changed.
 //
-// Only whoever serves the connection calls it, but for serve and interrupt.
+// Only the goroutine that serves the connection may call the methods, except for schedule and interrupt.
 type link interface {
-	// read reads into b. After errWait b belongs to the link until a further call
-	// returns something else, which tells of what is in it.
+	// read reads into b. If it returns errWouldBlock, the link owns b until a later call returns another result, which
+	// then describes the contents of b.
 	read(b []byte) (int, error)
-	// send sends of p what there is room for, and takes it off p. more says that further
-	// bytes follow at once. errCopy is for a file that cannot be sent from where it is.
+	// send writes as much of p as possible and advances p. If more is true, further bytes follow immediately. It
+	// returns errCopyRequired if p is a file range that the link cannot send directly.
 	send(p *Part, more bool) error
-	// closeWrite lets the client read the end of the stream.
+	// closeWrite shuts down the sending side, so that the client reads the end of the stream.
 	closeWrite() error
 	close()
-	// interrupt has a link that is stuck with the client give up.
+	// interrupt aborts any read or write that is blocked on the client.
 	interrupt()
-	// serve has Conn.run called, again and again until it returns false.
-	serve()
-	// standAside is called before something that may take long. It lets others be served
-	// meanwhile.
-	standAside()
+	// schedule arranges for Conn.run to be called repeatedly until it returns false.
+	schedule()
+	// prepareToBlock must be called before an operation that may block. It lets another goroutine serve the other
+	// connections in the meantime.
+	prepareToBlock()
 }
 
 var (
-	errWait = errors.New("the connection waits for its client")
-	errCopy = errors.New("the file has to be copied")
+	errWouldBlock   = errors.New("operation would block")
+	errCopyRequired = errors.New("file range must be copied through a buffer")
 )
 
-// blocking is the link of everything that is a net.Conn and no more: a network in
-// memory, and TCP where there are no pollers. A goroutine waits for what the client
-// sends; another one comes whenever the connection is to be served.
-type blocking struct {
+// blockingLink is the portable link, which needs only a net.Conn. It is used for in-memory networks, and for TCP if
+// there are no pollers. One goroutine per connection blocks in Read, and a second goroutine is started whenever the
+// connection has work to do.
+type blockingLink struct {
 	conn *Conn
 	net.Conn
-	// asked has what is to be read into, and results how that went. There is room in both.
-	asked   chan []byte
-	results chan readResult
-	run     func()      // Conn.runAlone, bound once.
-	aside   atomic.Bool // From standAside until the next read.
-	// The fields below belong to whoever serves the connection.
+	// readRequests passes a destination buffer to readLoop, and results returns the outcome. Sends on these channels
+	// never block.
+	readRequests chan []byte
+	results      chan readResult
+	run          func()      // run is Conn.runUntilIdle, bound once to avoid allocations.
+	mayBlock     atomic.Bool // mayBlock is true from prepareToBlock until the next read.
+	// The fields below are owned by the goroutine that serves the connection.
 	reading bool
-	err     error // The first one is the last one.
+	err     error // err is the first read error, which all later reads return.
 }
 
 type readResult struct {
@@ -57,48 +58,48 @@ type readResult struct {
 	err error
 }
 
-// newBlocking makes a blocking link the connection's, and has the connection served.
-func newBlocking(c *Conn, conn net.Conn) {
-	b := &blocking{conn: c, Conn: conn, asked: make(chan []byte, 1), results: make(chan readResult, 1), run: c.runAlone}
+// newBlockingLink attaches a blocking link to the connection and starts serving the connection.
+func newBlockingLink(c *Conn, conn net.Conn) {
+	b := &blockingLink{conn: c, Conn: conn, readRequests: make(chan []byte, 1), results: make(chan readResult, 1), run: c.runUntilIdle}
 	c.setLink(b)
-	c.server.wg.Go(b.wait)
+	c.server.wg.Go(b.readLoop)
 	c.wake()
 }
 
-// wait reads what it is asked to. If that comes while a handler takes long it reads one byte
-// more, to see the end behind it: a client with TLS says that it goes before it does.
-func (b *blocking) wait() {
+// readLoop performs the requested reads. If data arrives while a handler blocks, readLoop reads one more byte ahead to
+// detect a disconnect, because a TLS client sends a close_notify alert before it closes the stream.
+func (b *blockingLink) readLoop() {
 	var ahead [1]byte
-	var r readResult // Of ahead.
-	for into := range b.asked {
+	var r readResult // r is the result of the read-ahead.
+	for into := range b.readRequests {
 		if copy(into, ahead[:r.n]) == 0 && r.err == nil {
 			r = b.receive(into)
 		}
-		looks := r.err == nil && b.aside.Load()
+		readAhead := r.err == nil && b.mayBlock.Load()
 		b.results <- r
 		b.conn.wake()
-		if r = (readResult{}); looks {
+		if r = (readResult{}); readAhead {
 			r = b.receive(ahead[:])
 		}
 	}
 }
 
-func (b *blocking) receive(into []byte) readResult {
+func (b *blockingLink) receive(into []byte) readResult {
 	n, err := b.Read(into)
 	if err != nil {
-		b.conn.gone.Store(true)
+		b.conn.peerClosed.Store(true)
 	}
 	return readResult{n, err}
 }
 
-func (b *blocking) read(into []byte) (int, error) {
-	b.aside.Store(false)
+func (b *blockingLink) read(into []byte) (int, error) {
+	b.mayBlock.Store(false)
 	if b.err != nil {
 		return 0, b.err
 	}
 	if !b.reading {
 		b.reading = true
-		b.asked <- into
+		b.readRequests <- into
 	}
 	select {
 	case r := <-b.results:
@@ -108,38 +109,39 @@ func (b *blocking) read(into []byte) (int, error) {
 		}
 		return 0, r.err
 	default:
-		return 0, errWait
+		return 0, errWouldBlock
 	}
 }
 
-// send waits for the client, and holds up nothing but this connection.
-func (b *blocking) send(p *Part, _ bool) error {
+// send blocks until the client accepts the data, which delays only this connection.
+func (b *blockingLink) send(p *Part, _ bool) error {
 	if p.File != nil {
-		return errCopy
+		return errCopyRequired
 	}
 	n, err := b.Write(p.Bytes[:min(len(p.Bytes), stageMax)])
 	p.Bytes = p.Bytes[n:]
 	return err
 }
 
-func (b *blocking) closeWrite() error {
+func (b *blockingLink) closeWrite() error {
 	if half, ok := b.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return errors.ErrUnsupported
 }
 
-func (b *blocking) close() {
-	_ = b.Close() // What was not sent is lost either way.
+func (b *blockingLink) close() {
+	_ = b.Close() // Unsent data is lost whether or not Close fails.
 	if b.reading {
-		<-b.results // Memory that is read into is nobody else's.
+		<-b.results // Wait for the pending read, so that its buffer can be reused safely.
 	}
-	close(b.asked)
+	close(b.readRequests)
 }
 
-// interrupt does not close, which may wait for the client once more.
-func (b *blocking) interrupt() { _ = b.SetDeadline(time.Unix(1, 0)) }
+// interrupt sets a deadline in the past instead of calling Close, because Close may block on the client.
+func (b *blockingLink) interrupt() { _ = b.SetDeadline(time.Unix(1, 0)) }
 
-func (b *blocking) serve() { go b.run() }
+func (b *blockingLink) schedule() { go b.run() }
 
-func (b *blocking) standAside() { b.aside.Store(true) } // Whoever serves it serves nobody else.
+// prepareToBlock needs no hand-off, because the calling goroutine serves only this connection.
+func (b *blockingLink) prepareToBlock() { b.mayBlock.Store(true) }

@@ -8,16 +8,18 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-func TestFramesInPieces(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestFragmentedFramesAreReassembled(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, Options{Handler: handlerFunc(echo)})
 		var clients sync.WaitGroup
 		for n := range 4 {
 			c := w.dial(t, address)
 			clients.Go(func() {
-				body := bytes.Repeat([]byte{byte('a' + n)}, 3*inboxBytes+n)
+				body := bytes.Repeat([]byte{byte('a' + n)}, 3*readBufferBytes+n)
 				message := append(frame(1, body), frame(2, body[:10])...)
 				for len(message) > 0 {
 					piece := min(len(message), 97+n)
@@ -36,11 +38,11 @@ func TestFramesInPieces(t *testing.T) {
 	})
 }
 
-func TestTheEndOfTheStreamIsFound(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestEOFAfterLastRequestIsDetected(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		observer := newCounters()
 		_, address := w.start(t, Options{Handler: handlerFunc(echo), Observer: observer})
-		for n := 1; n <= 20; n++ {
+		for n := 1; n <= testtier.Pick(5, 20); n++ {
 			c := w.dial(t, address)
 			if _, err := c.Write(frame(1, "last")); err != nil {
 				t.Fatal(err)
@@ -48,15 +50,15 @@ func TestTheEndOfTheStreamIsFound(t *testing.T) {
 			c.closeWrite()
 			b, err := io.ReadAll(c)
 			if err != nil || !bytes.HasSuffix(b, []byte("last")) {
-				t.Fatalf("%q, %v", b, err)
+				t.Fatalf("got %q, %v, want the last response and EOF", b, err)
 			}
 			observer.await(&observer.closed, n)
 		}
 	})
 }
 
-func TestOneClientDoesNotKeepTheOthersOut(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestBusyClientsDoNotStarveOthers(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, Options{Handler: handlerFunc(echo)})
 		var busy []*client
 		var senders sync.WaitGroup
@@ -73,7 +75,7 @@ func TestOneClientDoesNotKeepTheOthersOut(t *testing.T) {
 			})
 			senders.Go(func() { _, _ = io.Copy(io.Discard, c) })
 		}
-		for id := range int32(20) {
+		for id := range testtier.Pick[int32](3, 20) {
 			c := w.dial(t, address)
 			_ = c.SetDeadline(time.Now().Add(30 * time.Second))
 			if _, err := c.Write(frame(id, "one")); err != nil {
@@ -88,17 +90,17 @@ func TestOneClientDoesNotKeepTheOthersOut(t *testing.T) {
 	})
 }
 
-func TestWritersThatWaitEndWithTheConnection(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestCloseAbortsBlockedWrite(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		observer := newCounters()
 		s, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) {
-			r.Respond(Response{Parts: []Part{{Bytes: make([]byte, larger)}}})
+			r.Respond(Response{Parts: []Part{{Bytes: make([]byte, exceedsSocketBuffers)}}})
 		}), Observer: observer})
 		stuck := w.dial(t, address)
 		if _, err := stuck.Write(frame(1, "much")); err != nil {
 			t.Fatal(err)
 		}
-		_, _ = io.ReadFull(stuck, make([]byte, 4)) // It has begun.
+		_, _ = io.ReadFull(stuck, make([]byte, 4)) // Wait until the server has started to write the response.
 		for _, c := range s.openConns() {
 			c.close(ClosedIdle)
 		}

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"moldau.dev/moldau/internal/base/backoff"
 )
 
-// Listen opens a TCP listener on address (host:port; an empty host for all).
-// backlog is socket.listen.backlog.size; the system's own maximum bounds it.
+// Listen opens a TCP listener on address, which has the form host:port. An empty host means all interfaces. The backlog
+// is socket.listen.backlog.size, and the operating system caps it at its own maximum.
 func Listen(ctx context.Context, address string, backlog int) (net.Listener, error) {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", address)
@@ -17,36 +19,24 @@ func Listen(ctx context.Context, address string, backlog int) (net.Listener, err
 	}
 	if backlog > 0 {
 		if err := setBacklog(l, backlog); err != nil {
-			_ = l.Close() // The listener was of no use to anyone yet.
+			_ = l.Close() // The listener has not been used yet, so the error does not matter.
 			return nil, fmt.Errorf("set backlog of %s to %d: %w", address, backlog, err)
 		}
 	}
 	return l, nil
 }
 
-// acceptBackoff spaces retries of a failing Accept, usually for want of file
-// descriptors. It gives up on errors that do not go away.
-type acceptBackoff struct{ next time.Duration }
+// acceptBackoff is the delay between retries of a failing Accept. The usual cause is a shortage of file descriptors.
+var acceptBackoff = backoff.Policy{Min: 5 * time.Millisecond, Max: time.Second}
 
-const (
-	firstAcceptBackoff = 5 * time.Millisecond
-	maxAcceptBackoff   = time.Second
-)
-
-func (b *acceptBackoff) reset() { b.next = 0 }
-
-// wait returns false if the error is for good or the server stops.
-func (b *acceptBackoff) wait(stop <-chan struct{}, err error) bool {
-	if !temporary(err) {
-		return false
-	}
-	b.next = min(max(2*b.next, firstAcceptBackoff), maxAcceptBackoff)
-	timer := time.NewTimer(b.next)
+// sleep waits for the duration d. It returns false if the server stops first.
+func (s *Server) sleep(d time.Duration) bool {
+	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 		return true
-	case <-stop:
+	case <-s.stop:
 		return false
 	}
 }

@@ -4,8 +4,8 @@ package network
 
 import "net"
 
-// setBacklog leaves the system's backlog.
+// setBacklog does nothing on this platform, so the system's default backlog applies.
 func setBacklog(net.Listener, int) error { return nil }
 
-// temporary knows no error of Accept that goes away.
+// temporary reports whether Accept may succeed later. On this platform, all errors are treated as permanent.
 func temporary(error) bool { return false }

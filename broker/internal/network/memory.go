@@ -5,34 +5,32 @@ import (
 	"time"
 )
 
-// requestMemory is the bound queued.max.request.bytes on the frames of all
-// connections. A frame is counted as its bytes come, not as its size is announced:
-// who announces much and sends little takes little from the others.
+// requestMemory enforces queued.max.request.bytes for the frames of all connections. A frame is charged as its bytes
+// arrive, so a client that announces a large frame and sends little takes little memory from other clients.
 //
-// As in Kafka the bound is soft: whoever finds any byte free may take what a
-// frame needs to begin with, so that a frame larger than the bound still gets
-// through. Besides, small frames may take an eighth more, so that large ones cannot
-// keep them out; and of the frames of which a part is there already, one at a time
-// may go beyond: they could otherwise all wait for each other.
+// As in Kafka, the limit is soft. While any byte is free, a connection may reserve the initial memory for a frame, so
+// that a frame larger than the limit can still be received. There are two more exceptions. Small frames may use an
+// additional eighth of the limit, so that large frames cannot starve them. One partially received frame at a time may
+// exceed the limit, because partial frames could otherwise deadlock.
 //
-// Differs from Kafka: it counts what a client announces, and a few clients that
-// announce much and send nothing keep everybody else out.
+// Differs from Kafka: Kafka charges the announced size, so a few clients that announce large frames and send nothing
+// can block all other clients.
 type requestMemory struct {
-	// pressed is called when connections begin to wait, with the lock held.
-	pressed func()
+	// onPressure is called with mu held when the first connection starts to wait for memory.
+	onPressure func()
 
-	mu  sync.Mutex // Guards the fields below.
-	max int64      // 0: no bound.
-	// waiting have found no room, and are woken when there may be some.
+	mu  sync.Mutex // mu guards the fields below.
+	max int64      // max is the limit in bytes, or 0 for no limit.
+	// waiting holds the connections whose reservation failed. They are woken when memory may be available.
 	waiting map[*Conn]struct{}
-	// small is what small frames take, large what the others do.
+	// small and large are the bytes reserved for small frames and for all other frames.
 	small, large int64
-	// elected is the connection whose frame may go beyond the bound until it is released.
-	elected *Conn
+	// overdraft is the connection whose frame may exceed the limit until that frame is released.
+	overdraft *Conn
 }
 
-func (m *requestMemory) init(limit int64, pressed func()) {
-	m.pressed = pressed
+func (m *requestMemory) init(limit int64, onPressure func()) {
+	m.onPressure = onPressure
 	m.waiting = make(map[*Conn]struct{})
 	m.setMax(limit)
 }
@@ -44,36 +42,36 @@ func (m *requestMemory) setMax(limit int64) {
 	m.mu.Unlock()
 }
 
-// smallFrame is what the first buffer of a new connection holds: a frame below
-// that is small, and comes without growing.
-const smallFrame = 2 * initialTrust
+// smallFrame is the size of the initial reservation of a new connection. A frame below this size counts as small and
+// never needs to grow.
+const smallFrame = 2 * initialLargestFrame
 
-// begin takes n bytes, which for a small frame is its size, for a frame of which nothing is
-// there. It returns false if there is no room: the connection is woken when there may be.
+// begin reserves the first n bytes of a new frame. For a small frame, n is the whole size. It returns false if no
+// memory is available, and the connection is then woken when memory is released.
 func (m *requestMemory) begin(c *Conn, n int64) bool {
-	return m.take(c, n, func() bool {
+	return m.reserve(c, n, func() bool {
 		return m.small+m.large < m.max || n < smallFrame && m.small < m.max/8
 	}, n < smallFrame)
 }
 
-// grow takes n further bytes for a frame that is not small, of which a part is there.
+// grow reserves n more bytes for a large frame that is partially received, and reports whether it succeeded.
 func (m *requestMemory) grow(c *Conn, n int64) bool {
-	return m.take(c, n, func() bool {
+	return m.reserve(c, n, func() bool {
 		full := m.small+m.large >= m.max
-		if full && m.elected == nil {
-			m.elected = c
+		if full && m.overdraft == nil {
+			m.overdraft = c
 		}
-		return !full || m.elected == c
+		return !full || m.overdraft == c
 	}, false)
 }
 
-// take takes n bytes if may, which is called with the lock held, is true.
-func (m *requestMemory) take(c *Conn, n int64, may func() bool, small bool) bool {
+// reserve reserves n bytes if there is no limit or if allowed returns true. It calls allowed with mu held.
+func (m *requestMemory) reserve(c *Conn, n int64, allowed func() bool, small bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.max > 0 && !may() {
+	if m.max > 0 && !allowed() {
 		if len(m.waiting) == 0 {
-			m.pressed()
+			m.onPressure()
 		}
 		m.waiting[c] = struct{}{}
 		return false
@@ -92,13 +90,13 @@ func (m *requestMemory) addLocked(n int64, small bool) {
 	}
 }
 
-// release returns all n bytes of a connection's frame back.
+// release frees the whole reservation of one frame, which is n bytes.
 func (m *requestMemory) release(c *Conn, n int64) {
 	c.frameBytes.Add(-n)
 	m.mu.Lock()
 	m.addLocked(-n, n < smallFrame)
-	if m.elected == c {
-		m.elected = nil
+	if m.overdraft == c {
+		m.overdraft = nil
 	}
 	m.wakeLocked()
 	m.mu.Unlock()
@@ -110,59 +108,59 @@ func (m *requestMemory) wakeLocked() {
 	}
 }
 
-// forget is called when a connection has ended.
+// forget removes a closed connection from the set of waiting connections.
 func (m *requestMemory) forget(c *Conn) {
 	m.mu.Lock()
 	delete(m.waiting, c)
 	m.mu.Unlock()
 }
 
-func (m *requestMemory) isPressed() bool {
+func (m *requestMemory) hasWaiters() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.waiting) > 0
 }
 
-// While connections wait for memory, a frame has to come at this rate, after some
-// grace, and a response has to move within the grace, or the connection is closed:
-// it would keep the others waiting.
+// While connections wait for memory, the sweeper closes connections that hold memory without making progress. After
+// stallGrace, a frame must arrive at stallRate or faster, and a response must make progress at least once per
+// stallGrace.
 const (
-	stallGrace    = 2 * time.Second
-	stallRate     = 64 << 10 // Bytes per second.
-	stallHarmless = 4 << 10  // Who holds no more is left alone.
-	stallInterval = 500 * time.Millisecond
+	stallGrace       = 2 * time.Second
+	stallRate        = 64 << 10 // The unit is bytes per second.
+	stallExemptBytes = 4 << 10  // A connection that holds at most this many bytes is exempt.
+	stallInterval    = 500 * time.Millisecond
 )
 
-// arrival is how the frame that a connection is reading comes in, for the sweeper.
-type arrival struct {
-	mu sync.Mutex // Guards the fields below; a leaf.
-	// since is when the client's turn to send began, zero if it is not its turn;
-	// got counts the bytes that came since then.
+// frameProgress tracks how fast a partial frame is arriving, so that the sweeper can detect stalled clients.
+type frameProgress struct {
+	mu sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
+	// since is the time at which the server started to wait for the client's data, or zero if the server is not
+	// waiting. got counts the bytes received since then.
 	since time.Time
 	got   int
 }
 
-// begin notes that it is the client's turn to send the rest of a frame.
-func (a *arrival) begin() {
+// begin records that the server is waiting for the client to send the remainder of a frame.
+func (a *frameProgress) begin() {
 	a.mu.Lock()
 	a.since, a.got = time.Now(), 0
 	a.mu.Unlock()
 }
 
-func (a *arrival) add(n int) {
+func (a *frameProgress) add(n int) {
 	a.mu.Lock()
 	a.got += n
 	a.mu.Unlock()
 }
 
-// end notes that it is not.
-func (a *arrival) end() {
+// end records that the server is no longer waiting for the client's data.
+func (a *frameProgress) end() {
 	a.mu.Lock()
 	a.since = time.Time{}
 	a.mu.Unlock()
 }
 
-func (a *arrival) stalled(now time.Time) bool {
+func (a *frameProgress) stalled(now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.since.IsZero() {
@@ -172,27 +170,27 @@ func (a *arrival) stalled(now time.Time) bool {
 	return late > 0 && float64(a.got) < late.Seconds()*stallRate
 }
 
-// stalled reports whether the connection holds memory for frames without need: it
-// sends no more, or does not read the answer.
+// stalled reports whether the connection holds request memory while its client has stopped sending or does not read its
+// response.
 func (c *Conn) stalled(now time.Time) bool {
-	if c.frameBytes.Load() <= stallHarmless || c.phase.Load() >= closing {
+	if c.frameBytes.Load() <= stallExemptBytes || c.phase.Load() >= phaseClosing {
 		return false
 	}
-	if c.arrival.stalled(now) {
+	if c.progress.stalled(now) {
 		return true
 	}
 	c.mu.Lock()
 	writing := c.writing
 	c.mu.Unlock()
-	return writing && now.Sub(c.server.started.Add(time.Duration(c.lastMoved.Load()))) > stallGrace
+	return writing && now.Sub(c.server.started.Add(time.Duration(c.lastActivity.Load()))) > stallGrace
 }
 
-// closeStalled closes the connections that keep others waiting for memory.
+// closeStalled closes the stalled connections that hold memory for which other connections are waiting.
 func (s *Server) closeStalled(now time.Time) {
 	for _, c := range s.openConns() {
 		if c.stalled(now) {
-			s.options.Logger.Warn("Closing connection that stalls with a large request while others wait for memory", "connection", c.ID, "listener", c.Listener,
-				"hint", "raise queued.max.request.bytes if this client may be so slow")
+			s.options.Logger.Warn("Closing connection that stalled during a large request while other connections wait for memory", "connection", c.ID, "listener", c.Listener,
+				"hint", "raise queued.max.request.bytes if this client is expected to be slow")
 			c.close(ClosedStalled)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// memoryServer serves with a bound of 1 MiB for all frames, and as much for each.
+// memoryServer starts a server that limits both the total request memory and the frame size to 1 MiB.
 func memoryServer(t *testing.T, l *memListener) *Server {
 	t.Helper()
 	limits := DefaultLimits()
@@ -17,8 +17,8 @@ func memoryServer(t *testing.T, l *memListener) *Server {
 	return serveOn(t, Options{Handler: handlerFunc(echo), Limits: limits, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))}, l)
 }
 
-// begun opens a connection that announces a frame of 1 MiB and sends n bytes of it.
-func begun(t *testing.T, l *memListener, n int) *client {
+// sendPartialFrame opens a connection that announces a frame of 1 MiB and sends only n bytes of its body.
+func sendPartialFrame(t *testing.T, l *memListener, n int) *client {
 	t.Helper()
 	c := &client{t, l.dial()}
 	t.Cleanup(func() { _ = c.Close() })
@@ -28,11 +28,11 @@ func begun(t *testing.T, l *memListener, n int) *client {
 	return c
 }
 
-func TestAnnouncedFramesKeepNobodyWaiting(t *testing.T) {
+func TestAnnouncedFramesDoNotBlockOtherClients(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		for range 20 {
-			begun(t, l, 10)
+			sendPartialFrame(t, l, 10)
 		}
 		synctest.Wait()
 		began := time.Now()
@@ -41,25 +41,25 @@ func TestAnnouncedFramesKeepNobodyWaiting(t *testing.T) {
 		good.send(1, "x")
 		good.expect(1, "x")
 		if waited := time.Since(began); waited > 0 {
-			t.Errorf("a client waited %v for those who announce and do not send", waited)
+			t.Errorf("a client waited %v because of frames that were announced but not sent", waited)
 		}
 		synctest.Wait()
-		if used := s.Stats().RequestBytes; used > 20*2*initialTrust {
-			t.Errorf("%d bytes are counted for frames that have not come", used)
+		if used := s.Stats().RequestBytes; used > 20*2*initialLargestFrame {
+			t.Errorf("%d bytes are reserved for frames that have not arrived", used)
 		}
 	})
 }
 
-func TestFramesThatStallGiveWay(t *testing.T) {
+func TestStalledSendersAreClosedUnderMemoryPressure(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		var stalled []*client
-		for range 4 { // Together they want twice the bound, and all stop on the way.
-			stalled = append(stalled, begun(t, l, 600<<10))
+		for range 4 { // Together the frames need more than twice the memory limit, and all of them stall.
+			stalled = append(stalled, sendPartialFrame(t, l, 600<<10))
 		}
 		synctest.Wait()
 		if used := s.Stats().RequestBytes; used < 1<<20 || used > 3<<20 {
-			t.Fatalf("%d bytes are counted", used)
+			t.Fatalf("got %d reserved bytes, want 1 to 3 MiB", used)
 		}
 		began := time.Now()
 		good := &client{t, l.dial()}
@@ -67,28 +67,27 @@ func TestFramesThatStallGiveWay(t *testing.T) {
 		good.send(1, "x")
 		good.expect(1, "x")
 		if waited := time.Since(began); waited > 0 {
-			t.Errorf("a small request waited %v for those who stall", waited)
+			t.Errorf("a small request waited %v for stalled clients", waited)
 		}
 		good.send(2, string(make([]byte, 500<<10)))
 		if id, body := good.receive(); id != 2 || len(body) != 500<<10 {
 			t.Errorf("response %d of %d bytes", id, len(body))
 		}
-		if waited := time.Since(began); waited > 8*stallGrace { // Each that stalls is found out when it is its turn.
-			t.Errorf("a large request waited %v for those who stall", waited)
+		if waited := time.Since(began); waited > 8*stallGrace { // The stalled clients are detected one after another.
+			t.Errorf("a large request waited %v for stalled clients", waited)
 		}
 		for _, c := range stalled {
 			_ = c.Close()
 		}
 		synctest.Wait()
 		if used := s.Stats().RequestBytes; used != 0 {
-			t.Errorf("%d bytes are still counted", used)
+			t.Errorf("got %d reserved bytes, want 0", used)
 		}
 	})
 }
 
-// Frames that together are larger than the bound, and all there in part, must
-// not wait for each other.
-func TestFramesInPartDoNotLockEachOtherOut(t *testing.T) {
+// Partially received frames whose total size exceeds the memory limit must not deadlock.
+func TestPartialFramesDoNotDeadlockOnMemoryLimit(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		body := string(make([]byte, 1<<20-100))
@@ -100,7 +99,7 @@ func TestFramesInPartDoNotLockEachOtherOut(t *testing.T) {
 			clients = append(clients, c)
 			whole := frame(7, []byte(body))
 			busy.Go(func() {
-				for len(whole) > 0 { // Slowly enough that all are on their way, fast enough not to stall.
+				for len(whole) > 0 { // Send slowly enough that the frames overlap, but fast enough not to count as stalled.
 					n := min(len(whole), 100<<10)
 					if _, err := c.Write(whole[:n]); err != nil {
 						return
@@ -133,15 +132,15 @@ func TestFramesInPartDoNotLockEachOtherOut(t *testing.T) {
 		close(done)
 		synctest.Wait()
 		if peak > 3<<20 {
-			t.Errorf("%d bytes were counted at once, the bound is 1 MiB and two frames", peak)
+			t.Errorf("got a peak of %d reserved bytes, want at most 1 MiB plus two frames", peak)
 		}
 		if used := s.Stats().RequestBytes; used != 0 {
-			t.Errorf("%d bytes are still counted", used)
+			t.Errorf("got %d reserved bytes, want 0", used)
 		}
 	})
 }
 
-func TestThoseWhoDoNotReadGiveWay(t *testing.T) {
+func TestStalledReadersAreClosedUnderMemoryPressure(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		memoryServer(t, l)
 		for range 4 { // The responses are as large as the requests.
@@ -156,7 +155,7 @@ func TestThoseWhoDoNotReadGiveWay(t *testing.T) {
 		good.send(1, "x")
 		good.expect(1, "x")
 		if waited := time.Since(began); waited > 5*stallGrace {
-			t.Errorf("a client waited %v for those who do not read", waited)
+			t.Errorf("a client waited %v for clients that do not read", waited)
 		}
 	})
 }

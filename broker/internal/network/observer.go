@@ -2,40 +2,43 @@ package network
 
 import "time"
 
-// Observer hears what the server does, for metrics. Its methods are called on
-// the connections' goroutines: they must be cheap, not block, and be safe for
-// concurrent use.
+// Observer receives server events for metrics. Its methods are called on the goroutines that serve connections, so they
+// must be cheap, must not block, and must be safe for concurrent use.
 type Observer interface {
-	// ConnectionOpened and ConnectionClosed come in pairs for each connection served.
+	// ConnectionOpened and ConnectionClosed are each called once for every connection that is served.
 	ConnectionOpened(c *Conn)
 	ConnectionClosed(c *Conn, reason CloseReason)
-	// ConnectionRefused is a connection closed at the door.
+	// ConnectionRefused is called when a new connection is rejected because of a limit or quota.
 	ConnectionRefused(listener string)
-	// AcceptorBlocked is time for which a listener did not accept because of a limit.
+	// AcceptorBlocked reports that a limit prevented the listener from accepting connections for the duration d.
 	AcceptorBlocked(listener string, d time.Duration)
 	// RequestDone is called when the response of a request has been written or dropped.
 	RequestDone(c *Conn, t RequestTimes)
 }
 
-// RequestTimes are the stages of one request. In Kafka's terms: LocalTime is
-// from Received to Handled (or Responded if earlier) without Waited, RemoteTime is
-// Waited and from Handled to Responded, ResponseQueueTime goes on to SendStarted,
-// ResponseSendTime on to Sent, TotalTime is all. There is no request queue.
+// RequestTimes holds the timestamps of one request. They map to Kafka's request metrics as follows:
+//   - LocalTime is the time from Received to Handled (or to Responded, if that is earlier), minus Waited.
+//   - RemoteTime is Waited plus the time from Handled to Responded.
+//   - ResponseQueueTime is the time from Responded to SendStarted.
+//   - ResponseSendTime is the time from SendStarted to Sent.
+//   - TotalTime is the time from Received to Sent.
+//
+// There is no request queue.
 type RequestTimes struct {
 	Key, Version int16
-	// FromFollower says that a follower fetched, not a consumer.
+	// FromFollower is true for a Fetch request from a follower, as opposed to a consumer.
 	FromFollower                                    bool
 	RequestBytes, ResponseBytes                     int64
 	Received, Handled, Responded, SendStarted, Sent time.Time
-	// Waited is for how long the handler waited for others before Handled, Throttle
-	// for how long the response mutes the connection.
+	// Waited is how long the handler was blocked on other components before Handled. Throttle is how long the response
+	// mutes the connection.
 	Waited, Throttle time.Duration
 }
 
-// CloseReason says why a connection ended.
+// CloseReason is the reason why a connection was closed.
 type CloseReason int8
 
-// Why connections end.
+// These are the reasons for closing a connection.
 const (
 	ClosedByClient CloseReason = iota
 	ClosedIdle
@@ -47,7 +50,7 @@ const (
 	ClosedStalled
 	ClosedForOpenFiles
 	ClosedAuthentication
-	// CloseReasons is how many there are.
+	// CloseReasons is the number of close reasons.
 	CloseReasons int = iota
 )
 

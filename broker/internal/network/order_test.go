@@ -14,23 +14,25 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// parking parks every request and hands it to the test.
-type parking struct{ requests chan *Request }
+// parkingHandler parks every request and passes it to the test.
+type parkingHandler struct{ requests chan *Request }
 
-func (p *parking) Handle(_ context.Context, r *Request) {
+func (p *parkingHandler) Handle(_ context.Context, r *Request) {
 	r.Park()
 	p.requests <- r
 }
 
-func answer(r *Request, body string) {
+func respondWith(r *Request, body string) {
 	r.Respond(Response{Parts: []Part{{Bytes: []byte(body)}}})
 }
 
-func TestParkedResponsesLeaveInOrder(t *testing.T) {
+func TestParkedResponsesAreWrittenInOrder(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
-		p := &parking{make(chan *Request)}
+		p := &parkingHandler{make(chan *Request)}
 		serveOn(t, Options{Handler: p}, l)
 		c := &client{t, l.dial()}
 		defer c.Close()
@@ -40,25 +42,25 @@ func TestParkedResponsesLeaveInOrder(t *testing.T) {
 			parked = append(parked, <-p.requests)
 		}
 		for _, i := range []int{3, 1, 4, 2} {
-			answer(parked[i], string(rune('a'+i)))
+			respondWith(parked[i], string(rune('a'+i)))
 		}
 		_ = c.SetReadDeadline(time.Now().Add(time.Hour / 60))
 		if b, err := c.tryReceive(); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("received %q, %v before the first request is answered", b, err)
+			t.Fatalf("received %q, %v before the first request was completed", b, err)
 		}
 		_ = c.SetReadDeadline(time.Time{})
-		answer(parked[0], "a")
+		respondWith(parked[0], "a")
 		for i := range int32(5) {
 			c.expect(i, string(rune('a'+i)))
 		}
 	})
 }
 
-// Unparked, parked, held, throttled and silent requests in every mixture, answered by several
-// goroutines in any order, on connections of which some end in the middle.
-func TestOrderUnderRaces(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
-		var answering sync.WaitGroup
+// This test mixes immediate, parked, delayed, throttled and response-less requests. Several goroutines complete them in
+// any order, and some clients disconnect early.
+func TestResponseOrderWithConcurrentCompletion(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
+		var responders sync.WaitGroup
 		handler := handlerFunc(func(_ context.Context, r *Request) {
 			body := string(r.Body)
 			kind := rand.IntN(7)
@@ -67,21 +69,21 @@ func TestOrderUnderRaces(t *testing.T) {
 			}
 			switch kind {
 			case 0:
-				answer(r, body)
+				respondWith(r, body)
 			case 1:
 				r.Park()
 				r.Release()
-				answering.Go(func() { answer(r, body) })
-			case 2: // Another goroutine, the connection waits.
-				answering.Go(func() { answer(r, body) })
+				responders.Go(func() { respondWith(r, body) })
+			case 2: // Respond from another goroutine without parking, which delays the next request.
+				responders.Go(func() { respondWith(r, body) })
 			case 3:
 				r.Park()
-				answer(r, body)
-			case 4: // Held until it has done what must not be overtaken.
-				answering.Go(func() {
+				respondWith(r, body)
+			case 4: // Park later from another goroutine, like a Produce request that waits before it appends.
+				responders.Go(func() {
 					runtime.Gosched()
 					r.Park()
-					answer(r, body)
+					respondWith(r, body)
 				})
 			case 5:
 				r.Respond(Response{Parts: []Part{{Bytes: []byte(body)}}, Throttle: time.Duration(rand.IntN(100)) * time.Microsecond})
@@ -92,19 +94,19 @@ func TestOrderUnderRaces(t *testing.T) {
 		s, address := w.start(t, Options{Handler: handler, Observer: newCounters()})
 		var clients sync.WaitGroup
 		clients.Go(func() {
-			for range 50 {
+			for range testtier.Pick(5, 50) {
 				c := w.dial(t, address)
 				for i := range int32(rand.IntN(20)) {
-					c.send(i, "gone soon")
+					c.send(i, "disconnecting")
 				}
 				_ = c.Close()
 			}
 		})
 		for range 4 {
 			c := w.dial(t, address)
-			const requests = 500
+			requests := testtier.Pick[int32](100, 500)
 			clients.Go(func() {
-				for i := range int32(requests) {
+				for i := range requests {
 					c.send(i, strings.Repeat("x", rand.IntN(100)))
 				}
 				c.send(requests, "last")
@@ -126,17 +128,17 @@ func TestOrderUnderRaces(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		// Until its end the server may handle requests of clients that are gone.
+		// Shut down first, because the server may still be handling requests of disconnected clients.
 		if err := s.Shutdown(t.Context()); err != nil {
 			t.Error(err)
 		}
-		answering.Wait()
+		responders.Wait()
 	})
 }
 
-func TestInFlightIsBounded(t *testing.T) {
+func TestInFlightRequestsAreBounded(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
-		p := &parking{make(chan *Request, 2*maxInFlight)}
+		p := &parkingHandler{make(chan *Request, 2*maxInFlight)}
 		serveOn(t, Options{Handler: p}, l)
 		c := &client{t, l.dial()}
 		defer c.Close()
@@ -154,36 +156,36 @@ func TestInFlightIsBounded(t *testing.T) {
 			t.Fatalf("%d requests are in flight, the bound is %d", n, maxInFlight)
 		}
 		for i := range int32(maxInFlight + 10) {
-			answer(<-p.requests, "")
+			respondWith(<-p.requests, "")
 			c.expect(i, "")
 		}
 	})
 }
 
-func TestQueuedMaxRequestBytesHoldsConnectionsBack(t *testing.T) {
+func TestQueuedMaxRequestBytesAppliesBackPressure(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
-		p := &parking{make(chan *Request, 10)}
+		p := &parkingHandler{make(chan *Request, 10)}
 		limits := DefaultLimits()
 		limits.QueuedMaxRequestBytes = 1000
 		s := serveOn(t, Options{Handler: p, Limits: limits}, l)
 		a, b := &client{t, l.dial()}, &client{t, l.dial()}
 		defer a.Close()
-		a.send(1, string(make([]byte, 5000))) // Larger than the bound, but nothing else is there.
+		a.send(1, string(make([]byte, 5000))) // The frame exceeds the limit, but is accepted because no memory is in use.
 		synctest.Wait()
 		go func() { _, _ = b.Write(frame(2, make([]byte, 5000))) }()
 		synctest.Wait()
 		if len(p.requests) != 1 {
-			t.Fatalf("%d requests were read", len(p.requests))
+			t.Fatalf("got %d requests, want 1", len(p.requests))
 		}
 		r := <-p.requests
 		r.Release()
 		synctest.Wait()
 		if len(p.requests) != 1 {
-			t.Fatal("the released memory was not given to the next")
+			t.Fatal("the waiting connection did not get the released memory")
 		}
-		answer(r, "")
+		respondWith(r, "")
 		a.expect(1, "")
-		answer(<-p.requests, "")
+		respondWith(<-p.requests, "")
 		b.expect(2, "")
 
 		// A connection that waits for memory does not keep the server from stopping.
@@ -194,9 +196,9 @@ func TestQueuedMaxRequestBytesHoldsConnectionsBack(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_ = s.Shutdown(ctx)
-		answer(<-p.requests, "")
+		respondWith(<-p.requests, "")
 		if used, _ := s.memory.usage(); used != 0 {
-			t.Errorf("%d bytes are still counted", used)
+			t.Errorf("got %d reserved bytes, want 0", used)
 		}
 	})
 }
@@ -212,21 +214,21 @@ func TestThrottleMutesAfterTheResponse(t *testing.T) {
 		c.send(1, "")
 		c.expect(1, "y")
 		if time.Since(begin) != 0 {
-			t.Error("the response itself was held back")
+			t.Error("the throttled response was delayed")
 		}
 		c.send(2, "")
 		c.expect(2, "y")
 		if d := time.Since(begin); d != time.Second {
-			t.Errorf("the second request was served after %v", d)
+			t.Errorf("the second request was served after %v, want 1s", d)
 		}
 	})
 }
 
-// Several responses may throttle the connection: the longest throttle holds, whichever came last.
-func TestTheLongestThrottleHolds(t *testing.T) {
+// If several responses throttle a connection, the longest throttle applies regardless of their order.
+func TestLongestThrottleApplies(t *testing.T) {
 	for _, throttles := range [][2]time.Duration{{200 * time.Millisecond, time.Millisecond}, {time.Millisecond, 200 * time.Millisecond}} {
-		eachWire(t, func(t *testing.T, w wire) {
-			p := &parking{make(chan *Request, 10)}
+		eachTransportConcurrently(t, func(t *testing.T, w transport) {
+			p := &parkingHandler{make(chan *Request, 10)}
 			_, address := w.start(t, Options{Handler: p})
 			c := w.dial(t, address)
 			c.send(1, "")
@@ -238,7 +240,7 @@ func TestTheLongestThrottleHolds(t *testing.T) {
 			c.expect(1, "")
 			c.expect(2, "")
 			c.send(3, "")
-			answer(<-p.requests, "")
+			respondWith(<-p.requests, "")
 			if d := time.Since(begin); d < 200*time.Millisecond {
 				t.Errorf("the next request was served after %v with throttles of %v", d, throttles)
 			}
@@ -247,14 +249,14 @@ func TestTheLongestThrottleHolds(t *testing.T) {
 	}
 }
 
-// A handler that returns without an answer holds the next request until it parks or answers. So a
-// batch that has to wait before it is appended is not overtaken.
-func TestTheNextRequestIsHeldUntilPark(t *testing.T) {
+// If a handler returns without responding, the next request is delayed until the handler parks or responds. A batch
+// that must wait before it is appended therefore cannot be overtaken.
+func TestNextRequestIsDelayedUntilPark(t *testing.T) {
 	requests := make(chan *Request, 10)
 	held := handlerFunc(func(_ context.Context, r *Request) { requests <- r })
 	eachClient(t, Options{Handler: held}, func(t *testing.T, c *client) {
 		for round := range int32(20) {
-			go func() { // The network in memory holds nothing.
+			go func() { // The in-memory network is unbuffered, so write from another goroutine.
 				_, _ = c.Write(append(frame(3*round, "verified"), frame(3*round+1, "overtakes?")...))
 				_, _ = c.Write(frame(3*round+2, "last"))
 			}()
@@ -263,14 +265,14 @@ func TestTheNextRequestIsHeldUntilPark(t *testing.T) {
 				r := <-requests
 				runtime.Gosched()
 				if len(requests) > 0 {
-					t.Fatal("the next request was handled before this one has parked")
+					t.Fatal("the next request was handled before the current request was parked")
 				}
 				appended = append(appended, r)
 				r.Release()
 				r.Park()
 			}
-			for _, i := range []int32{1, 2, 0} { // Responses stay in order.
-				answer(appended[i], "appended")
+			for _, i := range []int32{1, 2, 0} { // Complete the requests out of order. The responses must still arrive in order.
+				respondWith(appended[i], "appended")
 			}
 			for i := range int32(3) {
 				c.expect(3*round+i, "appended")
@@ -279,8 +281,8 @@ func TestTheNextRequestIsHeldUntilPark(t *testing.T) {
 	})
 }
 
-func TestHandlerClose(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestHandlerCanCloseConnection(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { r.Close(errors.New("no")) })})
 		c := w.dial(t, address)
 		c.send(1, "")
@@ -289,8 +291,8 @@ func TestHandlerClose(t *testing.T) {
 }
 
 func TestDoneAndReleaseAreCalledOnce(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
-		p := &parking{make(chan *Request, 10)}
+	eachTransport(t, func(t *testing.T, w transport) {
+		p := &parkingHandler{make(chan *Request, 10)}
 		observer := newCounters()
 		_, address := w.start(t, Options{Handler: p, Observer: observer})
 		c := w.dial(t, address)
@@ -309,7 +311,7 @@ func TestDoneAndReleaseAreCalledOnce(t *testing.T) {
 		second, third := <-p.requests, <-p.requests
 		_ = c.Close()
 		observer.await(&observer.closed, 1)
-		respond(third) // Nobody is there to read it.
+		respond(third) // The client has disconnected, so the response is dropped.
 		respond(second)
 		observer.await(&observer.done, 3)
 		if released.Load() != 6 || done.Load() != 3 {
@@ -349,8 +351,8 @@ func filePartsHandler(f *os.File, size int64) Handler {
 	})
 }
 
-func TestFileRanges(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestResponseWithFileRanges(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		f, content := segmentFile(t, 3<<20)
 		for _, size := range []int64{0, 1, 1000, sendfileMin - 1, sendfileMin, stageMax + 1, 2 << 20} {
 			want := "<" + string(content[100:100+size]) + "|" + string(content[:10]) + string(make([]byte, 100_000)) + ">"
@@ -361,7 +363,7 @@ func TestFileRanges(t *testing.T) {
 			c.expect(1, want)
 			c.expect(2, want)
 
-			l := newMemListener() // No socket: no sendfile.
+			l := newMemListener() // An in-memory connection cannot use sendfile, so the range is copied.
 			serveOn(t, Options{Handler: filePartsHandler(f, size)}, l)
 			m := &client{t, l.dial()}
 			m.send(3, "")
@@ -372,7 +374,7 @@ func TestFileRanges(t *testing.T) {
 }
 
 func TestShortFileClosesTheConnection(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		f, _ := segmentFile(t, 1<<20)
 		for _, size := range []int64{2 << 20, 1<<20 - 50} {
 			var log syncBuffer
@@ -380,7 +382,7 @@ func TestShortFileClosesTheConnection(t *testing.T) {
 			c := w.dial(t, address)
 			c.send(1, "")
 			if b, err := c.tryReceive(); err == nil {
-				t.Errorf("a file too short by %d gave a response of %d bytes", size+100-1<<20, len(b))
+				t.Errorf("a file that is %d bytes too short produced a response of %d bytes", size+100-1<<20, len(b))
 			}
 			if !strings.Contains(log.String(), "unexpected EOF") {
 				t.Errorf("logged %q", log.String())
@@ -390,8 +392,8 @@ func TestShortFileClosesTheConnection(t *testing.T) {
 }
 
 func TestShutdownLetsRequestsFinish(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
-		p := &parking{make(chan *Request, 10)}
+	eachTransport(t, func(t *testing.T, w transport) {
+		p := &parkingHandler{make(chan *Request, 10)}
 		s, address := w.start(t, Options{Handler: p})
 		idle, busy := w.dial(t, address), w.dial(t, address)
 		busy.send(1, "")
@@ -401,10 +403,10 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 		idle.expectClosed()
 		select {
 		case <-done:
-			t.Fatal("shut down with a request in flight")
+			t.Fatal("Shutdown returned with a request in flight")
 		default:
 		}
-		answer(r, "late")
+		respondWith(r, "late")
 		busy.expect(1, "late")
 		busy.expectClosed()
 		if err := <-done; err != nil {
@@ -413,26 +415,25 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 	})
 }
 
-// A client that has sent more than is still read gets the answers to what was read:
-// to close a socket with unread bytes resets the connection, and the system drops
-// what it has not delivered yet.
-func TestShutdownDeliversAnswersBeforeRequestsThatAreNotRead(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+// During a shutdown, a client with unread requests must still receive the responses to its earlier requests. Closing a
+// socket that has unread data would reset the connection, and the kernel would drop the undelivered responses.
+func TestShutdownDeliversResponsesDespiteUnreadRequests(t *testing.T) {
+	eachTransportConcurrently(t, func(t *testing.T, w transport) {
 		entered, release := make(chan struct{}), make(chan struct{})
 		body := strings.Repeat("x", 128<<10)
 		counters := newCounters()
 		s, address := w.start(t, Options{Observer: counters, Limits: Limits{SendBufferBytes: 1 << 20}, Handler: handlerFunc(func(_ context.Context, r *Request) {
 			close(entered)
 			<-release
-			answer(r, body)
+			respondWith(r, body)
 		})})
 		c := w.dial(t, address)
-		// What the client does not take at once stays with the server's system.
-		c.readLittle()
+		// Keep most of the response in the server's socket buffer.
+		c.shrinkReadBuffer()
 		c.send(1, "read")
 		<-entered
 		c.send(2, strings.Repeat("y", 64<<10))
-		s.stopAccepting() // The beginning of Shutdown: nothing is read any more.
+		s.stopAccepting() // This is the first step of Shutdown, after which no request is read.
 		close(release)
 		counters.await(&counters.done, 1)
 		c.expect(1, body)
@@ -440,30 +441,30 @@ func TestShutdownDeliversAnswersBeforeRequestsThatAreNotRead(t *testing.T) {
 	})
 }
 
-// Consumers always have a long poll open: it must not hold up the end.
+// Consumers always have a long poll open, which must not delay the shutdown.
 func TestShutdownEndsLongPolls(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
 		s := serveOn(t, Options{Handler: handlerFunc(func(ctx context.Context, r *Request) {
 			<-ctx.Done()
-			answer(r, "empty")
+			respondWith(r, "empty")
 		})}, l)
 		c := &client{t, l.dial()}
 		c.send(1, "")
-		synctest.Wait() // What is not handled yet would not be.
+		synctest.Wait() // Let the server read the request before Shutdown stops reading.
 		done := make(chan error)
 		begin := time.Now()
 		go func() { done <- s.Shutdown(t.Context()) }()
 		c.expect(1, "empty")
 		c.expectClosed()
 		if err := <-done; err != nil || time.Since(begin) > time.Second {
-			t.Errorf("%v after %v", err, time.Since(begin))
+			t.Errorf("Shutdown returned %v after %v, want nil within 1s", err, time.Since(begin))
 		}
 	})
 }
 
-func TestShutdownGivesUpAtTheDeadline(t *testing.T) {
+func TestShutdownReturnsAtContextDeadline(t *testing.T) {
 	eachMemory(t, func(t *testing.T, l *memListener) {
-		p := &parking{make(chan *Request, 1)}
+		p := &parkingHandler{make(chan *Request, 1)}
 		s := serveOn(t, Options{Handler: p}, l)
 		c := &client{t, l.dial()}
 		c.send(1, "")
@@ -472,9 +473,9 @@ func TestShutdownGivesUpAtTheDeadline(t *testing.T) {
 		defer cancel()
 		begin := time.Now()
 		if err := s.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) || time.Since(begin) != time.Minute {
-			t.Errorf("%v after %v", err, time.Since(begin))
+			t.Errorf("Shutdown returned %v after %v, want DeadlineExceeded after 1m", err, time.Since(begin))
 		}
 		c.expectClosed()
-		answer(<-p.requests, "too late")
+		respondWith(<-p.requests, "too late")
 	})
 }

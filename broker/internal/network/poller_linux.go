@@ -15,91 +15,136 @@ import (
 )
 
 const (
-	// pollEvents is how many events one system call brings.
+	// pollEvents is the maximum number of events that one epoll_wait call returns.
 	pollEvents = 64
-	// watchInterval is how often turns that take too long are looked for: one takes
-	// twice that at most before another goroutine leads.
-	watchInterval = time.Millisecond
-	// watchIdle is for how many intervals without a turn the watch goes on. Each wakes a thread: an idle
-	// node of a cluster, which is asked something every few milliseconds, spent most of its time on them
-	// when there were a hundred.
-	watchIdle = 1
-	// yieldInterval is how often a leader yields, which may never wait, in intervals of the
-	// watch. Go's scheduler takes the processor at each look, every 20 µs, from those who
-	// have had it for 10 ms, and each yield moves the leader to another thread.
-	yieldInterval = 4
+	// watchdogInterval is how often the watchdog checks for time slices that take too long. A time slice delays other
+	// connections by at most two intervals.
+	watchdogInterval = time.Millisecond
+	// watchdogIdleTicks is the number of consecutive intervals without an active time slice that the watchdog tolerates
+	// before it parks. The value is low because each tick wakes a thread. With a value of 100, an otherwise idle
+	// cluster node that received a request every few milliseconds spent most of its CPU time on ticks.
+	watchdogIdleTicks = 1
+	// yieldTicks is the number of watchdog intervals between calls of runtime.Gosched by a poller goroutine, which
+	// might otherwise never enter the scheduler. Once a goroutine has run for 10 ms, the runtime's monitor thread takes
+	// its P away at every check, that is, every 20 µs. Yielding more often is costly too, because each yield moves the
+	// goroutine to another thread.
+	yieldTicks = 4
 )
 
-// Pollers watch the TCP connections of all servers of a node.
+// Pollers serves the TCP connections of all servers of a node with epoll.
 //
-// Go's own poller has a goroutine for each connection, and wakes it through the
-// scheduler: measured with small requests, that costs 3 to 5 µs each, as much as
-// half of what the kernel takes to receive a request and to send its answer.
-// Here one goroutine, the leader, asks the kernel which connections have something
-// to read, and serves them itself, one after the other.
+// Go's network poller needs a goroutine per connection and wakes it through the scheduler. With small requests this
+// costs 3 to 5 µs per request, up to half of the kernel's cost of receiving the request and sending the response.
+// Pollers avoids that cost with the Leader/Followers pattern (Schmidt et al., 2000). See docs/adr/0004-epoll.md for the
+// measurements. The setting moldau.network.epoll.enable=false selects the portable path (blockingLink) instead.
 //
-// The leader must not keep the others waiting. Before it does what may take long, another
-// goroutine takes the lead (standAside), and it goes on with its one connection; and if it
-// takes long without having said so the lead is taken from it (watch). So no connection waits for
-// another one's disk.
+// # The loop
 //
-// The pattern is Leader/Followers (Schmidt et al., 2000). docs/adr/0004-epoll.md
-// says what was measured.
+// Each connection is assigned to one poller, round-robin. A poller has one epoll instance and, at any time, one poller
+// goroutine, which repeats these steps (poller.loop):
+//  1. Move the sockets that other goroutines have scheduled (poller.scheduled) to the run queue.
+//  2. Call epoll_wait, blocking only if the run queue is empty. Record the events in the sockets, and append the
+//     sockets of idle connections to the run queue.
+//  3. Serve each queued connection for one time slice, which is one call of Conn.run. Handlers run on the poller
+//     goroutine. A connection that has more work is scheduled again for the next round.
+//
+// # Hand-off
+//
+// A handler or a disk read that blocks the poller goroutine would stall all other connections of the poller. The role
+// of poller goroutine is therefore not tied to one goroutine. In a hand-off, a new goroutine continues the loop at the
+// next queued socket, while the old goroutine finishes its time slice and then exits. A hand-off has one of three
+// causes:
+//   - The serving code calls link.prepareToBlock before it may block: for any request that is not pipelined, for a file
+//     range that is not in the page cache, and for a TLS handshake.
+//   - The watchdog, one goroutine for all pollers, sees the same time slice at two consecutive ticks. This covers
+//     unexpected blocking, for example on a lock or in a slow write.
+//   - poller.stop finds that the loop has not ended after one watchdog interval.
+//
+// The atomic poller.activeSlice decides which goroutine owns the loop. It is 0 between time slices. The poller
+// goroutine stores a new, never reused number n before it calls Conn.run, and tries to swap n for 0 afterwards.
+// poller.handOff tries the same compare-and-swap, and exactly one of the two succeeds:
+//
+//	               loop stores n
+//	activeSlice=0 ---------------> activeSlice=n
+//	      ^                              |
+//	      +-- loop swaps n for 0 --------+  the same goroutine continues
+//	      +-- handOff swaps n for 0 -----+  a new goroutine continues
+//
+// A hand-off that comes late, or a second time for the same time slice, does nothing.
+//
+// # Invariants
+//
+// These conditions hold at all times:
+//   - Only the current poller goroutine accesses the run queue and the event buffer. Ownership moves only during a time
+//     slice, when the old goroutine does not use them.
+//   - A connection is queued at most once and is served by at most one goroutine, even across a hand-off, because only
+//     the goroutine that moves Conn.runState out of stateIdle may queue it (see serve.go).
+//   - No wake-up of the poller goroutine is lost. It sets poller.inEpollWait in the same critical section in which it
+//     finds no scheduled socket, and a goroutine that schedules a socket later sees the flag and writes to the eventfd.
+//   - No edge-triggered event is lost. The event is recorded in socket.readable before the connection is notified, and
+//     socket.read clears that flag before the system call.
+//   - The watchdog never stays parked during a time slice. It sets watchdogParked before it reads activeSlice, and the
+//     poller goroutine sets activeSlice before it reads watchdogParked, so at least one of them sees the other's write.
+//
+// The constants above and the number of pollers are tuned to the Go scheduler. Run the benchmarks of this package again
+// after a Go upgrade.
 type Pollers struct {
 	all  []*poller
 	next atomic.Uint32
-	// resting says that the watch does, until begun has a token, as it does at first.
-	resting atomic.Bool
-	begun   chan struct{}
+	// watchdogParked is true while the watchdog waits for a token on watchdogWake. The watchdog starts in this state.
+	watchdogParked atomic.Bool
+	watchdogWake   chan struct{}
 }
 
-// poller is one epoll instance and the goroutine that leads it.
+// poller is one epoll instance with its run queue. See Pollers for the design.
 type poller struct {
 	pollers *Pollers
 	fd      int
-	wakeFD  int           // An eventfd, to wake the leader that waits in the kernel.
-	ended   chan struct{} // Closed by the last leader.
+	wakeFD  int           // wakeFD is an eventfd that interrupts epoll_wait.
+	done    chan struct{} // done is closed when the last poller goroutine exits the loop.
 
-	// turn is the number of the leader's turn to serve a connection, or 0 between turns.
-	// Whoever sets it to 0 has the lead.
-	turn  atomic.Uint64
-	yield atomic.Bool // The leader is to yield.
+	// activeSlice is the number of the current time slice, or 0 between time slices. The goroutine that swaps it to 0
+	// decides which goroutine continues the loop.
+	activeSlice atomic.Uint64
+	yield       atomic.Bool // yield asks the poller goroutine to call runtime.Gosched.
 
 	mu sync.Mutex
-	// sockets are by id, which is used once: a descriptor is used again at once, while there may be
-	// an event of the connection that had it before.
-	sockets map[int64]*socket
-	lastID  int64
-	woken   []*socket // To be served.
-	waits   bool      // The leader waits in the kernel.
-	stopped bool
+	// sockets maps IDs to sockets. IDs are never reused, unlike file descriptors, so a stale event of a closed
+	// connection cannot be attributed to a new connection.
+	sockets     map[int64]*socket
+	lastID      int64
+	scheduled   []*socket // scheduled holds the sockets to serve in the next round.
+	inEpollWait bool      // inEpollWait is true while the poller goroutine blocks or is about to block.
+	stopped     bool
 
-	// The fields below belong to the leader.
+	// The fields below are owned by the current poller goroutine.
 
-	turns  uint64
-	queue  []*socket // To be served, from next on.
-	next   int
-	events [pollEvents]unix.EpollEvent
+	sliceCount uint64
+	queue      []*socket // queue is the run queue. The sockets in queue[next:] are still to be served.
+	next       int
+	events     [pollEvents]unix.EpollEvent
 }
 
-// wakeID is the id of wakeFD.
+// wakeID is the ID under which wakeFD is registered with epoll.
 const wakeID = 0
 
-// OpenPollers opens as many pollers as are of use, one at least: two less than Go has processors. A
-// goroutine that waits in the kernel keeps its own until the scheduler notices, which it looks for
-// every 20 µs, waking threads, while no processor is idle: so one is for everybody else, and one to be
-// idle. If there is only one it returns nil, which is valid and watches nothing.
+// OpenPollers opens GOMAXPROCS-2 pollers, but at least one. If GOMAXPROCS is 1, it returns a nil *Pollers, which is
+// valid and makes servers use the portable path.
+//
+// A goroutine that blocks in epoll_wait keeps its P (its scheduler slot) until the runtime takes it away. While no P is
+// idle, the runtime checks for this every 20 µs and wakes threads. One P is therefore left for all other goroutines,
+// and one P is left to stay idle.
 func OpenPollers() (*Pollers, error) {
-	processors := runtime.GOMAXPROCS(0)
-	if processors == 1 {
-		return nil, nil //nolint:nilnil // See above.
+	procs := runtime.GOMAXPROCS(0)
+	if procs == 1 {
+		return nil, nil
 	}
-	return openPollers(max(1, processors-2))
+	return openPollers(max(1, procs-2))
 }
 
 func openPollers(n int) (*Pollers, error) {
-	p := &Pollers{begun: make(chan struct{}, 1)}
-	p.resting.Store(true)
+	p := &Pollers{watchdogWake: make(chan struct{}, 1)}
+	p.watchdogParked.Store(true)
 	for range n {
 		poller, err := newPoller(p)
 		if err != nil {
@@ -119,16 +164,16 @@ func newPoller(ps *Pollers) (*poller, error) {
 	if err != nil {
 		return nil, errors.Join(os.NewSyscallError("eventfd", err), unix.Close(fd))
 	}
-	p := &poller{pollers: ps, fd: fd, wakeFD: wakeFD, sockets: make(map[int64]*socket), lastID: wakeID, ended: make(chan struct{})}
-	if err := p.control(wakeFD, wakeID, unix.EPOLLIN); err != nil {
+	p := &poller{pollers: ps, fd: fd, wakeFD: wakeFD, sockets: make(map[int64]*socket), lastID: wakeID, done: make(chan struct{})}
+	if err := p.epollAdd(wakeFD, wakeID, unix.EPOLLIN); err != nil {
 		return nil, errors.Join(err, p.close())
 	}
 	return p, nil
 }
 
-// control has the kernel tell of a descriptor's events, by id. They are edge-triggered: whoever reads
-// needs no system call to be told of what comes later, and wakeFD need not be read.
-func (p *poller) control(fd int, id int64, events uint32) error {
+// epollAdd registers a descriptor with epoll under the given ID. Events are edge-triggered, so a reader needs no system
+// call to re-arm them, and wakeFD never needs to be read.
+func (p *poller) epollAdd(fd int, id int64, events uint32) error {
 	event := unix.EpollEvent{Events: events | unix.EPOLLET, Fd: int32(id), Pad: int32(id >> 32)}
 	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(p.fd, unix.EPOLL_CTL_ADD, fd, &event))
 }
@@ -143,31 +188,31 @@ func (p *Pollers) close() error {
 	return err
 }
 
-// Run has the connections served until ctx ends. It must be called once, and gives back what
-// OpenPollers has opened. Before the first TCP connection nobody waits in the kernel: a node on a network
-// in memory can live in a bubble of testing/synctest.
+// Run serves connections until ctx is done, and then closes the descriptors that OpenPollers opened. It must be called
+// exactly once. No goroutine blocks in the kernel before the first TCP connection arrives, so a node on an in-memory
+// network can run in a testing/synctest bubble.
 func (p *Pollers) Run(ctx context.Context) error {
 	if p == nil {
 		<-ctx.Done()
 		return nil
 	}
 	select {
-	case <-p.begun:
+	case <-p.watchdogWake:
 	case <-ctx.Done():
 	}
 	for _, poller := range p.all {
-		go poller.lead()
+		go poller.loop()
 	}
-	p.watchLeaders(ctx)
+	p.runWatchdog(ctx)
 	for _, poller := range p.all {
 		poller.stop()
 	}
 	return p.close()
 }
 
-// watchLeaders takes the lead from those who keep it for too long.
-func (p *Pollers) watchLeaders(ctx context.Context) {
-	ticker := time.NewTicker(watchInterval)
+// runWatchdog forces a hand-off whenever a time slice lasts for a whole watchdog interval. It returns when ctx is done.
+func (p *Pollers) runWatchdog(ctx context.Context) {
+	ticker := time.NewTicker(watchdogInterval)
 	defer ticker.Stop()
 	last := make([]uint64, len(p.all))
 	for tick, idle := 1, 0; ; tick, idle = tick+1, idle+1 {
@@ -177,48 +222,50 @@ func (p *Pollers) watchLeaders(ctx context.Context) {
 			return
 		}
 		for i, poller := range p.all {
-			turn := poller.turn.Load()
-			if turn != 0 {
+			timeSlice := poller.activeSlice.Load()
+			if timeSlice != 0 {
 				idle = 0
 			}
-			if turn == last[i] {
-				poller.pass(turn)
+			if timeSlice == last[i] {
+				poller.handOff(timeSlice)
 			}
-			last[i] = turn
-			if tick%yieldInterval == 0 {
+			last[i] = timeSlice
+			if tick%yieldTicks == 0 {
 				poller.yield.Store(true)
 			}
 		}
-		if idle > watchIdle {
-			p.rest(ctx)
+		if idle > watchdogIdleTicks {
+			p.parkWatchdog(ctx)
 			idle = 0
 		}
 	}
 }
 
-// rest waits until some connection is served.
-func (p *Pollers) rest(ctx context.Context) {
-	p.resting.Store(true)
+// parkWatchdog blocks the watchdog until a time slice starts, a connection is registered, or ctx is done.
+func (p *Pollers) parkWatchdog(ctx context.Context) {
+	p.watchdogParked.Store(true)
 	for _, poller := range p.all {
-		if poller.turn.Load() != 0 { // It may have begun before resting was set.
-			p.goOn()
+		if poller.activeSlice.Load() != 0 { // The time slice may have started before watchdogParked was set.
+			p.unparkWatchdog()
 		}
 	}
 	select {
-	case <-p.begun:
+	case <-p.watchdogWake:
 	case <-ctx.Done():
 	}
 }
 
-// goOn has the watch go on if it rests. It is called when a connection has come, and after a turn has begun.
-func (p *Pollers) goOn() {
-	if p.resting.Load() && p.resting.CompareAndSwap(true, false) {
-		p.begun <- struct{}{} // There is room: it is taken before resting is set again.
+// unparkWatchdog resumes the watchdog if it is parked. It is called after a connection is registered and after a time
+// slice starts.
+func (p *Pollers) unparkWatchdog() {
+	if p.watchdogParked.Load() && p.watchdogParked.CompareAndSwap(true, false) {
+		p.watchdogWake <- struct{}{} // This never blocks, because the watchdog takes the token before it parks again.
 	}
 }
 
-// watch makes a socket the connection's link, and has the connection served.
-func (p *Pollers) watch(c *Conn, conn net.Conn) error {
+// attach sets up a socket link for the connection and registers it with a poller. It returns errors.ErrUnsupported if
+// p is nil or conn is not a TCP connection.
+func (p *Pollers) attach(c *Conn, conn net.Conn) error {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok || p == nil {
 		return errors.ErrUnsupported
@@ -229,56 +276,57 @@ func (p *Pollers) watch(c *Conn, conn net.Conn) error {
 	}
 	s := &socket{conn: c, poller: p.all[int(p.next.Add(1))%len(p.all)], fd: fd}
 	c.setLink(s)
-	if err := s.poller.watch(s); err != nil {
+	if err := s.poller.register(s); err != nil {
 		return errors.Join(err, unix.Close(fd))
 	}
-	p.goOn()
-	_ = tcp.Close() // What it was is of no use any more.
+	p.unparkWatchdog()
+	_ = tcp.Close() // The socket now uses the duplicated descriptor.
 	return nil
 }
 
-// watch begins with the first event, which is there at once: there is room to write.
-func (p *poller) watch(s *socket) error {
+// register adds a socket to the epoll instance. A new socket is writable, so its first event arrives immediately and
+// starts serving the connection.
+func (p *poller) register(s *socket) error {
 	p.mu.Lock()
 	p.lastID++
 	s.id = p.lastID
 	p.sockets[s.id] = s
 	p.mu.Unlock()
-	err := p.control(s.fd, s.id, unix.EPOLLIN|unix.EPOLLOUT|unix.EPOLLRDHUP)
+	err := p.epollAdd(s.fd, s.id, unix.EPOLLIN|unix.EPOLLOUT|unix.EPOLLRDHUP)
 	if err != nil {
-		p.forget(s)
+		p.unregister(s)
 	}
 	return err
 }
 
-func (p *poller) forget(s *socket) {
+func (p *poller) unregister(s *socket) {
 	p.mu.Lock()
 	delete(p.sockets, s.id)
 	p.mu.Unlock()
 }
 
-// add has the leader serve a connection. It returns false if there will be none any more.
-func (p *poller) add(s *socket) bool {
+// schedule queues a socket for the poller goroutine's next round. It returns false if the poller has stopped.
+func (p *poller) schedule(s *socket) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.stopped {
 		return false
 	}
-	p.woken = append(p.woken, s)
+	p.scheduled = append(p.scheduled, s)
 	p.wakeLocked()
 	return true
 }
 
-// wakeLocked has the leader return from the kernel.
+// wakeLocked interrupts epoll_wait if the poller goroutine is blocked in it.
 func (p *poller) wakeLocked() {
-	if p.waits {
-		p.waits = false
-		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // It cannot be full.
+	if p.inEpollWait {
+		p.inEpollWait = false
+		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // The eventfd counter cannot overflow.
 	}
 }
 
-// stop ends the leader. Who has lost the lead may still serve a connection, which is its server's to
-// wait for.
+// stop ends the loop and waits for the poller goroutine to exit. A goroutine that has handed off the loop may still be
+// serving a connection, and Server.Shutdown waits for that connection.
 func (p *poller) stop() {
 	p.mu.Lock()
 	p.stopped = true
@@ -286,85 +334,85 @@ func (p *poller) stop() {
 	p.mu.Unlock()
 	for {
 		select {
-		case <-p.ended:
+		case <-p.done:
 			return
-		case <-time.After(watchInterval):
-			p.pass(p.turn.Load()) // The leader may be stuck with a handler.
+		case <-time.After(watchdogInterval):
+			p.handOff(p.activeSlice.Load()) // The poller goroutine may be blocked in a handler.
 		}
 	}
 }
 
-// lead serves the connections that have something to do, until the poller stops or
-// somebody else leads.
-func (p *poller) lead() {
+// loop is the body of the poller goroutine. It serves ready connections until the poller stops or the loop is handed
+// off to another goroutine.
+func (p *poller) loop() {
 	for more := true; more; more = p.poll() {
-		for p.next < len(p.queue) { // Somebody else may have begun with it.
+		for p.next < len(p.queue) { // After a hand-off, continue the previous goroutine's round.
 			s := p.queue[p.next]
 			p.queue[p.next] = nil
 			p.next++
-			p.turns++
-			turn := p.turns
-			s.turn = turn
-			p.turn.Store(turn)
-			p.pollers.goOn()
+			p.sliceCount++
+			timeSlice := p.sliceCount
+			s.timeSlice = timeSlice
+			p.activeSlice.Store(timeSlice)
+			p.pollers.unparkWatchdog()
 			if s.conn.run() {
-				s.serve()
+				s.schedule()
 			}
-			if !p.turn.CompareAndSwap(turn, 0) {
+			if !p.activeSlice.CompareAndSwap(timeSlice, 0) {
 				return
 			}
 		}
 	}
 }
 
-// pass has another goroutine lead if that turn has not ended.
-func (p *poller) pass(turn uint64) {
-	if turn != 0 && p.turn.CompareAndSwap(turn, 0) {
-		go p.lead()
+// handOff starts a new poller goroutine if the given time slice is still active.
+func (p *poller) handOff(timeSlice uint64) {
+	if timeSlice != 0 && p.activeSlice.CompareAndSwap(timeSlice, 0) {
+		go p.loop()
 	}
 }
 
-// poll queues the connections that are woken, by whoever has something for them and by the kernel,
-// and waits if there are none. It returns false at the end.
+// poll refills the run queue with the scheduled sockets and the sockets that have epoll events, and blocks if there are
+// none. It returns false when the poller has stopped and no work is left.
 func (p *poller) poll() bool {
 	p.mu.Lock()
-	p.queue, p.woken, p.next = p.woken, p.queue[:0], 0
+	p.queue, p.scheduled, p.next = p.scheduled, p.queue[:0], 0
 	stopped := p.stopped
 	timeout := 0
-	if p.waits = len(p.queue) == 0 && !stopped; p.waits {
+	if p.inEpollWait = len(p.queue) == 0 && !stopped; p.inEpollWait {
 		timeout = -1
 	}
 	p.mu.Unlock()
 	if stopped && len(p.queue) == 0 {
-		close(p.ended)
+		close(p.done)
 		return false
 	}
 	if p.yield.Load() && p.yield.Swap(false) {
 		runtime.Gosched()
 	}
-	p.take(p.ask(timeout))
+	p.dispatch(p.epollWait(timeout))
 	return true
 }
 
-// ask asks the kernel for events, and waits for as many milliseconds; -1 is for ever.
-func (p *poller) ask(timeout int) []unix.EpollEvent {
-	n, _ := unix.EpollWait(p.fd, p.events[:], timeout) // -1 when a signal came.
+// epollWait returns the pending events. It waits for at most timeout milliseconds, or indefinitely if timeout is -1.
+func (p *poller) epollWait(timeout int) []unix.EpollEvent {
+	n, _ := unix.EpollWait(p.fd, p.events[:], timeout) // n is -1 if a signal interrupted the call.
 	return p.events[:max(n, 0)]
 }
 
-// take queues the connections that events are about.
-func (p *poller) take(events []unix.EpollEvent) {
+// dispatch records the events in their sockets and adds the sockets of idle connections to the run queue.
+func (p *poller) dispatch(events []unix.EpollEvent) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.waits = false
+	p.inEpollWait = false
 	for i := range events {
 		e := &events[i]
 		s := p.sockets[int64(uint32(e.Fd))|int64(e.Pad)<<32]
 		if s == nil {
-			continue // It is wakeFD, or was closed meanwhile.
+			continue // The event belongs to wakeFD or to a socket that has been closed.
 		}
-		s.happened(e.Events)
-		if s.conn.service.Swap(woken) == asleep {
+		s.recordEvents(e.Events)
+		if s.conn.runState.Swap(stateNotified) == stateIdle {
 			p.queue = append(p.queue, s)
 		}
 	}

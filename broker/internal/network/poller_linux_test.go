@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestWhoKeepsTheLeadLosesIt(t *testing.T) {
-	w := wire{pollers: poll(t)}
+func TestBlockedHandlerCausesPollerHandOff(t *testing.T) {
+	w := transport{pollers: startPollers(t)}
 	release := make(chan struct{})
 	began := make(chan struct{}, 1)
 	_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) {
@@ -21,24 +21,24 @@ func TestWhoKeepsTheLeadLosesIt(t *testing.T) {
 			began <- struct{}{}
 			<-release
 		}
-		answer(r, string(r.Body))
+		respondWith(r, string(r.Body))
 	})})
 	for id := range int32(3) {
 		stuck := w.dial(t, address)
-		if id > 0 { // The watch rests: it has to go on again.
-			for !w.pollers.resting.Load() {
+		if id > 0 { // Wait until the watchdog parks, to check that it resumes.
+			for !w.pollers.watchdogParked.Load() {
 				runtime.Gosched()
 			}
 		}
 		request := frame(id, "wait")
-		if id == 1 { // One that is known to wait.
+		if id == 1 { // JoinGroup is not pipelined, so it causes a voluntary hand-off.
 			request = frameOf(kmsg.JoinGroup, 0, id, "wait")
 		}
 		if _, err := stuck.Write(request); err != nil {
 			t.Fatal(err)
 		}
 		<-began
-		for range 2 * runtime.GOMAXPROCS(0) { // On every poller.
+		for range 2 * runtime.GOMAXPROCS(0) { // Open enough connections to reach every poller.
 			c := w.dial(t, address)
 			if _, err := c.Write(frame(9, "go")); err != nil {
 				t.Fatal(err)
@@ -53,7 +53,7 @@ func TestWhoKeepsTheLeadLosesIt(t *testing.T) {
 }
 
 func TestIdleConnectionsHaveNoGoroutine(t *testing.T) {
-	w := wire{pollers: poll(t)}
+	w := transport{pollers: startPollers(t)}
 	handler := newSuspender()
 	_, address := w.start(t, Options{Handler: handler})
 	const connections = 200
@@ -68,19 +68,19 @@ func TestIdleConnectionsHaveNoGoroutine(t *testing.T) {
 	}
 	for range connections {
 		r := <-handler.suspended
-		defer answer(r, "polled")
+		defer respondWith(r, "polled")
 	}
 	if n := runtime.NumGoroutine() - begin; n > connections/2 {
 		t.Errorf("%d goroutines for %d connections", n, connections)
 	}
 }
 
-// Two of Go's processors are not for pollers: one is for everybody else, and one to stay
-// idle, without which the scheduler looks every 20 µs for those who wait in the kernel.
-func TestPollersLeaveTwoProcessors(t *testing.T) {
+// OpenPollers must leave one P for other goroutines and one P idle. Without an idle P, the runtime checks every 20 µs
+// for goroutines that block in system calls.
+func TestPollerCountIsGOMAXPROCSMinusTwo(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
-	for processors, want := range map[int]int{1: 0, 2: 1, 3: 1, 6: 4} {
-		runtime.GOMAXPROCS(processors)
+	for procs, want := range map[int]int{1: 0, 2: 1, 3: 1, 6: 4} {
+		runtime.GOMAXPROCS(procs)
 		pollers, err := OpenPollers()
 		if err != nil {
 			t.Fatal(err)
@@ -93,14 +93,13 @@ func TestPollersLeaveTwoProcessors(t *testing.T) {
 			}
 		}
 		if got != want {
-			t.Errorf("%d pollers with %d processors, want %d", got, processors, want)
+			t.Errorf("got %d pollers with GOMAXPROCS=%d, want %d", got, procs, want)
 		}
 	}
 }
 
-// An event of a connection that is closed before the leader looks at it does not hit the next
-// one, which has its descriptor.
-func TestEventsOfClosedConnections(t *testing.T) {
+// A stale event of a closed connection must not affect a new connection that reuses the file descriptor.
+func TestStaleEventDoesNotAffectReusedDescriptor(t *testing.T) {
 	pollers, err := openPollers(1)
 	if err != nil {
 		t.Fatal(err)
@@ -113,39 +112,39 @@ func TestEventsOfClosedConnections(t *testing.T) {
 	}
 	defer l.Close()
 	server := New(Options{Logger: slog.New(slog.DiscardHandler)})
-	watched := func() (*socket, *client) {
-		theirs := wire{}.dial(t, l.Addr().String())
-		ours, err := l.Accept()
+	connect := func() (*socket, *client) {
+		clientSide := transport{}.dial(t, l.Addr().String())
+		serverSide, err := l.Accept()
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := newConn(server, ours, "PLAINTEXT", remoteIP(ours))
-		c.service.Store(awake) // The test serves it.
-		if err := pollers.watch(c, ours); err != nil {
+		c := newConn(server, serverSide, "PLAINTEXT", remoteIP(serverSide))
+		c.runState.Store(stateRunning) // Keep the poller from queueing the connection.
+		if err := pollers.attach(c, serverSide); err != nil {
 			t.Fatal(err)
 		}
-		return c.link.(*socket), theirs
+		return c.link.(*socket), clientSide
 	}
-	first, theirs := watched()
-	_ = theirs.Close()
+	first, clientSide := connect()
+	_ = clientSide.Close()
 	var events []unix.EpollEvent
-	for events = p.ask(-1); events[0].Events&unix.EPOLLRDHUP == 0; events = p.ask(-1) {
+	for events = p.epollWait(-1); events[0].Events&unix.EPOLLRDHUP == 0; events = p.epollWait(-1) {
 		runtime.Gosched()
 	}
 	first.close()
-	second, _ := watched()
+	second, _ := connect()
 	defer second.close()
 	if second.fd != first.fd {
-		t.Skip("the descriptor was not used again")
+		t.Skip("the descriptor was not reused")
 	}
-	p.take(events)
-	if second.conn.gone.Load() || second.readable.Load() || second.conn.service.Load() != awake {
-		t.Error("the connection is taken for the one before it")
+	p.dispatch(events)
+	if second.conn.peerClosed.Load() || second.readable.Load() || second.conn.runState.Load() != stateRunning {
+		t.Error("the new connection received an event of the closed connection")
 	}
 }
 
-// A handler that does not return keeps no poller from stopping; its answer is written nevertheless.
-func TestPollersStopWithoutStuckHandlers(t *testing.T) {
+// A blocked handler must not prevent the pollers from stopping, and its response must still be written.
+func TestPollersStopDespiteBlockedHandler(t *testing.T) {
 	pollers, err := openPollers(1)
 	if err != nil {
 		t.Fatal(err)
@@ -154,11 +153,11 @@ func TestPollersStopWithoutStuckHandlers(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- pollers.Run(ctx) }()
 	began, release := make(chan struct{}), make(chan struct{})
-	w := wire{pollers: pollers}
+	w := transport{pollers: pollers}
 	_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) {
 		close(began)
 		<-release
-		answer(r, "late")
+		respondWith(r, "late")
 	})})
 	c := w.dial(t, address)
 	c.send(1, "")
@@ -171,8 +170,8 @@ func TestPollersStopWithoutStuckHandlers(t *testing.T) {
 	c.expect(1, "late")
 }
 
-// Whatever happens at the same time, pollers end when they are to.
-func TestPollersStop(t *testing.T) {
+// Pollers must stop even if wake-ups race with the stop request.
+func TestPollersStopDuringConcurrentWakeUps(t *testing.T) {
 	for range 500 {
 		pollers, err := openPollers(1)
 		if err != nil {
@@ -181,7 +180,7 @@ func TestPollersStop(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		ended := make(chan error, 1)
 		go func() { ended <- pollers.Run(ctx) }()
-		pollers.goOn() // As the first connection does.
+		pollers.unparkWatchdog() // Start the pollers, as the first connection would.
 		woken := make(chan struct{})
 		go func() {
 			defer close(woken)

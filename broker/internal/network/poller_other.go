@@ -9,11 +9,11 @@ import (
 	"os"
 )
 
-// Pollers are only on Linux: here the goroutines of blocking links wait for the connections.
+// Pollers is implemented only on Linux. On this platform, all connections use blocking links.
 type Pollers struct{}
 
-// OpenPollers returns nil, which is valid and watches nothing.
-func OpenPollers() (*Pollers, error) { return nil, nil } //nolint:nilnil // See above.
+// OpenPollers returns a nil *Pollers, which is valid and makes servers use blocking links.
+func OpenPollers() (*Pollers, error) { return nil, nil }
 
 // Run waits until ctx ends.
 func (*Pollers) Run(ctx context.Context) error {
@@ -21,6 +21,6 @@ func (*Pollers) Run(ctx context.Context) error {
 	return nil
 }
 
-func (*Pollers) watch(*Conn, net.Conn) error { return errors.ErrUnsupported }
+func (*Pollers) attach(*Conn, net.Conn) error { return errors.ErrUnsupported }
 
 func readCached(*os.File, []byte, int64) int { return 0 }

@@ -4,15 +4,16 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
-// connectionQuotas counts connections and decides whether one more may come.
-// Kafka's two ways to say no: at max.connections the acceptor waits with the
-// new connection in its hand, so clients queue in the backlog; at
-// max.connections.per.ip the connection is closed.
+// connectionQuotas counts connections and decides whether to admit a new one. As in Kafka, the limits are enforced in
+// two ways. At max.connections, the acceptor blocks while it holds the new connection, so further clients queue in the
+// listen backlog. At max.connections.per.ip, the new connection is closed.
 type connectionQuotas struct {
-	// crowds is called when crowded begins to be more than zero, with the lock held.
-	crowds func()
+	// onFDPressure is called with mu held when fdExcess becomes positive.
+	onFDPressure func()
 
 	mu         sync.Mutex
 	cond       sync.Cond
@@ -21,30 +22,34 @@ type connectionQuotas struct {
 	total      int
 	byListener map[string]int
 	byIP       map[netip.Addr]int
-	rate       tokenBucket
-	ratesOf    map[string]*tokenBucket
+
+	// serverRate and listenerRates enforce max.connection.creation.rate. See newCreationLimiter.
+	serverRate    *rate.Limiter
+	listenerRates map[string]*rate.Limiter
 }
 
-func (q *connectionQuotas) init(limits Limits, crowds func()) {
-	q.crowds = crowds
+func (q *connectionQuotas) init(limits Limits, onFDPressure func()) {
+	q.onFDPressure = onFDPressure
 	q.cond.L = &q.mu
 	q.limits = limits
 	q.byListener = make(map[string]int)
 	q.byIP = make(map[netip.Addr]int)
-	q.ratesOf = make(map[string]*tokenBucket)
+	q.serverRate = newCreationLimiter()
+	q.listenerRates = make(map[string]*rate.Limiter)
 }
 
-// admission is the verdict on a new connection.
+// admission is the result of checking a new connection against the limits.
 type admission int8
 
 const (
 	admitted admission = iota
-	refusedPerIP
-	refusedOpenFiles
+	rejectedPerIP
+	rejectedOpenFiles
 	quotasClosed
 )
 
-// admit waits for a free slot and takes it.
+// admit waits until max.connections allows another connection, checks the other limits, and counts the connection if it
+// is admitted.
 func (q *connectionQuotas) admit(listener string, ip netip.Addr) admission {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -55,42 +60,42 @@ func (q *connectionQuotas) admit(listener string, ip netip.Addr) admission {
 		return quotasClosed
 	}
 	if q.byIP[ip] >= q.maxPerIPLocked(ip) {
-		return refusedPerIP
+		return rejectedPerIP
 	}
-	if most := q.limits.OpenFiles.Connections; most > 0 && q.total >= most {
-		return refusedOpenFiles
+	if limit := q.limits.OpenFiles.Connections; limit > 0 && q.total >= limit {
+		return rejectedOpenFiles
 	}
 	q.byIP[ip]++
 	q.total++
 	q.byListener[listener]++
-	if q.crowdedLocked() == 1 {
-		q.crowds()
+	if q.fdExcessLocked() == 1 {
+		q.onFDPressure()
 	}
 	return admitted
 }
 
-// delay is how long the acceptor must wait for max.connection.creation.rate
-// before it admits the connection that it counts hereby.
+// delay counts a new connection against max.connection.creation.rate and returns how long the acceptor must wait before
+// it admits the connection.
 func (q *connectionQuotas) delay(listener string, now time.Time) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var wait time.Duration
 	if !q.protectedLocked(listener) {
-		wait = q.rate.take(q.limits.MaxConnectionCreationRate, now)
+		wait = reserveCreation(q.serverRate, q.limits.MaxConnectionCreationRate, now)
 	}
-	if rate := q.limits.Listeners[listener].MaxConnectionCreationRate; rate > 0 {
-		bucket := q.ratesOf[listener]
-		if bucket == nil {
-			bucket = &tokenBucket{}
-			q.ratesOf[listener] = bucket
+	if perSecond := q.limits.Listeners[listener].MaxConnectionCreationRate; perSecond > 0 {
+		limiter := q.listenerRates[listener]
+		if limiter == nil {
+			limiter = newCreationLimiter()
+			q.listenerRates[listener] = limiter
 		}
-		wait = max(wait, bucket.take(rate, now))
+		wait = max(wait, reserveCreation(limiter, perSecond, now))
 	}
 	return wait
 }
 
-// leave returns the slot back.
-func (q *connectionQuotas) leave(listener string, ip netip.Addr) {
+// release frees the slot of a closed connection.
+func (q *connectionQuotas) release(listener string, ip netip.Addr) {
 	q.mu.Lock()
 	q.total--
 	q.byListener[listener]--
@@ -101,8 +106,8 @@ func (q *connectionQuotas) leave(listener string, ip netip.Addr) {
 	q.cond.Broadcast()
 }
 
-// excess is the number of connections above max.connections: the inter-broker
-// listener is let in above the bound and pushes out others.
+// excess returns the number of connections above max.connections. It can be positive because inter-broker connections
+// are admitted above the limit.
 func (q *connectionQuotas) excess() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -112,23 +117,23 @@ func (q *connectionQuotas) excess() int {
 	return max(0, q.total-q.limits.MaxConnections)
 }
 
-// crowded is how many connections there are above seven eighths of what the limit of open
-// files allows: the rest is kept free for those that come, as long as others idle.
-func (q *connectionQuotas) crowded() int {
+// fdExcess returns the number of connections above seven eighths of OpenFiles.Connections. Idle connections are evicted
+// to keep the last eighth free for new connections.
+func (q *connectionQuotas) fdExcess() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.crowdedLocked()
+	return q.fdExcessLocked()
 }
 
-func (q *connectionQuotas) crowdedLocked() int {
-	most := q.limits.OpenFiles.Connections
-	if most <= 0 {
+func (q *connectionQuotas) fdExcessLocked() int {
+	limit := q.limits.OpenFiles.Connections
+	if limit <= 0 {
 		return 0
 	}
-	return max(0, q.total-(most-most/8))
+	return max(0, q.total-(limit-limit/8))
 }
 
-// protected reports whether the listener's connections are never pushed out.
+// protected reports whether the listener's connections are exempt from eviction.
 func (q *connectionQuotas) protected(listener string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -142,8 +147,8 @@ func (q *connectionQuotas) update(limits Limits) {
 	q.cond.Broadcast()
 }
 
-// addListener makes the listener count as one of several: with a single
-// listener, the inter-broker one is not protected.
+// addListener registers a listener. The inter-broker listener is protected only if more than one listener is
+// registered.
 func (q *connectionQuotas) addListener(listener string) {
 	q.mu.Lock()
 	q.byListener[listener] += 0
@@ -175,19 +180,19 @@ func (q *connectionQuotas) maxPerIPLocked(ip netip.Addr) int {
 	return q.limits.MaxConnectionsPerIP
 }
 
-// tokenBucket spaces events to a rate, after a burst of one second's worth.
-type tokenBucket struct {
-	// empty is when the bucket was, or will be, empty: each event moves it by 1/rate.
-	empty time.Time
+// newCreationLimiter returns a limiter for new connections that allows a burst of one second's worth.
+//
+// Its tokens are nanoseconds, and a connection costs one second divided by the configured rate. A dynamic change of the
+// rate therefore applies to the next connection and preserves the unused fraction of the burst.
+func newCreationLimiter() *rate.Limiter {
+	return rate.NewLimiter(rate.Limit(time.Second), int(time.Second))
 }
 
-func (b *tokenBucket) take(perSecond int, now time.Time) time.Duration {
-	if perSecond <= 0 {
+// reserveCreation charges one connection to the limiter and returns how long that connection must wait. A rate that is
+// not positive, or is as high as Kafka's default, means no limit.
+func reserveCreation(limiter *rate.Limiter, perSecond int, now time.Time) time.Duration {
+	if perSecond <= 0 || perSecond > int(time.Second) {
 		return 0
 	}
-	if full := now.Add(-time.Second); b.empty.Before(full) {
-		b.empty = full
-	}
-	b.empty = b.empty.Add(time.Second / time.Duration(perSecond))
-	return max(0, b.empty.Sub(now))
+	return limiter.ReserveN(now, int(time.Second)/perSecond).DelayFrom(now)
 }

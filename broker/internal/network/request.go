@@ -11,79 +11,76 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Handler answers requests.
+// Handler responds to requests.
 type Handler interface {
-	// Handle is called for each request of a connection, one after the other. For
-	// each it must call exactly one of Respond, RespondNothing and Close, once, from any
-	// goroutine. If it returns before that, the connection's next request is held until
-	// that call, or until Park; no goroutine waits for it. ctx ends with the connection, and
-	// soon after Shutdown has been called; a handler that blocks must answer and return then.
+	// Handle is called for each request of a connection, sequentially. The handler must call exactly one of Respond,
+	// RespondNothing and Close, exactly once, from any goroutine. If Handle returns before that call, the connection's
+	// next request is delayed until that call or until Park, without blocking a goroutine. ctx is canceled when the
+	// connection closes, and shortly after Shutdown is called. A handler that blocks must then respond and return.
 	Handle(ctx context.Context, r *Request)
 }
 
-// Request is one request of a client. It belongs to the handler until the
-// handler has both responded and returned; then its memory is used again.
+// Request is a client request. The handler owns it until the handler has both responded and returned. After that, its
+// memory is reused.
 type Request struct {
 	Conn   *Conn
 	Header protocol.Header
-	// Body is the request behind the header. It is frame memory: valid until
-	// the response or Release.
+	// Body is the part of the frame that follows the header. It is valid until the handler responds or calls Release.
 	Body []byte
 	// Size is the size of the frame in bytes, without its size field.
 	Size int
-	// ReceivedAt is when the frame was complete.
+	// ReceivedAt is the time at which the last byte of the frame was read.
 	ReceivedAt time.Time
-	// FromFollower is set by the handler of a fetch that a follower sent, and
-	// Waited to the time for which a handler waited for others on the connection's
-	// goroutine. Both are for the Observer, and set before the answer.
+	// The handler sets FromFollower for a Fetch request from a follower, and sets Waited to the time for which it
+	// blocked the connection's goroutine while waiting for other components. Both fields are reported to the Observer
+	// and must be set before the response.
 	FromFollower bool
 	Waited       time.Duration
 
 	frame   *buffer
-	dropped bool     // See Drop.
-	raw     bool     // See Framing.
-	next    *Request // The next request in flight on the connection.
+	dropped bool     // dropped is set by Drop.
+	raw     bool     // raw is true if the frame has no header (see Framing.Raw).
+	next    *Request // next is the next in-flight request of the connection.
 
-	// handledAt is when Handle returned, with an Observer.
+	// handledAt is the time at which Handle returned. It is set only if there is an Observer.
 	handledAt time.Time
 
-	// The fields below are guarded by Conn.mu until the request is answered.
-	response Response
-	expected bool // A response is expected, not RespondNothing.
-	answered bool
-	parked   bool
-	hurry    func() // What Suspend was given.
+	// The fields below are guarded by Conn.mu until the request is completed.
+	response      Response
+	hasResponse   bool // hasResponse is false if the request was completed without a response.
+	completed     bool
+	parked        bool
+	forceComplete func() // forceComplete is the callback passed to Suspend.
 	// respondedAt is zero without an Observer.
 	respondedAt   time.Time
 	responseBytes int64
 	throttle      time.Duration
 }
 
-// Respond answers the request. The response's message and parts, and what they
-// alias, must stay untouched until its Done is called. It never blocks.
+// Respond completes the request with a response. It never blocks. The response's message and parts, and any memory that
+// they reference, must not be modified until the response's Done function is called.
 func (r *Request) Respond(resp Response) { r.complete(resp, true) }
 
 // RespondNothing ends a request to which the client expects no response
 // (Produce with acks=0).
 func (r *Request) RespondNothing() { r.complete(Response{}, false) }
 
-// Close closes the connection instead of answering, and logs the reason.
-// Responses to earlier requests that are not written yet are dropped.
+// Close logs the reason and closes the connection instead of responding. Responses to earlier requests that have not
+// been written yet are dropped.
 func (r *Request) Close(reason error) {
-	r.Conn.Blame("Closing connection after a request that cannot be answered", r.Header.ClientID, reason)
+	r.Conn.Blame("Closing connection after a request that cannot be handled", r.Header.ClientID, reason)
 	r.Conn.close(ClosedByHandler)
 	r.complete(Response{}, false)
 }
 
-// Drop has the connection closed at the moment of the answer, instead of sending
-// it. It is for tests of clients, and must be called before the request is handled.
+// Drop makes the server close the connection instead of sending the response. It is meant for fault injection in client
+// tests, and must be called before the request is handled.
 func (r *Request) Drop() { r.dropped = true }
 
-// Park lets the connection go on with its next request, when Handle has returned, although
-// this one is not answered yet. Responses stay in order. Whoever owns the request may
-// call it at any time before the answer, on any goroutine: a Produce that has to wait before it
-// appends returns from Handle, and parks when it has appended; the client's next batch
-// cannot overtake it.
+// Park lets the connection proceed to its next request once Handle has returned, although this request has no response
+// yet. Responses are still written in order. The owner of the request may call Park from any goroutine at any time
+// before the response. For example, a Produce request that must wait before it appends returns from Handle and calls
+// Park after the append, so that the client's next batch cannot overtake it.
 func (r *Request) Park() {
 	c := r.Conn
 	c.mu.Lock()
@@ -92,8 +89,8 @@ func (r *Request) Park() {
 	c.wake()
 }
 
-// Mute is Response.Throttle from now on, for a request that parks or has no response. It must be
-// called before the answer.
+// Mute stops reading from the connection for the duration d, like Response.Throttle. It is meant for requests that are
+// parked or have no response, and must be called before the request is completed.
 func (r *Request) Mute(d time.Duration) {
 	r.Conn.mu.Lock()
 	defer r.Conn.mu.Unlock()
@@ -110,24 +107,23 @@ func (r *Request) muteLocked(d time.Duration) {
 	}
 }
 
-// Suspend says that the request may wait for long. hurry is called if the client has gone or
-// the server is about to end: the answer must come soon then. It is called with locks
-// held that Respond takes, at most once, and not after the answer. Suspend must be
-// called before the request becomes visible to another goroutine.
-func (r *Request) Suspend(hurry func()) {
+// Suspend indicates that the request may wait for a long time. The server calls forceComplete if the client disconnects
+// or the server shuts down, and the handler must then respond soon. forceComplete is called at most once and never
+// after the response. It must not call Respond directly, because it runs with a lock held that Respond acquires.
+// Suspend must be called before the request becomes visible to another goroutine.
+func (r *Request) Suspend(forceComplete func()) {
 	c := r.Conn
 	c.mu.Lock()
-	r.hurry = hurry
+	r.forceComplete = forceComplete
 	// The context alone is not enough: close cancels it a little later, and Evict does not cancel it.
-	if c.ctx.Err() != nil || c.phase.Load() >= closing || c.reason == ClosedAuthentication {
-		c.hurryLocked()
+	if c.ctx.Err() != nil || c.phase.Load() >= phaseClosing || c.reason == ClosedAuthentication {
+		c.forceCompleteLocked()
 	}
 	c.mu.Unlock()
 }
 
-// Release returns the frame's memory back before the response, for requests that
-// wait long. Body must not be used afterwards. The caller must be the one that
-// will respond, or be ordered before it.
+// Release frees the frame's memory before the response is sent, which is useful for requests that wait for a long time.
+// Body must not be used afterwards. The call must happen before the call that completes the request.
 func (r *Request) Release() {
 	if r.frame == nil {
 		return
@@ -138,39 +134,39 @@ func (r *Request) Release() {
 	r.frame, r.Body = nil, nil
 }
 
-// complete records the answer, and wakes the connection, which writes it when its turn has
-// come. The caller may be a stranger: a follower's fetch that moved the high watermark, the
-// flusher after a sync, a timer. It may complete hundreds of requests in a row, perhaps under
-// a lock, and must not meet a client that does not read.
-func (r *Request) complete(resp Response, expected bool) {
+// complete records the response and wakes the connection, which writes the response in request order. The caller may be
+// any goroutine, such as a follower's fetch that advanced the high watermark, the flusher after a sync, or a timer.
+// Such a caller may complete hundreds of requests in a row while it holds a lock, so complete must never block on a
+// client.
+func (r *Request) complete(resp Response, hasResponse bool) {
 	c := r.Conn
 	if r.dropped {
 		c.close(ClosedByHandler)
 	}
 	c.mu.Lock()
-	if r.answered { // Asserted only here: the arguments of Assert would be allocated.
-		invariant.Assert(false, "%s request answered twice", protocol.KeyName(r.Header.Key))
+	if r.completed { // Call Assert only on failure, because its arguments would allocate.
+		invariant.Assert(false, "%s request completed twice", protocol.KeyName(r.Header.Key))
 	}
-	r.response, r.expected, r.answered, r.hurry = resp, expected, true, nil
+	r.response, r.hasResponse, r.completed, r.forceComplete = resp, hasResponse, true, nil
 	r.muteLocked(resp.Throttle)
 	if c.server.options.Observer != nil {
 		r.respondedAt = time.Now()
 	}
-	over := c.phase.Load() == ended
+	closed := c.phase.Load() == phaseClosed
 	c.mu.Unlock()
-	if over {
+	if closed {
 		now := time.Now()
 		c.finish(r, now, now)
 		return
 	}
-	c.wake() // The request may be somebody else's by now.
+	c.wake() // The request may already have been recycled, so r must not be used here.
 }
 
-// times are the stages of a request that is done.
+// times returns the timestamps of a finished request.
 func (r *Request) times(started, sent time.Time) RequestTimes {
 	handled := r.handledAt
 	if handled.After(r.respondedAt) {
-		handled = r.respondedAt // Answered before Handle returned.
+		handled = r.respondedAt // The handler responded before Handle returned.
 	}
 	return RequestTimes{
 		Key: r.Header.Key, Version: r.Header.Version, FromFollower: r.FromFollower, Waited: r.Waited, Throttle: r.throttle,
@@ -179,16 +175,15 @@ func (r *Request) times(started, sent time.Time) RequestTimes {
 	}
 }
 
-// Response is an answer: a message that network encodes, or the parts of a
-// body that the handler encoded. The header is network's in both cases.
+// Response is either a message that this package encodes, or the parts of a body that the handler has encoded. This
+// package writes the response header in both cases.
 type Response struct {
 	// Message is encoded in the version it carries, which must be the request's.
 	Message kmsg.Response
 	// Parts are the body if Message is nil, in the request's version.
 	Parts []Part
-	// Throttle mutes the connection for so long from now (quotas): the
-	// response is sent, further requests are not read meanwhile. Of several the one that
-	// ends last counts.
+	// Throttle mutes the connection for this long, starting now, to enforce a quota. The response is sent immediately,
+	// but no further request is read until the time has passed. If throttles overlap, the latest end time applies.
 	Throttle time.Duration
 	// Done, if not nil, is called once when the response has been written or
 	// dropped. It runs on the writing goroutine and must not block.
@@ -198,13 +193,13 @@ type Response struct {
 // Part is a piece of a body: Bytes, or a range of a file.
 type Part struct {
 	Bytes []byte
-	// File, Position and Size are the range, if File is not nil. The file must
-	// stay open until Release. A range that turns out to reach beyond the
-	// file's end closes the connection: the size is promised already.
+	// File, Position and Size describe a byte range if File is not nil. The file must stay open until Release is
+	// called. If the range extends past the end of the file, the connection is closed, because the response size has
+	// already been sent.
 	File     *os.File
 	Position int64
 	Size     int64
-	copied   bool // The file cannot be sent from where it is.
+	copied   bool // copied is true if the link cannot send the file range directly.
 	// Release, if not nil, is called once when the part has been written or dropped.
 	Release func()
 }
@@ -216,7 +211,7 @@ func (p *Part) size() int64 {
 	return int64(len(p.Bytes))
 }
 
-// finish lets go of everything the response holds.
+// finish calls the response's Release and Done callbacks and clears the response.
 func (r *Response) finish() {
 	for i := range r.Parts {
 		if r.Parts[i].Release != nil {

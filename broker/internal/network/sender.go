@@ -17,27 +17,28 @@ const (
 	// than reading it into the staging buffer (measured on loopback: at 64 KiB
 	// they are equal, at 128 KiB sendfile takes 60 % of the CPU time).
 	sendfileMin = 64 << 10
-	// stageMax bounds how much is staged before it is written. It is also the
-	// unit of progress of a slow client: a write of so much, at most, must
-	// succeed within connections.max.idle.ms.
+	// stageMax limits how many bytes are staged before they are written. It is also the unit of progress for a slow
+	// client, because a write of up to this size must finish within connections.max.idle.ms.
 	stageMax = 256 << 10
-	// keepStage is the largest staging buffer that is kept for reuse.
-	keepStage = 1 << 20
+	// maxPooledStage is the largest staging buffer that is kept for reuse.
+	maxPooledStage = 1 << 20
 )
 
-// sender turns the responses of a run of requests into bytes on a link: small parts are
-// staged side by side and sent together, large ones from where they are. Where the client
-// has to read first it stops, and goes on later from there. It is pooled.
+// sender writes the responses of a list of consecutive requests to a link. It copies small parts into a staging buffer
+// and sends them together, and it sends large parts directly. If the link would block, the sender keeps its position
+// and resumes later. Senders are pooled.
 type sender struct {
-	run     *Request
-	started time.Time
-	stage   []byte
-	// staged is what is left to send of the stage, and behind what follows it from elsewhere.
-	staged, behind Part
-	// request is what is staged next: the part of that number, or what comes before the parts.
+	requests *Request
+	started  time.Time
+	stage    []byte
+	// staged is the unsent remainder of the staging buffer, and direct is a large part that is sent after it without
+	// staging.
+	staged, direct Part
+	// request and part identify the next data to stage. part is an index into the response's parts, or beforeParts for
+	// the header.
 	request *Request
 	part    int
-	// pieces are what is left of a large message, nil if there is nothing.
+	// pieces is the remainder of a large message that is encoded incrementally, or nil.
 	pieces *protocol.Pieces
 }
 
@@ -45,33 +46,33 @@ const beforeParts = -1
 
 type senders struct{ pool sync.Pool }
 
-func (p *senders) get(run *Request) *sender {
+func (p *senders) get(requests *Request) *sender {
 	s, ok := p.pool.Get().(*sender)
 	if !ok {
 		s = &sender{stage: make([]byte, 0, 4<<10)}
 	}
-	s.run, s.started, s.request, s.part = run, time.Now(), run, beforeParts
+	s.requests, s.started, s.request, s.part = requests, time.Now(), requests, beforeParts
 	return s
 }
 
 func (p *senders) put(s *sender) {
-	if cap(s.stage) > keepStage {
+	if cap(s.stage) > maxPooledStage {
 		s.stage = make([]byte, 0, 4<<10)
 	}
 	*s = sender{stage: s.stage[:0]}
 	p.pool.Put(s)
 }
 
-// send sends what is left, errWait says that it is not all.
+// send writes the remaining data. It returns errWouldBlock if the link cannot accept all of it yet.
 func (s *sender) send(c *Conn) (err error) {
 	for err == nil {
 		switch {
 		case s.staged.size() > 0:
-			err = s.sendPart(c, &s.staged, s.behind.size() > 0)
-		case s.behind.copied && s.behind.size() > 0:
-			err = s.copyBehind(c)
-		case s.behind.size() > 0:
-			err = s.sendPart(c, &s.behind, false)
+			err = s.sendPart(c, &s.staged, s.direct.size() > 0)
+		case s.direct.copied && s.direct.size() > 0:
+			err = s.copyDirect(c)
+		case s.direct.size() > 0:
+			err = s.sendPart(c, &s.direct, false)
 		case s.request != nil:
 			err = s.fill(c)
 		default:
@@ -85,18 +86,18 @@ func (s *sender) sendPart(c *Conn, p *Part, more bool) error {
 	before := p.size()
 	err := c.link.send(p, more)
 	if p.size() < before {
-		c.moved(time.Now()) // Progress shows in lastMoved.
+		c.markActive(time.Now()) // Record the progress so that the connection does not count as idle.
 	}
-	if err == errCopy { //nolint:errorlint // Links return it bare.
+	if err == errCopyRequired { //nolint:errorlint // Links never wrap this error.
 		p.copied, err = true, nil
 	}
 	return err
 }
 
-// fill stages parts until there is enough to send, or one that is sent from where it is.
+// fill stages parts until the staging buffer is full or a part must be sent directly.
 func (s *sender) fill(c *Conn) error {
 	s.stage = s.stage[:0]
-	for s.request != nil && s.behind.size() == 0 && len(s.stage) < stageMax {
+	for s.request != nil && s.direct.size() == 0 && len(s.stage) < stageMax {
 		r := s.request
 		switch {
 		case s.pieces != nil:
@@ -104,11 +105,11 @@ func (s *sender) fill(c *Conn) error {
 			if s.stage, more = s.pieces.Append(s.stage); !more {
 				s.pieces = nil
 			}
-		case r.expected && s.part == beforeParts:
+		case r.hasResponse && s.part == beforeParts:
 			if err := s.stageHeader(r); err != nil {
 				return err
 			}
-		case r.expected && s.part < len(r.response.Parts):
+		case r.hasResponse && s.part < len(r.response.Parts):
 			if err := s.addPart(c, &r.response.Parts[s.part]); err != nil {
 				return err
 			}
@@ -121,7 +122,7 @@ func (s *sender) fill(c *Conn) error {
 	return nil
 }
 
-// stageHeader stages a response's header, or all of it if network encodes it and it is not large.
+// stageHeader stages the header of a response. If the response is a small Message, it stages the whole response.
 func (s *sender) stageHeader(r *Request) (err error) {
 	s.part = 0
 	var size int64
@@ -149,11 +150,11 @@ func (s *sender) stageHeader(r *Request) (err error) {
 	return nil
 }
 
-// addPart stages a part, or puts it behind what is staged.
+// addPart copies a small part into the staging buffer, or selects a large part for direct sending.
 func (s *sender) addPart(c *Conn, p *Part) error {
 	switch {
 	case p.size() >= sendfileMin:
-		s.behind = *p
+		s.direct = *p
 		return nil
 	case p.File != nil:
 		return s.copyFile(c, p.File, p.Position, int(p.Size))
@@ -162,9 +163,9 @@ func (s *sender) addPart(c *Conn, p *Part) error {
 	return nil
 }
 
-// copyBehind stages a piece of a file that cannot be sent from where it is.
-func (s *sender) copyBehind(c *Conn) error {
-	p := &s.behind
+// copyDirect stages the next chunk of a large file range that the link cannot send directly.
+func (s *sender) copyDirect(c *Conn) error {
+	p := &s.direct
 	n := min(p.Size, stageMax)
 	s.stage = s.stage[:0]
 	err := s.copyFile(c, p.File, p.Position, int(n))
@@ -179,7 +180,7 @@ func (s *sender) copyFile(c *Conn, f *os.File, position int64, size int) error {
 	start := len(s.stage)
 	s.stage = slices.Grow(s.stage, size)[:start+size]
 	if got := readCached(f, s.stage[start:], position); got < size {
-		c.link.standAside()
+		c.link.prepareToBlock()
 		if _, err := f.ReadAt(s.stage[start+got:], position+int64(got)); err != nil {
 			return newRangeError(f, position, int64(size), err)
 		}
@@ -187,7 +188,7 @@ func (s *sender) copyFile(c *Conn, f *os.File, position int64, size int) error {
 	return nil
 }
 
-// rangeError is a file range that could not be read.
+// rangeError reports a file range that could not be read.
 type rangeError struct {
 	name           string
 	position, size int64
@@ -195,17 +196,17 @@ type rangeError struct {
 }
 
 func newRangeError(f *os.File, position, size int64, err error) error {
-	if err == io.EOF { //nolint:errorlint // io.ReaderAt returns it bare.
+	if err == io.EOF { //nolint:errorlint // io.EOF is never wrapped.
 		err = io.ErrUnexpectedEOF
 	}
 	return &rangeError{f.Name(), position, size, err}
 }
 
 func (e *rangeError) Error() string {
-	return fmt.Sprintf("send %d bytes at %d of %s: %v", e.size, e.position, e.name, e.err)
+	return fmt.Sprintf("send %d bytes at position %d of %s: %v", e.size, e.position, e.name, e.err)
 }
 
 func (e *rangeError) Unwrap() error { return e.err }
 
-// encodeError is a response that cannot be sent.
+// encodeError reports a response that could not be encoded.
 type encodeError struct{ error }

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What is not in memory is not waited for, and what is costs no second read.
+// readCached must return data that is in the page cache, and must not wait for data that is only on disk.
 func TestReadCached(t *testing.T) {
 	f, err := os.Create(t.TempDir() + "/range")
 	if err != nil {
@@ -21,10 +21,10 @@ func TestReadCached(t *testing.T) {
 	}
 	b := make([]byte, len(content))
 	if n := readCached(f, b[:1000], 5); n != 1000 || !bytes.Equal(b[:n], content[:n]) {
-		t.Fatalf("%d bytes of what was just written", n)
+		t.Fatalf("read %d bytes of freshly written data, want 1000", n)
 	}
 	if n := readCached(f, b, int64(len(content))-10); n != 10 {
-		t.Fatalf("%d bytes at the end", n)
+		t.Fatalf("read %d bytes at the end of the file, want 10", n)
 	}
 	if err := f.Sync(); err != nil {
 		t.Fatal(err)
@@ -37,12 +37,12 @@ func TestReadCached(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := readCached(f, b, 0); n != len(b) {
-		t.Fatalf("%d of %d bytes after they were read", n, len(b))
+		t.Fatalf("read %d of %d bytes of a cached file", n, len(b))
 	}
 	if cold == len(b) {
 		t.Skip("this file system keeps everything in memory")
 	}
 	if cold != 0 {
-		t.Fatalf("%d bytes of a file that is only on disk", cold)
+		t.Fatalf("read %d bytes of an uncached file, want 0", cold)
 	}
 }

@@ -10,78 +10,97 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Whether a connection is served.
+// These are the run states of a connection.
+//
+// A connection is a resumable state machine. Conn.run performs steps (read a request, call the handler, write
+// responses) until no step can make progress, and then returns instead of waiting. Any goroutine that changes a
+// condition on which the connection may depend calls Conn.wake afterwards. The link does so when the socket becomes
+// readable or writable. Other wake-ups come from completing or parking a request, from releasing request memory, and
+// from the throttle timer. A spurious wake-up is harmless, and wake never blocks.
+//
+// Conn.runState ensures that at most one goroutine serves the connection and that no wake-up is lost:
+//
+//	from           to             when
+//	stateIdle      stateNotified  wake or an epoll event; this goroutine schedules the connection
+//	stateNotified  stateRunning   run is about to perform a step
+//	stateRunning   stateNotified  wake or an epoll event during the step; nothing is scheduled
+//	stateRunning   stateIdle      the step found no work, and run's compare-and-swap succeeds
+//
+// run stores stateRunning before it inspects any condition. A concurrent change is therefore either seen by the step,
+// or its wake-up makes the compare-and-swap fail, and the connection runs again. After a successful compare-and-swap,
+// another goroutine may own the connection, so run must not touch it. A closed connection never returns to stateIdle
+// and is therefore never scheduled again.
 const (
-	asleep int32 = iota // There is nothing to do.
-	awake               // Somebody serves it.
-	woken               // Somebody does, or is about to, and something has changed since he looked.
+	stateIdle     int32 = iota // The connection has no work and is not scheduled.
+	stateRunning               // A goroutine is serving the connection.
+	stateNotified              // The connection is scheduled or running, and must check for work again.
 )
 
-// The phases of a connection, which only go forward.
+// These are the lifecycle phases of a connection. The phase only advances. A graceful shutdown passes through all
+// phases in order, while Conn.close jumps to phaseClosing from any earlier phase.
 const (
-	open      int32 = iota
-	draining        // Nothing is read any more. What was is answered.
-	lingering       // All is answered. The client reads it, and hangs up.
-	closing         // Whoever serves it ends it.
-	ended
+	phaseOpen      int32 = iota
+	phaseDraining        // No new request is read, but in-flight requests still get responses.
+	phaseLingering       // All responses are written, and the server waits for the client to disconnect.
+	phaseClosing         // The serving goroutine releases the connection's resources in its next step.
+	phaseClosed
 )
 
 const (
-	// maxInFlight bounds the unanswered requests of one connection that the server
-	// has read. Java producers send up to 5, librdkafka as many as it likes.
+	// maxInFlight limits the requests of one connection that have been read but whose responses have not been written.
+	// Java producers send up to 5 requests at a time, and librdkafka has no practical limit.
 	maxInFlight = 64
-	// turnSteps is how much is done on a connection before it is the others' turn. That
-	// many answers to Produce at most are written together, if the client has sent more
-	// without waiting for them: on loopback, and with a network card, an answer costs as much as
-	// appending its batch.
-	turnSteps = 8
+	// stepsPerSlice is the number of steps in a time slice, after which other connections are served. It also limits
+	// how many responses to pipelined Produce requests are combined into one write. Combining them matters because
+	// writing a response costs as much as appending its batch, both on loopback and with a network card.
+	stepsPerSlice = 8
 )
 
-// prompt reports whether the handler of an API does not wait, so that requests may be
-// handled while earlier ones are unanswered. All others come one by one, as in Kafka.
-func (c *Conn) prompt(key int16) bool {
+// isPipelined reports whether requests of an API may start while earlier requests are in flight, which requires that
+// the handler does not block. All other requests are handled one at a time, as in Kafka.
+func (c *Conn) isPipelined(key int16) bool {
 	return key == int16(kmsg.Produce) || key == int16(kmsg.Fetch) && !c.server.options.FetchBlocks
 }
 
-// wake has the connection served after something has changed that it may wait for. It
-// does not block, and may be called with locks held.
+// wake notifies the connection that it may have work, and schedules it if it is idle. It does not block, and may be
+// called with locks held.
 func (c *Conn) wake() {
-	if c.service.Swap(woken) == asleep {
-		c.link.serve()
+	if c.runState.Swap(stateNotified) == stateIdle {
+		c.link.schedule()
 	}
 }
 
-// run serves the connection for a turn. If it returns false there is nothing left to do, and
-// the connection may be in somebody else's hands already.
+// run serves the connection for one time slice and reports whether it must be called again. After run has returned
+// false, another goroutine may already be serving the connection.
 func (c *Conn) run() (again bool) {
-	for range turnSteps {
-		c.service.Store(awake) // What changes from here on is seen, or has it served again.
+	for range stepsPerSlice {
+		c.runState.Store(stateRunning) // Any later change is seen by this step or triggers another run.
 		if !c.step() {
-			return c.phase.Load() != ended && !c.service.CompareAndSwap(awake, asleep)
+			return c.phase.Load() != phaseClosed && !c.runState.CompareAndSwap(stateRunning, stateIdle)
 		}
 	}
 	c.flush()
 	return true
 }
 
-// runAlone serves the connection on a goroutine that does nothing else.
-func (c *Conn) runAlone() {
+// runUntilIdle serves the connection on a dedicated goroutine until no work is left.
+func (c *Conn) runUntilIdle() {
 	for c.run() {
 	}
 }
 
-// step does what is next. It returns false if there is nothing to do.
+// step performs the connection's next unit of work. It returns false if there is no work.
 func (c *Conn) step() bool {
 	switch c.phase.Load() {
-	case closing:
-		c.end()
+	case phaseClosing:
+		c.teardown()
 		return false
-	case lingering:
+	case phaseLingering:
 		return c.discard()
 	}
 	r, err := c.next()
 	switch {
-	case err == errWait: //nolint:errorlint // Links return it bare.
+	case err == errWouldBlock: //nolint:errorlint // Links never wrap this error.
 		return c.flush() || c.linger()
 	case err != nil:
 		c.flush()
@@ -95,36 +114,36 @@ func (c *Conn) step() bool {
 	return true
 }
 
-// mayBegin returns errWait if a request of that API has to wait. What it waits for wakes
-// the connection.
+// mayBegin returns errWouldBlock if a request with the given API key cannot start yet. The connection is woken when the
+// blocking condition changes.
 func (c *Conn) mayBegin(key int16) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch last := c.tail; {
-	case last != nil && !last.answered && !last.parked:
-		if c.gone.Load() {
-			return io.EOF // Who has gone waits for no answer.
+	case last != nil && !last.completed && !last.parked:
+		if c.peerClosed.Load() {
+			return io.EOF // The client has disconnected, so stop waiting for the pending response.
 		}
-		return errWait
-	case c.out != nil, c.inFlight >= maxInFlight, c.inFlight > 0 && !c.prompt(key):
-		return errWait
+		return errWouldBlock
+	case c.out != nil, c.inFlight >= maxInFlight, c.inFlight > 0 && !c.isPipelined(key):
+		return errWouldBlock
 	case c.mutedUntil.IsZero():
 		return nil
 	}
 	if wait := time.Until(c.mutedUntil); wait > 0 {
 		c.after(wait, c.wake)
-		return errWait
+		return errWouldBlock
 	}
 	c.mutedUntil = time.Time{}
 	return nil
 }
 
-// after sets the connection's only timer.
+// after sets the connection's only timer to call f after the duration d, replacing any earlier setting.
 func (c *Conn) after(d time.Duration, f func()) {
-	if c.alarm != nil {
-		c.alarm.Stop()
+	if c.timer != nil {
+		c.timer.Stop()
 	}
-	c.alarm = time.AfterFunc(d, f)
+	c.timer = time.AfterFunc(d, f)
 }
 
 func (c *Conn) handle(r *Request) {
@@ -137,9 +156,9 @@ func (c *Conn) handle(r *Request) {
 	c.tail = r
 	c.inFlight++
 	c.mu.Unlock()
-	if !c.prompt(r.Header.Key) {
-		_ = c.fill(1) // So that the link notices if the client goes meanwhile. An error comes again.
-		c.link.standAside()
+	if !c.isPipelined(r.Header.Key) {
+		_ = c.fill(1) // Start a read so that the link detects a disconnect. The next read repeats any error.
+		c.link.prepareToBlock()
 	}
 	c.handler.Handle(c.ctx, r)
 	if c.server.options.Observer != nil {
@@ -147,33 +166,33 @@ func (c *Conn) handle(r *Request) {
 	}
 }
 
-// flush writes the answers that are there, up to the first that is missing. It returns
-// false if there are none, or the client has to read before the rest can be written.
+// flush writes the responses of the completed requests at the head of the in-flight list. It returns false if there are
+// none, or if the link would block before all of them are written.
 func (c *Conn) flush() bool {
 	if c.out == nil {
-		run := c.takeAnswered()
+		run := c.takeCompleted()
 		if run == nil {
 			return false
 		}
 		c.out = c.server.senders.get(run)
 	}
 	err := c.out.send(c)
-	if err == errWait { //nolint:errorlint // Links return it bare.
+	if err == errWouldBlock { //nolint:errorlint // Links never wrap this error.
 		return false
 	}
 	if err != nil {
 		c.sendFailed(err)
 	}
-	c.finishRun()
+	c.finishWrite()
 	return true
 }
 
-// takeAnswered takes the answered requests off the head of the list.
-func (c *Conn) takeAnswered() (run *Request) {
+// takeCompleted removes the completed requests from the head of the in-flight list and returns them as a list.
+func (c *Conn) takeCompleted() (run *Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var last *Request
-	for r := c.head; r != nil && r.answered; r = r.next {
+	for r := c.head; r != nil && r.completed; r = r.next {
 		last = r
 	}
 	if last == nil {
@@ -184,17 +203,17 @@ func (c *Conn) takeAnswered() (run *Request) {
 	if c.head == nil {
 		c.tail = nil
 	}
-	c.moved(time.Now()) // From now on it is the client's turn, see idleSince.
+	c.markActive(time.Now()) // The server now waits for the client, so restart the idle timeout.
 	c.writing = true
 	return run
 }
 
-// finishRun lets go of what was written, or will never be.
-func (c *Conn) finishRun() {
+// finishWrite releases the requests in c.out after their responses were written or abandoned.
+func (c *Conn) finishWrite() {
 	out, sent, n := c.out, time.Now(), 0
 	c.out = nil
-	c.moved(sent)
-	for r := out.run; r != nil; n++ {
+	c.markActive(sent)
+	for r := out.requests; r != nil; n++ {
 		next := r.next
 		c.finish(r, out.started, sent)
 		r = next
@@ -221,33 +240,32 @@ func (c *Conn) sendFailed(err error) {
 	case errors.As(err, &unreadable):
 		c.server.logUnreadable(c, err)
 	case errors.As(err, &unsendable):
-		c.Blame("Closing connection after a request that cannot be answered", c.header.ClientID, err)
+		c.Blame("Closing connection after a request that cannot be handled", c.header.ClientID, err)
 	}
 	c.close(ClosedIOError)
 }
 
-// readFailed decides what the end of reading means.
+// readFailed closes the connection with the reason that corresponds to a read error.
 func (c *Conn) readFailed(err error) {
 	var malformed *protocol.MalformedError
 	var frame *frameError
 	switch {
 	case errors.As(err, &malformed), errors.As(err, &frame):
-		c.Blame("Closing connection that sent no valid request", c.header.ClientID, err)
+		c.Blame("Closing connection that sent an invalid request", c.header.ClientID, err)
 		c.close(ClosedMalformed)
 	case errors.Is(err, io.EOF):
-		// The client is gone, or sends no more: Kafka drops what it still
-		// waited for, too.
+		// The client has closed at least its sending side. Like Kafka, drop the responses that are still pending.
 		c.close(ClosedByClient)
 	default:
 		c.close(ClosedIOError)
 	}
 }
 
-// drain makes the connection end as soon as nothing is in flight.
+// drain stops reading requests and closes the connection once no request is in flight.
 func (c *Conn) drain() {
 	c.mu.Lock()
-	if c.phase.Load() == open {
-		c.phase.Store(draining)
+	if c.phase.Load() == phaseOpen {
+		c.phase.Store(phaseDraining)
 	}
 	c.mu.Unlock()
 	c.wake()
@@ -260,15 +278,14 @@ const (
 	lingerMax = 500 * time.Millisecond
 )
 
-// linger lets a client that is still sending read its last answers, when the
-// connection has drained: it reads the end of the stream behind them and hangs up.
-// Closing a socket with unread requests in it resets the connection instead, and
-// the system drops the answers that it has not delivered yet.
+// linger moves a drained connection to phaseLingering and reports whether it did so. It shuts down the sending side, so
+// that the client reads its last responses followed by the end of the stream, and then disconnects. Closing a socket
+// that has unread data would instead reset the connection, and the kernel would drop the undelivered responses.
 func (c *Conn) linger() bool {
 	c.mu.Lock()
-	drained := c.phase.Load() == draining && c.inFlight == 0
+	drained := c.phase.Load() == phaseDraining && c.inFlight == 0
 	if drained {
-		c.phase.Store(lingering)
+		c.phase.Store(phaseLingering)
 	}
 	c.mu.Unlock()
 	if !drained {
@@ -278,97 +295,99 @@ func (c *Conn) linger() bool {
 		c.close(ClosedShutdown)
 		return true
 	}
-	c.stillSends = c.incoming.frame != nil || len(c.in.buffered()) > 0
+	c.stillSending = c.partial.frame != nil || len(c.in.buffered()) > 0
 	wait := lingerProbe
-	if c.stillSends {
+	if c.stillSending {
 		wait = lingerMax
 	}
 	c.after(wait, func() { c.close(ClosedShutdown) })
 	return true
 }
 
-// discard reads what nobody will answer.
+// discard reads and drops the data that a client sends while the connection lingers. It returns false if no data is
+// available.
 func (c *Conn) discard() bool {
 	_, err := c.link.read(c.in.bytes[:])
 	switch {
-	case err == errWait: //nolint:errorlint // Links return it bare.
+	case err == errWouldBlock: //nolint:errorlint // Links never wrap this error.
 		return false
 	case err != nil:
 		c.close(ClosedShutdown)
-	case !c.stillSends:
-		c.stillSends = true
+	case !c.stillSending:
+		c.stillSending = true
 		c.after(lingerMax, func() { c.close(ClosedShutdown) })
 	}
 	return true
 }
 
-// close ends the connection. Only the first call counts.
+// close starts closing the connection. Calls after the first have no effect.
 func (c *Conn) close(reason CloseReason) {
 	c.mu.Lock()
-	if c.phase.Load() >= closing {
+	if c.phase.Load() >= phaseClosing {
 		c.mu.Unlock()
 		return
 	}
-	c.phase.Store(closing)
-	if c.reason != ClosedAuthentication { // See Dismiss.
+	c.phase.Store(phaseClosing)
+	if c.reason != ClosedAuthentication { // Keep the reason set by RespondAndClose or Evict.
 		c.reason = reason
 	}
-	c.hurryLocked()
+	c.forceCompleteLocked()
 	c.mu.Unlock()
 	c.cancel()
 	c.link.interrupt()
 	c.wake()
 }
 
-// hurryLocked has requests that wait for long answered soon.
-func (c *Conn) hurryLocked() {
+// forceCompleteLocked calls the Suspend callbacks of the in-flight requests, so that their handlers respond soon.
+func (c *Conn) forceCompleteLocked() {
 	for r := c.head; r != nil; r = r.next {
-		if r.hurry != nil {
-			r.hurry()
-			r.hurry = nil
+		if r.forceComplete != nil {
+			r.forceComplete()
+			r.forceComplete = nil
 		}
 	}
 }
 
-// end lets go of everything. Requests that are not answered yet are on their own.
-func (c *Conn) end() {
+// teardown releases all resources of the connection. Requests that are not completed yet are released later by
+// Request.complete.
+func (c *Conn) teardown() {
 	c.link.close()
 	c.dropFrame()
 	c.server.memory.forget(c)
-	if c.alarm != nil {
-		c.alarm.Stop()
+	if c.timer != nil {
+		c.timer.Stop()
 	}
 	if c.out != nil {
-		c.finishRun()
+		c.finishWrite()
 	}
-	var answered *Request
+	var completed *Request
 	c.mu.Lock()
-	c.phase.Store(ended)
+	c.phase.Store(phaseClosed)
 	for r := c.head; r != nil; {
 		next := r.next
 		r.next = nil
-		if r.answered {
-			r.next, answered = answered, r
+		if r.completed {
+			r.next, completed = completed, r
 		}
 		r = next
 	}
 	c.head, c.tail, c.inFlight = nil, nil, 0
 	c.mu.Unlock()
-	for now := time.Now(); answered != nil; {
-		next := answered.next
-		c.finish(answered, now, now)
-		answered = next
+	for now := time.Now(); completed != nil; {
+		next := completed.next
+		c.finish(completed, now, now)
+		completed = next
 	}
 	c.server.removeConn(c)
 }
 
-func (c *Conn) moved(now time.Time) { c.lastMoved.Store(int64(now.Sub(c.server.started))) }
+func (c *Conn) markActive(now time.Time) { c.lastActivity.Store(int64(now.Sub(c.server.started))) }
 
-// idleSince tells since when nothing has moved although it is the client's
-// turn: to send, or to read what is being written.
+// idleSince returns the time of the connection's last activity, and reports whether the server is waiting for the
+// client to send a request or to read a response.
 func (c *Conn) idleSince() (time.Time, bool) {
 	c.mu.Lock()
-	clientsTurn := c.inFlight == 0 || c.writing
+	waitingForClient := c.inFlight == 0 || c.writing
 	c.mu.Unlock()
-	return c.server.started.Add(time.Duration(c.lastMoved.Load())), clientsTurn
+	return c.server.started.Add(time.Duration(c.lastActivity.Load())), waitingForClient
 }

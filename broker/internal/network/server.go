@@ -10,12 +10,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"moldau.dev/moldau/internal/base/backoff"
 )
 
 const (
-	// handlerGrace is how long Shutdown leaves handlers alone before it ends
-	// their context: what is nearly done gets done, and long polls, which
-	// every consumer always has open, do not delay the end.
+	// handlerGrace is how long Shutdown waits before it cancels the handlers' context. Short requests can finish in
+	// this time, while the long polls that consumers always have open do not delay the shutdown further.
 	handlerGrace = 300 * time.Millisecond
 	// afterDeadline is how long Shutdown waits for handlers to return after all
 	// connections are closed.
@@ -28,32 +29,33 @@ const (
 // ErrServerClosed is returned by Serve after Shutdown has been called.
 var ErrServerClosed = errors.New("network: server closed")
 
-// Options are what a Server needs.
+// Options configures a Server.
 type Options struct {
 	Handler Handler
 	Limits  Limits
-	// Logger should thin out floods: clients can cause lines without end.
+	// Logger should be rate-limited, because clients can cause an unlimited number of log lines.
 	Logger *slog.Logger
-	// TLS has the listeners that encrypt, by name.
+	// TLS holds the TLS settings of the encrypted listeners, by listener name.
 	TLS map[string]TLS
-	// Connect, if not nil, counts a new connection of an address, and gives for how long one that is
-	// too many is held before it is closed; 0 lets it in.
+	// Connect, if not nil, counts a new connection against the quota of its IP address. It returns 0 to admit the
+	// connection, or the time for which to hold the connection open before closing it.
 	Connect func(ip netip.Addr) time.Duration
-	// Login, if not nil, gives the handler of a new connection: Handler, or one that hands on to it
-	// when the client has logged in.
+	// Login, if not nil, returns the handler for a new connection. The result is either next, or a handler that
+	// authenticates the client and then delegates to next.
 	Login func(c *Conn, next Handler) Handler
 	// Observer may be nil.
 	Observer Observer
-	// Pollers watch the TCP connections, if there are any: they must run until Shutdown has
-	// returned. All others have goroutines that wait for them.
-	Pollers watcher
+	// Pollers, if not nil, serves the TCP connections and must keep running until Shutdown has returned. Connections
+	// without a poller are served by their own goroutines.
+	Pollers linkProvider
 	// FetchBlocks must be set if the handler of Fetch blocks until it has a response, as a controller's does.
 	FetchBlocks bool
 }
 
-// watcher is Pollers. watch gives the connection a link, or errors.ErrUnsupported.
-type watcher interface {
-	watch(c *Conn, conn net.Conn) error
+// linkProvider is implemented by Pollers and by a fake in tests. attach sets up the connection's link, or returns
+// errors.ErrUnsupported if it cannot serve this kind of connection.
+type linkProvider interface {
+	attach(c *Conn, conn net.Conn) error
 }
 
 // Server serves the connections of any number of listeners.
@@ -63,14 +65,14 @@ type Server struct {
 	limits   atomic.Pointer[Limits]
 	quotas   connectionQuotas
 	memory   requestMemory
-	buffers  buffers
+	buffers  bufferPool
 	requests sync.Pool
 	senders  senders
 	accepted atomic.Int64
-	held     atomic.Int32 // See hold.
+	held     atomic.Int32 // held counts the rejected connections that hold is keeping open.
 
-	// handlers is the context of all handlers: it is the server's life, which
-	// no caller's context spans.
+	// handlers is the parent context of all handlers. It is stored here because no caller's context spans the server's
+	// lifetime.
 	handlers context.Context
 	cancel   context.CancelFunc
 	// wg counts connections, and the idle sweeper.
@@ -78,14 +80,14 @@ type Server struct {
 
 	mu        sync.Mutex
 	draining  bool
-	stop      chan struct{} // Closed with draining.
-	changed   chan struct{} // Has a token when there is something new for the sweeper.
+	stop      chan struct{} // stop is closed when draining is set.
+	changed   chan struct{} // changed wakes the sweeper.
 	sweeping  bool
 	listeners map[net.Listener]struct{}
 	conns     map[*Conn]struct{}
 }
 
-// New returns a server that does nothing until Serve.
+// New returns a server. The server starts no goroutine until Serve is called.
 func New(o Options) *Server {
 	s := &Server{
 		options:   o,
@@ -102,8 +104,8 @@ func New(o Options) *Server {
 	return s
 }
 
-// UpdateLimits replaces the limits (dynamic configuration). What is above a
-// lowered limit stays until it ends by itself.
+// UpdateLimits replaces the limits after a dynamic configuration change. Lowering a connection or memory limit does not
+// close the connections that exceed it.
 func (s *Server) UpdateLimits(limits Limits) {
 	s.limits.Store(&limits)
 	s.quotas.update(limits)
@@ -118,7 +120,7 @@ func (s *Server) wakeSweeper() {
 	}
 }
 
-// Connections is the number of open connections.
+// Connections returns the number of open connections.
 func (s *Server) Connections() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,9 +129,9 @@ func (s *Server) Connections() int {
 
 func (s *Server) maxRequestBytes() int { return s.limits.Load().MaxRequestBytes }
 
-// Serve accepts connections from l, as the listener of that name, and returns
-// ErrServerClosed after Shutdown, or the error with which l failed for good. It
-// may be called for several listeners, and closes l. The listener may be in memory.
+// Serve accepts connections from l under the given listener name, and closes l before it returns. It returns
+// ErrServerClosed after Shutdown, or the error if Accept fails permanently. Serve may be called concurrently for
+// several listeners, including in-memory listeners.
 func (s *Server) Serve(l net.Listener, name string) error {
 	if !s.addListener(l) {
 		_ = l.Close()
@@ -137,21 +139,21 @@ func (s *Server) Serve(l net.Listener, name string) error {
 	}
 	s.quotas.addListener(name)
 	defer s.removeListener(l)
-	backoff := acceptBackoff{}
+	var retries backoff.Counter
 	for {
 		conn, err := l.Accept()
 		if err != nil {
 			if s.isDraining() {
 				return ErrServerClosed
 			}
-			if !backoff.wait(s.stop, err) {
+			if !temporary(err) || !s.sleep(retries.Next(acceptBackoff)) {
 				return fmt.Errorf("accept on listener %s: %w", name, err)
 			}
-			s.options.Logger.Warn("Accept failed, trying again", "listener", name, "error", err,
+			s.options.Logger.Warn("Failed to accept a connection, retrying", "listener", name, "error", err,
 				"hint", "if there are too many open files, raise the limit (ulimit -n)")
 			continue
 		}
-		backoff.reset()
+		retries.Reset()
 		s.admit(conn, name)
 	}
 }
@@ -174,24 +176,24 @@ func (s *Server) admit(conn net.Conn, listener string) {
 			timer.Stop()
 		}
 	}
-	verdict := s.quotas.admit(listener, ip)
+	result := s.quotas.admit(listener, ip)
 	if blocked := time.Since(start); blocked > time.Millisecond && s.options.Observer != nil {
 		s.options.Observer.AcceptorBlocked(listener, blocked)
 	}
-	switch verdict {
-	case refusedPerIP:
+	switch result {
+	case rejectedPerIP:
 		if s.options.Observer != nil {
 			s.options.Observer.ConnectionRefused(listener)
 		}
-		s.options.Logger.Warn("Connection refused: its address has the configured maximum of connections",
+		s.options.Logger.Warn("Rejected connection because its address has reached the maximum number of connections",
 			"address", ip, "listener", listener, "hint", "raise max.connections.per.ip, or add the address to max.connections.per.ip.overrides")
 		_ = conn.Close()
 		return
-	case refusedOpenFiles:
+	case rejectedOpenFiles:
 		if s.options.Observer != nil {
 			s.options.Observer.ConnectionRefused(listener)
 		}
-		s.logShort("Connection refused: the process may not have more open files", "address", ip, "listener", listener)
+		s.logOpenFilesLimit("Rejected connection because the process has reached its limit on open files", "address", ip, "listener", listener)
 		_ = conn.Close()
 		return
 	case quotasClosed:
@@ -202,16 +204,17 @@ func (s *Server) admit(conn net.Conn, listener string) {
 	s.setSocketOptions(conn)
 	if !s.addConn(newConn(s, conn, listener, ip), conn) {
 		_ = conn.Close()
-		s.quotas.leave(listener, ip)
+		s.quotas.release(listener, ip)
 		return
 	}
-	s.makeRoom()
+	s.evictForInterBroker()
 }
 
 // maxHeld bounds the connections that hold keeps open; further ones are closed at once.
 const maxHeld = 64
 
-// hold closes a connection unread after a while, in which its client does not try again (KIP-612).
+// hold keeps a rejected connection open for the duration d without reading it, and then closes it. The delay keeps the
+// client from reconnecting immediately (KIP-612).
 func (s *Server) hold(conn net.Conn, listener string, d time.Duration) {
 	if s.options.Observer != nil {
 		s.options.Observer.ConnectionRefused(listener)
@@ -233,8 +236,8 @@ func (s *Server) hold(conn net.Conn, listener string, d time.Duration) {
 	})
 }
 
-// setSocketOptions sets buffer sizes. TCP_NODELAY and keep-alive are Go's
-// defaults. A socket that refuses is served nevertheless.
+// setSocketOptions sets the socket's buffer sizes. Go enables TCP_NODELAY and keep-alive by default. Errors are
+// ignored, because the connection works without these options.
 func (s *Server) setSocketOptions(conn net.Conn) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
@@ -264,7 +267,7 @@ func (s *Server) addListener(l net.Listener) bool {
 }
 
 func (s *Server) removeListener(l net.Listener) {
-	_ = l.Close() // It may be closed already.
+	_ = l.Close() // The listener may already be closed.
 	s.mu.Lock()
 	delete(s.listeners, l)
 	s.mu.Unlock()
@@ -276,7 +279,7 @@ func (s *Server) isDraining() bool {
 	return s.draining
 }
 
-// addConn begins to serve the connection.
+// addConn starts serving the connection. It returns false if the server is shutting down.
 func (s *Server) addConn(c *Conn, conn net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -291,16 +294,16 @@ func (s *Server) addConn(c *Conn, conn net.Conn) bool {
 	s.wg.Add(1)
 	err := errors.ErrUnsupported
 	if s.options.Pollers != nil {
-		err = s.options.Pollers.watch(c, conn)
+		err = s.options.Pollers.attach(c, conn)
 	}
 	if err == nil {
 		return true
 	}
 	if !errors.Is(err, errors.ErrUnsupported) {
-		s.options.Logger.Warn("A connection is served by goroutines of its own, at a higher cost", "connection", c.ID, "error", err,
-			"hint", "if the system is out of memory or watches, raise fs.epoll.max_user_watches")
+		s.options.Logger.Warn("Cannot register connection with epoll, serving it with dedicated goroutines at a higher CPU cost", "connection", c.ID, "error", err,
+			"hint", "if the system is out of memory or epoll watches, raise fs.epoll.max_user_watches")
 	}
-	newBlocking(c, conn)
+	newBlockingLink(c, conn)
 	return true
 }
 
@@ -308,14 +311,14 @@ func (s *Server) removeConn(c *Conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
-	s.quotas.leave(c.Listener, c.ip)
+	s.quotas.release(c.Listener, c.ip)
 	if s.options.Observer != nil {
 		s.options.Observer.ConnectionClosed(c, c.reason)
 	}
 	s.wg.Done()
 }
 
-// openConns is a copy of the set of connections.
+// openConns returns a snapshot of the open connections.
 func (s *Server) openConns() []*Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -326,13 +329,13 @@ func (s *Server) openConns() []*Conn {
 	return conns
 }
 
-// Shutdown stops accepting and reading, lets the requests in flight finish, and
-// closes every connection. Handlers that still block after a short grace see
-// their context end, and answer with what they have; parked requests are waited
-// for until ctx ends, clients that do not read their responses for three seconds.
-// Then it closes what is left, and returns ctx's error as
-// soon as the handlers have returned, or after five seconds. Requests that are
-// parked may still be answered afterwards; the answers are dropped.
+// Shutdown stops accepting connections and reading requests, lets in-flight requests finish, and closes all
+// connections. After a short grace period, it cancels the handlers' context, so that blocked handlers respond with the
+// data they have. It waits for parked requests until ctx is done, and for three seconds for clients that do not read
+// their responses.
+//
+// If ctx is done first, Shutdown closes the remaining connections, waits up to five seconds for their handlers, and
+// returns ctx.Err(). Parked requests may still be completed afterwards, and their responses are dropped.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopAccepting()
 	defer s.cancel()
@@ -341,7 +344,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.wg.Wait()
 		close(done)
 	}()
-	grace := time.AfterFunc(handlerGrace, s.hurry)
+	grace := time.AfterFunc(handlerGrace, s.forceComplete)
 	defer grace.Stop()
 	if s.awaitDrained(ctx, done) {
 		return nil
@@ -359,18 +362,18 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// hurry has handlers end, and requests answered that wait for long.
-func (s *Server) hurry() {
+// forceComplete cancels the handlers' context and forces all suspended requests to complete.
+func (s *Server) forceComplete() {
 	s.cancel()
 	for _, c := range s.openConns() {
 		c.mu.Lock()
-		c.hurryLocked()
+		c.forceCompleteLocked()
 		c.mu.Unlock()
 	}
 }
 
-// awaitDrained waits until all connections have ended, and returns false if ctx
-// ends first. Meanwhile nobody else sweeps.
+// awaitDrained waits until all connections are closed, and returns false if ctx is done first. It also closes stalled
+// connections, because the sweeper has already stopped.
 func (s *Server) awaitDrained(ctx context.Context, done <-chan struct{}) bool {
 	ticker := time.NewTicker(stalledGrace / 4)
 	defer ticker.Stop()
@@ -394,7 +397,7 @@ func (s *Server) stopAccepting() {
 		close(s.stop)
 	}
 	for l := range s.listeners {
-		_ = l.Close() // Serve reports nothing but its end.
+		_ = l.Close() // Serve returns ErrServerClosed regardless of this error.
 	}
 	s.mu.Unlock()
 	s.quotas.close()
@@ -410,15 +413,15 @@ func (s *Server) newRequest() *Request {
 	return &Request{}
 }
 
-// recycle takes back a request that is answered and handled.
+// recycle returns a request to the pool after it has been completed and its handler has returned.
 func (s *Server) recycle(r *Request) {
 	r.Release()
 	*r = Request{}
 	s.requests.Put(r)
 }
 
-// remoteIP is the client's address without IPv4-in-IPv6 wrapping, or the zero
-// Addr if the connection has none.
+// remoteIP returns the client's IP address with any IPv4-in-IPv6 mapping removed, or the zero Addr if the connection is
+// not TCP.
 func remoteIP(conn net.Conn) netip.Addr {
 	if a, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		return a.AddrPort().Addr().Unmap().WithZone("")

@@ -22,22 +22,22 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// handlerFunc is a Handler.
+// handlerFunc adapts a function to the Handler interface.
 type handlerFunc func(ctx context.Context, r *Request)
 
 func (f handlerFunc) Handle(ctx context.Context, r *Request) { f(ctx, r) }
 
-// echo answers with the request's body, copied.
+// echo responds with a copy of the request body.
 func echo(_ context.Context, r *Request) {
 	r.Respond(Response{Parts: []Part{{Bytes: bytes.Clone(r.Body)}}})
 }
 
 // memListener is a net.Listener over net.Pipe.
 type memListener struct {
-	conns   chan net.Conn
-	closed  chan struct{}
-	once    sync.Once
-	watcher watcher // Of the server's, if not nil.
+	conns    chan net.Conn
+	closed   chan struct{}
+	once     sync.Once
+	provider linkProvider // provider, if not nil, is used as the server's Options.Pollers.
 }
 
 func newMemListener() *memListener {
@@ -57,48 +57,66 @@ func (l *memListener) Close() error   { l.once.Do(func() { close(l.closed) }); r
 func (l *memListener) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
 
 func (l *memListener) dial() net.Conn {
-	ours, theirs := net.Pipe()
-	l.conns <- theirs
-	return ours
+	clientSide, serverSide := net.Pipe()
+	l.conns <- serverSide
+	return clientSide
 }
 
-// wire is a way to connect clients over loopback, and so one of the links.
-type wire struct {
+// transport describes how test clients connect over loopback, which selects the kind of link.
+type transport struct {
 	pollers *Pollers
-	server  *TLS // Nil without TLS.
+	server  *TLS // server is nil if the transport does not use TLS.
 	client  *tls.Config
 }
 
-// eachWire runs a test over every kind of link.
-func eachWire(t *testing.T, test func(t *testing.T, w wire)) {
+// eachTransport runs a test with polled and blocking links, each with and without TLS.
+func eachTransport(t *testing.T, test func(t *testing.T, w transport)) {
 	t.Run("polled", func(t *testing.T) {
 		if runtime.GOOS != "linux" {
-			t.Skip("there are pollers only on Linux")
+			t.Skip("pollers are implemented only on Linux")
 		}
-		test(t, wire{pollers: poll(t)})
+		test(t, transport{pollers: startPollers(t)})
 	})
-	t.Run("blocking", func(t *testing.T) { test(t, wire{}) })
-	t.Run("blocking tls", func(t *testing.T) { test(t, encrypted(t, nil)) })
-	t.Run("polled tls", func(t *testing.T) { test(t, encrypted(t, poll(t))) })
+	t.Run("blocking", func(t *testing.T) { test(t, transport{}) })
+	t.Run("blocking tls", func(t *testing.T) { test(t, tlsTransport(t, nil)) })
+	t.Run("polled tls", func(t *testing.T) { test(t, tlsTransport(t, startPollers(t))) })
 }
 
-// encrypted is a wire with TLS, on which both sides show the certificate of CN=node.
-func encrypted(t testing.TB, pollers *Pollers) wire {
+// eachTransportConcurrently is like eachTransport, but runs the subtests at the same time. Use it for tests that wait
+// in real time. It does not use t.Parallel, because startPollers changes GOMAXPROCS for the whole process.
+func eachTransportConcurrently(t *testing.T, test func(t *testing.T, w transport)) {
+	transports := map[string]transport{
+		"blocking":     {},
+		"blocking tls": tlsTransport(t, nil),
+		"polled tls":   tlsTransport(t, startPollers(t)),
+	}
+	if runtime.GOOS == "linux" {
+		transports["polled"] = transport{pollers: startPollers(t)}
+	}
+	var subtests sync.WaitGroup
+	for name, w := range transports {
+		subtests.Go(func() { t.Run(name, func(t *testing.T) { test(t, w) }) })
+	}
+	subtests.Wait()
+}
+
+// tlsTransport returns a TLS transport on which both sides present a certificate for CN=node.
+func tlsTransport(t testing.TB, pollers *Pollers) transport {
 	t.Helper()
-	authority, _ := ssl.NewAuthority("ca", time.Hour)
-	node, _ := authority.Issue(ssl.Subject{Name: "node", Hosts: []string{"node"}}, time.Hour)
-	keys := map[string]string{"ssl.keystore.key": string(node.PEM()), "ssl.truststore.certificates": string(authority.CertificatePEM()), "ssl.client.auth": "required"}
+	ca, _ := ssl.NewAuthority("ca", time.Hour)
+	node, _ := ca.Issue(ssl.Subject{Name: "node", Hosts: []string{"node"}}, time.Hour)
+	keys := map[string]string{"ssl.keystore.key": string(node.PEM()), "ssl.truststore.certificates": string(ca.CertificatePEM()), "ssl.client.auth": "required"}
 	c, err := ssl.Load(func(key string) string { return keys[key] })
 	if err != nil {
 		t.Fatal(err)
 	}
-	return wire{pollers: pollers, server: &TLS{Context: func() *ssl.Context { return c }}, client: c.ClientOf("node")}
+	return transport{pollers: pollers, server: &TLS{Context: func() *ssl.Context { return c }}, client: c.ClientOf("node")}
 }
 
-// poll runs pollers until the test ends, two of them.
-func poll(t testing.TB) *Pollers {
+// startPollers runs two pollers until the test ends.
+func startPollers(t testing.TB) *Pollers {
 	t.Helper()
-	processors := runtime.GOMAXPROCS(4)
+	procs := runtime.GOMAXPROCS(4)
 	pollers, err := OpenPollers()
 	if err != nil {
 		t.Fatal(err)
@@ -111,13 +129,13 @@ func poll(t testing.TB) *Pollers {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
-		runtime.GOMAXPROCS(processors)
+		runtime.GOMAXPROCS(procs)
 	})
 	return pollers
 }
 
 // start serves on loopback until the test ends.
-func (w wire) start(t testing.TB, o Options) (*Server, string) {
+func (w transport) start(t testing.TB, o Options) (*Server, string) {
 	t.Helper()
 	l, err := Listen(context.Background(), "127.0.0.1:0", 50)
 	if err != nil {
@@ -131,7 +149,7 @@ func (w wire) start(t testing.TB, o Options) (*Server, string) {
 	return serveOn(t, o, l), address
 }
 
-func (w wire) dial(t testing.TB, address string) *client {
+func (w transport) dial(t testing.TB, address string) *client {
 	t.Helper()
 	c, err := net.Dial("tcp", address)
 	if err != nil {
@@ -152,8 +170,8 @@ func serveOn(t testing.TB, o Options, l net.Listener) *Server {
 	if o.Limits.MaxRequestBytes == 0 {
 		o.Limits = DefaultLimits()
 	}
-	if l, ok := l.(*memListener); ok && l.watcher != nil {
-		o.Pollers = l.watcher
+	if l, ok := l.(*memListener); ok && l.provider != nil {
+		o.Pollers = l.provider
 	}
 	s := New(o)
 	served := make(chan error, 1)
@@ -167,14 +185,14 @@ func serveOn(t testing.TB, o Options, l net.Listener) *Server {
 		if err := <-served; !errors.Is(err, ErrServerClosed) {
 			t.Errorf("Serve returned %v", err)
 		}
-		s.expectNothingLeft(t)
+		s.expectNoLeaks(t)
 	})
 	return s
 }
 
-// expectNothingLeft tells of everything that is still counted when all connections have ended: what
-// is counted up here and down there drifts once a way is forgotten.
-func (s *Server) expectNothingLeft(t testing.TB) {
+// expectNoLeaks fails the test if a connection, request or memory counter is not zero after all connections have
+// closed. This detects code paths that miss a decrement.
+func (s *Server) expectNoLeaks(t testing.TB) {
 	t.Helper()
 	if stats := s.Stats(); s.Connections() != 0 || len(stats.Software) != 0 || stats.InFlight != 0 || stats.RequestBytes != 0 {
 		t.Errorf("%d connections are left, and %+v", s.Connections(), stats)
@@ -193,18 +211,18 @@ func (s *Server) expectNothingLeft(t testing.TB) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		if o.opened != o.closed {
-			t.Errorf("the observer has heard of %d connections, and the end of %d", o.opened, o.closed)
+			t.Errorf("the observer saw %d connections open and %d close", o.opened, o.closed)
 		}
 	}
 }
 
-// client speaks frames.
+// client is a test client that sends and receives raw frames.
 type client struct {
 	t testing.TB
 	net.Conn
 }
 
-// closeWrite ends what the client sends.
+// closeWrite shuts down the client's sending side.
 func (c *client) closeWrite() {
 	c.t.Helper()
 	if err := c.Conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
@@ -212,19 +230,19 @@ func (c *client) closeWrite() {
 	}
 }
 
-// readLittle keeps what the client does not take at once with the server's system.
-func (c *client) readLittle() {
+// shrinkReadBuffer shrinks the client's receive buffer, so that unread data stays in the server's socket buffer.
+func (c *client) shrinkReadBuffer() {
 	c.t.Helper()
 	conn := c.Conn
-	if over, ok := conn.(*tls.Conn); ok {
-		conn = over.NetConn()
+	if tlsConn, ok := conn.(*tls.Conn); ok {
+		conn = tlsConn.NetConn()
 	}
 	if err := conn.(*net.TCPConn).SetReadBuffer(16 << 10); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// frame is a Produce v3 request (not flexible) with any body.
+// frame returns a Produce v3 request frame, which has a non-flexible header, with an arbitrary body.
 func frame[B string | []byte](correlationID int32, body B) []byte {
 	b := binary.BigEndian.AppendUint32(nil, uint32(8+2+4+len(body)))
 	b = binary.BigEndian.AppendUint16(b, uint16(kmsg.Produce))
@@ -269,7 +287,7 @@ func (c *client) expect(correlationID int32, body string) {
 	}
 }
 
-// expectClosed reads until the server closes.
+// expectClosed fails the test unless the server closes the connection without sending more data.
 func (c *client) expectClosed() {
 	c.t.Helper()
 	if n, err := c.Read(make([]byte, 1)); n != 0 || err == nil {
@@ -277,8 +295,8 @@ func (c *client) expectClosed() {
 	}
 }
 
-func TestEcho(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestEchoBodiesOfVariousSizes(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, Options{Handler: handlerFunc(echo)})
 		c := w.dial(t, address)
 		for i, body := range []string{"", "a", string(make([]byte, 5000)), string(make([]byte, 3<<20)), "z"} {
@@ -288,8 +306,8 @@ func TestEcho(t *testing.T) {
 	})
 }
 
-func TestMessageResponse(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestResponseMessageIsEncoded(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) {
 			resp := kmsg.NewPtrHeartbeatResponse()
 			resp.ErrorCode = 27
@@ -301,11 +319,11 @@ func TestMessageResponse(t *testing.T) {
 	})
 }
 
-// counters is an Observer.
+// counters is an Observer that counts events.
 type counters struct {
-	mu                            sync.Mutex
-	cond                          *sync.Cond
-	opened, closed, refused, done int
+	mu                             sync.Mutex
+	cond                           *sync.Cond
+	opened, closed, rejected, done int
 }
 
 func newCounters() *counters {
@@ -321,7 +339,7 @@ func (c *counters) count(n *int) {
 	c.cond.Broadcast()
 }
 
-// await waits until one of the counters is at n.
+// await waits until the given counter has reached n.
 func (c *counters) await(counter *int, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -332,19 +350,19 @@ func (c *counters) await(counter *int, n int) {
 
 func (c *counters) ConnectionOpened(*Conn)                { c.count(&c.opened) }
 func (c *counters) ConnectionClosed(*Conn, CloseReason)   { c.count(&c.closed) }
-func (c *counters) ConnectionRefused(string)              { c.count(&c.refused) }
+func (c *counters) ConnectionRefused(string)              { c.count(&c.rejected) }
 func (c *counters) AcceptorBlocked(string, time.Duration) {}
 
 func (c *counters) RequestDone(_ *Conn, t RequestTimes) {
 	if t.Received.IsZero() || t.Handled.Before(t.Received) || t.Responded.Before(t.Handled) || t.Sent.Before(t.SendStarted) {
-		panic("the stages of a request are out of order")
+		panic("the request's timestamps are out of order")
 	}
 	c.count(&c.done)
 }
 
-// eachClient runs a test over every kind of link, and over a network in memory that holds nothing.
+// eachClient runs a test with a connected client for every loopback transport and every in-memory link.
 func eachClient(t *testing.T, o Options, test func(t *testing.T, c *client)) {
-	eachWire(t, func(t *testing.T, w wire) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, o)
 		test(t, w.dial(t, address))
 	})

@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-// eachMemory runs a test in a bubble of testing/synctest, with a network in memory: over blocking
-// links, which hold nothing, and over simulated ones.
+// eachMemory runs a test in virtual time on an in-memory network, once with blocking links and once with simulated
+// non-blocking links.
 func eachMemory(t *testing.T, test func(t *testing.T, l *memListener)) {
 	t.Run("blocking", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) { test(t, newMemListener()) })
@@ -18,50 +18,50 @@ func eachMemory(t *testing.T, test func(t *testing.T, l *memListener)) {
 	t.Run("simulated", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			l := newMemListener()
-			l.watcher = simulation{}
+			l.provider = simulatedPollers{}
 			test(t, l)
 		})
 	})
 }
 
-// simulation is for connections in memory what pollers are for sockets.
-type simulation struct{}
+// simulatedPollers is a fake of Pollers that attaches simulated links to in-memory connections.
+type simulatedPollers struct{}
 
-func (simulation) watch(c *Conn, conn net.Conn) error {
-	s := &simulated{conn: c, pipe: conn}
+func (simulatedPollers) attach(c *Conn, conn net.Conn) error {
+	s := &simulatedLink{conn: c, pipe: conn}
 	s.changed.L = &s.mu
 	c.link = s
-	c.server.wg.Go(s.fetch)
-	c.server.wg.Go(s.deliver)
+	c.server.wg.Go(s.readLoop)
+	c.server.wg.Go(s.writeLoop)
 	c.wake()
 	return nil
 }
 
-// simulatedMax is what a simulated link holds in each direction.
+// simulatedMax is the buffer size of a simulated link in each direction, in bytes.
 const simulatedMax = 1000
 
-// simulated is a link that never waits, as a socket. It holds so little that every frame of
-// some size comes, and every answer goes, in pieces.
-type simulated struct {
+// simulatedLink is a non-blocking link that behaves like a socket. Its buffers are so small that all but the smallest
+// frames and responses are fragmented.
+type simulatedLink struct {
 	conn *Conn
 	pipe net.Conn
 
 	mu      sync.Mutex
 	changed sync.Cond
 	in, out []byte
-	end     error // Behind in.
+	end     error // end is the error that read returns after in is consumed.
 	closed  bool
 }
 
-// fetch brings what the client sends.
-func (s *simulated) fetch() {
+// readLoop copies the client's data into the input buffer.
+func (s *simulatedLink) readLoop() {
 	b := make([]byte, simulatedMax)
 	for {
 		n, err := s.pipe.Read(b)
 		s.mu.Lock()
 		s.in, s.end = append(s.in, b[:n]...), err
 		s.mu.Unlock()
-		s.conn.gone.Store(err != nil)
+		s.conn.peerClosed.Store(err != nil)
 		s.conn.wake()
 		if err != nil {
 			return
@@ -74,8 +74,8 @@ func (s *simulated) fetch() {
 	}
 }
 
-// deliver brings the client what was sent, also after close.
-func (s *simulated) deliver() {
+// writeLoop copies the output buffer to the client. After close, it still delivers the buffered data.
+func (s *simulatedLink) writeLoop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
@@ -98,7 +98,7 @@ func (s *simulated) deliver() {
 	}
 }
 
-func (s *simulated) read(b []byte) (int, error) {
+func (s *simulatedLink) read(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.in) == 0 && s.end != nil {
@@ -106,15 +106,15 @@ func (s *simulated) read(b []byte) (int, error) {
 	}
 	n := copy(b, s.in)
 	if s.in = s.in[n:]; n == 0 {
-		return 0, errWait
+		return 0, errWouldBlock
 	}
 	s.changed.Broadcast()
 	return n, nil
 }
 
-func (s *simulated) send(p *Part, _ bool) error {
+func (s *simulatedLink) send(p *Part, _ bool) error {
 	if p.File != nil {
-		return errCopy
+		return errCopyRequired
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,14 +125,14 @@ func (s *simulated) send(p *Part, _ bool) error {
 		return net.ErrClosed
 	}
 	if len(p.Bytes) > 0 {
-		return errWait
+		return errWouldBlock
 	}
 	return nil
 }
 
-func (s *simulated) closeWrite() error { return net.ErrClosed } // The client would not learn of it.
+func (s *simulatedLink) closeWrite() error { return net.ErrClosed } // A net.Pipe cannot be half-closed.
 
-func (s *simulated) close() {
+func (s *simulatedLink) close() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
@@ -140,6 +140,6 @@ func (s *simulated) close() {
 	_ = s.pipe.SetDeadline(time.Now().Add(time.Second))
 }
 
-func (s *simulated) interrupt()  {}
-func (s *simulated) serve()      { go s.conn.runAlone() }
-func (s *simulated) standAside() {}
+func (s *simulatedLink) interrupt()      {}
+func (s *simulatedLink) schedule()       { go s.conn.runUntilIdle() }
+func (s *simulatedLink) prepareToBlock() {}

@@ -12,40 +12,42 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sendfileChunk bounds one system call, so that progress shows in lastMoved.
+// sendfileChunk limits the bytes per sendfile call, so that Conn.lastActivity is updated during a long transfer.
 const sendfileChunk = 4 << 20
 
-// socket is the link of a TCP connection that a poller watches.
+// socket is the link of a TCP connection that is registered with a poller.
 type socket struct {
 	conn   *Conn
 	poller *poller
-	id     int64 // See poller.sockets.
+	id     int64 // id is the key in poller.sockets.
 	fd     int
-	// readable is set when the kernel tells of something to read.
+	// readable is set when epoll reports data or the end of the stream.
 	readable atomic.Bool
-	// turn is the poller's turn in which the connection is served, see poller.turn.
-	turn uint64
+	// timeSlice is the number of the poller's time slice in which the connection was last served. See
+	// poller.activeSlice.
+	timeSlice uint64
 }
 
-// duplicate returns a descriptor of the connection that outlives it, and that Go does not watch.
+// duplicate returns a duplicate of the connection's descriptor. The duplicate stays open after conn is closed, and is
+// not registered with Go's network poller.
 func duplicate(conn *net.TCPConn) (fd int, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return -1, err
 	}
-	controlErr := raw.Control(func(theirs uintptr) { fd, err = unix.FcntlInt(theirs, unix.F_DUPFD_CLOEXEC, 0) })
+	controlErr := raw.Control(func(original uintptr) { fd, err = unix.FcntlInt(original, unix.F_DUPFD_CLOEXEC, 0) })
 	if controlErr != nil {
 		return -1, controlErr
 	}
 	return fd, os.NewSyscallError("fcntl", err)
 }
 
-// happened takes note of an event. It does not matter when: the next look at the socket finds
-// out what there is.
-func (s *socket) happened(events uint32) {
+// recordEvents records epoll events in the socket's flags. A stale event is harmless, because the next read finds the
+// actual state of the socket.
+func (s *socket) recordEvents(events uint32) {
 	const end = unix.EPOLLRDHUP | unix.EPOLLHUP | unix.EPOLLERR
 	if events&end != 0 {
-		s.conn.gone.Store(true)
+		s.conn.peerClosed.Store(true)
 	}
 	if events&(unix.EPOLLIN|end) != 0 {
 		s.readable.Store(true)
@@ -54,24 +56,24 @@ func (s *socket) happened(events uint32) {
 
 func (s *socket) read(b []byte) (int, error) {
 	if !s.readable.Load() {
-		return 0, errWait // Without a system call.
+		return 0, errWouldBlock // Avoid a system call that would return EAGAIN.
 	}
-	s.readable.Store(false) // What comes from now on is told of again.
+	s.readable.Store(false) // Data that arrives from now on causes a new event.
 	for {
-		n, err := syscall.Read(s.fd, b) // As net does, for the race detector's sake.
+		n, err := syscall.Read(s.fd, b) // Use package syscall, like package net, for its race detector annotations.
 		switch {
 		case n > 0:
-			// Less than there was room for is all there was, but for the end of the stream,
-			// which may have been told of already.
-			if n == len(b) || s.conn.gone.Load() {
+			// A short read has drained the socket. The exception is the end of the stream, whose event may already have
+			// been consumed.
+			if n == len(b) || s.conn.peerClosed.Load() {
 				s.readable.Store(true)
 			}
 			return n, nil
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EAGAIN):
-			return 0, errWait
+			return 0, errWouldBlock
 		default:
-			s.readable.Store(true) // The end comes again.
+			s.readable.Store(true) // Let the next read return the error or EOF again.
 			if err == nil {
 				return 0, io.EOF
 			}
@@ -82,16 +84,16 @@ func (s *socket) read(b []byte) (int, error) {
 
 func (s *socket) send(p *Part, more bool) error {
 	if p.File != nil {
-		s.awaitFile(p)
+		s.handOffIfUncached(p)
 	}
 	for p.size() > 0 {
 		n, err := s.sendSome(p, more)
 		switch {
 		case n > 0:
-			s.conn.moved(time.Now())
+			s.conn.markActive(time.Now())
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EAGAIN):
-			return errWait
+			return errWouldBlock
 		case p.File != nil:
 			return sendfileFailed(p, err)
 		default:
@@ -101,11 +103,12 @@ func (s *socket) send(p *Part, more bool) error {
 	return nil
 }
 
-// sendfileFailed reports whether the socket has failed, the file, or the way.
+// sendfileFailed classifies a sendfile error. It returns errCopyRequired if sendfile is unsupported, a system call
+// error if the socket failed, and a rangeError if the file could not be read.
 func sendfileFailed(p *Part, err error) error {
 	switch err {
-	case unix.EINVAL, unix.ENOSYS, unix.EOPNOTSUPP: //nolint:errorlint // A system call returns it bare.
-		return errCopy
+	case unix.EINVAL, unix.ENOSYS, unix.EOPNOTSUPP: //nolint:errorlint // System calls return an unwrapped errno.
+		return errCopyRequired
 	case unix.EPIPE, unix.ECONNRESET, unix.ETIMEDOUT:
 		return os.NewSyscallError("sendfile", err)
 	case nil:
@@ -117,25 +120,25 @@ func sendfileFailed(p *Part, err error) error {
 func (s *socket) sendSome(p *Part, more bool) (n int, err error) {
 	switch {
 	case p.File != nil:
-		// net.TCPConn.ReadFrom would use sendfile too, but from the file's shared position,
-		// which concurrent fetches of one segment would fight for.
+		// net.TCPConn.ReadFrom also uses sendfile, but it uses the file's shared position, on which concurrent fetches
+		// of one segment would race.
 		n, err = unix.Sendfile(s.fd, int(p.File.Fd()), &p.Position, int(min(p.Size, sendfileChunk)))
 		p.Size -= int64(max(n, 0))
 		return n, err
-	case more: // Without pushing out the last packet.
+	case more: // MSG_MORE delays the last partial packet until more data follows.
 		n, err = unix.SendmsgN(s.fd, p.Bytes, nil, nil, unix.MSG_MORE|unix.MSG_NOSIGNAL)
 	default:
-		n, err = syscall.Write(s.fd, p.Bytes) // As net does, for the race detector's sake.
+		n, err = syscall.Write(s.fd, p.Bytes) // Use package syscall, like package net, for its race detector annotations.
 	}
 	p.Bytes = p.Bytes[max(n, 0):]
 	return n, err
 }
 
-// awaitFile lets others be served if the file range has to come from the disk. Reading goes
-// forward, and the system reads ahead: the end tells of the whole.
-func (s *socket) awaitFile(p *Part) {
+// handOffIfUncached hands off the poller if the file range is not in the page cache. It probes only the last byte,
+// because consumers read sequentially and the kernel reads ahead.
+func (s *socket) handOffIfUncached(p *Part) {
 	if end := [1]byte{}; readCached(p.File, end[:], p.Position+p.Size-1) == 0 {
-		s.standAside()
+		s.prepareToBlock()
 	}
 }
 
@@ -144,22 +147,22 @@ func (s *socket) closeWrite() error {
 }
 
 func (s *socket) close() {
-	s.poller.forget(s)
-	_ = unix.Close(s.fd) // Nobody could do anything about it.
+	s.poller.unregister(s)
+	_ = unix.Close(s.fd) // There is no way to handle a close error.
 }
 
-func (s *socket) interrupt() {} // It is never stuck.
+func (s *socket) interrupt() {} // A socket never blocks, so there is nothing to interrupt.
 
-func (s *socket) serve() {
-	if !s.poller.add(s) {
-		go s.conn.runAlone() // The poller has ended.
+func (s *socket) schedule() {
+	if !s.poller.schedule(s) {
+		go s.conn.runUntilIdle() // The poller has stopped.
 	}
 }
 
-func (s *socket) standAside() { s.poller.pass(s.turn) }
+func (s *socket) prepareToBlock() { s.poller.handOff(s.timeSlice) }
 
-// readCached reads what the system has in memory, so that the disk is not waited for,
-// and returns how much it is; 0 also where the file system cannot tell.
+// readCached reads from the page cache without waiting for the disk, and returns the number of bytes read. It returns 0
+// if the file system does not support RWF_NOWAIT.
 func readCached(f *os.File, b []byte, position int64) int {
 	n, _ := unix.Preadv2(int(f.Fd()), [][]byte{b}, position, unix.RWF_NOWAIT)
 	return max(n, 0)

@@ -1,24 +1,24 @@
 package network
 
-// Stats is what a server holds at the moment, for metrics.
+// Stats is a snapshot of a server's resource usage, for metrics.
 type Stats struct {
-	// RequestBytes is the memory of the frames in flight, MaxRequestBytes its bound
-	// (queued.max.request.bytes), 0 for none.
+	// RequestBytes is the memory used by in-flight frames. MaxRequestBytes is its limit (queued.max.request.bytes), or
+	// 0 for no limit.
 	RequestBytes, MaxRequestBytes int64
-	// InFlight counts the requests that were read and are not answered yet.
+	// InFlight is the number of requests that have been read but whose responses have not been written.
 	InFlight int
-	// Software counts the open connections by listener and what the clients said
-	// they are. Clients choose those names: there may be as many as connections.
+	// Software counts the open connections by listener and client software. Clients choose the software names, so the
+	// map may have one entry per connection.
 	Software map[ListenerSoftware]int
 }
 
-// ListenerSoftware is a kind of client of one listener.
+// ListenerSoftware identifies the clients of one listener that use the same software.
 type ListenerSoftware struct {
 	Listener string
 	ClientSoftware
 }
 
-// Stats looks at every connection.
+// Stats returns the server's current statistics. Its cost is proportional to the number of connections.
 func (s *Server) Stats() Stats {
 	stats := Stats{Software: make(map[ListenerSoftware]int)}
 	stats.RequestBytes, stats.MaxRequestBytes = s.memory.usage()

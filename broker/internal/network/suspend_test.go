@@ -9,17 +9,19 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// fetchFrame is frame as a Fetch request.
+// fetchFrame is like frame, but builds a Fetch request.
 func fetchFrame(correlationID int32, body string) []byte {
 	return frameOf(kmsg.Fetch, 4, correlationID, body)
 }
 
-// suspender suspends Fetch requests, and answers the others at once.
+// suspender is a Handler that suspends Fetch requests and responds to other requests immediately.
 type suspender struct {
 	suspended chan *Request
-	hurried   chan struct{}
+	forced    chan struct{}
 }
 
 func newSuspender() *suspender {
@@ -28,19 +30,19 @@ func newSuspender() *suspender {
 
 func (s *suspender) Handle(_ context.Context, r *Request) {
 	if r.Header.Key != int16(kmsg.Fetch) {
-		answer(r, string(r.Body))
+		respondWith(r, string(r.Body))
 		return
 	}
-	r.Suspend(func() { s.hurried <- struct{}{} })
+	r.Suspend(func() { s.forced <- struct{}{} })
 	s.suspended <- r
 }
 
-// What comes behind a suspended request waits for its answer, whenever it came.
-func TestTheNextRequestWaitsForASuspendedOne(t *testing.T) {
+// A request that follows a suspended request must wait for that request's response, regardless of when it arrives.
+func TestNextRequestWaitsForSuspendedRequest(t *testing.T) {
 	handler := newSuspender()
 	eachClient(t, Options{Handler: handler}, func(t *testing.T, c *client) {
 		for round := range int32(20) {
-			go func() { // The network in memory holds nothing.
+			go func() { // The in-memory network is unbuffered, so write from another goroutine.
 				_, _ = c.Write(append(frame(4*round, "before"), fetchFrame(4*round+1, "poll")...))
 				_, _ = c.Write(frame(4*round+2, "next"))
 				_, _ = c.Write(frame(4*round+3, "last"))
@@ -49,10 +51,10 @@ func TestTheNextRequestWaitsForASuspendedOne(t *testing.T) {
 			r := <-handler.suspended
 			select {
 			case <-handler.suspended:
-				t.Fatal("handled before the answer")
+				t.Fatal("the next request was handled before the suspended request was completed")
 			default:
 			}
-			answer(r, "polled")
+			respondWith(r, "polled")
 			c.expect(4*round+1, "polled")
 			c.expect(4*round+2, "next")
 			c.expect(4*round+3, "last")
@@ -60,17 +62,18 @@ func TestTheNextRequestWaitsForASuspendedOne(t *testing.T) {
 	})
 }
 
-// Whoever answers may come at any moment.
-func TestSuspendedRequestsAreAnsweredByStrangers(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+// Another goroutine may complete a suspended request at any moment.
+func TestSuspendedRequestCompletesOnAnotherGoroutine(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		handler := newSuspender()
 		observer := newCounters()
 		_, address := w.start(t, Options{Handler: handler, Observer: observer})
-		const clients, rounds = 8, 200
+		const clients = 8
+		rounds := testtier.Pick(25, 200)
 		go func() {
 			for range clients * rounds {
 				r := <-handler.suspended
-				answer(r, string(r.Body))
+				respondWith(r, string(r.Body))
 			}
 		}()
 		ended := make(chan struct{}, clients)
@@ -94,9 +97,9 @@ func TestSuspendedRequestsAreAnsweredByStrangers(t *testing.T) {
 	})
 }
 
-// A large answer to a client that does not read keeps nobody else waiting.
-func TestLargeAnswersToSuspendedRequests(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+// A large response to a client that does not read must not delay other clients.
+func TestLargeUnreadResponseDoesNotDelayOtherClients(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		handler := newSuspender()
 		_, address := w.start(t, Options{Handler: handler})
 		large := strings.Repeat("x", 8<<20)
@@ -104,25 +107,25 @@ func TestLargeAnswersToSuspendedRequests(t *testing.T) {
 		if _, err := slow.Write(fetchFrame(1, "poll")); err != nil {
 			t.Fatal(err)
 		}
-		answer(<-handler.suspended, large)
+		respondWith(<-handler.suspended, large)
 		for id := range int32(10) {
 			if _, err := fast.Write(fetchFrame(id, "poll")); err != nil {
 				t.Fatal(err)
 			}
-			answer(<-handler.suspended, "polled")
+			respondWith(<-handler.suspended, "polled")
 			fast.expect(id, "polled")
 		}
 		slow.expect(1, large)
 		if _, err := slow.Write(fetchFrame(2, "poll")); err != nil {
 			t.Fatal(err)
 		}
-		answer(<-handler.suspended, "polled")
+		respondWith(<-handler.suspended, "polled")
 		slow.expect(2, "polled")
 	})
 }
 
-func TestSuspendedRequestsAreHurriedAtTheEnd(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+func TestShutdownForceCompletesSuspendedRequests(t *testing.T) {
+	eachTransportConcurrently(t, func(t *testing.T, w transport) {
 		handler := newSuspender()
 		s, address := w.start(t, Options{Handler: handler})
 		c := w.dial(t, address)
@@ -132,9 +135,9 @@ func TestSuspendedRequestsAreHurriedAtTheEnd(t *testing.T) {
 		r := <-handler.suspended
 		stopped := make(chan error, 1)
 		go func() { stopped <- s.Shutdown(t.Context()) }()
-		<-handler.hurried
-		answer(r, "what there is")
-		c.expect(1, "what there is")
+		<-handler.forced
+		respondWith(r, "partial result")
+		c.expect(1, "partial result")
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Fatal(err)
 		}
@@ -142,18 +145,18 @@ func TestSuspendedRequestsAreHurriedAtTheEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 		select {
-		case <-handler.hurried:
-			t.Fatal("hurried after the answer")
+		case <-handler.forced:
+			t.Fatal("forceComplete was called after the response")
 		default:
 		}
 	})
 }
 
-// Requests that let the next one go on are hurried, too.
-func TestParkedRequestsAreHurried(t *testing.T) {
-	requests, hurried := make(chan *Request, 2), make(chan struct{}, 2)
+// Suspended requests that are also parked must be force-completed when the client disconnects.
+func TestDisconnectForceCompletesParkedRequests(t *testing.T) {
+	requests, forced := make(chan *Request, 2), make(chan struct{}, 2)
 	handler := handlerFunc(func(_ context.Context, r *Request) {
-		r.Suspend(func() { hurried <- struct{}{} })
+		r.Suspend(func() { forced <- struct{}{} })
 		r.Park()
 		requests <- r
 	})
@@ -162,16 +165,16 @@ func TestParkedRequestsAreHurried(t *testing.T) {
 		c.send(2, "")
 		first, second := <-requests, <-requests
 		_ = c.Close()
-		<-hurried
-		<-hurried
-		answer(first, "")
-		answer(second, "")
+		<-forced
+		<-forced
+		respondWith(first, "")
+		respondWith(second, "")
 	})
 }
 
-// A request that is suspended when its connection has been closed is hurried, too.
-func TestSuspendingTooLate(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+// A request that is suspended after its connection was closed must still be force-completed.
+func TestSuspendAfterCloseForceCompletes(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		handler := newSuspender()
 		observer := newCounters()
 		began, release := make(chan struct{}), make(chan struct{})
@@ -189,16 +192,16 @@ func TestSuspendingTooLate(t *testing.T) {
 			conn.close(ClosedIdle)
 		}
 		close(release)
-		<-handler.hurried
-		answer(<-handler.suspended, "nobody reads this")
+		<-handler.forced
+		respondWith(<-handler.suspended, "never read")
 		observer.await(&observer.closed, 1)
 		observer.await(&observer.done, 1)
 	})
 }
 
-// A client that has gone waits for no answer; its memory is let go of when it comes.
-func TestAnswersAfterTheEndAreDropped(t *testing.T) {
-	eachWire(t, func(t *testing.T, w wire) {
+// A response to a disconnected client is dropped, and its Done callback is still called.
+func TestResponseAfterCloseIsDropped(t *testing.T) {
+	eachTransport(t, func(t *testing.T, w transport) {
 		handler := newSuspender()
 		observer := newCounters()
 		_, address := w.start(t, Options{Handler: handler, Observer: observer})
@@ -208,7 +211,7 @@ func TestAnswersAfterTheEndAreDropped(t *testing.T) {
 		}
 		r := <-handler.suspended
 		_ = c.Close()
-		<-handler.hurried
+		<-handler.forced
 		observer.await(&observer.closed, 1)
 		released := make(chan struct{})
 		r.Respond(Response{Parts: []Part{{Bytes: []byte("x")}}, Done: func() { close(released) }})
@@ -216,20 +219,20 @@ func TestAnswersAfterTheEndAreDropped(t *testing.T) {
 	})
 }
 
-// deafLink is for connections that nobody serves.
-type deafLink struct{ link }
+// noopLink is a link for connections that are never served.
+type noopLink struct{ link }
 
-func (deafLink) interrupt() {}
-func (deafLink) serve()     {}
+func (noopLink) interrupt() {}
+func (noopLink) schedule()  {}
 
-// The connection may be closed by others just as a request begins to wait.
-func TestARequestThatIsSuspendedAtTheEndIsHurried(t *testing.T) {
-	for i := range 30_000 {
+// Another goroutine may close the connection at the moment at which a request is suspended.
+func TestSuspendRacingWithCloseForceCompletes(t *testing.T) {
+	for i := range testtier.Pick(3000, 30_000) {
 		ctx, cancel := context.WithCancel(context.Background())
-		c := &Conn{link: deafLink{}, ctx: ctx, cancel: cancel}
+		c := &Conn{link: noopLink{}, ctx: ctx, cancel: cancel}
 		r := &Request{Conn: c}
 		c.head, c.tail = r, r
-		hurried := false
+		forced := false
 		var both sync.WaitGroup
 		closing := make(chan struct{})
 		both.Go(func() {
@@ -240,10 +243,10 @@ func TestARequestThatIsSuspendedAtTheEndIsHurried(t *testing.T) {
 		for range i % 200 {
 			_ = ctx.Err()
 		}
-		r.Suspend(func() { hurried = true })
+		r.Suspend(func() { forced = true })
 		both.Wait()
-		if !hurried {
-			t.Fatal("it waits on")
+		if !forced {
+			t.Fatal("the request was not force-completed")
 		}
 	}
 }

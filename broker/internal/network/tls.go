@@ -12,72 +12,72 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// TLS is how a listener encrypts.
+// TLS holds the TLS settings of a listener.
 type TLS struct {
-	// Context returns the certificates as they are now. It is asked when a handshake begins.
+	// Context returns the current certificates. It is called at the start of each handshake.
 	Context func() *ssl.Context
-	// Authenticates says that the client's certificate names its principal: SSL, not SASL_SSL.
+	// Authenticates is true if the client certificate determines the principal, as with SSL but not with SASL_SSL.
 	Authenticates bool
-	// Done, if not nil, is told of each handshake that has failed, or has authenticated a client. It
-	// must not block.
+	// Done, if not nil, is called for each handshake that has failed or has authenticated a client. It must not block.
 	Done func(c *Conn, err error)
 }
 
-// refusalTime is how long a connection stays after its handshake has failed. Closed at once, with
-// the client's first request unread, it would be reset, and the client not learn of the alert.
-const refusalTime = 100 * time.Millisecond
+// rejectDelay is how long a connection stays open after a failed handshake. Closing it immediately, with the client's
+// first request unread, would reset the connection before the client could read the TLS alert.
+const rejectDelay = 100 * time.Millisecond
 
-// secure is the link of TLS, on top of either of the others: so pollers serve these connections
-// too, and one that idles has no goroutine.
+// tlsLink adds TLS to another link. Pollers can therefore serve TLS connections too, without a goroutine per idle
+// connection.
 //
-// crypto/tls can go on with a read that has met a temporary error, but neither with a write nor with
-// a handshake. So it writes to memory (records), and the handshake is a coroutine, which begins
-// with the client's first byte.
-type secure struct {
+// crypto/tls can resume a read after a temporary error, but it cannot resume a write or a handshake. Writes therefore
+// go to a memory buffer (recordConn), and the handshake runs as a coroutine that starts when the client's first byte
+// arrives.
+type tlsLink struct {
 	link
 	conn    *Conn
-	records records
+	records recordConn
 	tls     *tls.Conn
-	// resume and abandon are those of the handshake while it is under way.
+	// resume and abandon control the handshake coroutine while the handshake is in progress.
 	resume      func() (struct{}, bool)
 	abandon     func()
 	established bool
-	// starved says that tls has nothing to give until more has come.
-	starved bool
-	// sealed is how many bytes of the part that is being sent are in records already.
+	// needsInput is true if crypto/tls cannot return plaintext until more data arrives.
+	needsInput bool
+	// sealed is the number of bytes of the current part that have been encrypted already.
 	sealed int
-	err    error // What reading gives from now on.
+	err    error // err is returned by all further reads.
 }
 
-// setLink returns the connection its way to the client, before it is served for the first time.
+// setLink sets the connection's link, wrapped in TLS if the listener is encrypted. It must be called before the
+// connection is first served.
 func (c *Conn) setLink(l link) {
 	if c.server.options.TLS[c.Listener].Context != nil {
-		l = &secure{link: l, conn: c, starved: true, records: records{link: l, conn: c}}
+		l = &tlsLink{link: l, conn: c, needsInput: true, records: recordConn{link: l, conn: c}}
 	}
 	c.link = l
 }
 
-func (s *secure) read(b []byte) (n int, err error) {
+func (s *tlsLink) read(b []byte) (n int, err error) {
 	s.records.wanted = len(b)
 	if !s.established && s.err == nil {
-		if err := s.shakeHands(); err != nil {
+		if err := s.continueHandshake(); err != nil {
 			return 0, err
 		}
 	}
 	for n < len(b) && s.err == nil {
-		if s.starved && s.records.fill() == errWait { //nolint:errorlint // Links return it bare.
+		if s.needsInput && s.records.fill() == errWouldBlock { //nolint:errorlint // Links never wrap this error.
 			break
 		}
 		m, err := s.tls.Read(b[n:])
 		n += m
 		s.records.wanted -= m
-		if _, s.starved = err.(starvation); err != nil && !s.starved { //nolint:errorlint // crypto/tls returns it bare.
+		if _, s.needsInput = err.(wouldBlockError); err != nil && !s.needsInput { //nolint:errorlint // crypto/tls does not wrap this error.
 			s.err = err
-			s.conn.gone.Store(true)
+			s.conn.peerClosed.Store(true)
 		}
 	}
 	if s.sealed == 0 {
-		_ = s.records.flush(false) // What TLS says by itself. An error comes again.
+		_ = s.records.flush(false) // Send TLS control messages. A later write repeats any error.
 	}
 	switch {
 	case n > 0:
@@ -85,42 +85,43 @@ func (s *secure) read(b []byte) (n int, err error) {
 	case s.err != nil:
 		return 0, s.err
 	default:
-		return 0, errWait
+		return 0, errWouldBlock
 	}
 }
 
-// shakeHands takes the handshake as far as it goes with what has come.
-func (s *secure) shakeHands() error {
-	_ = s.records.flush(false) // Reading tells if the client has gone.
-	// Who goes without a word has only looked whether the port is open.
-	if err := s.records.fill(); err == errWait || err != nil && s.tls == nil { //nolint:errorlint // Links return it bare.
+// continueHandshake advances the handshake as far as the received data allows.
+func (s *tlsLink) continueHandshake() error {
+	_ = s.records.flush(false) // The next read detects a disconnected client.
+	// A client that disconnects without sending anything is a port probe, not a failed handshake.
+	if err := s.records.fill(); err == errWouldBlock || err != nil && s.tls == nil { //nolint:errorlint // Links never wrap this error.
 		return err
 	}
 	if s.tls == nil {
 		s.resume, s.abandon = iter.Pull(s.handshake)
 	}
-	s.standAside() // A signature takes as long as a hundred requests.
-	_, waits := s.resume()
-	defer s.records.flush(false) //nolint:errcheck // As above.
-	if waits {
-		return errWait
+	s.prepareToBlock() // Computing a signature takes as long as a hundred requests.
+	_, pending := s.resume()
+	defer s.records.flush(false) //nolint:errcheck // The next read detects a disconnected client.
+	if pending {
+		return errWouldBlock
 	}
 	if l := s.conn.server.options.TLS[s.conn.Listener]; l.Done != nil && (l.Authenticates || s.err != nil) {
 		l.Done(s.conn, s.err)
 	}
-	s.resume, s.abandon, s.starved = nil, nil, false
+	s.resume, s.abandon, s.needsInput = nil, nil, false
 	if s.established = s.err == nil; !s.established {
-		s.refuse()
+		s.reject()
 	}
 	return nil
 }
 
-// handshake yields whenever it waits for the client, and leaves its result in err.
-func (s *secure) handshake(yield func(struct{}) bool) {
+// handshake is the handshake coroutine. It yields whenever it needs data from the client, and stores its result in
+// s.err.
+func (s *tlsLink) handshake(yield func(struct{}) bool) {
 	listener := s.conn.server.options.TLS[s.conn.Listener]
 	context := listener.Context()
 	s.tls, s.records.yield = context.Accept(&s.records), yield
-	s.err = s.tls.Handshake() //nolint:noctx // It never blocks, and abandon ends it.
+	s.err = s.tls.Handshake() //nolint:noctx // The handshake never blocks, and abandon cancels it.
 	s.records.yield = nil
 	if chain := s.tls.ConnectionState().PeerCertificates; s.err == nil && len(chain) > 0 {
 		s.conn.certificates.Store(&chain)
@@ -137,9 +138,10 @@ func (s *secure) handshake(yield func(struct{}) bool) {
 	}
 }
 
-// EvictUntrusted ends the connections of a listener whose client certificate its current trust store does not accept.
+// EvictUntrusted closes the connections of a listener whose client certificate is not accepted by the listener's
+// current trust store.
 //
-// Differs from Kafka: removing an authority from a trust store closes the connections of its certificates. Kafka keeps
+// Differs from Kafka: removing a CA from a trust store closes the connections that use its certificates. Kafka keeps
 // them open.
 func (s *Server) EvictUntrusted(listener string) {
 	for _, c := range s.openConns() {
@@ -155,31 +157,32 @@ func (s *Server) EvictUntrusted(listener string) {
 	}
 }
 
-// refuse ends a connection whose handshake has failed.
-func (s *secure) refuse() {
+// reject logs a failed handshake and closes the connection after rejectDelay.
+func (s *tlsLink) reject() {
 	c := s.conn
 	if header, ok := errors.AsType[tls.RecordHeaderError](s.err); ok && header.Conn != nil {
-		// The alert internal_error, as Java sends it. Clients know it, and say that TLS is wanted.
+		// Send the alert internal_error, as Java does. Clients recognize it and report that the listener requires TLS.
 		_, _ = s.records.Write([]byte{21, 3, 3, 0, 2, 2, 80})
 	}
 	c.Blame("Failed authentication: SSL handshake failed", "", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Hint(s.err)))
-	s.err = errWait
-	c.after(refusalTime, func() { c.close(ClosedAuthentication) })
+	s.err = errWouldBlock
+	c.after(rejectDelay, func() { c.close(ClosedAuthentication) })
 }
 
-// send takes bytes off p only when their records have left, or will with the next ones.
-func (s *secure) send(p *Part, more bool) error {
+// send encrypts and sends the next chunk of p. It advances p only after the TLS records have been sent, or have been
+// buffered to be sent with the next chunk.
+func (s *tlsLink) send(p *Part, more bool) error {
 	if p.File != nil {
-		return errCopy
+		return errCopyRequired
 	}
 	if s.sealed == 0 {
 		s.sealed = min(len(p.Bytes), stageMax)
-		s.records.reserve(withRecords(s.sealed))
+		s.records.reserve(withRecordOverhead(s.sealed))
 		if _, err := s.tls.Write(p.Bytes[:s.sealed]); err != nil {
 			return err
 		}
 	}
-	if !more || s.sealed > inboxBytes {
+	if !more || s.sealed > readBufferBytes {
 		if err := s.records.flush(more || s.sealed < len(p.Bytes)); err != nil {
 			return err
 		}
@@ -188,22 +191,22 @@ func (s *secure) send(p *Part, more bool) error {
 	return nil
 }
 
-func (s *secure) closeWrite() error {
+func (s *tlsLink) closeWrite() error {
 	if !s.established {
-		return errors.ErrUnsupported // There is no answer to wait for.
+		return errors.ErrUnsupported // Without a handshake, there is no response to deliver.
 	}
 	s.notifyClose()
 	return s.link.closeWrite()
 }
 
-// notifyClose tells the client, if there is room, that the end is meant.
-func (s *secure) notifyClose() {
-	if s.established && !s.conn.gone.Load() && s.tls.CloseWrite() == nil {
+// notifyClose sends the close_notify alert if the socket has space for it.
+func (s *tlsLink) notifyClose() {
+	if s.established && !s.conn.peerClosed.Load() && s.tls.CloseWrite() == nil {
 		_ = s.records.flush(false)
 	}
 }
 
-func (s *secure) close() {
+func (s *tlsLink) close() {
 	if s.abandon != nil {
 		s.abandon()
 	}
@@ -214,58 +217,60 @@ func (s *secure) close() {
 }
 
 const (
-	// readAheadMax bounds what one system call reads of a connection with TLS.
+	// readAheadMax limits the bytes that one system call reads from a TLS connection.
 	readAheadMax = 128 << 10
-	// unsentMax bounds the records that wait for a client. Only one who asks for new keys again and
-	// again, and does not read, gets there.
+	// unsentMax limits the buffered TLS records. Only a client that repeatedly requests key updates without reading can
+	// reach the limit.
 	unsentMax = 2 * stageMax
 )
 
-// withRecords is room enough for n bytes as records of TLS.
-func withRecords(n int) int { return n + n/128 + 128 }
+// withRecordOverhead returns an upper bound on the size of n bytes after encryption as TLS records.
+func withRecordOverhead(n int) int { return n + n/128 + 128 }
 
-// records is the net.Conn under crypto/tls, which would make a system call for each record of
-// 16 KiB: here one moves many. Its buffers are borrowed while something is in them, or awaited.
-type records struct {
+// recordConn is the net.Conn that crypto/tls reads and writes. It buffers TLS records so that one system call transfers
+// many of them instead of a single record of 16 KiB. It holds pooled buffers only while they contain data or a read is
+// pending.
+type recordConn struct {
 	link    link
 	conn    *Conn
 	in, out *buffer
-	unread  []byte // Of in.
-	unsent  Part   // Of out.
-	// wanted is for how many bytes the reader has room; likely is how many seem to be there, since
-	// the last read has filled its buffer.
+	unread  []byte // unread is the unconsumed part of in.
+	unsent  Part   // unsent is the unsent part of out.
+	// wanted is the free space in the caller's buffer. likely is an estimate of the available bytes, and is nonzero
+	// only if the previous read filled its buffer.
 	wanted, likely int
-	err            error // The end of what comes.
-	// yield waits for the client, during the handshake. It returns false if the connection ends.
+	err            error // err is the error or EOF that ended the input.
+	// yield suspends the handshake coroutine until more data arrives. It returns false if the connection is closing,
+	// and is nil outside the handshake.
 	yield func(struct{}) bool
 }
 
-// fill returns nil if something is unread.
-func (r *records) fill() error {
+// fill reads from the link if the input buffer is empty. It returns nil if unread data is available.
+func (r *recordConn) fill() error {
 	if len(r.unread) > 0 || r.err != nil {
 		return r.err
 	}
 	if r.in == nil {
-		r.in = r.conn.server.buffers.get(min(withRecords(max(r.wanted, r.likely, inboxBytes)), readAheadMax))
+		r.in = r.conn.server.buffers.get(min(withRecordOverhead(max(r.wanted, r.likely, readBufferBytes)), readAheadMax))
 	}
 	n, err := r.link.read(r.in.bytes)
 	if r.unread, r.likely = r.in.bytes[:n], 0; n == len(r.in.bytes) {
 		r.likely = 8 * n
 	}
-	if err != errWait { //nolint:errorlint // Links return it bare.
+	if err != errWouldBlock { //nolint:errorlint // Links never wrap this error.
 		r.err = err
 	}
 	return err
 }
 
 // Read implements net.Conn.
-func (r *records) Read(b []byte) (int, error) {
+func (r *recordConn) Read(b []byte) (int, error) {
 	for err := r.fill(); err != nil; err = r.fill() {
 		switch {
-		case err != errWait: //nolint:errorlint // Links return it bare.
+		case err != errWouldBlock: //nolint:errorlint // Links never wrap this error.
 			return 0, err
 		case r.yield == nil:
-			return 0, starvation{}
+			return 0, wouldBlockError{}
 		case !r.yield(struct{}{}):
 			return 0, net.ErrClosed
 		}
@@ -278,8 +283,8 @@ func (r *records) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// Write implements net.Conn. It sends nothing: flush does.
-func (r *records) Write(b []byte) (int, error) {
+// Write implements net.Conn. It only buffers the data, which flush sends.
+func (r *recordConn) Write(b []byte) (int, error) {
 	if len(r.unsent.Bytes) > unsentMax {
 		return 0, io.ErrShortWrite
 	}
@@ -288,8 +293,8 @@ func (r *records) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// reserve makes room for n bytes behind what is unsent.
-func (r *records) reserve(n int) {
+// reserve ensures that n more bytes fit in the output buffer.
+func (r *recordConn) reserve(n int) {
 	if unsent := r.unsent.Bytes; cap(unsent)-len(unsent) < n {
 		larger := r.conn.server.buffers.get(len(unsent) + n)
 		r.unsent.Bytes = append(larger.bytes[:0], unsent...)
@@ -298,8 +303,8 @@ func (r *records) reserve(n int) {
 	}
 }
 
-// flush sends what was written; errWait says that it is not all.
-func (r *records) flush(more bool) error {
+// flush sends the buffered records. It returns errWouldBlock if some of them remain unsent.
+func (r *recordConn) flush(more bool) error {
 	for len(r.unsent.Bytes) > 0 {
 		if err := r.link.send(&r.unsent, more); err != nil {
 			return err
@@ -310,25 +315,25 @@ func (r *records) flush(more bool) error {
 	return nil
 }
 
-func (r *records) release(b **buffer) {
+func (r *recordConn) release(b **buffer) {
 	if *b != nil {
 		r.conn.server.buffers.put(*b)
 		*b = nil
 	}
 }
 
-// The rest of net.Conn. To close, and to give up waiting, is the link's business.
+// The remaining methods complete net.Conn. Closing and deadlines are handled by the link.
 
-func (r *records) LocalAddr() net.Addr            { return r.conn.local }
-func (r *records) RemoteAddr() net.Addr           { return r.conn.remote }
-func (*records) Close() error                     { return nil }
-func (*records) SetDeadline(time.Time) error      { return nil }
-func (*records) SetReadDeadline(time.Time) error  { return nil }
-func (*records) SetWriteDeadline(time.Time) error { return nil }
+func (r *recordConn) LocalAddr() net.Addr            { return r.conn.local }
+func (r *recordConn) RemoteAddr() net.Addr           { return r.conn.remote }
+func (*recordConn) Close() error                     { return nil }
+func (*recordConn) SetDeadline(time.Time) error      { return nil }
+func (*recordConn) SetReadDeadline(time.Time) error  { return nil }
+func (*recordConn) SetWriteDeadline(time.Time) error { return nil }
 
-// starvation is errWait as the net.Error after which crypto/tls can read on.
-type starvation struct{}
+// wouldBlockError is errWouldBlock as a temporary net.Error, after which crypto/tls can resume reading.
+type wouldBlockError struct{}
 
-func (starvation) Error() string   { return errWait.Error() }
-func (starvation) Timeout() bool   { return true }
-func (starvation) Temporary() bool { return true }
+func (wouldBlockError) Error() string   { return errWouldBlock.Error() }
+func (wouldBlockError) Timeout() bool   { return true }
+func (wouldBlockError) Temporary() bool { return true }

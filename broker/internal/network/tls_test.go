@@ -8,16 +8,18 @@ import (
 	"io"
 	"net"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// cutConn sends byte by byte, and ends after so many.
-type cutConn struct {
+// truncatingConn sends one byte at a time, and fails writes after a given number of bytes.
+type truncatingConn struct {
 	*net.TCPConn
 	left int
 	sent []byte
 }
 
-func (c *cutConn) Write(b []byte) (int, error) {
+func (c *truncatingConn) Write(b []byte) (int, error) {
 	for i := range b {
 		if c.left--; c.left < 0 {
 			return i, io.ErrShortWrite
@@ -30,21 +32,21 @@ func (c *cutConn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func dialCut(t testing.TB, address string, left int) *cutConn {
-	return &cutConn{TCPConn: wire{}.dial(t, address).Conn.(*net.TCPConn), left: left}
+func dialTruncating(t testing.TB, address string, left int) *truncatingConn {
+	return &truncatingConn{TCPConn: transport{}.dial(t, address).Conn.(*net.TCPConn), left: left}
 }
 
-// Whether its client goes or falls silent, nothing of a handshake stays behind: goleak would
-// find the coroutine.
-func TestHandshakesThatAreCutAnywhere(t *testing.T) {
-	for _, pollers := range []*Pollers{nil, poll(t)} {
-		w := encrypted(t, pollers)
+// An incomplete handshake must not leak, whether the client disconnects or stops sending. goleak would report a leaked
+// handshake coroutine.
+func TestTruncatedHandshakesDoNotLeak(t *testing.T) {
+	for _, pollers := range []*Pollers{nil, startPollers(t)} {
+		w := tlsTransport(t, pollers)
 		w.server.Authenticates, w.client.CurvePreferences = true, []tls.CurveID{tls.X25519, tls.CurveP256}
-		_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { answer(r, r.Conn.Principal()) })})
+		_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { respondWith(r, r.Conn.Principal()) })})
 		for _, w.client.MaxVersion = range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
-			var ended []*cutConn
-			for left := 0; ; left += 1 + left/8 {
-				raw := dialCut(t, address, left)
+			var ended []*truncatingConn
+			for left := 0; ; left += 1 + left/testtier.Pick(2, 8) {
+				raw := dialTruncating(t, address, left)
 				if conn := tls.Client(raw, w.client); conn.Handshake() == nil {
 					raw.left = 1 << 20
 					c := &client{t, conn}
@@ -58,29 +60,29 @@ func TestHandshakesThatAreCutAnywhere(t *testing.T) {
 				}
 			}
 			for _, raw := range ended {
-				_, _ = io.Copy(io.Discard, raw) // Until the server closes it.
+				_, _ = io.Copy(io.Discard, raw) // Wait until the server closes the connection.
 			}
 		}
 	}
 }
 
-func TestUnderSASLACertificateNamesNobody(t *testing.T) {
-	w := encrypted(t, nil)
-	_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { answer(r, r.Conn.Principal()) })})
+func TestClientCertificateDoesNotSetPrincipalWithSASL(t *testing.T) {
+	w := tlsTransport(t, nil)
+	_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { respondWith(r, r.Conn.Principal()) })})
 	c := w.dial(t, address)
 	c.send(1, "")
 	c.expect(1, anonymous)
 }
 
-// FuzzTLSHandshake replays a handshake, damaged. It takes numbers, not bytes: the fuzzer would spend its
-// time on making inputs smaller whose coverage is that of the scheduler.
+// FuzzTLSHandshake replays a recorded handshake with corruptions. Its inputs are numbers instead of bytes, because the
+// fuzzer would otherwise spend its time minimizing inputs whose coverage depends only on scheduling.
 func FuzzTLSHandshake(f *testing.F) {
-	w, l, refused := encrypted(f, nil), newMemListener(), make(chan struct{}, 1)
-	w.server.Done = func(*Conn, error) { refused <- struct{}{} }
+	w, l, rejected := tlsTransport(f, nil), newMemListener(), make(chan struct{}, 1)
+	w.server.Done = func(*Conn, error) { rejected <- struct{}{} }
 	w.client.CurvePreferences = []tls.CurveID{tls.X25519}
 	s, address := w.start(f, Options{Handler: handlerFunc(func(context.Context, *Request) { panic("a request without a handshake") })})
 	go s.Serve(l, "PLAINTEXT")
-	recorded := dialCut(f, address, 1<<20)
+	recorded := dialTruncating(f, address, 1<<20)
 	_ = tls.Client(recorded, w.client).Handshake()
 	f.Add(uint16(0), uint32(0), uint16(0))
 	f.Add(uint16(3), uint32(0xffff), uint16(100))
@@ -95,6 +97,6 @@ func FuzzTLSHandshake(f *testing.F) {
 			c.Write(sent)
 			c.Close()
 		}()
-		<-refused
+		<-rejected
 	})
 }
