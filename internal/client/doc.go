@@ -1,6 +1,8 @@
-// Package client has what the command line and the HTTP services add to their Kafka client,
-// franz-go, so that both place and find records alike, see groups of every type alike, and can
-// tell why a record is refused.
+// Package client extends the Kafka client franz-go with code that the command line and the HTTP services share. It
+// provides Kafka's default partitioner, a uniform view of groups of every type, readable errors with hints, and access
+// to the messages with which brokers reject records.
+//
+// Administrative operations are in the subpackage admin.
 //
 // In Apache Kafka: BuiltInPartitioner.
 package client

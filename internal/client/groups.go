@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Types of groups, as ListGroups names them in lower case.
+// Group types, as reported by ListGroups but in lower case.
 const (
 	ClassicGroup  = "classic"
 	ConsumerGroup = "consumer"
@@ -22,7 +22,7 @@ const (
 	StreamsGroup  = "streams"
 )
 
-// Group is a group of any type and who is in it. Its JSON is what commands print.
+// Group describes a group of any type and its members. The command line prints it as JSON.
 type Group struct {
 	Group        string `json:"group"`
 	Type         string `json:"type"`
@@ -30,14 +30,14 @@ type Group struct {
 	State        string `json:"state"`
 	Assignor     string `json:"assignor"`
 	Coordinator  int32  `json:"coordinator"`
-	// GroupEpoch counts the changes of members and topics, and AssignmentEpoch is the one for which
-	// the coordinator has last assigned. Classic groups have neither.
+	// GroupEpoch increases when the members or their topics change. AssignmentEpoch is the group epoch for which the
+	// coordinator last computed an assignment. Both are zero for classic groups.
 	GroupEpoch      int32    `json:"groupEpoch,omitempty"`
 	AssignmentEpoch int32    `json:"assignmentEpoch,omitempty"`
 	Members         []Member `json:"members"`
 }
 
-// Assignment has sorted partitions by topic, or tasks by subtopology.
+// Assignment maps each topic to its sorted partitions, or each subtopology to its sorted tasks.
 type Assignment map[string][]int32
 
 // Member is a member of a group of any type.
@@ -47,28 +47,28 @@ type Member struct {
 	ClientID    string  `json:"clientId"`
 	Host        string  `json:"host"`
 	MemberEpoch int32   `json:"memberEpoch,omitempty"`
-	// Classic says that it speaks the classic protocol in a group of another type.
+	// Classic indicates that the member uses the classic protocol in a group of another type.
 	Classic bool `json:"classic,omitempty"`
-	// Assigned is what it reads: in a streams group, the input of its active tasks. Target is what
-	// it is to have, in consumer and streams groups; else nil.
+	// Assigned holds the partitions that the member reads. In a streams group, these are the input partitions of its
+	// active tasks. Target is the target assignment in consumer and streams groups, and nil in other groups.
 	Assigned Assignment `json:"assigned"`
 	Target   Assignment `json:"target,omitzero"`
-	// Tasks are nil outside of streams groups.
+	// Tasks is nil unless the member belongs to a streams group.
 	Tasks *Tasks `json:"tasks,omitempty"`
 }
 
-// Tasks are those of a member of a streams group.
+// Tasks holds the tasks of a member of a streams group.
 type Tasks struct {
 	Active  Assignment `json:"active"`
 	Standby Assignment `json:"standby"`
 	Warmup  Assignment `json:"warmup"`
 }
 
-// Name is the shortest name that tells the member from others: the static one if there is any.
+// Name returns the group instance ID of a static member, and the member ID otherwise.
 func (m *Member) Name() string { return *cmp.Or(m.InstanceID, &m.MemberID) }
 
-// ListGroups asks every broker for its groups, and gives them by name, without members. It fails
-// if one broker does: a list that lacks some would be taken for the whole.
+// ListGroups returns the groups of all brokers by name, without their members. It fails if any broker fails, because
+// the caller would mistake an incomplete list for a complete one.
 func ListGroups(ctx context.Context, cl *kgo.Client) (map[string]*Group, error) {
 	groups := map[string]*Group{}
 	var failed []error
@@ -95,11 +95,10 @@ func ListGroups(ctx context.Context, cl *kgo.Client) (map[string]*Group, error) 
 	return groups, nil
 }
 
-// DescribeGroups fills in groups of which name and type are known, each by the request for its
-// type. One that has gone meanwhile, or is of an unknown type, stays as it is. The error joins
-// those of all groups.
+// DescribeGroups fills in the state and the members of groups whose name and type are set. It leaves a group unchanged
+// if the group no longer exists or has an unknown type. The returned error joins the errors of all groups.
 func DescribeGroups(ctx context.Context, cl *kgo.Client, groups ...*Group) error {
-	d, byType := description{cl: cl, admin: kadm.NewClient(cl), groups: map[string]*Group{}}, map[string][]string{}
+	d, byType := groupDescriber{cl: cl, admin: kadm.NewClient(cl), groups: map[string]*Group{}}, map[string][]string{}
 	for _, g := range groups {
 		d.groups[g.Group], byType[g.Type] = g, append(byType[g.Type], g.Group)
 	}
@@ -117,34 +116,36 @@ func DescribeGroups(ctx context.Context, cl *kgo.Client, groups ...*Group) error
 	return errors.Join(d.failed...)
 }
 
-// description is one call of DescribeGroups.
-type description struct {
+// groupDescriber holds the state of one call of DescribeGroups.
+type groupDescriber struct {
 	cl     *kgo.Client
 	admin  *kadm.Client
 	groups map[string]*Group
 	failed []error
 }
 
-// answered returns the group to fill in, without members; after an error, one that nobody looks at.
-func (d *description) answered(name string, coordinator int32, err error) *Group {
+// groupToFill returns the named group with its member list cleared. If err is not nil, it records the error and returns
+// a throwaway group.
+func (d *groupDescriber) groupToFill(name string, coordinator int32, err error) *Group {
 	if g := d.groups[name]; g != nil && err == nil {
 		g.Coordinator, g.Members = coordinator, []Member{}
 		return g
 	}
-	// Who may not know of one of its topics is told nothing of a group's members.
+	// The broker hides the members of a group from a user who may not describe one of its topics. That counts as a
+	// failure only if no other group was requested.
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) && (len(d.groups) == 1 || !errors.Is(err, kerr.TopicAuthorizationFailed)) {
 		d.failed = append(d.failed, fmt.Errorf("describe group %q: %w", name, err))
 	}
 	return new(Group)
 }
 
-func (d *description) classic(ctx context.Context, names []string) error {
+func (d *groupDescriber) classic(ctx context.Context, names []string) error {
 	described, err := d.admin.DescribeGroups(ctx, names...)
 	var large []*Group
-	for name, told := range described {
-		g := d.answered(name, told.Coordinator.NodeID, told.Err)
-		g.State, g.ProtocolType, g.Assignor = told.State, told.ProtocolType, told.Protocol
-		for _, m := range told.Members {
+	for name, result := range described {
+		g := d.groupToFill(name, result.Coordinator.NodeID, result.Err)
+		g.State, g.ProtocolType, g.Assignor = result.State, result.ProtocolType, result.Protocol
+		for _, m := range result.Members {
 			assigned := Assignment{}
 			if a, ok := m.Assigned.AsConsumer(); ok {
 				for _, t := range a.Topics {
@@ -183,7 +184,7 @@ func (g *Group) listingSize() (size int64) {
 // invent 250,000 partitions with a long topic name, and a listing of them would take gigabytes.
 //
 // Differs from Kafka: its tools and Confluent's REST proxy list such partitions, however many there are.
-func (d *description) dropUnknownPartitions(ctx context.Context, groups []*Group) error {
+func (d *groupDescriber) dropUnknownPartitions(ctx context.Context, groups []*Group) error {
 	if len(groups) == 0 {
 		return nil
 	}
@@ -201,17 +202,18 @@ func (d *description) dropUnknownPartitions(ctx context.Context, groups []*Group
 	return err
 }
 
-// The others go past kadm, which gives up on all groups when one has a topic that is hidden.
+// consumer describes KIP-848 consumer groups. Like share and streams, it bypasses kadm, which fails for all groups if
+// the user may not describe a topic of one group.
 
-func (d *description) consumer(ctx context.Context, names []string) (err error) {
+func (d *groupDescriber) consumer(ctx context.Context, names []string) (err error) {
 	for _, shard := range d.cl.RequestSharded(ctx, &kmsg.ConsumerGroupDescribeRequest{Groups: names}) {
 		if err = cmp.Or(err, shard.Err); shard.Err != nil {
 			continue
 		}
-		for _, told := range shard.Resp.(*kmsg.ConsumerGroupDescribeResponse).Groups {
-			g := d.answered(told.Group, shard.Meta.NodeID, kerr.ErrorForCode(told.ErrorCode))
-			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = told.State, told.AssignorName, told.Epoch, told.AssignmentEpoch
-			for _, m := range told.Members {
+		for _, result := range shard.Resp.(*kmsg.ConsumerGroupDescribeResponse).Groups {
+			g := d.groupToFill(result.Group, shard.Meta.NodeID, kerr.ErrorForCode(result.ErrorCode))
+			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = result.State, result.AssignorName, result.Epoch, result.AssignmentEpoch
+			for _, m := range result.Members {
 				g.Members = append(g.Members, Member{
 					MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, MemberEpoch: m.MemberEpoch,
 					Classic: m.MemberType == 0, Assigned: assignmentOf(m.Assignment), Target: assignmentOf(m.TargetAssignment),
@@ -222,15 +224,15 @@ func (d *description) consumer(ctx context.Context, names []string) (err error) 
 	return err
 }
 
-func (d *description) share(ctx context.Context, names []string) (err error) {
+func (d *groupDescriber) share(ctx context.Context, names []string) (err error) {
 	for _, shard := range d.cl.RequestSharded(ctx, &kmsg.ShareGroupDescribeRequest{GroupIDs: names}) {
 		if err = cmp.Or(err, shard.Err); shard.Err != nil {
 			continue
 		}
-		for _, told := range shard.Resp.(*kmsg.ShareGroupDescribeResponse).Groups {
-			g := d.answered(told.GroupID, shard.Meta.NodeID, kerr.ErrorForCode(told.ErrorCode))
-			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = told.GroupState, told.Assignor, told.GroupEpoch, told.AssignmentEpoch
-			for _, m := range told.Members {
+		for _, result := range shard.Resp.(*kmsg.ShareGroupDescribeResponse).Groups {
+			g := d.groupToFill(result.GroupID, shard.Meta.NodeID, kerr.ErrorForCode(result.ErrorCode))
+			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = result.GroupState, result.Assignor, result.GroupEpoch, result.AssignmentEpoch
+			for _, m := range result.Members {
 				assigned := Assignment{}
 				for _, t := range m.Assignment.TopicPartitions {
 					assigned.add(t.Topic, t.Partitions)
@@ -245,8 +247,9 @@ func (d *description) share(ctx context.Context, names []string) (err error) {
 	return err
 }
 
-// streams finds the coordinators itself: the client does not know where this request goes.
-func (d *description) streams(ctx context.Context, names []string) error {
+// streams describes streams groups. It looks up the coordinators itself, because franz-go does not route
+// StreamsGroupDescribe requests.
+func (d *groupDescriber) streams(ctx context.Context, names []string) error {
 	byCoordinator := map[int32][]string{}
 	for name, found := range d.admin.FindGroupCoordinators(ctx, names...) {
 		if found.Err != nil {
@@ -259,14 +262,14 @@ func (d *description) streams(ctx context.Context, names []string) error {
 		if err != nil {
 			return err
 		}
-		for _, told := range resp.(*kmsg.StreamsGroupDescribeResponse).Groups {
-			g := d.answered(told.Group, coordinator, kerr.ErrorForCode(told.ErrorCode))
-			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = told.State, *cmp.Or(told.AssignorName, new("")), told.Epoch, told.AssignmentEpoch
-			for _, m := range told.Members {
+		for _, result := range resp.(*kmsg.StreamsGroupDescribeResponse).Groups {
+			g := d.groupToFill(result.Group, coordinator, kerr.ErrorForCode(result.ErrorCode))
+			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = result.State, *cmp.Or(result.AssignorName, new("")), result.Epoch, result.AssignmentEpoch
+			for _, m := range result.Members {
 				tasks := &Tasks{tasksOf(m.Assignment.ActiveTasks), tasksOf(m.Assignment.StandbyTasks), tasksOf(m.Assignment.WarmupTasks)}
 				g.Members = append(g.Members, Member{
 					MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, MemberEpoch: m.MemberEpoch, Classic: m.IsClassic,
-					Tasks: tasks, Assigned: d.inputOf(ctx, told.Topology, tasks.Active), Target: d.inputOf(ctx, told.Topology, tasksOf(m.TargetAssignment.ActiveTasks)),
+					Tasks: tasks, Assigned: d.inputOf(ctx, result.Topology, tasks.Active), Target: d.inputOf(ctx, result.Topology, tasksOf(m.TargetAssignment.ActiveTasks)),
 				})
 			}
 		}
@@ -291,25 +294,25 @@ func (a Assignment) sorted() Assignment {
 	return a
 }
 
-func assignmentOf(told kmsg.Assignment) Assignment {
+func assignmentOf(result kmsg.Assignment) Assignment {
 	a := Assignment{}
-	for _, t := range told.TopicPartitions {
+	for _, t := range result.TopicPartitions {
 		a.add(t.Topic, t.Partitions)
 	}
 	return a.sorted()
 }
 
-func tasksOf(told []kmsg.TaskIDs) Assignment {
+func tasksOf(result []kmsg.TaskIDs) Assignment {
 	a := Assignment{}
-	for _, t := range told {
+	for _, t := range result {
 		a.add(t.SubtopologyID, t.Partitions)
 	}
 	return a.sorted()
 }
 
-// inputOf returns the partitions that tasks read: a task has the one of its number, of each source
-// that has so many.
-func (d *description) inputOf(ctx context.Context, topology *kmsg.StreamsGroupDescribeResponseGroupTopology, tasks Assignment) Assignment {
+// inputOf returns the partitions that the tasks read. Task n reads partition n of each source topic that has such a
+// partition.
+func (d *groupDescriber) inputOf(ctx context.Context, topology *kmsg.StreamsGroupDescribeResponseGroupTopology, tasks Assignment) Assignment {
 	a := Assignment{}
 	if topology == nil {
 		return a
@@ -321,7 +324,7 @@ func (d *description) inputOf(ctx context.Context, topology *kmsg.StreamsGroupDe
 		}
 		var topics kadm.TopicDetails
 		if len(sources) > 1 && len(numbers) > 0 {
-			topics, _ = d.admin.ListTopics(ctx, sources...) // From the client's cache. Without it all are taken to be alike.
+			topics, _ = d.admin.ListTopics(ctx, sources...) // The metadata comes from the client's cache. After an error, all source topics are assumed to have the same number of partitions.
 		}
 		for _, topic := range sources {
 			n := int32(len(topics[topic].Partitions))

@@ -2,18 +2,17 @@ package client
 
 import "github.com/twmb/franz-go/pkg/kgo"
 
-// AnyPartition as the partition of a record says that the partitioner chooses.
+// AnyPartition, used as the partition of a record, lets the partitioner choose the partition.
 const AnyPartition = -1
 
-// batchBytes is how much goes to one partition before records without a key move
-// on to another one, as Kafka's producer does by its batch.size (KIP-794).
+// batchBytes is the number of bytes sent to one partition before records without a key switch to another partition. It
+// corresponds to batch.size of Kafka's producer (KIP-794).
 const batchBytes = 64 << 10
 
 type partitioner struct{ byKey kgo.Partitioner }
 
-// NewPartitioner sends a record to the partition that it names. For the others it
-// does what Kafka's producer does: by the murmur2 hash of the key, and without a
-// key to the partitions in turns, a batch at a time.
+// NewPartitioner returns a partitioner that respects the explicit partition of a record. Records with AnyPartition are
+// placed as by Kafka's producer: by the murmur2 hash of the key, or, without a key, on one partition per batch.
 func NewPartitioner() kgo.Partitioner {
 	return partitioner{kgo.UniformBytesPartitioner(batchBytes, true, true, nil)}
 }
@@ -25,8 +24,7 @@ func (p partitioner) ForTopic(topic string) kgo.TopicPartitioner {
 
 type topicPartitioner struct{ kgo.TopicPartitioner }
 
-// RequiresConsistency tells that a record may not go elsewhere because its
-// partition has no leader.
+// RequiresConsistency reports whether the record must go to its partition even if that partition has no leader.
 func (p topicPartitioner) RequiresConsistency(r *kgo.Record) bool {
 	return r.Partition != AnyPartition || p.TopicPartitioner.RequiresConsistency(r)
 }

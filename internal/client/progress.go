@@ -9,18 +9,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Progress is how far a group has come.
+// Progress holds the position of a group in each of its partitions.
 type Progress struct {
-	// Offsets are the committed ones; of a share group the start offsets, below which every record
-	// is done with. One is -1 where the group has not begun.
+	// Offsets holds the committed offsets. For a share group it holds the start offsets, below which all records are
+	// acknowledged or archived. An offset is -1 if the group has not started to consume the partition.
 	Offsets kadm.OffsetResponses
-	// Err says why they are not known. A group that is not there has no offsets, and no error.
+	// Err is the error that prevented fetching the offsets. A group that does not exist has no offsets and no error.
 	Err error
 
 	shared kadm.ShareOffsets
 }
 
-// FetchProgress asks how far groups of any type have come, and gives it by their names.
+// FetchProgress returns the progress of groups of any type, keyed by group name.
 func FetchProgress(ctx context.Context, cl *kgo.Client, groups ...*Group) map[string]Progress {
 	var committing, sharing []string
 	for _, g := range groups {
@@ -32,19 +32,19 @@ func FetchProgress(ctx context.Context, cl *kgo.Client, groups ...*Group) map[st
 	}
 	all, admin := map[string]Progress{}, kadm.NewClient(cl)
 	for name, fetched := range admin.FetchManyOffsets(ctx, committing...) {
-		all[name] = Progress{Offsets: fetched.Fetched, Err: unlessGone(fetched.Err)}
+		all[name] = Progress{Offsets: fetched.Fetched, Err: ignoreGroupNotFound(fetched.Err)}
 	}
 	if len(sharing) == 0 {
 		return all
 	}
 	described, err := admin.DescribeShareGroupOffsets(ctx, sharing...)
 	for _, name := range sharing {
-		told, ok := described[name]
+		result, ok := described[name]
 		if !ok {
-			told.Err = err
+			result.Err = err
 		}
-		p := Progress{Offsets: kadm.OffsetResponses{}, Err: unlessGone(told.Err), shared: told.Offsets}
-		for _, partitions := range told.Offsets {
+		p := Progress{Offsets: kadm.OffsetResponses{}, Err: ignoreGroupNotFound(result.Err), shared: result.Offsets}
+		for _, partitions := range result.Offsets {
 			for _, o := range partitions {
 				if o.Err != nil {
 					o.StartOffset = -1
@@ -57,22 +57,22 @@ func FetchProgress(ctx context.Context, cl *kgo.Client, groups ...*Group) map[st
 	return all
 }
 
-func unlessGone(err error) error {
+func ignoreGroupNotFound(err error) error {
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return nil
 	}
 	return err
 }
 
-// Lag counts the offsets before end that the group is not done with; ok is false where it has not
-// begun. What a share group has acknowledged out of order does not count (KIP-1226).
+// Lag returns the number of offsets before end that the group has not yet processed. ok is false if the group has not
+// started to consume the partition. Records that a share group has acknowledged out of order do not count (KIP-1226).
 func (p Progress) Lag(topic string, partition int32, end int64) (lag int64, ok bool) {
 	o, ok := p.Offsets.Lookup(topic, partition)
 	if !ok || o.At < 0 {
 		return 0, false
 	}
-	if told, ok := p.shared[topic][partition]; ok && told.Lag >= 0 {
-		return told.Lag, true
+	if result, ok := p.shared[topic][partition]; ok && result.Lag >= 0 {
+		return result.Lag, true
 	}
 	return max(0, end-o.At), true
 }

@@ -15,40 +15,41 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Refusals keeps the sentences with which brokers have lately refused batches (KIP-467). franz-go
-// passes on only the code, so they are read off its connections. The zero value is ready, and safe
-// for concurrent use.
+// Rejections stores the error messages with which brokers recently rejected record batches (KIP-467). franz-go exposes
+// only the error code, so Rejections reads the messages from the client's connections. The zero value is ready to use,
+// and it is safe for concurrent use.
 type Refusals struct {
-	mu   sync.Mutex // Guards said.
-	said map[refused]string
+	mu       sync.Mutex // mu guards messages.
+	messages map[rejectionKey]string
 }
 
-// refused has the topic's name or its id, as the version of Produce has.
-type refused struct {
+// rejectionKey identifies a rejection. Depending on the Produce version, either topic or topicID is set.
+type rejectionKey struct {
 	topic     string
 	topicID   [16]byte
 	partition int32
 	code      int16
 }
 
-// maxRefusals bounds the sentences: then all are forgotten.
-const maxRefusals = 1024
+// maxRejections is the maximum number of stored messages. All messages are dropped when it is reached.
+const maxRejections = 1024
 
-// Dial is what kgo.Dialer takes. With TLS, it does the handshake.
+// Dial is the function type that kgo.Dialer takes. With TLS, the function also performs the handshake.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Overhear has a client dial that way, and its refusals noted.
+// Intercept returns a client option that connects with dial and records the rejections in Produce responses.
 func (r *Refusals) Overhear(dial Dial) kgo.Opt {
 	return kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		return &overheard{Conn: conn, refusals: r}, nil
+		return &interceptedConn{Conn: conn, rejections: r}, nil
 	})
 }
 
-// Sentence returns the last that came with a record's error for its partition; empty if none did.
+// Message returns the latest message that a broker sent with the error code of err for the record's partition. It
+// returns "" if there is none.
 func (r *Refusals) Sentence(record *kgo.Record, topicID [16]byte, err error) string {
 	code, ok := errors.AsType[*kerr.Error](err)
 	if !ok {
@@ -56,11 +57,11 @@ func (r *Refusals) Sentence(record *kgo.Record, topicID [16]byte, err error) str
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return cmp.Or(r.said[refused{"", topicID, record.Partition, code.Code}], r.said[refused{record.Topic, [16]byte{}, record.Partition, code.Code}])
+	return cmp.Or(r.messages[rejectionKey{"", topicID, record.Partition, code.Code}], r.messages[rejectionKey{record.Topic, [16]byte{}, record.Partition, code.Code}])
 }
 
-// note takes a response after its size.
-func (r *Refusals) note(frame []byte, version int16) {
+// recordResponse stores the error messages of a Produce response. frame is the response without its size prefix.
+func (r *Refusals) recordResponse(frame []byte, version int16) {
 	resp, header := kmsg.ProduceResponse{Version: version}, kbin.Reader{Src: frame}
 	if header.Int32(); resp.IsFlexible() {
 		kmsg.SkipTags(&header)
@@ -72,33 +73,34 @@ func (r *Refusals) note(frame []byte, version int16) {
 	defer r.mu.Unlock()
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			sentence := p.ErrorMessage
+			message := p.ErrorMessage
 			if len(p.ErrorRecords) > 0 {
-				sentence = cmp.Or(p.ErrorRecords[0].ErrorMessage, sentence)
+				message = cmp.Or(p.ErrorRecords[0].ErrorMessage, message)
 			}
-			if sentence == nil {
+			if message == nil {
 				continue
 			}
-			if r.said == nil || len(r.said) >= maxRefusals {
-				r.said = map[refused]string{}
+			if r.messages == nil || len(r.messages) >= maxRejections {
+				r.messages = map[rejectionKey]string{}
 			}
-			r.said[refused{t.Topic, t.TopicID, p.Partition, p.ErrorCode}] = *sentence
+			r.messages[rejectionKey{t.Topic, t.TopicID, p.Partition, p.ErrorCode}] = *message
 		}
 	}
 }
 
-// overheard is a connection of franz-go, which writes each request at once, keeps connections for
-// Produce alone, and sends nothing else on them while an answer is due.
-type overheard struct {
+// interceptedConn is a franz-go connection whose Produce responses are inspected. It relies on three properties of
+// franz-go: each request is written in one call, Produce has its own connections, and no other request is sent on them
+// while a response is outstanding.
+type interceptedConn struct {
 	net.Conn
-	refusals *Refusals
-	// version is that of the last request if it was a Produce, else 0.
+	rejections *Refusals
+	// version is the version of the last request if that was a Produce request, and 0 otherwise.
 	version atomic.Int32
-	// frame is what has come of the next response.
+	// frame holds the bytes of the next response that have arrived so far.
 	frame []byte
 }
 
-func (c *overheard) Write(p []byte) (int, error) {
+func (c *interceptedConn) Write(p []byte) (int, error) {
 	var version int16
 	if header := (kbin.Reader{Src: p}); header.Int32() > 0 && header.Int16() == kmsg.Produce.Int16() {
 		version = header.Int16()
@@ -107,7 +109,7 @@ func (c *overheard) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-func (c *overheard) Read(p []byte) (int, error) {
+func (c *interceptedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if version := c.version.Load(); version > 0 {
 		for c.frame = append(c.frame, p[:n]...); len(c.frame) >= 4; {
@@ -115,7 +117,7 @@ func (c *overheard) Read(p []byte) (int, error) {
 			if end > int64(len(c.frame)) {
 				break
 			}
-			c.refusals.note(c.frame[4:end], int16(version))
+			c.rejections.recordResponse(c.frame[4:end], int16(version))
 			c.frame = c.frame[end:]
 		}
 	}
