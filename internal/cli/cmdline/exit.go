@@ -2,8 +2,9 @@ package cmdline
 
 import (
 	"errors"
-	"fmt"
 	"strings"
+
+	"moldau.dev/moldau/internal/client"
 )
 
 // Exit codes of the process.
@@ -26,32 +27,16 @@ var ErrReported = errors.New("some of it failed; see above")
 // otherwise: the process exits with ExitOK.
 var ErrDone = errors.New("done")
 
-// hinted is an error with a hint.
-type hinted struct {
-	err  error
-	hint string
-}
-
-func (e hinted) Error() string { return e.err.Error() }
-func (e hinted) Unwrap() error { return e.err }
-
-// WithHint adds to an error what the person can do about it, a sentence without
-// a full stop. Nil stays nil.
+// WithHint attaches advice for the user to err, which Report prints below the error. See [client.WithHint].
 func WithHint(err error, format string, args ...any) error {
-	if err == nil {
-		return nil
-	}
-	return hinted{err, fmt.Sprintf(format, args...)}
+	return client.WithHint(err, format, args...)
 }
 
-// Hint is the hint that the outermost WithHint gave, if there is any.
-func Hint(err error) (string, bool) {
-	var h hinted
-	if !errors.As(err, &h) {
-		return "", false
-	}
-	return h.hint, true
-}
+// Hint returns the outermost hint of err, and reports whether there is one.
+func Hint(err error) (string, bool) { return client.Hint(err) }
+
+// KafkaError makes a Kafka protocol error readable. See [client.ExplainError].
+func KafkaError(err error, message string) error { return client.ExplainError(err, message) }
 
 // Report writes an error to standard error as the whole command line does it,
 // its cause and its hint.

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -25,8 +26,7 @@ func (c *Connection) Explain(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrReported) {
 		return err
 	}
-	var readable kafkaError
-	if _, ok := Hint(err); ok || errors.As(err, &readable) {
+	if client.IsExplained(err) {
 		return err
 	}
 	if e := c.explainCertificate(err); e != nil {

@@ -1,12 +1,12 @@
 package cmdline
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/client"
 )
 
 // Partitions are the partitions of a flag or an argument, each once and in
@@ -21,28 +21,13 @@ func NewPartitions(env *Env, cmd *cobra.Command) *Partitions {
 	return p
 }
 
-// maxPartitionRange bounds the memory that one word of a command line asks for.
-const maxPartitionRange = 100_000
-
 // Set adds partitions and ranges with commas between.
 func (p *Partitions) Set(text string) error {
-	for item := range strings.SplitSeq(text, ",") {
-		first, last, isRange := strings.Cut(item, "-")
-		if !isRange {
-			last = first
-		}
-		begin, errBegin := strconv.ParseInt(first, 10, 32)
-		end, errEnd := strconv.ParseInt(last, 10, 32)
-		if errBegin != nil || errEnd != nil || begin > end {
-			return fmt.Errorf("%q is neither a partition nor a range such as 0-3", item)
-		}
-		if end-begin >= maxPartitionRange {
-			return fmt.Errorf("%q is more than %d partitions", item, maxPartitionRange)
-		}
-		for n := begin; n <= end; n++ {
-			*p = append(*p, int32(n))
-		}
+	parsed, err := client.ParsePartitions(text)
+	if err != nil {
+		return err
 	}
+	*p = append(*p, parsed...)
 	slices.Sort(*p)
 	*p = slices.Compact(*p)
 	return nil

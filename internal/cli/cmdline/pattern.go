@@ -1,27 +1,18 @@
 package cmdline
 
 import (
-	"errors"
 	"regexp"
-	"regexp/syntax"
+
+	"moldau.dev/moldau/internal/client"
 )
 
-// WholeName compiles a regular expression for whole names, as Kafka's tools take
-// them.
+// WholeName compiles a regular expression that must match a whole name. An invalid expression is a usage error.
 func WholeName(expression string) (*regexp.Regexp, error) {
-	// By itself first: an error should not show what is put around it, nor may the
-	// expression close it.
-	if _, err := regexp.Compile(expression); err != nil {
-		return nil, PatternError(expression, err)
-	}
-	return regexp.MustCompile("^(?:" + expression + ")$"), nil
+	pattern, err := client.CompileNamePattern(expression)
+	return pattern, AsUsage(err)
 }
 
-// PatternError says what is wrong with a regular expression.
+// PatternError turns the error from compiling a regular expression into a usage error.
 func PatternError(expression string, err error) error {
-	var wrong *syntax.Error
-	if errors.As(err, &wrong) {
-		return Usagef("%q is no regular expression: %s in %q", expression, wrong.Code, wrong.Expr)
-	}
-	return AsUsage(err)
+	return AsUsage(client.PatternError(expression, err))
 }

@@ -13,8 +13,8 @@ func TestPatternsAreForWholeNames(t *testing.T) {
 		}
 	}
 	for expression, want := range map[string]string{
-		"a[":  `"a[" is no regular expression: missing closing ] in "["`,
-		"a)(": `"a)(" is no regular expression: unexpected ) in "a)("`,
+		"a[":  `"a[" is not a regular expression: missing closing ] in "["`,
+		"a)(": `"a)(" is not a regular expression: unexpected ) in "a)("`,
 	} {
 		if _, err := WholeName(expression); err == nil || err.Error() != want || ExitCode(err) != ExitUsage {
 			t.Errorf("%s: %v, want %s", expression, err, want)

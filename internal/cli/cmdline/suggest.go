@@ -1,13 +1,13 @@
 package cmdline
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/client"
 )
 
 // Suggest returns a command line, such as "moldau groups delete billing", with the flags that send it to the same
@@ -24,15 +24,9 @@ func (e *Env) Suggest(line string) string {
 	return strings.Join(append([]string{line}, e.conn.clusterFlags(cmd)...), " ")
 }
 
-// quotedCommand matches a command that a message suggests, such as 'moldau topics list'. Its arguments may be quoted
-// by Word.
-var quotedCommand = regexp.MustCompile(`'moldau( ([^' \n]+|'[^'\n]*'(\\''[^'\n]*')*))+'`)
-
 // SuggestIn applies Suggest to every command that a message has in single quotes. Notef and Report do this themselves.
 func (e *Env) SuggestIn(message string) string {
-	return quotedCommand.ReplaceAllStringFunc(message, func(quoted string) string {
-		return "'" + e.Suggest(quoted[1:len(quoted)-1]) + "'"
-	})
+	return client.RewriteCommands(message, e.Suggest)
 }
 
 // clusterFlags returns the flags that send cmd to the cluster of c. They also repeat what came from the environment,

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -131,7 +131,7 @@ func (r *Resolver) listOnce(ctx context.Context, timestamp int64, partitions []k
 					again = append(again, kafka.TopicPartition{Topic: topic.Topic, Partition: p.Partition})
 				}
 			}
-			last = cmdline.KafkaError(shard.Err, "")
+			last = client.ExplainError(shard.Err, "")
 			continue
 		}
 		for _, topic := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {

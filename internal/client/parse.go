@@ -1,0 +1,57 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"regexp/syntax"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// maxPartitionRange is the maximum length of one partition range. It limits the memory that a short text can claim.
+const maxPartitionRange = 100_000
+
+// ParsePartitions parses a comma-separated list of partitions and ranges, such as "0,3-5". The result is sorted and
+// has no duplicates.
+func ParsePartitions(text string) ([]int32, error) {
+	var partitions []int32
+	for item := range strings.SplitSeq(text, ",") {
+		first, last, isRange := strings.Cut(item, "-")
+		if !isRange {
+			last = first
+		}
+		begin, errBegin := strconv.ParseInt(first, 10, 32)
+		end, errEnd := strconv.ParseInt(last, 10, 32)
+		if errBegin != nil || errEnd != nil || begin > end {
+			return nil, fmt.Errorf("%q is neither a partition nor a range such as 0-3", item)
+		}
+		if end-begin >= maxPartitionRange {
+			return nil, fmt.Errorf("%q is more than %d partitions", item, maxPartitionRange)
+		}
+		for n := begin; n <= end; n++ {
+			partitions = append(partitions, int32(n))
+		}
+	}
+	slices.Sort(partitions)
+	return slices.Compact(partitions), nil
+}
+
+// CompileNamePattern compiles a regular expression that must match a whole name, as in Kafka's tools.
+func CompileNamePattern(expression string) (*regexp.Regexp, error) {
+	// Compile the bare expression first. An error must not show the anchors, and the expression must not be able to
+	// close the group around it.
+	if _, err := regexp.Compile(expression); err != nil {
+		return nil, PatternError(expression, err)
+	}
+	return regexp.MustCompile("^(?:" + expression + ")$"), nil
+}
+
+// PatternError turns the error from compiling a regular expression into a message for the user.
+func PatternError(expression string, err error) error {
+	if syntaxErr, ok := errors.AsType[*syntax.Error](err); ok {
+		return fmt.Errorf("%q is not a regular expression: %s in %q", expression, syntaxErr.Code, syntaxErr.Expr)
+	}
+	return err
+}
