@@ -1,6 +1,7 @@
 version: "2"
 run:
   timeout: 15m
+  build-tags: [e2e, planted, synctests]
 linters:
   default: none
   enable:
@@ -12,6 +13,7 @@ linters:
     - godot
     - govet
     - ineffassign
+    - lll
     - misspell
     - noctx
     - nolintlint
@@ -53,6 +55,9 @@ linters:
       forbid:
         - pattern: ^synctest\.Test$
           msg: use bubble.Test, which does not crash the race detector
+    lll:
+      line-length: 120
+      tab-width: 4
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -61,7 +66,7 @@ linters:
         - name: exported
         - name: package-comments
     staticcheck:
-      # Naming the embedded field tells whose field is meant: QF1008 would drop it.
+      # QF1008 would remove the names of embedded fields, which show the reader where a field comes from.
       checks: ["all", "-ST1000", "-ST1003", "-ST1016", "-ST1020", "-ST1021", "-ST1022", "-QF1008"]
     sloglint:
       no-global: all
@@ -72,10 +77,13 @@ linters:
     rules:
       - path: _test\.go
         linters: [errcheck, noctx, unparam, bodyclose]
+      # A URL cannot be wrapped.
+      - source: '^\s*//.*https?://'
+        linters: [lll]
       # Users copy the examples, and cannot import internal/base/bubble.
       - path: ^(examples/|internal/base/bubble/|moldautest/example_test\.go)
         linters: [forbidigo]
-      # Programs that readers copy print as programs do.
+      # The examples ignore the errors of printing, as ordinary programs do.
       - path: ^examples/
         source: fmt\.Fprint
         linters: [errcheck]

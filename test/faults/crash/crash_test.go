@@ -1,3 +1,5 @@
+//go:build e2e
+
 package crash
 
 import (
@@ -16,10 +18,12 @@ import (
 
 var (
 	rounds = flag.Int("rounds", 5, "how many crashes of each kind")
-	seed   = flag.Uint64("seed", 0, "the seed of all choices; 0 takes one from the clock")
-	binary = flag.String("binary", "", "the `path` of moldau; empty builds it")
+	seed   = flag.Uint64("seed", 1, "the seed of all random choices")
 	report = flag.String("report", "", "the `file` to write the results to; empty for none")
 )
+
+// binary is the path of the moldau binary under test.
+var binary string
 
 // timeout bounds whatever waits for a node or for clients.
 const timeout = 90 * time.Second
@@ -27,22 +31,7 @@ const timeout = 90 * time.Second
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
-	flag.Parse()
-	if *seed == 0 {
-		*seed = uint64(time.Now().UnixNano())
-	}
-	if *binary == "" {
-		dir, err := os.MkdirTemp("", "moldau-crash")
-		if err == nil {
-			defer func() { _ = os.RemoveAll(dir) }()
-			*binary, err = moldau.Build(dir)
-		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-	}
-	code := m.Run()
+	code := moldau.Main(m, &binary)
 	if *report != "" {
 		if err := os.WriteFile(*report, []byte(page()), 0o644); err != nil { //nolint:gosec // Documentation.
 			fmt.Fprintln(os.Stderr, err)

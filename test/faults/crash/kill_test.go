@@ -1,3 +1,5 @@
+//go:build e2e
+
 package crash
 
 import (
@@ -58,7 +60,7 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &killed{t: t, w: newWorld(), addr: addresses[0], options: moldau.Options{Binary: *binary, Dir: t.TempDir()}}
+	k := &killed{t: t, w: newWorld(), addr: addresses[0], options: moldau.Options{Binary: binary, Dir: t.TempDir()}}
 	for i, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.ZstdCompression()} {
 		cl := client(t, k.addr, producerOptions(codec)...)
 		t.Cleanup(cl.Close)

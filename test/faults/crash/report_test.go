@@ -1,3 +1,5 @@
+//go:build e2e
+
 package crash
 
 import (
@@ -85,7 +87,7 @@ func inspect(t *testing.T, r *tally, dir string, logDirs ...string) {
 // as a crash has left them.
 func verify(ctx context.Context, t *testing.T, logDirs []string) {
 	t.Helper()
-	out, err := exec.CommandContext(ctx, *binary, append([]string{"log", "verify", "--output", "json"}, logDirs...)...).Output()
+	out, err := exec.CommandContext(ctx, binary, append([]string{"log", "verify", "--output", "json"}, logDirs...)...).Output()
 	exit := (*exec.ExitError)(nil)
 	if err != nil && (!errors.As(err, &exit) || exit.ExitCode() != 1) {
 		t.Fatalf("moldau log verify: %v", err)

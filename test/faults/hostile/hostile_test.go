@@ -1,3 +1,5 @@
+//go:build e2e
+
 package hostile
 
 import (
@@ -10,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -25,8 +28,7 @@ import (
 
 var (
 	duration = flag.Duration("duration", 4*time.Second, "how long to attack")
-	seed     = flag.Uint64("seed", 0, "the seed of all choices; 0 takes one from the clock")
-	program  = flag.String("binary", "", "the `path` of moldau; empty builds it")
+	seed     = flag.Uint64("seed", 1, "the seed of all random choices")
 	report   = flag.String("report", "", "the `file` to write the results to; empty for none")
 	only     = flag.String("only", "", "attack only in ways whose names contain this `text`")
 	target   = flag.String("attack", "", "`addresses` to attack, instead of running tests")
@@ -35,26 +37,15 @@ var (
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
-	flag.Parse()
-	if *seed == 0 {
-		*seed = uint64(time.Now().UnixNano())
-	}
-	if *target != "" {
+	if slices.Contains(os.Args, "-attack") {
+		flag.Parse()
 		return attackProcess(strings.Split(*target, ","))
 	}
-	if *program == "" {
-		dir, err := os.MkdirTemp("", "moldau-hostile")
-		if err == nil {
-			defer func() { _ = os.RemoveAll(dir) }()
-			*program, err = moldau.Build(dir)
-		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-	}
-	return m.Run()
+	return moldau.Main(m, &program)
 }
+
+// program is the path of the moldau binary under test.
+var program string
 
 const mib = 1 << 20
 
@@ -109,7 +100,7 @@ func TestHostileClientsHarmNobody(t *testing.T) {
 	s := &siege{t: t, http: addresses[2]}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	s.process, err = moldau.Start(ctx, moldau.Options{Binary: *program, Dir: t.TempDir(), Overrides: append([]string{
+	s.process, err = moldau.Start(ctx, moldau.Options{Binary: program, Dir: t.TempDir(), Overrides: append([]string{
 		"listeners=PLAINTEXT://" + addresses[0] + ",CONTROLLER://" + addresses[1], "moldau.http.listener=" + s.http,
 	}, settings...)})
 	if err != nil {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package hostile
 
 import (
@@ -33,7 +35,7 @@ func TestHostileBrowsersHarmNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &siege{t: t, http: addresses[0]}
-	if s.process, err = moldau.Start(t.Context(), moldau.Options{Binary: *program, Dir: t.TempDir(), Overrides: []string{
+	if s.process, err = moldau.Start(t.Context(), moldau.Options{Binary: program, Dir: t.TempDir(), Overrides: []string{
 		"moldau.http.listener=" + s.http, "moldau.registry.listener=", "moldau.rest.listener=", "message.max.bytes=104000000",
 	}}); err != nil {
 		t.Fatal(err)

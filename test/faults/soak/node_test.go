@@ -1,3 +1,5 @@
+//go:build e2e
+
 package soak
 
 import (
@@ -28,7 +30,7 @@ func startNode(dir string) (*node, error) {
 		return nil, err
 	}
 	n := &node{addr: addresses[0], http: addresses[1]}
-	n.options = moldau.Options{Binary: *binary, Dir: dir, Log: io.Discard, Overrides: []string{
+	n.options = moldau.Options{Binary: binary, Dir: dir, Log: io.Discard, Overrides: []string{
 		"listeners=PLAINTEXT://" + n.addr + ",CONTROLLER://127.0.0.1:0", "moldau.http.listener=" + n.http,
 		"offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=300", "group.min.session.timeout.ms=1000",
 		"log.retention.check.interval.ms=2000", "log.segment.delete.delay.ms=1000", "log.flush.offset.checkpoint.interval.ms=5000",

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package soak
 
 import (
@@ -21,29 +23,14 @@ import (
 
 var (
 	duration = flag.Duration("duration", 5*time.Second, "how long to keep up the load")
-	binary   = flag.String("binary", "", "the `path` of moldau; empty builds it")
 	data     = flag.String("data", "", "the data `directory`, which is kept; empty for one that is not")
 	report   = flag.String("report", "", "the `directory` to write soak.md, soak.svg and soak.csv to; empty for none")
 )
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+// binary is the path of the moldau binary under test.
+var binary string
 
-func run(m *testing.M) int {
-	flag.Parse()
-	if *binary != "" {
-		return m.Run()
-	}
-	dir, err := os.MkdirTemp("", "moldau-soak")
-	if err == nil {
-		defer func() { _ = os.RemoveAll(dir) }()
-		*binary, err = moldau.Build(dir)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return m.Run()
-}
+func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 
 // soak is one run.
 type soak struct {

@@ -1,7 +1,7 @@
 // Package moldau runs the moldau binary for tests, as an operator would: a
 // process with a configuration, ended by signals or killed.
 //
-// Build makes the binary, Launch starts a Process and does not wait, Start waits
+// Main passes the binary to the tests. Launch starts a Process and does not wait, Start waits
 // until it serves. A Process keeps what it logged, up to a bound, and is ended by
 // its own process id only.
 //

@@ -1,22 +1,22 @@
 package moldau
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"testing"
 )
 
-// Main builds the binary, whose path it stores, runs the tests of a package with it, and
-// gives the exit code.
+// Main stores the value of the required flag -binary in binary, runs the tests of a package, and returns the exit code.
+//
+// The tests do not build the binary themselves. The test cache does not track the files that a child process reads, so
+// it would report an old result after a change to the broker. A run with the flag -binary is never cached.
 func Main(m *testing.M, binary *string) int {
-	dir, err := os.MkdirTemp("", "moldau")
-	if err == nil {
-		defer func() { _ = os.RemoveAll(dir) }()
-		*binary, err = Build(dir)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
+	flag.StringVar(binary, "binary", "", "the absolute `path` of the moldau binary")
+	flag.Parse()
+	if *binary == "" {
+		fmt.Fprintln(os.Stderr, "These tests need the moldau binary. Run make e2e, or pass -binary with an absolute path.")
+		return 2
 	}
 	return m.Run()
 }

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package compat
 
 import (
@@ -18,6 +20,8 @@ import (
 
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
+
+var binaryPath = flag.String("binary", "", "the absolute `path` of the moldau binary")
 
 var answersFile = flag.String("answers", "", "write the result to this file, if all scenarios ran")
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package compat
 
 import (
@@ -17,7 +19,6 @@ import (
 
 	"moldau.dev/moldau/internal/security/sasl"
 	"moldau.dev/moldau/test/harness/apachekafka"
-	process "moldau.dev/moldau/test/harness/moldau"
 )
 
 const (
@@ -47,9 +48,9 @@ func startBoth(t *testing.T, install *apachekafka.Install, suffixes ...string) (
 // startBothWith takes other settings, and the login that they ask for, or nil.
 func startBothWith(t *testing.T, install *apachekafka.Install, settings map[string]string, login sasl.Client, suffixes ...string) (kafka, moldau *node) {
 	t.Helper()
-	binary, err := process.Build(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
+	binary := *binaryPath
+	if binary == "" {
+		t.Fatal("this test needs the moldau binary: run make compat, or pass -binary with an absolute path")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package exchange
 
 import (
@@ -7,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/test/harness/apachekafka"
+	harness "moldau.dev/moldau/test/harness/moldau"
 )
 
 var (
@@ -24,25 +26,9 @@ var (
 	binary     string
 )
 
-// TestMain builds moldau once, if there is an Apache Kafka to exchange with.
-func TestMain(m *testing.M) { os.Exit(run(m)) }
-
-func run(m *testing.M) int {
-	if kafka, kafkaError = apachekafka.Find(); kafkaError != nil {
-		return m.Run() // Each test says why it skips itself.
-	}
-	dir, err := os.MkdirTemp("", "moldau-exchange")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	binary = filepath.Join(dir, "moldau")
-	if out, err := exec.Command("go", "build", "-o", binary, "../../../cmd/moldau").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "%v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
+func TestMain(m *testing.M) {
+	kafka, kafkaError = apachekafka.Find()
+	os.Exit(harness.Main(m, &binary))
 }
 
 // broker is a running broker of either kind.

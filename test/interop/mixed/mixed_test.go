@@ -1,3 +1,5 @@
+//go:build e2e
+
 package mixed
 
 import (
@@ -20,7 +22,6 @@ import (
 
 var binary string
 
-// TestMain builds moldau once.
 func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 
 // controller is a node that is a controller only, of any origin. start returns when it serves.

@@ -1,0 +1,23 @@
+# Functions that .ci/run and .ci/nightly share. A fresh machine needs only Go: the scripts install everything else,
+# provided that they run as root on a system with apt-get.
+
+# need COMMAND PACKAGE... installs the packages if the command is missing.
+need() {
+  command -v "$1" >/dev/null || provide "$@"
+}
+
+# provide DESCRIPTION PACKAGE... installs the packages.
+provide() {
+  if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
+    echo "$1 is missing and cannot be installed automatically. Install: ${*:2}" >&2
+    return 1
+  fi
+  apt-get update -qq
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${@:2}" >/dev/null
+}
+
+# need_java installs the tools that download and run Apache Kafka.
+need_java() {
+  need java openjdk-17-jdk-headless || need java default-jdk-headless
+  need mvn maven
+}

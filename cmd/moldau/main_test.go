@@ -1,0 +1,55 @@
+package main
+
+import (
+	"context"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+// runMainVariable makes the test binary behave as the moldau binary. The broker is therefore part of the test binary,
+// and a change to the broker invalidates the cached test result.
+const runMainVariable = "TEST_RUN_MOLDAU_MAIN"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(runMainVariable) != "" {
+		main()
+	}
+	os.Exit(m.Run())
+}
+
+// The other tests of the binary are in test/e2e and test/faults. They run with "make e2e".
+func TestProcessAcceptsRecordAndStopsCleanly(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	process, err := moldau.Start(ctx, moldau.Options{
+		Binary:  binary,
+		Dir:     t.TempDir(),
+		Environ: []string{runMainVariable + "=1"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer process.Kill()
+
+	client, err := kgo.NewClient(kgo.SeedBrokers(process.Addr()), kgo.AllowAutoTopicCreation())
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = client.ProduceSync(ctx, &kgo.Record{Topic: "events", Value: []byte("hello")}).FirstErr()
+	client.Close()
+	if err != nil {
+		t.Fatalf("produce: %v\n%s", err, process.Output())
+	}
+	if err := process.Stop(ctx); err != nil {
+		t.Fatalf("stop: %v\n%s", err, process.Output())
+	}
+}
