@@ -15,51 +15,50 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// TestEveryKeyHasAnEffectOrIsKnownToHaveNone sets each configuration key, looks which fields
-// of the resolved configuration change, and whether any package reads one of them. What has
-// no effect must be in the list of internal/kafka/config, so that whoever sets it is told, and what
-// is in the list must have none.
-func TestEveryKeyHasAnEffectOrIsKnownToHaveNone(t *testing.T) {
+// This test sets each configuration key, finds the fields of the resolved configuration that change, and checks whether
+// any package reads one of them. A key without effect must be listed as unsupported in internal/kafka/config, so that
+// operators who set it get a warning. A key that is listed there must have no effect.
+func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 	read := fieldsRead(t)
-	judge := func(k config.Key, fields map[string]bool) {
+	check := func(k config.Key, fields map[string]bool) {
 		used := slices.ContainsFunc(slices.Collect(maps.Keys(fields)), func(name string) bool { return read[name] })
-		switch lack := k.Lack(); {
-		case !used && lack == "":
-			t.Errorf("%s is accepted and nobody reads it (it changes %v): read it, or add it to lacks of internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
-		case used && lack != "":
-			t.Errorf("%s has an effect now (%v): take it out of lacks of internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
+		switch unsupported := k.Lack(); {
+		case !used && unsupported == "":
+			t.Errorf("%s is accepted but never read (it changes %v): read it, or list it as unsupported in internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
+		case used && unsupported != "":
+			t.Errorf("%s now has an effect (%v): remove it from the unsupported keys in internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
 		}
 	}
 	plain := loadWith(t, nil)
-	least, most := groupWith("0", "1", "2", "100", "1000"), groupWith("2147483647") // They meet the broker's bounds.
+	least, most := groupWith("0", "1", "2", "100", "1000"), groupWith("2147483647") // Extreme group settings make the broker's minimum and maximum take effect.
 	for _, k := range slices.Concat(config.BrokerKeys().Keys(), config.OwnKeys().Keys()) {
 		if k.Name == "config.providers" || k.Name == "broker.id" {
-			continue // Load itself is their reader.
+			continue // config.Load reads these keys itself.
 		}
 		other := loadWith(t, map[string]string{k.Name: otherValue(t, k)}).Broker
 		fields := changed(plain.Broker, other)
 		for _, own := range []map[string]string{nil, least, most} {
 			maps.Copy(fields, changed(plain.Broker.ResolveGroup(own), other.ResolveGroup(own)))
 		}
-		judge(k, fields)
+		check(k, fields)
 	}
 	for _, k := range config.GroupKeys().Keys() {
-		judge(k, changed(plain.Broker.ResolveGroup(nil), plain.Broker.ResolveGroup(map[string]string{k.Name: otherValue(t, k)})))
+		check(k, changed(plain.Broker.ResolveGroup(nil), plain.Broker.ResolveGroup(map[string]string{k.Name: otherValue(t, k)})))
 	}
 	for _, k := range config.DynamicQuotaKeys().Keys() {
-		judge(k, changed(plain.Broker, config.ResolveBroker(plain, map[string]string{k.Name: otherValue(t, k)}, nil)))
+		check(k, changed(plain.Broker, config.ResolveBroker(plain, map[string]string{k.Name: otherValue(t, k)}, nil)))
 	}
 	for _, k := range config.ClientMetricsKeys().Keys() {
 		unset, _ := config.ResolveClientMetrics(nil)
 		set, _ := config.ResolveClientMetrics(map[string]string{k.Name: otherValue(t, k)})
-		judge(k, changed(unset, set))
+		check(k, changed(unset, set))
 	}
 	for _, k := range config.TopicKeys().Keys() {
-		judge(k, changed(plain.Broker.TopicDefaults, plain.Broker.ResolveTopic(map[string]string{k.Name: otherValue(t, k)})))
+		check(k, changed(plain.Broker.TopicDefaults, plain.Broker.ResolveTopic(map[string]string{k.Name: otherValue(t, k)})))
 	}
 }
 
-// loadWith returns the configuration of a node with one more setting.
+// loadWith returns the configuration of a node with the given additional settings.
 func loadWith(t *testing.T, more map[string]string) *config.Static {
 	t.Helper()
 	settings := map[string]string{
@@ -72,10 +71,10 @@ func loadWith(t *testing.T, more map[string]string) *config.Static {
 	if static == nil {
 		t.Fatal(err)
 	}
-	return static // Some settings do not go with the others: that is not the point.
+	return static // Validation errors are ignored, because only the resolved fields matter here.
 }
 
-// otherValues are for keys whose values have a form of their own.
+// otherValues holds non-default values for the keys that need a special syntax.
 var otherValues = map[string]string{
 	"replica.selector.class": config.RackAwareReplicaSelector,
 	"moldau.audit.events":    "login", "moldau.audit.max.bytes": "100000000",
@@ -89,7 +88,7 @@ var otherValues = map[string]string{
 	"consumer.heartbeat.interval.ms": "6000", "share.heartbeat.interval.ms": "6000", "streams.heartbeat.interval.ms": "6000",
 }
 
-// otherValue returns a value of the key that is neither its default nor loadWith's.
+// otherValue returns a valid value for the key that differs from its default and from the value in loadWith.
 func otherValue(t *testing.T, k config.Key) string {
 	t.Helper()
 	if value, ok := otherValues[k.Name]; ok {
@@ -108,7 +107,7 @@ func otherValue(t *testing.T, k config.Key) string {
 	return ""
 }
 
-// changed names the exported fields, also of structs within, in which two structs differ.
+// changed returns the names of the exported fields in which two structs differ, including fields of embedded structs.
 func changed(a, b any) map[string]bool {
 	names := map[string]bool{}
 	var compare func(a, b reflect.Value)
@@ -131,13 +130,13 @@ func changed(a, b any) map[string]bool {
 	return names
 }
 
-// fieldsRead names what is selected of anything in the packages of the broker that import
-// internal/kafka/config. That is less than to know the types, and takes no compiler.
+// fieldsRead returns every name that is used as a selector (x.Name) in the broker packages that import
+// internal/kafka/config. This approximates the set of fields that are read, without the cost of type checking.
 func fieldsRead(t *testing.T) map[string]bool {
 	t.Helper()
 	selected, readers := map[string]map[string]bool{}, map[string]bool{}
 	for _, name := range sourceFiles(t) {
-		folder := path.Dir(name)
+		dir := path.Dir(name)
 		if !strings.HasPrefix(name, "broker/") {
 			continue
 		}
@@ -146,28 +145,28 @@ func fieldsRead(t *testing.T) map[string]bool {
 			t.Fatal(err)
 		}
 		if slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool {
-			return i.Path.Value == `"moldau.dev/moldau/internal/kafka/config"` || strings.HasSuffix(i.Path.Value, `/group/modern"`) // It hands the configuration on.
+			return i.Path.Value == `"moldau.dev/moldau/internal/kafka/config"` || strings.HasSuffix(i.Path.Value, `/group/common"`) // Package group/common passes the configuration on to its importers.
 		}) {
-			readers[folder] = true
+			readers[dir] = true
 		}
-		if selected[folder] == nil {
-			selected[folder] = map[string]bool{}
+		if selected[dir] == nil {
+			selected[dir] = map[string]bool{}
 		}
 		ast.Inspect(file, func(n ast.Node) bool {
 			if s, ok := n.(*ast.SelectorExpr); ok {
-				selected[folder][s.Sel.Name] = true
+				selected[dir][s.Sel.Name] = true
 			}
 			return true
 		})
 	}
 	read := map[string]bool{}
-	for folder := range readers {
-		maps.Copy(read, selected[folder])
+	for dir := range readers {
+		maps.Copy(read, selected[dir])
 	}
 	return read
 }
 
-// groupWith sets each key of a group to the first of the values that it takes.
+// groupWith returns group settings in which each key has the first of the values that is valid for it.
 func groupWith(values ...string) map[string]string {
 	own := map[string]string{}
 	for _, k := range config.GroupKeys().Keys() {

@@ -15,16 +15,16 @@ import (
 	"moldau.dev/moldau/test/harness/docgen"
 )
 
-//go:generate go test -run TestPageOfDifferences -update .
+//go:generate go test -run TestDifferencesPageIsCurrent -update .
 
-// marker begins the sentence of a comment that tells a deliberate deviation.
+// marker starts the part of a comment that describes a deliberate difference from Apache Kafka.
 const marker = "Differs from Kafka: "
 
-// difference is one such comment: the declaration it stands in or over, what it
-// says before the marker, and what it says in the marker's paragraph.
+// difference is a comment that contains the marker. symbol is the declaration that it belongs to, context is the text
+// before the marker, and text is the rest of the marker's paragraph.
 type difference struct{ symbol, context, text string }
 
-func TestPageOfDifferences(t *testing.T) {
+func TestDifferencesPageIsCurrent(t *testing.T) {
 	byPackage := map[string][]difference{}
 	total := 0
 	for _, file := range sourceFiles(t) {
@@ -37,10 +37,10 @@ func TestPageOfDifferences(t *testing.T) {
 		total += len(found)
 	}
 	var page strings.Builder
-	fmt.Fprintf(&page, `# Where we differ from Apache Kafka on purpose
+	fmt.Fprintf(&page, `# Deliberate differences from Apache Kafka
 
-%d places, collected from the comments that say "Differs from Kafka:" (`+"`make generate`"+`). What is not there at all
-yet is in skipped.md, and what Apache Kafka's own answers are compared with is in answers.md.
+This page lists %d differences. It is generated from the comments in the code that say "Differs from Kafka:".
+Missing features are listed in skipped.md. The responses that are compared with Apache Kafka's are in answers.md.
 `, total)
 	for _, dir := range slices.Sorted(maps.Keys(byPackage)) {
 		if len(byPackage[dir]) == 0 {
@@ -61,7 +61,7 @@ yet is in skipped.md, and what Apache Kafka's own answers are compared with is i
 	docgen.Page(t, "docs/compat/differences.md", page.String())
 }
 
-// differences reads the comments of a file in their order.
+// differences returns the marked comments of a file in source order.
 func differences(file string) ([]difference, error) {
 	parsed, err := parser.ParseFile(token.NewFileSet(), path.Join(root, file), nil, parser.ParseComments)
 	if err != nil {
@@ -81,8 +81,7 @@ func differences(file string) ([]difference, error) {
 	return found, nil
 }
 
-// symbolAt names the top-level declaration that a comment stands in or over: the
-// first one that ends after it.
+// symbolAt returns the name of the top-level declaration that a comment precedes or is part of.
 func symbolAt(file *ast.File, group *ast.CommentGroup) string {
 	for _, decl := range file.Decls {
 		if decl.End() <= group.Pos() {
@@ -98,8 +97,7 @@ func symbolAt(file *ast.File, group *ast.CommentGroup) string {
 	return file.Name.Name
 }
 
-// specName names the type, constant or variable of a declaration that a comment
-// stands over or in.
+// specName returns the name of the type, constant or variable in decl that a comment precedes or is part of.
 func specName(decl *ast.GenDecl, group *ast.CommentGroup) string {
 	for _, spec := range decl.Specs {
 		if spec.End() < group.Pos() {

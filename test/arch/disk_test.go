@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// disk are the functions of the standard library that touch the file system.
-// Flags, modes and errors of package os are free.
+// disk lists the functions of the standard library that access the file system. The flags, modes and errors of package
+// os may be used anywhere.
 var disk = map[string][]string{
 	"os": {
 		"Chdir", "Chmod", "Chown", "Chtimes", "CopyFS", "Create", "CreateTemp", "DirFS", "Lchown", "Link", "Lstat", "Mkdir", "MkdirAll",
@@ -22,46 +22,44 @@ var disk = map[string][]string{
 	"path/filepath": {"EvalSymlinks", "Glob", "Walk", "WalkDir"},
 }
 
-// besideTheDoor tells what need not go through vfs: the door itself, the command
-// line and its benchmark, which read what their user names, server.properties,
-// which is no part of a data directory, and packages for tests.
-func besideTheDoor(file, function string) bool {
+// mayBypassVFS reports whether a file may call a function of disk directly. That applies to vfs itself, to client tools
+// that read files named by the user, to configuration files, and to test helpers.
+func mayBypassVFS(file, function string) bool {
 	switch {
 	case strings.HasPrefix(file, "internal/base/vfs/"), strings.HasPrefix(file, "internal/cli/"), strings.HasPrefix(file, "test/harness/docgen/"),
 		strings.HasPrefix(file, "internal/client/loadgen/"), strings.HasPrefix(file, "broker/internal/group/grouptest/"):
 		return true
-	case strings.HasPrefix(file, "internal/security/sasl/"): // What server.properties names: JAAS, keytabs, krb5.conf.
+	case strings.HasPrefix(file, "internal/security/sasl/"): // SASL reads the JAAS files, keytabs and krb5.conf named in server.properties.
 		return function == "os.ReadFile" || function == "os.ReadDir"
-	case file == "internal/security/ssl/store.go": // And key stores.
+	case file == "internal/security/ssl/store.go": // TLS reads key stores and trust stores.
 		return function == "os.Open" || function == "os.Stat"
 	default:
 		return file == "internal/kafka/config/load.go" && function == "os.ReadFile"
 	}
 }
 
-// Faults, crashes and full disks are tested through vfs, so a file that is
-// opened beside it is a file whose failures nobody has seen.
-func TestFilesAreReachedThroughVFS(t *testing.T) {
+// I/O errors, crashes and full disks are injected through vfs. Code that bypasses vfs is never tested against them.
+func TestFilesAreAccessedThroughVFS(t *testing.T) {
 	for _, file := range sourceFiles(t) {
 		if !strings.HasPrefix(file, "broker/") && !strings.HasPrefix(file, "internal/") {
 			continue
 		}
 		for _, function := range diskFunctions(t, file) {
-			if !besideTheDoor(file, function) {
-				t.Errorf("%s uses %s: production code reaches files through internal/base/vfs", file, function)
+			if !mayBypassVFS(file, function) {
+				t.Errorf("%s uses %s: production code must access files through internal/base/vfs", file, function)
 			}
 		}
 	}
 }
 
-// diskFunctions lists what a file uses of disk.
+// diskFunctions returns the functions listed in disk that a file uses.
 func diskFunctions(t *testing.T, file string) (found []string) {
 	t.Helper()
 	parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	local := map[string]string{} // name in this file -> package
+	local := map[string]string{} // Maps the name of an import in this file to its path.
 	for _, spec := range parsed.Imports {
 		imported, err := strconv.Unquote(spec.Path.Value)
 		if err != nil {

@@ -1,7 +1,6 @@
-// Package arch holds the order of layers and the tests that keep it.
+// Package arch holds the tests that enforce the project's structure and conventions.
 //
-// layers.txt is the policy, readable as text. The tests read the source files
-// themselves (never a cached list of packages) and fail when a package imports
-// upwards, has no documentation, or is missing from the policy or from
-// ARCHITECTURE.md.
+// They cover the import rules between subsystems, package comments, file names, disk access through vfs, the style of
+// log messages and JSON fields, unused configuration keys, and links in the documentation. The tests read the source
+// files directly, so the test cache notices every change.
 package arch

@@ -11,15 +11,14 @@ import (
 
 var snakeCase = regexp.MustCompile(`json:"[A-Za-z]*_`)
 
-// confluent are the packages whose JSON is that of Confluent's APIs.
-var confluent = regexp.MustCompile(`^internal/(web|registry|rest)/`)
+// confluent matches the packages that implement Confluent's APIs, whose JSON uses snake case.
+var confluent = regexp.MustCompile(`^internal/service/(registry/|rest/|[^/]*$)`)
 
-// TestJSONNamesAreInCamelCase keeps the commands' JSON in one hand, which is
-// that of Kafka's own schemas and tools: topicId, not topic_id.
+// JSON field names follow Kafka's own schemas and tools: topicId, not topic_id.
 func TestJSONNamesAreInCamelCase(t *testing.T) {
 	for _, file := range sourceFiles(t) {
 		if !strings.HasPrefix(file, "internal/") {
-			continue // Apache Kafka's quorum-state has a data_version.
+			continue // The broker writes Apache Kafka's file formats, which have fields such as data_version.
 		}
 		if confluent.MatchString(file) {
 			continue
@@ -28,9 +27,9 @@ func TestJSONNamesAreInCamelCase(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text = bytes.ReplaceAll(text, []byte(`json:"log_dirs`), nil) // Of the plans of kafka-reassign-partitions.
+		text = bytes.ReplaceAll(text, []byte(`json:"log_dirs`), nil) // The plans of kafka-reassign-partitions have the field log_dirs.
 		if tag := snakeCase.Find(text); tag != nil {
-			t.Errorf("%s has a field %s…: names in JSON are in camel case", file, tag)
+			t.Errorf("%s has the field %s…: JSON names must be in camel case", file, tag)
 		}
 	}
 }

@@ -1,0 +1,135 @@
+package arch
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// importRule forbids the packages in one set of directories to import the packages in another. Each path also stands
+// for everything below it, and the empty path stands for all packages. The rules do not apply to test files.
+type importRule struct {
+	in, except []string
+	forbidden  []string
+	reason     string
+}
+
+// importRules is the policy. Together with TestSubsystemsHaveNoImportCycle it keeps the subsystems apart. Do not change
+// a rule only to make a build pass.
+var importRules = []importRule{
+	{
+		in:        []string{""},
+		except:    []string{"internal/cli", "cmd", "test"},
+		forbidden: []string{"internal/cli", "github.com/spf13"},
+		reason:    "only the command line deals with flags and terminals; call internal/client/admin instead",
+	},
+	{
+		in:        []string{"broker/internal"},
+		except:    []string{"broker/internal/httpgateway"},
+		forbidden: []string{"internal/service"},
+		reason:    "httpgateway is the only link between the broker and the HTTP services",
+	},
+	{
+		in:        []string{"internal"},
+		except:    []string{"internal/cli", "internal/service/servicetest"},
+		forbidden: []string{"broker", "moldautest"},
+		reason:    "services and clients use only the Kafka protocol, so that they also work with Apache Kafka",
+	},
+	{
+		in:        []string{"internal/base"},
+		forbidden: []string{"internal/kafka", "internal/security", "internal/schema", "internal/client"},
+		reason:    "the base packages know nothing about Kafka",
+	},
+	{
+		in:        []string{"broker/internal/storage"},
+		forbidden: []string{"broker/internal/metadata", "broker/internal/network", "broker/internal/peer"},
+		reason:    "storage knows only the local disks",
+	},
+	{
+		in:        []string{""},
+		except:    []string{"test"},
+		forbidden: []string{"test"},
+		reason:    "the test harnesses are not part of the product",
+	},
+}
+
+// isBelow reports whether a package is one of the directories, or is below one of them.
+func isBelow(name string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool {
+		return dir == "" || name == dir || strings.HasPrefix(name, dir+"/")
+	})
+}
+
+func TestImportRules(t *testing.T) {
+	for name, p := range readPackages(t) {
+		for _, rule := range importRules {
+			if !isBelow(name, rule.in) || isBelow(name, rule.except) {
+				continue
+			}
+			for imported, file := range p.imports {
+				if isBelow(imported, rule.forbidden) {
+					t.Errorf("%s must not import %s: %s", file, imported, rule.reason)
+				}
+			}
+		}
+	}
+}
+
+// subsystem returns the directory of the subsystem that a package belongs to. Each child of broker/internal, broker and
+// internal is a subsystem, and so is each other top-level directory.
+func subsystem(name string) string {
+	parts := strings.Split(name, "/")
+	depth := 1
+	if isBelow(name, []string{"broker/internal"}) {
+		depth = 3
+	} else if isBelow(name, []string{"broker", "internal"}) {
+		depth = 2
+	}
+	return strings.Join(parts[:min(depth, len(parts))], "/")
+}
+
+// subsystemImports maps each subsystem to the subsystems that it imports, and each of these to one importing file.
+// It leaves out test helper packages, such as servicetest, because they may start a whole broker.
+func subsystemImports(packages map[string]*pkg) map[string]map[string]string {
+	graph := map[string]map[string]string{}
+	for name, p := range packages {
+		from := subsystem(name)
+		if graph[from] == nil {
+			graph[from] = map[string]string{}
+		}
+		if name != from && strings.HasSuffix(name, "test") {
+			continue
+		}
+		for imported, file := range p.imports {
+			if to := subsystem(imported); packages[imported] != nil && to != from {
+				graph[from][to] = file
+			}
+		}
+	}
+	return graph
+}
+
+// The compiler rejects cycles between packages, but not cycles between the directories that group them.
+func TestSubsystemsHaveNoImportCycle(t *testing.T) {
+	graph := subsystemImports(readPackages(t))
+	finished := map[string]bool{}
+	var visit func(path, files []string)
+	visit = func(path, files []string) {
+		from := path[len(path)-1]
+		if start := slices.Index(path, from); start < len(path)-1 {
+			t.Errorf("import cycle %s, through %v", strings.Join(path[start:], " -> "), files[start:])
+			return
+		}
+		if finished[from] {
+			return
+		}
+		for _, to := range slices.Sorted(maps.Keys(graph[from])) {
+			visit(append(path, to), append(files, graph[from][to]))
+		}
+		finished[from] = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(graph)) {
+		visit([]string{name}, nil)
+	}
+}
