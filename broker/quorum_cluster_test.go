@@ -103,5 +103,5 @@ func TestNodeWithoutAMajoritySaysWhoIsInTheWay(t *testing.T) {
 	defer starting.Wait()
 	defer cancel()
 	starting.Go(func() { _, _ = Start(ctx, stranger) }) // It waits for a majority.
-	await(t, says("it is of another cluster"))
+	await(t, says("it belongs to another cluster"))
 }

@@ -17,17 +17,18 @@ import (
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
-// ErrNotDelivered is in the chain of every error that leaves no doubt: the node has
-// not seen the request. Any other error means that it may have.
+// ErrNotDelivered is wrapped by every error for a request that the node has certainly not received. After any other
+// error, the node may have received the request.
 var ErrNotDelivered = errors.New("not delivered")
 
-// ErrInvalidFrame is in the chain of an error if the node's response has an impossible size. The usual cause is a
-// listener that expects TLS.
+// ErrInvalidFrame is wrapped by the error for a response with an impossible size. The usual cause is a listener that
+// expects TLS.
 var ErrInvalidFrame = errors.New("invalid frame")
 
 var (
-	errUnknownNode  = errors.New("no address of the node is known")
-	errTooMany      = errors.New("too many requests are waiting for the node")
+	errUnknownNode = errors.New("the address of the node is unknown")
+	errQueueFull   = errors.New("too many requests are waiting for the node")
+	// ErrDisconnected is wrapped by the error for a request that was aborted by Disconnect or Close.
 	ErrDisconnected = errors.New("disconnected")
 )
 
@@ -35,33 +36,32 @@ func notDelivered(to kafka.NodeID, req kmsg.Request, err error) error {
 	return fmt.Errorf("%s %w to node %d: %w", protocol.KeyName(req.Key()), ErrNotDelivered, to, err)
 }
 
-// Options says how a Client reaches other nodes. Sizes and times that are 0 have
-// Kafka's defaults.
+// Options configures how a Client reaches other nodes. Sizes and durations that are 0 take Kafka's defaults.
 type Options struct {
 	// ClientID is the client's name in the logs and quotas of other nodes.
 	ClientID string
-	// Address gives where a node listens now, false if that is not known, or not any
-	// more. It is asked for every request, from many goroutines, and must not wait.
+	// Address returns the current address of a node, or false if it is unknown. It is called for every request, from
+	// many goroutines, and must not block.
 	Address func(node kafka.NodeID) (address string, ok bool)
-	// ClusterID, if not empty, has nodes refuse connections that were meant for another
-	// cluster or node, as when an address has found a new owner (KIP-1242).
+	// ClusterID, if not empty, is sent in ApiVersions so that a node can reject a connection that was meant for another
+	// cluster or node. This happens when an address has been reassigned (KIP-1242).
 	ClusterID string
-	// Dial opens connections and does what comes before Kafka's protocol, such as TLS.
-	// It is that of net.Dialer by default.
+	// Dial opens a connection and performs any handshake below the Kafka protocol, such as TLS. The default is
+	// net.Dialer.DialContext.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// SASL, if set, logs in on each new connection, and again before its session ends.
+	// SASL, if set, authenticates each new connection, and re-authenticates it before its session expires.
 	SASL sasl.Client
 
-	// RequestTimeout bounds a request from Send to its end: request.timeout.ms.
+	// RequestTimeout is request.timeout.ms. It limits the time from Send to the completion of a request.
 	RequestTimeout time.Duration
-	// MaxIdle is connections.max.idle.ms; negative is without end.
+	// MaxIdle is connections.max.idle.ms. If it is negative, idle connections stay open.
 	MaxIdle time.Duration
-	// SetupTimeout bounds dialing, ApiVersions and the login together. It doubles
-	// with each failure up to SetupTimeoutMax: socket.connection.setup.timeout.ms, .max.ms.
+	// SetupTimeout limits the total time for dialing, ApiVersions and authentication. It doubles with each failure up
+	// to SetupTimeoutMax. They are socket.connection.setup.timeout.ms and socket.connection.setup.timeout.max.ms.
 	SetupTimeout, SetupTimeoutMax time.Duration
-	// MaxWaiting bounds the requests that wait for one node.
+	// MaxWaiting is the maximum number of queued requests per node.
 	MaxWaiting int
-	// MaxResponseBytes bounds one response. Memory is taken as its bytes come.
+	// MaxResponseBytes is the maximum size of a response. Memory is allocated as the bytes arrive.
 	MaxResponseBytes int
 }
 
@@ -83,22 +83,22 @@ func (o Options) withDefaults() Options {
 type Client struct {
 	o         Options
 	formatter *kmsg.RequestFormatter
-	buffers   sync.Pool // Of *[]byte, for requests and responses.
+	buffers   sync.Pool // Holds *[]byte buffers for requests and responses.
 	links     sync.WaitGroup
 
-	mu     sync.Mutex // Guards the fields below, and those of the links that say so. Nobody waits while holding it.
+	mu     sync.Mutex // Guards the fields below and the marked fields of each link. It is never held while blocking.
 	byNode map[kafka.NodeID]*link
 	closed bool
 }
 
-// call is a request on its way.
+// call is a request that is queued or in flight.
 type call struct {
 	link     *link
 	req      kmsg.Request
 	deadline time.Time
 	done     func(kmsg.Response, error)
-	// keeps says that the response outlives done.
-	keeps bool
+	// retainsResponse indicates that the response is used after done returns, so its buffer must not be pooled.
+	retainsResponse bool
 }
 
 // New returns a client without connections.
@@ -109,13 +109,12 @@ func New(o Options) *Client {
 	}
 }
 
-// Send hands over a request, which is the client's until done is called: once, within
-// RequestTimeout, with the response or an error. It is sent in the newest version that
-// both the node and req's own version allow. An error of Send itself means that done
-// will not be called; it is ErrNotDelivered too.
+// Send queues a request and calls done exactly once, within RequestTimeout, with the response or an error. The caller
+// must not touch req until then. The request is sent in the highest version that the node supports, up to req's own
+// version. If Send returns an error, which wraps ErrNotDelivered, done is not called.
 //
-// The byte slices of a response are valid until done returns. done may call Send, but
-// while it runs, no other request of this client goes to that node.
+// The byte slices of a response are valid only until done returns. done may call Send. While done runs, this client
+// sends no other request to that node.
 func (c *Client) Send(to kafka.NodeID, req kmsg.Request, done func(kmsg.Response, error)) error {
 	return c.send(to, &call{req: req, done: done})
 }
@@ -133,7 +132,7 @@ func (c *Client) send(to kafka.NodeID, next *call) error {
 		c.byNode[to] = l
 	}
 	if len(l.waiting) >= c.o.MaxWaiting {
-		return notDelivered(to, next.req, errTooMany)
+		return notDelivered(to, next.req, errQueueFull)
 	}
 	next.link, next.deadline = l, time.Now().Add(c.o.RequestTimeout)
 	l.waiting = append(l.waiting, next)
@@ -141,20 +140,20 @@ func (c *Client) send(to kafka.NodeID, next *call) error {
 	return nil
 }
 
-// Do sends a request and waits for the response, or for the end of ctx. The request
-// is not the caller's any more when it returns an error.
+// Do sends a request and waits for the response or until ctx is done. If Do returns an error, the request may still be
+// in use and the caller must not reuse it.
 func (c *Client) Do(ctx context.Context, to kafka.NodeID, req kmsg.Request) (kmsg.Response, error) {
-	type answer struct {
+	type result struct {
 		resp kmsg.Response
 		err  error
 	}
-	answered := make(chan answer, 1)
-	sent := &call{req: req, keeps: true, done: func(resp kmsg.Response, err error) { answered <- answer{resp, err} }}
+	results := make(chan result, 1)
+	sent := &call{req: req, retainsResponse: true, done: func(resp kmsg.Response, err error) { results <- result{resp, err} }}
 	if err := c.send(to, sent); err != nil {
 		return nil, err
 	}
 	select {
-	case a := <-answered:
+	case a := <-results:
 		return a.resp, a.err
 	case <-ctx.Done():
 		if c.withdraw(sent) {
@@ -164,7 +163,7 @@ func (c *Client) Do(ctx context.Context, to kafka.NodeID, req kmsg.Request) (kms
 	}
 }
 
-// withdraw takes back a request that still waits.
+// withdraw removes a request from its queue, and reports whether it was still queued.
 func (c *Client) withdraw(sent *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -176,9 +175,9 @@ func (c *Client) withdraw(sent *call) bool {
 	return true
 }
 
-// Disconnect ends the connections to those nodes and all requests that were sent to them.
-// It is for nodes that have moved or are known to be gone: a lost machine does not say so.
-// gone must not call the client.
+// Disconnect closes the connections to the nodes for which gone returns true, and fails all requests to them. Use it
+// for nodes that have moved or are known to be down, because a lost machine does not close its connections. gone must
+// not call methods of the client.
 func (c *Client) Disconnect(gone func(node kafka.NodeID) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,7 +188,7 @@ func (c *Client) Disconnect(gone func(node kafka.NodeID) bool) {
 	}
 }
 
-// Close ends all requests and connections, and returns when every done has returned.
+// Close fails all requests, closes all connections, and waits until every callback has returned.
 func (c *Client) Close() {
 	c.mu.Lock()
 	c.closed = true

@@ -14,12 +14,13 @@ import (
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
-// versions are those that a node serves, by API key.
+// versions maps each API key to the versions that a node supports.
 type versions map[int16]versionRange
 
 type versionRange struct{ first, last int16 }
 
-// choose sets the newest version that the node and the request allow.
+// choose lowers the version of req to the highest one that the node supports. It returns UNSUPPORTED_VERSION if there
+// is none.
 func (v versions) choose(req kmsg.Request) error {
 	api, served := v[req.Key()]
 	version := min(req.GetVersion(), api.last)
@@ -30,9 +31,9 @@ func (v versions) choose(req kmsg.Request) error {
 	return nil
 }
 
-// handshake learns what the node serves, and authenticates.
+// handshake fetches the API versions of the node, and authenticates if SASL is configured.
 func (l *link) handshake(deadline time.Time) error {
-	resp, err := l.askVersions()
+	resp, err := l.fetchVersions()
 	if err != nil {
 		return err
 	}
@@ -46,28 +47,29 @@ func (l *link) handshake(deadline time.Time) error {
 	return l.login(deadline)
 }
 
-// login begins a session, of which the last seventh is left for requests to arrive in (KIP-368).
+// login authenticates the connection. It schedules re-authentication after six sevenths of the session lifetime, so
+// that requests reach the node before the session expires (KIP-368).
 func (l *link) login(deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(l.ctx, deadline)
 	defer cancel()
-	var asked time.Time
+	var sentAt time.Time
 	lifetime, err := sasl.Login(ctx, l.client.o.SASL, l.address, func(req kmsg.Request) (kmsg.Response, error) {
 		if err := l.versions.choose(req); err != nil {
 			return nil, err
 		}
-		asked = time.Now()
+		sentAt = time.Now()
 		resp := req.ResponseKind()
-		return resp, l.ask(req, resp, new([]byte))
+		return resp, l.roundTrip(req, resp, new([]byte))
 	})
-	if l.loginAgain = (time.Time{}); lifetime > 0 {
-		l.loginAgain = asked.Add(lifetime - lifetime/7)
+	if l.reauthAt = (time.Time{}); lifetime > 0 {
+		l.reauthAt = sentAt.Add(lifetime - lifetime/7)
 	}
 	return err
 }
 
-// askVersions sends ApiVersions, again in an older version if the node does not know
-// the newest: it then answers in version 0, with those it knows.
-func (l *link) askVersions() (*kmsg.ApiVersionsResponse, error) {
+// fetchVersions sends ApiVersions. A node that does not support the request's version responds in version 0 and lists
+// its own versions. In that case fetchVersions retries with the older version.
+func (l *link) fetchVersions() (*kmsg.ApiVersionsResponse, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version = req.MaxVersion()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", "1"
@@ -77,7 +79,7 @@ func (l *link) askVersions() (*kmsg.ApiVersionsResponse, error) {
 	for {
 		resp := kmsg.NewPtrApiVersionsResponse()
 		resp.Version = req.Version
-		if err := l.ask(req, resp, new([]byte)); err != nil {
+		if err := l.roundTrip(req, resp, new([]byte)); err != nil {
 			return nil, err
 		}
 		if resp.ErrorCode == 0 {
@@ -96,8 +98,8 @@ func (l *link) askVersions() (*kmsg.ApiVersionsResponse, error) {
 	}
 }
 
-// unsupported reports whether a response to ApiVersions, correlation id first, says that
-// its version is not known.
-func unsupported(frame []byte) bool {
+// isUnsupportedVersion reports whether an ApiVersions response, which starts with its correlation ID, has the error
+// UNSUPPORTED_VERSION.
+func isUnsupportedVersion(frame []byte) bool {
 	return len(frame) >= 6 && int16(binary.BigEndian.Uint16(frame[4:])) == kerr.UnsupportedVersion.Code
 }

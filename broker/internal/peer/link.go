@@ -13,44 +13,41 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// The pause before a node is looked for again doubles with each attempt that brought no
-// answer: the defaults of reconnect.backoff.ms and reconnect.backoff.max.ms. So it costs
-// little to send at once again what was not delivered.
-const (
-	reconnectBackoff    = 50 * time.Millisecond
-	reconnectBackoffMax = time.Second
-)
+// reconnectBackoff has the defaults of reconnect.backoff.ms and reconnect.backoff.max.ms. The delay grows with each
+// connection attempt that yields no response, so callers may resend an undelivered request immediately.
+var reconnectBackoff = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Second}
 
-// link is the way to one node. Its goroutine lives as long as there is a connection or
-// a request; it sends one request at a time and reads the response itself.
+// link manages the connection to one node. Its goroutine runs while there is a connection or a queued request. The
+// goroutine sends one request at a time and reads the response itself.
 type link struct {
 	client *Client
 	node   kafka.NodeID
-	ctx    context.Context // Ends with disconnectLocked, and with it the link.
+	ctx    context.Context // Canceled by disconnectLocked, which retires the link.
 	cancel context.CancelFunc
 
-	// The client's lock guards these.
-	waiting []*call // In the order of their deadlines.
-	running bool    // The goroutine exists.
-	idle    bool    // It reads, without having asked, until the deadline of the connection interrupts it.
+	// Client.mu guards the following fields.
+	waiting []*call // Queued requests, ordered by deadline.
+	running bool    // Whether the link's goroutine is running.
+	idle    bool    // Whether the goroutine is blocked in waitIdle. A read deadline wakes it.
 	conn    net.Conn
 
-	// These are the goroutine's.
+	// Only the link's goroutine uses the following fields.
 	address     string
 	versions    versions
 	correlation int32
-	attempts    int // Connections since the last answer.
+	attempts    int // Connection attempts since the last response.
 	attemptedAt time.Time
-	loginAgain  time.Time // Zero if the session has no end.
-	start       [512]byte // Of a response: small ones come with one read.
+	reauthAt    time.Time // Time of the next SASL re-authentication, or zero if the session never expires.
+	start       [512]byte // Receives the start of a response, so that a small response needs only one read.
 }
 
-// past interrupts who reads or writes.
+// past is a deadline that immediately interrupts blocked reads and writes.
 var past = time.Unix(1, 0)
 
 func (l *link) wakeLocked() {
@@ -59,11 +56,11 @@ func (l *link) wakeLocked() {
 		l.running = true
 		l.client.links.Go(l.run)
 	case l.idle:
-		_ = l.conn.SetReadDeadline(past) // If it fails, so does reading.
+		_ = l.conn.SetReadDeadline(past) // If setting the deadline fails, the blocked read fails too.
 	}
 }
 
-// disconnectLocked has the goroutine end all that waits. The next request gets another link.
+// disconnectLocked makes the link's goroutine fail all its requests. The next request creates a new link.
 func (l *link) disconnectLocked() {
 	delete(l.client.byNode, l.node)
 	l.cancel()
@@ -73,18 +70,18 @@ func (l *link) disconnectLocked() {
 }
 
 func (l *link) run() {
-	for l.wanted() {
+	for l.keepRunning() {
 		if err := l.connect(); err != nil {
-			l.refuse(err)
+			l.failQueued(err)
 		} else {
 			l.serve()
 		}
-		l.hangUp()
+		l.closeConn()
 	}
 }
 
-// wanted reports whether there is a request to connect for. If not, the goroutine is over.
-func (l *link) wanted() bool {
+// keepRunning reports whether a request is queued. If none is, it marks the goroutine as stopped.
+func (l *link) keepRunning() bool {
 	c := l.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,13 +89,13 @@ func (l *link) wanted() bool {
 		return true
 	}
 	l.running = false
-	if l.attempts == 0 && c.byNode[l.node] == l { // Else the next request has to know when to dial.
+	if l.attempts == 0 && c.byNode[l.node] == l { // After a failure, keep the link to preserve its back-off.
 		delete(c.byNode, l.node)
 	}
 	return false
 }
 
-func (l *link) hangUp() {
+func (l *link) closeConn() {
 	l.client.mu.Lock()
 	conn := l.conn
 	l.conn = nil
@@ -108,18 +105,18 @@ func (l *link) hangUp() {
 	}
 }
 
-// refuse ends the requests that have waited for a connection in vain.
-func (l *link) refuse(err error) {
+// failQueued fails all queued requests after an unsuccessful connection attempt.
+func (l *link) failQueued(err error) {
 	l.client.mu.Lock()
-	refused := l.waiting
+	failed := l.waiting
 	l.waiting = nil
 	l.client.mu.Unlock()
-	for _, r := range refused {
+	for _, r := range failed {
 		r.done(nil, notDelivered(l.node, r.req, l.cause(err)))
 	}
 }
 
-// connect dials the node where it is now and makes the connection ready for requests.
+// connect dials the node's current address and performs the handshake.
 func (l *link) connect() error {
 	o := &l.client.o
 	address, ok := o.Address(l.node)
@@ -128,10 +125,10 @@ func (l *link) connect() error {
 	}
 	ctx, cancel := context.WithDeadline(l.ctx, l.firstDeadline())
 	defer cancel()
-	if err := pause.For(ctx, time.Until(l.attemptedAt.Add(backoff(l.attempts)))); err != nil {
+	if err := pause.For(ctx, time.Until(l.attemptedAt.Add(reconnectDelay(l.attempts)))); err != nil {
 		return err
 	}
-	ctx, cancelSetup := context.WithTimeout(ctx, min(o.SetupTimeout<<min(l.attempts, 10), o.SetupTimeoutMax))
+	ctx, cancelSetup := context.WithTimeout(ctx, backoff.Policy{Min: o.SetupTimeout, Max: o.SetupTimeoutMax}.Delay(min(l.attempts, 10)))
 	defer cancelSetup()
 	l.attempts++
 	l.attemptedAt = time.Now()
@@ -143,7 +140,7 @@ func (l *link) connect() error {
 		return err
 	}
 	setupUntil, _ := ctx.Deadline()
-	if err := l.adopt(conn, setupUntil); err != nil {
+	if err := l.setConn(conn, setupUntil); err != nil {
 		return err
 	}
 	if err := l.handshake(setupUntil); err != nil {
@@ -156,29 +153,29 @@ func (l *link) firstDeadline() time.Time {
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
 	if len(l.waiting) == 0 {
-		return past // It was withdrawn.
+		return past // The request was withdrawn.
 	}
 	return l.waiting[0].deadline
 }
 
-func backoff(attempts int) time.Duration {
+func reconnectDelay(attempts int) time.Duration {
 	if attempts == 0 {
 		return 0
 	}
-	return min(reconnectBackoff<<min(attempts-1, 10), reconnectBackoffMax)
+	return reconnectBackoff.Delay(attempts - 1)
 }
 
-func (l *link) adopt(conn net.Conn, setupUntil time.Time) error {
+func (l *link) setConn(conn net.Conn, setupUntil time.Time) error {
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
-	l.conn = conn // For hangUp in any case.
+	l.conn = conn // Set conn even on failure, so that closeConn closes it.
 	if l.ctx.Err() != nil {
 		return ErrDisconnected
 	}
 	return conn.SetDeadline(setupUntil)
 }
 
-// serve sends one request after the other, until the connection is of no more use.
+// serve sends queued requests one at a time until the connection must be closed.
 func (l *link) serve() {
 	for {
 		next, ok := l.next()
@@ -189,20 +186,19 @@ func (l *link) serve() {
 			next.done(nil, notDelivered(l.node, next.req, err))
 			continue
 		}
-		if !l.loginAgain.IsZero() && time.Now().After(l.loginAgain) {
+		if !l.reauthAt.IsZero() && time.Now().After(l.reauthAt) {
 			if err := l.login(next.deadline); err != nil {
 				next.done(nil, notDelivered(l.node, next.req, err))
 				return
 			}
 		}
-		if !l.answer(next) {
+		if !l.complete(next) {
 			return
 		}
 	}
 }
 
-// next returns the next request when there is one; ok is false when the connection is
-// to be closed.
+// next waits for the next request. ok is false if the connection must be closed.
 func (l *link) next() (next *call, ok bool) {
 	c := l.client
 	for {
@@ -216,7 +212,7 @@ func (l *link) next() (next *call, ok bool) {
 		case len(l.waiting) > 0:
 			next = l.waiting[0]
 			l.waiting = slices.Delete(l.waiting, 0, 1)
-			_ = l.conn.SetDeadline(next.deadline) // If it fails, so does what follows.
+			_ = l.conn.SetDeadline(next.deadline) // If setting the deadline fails, the following write fails too.
 			c.mu.Unlock()
 			if next.deadline.After(now) {
 				return next, true
@@ -231,15 +227,15 @@ func (l *link) next() (next *call, ok bool) {
 		}
 		_ = l.conn.SetDeadline(until)
 		c.mu.Unlock()
-		if !l.rest() {
+		if !l.waitIdle() {
 			return nil, false
 		}
 	}
 }
 
-// rest reads while nothing has been asked, and so learns at once when the node closes
-// the connection. It returns true when there is a new request.
-func (l *link) rest() bool {
+// waitIdle reads from the idle connection to detect immediately when the node closes it. It reports whether it was
+// woken by a new request.
+func (l *link) waitIdle() bool {
 	n, err := l.conn.Read(l.start[:1])
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
@@ -247,15 +243,15 @@ func (l *link) rest() bool {
 	return n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && len(l.waiting) > 0
 }
 
-// answer gets a request its answer; it returns false if the connection was lost over it.
-func (l *link) answer(next *call) bool {
+// complete sends a request and runs its callback. It reports whether the connection is still usable.
+func (l *link) complete(next *call) bool {
 	buffer := new([]byte)
-	if !next.keeps {
+	if !next.retainsResponse {
 		buffer = l.client.buffers.Get().(*[]byte)
 		defer l.client.buffers.Put(buffer)
 	}
 	resp := next.req.ResponseKind()
-	err := l.ask(next.req, resp, buffer)
+	err := l.roundTrip(next.req, resp, buffer)
 	if err != nil {
 		next.done(nil, err)
 		return false
@@ -265,19 +261,19 @@ func (l *link) answer(next *call) bool {
 	return true
 }
 
-// ask sends a request and reads its response, which aliases the buffer.
-func (l *link) ask(req kmsg.Request, resp kmsg.Response, buffer *[]byte) error {
+// roundTrip sends a request and reads its response, which aliases the buffer.
+func (l *link) roundTrip(req kmsg.Request, resp kmsg.Response, buffer *[]byte) error {
 	if err := l.write(req); err != nil {
 		return notDelivered(l.node, req, l.cause(err))
 	}
 	frame, err := l.read(buffer)
 	if err == nil {
-		if req.Key() == protocol.APIVersionsKey && unsupported(frame) {
+		if req.Key() == protocol.APIVersionsKey && isUnsupportedVersion(frame) {
 			resp.SetVersion(0)
 		}
 		var id int32
 		if id, err = protocol.DecodeResponse(resp, frame); err == nil && id != l.correlation {
-			err = fmt.Errorf("the response has the correlation id %d instead of %d", id, l.correlation)
+			err = fmt.Errorf("the response has correlation ID %d instead of %d", id, l.correlation)
 		}
 	}
 	if err != nil {
@@ -286,7 +282,7 @@ func (l *link) ask(req kmsg.Request, resp kmsg.Response, buffer *[]byte) error {
 	return nil
 }
 
-// cause returns the reason of an error that disconnectLocked has caused.
+// cause returns ErrDisconnected if the link was disconnected, and err otherwise.
 func (l *link) cause(err error) error {
 	if l.ctx.Err() != nil {
 		return ErrDisconnected
@@ -294,8 +290,8 @@ func (l *link) cause(err error) error {
 	return err
 }
 
-// write sends a request. With an error a part of it is missing, so that the node
-// cannot act on it.
+// write sends a request. It returns an error only if the request was not written completely, so that the node cannot
+// have acted on it.
 func (l *link) write(req kmsg.Request) error {
 	buffer := l.client.buffers.Get().(*[]byte)
 	defer l.client.buffers.Put(buffer)
@@ -307,10 +303,10 @@ func (l *link) write(req kmsg.Request) error {
 	return nil
 }
 
-// trustBytes is how much memory a response gets beyond what has come of it.
-const trustBytes = 64 << 10
+// minGrowBytes is the minimum step by which a response buffer grows ahead of the bytes that have arrived.
+const minGrowBytes = 64 << 10
 
-// read returns the next response, without its size. While nothing comes, it holds no memory.
+// read returns the next response without its size prefix. It allocates no memory until bytes arrive.
 func (l *link) read(buffer *[]byte) ([]byte, error) {
 	n, err := io.ReadAtLeast(l.conn, l.start[:], 4)
 	if err != nil {
@@ -323,7 +319,7 @@ func (l *link) read(buffer *[]byte) ([]byte, error) {
 	frame := append((*buffer)[:0], l.start[4:n]...)
 	for err == nil && len(frame) < size {
 		if len(frame) == cap(frame) {
-			frame = slices.Grow(frame, min(size-len(frame), max(len(frame), trustBytes)))
+			frame = slices.Grow(frame, min(size-len(frame), max(len(frame), minGrowBytes)))
 		}
 		n, err = l.conn.Read(frame[len(frame):min(cap(frame), size)])
 		frame = frame[:len(frame)+n]

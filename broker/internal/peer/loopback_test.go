@@ -23,7 +23,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// onLoopback starts a server on a real socket, and a client that finds it there.
+// onLoopback starts s on a real loopback socket and returns a client that connects to it.
 func onLoopback(t testing.TB, s *peertest.Server, o Options) *Client {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
@@ -37,7 +37,7 @@ func onLoopback(t testing.TB, s *peertest.Server, o Options) *Client {
 	return c
 }
 
-// certificate returns a certificate for localhost that is its own authority.
+// certificate returns a self-signed certificate for localhost and a pool that trusts it.
 func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -61,7 +61,7 @@ func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, roots
 }
 
-// An idle connection is woken by a deadline for reading, which TLS must survive.
+// The client wakes an idle connection with a read deadline, which must not break a TLS connection.
 func TestSocketsWithAndWithoutTLS(t *testing.T) {
 	own, roots := certificate(t)
 	for name, test := range map[string]struct {
@@ -85,18 +85,17 @@ func TestSocketsWithAndWithoutTLS(t *testing.T) {
 					t.Fatalf("request %d: %+v, %v", i, resp, err)
 				}
 				if i%20 == 0 {
-					time.Sleep(time.Millisecond) // Most likely it is idle then; no answer depends on it.
+					time.Sleep(time.Millisecond) // Let the connection become idle. The result does not depend on this timing.
 				}
 			}
 			if n := s.Accepted.Load(); n != 1 {
-				t.Errorf("%d connections", n)
+				t.Errorf("got %d connections, want 1", n)
 			}
 		})
 	}
 }
 
-// BenchmarkFetch is a follower's round: one request after the other, with 1 MiB of records
-// in each response, which are read in place.
+// BenchmarkFetch measures sequential follower fetches. Each response has 1 MiB of records, which are not copied.
 func BenchmarkFetch(b *testing.B) {
 	fetch := newFetcher(b)
 	b.SetBytes(recordsBytes)
@@ -106,14 +105,14 @@ func BenchmarkFetch(b *testing.B) {
 	}
 }
 
-func TestLargeResponsesUseMemoryAgain(t *testing.T) {
-	// Without that it is twice the records: the buffer grows as they come.
+func TestLargeResponsesReuseBuffers(t *testing.T) {
+	// Without buffer reuse, each response would allocate twice its size, because the buffer grows as bytes arrive.
 	if spent := bytesPerRun(100, newFetcher(t)); spent > recordsBytes && !race.Enabled {
-		t.Errorf("%d bytes for each response of %d", spent, recordsBytes)
+		t.Errorf("allocated %d bytes per response of %d bytes", spent, recordsBytes)
 	}
 }
 
-// bytesPerRun returns how much memory f allocates.
+// bytesPerRun returns the average number of bytes that a call of f allocates.
 func bytesPerRun(runs uint64, f func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -137,7 +136,7 @@ func newFetcher(t testing.TB) func() {
 	frame := protocol.AppendResponse(nil, 0, resp)
 	s := &peertest.Server{}
 	s.Accept = func(conn net.Conn) net.Conn {
-		s.ServeOne(conn) // ApiVersions.
+		s.ServeOne(conn) // Respond to the ApiVersions request.
 		request := make([]byte, 4096)
 		for {
 			if _, err := io.ReadFull(conn, request[:4]); err != nil {

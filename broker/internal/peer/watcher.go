@@ -13,68 +13,68 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// How a Watcher finds out. Three refusals in a tenth of a second are no listener that is opened
-// again, and no rule of a firewall that is being replaced.
+// Timing of a Watcher. It takes three refused connections within 100 ms to declare a listener down, so that a listener
+// that is reopened or a firewall rule that is replaced is not mistaken for a failure.
 const (
-	refusalsOfTheDead = 3
+	refusalsUntilDown = 3
 	refusalPause      = 50 * time.Millisecond
 	// A listener that stays down is probed at intervals of this fraction of its downtime.
 	downtimePerPause = 10
-	// firstPause is before a process that was not reached, or closed its connection at once, is
-	// tried again, watchBackoffMax the longest such pause.
+	// firstPause is the delay before the first retry after a failed or short-lived connection. watchBackoffMax is the
+	// longest delay.
 	firstPause        = 5 * time.Millisecond
 	watchBackoffMax   = 30 * time.Second
 	watchSetupTimeout = 2 * time.Second
-	// maxDoubt is how long clients wait for leaders that do not come.
-	maxDoubt = 3 * time.Second
-	// restartTime is how long the next process may take to register, an election included.
+	// maxSuspectTime limits how long clients wait for new leaders after a broker's connection has closed.
+	maxSuspectTime = 3 * time.Second
+	// restartTime is how long a restarted broker may take to register, including a controller election.
 	restartTime = 5 * time.Second
-	// steadyConnection is how long a connection has to last for its end to be news.
+	// steadyConnection is how long a connection must last for the watcher to reconnect immediately when it closes.
 	steadyConnection = time.Second
 )
 
-// Process is one life of a node: its broker in one registration, or its controller.
+// Process identifies one registration of a node's broker, or the node's controller.
 type Process struct {
 	Node kafka.NodeID
-	// BrokerEpoch is that of the broker's registration, NoBrokerEpoch for the node's controller.
+	// BrokerEpoch is the epoch of the broker's registration, or NoBrokerEpoch for the node's controller.
 	BrokerEpoch kafka.BrokerEpoch
 }
 
-// NoBrokerEpoch is the epoch of a process that is meant as a controller.
+// NoBrokerEpoch is the BrokerEpoch of a Process that identifies a controller.
 const NoBrokerEpoch kafka.BrokerEpoch = -1
 
-// Watcher notices at once when the listener of another node goes down. It keeps an idle connection to each listener.
-// When a process ends, the operating system closes that connection and refuses new ones. A proxy in front of the
-// listener accepts new connections and closes them immediately, which also counts as a refusal. A listener is down if
-// it was reached before and then refuses several connections in a row at the same address.
+// Watcher detects immediately when the listener of another node goes down. It keeps an idle connection to each
+// listener. When a process ends, the operating system closes that connection and refuses new ones. A proxy in front of
+// the listener accepts new connections and closes them immediately, which also counts as a refusal. A listener is down
+// if it was reached before and then refuses several connections in a row at the same address.
 //
-// A listener that is down does not prove that its process has ended, because a proxy that restarts looks the same.
-// The caller needs Inbound to tell the two apart. A lost machine, lost packets and a listener that was never reached
-// are left to the session timeout.
+// A listener that is down does not prove that its process has ended, because a proxy that restarts looks the same. The
+// caller needs channel.Inbound to distinguish the two cases. A lost machine, lost packets and a listener that was never
+// reached are left to the session timeout.
 type Watcher struct {
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// down is called repeatedly while the listener of a followed process is down.
 	down func(ctx context.Context, p Process)
 
-	ctx     context.Context // The watcher's life.
+	ctx     context.Context // Canceled by Close.
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
 	mu      sync.Mutex // Guards the fields below.
 	watched map[Process]watch
-	// doubted are the brokers whose connection has just ended, since when; changed is closed
-	// when one is in doubt no more, and replaced.
-	doubted map[Process]time.Time
-	changed chan struct{}
+	// suspects maps each broker whose connection has just closed to the time when it closed. The channel changed is
+	// closed and replaced whenever a broker is removed from suspects.
+	suspects map[Process]time.Time
+	changed  chan struct{}
 }
 
 type watch struct {
 	address string
 	cancel  context.CancelFunc
-	ended   time.Time // When its connection last did.
+	ended   time.Time // When the last connection to the process closed.
 }
 
-// NewWatcher returns a Watcher that follows nobody yet. Dial is that of net.Dialer if it is nil.
+// NewWatcher returns a Watcher that follows no process yet. If dial is nil, it uses net.Dialer.DialContext.
 func NewWatcher(
 	dial func(ctx context.Context, network, address string) (net.Conn, error),
 	down func(ctx context.Context, p Process),
@@ -84,13 +84,13 @@ func NewWatcher(
 	}
 	w := &Watcher{
 		dial: dial, down: down,
-		watched: map[Process]watch{}, doubted: map[Process]time.Time{}, changed: make(chan struct{}),
+		watched: map[Process]watch{}, suspects: map[Process]time.Time{}, changed: make(chan struct{}),
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	return w
 }
 
-// Follow says which processes there are, and where. It does not block.
+// Follow sets the processes to watch and their addresses. It does not block.
 func (w *Watcher) Follow(addresses map[Process]string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -101,7 +101,7 @@ func (w *Watcher) Follow(addresses map[Process]string) {
 		if addresses[p] != old.address {
 			old.cancel()
 			delete(w.watched, p)
-			w.trustLocked(p)
+			w.clearSuspectLocked(p)
 		}
 	}
 	for p, address := range addresses {
@@ -115,20 +115,20 @@ func (w *Watcher) Follow(addresses map[Process]string) {
 }
 
 // Settle waits while a broker that may just have died is relevant to the caller. It returns when each such broker has
-// been reached again or is no longer followed, which means that its partitions have new leaders. It waits at most
-// until maxDoubt after the broker's connection ended. While no broker is in doubt, relevant is not called.
+// been reached again or is no longer followed, which means that its partitions have new leaders. It waits at most until
+// maxSuspectTime after the broker's connection closed. While no broker is suspected, relevant is not called.
 func (w *Watcher) Settle(ctx context.Context, relevant func(broker kafka.NodeID) bool) {
 	for {
 		w.mu.Lock()
-		var doubted map[Process]time.Time
-		if len(w.doubted) > 0 {
-			doubted = maps.Clone(w.doubted)
+		var suspects map[Process]time.Time
+		if len(w.suspects) > 0 {
+			suspects = maps.Clone(w.suspects)
 		}
 		changed := w.changed
 		w.mu.Unlock()
 		until := time.Now()
-		for p, since := range doubted {
-			if end := since.Add(maxDoubt); end.After(until) && relevant(p.Node) {
+		for p, since := range suspects {
+			if end := since.Add(maxSuspectTime); end.After(until) && relevant(p.Node) {
 				until = end
 			}
 		}
@@ -149,42 +149,42 @@ func (w *Watcher) Settle(ctx context.Context, relevant func(broker kafka.NodeID)
 	}
 }
 
-// HungUp reports whether the connection to a process has ended a moment ago. Whoever takes
-// connections there now may be the next one, started too soon for anybody to be refused.
+// RecentlyDisconnected reports whether the connection to a process closed within restartTime. A listener at that
+// address may already belong to a new process that started before any connection was refused.
 func (w *Watcher) HungUp(p Process) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return time.Since(w.watched[p].ended) < restartTime
 }
 
-// doubt notes that the connection of a process has ended.
-func (w *Watcher) doubt(ctx context.Context, p Process) {
+// suspect records that the connection to a process has closed.
+func (w *Watcher) suspect(ctx context.Context, p Process) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if watched, ok := w.watched[p]; ok && ctx.Err() == nil {
 		watched.ended = time.Now()
 		w.watched[p] = watched
 	}
-	if _, doubted := w.doubted[p]; !doubted && ctx.Err() == nil && p.BrokerEpoch != NoBrokerEpoch {
-		w.doubted[p] = time.Now()
+	if _, suspects := w.suspects[p]; !suspects && ctx.Err() == nil && p.BrokerEpoch != NoBrokerEpoch {
+		w.suspects[p] = time.Now()
 	}
 }
 
-func (w *Watcher) trust(p Process) {
+func (w *Watcher) clearSuspect(p Process) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.trustLocked(p)
+	w.clearSuspectLocked(p)
 }
 
-func (w *Watcher) trustLocked(p Process) {
-	if _, doubted := w.doubted[p]; doubted {
-		delete(w.doubted, p)
+func (w *Watcher) clearSuspectLocked(p Process) {
+	if _, suspects := w.suspects[p]; suspects {
+		delete(w.suspects, p)
 		close(w.changed)
 		w.changed = make(chan struct{})
 	}
 }
 
-// Close ends all connections.
+// Close closes all connections and waits for the watcher's goroutines.
 func (w *Watcher) Close() {
 	w.mu.Lock()
 	w.cancel()
@@ -192,7 +192,7 @@ func (w *Watcher) Close() {
 	w.running.Wait()
 }
 
-// watch lives as long as the process is followed.
+// watch probes a process until it is no longer followed.
 func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 	at, reached, refusals, wait := address, false, 0, firstPause
 	var firstRefusal time.Time
@@ -202,7 +202,7 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 		cancel()
 		var held time.Duration
 		if err == nil {
-			reached, at = true, conn.RemoteAddr().String() // The name may lead elsewhere later.
+			reached, at = true, conn.RemoteAddr().String() // Pin the IP address, because DNS may change.
 			held = w.hold(ctx, p, conn)
 		}
 		switch {
@@ -217,16 +217,16 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 			if refusals++; refusals == 1 {
 				firstRefusal = time.Now()
 			}
-			if refusals >= refusalsOfTheDead {
+			if refusals >= refusalsUntilDown {
 				w.down(ctx, p)
-				at = address // It may come back elsewhere.
+				at = address // Resolve the name again, because the node may restart at another IP address.
 			}
-			// It is needed for a moment only, and a controller may be away for days.
+			// Probe less often over time, because a controller may be down for days.
 			wait = min(max(refusalPause, time.Since(firstRefusal)/downtimePerPause), watchBackoffMax)
-		case reached && errors.Is(err, syscall.ECONNRESET): // The listener was closed meanwhile.
+		case reached && errors.Is(err, syscall.ECONNRESET): // The listener closed during the connection attempt.
 			wait = firstPause
 		default:
-			w.trust(p) // Or rather: nothing is known.
+			w.clearSuspect(p) // The error proves nothing, so stop delaying clients.
 			at, refusals, wait = address, 0, min(2*wait, watchBackoffMax)
 		}
 		if pause.For(ctx, wait) != nil {
@@ -235,19 +235,19 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 	}
 }
 
-// hold keeps a connection until it ends, and returns how long it lasted. The process is trusted only after
+// hold keeps a connection until it closes, and returns how long it lasted. The process stops being a suspect only after
 // refusalPause, because a process that is exiting, or its proxy, may still accept connections.
 func (w *Watcher) hold(ctx context.Context, p Process, conn net.Conn) time.Duration {
 	began := time.Now()
-	lives := time.AfterFunc(refusalPause, func() { w.trust(p) })
-	awaitEnd(ctx, conn)
-	lives.Stop()
-	w.doubt(ctx, p)
+	aliveTimer := time.AfterFunc(refusalPause, func() { w.clearSuspect(p) })
+	awaitClose(ctx, conn)
+	aliveTimer.Stop()
+	w.suspect(ctx, p)
 	return time.Since(began)
 }
 
-// awaitEnd returns when the other side has closed the connection, or ctx has ended.
-func awaitEnd(ctx context.Context, conn net.Conn) {
+// awaitClose blocks until the other side closes the connection or ctx is done.
+func awaitClose(ctx context.Context, conn net.Conn) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(past) })
 	defer stop()
 	var ignored [64]byte

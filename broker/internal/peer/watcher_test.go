@@ -14,9 +14,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// machine is where a process listens, as a Watcher sees it.
-type machine struct {
-	answer  atomic.Pointer[error] // Of dialing; nil connects.
+// fakeHost simulates the host of a process that a Watcher connects to.
+type fakeHost struct {
+	dialErr atomic.Pointer[error] // The error that dial returns. If it is nil, dial succeeds.
 	dials   atomic.Int64
 	accepts chan net.Conn
 }
@@ -25,12 +25,12 @@ type remoteConn struct{ net.Conn }
 
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 9092} }
 
-func (m *machine) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (m *fakeHost) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	m.dials.Add(1)
-	if err := m.answer.Load(); err != nil {
+	if err := m.dialErr.Load(); err != nil {
 		return nil, &net.OpError{Op: "dial", Err: *err}
 	}
-	if err := ctx.Err(); err != nil { // After the answer: who is followed no more is not connected to by the next one.
+	if err := ctx.Err(); err != nil { // Check ctx second, so that a canceled watch cannot connect once dialErr is cleared.
 		return nil, err
 	}
 	near, far := net.Pipe()
@@ -38,7 +38,7 @@ func (m *machine) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return remoteConn{near}, nil
 }
 
-func (m *machine) answers(err error) { m.answer.Store(&err) }
+func (m *fakeHost) failDials(err error) { m.dialErr.Store(&err) }
 
 var (
 	errRefused  = os.NewSyscallError("connect", syscall.ECONNREFUSED)
@@ -48,13 +48,13 @@ var (
 
 func anyBroker(kafka.NodeID) bool { return true }
 
-// watchOne follows one process and counts how often it is said to be gone.
-func watchOne(t *testing.T, m *machine) (gone *atomic.Int64, w *Watcher) {
+// watchOne follows one process and counts how often the watcher reports it as down.
+func watchOne(t *testing.T, m *fakeHost) (gone *atomic.Int64, w *Watcher) {
 	t.Helper()
 	gone = new(atomic.Int64)
 	w = NewWatcher(m.dial, func(_ context.Context, p Process) {
 		if p != someProcess {
-			t.Errorf("%+v is gone", p)
+			t.Errorf("unexpected process %+v is reported as down", p)
 		}
 		gone.Add(1)
 	})
@@ -62,44 +62,44 @@ func watchOne(t *testing.T, m *machine) (gone *atomic.Int64, w *Watcher) {
 	return gone, w
 }
 
-// A process that was reached, has closed its connection, and refuses new ones is gone; within
-// a session timeout nothing else is.
-func TestWatcherKnowsTheDeadFromTheLiving(t *testing.T) {
+// A process is down if it was reached, closed its connection and refuses new ones. No other process is reported as down
+// within a session timeout.
+func TestWatcherReportsOnlyDeadProcesses(t *testing.T) {
 	const session = 9 * time.Second
 	for name, test := range map[string]struct {
-		before error // What connecting gave at first.
+		before error // The initial result of dialing.
 		closes bool
 		after  error
 		gone   bool
 	}{
 		"killed":                        {closes: true, after: errRefused, gone: true},
-		"lives":                         {},
+		"alive":                         {},
 		"closes an idle connection":     {closes: true},
-		"closes, and is out of reach":   {closes: true, after: errNoRoute},
-		"never could be reached":        {before: errRefused, after: errRefused},
+		"closes, then is unreachable":   {closes: true, after: errNoRoute},
+		"never reached":                 {before: errRefused, after: errRefused},
 		"unreachable, and then refuses": {before: errNoRoute, after: errRefused},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				m := &machine{accepts: make(chan net.Conn, 100)}
+				m := &fakeHost{accepts: make(chan net.Conn, 100)}
 				if test.before != nil {
-					m.answers(test.before)
+					m.failDials(test.before)
 				}
 				gone, w := watchOne(t, m)
 				time.Sleep(time.Minute)
 				if test.after != nil {
-					m.answers(test.after)
+					m.failDials(test.after)
 				}
 				if test.closes {
 					_ = (<-m.accepts).Close()
 				}
 				time.Sleep(200 * time.Millisecond)
 				if got := gone.Load() > 0; got != test.gone {
-					t.Errorf("gone after 200 ms: %v", got)
+					t.Errorf("down after 200 ms = %v", got)
 				}
 				time.Sleep(session)
 				if got := gone.Load() > 0; got != test.gone {
-					t.Errorf("gone after a session: %v", got)
+					t.Errorf("down after a session timeout = %v", got)
 				}
 				w.Close()
 			})
@@ -107,29 +107,29 @@ func TestWatcherKnowsTheDeadFromTheLiving(t *testing.T) {
 	}
 }
 
-// A listener that is opened again, as after a restart, is not taken for dead.
-func TestWatcherForgivesARefusal(t *testing.T) {
+// A listener that is closed and reopened quickly is not reported as down.
+func TestWatcherToleratesBrieflyClosedListener(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m := &machine{accepts: make(chan net.Conn, 100)}
+		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		gone, w := watchOne(t, m)
 		time.Sleep(time.Minute)
-		m.answers(errRefused)
+		m.failDials(errRefused)
 		_ = (<-m.accepts).Close()
 		time.Sleep(refusalPause + time.Millisecond)
-		m.answer.Store(nil)
+		m.dialErr.Store(nil)
 		time.Sleep(time.Minute)
 		if gone.Load() > 0 || m.dials.Load() != 4 {
-			t.Errorf("gone %d times after %d attempts to connect", gone.Load(), m.dials.Load())
+			t.Errorf("reported as down %d times after %d connection attempts, want 0 after 4", gone.Load(), m.dials.Load())
 		}
 		w.Close()
 	})
 }
 
-// A process that ends may take connections until its listener is closed, too, and reset one. Clients do
-// not hear of its partitions meanwhile.
-func TestWatcherIsNotMisledByTheDying(t *testing.T) {
+// An exiting process may still accept or reset connections until its listener closes. Settle must keep waiting during
+// that time, so that clients do not receive stale partition leaders.
+func TestWatcherHandlesExitingProcessThatStillAccepts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m := &machine{accepts: make(chan net.Conn, 100)}
+		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		gone, w := watchOne(t, m)
 		time.Sleep(time.Minute)
 		_ = (<-m.accepts).Close()
@@ -141,23 +141,24 @@ func TestWatcherIsNotMisledByTheDying(t *testing.T) {
 		}()
 		second := <-m.accepts
 		time.Sleep(10 * time.Millisecond)
-		m.answers(os.NewSyscallError("connect", syscall.ECONNRESET))
+		m.failDials(os.NewSyscallError("connect", syscall.ECONNRESET))
 		_ = second.Close()
 		time.Sleep(20 * time.Millisecond)
-		m.answers(errRefused)
+		m.failDials(errRefused)
 		time.Sleep(200 * time.Millisecond)
 		w.Follow(nil)
 		if !<-settled {
-			t.Error("the old leaders were told")
+			t.Error("Settle returned before the broker was reported as down")
 		}
 		w.Close()
 	})
 }
 
-// Who closes every connection at once, or is away for long, is not asked without end, nor is one that nobody follows.
-func TestWatcherIsQuiet(t *testing.T) {
+// The watcher backs off from a process that closes every connection immediately or stays down for a long time. It stops
+// connecting to a process that is no longer followed.
+func TestWatcherLimitsConnectionAttempts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m := &machine{accepts: make(chan net.Conn, 100)}
+		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)
 		go func() {
 			for conn := range m.accepts {
@@ -165,7 +166,7 @@ func TestWatcherIsQuiet(t *testing.T) {
 			}
 		}()
 		time.Sleep(time.Hour)
-		m.answers(errRefused)
+		m.failDials(errRefused)
 		time.Sleep(time.Hour)
 		dials := m.dials.Load()
 		if dials > 1000 {
@@ -174,18 +175,18 @@ func TestWatcherIsQuiet(t *testing.T) {
 		w.Follow(nil)
 		time.Sleep(time.Hour)
 		if now := m.dials.Load(); now != dials {
-			t.Errorf("%d connections to who is not followed", now-dials)
+			t.Errorf("%d connections to a process that is not followed", now-dials)
 		}
 		w.Close()
 		close(m.accepts)
 	})
 }
 
-// While a broker may have died, and until the others know who leads instead of it, Settle waits;
-// with a living one it does not, and it does not wait without end.
+// Settle waits while a broker may have died and its partitions have no new leaders yet. It does not wait for a live
+// broker, and its wait is bounded.
 func TestSettleWaitsForTheNextLeaders(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m := &machine{accepts: make(chan net.Conn, 100)}
+		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)
 		settled := func() time.Duration {
 			began := time.Now()
@@ -194,29 +195,29 @@ func TestSettleWaitsForTheNextLeaders(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if took := settled(); took != 0 {
-			t.Errorf("%v with a living broker", took)
+			t.Errorf("waited %v for a live broker", took)
 		}
 		_ = (<-m.accepts).Close()
 		synctest.Wait()
 		if took := settled(); took > refusalPause {
-			t.Errorf("%v with a broker that closes idle connections", took)
+			t.Errorf("waited %v for a broker that closes idle connections", took)
 		}
 		time.Sleep(time.Minute)
-		m.answers(errRefused)
+		m.failDials(errRefused)
 		_ = (<-m.accepts).Close()
 		synctest.Wait()
 		time.AfterFunc(200*time.Millisecond, func() { w.Follow(nil) })
 		if took := settled(); took != 200*time.Millisecond {
-			t.Errorf("%v with one that is fenced after 200ms", took)
+			t.Errorf("waited %v for a broker that is fenced after 200ms", took)
 		}
-		m.answer.Store(nil)
+		m.dialErr.Store(nil)
 		w.Follow(map[Process]string{someProcess: "one:9092"})
 		time.Sleep(time.Minute)
-		m.answers(errRefused)
+		m.failDials(errRefused)
 		_ = (<-m.accepts).Close()
 		synctest.Wait()
-		if first, second := settled(), settled(); first != maxDoubt || second != 0 {
-			t.Errorf("%v and %v with one that nobody fences", first, second)
+		if first, second := settled(), settled(); first != maxSuspectTime || second != 0 {
+			t.Errorf("waited %v and then %v for a broker that is never fenced", first, second)
 		}
 		w.Close()
 	})
@@ -225,7 +226,7 @@ func TestSettleWaitsForTheNextLeaders(t *testing.T) {
 // A proxy whose backend is dead accepts connections and closes them immediately.
 func TestWatcherDetectsADeadListenerBehindAProxy(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m := &machine{accepts: make(chan net.Conn, 100)}
+		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		down, w := watchOne(t, m)
 		time.Sleep(time.Minute)
 		go func() {
@@ -244,11 +245,11 @@ func TestWatcherDetectsADeadListenerBehindAProxy(t *testing.T) {
 
 func TestSettleIgnoresIrrelevantBrokers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m := &machine{accepts: make(chan net.Conn, 100)}
+		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)
 		defer w.Close()
 		time.Sleep(time.Minute)
-		m.answers(errRefused)
+		m.failDials(errRefused)
 		_ = (<-m.accepts).Close()
 		synctest.Wait()
 		began := time.Now()

@@ -7,16 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Controller is the active controller as a broker sees it. The methods may be
-// called from any goroutine and block until the answer is there or ctx ends. The
-// errors are the request's own refusals (kerr codes with a message), or
-// NOT_CONTROLLER while there is no active controller that could be reached.
+// Controller is a broker's view of the active controller. Its methods are safe for concurrent use, and block until the
+// response arrives or ctx is done. An error is either the controller's rejection of the request (a kerr code with a
+// message), or NOT_CONTROLLER if no active controller is reachable.
 type Controller interface {
-	// Forward hands over an admin request of a client whose permissions have been
-	// checked, and returns the controller's response, whose version is the
-	// request's. Requests the controller does not know are UNSUPPORTED_VERSION.
-	// When it returns without error and this node is the active controller, the node has
-	// seen what was changed.
+	// Forward sends an authorized admin request of a client to the controller, and returns the response in the version
+	// of the request. It returns UNSUPPORTED_VERSION for APIs that the controller does not serve. If Forward succeeds
+	// and this node is the active controller, the change is visible in this node's metadata.
 	Forward(ctx context.Context, caller Caller, req kmsg.Request) (kmsg.Response, error)
 
 	RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error)
@@ -27,10 +24,10 @@ type Controller interface {
 	AssignReplicasToDirs(ctx context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error)
 }
 
-// Caller is the client for which a request is forwarded: the controller's ACLs and quotas go by it.
-// The zero Caller is the node itself, which creates its own topics with the rights of its connection.
+// Caller identifies the client for which a request is forwarded. The controller applies that client's ACLs and quotas.
+// The zero Caller is the node itself, which creates internal topics with the permissions of its own connection.
 type Caller struct {
 	Principal, ClientID string
-	Addr                netip.Addr // Zero if its network has none.
-	ByToken             bool       // It has logged in with a delegation token.
+	Addr                netip.Addr // The client's IP address, or zero if its network has no IP addresses.
+	ByToken             bool       // Whether the client authenticated with a delegation token.
 }

@@ -19,36 +19,35 @@ import (
 )
 
 const (
-	// forwardTimeout is how long requests of clients that name no time wait for an
-	// active controller.
+	// forwardTimeout is how long a request without its own timeout waits for an active controller.
 	forwardTimeout = time.Minute
-	// controllerBackoff is the pause before it is looked for again.
+	// controllerBackoff is the delay between attempts to find the active controller.
 	controllerBackoff = 50 * time.Millisecond
 )
 
-// errNoActiveController is what other nodes can be told while none is found.
+// errNoActiveController is returned while the active controller is unknown or unreachable.
 var errNoActiveController = kafka.Errorf(kerr.NotController, "The active controller cannot be reached.")
 
-// ControllerOptions say who this node is and how it finds the active controller.
+// ControllerOptions configures a ControllerChannel.
 type ControllerOptions struct {
 	NodeID kafka.NodeID
-	// Local is this node's own controller; nil if it is a broker only.
+	// Local is this node's own controller, or nil if the node is only a broker.
 	Local *Local
-	// Leader returns the active controller as far as this node knows, kafka.NoNode if none.
+	// Leader returns the last known active controller, or kafka.NoNode if none is known.
 	Leader func() (kafka.NodeID, kafka.LeaderEpoch)
-	// Peers says how other controllers are reached.
+	// Peers configures the connections to other controllers.
 	Peers peer.Options
-	// SessionTimeout is broker.session.timeout.ms. A connection that swallows a heartbeat is given
-	// up in time for another one.
+	// SessionTimeout is broker.session.timeout.ms. A heartbeat times out after half of it, which leaves time to send
+	// another heartbeat on a new connection.
 	SessionTimeout time.Duration
 }
 
-// ControllerChannel is the way to the active controller, wherever that is. What this
-// node decides itself takes no other way than through Local.
+// ControllerChannel sends requests to the active controller on any node. If this node is the active controller, it
+// calls Local instead of using the network.
 type ControllerChannel struct {
 	o ControllerOptions
-	// A connection carries one request at a time: what clients ask for must not hold up
-	// a heartbeat, nor a change of an ISR that acknowledgements wait for.
+	// A connection carries one request at a time. Separate clients keep forwarded admin requests from delaying
+	// heartbeats and ISR changes, which produce requests may be waiting for.
 	heartbeats, replicas, clients *peer.Client
 }
 
@@ -56,13 +55,13 @@ var _ Controller = (*ControllerChannel)(nil)
 
 // NewControllerChannel returns a channel that has no connection yet.
 func NewControllerChannel(o ControllerOptions) *ControllerChannel {
-	hasty := o.Peers
-	hasty.RequestTimeout = cmp.Or(o.SessionTimeout/2, hasty.RequestTimeout)
-	return &ControllerChannel{o: o, heartbeats: peer.New(hasty), replicas: peer.New(o.Peers), clients: peer.New(o.Peers)}
+	heartbeatOptions := o.Peers
+	heartbeatOptions.RequestTimeout = cmp.Or(o.SessionTimeout/2, heartbeatOptions.RequestTimeout)
+	return &ControllerChannel{o: o, heartbeats: peer.New(heartbeatOptions), replicas: peer.New(o.Peers), clients: peer.New(o.Peers)}
 }
 
-// FollowLeader ends what still waits for a controller that leads no more; the next one
-// is asked then. It is to be called when the metadata has changed.
+// FollowLeader aborts the requests to controllers that are no longer the leader, so that they are retried with the new
+// leader. Call it whenever the metadata has changed.
 func (c *ControllerChannel) FollowLeader() {
 	leader, _ := c.o.Leader()
 	for _, client := range c.all() {
@@ -70,7 +69,7 @@ func (c *ControllerChannel) FollowLeader() {
 	}
 }
 
-// Close ends the requests that are under way to other nodes.
+// Close fails all outstanding requests to other nodes.
 func (c *ControllerChannel) Close() {
 	for _, client := range c.all() {
 		client.Close()
@@ -81,19 +80,18 @@ func (c *ControllerChannel) all() []*peer.Client {
 	return []*peer.Client{c.heartbeats, c.replicas, c.clients}
 }
 
-// ask has the active controller answer, and the next one if that is not active any more
-// and another is known to be. While there is no leader, a controller of this node is
-// asked: it waits for the election.
-func ask[Resp any](c *ControllerChannel, here func(*Local) (Resp, error), there func(kafka.NodeID) (Resp, error)) (resp Resp, err error) {
+// callLeader calls the active controller, either locally or remotely. After NOT_CONTROLLER it retries if the known
+// leader has changed. While there is no leader, it calls the local controller, if any, which waits for the election.
+func callLeader[Resp any](c *ControllerChannel, callLocal func(*Local) (Resp, error), callNode func(kafka.NodeID) (Resp, error)) (resp Resp, err error) {
 	for {
 		leader, _ := c.o.Leader()
 		switch {
 		case c.o.Local != nil && (leader == c.o.NodeID || leader == kafka.NoNode):
-			resp, err = here(c.o.Local)
+			resp, err = callLocal(c.o.Local)
 		case leader == kafka.NoNode:
 			err = errNoActiveController
 		default:
-			resp, err = there(leader)
+			resp, err = callNode(leader)
 		}
 		if !errors.Is(err, kerr.NotController) {
 			return resp, err
@@ -104,9 +102,9 @@ func ask[Resp any](c *ControllerChannel, here func(*Local) (Resp, error), there 
 	}
 }
 
-// remote asks another controller. The error is errNoActiveController if it is none, or
-// cannot be reached.
-func remote[Resp kmsg.Response](ctx context.Context, client *peer.Client, leader kafka.NodeID, req kmsg.Request) (none Resp, err error) {
+// callRemote sends a request to another controller. It returns errNoActiveController if that controller is not active
+// or is unreachable.
+func callRemote[Resp kmsg.Response](ctx context.Context, client *peer.Client, leader kafka.NodeID, req kmsg.Request) (none Resp, err error) {
 	resp, err := client.Do(ctx, leader, req)
 	switch {
 	case err == nil:
@@ -122,7 +120,7 @@ func remote[Resp kmsg.Response](ctx context.Context, client *peer.Client, leader
 	return none, fmt.Errorf("%w: %w", errNoActiveController, err)
 }
 
-// errorCode returns the refusal of a whole request, which Local returns as an error.
+// errorCode returns the code with which a response rejects the whole request. Local returns such codes as errors.
 func errorCode(resp kmsg.Response) int16 {
 	switch resp := resp.(type) {
 	case *kmsg.EnvelopeResponse:
@@ -147,20 +145,21 @@ func errorCode(resp kmsg.Response) int16 {
 	return 0
 }
 
-// askAPI asks by an API that controllers serve to other nodes.
-func askAPI[Req kmsg.Request, Resp kmsg.Response](ctx context.Context, c *ControllerChannel, client *peer.Client, req Req,
+// callAPI sends a request that controllers serve directly, without an envelope, to the active controller.
+func callAPI[Req kmsg.Request, Resp kmsg.Response](ctx context.Context, c *ControllerChannel, client *peer.Client, req Req,
 	local func(*Local, context.Context, Req) (Resp, error),
 ) (Resp, error) {
-	return ask(c,
+	return callLeader(c,
 		func(l *Local) (Resp, error) { return local(l, ctx, req) },
-		func(leader kafka.NodeID) (Resp, error) { return remote[Resp](ctx, client, leader, req) })
+		func(leader kafka.NodeID) (Resp, error) { return callRemote[Resp](ctx, client, leader, req) })
 }
 
-// patiently repeats what fails for want of an active controller.
-func patiently[Resp any](ctx context.Context, timeout time.Duration, ask func() (Resp, error)) (Resp, error) {
+// retryUntilActive repeats call while it fails with errNoActiveController. After the timeout it returns
+// REQUEST_TIMED_OUT.
+func retryUntilActive[Resp any](ctx context.Context, timeout time.Duration, call func() (Resp, error)) (Resp, error) {
 	until := time.Now().Add(timeout)
 	for {
-		resp, err := ask()
+		resp, err := call()
 		if !errors.Is(err, errNoActiveController) {
 			return resp, err
 		}
@@ -170,70 +169,71 @@ func patiently[Resp any](ctx context.Context, timeout time.Duration, ask func() 
 	}
 }
 
-// Forward implements Controller. While the active controller is being replaced it waits
-// for the next one, as long as the client does. What the old one was at may be done twice.
+// Forward implements Controller. During a controller failover it waits for the new controller, up to the request's
+// timeout. A request that was in flight to the old controller may be executed twice.
 func (c *ControllerChannel) Forward(ctx context.Context, caller Caller, req kmsg.Request) (kmsg.Response, error) {
 	timeout, _ := timeoutOf(req)
 	if timeout <= 0 {
 		timeout = forwardTimeout
 	}
-	return patiently(ctx, timeout, func() (kmsg.Response, error) {
-		return ask(c,
+	return retryUntilActive(ctx, timeout, func() (kmsg.Response, error) {
+		return callLeader(c,
 			func(l *Local) (kmsg.Response, error) { return l.Forward(ctx, caller, req) },
 			func(leader kafka.NodeID) (kmsg.Response, error) {
 				if caller.Principal == "" {
-					return remote[kmsg.Response](ctx, c.clients, leader, req)
+					return callRemote[kmsg.Response](ctx, c.clients, leader, req)
 				}
-				answer, err := remote[*kmsg.EnvelopeResponse](ctx, c.clients, leader, envelope(caller, req))
+				envelopeResp, err := callRemote[*kmsg.EnvelopeResponse](ctx, c.clients, leader, envelope(caller, req))
 				if err != nil {
 					return nil, err
 				}
 				resp := req.ResponseKind()
-				_, err = protocol.DecodeResponse(resp, answer.ResponseData)
+				_, err = protocol.DecodeResponse(resp, envelopeResp.ResponseData)
 				return resp, err
 			})
 	})
 }
 
-// AllocateProducerIDs implements Controller. It waits as Forward does.
+// AllocateProducerIDs implements Controller. Like Forward, it waits during a controller failover.
 func (c *ControllerChannel) AllocateProducerIDs(ctx context.Context, req *kmsg.AllocateProducerIDsRequest) (*kmsg.AllocateProducerIDsResponse, error) {
-	return patiently(ctx, forwardTimeout, func() (*kmsg.AllocateProducerIDsResponse, error) {
-		return askAPI(ctx, c, c.clients, req, (*Local).AllocateProducerIDs)
+	return retryUntilActive(ctx, forwardTimeout, func() (*kmsg.AllocateProducerIDsResponse, error) {
+		return callAPI(ctx, c, c.clients, req, (*Local).AllocateProducerIDs)
 	})
 }
 
 // RegisterBroker implements Controller.
 func (c *ControllerChannel) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	return askAPI(ctx, c, c.heartbeats, req, (*Local).RegisterBroker)
+	return callAPI(ctx, c, c.heartbeats, req, (*Local).RegisterBroker)
 }
 
 // BrokerHeartbeat implements Controller.
 func (c *ControllerChannel) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
-	return askAPI(ctx, c, c.heartbeats, req, (*Local).BrokerHeartbeat)
+	return callAPI(ctx, c, c.heartbeats, req, (*Local).BrokerHeartbeat)
 }
 
 // RegisterController implements Controller.
 func (c *ControllerChannel) RegisterController(ctx context.Context, req *kmsg.ControllerRegistrationRequest) (*kmsg.ControllerRegistrationResponse, error) {
-	return askAPI(ctx, c, c.heartbeats, req, (*Local).RegisterController)
+	return callAPI(ctx, c, c.heartbeats, req, (*Local).RegisterController)
 }
 
 // AlterPartition implements Controller.
 func (c *ControllerChannel) AlterPartition(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
-	return askAPI(ctx, c, c.replicas, req, (*Local).AlterPartition)
+	return callAPI(ctx, c, c.replicas, req, (*Local).AlterPartition)
 }
 
 // AssignReplicasToDirs implements Controller.
 func (c *ControllerChannel) AssignReplicasToDirs(ctx context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error) {
-	return askAPI(ctx, c, c.replicas, req, (*Local).AssignReplicasToDirs)
+	return callAPI(ctx, c, c.replicas, req, (*Local).AssignReplicasToDirs)
 }
 
-// envelope wraps a request of a client as it would come from the client itself.
+// envelope wraps a client's request, together with the client's principal and address, in an Envelope request
+// (KIP-590).
 func envelope(caller Caller, req kmsg.Request) *kmsg.EnvelopeRequest {
-	who := kmsg.DefaultPrincipalData{TokenAuthenticated: caller.ByToken}
-	who.Type, who.Name, _ = strings.Cut(caller.Principal, ":")
+	principal := kmsg.DefaultPrincipalData{TokenAuthenticated: caller.ByToken}
+	principal.Type, principal.Name, _ = strings.Cut(caller.Principal, ":")
 	wrapped := kmsg.NewPtrEnvelopeRequest()
 	wrapped.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(caller.ClientID)).AppendRequest(nil, req, 0)[4:]
-	wrapped.RequestPrincipal = who.AppendTo(nil)
+	wrapped.RequestPrincipal = principal.AppendTo(nil)
 	wrapped.ClientHostAddress = cmp.Or(caller.Addr, netip.IPv4Unspecified()).AsSlice()
 	return wrapped
 }

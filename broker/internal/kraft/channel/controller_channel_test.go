@@ -20,28 +20,29 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/peer/peertest"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// channel is a ControllerChannel of node 9 that is told who leads.
-type channel struct {
+// testChannel is a ControllerChannel of node 9 whose known leader is set by the test.
+type testChannel struct {
 	*ControllerChannel
 	leader atomic.Int32
 }
 
-func (w *fixture) channel(leader kafka.NodeID, local *Local) *channel {
-	c := &channel{}
+func (fx *fixture) newChannel(leader kafka.NodeID, local *Local) *testChannel {
+	c := &testChannel{}
 	c.leader.Store(int32(leader))
 	c.ControllerChannel = NewControllerChannel(ControllerOptions{
-		NodeID: 9, Local: local, Peers: w.options,
+		NodeID: 9, Local: local, Peers: fx.options,
 		Leader: func() (kafka.NodeID, kafka.LeaderEpoch) { return kafka.NodeID(c.leader.Load()), 1 },
 	})
-	w.t.Cleanup(c.Close)
+	fx.t.Cleanup(c.Close)
 	return c
 }
 
-// controllerOf serves the APIs of a controller by a local one.
+// controllerOf returns a server that serves the controller APIs by calling l.
 func controllerOf(t *testing.T, l *Local) *peertest.Server {
 	return &peertest.Server{Handle: func(h protocol.Header, req kmsg.Request) kmsg.Response {
 		resp, err := serveLocally(l, req)
@@ -49,13 +50,13 @@ func controllerOf(t *testing.T, l *Local) *peertest.Server {
 			return resp
 		}
 		if h.Key == kmsg.Envelope.Int16() {
-			t.Errorf("an envelope was refused: %v", err)
+			t.Errorf("an envelope was rejected: %v", err)
 		}
-		return refuse(req, err)
+		return errorResponse(req, err)
 	}}
 }
 
-func refuse(req kmsg.Request, err error) kmsg.Response {
+func errorResponse(req kmsg.Request, err error) kmsg.Response {
 	resp := req.ResponseKind()
 	reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").SetInt(int64(protocol.Code(err)))
 	return resp
@@ -75,16 +76,16 @@ func serveLocally(l *Local, req kmsg.Request) (kmsg.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		var who kmsg.DefaultPrincipalData
-		if err := who.ReadFrom(req.RequestPrincipal); err != nil {
+		var principal kmsg.DefaultPrincipalData
+		if err := principal.ReadFrom(req.RequestPrincipal); err != nil {
 			return nil, err
 		}
-		answer, err := l.Forward(ctx, Caller{Principal: who.Type + ":" + who.Name}, wrapped)
+		inner, err := l.Forward(ctx, Caller{Principal: principal.Type + ":" + principal.Name}, wrapped)
 		if err != nil {
 			return nil, err
 		}
 		resp := req.ResponseKind().(*kmsg.EnvelopeResponse)
-		resp.ResponseData = protocol.AppendResponse(nil, h.CorrelationID, answer)[4:]
+		resp.ResponseData = protocol.AppendResponse(nil, h.CorrelationID, inner)[4:]
 		return resp, nil
 	case *kmsg.BrokerRegistrationRequest:
 		return l.RegisterBroker(ctx, req)
@@ -102,21 +103,21 @@ func serveLocally(l *Local, req kmsg.Request) (kmsg.Response, error) {
 	return nil, fmt.Errorf("unexpected %T", req)
 }
 
-// Whether the active controller is this node or another one makes no difference to the
-// broker, except for the connections.
-func TestControllerHereAndElsewhere(t *testing.T) {
-	for _, here := range []bool{true, false} {
-		t.Run(fmt.Sprintf("here=%v", here), func(t *testing.T) {
+// A broker gets the same results from a local and from a remote active controller. Only the remote controller needs
+// connections.
+func TestLocalAndRemoteController(t *testing.T) {
+	for _, isLocal := range []bool{true, false} {
+		t.Run(fmt.Sprintf("here=%v", isLocal), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				w, local := newFixture(t), newLocal(t)
-				s := w.serve("one", controllerOf(t, local))
-				c := w.channel(9, local)
-				if !here {
-					c = w.channel(1, nil)
+				fx, local := newFixture(t), newLocal(t)
+				s := fx.serve("one", controllerOf(t, local))
+				c := fx.newChannel(9, local)
+				if !isLocal {
+					c = fx.newChannel(1, nil)
 				}
 				useController(t, c, local)
-				if n := s.Accepted.Load(); here && n > 0 || !here && n != 3 {
-					t.Errorf("%d connections", n)
+				if n := s.Accepted.Load(); isLocal && n > 0 || !isLocal && n != 3 {
+					t.Errorf("got %d connections, want 0 for a local and 3 for a remote controller", n)
 				}
 			})
 		})
@@ -139,9 +140,9 @@ func useController(t *testing.T, c Controller, local *Local) {
 	if resp, err := c.AllocateProducerIDs(t.Context(), ids); err != nil || resp.ProducerIDLen <= 0 {
 		t.Errorf("AllocateProducerIds: %+v, %v", resp, err)
 	}
-	beat := kmsg.NewPtrBrokerHeartbeatRequest()
-	beat.BrokerID, beat.BrokerEpoch = 1, epoch-1
-	if resp, err := c.BrokerHeartbeat(t.Context(), beat); !errors.Is(err, kerr.StaleBrokerEpoch) || resp != nil {
+	heartbeatReq := kmsg.NewPtrBrokerHeartbeatRequest()
+	heartbeatReq.BrokerID, heartbeatReq.BrokerEpoch = 1, epoch-1
+	if resp, err := c.BrokerHeartbeat(t.Context(), heartbeatReq); !errors.Is(err, kerr.StaleBrokerEpoch) || resp != nil {
 		t.Errorf("heartbeat of an old incarnation: %+v, %v", resp, err)
 	}
 	isr := kmsg.NewPtrAlterPartitionRequest()
@@ -161,33 +162,33 @@ func useController(t *testing.T, c Controller, local *Local) {
 	}
 }
 
-func TestActiveControllerMoves(t *testing.T) {
+func TestForwardWaitsForNewController(t *testing.T) {
 	notController := &peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
-		return refuse(req, kerr.NotController)
+		return errorResponse(req, kerr.NotController)
 	}}
 	for name, before := range map[string]struct {
 		leader kafka.NodeID
-		server *peertest.Server // Of node 2.
+		server *peertest.Server // The server of node 2, or nil if node 2 is down.
 	}{
-		"it is dead":           {2, nil},
-		"it is not active now": {2, notController},
-		"nobody knows it":      {kafka.NoNode, nil},
+		"old leader is down":             {2, nil},
+		"old leader is no longer active": {2, notController},
+		"leader is unknown":              {kafka.NoNode, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				w, local := newFixture(t), newLocal(t)
-				w.serve("one", controllerOf(t, local))
+				fx, local := newFixture(t), newLocal(t)
+				fx.serve("one", controllerOf(t, local))
 				if before.server != nil {
-					w.serve("two", before.server)
+					fx.serve("two", before.server)
 				}
-				c := w.channel(before.leader, nil)
-				// Who beats or changes an ISR tries again by itself, with what is new by then.
+				c := fx.newChannel(before.leader, nil)
+				// The channel does not retry heartbeats and ISR changes, because their callers retry with fresh state.
 				if _, err := c.BrokerHeartbeat(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest()); !errors.Is(err, kerr.NotController) {
 					t.Errorf("heartbeat: %v", err)
 				}
 				began := time.Now()
 				if _, err := c.Forward(t.Context(), caller, createTopics(3000, "early")); !errors.Is(err, kerr.RequestTimedOut) || time.Since(began) < 3*time.Second {
-					t.Errorf("the client's time is over: %v after %v", err, time.Since(began))
+					t.Errorf("got %v after %v, want REQUEST_TIMED_OUT after the request's timeout", err, time.Since(began))
 				}
 				began = time.Now()
 				time.AfterFunc(2*time.Second, func() { c.leader.Store(1) })
@@ -199,23 +200,24 @@ func TestActiveControllerMoves(t *testing.T) {
 	}
 }
 
-// A controller that learns from its own quorum that another one leads asks that one.
-func TestNextControllerIsAskedAtOnce(t *testing.T) {
+// If the local controller responds with NOT_CONTROLLER and another leader is known, the request goes to that leader
+// immediately.
+func TestRetriesWithNewLeaderImmediately(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w, local := newFixture(t), newLocal(t)
-		c := w.channel(9, local)
-		began, asked := time.Now(), kafka.NoNode
-		_, err := ask(c.ControllerChannel,
+		fx, local := newFixture(t), newLocal(t)
+		c := fx.newChannel(9, local)
+		began, called := time.Now(), kafka.NoNode
+		_, err := callLeader(c.ControllerChannel,
 			func(*Local) (kmsg.Response, error) { c.leader.Store(1); return nil, kerr.NotController },
-			func(leader kafka.NodeID) (kmsg.Response, error) { asked = leader; return nil, nil })
-		if err != nil || asked != 1 || time.Since(began) > 0 {
-			t.Errorf("asked node %d after %v: %v", asked, time.Since(began), err)
+			func(leader kafka.NodeID) (kmsg.Response, error) { called = leader; return nil, nil })
+		if err != nil || called != 1 || time.Since(began) > 0 {
+			t.Errorf("called node %d after %v: %v; want node 1 immediately", called, time.Since(began), err)
 		}
 	})
 }
 
-// The bytes are those of an Apache Kafka broker and its controller.
-func TestEnvelopeIsKafkas(t *testing.T) {
+// The expected bytes were exchanged between an Apache Kafka broker and its controller.
+func TestEnvelopeMatchesKafka(t *testing.T) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version = 1
 	wrapped := envelope(Caller{Principal: "User:ANONYMOUS", ClientID: "cli", Addr: netip.MustParseAddr("10.0.0.7")}, req)
@@ -225,25 +227,25 @@ func TestEnvelopeIsKafkas(t *testing.T) {
 	if got := hex.EncodeToString(wrapped.RequestPrincipal); got != "000005557365720a414e4f4e594d4f55530000" {
 		t.Errorf("principal %s", got)
 	}
-	answer := kmsg.NewPtrEnvelopeResponse()
+	inner := kmsg.NewPtrEnvelopeResponse()
 	frame, _ := hex.DecodeString("00000000001400000001000000000002000000020374310000000000")
-	if id, err := protocol.DecodeResponse(answer, frame); err != nil || id != 0 {
+	if id, err := protocol.DecodeResponse(inner, frame); err != nil || id != 0 {
 		t.Fatalf("%d, %v", id, err)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	if _, err := protocol.DecodeResponse(resp, answer.ResponseData); err != nil || len(resp.Resources) != 1 || resp.Resources[0].ResourceName != "t1" {
+	if _, err := protocol.DecodeResponse(resp, inner.ResponseData); err != nil || len(resp.Resources) != 1 || resp.Resources[0].ResourceName != "t1" {
 		t.Errorf("%+v, %v", resp, err)
 	}
 }
 
-// The machine of the active controller loses its power. Who waits for its answer gets that
-// of the next one as soon as it is elected, not when the request has timed out.
-func TestActiveControllerIsLostWithoutAWord(t *testing.T) {
+// The machine of the active controller loses power. A waiting request is retried with the new controller as soon as it
+// is elected, and does not wait for the request timeout.
+func TestFailoverAfterControllerPowerLoss(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w, local := newFixture(t), newLocal(t)
-		w.serve("one", controllerOf(t, local))
-		w.serve("two", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
-		c := w.channel(2, nil)
+		fx, local := newFixture(t), newLocal(t)
+		fx.serve("one", controllerOf(t, local))
+		fx.serve("two", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
+		c := fx.newChannel(2, nil)
 		c.FollowLeader()
 		time.AfterFunc(3*time.Second, func() {
 			c.leader.Store(1)
@@ -258,34 +260,34 @@ func TestActiveControllerIsLostWithoutAWord(t *testing.T) {
 	})
 }
 
-// TestControllersComeAndGo has clients create topics, and a broker beat, while the active
-// controller changes at random: it hands over, its process dies, its machine is gone. Every
-// topic is created, and nobody waits much longer than the election takes.
-func TestControllersComeAndGo(t *testing.T) {
-	for seed := range uint64(10) {
+// Clients create topics and a broker sends heartbeats while the active controller changes at random, through a
+// leadership transfer, a crash or a network partition. Every topic must be created, and no request may take much longer
+// than an election.
+func TestRandomControllerFailovers(t *testing.T) {
+	for seed := range testtier.Pick[uint64](2, 10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				controllersComeAndGo(t, rand.New(rand.NewPCG(seed, 2)))
+				runRandomFailovers(t, rand.New(rand.NewPCG(seed, 2)))
 			})
 		})
 	}
 }
 
-func controllersComeAndGo(t *testing.T, r *rand.Rand) {
+func runRandomFailovers(t *testing.T, r *rand.Rand) {
 	const election, atMost = 2 * time.Second, 4 * time.Second
-	w, local := newFixture(t), newLocal(t)
+	fx, local := newFixture(t), newLocal(t)
 	hosts := []string{1: "one", 2: "two", 3: "three"}
-	c := w.channel(1, nil)
+	c := fx.newChannel(1, nil)
 	start := func(id kafka.NodeID) *peertest.Server {
 		active := controllerOf(t, local)
-		answer := active.Handle
+		inner := active.Handle
 		active.Handle = func(h protocol.Header, req kmsg.Request) kmsg.Response {
 			if kafka.NodeID(c.leader.Load()) == id {
-				return answer(h, req)
+				return inner(h, req)
 			}
-			return refuse(req, kerr.NotController)
+			return errorResponse(req, kerr.NotController)
 		}
-		return w.serve(hosts[id], active)
+		return fx.serve(hosts[id], active)
 	}
 	servers := []*peertest.Server{1: start(1), 2: start(2), 3: start(3)}
 	ended := make(chan struct{})
@@ -312,7 +314,7 @@ func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 			if err != nil {
 				return err
 			}
-			if code := resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode; code != kerr.TopicAlreadyExists.Code { // It was done twice.
+			if code := resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode; code != kerr.TopicAlreadyExists.Code { // A retry may find that the topic exists.
 				return kerr.ErrorForCode(code)
 			}
 			return nil
@@ -320,9 +322,9 @@ func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 	}
 	epoch := int64(imageOf(local).Broker(1).Epoch)
 	every(time.Second, func(int) error {
-		beat := kmsg.NewPtrBrokerHeartbeatRequest()
-		beat.BrokerID, beat.BrokerEpoch, beat.CurrentMetadataOffset = 1, epoch, epoch
-		if _, err := c.BrokerHeartbeat(t.Context(), beat); err != nil && !errors.Is(err, kerr.NotController) {
+		heartbeatReq := kmsg.NewPtrBrokerHeartbeatRequest()
+		heartbeatReq.BrokerID, heartbeatReq.BrokerEpoch, heartbeatReq.CurrentMetadataOffset = 1, epoch, epoch
+		if _, err := c.BrokerHeartbeat(t.Context(), heartbeatReq); err != nil && !errors.Is(err, kerr.NotController) {
 			return err
 		}
 		return nil
@@ -337,15 +339,15 @@ func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 		}
 		old := kafka.NodeID(c.leader.Load())
 		next := 1 + (old+kafka.NodeID(r.IntN(2)))%3
-		repair() // What has been lost is so until the next change.
+		repair() // Each fault lasts until the next leader change.
 		repair = func() {}
 		switch r.IntN(3) {
 		case 0:
 			servers[old].Stop()
 			repair = func() { servers[old] = start(old) }
 		case 1:
-			w.net.Cut(w.net.Host("client"), w.net.Host(hosts[old]))
-			repair = func() { w.net.Heal(w.net.Host("client"), w.net.Host(hosts[old])) }
+			fx.net.Cut(fx.net.Host("client"), fx.net.Host(hosts[old]))
+			repair = func() { fx.net.Heal(fx.net.Host("client"), fx.net.Host(hosts[old])) }
 		}
 		time.Sleep(time.Duration(r.Int64N(int64(election))))
 		if r.IntN(2) == 0 {
@@ -358,11 +360,11 @@ func controllersComeAndGo(t *testing.T, r *rand.Rand) {
 	}
 }
 
-func TestChannelIsClosed(t *testing.T) {
+func TestCloseFailsRequestInFlight(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newFixture(t)
-		w.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
-		c := w.channel(1, nil)
+		fx := newFixture(t)
+		fx.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
+		c := fx.newChannel(1, nil)
 		time.AfterFunc(time.Second, c.Close)
 		if _, err := c.BrokerHeartbeat(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest()); !errors.Is(err, kerr.NotController) || errors.Is(err, peer.ErrNotDelivered) {
 			t.Error(err)

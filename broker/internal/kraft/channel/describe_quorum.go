@@ -11,9 +11,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// describeQuorum answers to a request for __cluster_metadata-0 and nothing else.
-// All that any other request names is UNKNOWN_TOPIC_OR_PARTITION, and a node that
-// does not lead is NOT_LEADER_OR_FOLLOWER, as in Apache Kafka.
+// describeQuorum handles DescribeQuorum. As in Apache Kafka, a request for anything but exactly __cluster_metadata-0
+// gets UNKNOWN_TOPIC_OR_PARTITION for every partition, and a node that is not the leader responds with
+// NOT_LEADER_OR_FOLLOWER.
 func (l *Local) describeQuorum(ctx context.Context, req *kmsg.DescribeQuorumRequest) (kmsg.Response, error) {
 	status, err := l.quorum.Status(ctx)
 	if err != nil {
@@ -21,12 +21,12 @@ func (l *Local) describeQuorum(ctx context.Context, req *kmsg.DescribeQuorumRequ
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	resp.ErrorMessage = kmsg.StringPtr("")
-	var refusal *kerr.Error
+	var partitionErr *kerr.Error
 	switch {
-	case !asksForMetadataLog(req):
-		refusal = kerr.UnknownTopicOrPartition
+	case !requestsMetadataLog(req):
+		partitionErr = kerr.UnknownTopicOrPartition
 	case !l.quorum.IsActive():
-		refusal = kerr.NotLeaderForPartition
+		partitionErr = kerr.NotLeaderForPartition
 	default:
 		resp.Nodes = nodes(status)
 	}
@@ -36,8 +36,8 @@ func (l *Local) describeQuorum(ctx context.Context, req *kmsg.DescribeQuorumRequ
 		for _, partition := range topic.Partitions {
 			p := kmsg.NewDescribeQuorumResponseTopicPartition()
 			p.Partition = partition.Partition
-			if refusal != nil {
-				p.ErrorCode, p.ErrorMessage = refusal.Code, &refusal.Description
+			if partitionErr != nil {
+				p.ErrorCode, p.ErrorMessage = partitionErr.Code, &partitionErr.Description
 			} else {
 				describe(&p, status)
 			}
@@ -48,7 +48,7 @@ func (l *Local) describeQuorum(ctx context.Context, req *kmsg.DescribeQuorumRequ
 	return resp, nil
 }
 
-func asksForMetadataLog(req *kmsg.DescribeQuorumRequest) bool {
+func requestsMetadataLog(req *kmsg.DescribeQuorumRequest) bool {
 	return len(req.Topics) == 1 && req.Topics[0].Topic == kafka.ClusterMetadataTopic &&
 		len(req.Topics[0].Partitions) == 1 && req.Topics[0].Partitions[0].Partition == 0
 }
@@ -84,7 +84,7 @@ func replicaStates(nodes []quorum.VoterStatus) (states []kmsg.DescribeQuorumResp
 	return states
 }
 
-// timestamp gives milliseconds, -1 for an unknown time.
+// timestamp returns t in Unix milliseconds, or -1 if t is zero.
 func timestamp(t time.Time) int64 {
 	if t.IsZero() {
 		return -1

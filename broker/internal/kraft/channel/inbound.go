@@ -24,7 +24,7 @@ type InboundConn interface {
 type Inbound struct {
 	retention time.Duration
 
-	mu        sync.Mutex // Guards the fields below; leaf lock.
+	mu        sync.Mutex // Guards the fields below. No other lock is acquired while it is held.
 	latest    map[InboundConn]inboundRequest
 	nextPrune time.Time
 }

@@ -117,27 +117,27 @@ type inboundConn struct{ closed atomic.Bool }
 func (c *inboundConn) IsOpen() bool { return !c.closed.Load() }
 
 func TestFenceIfDisconnected(t *testing.T) {
-	type world struct {
+	type testEnv struct {
 		connect func() *inboundConn
 		t       *testing.T
 		l       *Local
 	}
 	for name, test := range map[string]struct {
-		prepare func(w world)
+		prepare func(w testEnv)
 		fenced  bool
 		took    time.Duration
 	}{
-		"connected":    {prepare: func(w world) { w.connect() }},
-		"disconnected": {prepare: func(w world) { w.connect().closed.Store(true) }, fenced: true},
-		"one of two connections closed": {prepare: func(w world) {
+		"connected":    {prepare: func(w testEnv) { w.connect() }},
+		"disconnected": {prepare: func(w testEnv) { w.connect().closed.Store(true) }, fenced: true},
+		"one of two connections closed": {prepare: func(w testEnv) {
 			w.connect()
 			w.connect().closed.Store(true)
 		}},
-		"never connected": {prepare: func(world) {}, fenced: true, took: connectGrace},
+		"never connected": {prepare: func(testEnv) {}, fenced: true, took: connectGrace},
 		"connects to the new controller": {
-			prepare: func(w world) { time.AfterFunc(connectGrace/2, func() { w.connect() }) }, took: connectGrace,
+			prepare: func(w testEnv) { time.AfterFunc(connectGrace/2, func() { w.connect() }) }, took: connectGrace,
 		},
-		"connection left by a power failure": {fenced: true, took: connectGrace, prepare: func(w world) {
+		"connection left by a power failure": {fenced: true, took: connectGrace, prepare: func(w testEnv) {
 			w.connect()
 			for range 2 {
 				time.Sleep(sessionTimeout * 2 / 3)
@@ -148,7 +148,7 @@ func TestFenceIfDisconnected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				l, inbound := newLocal(t), NewInbound(sessionTimeout)
-				test.prepare(world{t: t, l: l, connect: func() *inboundConn {
+				test.prepare(testEnv{t: t, l: l, connect: func() *inboundConn {
 					conn := new(inboundConn)
 					inbound.Record(conn, peer.Process{Node: 1, BrokerEpoch: peer.NoBrokerEpoch})
 					return conn
@@ -165,7 +165,7 @@ func TestFenceIfDisconnected(t *testing.T) {
 	}
 }
 
-func TestInboundTellsIncarnationsApartAndForgetsOldConnections(t *testing.T) {
+func TestInboundDistinguishesIncarnationsAndExpiresConnections(t *testing.T) {
 	someProcess := peer.Process{Node: 1, BrokerEpoch: 5}
 	bubble.Test(t, func(t *testing.T) {
 		inbound, old := NewInbound(sessionTimeout), new(inboundConn)

@@ -18,18 +18,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Local reaches the controller of this very process.
+// Local implements Controller by calling the controller in this process.
 type Local struct {
 	quorum *quorum.Quorum
-	// HungUp, if set before the first request, reports whether a broker has just closed its connections.
+	// RecentlyDisconnected reports whether a broker has just closed its connections. It is optional, and must be set
+	// before the first request.
 	HungUp func(peer.Process) bool
-	// Quotas, if set before the first request, bound how fast clients create and delete partitions.
+	// Quotas limits how fast clients create and delete partitions. It is optional, and must be set before the first
+	// request.
 	Quotas *quota.Manager
 }
 
 var _ Controller = (*Local)(nil)
 
-// NewLocal returns the channel to that quorum.
+// NewLocal returns a Local that runs requests on q.
 func NewLocal(q *quorum.Quorum) *Local { return &Local{quorum: q} }
 
 // Forward implements Controller.
@@ -46,21 +48,21 @@ func (l *Local) Forward(ctx context.Context, caller Caller, req kmsg.Request) (k
 	if !ok {
 		return nil, kafka.Errorf(kerr.UnsupportedVersion, "The controller does not support the %s API.", protocol.KeyName(req.Key()))
 	}
-	timeout, late := timeoutOf(req)
-	if late {
+	timeout, expired := timeoutOf(req)
+	if expired {
 		return nil, quorum.ErrTimedOut
 	}
 	resp, err := do[kmsg.Response](ctx, l.quorum, timeout, l.metered(op, caller, req))
 	if err != nil {
 		return nil, err
 	}
-	// The change is committed. A client that goes on at once should find it in
-	// place on this node too; if that takes too long, the answer is still true.
+	// The change is committed. Wait until this node has published it, so that the client's next request sees it. The
+	// response is valid even if the wait fails.
 	_ = l.quorum.Metadata.WaitPublished(ctx)
 	return resp, nil
 }
 
-// adminOperation finds what the controller does for a request of a client.
+// adminOperation returns the controller operation for an admin request, or false if there is none.
 func adminOperation(caller Caller, req kmsg.Request) (quorum.Operation, bool) {
 	switch req := req.(type) {
 	case *kmsg.CreateTopicsRequest:
@@ -107,14 +109,14 @@ func bind[Req any](method func(*controller.Core, time.Time, Req) controller.Resu
 	return func(c *controller.Core, now time.Time) controller.Result { return method(c, now, req) }
 }
 
-// bindFor is for operations that depend on who asks.
+// bindFor is like bind, for operations that depend on the caller's principal.
 func bindFor[Req any](caller Caller, method func(*controller.Core, time.Time, string, Req) controller.Result, req Req) quorum.Operation {
 	return func(c *controller.Core, now time.Time) controller.Result {
 		return method(c, now, caller.Principal, req)
 	}
 }
 
-// do runs an operation and gives its response as the type it is known to have.
+// do runs an operation on the quorum and returns its response as a Resp.
 func do[Resp any](ctx context.Context, q *quorum.Quorum, timeout time.Duration, op quorum.Operation) (Resp, error) {
 	var none Resp
 	response, err := q.Do(ctx, timeout, op)
@@ -123,15 +125,14 @@ func do[Resp any](ctx context.Context, q *quorum.Quorum, timeout time.Duration, 
 	}
 	resp, ok := response.(Resp)
 	if !ok {
-		return none, fmt.Errorf("the controller answered with a %T", response)
+		return none, fmt.Errorf("the controller returned an unexpected response of type %T", response)
 	}
 	return resp, nil
 }
 
-// timeoutOf returns how long the client wants to wait, 0 if it says nothing. As in
-// Apache Kafka a timeout of 0 or less has run out before the controller begins, and
-// UpdateFeatures and ListPartitionReassignments do not heed theirs.
-func timeoutOf(req kmsg.Request) (timeout time.Duration, late bool) {
+// timeoutOf returns the timeout of a request, or 0 if the request has none. As in Apache Kafka, a timeout of 0 or less
+// has already expired, and the timeouts of UpdateFeatures and ListPartitionReassignments are ignored.
+func timeoutOf(req kmsg.Request) (timeout time.Duration, expired bool) {
 	switch req.(type) {
 	case *kmsg.UpdateFeaturesRequest, *kmsg.ListPartitionReassignmentsRequest:
 		return 0, false
@@ -143,30 +144,31 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, late bool) {
 	return time.Duration(t.Timeout()) * time.Millisecond, t.Timeout() <= 0
 }
 
-// RegisterOther registers the broker of another process. If the one with its id has just hung up,
-// and had its log directory, that one is gone: its partitions need not wait for the end of its session.
+// RegisterRemoteBroker registers a broker that runs in another process. If the previous incarnation has just
+// disconnected and used the same log directory, it must have exited. Its session then ends immediately, so that its
+// partitions need not wait for the session timeout.
 func (l *Local) RegisterOther(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.HungUp != nil && l.HungUp(peer.Process{old.ID, old.Epoch}) &&
+	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.HungUp != nil && l.HungUp(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
 		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 && slices.Contains(old.Directories, req.LogDirs[0]) {
-		_ = l.endSession(ctx, peer.Process{old.ID, old.Epoch}) // The registration fails for the same reason.
+		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) // If this fails, so does the registration.
 	}
 	return do[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterBroker, req))
 }
 
-// RegisterBroker implements Controller. The broker of this process holds the
-// locks of its log directories, so whatever incarnation was registered before is
-// gone, and its session counts as expired: after a crash nobody has to wait for it.
+// RegisterBroker implements Controller. The broker of this process holds the locks of its log directories, so any
+// previously registered incarnation has exited. Its session is treated as expired, and a restart after a crash need not
+// wait for it.
 //
-// Differs from Kafka: there the restarted broker is refused with
-// DUPLICATE_BROKER_REGISTRATION until broker.session.timeout.ms has passed.
+// Differs from Kafka: Kafka rejects the restarted broker with DUPLICATE_BROKER_REGISTRATION until
+// broker.session.timeout.ms has passed.
 func (l *Local) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
 	return do[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, func(c *controller.Core, now time.Time) controller.Result {
-		return c.RegisterBroker(now.Add(anySession), req)
+		return c.RegisterBroker(now.Add(maxSessionTimeout), req)
 	})
 }
 
-// anySession is longer than any session of a broker.
-const anySession = 365 * 24 * time.Hour
+// maxSessionTimeout is longer than any broker session.
+const maxSessionTimeout = 365 * 24 * time.Hour
 
 // BrokerHeartbeat implements Controller.
 func (l *Local) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
@@ -192,7 +194,7 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 		}
 	}
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result {
-		if inbound.Connected(p.Node) { // The operation may have waited for a long time, so check it here.
+		if inbound.Connected(p.Node) { // Check the connection here, because the operation may have been queued for a long time.
 			return controller.Result{}
 		}
 		return c.EndSession(p.Node, p.BrokerEpoch)
@@ -200,7 +202,7 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 	return err
 }
 
-// endSession tells the active controller, if this is it, that the process of a broker is gone.
+// endSession ends the session of a broker whose process has exited. It fails unless this controller is active.
 func (l *Local) endSession(ctx context.Context, p peer.Process) error {
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result { return c.EndSession(p.Node, p.BrokerEpoch) })
 	return err

@@ -23,7 +23,7 @@ var directory = kafka.UUID{0: 9, 15: 200}
 
 var caller = Caller{Principal: "User:ANONYMOUS"}
 
-// newLocal returns the channel to a running controller with one unfenced broker.
+// newLocal returns a Local for a running controller with one unfenced broker.
 func newLocal(t *testing.T) *Local {
 	t.Helper()
 	return newLocalOn(t, memfs.New())
@@ -72,11 +72,11 @@ func unfenceBroker(t *testing.T, l Controller) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	beat := kmsg.NewPtrBrokerHeartbeatRequest()
-	beat.BrokerID, beat.BrokerEpoch, beat.CurrentMetadataOffset = 1, registered.BrokerEpoch, registered.BrokerEpoch
-	answer, err := l.BrokerHeartbeat(t.Context(), beat)
-	if err != nil || answer.IsFenced {
-		t.Fatalf("heartbeat: %+v, %v", answer, err)
+	req := kmsg.NewPtrBrokerHeartbeatRequest()
+	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = 1, registered.BrokerEpoch, registered.BrokerEpoch
+	result, err := l.BrokerHeartbeat(t.Context(), req)
+	if err != nil || result.IsFenced {
+		t.Fatalf("heartbeat: %+v, %v", result, err)
 	}
 }
 
@@ -101,7 +101,7 @@ func createTopics(timeoutMs int32, names ...string) *kmsg.CreateTopicsRequest {
 	return req
 }
 
-func TestForwardShowsWhatItChanged(t *testing.T) {
+func TestForwardedChangeIsVisibleOnReturn(t *testing.T) {
 	l := newLocal(t)
 	resp, err := l.Forward(t.Context(), caller, createTopics(5000, "a", "b"))
 	if err != nil {
@@ -123,9 +123,9 @@ func TestForwardShowsWhatItChanged(t *testing.T) {
 	}
 }
 
-func TestTimeoutOfZeroHasRunOut(t *testing.T) {
+func TestZeroTimeoutExpiresImmediately(t *testing.T) {
 	l := newLocal(t)
-	for i := range 100 { // Never, and not only mostly, is it done all the same.
+	for i := range 100 { // Repeat the request to show that an expired request is never executed, regardless of scheduling.
 		name := fmt.Sprint("late-", i)
 		if _, err := l.Forward(t.Context(), caller, createTopics(int32(-i), name)); !errors.Is(err, kerr.RequestTimedOut) || l.quorum.Metadata.Image().Topic(name) != nil {
 			t.Fatalf("a timeout of %d: err %v, topic %v; want REQUEST_TIMED_OUT", -i, err, l.quorum.Metadata.Image().Topic(name))
@@ -137,12 +137,12 @@ func TestTimeoutOfZeroHasRunOut(t *testing.T) {
 	list.TimeoutMillis, features.TimeoutMillis = 0, 0
 	for _, req := range []kmsg.Request{list, features} {
 		if _, err := l.Forward(t.Context(), caller, req); err != nil {
-			t.Errorf("%s, whose timeout is not heeded: %v", kmsg.NameForKey(req.Key()), err)
+			t.Errorf("%s, whose timeout should be ignored: %v", kmsg.NameForKey(req.Key()), err)
 		}
 	}
 }
 
-func TestUnknownRequestIsRefused(t *testing.T) {
+func TestUnknownRequestIsRejected(t *testing.T) {
 	l := newLocal(t)
 	if _, err := l.Forward(t.Context(), caller, kmsg.NewPtrProduceRequest()); !errors.Is(err, kerr.UnsupportedVersion) {
 		t.Fatalf("err %v, want UNSUPPORTED_VERSION", err)
@@ -151,7 +151,7 @@ func TestUnknownRequestIsRefused(t *testing.T) {
 
 func TestDescribeQuorum(t *testing.T) {
 	l := newLocal(t)
-	ask := func(names ...string) *kmsg.DescribeQuorumResponse {
+	describeTopics := func(names ...string) *kmsg.DescribeQuorumResponse {
 		req := kmsg.NewPtrDescribeQuorumRequest()
 		req.Version = req.MaxVersion()
 		for _, name := range names {
@@ -160,13 +160,13 @@ func TestDescribeQuorum(t *testing.T) {
 			topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 			req.Topics = append(req.Topics, topic)
 		}
-		answer, err := l.Forward(t.Context(), caller, req)
+		result, err := l.Forward(t.Context(), caller, req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return answer.(*kmsg.DescribeQuorumResponse)
+		return result.(*kmsg.DescribeQuorumResponse)
 	}
-	resp := ask(kafka.ClusterMetadataTopic)
+	resp := describeTopics(kafka.ClusterMetadataTopic)
 	p := resp.Topics[0].Partitions[0]
 	if p.ErrorCode != 0 || p.LeaderID != 1 || p.LeaderEpoch != 1 || p.HighWatermark != int64(l.quorum.HighWatermark()) {
 		t.Errorf("%+v", p)
@@ -177,9 +177,9 @@ func TestDescribeQuorum(t *testing.T) {
 	if len(resp.Nodes) != 1 || resp.Nodes[0].Listeners[0].Port != 9093 {
 		t.Errorf("nodes %+v", resp.Nodes)
 	}
-	// Only the metadata log may be asked for, and nothing beside it.
+	// A request must name the metadata partition and nothing else.
 	for _, names := range [][]string{{"another"}, {kafka.ClusterMetadataTopic, "another"}, {kafka.ClusterMetadataTopic, kafka.ClusterMetadataTopic}} {
-		resp := ask(names...)
+		resp := describeTopics(names...)
 		for _, topic := range resp.Topics {
 			if code := topic.Partitions[0].ErrorCode; code != kerr.UnknownTopicOrPartition.Code || len(resp.Nodes) > 0 {
 				t.Errorf("%q: %v, nodes %v", names, kerr.ErrorForCode(code), resp.Nodes)

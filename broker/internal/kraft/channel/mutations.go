@@ -10,13 +10,13 @@ import (
 	"moldau.dev/moldau/broker/internal/quota"
 )
 
-// refusableSince has the first versions whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
-// Older ones have their way, and wait afterwards.
-var refusableSince = map[kmsg.Key]int16{kmsg.CreateTopics: 6, kmsg.DeleteTopics: 5, kmsg.CreatePartitions: 3}
+// strictQuotaSince maps each API to the first version whose clients understand THROTTLING_QUOTA_EXCEEDED (KIP-599).
+// Requests of older versions are always executed, and the client is throttled afterwards.
+var strictQuotaSince = map[kmsg.Key]int16{kmsg.CreateTopics: 6, kmsg.DeleteTopics: 5, kmsg.CreatePartitions: 3}
 
-// metered holds an operation to the caller's controller_mutation_rate.
+// metered wraps an operation so that it enforces the caller's controller_mutation_rate quota.
 func (l *Local) metered(op quorum.Operation, caller Caller, req kmsg.Request) quorum.Operation {
-	since, mutates := refusableSince[kmsg.Key(req.Key())]
+	since, mutates := strictQuotaSince[kmsg.Key(req.Key())]
 	if !mutates || !l.Quotas.Has(quota.Mutation) {
 		return op
 	}

@@ -26,59 +26,60 @@ import (
 )
 
 const (
-	// maxWaitingMessages and maxWaitingBytes bound what waits for one controller. Raft has no
-	// more than that on its way unless the controller is lost.
+	// maxWaitingMessages and maxWaitingBytes limit the queue for one controller. Raft's flow control stays below these
+	// limits unless the controller is unreachable.
 	maxWaitingMessages = 1024
 	maxWaitingBytes    = 32 << 20
-	// raftRequestBytes is how much goes into one request, if it is more than one message.
+	// raftRequestBytes is the maximum size of a request with more than one message.
 	raftRequestBytes = 1 << 20
 )
 
-// RaftOptions say who this controller is and how it reaches the others.
+// RaftOptions configures a RaftChannel.
 type RaftOptions struct {
 	NodeID kafka.NodeID
-	// Endpoint is where the others reach this one.
+	// Endpoint is the address at which other controllers reach this controller.
 	Endpoint quorum.Endpoint
-	// Peers says how the others are reached. Where its Address knows none, the channel goes by
-	// what a controller says of itself: one that joins does not know the voters.
+	// Peers configures the connections to other controllers. If Peers.Address does not know a controller, the channel
+	// uses the address that the controller has announced. A joining controller needs this, because it does not know the
+	// voters yet.
 	Peers peer.Options
 	// SnapshotBytes is controller.quorum.fetch.snapshot.max.bytes.
 	SnapshotBytes int
 	Logger        *slog.Logger
 }
 
-// RaftChannel carries raft's messages to the other controllers and takes in theirs. What it
-// is given for one of them arrives in order, with one exception: what is appended to the log may
-// be large, and has a connection of its own, so that neither heartbeats nor elections wait for it.
+// RaftChannel sends Raft messages to the other controllers and receives theirs. Messages to one controller arrive in
+// order, except that appends use a separate connection. Appends may be large and must not delay heartbeats or
+// elections.
 type RaftChannel struct {
 	o RaftOptions
-	// Quorum is whom the messages are for. It is set once, before the first message.
+	// Quorum receives the incoming messages. It must be set once, before the first message.
 	Quorum *quorum.Quorum
 
-	// known is Peers.Address as it was given.
+	// known is the caller's Peers.Address, without the fallback to announced addresses.
 	known           func(kafka.NodeID) (string, bool)
 	appends, others raftLane
 	snapshots       *peer.Client
 
 	mu sync.Mutex // Guards the fields below.
-	// learned is where controllers say that they are, and lost why the last request
-	// has not reached them.
-	learned map[kafka.NodeID]string
-	lost    map[kafka.NodeID]error
+	// announced holds the addresses that controllers have announced. lastErr holds the error of the last request to
+	// each controller, or nil if it succeeded.
+	announced map[kafka.NodeID]string
+	lastErr   map[kafka.NodeID]error
 }
 
 var _ quorum.Transport = (*RaftChannel)(nil)
 
 // NewRaftChannel returns a channel that has no connection yet.
 func NewRaftChannel(o RaftOptions) *RaftChannel {
-	c := &RaftChannel{o: o, known: o.Peers.Address, learned: map[kafka.NodeID]string{}, lost: map[kafka.NodeID]error{}}
+	c := &RaftChannel{o: o, known: o.Peers.Address, announced: map[kafka.NodeID]string{}, lastErr: map[kafka.NodeID]error{}}
 	c.o.Peers.Address = func(node kafka.NodeID) (string, bool) {
 		if address, ok := c.known(node); ok {
 			return address, true
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		address, ok := c.learned[node]
+		address, ok := c.announced[node]
 		return address, ok
 	}
 	c.snapshots = peer.New(c.o.Peers)
@@ -88,7 +89,7 @@ func NewRaftChannel(o RaftOptions) *RaftChannel {
 	return c
 }
 
-// Close ends what is under way.
+// Close fails all outstanding requests and closes the connections.
 func (c *RaftChannel) Close() {
 	for _, client := range []*peer.Client{c.appends.client, c.others.client, c.snapshots} {
 		client.Close()
@@ -97,8 +98,8 @@ func (c *RaftChannel) Close() {
 
 // Send implements quorum.Transport.
 func (c *RaftChannel) Send(to quorum.Voter, m *raftpb.Message) {
-	if _, known := c.known(to.ID); !known && len(to.Endpoints) > 0 { // It is about to become a voter.
-		c.learn(to.ID, to.Endpoints[0].Host, to.Endpoints[0].Port)
+	if _, known := c.known(to.ID); !known && len(to.Endpoints) > 0 { // The recipient is being added as a voter.
+		c.setAnnounced(to.ID, to.Endpoints[0].Host, to.Endpoints[0].Port)
 	}
 	lane := &c.others
 	if m.GetType() == raftpb.MsgApp {
@@ -109,7 +110,7 @@ func (c *RaftChannel) Send(to quorum.Voter, m *raftpb.Message) {
 	}
 }
 
-// outgoing is a message on its way.
+// outgoing is a queued Raft message and its recipient.
 type outgoing struct {
 	to      quorum.Voter
 	message protocol.RaftMessage
@@ -122,23 +123,23 @@ func (o *outgoing) size() (size int) {
 	return size
 }
 
-// raftLane is one of the ways to each of the others.
+// raftLane is an ordered stream of messages to each other controller, with its own connections.
 type raftLane struct {
 	channel *RaftChannel
 	client  *peer.Client
 
-	mu     sync.Mutex // Guards queues and what is in them.
+	mu     sync.Mutex // Guards queues and their contents.
 	queues map[kafka.NodeID]*raftQueue
 }
 
-// raftQueue is what waits for one controller while a request to it is under way.
+// raftQueue holds the messages for one controller while a request to it is in flight.
 type raftQueue struct {
 	waiting []outgoing
 	bytes   int
 	sending bool
 }
 
-// send returns false if too much is waiting already.
+// send queues a message. It returns false if the queue is full.
 func (l *raftLane) send(m outgoing) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -158,7 +159,7 @@ func (l *raftLane) send(m outgoing) bool {
 	return true
 }
 
-// sendNextLocked sends what has come together meanwhile.
+// sendNextLocked sends the next batch of queued messages, if there are any.
 func (l *raftLane) sendNextLocked(to kafka.NodeID, q *raftQueue) {
 	n, size := 0, 0
 	for n < len(q.waiting) && (n == 0 || size+q.waiting[n].size() <= raftRequestBytes) {
@@ -182,15 +183,15 @@ func (l *raftLane) sendNextLocked(to kafka.NodeID, q *raftQueue) {
 		if err == nil {
 			err = kerr.ErrorForCode(resp.(*protocol.RaftMessagesResponse).ErrorCode)
 		}
-		l.sent(to, q, batch, err)
+		l.onResponse(to, q, batch, err)
 	})
 	if err != nil { // The channel is closed.
 		q.waiting, q.bytes, q.sending = nil, 0, false
 	}
 }
 
-// sent takes note of what became of a request, and sends the next one.
-func (l *raftLane) sent(to kafka.NodeID, q *raftQueue, batch []outgoing, err error) {
+// onResponse records the outcome of a request and sends the next batch.
+func (l *raftLane) onResponse(to kafka.NodeID, q *raftQueue, batch []outgoing, err error) {
 	if err != nil {
 		for i := range batch {
 			if i == 0 || batch[i].to.DirectoryID != batch[i-1].to.DirectoryID {
@@ -198,16 +199,16 @@ func (l *raftLane) sent(to kafka.NodeID, q *raftQueue, batch []outgoing, err err
 			}
 		}
 	}
-	l.channel.note(to, err)
+	l.channel.recordResult(to, err)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sendNextLocked(to, q)
 }
 
-// note tells the log when a controller is lost, and when it is back.
-func (c *RaftChannel) note(node kafka.NodeID, err error) {
+// recordResult stores the outcome of a request, and logs when a controller becomes unreachable or reachable.
+func (c *RaftChannel) recordResult(node kafka.NodeID, err error) {
 	if errors.Is(err, kerr.InconsistentClusterID) {
-		err = fmt.Errorf("it is of another cluster than this node, whose cluster id is %s: the address is wrong, or one of the two was formatted with a wrong id", c.o.Peers.ClusterID)
+		err = fmt.Errorf("it belongs to another cluster than this node, whose cluster ID is %s: check its address and the cluster IDs with which both nodes were formatted", c.o.Peers.ClusterID)
 	}
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		err = errors.New("it denies this node the permission CLUSTER_ACTION on the cluster: " +
@@ -215,86 +216,86 @@ func (c *RaftChannel) note(node kafka.NodeID, err error) {
 	}
 	lost := err != nil
 	c.mu.Lock()
-	before := c.lost[node] != nil
-	c.lost[node] = err
+	before := c.lastErr[node] != nil
+	c.lastErr[node] = err
 	c.mu.Unlock()
 	switch {
 	case lost == before || errors.Is(err, peer.ErrDisconnected):
 	case lost:
 		c.o.Logger.Warn("A controller of the quorum cannot be reached", "node", int32(node), "error", err)
 	default:
-		c.o.Logger.Info("The controller of the quorum is reached again", "node", int32(node))
+		c.o.Logger.Info("A controller of the quorum is reachable again", "node", int32(node))
 	}
 }
 
-// Describe says of each voter where it is looked for, and what is known to be in the way.
+// Describe returns a diagnostic text with the address of each voter and its last connection error.
 func (c *RaftChannel) Describe(voters []quorum.Voter) string {
 	if len(voters) == 0 {
-		return "this node knows none yet, and asks controller.quorum.bootstrap.servers"
+		return "no voters are known yet, so this node queries controller.quorum.bootstrap.servers"
 	}
 	own := net.JoinHostPort(c.o.Endpoint.Host, strconv.Itoa(int(c.o.Endpoint.Port)))
-	var said []string
+	var parts []string
 	for _, v := range voters {
 		at, _ := c.known(v.ID)
 		c.mu.Lock()
-		err := c.lost[v.ID]
+		err := c.lastErr[v.ID]
 		c.mu.Unlock()
 		text := fmt.Sprintf("%d@%s", v.ID, at)
 		switch {
 		case v.ID == c.o.NodeID && at != own:
-			text += ": that has to be this node, which is at " + own + ", or its node.id is wrong"
+			text += ": this voter has the ID of this node, but this node's address is " + own + " (check the address and node.id)"
 		case v.ID == c.o.NodeID:
 			text += ": this node"
 		case err != nil:
 			text += ": " + err.Error()
 		}
-		said = append(said, text)
+		parts = append(parts, text)
 	}
-	return strings.Join(said, "; ")
+	return strings.Join(parts, "; ")
 }
 
-// Receive takes in what another controller has sent. It refuses what is not meant for this
-// one, and messages that no voter sends: raft trusts those that it gets.
+// Receive passes the messages from another controller to the quorum. Raft trusts its input, so Receive rejects requests
+// that are addressed to another cluster or node, and messages that a voter would never send.
 func (c *RaftChannel) Receive(req *protocol.RaftMessagesRequest) error {
 	if err := c.Quorum.CheckCluster(&req.ClusterID); err != nil {
 		return err
 	}
 	if kafka.NodeID(req.To) != c.o.NodeID || req.From == req.To || req.From < 0 {
-		return kafka.Errorf(kerr.InvalidRequest, "This controller is node %d, and was taken for node %d by node %d.", c.o.NodeID, req.To, req.From)
+		return kafka.Errorf(kerr.InvalidRequest, "This controller is node %d, but received a request for node %d from node %d.", c.o.NodeID, req.To, req.From)
 	}
 	messages := make([]*raftpb.Message, 0, len(req.Messages))
 	for i := range req.Messages {
 		m, err := raftMessage(&req.Messages[i])
 		if err == nil && quorum.Sender(m) != kafka.NodeID(req.From) {
-			err = errors.New("it is from another node than the request")
+			err = errors.New("its sender is another node than the sender of the request")
 		}
 		if err != nil {
-			return kafka.Errorf(kerr.InvalidRequest, "Message %d of node %d is none of raft's: %v.", i, req.From, err)
+			return kafka.Errorf(kerr.InvalidRequest, "Message %d from node %d is not a valid Raft message: %v.", i, req.From, err)
 		}
 		messages = append(messages, m)
 	}
-	c.learn(kafka.NodeID(req.From), req.Host, req.Port)
+	c.setAnnounced(kafka.NodeID(req.From), req.Host, req.Port)
 	for _, m := range messages {
 		c.Quorum.Step(m)
 	}
 	return nil
 }
 
-// Announced returns the addresses that other controllers have given for themselves in their messages.
+// Announced returns the addresses that other controllers have announced in their messages.
 func (c *RaftChannel) Announced() map[kafka.NodeID]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return maps.Clone(c.learned)
+	return maps.Clone(c.announced)
 }
 
-// maxLearned bounds the addresses that controllers have told of themselves.
-const maxLearned = 100
+// maxAnnounced is the maximum number of announced addresses that are stored.
+const maxAnnounced = 100
 
-func (c *RaftChannel) learn(node kafka.NodeID, host string, port uint16) {
+func (c *RaftChannel) setAnnounced(node kafka.NodeID, host string, port uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, known := c.learned[node]; known || len(c.learned) < maxLearned {
-		c.learned[node] = net.JoinHostPort(host, strconv.Itoa(int(port)))
+	if _, known := c.announced[node]; known || len(c.announced) < maxAnnounced {
+		c.announced[node] = net.JoinHostPort(host, strconv.Itoa(int(port)))
 	}
 }
 
@@ -312,23 +313,23 @@ func wireMessage(m *raftpb.Message) protocol.RaftMessage {
 	return w
 }
 
-// fromVoters are the messages that voters send each other.
-var fromVoters = []raftpb.MessageType{
+// voterMessageTypes lists the message types that voters send to each other.
+var voterMessageTypes = []raftpb.MessageType{
 	raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
 	raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgSnap, raftpb.MsgTimeoutNow,
 	raftpb.MsgTransferLeader,
 }
 
-// raftMessage returns a message that has come over the network. It keeps nothing of w's memory.
+// raftMessage validates and converts a message received from the network. The result does not alias w.
 func raftMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 	kind := raftpb.MessageType(w.Type)
 	switch {
-	case !slices.Contains(fromVoters, kind):
-		return nil, fmt.Errorf("type %d", w.Type)
+	case !slices.Contains(voterMessageTypes, kind):
+		return nil, fmt.Errorf("unexpected type %d", w.Type)
 	case w.Term <= 0 || w.LogTerm < 0:
-		return nil, fmt.Errorf("epochs %d and %d", w.Term, w.LogTerm)
+		return nil, fmt.Errorf("invalid epochs %d and %d", w.Term, w.LogTerm)
 	case len(w.Batches) > 0 && kind != raftpb.MsgApp:
-		return nil, fmt.Errorf("%v with entries", kind)
+		return nil, fmt.Errorf("%v must not have entries", kind)
 	}
 	m := &raftpb.Message{
 		Type: kind.Enum(), From: new(w.From), To: new(w.To), Term: new(uint64(w.Term)), LogTerm: new(uint64(w.LogTerm)),
@@ -348,7 +349,7 @@ func raftMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 			return nil, err
 		}
 		if b.LeaderEpoch() < epoch || b.LeaderEpoch() > kafka.LeaderEpoch(w.Term) {
-			return nil, fmt.Errorf("a batch of epoch %d after epoch %d in epoch %d", b.LeaderEpoch(), epoch, w.Term)
+			return nil, fmt.Errorf("a batch of epoch %d follows epoch %d in a message of epoch %d", b.LeaderEpoch(), epoch, w.Term)
 		}
 		epoch = b.LeaderEpoch()
 		m.Entries = append(m.Entries, &raftpb.Entry{Data: b})
@@ -356,11 +357,11 @@ func raftMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 	return m, nil
 }
 
-// FetchSnapshot implements quorum.Transport, by Kafka's own API.
+// FetchSnapshot implements quorum.Transport with Kafka's FetchSnapshot API.
 func (c *RaftChannel) FetchSnapshot(ctx context.Context, from quorum.Voter, id snapshot.ID, w io.Writer) error {
 	for position := int64(0); ; {
 		partition := kmsg.NewFetchSnapshotRequestTopicPartition()
-		partition.CurrentLeaderEpoch, partition.Position = int32(kafka.NoLeaderEpoch), position // One that joins knows no epoch yet.
+		partition.CurrentLeaderEpoch, partition.Position = int32(kafka.NoLeaderEpoch), position // A joining controller knows no epoch yet.
 		partition.SnapshotID.EndOffset, partition.SnapshotID.Epoch = int64(id.Offset), int32(id.Epoch)
 		topic := kmsg.NewFetchSnapshotRequestTopic()
 		topic.Topic, topic.Partitions = kafka.ClusterMetadataTopic, append(topic.Partitions, partition)
@@ -389,14 +390,14 @@ func snapshotPart(resp *kmsg.FetchSnapshotResponse, position int64) (*kmsg.Fetch
 		return nil, err
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, errors.New("the answer is not about one partition")
+		return nil, errors.New("the response does not contain exactly one partition")
 	}
 	part := &resp.Topics[0].Partitions[0]
 	if err := kerr.ErrorForCode(part.ErrorCode); err != nil {
 		return nil, err
 	}
 	if part.Position != position || len(part.Bytes) == 0 && position < part.Size {
-		return nil, fmt.Errorf("%d bytes at %d of %d, instead of those at %d", len(part.Bytes), part.Position, part.Size, position)
+		return nil, fmt.Errorf("received %d bytes at position %d of %d, but requested position %d", len(part.Bytes), part.Position, part.Size, position)
 	}
 	return part, nil
 }

@@ -29,7 +29,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// voter is a controller on a host of its own.
+// voter is a controller on its own simulated host.
 type voter struct {
 	*quorum.Quorum
 	id      kafka.NodeID
@@ -44,7 +44,7 @@ func voterOf(id kafka.NodeID) quorum.Voter {
 	return quorum.StandaloneVoter(id, kafka.UUID{0: 9, 15: 100 + byte(id)}, quorum.Endpoint{Name: "CONTROLLER", Host: hostOf(id), Port: 9093})
 }
 
-// startVoter starts a controller that finds the others by the log alone.
+// startVoter starts a controller that takes the addresses of the other voters only from the metadata log.
 func startVoter(t *testing.T, n *simnet.Network, id kafka.NodeID, disk *memfs.FS) *voter {
 	t.Helper()
 	static, _, err := config.Load(config.Sources{})
@@ -95,20 +95,20 @@ func startVoter(t *testing.T, n *simnet.Network, id kafka.NodeID, disk *memfs.FS
 	return v
 }
 
-// handle serves what controllers ask of each other.
+// handle serves the requests that controllers send to each other.
 func (v *voter) handle(_ protocol.Header, req kmsg.Request) kmsg.Response {
 	switch req := req.(type) {
 	case *protocol.RaftMessagesRequest:
 		return &protocol.RaftMessagesResponse{ErrorCode: protocol.Code(v.channel.Receive(req))}
 	case *kmsg.FetchSnapshotRequest:
 		resp := req.ResponseKind().(*kmsg.FetchSnapshotResponse)
-		asked := &req.Topics[0].Partitions[0]
+		requested := &req.Topics[0].Partitions[0]
 		p := kmsg.NewFetchSnapshotResponseTopicPartition()
-		f, err := v.Snapshots.Open(snapshot.ID{Offset: kafka.Offset(asked.SnapshotID.EndOffset), Epoch: kafka.LeaderEpoch(asked.SnapshotID.Epoch)})
+		f, err := v.Snapshots.Open(snapshot.ID{Offset: kafka.Offset(requested.SnapshotID.EndOffset), Epoch: kafka.LeaderEpoch(requested.SnapshotID.Epoch)})
 		if err == nil {
-			p.Size, p.Position = f.Size(), asked.Position
-			p.Bytes = make([]byte, min(int64(req.MaxBytes), f.Size()-asked.Position))
-			_, err = f.ReadAt(p.Bytes, asked.Position)
+			p.Size, p.Position = f.Size(), requested.Position
+			p.Bytes = make([]byte, min(int64(req.MaxBytes), f.Size()-requested.Position))
+			_, err = f.ReadAt(p.Bytes, requested.Position)
 			_ = f.Close()
 		}
 		p.ErrorCode = protocol.Code(err)
@@ -139,7 +139,7 @@ func activeOf(t *testing.T, voters ...*voter) *voter {
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	t.Fatal("nobody leads")
+	t.Fatal("no leader was elected")
 	return nil
 }
 
@@ -150,8 +150,8 @@ func createTopicOn(t *testing.T, v *voter, name string) {
 	}
 }
 
-// Three controllers elect a leader over a network, go on when it is cut off, and bring it up to
-// date when it is back, although its place in the log is gone.
+// Three controllers elect a leader over a simulated network, and elect another when the first is partitioned away. When
+// the old leader returns, the log has been truncated past its position, so it catches up from a snapshot.
 func TestRaftOverTheNetwork(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := simnet.New()
@@ -176,7 +176,7 @@ func TestRaftOverTheNetwork(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		if first.IsActive() {
-			t.Error("who is cut off from all others still leads")
+			t.Error("the isolated leader is still active")
 		}
 		for _, v := range others {
 			n.Heal(first.host, v.host)
@@ -188,7 +188,7 @@ func TestRaftOverTheNetwork(t *testing.T) {
 			t.Error("topics are missing")
 		}
 		if first.Snapshots.Newest().Offset == 0 {
-			t.Error("it needed no snapshot, which this is about")
+			t.Error("the old leader caught up without a snapshot, so the test is ineffective")
 		}
 		for _, v := range voters {
 			v.stop()
@@ -196,26 +196,26 @@ func TestRaftOverTheNetwork(t *testing.T) {
 	})
 }
 
-// A controller that knows nobody becomes a voter: it answers whom it hears from.
+// A controller that knows no voters can be added as a voter, because it responds to the address that the leader
+// announces.
 func TestControllerJoinsOverTheNetwork(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		first := startVoter(t, n, 1, formatVoter(t, quorum.FormatOptions{Voters: []quorum.Voter{voterOf(1)}}))
-		joins := startVoter(t, n, 2, formatVoter(t, quorum.FormatOptions{NoInitialVoters: true}))
+		joiner := startVoter(t, n, 2, formatVoter(t, quorum.FormatOptions{NoInitialVoters: true}))
 		activeOf(t, first)
 		if err := first.AddVoter(t.Context(), voterOf(2)); err != nil {
 			t.Fatal(err)
 		}
-		if err := joins.Metadata.WaitOffset(t.Context(), first.HighWatermark()-1); err != nil || len(joins.Voters()) != 2 {
-			t.Errorf("voters %v, %v", joins.Voters(), err)
+		if err := joiner.Metadata.WaitOffset(t.Context(), first.HighWatermark()-1); err != nil || len(joiner.Voters()) != 2 {
+			t.Errorf("voters %v, %v", joiner.Voters(), err)
 		}
-		joins.stop()
+		joiner.stop()
 		first.stop()
 	})
 }
 
-// What is being appended may be large and slow. Heartbeats go past it; what is appended after it
-// stays behind it, and no more waits than there is room for.
+// Appends may be large and slow. Heartbeats overtake them, later appends stay in order, and the queue is bounded.
 func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 	l := newLocal(t)
 	bubble.Test(t, func(t *testing.T) {
@@ -224,16 +224,16 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		came, release := make(chan []protocol.RaftMessage, 100), make(chan struct{})
+		received, release := make(chan []protocol.RaftMessage, 100), make(chan struct{})
 		(&peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
 			messages := req.(*protocol.RaftMessagesRequest).Messages
 			if messages[0].Type == int8(raftpb.MsgApp) {
 				<-release
 			}
-			for i := range messages { // Their memory is the request's.
+			for i := range messages { // The batches alias the request's buffer.
 				messages[i].Batches = nil
 			}
-			came <- messages
+			received <- messages
 			return req.ResponseKind()
 		}}).Serve(t, listener)
 		c := NewRaftChannel(RaftOptions{NodeID: 1, Logger: slog.New(slog.DiscardHandler), Peers: peer.Options{
@@ -252,14 +252,14 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 			send(raftpb.MsgApp, i, 1<<20)
 		}
 		send(raftpb.MsgHeartbeat, 0, 0)
-		if m := <-came; m[0].Type != int8(raftpb.MsgHeartbeat) {
+		if m := <-received; m[0].Type != int8(raftpb.MsgHeartbeat) {
 			t.Errorf("%v came first", raftpb.MessageType(m[0].Type))
 		}
 		close(release)
 		synctest.Wait()
 		next := uint64(0)
-		for len(came) > 0 {
-			for _, m := range <-came {
+		for len(received) > 0 {
+			for _, m := range <-received {
 				if m.Index != next {
 					t.Fatalf("message %d after %d", m.Index, next)
 				}
@@ -273,7 +273,7 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 	})
 }
 
-func TestWhatIsNotForThisControllerIsRefused(t *testing.T) {
+func TestReceiveRejectsInvalidMessages(t *testing.T) {
 	l := newLocal(t)
 	c := NewRaftChannel(RaftOptions{NodeID: 1, Peers: peer.Options{ClusterID: "cluster"}, Logger: slog.New(slog.DiscardHandler)})
 	defer c.Close()
@@ -289,31 +289,31 @@ func TestWhatIsNotForThisControllerIsRefused(t *testing.T) {
 		change(&m)
 		return &protocol.RaftMessagesRequest{ClusterID: "cluster", From: 2, To: 1, Messages: []protocol.RaftMessage{m}}
 	}
-	fine := func(*protocol.RaftMessage) {}
-	otherCluster, otherNode := message(fine), message(fine)
+	unchanged := func(*protocol.RaftMessage) {}
+	otherCluster, otherNode := message(unchanged), message(unchanged)
 	otherCluster.ClusterID, otherNode.To = "another", 7
 	for name, test := range map[string]struct {
-		req  *protocol.RaftMessagesRequest
-		want error
-		says string
+		req      *protocol.RaftMessagesRequest
+		want     error
+		wantText string
 	}{
-		"a message":                {message(fine), nil, ""},
-		"of another cluster":       {otherCluster, kerr.InconsistentClusterID, "another"},
-		"for another node":         {otherNode, kerr.InvalidRequest, "node 7"},
-		"of somebody else":         {message(func(m *protocol.RaftMessage) { m.From = 9 }), kerr.InvalidRequest, "another node"},
-		"of a node to itself":      {message(func(m *protocol.RaftMessage) { m.Type = int8(raftpb.MsgHup) }), kerr.InvalidRequest, "type 0"},
-		"of no epoch":              {message(func(m *protocol.RaftMessage) { m.Term = 0 }), kerr.InvalidRequest, "epochs"},
-		"a damaged batch":          {message(func(m *protocol.RaftMessage) { m.Batches[0] = broken }), kerr.InvalidRequest, "crc"},
-		"half a batch":             {message(func(m *protocol.RaftMessage) { m.Batches[0] = batch[:20] }), kerr.InvalidRequest, "bytes"},
-		"a heartbeat with batches": {message(func(m *protocol.RaftMessage) { m.Type = int8(raftpb.MsgHeartbeat) }), kerr.InvalidRequest, "entries"},
-		"an epoch after its term":  {message(func(m *protocol.RaftMessage) { m.LogTerm = 5 }), kerr.InvalidRequest, "epoch"},
+		"valid message":            {message(unchanged), nil, ""},
+		"wrong cluster":            {otherCluster, kerr.InconsistentClusterID, "another"},
+		"wrong recipient":          {otherNode, kerr.InvalidRequest, "node 7"},
+		"wrong sender":             {message(func(m *protocol.RaftMessage) { m.From = 9 }), kerr.InvalidRequest, "another node"},
+		"local message type":       {message(func(m *protocol.RaftMessage) { m.Type = int8(raftpb.MsgHup) }), kerr.InvalidRequest, "type 0"},
+		"epoch 0":                  {message(func(m *protocol.RaftMessage) { m.Term = 0 }), kerr.InvalidRequest, "epochs"},
+		"corrupt batch":            {message(func(m *protocol.RaftMessage) { m.Batches[0] = broken }), kerr.InvalidRequest, "crc"},
+		"truncated batch":          {message(func(m *protocol.RaftMessage) { m.Batches[0] = batch[:20] }), kerr.InvalidRequest, "bytes"},
+		"heartbeat with batches":   {message(func(m *protocol.RaftMessage) { m.Type = int8(raftpb.MsgHeartbeat) }), kerr.InvalidRequest, "entries"},
+		"log epoch above the term": {message(func(m *protocol.RaftMessage) { m.LogTerm = 5 }), kerr.InvalidRequest, "epoch"},
 	} {
 		err := c.Receive(test.req)
-		if !errors.Is(err, test.want) || (err == nil) != (test.want == nil) || err != nil && !strings.Contains(err.Error(), test.says) {
-			t.Errorf("%s: %v, want %v and %q", name, err, test.want, test.says)
+		if !errors.Is(err, test.want) || (err == nil) != (test.want == nil) || err != nil && !strings.Contains(err.Error(), test.wantText) {
+			t.Errorf("%s: %v, want %v and %q", name, err, test.want, test.wantText)
 		}
 	}
 	if !l.quorum.IsActive() {
-		t.Error("the quorum has lost its leader over it")
+		t.Error("invalid messages made the leader step down")
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// A supervisor may start a broker again before its port has refused anybody.
-func TestBrokerThatIsBackAtOnceDoesNotWaitForItsSession(t *testing.T) {
+// A supervisor may restart a broker so quickly that no connection to its port is ever refused.
+func TestQuicklyRestartedBrokerDoesNotWaitForOldSession(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, accepted := newLocal(t), make(chan net.Conn, 100)
 		dial := func(context.Context, string, string) (net.Conn, error) {
@@ -29,30 +29,32 @@ func TestBrokerThatIsBackAtOnceDoesNotWaitForItsSession(t *testing.T) {
 			return client, nil
 		}
 		unfenceBroker(t, l)
-		w := peer.NewWatcher(dial, func(context.Context, peer.Process) { t.Error("nobody was refused") })
+		w := peer.NewWatcher(dial, func(context.Context, peer.Process) {
+			t.Error("a listener was reported as down although no connection was refused")
+		})
 		defer w.Close()
 		l.HungUp = w.HungUp
 		w.Follow(map[peer.Process]string{{Node: 1, BrokerEpoch: imageOf(l).Broker(1).Epoch}: "one:9092"})
-		register := func(who string, directory kafka.UUID, want error) {
+		register := func(name string, directory kafka.UUID, want error) {
 			synctest.Wait()
 			if _, err := l.RegisterOther(t.Context(), registration(directory)); !errors.Is(err, want) {
-				t.Errorf("%s: %v, want %v", who, err, want)
+				t.Errorf("%s: %v, want %v", name, err, want)
 			}
 		}
-		register("a copy of a broker that lives", directory, kerr.DuplicateBrokerRegistration)
+		register("duplicate of a live broker", directory, kerr.DuplicateBrokerRegistration)
 		_ = (<-accepted).Close()
-		register("another node with its id", kafka.NewUUID(), kerr.DuplicateBrokerRegistration)
-		register("its next process", directory, nil)
+		register("another node with the same ID", kafka.NewUUID(), kerr.DuplicateBrokerRegistration)
+		register("restarted broker", directory, nil)
 	})
 }
 
-func TestLostHeartbeatDoesNotCostTheSession(t *testing.T) {
+func TestLostHeartbeatIsRetriedWithinSession(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const session = 9 * time.Second
 		w := newFixture(t)
-		var swallowed atomic.Bool
+		var dropped atomic.Bool
 		w.serve("one", &peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
-			if !swallowed.Swap(true) {
+			if !dropped.Swap(true) {
 				return nil
 			}
 			return req.ResponseKind()
@@ -63,9 +65,9 @@ func TestLostHeartbeatDoesNotCostTheSession(t *testing.T) {
 		defer c.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), session)
 		defer cancel()
-		for _, answered := range []bool{false, true} {
-			if _, err := c.BrokerHeartbeat(ctx, kmsg.NewPtrBrokerHeartbeatRequest()); (err == nil) != answered {
-				t.Errorf("answered=%v: %v", answered, err)
+		for _, wantSuccess := range []bool{false, true} {
+			if _, err := c.BrokerHeartbeat(ctx, kmsg.NewPtrBrokerHeartbeatRequest()); (err == nil) != wantSuccess {
+				t.Errorf("want success=%v, got error %v", wantSuccess, err)
 			}
 		}
 	})

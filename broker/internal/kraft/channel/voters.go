@@ -11,10 +11,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// changeVotersTimeout bounds a change of the voters for which the client names no time.
+// changeVotersTimeout is the timeout of a voter change whose request has no timeout.
 const changeVotersTimeout = 30 * time.Second
 
-// addRaftVoter makes a controller a voter (KIP-853).
+// addRaftVoter adds a controller to the voter set (KIP-853).
 func (l *Local) addRaftVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) (kmsg.Response, error) {
 	if err := l.quorum.CheckCluster(req.ClusterID); err != nil {
 		return nil, err
@@ -35,15 +35,15 @@ func (l *Local) addRaftVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest)
 	return req.ResponseKind(), l.quorum.AddVoter(ctx, voter)
 }
 
-// checkVoter refuses a request that names no voter.
+// checkVoter returns INVALID_REQUEST if the voter ID or the directory ID is missing.
 func checkVoter(id int32, directory kafka.UUID) error {
 	if id < 0 || directory.IsZero() {
-		return kafka.Errorf(kerr.InvalidRequest, "A voter has an id and a directory id.")
+		return kafka.Errorf(kerr.InvalidRequest, "The request must specify a voter ID and a directory ID.")
 	}
 	return nil
 }
 
-// removeRaftVoter takes a controller out of the voters (KIP-853).
+// removeRaftVoter removes a controller from the voter set (KIP-853).
 func (l *Local) removeRaftVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) (kmsg.Response, error) {
 	if err := l.quorum.CheckCluster(req.ClusterID); err != nil {
 		return nil, err
@@ -56,13 +56,13 @@ func (l *Local) removeRaftVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRe
 	return req.ResponseKind(), l.quorum.RemoveVoter(ctx, kafka.NodeID(req.VoterID), req.VoterDirectoryID)
 }
 
-// UpdateRaftVoter notes where a voter listens now (KIP-853).
+// UpdateRaftVoter updates the endpoints and the supported kraft.version range of a voter (KIP-853).
 func (l *Local) UpdateRaftVoter(ctx context.Context, req *kmsg.UpdateRaftVoterRequest) error {
 	if err := checkVoter(req.VoterID, req.VoterDirectoryID); err != nil {
 		return err
 	}
 	if f := req.KRaftVersionFeature; f.MinSupportedVersion < 0 || f.MaxSupportedVersion < f.MinSupportedVersion {
-		return kafka.Errorf(kerr.InvalidRequest, "A voter does not support kraft.version from %d to %d.", f.MinSupportedVersion, f.MaxSupportedVersion)
+		return kafka.Errorf(kerr.InvalidRequest, "The supported kraft.version range from %d to %d is invalid.", f.MinSupportedVersion, f.MaxSupportedVersion)
 	}
 	voter := quorum.Voter{
 		ID: kafka.NodeID(req.VoterID), DirectoryID: req.VoterDirectoryID,

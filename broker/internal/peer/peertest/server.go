@@ -15,30 +15,31 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Server is a node that answers AllocateProducerIds with the broker epoch of the
-// request, unless a test wants it otherwise.
+// Server is a fake node. By default, it responds to AllocateProducerIds by echoing the request's broker epoch as the
+// first producer ID.
 type Server struct {
 	t        testing.TB
 	listener net.Listener
 	wg       sync.WaitGroup
+	// Accepted counts the accepted connections.
 	Accepted atomic.Int32
 	stopped  atomic.Bool
 
-	// MaxVersions is the newest version of ApiVersions; 0 means all.
+	// MaxVersions is the highest supported version of ApiVersions. If it is 0, all versions are supported.
 	MaxVersions int16
-	// Handle, if set, answers what is not ApiVersions; nil is no answer.
+	// Handle, if set, handles all requests except ApiVersions. If it returns nil, no response is sent.
 	Handle func(h protocol.Header, req kmsg.Request) kmsg.Response
-	// Write, if set, sends the response.
+	// Write, if set, writes each response except for ApiVersions to the connection.
 	Write func(conn net.Conn, frame []byte)
-	// Accept, if set, may wrap a connection, or do all there is to do with it.
+	// Accept, if set, may wrap a new connection. It may also serve the connection itself and return nil.
 	Accept func(conn net.Conn) net.Conn
 
 	mu    sync.Mutex // Guards the fields below.
 	conns []net.Conn
-	seen  []int64 // The broker epochs that have come.
+	seen  []int64 // The broker epochs of the AllocateProducerIds requests received so far.
 }
 
-// Serve begins to answer on a listener, and ends with the test.
+// Serve starts serving on a listener and returns s. The server stops at the end of the test.
 func (s *Server) Serve(t testing.TB, l net.Listener) *Server {
 	s.t, s.listener = t, l
 	s.wg.Go(func() {
@@ -66,7 +67,7 @@ func (s *Server) Serve(t testing.TB, l net.Listener) *Server {
 	return s
 }
 
-// Stop is what the end of a process does to its connections.
+// Stop closes the listener and all connections, as the exit of a process does.
 func (s *Server) Stop() {
 	if s.stopped.Swap(true) {
 		return
@@ -76,6 +77,7 @@ func (s *Server) Stop() {
 	s.wg.Wait()
 }
 
+// CloseConns closes all open connections. The server keeps listening.
 func (s *Server) CloseConns() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,6 +87,7 @@ func (s *Server) CloseConns() {
 	s.conns = nil
 }
 
+// ServeOne reads and handles one request. It reports whether the connection is still usable.
 func (s *Server) ServeOne(conn net.Conn) bool {
 	size := make([]byte, 4)
 	if _, err := io.ReadFull(conn, size); err != nil {
@@ -134,6 +137,7 @@ func (s *Server) respond(h protocol.Header, req kmsg.Request) kmsg.Response {
 	return resp
 }
 
+// APIVersions returns the server's response to an ApiVersions request of the given version.
 func (s *Server) APIVersions(version int16) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.Version = version
@@ -154,6 +158,7 @@ func (s *Server) APIVersions(version int16) kmsg.Response {
 	return resp
 }
 
+// HasSeen reports whether the server has received an AllocateProducerIds request with the given broker epoch.
 func (s *Server) HasSeen(epoch int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
