@@ -42,7 +42,12 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	defer stop()
 	context.AfterFunc(ctx, stop)
 	env := cmdline.NewEnv(stdin, stdout, stderr)
-	root := NewRoot(env)
+	addCommands := addAllCommands
+	if len(args) > 0 && args[0] == "start" {
+		// Building the other commands would add about a tenth to the time that a node takes to start.
+		addCommands = func(root *cobra.Command, _ *cmdline.Env) { add(root, groupNode, newStart()) }
+	}
+	root := newRoot(env, addCommands)
 	root.SetArgs(args)
 	err := failure(root.ExecuteContext(ctx))
 	switch {
@@ -88,7 +93,9 @@ func markErrors(cmd *cobra.Command) {
 
 // NewRoot returns the whole command line: to run it, or to write manual pages and
 // completions from it.
-func NewRoot(env *cmdline.Env) *cobra.Command {
+func NewRoot(env *cmdline.Env) *cobra.Command { return newRoot(env, addAllCommands) }
+
+func newRoot(env *cmdline.Env, addCommands func(root *cobra.Command, env *cmdline.Env)) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "moldau",
 		Short: "Apache Kafka in one binary",
@@ -123,15 +130,19 @@ line is wrong and nothing was done, 130 when it was interrupted.`,
 		&cobra.Group{ID: groupData, Title: "Records:"},
 		&cobra.Group{ID: groupCluster, Title: "Cluster:"},
 	)
+	addCommands(root, env)
+	cmdline.KafkaFlags(root)
+	cmdline.RejectEmpty(root)
+	markErrors(root)
+	return root
+}
+
+func addAllCommands(root *cobra.Command, env *cmdline.Env) {
 	add(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	addServices(root, env)
 	add(root, groupData, records.New(env)...)
 	add(root, groupCluster, withOtherVerbs(env, admin.New(env))...)
 	add(root, groupCluster, bench.New(env)...)
-	cmdline.KafkaFlags(root)
-	cmdline.RejectEmpty(root)
-	markErrors(root)
-	return root
 }
 
 // withOtherVerbs gives nouns the verbs that do more than administer.

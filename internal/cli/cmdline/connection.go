@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,7 +41,7 @@ type Connection struct {
 	pairs      []string
 	registry   string // The flag of NewRegistry.
 	verbosity  int
-	properties []Property
+	properties func() []Property
 	fileValues map[string]string // All properties of the file, once readFile has run.
 
 	// What the properties say, resolved once, by settings.
@@ -65,7 +66,10 @@ type settings struct {
 // inherit them. Further properties are those only this command knows, such as a
 // producer's.
 func NewConnection(env *Env, cmd *cobra.Command, further ...Property) *Connection {
-	c := &Connection{env: env, properties: slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), further)}
+	// Every command has a Connection, but only one command runs. The list is therefore built on first use.
+	c := &Connection{env: env, properties: sync.OnceValue(func() []Property {
+		return slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), further)
+	})}
 	flags := cmd.PersistentFlags()
 	flags.StringSliceVarP(&c.brokers, "brokers", "b", nil,
 		"`host:port` of one or more brokers, with commas between (default "+defaultBrokers+", or what $"+BrokersVariable+" says)")
@@ -82,7 +86,7 @@ func NewConnection(env *Env, cmd *cobra.Command, further ...Property) *Connectio
 	env.CompleteFlag(cmd, "brokers", cobra.NoFileCompletions)
 	env.CompleteFlag(cmd, "property", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		var names []string
-		for _, p := range c.properties {
+		for _, p := range c.properties() {
 			names = append(names, p.Name+"=\t"+p.Doc)
 		}
 		return names, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
@@ -93,7 +97,7 @@ func NewConnection(env *Env, cmd *cobra.Command, further ...Property) *Connectio
 // list is -X list: it prints the properties in place of what the command does.
 func (c *Connection) list() error {
 	table := NewTable(c.env, "PROPERTY", "~MEANING")
-	for _, p := range slices.SortedFunc(slices.Values(c.properties), func(a, b Property) int { return strings.Compare(a.Name, b.Name) }) {
+	for _, p := range slices.SortedFunc(slices.Values(c.properties()), func(a, b Property) int { return strings.Compare(a.Name, b.Name) }) {
 		table.Row(p.Name, p.Doc)
 	}
 	if err := table.Write(); err != nil {
@@ -374,7 +378,7 @@ func (c *Connection) checkSeed(seed string) {
 }
 
 func (c *Connection) set(s *settings, key, value string) error {
-	for _, p := range c.properties {
+	for _, p := range c.properties() {
 		if p.Name != key {
 			continue
 		}
@@ -401,8 +405,8 @@ func (c *Connection) set(s *settings, key, value string) error {
 
 // propertyNames returns the sorted names of the properties that the command knows.
 func (c *Connection) propertyNames() []string {
-	names := make([]string, len(c.properties))
-	for i, p := range c.properties {
+	names := make([]string, len(c.properties()))
+	for i, p := range c.properties() {
 		names[i] = p.Name
 	}
 	slices.Sort(names)
