@@ -12,10 +12,13 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/offline"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // lost returns the files of a node that has lost its metadata log, and what its clients were
@@ -35,7 +38,7 @@ func lost(t *testing.T) (*memfs.FS, *history) {
 
 func adopt(t *testing.T, fs vfs.FS) error {
 	t.Helper()
-	a, err := FindAdoption(t.Context(), prepareNodeOn(t, fs, synced, rolling, "offsets.topic.num.partitions=1").cfg)
+	a, err := findAdoption(t, prepareNodeOn(t, fs, synced, rolling, "offsets.topic.num.partitions=1").cfg)
 	if err != nil {
 		return err
 	}
@@ -210,7 +213,7 @@ func TestAdoptionTellsWhatItFound(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		a, err := FindAdoption(t.Context(), prepareNodeOn(t, fs).cfg)
+		a, err := findAdoption(t, prepareNodeOn(t, fs).cfg)
 		if err != nil {
 			if c.want == "" || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s: %v", name, err)
@@ -246,7 +249,7 @@ func TestAdoptionFindsTheNumberOfCoordinators(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		a, err := FindAdoption(t.Context(), prepareNodeOn(t, fs, "log.dirs=/a", "offsets.topic.num.partitions="+configured).cfg)
+		a, err := findAdoption(t, prepareNodeOn(t, fs, "log.dirs=/a", "offsets.topic.num.partitions="+configured).cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -255,4 +258,10 @@ func TestAdoptionFindsTheNumberOfCoordinators(t *testing.T) {
 			t.Errorf("configured %s: %+v", configured, topic)
 		}
 	}
+}
+
+// findAdoption looks for adoptable topics in the log directories of the node that cfg configures.
+func findAdoption(t *testing.T, cfg Config) (*offline.Adoption, error) {
+	sources := config.Sources{Overrides: cfg.Overrides}
+	return offline.FindAdoption(t.Context(), cfg.Internal.(nodehooks.Hooks).FS, sources, cfg.Logger)
 }

@@ -168,7 +168,7 @@ func TestAControllerWithoutTheACLsServesOnlySuperUsers(t *testing.T) {
 		}()
 		var err error
 		eventually(t, "the controller listens", func() bool {
-			_, err = askAt(ctx, peer.Options{}, address, acl.Everything().Request())
+			_, err = peer.DoOnce(ctx, peer.Options{}, address, acl.Everything().Request())
 			return !errors.Is(err, peer.ErrNotDelivered)
 		})
 		cancel()

@@ -259,13 +259,13 @@ func TestFormatAsksWhatItHasToKnow(t *testing.T) {
 		}
 	}
 	f, err := Format(t.Context(), dynamic, FormatOptions{InitialControllers: []string{"1@localhost:1:" + id.String()}})
-	if err != nil || f.DirectoryID != id || f.ClusterID != "MoldauTestCluster00001" {
+	if err != nil || f.DirectoryID != id.String() || f.ClusterID != "MoldauTestCluster00001" {
 		t.Errorf("%+v, %v", f, err)
 	}
 	if _, err := Format(t.Context(), dynamic, FormatOptions{Standalone: true}); err == nil || !strings.Contains(err.Error(), "formatted already") {
 		t.Errorf("a second time: %v", err)
 	}
-	if again, err := Format(t.Context(), dynamic, FormatOptions{Standalone: true, IgnoreFormatted: true}); err != nil || !again.Already || again.DirectoryID != id {
+	if again, err := Format(t.Context(), dynamic, FormatOptions{Standalone: true, IgnoreFormatted: true}); err != nil || !again.Already || again.DirectoryID != id.String() {
 		t.Errorf("a second time, ignored: %+v, %v", again, err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/logdirs"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -151,7 +152,7 @@ func TestDamagedFilesLoseNothingInSilence(t *testing.T) {
 	for how, fs := range sound(t) {
 		files := tree(t, fs, "/a")
 		for _, path := range slices.Sorted(maps.Keys(files)) {
-			if strings.HasPrefix(path, "/a/events-1") || filepath.Base(path) == lockFile {
+			if strings.HasPrefix(path, "/a/events-1") || filepath.Base(path) == logdirs.LockFile {
 				continue
 			}
 			for _, damage := range damages {
@@ -280,8 +281,8 @@ func checkPartition(t *testing.T, n *testNode, partition int32) {
 		t.Errorf("%v: %v", tp, err)
 	case err == nil && r.Log().LogEndOffset() != damagedRecords:
 		t.Errorf("%v ends at %d", tp, r.Log().LogEndOffset())
-	case r == nil && !strings.Contains(fmt.Sprint(n.ready()), tp.String()):
-		t.Errorf("%v: %v, but the node is %+v", tp, err, n.ready())
+	case r == nil && !strings.Contains(fmt.Sprint(n.health.Readiness()), tp.String()):
+		t.Errorf("%v: %v, but the node is %+v", tp, err, n.health.Readiness())
 	}
 }
 
@@ -304,7 +305,7 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	if err := c.produce(damagedTopic, 1); err != nil {
 		t.Errorf("produce to the other partition: %v", err)
 	}
-	if r := n.ready(); !r.OK || len(r.Reasons) != 1 || !strings.Contains(r.Reasons[0].Detail, "partition events-0 is offline, its log is damaged: /a/events-0/00000000000000000004.log") {
+	if r := n.health.Readiness(); !r.OK || len(r.Reasons) != 1 || !strings.Contains(r.Reasons[0].Detail, "partition events-0 is offline, its log is damaged: /a/events-0/00000000000000000004.log") {
 		t.Errorf("ready: %+v", r)
 	}
 	dirs, err := n.admin().DescribeAllLogDirs(t.Context(), nil)
@@ -324,7 +325,7 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	if err := n.raw().produce(damagedTopic, 0); err != nil {
 		t.Errorf("produce to the new topic: %v", err)
 	}
-	if r := n.ready(); len(r.Reasons) != 0 {
+	if r := n.health.Readiness(); len(r.Reasons) != 0 {
 		t.Errorf("ready: %+v", r)
 	}
 }

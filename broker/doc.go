@@ -1,23 +1,26 @@
-// Package broker runs a node: a broker, a controller, or both in one.
+// Package broker runs a Kafka node inside a Go program. A node is a broker, a controller, or both.
 //
-// Start reads the configuration, takes the log directories, joins the quorum,
-// opens the logs and serves; Shutdown does the reverse. The package wires the
-// parts of one node and has no logic of its own: everything else is below
-// broker/internal, behind the compiler's wall.
+// [Start] reads the configuration and returns a running [Node], and [Node.Shutdown] stops it. [Format] prepares the log
+// directories of a node that belongs to a cluster with several controllers. docs/embedding.md has a guide.
 //
-// The order of a start: log directories are locked and, if empty, formatted;
-// the metadata log is replayed and the quorum elects its leader; the broker
-// registers; logs are opened for what the metadata assigns to it; listeners
-// open; the broker is unfenced. Clients that connect in between wait, they are
-// not refused.
+// A process may run several nodes. A node handles no signals, has no global state, and leaves no goroutine behind after
+// Shutdown. It panics if an internal invariant is violated, because continuing could corrupt data.
 //
-// A start that would begin anew beside data that is there (survey) is refused before it has
-// changed anything. FindAdoption takes the topics of such data into a new cluster.
+// # Startup order
 //
-// A program may have a node inside, or several: a node handles no signals, has no
-// global state, and leaves no goroutine behind. docs/embedding.md has the whole. A
-// broken invariant panics, since to go on would harm data.
+//  1. The node locks its log directories, opens its ports, and formats new directories. It rejects a start that would
+//     create a new cluster next to existing partitions, before it has written anything.
+//  2. A controller replays the metadata log and waits for the quorum to elect a leader. A node without the controller
+//     role fetches the metadata from the controllers.
+//  3. A broker registers with the active controller, recovers its logs, starts its coordinators, is unfenced, and
+//     serves clients. Clients that connect earlier wait in the listen backlog.
 //
-// In Apache Kafka: kafka.Kafka, KafkaRaftServer, SharedServer, BrokerServer,
-// ControllerServer, StorageTool.
+// Shutdown runs these steps in reverse.
+//
+// # Structure
+//
+// This package only connects the subsystems in broker/internal. The three steps above correspond to the files
+// shared_server.go, controller_server.go with metadata_layer.go, and broker_server.go.
+//
+// In Apache Kafka: KafkaRaftServer, SharedServer, ControllerServer, BrokerServer, StorageTool.
 package broker

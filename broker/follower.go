@@ -6,71 +6,78 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 )
 
-// follower applies each change of the committed metadata to the parts of the
-// node, in an order that lets each find what it needs in place: settings first,
-// then logs and leaders, then coordinators.
+// follower applies each committed metadata change to the node. It updates the settings first, then the logs and the
+// partition leaders, and then the coordinators, because each of them depends on the previous one. It corresponds to
+// Kafka's BrokerMetadataPublisher.
 type follower struct {
-	node *Node
+	shared *sharedServer
 
-	mu sync.Mutex // Guards the fields below; follow holds it throughout.
-	// latest is the image that was followed last.
+	mu sync.Mutex // Guards the fields below, and is held while a change is applied.
+	// latest is the most recent image.
 	latest *metadata.Image
-	// attached says that replicas and groups exist.
-	attached bool
-	// left are the replicas that this broker has lost as far back as its own copy of the
-	// metadata goes: until attached, it may still have their directories.
-	left map[metadata.Replica]struct{}
+	// broker is nil until attach is called, and always on a node without the broker role.
+	broker *brokerServer
+	// removed holds the replicas that were moved away from this broker before attach, as far back as the local metadata
+	// log goes. Their directories may still exist.
+	removed map[metadata.Replica]struct{}
 }
 
-// follow is the quorum's subscriber.
+// follow is a metadata subscriber.
 func (f *follower) follow(delta *metadata.Delta, image *metadata.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	s := f.shared
 	f.latest = image
-	f.node.metrics.Follow(delta, f.node.nodeID())
-	topics, all := f.node.settings.follow(delta, image)
-	if all {
-		f.node.keyring.Follow(f.node.settings.broker())
+	s.metrics.Follow(delta, s.nodeID())
+	changedTopics, brokerChanged := s.settings.Follow(delta, image)
+	if brokerChanged {
+		s.keyring.Follow(s.settings.Broker())
 	}
-	if f.attached {
-		f.apply(delta, image, topics, all)
+	if f.broker != nil {
+		f.applyLocked(delta, image, changedTopics, brokerChanged)
 		return
 	}
-	for r := range delta.Left(f.node.nodeID()) {
-		if f.left == nil {
-			f.left = map[metadata.Replica]struct{}{}
+	for r := range delta.Left(s.nodeID()) {
+		if f.removed == nil {
+			f.removed = map[metadata.Replica]struct{}{}
 		}
-		f.left[r] = struct{}{}
+		f.removed[r] = struct{}{}
 	}
 }
 
-// attach lets the replicas and groups, which exist now, catch up with the metadata. Logs that are
-// not this broker's any more go out of the way before: their topics may have been created again.
-func (f *follower) attach() {
+// attach applies the latest image to a broker whose replicas and coordinators have just been created. It first removes
+// the logs that no longer belong to the broker, because their topics may have been re-created with the same names.
+func (f *follower) attach(b *brokerServer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.node.replicas.RemoveStrays(f.latest, f.left)
-	f.attached, f.left = true, nil
-	f.apply(metadata.Diff(metadata.EmptyImage(), f.latest), f.latest, nil, false)
+	b.replicas.RemoveStrays(f.latest, f.removed)
+	f.broker = b
+	f.removed = nil
+	f.applyLocked(metadata.Diff(metadata.EmptyImage(), f.latest), f.latest, nil, false)
 }
 
-func (f *follower) apply(delta *metadata.Delta, image *metadata.Image, topics []string, all bool) {
-	n := f.node
-	n.replicas.SetQuotas(n.settings.broker().QuotaSettings) // Before the replicas begin that they are for.
-	if all || len(topics) > 0 {
-		n.replicas.RaiseMinISR(n.settings.topic)
+// applyLocked applies a change to the broker. changedTopics and brokerChanged are the results of Settings.Follow.
+func (f *follower) applyLocked(delta *metadata.Delta, image *metadata.Image, changedTopics []string, brokerChanged bool) {
+	b := f.broker
+	current := f.shared.settings
+	// Set the replication quotas before Apply starts the replicas that they throttle.
+	b.replicas.SetQuotas(current.Broker().QuotaSettings)
+	if brokerChanged || len(changedTopics) > 0 {
+		b.replicas.RaiseMinISR(current.Topic)
 	}
-	n.replicas.Apply(delta, image)
-	if all {
-		n.replicas.UpdateConfigs(nil, n.settings.topic)
-		n.applyBrokerSettings()
-		if c := n.cleaner.Load(); c != nil {
+	b.replicas.Apply(delta, image)
+	if brokerChanged {
+		b.replicas.UpdateConfigs(nil, current.Topic)
+		b.configureProducers()
+		b.replicas.SetFetchers(current.Broker().NumReplicaFetchers)
+		f.shared.updateLimits()
+		if c := b.cleaner.Load(); c != nil {
 			c.Reconfigure()
 		}
-	} else if len(topics) > 0 {
-		n.replicas.UpdateConfigs(topics, n.settings.topic)
+	} else if len(changedTopics) > 0 {
+		b.replicas.UpdateConfigs(changedTopics, current.Topic)
 	}
-	n.shares.Follow(delta, image)
-	n.groups.Follow(delta, image)
-	n.transactions.Follow(delta, image)
+	b.shares.Follow(delta, image)
+	b.groups.Follow(delta, image)
+	b.transactions.Follow(delta, image)
 }

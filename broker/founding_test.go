@@ -12,12 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
-	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
@@ -142,8 +140,8 @@ func (v *virtualNode) createTopic(name string, replicas int16) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 5000
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: replicas}}
-	b := v.node.settings.static.Broker
-	resp, err := askAt(v.t.Context(), v.node.brokerPeers(b), b.AdvertisedListeners[0].Address(), req)
+	b := v.node.static.Broker
+	resp, err := peer.DoOnce(v.t.Context(), v.node.brokerPeers(), b.AdvertisedListeners[0].Address(), req)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
 	}
@@ -229,7 +227,7 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 		nodes := grownCluster(t, 3, 3)
 		nodes[0].createTopic("replicated", 3)
 		nodes[0].stop()
-		if err := nodes[0].cfg.withDefaults().fs.RemoveAll("/data/__cluster_metadata-0"); err != nil {
+		if err := nodes[0].cfg.Internal.(nodehooks.Hooks).FS.RemoveAll("/data/__cluster_metadata-0"); err != nil {
 			t.Fatal(err)
 		}
 		nodes[0].cfg.Properties["metadata.log.dir"] = "/new-disk"
@@ -336,58 +334,4 @@ func TestStaticVotersWithEmptyDisksWaitForAllVoters(t *testing.T) {
 		launch(nodes[2])
 		wantOriginalCluster(nodes...)
 	})
-}
-
-func TestIsOtherQuorum(t *testing.T) {
-	const now, stale = 100_000, 90_000
-	voter := func(id int32, disk byte, heardMs int64) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
-		return kmsg.DescribeQuorumResponseTopicPartitionReplicaState{
-			ReplicaID: id, ReplicaDirectoryID: kafka.UUID{byte(id), disk}, LastFetchTimestamp: heardMs,
-		}
-	}
-	type voters = []kmsg.DescribeQuorumResponseTopicPartitionReplicaState
-	own := []quorum.Voter{{ID: 1, DirectoryID: kafka.UUID{1, 'b'}}, {ID: 4, DirectoryID: kafka.UUID{4, 'a'}}}
-	b := &config.Broker{NodeID: 1}
-	b.ControllerQuorumElectionTimeout = time.Second
-	for name, test := range map[string]struct {
-		voters voters
-		want   bool
-	}{
-		"a working quorum":          {voters{voter(1, 'a', -1), voter(2, 'a', now), voter(3, 'a', now)}, true},
-		"no leader":                 {nil, false},
-		"a leader without majority": {voters{voter(1, 'a', -1), voter(2, 'a', now), voter(3, 'a', stale)}, false},
-		"a voter in common":         {voters{voter(1, 'a', -1), voter(2, 'a', now), voter(4, 'a', now)}, false},
-		"this node is not a voter":  {voters{voter(2, 'a', now), voter(3, 'a', now)}, false},
-	} {
-		resp := &kmsg.DescribeQuorumResponse{Topics: []kmsg.DescribeQuorumResponseTopic{{
-			Partitions: []kmsg.DescribeQuorumResponseTopicPartition{{CurrentVoters: test.voters}},
-		}}}
-		if got := isOtherQuorum(resp, own, b); got != test.want {
-			t.Errorf("%s: got %v", name, got)
-		}
-	}
-}
-
-func TestDevelopmentNodesDoNotWaitForAnExistingCluster(t *testing.T) {
-	const id = "CLUSTER_ID=MoldauTestCluster00001"
-	for name, sources := range map[string]config.Sources{
-		"no configuration":       {},
-		"another port":           {Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:19092"}},
-		"the image's properties": {File: "../deploy/docker/server.properties", Environ: []string{id}},
-		"the official image's variables": {Environ: []string{
-			id, "KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=broker,controller",
-			"KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
-			"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
-			"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092",
-			"KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093",
-		}},
-	} {
-		static, _, err := config.Load(sources)
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-		if !namesOnlyItself(static.Broker) || detectionTime(static) != 0 {
-			t.Errorf("%s: the node does not found a cluster at once", name)
-		}
-	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metrics/health"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
@@ -113,12 +114,12 @@ func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
 	}
 	url := "http://" + n.HTTPAddr().String()
 	status, body, header := get(t, url+"/readyz", "application/json")
-	var got report
+	var got health.Report
 	if err := json.Unmarshal([]byte(body), &got); err != nil || header.Get("Content-Type") != "application/json" {
 		t.Fatalf("%q: %v", body, err)
 	}
 	// The partitions of the other directory are served.
-	if status != http.StatusOK || !got.OK || len(got.Reasons) != 1 || got.Reasons[0].What != "log.dirs" || !strings.Contains(got.Reasons[0].Detail, "/b is offline") {
+	if status != http.StatusOK || !got.OK || len(got.Reasons) != 1 || got.Reasons[0].Component != "log.dirs" || !strings.Contains(got.Reasons[0].Detail, "/b is offline") {
 		t.Errorf("%d %s", status, body)
 	}
 	s := n.scrape()
@@ -230,7 +231,7 @@ func TestSettingsThatAskForMoreThanThereIs(t *testing.T) {
 		"log.local.retention.ms=5":                                     {warned: "log.local.retention.ms (there is no tiered storage yet)"},
 	} {
 		var log bytes.Buffer
-		_, err := Config{Overrides: []string{setting}, Logger: slog.New(slog.NewTextHandler(&log, nil))}.load()
+		_, err := Config{Overrides: []string{setting}, Logger: slog.New(slog.NewTextHandler(&log, nil))}.resolve()
 		if (err != nil) != (want.refused != "") || err != nil && !strings.Contains(err.Error(), want.refused) {
 			t.Errorf("%s: %v, want %q", setting, err, want.refused)
 		}

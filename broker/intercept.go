@@ -5,71 +5,61 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// ClientRequest is a request that a client has sent, as Config.Intercept sees
-// it. It is valid until Intercept returns.
+// ClientRequest is a request that Config.Intercept receives. It is valid only until Intercept returns.
 type ClientRequest struct {
-	// Key and Version are the API and its version, which may be one that the
-	// node does not serve.
-	Key     kmsg.Key
+	// Key identifies the API.
+	Key kmsg.Key
+	// Version is the version of the API. The node may not support it.
 	Version int16
-	// ClientID is what the client calls itself, by client.id.
+	// ClientID is the client's client.id.
 	ClientID string
-	// Listener is the name of the listener the client came in by.
+	// Listener is the name of the listener that the client is connected to.
 	Listener string
 
 	raw *network.Request
 }
 
-// Decode returns the request's content, or an error if it is malformed. It must
-// not be changed, and aliases memory that the node uses again after Intercept.
+// Decode returns the body of the request, or an error if it is malformed. The caller must not modify the result or keep
+// it after Intercept returns, because it refers to a buffer that the node reuses.
 func (r *ClientRequest) Decode() (kmsg.Request, error) {
 	return protocol.Decode(r.raw.Header, r.raw.Body)
 }
 
-// Interception says what becomes of a request. The zero value has it handled.
+// Interception determines what happens to a request. With the zero value, the node handles the request normally. If
+// several fields are set, the first one takes precedence.
 type Interception struct {
-	// Response, if not nil, is sent instead of handling the request. It must be of
-	// the request's API and version.
+	// Response, if not nil, is sent instead of handling the request. It must have the request's API and version.
 	Response kmsg.Response
 	// Disconnect closes the connection instead of handling the request.
 	Disconnect bool
-	// DropResponse has the request handled, and the connection closed instead of
-	// answering: the client cannot know what happened.
+	// DropResponse handles the request, and then closes the connection instead of responding. The client cannot know
+	// whether the request took effect.
 	DropResponse bool
 }
 
-// interceptor lets Config.Intercept see requests before their handler.
+// interceptor is a network.Handler that passes each request to Config.Intercept before the next handler.
 type interceptor struct {
 	intercept func(ctx context.Context, r *ClientRequest) Interception
 	next      network.Handler
 }
 
-// intercepted returns the handler of a kind of listener.
-func (n *Node) intercepted(next network.Handler, kind api.Listener) network.Handler {
-	if n.cfg.Intercept == nil || kind != api.Broker {
-		return next
-	}
-	return &interceptor{intercept: n.cfg.Intercept, next: next}
-}
-
-// Handle handles one request on its connection's goroutine.
+// Handle implements network.Handler.
 func (i *interceptor) Handle(ctx context.Context, r *network.Request) {
-	verdict := i.intercept(ctx, &ClientRequest{
+	result := i.intercept(ctx, &ClientRequest{
 		Key: kmsg.Key(r.Header.Key), Version: r.Header.Version, ClientID: r.Header.ClientID, Listener: r.Conn.Listener, raw: r,
 	})
 	switch {
-	case verdict.Response != nil:
-		r.Respond(network.Response{Message: verdict.Response})
-	case verdict.Disconnect:
+	case result.Response != nil:
+		r.Respond(network.Response{Message: result.Response})
+	case result.Disconnect:
 		r.Drop()
 		r.RespondNothing()
 	default:
-		if verdict.DropResponse {
+		if result.DropResponse {
 			r.Drop()
 		}
 		i.next.Handle(ctx, r)

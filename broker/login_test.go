@@ -2,9 +2,7 @@ package broker
 
 import (
 	"bytes"
-	"encoding/base64"
 	"errors"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/security/sasl"
 	"moldau.dev/moldau/internal/security/scram"
@@ -82,37 +79,6 @@ func TestAStrangersNamesFillNeitherLogNorMetrics(t *testing.T) {
 	for where, text := range map[string]string{"log": logged(), "metrics": shown.String()} {
 		if !strings.Contains(text, long[:100]) || strings.Contains(text, long[:1000]) {
 			t.Errorf("%s: want just the beginning of the names", where)
-		}
-	}
-}
-
-// Else a stranger's text would reach the services of another broker, with the rights of this one.
-func TestOnlyWhatHasTheFormOfAVoucherIsRelayed(t *testing.T) {
-	n, mac := startNode(t), strings.Repeat("0", 32)
-	for _, text := range []string{"for-02-" + mac, "for-2-" + mac + " {}", "for-2-" + mac + mac} {
-		if _, err := n.redeem(t.Context(), netip.Addr{}, text); !errors.Is(err, kerr.InvalidRequest) {
-			t.Errorf("%s: %v", text, err)
-		}
-	}
-}
-
-func TestAddSCRAM(t *testing.T) {
-	// The example of RFC 7677.
-	for _, secret := range []string{"password=pencil", `saltedpassword="xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=",iterations=4096`} {
-		r, err := parseSCRAM(`SCRAM-SHA-256=[name="user",salt="W22ZaJ0SNY7soEsUEjb6gQ==",` + secret + "]")
-		if err != nil || base64.StdEncoding.EncodeToString(r.(*metadata.UserScramCredentialRecord).StoredKey) != "WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=" {
-			t.Errorf("%s: %+v, %v", secret, r, err)
-		}
-	}
-	for text, want := range map[string]string{
-		"PLAIN=[name=a,password=hush]":                      "want SCRAM-SHA-256",
-		"SCRAM-SHA-256=[name=a,password=x,hush]":            "quotes",
-		"SCRAM-SHA-256=[password=hush]":                     "Username",
-		"SCRAM-SHA-256=[name=a,saltedpassword=hush]":        "its salt",
-		"SCRAM-SHA-256=[name=a,password=hush,iterations=1]": "from 4096",
-	} {
-		if _, err := parseSCRAM(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
-			t.Errorf("%s: %v, want %q", text, err, want)
 		}
 	}
 }

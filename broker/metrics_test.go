@@ -408,8 +408,8 @@ func TestMetricsAreServedWhileTheNodeStops(t *testing.T) {
 	if err := n.metrics.Write(ctx, io.Discard); !errors.Is(err, context.Canceled) {
 		t.Errorf("scrape of a client that has left: %v", err)
 	}
-	if !strings.Contains(n.ready().Reasons[0].Detail, "stopping") {
-		t.Errorf("%+v", n.ready())
+	if !strings.Contains(n.health.Readiness().Reasons[0].Detail, "stopping") {
+		t.Errorf("%+v", n.health.Readiness())
 	}
 }
 

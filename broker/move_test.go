@@ -64,7 +64,7 @@ func (n *testNode) awaitIn(dirs ...string) {
 			return false
 		}
 		assigned, _ := p.Directory(n.nodeID())
-		return slices.Equal(got, dirs) && assigned == n.dirs.ids(dirs[:1])[0] && p.Leader != kafka.NoNode
+		return slices.Equal(got, dirs) && assigned == n.dirs.IDs(dirs[:1])[0] && p.Leader != kafka.NoNode
 	})
 }
 
@@ -76,7 +76,7 @@ func (n *testNode) throttleMoves(rate int64) {
 	await(n.t, func() bool {
 		n.follower.mu.Lock()
 		defer n.follower.mu.Unlock()
-		return n.settings.broker().ReplicaAlterLogDirsIOMaxBytesPerSecond == rate
+		return n.settings.Broker().ReplicaAlterLogDirsIOMaxBytesPerSecond == rate
 	})
 }
 
@@ -105,7 +105,7 @@ func TestShutdownDuringAMoveIsClean(t *testing.T) {
 	n.awaitIn("/b", "/a begun=true behind=true")
 	dirs, want := n.dirs, n.lifecycle.BrokerEpoch()
 	n.stop()
-	if got := dirs.previousBrokerEpoch([]string{"/a", "/b", "/c"}); got != want {
+	if got := dirs.PreviousBrokerEpoch([]string{"/a", "/b", "/c"}); got != want {
 		t.Errorf("the previous broker epoch is %d, want %d", got, want)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/nodehooks"
@@ -37,10 +38,10 @@ func TestControllerFollowsUntilItIsAdded(t *testing.T) {
 		follower = s.Observers[0].Voter
 		return !s.Observers[0].LastCaughtUp.IsZero()
 	})
-	if follower.ID != 2 || follower.DirectoryID != c.nodes[1].dirs.metadata.meta.DirectoryID {
+	if follower.ID != 2 || follower.DirectoryID != c.nodes[1].dirs.MetadataDirID() {
 		t.Fatalf("the observer is %+v", follower)
 	}
-	follower.Endpoints, follower.MaxKRaftVersion = c.nodes[1].controllerEndpoints(c.nodes[1].settings.static), 1
+	follower.Endpoints, follower.MaxKRaftVersion = c.nodes[1].member.Endpoints, 1
 	if err := c.nodes[0].quorum.AddVoter(t.Context(), follower); err != nil && !errors.Is(err, kerr.NotController) { // Two may elect anew.
 		t.Fatal(err)
 	}
@@ -71,17 +72,17 @@ func TestBrokerWithStaleMetadataStandsAside(t *testing.T) {
 				return b == nil || b.Fenced
 			}
 			answers := func() bool {
-				_, err := askAt(t.Context(), n.peers(n.settings.static.Broker), c.addresses[2], kmsg.NewPtrMetadataRequest())
+				_, err := peer.DoOnce(t.Context(), n.controllerPeers(nil), c.addresses[2], kmsg.NewPtrMetadataRequest())
 				return err == nil
 			}
 			await(t, func() bool { return !fenced() })
-			disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: n.dirs.metadata.path + "/__cluster_metadata-0/*.log", Err: syscall.ENOSPC})
+			disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: n.static.Broker.MetadataDir + "/__cluster_metadata-0/*.log", Err: syscall.ENOSPC})
 			await(t, func() bool { return n.lifecycle.Stale() && fenced() && !answers() })
-			if r := n.ready(); r.OK || !strings.Contains(fmt.Sprint(r), "go on without this node") {
+			if r := n.health.Readiness(); r.OK || !strings.Contains(fmt.Sprint(r), "go on without this node") {
 				t.Errorf("it reports %v", r)
 			}
 			disk.Clear()
-			await(t, func() bool { return !fenced() && n.ready().OK && answers() })
+			await(t, func() bool { return !fenced() && n.health.Readiness().OK && answers() })
 		})
 	}
 }
@@ -92,7 +93,7 @@ func TestNodeWithoutAMajoritySaysWhoIsInTheWay(t *testing.T) {
 	c.nodes[1].abandon()
 	c.nodes[1] = nil
 	says := func(text string) func() bool {
-		return func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].ready()), text) }
+		return func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].health.Readiness()), text) }
 	}
 	await(t, says("this node; 2@127.0.0.1:"))
 

@@ -100,8 +100,7 @@ func TestCredentialsInACluster(t *testing.T) {
 	t.Run("an address token is valid for one principal until it expires", func(t *testing.T) {
 		ctx, expire := context.WithCancel(t.Context())
 		defer expire()
-		user := httpUser{"User:alice", netip.MustParseAddr("10.1.2.3")}
-		token := c.nodes[0].addressTokens.issue(ctx, c.nodes[0].nodeID(), user)
+		token := c.nodes[0].gateway.IssueAddressToken(ctx, "User:alice", netip.MustParseAddr("10.1.2.3"))
 		greeting := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: service.Software, ClientSoftwareVersion: token}
 		works := func(n *testNode, user string, afterLogin bool) bool {
 			ask := askOn(n.dial("PLAINTEXT"))
@@ -164,7 +163,7 @@ func TestCredentialsInACluster(t *testing.T) {
 		_, err := sasl.Login(t.Context(), scramAs("bob"), "", func(req kmsg.Request) (kmsg.Response, error) {
 			if messages++; messages == 3 { // This is the second SCRAM message, with the proof.
 				deleteUser(t, admin, "bob")
-				await(t, func() bool { return remote.passwordVersion("SCRAM-SHA-512", "bob") == "" })
+				await(t, func() bool { return remote.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil })
 			}
 			return ask(req)
 		})

@@ -53,6 +53,6 @@ func TestEachBrokerOfAClusterHasItsOwnConfigs(t *testing.T) {
 		if err != nil || altered[0].Err != nil {
 			t.Fatal(err, altered)
 		}
-		await(t, func() bool { return n.settings.broker().LeaderReplicationThrottledRate == int64(id) })
+		await(t, func() bool { return n.settings.Broker().LeaderReplicationThrottledRate == int64(id) })
 	}
 }

@@ -69,7 +69,7 @@ func TestShutdownEndsWhatWaits(t *testing.T) {
 					t.Errorf("a request was not answered: %v", err)
 				}
 			}
-			n.stopErr = nil // It says what was left undone, which the clean-up would take for a failure.
+			n.shutdownErr = nil // It says what was left undone, which the clean-up would take for a failure.
 			for _, cl := range append(clients, admin.cl) {
 				cl.Close()
 			}

@@ -1,10 +1,11 @@
-package broker
+package offline
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
 	"net"
@@ -14,9 +15,13 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/api/topics"
+	"moldau.dev/moldau/broker/internal/kraft/membership"
+	"moldau.dev/moldau/broker/internal/logdirs"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/settings"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -36,9 +41,9 @@ type Adoption struct {
 	// LeftOut are directories that were set aside and stay so.
 	LeftOut []string
 
-	cfg    Config
+	fs     vfs.FS
 	static *config.Static
-	dirs   *logDirs
+	dirs   *logdirs.Dirs
 }
 
 // AdoptedTopic is a topic as its directories tell of it.
@@ -72,22 +77,21 @@ var keepAll = map[string]string{"cleanup.policy": "delete", "retention.ms": "-1"
 
 // FindAdoption looks for the topics in the log directories of the configured node, which must
 // be stopped. It changes nothing. The caller closes the Adoption.
-func FindAdoption(ctx context.Context, cfg Config) (_ *Adoption, err error) {
-	cfg = cfg.withDefaults()
-	static, err := cfg.load()
+func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logger *slog.Logger) (_ *Adoption, err error) {
+	static, err := settings.Load(sources, fsys, logger)
 	if err != nil {
 		return nil, err
 	}
 	b := static.Broker
-	if !namesOnlyItself(b) {
+	if !membership.KnowsOnlyItself(b) {
 		return nil, errors.New("the configuration names other controllers, which have the cluster's metadata: start this node, and it gets it from there. " +
 			"If they are lost, too, name this one alone in controller.quorum.voters or controller.quorum.bootstrap.servers")
 	}
-	dirs, err := openLogDirs(cfg, static)
+	dirs, err := logdirs.Open(fsys, static, logger)
 	if err != nil {
 		return nil, err
 	}
-	a := &Adoption{NodeID: b.NodeID, ClusterID: dirs.clusterID, cfg: cfg, static: static, dirs: dirs}
+	a := &Adoption{NodeID: b.NodeID, ClusterID: dirs.ClusterID, fs: fsys, static: static, dirs: dirs}
 	if l := b.AdvertisedListeners; len(l) > 0 {
 		a.Address = net.JoinHostPort(cmp.Or(l[0].Host, "localhost"), fmt.Sprint(l[0].Port))
 	}
@@ -97,18 +101,15 @@ func FindAdoption(ctx context.Context, cfg Config) (_ *Adoption, err error) {
 		}
 	}()
 	for _, path := range b.LogDirs {
-		if !slices.ContainsFunc(dirs.dirs, func(dir logDir) bool { return dir.path == path }) {
+		if !dirs.IsOnline(path) {
 			return nil, fmt.Errorf("log directory %s cannot be used, and its partitions would be missing: see the error above, or take it out of log.dirs", path)
 		}
 	}
-	found, err := dirs.survey(b)
+	found, err := dirs.Scan()
 	if err != nil {
 		return nil, err
 	}
-	if err := found.checkMoved(b); err != nil {
-		return nil, err
-	}
-	if found.metadata != "" {
+	if found.MetadataDir != "" {
 		folder := filepath.Join(b.MetadataDir, kafka.ClusterMetadataTopic+"-0")
 		return nil, fmt.Errorf("%s is there and knows the topics: start the node. "+
 			"If it is damaged, and neither 'moldau log repair %s' nor a copy helps, move it out of the log directory first", folder, folder)
@@ -117,11 +118,11 @@ func FindAdoption(ctx context.Context, cfg Config) (_ *Adoption, err error) {
 }
 
 // Close lets nodes start again.
-func (a *Adoption) Close() { a.dirs.unlock() }
+func (a *Adoption) Close() { a.dirs.Unlock() }
 
 // gather makes topics of the directories of partitions.
-func (a *Adoption) gather(ctx context.Context, found *survey) error {
-	folders, err := a.read(ctx, found.partitions)
+func (a *Adoption) gather(ctx context.Context, found *logdirs.Contents) error {
+	folders, err := a.read(ctx, found.Partitions)
 	if err != nil {
 		return err
 	}
@@ -133,7 +134,7 @@ func (a *Adoption) gather(ctx context.Context, found *survey) error {
 	}
 	// A new cluster that did not know them may have set them aside. The next start takes them
 	// back by the ids of their topics.
-	strays, err := a.read(ctx, found.strays)
+	strays, err := a.read(ctx, found.Strays)
 	if err != nil {
 		return err
 	}
@@ -153,7 +154,7 @@ func (a *Adoption) gather(ctx context.Context, found *survey) error {
 func (a *Adoption) read(ctx context.Context, folders []string) ([]storage.Content, error) {
 	contents := make([]storage.Content, 0, len(folders))
 	for _, path := range folders {
-		c, err := storage.ReadContent(a.dirs.fs, path)
+		c, err := storage.ReadContent(a.fs, path)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, fmt.Errorf("read what %s holds: %w", path, err)
 		}
@@ -266,7 +267,7 @@ func (a *Adoption) configsFor(name string) map[string]string {
 // noteCompacted marks the topics that the log cleaner knew.
 func (a *Adoption) noteCompacted(byName map[string]*AdoptedTopic) error {
 	for _, path := range a.static.Broker.LogDirs {
-		cleaned, err := checkpoint.ReadOffsets(a.dirs.fs, filepath.Join(path, checkpoint.CleanerOffsetFile))
+		cleaned, err := checkpoint.ReadOffsets(a.fs, filepath.Join(path, checkpoint.CleanerOffsetFile))
 		if corrupt := (*checkpoint.CorruptError)(nil); err != nil && !errors.As(err, &corrupt) {
 			return err
 		}
@@ -283,11 +284,11 @@ func (a *Adoption) noteCompacted(byName map[string]*AdoptedTopic) error {
 // appears as a whole: after an error, or a power failure, there is still no metadata log, and it
 // can be done again.
 func (a *Adoption) Apply() error {
-	if err := a.dirs.format(a.static.Broker, a.cfg.Logger); err != nil {
+	if err := a.dirs.Format(); err != nil {
 		return err
 	}
-	a.ClusterID = a.dirs.clusterID
-	return a.dirs.formatMetadata(a.static.Broker, advertisedEndpoints(a.static.Broker), a.records(time.Now())...)
+	a.ClusterID = a.dirs.ClusterID
+	return a.dirs.BootstrapCluster(membership.Endpoints(a.static.Broker.AdvertisedControllerListeners), a.records(time.Now())...)
 }
 
 // records are what the new cluster's metadata begins with, besides its features.
@@ -316,8 +317,8 @@ const epochLeap = 10_000
 
 func (a *Adoption) partitionRecord(t *AdoptedTopic, p int32) *metadata.PartitionRecord {
 	c, dir := t.folders[p], kafka.UnassignedDirectory
-	if i := slices.IndexFunc(a.dirs.dirs, func(d logDir) bool { return d.path == filepath.Dir(c.Path) }); i >= 0 {
-		dir = a.dirs.dirs[i].meta.DirectoryID
+	if ids := a.dirs.IDs([]string{filepath.Dir(c.Path)}); len(ids) > 0 {
+		dir = ids[0]
 	}
 	return &metadata.PartitionRecord{
 		Version: metadata.NewestMetadataVersion.PartitionVersion(), PartitionID: p, TopicID: t.TopicID,

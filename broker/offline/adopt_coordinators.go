@@ -1,4 +1,4 @@
-package broker
+package offline
 
 import (
 	"context"
@@ -25,7 +25,7 @@ func (a *Adoption) countCoordinators(ctx context.Context, t *AdoptedTopic) error
 	where := map[string]int32{}
 	for p, c := range t.folders {
 		least = max(least, p+1)
-		ids, err := coordinatedIDs(a.dirs.fs, c)
+		ids, err := coordinatedIDs(a.fs, c)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}

@@ -9,6 +9,11 @@
 // from the newest snapshot and the log after it. The files may be Moldau's or
 // Apache Kafka's: the formats are the same (docs/formats).
 //
+// FindAdoption and Adoption.Apply create a new cluster for partitions whose metadata is lost.
+//
+// This package has no compatibility promise. It is exported only because the moldau command needs it, its API uses
+// internal types, and any release may change it.
+//
 // Invariants:
 //
 //   - Nothing is written, created or locked but by Repair.Apply, which keeps a copy of

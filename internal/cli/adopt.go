@@ -10,9 +10,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/broker/offline"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 const adoptHelp = `With --adopt the log directories hold partitions, but the metadata that knew them is lost,
@@ -38,7 +41,8 @@ func (a *adoption) addFlags(env *cmdline.Env, cmd *cobra.Command) {
 }
 
 func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) error {
-	found, err := broker.FindAdoption(ctx, cfg)
+	sources := config.Sources{File: cfg.File, Environ: cfg.Environ, Overrides: cfg.Overrides}
+	found, err := offline.FindAdoption(ctx, vfs.Default, sources, cfg.Logger)
 	if err != nil {
 		return err
 	}
@@ -60,7 +64,7 @@ func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) erro
 }
 
 // show tells what was found, and what becomes of it.
-func (a *adoption) show(found *broker.Adoption) error {
+func (a *adoption) show(found *offline.Adoption) error {
 	table := cmdline.NewTable(a.env, "TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE", "TOPIC-ID", "~CONFIGS")
 	var ordinary, compacted []string
 	for _, t := range found.Topics {

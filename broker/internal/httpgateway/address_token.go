@@ -1,4 +1,4 @@
-package broker
+package httpgateway
 
 import (
 	"context"
@@ -51,13 +51,13 @@ type addressTokens struct {
 	valid sync.Map // From address token to httpUser.
 }
 
-// issue returns a new address token, which expires when ctx ends.
-func (v *addressTokens) issue(ctx context.Context, issuer kafka.NodeID, user httpUser) string {
+// IssueAddressToken returns a new address token for a user at an address. The token expires when ctx ends.
+func (g *Gateway) IssueAddressToken(ctx context.Context, principal string, addr netip.Addr) string {
 	random := make([]byte, addressTokenRandomBytes)
 	_, _ = rand.Read(random) // It never fails.
-	token := fmt.Sprintf(addressTokenForm, int32(issuer), random)
-	v.valid.Store(token, user)
-	context.AfterFunc(ctx, func() { v.valid.Delete(token) })
+	token := fmt.Sprintf(addressTokenForm, int32(g.config.NodeID), random)
+	g.tokens.valid.Store(token, httpUser{Principal: principal, Addr: addr})
+	context.AfterFunc(ctx, func() { g.tokens.valid.Delete(token) })
 	return token
 }
 
@@ -71,27 +71,27 @@ func (v *addressTokens) lookUp(token string) (httpUser, error) {
 
 // redeem returns what an address token stands for. It asks the issuer if that is another broker. from is the
 // address of the connection that presented the token.
-func (n *Node) redeem(ctx context.Context, from netip.Addr, token string) (user httpUser, err error) {
+func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string) (user httpUser, err error) {
 	var issuer int32
 	var random []byte
 	_, err = fmt.Sscanf(token, addressTokenForm, &issuer, &random)
 	if err != nil || len(random) != addressTokenRandomBytes || token != fmt.Sprintf(addressTokenForm, issuer, random) {
 		return user, errUnknownAddressToken
 	}
-	if issuer == int32(n.nodeID()) {
-		return n.addressTokens.lookUp(token)
+	if issuer == int32(g.config.NodeID) {
+		return g.tokens.lookUp(token)
 	}
 	// Any client can present an address token, so the connections that this opens must be bounded. The slots are
 	// revocable because a client can name an issuer that does not respond.
 	ctx, revoke := context.WithCancelCause(ctx)
 	defer revoke(nil)
-	client := fair.Client{Addr: from, Revoke: revoke, Stats: &n.http.rejections}
-	slot, err := n.relays.redeeming.Acquire(fair.NewContext(ctx, client), 1)
+	client := fair.Client{Addr: from, Revoke: revoke, Stats: &g.rejections}
+	slot, err := g.relay.tokenChecks.Acquire(fair.NewContext(ctx, client), 1)
 	if err != nil {
 		return user, err
 	}
 	defer slot.Release()
-	response, err := n.relays.send(ctx, issuer, []byte(token))
+	response, err := g.relay.send(ctx, issuer, []byte(token))
 	if err != nil {
 		return user, service.Cause(ctx, err)
 	}
@@ -100,7 +100,7 @@ func (n *Node) redeem(ctx context.Context, from netip.Addr, token string) (user 
 }
 
 // withAddressTokens makes a broker's ApiVersions handler redeem address tokens.
-func (n *Node) withAddressTokens(table []api.API) []api.API {
+func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 	for i, row := range table {
 		if row.Key != kmsg.ApiVersions {
 			continue
@@ -114,7 +114,7 @@ func (n *Node) withAddressTokens(table []api.API) []api.API {
 			token := r.ClientSoftwareVersion
 			hasToken := r.ClientSoftwareName == service.Software && strings.HasPrefix(token, addressTokenPrefix)
 			if hasToken && !rc.FromController {
-				user, err := n.redeem(ctx, rc.Conn.IP(), token)
+				user, err := g.verifyToken(ctx, rc.Conn.IP(), token)
 				if err != nil {
 					rc.Conn.Blame("Cannot verify a connection that claims to act for an HTTP user", rc.ClientID, err)
 					return rc.Refuse(req, kerr.InvalidRequest)
@@ -128,8 +128,10 @@ func (n *Node) withAddressTokens(table []api.API) []api.API {
 	return table
 }
 
-// addressTokenGate closes a connection whose principal is not the one that its address token was issued for. The check
-// cannot be part of redeeming, because ApiVersions precedes the SASL login.
+// CheckTokenPrincipal returns a handler that closes a connection if its principal is not the one that its address token
+// was issued for. verifyToken cannot check this, because ApiVersions precedes the SASL login.
+func CheckTokenPrincipal(next network.Handler) network.Handler { return addressTokenGate{next} }
+
 type addressTokenGate struct{ next network.Handler }
 
 // Handle implements network.Handler.

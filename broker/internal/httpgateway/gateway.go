@@ -1,4 +1,4 @@
-package broker
+package httpgateway
 
 import (
 	"bytes"
@@ -6,79 +6,176 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/metrics/health"
+	"moldau.dev/moldau/broker/internal/network/listeners"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
 )
 
-// httpPorts are the node's ports for HTTP. That of the console also has health and metrics.
-type httpPorts struct {
-	service.Server
-	addrs map[service.Name]net.Addr
-	// rejections counts what the ports and the services have rejected at their limits.
-	rejections fair.Stats
-}
+// mainListenerKey is the configuration key of the main port, which serves health checks, metrics and the console.
+const mainListenerKey = "moldau.http.listener"
 
-// profileTimeout bounds a profile, which takes as long as its reader asks for.
+// profileTimeout limits a pprof request, whose duration the client chooses.
 const profileTimeout = 5 * time.Minute
 
 // scrapeTimeout limits how long a scrape waits for other scrapes. It leaves time to send the response.
 const scrapeTimeout = service.Timeout * 2 / 3
 
-// indexPage is for people who look at the port: it says what is behind it. Its
-// links hold below the path of another server too.
+// indexPage is the start page of a main port without a console. Its links are relative, so they also work when another
+// server mounts the handler under a path.
 const indexPage = `<!DOCTYPE html>
 <title>Moldau</title>
 <h1>Moldau</h1>
 <p>This node serves <a href="metrics">metrics</a> for Prometheus, its <a href="healthz">health</a> and its
-<a href="readyz">readiness</a> here. Kafka's clients have a port of their own.</p>
+<a href="readyz">readiness</a> here. Kafka clients use a different port.</p>
 `
 
-// consoleOff follows indexPage where there could be a console.
-const consoleOff = `<p>With <code>moldau.console.enable=true</code> (in a container, <code>KAFKA_MOLDAU_CONSOLE_ENABLE=true</code>) it serves its
-console too. Whoever reaches this port can then read and change all that they could on the port of Kafka's clients.</p>
+// consoleDisabledNote is appended to indexPage if the binary has a console that is disabled.
+const consoleDisabledNote = `<p>With <code>moldau.console.enable=true</code> (in a container,
+<code>KAFKA_MOLDAU_CONSOLE_ENABLE=true</code>) this port also serves the web console. Anyone who can reach this port can
+then read and change everything that they could through the Kafka port.</p>
 `
 
-// Handler serves what the node serves on moldau.http.listener, for a program that
-// has an HTTP server of its own: / says what there is, /healthz answers while the node works, /readyz
-// while clients may come, /metrics is for Prometheus, and with moldau.http.pprof
-// there is /debug/pprof/.
-func (n *Node) Handler() http.Handler {
+// Options configures a Gateway.
+type Options struct {
+	Static *config.Static
+	// Services are the HTTP services that the program provides. A node without the broker role ignores them.
+	Services service.Services
+	Health   *health.Monitor
+	Metrics  *metrics.Exporter
+	// MaxConnections limits the connections of all ports together. It must be positive.
+	MaxConnections int
+	Logger         *slog.Logger
+}
+
+// Gateway is the HTTP side of a node. The node calls Listen, OpenRelay and StartServices in this order, and the
+// corresponding Close, CloseRelay and StopServices in reverse order. The other methods are safe for concurrent use.
+type Gateway struct {
+	options Options
+	config  *config.Broker
+	server  service.Server
+	// addrs holds the address of each open port. The main port is under service.Console.
+	addrs map[service.Name]net.Addr
+	// rejections counts the connections and requests that the ports and the services have rejected at their limits.
+	rejections fair.Stats
+	// host is nil until StartServices.
+	host   atomic.Pointer[service.Host]
+	relay  *relay
+	tokens addressTokens
+}
+
+// New returns a gateway that does not listen yet.
+func New(o Options) *Gateway {
+	if !o.Static.Broker.IsBroker {
+		o.Services = nil
+	}
+	g := &Gateway{options: o, config: o.Static.Broker, addrs: map[service.Name]net.Addr{}}
+	g.server = service.Server{MaxConnections: o.MaxConnections, Logger: o.Logger, Stats: &g.rejections}
+	return g
+}
+
+// Listen opens the main port and the services' own ports. The services respond with 503 until StartServices. The caller
+// must call Close even if Listen fails.
+func (g *Gateway) Listen(ctx context.Context) error {
+	g.options.Metrics.Attach(func(s *metrics.Sources) { s.HTTP = &g.rejections })
+	if err := g.server.Secure(g.config); err != nil {
+		return err
+	}
+	err := g.openPort(ctx, service.Console, "Health and metrics are", mainListenerKey, g.config.HTTPListener, g.Handler())
+	if err != nil {
+		return err
+	}
+	for _, d := range g.options.Services {
+		// ServiceListeners has no entry for the main port, so the console gets no second port.
+		address := g.config.HTTP.ServiceListeners[d.ListenerKey]
+		if err := g.openPort(ctx, d.Name, "The "+d.Title+" is", d.ListenerKey, address, g.serviceHandler(d.Name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// openPort serves handler at address, unless address is empty. If the address is the default of key and is in use,
+// openPort only logs a warning. subject is the beginning of the log messages.
+func (g *Gateway) openPort(ctx context.Context, name service.Name, subject, key, address string, handler http.Handler) error {
+	if address == "" {
+		return nil
+	}
+	logger := g.options.Logger
+	sockets, err := listeners.ListenTCP(ctx, address)
+	if g.options.Static.Origin(key) == "" && errors.Is(err, syscall.EADDRINUSE) {
+		message := subject + " not served on the default port, which is in use. Set " + key + " to another one, or leave it empty."
+		logger.Warn(message, "address", address) //nolint:sloglint // There is one fixed message for each service.
+		return nil
+	}
+	if err != nil {
+		return listeners.ListenError(key, address, err)
+	}
+	for _, socket := range sockets {
+		g.server.Serve(socket, handler)
+	}
+	g.addrs[name] = sockets[0].Addr()
+	logger.Info(subject+" served", key, sockets[0].Addr().String()) //nolint:sloglint // There is one fixed message for each service.
+	return nil
+}
+
+// Close closes all ports and their connections.
+func (g *Gateway) Close() { g.server.Close() }
+
+// Addr returns the address of the main port, or nil if that port is not open.
+func (g *Gateway) Addr() net.Addr { return g.addrs[service.Console] }
+
+// ServiceURL returns the URL of a service's own port, or "" if the service has none.
+func (g *Gateway) ServiceURL(name service.Name) string {
+	if addr := g.addrs[name]; addr != nil {
+		return g.server.URL(addr)
+	}
+	return ""
+}
+
+// Handler returns the handler of the main port.
+func (g *Gateway) Handler() http.Handler {
 	mux := http.NewServeMux()
-	guard := service.NewGuard(n.settings.static.Broker.HTTP, hostNames(n.settings.static.Broker))
+	guard := service.NewGuard(g.config.HTTP, hostNames(g.config))
 	handle := func(pattern string, handler http.HandlerFunc) { mux.Handle(pattern, guard.Protect(handler)) }
-	services := n.hasServices() && n.settings.static.Broker.HTTP.ConsoleEnable
-	if services {
-		mux.Handle("/", n.service(service.Console))
+	hasServices := len(g.options.Services) > 0
+	mountsServices := hasServices && g.config.HTTP.ConsoleEnable
+	if mountsServices {
+		mux.Handle("/", g.serviceHandler(service.Console))
 		mux.Handle("/debug/", http.NotFoundHandler())
 	}
-	if !services || !n.cfg.hooks.Services.Has(service.Console) {
+	if !mountsServices || !g.options.Services.Has(service.Console) {
 		page := indexPage
-		if n.hasServices() && !services {
-			page += consoleOff
+		if hasServices && !mountsServices {
+			page += consoleDisabledNote
 		}
 		handle("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/html; charset=utf-8")
-			_, _ = io.WriteString(w, page) // Whoever asked is gone otherwise.
+			_, _ = io.WriteString(w, page) // An error means that the client has disconnected.
 		})
 	}
-	handle("GET /healthz", func(w http.ResponseWriter, r *http.Request) { writeReport(w, r, n.healthy()) })
-	handle("GET /readyz", func(w http.ResponseWriter, r *http.Request) { writeReport(w, r, n.ready()) })
-	handle("GET /metrics", n.serveMetrics)
-	if n.settings.static.Broker.HTTPPprof {
+	handle("GET /healthz", func(w http.ResponseWriter, r *http.Request) { g.options.Health.Liveness().ServeHTTP(w, r) })
+	handle("GET /readyz", func(w http.ResponseWriter, r *http.Request) { g.options.Health.Readiness().ServeHTTP(w, r) })
+	handle("GET /metrics", g.serveMetrics)
+	if g.config.HTTPPprof {
 		for path, serve := range map[string]http.HandlerFunc{
 			"": pprof.Index, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 		} {
 			handle("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
-				// Without support for deadlines there is none to get around.
+				// The call fails only if the writer has no deadline, in which case there is none to extend.
 				_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(profileTimeout))
 				serve(w, r)
 			})
@@ -87,21 +184,34 @@ func (n *Node) Handler() http.Handler {
 	return mux
 }
 
+// hostNames returns the host names of the node's listeners. Browsers may use them without moldau.http.allowed.hosts.
+func hostNames(b *config.Broker) []string {
+	var names []string
+	for _, l := range b.AdvertisedListeners {
+		names = append(names, l.Host)
+	}
+	for _, address := range slices.AppendSeq([]string{b.HTTPListener}, maps.Values(b.HTTP.ServiceListeners)) {
+		name, _, _ := config.ParseHostPort(address)
+		names = append(names, name)
+	}
+	return names
+}
+
 // serveMetrics writes the metrics for Prometheus. The response is sent only after it is complete, so a slow client
 // does not delay other scrapes.
-func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
+func (g *Gateway) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), scrapeTimeout)
 	defer cancel()
 	var body bytes.Buffer
 	var err error
 	compress := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
 	if compress {
-		compressed, _ := gzip.NewWriterLevel(&body, gzip.BestSpeed) // The level exists.
-		if err = n.metrics.Write(ctx, compressed); err == nil {
+		compressed, _ := gzip.NewWriterLevel(&body, gzip.BestSpeed) // The compression level is valid.
+		if err = g.options.Metrics.Write(ctx, compressed); err == nil {
 			err = compressed.Close()
 		}
 	} else {
-		err = n.metrics.Write(ctx, &body)
+		err = g.options.Metrics.Write(ctx, &body)
 	}
 	if err != nil {
 		service.WriteError(w, err)
@@ -111,64 +221,5 @@ func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	if compress {
 		w.Header().Set("Content-Encoding", "gzip")
 	}
-	_, _ = body.WriteTo(w) // An error means that the client is gone.
-}
-
-// serveHTTP opens the HTTP ports early on: the start may take long, and whoever watches
-// is told how far it is.
-func (n *Node) serveHTTP(ctx context.Context, static *config.Static) error {
-	b := static.Broker
-	n.http.MaxConnections, n.http.Logger, n.http.addrs = n.openFiles.http(), n.logger, map[service.Name]net.Addr{}
-	n.http.Stats = &n.http.rejections
-	n.metrics.Attach(func(s *metrics.Sources) { s.HTTP = &n.http.rejections })
-	if err := n.http.Secure(b); err != nil {
-		return err
-	}
-	n.onStop("http", func(context.Context) error {
-		n.http.Close()
-		return nil
-	})
-	type httpPort struct {
-		service            service.Name
-		what, key, address string
-		handler            http.Handler
-	}
-	ports := []httpPort{{service.Console, "Health and metrics are", "moldau.http.listener", b.HTTPListener, n.Handler()}}
-	for _, d := range n.cfg.hooks.Services {
-		if b.IsBroker {
-			ports = append(ports, httpPort{d.Name, "The " + d.Title + " is", d.ListenerKey, b.HTTP.ServiceListeners[d.ListenerKey], n.service(d.Name)})
-		}
-	}
-	for _, port := range ports {
-		if port.address == "" {
-			continue
-		}
-		listeners, err := listenAll(ctx, port.address, lookupAddresses, func(ctx context.Context, address string) (net.Listener, error) {
-			return (&net.ListenConfig{}).Listen(ctx, "tcp", address)
-		})
-		if static.Origin(port.key) == "" && errors.Is(err, syscall.EADDRINUSE) {
-			n.logger.Warn(port.what+" not served on the default port, which is in use. Set "+port.key+" to another one, or to nothing.", "address", port.address) //nolint:sloglint // One of three.
-			continue
-		}
-		if err != nil {
-			return listenError(port.key, port.address, err)
-		}
-		for _, l := range listeners {
-			n.http.Serve(l, port.handler)
-		}
-		n.http.addrs[port.service] = listeners[0].Addr()
-		n.logger.Info(port.what+" served", port.key, listeners[0].Addr().String()) //nolint:sloglint // As above.
-	}
-	return nil
-}
-
-// HTTPAddr returns the address of moldau.http.listener; nil if there is none.
-func (n *Node) HTTPAddr() net.Addr { return n.http.addrs[service.Console] }
-
-// serviceURL returns the address of the own port of one of Config.Services; empty if it has none.
-func (n *Node) serviceURL(service service.Name) string {
-	if addr := n.http.addrs[service]; addr != nil {
-		return n.http.URL(addr)
-	}
-	return ""
+	_, _ = body.WriteTo(w) // An error means that the client has disconnected.
 }

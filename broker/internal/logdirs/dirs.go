@@ -1,4 +1,4 @@
-package broker
+package logdirs
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/kraft/membership"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
@@ -18,74 +19,41 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// lockFile keeps two processes from using one log directory, as in Kafka.
-const lockFile = ".lock"
+// LockFile is the name of the file whose lock keeps two processes from using the same log directory, as in Kafka.
+const LockFile = ".lock"
 
-// logDir is one log directory of this node, locked, and formatted by format.
+// Dirs are the locked log directories of a node, including the metadata log directory. Dirs is not safe for concurrent
+// use while it is being formatted.
+type Dirs struct {
+	// ClusterID is empty if neither a directory nor the environment has one. The caller may then set it before Format.
+	ClusterID string
+
+	fs     vfs.FS
+	config *config.Broker
+	logger *slog.Logger
+	// dirs starts with the metadata log directory. That directory is formatted first, so if it is unformatted after a
+	// crash during the first start, the others are too.
+	dirs []logDir
+}
+
+// logDir is one locked log directory.
 type logDir struct {
 	path string
+	// meta is the zero value if the directory is not formatted.
 	meta checkpoint.MetaProperties
 	lock io.Closer
 }
 
-// logDirs are the node's log directories; the metadata log's is among them.
-type logDirs struct {
-	fs        vfs.FS
-	dirs      []logDir
-	clusterID string
-	metadata  logDir
+func (d logDir) formatted() bool { return d.meta.ClusterID != "" }
+
+// LockedError reports that another process or node is using a log directory.
+type LockedError struct{ Path string }
+
+func (e *LockedError) Error() string {
+	return fmt.Sprintf("log directory %s is in use by another process: stop that process, or choose another directory with log.dirs", e.Path)
 }
 
-// openLogDirs locks every log directory, and changes nothing in it. The cluster's id is empty if
-// no directory and no setting tells it. A directory of another cluster or node, or in use, is an
-// error that says what to do. One that cannot be used is left out, and the others live on
-// (KIP-112), unless it is the metadata log's or the last one.
-func openLogDirs(cfg Config, static *config.Static) (_ *logDirs, err error) {
-	d := &logDirs{fs: cfg.fs}
-	defer func() {
-		if err != nil {
-			d.unlock()
-		}
-	}()
-	b := static.Broker
-	// The metadata log's comes first and is formatted first: as long as it is new, so are the others.
-	paths := append([]string{b.MetadataDir}, slices.DeleteFunc(slices.Clone(b.LogDirs), func(path string) bool { return path == b.MetadataDir })...)
-	for _, path := range paths {
-		lock, err := lockLogDir(cfg.fs, path)
-		if unusable := (*unusableError)(nil); errors.As(err, &unusable) && path != b.MetadataDir {
-			cfg.Logger.Error("A log directory is offline, and so are the partitions in it", "dir", path, "error", err)
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		d.dirs = append(d.dirs, logDir{path: path, lock: lock})
-	}
-	if !slices.ContainsFunc(d.dirs, func(dir logDir) bool { return slices.Contains(b.LogDirs, dir.path) }) {
-		return nil, fmt.Errorf("none of the log directories %v can be used: see the errors above, or choose other directories with log.dirs", b.LogDirs)
-	}
-	if err := d.identify(static); err != nil {
-		return nil, err
-	}
-	d.metadata = d.metadataDir(b)
-	return d, nil
-}
-
-func lockLogDir(fsys vfs.FS, path string) (io.Closer, error) {
-	if err := fsys.MkdirAll(path, 0o755); err != nil {
-		return nil, unusable(path, err)
-	}
-	lock, err := fsys.Lock(filepath.Join(path, lockFile))
-	switch {
-	case errors.Is(err, vfs.ErrLocked):
-		return nil, fmt.Errorf("log directory %s is in use by another process: stop that process, or choose another directory with log.dirs", path)
-	case err != nil:
-		return nil, unusable(path, err)
-	}
-	return lock, nil
-}
-
-// unusableError says that a log directory's disk or rights forbid its use.
+// unusableError reports that a disk error or missing permissions prevent the use of a log directory.
 type unusableError struct {
 	path string
 	err  error
@@ -97,111 +65,110 @@ func (e *unusableError) Unwrap() error { return e.err }
 
 func (e *unusableError) Error() string {
 	if errors.Is(e.err, fs.ErrPermission) {
-		return fmt.Sprintf("log directory %s is not writable: %v; give this user the right to write there, or choose another directory with log.dirs", e.path, e.err)
+		return fmt.Sprintf("log directory %s is not writable: %v; give this user permission to write there, or choose another directory with log.dirs", e.path, e.err)
 	}
 	return fmt.Sprintf("log directory %s cannot be used: %v; choose another directory with log.dirs", e.path, e.err)
 }
 
-// identify reads whose directories these are.
-func (d *logDirs) identify(static *config.Static) error {
-	d.clusterID = static.ClusterID
-	for i := range d.dirs {
-		dir := &d.dirs[i]
-		meta, err := checkpoint.ReadMetaProperties(d.fs, dir.path)
-		if errors.Is(err, fs.ErrNotExist) {
+// Open creates the missing log directories, locks all of them, and reads their identity. It changes nothing else. The
+// caller must call Unlock.
+//
+// Open returns a *LockedError if a directory is in use, and another error if a directory belongs to another node or
+// cluster. It logs and skips a directory that is unusable (KIP-112), unless that is the metadata log directory or the
+// last directory of log.dirs.
+func Open(fsys vfs.FS, static *config.Static, logger *slog.Logger) (_ *Dirs, err error) {
+	b := static.Broker
+	d := &Dirs{fs: fsys, config: b, logger: logger}
+	defer func() {
+		if err != nil {
+			d.Unlock()
+		}
+	}()
+	others := slices.DeleteFunc(slices.Clone(b.LogDirs), func(path string) bool { return path == b.MetadataDir })
+	for _, path := range append([]string{b.MetadataDir}, others...) {
+		lock, err := lockDir(fsys, path)
+		if _, isUnusable := errors.AsType[*unusableError](err); isUnusable && path != b.MetadataDir {
+			logger.Error("A log directory is offline, and so are the partitions in it", "dir", path, "error", err)
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("log directory %s: %w", dir.path, err)
+			return nil, err
 		}
-		if meta.NodeID == kafka.NoNode || meta.ClusterID == "" { // Without a version, as ZooKeeper's were, it may be incomplete.
-			return fmt.Errorf("%s does not name a node and a cluster: restore the file (version=1, node.id and cluster.id are what it needs), or choose another directory with log.dirs",
-				filepath.Join(dir.path, checkpoint.MetaPropertiesFile))
-		}
-		if meta.NodeID != static.Broker.NodeID {
-			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d: set node.id=%d, or choose another directory with log.dirs",
-				dir.path, meta.NodeID, static.Broker.NodeID, meta.NodeID)
-		}
-		if d.clusterID != "" && meta.ClusterID != d.clusterID {
-			return otherCluster(dir, meta.ClusterID, d.clusterID, static.ClusterID)
-		}
-		d.clusterID, dir.meta = meta.ClusterID, meta
+		d.dirs = append(d.dirs, logDir{path: path, lock: lock})
 	}
-	return nil
+	if !slices.ContainsFunc(b.LogDirs, d.IsOnline) {
+		return nil, fmt.Errorf("none of the log directories %v can be used: see the errors above, or choose other directories with log.dirs", b.LogDirs)
+	}
+	if err := d.readIdentities(static.ClusterID); err != nil {
+		return nil, err
+	}
+	return d, nil
 }
 
-// otherCluster says which of the two is to be changed: what the environment asks
-// for, or the list of directories.
-func otherCluster(dir *logDir, has, want, environment string) error {
-	if environment != "" {
-		return fmt.Errorf("log directory %s belongs to cluster %s, not to cluster %s: if the directory is right, correct CLUSTER_ID or --cluster-id; else choose another with log.dirs, or empty it if it was formatted by mistake",
-			dir.path, has, want)
+func lockDir(fsys vfs.FS, path string) (io.Closer, error) {
+	if err := fsys.MkdirAll(path, 0o755); err != nil {
+		return nil, unusable(path, err)
 	}
-	return fmt.Errorf("log directory %s belongs to cluster %s, and the one before it to cluster %s: choose the directories of one cluster with log.dirs",
-		dir.path, has, want)
+	lock, err := fsys.Lock(filepath.Join(path, LockFile))
+	switch {
+	case errors.Is(err, vfs.ErrLocked):
+		return nil, &LockedError{Path: path}
+	case err != nil:
+		return nil, unusable(path, err)
+	}
+	return lock, nil
 }
 
-func (d *logDirs) metadataDir(b *config.Broker) logDir {
-	return d.dirs[slices.IndexFunc(d.dirs, func(dir logDir) bool { return dir.path == b.MetadataDir })]
-}
-
-// format returns every directory that has none its identity.
-func (d *logDirs) format(b *config.Broker, logger *slog.Logger) error {
-	fresh := d.clusterID == "" || !slices.ContainsFunc(d.dirs, func(dir logDir) bool { return dir.meta.ClusterID != "" })
-	if d.clusterID == "" {
-		d.clusterID = kafka.NewUUID().String()
-	}
+// readIdentities reads each meta.properties, and checks that all formatted directories belong to this node and to one
+// cluster. configuredClusterID comes from CLUSTER_ID or --cluster-id, and may be empty.
+func (d *Dirs) readIdentities(configuredClusterID string) error {
+	d.ClusterID = configuredClusterID
 	for i := range d.dirs {
 		dir := &d.dirs[i]
-		if dir.meta.Version == checkpoint.MetaPropertiesVersion && !dir.meta.DirectoryID.IsZero() {
+		meta, err := checkpoint.ReadMetaProperties(d.fs, dir.path)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
 			continue
+		case err != nil:
+			return fmt.Errorf("log directory %s: %w", dir.path, err)
+		case meta.NodeID == kafka.NoNode || meta.ClusterID == "": // A file from a ZooKeeper cluster may be incomplete.
+			return fmt.Errorf("%s does not name a node and a cluster: restore the file (it needs version=1, node.id and cluster.id), or choose another directory with log.dirs",
+				filepath.Join(dir.path, checkpoint.MetaPropertiesFile))
+		case meta.NodeID != d.config.NodeID:
+			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d: set node.id=%d, or choose another directory with log.dirs",
+				dir.path, meta.NodeID, d.config.NodeID, meta.NodeID)
+		case configuredClusterID != "" && meta.ClusterID != configuredClusterID:
+			return fmt.Errorf("log directory %s belongs to cluster %s, not to cluster %s: if the directory is right, correct CLUSTER_ID or --cluster-id; otherwise choose another directory with log.dirs, or empty this one if it was formatted by mistake",
+				dir.path, meta.ClusterID, configuredClusterID)
+		case d.ClusterID != "" && meta.ClusterID != d.ClusterID:
+			return fmt.Errorf("log directory %s belongs to cluster %s, and the one before it to cluster %s: choose the directories of one cluster with log.dirs",
+				dir.path, meta.ClusterID, d.ClusterID)
 		}
-		dir.meta = checkpoint.MetaProperties{
-			Version: checkpoint.MetaPropertiesVersion, ClusterID: d.clusterID, NodeID: b.NodeID, DirectoryID: kafka.NewUUID(),
-		}
-		if err := errors.Join(syncAncestors(d.fs, dir.path), checkpoint.WriteMetaProperties(d.fs, dir.path, dir.meta, time.Now())); err != nil {
-			return unusable(dir.path, err)
-		}
-		logger.Info("Formatted log directory", "dir", dir.path, "cluster.id", d.clusterID, "new cluster", fresh && b.IsController)
-	}
-	d.metadata = d.metadataDir(b)
-	return nil
-}
-
-// formatMetadata writes what the metadata log of a new cluster begins with: its features, and
-// records besides.
-func (d *logDirs) formatMetadata(b *config.Broker, endpoints []quorum.Endpoint, records ...metadata.Record) error {
-	o := quorum.FormatOptions{Records: append(metadata.BootstrapRecords(metadata.NewestMetadataVersion), records...)}
-	if len(b.Voters) == 0 {
-		o.Voters = []quorum.Voter{quorum.StandaloneVoter(b.NodeID, d.metadata.meta.DirectoryID, endpoints...)}
-	}
-	return quorum.Format(d.fs, d.metadata.path, o, time.Now())
-}
-
-// syncAncestors makes the directory's own name durable, and those of the directories
-// above it: the start may have created them, and without them a power failure
-// would take everything.
-func syncAncestors(fsys vfs.FS, path string) error {
-	for above := filepath.Dir(path); above != path; path, above = above, filepath.Dir(above) {
-		if err := fsys.SyncDir(above); errors.Is(err, fs.ErrPermission) {
-			return nil // Nor can this user have created anything there.
-		} else if err != nil {
-			return err
-		}
+		d.ClusterID = meta.ClusterID
+		dir.meta = meta
 	}
 	return nil
 }
 
-func (d *logDirs) unlock() {
+// Unlock releases the locks of all directories.
+func (d *Dirs) Unlock() {
 	for _, dir := range d.dirs {
-		if dir.lock != nil {
-			_ = dir.lock.Close() // The process ends, or another one takes over.
-		}
+		_ = dir.lock.Close() // If closing fails, the lock ends with the process.
 	}
 }
 
-// ids returns the directory ids of those paths.
-func (d *logDirs) ids(paths []string) []kafka.UUID {
+func (d *Dirs) metadataDir() *logDir { return &d.dirs[0] }
+
+// IsOnline reports whether Open was able to lock the directory.
+func (d *Dirs) IsOnline(path string) bool {
+	return slices.ContainsFunc(d.dirs, func(dir logDir) bool { return dir.path == path })
+}
+
+// MetadataDirID returns the directory ID of the metadata log directory. It is zero before the directory is formatted.
+func (d *Dirs) MetadataDirID() kafka.UUID { return d.metadataDir().meta.DirectoryID }
+
+// IDs returns the directory IDs of the given paths that are online. The order need not be that of paths.
+func (d *Dirs) IDs(paths []string) []kafka.UUID {
 	var ids []kafka.UUID
 	for _, dir := range d.dirs {
 		if slices.Contains(paths, dir.path) {
@@ -211,13 +178,82 @@ func (d *logDirs) ids(paths []string) []kafka.UUID {
 	return ids
 }
 
-// previousBrokerEpoch returns the broker epoch that has shut all of those
-// directories down cleanly; checkpoint.NoBrokerEpoch if there is none.
-func (d *logDirs) previousBrokerEpoch(paths []string) kafka.BrokerEpoch {
+// Format writes a meta.properties with a new directory ID to each directory that has no complete one. It generates
+// ClusterID if that is empty.
+func (d *Dirs) Format() error {
+	newCluster := d.config.IsController && !slices.ContainsFunc(d.dirs, logDir.formatted)
+	if d.ClusterID == "" {
+		d.ClusterID = kafka.NewUUID().String()
+	}
+	for i := range d.dirs {
+		dir := &d.dirs[i]
+		if dir.meta.Version == checkpoint.MetaPropertiesVersion && !dir.meta.DirectoryID.IsZero() {
+			continue
+		}
+		dir.meta = checkpoint.MetaProperties{
+			Version: checkpoint.MetaPropertiesVersion, ClusterID: d.ClusterID, NodeID: d.config.NodeID, DirectoryID: kafka.NewUUID(),
+		}
+		if err := errors.Join(syncAncestors(d.fs, dir.path), checkpoint.WriteMetaProperties(d.fs, dir.path, dir.meta, time.Now())); err != nil {
+			return unusable(dir.path, err)
+		}
+		d.logger.Info("Formatted log directory", "dir", dir.path, "cluster.id", d.ClusterID, "new cluster", newCluster)
+	}
+	return nil
+}
+
+// syncAncestors syncs all parent directories of path. Open may have created them, and if their entries are not durable,
+// a power failure can remove the whole log directory.
+func syncAncestors(fsys vfs.FS, path string) error {
+	for parent := filepath.Dir(path); parent != path; path, parent = parent, filepath.Dir(parent) {
+		err := fsys.SyncDir(parent)
+		if errors.Is(err, fs.ErrPermission) {
+			return nil // This user cannot have created an entry in a directory that it may not open.
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// InitMetadataLog creates the metadata log of a starting controller, unless the log exists. detection is the result of
+// membership.DetectCluster, and endpoints are the controller's own.
+func (d *Dirs) InitMetadataLog(detection membership.Detection, endpoints []quorum.Endpoint) error {
+	b := d.config
+	switch formatted, err := quorum.IsFormatted(d.fs, b.MetadataDir); {
+	case formatted || err != nil:
+		return err
+	case len(b.Voters) > 1: // Without bootstrap records, the voter does not assume that the cluster is new.
+		return quorum.Format(d.fs, b.MetadataDir, quorum.FormatOptions{}, time.Now())
+	case detection.Joins:
+		d.logger.Info("There is no metadata log: joining the quorum of the other controllers",
+			"controller.quorum.bootstrap.servers", b.BootstrapServers,
+			"hint", "to create a new cluster instead, empty the log directories and run moldau format --standalone")
+		return quorum.Format(d.fs, b.MetadataDir, quorum.FormatOptions{NoInitialVoters: true}, time.Now())
+	case !membership.KnowsOnlyItself(b):
+		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names several controllers: "+
+			"run moldau format with the same cluster id on each node to set the initial voters", b.MetadataDir)
+	}
+	return d.BootstrapCluster(endpoints)
+}
+
+// BootstrapCluster creates the metadata log of a new cluster in which this node is the only controller. The log starts
+// with the newest feature levels, followed by records. Call Format first.
+func (d *Dirs) BootstrapCluster(endpoints []quorum.Endpoint, records ...metadata.Record) error {
+	o := quorum.FormatOptions{Records: append(metadata.BootstrapRecords(metadata.NewestMetadataVersion), records...)}
+	if len(d.config.Voters) == 0 {
+		o.Voters = []quorum.Voter{quorum.StandaloneVoter(d.config.NodeID, d.MetadataDirID(), endpoints...)}
+	}
+	return quorum.Format(d.fs, d.config.MetadataDir, o, time.Now())
+}
+
+// PreviousBrokerEpoch returns the broker epoch in which all of the given directories were shut down cleanly, or
+// checkpoint.NoBrokerEpoch if there is no such epoch.
+func (d *Dirs) PreviousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	previous := checkpoint.NoBrokerEpoch
 	for i, path := range paths {
 		epoch, clean, err := checkpoint.ReadCleanShutdown(d.fs, path)
-		if err != nil || !clean || i > 0 && epoch != previous || !d.complete(path, paths) {
+		if err != nil || !clean || i > 0 && epoch != previous || !d.hasAllPartitions(path, paths) {
 			return checkpoint.NoBrokerEpoch
 		}
 		previous = epoch
@@ -225,17 +261,17 @@ func (d *logDirs) previousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	return previous
 }
 
-// complete reports whether the partitions that had records in a log directory when it was shut down
-// still have their directories. If not, its replicas must not stay eligible to lead (KIP-966). One that
-// was on its way there has its directory in another of all.
-func (d *logDirs) complete(path string, all []string) bool {
+// hasAllPartitions reports whether each partition that had records in a log directory at shutdown still has its
+// partition directory. If one is missing, the broker's replicas must not remain eligible leaders (KIP-966). A partition
+// that was being moved may be in any of allPaths.
+func (d *Dirs) hasAllPartitions(path string, allPaths []string) bool {
 	points, err := checkpoint.ReadOffsets(d.fs, filepath.Join(path, checkpoint.RecoveryPointFile))
 	for tp, point := range points {
-		hasFolder := func(dir string) bool {
-			there, _ := vfs.Exists(d.fs, filepath.Join(dir, tp.String()))
-			return there
+		hasPartition := func(dir string) bool {
+			exists, _ := vfs.Exists(d.fs, filepath.Join(dir, tp.String()))
+			return exists
 		}
-		if point > 0 && !hasFolder(path) && !slices.ContainsFunc(all, hasFolder) {
+		if point > 0 && !hasPartition(path) && !slices.ContainsFunc(allPaths, hasPartition) {
 			return false
 		}
 	}

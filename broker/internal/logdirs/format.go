@@ -1,140 +1,154 @@
-package broker
+package logdirs
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/kraft/membership"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// FormatOptions say to which cluster a node is to belong, and who its first controllers are.
-// With controller.quorum.voters, and for a broker that is no controller, the latter is settled.
+// FormatOptions has the same fields as broker.FormatOptions, which documents them.
 type FormatOptions struct {
-	// ClusterID is the same for all nodes. Empty is that of the environment, or a new one.
-	ClusterID string
-	// Standalone has the node begin the cluster as the only controller.
-	Standalone bool
-	// InitialControllers has it begin the cluster with others, who are formatted with the same
-	// list: id@host:port:directory-id of each.
-	InitialControllers []string
-	// NoInitialControllers has the node join a cluster that there is.
+	ClusterID            string
+	Standalone           bool
+	InitialControllers   []string
 	NoInitialControllers bool
-	// AddSCRAM are the first users of the cluster, the same for all its first controllers, as
-	// kafka-storage.sh takes them: SCRAM-SHA-512=[name=alice,password=secret]. Other nodes ignore them.
-	AddSCRAM []string
-	// IgnoreFormatted leaves a node as it is that has been formatted already; else that is an error.
-	IgnoreFormatted bool
-	// ReleaseVersion is the Kafka release whose feature levels the cluster starts with, such as 4.0 or 4.0-IV3.
-	// Empty means the newest. Like AddSCRAM, it applies only to the first controllers.
-	ReleaseVersion string
-	// Features override single feature levels of ReleaseVersion, each as name=level.
-	Features []string
-	// DryRun checks the options and the log directories, and writes nothing. The result has no directory ID or
-	// cluster ID where formatting would generate one.
-	DryRun bool
+	AddSCRAM             []string
+	IgnoreFormatted      bool
+	ReleaseVersion       string
+	Features             []string
+	DryRun               bool
 }
 
-// Formatted is what a node has become, or was already.
-type Formatted struct {
+// FormatPlan is a validated request to format the log directories of a node.
+type FormatPlan struct {
+	options FormatOptions
+	static  *config.Static
+	logger  *slog.Logger
+	// voters are the parsed InitialControllers.
+	voters []quorum.Voter
+	// records are the first records of the metadata log.
+	records []metadata.Record
+	// joins is true if the node gets its metadata from an existing dynamic quorum.
+	joins bool
+}
+
+// FormatResult describes a formatted node.
+type FormatResult struct {
 	ClusterID string
-	NodeID    kafka.NodeID
-	// Dir is the metadata log directory, and DirectoryID its id, by which the quorum knows
-	// a controller.
-	Dir         string
+	// DirectoryID is the ID of the metadata log directory.
 	DirectoryID kafka.UUID
-	Already     bool
+	// AlreadyFormatted is true if the node was formatted before.
+	AlreadyFormatted bool
 }
 
-// Format prepares the log directories of the configured node, which must be stopped. A node
-// that is alone in its cluster needs none of it: Start does it.
-func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
-	cfg = cfg.withDefaults()
-	static, err := cfg.load()
-	if err != nil {
-		return Formatted{}, err
-	}
+// AlreadyFormattedError reports that a node is already formatted, and that IgnoreFormatted is not set.
+type AlreadyFormattedError struct {
+	Path      string
+	NodeID    kafka.NodeID
+	ClusterID string
+}
+
+func (e *AlreadyFormattedError) Error() string {
+	return fmt.Sprintf("log directory %s is formatted already, for node %d of cluster %s: "+
+		"start the node, or choose empty directories with log.dirs for another node", e.Path, e.NodeID, e.ClusterID)
+}
+
+// PlanFormat checks the options against the configuration, without accessing the disk. It stores o.ClusterID in static
+// if that option is set.
+func PlanFormat(static *config.Static, o FormatOptions, logger *slog.Logger) (*FormatPlan, error) {
 	b := static.Broker
-	initial, err := o.initialControllers(b)
+	voters, err := o.initialControllers(b)
 	if err != nil {
-		return Formatted{}, err
+		return nil, err
 	}
-	joins := o.NoInitialControllers && len(b.Voters) == 0
 	records, err := o.bootstrapRecords(len(b.Voters) == 0)
 	if err != nil {
-		return Formatted{}, err
+		return nil, err
 	}
-	if (joins || !b.IsController) && (o.ReleaseVersion != "" || len(o.AddSCRAM)+len(o.Features)+len(initial) > 0) {
-		cfg.Logger.Warn("This node gets its metadata from the cluster, so it ignores " +
+	joins := o.NoInitialControllers && len(b.Voters) == 0
+	if (joins || !b.IsController) && (o.ReleaseVersion != "" || len(o.AddSCRAM)+len(o.Features)+len(voters) > 0) {
+		logger.Warn("This node gets its metadata from the cluster, so it ignores " +
 			"--initial-controllers, --add-scram, --release-version and --feature")
 	}
-	if o.DryRun {
-		cfg.fs = dryRunFS{cfg.fs}
+	if joins {
+		records = nil
 	}
 	if o.ClusterID != "" {
 		static.ClusterID = o.ClusterID
-	} else if static.ClusterID == "" && (joins || severalControllers(b) || !b.IsController) {
-		return Formatted{}, errors.New("all nodes of a cluster must be formatted with the same cluster id: give the first one --cluster-id random, and the others what it prints")
+	} else if static.ClusterID == "" && (joins || membership.HasSeveralControllers(b) || !b.IsController) {
+		return nil, errors.New("all nodes of a cluster must be formatted with the same cluster id: use --cluster-id random for the first node, and the ID that it prints for the others")
 	}
-	dirs, err := openLogDirs(cfg, static)
+	return &FormatPlan{options: o, static: static, logger: logger, voters: voters, records: records, joins: joins}, nil
+}
+
+// Apply locks and formats the log directories, and unlocks them again. sources is used for commands that errors
+// suggest. Apply returns a *LockedError if a directory is in use, and an *AlreadyFormattedError if the node is
+// formatted and IgnoreFormatted is not set.
+func (p *FormatPlan) Apply(fsys vfs.FS, sources config.Sources) (FormatResult, error) {
+	b := p.static.Broker
+	if p.options.DryRun {
+		fsys = dryRunFS{fsys}
+	}
+	dirs, err := Open(fsys, p.static, p.logger)
 	if err != nil {
-		return Formatted{}, err
+		return FormatResult{}, err
 	}
-	defer dirs.unlock()
-	if !joins { // The others have the metadata.
-		if err := dirs.checkStart(b, cfg, namesOnlyItself(b)); err != nil {
-			return Formatted{}, err
+	defer dirs.Unlock()
+	if !p.joins { // Existing partitions are safe on a joining node, because the other controllers have their metadata.
+		if err := dirs.CheckStart(membership.Detection{}, sources); err != nil {
+			return FormatResult{}, err
 		}
 	}
-	dir := &dirs.metadata
-	f := Formatted{
-		ClusterID: dirs.clusterID, NodeID: b.NodeID, Dir: dir.path, DirectoryID: dir.meta.DirectoryID,
-		Already: dir.meta.ClusterID != "",
-	}
+	already := dirs.metadataDir().formatted()
 	if b.IsController {
-		if f.Already, err = quorum.IsFormatted(cfg.fs, dir.path); err != nil {
-			return f, err
+		if already, err = quorum.IsFormatted(fsys, b.MetadataDir); err != nil {
+			return FormatResult{}, err
 		}
 	}
-	if f.Already && !o.IgnoreFormatted {
-		return f, fmt.Errorf("log directory %s is formatted already, for node %d of cluster %s: "+
-			"start the node, or choose empty directories with log.dirs for another one", f.Dir, f.NodeID, f.ClusterID)
-	}
-	if o.DryRun {
-		return f, nil
-	}
-	if err := dirs.format(b, cfg.Logger); err != nil {
-		return Formatted{}, err
-	}
-	f.ClusterID, f.DirectoryID = dirs.clusterID, dir.meta.DirectoryID
-	if f.Already || !b.IsController { // A broker gets the metadata from the controllers.
-		return f, nil
-	}
-	if self := slices.IndexFunc(initial, func(v quorum.Voter) bool { return v.ID == b.NodeID }); self >= 0 && !initial[self].DirectoryID.IsZero() {
-		dir.meta.DirectoryID = initial[self].DirectoryID
-		if err := checkpoint.WriteMetaProperties(cfg.fs, dir.path, dir.meta, time.Now()); err != nil {
-			return f, unusable(dir.path, err)
+	switch {
+	case already && !p.options.IgnoreFormatted:
+		err = &AlreadyFormattedError{Path: b.MetadataDir, NodeID: b.NodeID, ClusterID: dirs.ClusterID}
+	case !p.options.DryRun:
+		err = dirs.Format()
+		if err == nil && !already && b.IsController { // A broker gets its metadata from the controllers.
+			err = p.createMetadataLog(dirs)
 		}
-		f.DirectoryID = dir.meta.DirectoryID
 	}
-	if o.Standalone {
-		initial = []quorum.Voter{quorum.StandaloneVoter(b.NodeID, f.DirectoryID, advertisedEndpoints(b)...)}
+	return FormatResult{ClusterID: dirs.ClusterID, DirectoryID: dirs.MetadataDirID(), AlreadyFormatted: already}, err
+}
+
+// createMetadataLog writes the first snapshot of a controller. If the controller is one of the InitialControllers, its
+// metadata log directory first gets the directory ID from that list.
+func (p *FormatPlan) createMetadataLog(dirs *Dirs) error {
+	b := p.static.Broker
+	dir := dirs.metadataDir()
+	voters := p.voters
+	if self := slices.IndexFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID }); self >= 0 {
+		dir.meta.DirectoryID = voters[self].DirectoryID
+		if err := checkpoint.WriteMetaProperties(dirs.fs, dir.path, dir.meta, time.Now()); err != nil {
+			return unusable(dir.path, err)
+		}
 	}
-	format := quorum.FormatOptions{Records: records, Voters: initial, NoInitialVoters: joins}
-	if joins {
-		format.Records = nil // The cluster has its own.
+	if p.options.Standalone {
+		endpoints := membership.Endpoints(b.AdvertisedControllerListeners)
+		voters = []quorum.Voter{quorum.StandaloneVoter(b.NodeID, dir.meta.DirectoryID, endpoints...)}
 	}
-	return f, quorum.Format(cfg.fs, dir.path, format, time.Now())
+	o := quorum.FormatOptions{Records: p.records, Voters: voters, NoInitialVoters: p.joins}
+	return quorum.Format(dirs.fs, dir.path, o, time.Now())
 }
 
 // dryRunFS lets Format inspect log directories without creating or locking them. A missing directory looks empty.
@@ -207,12 +221,4 @@ func parseController(s, listener string) (quorum.Voter, error) {
 		return quorum.Voter{}, malformed
 	}
 	return quorum.StandaloneVoter(kafka.NodeID(node), directory, quorum.Endpoint{Name: listener, Host: host, Port: uint16(port)}), nil
-}
-
-func advertisedEndpoints(b *config.Broker) []quorum.Endpoint {
-	var endpoints []quorum.Endpoint
-	for _, l := range b.AdvertisedControllerListeners {
-		endpoints = append(endpoints, quorum.Endpoint{Name: l.Name, Host: l.Host, Port: uint16(l.Port)})
-	}
-	return endpoints
 }

@@ -1,4 +1,4 @@
-package broker
+package logdirs
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/broker/internal/kraft/membership"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
@@ -14,45 +15,55 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// survey is what the log directories hold already. Whoever begins a new metadata log has to
-// look at it first: that log would know none of the partitions.
-type survey struct {
-	// metadata is the log directory with the metadata log, empty if there is none.
-	metadata string
-	// partitions are the directories of partitions in service, strays those that were set aside.
-	partitions, strays []string
-	// unformatted are the directories in directories without meta.properties.
+// Contents describes the data that already exists in the log directories. A caller must check it before it creates a
+// metadata log, because the new log would not know any of the existing partitions.
+type Contents struct {
+	// MetadataDir is the log directory that has the metadata log. It is empty if none has.
+	MetadataDir string
+	// Partitions are the paths of the partition directories that are in use.
+	Partitions []string
+	// Strays are the paths of the partition directories with the suffix -stray.
+	Strays []string
+	// unformatted are the paths of all subdirectories of log directories that have no meta.properties.
 	unformatted []string
 }
 
-// survey looks at the log directories where something might begin anew, and changes nothing.
-// The others may be on a disk that fails, which is no reason not to start.
-func (d *logDirs) survey(b *config.Broker) (*survey, error) {
-	s := &survey{}
+// Scan lists the contents of the log directories, and changes nothing. It returns an error if the metadata log is in
+// another log directory than the configured one, which can happen when the order of log.dirs has changed.
+//
+// If the metadata log is in place, Scan skips the formatted directories. Their disks may be failing, which must not
+// prevent a start.
+func (d *Dirs) Scan() (*Contents, error) {
+	b := d.config
+	c := &Contents{}
 	inPlace, err := quorum.IsFormatted(d.fs, b.MetadataDir)
 	if err != nil {
 		return nil, unusable(b.MetadataDir, err)
 	}
 	if inPlace {
-		s.metadata = b.MetadataDir
+		c.MetadataDir = b.MetadataDir
 	}
 	for _, dir := range d.dirs {
-		if inPlace && dir.meta.ClusterID != "" {
+		if inPlace && dir.formatted() {
 			continue
 		}
-		if err := s.add(d, dir, slices.Contains(b.LogDirs, dir.path)); err != nil {
+		if err := d.scanDir(dir, c); err != nil {
 			return nil, unusable(dir.path, err)
 		}
 	}
-	return s, nil
+	if c.MetadataDir != "" && c.MetadataDir != b.MetadataDir {
+		return nil, fmt.Errorf("the metadata log is in %s, not in %s: set metadata.log.dir=%s, or put that directory first in log.dirs", c.MetadataDir, b.MetadataDir, c.MetadataDir)
+	}
+	return c, nil
 }
 
-// add looks at one directory; serves says that its partitions count.
-func (s *survey) add(d *logDirs, dir logDir, serves bool) error {
+// scanDir adds the contents of one log directory to c. Partitions count only in the directories of log.dirs.
+func (d *Dirs) scanDir(dir logDir, c *Contents) error {
 	entries, err := d.fs.ReadDir(dir.path)
 	if err != nil {
 		return err
 	}
+	holdsPartitions := slices.Contains(d.config.LogDirs, dir.path)
 	for _, e := range entries {
 		if storage.OfVolume(e.Name()) || !vfs.IsDir(d.fs, dir.path, e) {
 			continue
@@ -60,85 +71,74 @@ func (s *survey) add(d *logDirs, dir logDir, serves bool) error {
 		path := filepath.Join(dir.path, e.Name())
 		tp, state, ok := storage.ParseFolderName(e.Name())
 		switch {
-		case !ok || !serves || tp.Topic == kafka.ClusterMetadataTopic:
+		case !ok || !holdsPartitions || tp.Topic == kafka.ClusterMetadataTopic:
 		case state == storage.FolderOK:
-			s.partitions = append(s.partitions, path)
+			c.Partitions = append(c.Partitions, path)
 		case state == storage.FolderStray:
-			s.strays = append(s.strays, path)
+			c.Strays = append(c.Strays, path)
 		}
-		if dir.meta.ClusterID == "" {
-			s.unformatted = append(s.unformatted, path)
+		if !dir.formatted() {
+			c.unformatted = append(c.unformatted, path)
 		}
 	}
 	formatted, err := quorum.IsFormatted(d.fs, dir.path)
-	if formatted && s.metadata == "" {
-		s.metadata = dir.path
+	if formatted && c.MetadataDir == "" {
+		c.MetadataDir = dir.path
 	}
 	return err
 }
 
-// checkStart refuses a start that would begin anew beside what is there: a second metadata
-// log, a new cluster on top of partitions, a new identity for somebody's directory.
-// founds says that the node would found a cluster if it had no metadata log.
-func (d *logDirs) checkStart(b *config.Broker, cfg Config, founds bool) error {
-	s, err := d.survey(b)
-	if err == nil {
-		err = s.checkMoved(b)
-	}
+// CheckStart returns an error if formatting would create a second metadata log, create a new cluster on top of existing
+// partitions, or assign a new identity to a directory that holds data. It changes nothing. detection is the result of
+// membership.DetectCluster, and sources is used for the command that the error suggests.
+func (d *Dirs) CheckStart(detection membership.Detection, sources config.Sources) error {
+	b := d.config
+	c, err := d.Scan()
 	if err != nil {
 		return err
 	}
-	alone := s.metadata == "" && founds
-	if alone && len(s.partitions) > 0 {
+	createsCluster := c.MetadataDir == "" && membership.KnowsOnlyItself(b) && !detection.Joins
+	if createsCluster && len(c.Partitions) > 0 {
 		return fmt.Errorf("there is no metadata log in %s, but there are partitions (%s, %d in all), which a new cluster would not know: "+
-			"restore the directory %s-0, or set metadata.log.dir to where it is; if it is lost, or the metadata was in ZooKeeper, "+
-			"take the topics into a new cluster with: %s", b.MetadataDir, s.partitions[0], len(s.partitions), kafka.ClusterMetadataTopic, cfg.adoptCommand())
+			"restore the directory %s-0, or set metadata.log.dir to its location; if it is lost, or the metadata was in ZooKeeper, "+
+			"adopt the topics into a new cluster with: %s", b.MetadataDir, c.Partitions[0], len(c.Partitions), kafka.ClusterMetadataTopic, adoptCommand(sources))
 	}
-	formatted := slices.IndexFunc(d.dirs, func(dir logDir) bool { return dir.meta.ClusterID != "" })
-	if alone && formatted >= 0 && d.metadata.meta.ClusterID == "" {
+	formatted := slices.IndexFunc(d.dirs, logDir.formatted)
+	if createsCluster && formatted >= 0 && !d.metadataDir().formatted() {
 		return fmt.Errorf("log directory %s is new, but %s belongs to cluster %s, whose metadata log is missing: mount the disk that has it, "+
-			"or set metadata.log.dir to where it is; if it is lost, and all topics with it, begin anew with: %s",
-			d.metadata.path, d.dirs[formatted].path, d.clusterID, cfg.adoptCommand())
+			"or set metadata.log.dir to its location; if it is lost together with all topics, create a new cluster with: %s",
+			b.MetadataDir, d.dirs[formatted].path, d.ClusterID, adoptCommand(sources))
 	}
-	if len(s.unformatted) > 0 {
-		dir, folder := filepath.Split(s.unformatted[0])
+	if len(c.unformatted) > 0 {
+		dir, subdir := filepath.Split(c.unformatted[0])
 		return fmt.Errorf("log directory %s has no %s, but holds the directory %s: restore the file if this is a Kafka data directory, or choose an empty directory with log.dirs",
-			filepath.Clean(dir), checkpoint.MetaPropertiesFile, folder)
+			filepath.Clean(dir), checkpoint.MetaPropertiesFile, subdir)
 	}
 	return nil
 }
 
-// checkMoved refuses to do without a metadata log that is in another log directory: a changed
-// order of log.dirs, or a new disk in front, changes where it is expected.
-func (s *survey) checkMoved(b *config.Broker) error {
-	if s.metadata == "" || s.metadata == b.MetadataDir {
-		return nil
-	}
-	return fmt.Errorf("the metadata log is in %s, not in %s: set metadata.log.dir=%s, or put that directory first in log.dirs", s.metadata, b.MetadataDir, s.metadata)
-}
-
-// adoptCommand is what takes the node's topics into a new cluster, with the arguments of this
-// start but for secrets.
-func (c Config) adoptCommand() string {
+// adoptCommand returns the command line that adopts the node's topics into a new cluster. It repeats the file and the
+// overrides of sources, but omits overrides that may contain secrets.
+func adoptCommand(sources config.Sources) string {
 	words := []string{"moldau format --adopt"}
-	if c.File != "" {
-		words = append(words, shellWord(c.File))
+	if sources.File != "" {
+		words = append(words, shellQuote(sources.File))
 	}
-	for _, o := range c.Overrides {
+	for _, o := range sources.Overrides {
 		name, _, _ := strings.Cut(o, "=")
-		key, ok := config.BrokerKeys().Lookup(name)
-		if ok && !key.Sensitive() {
-			words = append(words, "-o "+shellWord(o))
+		if key, ok := config.BrokerKeys().Lookup(name); ok && !key.Sensitive() {
+			words = append(words, "-o "+shellQuote(o))
 		}
 	}
 	return strings.Join(words, " ")
 }
 
-// shellWord quotes what a shell would not leave as it is.
-func shellWord(s string) string {
-	if s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return r != '_' && !strings.ContainsRune("./:=,@%+-", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
-	}) {
+// shellQuote quotes s for a POSIX shell if it is empty or contains special characters.
+func shellQuote(s string) string {
+	special := func(r rune) bool {
+		return !strings.ContainsRune("_./:=,@%+-", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
+	}
+	if s != "" && !strings.ContainsFunc(s, special) {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"

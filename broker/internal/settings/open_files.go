@@ -1,65 +1,58 @@
-package broker
+package settings
 
 import (
-	"context"
 	"fmt"
+	"log/slog"
 
-	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/storage/segment"
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// openFiles is how many files and connections the process may have open (ulimit -n), 0 for
-// any number. Each user has a share of its own, so that clients can take them neither from
-// the logs nor from who asks for the node's health. Go has raised the soft limit to the hard one.
-type openFiles int
+// FileLimit is the number of files and connections that the process may have open (ulimit -n), or 0 if there is no
+// limit. Its methods divide the limit into fixed shares, so that Kafka clients cannot use up the descriptors that logs
+// and health checks need.
+type FileLimit int
 
 const (
-	// ownFiles are kept for the node itself: listeners, locks, the metadata log, connections
-	// to other nodes.
-	ownFiles = 32
-	// maxHTTPConnections is enough for everybody who watches a node or uses its services.
+	// reservedFiles is the number of descriptors for listeners, lock files, the metadata log and connections to other
+	// nodes.
+	reservedFiles = 32
+	// maxHTTPConnections caps the share of the HTTP ports. It is enough for monitoring and for the HTTP services.
 	maxHTTPConnections = 2048
 )
 
-// logs is the share of the files of logs.
-func (o openFiles) logs() int {
-	if o <= 0 {
+// Logs returns the number of log files that may be open at once.
+func (l FileLimit) Logs() int {
+	if l <= 0 {
 		return segment.DefaultMaxOpen
 	}
-	return min(int(o)/4, segment.DefaultMaxOpen)
+	return min(int(l)/4, segment.DefaultMaxOpen)
 }
 
-// http is the share of the connections to the HTTP ports.
-func (o openFiles) http() int {
-	if o <= 0 {
+// HTTP returns the number of connections that the HTTP ports may have.
+func (l FileLimit) HTTP() int {
+	if l <= 0 {
 		return maxHTTPConnections
 	}
-	return min(int(o)/8, maxHTTPConnections)
+	return min(int(l)/8, maxHTTPConnections)
 }
 
-// connections is the share of the connections to one kind of listeners: an eighth of what
-// is left is for controllers.
-func (o openFiles) connections(kind api.Listener) network.OpenFiles {
-	if o <= 0 {
-		return network.OpenFiles{}
+// Connections returns the shares of the broker listeners and of the controller listeners. The controller listeners get
+// an eighth of the descriptors that remain after the other shares.
+func (l FileLimit) Connections() (broker, controller network.OpenFiles) {
+	if l <= 0 {
+		return network.OpenFiles{}, network.OpenFiles{}
 	}
-	left := int(o) - o.logs() - o.http() - ownFiles
-	share := left / 8
-	if kind == api.Broker {
-		share = left - share
-	}
-	return network.OpenFiles{Connections: max(share, 1), Limit: int(o)}
+	remaining := int(l) - l.Logs() - l.HTTP() - reservedFiles
+	broker = network.OpenFiles{Connections: max(remaining-remaining/8, 1), Limit: int(l)}
+	controller = network.OpenFiles{Connections: max(remaining/8, 1), Limit: int(l)}
+	return broker, controller
 }
 
-// checkOpenFiles says if the limit is too low for the node's partitions: each that is in use
-// wants a file, and what is above the share of the logs is closed and opened again.
-func (n *Node) checkOpenFiles(context.Context, *config.Static) error {
-	share, partitions := n.openFiles.logs(), len(n.logs.Logs())
-	if share < segment.DefaultMaxOpen && partitions > share {
-		n.logger.Warn("The limit of open files is too low for this node's partitions: it closes files and opens them again, which costs time",
-			"limit", int(n.openFiles), "partitions", partitions, "hint", fmt.Sprintf("raise it to %d at least: LimitNOFILE of the systemd unit, --ulimit nofile of the container, ulimit -n of the shell", 4*min(partitions, segment.DefaultMaxOpen)))
+// WarnIfTooLow logs a warning if the limit does not allow one open file for each partition.
+func (l FileLimit) WarnIfTooLow(partitions int, logger *slog.Logger) {
+	if share := l.Logs(); share < segment.DefaultMaxOpen && partitions > share {
+		hint := fmt.Sprintf("raise the limit to at least %d with LimitNOFILE in the systemd unit, --ulimit nofile for the container, or ulimit -n in the shell", 4*min(partitions, segment.DefaultMaxOpen))
+		logger.Warn("The limit of open files is too low for this node's partitions, so it must close and reopen files, which is slow", "limit", int(l), "partitions", partitions, "hint", hint)
 	}
-	return nil
 }

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package broker
+package settings
 
-// openFilesLimit knows of none.
-func openFilesLimit() openFiles { return 0 }
+// ProcessFileLimit returns 0, because this operating system has no known limit of open files.
+func ProcessFileLimit() FileLimit { return 0 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package broker
+package settings
 
 import (
 	"math"
@@ -8,14 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openFilesLimit asks the system.
-func openFilesLimit() openFiles {
+// ProcessFileLimit returns the process's limit of open files, or 0 if it is unlimited or cannot be read.
+func ProcessFileLimit() FileLimit {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || uint64(limit.Cur) > math.MaxInt32 {
 		return 0
 	}
-	if limit.Cur+1 == limit.Max { // As far as Go raises it.
+	if limit.Cur+1 == limit.Max { // The Go runtime raises the soft limit to one below the hard limit.
 		limit.Cur = limit.Max
 	}
-	return openFiles(limit.Cur)
+	return FileLimit(limit.Cur)
 }

@@ -1,4 +1,4 @@
-package broker
+package settings
 
 import (
 	"log/slog"
@@ -15,113 +15,111 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// settings is the node's configuration as of the metadata: the static one with
-// the dynamic layers on top. It is safe for concurrent use; one goroutine
-// follows the metadata.
-type settings struct {
+// Settings is the static configuration of a node, overlaid with the dynamic configurations in the metadata. It is safe
+// for concurrent use, but only one goroutine may call Follow.
+type Settings struct {
 	static  *config.Static
 	logger  *slog.Logger
-	current atomic.Pointer[layers]
+	current atomic.Pointer[snapshot]
 }
 
-// layers is one state of the settings; it never changes.
-type layers struct {
+// snapshot is the effective configuration for one metadata image. Its values never change.
+type snapshot struct {
 	image  *metadata.Image
 	broker *config.Broker
-	// topics remembers what follows from them, by name: each partition asks, and a list of
-	// throttled replicas is as long as there are partitions.
+	// topics caches the resolved configurations by topic name. Every partition requests its topic's configuration,
+	// and a list of throttled replicas grows with the partitions, so resolving each time would take quadratic time.
 	topics sync.Map
-	// groups does so for groups, for which each ShareFetch asks.
+	// groups caches the resolved configurations by group ID, because every ShareFetch request needs one.
 	groups sync.Map
 }
 
-func newSettings(static *config.Static, logger *slog.Logger) *settings {
-	s := &settings{static: static, logger: logger}
-	s.current.Store(&layers{image: metadata.EmptyImage(), broker: static.Broker})
+// New returns the settings of a node that has no metadata yet.
+func New(static *config.Static, logger *slog.Logger) *Settings {
+	s := &Settings{static: static, logger: logger}
+	s.current.Store(&snapshot{image: metadata.EmptyImage(), broker: static.Broker})
 	return s
 }
 
-// follow takes over an image. It returns the topics whose configuration may
-// have changed: all is set when a broker-wide default did.
-func (s *settings) follow(delta *metadata.Delta, image *metadata.Image) (topics []string, all bool) {
-	next := &layers{image: image, broker: s.current.Load().broker}
-	own := strconv.Itoa(int(s.static.Broker.NodeID))
-	idle := map[string][]string{} // Topics by what is set for them in vain.
+// maxLoggedTopics limits the number of topic names in one log line.
+const maxLoggedTopics = 10
+
+// Follow switches to a new metadata image, and logs the changed settings that have no effect. It returns the topics
+// whose own configuration has changed, and reports whether the broker's configuration has changed. A change of the
+// broker's configuration can affect every topic.
+func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics []string, brokerChanged bool) {
+	next := &snapshot{image: image, broker: s.Broker()}
+	self := strconv.Itoa(int(s.static.Broker.NodeID))
+	ineffective := map[string][]string{} // Maps a description of ineffective keys to the topics that set them.
 	for _, resource := range delta.Configs() {
 		switch {
 		case resource.Type == metadata.ResourceTopic:
 			topics = append(topics, resource.Name)
 			if kafka.IsInternalTopic(resource.Name) {
-				continue // It is the broker that has set these.
+				continue // The broker chose the configuration of an internal topic, so a warning would not help the user.
 			}
-			if what := config.TopicKeys().Ineffective(image.TopicConfig(resource.Name)); what != "" {
-				idle[what] = append(idle[what], resource.Name)
+			if keys := config.TopicKeys().Ineffective(image.TopicConfig(resource.Name)); keys != "" {
+				ineffective[keys] = append(ineffective[keys], resource.Name)
 			}
-		case resource.Type == metadata.ResourceBroker && (resource.Name == "" || resource.Name == own):
-			all = true
+		case resource.Type == metadata.ResourceBroker && (resource.Name == "" || resource.Name == self):
+			brokerChanged = true
 		}
 	}
-	if all {
-		cluster, broker := s.dynamic(image, ""), s.dynamic(image, own)
+	if brokerChanged {
+		cluster := image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker})
+		broker := image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker, Name: self})
 		next.broker = config.ResolveBroker(s.static, cluster, broker)
 		if ignored := append(config.IgnoredDynamic(cluster, false), config.IgnoredDynamic(broker, true)...); len(ignored) > 0 {
-			s.logger.Warn("Dynamic configurations in the metadata cannot be used while the node runs, and count as not set", "names", ignored)
+			s.logger.Warn("Ignoring dynamic configurations that cannot be applied to a running node", "names", ignored)
 		}
-		for _, set := range []map[string]string{cluster, broker} {
-			if what := config.BrokerKeys().Ineffective(set); what != "" {
-				s.logger.Warn("Dynamic configurations have no effect here", "configs", what)
+		for _, values := range []map[string]string{cluster, broker} {
+			if keys := config.BrokerKeys().Ineffective(values); keys != "" {
+				s.logger.Warn("Dynamic configurations have no effect here", "configs", keys)
 			}
 		}
 	}
-	for _, what := range slices.Sorted(maps.Keys(idle)) {
-		named := idle[what]
-		s.logger.Warn("Configurations of topics have no effect here", "configs", what, "topics", named[:min(len(named), maxNamedTopics)], "count", len(named))
+	for _, keys := range slices.Sorted(maps.Keys(ineffective)) {
+		names := ineffective[keys]
+		s.logger.Warn("Configurations of topics have no effect here", "configs", keys, "topics", names[:min(len(names), maxLoggedTopics)], "count", len(names))
 	}
 	s.current.Store(next)
-	return topics, all
+	return topics, brokerChanged
 }
 
-// maxNamedTopics is how many topics a line of the log names.
-const maxNamedTopics = 10
+// Broker returns the effective configuration of the node.
+func (s *Settings) Broker() *config.Broker { return s.current.Load().broker }
 
-func (s *settings) dynamic(image *metadata.Image, broker string) map[string]string {
-	return image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker, Name: broker})
-}
-
-// broker returns the node's effective configuration.
-func (s *settings) broker() *config.Broker { return s.current.Load().broker }
-
-// topic returns a topic's effective configuration. Topics that set nothing share one.
-func (s *settings) topic(name string) *config.Topic {
-	now := s.current.Load()
-	own := now.image.TopicConfig(name)
-	if len(own) == 0 {
-		return now.broker.TopicDefaults
+// Topic returns the effective configuration of a topic. All topics without overrides share one value.
+func (s *Settings) Topic(name string) *config.Topic {
+	current := s.current.Load()
+	overrides := current.image.TopicConfig(name)
+	if len(overrides) == 0 {
+		return current.broker.TopicDefaults
 	}
-	resolved, ok := now.topics.Load(name)
+	resolved, ok := current.topics.Load(name)
 	if !ok {
-		resolved, _ = now.topics.LoadOrStore(name, now.broker.ResolveTopic(own))
+		resolved, _ = current.topics.LoadOrStore(name, current.broker.ResolveTopic(overrides))
 	}
 	return resolved.(*config.Topic)
 }
 
-// group returns a group's effective configuration.
-func (s *settings) group(id string) *config.Group {
-	now := s.current.Load()
-	own := now.image.GroupConfig(id)
-	if len(own) == 0 {
-		return now.broker.ResolveGroup(nil)
+// Group returns the effective configuration of a group.
+func (s *Settings) Group(id string) *config.Group {
+	current := s.current.Load()
+	overrides := current.image.GroupConfig(id)
+	if len(overrides) == 0 {
+		return current.broker.ResolveGroup(nil)
 	}
-	resolved, ok := now.groups.Load(id)
+	resolved, ok := current.groups.Load(id)
 	if !ok {
-		resolved, _ = now.groups.LoadOrStore(id, now.broker.ResolveGroup(own))
+		resolved, _ = current.groups.LoadOrStore(id, current.broker.ResolveGroup(overrides))
 	}
 	return resolved.(*config.Group)
 }
 
-// limits returns the network's limits.
-func (s *settings) limits() network.Limits {
-	b := s.broker()
+// NetworkLimits returns the effective limits of a network server that has the given share of file descriptors.
+func (s *Settings) NetworkLimits(files network.OpenFiles) network.Limits {
+	b := s.Broker()
 	overrides := make(map[netip.Addr]int, len(b.MaxConnectionsPerIPOverrides))
 	for host, n := range b.MaxConnectionsPerIPOverrides {
 		if addr, err := netip.ParseAddr(host); err == nil {
@@ -129,29 +127,56 @@ func (s *settings) limits() network.Limits {
 		}
 	}
 	limits := network.Limits{
-		MaxRequestBytes: b.SocketRequestMaxBytes, QueuedMaxRequestBytes: b.QueuedMaxRequestBytes,
-		ConnectionsMaxIdle: b.ConnectionsMaxIdle, MaxConnections: b.MaxConnections, InterBrokerListener: b.InterBrokerListener,
-		MaxConnectionsPerIP: b.MaxConnectionsPerIP, MaxConnectionsPerIPOverrides: overrides,
-		MaxConnectionCreationRate: b.MaxConnectionCreationRate, Listeners: map[string]network.ListenerLimits{},
-		SendBufferBytes: b.SocketSendBufferBytes, ReceiveBufferBytes: b.SocketReceiveBufferBytes,
+		MaxRequestBytes:              b.SocketRequestMaxBytes,
+		QueuedMaxRequestBytes:        b.QueuedMaxRequestBytes,
+		ConnectionsMaxIdle:           b.ConnectionsMaxIdle,
+		MaxConnections:               b.MaxConnections,
+		InterBrokerListener:          b.InterBrokerListener,
+		MaxConnectionsPerIP:          b.MaxConnectionsPerIP,
+		MaxConnectionsPerIPOverrides: overrides,
+		MaxConnectionCreationRate:    b.MaxConnectionCreationRate,
+		Listeners:                    map[string]network.ListenerLimits{},
+		SendBufferBytes:              b.SocketSendBufferBytes,
+		ReceiveBufferBytes:           b.SocketReceiveBufferBytes,
+		OpenFiles:                    files,
 	}
 	for _, l := range b.Listeners {
 		limits.Listeners[l.Name] = network.ListenerLimits{
-			MaxConnections:            s.listenerInt(l.Name, "max.connections", b.MaxConnections),
-			MaxConnectionCreationRate: s.listenerInt(l.Name, "max.connection.creation.rate", b.MaxConnectionCreationRate),
+			MaxConnections:            listenerInt(b, l.Name, "max.connections", b.MaxConnections),
+			MaxConnectionCreationRate: listenerInt(b, l.Name, "max.connection.creation.rate", b.MaxConnectionCreationRate),
 		}
 	}
 	return limits
 }
 
-func (s *settings) listenerInt(listener, key string, otherwise int) int {
-	raw, ok := s.broker().ListenerValue(listener, key)
-	if !ok {
-		return otherwise
-	}
+// listenerInt returns a listener's value of an integer key, or fallback if the listener has no valid value.
+func listenerInt(b *config.Broker, listener, key string, fallback int) int {
+	raw, ok := b.ListenerValue(listener, key)
 	n, err := strconv.Atoi(raw)
-	if err != nil {
-		return otherwise
+	if !ok || err != nil {
+		return fallback
 	}
 	return n
 }
+
+// SubscriptionsChanged reports whether delta changes a subscription to client metrics (KIP-714).
+func SubscriptionsChanged(delta *metadata.Delta) bool {
+	return slices.ContainsFunc(delta.Configs(), isSubscription)
+}
+
+// Subscriptions returns the subscriptions to client metrics in image. It skips invalid subscriptions, which can exist
+// because Apache Kafka's controllers accept regular expressions that RE2 does not support.
+func Subscriptions(image *metadata.Image) []*config.ClientMetrics {
+	var all []*config.ClientMetrics
+	for resource, values := range image.Configs() {
+		if !isSubscription(resource) {
+			continue
+		}
+		if s, err := config.ResolveClientMetrics(values); err == nil {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+func isSubscription(r metadata.ConfigResource) bool { return r.Type == metadata.ResourceClientMetrics }

@@ -107,7 +107,7 @@ var bugs = []bug{
 	{
 		name:       "keep topics deleted while away",
 		file:       "../follower.go",
-		right:      "f.node.replicas.RemoveStrays(f.latest, f.left)",
+		right:      "b.replicas.RemoveStrays(f.latest, f.removed)",
 		wrong:      "",
 		simulation: nodes("kill"),
 		violation:  "stray directory|reborn",

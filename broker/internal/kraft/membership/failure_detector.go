@@ -1,68 +1,76 @@
-package broker
+package membership
 
 import (
 	"context"
 	"net"
-	"strconv"
 
 	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// watchOthers has this node notice at once when the process of a broker or of another controller
-// ends. The controllers act on it, each of them: the next active one need not have been active
-// when a broker died. Brokers have clients wait for the new leaders.
-func (n *Node) watchOthers() {
-	n.inbound = channel.NewInbound(n.settings.static.Broker.BrokerSessionTimeout)
-	n.watcher = peer.NewWatcher(n.cfg.Dial, n.listenerDown)
-	n.onStop("watch of the other nodes", func(context.Context) error {
-		n.watcher.Close()
-		return nil
-	})
-	follow := func(_ *metadata.Delta, image *metadata.Image) { n.watcher.Follow(n.others(image)) }
-	follow(nil, n.metadata.Image())
-	n.metadata.Subscribe(follow)
+// FailureDetector notices immediately when the process of a broker or of another controller ends, so that a failover
+// need not wait for a session timeout. Every controller runs one, because the next active controller may not have been
+// active when a broker died. A broker uses its detector only to make clients wait for the new partition leaders.
+type FailureDetector struct {
+	// Watcher holds a connection to each watched process.
+	Watcher *peer.Watcher
+	// Inbound tracks the connections that other nodes have opened to this controller.
+	Inbound *channel.Inbound
+
+	config *config.Broker
+	quorum *quorum.Quorum
 }
 
-// listenerDown starts a failover if the process behind a listener that is down has ended. The listener alone does
-// not prove that, because the failure may be that of a proxy or a firewall in front of it. The node must also have
-// closed all of its own connections to this controller.
-func (n *Node) listenerDown(ctx context.Context, p peer.Process) {
-	switch {
-	case n.quorum == nil, n.inbound.Connected(p.Node):
-	case p.BrokerEpoch == peer.NoBrokerEpoch:
-		n.quorum.NoteGone(ctx, p.Node)
-	default:
-		// This fails if another controller is active. That controller detects the failure itself.
-		_ = channel.NewLocal(n.quorum).FenceIfDisconnected(ctx, p, n.inbound)
-	}
+// NewFailureDetector returns a detector that watches no process until Follow is called. q is nil on a node without the
+// controller role, and a nil dial means TCP. The caller must close the detector's Watcher.
+func NewFailureDetector(b *config.Broker, q *quorum.Quorum, dial func(ctx context.Context, network, address string) (net.Conn, error)) *FailureDetector {
+	d := &FailureDetector{Inbound: channel.NewInbound(b.BrokerSessionTimeout), config: b, quorum: q}
+	d.Watcher = peer.NewWatcher(dial, d.listenerDown)
+	return d
 }
 
-// brokerHungUp reports whether a broker has just closed both the watcher's connection and its heartbeat connection.
-func (n *Node) brokerHungUp(p peer.Process) bool {
-	return n.watcher.HungUp(p) && !n.inbound.SendsHeartbeats(p)
-}
-
-// others returns the processes that this node watches, and where they listen.
-func (n *Node) others(image *metadata.Image) map[peer.Process]string {
-	others := map[peer.Process]string{}
-	if n.quorum != nil {
-		for _, v := range n.quorum.Voters() {
-			if at, ok := n.controllerAddress(v.ID); ok && v.ID != n.nodeID() {
-				others[peer.Process{Node: v.ID, BrokerEpoch: peer.NoBrokerEpoch}] = at
+// Follow makes the detector watch the unfenced brokers in image and, on a controller, the other voters.
+func (d *FailureDetector) Follow(image *metadata.Image) {
+	addresses := map[peer.Process]string{}
+	if d.quorum != nil {
+		for _, v := range d.quorum.Voters() {
+			if address, ok := ControllerAddress(d.quorum, d.config, v.ID); ok && v.ID != d.config.NodeID {
+				addresses[peer.Process{Node: v.ID, BrokerEpoch: peer.NoBrokerEpoch}] = address
 			}
 		}
 	}
 	for b := range image.Brokers() {
-		if b.Fenced || b.ID == n.nodeID() || len(b.Endpoints) == 0 {
+		if b.Fenced || b.ID == d.config.NodeID || len(b.Endpoints) == 0 {
 			continue
 		}
-		at, ok := n.brokerAddress(b.ID)
-		if !ok { // A node that is only a controller need not know the name of the listener.
-			at = net.JoinHostPort(b.Endpoints[0].Host, strconv.Itoa(int(b.Endpoints[0].Port)))
+		address, ok := BrokerAddress(image, d.config, b.ID)
+		if !ok { // A node without the broker role need not know the name of the inter-broker listener.
+			address = hostPort(b.Endpoints[0].Host, b.Endpoints[0].Port)
 		}
-		others[peer.Process{Node: b.ID, BrokerEpoch: b.Epoch}] = at
+		addresses[peer.Process{Node: b.ID, BrokerEpoch: b.Epoch}] = address
 	}
-	return others
+	d.Watcher.Follow(addresses)
+}
+
+// BrokerDisconnected reports whether a broker has just closed both the watcher's connection and its heartbeat
+// connection.
+func (d *FailureDetector) BrokerDisconnected(p peer.Process) bool {
+	return d.Watcher.HungUp(p) && !d.Inbound.SendsHeartbeats(p)
+}
+
+// listenerDown starts a failover if the process behind an unreachable listener has ended. The listener alone does not
+// prove that, because a proxy or a firewall in front of it may have failed. The node must also have closed all of its
+// own connections to this controller.
+func (d *FailureDetector) listenerDown(ctx context.Context, p peer.Process) {
+	switch {
+	case d.quorum == nil, d.Inbound.Connected(p.Node):
+	case p.BrokerEpoch == peer.NoBrokerEpoch:
+		d.quorum.NoteGone(ctx, p.Node)
+	default:
+		// Fencing fails if another controller is active. That controller detects the failure itself.
+		_ = channel.NewLocal(d.quorum).FenceIfDisconnected(ctx, p, d.Inbound)
+	}
 }

@@ -1,4 +1,4 @@
-package broker
+package membership
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -35,8 +36,9 @@ const (
 // connects to the sender with its own TLS and SASL settings, and the sender must show a working quorum.
 //
 // Differs from Kafka: there both clusters keep running.
-func (n *Node) watchForOtherQuorum(ctx context.Context, b *config.Broker) error {
-	peers := n.peers(b)
+func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
+	b := m.Config
+	peers := m.Peers
 	peers.RequestTimeout = b.ControllerQuorumRequestTimeout
 	var warned time.Time
 	for {
@@ -44,16 +46,16 @@ func (n *Node) watchForOtherQuorum(ctx context.Context, b *config.Broker) error 
 		select {
 		case <-ctx.Done():
 			return nil
-		case sender = <-n.quorum.Misaddressed():
+		case sender = <-m.Quorum.Misaddressed():
 		}
-		address := n.raftChannel.Announced()[sender]
-		resp, err := askAt(ctx, peers, address, describeQuorumRequest())
-		if err == nil && isOtherQuorum(resp.(*kmsg.DescribeQuorumResponse), n.quorum.Voters(), b) {
-			return n.markSecondCluster(sender, address)
+		address := m.Channel.Announced()[sender]
+		resp, err := peer.DoOnce(ctx, peers, address, describeQuorumRequest())
+		if err == nil && isOtherQuorum(resp.(*kmsg.DescribeQuorumResponse), m.Quorum.Voters(), b) {
+			return m.markSecondCluster(sender, address)
 		}
 		if time.Since(warned) >= time.Minute && ctx.Err() == nil {
 			warned = time.Now()
-			n.logger.Warn("A controller that leads no other quorum sends messages for an earlier disk of this node",
+			m.Logger.Warn("A controller that leads no other quorum sends messages for an earlier disk of this node",
 				"controller", int32(sender), "address", address,
 				"hint", "if the disk of this node was replaced, this node may have founded a second cluster: stop it; "+
 					"if the other controller is left over from an earlier cluster, stop that controller")
@@ -93,19 +95,20 @@ func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *con
 }
 
 // markSecondCluster writes secondClusterFile, and returns the reason for stopping.
-func (n *Node) markSecondCluster(leader kafka.NodeID, address string) error {
+func (m *Member) markSecondCluster(leader kafka.NodeID, address string) error {
 	reason := fmt.Sprintf("this node belongs to a second cluster with the ID %s: controller %d at %s leads the "+
 		"original cluster, which knows this node with an earlier disk. Records that this node has acknowledged "+
 		"since its disk was replaced exist only here. To join the original cluster, move the log directories away, "+
 		"add %s to controller.quorum.bootstrap.servers, run moldau format --cluster-id %s --no-initial-controllers, "+
 		"and start the node",
-		n.dirs.clusterID, leader, address, address, n.dirs.clusterID)
-	return errors.Join(errors.New(reason), vfs.WriteFileAtomic(n.cfg.fs, n.secondClusterPath(), []byte(reason)))
+		m.ClusterID, leader, address, address, m.ClusterID)
+	return errors.Join(errors.New(reason), vfs.WriteFileAtomic(m.FS, secondClusterPath(m.Config.MetadataDir), []byte(reason)))
 }
 
 // checkSecondCluster returns an error if markSecondCluster was called in an earlier run.
-func (n *Node) checkSecondCluster() error {
-	reason, err := vfs.ReadFile(n.cfg.fs, n.secondClusterPath())
+func CheckSecondCluster(fsys vfs.FS, metadataDir string) error {
+	path := secondClusterPath(metadataDir)
+	reason, err := vfs.ReadFile(fsys, path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -113,9 +116,9 @@ func (n *Node) checkSecondCluster() error {
 		return err
 	}
 	return fmt.Errorf("%s. To keep this cluster instead, stop the other controllers and delete %s",
-		reason, n.secondClusterPath())
+		reason, path)
 }
 
-func (n *Node) secondClusterPath() string {
-	return filepath.Join(n.dirs.metadata.path, metadatalog.Folder, secondClusterFile)
+func secondClusterPath(metadataDir string) string {
+	return filepath.Join(metadataDir, metadatalog.Folder, secondClusterFile)
 }

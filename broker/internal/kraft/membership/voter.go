@@ -1,4 +1,4 @@
-package broker
+package membership
 
 import (
 	"context"
@@ -16,34 +16,33 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// voteInterval is how often a controller looks whether the voters are what it wants them to be.
-const voteInterval = 2 * time.Second
+// voterCheckInterval is how often a controller checks its entry in the voter set.
+const voterCheckInterval = 2 * time.Second
 
-// keepVote has the log of a quorum whose voters may change say where this controller listens,
-// and with controller.quorum.auto.join.enable that it is a voter (KIP-853).
-func (n *Node) keepVote(ctx context.Context, static *config.Static) error {
-	b := static.Broker
-	ticker := time.NewTicker(voteInterval)
+// MaintainVoter keeps this controller's entry in a dynamic voter set up to date (KIP-853). It updates the endpoints of
+// a voter. A controller that is not a voter joins the set if controller.quorum.auto.join.enable is set, and otherwise
+// follows the leader as an observer. MaintainVoter returns nil when ctx ends or when nothing is left to do.
+func (m *Member) MaintainVoter(ctx context.Context) error {
+	ticker := time.NewTicker(voterCheckInterval)
 	defer ticker.Stop()
-	for n.quorum.KRaftVersion() > 0 {
-		req, settled := n.wantedVote(static)
+	for m.Quorum.KRaftVersion() > 0 {
+		req, upToDate := m.nextVoterChange()
 		switch {
 		case req != nil:
-			_, err := n.askLeader(ctx, b, req)
+			_, err := m.sendToLeader(ctx, req)
 			if errors.Is(err, kerr.DuplicateVoter) {
-				err = n.removePredecessor(ctx, b)
+				err = m.removeStaleVoter(ctx)
 			}
 			if err != nil && ctx.Err() == nil {
-				n.logger.Info("The voters of the quorum are not changed yet", "request", kmsg.NameForKey(req.Key()), "error", err)
+				m.Logger.Info("Cannot change the voters of the quorum yet", "request", kmsg.NameForKey(req.Key()), "error", err)
 			}
-		case !settled:
-			if err := n.followWithoutVote(ctx, b); err != nil && ctx.Err() == nil {
-				n.logger.Info("This controller has no vote, and finds no leader to follow yet", "error", err)
+		case !upToDate:
+			if err := m.followAsObserver(ctx); err != nil && ctx.Err() == nil {
+				m.Logger.Info("This controller is not a voter, and has not found a leader to follow yet", "error", err)
 			}
-		case !b.ControllerQuorumAutoJoinEnable:
+		case !m.Config.ControllerQuorumAutoJoinEnable:
 			return nil
 		}
 		select {
@@ -55,72 +54,83 @@ func (n *Node) keepVote(ctx context.Context, static *config.Static) error {
 	return nil
 }
 
-// wantedVote returns the change of the voters that this controller wants, nil if none; settled
-// says that it is a voter as it should be.
-func (n *Node) wantedVote(static *config.Static) (req kmsg.Request, settled bool) {
-	b, directory, endpoints := static.Broker, n.dirs.metadata.meta.DirectoryID, n.controllerEndpoints(static)
-	voters := n.quorum.Voters()
-	i := slices.IndexFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID && v.DirectoryID == directory })
+// nextVoterChange returns the request that this controller should send to the leader, or nil if there is none. It also
+// reports whether the controller is a voter with the correct endpoints.
+func (m *Member) nextVoterChange() (req kmsg.Request, upToDate bool) {
+	b := m.Config
+	voters := m.Quorum.Voters()
+	i := slices.IndexFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID && v.DirectoryID == m.DirectoryID })
 	switch {
 	case i < 0 && b.ControllerQuorumAutoJoinEnable:
 		add := kmsg.NewPtrAddRaftVoterRequest()
-		add.ClusterID, add.VoterID, add.VoterDirectoryID = &n.dirs.clusterID, int32(b.NodeID), directory
-		add.TimeoutMillis, add.AckWhenCommitted = int32(b.ControllerQuorumRequestTimeout.Milliseconds()), false
-		for _, e := range endpoints {
+		add.ClusterID = &m.ClusterID
+		add.VoterID = int32(b.NodeID)
+		add.VoterDirectoryID = m.DirectoryID
+		add.TimeoutMillis = int32(b.ControllerQuorumRequestTimeout.Milliseconds())
+		add.AckWhenCommitted = false
+		for _, e := range m.Endpoints {
 			add.Listeners = append(add.Listeners, kmsg.AddRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
 		}
 		return add, false
 	case i < 0:
 		return nil, false
-	case slices.Equal(voters[i].Endpoints, endpoints):
+	case slices.Equal(voters[i].Endpoints, m.Endpoints):
 		return nil, true
 	}
-	if leader, _ := n.quorum.Leader(); leader == b.NodeID {
-		return nil, false // It corrects the record itself.
+	if leader, _ := m.Quorum.Leader(); leader == b.NodeID {
+		return nil, false // A leader updates its own endpoints without a request.
 	}
 	update := kmsg.NewPtrUpdateRaftVoterRequest()
-	update.ClusterID, update.VoterID, update.VoterDirectoryID = &n.dirs.clusterID, int32(b.NodeID), directory
-	update.KRaftVersionFeature.MinSupportedVersion, update.KRaftVersionFeature.MaxSupportedVersion = voters[i].MinKRaftVersion, voters[i].MaxKRaftVersion
-	for _, e := range endpoints {
+	update.ClusterID = &m.ClusterID
+	update.VoterID = int32(b.NodeID)
+	update.VoterDirectoryID = m.DirectoryID
+	update.KRaftVersionFeature.MinSupportedVersion = voters[i].MinKRaftVersion
+	update.KRaftVersionFeature.MaxSupportedVersion = voters[i].MaxKRaftVersion
+	for _, e := range m.Endpoints {
 		update.Listeners = append(update.Listeners, kmsg.UpdateRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
 	}
 	return update, false
 }
 
-// removePredecessor takes the vote from what was this node with another disk. Only the leader can
-// tell which: a node with a new disk has no log.
-func (n *Node) removePredecessor(ctx context.Context, b *config.Broker) error {
-	resp, err := n.describeQuorum(ctx, b)
+// removeStaleVoter removes the voter that has this node's ID and the directory ID of its previous disk. It gets the
+// voter set from the leader, because a node with a new disk has no log.
+func (m *Member) removeStaleVoter(ctx context.Context) error {
+	resp, err := m.describeQuorum(ctx)
 	if err != nil {
 		return err
 	}
 	for _, v := range resp.Topics[0].Partitions[0].CurrentVoters {
-		if v.ReplicaID == int32(b.NodeID) && v.ReplicaDirectoryID != n.dirs.metadata.meta.DirectoryID {
+		if v.ReplicaID == int32(m.Config.NodeID) && v.ReplicaDirectoryID != m.DirectoryID {
 			remove := kmsg.NewPtrRemoveRaftVoterRequest()
-			remove.ClusterID, remove.VoterID, remove.VoterDirectoryID = &n.dirs.clusterID, v.ReplicaID, v.ReplicaDirectoryID
-			_, err = n.askLeader(ctx, b, remove)
+			remove.ClusterID = &m.ClusterID
+			remove.VoterID = v.ReplicaID
+			remove.VoterDirectoryID = v.ReplicaDirectoryID
+			_, err = m.sendToLeader(ctx, remove)
 		}
 	}
 	return err
 }
 
-// followWithoutVote has the leader send the log to this controller, if none does.
-func (n *Node) followWithoutVote(ctx context.Context, b *config.Broker) error {
-	if leader, _ := n.quorum.Leader(); leader != kafka.NoNode {
+// followAsObserver makes the leader replicate the log to this controller. It does nothing if the controller already
+// knows a leader.
+func (m *Member) followAsObserver(ctx context.Context) error {
+	if leader, _ := m.Quorum.Leader(); leader != kafka.NoNode {
 		return nil
 	}
-	resp, err := n.describeQuorum(ctx, b)
+	resp, err := m.describeQuorum(ctx)
 	if err != nil {
 		return err
 	}
+	b := m.Config
 	p := resp.Topics[0].Partitions[0]
-	leader, hint := quorum.Voter{ID: kafka.NodeID(p.LeaderID)}, fmt.Sprint("moldau quorum add ", b.NodeID)
+	leader := quorum.Voter{ID: kafka.NodeID(p.LeaderID)}
+	hint := fmt.Sprint("moldau quorum add ", b.NodeID)
 	for _, v := range p.CurrentVoters {
 		if v.ReplicaID == p.LeaderID {
 			leader.DirectoryID = v.ReplicaDirectoryID
 		}
 		if v.ReplicaID == int32(b.NodeID) {
-			hint = fmt.Sprintf("a voter has this node.id with another disk; if that was replaced: moldau quorum remove %d, then %s", b.NodeID, hint)
+			hint = fmt.Sprintf("a voter has this node.id with another disk; if that disk was replaced, run moldau quorum remove %d, then %s", b.NodeID, hint)
 		}
 	}
 	for _, node := range resp.Nodes {
@@ -130,14 +140,14 @@ func (n *Node) followWithoutVote(ctx context.Context, b *config.Broker) error {
 			}
 		}
 	}
-	n.logger.Info("Following the metadata quorum without a vote", "leader", p.LeaderID, "hint", hint)
-	n.quorum.Follow(ctx, leader)
+	m.Logger.Info("Following the metadata quorum without a vote", "leader", p.LeaderID, "hint", hint)
+	m.Quorum.Follow(ctx, leader)
 	return nil
 }
 
-// describeQuorum returns the leader's answer, which has a partition.
-func (n *Node) describeQuorum(ctx context.Context, b *config.Broker) (*kmsg.DescribeQuorumResponse, error) {
-	resp, err := n.askLeader(ctx, b, describeQuorumRequest())
+// describeQuorum returns the leader's description of the quorum. The response has at least one topic and partition.
+func (m *Member) describeQuorum(ctx context.Context) (*kmsg.DescribeQuorumResponse, error) {
+	resp, err := m.sendToLeader(ctx, describeQuorumRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -152,16 +162,16 @@ func describeQuorumRequest() *kmsg.DescribeQuorumRequest {
 	return req
 }
 
-// askLeader finds the leader and asks it.
-func (n *Node) askLeader(ctx context.Context, b *config.Broker, req kmsg.Request) (kmsg.Response, error) {
-	address, epoch, err := n.findLeader(ctx, b)
+// sendToLeader finds the leader and sends req to it. It returns the error code of the response as an error.
+func (m *Member) sendToLeader(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	address, epoch, err := m.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if update, ok := req.(*kmsg.UpdateRaftVoterRequest); ok {
 		update.CurrentLeaderEpoch = int32(epoch)
 	}
-	resp, err := askAt(ctx, n.peers(b), address, req)
+	resp, err := peer.DoOnce(ctx, m.Peers, address, req)
 	if err != nil {
 		return nil, err
 	}
@@ -181,41 +191,35 @@ func (n *Node) askLeader(ctx context.Context, b *config.Broker, req kmsg.Request
 	return resp, kerr.ErrorForCode(code)
 }
 
-// findLeader asks bootstrap servers and voters: no leader speaks to a controller that is new, or has
-// moved. Each of them refuses an UpdateRaftVoter without an epoch, and says who leads, and where.
-func (n *Node) findLeader(ctx context.Context, b *config.Broker) (address string, epoch kafka.LeaderEpoch, err error) {
-	whom := slices.Clone(b.BootstrapServers)
-	for _, v := range n.quorum.Voters() {
-		if at, ok := n.controllerAddress(v.ID); ok && !slices.Contains(whom, at) {
-			whom = append(whom, at)
+// findLeader queries the bootstrap servers and the voters for the leader. This is necessary because a leader does not
+// contact a controller that is new or has a new address. The query is an UpdateRaftVoter request without a leader
+// epoch, which every controller rejects with a response that contains the leader's address.
+func (m *Member) findLeader(ctx context.Context) (address string, epoch kafka.LeaderEpoch, err error) {
+	candidates := slices.Clone(m.Config.BootstrapServers)
+	for _, v := range m.Quorum.Voters() {
+		if address, ok := ControllerAddress(m.Quorum, m.Config, v.ID); ok && !slices.Contains(candidates, address) {
+			candidates = append(candidates, address)
 		}
 	}
-	if len(n.quorum.Voters()) == 0 { // After a disk replacement, the bootstrap servers may lead only to this node.
-		whom = slices.AppendSeq(whom, maps.Values(n.raftChannel.Announced()))
+	if len(m.Quorum.Voters()) == 0 { // After a disk replacement, the bootstrap servers may lead only to this node.
+		candidates = slices.AppendSeq(candidates, maps.Values(m.Channel.Announced()))
 	}
-	peers := n.peers(b)
-	peers.RequestTimeout = b.ControllerQuorumRequestTimeout
-	for _, at := range whom {
-		resp, err := askAt(ctx, peers, at, &kmsg.UpdateRaftVoterRequest{ClusterID: &n.dirs.clusterID, CurrentLeaderEpoch: int32(kafka.NoLeaderEpoch)})
+	peers := m.Peers
+	peers.RequestTimeout = m.Config.ControllerQuorumRequestTimeout
+	for _, candidate := range candidates {
+		req := &kmsg.UpdateRaftVoterRequest{ClusterID: &m.ClusterID, CurrentLeaderEpoch: int32(kafka.NoLeaderEpoch)}
+		resp, err := peer.DoOnce(ctx, peers, candidate, req)
 		if err != nil {
 			continue
 		}
-		if told := resp.(*kmsg.UpdateRaftVoterResponse).CurrentLeader; told.Host != "" && kafka.LeaderEpoch(told.LeaderEpoch) > epoch {
-			address, epoch = net.JoinHostPort(told.Host, strconv.Itoa(int(told.Port))), kafka.LeaderEpoch(told.LeaderEpoch)
+		leader := resp.(*kmsg.UpdateRaftVoterResponse).CurrentLeader
+		if leader.Host != "" && kafka.LeaderEpoch(leader.LeaderEpoch) > epoch {
+			address = net.JoinHostPort(leader.Host, strconv.Itoa(int(leader.Port)))
+			epoch = kafka.LeaderEpoch(leader.LeaderEpoch)
 		}
 	}
 	if address == "" {
-		return "", 0, fmt.Errorf("none of %v names a leader: start a majority of the controllers, or correct controller.quorum.bootstrap.servers", whom)
+		return "", 0, fmt.Errorf("none of %v knows a leader: start a majority of the controllers, or correct controller.quorum.bootstrap.servers", candidates)
 	}
 	return address, epoch, nil
-}
-
-// askAt asks whoever listens at an address, once.
-func askAt(ctx context.Context, o peer.Options, address string, req kmsg.Request) (kmsg.Response, error) {
-	const whoever kafka.NodeID = -2
-	o.Address = func(kafka.NodeID) (string, bool) { return address, true }
-	client := peer.New(o)
-	defer client.Close()
-	req.SetVersion(req.MaxVersion())
-	return client.Do(ctx, whoever, req)
 }

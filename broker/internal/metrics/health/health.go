@@ -1,169 +1,208 @@
-package broker
+package health
 
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
 	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/storage"
 )
 
-// health is what a node knows of itself while it starts, runs and stops.
-type health struct {
-	// doing is what the node is doing before it is ready, and after.
-	doing atomic.Pointer[string]
-	// hindrance says what is in the way of that; nil if it takes only time.
-	hindrance atomic.Pointer[func() error]
-	// served says that clients are let in.
-	served atomic.Bool
-}
-
-func (h *health) enter(doing string) {
-	h.hindrance.Store(nil)
-	h.doing.Store(&doing)
-}
-
-// hinderedBy tells who knows what is in the way of the present step.
-func (h *health) hinderedBy(trouble func() error) { h.hindrance.Store(&trouble) }
-
-// report is the answer to whether a node is healthy or ready.
-type report struct {
-	// OK is false if anything of Reasons forbids it.
+// Report is the result of a liveness or readiness check.
+type Report struct {
+	// OK is true if the check has passed.
 	OK bool `json:"ok"`
-	// Reasons say why not, and what is not as it should be although OK is true.
-	Reasons []reason `json:"reasons"`
+	// Reasons explain a failed check. They also list problems that do not fail the check.
+	Reasons []Reason `json:"reasons"`
 }
 
-// reason is one thing that is not as it should be.
-type reason struct {
-	// What names the part: start, controller, log.dirs, logs.
-	What   string `json:"what"`
-	Detail string `json:"detail"`
+// Reason describes one problem of a node.
+type Reason struct {
+	// Component is "node", "start", "controller", "log.dirs" or "logs".
+	Component string `json:"what"`
+	Detail    string `json:"detail"`
 }
 
-func (r *report) add(what, format string, args ...any) {
-	r.Reasons = append(r.Reasons, reason{what, fmt.Sprintf(format, args...)})
+// warn adds a problem that does not fail the check.
+func (r *Report) warn(component, format string, args ...any) {
+	r.Reasons = append(r.Reasons, Reason{Component: component, Detail: fmt.Sprintf(format, args...)})
 }
 
-// healthy is false when the node has failed and only a restart helps.
-func (n *Node) healthy() report {
-	r := report{OK: true, Reasons: []reason{}}
-	if err := n.failure(); err != nil {
-		r.OK = false
-		r.add("node", "a part of the node has failed, and it is about to stop: %v", err)
+// fail adds a problem that fails the check.
+func (r *Report) fail(component, format string, args ...any) {
+	r.OK = false
+	r.warn(component, format, args...)
+}
+
+// Components are the parts of a running node that determine its readiness.
+type Components struct {
+	// NoControllerReason returns the reason why no controller is active, or nil if one is.
+	NoControllerReason func() error
+	// Stalled returns the reason why the node cannot keep up with the cluster's metadata, or nil if it can.
+	Stalled func() error
+	// Lifecycle and Logs are nil on a node without the broker role.
+	Lifecycle *lifecycle.Lifecycle
+	Logs      *storage.Manager
+}
+
+// Monitor tracks the state of a node while it starts, runs and stops. It is safe for concurrent use.
+type Monitor struct {
+	failure func() error
+	metrics *metrics.Exporter
+	loading *storage.Loading
+
+	// phase describes the current step of the startup or the shutdown.
+	phase atomic.Pointer[string]
+	// blocker, if set, returns the reason why the current phase cannot finish.
+	blocker atomic.Pointer[func() error]
+	// running is nil before the node serves clients and after its shutdown has begun.
+	running atomic.Pointer[Components]
+}
+
+// NewMonitor returns the monitor of a starting node. failure returns the node's fatal error, or nil. The monitor sets
+// the broker state in exporter, and reads the progress of log recovery from loading.
+func NewMonitor(failure func() error, exporter *metrics.Exporter, loading *storage.Loading) *Monitor {
+	return &Monitor{failure: failure, metrics: exporter, loading: loading}
+}
+
+// SetPhase records the step that the node is executing, such as "recovering logs". It clears the blocker.
+func (m *Monitor) SetPhase(phase string) {
+	m.blocker.Store(nil)
+	m.phase.Store(&phase)
+}
+
+// SetBlocker registers a function that returns the reason why the current phase cannot finish, or nil.
+func (m *Monitor) SetBlocker(reason func() error) { m.blocker.Store(&reason) }
+
+// SetRunning records that the startup is complete.
+func (m *Monitor) SetRunning(c Components) {
+	m.running.Store(&c)
+	m.metrics.SetState(metrics.Running)
+}
+
+// SetStopping records that the shutdown has begun, so that the node is no longer ready.
+func (m *Monitor) SetStopping() {
+	m.SetPhase("stopping")
+	m.running.Store(nil)
+	m.metrics.SetState(metrics.PendingControlledShutdown)
+}
+
+// Liveness fails only if the node has failed and must be restarted.
+func (m *Monitor) Liveness() Report {
+	r := Report{OK: true, Reasons: []Reason{}}
+	if err := m.failure(); err != nil {
+		r.fail("node", "a part of the node has failed, and the node is about to stop: %v", err)
 	}
 	return r
 }
 
-// ready is true when clients may be sent here. Log directories that are offline are
-// told, but forbid nothing as long as others serve: to take the node's address away
-// would cut clients off from its good partitions as well.
+// Readiness passes if clients may be sent to the node.
 //
-// Directories that take no writes forbid nothing even if all are so: consumers go on to read,
-// and the requests that make space, which delete records and topics, need the address, too.
-// And a rolling restart would wait for ever for a node that only a person, or retention, can
-// make ready. For those who are to be woken there is a metric, and moldau cluster health.
-func (n *Node) ready() report {
-	r := n.healthy()
-	if !n.health.served.Load() {
-		r.OK = false
-		r.add("start", "%s", n.progress())
+// Offline log directories and damaged logs are listed, but the check passes while at least one directory is online. If
+// a load balancer removed the node, clients would also lose its healthy partitions.
+//
+// Directories that reject writes never fail the check. Consumers can still read, and the requests that free space by
+// deleting records or topics must reach the node. A rolling restart would also wait forever for a node that only an
+// operator or retention can make ready. Alerts should use the metrics or "moldau cluster health" instead.
+func (m *Monitor) Readiness() Report {
+	r := m.Liveness()
+	c := m.running.Load()
+	if c == nil {
+		r.fail("start", "%s", m.progress())
 		return r
 	}
-	if err := n.raft.Trouble(); err != nil {
-		r.OK = false
-		r.add("controller", "no controller is active: %v", err)
+	if err := c.NoControllerReason(); err != nil {
+		r.fail("controller", "no controller is active: %v", err)
 	}
-	stalled := n.raft.Stalled()
+	stalled := c.Stalled()
 	if stalled != nil {
-		r.OK = false
-		r.add("controller", "the cluster's metadata go on without this node: %v", stalled)
+		r.fail("controller", "this node cannot keep up with the cluster's metadata: %v", stalled)
 	}
-	if n.lifecycle == nil {
-		return r // It is a controller only.
+	if c.Lifecycle == nil {
+		return r
 	}
-	if err := n.lifecycle.Lost(); err != nil {
-		r.OK = false
-		r.add("controller", "the broker is not registered any more (%v): it was unregistered, or another node has its node.id; restart it to register it anew", err)
-	} else if n.lifecycle.Fenced() && stalled == nil {
-		r.OK = false
-		r.add("controller", "the broker is fenced: the active controller does not get its heartbeats")
+	if err := c.Lifecycle.Lost(); err != nil {
+		r.fail("controller", "the broker is not registered any more (%v): it was unregistered, or another node has its node.id; restart it to register it again", err)
+	} else if c.Lifecycle.Fenced() && stalled == nil {
+		r.fail("controller", "the broker is fenced: the active controller does not receive its heartbeats")
 	}
-	dirs, offline := n.logs.Dirs(), 0
+	r.checkLogs(c.Logs)
+	return r
+}
+
+// maxListedLogs limits the number of damaged logs that a report names.
+const maxListedLogs = 20
+
+// checkLogs adds the offline and unwritable log directories and the damaged logs to the report.
+func (r *Report) checkLogs(logs *storage.Manager) {
+	dirs := logs.Dirs()
+	offline := 0
 	for _, d := range dirs {
 		if d.Err != nil {
 			offline++
-			r.add("log.dirs", "%s is offline: %v", d.Path, d.Err)
+			r.warn("log.dirs", "%s is offline: %v", d.Path, d.Err)
 		}
 	}
 	if offline == len(dirs) {
 		r.OK = false
 	}
-	for _, s := range n.logs.Shortages() {
-		r.add("log.dirs", "%s takes no writes since %s, reads go on: %v", s.Dir, s.Since.UTC().Format(time.RFC3339), s.Err)
+	for _, s := range logs.Shortages() {
+		r.warn("log.dirs", "%s has rejected writes since %s, but still serves reads: %v", s.Dir, s.Since.UTC().Format(time.RFC3339), s.Err)
 	}
-	n.addDamaged(&r)
-	return r
-}
-
-// maxDamaged bounds how many damaged logs a report names.
-const maxDamaged = 20
-
-// addDamaged tells of the logs that are damaged. As with directories, the others serve.
-func (n *Node) addDamaged(r *report) {
-	damaged := n.logs.Damaged()
+	damaged := logs.Damaged()
 	for i, l := range damaged {
-		if i == maxDamaged {
-			r.add("logs", "%d more partitions are offline", len(damaged)-i)
+		if i == maxListedLogs {
+			r.warn("logs", "%d more partitions are offline", len(damaged)-i)
 			return
 		}
-		r.add("logs", "partition %v is offline, its log is damaged: %v; restore its files, or stop the node and run moldau log repair %s",
-			l.TopicPartition(), l.Damage(), l.Dir())
+		r.warn("logs", "partition %v is offline, its log is damaged: %v; restore its files, or stop the node and run moldau log repair %s", l.TopicPartition(), l.Damage(), l.Dir())
 	}
 }
 
-// progress says what the node is doing, and how far it is.
-func (n *Node) progress() string {
-	doing := "starting"
-	if p := n.health.doing.Load(); p != nil {
-		doing = *p
+// progress describes the current phase, with the progress of log recovery or the reason why the phase is blocked.
+func (m *Monitor) progress() string {
+	phase := "starting"
+	if p := m.phase.Load(); p != nil {
+		phase = *p
 	}
-	if n.metrics.State() == metrics.Recovery {
-		opened, found := n.loading.Logs()
-		return fmt.Sprintf("%s: %d of %d", doing, opened, found)
+	if m.metrics.State() == metrics.Recovery {
+		opened, found := m.loading.Logs()
+		return fmt.Sprintf("%s: %d of %d", phase, opened, found)
 	}
-	if trouble := n.health.hindrance.Load(); trouble != nil {
-		if err := (*trouble)(); err != nil {
-			return doing + ": " + err.Error()
+	if blocker := m.blocker.Load(); blocker != nil {
+		if err := (*blocker)(); err != nil {
+			return phase + ": " + err.Error()
 		}
 	}
-	return doing
+	return phase
 }
 
-// writeReport writes a report: as JSON to who asks for that, else as lines.
-func writeReport(w http.ResponseWriter, r *http.Request, report report) {
+// ServeHTTP writes the report with the status 200 or 503. The body is JSON if the client accepts JSON, and lines of
+// text otherwise.
+func (r Report) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	status := http.StatusOK
-	if !report.OK {
+	text := "ok\n"
+	if !r.OK {
 		status = http.StatusServiceUnavailable
+		text = "not ok\n"
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	if strings.Contains(r.Header.Get("Accept"), "json") {
+	if strings.Contains(req.Header.Get("Accept"), "json") {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)
-		_ = json.NewEncoder(w).Encode(report) // Whoever asked is gone then.
+		_ = json.NewEncoder(w).Encode(r) // An error means that the client has disconnected.
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
-	text := "ok\n"
-	if !report.OK {
-		text = "not ok\n"
+	for _, reason := range r.Reasons {
+		text += reason.Component + ": " + reason.Detail + "\n"
 	}
-	for _, reason := range report.Reasons {
-		text += reason.What + ": " + reason.Detail + "\n"
-	}
-	_, _ = w.Write([]byte(text)) // As above.
+	_, _ = io.WriteString(w, text) // An error means that the client has disconnected.
 }

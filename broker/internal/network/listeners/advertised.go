@@ -1,8 +1,9 @@
-package broker
+package listeners
 
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
@@ -10,75 +11,77 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// advertisedTimeout bounds the attempt to reach an advertised address.
-const advertisedTimeout = 3 * time.Second
+// dialTimeout limits the attempt to connect to an advertised address.
+const dialTimeout = 3 * time.Second
 
-// checkAdvertised connects to every address that clients are told, since a wrong
-// advertised.listeners is the commonest mistake of all, and clients show it as
-// nothing but a timeout. What cannot be reached from here is explained in the log;
-// it is no error, because clients may be on another network.
-func (n *Node) checkAdvertised(_ context.Context, static *config.Static) error {
-	if n.cfg.Listen != nil {
-		return nil // Nobody but its owner knows how to connect to it.
-	}
-	n.run("check of advertised.listeners", func(ctx context.Context) error {
-		for _, l := range static.Broker.AdvertisedListeners {
-			dialer := net.Dialer{Timeout: advertisedTimeout}
-			conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(l.Host, strconv.Itoa(n.port(l))))
-			switch {
-			case err == nil:
-				_ = conn.Close() // Nothing was sent.
-			case ctx.Err() == nil:
-				n.logUnreachable(l, err)
-			}
-		}
-		return nil
-	})
-	return nil
+// AdvertisedCheck looks for mistakes in advertised.listeners. They are very common, and clients show them only as
+// timeouts.
+type AdvertisedCheck struct {
+	Listeners Set
+	// FS and Environ are used to detect whether the node runs in a container.
+	FS      vfs.FS
+	Environ []string
+	Logger  *slog.Logger
 }
 
-// logUnreachable reports that connecting to an advertised listener failed with err. The report is a warning unless a
+// Run connects to each advertised listener and logs those that are unreachable. An unreachable address is not an
+// error, because the clients may be on another network.
+func (c AdvertisedCheck) Run(ctx context.Context, advertised []config.Listener) {
+	for _, l := range c.Listeners.Resolve(advertised) {
+		dialer := net.Dialer{Timeout: dialTimeout}
+		conn, err := dialer.DialContext(ctx, "tcp", l.Address())
+		switch {
+		case err == nil:
+			_ = conn.Close() // Nothing was sent.
+		case ctx.Err() == nil:
+			c.logUnreachable(l, err)
+		}
+	}
+}
+
+// logUnreachable logs that connecting to an advertised listener failed with err. The log line is a warning unless a
 // container's port mapping explains the failure.
-func (n *Node) logUnreachable(l config.Listener, err error) {
-	port := strconv.Itoa(n.port(l))
+func (c AdvertisedCheck) logUnreachable(l config.Listener, err error) {
+	port := strconv.Itoa(l.Port)
 	address := net.JoinHostPort(l.Host, port)
 	_, unresolved := errors.AsType[*net.DNSError](err)
-	if target, ok := n.mappingTarget(l); ok && !unresolved && n.cfg.inContainer() {
-		n.logger.Info("The advertised address works only if it is mapped to the container's port",
+	if target, ok := c.mappingTarget(l); ok && !unresolved && c.inContainer() {
+		c.Logger.Info("The advertised address works only if it is mapped to the container's port",
 			"listener", l.Name, "advertised", address, "mapping", port+":"+strconv.Itoa(target))
 		return
 	}
-	n.logger.Warn("Clients are told to connect to an address that this machine cannot reach: "+
-		"they find the broker and then time out", "listener", l.Name, "advertised", address, "error", err,
+	c.Logger.Warn("The advertised address is unreachable from this machine, so clients may time out after they have found the broker",
+		"listener", l.Name, "advertised", address, "error", err,
 		"hint", "set advertised.listeners to a host and port that clients can reach, for example "+
 			l.Name+"://localhost:"+port+" if they all run on this machine")
 }
 
 // mappingTarget returns the local port to which the advertised port of l would have to be mapped. It returns false if
 // no mapping can explain why the advertised address is unreachable from inside the container.
-func (n *Node) mappingTarget(l config.Listener) (port int, ok bool) {
-	for _, open := range n.listeners {
-		bound, err := netip.ParseAddrPort(open.opened.Addr().String())
-		if err != nil || open.Name != l.Name || bound.Addr().IsLoopback() { // No mapping reaches loopback.
+func (c AdvertisedCheck) mappingTarget(l config.Listener) (port int, ok bool) {
+	for _, b := range c.Listeners {
+		bound, err := netip.ParseAddrPort(b.Socket.Addr().String())
+		if err != nil || b.Name != l.Name || bound.Addr().IsLoopback() { // A port mapping cannot reach a loopback address.
 			continue
 		}
 		// With equal ports, localhost is unreachable here if the listener is bound only to the container's address.
 		host, _ := netip.ParseAddr(l.Host)
 		notOnLoopback := (l.Host == "localhost" || host.IsLoopback()) && !bound.Addr().IsUnspecified()
-		return int(bound.Port()), int(bound.Port()) != n.port(l) || notOnLoopback
+		return int(bound.Port()), int(bound.Port()) != l.Port || notOnLoopback
 	}
 	return 0, false
 }
 
 // inContainer reports whether the node appears to run in a container. Docker and Podman create a marker file, and
-// Kubernetes sets a variable. Other runtimes leave no trace, so the variable with which Kafka's container images are
-// given their advertised listeners also counts.
-func (c Config) inContainer() bool {
+// Kubernetes sets a variable. Other runtimes leave no trace, so KAFKA_ADVERTISED_LISTENERS, which is typical of Kafka's
+// container images, also counts.
+func (c AdvertisedCheck) inContainer() bool {
 	for _, marker := range []string{"/.dockerenv", "/run/.containerenv"} {
-		if _, err := c.fs.Stat(marker); err == nil {
+		if _, err := c.FS.Stat(marker); err == nil {
 			return true
 		}
 	}

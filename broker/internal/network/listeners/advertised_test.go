@@ -1,4 +1,4 @@
-package broker
+package listeners
 
 import (
 	"log/slog"
@@ -48,11 +48,13 @@ func TestMappedContainerPortIsNoWarning(t *testing.T) {
 		}
 		var log strings.Builder
 		advertised := config.Listener{Name: "PLAINTEXT", Host: "localhost", Port: 29092}
-		n := &Node{
-			cfg: Config{fs: disk, Environ: []string{test.variable}}, logger: slog.New(slog.NewTextHandler(&log, nil)),
-			listeners: []*listener{{Listener: advertised, opened: boundListener{address: test.bound}}},
+		check := AdvertisedCheck{
+			Listeners: Set{{Listener: advertised, Socket: boundListener{address: test.bound}}},
+			FS:        disk,
+			Environ:   []string{test.variable},
+			Logger:    slog.New(slog.NewTextHandler(&log, nil)),
 		}
-		n.logUnreachable(advertised, test.err)
+		check.logUnreachable(advertised, test.err)
 		got := log.String()
 		if !strings.Contains(got, test.want) || strings.Contains(got, warning) != (test.want == warning) {
 			t.Errorf("%s: the log has %q, want %s", name, got, test.want)

@@ -1,25 +1,114 @@
-package broker
+package listeners
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"syscall"
+
+	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// listenAll listens on every address of this machine that a name has: localhost is 127.0.0.1
-// and ::1 on many, and clients try either. Port 0 is the same port for all of them. lookup is
-// net.Resolver.LookupNetIP of both families.
-func listenAll(ctx context.Context, address string, lookup func(ctx context.Context, host string) ([]netip.Addr, error),
-	listen func(ctx context.Context, address string) (net.Listener, error),
-) ([]net.Listener, error) {
+// ListenFunc opens a socket. It has the signature of net.ListenConfig.Listen.
+type ListenFunc = func(ctx context.Context, network, address string) (net.Listener, error)
+
+// Bound is an open socket of a configured listener.
+type Bound struct {
+	config.Listener
+	Socket net.Listener
+}
+
+// Set holds the open sockets of a node. A listener has several sockets if its host name has several addresses.
+type Set []Bound
+
+// Open opens the sockets of the configured listeners. If custom is not nil, it opens one socket for each listener.
+// Otherwise Open uses TCP with the given backlog. After an error no socket remains open.
+func Open(ctx context.Context, configured []config.Listener, backlog int, custom ListenFunc) (Set, error) {
+	open := func(address string) ([]net.Listener, error) {
+		if custom != nil {
+			socket, err := custom(ctx, "tcp", address)
+			return []net.Listener{socket}, err
+		}
+		return listenAll(ctx, address, lookupAddresses, func(ctx context.Context, _, address string) (net.Listener, error) {
+			return network.Listen(ctx, address, backlog)
+		})
+	}
+	var set Set
+	for _, l := range configured {
+		sockets, err := open(l.Address())
+		if err != nil {
+			set.Close()
+			return nil, ListenError("listeners", l.Address(), err)
+		}
+		for _, socket := range sockets {
+			set = append(set, Bound{Listener: l, Socket: socket})
+		}
+	}
+	return set, nil
+}
+
+// Close closes all sockets.
+func (s Set) Close() {
+	for _, b := range s {
+		_ = b.Socket.Close() // The server that used the socket has usually closed it already.
+	}
+}
+
+// Addr returns the first local address of the named listener, or nil if there is no such listener.
+func (s Set) Addr(name string) net.Addr {
+	for _, b := range s {
+		if b.Name == name {
+			return b.Socket.Addr()
+		}
+	}
+	return nil
+}
+
+// URLs returns the local addresses of all sockets in the form NAME://host:port.
+func (s Set) URLs() []string {
+	var urls []string
+	for _, b := range s {
+		urls = append(urls, b.Name+"://"+b.Socket.Addr().String())
+	}
+	return urls
+}
+
+// Resolve returns a copy of the advertised listeners in which port 0 is replaced by the port that the operating system
+// has chosen.
+func (s Set) Resolve(advertised []config.Listener) []config.Listener {
+	resolved := slices.Clone(advertised)
+	for i := range resolved {
+		for _, b := range s {
+			addr, err := netip.ParseAddrPort(b.Socket.Addr().String())
+			if err == nil && b.Name == resolved[i].Name && resolved[i].Port == 0 {
+				resolved[i].Port = int(addr.Port())
+			}
+		}
+	}
+	return resolved
+}
+
+// ListenTCP listens on every local address of the host in address. For example, localhost often stands for both
+// 127.0.0.1 and ::1, and a client may try either. If the port is 0, all sockets get the same free port.
+func ListenTCP(ctx context.Context, address string) ([]net.Listener, error) {
+	return listenAll(ctx, address, lookupAddresses, new(net.ListenConfig).Listen)
+}
+
+func lookupAddresses(ctx context.Context, host string) ([]netip.Addr, error) {
+	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+}
+
+// listenAll implements ListenTCP with the given functions for resolving a name and for opening a socket.
+func listenAll(ctx context.Context, address string, lookup func(ctx context.Context, host string) ([]netip.Addr, error), listen ListenFunc) ([]net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
-	// Without addresses, listen tells what is wrong.
+	// If the name does not resolve, pass it to listen, which then reports the error.
 	hosts := []string{host}
 	if _, err := netip.ParseAddr(host); err != nil && host != "" {
 		if found, err := lookup(ctx, host); err == nil && len(found) > 0 {
@@ -31,30 +120,37 @@ func listenAll(ctx context.Context, address string, lookup func(ctx context.Cont
 			}
 		}
 	}
-	var all []net.Listener
-	var missing error
+	var sockets []net.Listener
+	var unavailable error
 	for _, host := range hosts {
-		l, err := listen(ctx, net.JoinHostPort(host, port))
+		socket, err := listen(ctx, "tcp", net.JoinHostPort(host, port))
 		switch {
 		case err == nil:
-			all = append(all, l)
-			_, port, _ = net.SplitHostPort(l.Addr().String()) // It is a TCP address.
+			sockets = append(sockets, socket)
+			_, port, _ = net.SplitHostPort(socket.Addr().String()) // A TCP address always has a port.
 		case errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT):
-			missing = err // An address of another machine, or there is no IPv6.
+			unavailable = err // The address belongs to another machine, or this machine has no IPv6.
 		default:
-			for _, l := range all {
-				_ = l.Close() // Nobody has used it.
+			for _, socket := range sockets {
+				_ = socket.Close() // The socket was never used.
 			}
 			return nil, err
 		}
 	}
-	if len(all) == 0 {
-		return nil, missing
+	if len(sockets) == 0 {
+		return nil, unavailable
 	}
-	return all, nil
+	return sockets, nil
 }
 
-// lookupAddresses returns the addresses of a name.
-func lookupAddresses(ctx context.Context, host string) ([]netip.Addr, error) {
-	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+// ListenError adds a hint to the error of listening on an address. key is the configuration key of the address.
+func ListenError(key, address string, err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		err = op.Err // The outer error only repeats the address.
+	}
+	hint := "choose"
+	if errors.Is(err, syscall.EADDRINUSE) {
+		hint = "is another broker running? Stop it, or choose"
+	}
+	return fmt.Errorf("cannot listen on %s: %w; %s another address with %s", address, err, hint, key)
 }

@@ -1,4 +1,4 @@
-package broker
+package listeners
 
 import (
 	"context"
@@ -13,7 +13,7 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 	lookup := func(context.Context, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("::ffff:127.0.0.2"), netip.MustParseAddr("192.0.2.1")}, nil
 	}
-	listen := func(ctx context.Context, address string) (net.Listener, error) {
+	listen := func(ctx context.Context, _, address string) (net.Listener, error) {
 		if host, _, _ := net.SplitHostPort(address); host == "192.0.2.1" {
 			return nil, syscall.EADDRNOTAVAIL
 		}

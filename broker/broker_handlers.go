@@ -1,0 +1,109 @@
+package broker
+
+import (
+	"context"
+
+	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/api/groups"
+	"moldau.dev/moldau/broker/internal/api/records"
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/api/transactions"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/replica/fetchsession"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// serve starts to handle requests on the broker listeners.
+func (b *brokerServer) serve(context.Context) error {
+	s := b.shared
+	s.gateway.OpenRelay(b.brokerPeers())
+	s.tasks.OnClose(s.gateway.CloseRelay)
+	s.tasks.Go("topic creator", b.creator.Run)
+	leaders := peer.New(b.brokerPeers())
+	s.tasks.OnClose(leaders.Close)
+
+	handlers := b.meta.commonHandlers(request.Forward(b.meta.controller), b.replicas.Image)
+	handlers.Cluster.Logs = b.logs
+	handlers.Cluster.Cleaner = b.cleaner.Load()
+	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
+	handlers.Cluster.Relayed = s.gateway.HandleRelayed
+	handlers.Topics.AwaitLeaders = b.meta.failures.Watcher.Settle
+	if s.static.Broker.AutoCreateTopicsEnable {
+		handlers.Topics.Creator = b.creator
+	}
+	handlers.Data = b.recordHandlers()
+	handlers.Groups = b.groupHandlers(leaders)
+	handlers.Txns = &transactions.Handlers{Transactions: b.transactions, Image: b.replicas.Image, PartitionOfGroup: b.groups.PartitionOf}
+
+	s.startServer(api.Broker, handlers, b.meta.quotas, func(next network.Handler) network.Handler {
+		next = staleMetadataGate{isStale: b.lifecycle.Stale, next: next}
+		if s.cfg.Intercept != nil {
+			next = &interceptor{intercept: s.cfg.Intercept, next: next}
+		}
+		return next
+	})
+	return nil
+}
+
+// recordHandlers returns the handlers of the requests that write and read records.
+func (b *brokerServer) recordHandlers() *records.Handlers {
+	s := b.shared
+	sessions := fetchsession.NewCache(s.settings.Broker().MaxIncrementalFetchSessionCacheSlots)
+	s.metrics.Attach(func(m *metrics.Sources) { m.Sessions = sessions })
+	return &records.Handlers{
+		Replicas:          b.replicas,
+		Sessions:          sessions,
+		Shares:            b.shares,
+		Inspector:         s.gateway.Inspector,
+		CountError:        s.metrics.CountError,
+		VerifyTransaction: b.transactions.Verify,
+		InitTransactions:  b.transactions.InitProducerID,
+		ProducerIDs:       b.producerIDs,
+		FetchMaxBytes:     s.settings.Broker().FetchMaxBytes,
+		RackAware:         s.static.Broker.ReplicaSelectorClass == config.RackAwareReplicaSelector,
+		Logger:            s.logger,
+	}
+}
+
+// groupHandlers returns the handlers of the group requests. They use leaders to query the partitions of other brokers.
+func (b *brokerServer) groupHandlers(leaders *peer.Client) *groups.Handlers {
+	return &groups.Handlers{
+		Groups:       b.groups,
+		Transactions: b.transactions,
+		Image:        b.replicas.Image,
+		CoordinatorTopics: map[int8]string{
+			groups.GroupKey:       kafka.ConsumerOffsetsTopic,
+			groups.TransactionKey: kafka.TransactionStateTopic,
+			groups.ShareKey:       kafka.ShareGroupStateTopic,
+		},
+		CreateInternalTopic: func(ctx context.Context, topic string) error {
+			return b.creator.Create(ctx, channel.Caller{}, topic)
+		},
+		RequestTopics: b.creator.RequestAs,
+		NodeID:        b.shared.nodeID(),
+		Replicas:      b.replicas,
+		Brokers:       leaders,
+		Logger:        b.shared.logger,
+	}
+}
+
+// staleMetadataGate closes client connections while the broker's metadata is stale, so that the clients switch to
+// another broker.
+type staleMetadataGate struct {
+	isStale func() bool
+	next    network.Handler
+}
+
+// Handle implements network.Handler.
+func (g staleMetadataGate) Handle(ctx context.Context, r *network.Request) {
+	if g.isStale() {
+		r.Drop()
+		r.RespondNothing()
+		return
+	}
+	g.next.Handle(ctx, r)
+}

@@ -1,0 +1,76 @@
+package broker
+
+import (
+	"context"
+
+	"moldau.dev/moldau/broker/internal/logdirs"
+)
+
+// FormatOptions specifies the cluster that a node belongs to and the cluster's initial controllers. The options
+// correspond to those of kafka-storage.sh format.
+//
+// A controller without controller.quorum.voters needs exactly one of Standalone, InitialControllers and
+// NoInitialControllers (KIP-853). Other nodes need none of them.
+type FormatOptions struct {
+	// ClusterID must be the same for all nodes of a cluster. It takes precedence over CLUSTER_ID in Config.Environ. If
+	// both are empty, Format generates an ID for the only controller of a new cluster, and fails for any other node.
+	ClusterID string
+	// Standalone makes the node the only initial controller of a new cluster.
+	Standalone bool
+	// InitialControllers lists the initial controllers of a new cluster, each as id@host:port:directory-id. All of them
+	// must be formatted with the same list.
+	InitialControllers []string
+	// NoInitialControllers makes the node join an existing cluster.
+	NoInitialControllers bool
+	// AddSCRAM lists the initial users of the cluster, each in the form SCRAM-SHA-512=[name=alice,password=secret]. All
+	// initial controllers must have the same list. Other nodes ignore it.
+	AddSCRAM []string
+	// IgnoreFormatted makes Format succeed for a node that is already formatted. Only new log directories are then
+	// formatted.
+	IgnoreFormatted bool
+	// ReleaseVersion is the Kafka release whose feature levels the cluster starts with, such as 4.0 or 4.0-IV3.
+	// Empty means the newest. Like AddSCRAM, it applies only to the initial controllers.
+	ReleaseVersion string
+	// Features overrides single feature levels of ReleaseVersion, each as name=level.
+	Features []string
+	// DryRun checks the options and the log directories, and writes nothing. The result has an empty DirectoryID or
+	// ClusterID where formatting would generate one.
+	DryRun bool
+}
+
+// Formatted describes a formatted node.
+type Formatted struct {
+	ClusterID string
+	NodeID    int32
+	// Dir is the metadata log directory.
+	Dir string
+	// DirectoryID is the ID of Dir in Kafka's 22-character base64 form. The quorum identifies a controller by its node
+	// ID and this ID.
+	DirectoryID string
+	// Already is true if the node was formatted before the call.
+	Already bool
+}
+
+// Format prepares the log directories of a stopped node. A single-node cluster does not need it, because Start formats
+// such a node itself.
+//
+// The error matches [ErrInvalidConfig] if cfg or o is invalid, [ErrLogDirLocked] if the node is running, and
+// [ErrAlreadyFormatted] if the node is formatted and o.IgnoreFormatted is not set. In the last case the result describes
+// the node. Format also fails if a directory belongs to another node or cluster, or holds partitions without metadata.
+func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
+	resolved, err := cfg.resolve()
+	if err != nil {
+		return Formatted{}, err
+	}
+	plan, err := logdirs.PlanFormat(resolved.static, logdirs.FormatOptions(o), resolved.Logger)
+	if err != nil {
+		return Formatted{}, &classifiedError{ErrInvalidConfig, err}
+	}
+	result, err := plan.Apply(resolved.hooks.FS, resolved.sources)
+	b := resolved.static.Broker
+	f := Formatted{ClusterID: result.ClusterID, NodeID: int32(b.NodeID), Dir: b.MetadataDir, Already: result.AlreadyFormatted}
+	if !result.DirectoryID.IsZero() {
+		f.DirectoryID = result.DirectoryID.String()
+	}
+	return f, classifyLogDirError(err)
+}

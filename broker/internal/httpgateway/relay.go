@@ -1,0 +1,90 @@
+package httpgateway
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/cluster"
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/service"
+)
+
+// maxIdleRelayClients is the number of unused relay clients that are kept for later requests.
+const maxIdleRelayClients = 8
+
+// maxTokenChecks limits the concurrent requests that verify the address tokens of other brokers.
+const maxTokenChecks = 8
+
+// relay sends messages to the gateways of other brokers. Each concurrent message has its own connection, so that a long
+// poll does not delay other messages.
+type relay struct {
+	options     peer.Options
+	idle        chan *peer.Client
+	tokenChecks *fair.Pool
+}
+
+// OpenRelay prepares the gateway to send messages to other brokers. Call it before the broker accepts clients, because
+// any client can present another broker's address token.
+func (g *Gateway) OpenRelay(brokers peer.Options) {
+	brokers.RequestTimeout = service.Timeout
+	g.relay = &relay{
+		options:     brokers,
+		idle:        make(chan *peer.Client, maxIdleRelayClients),
+		tokenChecks: fair.NewPool(fair.Limit{Name: "address token checks", Size: maxTokenChecks, Revocable: true}),
+	}
+}
+
+// CloseRelay closes the connections to other brokers. No message may be in flight.
+func (g *Gateway) CloseRelay() {
+	for len(g.relay.idle) > 0 {
+		(<-g.relay.idle).Close()
+	}
+}
+
+// send passes a message to HandleRelayed on another broker, and returns the response.
+func (r *relay) send(ctx context.Context, to int32, message []byte) ([]byte, error) {
+	var client *peer.Client
+	select {
+	case client = <-r.idle:
+	default:
+		client = peer.New(r.options)
+	}
+	resp, err := client.Do(ctx, kafka.NodeID(to), cluster.RelayRequest(message))
+	if err != nil {
+		client.Close()
+		return nil, err
+	}
+	select {
+	case r.idle <- client:
+	default:
+		client.Close()
+	}
+	return cluster.RelayAnswer(resp.(*kmsg.DescribeClusterResponse))
+}
+
+// HandleRelayed responds to a message from the gateway of another broker. The message is either an address token to
+// verify, or an HTTP request for a service. The caller must have authorized the sender as a broker.
+func (g *Gateway) HandleRelayed(ctx context.Context, rc *request.Context, message []byte) ([]byte, error) {
+	host := g.host.Load()
+	switch {
+	case rc.Listener != g.config.InterBrokerListener:
+		return nil, errors.New("relayed requests are accepted only on the listener of inter.broker.listener.name")
+	case bytes.HasPrefix(message, fmt.Append(nil, addressTokenPrefix, int32(g.config.NodeID), "-")):
+		user, err := g.tokens.lookUp(string(message))
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(user)
+	case host == nil:
+		return nil, service.ErrNotReady
+	}
+	return host.Relayed(ctx, message)
+}

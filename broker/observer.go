@@ -1,0 +1,64 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+
+	"moldau.dev/moldau/broker/internal/kraft/membership"
+	"moldau.dev/moldau/broker/internal/kraft/observer"
+)
+
+// startObserver starts to fetch the metadata log on a node without the controller role. It returns when the node has
+// all committed metadata.
+func startObserver(ctx context.Context, s *sharedServer) (*metadataLayer, error) {
+	s.health.SetPhase("fetching the metadata from the controllers")
+	o, err := observer.Open(s.observerOptions())
+	if err != nil {
+		return nil, err
+	}
+	s.tasks.OnStop("metadata log", func(context.Context) error { return o.Close() })
+	m := newMetadataLayer(s, raftRole{
+		loader:             o.Metadata,
+		raft:               o,
+		kraftVersion:       o.KRaftVersion,
+		controllerAddress:  o.Address,
+		noControllerReason: o.Trouble,
+		stalled:            o.Stalled,
+	})
+	s.tasks.Go("metadata observer", o.Run)
+	s.health.SetBlocker(o.Trouble)
+	catchingUp, cancel := context.WithTimeout(ctx, s.static.Broker.InitialBrokerRegistrationTimeout)
+	defer cancel()
+	if err := o.WaitCaughtUp(catchingUp); err != nil {
+		return nil, fmt.Errorf("fetch the metadata from the controllers: %w", err)
+	}
+	return m, m.loadACLs(ctx)
+}
+
+func (s *sharedServer) observerOptions() observer.Options {
+	b := s.static.Broker
+	listener := b.ControllerListenerNames[0]
+	return observer.Options{
+		FS:                 s.cfg.hooks.FS,
+		Dir:                b.MetadataDir,
+		NodeID:             b.NodeID,
+		DirectoryID:        s.dirs.MetadataDirID(),
+		ClusterID:          s.dirs.ClusterID,
+		Bootstrap:          b.BootstrapServers,
+		Voters:             membership.StaticVoters(b),
+		Listener:           listener,
+		Dial:               s.keyring.Dialer(listener, s.cfg.Dial),
+		SASL:               s.logins.AtControllers,
+		Logger:             s.logger,
+		RequestTimeout:     b.ControllerQuorumRequestTimeout,
+		FetchBytes:         b.ControllerQuorumFetchMaxBytes,
+		FetchSnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes,
+		SegmentBytes:       int64(b.MetadataLogSegmentBytes),
+		SegmentAge:         b.MetadataLogSegment,
+		RetentionBytes:     b.MetadataMaxRetentionBytes,
+		Retention:          b.MetadataMaxRetention,
+		SnapshotBytes:      b.MetadataLogMaxRecordBytesBetweenSnapshots,
+		SnapshotInterval:   b.MetadataLogMaxSnapshotInterval,
+		CheckpointInterval: b.LogFlushOffsetCheckpointInterval,
+	}
+}

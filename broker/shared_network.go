@@ -1,0 +1,192 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"sync"
+
+	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/httpgateway"
+	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/broker/internal/network/listeners"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/broker/internal/quota/rate"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// controllerPeers returns the options for connections to controllers. address resolves a node ID to its host:port. It
+// may be nil for peer.DoOnce.
+func (s *sharedServer) controllerPeers(address func(kafka.NodeID) (string, bool)) peer.Options {
+	b := s.static.Broker
+	return peer.Options{
+		ClientID:        strconv.Itoa(int(b.NodeID)),
+		ClusterID:       s.dirs.ClusterID,
+		Address:         address,
+		Dial:            s.keyring.Dialer(b.ControllerListenerNames[0], s.cfg.Dial),
+		SASL:            s.logins.AtControllers,
+		RequestTimeout:  b.RequestTimeout,
+		MaxIdle:         b.ConnectionsMaxIdle,
+		SetupTimeout:    b.SocketConnectionSetupTimeout,
+		SetupTimeoutMax: b.SocketConnectionSetupTimeoutMax,
+	}
+}
+
+// startServer serves all listeners of one kind. outer, if not nil, wraps the handler that dispatches the requests.
+func (s *sharedServer) startServer(kind api.Listener, handlers api.Handlers, quotas *quota.Manager, outer func(network.Handler) network.Handler) {
+	table := s.gateway.WithAddressTokens(api.Table(handlers))
+	for i := range table {
+		table[i].Handle = s.audit.Changes(table[i].Handle)
+	}
+	node := request.Node{ID: s.nodeID(), SelfHost: s.selfHost, Quotas: quotas, Logger: s.logger}
+	if s.authorizer != nil { // The interface must be nil if there is no authorizer.
+		node.Authorizer = s.authorizer
+	}
+	handler := s.gateUntilACLsLoaded(api.NewServer(kind, table, api.ServerOptions{Node: node, CountErrors: s.metrics.CountErrors}))
+	if outer != nil {
+		handler = outer(handler)
+	}
+
+	// Hold the lock from reading the limits until the server is registered, so that updateLimits cannot miss it.
+	s.mu.Lock()
+	server := network.New(network.Options{
+		Handler:     httpgateway.CheckTokenPrincipal(handler),
+		Limits:      s.limits(kind),
+		Logger:      s.logger,
+		Observer:    s.metrics,
+		Pollers:     s.pollers,
+		TLS:         s.tlsListeners(),
+		Login:       s.logins.Guard,
+		Connect:     quotas.Connect,
+		FetchBlocks: kind == api.Controller,
+	})
+	s.servers[kind] = server
+	s.metrics.Attach(func(m *metrics.Sources) { m.Servers = slices.Concat(m.Servers, []*network.Server{server}) })
+	s.mu.Unlock()
+
+	for _, l := range s.listeners {
+		if slices.Contains(s.static.Broker.ControllerListenerNames, l.Name) != (kind == api.Controller) {
+			continue
+		}
+		s.metrics.Listener(l.Name)
+		s.tasks.Go("listener "+l.Name, func(context.Context) error {
+			if err := server.Serve(l.Socket, l.Name); !errors.Is(err, network.ErrServerClosed) {
+				return fmt.Errorf("listener %s: %w", l.Name, err)
+			}
+			return nil
+		})
+	}
+	s.tasks.OnStop("connections", server.Shutdown)
+}
+
+// serveWithoutQuorum implements membership.DetectOptions.Serve with a temporary server that has the TLS, SASL and
+// authorization settings of the controller listener.
+func (s *sharedServer) serveWithoutQuorum(ctx context.Context, wrap func(network.Handler) network.Handler) error {
+	b := s.static.Broker
+	configured := slices.DeleteFunc(slices.Clone(b.Listeners), func(l config.Listener) bool { return l.Name != b.ControllerListenerNames[0] })
+	sockets, err := listeners.Open(ctx, configured, b.SocketListenBacklogSize, s.cfg.Listen)
+	if err != nil {
+		return err
+	}
+	windows := rate.Windows{Number: b.QuotaWindowNum, Size: b.QuotaWindowSize}
+	node := request.Node{ID: b.NodeID, Quotas: quota.New(windows, windows, s.logger), Logger: s.logger}
+	table := api.Table(api.Handlers{Image: metadata.EmptyImage})
+	server := network.New(network.Options{
+		Handler: s.gateUntilACLsLoaded(wrap(api.NewServer(api.Controller, table, api.ServerOptions{Node: node}))),
+		Limits:  s.limits(api.Controller),
+		Logger:  s.logger,
+		TLS:     s.tlsListeners(),
+		Login:   s.logins.Guard,
+	})
+	var serving sync.WaitGroup
+	for _, l := range sockets {
+		serving.Go(func() { _ = server.Serve(l.Socket, l.Name) }) // Serve always returns an error after Shutdown.
+	}
+	<-ctx.Done()
+	_ = server.Shutdown(ctx) // The error only reports the closed connections, whose nodes will reconnect.
+	serving.Wait()
+	sockets.Close()
+	return nil
+}
+
+func (s *sharedServer) gateUntilACLsLoaded(next network.Handler) network.Handler {
+	return s.authorizer.GateUntilLoaded(s.static.Broker.EarlyStartListeners, next)
+}
+
+// tlsListeners returns the TLS settings of the encrypted listeners by name.
+func (s *sharedServer) tlsListeners() map[string]network.TLS {
+	handshakeDone := func(c *network.Conn, err error) {
+		s.metrics.Authenticated(c.Listener, err)
+		s.audit.Login(audit.OriginOfLogin(c, "SSL", c.Principal(), ""), err)
+	}
+	all := map[string]network.TLS{}
+	for _, l := range s.static.Broker.Listeners {
+		if l.SecurityProtocol.TLS() {
+			all[l.Name] = network.TLS{Context: s.keyring.Context(l.Name), Authenticates: !l.SecurityProtocol.SASL(), Done: handshakeDone}
+		}
+	}
+	return all
+}
+
+// evictUntrusted closes the connections on a listener whose client certificates are no longer trusted.
+func (s *sharedServer) evictUntrusted(listener string) {
+	s.mu.Lock()
+	servers := maps.Clone(s.servers)
+	s.mu.Unlock()
+	for _, server := range servers {
+		server.EvictUntrusted(listener)
+	}
+}
+
+// limits returns the current limits of the network server for one kind of listener.
+func (s *sharedServer) limits(kind api.Listener) network.Limits {
+	broker, controller := s.fileLimit.Connections()
+	if kind == api.Broker {
+		return s.settings.NetworkLimits(broker)
+	}
+	return s.settings.NetworkLimits(controller)
+}
+
+// updateLimits applies the current limits to the running network servers.
+func (s *sharedServer) updateLimits() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for kind, server := range s.servers {
+		server.UpdateLimits(s.limits(kind))
+	}
+}
+
+// selfHost implements request.Node.SelfHost. If the advertised host of a listener was derived rather than configured,
+// a client on the same machine is directed to the loopback address.
+func (s *sharedServer) selfHost(listener string, local net.Addr) string {
+	for _, l := range s.settings.Broker().AdvertisedListeners {
+		if l.Name != listener || !l.Derived {
+			continue
+		}
+		if addr, err := netip.ParseAddrPort(local.String()); err == nil {
+			return l.HostFor(addr.Addr())
+		}
+	}
+	return ""
+}
+
+// registrationListeners converts advertised listeners to the form in which a node registers them.
+func (s *sharedServer) registrationListeners(advertised []config.Listener) []lifecycle.Listener {
+	var all []lifecycle.Listener
+	for _, l := range s.listeners.Resolve(advertised) {
+		all = append(all, lifecycle.Listener{Name: l.Name, Host: l.Host, Port: uint16(l.Port), SecurityProtocol: int16(l.SecurityProtocol)})
+	}
+	return all
+}

@@ -1,0 +1,294 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/base/supervisor"
+	"moldau.dev/moldau/broker/internal/httpgateway"
+	"moldau.dev/moldau/broker/internal/kraft/loader"
+	"moldau.dev/moldau/broker/internal/kraft/membership"
+	"moldau.dev/moldau/broker/internal/kraft/observer"
+	"moldau.dev/moldau/broker/internal/logdirs"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/metrics/health"
+	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/broker/internal/network/listeners"
+	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/broker/internal/security/authn"
+	"moldau.dev/moldau/broker/internal/security/authorizer"
+	"moldau.dev/moldau/broker/internal/security/certs"
+	"moldau.dev/moldau/broker/internal/settings"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/nodehooks"
+	"moldau.dev/moldau/internal/security/ssl"
+)
+
+// sharedServer holds the components that every node has, whatever its roles are. It corresponds to Kafka's SharedServer,
+// together with metadataLayer.
+type sharedServer struct {
+	cfg    *resolvedConfig
+	static *config.Static
+	logger *slog.Logger
+
+	// newSharedServer sets these fields.
+	tasks     *supervisor.Supervisor
+	settings  *settings.Settings
+	fileLimit settings.FileLimit
+	metrics   *metrics.Exporter
+	health    *health.Monitor
+	gateway   *httpgateway.Gateway
+	// loading holds the progress of log recovery.
+	loading storage.Loading
+
+	// start sets these fields, in this order.
+	keyring *certs.Keyring
+	logins  *authn.Logins
+	dirs    *logdirs.Dirs
+	// audit is nil if the node keeps no audit trail.
+	audit *audit.Trail
+	// authorizer is nil if the node has neither ACLs nor an audit trail.
+	authorizer *authorizer.Authorizer
+	detection  membership.Detection
+	pollers    *network.Pollers
+	listeners  listeners.Set
+
+	// loader is nil until the metadata log is open. Other nodes can log in before that, while detectCluster listens.
+	loader atomic.Pointer[loader.Loader]
+
+	mu sync.Mutex // Guards servers.
+	// servers holds the running network server of each kind of listener.
+	servers map[api.Listener]*network.Server
+}
+
+// newSharedServer creates the components that need no I/O.
+func newSharedServer(cfg *resolvedConfig) *sharedServer {
+	b := cfg.static.Broker
+	s := &sharedServer{
+		cfg:       cfg,
+		static:    cfg.static,
+		logger:    cfg.Logger,
+		tasks:     supervisor.New(cfg.Logger),
+		settings:  settings.New(cfg.static, cfg.Logger),
+		fileLimit: settings.ProcessFileLimit(),
+		servers:   map[api.Listener]*network.Server{},
+	}
+	s.metrics = metrics.New(metrics.Options{
+		NodeID: b.NodeID,
+		Roles:  roleNames(b),
+		Limits: metrics.Limits{Topics: b.MetricsMaxTopics, Partitions: b.MetricsMaxPartitions, Groups: b.MetricsMaxGroups},
+	})
+	s.health = health.NewMonitor(s.tasks.Err, s.metrics, &s.loading)
+	s.gateway = httpgateway.New(httpgateway.Options{
+		Static:         cfg.static,
+		Services:       cfg.hooks.Services,
+		Health:         s.health,
+		Metrics:        s.metrics,
+		MaxConnections: s.fileLimit.HTTP(),
+		Logger:         s.logger,
+	})
+	return s
+}
+
+// roleNames returns the roles of a node in the form of process.roles.
+func roleNames(b *config.Broker) string {
+	var names []string
+	if b.IsBroker {
+		names = append(names, "broker")
+	}
+	if b.IsController {
+		names = append(names, "controller")
+	}
+	return strings.Join(names, ",")
+}
+
+func (s *sharedServer) nodeID() kafka.NodeID { return s.static.Broker.NodeID }
+
+// step is one step of the startup. /readyz reports its phase while it runs.
+type step struct {
+	phase string
+	run   func(context.Context) error
+}
+
+// runSteps runs the steps in order, and stops at the first error.
+func (s *sharedServer) runSteps(ctx context.Context, steps []step) error {
+	for _, step := range steps {
+		s.health.SetPhase(step.phase)
+		if err := step.run(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// start prepares the disks and the ports. Formatting comes last, so that a mistake in the security settings or a port
+// that is in use leaves the log directories unchanged.
+func (s *sharedServer) start(ctx context.Context) error {
+	return s.runSteps(ctx, []step{
+		{"loading certificates", s.openKeyring},
+		{"reading the SASL settings", s.openLogins},
+		{"locking the log directories", s.lockLogDirs},
+		{"opening the audit trail", s.startAudit},
+		{"opening the audit trail", s.startAuthorizer},
+		{"looking for an existing cluster", s.detectCluster},
+		{"opening the listeners", s.openListeners},
+		{"opening the listeners", s.openHTTPPorts},
+		{"formatting the log directories", s.formatLogDirs},
+	})
+}
+
+func (s *sharedServer) openKeyring(context.Context) (err error) {
+	if s.keyring, err = certs.Open(s.static.Broker, s.logger); err != nil {
+		return err
+	}
+	s.keyring.TrustChanged = s.evictUntrusted
+	s.tasks.Go("keyring", s.keyring.Run)
+	s.metrics.Attach(func(m *metrics.Sources) { m.Keyring = s.keyring })
+	return nil
+}
+
+func (s *sharedServer) openLogins(context.Context) (err error) {
+	s.logins, err = authn.Open(authn.Options{
+		Config: s.static.Broker,
+		Logger: s.logger,
+		TLS:    func(listener string) *ssl.Context { return s.keyring.Context(listener)() },
+		Image: func() *metadata.Image {
+			if l := s.loader.Load(); l != nil {
+				return l.Image()
+			}
+			return metadata.EmptyImage()
+		},
+		Observe: func(e authn.Event) {
+			s.metrics.Login(e)
+			s.audit.Login(audit.OriginOfLogin(e.Conn, e.Mechanism, e.Principal, e.ClientID), e.Err)
+		},
+	})
+	return err
+}
+
+func (s *sharedServer) lockLogDirs(context.Context) (err error) {
+	if s.dirs, err = logdirs.Open(s.cfg.hooks.FS, s.static, s.logger); err != nil {
+		return classifyLogDirError(err)
+	}
+	s.tasks.OnClose(s.dirs.Unlock)
+	return nil
+}
+
+// startAudit starts the audit trail before any client can connect. It fails if the audit file is not writable.
+func (s *sharedServer) startAudit(ctx context.Context) error {
+	b := s.static.Broker
+	s.audit = audit.New(b, s.logger)
+	if s.audit == nil {
+		if b.AuditTopic != "" {
+			s.logger.Warn("This controller keeps no audit trail: only brokers write to moldau.audit.topic", "hint", "set moldau.audit.file")
+		}
+		return nil
+	}
+	if queue := s.audit.File; queue != nil {
+		file := audit.File{FS: s.cfg.hooks.FS, Name: b.AuditFile, MaxBytes: b.AuditMaxBytes}
+		if err := file.Write(ctx, nil); err != nil {
+			return fmt.Errorf("moldau.audit.file, set %s: %w; choose a file in an existing directory that this user may write to", s.static.Place("moldau.audit.file"), err)
+		}
+		s.tasks.OnStop("audit file", func(ctx context.Context) error { return queue.Flush(ctx, file) })
+		s.tasks.Go("audit file", func(ctx context.Context) error { return queue.Run(ctx, file) })
+	}
+	s.tasks.Go("audit trail", s.audit.Run)
+	return nil
+}
+
+// startAuthorizer creates an authorizer if the node enforces ACLs or keeps an audit trail.
+func (s *sharedServer) startAuthorizer(context.Context) error {
+	b := s.static.Broker
+	if !b.HasAuthorizer && s.audit == nil {
+		return nil
+	}
+	s.authorizer = authorizer.New(config.Policy(b.Raw()), s.audit, s.logger)
+	s.metrics.Attach(func(m *metrics.Sources) { m.Authorizer, m.Audit = s.authorizer, s.audit })
+	return nil
+}
+
+// detectCluster finds out whether a controller without a metadata log must join an existing cluster.
+func (s *sharedServer) detectCluster(ctx context.Context) (err error) {
+	s.detection, err = membership.DetectCluster(ctx, membership.DetectOptions{
+		FS:        s.cfg.hooks.FS,
+		Static:    s.static,
+		ClusterID: s.dirs.ClusterID,
+		Peers:     s.controllerPeers(nil),
+		Serve:     s.serveWithoutQuorum,
+		Logger:    s.logger,
+	})
+	s.dirs.ClusterID = cmp.Or(s.detection.ClusterID, s.dirs.ClusterID)
+	return err
+}
+
+// openListeners opens all Kafka ports. Doing so early detects a port that is in use, and makes clients that connect
+// during the startup wait instead of failing.
+func (s *sharedServer) openListeners(ctx context.Context) (err error) {
+	if s.pollers, err = network.OpenPollers(); err != nil {
+		s.logger.Warn("Cannot create the connection pollers, so requests use more CPU time", "error", err)
+	}
+	s.tasks.Go("pollers", s.pollers.Run)
+	b := s.static.Broker
+	if s.listeners, err = listeners.Open(ctx, b.Listeners, b.SocketListenBacklogSize, s.cfg.Listen); err != nil {
+		return err
+	}
+	s.tasks.OnClose(s.listeners.Close)
+	return nil
+}
+
+// openHTTPPorts runs before the slow steps of the startup, so that /readyz can report their progress.
+func (s *sharedServer) openHTTPPorts(ctx context.Context) error {
+	s.tasks.OnClose(s.gateway.Close)
+	return s.gateway.Listen(ctx)
+}
+
+// formatLogDirs formats the new log directories. A node that joins a cluster and does not know its ID requests the ID
+// from the controllers first.
+func (s *sharedServer) formatLogDirs(ctx context.Context) error {
+	b := s.static.Broker
+	if err := s.dirs.CheckStart(s.detection, s.cfg.sources); err != nil {
+		return err
+	}
+	switch {
+	case s.dirs.ClusterID != "":
+	case !b.IsController || s.detection.Joins:
+		ctx, cancel := context.WithTimeout(ctx, b.InitialBrokerRegistrationTimeout)
+		defer cancel()
+		search := observer.NewSearch(s.observerOptions())
+		s.health.SetBlocker(search.Trouble)
+		id, err := search.ClusterID(ctx)
+		if err != nil {
+			return fmt.Errorf("get the cluster id from the controllers: %w", err)
+		}
+		s.dirs.ClusterID = id
+	case membership.HasSeveralControllers(b):
+		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have the same cluster id: "+
+			"set CLUSTER_ID in the environment; for a new cluster you can instead "+
+			"run moldau format with the same --cluster-id for each node", b.MetadataDir)
+	}
+	return s.dirs.Format()
+}
+
+// probe returns the argument of nodehooks.Hooks.OnReady.
+func (s *sharedServer) probe() nodehooks.Probe {
+	return nodehooks.Probe{
+		ServiceURL: s.gateway.ServiceURL,
+		AuthorizationDenials: func() int64 {
+			_, _, denied := s.authorizer.Stats()
+			return denied
+		},
+		Components: func() (components any) {
+			s.metrics.Attach(func(m *metrics.Sources) { components = *m })
+			return components
+		},
+	}
+}
