@@ -7,14 +7,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// RegisterController tells the active controller, through o.Controller, that this
-// node is a controller too: where it listens and which feature levels it supports
-// (KIP-919). o.Listeners are its controller listeners. It tries until it succeeds,
-// ctx ends, or the refusal is one that waiting does not hint. Nothing waits for
-// it, so it may run beside the rest of the start.
+// RegisterController registers this node as a controller with the active controller, including its listeners and
+// supported feature levels (KIP-919). o.Listeners must be the controller listeners. It retries until it succeeds, ctx
+// is done, or the error is not retriable. Nothing depends on the registration, so it may run concurrently with the rest
+// of startup.
 func RegisterController(ctx context.Context, o Options, incarnation kafka.UUID) error {
 	req := kmsg.NewPtrControllerRegistrationRequest()
 	req.Version = req.MaxVersion()
@@ -29,13 +30,13 @@ func RegisterController(ctx context.Context, o Options, incarnation kafka.UUID) 
 		feature.Name, feature.MinSupportedVersion, feature.MaxSupportedVersion = f.Name, f.Min, f.Max
 		req.Features = append(req.Features, feature)
 	}
-	backoff := retryBackoff
+	var retries backoff.Counter
 	for {
 		_, err := o.Controller.RegisterController(ctx, req)
 		if err == nil {
 			return nil
 		}
-		if !retriable(err) || !backOff(ctx, &backoff) {
+		if !retriable(err) || pause.For(ctx, retries.Next(retryBackoff)) != nil {
 			return fmt.Errorf("register controller %d: %w", o.NodeID, err)
 		}
 	}

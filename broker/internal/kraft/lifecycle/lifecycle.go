@@ -15,83 +15,80 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// retryBackoff is the first pause after a failed request; it doubles up to
-// maxRetryBackoff.
-const (
-	retryBackoff    = 50 * time.Millisecond
-	maxRetryBackoff = time.Second
+// retryBackoff applies to failed requests. shutdownBackoff applies to the heartbeats of a controlled shutdown.
+var (
+	retryBackoff    = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Second}
+	shutdownBackoff = backoff.Policy{Min: time.Millisecond, Max: time.Second}
 )
 
-// Metadata is the broker's own copy of the cluster's metadata.
+// Metadata is the broker's local copy of the cluster metadata.
 type Metadata interface {
-	// PublishedOffset returns the last offset that every part of the broker has
-	// seen; -1 at first.
+	// PublishedOffset returns the last offset that all components of the broker have seen. It is -1 initially.
 	PublishedOffset() kafka.Offset
-	// WaitOffset returns when that has reached offset, or with ctx's error.
+	// WaitOffset blocks until PublishedOffset has reached offset or ctx is done.
 	WaitOffset(ctx context.Context, offset kafka.Offset) error
-	// Image gives what is committed, which may be further than what is published.
+	// Image returns the committed metadata, which may be ahead of PublishedOffset.
 	Image() *metadata.Image
 }
 
-// Listener is where clients and other brokers reach this broker.
+// Listener is an endpoint at which clients and other brokers reach this broker.
 type Listener struct {
 	Name string
 	Host string
 	Port uint16
-	// SecurityProtocol is Kafka's id: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
+	// SecurityProtocol is Kafka's ID of the protocol: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
 	SecurityProtocol int16
 }
 
-// Options says who the broker is.
+// Options describes the broker and configures its Lifecycle.
 type Options struct {
 	NodeID    kafka.NodeID
 	ClusterID string
 	Rack      *string
 	Listeners []Listener
-	// LogDirs are the ids of the usable log directories.
+	// LogDirs holds the IDs of the usable log directories.
 	LogDirs []kafka.UUID
-	// PreviousBrokerEpoch is the epoch of the last clean shutdown, -1 after an
-	// unclean one: only then do replicas count as complete (KIP-966).
+	// PreviousBrokerEpoch is the broker epoch at the last shutdown if it was clean, and -1 otherwise. The controller
+	// considers the broker's replicas complete only after a clean shutdown (KIP-966).
 	PreviousBrokerEpoch kafka.BrokerEpoch
 	Controller          channel.Controller
 	Metadata            Metadata
-	// Stalled, if not nil, says why the cluster's metadata go on without this broker, if they do.
+	// Stalled, if not nil, returns the error that keeps this broker from applying new metadata, or nil if there is
+	// none.
 	Stalled func() error
-	// HeartbeatInterval is broker.heartbeat.interval.ms, SessionTimeout
-	// broker.session.timeout.ms, RegistrationTimeout
-	// initial.broker.registration.timeout.ms.
+	// HeartbeatInterval is broker.heartbeat.interval.ms, SessionTimeout is broker.session.timeout.ms, and
+	// RegistrationTimeout is initial.broker.registration.timeout.ms.
 	HeartbeatInterval, SessionTimeout, RegistrationTimeout time.Duration
 	Logger                                                 *slog.Logger
 }
 
-// Lifecycle is the broker's standing with the controller. Its methods may be
-// called from any goroutine.
+// Lifecycle tracks the broker's registration and session with the controller. It is safe for concurrent use.
 type Lifecycle struct {
 	o            Options
 	incarnation  kafka.UUID
 	epoch        atomic.Int64
 	stale        atomic.Bool
-	stalledSince time.Time // Zero while the metadata are followed. It belongs to Run.
+	stalledSince time.Time // When metadata updates stalled, or zero if they have not. Only Run uses it.
 
-	mu      sync.Mutex // Guards the fields below.
-	ready   bool       // The broker wants to serve.
-	leaving bool       // The broker wants to stop.
-	fenced  bool       // As the controller said last.
-	lost    error      // The refusal by which the registration was lost.
-	refusal error      // What the last attempt to register came to.
-	offline []kafka.UUID
-	// logReports returns the reports for the next heartbeat; nil until the logs are open.
+	mu              sync.Mutex // Guards the fields below.
+	ready           bool       // Whether the broker wants to be unfenced.
+	shuttingDown    bool       // Whether the broker has requested a controlled shutdown.
+	fenced          bool       // The state in the last heartbeat response.
+	lost            error      // The error that revealed the loss of the registration, if any.
+	registrationErr error      // The error of the last registration attempt.
+	offline         []kafka.UUID
+	// logReports returns the reports for the next heartbeat. It is nil until the logs are open.
 	logReports func() []logreport.Report
 
-	wake chan struct{} // Capacity 1: heartbeat now.
-	// beating holds a token while a heartbeat is under way. One at a time, or one
-	// from before the broker was ready could arrive after the one that says so, and
-	// fence it again until the next interval.
-	beating chan struct{}
+	wake chan struct{} // Triggers an immediate heartbeat. Its capacity is 1.
+	// heartbeatSem allows only one heartbeat in flight. Otherwise, a heartbeat sent before the broker was ready could
+	// arrive after the one that unfences the broker, and fence it again until the next interval.
+	heartbeatSem chan struct{}
 }
 
 // New returns the lifecycle of a broker that is not registered yet.
@@ -99,48 +96,46 @@ func New(o Options) *Lifecycle {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	l := &Lifecycle{o: o, incarnation: kafka.NewUUID(), fenced: true, wake: make(chan struct{}, 1), beating: make(chan struct{}, 1)}
+	l := &Lifecycle{o: o, incarnation: kafka.NewUUID(), fenced: true, wake: make(chan struct{}, 1), heartbeatSem: make(chan struct{}, 1)}
 	l.epoch.Store(-1)
 	return l
 }
 
-// BrokerEpoch returns the epoch of this incarnation; -1 before Register.
+// BrokerEpoch returns the epoch of this incarnation, or -1 before Register has succeeded.
 func (l *Lifecycle) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(l.epoch.Load()) }
 
-// IncarnationID identifies this process.
+// IncarnationID returns the random ID of this broker process.
 func (l *Lifecycle) IncarnationID() kafka.UUID { return l.incarnation }
 
-// Fenced reports whether the controller keeps clients away from this broker.
+// Fenced reports whether the broker is fenced, according to the last heartbeat response.
 func (l *Lifecycle) Fenced() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.fenced
 }
 
-// Lost returns the refusal by which this incarnation has learnt that the controller
-// does not know it any more, nil while it does: it was unregistered, or another
-// incarnation has its id. Only a restart brings the broker back.
+// Lost returns nil while the registration is valid. After the broker was unregistered or another incarnation took its
+// ID, Lost returns the controller's error. Only a restart registers the broker again.
 func (l *Lifecycle) Lost() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lost
 }
 
-// Register registers this incarnation, fenced, and returns once the broker's own
-// metadata has the registration. It tries until RegistrationTimeout; refusals that
-// waiting does not hint are returned at once.
+// Register registers this incarnation as a fenced broker, and waits until the local metadata contains the registration.
+// It retries until RegistrationTimeout, but returns non-retriable errors immediately.
 func (l *Lifecycle) Register(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, l.o.RegistrationTimeout)
 	defer cancel()
-	backoff := retryBackoff
-	for again := false; ; {
+	var retries backoff.Counter
+	for logged := false; ; {
 		resp, err := l.o.Controller.RegisterBroker(ctx, l.registration())
-		l.noteRefusal(err)
+		l.setRegistrationErr(err)
 		switch {
 		case err == nil:
 			l.epoch.Store(resp.BrokerEpoch)
 			l.o.Logger.Info("Registered broker", "brokerId", int32(l.o.NodeID), "brokerEpoch", resp.BrokerEpoch, "incarnationId", l.incarnation.String())
-			// The epoch is at most the offset of the registration.
+			// The broker epoch is at most the offset of the registration record.
 			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
 		case !retriable(err):
 			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
@@ -152,41 +147,43 @@ func (l *Lifecycle) Register(ctx context.Context) error {
 		switch {
 		case !duplicate:
 			l.o.Logger.Warn("Registering the broker failed, trying again", "err", err)
-		case !again:
-			// To come back as the last incarnation is no way out: Apache Kafka's controller lets it in at
-			// once, but leaves it in its controlled shutdown, without new partitions.
-			l.o.Logger.Info("Waiting for the session of the last broker with this id to end", "brokerId", int32(l.o.NodeID), "err", err,
-				"cause", "this node was stopped less than broker.session.timeout.ms ago, or another one has the same node.id")
-			again = true
+		case !logged:
+			// Reusing the previous incarnation ID would not help. Apache Kafka's controller accepts it immediately, but
+			// keeps the broker in controlled shutdown, where it gets no new partitions.
+			l.o.Logger.Info("Waiting for the session of the previous broker with this ID to expire", "brokerId", int32(l.o.NodeID), "err", err,
+				"cause", "this node was stopped less than broker.session.timeout.ms ago, or another node has the same node.id")
+			logged = true
 		}
-		if !backOff(ctx, &backoff) {
-			return l.giveUp(ctx, err)
+		if pause.For(ctx, retries.Next(retryBackoff)) != nil {
+			return l.registrationFailure(ctx, err)
 		}
 	}
 }
 
-// giveUp says why Register has ended with ctx, after that refusal.
-func (l *Lifecycle) giveUp(ctx context.Context, refusal error) error {
+// registrationFailure returns the error for a Register call whose context ended. lastErr is the error of the last
+// attempt.
+func (l *Lifecycle) registrationFailure(ctx context.Context, lastErr error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return fmt.Errorf("register broker %d: %w: %w", l.o.NodeID, ctx.Err(), refusal)
+		return fmt.Errorf("register broker %d: %w: %w", l.o.NodeID, ctx.Err(), lastErr)
 	}
-	if b := l.o.Metadata.Image().Broker(l.o.NodeID); b != nil && len(b.Endpoints) > 0 && errors.Is(refusal, kerr.DuplicateBrokerRegistration) {
-		refusal = fmt.Errorf("%w The broker at %s, port %d, has it: give this one another node.id, and empty log.dirs", refusal, b.Endpoints[0].Host, b.Endpoints[0].Port)
+	if b := l.o.Metadata.Image().Broker(l.o.NodeID); b != nil && len(b.Endpoints) > 0 && errors.Is(lastErr, kerr.DuplicateBrokerRegistration) {
+		lastErr = fmt.Errorf("%w The broker at %s, port %d, has this ID: give this node another node.id, and empty its log.dirs", lastErr, b.Endpoints[0].Host, b.Endpoints[0].Port)
 	}
-	return fmt.Errorf("register broker %d: no success within %v: %w", l.o.NodeID, l.o.RegistrationTimeout, refusal)
+	return fmt.Errorf("register broker %d: no success within %v: %w", l.o.NodeID, l.o.RegistrationTimeout, lastErr)
 }
 
-func (l *Lifecycle) noteRefusal(err error) {
+func (l *Lifecycle) setRegistrationErr(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.refusal = err
+	l.registrationErr = err
 }
 
-// Refusal gives why Register has not succeeded yet; nil if it is under way or has.
+// RegistrationError returns the error of the last registration attempt. It returns nil during the first attempt and
+// after success.
 func (l *Lifecycle) Refusal() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.refusal
+	return l.registrationErr
 }
 
 func (l *Lifecycle) registration() *kmsg.BrokerRegistrationRequest {
@@ -210,7 +207,7 @@ func (l *Lifecycle) registration() *kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-// retriable reports whether a registration may succeed later.
+// retriable reports whether a registration that failed with err may succeed later.
 func retriable(err error) bool {
 	for _, final := range []error{
 		kerr.InconsistentClusterID, kerr.InvalidRegistration, kerr.UnsupportedVersion, kerr.BrokerIDNotRegistered,
@@ -223,20 +220,13 @@ func retriable(err error) bool {
 	return !errors.Is(err, context.Canceled)
 }
 
-// backOff waits for the backoff and doubles it; false means that ctx has ended.
-func backOff(ctx context.Context, backoff *time.Duration) bool {
-	d := *backoff
-	*backoff = min(2*d, maxRetryBackoff)
-	return pause.For(ctx, d) == nil
-}
-
-// Unfence says that the broker is ready to serve, and returns when the controller
-// has unfenced it. Run need not have begun.
+// Unfence marks the broker as ready to serve, and waits until the controller has unfenced it. It may be called before
+// Run.
 func (l *Lifecycle) Unfence(ctx context.Context) error {
 	l.mu.Lock()
 	l.ready = true
 	l.mu.Unlock()
-	backoff := retryBackoff
+	var retries backoff.Counter
 	for {
 		seen := l.o.Metadata.PublishedOffset()
 		resp, err := l.heartbeat(ctx)
@@ -252,14 +242,14 @@ func (l *Lifecycle) Unfence(ctx context.Context) error {
 		case errors.Is(err, kerr.StaleBrokerEpoch):
 			return fmt.Errorf("unfence broker %d: %w", l.o.NodeID, err)
 		}
-		if !backOff(ctx, &backoff) {
+		if pause.For(ctx, retries.Next(retryBackoff)) != nil {
 			return fmt.Errorf("unfence broker %d: %w", l.o.NodeID, errors.Join(ctx.Err(), err))
 		}
 	}
 }
 
-// waitUnfenced returns when the broker's own metadata says that it is unfenced: the first
-// client is to find what that has changed.
+// waitUnfenced waits until the locally published metadata shows the broker as unfenced, so that the first client sees
+// the resulting leader changes.
 func (l *Lifecycle) waitUnfenced(ctx context.Context) error {
 	for {
 		image := l.o.Metadata.Image()
@@ -278,15 +268,15 @@ func (l *Lifecycle) waitUnfenced(ctx context.Context) error {
 	}
 }
 
-// Run keeps the session until ctx ends. Failures are logged and tried again at
-// the next interval, or earlier if the session is at stake.
+// Run sends heartbeats until ctx is done. A failed heartbeat is logged and retried with back-off, at the latest after
+// one heartbeat interval.
 //
-// Differs from Kafka: after STALE_BROKER_EPOCH there are no more heartbeats, since no
-// later one can have another answer: broker epochs do not come back.
+// Differs from Kafka: heartbeats stop after STALE_BROKER_EPOCH. Later heartbeats would fail too, because a broker epoch
+// never becomes valid again.
 func (l *Lifecycle) Run(ctx context.Context) error {
 	timer := time.NewTimer(l.o.HeartbeatInterval)
 	defer timer.Stop()
-	backoff := retryBackoff
+	var retries backoff.Counter
 	for {
 		select {
 		case <-ctx.Done():
@@ -299,28 +289,27 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 		_, err := l.heartbeat(ctx)
 		switch {
 		case err == nil:
-			backoff = retryBackoff
+			retries.Reset()
 		case errors.Is(err, kerr.StaleBrokerEpoch):
 			l.logLost(err)
 			<-ctx.Done()
 			return nil
 		case ctx.Err() == nil:
 			l.o.Logger.Warn("The heartbeat to the controller failed", "brokerId", int32(l.o.NodeID), "err", err)
-			wait = min(backoff, wait)
-			backoff = min(2*backoff, maxRetryBackoff)
+			wait = min(retries.Next(retryBackoff), wait)
 		}
 		timer.Reset(wait)
 	}
 }
 
 func (l *Lifecycle) logLost(err error) {
-	l.o.Logger.Error("The broker is not registered any more and gets no clients", "brokerId", int32(l.o.NodeID), "brokerEpoch", l.epoch.Load(), "err", err,
+	l.o.Logger.Error("The broker is no longer registered and does not serve clients", "brokerId", int32(l.o.NodeID), "brokerEpoch", l.epoch.Load(), "err", err,
 		"cause", "it was unregistered (UnregisterBroker) while it was running, or another process with the same node.id has registered",
-		"hint", "restart this node and it registers anew, or stop it if it was to leave the cluster; of two nodes with one node.id give one another")
+		"hint", "restart this node to register it again, or stop it if it should leave the cluster; if two nodes have the same node.id, change one of them")
 }
 
-// SetOfflineDirs says which log directories have failed; the controller hears of
-// it at once and leads their partitions elsewhere.
+// SetOfflineDirs sets the failed log directories and triggers a heartbeat, so that the controller moves the leadership
+// of their partitions immediately.
 func (l *Lifecycle) SetOfflineDirs(dirs []kafka.UUID) {
 	l.mu.Lock()
 	l.offline = dirs
@@ -328,7 +317,7 @@ func (l *Lifecycle) SetOfflineDirs(dirs []kafka.UUID) {
 	l.Wake()
 }
 
-// ReportLogs makes every later heartbeat carry what reports returns. That function must not block.
+// ReportLogs sets the function that supplies the log reports for all later heartbeats. The function must not block.
 func (l *Lifecycle) ReportLogs(reports func() []logreport.Report) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -343,46 +332,45 @@ func (l *Lifecycle) Wake() {
 	}
 }
 
-// ControlledShutdown asks the controller to lead this broker's partitions
-// elsewhere, and returns when it may stop. With ctx's error it may stop too, less
-// cleanly for clients. From now on Run's heartbeats say the same, so that a broker
-// that may stop is not led back.
+// ControlledShutdown requests that the controller move leadership away from this broker, and returns when the broker
+// may stop. If it returns ctx's error, the broker may still stop, but clients will see more errors. All later
+// heartbeats also request the shutdown, so that leadership does not move back.
 func (l *Lifecycle) ControlledShutdown(ctx context.Context) error {
 	if l.epoch.Load() < 0 {
-		return nil // Never registered.
+		return nil // The broker never registered.
 	}
 	l.mu.Lock()
-	l.leaving = true
+	l.shuttingDown = true
 	l.mu.Unlock()
-	backoff := time.Millisecond
+	var retries backoff.Counter
 	for {
+		delay := retries.Next(shutdownBackoff)
 		seen := l.o.Metadata.PublishedOffset()
 		resp, err := l.heartbeat(ctx)
 		switch {
 		case err == nil && resp.ShouldShutdown:
 			return nil
 		case errors.Is(err, kerr.StaleBrokerEpoch):
-			return nil // Unregistered, or replaced: nothing of ours is left.
+			return nil // The broker was unregistered or replaced, so it leads no partitions.
 		case err == nil:
-			// What the controller has just decided may be all there was to wait for.
-			waitCtx, cancel := context.WithTimeout(ctx, backoff)
+			// The controller may only be waiting for this broker to apply the leader changes.
+			waitCtx, cancel := context.WithTimeout(ctx, delay)
 			_ = l.o.Metadata.WaitOffset(waitCtx, seen+1)
 			cancel()
 		}
-		if !backOff(ctx, &backoff) {
+		if pause.For(ctx, delay) != nil {
 			return fmt.Errorf("controlled shutdown of broker %d: %w", l.o.NodeID, errors.Join(ctx.Err(), err))
 		}
 	}
 }
 
-// heartbeat sends one heartbeat, after any that is under way, and notes what the
-// controller says.
+// heartbeat waits for any heartbeat in flight, sends a new one, and records the response.
 func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.o.SessionTimeout)
 	defer cancel()
 	select {
-	case l.beating <- struct{}{}:
-		defer func() { <-l.beating }()
+	case l.heartbeatSem <- struct{}{}:
+		defer func() { <-l.heartbeatSem }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -391,7 +379,7 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	req.BrokerID, req.BrokerEpoch = int32(l.o.NodeID), l.epoch.Load()
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
 	l.mu.Lock()
-	req.WantFence, req.WantShutdown = !l.ready || l.Stale(), l.leaving
+	req.WantFence, req.WantShutdown = !l.ready || l.Stale(), l.shuttingDown
 	for _, dir := range l.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, dir)
 	}

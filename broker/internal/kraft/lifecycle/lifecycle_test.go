@@ -27,7 +27,7 @@ import (
 
 var directory = kafka.UUID{0: 9, 15: 200}
 
-// node is a controller and the broker beside it.
+// node is a running controller, together with the metadata that a broker on the same node sees.
 type node struct {
 	*loader.Loader
 	controller channel.Controller
@@ -118,13 +118,13 @@ func TestBrokerServesWithoutWaitingForAHeartbeat(t *testing.T) {
 		if b := n.Image().Broker(1); b.Fenced || l.Fenced() {
 			t.Fatal("still fenced")
 		}
-		// Time stands still in the bubble while nobody sleeps.
+		// Virtual time advances only if a goroutine sleeps.
 		if took := time.Since(began); took != 0 {
-			t.Fatalf("it waited for %v", took)
+			t.Fatalf("startup took %v, want 0", took)
 		}
 		createTopic(t, n.controller, "first")
 		if n.Image().Topic("first") == nil {
-			t.Fatal("the topic is not there after Forward")
+			t.Fatal("the topic does not exist after Forward")
 		}
 	})
 }
@@ -146,7 +146,7 @@ func TestHeartbeatsKeepTheSession(t *testing.T) {
 			t.Fatal("fenced in spite of its heartbeats")
 		}
 		if got := n.Image().Offset(); got != end {
-			t.Fatalf("an idle node of one wrote %d records", got-end)
+			t.Fatalf("an idle single-node cluster wrote %d records", got-end)
 		}
 		cancel()
 		if err := <-done; err != nil {
@@ -159,7 +159,7 @@ func TestHeartbeatsKeepTheSession(t *testing.T) {
 	})
 }
 
-// slowController delivers the first heartbeat only when all else is at rest.
+// slowController delays the first heartbeat until all other goroutines are blocked.
 type slowController struct {
 	channel.Controller
 	late atomic.Bool
@@ -167,12 +167,12 @@ type slowController struct {
 
 func (c *slowController) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
 	if c.late.CompareAndSwap(false, true) {
-		time.Sleep(time.Millisecond) // In the bubble: until nobody else can go on.
+		time.Sleep(time.Millisecond) // In virtual time, this sleeps until all other goroutines are blocked.
 	}
 	return c.Controller.BrokerHeartbeat(ctx, req)
 }
 
-func TestHeartbeatUnderWayDoesNotFenceABrokerThatIsReady(t *testing.T) {
+func TestInFlightHeartbeatDoesNotFenceReadyBroker(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
@@ -185,14 +185,14 @@ func TestHeartbeatUnderWayDoesNotFenceABrokerThatIsReady(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- l.Run(ctx) }()
-		l.SetOfflineDirs([]kafka.UUID{kafka.NewUUID()}) // While it starts: a heartbeat that wants to stay fenced.
+		l.SetOfflineDirs([]kafka.UUID{kafka.NewUUID()}) // Trigger a heartbeat during startup, which requests to stay fenced.
 		synctest.Wait()
 		if err := l.Unfence(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(o.HeartbeatInterval / 2)
 		if n.Image().Broker(1).Fenced || l.Fenced() {
-			t.Fatal("fenced by the heartbeat from before it was ready")
+			t.Fatal("the broker was fenced by a heartbeat that was sent before it was ready")
 		}
 		cancel()
 		if err := <-done; err != nil {
@@ -201,7 +201,7 @@ func TestHeartbeatUnderWayDoesNotFenceABrokerThatIsReady(t *testing.T) {
 	})
 }
 
-func TestCrashedBrokerIsBackAtOnce(t *testing.T) {
+func TestCrashedBrokerRegistersWithoutDelay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fsys := formatted(t)
 		n := startNode(t, fsys)
@@ -210,20 +210,20 @@ func TestCrashedBrokerIsBackAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		createTopic(t, n.controller, "first")
-		n.stop() // Without controlled shutdown.
+		n.stop() // Stop without a controlled shutdown.
 
 		n = startNode(t, fsys)
 		defer n.stop()
 		began := time.Now()
-		again := New(options(n))
-		if err := errors.Join(again.Register(t.Context()), again.Unfence(t.Context())); err != nil {
+		restarted := New(options(n))
+		if err := errors.Join(restarted.Register(t.Context()), restarted.Unfence(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took != 0 {
-			t.Fatalf("it waited for %v", took)
+			t.Fatalf("the restart took %v, want 0", took)
 		}
-		if again.BrokerEpoch() <= l.BrokerEpoch() {
-			t.Fatalf("broker epoch %d after %d", again.BrokerEpoch(), l.BrokerEpoch())
+		if restarted.BrokerEpoch() <= l.BrokerEpoch() {
+			t.Fatalf("broker epoch %d after %d", restarted.BrokerEpoch(), l.BrokerEpoch())
 		}
 		for _, p := range n.Image().Topic("first").Partitions() {
 			if p.Leader != 1 {
@@ -233,55 +233,54 @@ func TestCrashedBrokerIsBackAtOnce(t *testing.T) {
 	})
 }
 
-// foreign is a controller that keeps sessions as Apache Kafka's does: one lives on after a
-// clean stop.
-type foreign struct {
+// kafkaLikeController keeps a broker's session alive after a clean shutdown, as Apache Kafka's controller does.
+type kafkaLikeController struct {
 	*node
 	channel.Controller
-	heard time.Time
+	lastHeartbeat time.Time
 }
 
-func (c *foreign) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
-	c.heard = time.Now()
+func (c *kafkaLikeController) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
+	c.lastHeartbeat = time.Now()
 	return c.Controller.BrokerHeartbeat(ctx, req)
 }
 
-func (c *foreign) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	if b := c.Image().Broker(kafka.NodeID(req.BrokerID)); b != nil && b.IncarnationID != req.IncarnationID && time.Since(c.heard) < 9*time.Second {
+func (c *kafkaLikeController) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+	if b := c.Image().Broker(kafka.NodeID(req.BrokerID)); b != nil && b.IncarnationID != req.IncarnationID && time.Since(c.lastHeartbeat) < 9*time.Second {
 		return nil, kerr.DuplicateBrokerRegistration
 	}
 	return c.Controller.RegisterBroker(ctx, req)
 }
 
-// TestSessionOfTheLastRun restarts a broker while the controller still has its session: it
-// comes in as soon as that has ended, and says once what it waits for.
-func TestSessionOfTheLastRun(t *testing.T) {
+// A broker restarts while the controller still has its previous session. It registers as soon as that session expires,
+// and logs the reason for waiting once.
+func TestRegisterWaitsForPreviousSession(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
 		var log bytes.Buffer
 		o := options(n)
-		o.Controller, o.Logger = &foreign{node: n, Controller: n.controller}, slog.New(slog.NewTextHandler(&log, nil))
+		o.Controller, o.Logger = &kafkaLikeController{node: n, Controller: n.controller}, slog.New(slog.NewTextHandler(&log, nil))
 		l := New(o)
 		if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context()), l.ControlledShutdown(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		again := New(o)
+		restarted := New(o)
 		go func() {
 			time.Sleep(time.Second)
-			if err := again.Refusal(); !errors.Is(err, kerr.DuplicateBrokerRegistration) {
-				t.Errorf("it waits because of %v", err)
+			if err := restarted.Refusal(); !errors.Is(err, kerr.DuplicateBrokerRegistration) {
+				t.Errorf("got registration error %v, want DUPLICATE_BROKER_REGISTRATION", err)
 			}
 		}()
-		if err := errors.Join(again.Register(t.Context()), again.Unfence(t.Context())); err != nil {
+		if err := errors.Join(restarted.Register(t.Context()), restarted.Unfence(t.Context())); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took < 8*time.Second || took > o.SessionTimeout+maxRetryBackoff {
-			t.Errorf("it waited for %v", took)
+		if took := time.Since(began); took < 8*time.Second || took > o.SessionTimeout+retryBackoff.Max {
+			t.Errorf("the registration took %v, want about one session timeout", took)
 		}
-		if n := strings.Count(log.String(), "Waiting for the session"); n != 1 || again.Refusal() != nil {
-			t.Errorf("it said so %d times, and then %v", n, again.Refusal())
+		if n := strings.Count(log.String(), "Waiting for the session"); n != 1 || restarted.Refusal() != nil {
+			t.Errorf("logged the wait %d times with final error %v, want once and nil", n, restarted.Refusal())
 		}
 	})
 }
@@ -300,7 +299,7 @@ func TestControlledShutdown(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took > 100*time.Millisecond {
-			t.Fatalf("it took %v", took)
+			t.Fatalf("the controlled shutdown took %v", took)
 		}
 		if !n.Image().Broker(1).Fenced {
 			t.Fatal("a stopped broker must be fenced")
@@ -308,7 +307,7 @@ func TestControlledShutdown(t *testing.T) {
 	})
 }
 
-func TestRegistrationIsRefusedForGood(t *testing.T) {
+func TestWrongClusterIDFailsRegistration(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
@@ -320,7 +319,7 @@ func TestRegistrationIsRefusedForGood(t *testing.T) {
 	})
 }
 
-func TestStaleEpochEndsUnfencing(t *testing.T) {
+func TestUnfenceFailsWithStaleEpoch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
 		defer n.stop()
@@ -356,9 +355,9 @@ func TestControllerRegistersItself(t *testing.T) {
 	})
 }
 
-// While the node stops, its heartbeats go on for a while: they must not bring the
-// broker back, whether or not it led anything.
-func TestAStoppedBrokerStaysFenced(t *testing.T) {
+// Heartbeats continue for a while after a controlled shutdown. They must not unfence the broker, whether or not it led
+// partitions.
+func TestStoppedBrokerStaysFenced(t *testing.T) {
 	for _, topics := range []int{0, 1} {
 		bubble.Test(t, func(t *testing.T) {
 			n := startNode(t, formatted(t))
@@ -388,21 +387,20 @@ func TestAStoppedBrokerStaysFenced(t *testing.T) {
 	}
 }
 
-// counted counts the heartbeats that reach the controller.
-type counted struct {
+// countingController counts the heartbeats that reach the controller.
+type countingController struct {
 	channel.Controller
 	heartbeats atomic.Int64
 }
 
-func (c *counted) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
+func (c *countingController) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
 	c.heartbeats.Add(1)
 	return c.Controller.BrokerHeartbeat(ctx, req)
 }
 
-// Whether it was unregistered or replaced, a broker learns it once, says it once, and
-// leaves the controller alone until it stops.
-func TestALostRegistrationIsToldOnce(t *testing.T) {
-	ways := map[string]func(t *testing.T, n *node){
+// A broker that was unregistered or replaced logs this once and sends no more heartbeats.
+func TestLostRegistrationIsLoggedOnce(t *testing.T) {
+	scenarios := map[string]func(t *testing.T, n *node){
 		"unregistered": func(t *testing.T, n *node) {
 			req := kmsg.NewPtrUnregisterBrokerRequest()
 			req.BrokerID = 1
@@ -416,14 +414,14 @@ func TestALostRegistrationIsToldOnce(t *testing.T) {
 			}
 		},
 	}
-	for name, lose := range ways {
+	for name, lose := range scenarios {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				n := startNode(t, formatted(t))
 				defer n.stop()
 				var log bytes.Buffer
 				o := options(n)
-				c := &counted{Controller: n.controller}
+				c := &countingController{Controller: n.controller}
 				o.Controller, o.Logger = c, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 				l := New(o)
 				if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context())); err != nil {
@@ -441,7 +439,7 @@ func TestALostRegistrationIsToldOnce(t *testing.T) {
 				l.SetOfflineDirs([]kafka.UUID{directory})
 				synctest.Wait()
 				if n := c.heartbeats.Load(); n != 1 {
-					t.Errorf("%d heartbeats in an hour, want the one that is refused", n)
+					t.Errorf("got %d heartbeats in an hour, want only the one that is rejected", n)
 				}
 				if err := l.Lost(); !errors.Is(err, kerr.StaleBrokerEpoch) || !l.Fenced() {
 					t.Errorf("lost %v, fenced %v", err, l.Fenced())
@@ -453,10 +451,10 @@ func TestALostRegistrationIsToldOnce(t *testing.T) {
 				if err := <-done; err != nil {
 					t.Error(err)
 				}
-				said := log.String()
-				if strings.Count(said, "\n") != 1 || !strings.Contains(said, "level=ERROR") || !strings.Contains(said, "STALE_BROKER_EPOCH") ||
-					!strings.Contains(said, "cause=") || !strings.Contains(said, "hint=") {
-					t.Errorf("it said:\n%s", said)
+				output := log.String()
+				if strings.Count(output, "\n") != 1 || !strings.Contains(output, "level=ERROR") || !strings.Contains(output, "STALE_BROKER_EPOCH") ||
+					!strings.Contains(output, "cause=") || !strings.Contains(output, "hint=") {
+					t.Errorf("unexpected log output:\n%s", output)
 				}
 			})
 		})

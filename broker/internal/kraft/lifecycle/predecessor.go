@@ -10,15 +10,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// retirePredecessor sends the last heartbeat for an incarnation that has died unnoticed: with its
-// machine, together with the controllers, or under Apache Kafka's. The heartbeat names its broker epoch, so
-// however late it arrives, it cannot hit a later incarnation.
+// retirePredecessor sends a final heartbeat on behalf of a previous incarnation whose exit the controller has not
+// noticed. That happens if its machine failed, if the controllers failed with it, or if the controllers run Apache
+// Kafka. The heartbeat carries the old broker epoch, so it cannot affect a later incarnation even if it arrives late.
 //
-// Differs from Kafka: there the partitions of a broker that is killed and restarted have no leader
-// until broker.session.timeout.ms has passed.
+// Differs from Kafka: in Kafka, the partitions of a broker that is killed and restarted have no leader until
+// broker.session.timeout.ms has passed.
 func (l *Lifecycle) retirePredecessor(ctx context.Context) {
 	b := l.o.Metadata.Image().Broker(l.o.NodeID)
-	if b == nil || !b.Active() || !l.succeeds(b) {
+	if b == nil || !b.Active() || !l.isSuccessorOf(b) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.o.SessionTimeout)
@@ -28,12 +28,13 @@ func (l *Lifecycle) retirePredecessor(ctx context.Context) {
 	req.BrokerID, req.BrokerEpoch = int32(b.ID), int64(b.Epoch)
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
 	req.WantFence, req.WantShutdown = true, true
-	_, _ = l.o.Controller.BrokerHeartbeat(ctx, req) // The next registration tells.
+	_, _ = l.o.Controller.BrokerHeartbeat(ctx, req) // The next registration attempt shows whether this worked.
 }
 
-// succeeds reports whether b is gone: this process has its addresses, and the lock of a directory of it.
-// One of the two alone may be a copy of its configuration, or of its disk.
-func (l *Lifecycle) succeeds(b *metadata.Broker) bool {
+// isSuccessorOf reports whether this process has all the addresses of b and holds the lock of one of its log
+// directories, which proves that b has exited. Either condition alone could result from a copied configuration or a
+// copied disk.
+func (l *Lifecycle) isSuccessorOf(b *metadata.Broker) bool {
 	for _, e := range b.Endpoints {
 		if !slices.Contains(l.o.Listeners, Listener{Name: e.Name, Host: e.Host, Port: e.Port, SecurityProtocol: e.SecurityProtocol}) {
 			return false

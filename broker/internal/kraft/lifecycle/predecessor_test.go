@@ -12,14 +12,14 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// elsewhere is the controller of another process.
-type elsewhere struct{ *channel.Local }
+// remoteController registers brokers as if they ran in another process than the controller.
+type remoteController struct{ *channel.Local }
 
-func (c elsewhere) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+func (c remoteController) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
 	return c.RegisterOther(ctx, req)
 }
 
-func TestOnlyItsSuccessorEndsTheSessionOfABroker(t *testing.T) {
+func TestOnlyRestartedBrokerEndsPreviousSession(t *testing.T) {
 	for name, c := range map[string]struct {
 		change    func(*Options)
 		registers bool
@@ -37,7 +37,7 @@ func TestOnlyItsSuccessorEndsTheSessionOfABroker(t *testing.T) {
 					t.Fatal(err)
 				}
 				o := options(n)
-				o.Controller, o.RegistrationTimeout = elsewhere{n.controller.(*channel.Local)}, 2*retryBackoff
+				o.Controller, o.RegistrationTimeout = remoteController{n.controller.(*channel.Local)}, 2*retryBackoff.Min
 				c.change(&o)
 				err := New(o).Register(t.Context())
 				if fenced := n.Image().Broker(1).Fenced; (err == nil) != c.registers || fenced != c.registers {

@@ -2,11 +2,12 @@ package lifecycle
 
 import "time"
 
-// Stale reports whether the cluster's metadata have gone on without this broker for a session's time. It
-// would be given partitions and never hear of them, so it asks to be fenced. It does not hear of that
-// either, and takes itself for a leader still: it must not answer clients.
+// Stale reports whether this broker has been unable to apply new metadata for a whole session timeout. Such a broker
+// would never learn of partitions that are assigned to it, so it requests to be fenced. It cannot see the fencing
+// either and still considers itself a leader, so it must not serve clients.
 //
-// Differs from Kafka: a broker that cannot write its metadata log ends there. Here it is back when it can.
+// Differs from Kafka: a Kafka broker exits if it cannot write its metadata log. This broker recovers when it can write
+// again.
 func (l *Lifecycle) Stale() bool { return l.stale.Load() }
 
 func (l *Lifecycle) checkMetadata() {
@@ -17,12 +18,12 @@ func (l *Lifecycle) checkMetadata() {
 	case err == nil:
 		l.stalledSince = time.Time{}
 		if l.stale.Swap(false) {
-			l.o.Logger.Info("The broker follows the metadata again, and lets clients in")
+			l.o.Logger.Info("The broker is applying metadata again and serves clients")
 		}
 	case l.stalledSince.IsZero():
 		l.stalledSince = time.Now()
 	case time.Since(l.stalledSince) >= l.o.SessionTimeout && !l.stale.Swap(true):
-		l.o.Logger.Error("The broker cannot follow the metadata: it leaves its partitions and clients to the others until it can", "err", err,
-			"hint", "if the disk of the metadata log is full, enlarge it or make space on it; no restart is needed")
+		l.o.Logger.Error("The broker cannot apply new metadata, and hands its partitions and clients to other brokers until it can", "err", err,
+			"hint", "if the disk of the metadata log is full, enlarge it or free space on it; no restart is needed")
 	}
 }

@@ -1,15 +1,13 @@
-// Package loader keeps a node's copy of the cluster's committed metadata, and tells
-// the parts of the node what has changed.
+// Package loader maintains a node's copy of the committed cluster metadata, and notifies subscribers of changes.
 //
-// A Loader is fed in the order of the log: with snapshots (Load) and committed batches
-// (Commit), by raft on a controller, by Fetch on a broker. Each becomes a new
-// metadata.Image, which everybody can read at once. The subscribers hear of it later, on
-// a goroutine of their own: whoever is slow holds up nobody, and finds several changes
-// together when it is done with the last.
+// A Loader receives snapshots (Load) and committed batches (Commit) in log order, from Raft on a controller and from
+// Fetch responses on a broker. Each call produces a new metadata.Image, which is readable immediately. Subscribers are
+// notified later, on a separate goroutine. A slow subscriber therefore does not block commits, and receives the
+// accumulated changes as one delta.
 //
-// What always holds:
-//   - The Image never goes back.
-//   - A subscriber is told of every change once, in order.
+// Invariants:
+//   - The offset of the Image never decreases.
+//   - Each subscriber receives every change once, in order.
 //
 // In Apache Kafka: MetadataLoader, MetadataPublisher.
 package loader

@@ -12,22 +12,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Loader is the metadata of one node. Load and Commit are for whoever follows the
-// log; the other methods may be called from any goroutine.
+// Loader holds the metadata of one node. Only the goroutine that follows the log may call Load and Commit. The other
+// methods are safe for concurrent use.
 type Loader struct {
-	image atomic.Pointer[metadata.Image] // What is committed.
-	wake  chan struct{}                  // Capacity 1.
+	image atomic.Pointer[metadata.Image] // The committed metadata.
+	wake  chan struct{}                  // Wakes Run. Its capacity is 1.
 
-	mu          sync.Mutex // Guards the fields below; not held while subscribers run.
+	mu          sync.Mutex // Guards the fields below. It is not held while subscribers run.
 	subscribers []Subscriber
-	// news is what the subscribers have not been told yet, nil if nothing.
-	news      *metadata.Delta
+	// pending holds the changes that the subscribers have not received yet, or nil.
+	pending   *metadata.Delta
 	published kafka.Offset
 	waiters   []waiter
 }
 
-// Subscriber is told what has changed and what that has led to. It must not wait for
-// changes that come later.
+// Subscriber receives a change of the metadata and the resulting image. It must not wait for later changes.
 type Subscriber func(delta *metadata.Delta, image *metadata.Image)
 
 type waiter struct {
@@ -35,7 +34,7 @@ type waiter struct {
 	done   chan struct{}
 }
 
-// New returns a Loader of the empty metadata.
+// New returns a Loader with empty metadata.
 func New() *Loader {
 	l := &Loader{wake: make(chan struct{}, 1), published: kafka.UnknownOffset}
 	l.image.Store(metadata.EmptyImage())
@@ -45,11 +44,10 @@ func New() *Loader {
 // Image returns the committed metadata. It is never nil.
 func (l *Loader) Image() *metadata.Image { return l.image.Load() }
 
-// Load replaces the metadata by those of a snapshot.
+// Load replaces the metadata with the image of a snapshot.
 func (l *Loader) Load(image *metadata.Image) { l.publish(metadata.Diff(l.Image(), image), image) }
 
-// Commit takes in committed batches that follow what was loaded so far. They become
-// visible together.
+// Commit applies committed batches, which must directly follow the current image. They become visible atomically.
 func (l *Loader) Commit(batches []record.Batch) error {
 	delta := metadata.NewDelta(l.Image())
 	for _, b := range batches {
@@ -70,31 +68,31 @@ func (l *Loader) Commit(batches []record.Batch) error {
 	return nil
 }
 
-// publish makes an Image visible, and has Run tell the subscribers.
+// publish makes an image visible and wakes Run to notify the subscribers.
 func (l *Loader) publish(delta *metadata.Delta, image *metadata.Image) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.image.Store(image)
-	if l.news != nil {
-		delta = l.news.Then(delta)
+	if l.pending != nil {
+		delta = l.pending.Then(delta)
 	}
-	l.news = delta
+	l.pending = delta
 	select {
 	case l.wake <- struct{}{}:
 	default:
 	}
 }
 
-// Subscribe has f called for every change of the committed metadata, on one goroutine.
-// The first one leads from the empty Image to that of the snapshot, if there was one.
-// f must be registered before Run, or misses what came before.
+// Subscribe registers f to be called for every change of the committed metadata. All subscribers run on one goroutine.
+// If there was a snapshot, the first delta leads from the empty image to the snapshot's image. A subscriber that is
+// registered after Run has started misses earlier changes.
 func (l *Loader) Subscribe(f Subscriber) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.subscribers = append(slices.Clip(l.subscribers), f)
 }
 
-// Run tells the subscribers what is new until ctx ends.
+// Run notifies the subscribers of changes until ctx is done.
 func (l *Loader) Run(ctx context.Context) error {
 	for {
 		select {
@@ -103,8 +101,8 @@ func (l *Loader) Run(ctx context.Context) error {
 		case <-l.wake:
 		}
 		l.mu.Lock()
-		delta, image, subscribers := l.news, l.Image(), l.subscribers
-		l.news = nil
+		delta, image, subscribers := l.pending, l.Image(), l.subscribers
+		l.pending = nil
 		l.mu.Unlock()
 		if delta == nil {
 			continue
@@ -112,12 +110,12 @@ func (l *Loader) Run(ctx context.Context) error {
 		for _, f := range subscribers {
 			f(delta, image)
 		}
-		l.told(image.Offset())
+		l.markPublished(image.Offset())
 	}
 }
 
-// told lets go whoever waited for the offset.
-func (l *Loader) told(offset kafka.Offset) {
+// markPublished records that the subscribers have seen offset, and releases the callers that wait for it.
+func (l *Loader) markPublished(offset kafka.Offset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.published = offset
@@ -129,15 +127,14 @@ func (l *Loader) told(offset kafka.Offset) {
 	})
 }
 
-// PublishedOffset returns the last offset that all subscribers have seen; -1 at first.
+// PublishedOffset returns the last offset that all subscribers have seen. It is -1 initially.
 func (l *Loader) PublishedOffset() kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.published
 }
 
-// WaitOffset returns when the subscribers have seen the metadata up to and including
-// offset.
+// WaitOffset blocks until the subscribers have seen the metadata up to and including offset, or until ctx is done.
 func (l *Loader) WaitOffset(ctx context.Context, offset kafka.Offset) error {
 	l.mu.Lock()
 	if l.published >= offset {
@@ -151,12 +148,12 @@ func (l *Loader) WaitOffset(ctx context.Context, offset kafka.Offset) error {
 	case <-w.done:
 		return nil
 	case <-ctx.Done():
-		return ctx.Err() // The waiter is dropped when its offset comes.
+		return ctx.Err() // The waiter stays in the list until its offset is published.
 	}
 }
 
-// WaitPublished returns when the subscribers have seen all that is committed now, so
-// that whoever was just told of a change also finds it in place.
+// WaitPublished blocks until the subscribers have seen all metadata that is committed now. Call it before confirming a
+// change to a client, so that the client's next request sees the change.
 func (l *Loader) WaitPublished(ctx context.Context) error {
 	return l.WaitOffset(ctx, l.Image().Offset())
 }

@@ -21,9 +21,9 @@ func batch(offset kafka.Offset, records ...metadata.Record) record.Batch {
 	return b.Build()
 }
 
-// TestSlowSubscriberGetsChangesTogether commits while a subscriber is busy: nobody waits
-// for it, and it then gets one Delta that leads from what it saw last to the newest Image.
-func TestSlowSubscriberGetsChangesTogether(t *testing.T) {
+// Commits do not wait for a busy subscriber. The subscriber then receives one delta from the last image it saw to the
+// newest image.
+func TestSlowSubscriberGetsMergedDeltas(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := New()
 		calls := 0
@@ -35,7 +35,7 @@ func TestSlowSubscriberGetsChangesTogether(t *testing.T) {
 			}
 			want := metadata.Diff(seen, image)
 			if got, want := fmt.Sprint(delta.Configs(), len(delta.Topics())), fmt.Sprint(want.Configs(), len(want.Topics())); got != want {
-				t.Errorf("call %d tells of %d characters of changes, not %d", calls, len(got), len(want))
+				t.Errorf("call %d: the delta differs from the diff of the images (%d and %d characters)", calls, len(got), len(want))
 			}
 			seen = image
 			time.Sleep(time.Second)
@@ -64,8 +64,8 @@ func TestSlowSubscriberGetsChangesTogether(t *testing.T) {
 	})
 }
 
-// TestTransactionShowsAsAWhole commits the parts of a metadata transaction one by one.
-func TestTransactionShowsAsAWhole(t *testing.T) {
+// The records of a metadata transaction are committed one by one, and become visible only at its end.
+func TestTransactionIsVisibleAtomically(t *testing.T) {
 	l := New()
 	config := &metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "a", Value: new("b")}
 	for i, r := range []metadata.Record{&metadata.BeginTransactionRecord{}, config, &metadata.EndTransactionRecord{}} {
@@ -76,7 +76,7 @@ func TestTransactionShowsAsAWhole(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if len(l.news.Configs()) != 1 || l.news.Base().Offset() != -1 {
-		t.Errorf("the change is not told: %v", l.news.Configs())
+	if len(l.pending.Configs()) != 1 || l.pending.Base().Offset() != -1 {
+		t.Errorf("the change is not pending for the subscribers: %v", l.pending.Configs())
 	}
 }

@@ -1,10 +1,10 @@
-// Package logreport defines what a broker tells the controller about its logs, so that the controller can elect
-// the most complete replica of a partition that has no leader (the unclean recovery of KIP-966).
+// Package logreport defines the reports that a broker sends to the controller about its logs, so that the controller
+// can elect the most complete replica of a partition that has no leader (the unclean recovery of KIP-966).
 //
 // KIP-966 has the controller send a request to each broker. Here the reports travel in a tagged field of
-// BrokerHeartbeat instead, so the controller needs no connection to the brokers. A broker repeats its reports in
-// every heartbeat for as long as the metadata calls for them, so a lost heartbeat or a new active controller needs
-// no special handling. Apache Kafka's controllers ignore the field, and its brokers do not send it.
+// BrokerHeartbeat instead, so the controller needs no connection to the brokers. A broker repeats its reports in every
+// heartbeat for as long as the metadata calls for them, so a lost heartbeat or a new active controller needs no special
+// handling. Apache Kafka's controllers ignore the field, and its brokers do not send it.
 package logreport
 
 import (
@@ -25,17 +25,18 @@ type State int8
 const (
 	// Offline means that the log cannot be opened now. It may have records.
 	Offline State = iota
-	// Lost means that the log is gone, with its disk or its directory.
+	// Lost means that the log no longer exists, because its disk or its directory was lost.
 	Lost
-	// Readable means that the log is open. A crash may have cut off records that the replica had acknowledged.
+	// Readable means that the log is open. A crash may have truncated records that the replica had acknowledged.
 	Readable
 	// Lossless means that the log is open, and has every record that the replica has ever acknowledged.
 	Lossless
-	// Synced means that the leader has synced its log at least up to where it ended when the partition epoch began.
+	// Synced means that the leader has synced its log at least up to its end offset at the start of the partition
+	// epoch.
 	Synced
 )
 
-// MaxEpochs bounds the leader epochs in one Report.
+// MaxEpochs is the maximum number of leader epochs in one Report.
 const MaxEpochs = 16
 
 // Key identifies a partition.
@@ -89,8 +90,9 @@ func (r *Report) Compare(other *Report) int {
 	return cmp.Or(cmp.Compare(mine, theirs), cmp.Compare(r.LogEndOffset, other.LogEndOffset))
 }
 
-// Contains reports whether the log has all records of the other one. Two logs that have a record of the same epoch
-// at the same offset are equal up to that offset (KIP-101). If a report lacks that epoch, the offsets decide.
+// Contains reports whether the log has all records of the other log. Two logs that have a record of the same epoch at
+// the same offset are equal up to that offset (KIP-101). If a report does not include that epoch, only the offsets are
+// compared.
 func (r *Report) Contains(other *Report) bool {
 	mine, theirs := r.epochAt(other.LogEndOffset-1), other.LastEpoch()
 	return r.LogEndOffset >= other.LogEndOffset &&
@@ -104,8 +106,8 @@ func Attach(req *kmsg.BrokerHeartbeatRequest, reports []Report) {
 	req.UnknownTags.Set(extension.LogReportTag, c.Buffer())
 }
 
-// Extract returns the reports of a heartbeat. Supported is false if Attach was not called for it, as with a broker
-// of Apache Kafka. The error says that the field is malformed.
+// Extract returns the reports of a heartbeat. supported is false if Attach was not called for the heartbeat, as with an
+// Apache Kafka broker. Extract returns an error if the field is malformed.
 func Extract(req *kmsg.BrokerHeartbeatRequest) (reports []Report, supported bool, err error) {
 	req.UnknownTags.Each(func(key uint32, value []byte) {
 		if key == extension.LogReportTag {

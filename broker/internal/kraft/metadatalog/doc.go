@@ -1,13 +1,11 @@
-// Package metadatalog is a node's copy of the log __cluster_metadata-0 on disk, as voters
-// and observers of the metadata quorum both keep it.
+// Package metadatalog stores a node's copy of the __cluster_metadata-0 log on disk. Both voters and observers of the
+// metadata quorum use it.
 //
-// A Log is a storage.Log with what the metadata log needs beside: it is read in whole
-// batches that have been checked, and takes space from the disk ahead of its end, so that
-// a full disk can still be told of deleted topics.
+// A Log is a storage.Log with two additions. It is read in whole, validated batches. It also preallocates disk space
+// beyond its end, so that topic deletions can still be recorded when the disk is full.
 //
-// What is committed, and who may write, is not known here: package quorum knows it from
-// raft, package observer from the leader. Snapshots are files of package snapshot in the
-// same directory.
+// The package does not know which records are committed or which node may write. Package quorum learns that from Raft,
+// and package observer from the leader. Package snapshot stores its files in the same directory.
 //
 // In Apache Kafka: KafkaRaftLog.
 package metadatalog

@@ -19,37 +19,38 @@ import (
 )
 
 const (
-	// Folder is the partition's directory in its log directory.
+	// DirName is the name of the metadata partition's directory within a log directory.
 	Folder = kafka.ClusterMetadataTopic + "-0"
-	// MaxBatchBytes bounds one batch of metadata, as in Apache Kafka.
+	// MaxBatchBytes is the maximum size of a metadata batch, as in Apache Kafka.
 	MaxBatchBytes = 8 << 20
-	// readBytes is how much of the log is read at once.
+	// readBytes is the size of one read from the log.
 	readBytes = 1 << 20
 )
 
-// Options says how the log is kept.
+// Options configures a Log.
 type Options struct {
 	FS  vfs.FS
-	Dir string // The partition's directory, which exists; see CreateFolder.
-	// SegmentBytes is metadata.log.segment.bytes, SegmentAge metadata.log.segment.ms.
+	Dir string // The partition directory, which must exist. See CreateDir.
+	// SegmentBytes is metadata.log.segment.bytes, and SegmentAge is metadata.log.segment.ms.
 	SegmentBytes int64
 	SegmentAge   time.Duration
 	Logger       *slog.Logger
 	Now          func() time.Time
-	// Partitions returns the number of partitions in the cluster, by which the reserve is sized. It may be nil.
+	// Partitions returns the number of partitions in the cluster, which determines the size of the reserve. It may be
+	// nil.
 	Partitions func() int
 }
 
-// Log is the log on disk. Reading and DeleteBefore may go on beside the other methods,
-// which one goroutine uses.
+// Log is the metadata log on disk. Reads and DeleteBefore are safe for concurrent use. All other methods must be called
+// from a single goroutine.
 type Log struct {
 	*storage.Log
 	o       Options
 	reserve reserve
 }
 
-// CreateFolder makes the partition's directory in a log directory what Apache Kafka expects,
-// and returns its path.
+// CreateDir creates the metadata partition's directory in logDir, with the partition.metadata file that Apache Kafka
+// expects, and returns its path. It does nothing if that file exists.
 func CreateFolder(fsys vfs.FS, logDir string) (string, error) {
 	dir := filepath.Join(logDir, Folder)
 	exists, err := vfs.Exists(fsys, filepath.Join(dir, checkpoint.PartitionMetadataFile))
@@ -65,13 +66,13 @@ func CreateFolder(fsys vfs.FS, logDir string) (string, error) {
 	return dir, checkpoint.WritePartitionMetadata(fsys, dir, checkpoint.PartitionMetadata{TopicID: kafka.MetadataTopicID})
 }
 
-// Open opens the log, of which the records before start may be gone, and those before
-// vouched are known to be on disk.
-func Open(o Options, vouched, start kafka.Offset) (*Log, error) {
+// Open opens the log. Records before recoveryPoint are known to be durable, and records before start may have been
+// deleted.
+func Open(o Options, recoveryPoint, start kafka.Offset) (*Log, error) {
 	l := &Log{o: o}
 	log, err := storage.Alone{
 		FS: o.FS, Dir: o.Dir, Partition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}, Logger: o.Logger, Now: o.Now,
-		RecoveryPoint: vouched, LogStartOffset: start,
+		RecoveryPoint: recoveryPoint, LogStartOffset: start,
 		MayRoll: l.hasSpace,
 		Config: &config.Topic{
 			SegmentBytes: int(o.SegmentBytes), SegmentMs: o.SegmentAge.Milliseconds(), SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 4096,
@@ -85,7 +86,7 @@ func Open(o Options, vouched, start kafka.Offset) (*Log, error) {
 	return l, nil
 }
 
-// Begin replaces whatever log there is by an empty one that begins at offset.
+// Reset replaces any existing log with an empty log that starts at offset.
 func Begin(o Options, offset kafka.Offset) error {
 	entries, err := o.FS.ReadDir(o.Dir)
 	if err != nil {
@@ -105,7 +106,7 @@ func Begin(o Options, offset kafka.Offset) error {
 	return errors.Join(log.Close(), o.FS.SyncDir(o.Dir))
 }
 
-// Corrupt says what is wrong at an offset.
+// Corrupt wraps err in a segment.CorruptError that names the segment file containing offset.
 func (l *Log) Corrupt(offset kafka.Offset, err error) error {
 	segments := l.Segments()
 	at := &segment.CorruptError{File: segments[0].Path, Err: err}
@@ -120,7 +121,7 @@ func (l *Log) Corrupt(offset kafka.Offset, err error) error {
 	return at
 }
 
-// Scan visits the batches from one offset to another, which are both between batches.
+// Scan calls visit for each batch in the offset range [from, to). Both offsets must be batch boundaries.
 func (l *Log) Scan(from, to kafka.Offset, visit func(record.Batch)) error {
 	for from < to {
 		batches, err := l.Batches(from, to)
@@ -129,7 +130,7 @@ func (l *Log) Scan(from, to kafka.Offset, visit func(record.Batch)) error {
 		}
 		for _, b := range batches {
 			if b.BaseOffset() != from {
-				return l.Corrupt(from, fmt.Errorf("a batch begins at offset %d where %d should", b.BaseOffset(), from))
+				return l.Corrupt(from, fmt.Errorf("a batch starts at offset %d instead of %d", b.BaseOffset(), from))
 			}
 			visit(b)
 			from = b.NextOffset()
@@ -138,7 +139,8 @@ func (l *Log) Scan(from, to kafka.Offset, visit func(record.Batch)) error {
 	return nil
 }
 
-// Batches gives some of the whole batches between two offsets, at least one.
+// Batches returns the first validated batches in the offset range [from, to). It returns at least one batch, or an
+// error.
 func (l *Log) Batches(from, to kafka.Offset) ([]record.Batch, error) {
 	slice, err := l.Read(from, readBytes, to, true)
 	if err != nil {
@@ -158,7 +160,7 @@ func (l *Log) Batches(from, to kafka.Offset) ([]record.Batch, error) {
 			return nil, l.Corrupt(from, fmt.Errorf("the batch at offset %d: %w", from, err))
 		}
 		if err != nil {
-			break // It is cut, or the next read says what is wrong.
+			break // Either the read limit cut the batch, or the next read reports the corruption.
 		}
 		batches = append(batches, b)
 	}
@@ -168,26 +170,26 @@ func (l *Log) Batches(from, to kafka.Offset) ([]record.Batch, error) {
 	return batches, nil
 }
 
-// TruncateTo drops the records from offset on, durably.
+// TruncateTo durably removes the records at and after offset.
 func (l *Log) TruncateTo(offset kafka.Offset) error {
-	return l.truncated(l.Log.TruncateTo(offset))
+	return l.afterTruncate(l.Log.TruncateTo(offset))
 }
 
-// TruncateFullyAndStartAt empties the log and lets it begin at offset, durably.
+// TruncateFullyAndStartAt durably removes all records and makes the log start at offset.
 func (l *Log) TruncateFullyAndStartAt(offset kafka.Offset) error {
-	return l.truncated(l.Log.TruncateFullyAndStartAt(offset))
+	return l.afterTruncate(l.Log.TruncateFullyAndStartAt(offset))
 }
 
-func (l *Log) truncated(err error) error {
+func (l *Log) afterTruncate(err error) error {
 	if err != nil {
 		return errors.Join(err, l.Failure())
 	}
 	l.reserve = reserve{}
-	l.MinPriority() // Truncation releases the reserve. Take it back before a partition does.
+	l.MinPriority() // Truncation releases the reserve. Allocate it again before a partition takes the space.
 	return nil
 }
 
-// DeleteBefore deletes the segments that lie below offset, which a snapshot contains.
+// DeleteBefore deletes the segments below offset. A snapshot must already cover their records.
 func (l *Log) DeleteBefore(offset kafka.Offset) error {
 	if err := l.IncrementLogStartOffset(offset); err != nil {
 		return err

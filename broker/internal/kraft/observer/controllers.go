@@ -13,28 +13,28 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// controllers is where the controllers are, by everything that tells: the configuration, the
-// log, the registrations, and the answers of controllers. It is safe for concurrent use.
+// controllers tracks the addresses of the controllers. It combines the configuration, the voter set in the log, the
+// controller registrations, and Fetch responses. It is safe for concurrent use.
 type controllers struct {
-	key       string   // Of the configuration.
-	bootstrap []string // Asked under the ids from firstBootstrap down.
+	key       string   // The configuration key that lists the controllers, for error messages.
+	bootstrap []string // The bootstrap servers. Their pseudo node IDs count down from firstBootstrap.
 	listener  string
 	metadata  *loader.Loader
 
-	mu     sync.Mutex // Guards the fields below; leaf lock.
+	mu     sync.Mutex // Guards the fields below. No other lock is acquired while it is held.
 	voters []record.Voter
-	// leader and leaderAddress are what was answered last.
+	// leader and leaderAddress come from the latest response that named the leader's endpoint.
 	leader        kafka.NodeID
 	leaderAddress string
-	// outcomes are what came of the last question to each, since there is no leader.
+	// outcomes holds the error of the last request to each controller since the leader was lost.
 	outcomes map[kafka.NodeID]error
 }
 
-// firstBootstrap is the id of the first bootstrap server, whose own id is not known.
+// firstBootstrap is the pseudo node ID of the first bootstrap server, whose real ID is unknown.
 const firstBootstrap kafka.NodeID = -2
 
-// errNoLeader is the outcome of a question that was answered, but not by a leader.
-var errNoLeader = errors.New("it knows no leader that answers")
+// errNoLeader is the outcome of a request to a controller that responded but did not lead to the leader.
+var errNoLeader = errors.New("it knows no reachable leader")
 
 func newControllers(o Options, metadata *loader.Loader) *controllers {
 	c := &controllers{
@@ -47,7 +47,7 @@ func newControllers(o Options, metadata *loader.Loader) *controllers {
 	return c
 }
 
-// learnVoters takes over the voters that the log names.
+// learnVoters adopts the voter set of a snapshot header, if the header has one.
 func (c *controllers) learnVoters(h snapshot.Header) {
 	if h.KRaftVersion == 0 || len(h.Voters) == 0 {
 		return
@@ -57,9 +57,8 @@ func (c *controllers) learnVoters(h snapshot.Header) {
 	c.voters = h.Voters
 }
 
-// learnLeader takes over where a controller says that the leader is, and reports whether that
-// is news.
-func (c *controllers) learnLeader(id kafka.NodeID, host string, port int32) (news bool) {
+// learnLeader records the leader's address from a response, and reports whether the address has changed.
+func (c *controllers) learnLeader(id kafka.NodeID, host string, port int32) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	was, _ := c.addressLocked(id)
@@ -67,14 +66,14 @@ func (c *controllers) learnLeader(id kafka.NodeID, host string, port int32) (new
 	return was != c.leaderAddress
 }
 
-// known returns the voters, which nobody may change.
+// known returns the voters. The caller must not modify them.
 func (c *controllers) known() []record.Voter {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.voters
 }
 
-// address gives host:port of a controller or a bootstrap server.
+// address returns the host:port of a controller or a bootstrap server.
 func (c *controllers) address(id kafka.NodeID) (string, bool) {
 	if i := int(firstBootstrap - id); i >= 0 {
 		if i < len(c.bootstrap) {
@@ -108,9 +107,9 @@ func (c *controllers) addressLocked(id kafka.NodeID) (string, bool) {
 	return "", false
 }
 
-// all gives whom to ask for the leader: the voters, and the bootstrap servers that are not
-// known to be one of them. None is left out for good: a controller that has moved is found
-// by the configuration, and one that the configuration lacks by the log.
+// all returns the nodes to query for the leader: the voters, and the bootstrap servers whose address is not that of a
+// voter. Both sources stay in use, so the configuration finds a controller that has moved, and the log finds a
+// controller that is missing from the configuration.
 func (c *controllers) all() []kafka.NodeID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,15 +128,15 @@ func (c *controllers) all() []kafka.NodeID {
 	return ids
 }
 
-// note keeps what came of a question to a controller, for trouble.
-func (c *controllers) note(id kafka.NodeID, outcome error) {
+// recordOutcome stores the outcome of a request to a controller for diagnose.
+func (c *controllers) recordOutcome(id kafka.NodeID, outcome error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.outcomes[id] = outcome
 }
 
-// found forgets what was in the way.
-func (c *controllers) found() {
+// clearOutcomes discards the stored errors after a leader has been found.
+func (c *controllers) clearOutcomes() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.outcomes)

@@ -1,22 +1,21 @@
-// Package observer follows the cluster's metadata on a node that has no vote in the quorum:
-// a broker that is not a controller too.
+// Package observer replicates the cluster metadata on a node that is not a voter, that is, on a broker without the
+// controller role.
 //
-// An Observer fetches __cluster_metadata from the leader of the quorum, keeps the log in its
-// own directory, and hands what is committed to the Loader (package loader) and the snapshots
-// (package snapshot), as package quorum does on a controller. When it has been away for
-// long, or is new, the leader sends it to a snapshot first. It speaks Apache Kafka's Fetch
-// and FetchSnapshot, so the controllers may be Apache Kafka's.
+// An Observer fetches __cluster_metadata from the quorum leader and stores the log in its own directory. It passes
+// committed records to packages loader and snapshot, as package quorum does on a controller. If the observer is new or
+// far behind, the leader directs it to a snapshot first. It uses Apache Kafka's Fetch and FetchSnapshot APIs, so the
+// controllers may run Apache Kafka.
 //
-// quest is the core: whom to ask next. A leader is found through every controller that is
-// known: those of the configuration and those that the log names. One that does not answer
-// is set aside, not forgotten, and others are asked meanwhile.
+// leaderDiscovery is the state machine that selects the next controller to query. It considers all controllers in the
+// configuration and in the log. A controller that does not respond is retried with back-off, and the others are queried
+// meanwhile.
 //
-// What always holds:
-//   - Only what is committed gets into the Image, and the Image never goes back.
-//   - What was written in an epoch is taken from the leader of that epoch, or of a later one.
-//   - Nobody is asked twice without a pause in between, unless the first answer brought news.
-//   - The files are a copy: after a crash the log may have lost its end, which is fetched again.
+// Invariants:
+//   - Only committed records enter the Image, and its offset never decreases.
+//   - Records of an epoch are accepted only from the leader of that epoch or of a later epoch.
+//   - No controller is queried twice without a delay, unless its first response contained new information.
+//   - The local files are only a copy. A crash may lose the tail of the log, which is then fetched again.
 //
-// In Apache Kafka: KafkaRaftClient in the states FollowerState and UnattachedState of an
-// observer. KIP-595, KIP-630, KIP-853.
+// In Apache Kafka: KafkaRaftClient in the states FollowerState and UnattachedState of an observer. KIP-595, KIP-630,
+// KIP-853.
 package observer

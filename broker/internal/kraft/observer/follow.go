@@ -18,46 +18,46 @@ import (
 )
 
 const (
-	// maxWait is how long a leader without news holds back its answer.
+	// maxWait is how long the leader may delay a Fetch response while it has no new data.
 	maxWait = 500 * time.Millisecond
-	// lostAfter is how long there may be no leader before that is worth a log line, and
-	// lostAgain until the next one.
-	lostAfter = 3 * time.Second
-	lostAgain = time.Minute
+	// noLeaderWarnAfter is how long the leader must be missing before a warning is logged. noLeaderWarnEvery is the
+	// interval between further warnings.
+	noLeaderWarnAfter = 3 * time.Second
+	noLeaderWarnEvery = time.Minute
 )
 
-// answer is what came of a Fetch.
-type answer struct {
-	from  kafka.NodeID
-	asked snapshot.ID       // Where the log ended.
-	epoch kafka.LeaderEpoch // That was known then.
-	resp  *kmsg.FetchResponse
-	err   error
+// fetchResult is the outcome of a Fetch request.
+type fetchResult struct {
+	from   kafka.NodeID
+	logEnd snapshot.ID       // The end of the local log when the request was sent.
+	epoch  kafka.LeaderEpoch // The leader epoch that was known when the request was sent.
+	resp   *kmsg.FetchResponse
+	err    error
 }
 
-// lost is since when there is no leader, and when that is to be told.
-type lost struct{ since, tell time.Time }
+// leaderLoss records since when there has been no leader, and when the next warning is due.
+type leaderLoss struct{ since, nextWarning time.Time }
 
-// follow asks for what is new, and takes it in, until ctx ends.
+// follow fetches and applies new records until ctx is done.
 func (x *Observer) follow(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer x.asking.Wait()
+	defer x.fetches.Wait()
 	defer cancel()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		to, wait := x.quest.ask(time.Now(), x.controllers.all())
+		to, wait := x.discovery.nextTarget(time.Now(), x.controllers.all())
 		for to != kafka.NoNode {
 			x.fetch(ctx, to)
-			to, wait = x.quest.ask(time.Now(), x.controllers.all())
+			to, wait = x.discovery.nextTarget(time.Now(), x.controllers.all())
 		}
 		x.publishLeader()
 		timer.Reset(wait)
 		select {
 		case <-ctx.Done():
 			return nil
-		case a := <-x.answers:
-			if err := x.take(ctx, a); err != nil {
+		case a := <-x.results:
+			if err := x.handleResult(ctx, a); err != nil {
 				return err
 			}
 		case <-timer.C:
@@ -65,10 +65,10 @@ func (x *Observer) follow(ctx context.Context) error {
 	}
 }
 
-// fetch asks a controller for what follows the end of the log. If it does not lead, it says
-// who does.
+// fetch starts a Fetch request for the records after the end of the local log. A controller that is not the leader
+// responds with the leader that it knows.
 func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
-	end, epoch := x.end(), x.quest.epoch
+	end, epoch := x.end(), x.discovery.epoch
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.CurrentLeaderEpoch, p.FetchOffset, p.LastFetchedEpoch = int32(epoch), int64(end.Offset), int32(end.Epoch)
 	p.ReplicaDirectoryID, p.HighWatermark = x.o.DirectoryID, int64(x.applied.Offset)
@@ -81,25 +81,25 @@ func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
 	req.ReplicaID, req.ReplicaState.ID = int32(x.o.NodeID), int32(x.o.NodeID)
 	req.Topics = append(req.Topics, topic)
 	quorum.SetMinPriority(req, x.log.MinPriority())
-	if x.quest.waits(to) {
+	if x.discovery.mayLongPoll(to) {
 		req.MaxWaitMillis = int32(min(maxWait, x.o.RequestTimeout/2).Milliseconds())
 	}
-	x.asking.Go(func() {
-		a := answer{from: to, asked: end, epoch: epoch}
+	x.fetches.Go(func() {
+		a := fetchResult{from: to, logEnd: end, epoch: epoch}
 		resp, err := x.client.Do(ctx, to, req)
 		if a.err = err; err == nil {
-			a.resp = resp.(*kmsg.FetchResponse) // The client has decoded it as the answer to a Fetch.
+			a.resp = resp.(*kmsg.FetchResponse) // The client always returns the response type of the request.
 		}
 		select {
-		case x.answers <- a:
+		case x.results <- a:
 		case <-ctx.Done():
 		}
 	})
 }
 
-// take takes in an answer. An error ends the node: it could only go on with metadata that
-// are not the cluster's.
-func (x *Observer) take(ctx context.Context, a answer) error {
+// handleResult processes the outcome of a Fetch request. An error stops the node, which could otherwise continue only
+// with metadata that differs from the cluster's.
+func (x *Observer) handleResult(ctx context.Context, a fetchResult) error {
 	var p *kmsg.FetchResponseTopicPartition
 	if a.err == nil {
 		p, a.err = partition(a.resp)
@@ -110,28 +110,28 @@ func (x *Observer) take(ctx context.Context, a answer) error {
 	}
 	for _, at := range a.resp.Brokers {
 		id := kafka.NodeID(at.NodeID)
-		if at.NodeID == p.CurrentLeader.LeaderID && p.CurrentLeader.LeaderEpoch >= int32(x.quest.epoch) && x.controllers.learnLeader(id, at.Host, at.Port) {
-			x.quest.rest(time.Now(), id, 0) // Nobody has asked there yet.
+		if at.NodeID == p.CurrentLeader.LeaderID && p.CurrentLeader.LeaderEpoch >= int32(x.discovery.epoch) && x.controllers.learnLeader(id, at.Host, at.Port) {
+			x.discovery.delayNext(time.Now(), id, 0) // The address is new, so clear the back-off.
 		}
 	}
-	said := claim{kafka.NodeID(p.CurrentLeader.LeaderID), kafka.LeaderEpoch(p.CurrentLeader.LeaderEpoch), p.ErrorCode == 0, a.epoch < x.quest.epoch}
-	if err := x.hear(a.from, said); err != nil {
+	hint := leaderHint{kafka.NodeID(p.CurrentLeader.LeaderID), kafka.LeaderEpoch(p.CurrentLeader.LeaderEpoch), p.ErrorCode == 0, a.epoch < x.discovery.epoch}
+	if err := x.updateLeader(a.from, hint); err != nil {
 		if vfs.Classify(err) == vfs.Failed {
 			return err
 		}
-		return x.judge(ctx, a.from, err)
+		return x.handleApplyError(ctx, a.from, err)
 	}
-	if !said.leads || said.epoch < x.quest.epoch || a.asked != x.end() {
+	if !hint.fromLeader || hint.epoch < x.discovery.epoch || a.logEnd != x.end() {
 		return nil
 	}
-	return x.judge(ctx, a.from, x.takeIn(ctx, a.from, p))
+	return x.handleApplyError(ctx, a.from, x.applyResponse(ctx, a.from, p))
 }
 
-// takeIn takes in what the leader has sent.
-func (x *Observer) takeIn(ctx context.Context, from kafka.NodeID, p *kmsg.FetchResponseTopicPartition) error {
+// applyResponse applies a Fetch response from the leader.
+func (x *Observer) applyResponse(ctx context.Context, from kafka.NodeID, p *kmsg.FetchResponseTopicPartition) error {
 	switch {
 	case p.SnapshotID.EndOffset >= 0:
-		x.quest.contact(from).told = kafka.NoLeaderEpoch // What is committed beyond the snapshot is to be told at once.
+		x.discovery.contact(from).reportedEpoch = kafka.NoLeaderEpoch // The next fetch must not wait, so that the high watermark arrives immediately.
 		return x.install(ctx, from, snapshot.ID{Offset: kafka.Offset(p.SnapshotID.EndOffset), Epoch: kafka.LeaderEpoch(p.SnapshotID.Epoch)})
 	case p.DivergingEpoch.EndOffset >= 0:
 		return x.truncate(kafka.LeaderEpoch(p.DivergingEpoch.Epoch), kafka.Offset(p.DivergingEpoch.EndOffset))
@@ -144,44 +144,44 @@ func (x *Observer) takeIn(ctx context.Context, from kafka.NodeID, p *kmsg.FetchR
 		return err
 	}
 	if x.log.LogEndOffset() == end && x.applied.Offset == applied {
-		x.quest.rest(time.Now(), from, minPause) // It should have waited for news, but need not know how.
+		x.discovery.delayNext(time.Now(), from, minPause) // The leader should have delayed an empty response. Avoid a busy loop if it did not.
 	}
 	return nil
 }
 
-// judge decides what an error means that has come up with what the leader sent: whether the
-// node ends, or the leader is asked again, after a pause that grows.
-func (x *Observer) judge(ctx context.Context, from kafka.NodeID, err error) error {
+// handleApplyError handles the result of applying a response. It returns fatal errors, which stop the node. After other
+// errors, the leader is queried again with back-off.
+func (x *Observer) handleApplyError(ctx context.Context, from kafka.NodeID, err error) error {
 	var fatal *fatalError
 	switch {
 	case err == nil:
-		x.setbacks = 0
+		x.applyFailures = 0
 		x.gauges.stalled.Store(nil)
 	case errors.As(err, &fatal), x.log.Failure() != nil:
 		return errors.Join(err, x.log.Failure())
 	case ctx.Err() == nil:
 		x.o.Logger.Warn("Following the metadata log failed, trying again", "from", int32(from), "offset", int64(x.log.LogEndOffset()), "err", err)
-		x.quest.rest(time.Now(), from, backoff(x.setbacks))
-		x.setbacks++
+		x.discovery.delayNext(time.Now(), from, retryDelay(x.applyFailures))
+		x.applyFailures++
 		x.gauges.stalled.Store(new(err))
 	}
 	return nil
 }
 
-// fatalError is a reason to end the node.
+// fatalError is an error that stops the node.
 type fatalError struct{ error }
 
 func fatalf(format string, args ...any) error { return &fatalError{fmt.Errorf(format, args...)} }
 
 func (e *fatalError) Unwrap() error { return e.error }
 
-// partition returns the answer for the metadata log, which is all that was asked for.
+// partition returns the metadata partition of a Fetch response, which must be its only partition.
 func partition(resp *kmsg.FetchResponse) (*kmsg.FetchResponseTopicPartition, error) {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, err
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].Partition != 0 {
-		return nil, errors.New("the answer is not about the metadata log")
+		return nil, errors.New("the response does not contain exactly the metadata partition")
 	}
 	p := &resp.Topics[0].Partitions[0]
 	if err := kerr.ErrorForCode(p.ErrorCode); err != nil && p.CurrentLeader.LeaderEpoch < 0 {
@@ -190,59 +190,61 @@ func partition(resp *kmsg.FetchResponse) (*kmsg.FetchResponseTopicPartition, err
 	return p, nil
 }
 
-// fail notes that a controller gave no answer that is of use.
+// fail records that a request to a controller yielded no usable response.
 func (x *Observer) fail(from kafka.NodeID, err error) {
-	x.controllers.note(from, err)
-	x.quest.failed(time.Now(), from)
+	x.controllers.recordOutcome(from, err)
+	x.discovery.onFailure(time.Now(), from)
 }
 
-// hear takes in what a controller says of the quorum.
-func (x *Observer) hear(from kafka.NodeID, said claim) error {
-	news := x.quest.answered(time.Now(), from, said)
-	if !x.quest.trusted {
-		x.controllers.note(from, errNoLeader)
+// updateLeader processes the leader and epoch that a controller has reported, and persists any change.
+func (x *Observer) updateLeader(from kafka.NodeID, hint leaderHint) error {
+	changed := x.discovery.onResponse(time.Now(), from, hint)
+	if !x.discovery.trusted {
+		x.controllers.recordOutcome(from, errNoLeader)
 	}
-	if x.unnoted = x.unnoted || news; !x.unnoted {
+	if x.stateDirty = x.stateDirty || changed; !x.stateDirty {
 		return nil
 	}
-	// First: whoever has a vote later must not take records for those of an epoch that never was.
-	if err := quorum.NoteLeader(x.o.FS, x.dir, x.quest.leader, x.quest.epoch, x.applied.KRaftVersion, x.controllers.known()); err != nil {
+	// Persist the epoch before appending its records. If this node becomes a voter later, its log must not contain an
+	// epoch that its quorum state does not know.
+	if err := quorum.NoteLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion, x.controllers.known()); err != nil {
 		return fmt.Errorf("write %s: %w", quorum.StateFile, err)
 	}
-	x.unnoted = false
+	x.stateDirty = false
 	return nil
 }
 
-// publishLeader lets the rest of the node know who leads, and tells when nobody has for long.
+// publishLeader makes the current leader visible to the rest of the node, and logs a warning if there has been no
+// leader for some time.
 func (x *Observer) publishLeader() {
 	leader := kafka.NoNode
-	if x.quest.trusted {
-		leader = x.quest.leader
+	if x.discovery.trusted {
+		leader = x.discovery.leader
 	}
 	was, epoch := x.Leader()
-	if leader != was || epoch != x.quest.epoch {
-		x.gauges.epoch.Store(int32(x.quest.epoch))
+	if leader != was || epoch != x.discovery.epoch {
+		x.gauges.epoch.Store(int32(x.discovery.epoch))
 		x.gauges.leader.Store(int32(leader))
 		if leader != kafka.NoNode {
-			x.o.Logger.Info("Following the leader of the metadata quorum", "leader", int32(leader), "leaderEpoch", int32(x.quest.epoch))
+			x.o.Logger.Info("Following the leader of the metadata quorum", "leader", int32(leader), "leaderEpoch", int32(x.discovery.epoch))
 		}
 	}
 	now := time.Now()
 	switch {
-	case leader != kafka.NoNode && !x.lost.since.IsZero():
-		x.lost = lost{}
-		x.controllers.found()
-	case leader == kafka.NoNode && x.lost.since.IsZero():
-		x.lost = lost{now, now.Add(lostAfter)}
-	case leader == kafka.NoNode && now.After(x.lost.tell):
-		x.lost.tell = now.Add(lostAgain)
-		x.o.Logger.Warn("No active controller answers: the metadata of this broker may be old, and nothing can be changed",
-			"for", now.Sub(x.lost.since).Round(time.Second).String(), "err", x.controllers.trouble())
+	case leader != kafka.NoNode && !x.leaderLoss.since.IsZero():
+		x.leaderLoss = leaderLoss{}
+		x.controllers.clearOutcomes()
+	case leader == kafka.NoNode && x.leaderLoss.since.IsZero():
+		x.leaderLoss = leaderLoss{now, now.Add(noLeaderWarnAfter)}
+	case leader == kafka.NoNode && now.After(x.leaderLoss.nextWarning):
+		x.leaderLoss.nextWarning = now.Add(noLeaderWarnEvery)
+		x.o.Logger.Warn("No active controller is reachable: this broker's metadata may be stale, and cluster metadata cannot be changed",
+			"for", now.Sub(x.leaderLoss.since).Round(time.Second).String(), "err", x.controllers.diagnose())
 	}
 }
 
-// truncate drops what another leader than this one has written: it ends epoch at end, and
-// knows no later one that this log has.
+// truncate removes the records that diverge from the leader's log. epoch is the latest epoch that both logs may share,
+// and end is its end offset in the leader's log.
 func (x *Observer) truncate(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 	if _, own := x.log.EndOffsetForEpoch(epoch); own >= 0 {
 		end = min(end, own)
@@ -251,19 +253,18 @@ func (x *Observer) truncate(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 		return x.lostMetadata(end)
 	}
 	if end >= x.log.LogEndOffset() {
-		return fmt.Errorf("the leader's log diverges at offset %d, where this one ends", end)
+		return fmt.Errorf("the leader's log diverges at offset %d, at or after the end of the local log", end)
 	}
-	x.o.Logger.Info("Truncating the metadata log to that of the leader", "offset", int64(end), "leaderEpoch", int32(x.quest.epoch))
+	x.o.Logger.Info("Truncating the metadata log to that of the leader", "offset", int64(end), "leaderEpoch", int32(x.discovery.epoch))
 	return x.log.TruncateTo(end)
 }
 
-// lostMetadata says that the controllers lack what they had committed.
+// lostMetadata returns the fatal error for controllers that no longer have records which they had committed.
 func (x *Observer) lostMetadata(end kafka.Offset) error {
-	return fatalf("the controllers' metadata log agrees with this broker's only up to offset %d, but all up to %d was committed: the controllers have lost metadata, or were restored from an older copy. "+
-		"If they are right now, move the directory %s away and start this broker again", end, x.applied.Offset, x.dir)
+	return fatalf("the controllers' metadata log agrees with this broker's only up to offset %d, but all records up to %d were committed: the controllers have lost metadata, or were restored from an older backup. If their current state is correct, move the directory %s away and restart this broker", end, x.applied.Offset, x.dir)
 }
 
-// append writes what the leader has sent. Its end may be half a batch, which comes again.
+// append appends batches from the leader to the log. The last batch may be incomplete, and is then fetched again.
 func (x *Observer) append(batches []byte) error {
 	if len(batches) == 0 {
 		return nil
@@ -274,12 +275,11 @@ func (x *Observer) append(batches []byte) error {
 	if err := x.log.Room(int64(len(batches)), metadatalog.PriorityCritical); err != nil {
 		return err
 	}
-	_, err := x.log.AppendAsFollower(batches, x.quest.epoch)
+	_, err := x.log.AppendAsFollower(batches, x.discovery.epoch)
 	return err
 }
 
-// commit makes visible what the leader knows to be committed; it says -1 while it does not
-// know yet.
+// commit applies the records below the leader's high watermark, which is -1 while a new leader does not know it yet.
 func (x *Observer) commit(highWatermark kafka.Offset) error {
 	end := min(highWatermark, x.log.LogEndOffset())
 	for x.applied.Offset < end {
@@ -293,7 +293,7 @@ func (x *Observer) commit(highWatermark kafka.Offset) error {
 		size := int64(0)
 		for _, b := range batches {
 			size += int64(len(b))
-			if err := x.describe(b); err != nil {
+			if err := x.advanceApplied(b); err != nil {
 				return fatalf("apply the control batch at offset %d: %w", b.BaseOffset(), err)
 			}
 		}
@@ -310,8 +310,9 @@ func (x *Observer) commit(highWatermark kafka.Offset) error {
 	return nil
 }
 
-// describe notes what a snapshot has to say of a committed batch beside its records.
-func (x *Observer) describe(b record.Batch) error {
+// advanceApplied updates the header for the next snapshot with the position and the control records of a committed
+// batch.
+func (x *Observer) advanceApplied(b record.Batch) error {
 	x.applied.ID = snapshot.ID{Offset: b.NextOffset(), Epoch: b.LeaderEpoch()}
 	x.applied.Timestamp = b.MaxTimestamp()
 	if !b.IsControl() {

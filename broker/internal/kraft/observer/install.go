@@ -13,7 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// install goes on from a snapshot of the leader, whose log does not have what follows this one.
+// install fetches and installs a snapshot, because the leader's log no longer contains the records that this node
+// needs.
 func (x *Observer) install(ctx context.Context, from kafka.NodeID, id snapshot.ID) error {
 	if id.Offset < x.applied.Offset {
 		return x.lostMetadata(id.Offset)
@@ -37,15 +38,15 @@ func (x *Observer) install(ctx context.Context, from kafka.NodeID, id snapshot.I
 	return nil
 }
 
-// fetchSnapshot copies a snapshot's file from the leader, piece by piece.
+// fetchSnapshot copies a snapshot file from the leader in chunks.
 func (x *Observer) fetchSnapshot(ctx context.Context, from kafka.NodeID, id snapshot.ID, w io.Writer) error {
 	for position, size := int64(0), int64(1); position < size; {
-		p, err := x.fetchPiece(ctx, from, id, position)
+		p, err := x.fetchChunk(ctx, from, id, position)
 		if err != nil {
 			return fmt.Errorf("fetch snapshot %s: %w", id.Name(), err)
 		}
 		if p.Position != position || len(p.Bytes) == 0 {
-			return fmt.Errorf("fetch snapshot %s: %d bytes of position %d came instead of those of %d", id.Name(), len(p.Bytes), p.Position, position)
+			return fmt.Errorf("fetch snapshot %s: received %d bytes at position %d, but requested position %d", id.Name(), len(p.Bytes), p.Position, position)
 		}
 		if _, err := w.Write(p.Bytes); err != nil {
 			return err
@@ -55,9 +56,9 @@ func (x *Observer) fetchSnapshot(ctx context.Context, from kafka.NodeID, id snap
 	return nil
 }
 
-func (x *Observer) fetchPiece(ctx context.Context, from kafka.NodeID, id snapshot.ID, position int64) (*kmsg.FetchSnapshotResponseTopicPartition, error) {
+func (x *Observer) fetchChunk(ctx context.Context, from kafka.NodeID, id snapshot.ID, position int64) (*kmsg.FetchSnapshotResponseTopicPartition, error) {
 	p := kmsg.NewFetchSnapshotRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.Position, p.ReplicaDirectoryID = int32(x.quest.epoch), position, x.o.DirectoryID
+	p.CurrentLeaderEpoch, p.Position, p.ReplicaDirectoryID = int32(x.discovery.epoch), position, x.o.DirectoryID
 	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = int64(id.Offset), int32(id.Epoch)
 	topic := kmsg.NewFetchSnapshotRequestTopic()
 	topic.Topic = kafka.ClusterMetadataTopic
@@ -66,16 +67,16 @@ func (x *Observer) fetchPiece(ctx context.Context, from kafka.NodeID, id snapsho
 	req.Version = req.MaxVersion()
 	req.ClusterID, req.ReplicaID, req.MaxBytes = &x.o.ClusterID, int32(x.o.NodeID), int32(x.o.FetchSnapshotBytes)
 	req.Topics = append(req.Topics, topic)
-	answered, err := x.client.Do(ctx, from, req)
+	result, err := x.client.Do(ctx, from, req)
 	if err != nil {
 		return nil, err
 	}
-	resp := answered.(*kmsg.FetchSnapshotResponse) // The client has decoded it as the answer to a FetchSnapshot.
+	resp := result.(*kmsg.FetchSnapshotResponse) // The client always returns the response type of the request.
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, err
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, errors.New("the answer is not about the metadata log")
+		return nil, errors.New("the response does not contain exactly the metadata partition")
 	}
 	return &resp.Topics[0].Partitions[0], kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }

@@ -20,57 +20,56 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Observer is this node's copy of the cluster's metadata, which it has from the leader of the
-// quorum. Its methods may be called from any goroutine; the fields marked so belong to Run.
+// Observer replicates the cluster metadata from the quorum leader. Its methods are safe for concurrent use.
 type Observer struct {
 	o   Options
 	dir string // The directory of __cluster_metadata-0.
 	log *metadatalog.Log
 
-	// Metadata is what is committed, and Snapshots what this node has of them on disk.
+	// Metadata holds the committed metadata, and Snapshots manages its snapshots on disk.
 	Metadata  *loader.Loader
 	Snapshots *snapshot.Store
 
 	controllers *controllers
 	client      *peer.Client
 	gauges      gauges
-	caughtUp    chan struct{} // Closed when all has been applied that was committed.
+	caughtUp    chan struct{} // Closed when the node first reaches the leader's high watermark.
 
-	// The fields below belong to Run.
-	quest *quest
-	// applied describes a snapshot of what is in the Image.
+	// Only Run uses the fields below.
+	discovery *leaderDiscovery
+	// applied is the header that a snapshot of the current image would have.
 	applied snapshot.Header
-	answers chan answer
-	asking  sync.WaitGroup
-	// setbacks counts the answers of a leader, one after the other, that were of no use.
-	setbacks int
-	lost     lost
-	// unnoted says that the leader or its epoch is not on disk yet.
-	unnoted bool
+	results chan fetchResult
+	fetches sync.WaitGroup
+	// applyFailures counts the consecutive responses from the leader that could not be applied.
+	applyFailures int
+	leaderLoss    leaderLoss
+	// stateDirty indicates that the leader or its epoch has not been written to disk yet.
+	stateDirty bool
 }
 
-// gauges is the node's state for metrics and for cheap questions.
+// gauges holds the state that metrics and getters read without a lock.
 type gauges struct {
 	leader, epoch atomic.Int32
 	kraftVersion  atomic.Int32
 	stalled       atomic.Pointer[error]
 }
 
-// Open loads the newest snapshot and opens the log after it. The metadata is that of the
-// snapshot until a leader tells what is committed.
+// Open loads the newest snapshot and opens the log. The metadata stays at the snapshot until a leader reports its high
+// watermark.
 func Open(o Options) (*Observer, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	x := &Observer{o: o, Metadata: loader.New(), caughtUp: make(chan struct{}), answers: make(chan answer)}
+	x := &Observer{o: o, Metadata: loader.New(), caughtUp: make(chan struct{}), results: make(chan fetchResult)}
 	if err := x.open(); err != nil {
 		if x.log != nil {
 			err = errors.Join(err, x.log.Close())
 		}
 		err = fmt.Errorf("open the metadata log in %s: %w", x.dir, err)
 		if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
-			err = fmt.Errorf("%w. The controllers have all of it: move the directory away, and this broker fetches it again", err)
+			err = fmt.Errorf("%w. The controllers have a complete copy: move the directory away, and this broker will fetch the log again", err)
 		}
 		return nil, err
 	}
@@ -95,7 +94,7 @@ func (x *Observer) open() (err error) {
 		return err
 	}
 	x.Snapshots, x.applied = snapshots, newest.Header
-	// The snapshot vouches for nothing: what came before it need not be on disk.
+	// Recover from offset 0, because a snapshot does not guarantee that the log before it was synced.
 	if x.log, err = metadatalog.Open(options, 0, snapshots.Oldest().Offset); err != nil {
 		return err
 	}
@@ -113,11 +112,11 @@ func (x *Observer) open() (err error) {
 	x.gauges.kraftVersion.Store(int32(x.applied.KRaftVersion))
 	leader := state.Leader
 	if _, known := x.controllers.address(leader); !known {
-		leader = kafka.NoNode // To ask it first would be in vain, and cost a pause.
+		leader = kafka.NoNode // A request without an address would fail and only cause a back-off.
 	}
-	x.quest = newQuest(leader, max(state.Epoch, x.end().Epoch))
+	x.discovery = newLeaderDiscovery(leader, max(state.Epoch, x.end().Epoch))
 	x.gauges.leader.Store(int32(kafka.NoNode))
-	x.gauges.epoch.Store(int32(x.quest.epoch))
+	x.gauges.epoch.Store(int32(x.discovery.epoch))
 	x.client = peer.New(peer.Options{
 		ClientID: fmt.Sprintf("raft-client-%d", x.o.NodeID), ClusterID: x.o.ClusterID, Address: x.controllers.address, Dial: x.o.Dial, SASL: x.o.SASL,
 		RequestTimeout: x.o.RequestTimeout, SetupTimeout: x.o.RequestTimeout, SetupTimeoutMax: x.o.RequestTimeout,
@@ -125,19 +124,18 @@ func (x *Observer) open() (err error) {
 	return nil
 }
 
-// end gives where the log ends: the offset that follows, and the epoch of the last record.
+// end returns the log end offset and the epoch of the last record.
 func (x *Observer) end() snapshot.ID {
 	end := x.log.LogEndOffset()
 	if epoch, ok := x.log.EpochForOffset(end - 1); ok && end > x.log.LogStartOffset() {
 		return snapshot.ID{Offset: end, Epoch: epoch}
 	}
-	return x.applied.ID // The log is empty, and goes on from the snapshot.
+	return x.applied.ID // The log is empty and starts at the snapshot.
 }
 
-// Run follows the metadata until ctx ends (it then returns nil) or it cannot go on: the disk
-// has failed, the metadata has records that this version does not know, or the controllers
-// have lost what was committed. It must be called once; Close may be called after it has
-// returned.
+// Run replicates the metadata until ctx is done, and then returns nil. It returns an error if the disk fails, if the
+// log contains records that this version does not understand, or if the controllers have lost committed metadata. Run
+// must be called at most once.
 func (x *Observer) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return x.Metadata.Run(ctx) })
@@ -147,7 +145,7 @@ func (x *Observer) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// checkpoint brings the log to disk from time to time, so that a start has little to check.
+// checkpoint periodically flushes the log, so that the next start has little to recover.
 func (x *Observer) checkpoint(ctx context.Context) error {
 	ticker := time.NewTicker(x.o.CheckpointInterval)
 	defer ticker.Stop()
@@ -167,7 +165,7 @@ func (x *Observer) checkpoint(ctx context.Context) error {
 	}
 }
 
-// retention is the log as the snapshots see it.
+// retention adapts the metadata log to snapshot.Log.
 type retention struct{ *metadatalog.Log }
 
 var _ snapshot.Log = retention{}
@@ -177,14 +175,14 @@ func (r retention) DeleteBefore(_ context.Context, s snapshot.Header) error {
 	return r.Log.DeleteBefore(s.Offset)
 }
 
-// Close closes the files. Run must have returned, or never been called.
+// Close closes the connections and the log. It must not be called while Run is running.
 func (x *Observer) Close() error {
 	x.client.Close()
 	return x.log.Close()
 }
 
-// WaitCaughtUp returns when this node has all that was committed when the leader was found.
-// With ctx's error it says what was in the way.
+// WaitCaughtUp blocks until this node has reached the leader's high watermark for the first time. If ctx ends first,
+// the error includes the result of LeaderError.
 func (x *Observer) WaitCaughtUp(ctx context.Context) error {
 	select {
 	case <-x.caughtUp:
@@ -194,23 +192,23 @@ func (x *Observer) WaitCaughtUp(ctx context.Context) error {
 	}
 }
 
-// Leader returns the active controller and its epoch; kafka.NoNode if none is known to answer.
+// Leader returns the active controller and its epoch. The ID is kafka.NoNode if no leader is known to be reachable.
 func (x *Observer) Leader() (kafka.NodeID, kafka.LeaderEpoch) {
 	return kafka.NodeID(x.gauges.leader.Load()), kafka.LeaderEpoch(x.gauges.epoch.Load())
 }
 
-// Address gives host:port of a controller.
+// Address returns the host:port of a controller, and reports whether it is known.
 func (x *Observer) Address(id kafka.NodeID) (string, bool) { return x.controllers.address(id) }
 
-// Trouble says why there is no leader; nil while there is one.
+// LeaderError returns an error that explains why no leader is known, or nil if there is a leader.
 func (x *Observer) Trouble() error {
 	if leader, _ := x.Leader(); leader != kafka.NoNode {
 		return nil
 	}
-	return x.controllers.trouble()
+	return x.controllers.diagnose()
 }
 
-// Stalled says why the cluster's metadata go on without this node; nil if they do not.
+// Stalled returns the error that keeps this node from applying new metadata, or nil if there is none.
 func (x *Observer) Stalled() error {
 	if err := x.gauges.stalled.Load(); err != nil {
 		return *err
@@ -218,16 +216,15 @@ func (x *Observer) Stalled() error {
 	return nil
 }
 
-// KRaftVersion returns the level of the feature kraft.version: 1 if the log names the voters,
-// 0 if controller.quorum.voters does.
+// KRaftVersion returns the level of the kraft.version feature. It is 1 if the log stores the voter set, and 0 if
+// controller.quorum.voters defines it.
 func (x *Observer) KRaftVersion() int16 { return int16(x.gauges.kraftVersion.Load()) }
 
-// HighWatermark returns the end of what is committed, as far as it has come here; exclusive.
+// HighWatermark returns the exclusive end offset of the committed records in the local log.
 func (x *Observer) HighWatermark() kafka.Offset { return x.log.HighWatermark() }
 
-// LogEndOffset returns the end of this node's copy, exclusive.
+// LogEndOffset returns the exclusive end offset of the local log.
 func (x *Observer) LogEndOffset() kafka.Offset { return x.log.LogEndOffset() }
 
-// Voters returns the voters as this node knows them: by the log, or by
-// controller.quorum.voters. They must not be changed.
+// Voters returns the voter set from the log or from controller.quorum.voters. The caller must not modify it.
 func (x *Observer) Voters() []record.Voter { return x.controllers.known() }

@@ -26,10 +26,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-func TestFollowsWhatIsCommitted(t *testing.T) {
-	run(t, func(t *testing.T, w *world) {
-		w.maxBytes = 150 // Answers end within a batch.
-		x := w.observe(w.options())
+func TestAppliesOnlyCommittedRecords(t *testing.T) {
+	run(t, func(t *testing.T, c *testCluster) {
+		c.maxBytes = 150 // Responses end in the middle of a batch.
+		x := c.observe(c.options())
 		defer x.stop()
 		began := time.Now()
 		if err := x.WaitCaughtUp(t.Context()); err != nil {
@@ -38,14 +38,14 @@ func TestFollowsWhatIsCommitted(t *testing.T) {
 		if took := time.Since(began); took > 20*time.Millisecond {
 			t.Errorf("a new broker waited for %v", took)
 		}
-		w.append(config("a"))
-		w.append(config("b"))
+		c.append(config("a"))
+		c.append(config("b"))
 		time.Sleep(time.Second)
 		x.expect()
 		if x.LogEndOffset() != 6 {
-			t.Errorf("the log ends at %d: what is not committed yet is fetched all the same", x.LogEndOffset())
+			t.Errorf("the log ends at %d, want 6 because uncommitted records are fetched too", x.LogEndOffset())
 		}
-		w.commit()
+		c.commit()
 		began = time.Now()
 		x.expect("a", "b")
 		if took := time.Since(began); took > 0 {
@@ -57,56 +57,56 @@ func TestFollowsWhatIsCommitted(t *testing.T) {
 	})
 }
 
-func TestGoesOnFromItsOwnFiles(t *testing.T) {
-	run(t, func(t *testing.T, w *world) {
-		x := w.observe(w.options())
-		w.write("a")
+func TestResumesFromLocalLog(t *testing.T) {
+	run(t, func(t *testing.T, c *testCluster) {
+		x := c.observe(c.options())
+		c.write("a")
 		x.expect("a")
 		x.stop()
-		w.write("b")
-		w.questions()
-		x = w.observe(w.options())
+		c.write("b")
+		c.takeRequests()
+		x = c.observe(c.options())
 		x.expect("a", "b")
-		for _, q := range w.questions() {
+		for _, q := range c.takeRequests() {
 			if at := q.Topics[0].Partitions[0].FetchOffset; at < 5 {
 				t.Errorf("offset %d is fetched again", at)
 			}
 		}
 		x.stop()
 
-		// Away for so long that the log is gone, twice: from scratch, and from a snapshot.
+		// Twice, the broker stays down until the leader's log is deleted. It first has no snapshot, and then an old
+		// one.
 		for _, topic := range []string{"c", "d"} {
-			w.write(topic)
-			w.compact()
-			w.write(topic + "2")
-			x = w.observe(w.options())
+			c.write(topic)
+			c.compact()
+			c.write(topic + "2")
+			x = c.observe(c.options())
 			if topic == "c" {
 				x.expect("a", "b", "c", "c2")
 			} else {
 				x.expect("a", "b", "c", "c2", "d", "d2")
 			}
-			if newest := x.Snapshots.Newest(); newest.ID != w.snapshot {
-				t.Errorf("it goes on from the snapshot %+v", newest)
+			if newest := x.Snapshots.Newest(); newest.ID != c.snapshot {
+				t.Errorf("got newest snapshot %+v, want the leader's", newest)
 			}
 			x.stop()
 		}
 	})
 }
 
-// TestNothingNewIsToldAtOnce starts a broker that has all there is, by a snapshot: it must not
-// wait for news to learn that there are none.
-func TestNothingNewIsToldAtOnce(t *testing.T) {
-	run(t, func(t *testing.T, w *world) {
-		w.write("a")
-		w.compact()
+// A broker whose snapshot already covers the whole log must learn that it is caught up without waiting for a long poll.
+func TestUpToDateObserverCatchesUpWithoutLongPoll(t *testing.T) {
+	run(t, func(t *testing.T, c *testCluster) {
+		c.write("a")
+		c.compact()
 		for range 2 {
-			x := w.observe(w.options())
+			x := c.observe(c.options())
 			began := time.Now()
 			if err := x.WaitCaughtUp(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if took := time.Since(began); took > 20*time.Millisecond {
-				t.Errorf("it waited for %v", took)
+				t.Errorf("catching up took %v", took)
 			}
 			x.expect("a")
 			x.stop()
@@ -114,32 +114,32 @@ func TestNothingNewIsToldAtOnce(t *testing.T) {
 	})
 }
 
-// TestOwnSnapshots lets the broker write snapshots itself, and start from them.
-func TestOwnSnapshots(t *testing.T) {
-	run(t, func(t *testing.T, w *world) {
-		o := w.options()
+// The broker writes its own snapshots and restarts from them.
+func TestWritesAndLoadsOwnSnapshots(t *testing.T) {
+	run(t, func(t *testing.T, c *testCluster) {
+		o := c.options()
 		o.SnapshotBytes = 500
-		x := w.observe(o)
+		x := c.observe(o)
 		for _, topic := range strings.Split("abcdefghij", "") {
-			w.write(topic)
+			c.write(topic)
 			x.expect(strings.Split("abcdefghij"[:strings.Index("abcdefghij", topic)+1], "")...)
-			synctest.Wait() // A snapshot that is being written puts off the next one.
+			synctest.Wait() // Wait for the snapshot writer, because a pending snapshot postpones the next one.
 		}
 		newest := x.Snapshots.Newest()
 		x.stop()
-		// The first batch is the control batch, and one record is in each of the others.
+		// The first batch is a control batch, and each other batch has one record.
 		if newest.Offset < 8 || len(newest.Voters) != 3 {
 			t.Fatalf("the newest snapshot is %+v", newest)
 		}
 		for id := range kafka.NodeID(3) {
-			w.kill(id + 1)
+			c.kill(id + 1)
 		}
 		y, err := Open(o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if y.Metadata.Image().Offset() != newest.Offset-1 {
-			t.Errorf("it starts at offset %d", y.Metadata.Image().Offset())
+			t.Errorf("the broker restarts at offset %d, want the end of its snapshot", y.Metadata.Image().Offset())
 		}
 		if err := y.Close(); err != nil {
 			t.Error(err)
@@ -147,27 +147,27 @@ func TestOwnSnapshots(t *testing.T) {
 	})
 }
 
-// TestLeaderChange kills the leader; the others name it for two seconds. What it had not
-// committed is dropped.
+// The leader is killed, and the other controllers keep reporting it as the leader for two seconds. The observer must
+// find the new leader and truncate the old leader's uncommitted records.
 func TestLeaderChange(t *testing.T) {
-	run(t, func(t *testing.T, w *world) {
-		x := w.observe(w.options())
+	run(t, func(t *testing.T, c *testCluster) {
+		x := c.observe(c.options())
 		defer x.stop()
-		w.write("a")
+		c.write("a")
 		x.expect("a")
-		w.append(config("lost"))
+		c.append(config("lost"))
 		time.Sleep(time.Second)
-		w.kill(1)
-		w.questions()
+		c.kill(1)
+		c.takeRequests()
 		time.Sleep(2 * time.Second)
-		if n := len(w.questions()); n < 20 || n > 60 {
-			t.Errorf("without a leader the others were asked %d times in 2 s", n)
+		if n := len(c.takeRequests()); n < 20 || n > 60 {
+			t.Errorf("got %d requests in 2 s without a leader, want 20 to 60", n)
 		}
 		if leader, _ := x.Leader(); leader != kafka.NoNode || x.Trouble() == nil {
 			t.Errorf("leader %d, %v", leader, x.Trouble())
 		}
-		w.elect(3, 5)
-		w.append(config("b"))
+		c.elect(3, 5)
+		c.append(config("b"))
 		elected := time.Now()
 		for leader, _ := x.Leader(); leader != 3; leader, _ = x.Leader() {
 			time.Sleep(time.Millisecond)
@@ -177,28 +177,28 @@ func TestLeaderChange(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if end := x.HighWatermark(); end != 5 {
-			t.Errorf("the high watermark is %d while the leader knows none", end)
+			t.Errorf("got high watermark %d while the leader does not know its own, want 5", end)
 		}
-		w.commit()
+		c.commit()
 		x.expect("a", "b")
-		state, err := quorum.ReadState(w.fs, folder)
+		state, err := quorum.ReadState(c.fs, partitionDir)
 		if err != nil || state.Leader != 3 || state.Epoch != 2 {
 			t.Errorf("quorum-state: %+v, %v", state, err)
 		}
 	})
 }
 
-func TestControllersThatHaveLostMetadataEndTheBroker(t *testing.T) {
-	run(t, func(t *testing.T, w *world) {
-		x := w.observe(w.options())
-		w.write("a")
-		w.write("b")
+func TestStopsIfControllersLostMetadata(t *testing.T) {
+	run(t, func(t *testing.T, c *testCluster) {
+		x := c.observe(c.options())
+		c.write("a")
+		c.write("b")
 		x.expect("a", "b")
-		w.elect(2, 5)
-		w.write("c")
+		c.elect(2, 5)
+		c.write("c")
 		err := <-x.done
-		if err == nil || !strings.Contains(err.Error(), "agrees with this broker's only up to offset 5, but all up to 6 was committed") || !strings.Contains(err.Error(), folder) {
-			t.Errorf("it ended with %v", err)
+		if err == nil || !strings.Contains(err.Error(), "agrees with this broker's only up to offset 5, but all records up to 6 were committed") || !strings.Contains(err.Error(), partitionDir) {
+			t.Errorf("Run returned %v", err)
 		}
 		if err := x.Close(); err != nil {
 			t.Error(err)
@@ -206,34 +206,34 @@ func TestControllersThatHaveLostMetadataEndTheBroker(t *testing.T) {
 	})
 }
 
-func TestSaysWhatIsInTheWay(t *testing.T) {
-	run(t, func(t *testing.T, w *world) {
-		w.kill(1)
-		o := w.options()
-		x := w.observe(o)
+func TestExplainsMissingLeader(t *testing.T) {
+	run(t, func(t *testing.T, c *testCluster) {
+		c.kill(1)
+		o := c.options()
+		x := c.observe(o)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		err := x.WaitCaughtUp(ctx)
 		if err == nil || !strings.Contains(err.Error(), "the controllers have no leader") {
 			t.Errorf("without a leader: %v", err)
 		}
-		w.kill(2)
-		w.kill(3)
+		c.kill(2)
+		c.kill(3)
 		time.Sleep(10 * time.Second)
 		const want = "cannot reach any controller: start them, or correct controller.quorum.bootstrap.servers ("
 		if err := x.Trouble(); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "controller-2:9093: ") {
 			t.Errorf("without any controller: %v", err)
 		}
 		x.stop()
-		if n := strings.Count(w.logs.String(), "level=WARN"); n != 1 {
-			t.Errorf("%d warnings in 20 s:\n%s", n, w.logs.String())
+		if n := strings.Count(c.logs.String(), "level=WARN"); n != 1 {
+			t.Errorf("%d warnings in 20 s:\n%s", n, c.logs.String())
 		}
 	})
 }
 
-// recorded answers with what a controller answered to a broker of Apache Kafka, and checks
-// that it is asked for the same.
-func recorded(t *testing.T, conn net.Conn, exchanges [][2][]byte) error {
+// replayExchange reads one request, checks that it matches a recorded request of an Apache Kafka broker, and sends the
+// recorded response.
+func replayExchange(t *testing.T, conn net.Conn, exchanges [][2][]byte) error {
 	size := make([]byte, 4)
 	if _, err := io.ReadFull(conn, size); err != nil {
 		return err
@@ -261,18 +261,18 @@ func recorded(t *testing.T, conn net.Conn, exchanges [][2][]byte) error {
 		if p.CurrentLeaderEpoch != q.CurrentLeaderEpoch || p.FetchOffset != q.FetchOffset {
 			continue
 		}
-		// It asks for the high watermark in another way: not to wait for it the first time.
+		// Unlike Kafka, the observer does not long-poll in its first fetch, so ignore the fields that control waiting.
 		p.HighWatermark, got.MaxWaitMillis = q.HighWatermark, want.MaxWaitMillis
 		p.ReplicaDirectoryID = q.ReplicaDirectoryID
 		if !bytes.Equal(want.AppendTo(nil), got.AppendTo(nil)) {
-			t.Errorf("Apache Kafka's broker asks for\n%+v, not for\n%+v", want, got)
+			t.Errorf("Apache Kafka's broker sends\n%+v, but the observer sent\n%+v", want, got)
 		}
-		answer := binary.BigEndian.AppendUint32(nil, uint32(len(exchange[1])))
-		answer = binary.BigEndian.AppendUint32(answer, uint32(h.CorrelationID))
-		_, err = conn.Write(append(answer, exchange[1][4:]...))
+		respFrame := binary.BigEndian.AppendUint32(nil, uint32(len(exchange[1])))
+		respFrame = binary.BigEndian.AppendUint32(respFrame, uint32(h.CorrelationID))
+		_, err = conn.Write(append(respFrame, exchange[1][4:]...))
 		return err
 	}
-	t.Errorf("nobody has asked for %+v", got.Topics[0].Partitions[0])
+	t.Errorf("no recorded request matches %+v", got.Topics[0].Partitions[0])
 	return io.EOF
 }
 
@@ -285,8 +285,8 @@ func fetchOf(t *testing.T, h protocol.Header, body []byte) *kmsg.FetchRequest {
 	return req.(*kmsg.FetchRequest)
 }
 
-// TestAsksLikeApacheKafka plays a broker's conversation with a controller.
-func TestAsksLikeApacheKafka(t *testing.T) {
+// The test replays recorded traffic between an Apache Kafka broker and a controller.
+func TestFetchRequestsMatchApacheKafka(t *testing.T) {
 	text, err := os.ReadFile("testdata/apache-kafka-broker.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -328,7 +328,7 @@ func TestAsksLikeApacheKafka(t *testing.T) {
 					return
 				}
 				go func() {
-					for recorded(t, conn, exchanges) == nil {
+					for replayExchange(t, conn, exchanges) == nil {
 					}
 					_ = conn.Close()
 				}()
@@ -354,20 +354,20 @@ func TestAsksLikeApacheKafka(t *testing.T) {
 }
 
 func TestElectionOnAFullDiskWaitsForSpace(t *testing.T) {
-	run(t, func(t *testing.T, w *world) {
-		o, disk := w.options(), faultfs.New(w.fs)
+	run(t, func(t *testing.T, c *testCluster) {
+		o, disk := c.options(), faultfs.New(c.fs)
 		o.FS = disk
-		w.write("a")
-		x := w.observe(o)
+		c.write("a")
+		x := c.observe(o)
 		defer x.stop()
 		x.expect("a")
-		full := disk.Inject(faultfs.Fault{Path: folder + "/" + quorum.StateFile + "*", Kinds: []faultfs.Kind{faultfs.Write}, Err: syscall.ENOSPC})
+		full := disk.Inject(faultfs.Fault{Path: partitionDir + "/" + quorum.StateFile + "*", Kinds: []faultfs.Kind{faultfs.Write}, Err: syscall.ENOSPC})
 		end := x.log.LogEndOffset()
-		w.elect(2, end)
-		w.write("b")
+		c.elect(2, end)
+		c.write("b")
 		time.Sleep(time.Minute)
 		if x.log.LogEndOffset() != end {
-			t.Error("there are records of an epoch that is not on disk")
+			t.Error("records were appended before their epoch was persisted")
 		}
 		full.Remove()
 		x.expect("a", "b")

@@ -14,48 +14,46 @@ import (
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
-// Options says who the node is, where its copy of the metadata log is, and where the
-// controllers are. Sizes and times that are 0 have Kafka's defaults.
+// Options identifies the node and locates its metadata log and the controllers. Sizes and durations that are 0 take
+// Kafka's defaults.
 type Options struct {
 	FS vfs.FS
-	// Dir is the metadata log directory (metadata.log.dir); the log lies in its directory
-	// __cluster_metadata-0, which is created if it is missing.
+	// Dir is metadata.log.dir. The log is stored in its subdirectory __cluster_metadata-0, which is created if it is
+	// missing.
 	Dir string
-	// NodeID and DirectoryID identify this replica of the log. DirectoryID is that of Dir's
-	// meta.properties.
+	// NodeID and DirectoryID identify this replica of the log. DirectoryID comes from the meta.properties file in Dir.
 	NodeID      kafka.NodeID
 	DirectoryID kafka.UUID
 	ClusterID   string
-	// Bootstrap is controller.quorum.bootstrap.servers: host:port each.
+	// Bootstrap is controller.quorum.bootstrap.servers, as a list of host:port addresses.
 	Bootstrap []string
-	// Voters is controller.quorum.voters. It counts as long as the log does not name voters
-	// itself (kraft.version 0).
+	// Voters is controller.quorum.voters. It applies only while the log does not store the voter set (kraft.version 0).
 	Voters []record.Voter
-	// Listener is the name of the controllers' listener that this node uses: the first of
+	// Listener is the name of the controller listener to connect to, which is the first entry of
 	// controller.listener.names.
 	Listener string
 	Logger   *slog.Logger
-	// Dial opens connections to controllers; that of net.Dialer by default.
+	// Dial opens connections to controllers. The default is net.Dialer.DialContext.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// SASL, if set, logs in at them.
+	// SASL, if set, authenticates the connections to controllers.
 	SASL sasl.Client
 
-	// RequestTimeout is controller.quorum.request.timeout.ms: a leader that has not answered
-	// by then is not waited for.
+	// RequestTimeout is controller.quorum.request.timeout.ms. If the leader does not respond within this time, the
+	// observer queries the other controllers too.
 	RequestTimeout time.Duration
-	// FetchBytes is controller.quorum.fetch.max.bytes, FetchSnapshotBytes
+	// FetchBytes is controller.quorum.fetch.max.bytes, and FetchSnapshotBytes is
 	// controller.quorum.fetch.snapshot.max.bytes.
 	FetchBytes, FetchSnapshotBytes int
 
-	// SegmentBytes is metadata.log.segment.bytes, SegmentAge metadata.log.segment.ms.
+	// SegmentBytes is metadata.log.segment.bytes, and SegmentAge is metadata.log.segment.ms.
 	SegmentBytes int64
 	SegmentAge   time.Duration
-	// RetentionBytes is metadata.max.retention.bytes, Retention
-	// metadata.max.retention.ms; negative is without bound.
+	// RetentionBytes is metadata.max.retention.bytes, and Retention is metadata.max.retention.ms. A negative value
+	// means no limit.
 	RetentionBytes int64
 	Retention      time.Duration
-	// SnapshotBytes is metadata.log.max.record.bytes.between.snapshots,
-	// SnapshotInterval metadata.log.max.snapshot.interval.ms (0 is never by time).
+	// SnapshotBytes is metadata.log.max.record.bytes.between.snapshots. SnapshotInterval is
+	// metadata.log.max.snapshot.interval.ms, where 0 disables time-based snapshots.
 	SnapshotBytes    int64
 	SnapshotInterval time.Duration
 	// CheckpointInterval is log.flush.offset.checkpoint.interval.ms.
@@ -88,7 +86,7 @@ func (o Options) validate() error {
 	case o.NodeID < 0:
 		return errors.New("observer: NodeID is negative")
 	case len(o.Bootstrap) == 0 && len(o.Voters) == 0:
-		return errors.New("observer: no controller is named")
+		return errors.New("observer: no controller is configured")
 	}
 	return nil
 }

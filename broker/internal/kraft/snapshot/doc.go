@@ -1,18 +1,17 @@
-// Package snapshot keeps snapshots of the cluster's metadata in the directory of
-// __cluster_metadata-0: Kafka's .checkpoint files, from which a node starts and by
-// which it catches up when the log no longer has what it misses.
+// Package snapshot stores snapshots of the cluster metadata as Kafka's .checkpoint files in the directory of
+// __cluster_metadata-0. A node starts from a snapshot, and fetches one when the leader's log no longer contains the
+// records that it needs.
 //
-// Write and Read are the format. A Store is the files of one directory: it finds the
-// newest one at a start, writes one when enough has been committed since the last,
-// takes in those of other nodes, and deletes old ones with the log below them. Who
-// feeds it, raft or Fetch, does not matter to it.
+// Write and Read implement the file format. A Store manages the snapshots of one directory. It finds the newest
+// snapshot at startup, writes a new one after enough records have been committed, installs snapshots from other nodes,
+// and deletes old snapshots together with the log that they cover. Voters and observers use it in the same way.
 //
-// What always holds:
-//   - A file has its name only when it is complete and on disk.
-//   - The newest snapshot and the log after it are all of the metadata.
+// Invariants:
+//   - A snapshot file gets its final name only when it is complete and durable.
+//   - The newest snapshot and the log after it together contain all metadata.
 //
-// What a snapshot means for raft, and for the voters, is package quorum's business.
+// Package quorum handles the effects of a snapshot on Raft and on the voter set.
 //
-// In Apache Kafka: RecordsSnapshotWriter, RecordsSnapshotReader, SnapshotGenerator,
-// Snapshots, and the snapshots of KafkaRaftLog. KIP-630.
+// In Apache Kafka: RecordsSnapshotWriter, RecordsSnapshotReader, SnapshotGenerator, Snapshots, and the snapshots of
+// KafkaRaftLog. KIP-630.
 package snapshot

@@ -11,10 +11,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// maxBatchBytes bounds a batch that is read, by whatever software wrote it.
+// maxBatchBytes is the largest batch that Read accepts. It allows for snapshots written by other software.
 const maxBatchBytes = 64 << 20
 
-// Read reads a whole snapshot and checks it from header to footer.
+// Read reads a whole snapshot and validates it from header to footer.
 func Read(fsys vfs.FS, dir string, id ID) (*Snapshot, error) { return readFile(fsys, id.path(dir), id) }
 
 func readFile(fsys vfs.FS, path string, id ID) (*Snapshot, error) {
@@ -22,7 +22,7 @@ func readFile(fsys vfs.FS, path string, id ID) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // Only read.
+	defer func() { _ = f.Close() }() // The file was only read.
 	s := &Snapshot{Header: Header{ID: id}}
 	header, footer := false, false
 	size, err := walk(f, func(b record.Batch, position int64) error {
@@ -30,7 +30,7 @@ func readFile(fsys vfs.FS, path string, id ID) (*Snapshot, error) {
 		case footer:
 			return errors.New("a batch follows the footer")
 		case b.IsControl():
-			last, err := s.take(b)
+			last, err := s.applyControlBatch(b)
 			header = header || position == 0
 			footer = last == record.ControlSnapshotFooter
 			return err
@@ -54,25 +54,25 @@ func readFile(fsys vfs.FS, path string, id ID) (*Snapshot, error) {
 	return s, nil
 }
 
-// readHeader reads the first batch only.
+// readHeader reads only the first batch of a snapshot, and returns the header and the file size.
 func readHeader(fsys vfs.FS, dir string, id ID) (h Header, size int64, err error) {
 	f, err := fsys.OpenFile(id.path(dir), os.O_RDONLY, 0)
 	if err != nil {
 		return h, 0, err
 	}
-	defer func() { _ = f.Close() }() // Only read.
+	defer func() { _ = f.Close() }() // The file was only read.
 	if size, err = f.Size(); err != nil {
 		return h, 0, err
 	}
 	h.ID = id
 	b, err := batchAt(f, 0, size)
 	if err == nil {
-		_, err = h.take(b)
+		_, err = h.applyControlBatch(b)
 	}
 	return h, size, err
 }
 
-// walk visits the batches of a file and gives its size.
+// walk calls visit for each batch of a file, and returns the file size.
 func walk(f vfs.File, visit func(b record.Batch, position int64) error) (int64, error) {
 	size, err := f.Size()
 	for position := int64(0); err == nil && position < size; {
@@ -81,14 +81,14 @@ func walk(f vfs.File, visit func(b record.Batch, position int64) error) (int64, 
 			err = visit(b, position)
 		}
 		if err != nil {
-			return size, fmt.Errorf("at %d: %w", position, err)
+			return size, fmt.Errorf("at position %d: %w", position, err)
 		}
 		position += int64(len(b))
 	}
 	return size, err
 }
 
-// batchAt reads and checks one batch.
+// batchAt reads and validates the batch at a file position.
 func batchAt(f vfs.File, position, size int64) (record.Batch, error) {
 	var header [record.HeaderSize]byte
 	if _, err := f.ReadAt(header[:], position); err != nil {

@@ -12,29 +12,29 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Suffix ends the names of snapshots.
+// Suffix is the file name extension of snapshots.
 const Suffix = ".checkpoint"
 
-// What follows Suffix in the names of files that are no snapshots yet.
+// These extensions follow Suffix in the names of files that are not yet usable snapshots.
 const (
-	partialSuffix = ".part" // It is being written.
-	// It came from another node, and the log here does not go on from it yet.
+	partialSuffix = ".part" // The file is being written.
+	// receivedSuffix marks a snapshot that was fetched from another node and is not installed yet.
 	receivedSuffix = ".received"
-	// The log is being replaced, so that it goes on from this one.
+	// installingSuffix marks a snapshot while the log is being reset to start at the snapshot's end offset.
 	installingSuffix = ".installing"
 )
 
-// ID names a snapshot.
+// ID identifies a snapshot.
 type ID struct {
-	Offset kafka.Offset      // Of the first record that it does not contain.
-	Epoch  kafka.LeaderEpoch // Of the last record that it does.
+	Offset kafka.Offset      // The offset of the first record that the snapshot does not cover.
+	Epoch  kafka.LeaderEpoch // The leader epoch of the last record that the snapshot covers.
 }
 
-// Bootstrap is what formatting writes: records that the first leader appends to the
-// log, not records of the log.
+// Bootstrap is the ID of the snapshot that formatting writes. It does not cover any part of the log. Instead, the first
+// leader appends its records to the log.
 var Bootstrap = ID{}
 
-// ParseName reads the name of a snapshot's file.
+// ParseName returns the ID in a snapshot file name, and reports whether the name is valid.
 func ParseName(name string) (ID, bool) {
 	name, ok := strings.CutSuffix(name, Suffix)
 	offset, epoch, dash := strings.Cut(name, "-")
@@ -46,7 +46,7 @@ func ParseName(name string) (ID, bool) {
 	return ID{Offset: kafka.Offset(o), Epoch: kafka.LeaderEpoch(e)}, err1 == nil && err2 == nil && o >= 0 && e >= 0
 }
 
-// Name is the name of the snapshot's file.
+// Name returns the file name of the snapshot.
 func (id ID) Name() string { return fmt.Sprintf("%020d-%010d%s", id.Offset, id.Epoch, Suffix) }
 
 func (id ID) path(dir string) string { return filepath.Join(dir, id.Name()) }
@@ -55,24 +55,23 @@ func (id ID) compare(o ID) int {
 	return cmp.Or(cmp.Compare(id.Epoch, o.Epoch), cmp.Compare(id.Offset, o.Offset))
 }
 
-// Header is what a snapshot says besides the metadata.
+// Header holds the ID of a snapshot and the contents of its control records.
 type Header struct {
 	ID
-	// Timestamp is of the last record in it, in ms.
+	// Timestamp is the time of the last record that the snapshot covers, in Unix milliseconds.
 	Timestamp int64
-	// KRaftVersion is 1 if the log names the voters, who are then Voters.
+	// KRaftVersion is the kraft.version level. At level 1 the voter set is stored in the log, and Voters holds it.
 	KRaftVersion int16
 	Voters       []record.Voter
 }
 
-// Snapshot is a snapshot that has been read.
+// Snapshot is the decoded content of a snapshot file.
 type Snapshot struct {
 	Header
 	Records []metadata.Record
 }
 
-// Image builds the Image that the snapshot stands for. The bootstrap snapshot
-// stands for the empty one.
+// Image builds the metadata image of the snapshot. For the bootstrap snapshot it returns the empty image.
 func (s *Snapshot) Image() (*metadata.Image, error) {
 	if s.ID == Bootstrap {
 		return metadata.EmptyImage(), nil
@@ -86,9 +85,8 @@ func (s *Snapshot) Image() (*metadata.Image, error) {
 	return d.Apply(s.Offset-1, s.Epoch), nil
 }
 
-// take reads the records of a control batch into the header, and gives the type of the
-// last one.
-func (h *Header) take(b record.Batch) (last record.ControlType, err error) {
+// applyControlBatch copies the records of a control batch into the header, and returns the type of the last record.
+func (h *Header) applyControlBatch(b record.Batch) (last record.ControlType, err error) {
 	records, err := b.ControlRecords()
 	if err != nil {
 		return 0, err

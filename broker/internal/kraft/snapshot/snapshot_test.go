@@ -20,8 +20,8 @@ import (
 
 const testDir = "/md"
 
-// kafkas is a snapshot that Apache Kafka 4.4.0 wrote.
-var kafkas = ID{Offset: 35, Epoch: 1}
+// kafkaSnapshot is the ID of a snapshot that Apache Kafka 4.4.0 wrote.
+var kafkaSnapshot = ID{Offset: 35, Epoch: 1}
 
 func golden(t testing.TB, name string) []byte {
 	t.Helper()
@@ -32,13 +32,13 @@ func golden(t testing.TB, name string) []byte {
 	return b
 }
 
-func begin(ID) error { return nil }
+func keepLog(ID) error { return nil }
 
-// directory returns a file system with Kafka's snapshot in it.
-func folder(t testing.TB) *memfs.FS {
+// newTestFS returns a file system that contains Kafka's snapshot.
+func newTestFS(t testing.TB) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
-	err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/"), vfs.WriteFileAtomic(fsys, kafkas.path(testDir), golden(t, kafkas.Name())))
+	err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/"), vfs.WriteFileAtomic(fsys, kafkaSnapshot.path(testDir), golden(t, kafkaSnapshot.Name())))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,10 +52,10 @@ func options(fsys vfs.FS) Options {
 	}
 }
 
-// TestRoundTrip writes a snapshot of the Image that Kafka's gives, and reads it back.
+// TestRoundTrip builds the image of Kafka's snapshot, writes it as a new snapshot, and reads that back.
 func TestRoundTrip(t *testing.T) {
-	fsys := folder(t)
-	theirs, err := Read(fsys, testDir, kafkas)
+	fsys := newTestFS(t)
+	theirs, err := Read(fsys, testDir, kafkaSnapshot)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,30 +86,30 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestHalfASnapshotIsNone has every operation on the disk fail in turn, and the fetch
-// end too early: a file has its name only when it is whole.
-func TestHalfASnapshotIsNone(t *testing.T) {
-	data := golden(t, kafkas.Name())
+// The test truncates the download at many positions, and makes each disk operation fail in turn. A snapshot file must
+// have its final name only when it is complete.
+func TestIncompleteSnapshotIsNeverInstalled(t *testing.T) {
+	data := golden(t, kafkaSnapshot.Name())
 	receive := func(fsys vfs.FS, n int) error {
-		s, _, _, err := Open(options(fsys), begin)
+		s, _, _, err := Open(options(fsys), keepLog)
 		if err != nil {
 			return err
 		}
-		received, err := s.Receive(t.Context(), kafkas, func(_ context.Context, w io.Writer) error {
+		received, err := s.Receive(t.Context(), kafkaSnapshot, func(_ context.Context, w io.Writer) error {
 			_, err := w.Write(data[:n])
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		return s.Install(received.Header, begin)
+		return s.Install(received.Header, keepLog)
 	}
 	check := func(fsys *memfs.FS, what string, n int) {
 		t.Helper()
 		crashed := fsys.CrashClone(memfs.CrashOptions{Seed: uint64(n), KeepPercent: 50})
 		for _, fsys := range []*memfs.FS{fsys, crashed} {
-			if have, _ := vfs.Exists(fsys, kafkas.path(testDir)); have {
-				if _, err := Read(fsys, testDir, kafkas); err != nil {
+			if have, _ := vfs.Exists(fsys, kafkaSnapshot.path(testDir)); have {
+				if _, err := Read(fsys, testDir, kafkaSnapshot); err != nil {
 					t.Fatalf("%s %d: %v", what, n, err)
 				}
 			}
@@ -121,7 +121,7 @@ func TestHalfASnapshotIsNone(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := receive(fsys, n); err == nil {
-			t.Fatalf("took %d of %d bytes", n, len(data))
+			t.Fatalf("accepted a snapshot with only %d of %d bytes", n, len(data))
 		}
 		check(fsys, "cut at", n)
 	}
@@ -143,35 +143,35 @@ func TestHalfASnapshotIsNone(t *testing.T) {
 	}
 }
 
-// log stands for the log below the snapshots.
-type log struct{ start kafka.Offset }
+// fakeLog records up to which offset the Store has deleted the log.
+type fakeLog struct{ start kafka.Offset }
 
-func (l *log) Size() int64 { return 0 }
+func (l *fakeLog) Size() int64 { return 0 }
 
-func (l *log) DeleteBefore(_ context.Context, s Header) error {
+func (l *fakeLog) DeleteBefore(_ context.Context, s Header) error {
 	l.start = s.Offset
 	return nil
 }
 
-// TestStoreKeepsWhatTheRetentionSays writes a snapshot when enough is committed, and
-// deletes the oldest ones with the log below them.
-func TestStoreKeepsWhatTheRetentionSays(t *testing.T) {
-	fsys := folder(t)
+// The Store writes a snapshot when enough bytes are committed, and deletes the oldest snapshots together with the log
+// that they cover.
+func TestStoreEnforcesRetention(t *testing.T) {
+	fsys := newTestFS(t)
 	o := options(fsys)
-	o.RetentionBytes = int64(len(golden(t, kafkas.Name()))) * 5 / 2
-	s, newest, image, err := Open(o, begin)
-	if err != nil || newest.ID != kafkas || image.Offset() != 34 {
+	o.RetentionBytes = int64(len(golden(t, kafkaSnapshot.Name()))) * 5 / 2
+	s, newest, image, err := Open(o, keepLog)
+	if err != nil || newest.ID != kafkaSnapshot || image.Offset() != 34 {
 		t.Fatalf("opened with %+v, %v", newest, err)
 	}
-	l := &log{}
+	l := &fakeLog{}
 	for i := range kafka.Offset(6) {
 		h := Header{ID: ID{Offset: 40 + i, Epoch: 2}}
-		s.Committed(h, image.At(h.Offset-1, h.Epoch), 60) // Every second time there is enough.
+		s.Committed(h, image.At(h.Offset-1, h.Epoch), 60) // Every second call reaches the size threshold.
 		s.Maintain(t.Context(), l)
 	}
 	s.Maintain(t.Context(), l)
 	if got := s.Newest(); got.Offset != 45 {
-		t.Errorf("the newest is %+v", got)
+		t.Errorf("got newest snapshot %+v, want offset 45", got)
 	}
 	var offsets []kafka.Offset
 	for _, f := range s.files {
@@ -180,21 +180,21 @@ func TestStoreKeepsWhatTheRetentionSays(t *testing.T) {
 	if !slices.Equal(offsets, []kafka.Offset{43, 45}) || l.start != 43 {
 		t.Errorf("snapshots at %v, the log begins at %d", offsets, l.start)
 	}
-	if _, newest, _, err := Open(o, begin); err != nil || newest.Offset != 45 {
+	if _, newest, _, err := Open(o, keepLog); err != nil || newest.Offset != 45 {
 		t.Errorf("opened again with %+v, %v", newest, err)
 	}
 }
 
 func FuzzRead(f *testing.F) {
-	f.Add(golden(f, kafkas.Name()))
+	f.Add(golden(f, kafkaSnapshot.Name()))
 	f.Add(golden(f, Bootstrap.Name()))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		fsys := memfs.New()
-		if err := vfs.WriteFile(fsys, kafkas.path("/"), data); err != nil {
+		if err := vfs.WriteFile(fsys, kafkaSnapshot.path("/"), data); err != nil {
 			t.Fatal(err)
 		}
-		if s, err := Read(fsys, "/", kafkas); err == nil {
-			_, _ = s.Image() // May be an error, must not panic.
+		if s, err := Read(fsys, "/", kafkaSnapshot); err == nil {
+			_, _ = s.Image() // Image may fail, but must not panic.
 		}
 	})
 }

@@ -17,47 +17,47 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// checkInterval is how often old snapshots are looked at when nothing happens.
+// checkInterval is how often an idle Store checks the retention limits.
 const checkInterval = time.Hour
 
-// Options says where the snapshots are, when to write one, and how long to keep it.
+// Options configures where snapshots are stored, when they are written, and how long they are kept.
 type Options struct {
 	FS     vfs.FS
-	Dir    string // The directory of __cluster_metadata-0, which exists.
+	Dir    string // The directory of __cluster_metadata-0, which must exist.
 	Logger *slog.Logger
 	Now    func() time.Time
-	// Bytes is metadata.log.max.record.bytes.between.snapshots, Interval
-	// metadata.log.max.snapshot.interval.ms (0 is never by time).
+	// Bytes is metadata.log.max.record.bytes.between.snapshots. Interval is metadata.log.max.snapshot.interval.ms,
+	// where 0 disables time-based snapshots.
 	Bytes    int64
 	Interval time.Duration
-	// RetentionBytes is metadata.max.retention.bytes, Retention
-	// metadata.max.retention.ms; negative is without bound.
+	// RetentionBytes is metadata.max.retention.bytes, and Retention is metadata.max.retention.ms. A negative value
+	// means no limit.
 	RetentionBytes int64
 	Retention      time.Duration
 }
 
-// Log is the log that the snapshots are of.
+// Log is the metadata log that the snapshots cover.
 type Log interface {
-	// Size is in bytes.
+	// Size returns the size of the log in bytes.
 	Size() int64
-	// DeleteBefore lets go of the records that a snapshot contains.
+	// DeleteBefore deletes the records that the snapshot covers.
 	DeleteBefore(ctx context.Context, s Header) error
 }
 
-// Store is the snapshots of one directory. Its methods may be called from any goroutine.
+// Store manages the snapshots of one directory. It is safe for concurrent use.
 type Store struct {
 	o    Options
-	wake chan struct{} // Capacity 1.
+	wake chan struct{} // Wakes Run. Its capacity is 1.
 
-	mu sync.Mutex // Guards the fields below; not held across I/O.
-	// files are those on disk, oldest first.
+	mu sync.Mutex // Guards the fields below. It is not held during I/O.
+	// files lists the snapshots on disk, oldest first.
 	files []file
-	// newest is the newest one that the node's metadata goes on from. One that was
-	// received and not installed yet is newer.
+	// newest is the newest snapshot on which the node's metadata is based. It excludes snapshots that were received but
+	// not yet installed.
 	newest Header
 	since  time.Time // When newest was written, loaded or installed.
-	size   int64     // Bytes committed since then.
-	due    *pending  // To be written.
+	size   int64     // Bytes committed since the newest snapshot.
+	due    *pending  // The snapshot that is waiting to be written, if any.
 }
 
 type file struct {
@@ -70,10 +70,9 @@ type pending struct {
 	image *metadata.Image
 }
 
-// Open finds the snapshots in the directory, removes what is left of those that never
-// became one, and reads the newest that is whole. Without any it gives an empty one. It
-// finishes an installation that a crash interrupted: replace lets the log begin at the
-// end of the snapshot, whatever is left of it.
+// Open lists the snapshots in the directory, removes incomplete files, and reads the newest valid snapshot. If the
+// directory has no snapshot, it returns an empty one. Open also completes an installation that a crash interrupted. For
+// that it calls replace, which must reset the log to start at the end of the snapshot, whatever state the log is in.
 func Open(o Options, replace func(ID) error) (*Store, *Snapshot, *metadata.Image, error) {
 	s := &Store{o: o, wake: make(chan struct{}, 1), since: o.Now()}
 	if err := s.list(replace); err != nil {
@@ -93,9 +92,9 @@ func Open(o Options, replace func(ID) error) (*Store, *Snapshot, *metadata.Image
 		}
 		o.Logger.Warn("Skipping an unreadable metadata snapshot", "snapshot", f.Name(), "err", err)
 		failures = append(failures, err)
-		s.files = s.files[:n-1] // The file stays, but the log must not begin there.
+		s.files = s.files[:n-1] // Keep the file, but do not let the log start at it.
 	}
-	// Without the bootstrap snapshot nobody knows the voters.
+	// Fail if all snapshots are unreadable, because even the bootstrap snapshot is needed for the voter set.
 	return s, &Snapshot{}, metadata.EmptyImage(), errors.Join(failures...)
 }
 
@@ -123,7 +122,7 @@ func (s *Store) list(replace func(ID) error) error {
 		case !ok:
 			continue
 		}
-		// One that cannot be read is found out when its content is needed.
+		// Ignore errors here. An unreadable snapshot is detected when its content is needed.
 		h, size, _ := readHeader(s.o.FS, s.o.Dir, id)
 		h.ID = id
 		s.files = append(s.files, file{h, size})
@@ -132,7 +131,7 @@ func (s *Store) list(replace func(ID) error) error {
 	return nil
 }
 
-// Oldest returns the oldest snapshot, before which nobody misses anything.
+// Oldest returns the ID of the oldest snapshot, or Bootstrap if there is none. Records before it are not needed.
 func (s *Store) Oldest() ID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,15 +141,15 @@ func (s *Store) Oldest() ID {
 	return s.files[0].ID
 }
 
-// Newest returns the header of the newest snapshot that the node's metadata goes on from.
+// Newest returns the header of the newest snapshot on which the node's metadata is based.
 func (s *Store) Newest() Header {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.newest
 }
 
-// Committed tells of metadata that was committed: so many bytes, which led to image.
-// When enough has come together, Run writes the snapshot that h describes.
+// Committed records that size more bytes were committed and resulted in image. When the size or time threshold is
+// reached, it schedules the snapshot that h describes, and Run writes it.
 func (s *Store) Committed(h Header, image *metadata.Image, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -165,9 +164,8 @@ func (s *Store) Committed(h Header, image *metadata.Image, size int64) {
 	s.notify()
 }
 
-// Install makes a snapshot that was received the one that the metadata goes on from.
-// replace lets the log begin at its end. A start finishes what a crash interrupts, and another call
-// what an error does.
+// Install makes a received snapshot the base of the node's metadata. replace must reset the log to start at the end of
+// the snapshot. After a crash, Open completes the installation. After an error, another call of Install completes it.
 func (s *Store) Install(h Header, replace func(ID) error) error {
 	path := h.path(s.o.Dir)
 	begun, err := vfs.Exists(s.o.FS, path+installingSuffix)
@@ -192,7 +190,7 @@ func (s *Store) Install(h Header, replace func(ID) error) error {
 
 func (s *Store) finishInstall(id ID, replace func(ID) error) error {
 	if err := replace(id); err != nil {
-		return fmt.Errorf("begin the log at the end of snapshot %s: %w", id.Name(), err)
+		return fmt.Errorf("reset the log to the end of snapshot %s: %w", id.Name(), err)
 	}
 	path := id.path(s.o.Dir)
 	return rename(s.o.FS, path+installingSuffix, path)
@@ -220,8 +218,8 @@ func (s *Store) Run(ctx context.Context, log Log) error {
 	}
 }
 
-// Maintain writes the snapshot that is due, and deletes those that exceed the
-// retention. Failures are logged: the log still has everything.
+// Maintain writes the scheduled snapshot, if any, and deletes the snapshots that exceed the retention limits. It only
+// logs failures, because the log still contains all records.
 func (s *Store) Maintain(ctx context.Context, log Log) {
 	s.mu.Lock()
 	due := s.due
@@ -249,7 +247,7 @@ func (s *Store) write(due *pending) error {
 	return s.add(due.ID)
 }
 
-// add notes a snapshot that is on disk; it may have been there before.
+// add registers a snapshot file that exists on disk. It replaces an earlier entry with the same ID.
 func (s *Store) add(id ID) error {
 	h, size, err := readHeader(s.o.FS, s.o.Dir, id)
 	if err != nil {
@@ -263,8 +261,8 @@ func (s *Store) add(id ID) error {
 	return nil
 }
 
-// deleteOldest deletes the oldest snapshot, and the log up to the next one, if the
-// retention says so.
+// deleteOldest deletes the oldest snapshot and the log up to the next snapshot if a retention limit is exceeded. It
+// reports whether it deleted them.
 func (s *Store) deleteOldest(ctx context.Context, log Log) bool {
 	s.mu.Lock()
 	files, newest := slices.Clone(s.files), s.newest
@@ -272,7 +270,7 @@ func (s *Store) deleteOldest(ctx context.Context, log Log) bool {
 	if len(files) < 2 || files[1].compare(newest.ID) > 0 || !s.exceeded(files, log.Size()) {
 		return false
 	}
-	// The oldest snapshot says where the log must begin: it goes first.
+	// Delete the snapshot before the log, because the log must always reach back to the oldest snapshot.
 	err := errors.Join(vfs.RemoveIfExists(s.o.FS, files[0].path(s.o.Dir)), s.o.FS.SyncDir(s.o.Dir))
 	if err == nil {
 		err = log.DeleteBefore(ctx, files[1].Header)
@@ -290,7 +288,7 @@ func (s *Store) deleteOldest(ctx context.Context, log Log) bool {
 	return true
 }
 
-// exceeded reports whether the oldest snapshot must go.
+// exceeded reports whether the oldest snapshot exceeds the time or size limit.
 func (s *Store) exceeded(files []file, logSize int64) bool {
 	if s.o.Retention >= 0 && s.o.Now().UnixMilli()-files[0].Timestamp > s.o.Retention.Milliseconds() {
 		return true
@@ -302,8 +300,8 @@ func (s *Store) exceeded(files []file, logSize int64) bool {
 	return s.o.RetentionBytes >= 0 && size > s.o.RetentionBytes
 }
 
-// Receive reads a snapshot of another node, which fetch copies unless it is here
-// already. It becomes one of this node when it is installed.
+// Receive downloads a snapshot from another node by calling fetch, unless it was downloaded before, and returns its
+// content. The snapshot takes effect only after Install.
 func (s *Store) Receive(ctx context.Context, id ID, fetch func(ctx context.Context, w io.Writer) error) (*Snapshot, error) {
 	path := id.path(s.o.Dir) + receivedSuffix
 	have, err := vfs.Exists(s.o.FS, path)
@@ -320,7 +318,7 @@ func (s *Store) Receive(ctx context.Context, id ID, fetch func(ctx context.Conte
 	return received, nil
 }
 
-// Open opens a snapshot's file, for another node.
+// Open opens a snapshot file so that it can be sent to another node.
 func (s *Store) Open(id ID) (*Reader, error) {
 	f, err := s.o.FS.OpenFile(id.path(s.o.Dir), os.O_RDONLY, 0)
 	if err != nil {
@@ -333,7 +331,7 @@ func (s *Store) Open(id ID) (*Reader, error) {
 	return &Reader{io.NewSectionReader(f, 0, size), f}, nil
 }
 
-// Reader reads a snapshot's file; whoever opened it closes it.
+// Reader reads a snapshot file. The caller of Store.Open must close it.
 type Reader struct {
 	*io.SectionReader
 	io.Closer

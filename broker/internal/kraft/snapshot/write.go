@@ -14,11 +14,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// batchBytes is the size at which a batch of a snapshot is closed.
+// batchBytes is the target size of the batches in a snapshot.
 const batchBytes = 1 << 20
 
-// Write writes a snapshot and makes it durable under its name. A crash leaves a
-// partial file, which Open removes.
+// Write writes a snapshot file atomically and durably. A crash may leave a partial file, which Open removes.
 func Write(fsys vfs.FS, dir string, h Header, records iter.Seq[metadata.Record], now time.Time) error {
 	return create(fsys, h.path(dir), func(f vfs.File) error {
 		w := writer{file: f, epoch: h.Epoch, nowMs: now.UnixMilli()}
@@ -26,7 +25,7 @@ func Write(fsys vfs.FS, dir string, h Header, records iter.Seq[metadata.Record],
 	})
 }
 
-// create fills a partial file and gives it its name when it is complete.
+// create fills a temporary file, syncs it, and renames it to path.
 func create(fsys vfs.FS, path string, fill func(vfs.File) error) error {
 	partial := path + partialSuffix
 	f, err := fsys.OpenFile(partial, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
@@ -46,7 +45,7 @@ func create(fsys vfs.FS, path string, fill func(vfs.File) error) error {
 	return nil
 }
 
-// rename returns a file another name, durably.
+// rename renames a file and syncs its directory.
 func rename(fsys vfs.FS, from, to string) error {
 	if err := fsys.Rename(from, to); err != nil {
 		return err
@@ -54,7 +53,7 @@ func rename(fsys vfs.FS, from, to string) error {
 	return fsys.SyncDir(filepath.Dir(to))
 }
 
-// writer writes the batches of a snapshot, whose offsets count from 0.
+// writer writes the batches of a snapshot. Their offsets start at 0.
 type writer struct {
 	file     vfs.File
 	epoch    kafka.LeaderEpoch

@@ -43,7 +43,7 @@ func causeOf(err error) cause {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		return causeDenied
 	case errors.Is(err, sasl.ErrLogin):
-		return causeLogin // Before the network errors, which may be those of a token endpoint or a KDC.
+		return causeLogin // Check this before network errors, which may come from a token endpoint or a KDC.
 	case timeout != nil && timeout.Timeout():
 		return causeUnreachable
 	case errors.Is(err, certs.ErrHandshake), network != nil && network.Op == "remote error":
@@ -91,12 +91,13 @@ func (c cause) explain(key string) string {
 	return "cannot reach any controller: start them, or correct " + key
 }
 
-// trouble returns why no active controller is known, followed by the latest error of each controller.
-func (c *controllers) trouble() error {
+// diagnose returns an error that explains why no active controller is known, followed by the latest error of each
+// controller.
+func (c *controllers) diagnose() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.outcomes) == 0 {
-		return errors.New("no controller has been heard of yet")
+		return errors.New("no controller has responded yet")
 	}
 	reported := causeUnreachable
 	var details []string

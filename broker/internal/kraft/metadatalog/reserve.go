@@ -24,17 +24,17 @@ const (
 	upkeepBytesPerPartition = 2 << 10
 	maxUpkeepBytes          = 256 << 20
 	growthBytes             = 512 << 10
-	// idleBytes is also the step by which the reserve is extended.
+	// idleBytes is the part of the reserve for PriorityIdle, and also the step by which the reserve is extended.
 	idleBytes = 512 << 10
 	// minStepBytes is the smallest extension that is tried. It is the usual size of a disk block.
 	minStepBytes = 4 << 10
 )
 
-// Priority says how much of the reserve a record may use when the disk is full. The values are sent to
-// other nodes and must not change.
+// Priority determines how much of the reserve a record may use when the disk is full. The values are sent to other
+// nodes and must not change.
 type Priority uint8
 
-// The priorities, from the one that is refused first to the one that is refused last.
+// The priorities, in the order in which their records are rejected as the disk fills.
 const (
 	// PriorityIdle is for NoOp records.
 	PriorityIdle Priority = iota
@@ -52,18 +52,17 @@ const (
 type reserve struct {
 	path string
 	end  int64 // The position in the file up to which space is allocated.
-	// refused is set from a refusal until the disk has space again. Large records can be refused while the
-	// reserve is complete.
-	refused bool
+	// rejected is set when records are rejected, and cleared when the disk has space again. Large records can be
+	// rejected even though the reserve is complete.
+	rejected bool
 }
 
-// Room makes sure that the disk has space for n more bytes of records with priority p. It returns
-// KAFKA_STORAGE_ERROR if the disk is full and the records would use a part of the reserve that is kept for a
-// higher priority.
+// EnsureSpace preallocates disk space for n more bytes of records with priority p. It returns KAFKA_STORAGE_ERROR if
+// the disk is full and the records would use a part of the reserve that is kept for a higher priority.
 func (l *Log) Room(n int64, p Priority) error {
 	left, err := l.extendReserve(n)
 	if err == nil && left < l.keptAbove(p) {
-		l.reserve.refused = true
+		l.reserve.rejected = true
 		err = kafka.Errorf(kerr.KafkaStorageError, "The disk of the metadata log directory %s is full.", l.o.Dir)
 	}
 	return err
@@ -75,10 +74,10 @@ func (l *Log) Room(n int64, p Priority) error {
 func (l *Log) MinPriority() Priority {
 	left, err := l.extendReserve(0)
 	p := PriorityIdle
-	if l.reserve.refused = l.reserve.refused && !l.hasSpace(); l.reserve.refused {
+	if l.reserve.rejected = l.reserve.rejected && !l.hasSpace(); l.reserve.rejected {
 		p = PriorityGrowth
 	}
-	for err == nil && p < PriorityCritical && left < l.keptAbove(p) { // Room reports the error.
+	for err == nil && p < PriorityCritical && left < l.keptAbove(p) { // After an error, leave it to EnsureSpace to report it.
 		p++
 	}
 	return p
@@ -114,7 +113,7 @@ func (l *Log) extendReserve(n int64) (left int64, err error) {
 		if err == nil {
 			l.reserve.end += step
 		} else if vfs.Classify(err) != vfs.Full {
-			return complete, nil // The write will show whether there is space.
+			return complete, nil // Preallocation failed for another reason than a full disk, so let the write proceed.
 		}
 	}
 	return l.reserve.end - end, nil
@@ -139,8 +138,9 @@ func (l *Log) followActiveSegment() (size int64, err error) {
 	return active.Size, nil
 }
 
-// hasSpace reports whether the disk has free space for another complete reserve. Without it the log begins no
-// new segment. A reserve cannot be moved between files: partitions would take the space when it is released.
+// hasSpace reports whether the disk has free space for another complete reserve. Without that space, the log does not
+// roll a new segment. A reserve cannot be moved between files, because partitions would take the space when it is
+// released.
 func (l *Log) hasSpace() bool {
 	_, usable, err := l.o.FS.DiskUsage(l.o.Dir)
 	return err != nil || usable >= l.keptAbove(PriorityIdle)+idleBytes

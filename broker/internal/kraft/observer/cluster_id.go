@@ -1,0 +1,65 @@
+package observer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/kraft/loader"
+	"moldau.dev/moldau/broker/internal/peer"
+)
+
+// ClusterIDLookup requests the cluster ID from the controllers. A new node needs it before it can format its log
+// directories.
+type ClusterIDLookup struct {
+	o           Options
+	controllers *controllers
+}
+
+// NewClusterIDLookup returns a lookup for the node and the controllers in o.
+func NewSearch(o Options) *ClusterIDLookup {
+	o = o.withDefaults()
+	return &ClusterIDLookup{o: o, controllers: newControllers(o, loader.New())}
+}
+
+// LastError returns an error that explains why no controller has returned the cluster ID yet.
+func (s *ClusterIDLookup) Trouble() error { return s.controllers.diagnose() }
+
+// ClusterID returns the cluster ID of the controllers. It retries until a controller returns it or ctx is done.
+func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
+	client := peer.New(peer.Options{
+		ClientID: fmt.Sprint(s.o.NodeID), Address: s.controllers.address, Dial: s.o.Dial, SASL: s.o.SASL,
+		RequestTimeout: s.o.RequestTimeout, SetupTimeout: s.o.RequestTimeout, SetupTimeoutMax: s.o.RequestTimeout,
+	})
+	defer client.Close()
+	began, warned := time.Now(), false
+	for failures := 0; ; failures++ {
+		for _, id := range s.controllers.all() {
+			req := kmsg.NewPtrDescribeClusterRequest()
+			req.Version, req.EndpointType = req.MaxVersion(), 2 // Endpoint type 2 selects the controllers.
+			resp, err := client.Do(ctx, id, req)
+			if err == nil {
+				described := resp.(*kmsg.DescribeClusterResponse) // The client always returns the response type of the request.
+				if err = kerr.ErrorForCode(described.ErrorCode); err == nil && described.ClusterID != "" {
+					return described.ClusterID, nil
+				}
+			}
+			if ctx.Err() == nil {
+				s.controllers.recordOutcome(id, err)
+			}
+		}
+		if !warned && time.Since(began) > noLeaderWarnAfter {
+			warned = true
+			s.o.Logger.Warn("Waiting for a controller to report the ID of the cluster that this node joins", "err", s.Trouble())
+		}
+		select {
+		case <-time.After(retryDelay(failures)):
+		case <-ctx.Done():
+			return "", errors.Join(ctx.Err(), s.Trouble())
+		}
+	}
+}

@@ -1,0 +1,162 @@
+package observer
+
+import (
+	"time"
+
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+const (
+	// minPause and maxPause bound the delay between two requests to controllers that are not the leader.
+	minPause = 10 * time.Millisecond
+	maxPause = 50 * time.Millisecond
+	// minBackoff and maxBackoff bound the delay before retrying a controller that did not respond.
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = time.Second
+)
+
+// leaderHint is the leader and epoch that a controller has reported in a Fetch response.
+type leaderHint struct {
+	leader kafka.NodeID // kafka.NoNode if the controller knows no leader.
+	epoch  kafka.LeaderEpoch
+	// fromLeader indicates that the controller responded as the leader.
+	fromLeader bool
+	// staleRequest indicates that the request had an older epoch than the one known now, so even the leader had to
+	// reject it.
+	staleRequest bool
+}
+
+// leaderDiscovery tracks the quorum leader and selects the next controller to query. It is a deterministic state
+// machine. The caller sends the requests and supplies the time.
+type leaderDiscovery struct {
+	leader kafka.NodeID
+	epoch  kafka.LeaderEpoch
+	// trusted indicates that only the leader is queried. It is cleared when the leader fails a request or no longer
+	// responds as the leader.
+	trusted  bool
+	contacts map[kafka.NodeID]*contact
+	turn     int             // Round-robin counter for the requests to the other controllers.
+	pauses   backoff.Counter // Grows the delay between requests to the other controllers.
+	next     time.Time       // The earliest time of the next request to one of the other controllers.
+}
+
+// contact is the state of the requests to one controller.
+type contact struct {
+	inFlight bool // Whether a request is in flight.
+	// reportedEpoch is the epoch in the controller's last response. If it is current, the next fetch may be a long
+	// poll.
+	reportedEpoch kafka.LeaderEpoch
+	failures      int // Failed requests since the last response.
+	// retry is the earliest time of the next request.
+	retry time.Time
+}
+
+// newLeaderDiscovery starts from the last known leader, if any. That leader is queried first, but the other controllers
+// are queried too.
+func newLeaderDiscovery(leader kafka.NodeID, epoch kafka.LeaderEpoch) *leaderDiscovery {
+	return &leaderDiscovery{leader: leader, epoch: epoch, contacts: map[kafka.NodeID]*contact{}}
+}
+
+func (d *leaderDiscovery) contact(id kafka.NodeID) *contact {
+	c := d.contacts[id]
+	if c == nil {
+		c = &contact{reportedEpoch: kafka.NoLeaderEpoch}
+		d.contacts[id] = c
+	}
+	return c
+}
+
+// nextTarget returns the controller to query now. If there is none, it returns kafka.NoNode and the time to wait before
+// calling again, unless a response arrives first. others lists the controllers that may know the leader. Each
+// controller has at most one request in flight.
+//
+// Differs from Kafka: during an election, Kafka's brokers repeat the request as soon as they get a response, hundreds
+// of times per second.
+func (d *leaderDiscovery) nextTarget(now time.Time, others []kafka.NodeID) (kafka.NodeID, time.Duration) {
+	wait := maxBackoff
+	due := func(id kafka.NodeID) bool {
+		c := d.contact(id)
+		if c.inFlight {
+			return false
+		}
+		if left := c.retry.Sub(now); left > 0 {
+			wait = min(wait, left)
+			return false
+		}
+		c.inFlight = true
+		return true
+	}
+	if d.leader != kafka.NoNode && due(d.leader) {
+		return d.leader, 0
+	}
+	if d.trusted {
+		return kafka.NoNode, wait
+	}
+	if left := d.next.Sub(now); left > 0 {
+		return kafka.NoNode, min(wait, left)
+	}
+	for range others {
+		d.turn++
+		if id := others[d.turn%len(others)]; id != d.leader && due(id) {
+			d.next = now.Add(d.pauses.Next(backoff.Policy{Min: minPause, Max: maxPause}))
+			return id, 0
+		}
+	}
+	return kafka.NoNode, wait
+}
+
+// retryDelay returns the back-off for a failure that follows the given number of earlier failures.
+func retryDelay(failures int) time.Duration {
+	return backoff.Policy{Min: minBackoff, Max: maxBackoff}.Delay(failures)
+}
+
+// onFailure records that a controller sent no response, or an invalid one.
+func (d *leaderDiscovery) onFailure(now time.Time, id kafka.NodeID) {
+	c := d.contact(id)
+	c.inFlight = false
+	c.retry = now.Add(retryDelay(c.failures))
+	c.failures++
+	if id == d.leader && d.trusted {
+		d.invalidateLeader(now)
+	}
+}
+
+// mayLongPoll reports whether the next fetch from a controller may wait for new data.
+func (d *leaderDiscovery) mayLongPoll(id kafka.NodeID) bool {
+	return d.contact(id).reportedEpoch == d.epoch
+}
+
+// delayNext postpones the next request to a controller by pause.
+func (d *leaderDiscovery) delayNext(now time.Time, id kafka.NodeID, pause time.Duration) {
+	d.contact(id).retry = now.Add(pause)
+}
+
+// invalidateLeader stops trusting the leader, so that the other controllers are queried too.
+func (d *leaderDiscovery) invalidateLeader(now time.Time) {
+	d.trusted = false
+	d.pauses.Reset()
+	d.next = now
+}
+
+// onResponse processes the leader hint from a controller, and reports whether the known leader or epoch has changed. It
+// ignores hints for an older epoch, and hints that contradict the known leader of the current epoch.
+func (d *leaderDiscovery) onResponse(now time.Time, id kafka.NodeID, hint leaderHint) (leaderChanged bool) {
+	c := d.contact(id)
+	c.inFlight, c.failures, c.retry, c.reportedEpoch = false, 0, time.Time{}, hint.epoch
+	switch {
+	case hint.epoch > d.epoch, hint.epoch == d.epoch && d.leader == kafka.NoNode && hint.leader != kafka.NoNode:
+		d.leader, d.epoch = hint.leader, hint.epoch
+		d.invalidateLeader(now)
+		d.trusted = hint.leader != kafka.NoNode
+		return true
+	case hint.epoch == d.epoch && hint.fromLeader:
+		d.trusted = true
+	case id == d.leader && !hint.staleRequest: // The leader has resigned, or does not know yet that it was elected.
+		if d.trusted {
+			d.invalidateLeader(now)
+		}
+		c.retry = now.Add(maxPause)
+	}
+	return false
+}
