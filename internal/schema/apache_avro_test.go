@@ -8,29 +8,34 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// apacheAvroDigest is the SHA-256 of what testdata/avro/Oracle.java answers to the generated pairs.
-// `make schemas` asks it again, and shows where the answers differ.
+// apacheAvroDigest is the SHA-256 hash of the output of testdata/avro/Oracle.java for the generated schema pairs. `make
+// schemas` runs that program and shows where its results differ from ours.
 const apacheAvroDigest = "a5a8df69ed3e951e507c4ddf7c2329ecac0c097d4528f76bc5fcebc54f10754c"
 
-func TestTextAndCompatibilityAreApacheAvros(t *testing.T) {
+func TestTextAndCompatibilityMatchApacheAvro(t *testing.T) {
+	if os.Getenv("AVRO_LIBS") == "" {
+		testtier.RequireFull(t)
+	}
 	t.Parallel()
 	var pairs, ours []string
-	verdicts := map[string]int{}
-	for seed := uint64(0); len(pairs)-verdicts["invalid"] < 10_000; seed++ {
+	counts := map[string]int{}
+	for seed := uint64(0); len(pairs)-counts["invalid"] < 10_000; seed++ {
 		a, b := generateAvro(seed, 0), generateAvro(seed, 0.08)
 		x, errX := Parse(Source{Text: a})
 		y, errY := Parse(Source{Text: b})
-		texts, verdict := "", "invalid"
+		texts, result := "", "invalid"
 		if errX == nil && errY == nil {
 			texts = fmt.Sprint(x.Text(), "\t", y.Text(), "\t", x.CheckDefaults() == nil, "\t", y.CheckDefaults() == nil, "\t")
-			verdict = fmt.Sprint(Check(x, y, "") == nil, "\t", Check(y, x, "") == nil)
+			result = fmt.Sprint(Check(x, y, "") == nil, "\t", Check(y, x, "") == nil)
 		}
-		pairs, ours = append(pairs, a+"\t"+b+"\n"), append(ours, texts+verdict+"\n")
-		verdicts[verdict]++
+		pairs, ours = append(pairs, a+"\t"+b+"\n"), append(ours, texts+result+"\n")
+		counts[result]++
 	}
-	t.Log(verdicts)
+	t.Log(counts)
 	if libs := os.Getenv("AVRO_LIBS"); libs != "" {
 		cmd := exec.Command("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", libs+"/*", "testdata/avro/Oracle.java")
 		cmd.Stdin, cmd.Stderr = strings.NewReader(strings.Join(pairs, "")), t.Output()
@@ -46,15 +51,15 @@ func TestTextAndCompatibilityAreApacheAvros(t *testing.T) {
 				}
 			}
 		}
-		t.Logf("%d answers differ; Apache Avro's have the digest %x", differing, sha256.Sum256(out))
+		t.Logf("%d results differ; the results of Apache Avro have the digest %x", differing, sha256.Sum256(out))
 	}
 	if digest := fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(ours, "")))); digest != apacheAvroDigest {
-		t.Errorf("the answers have the digest %s, which is not that of Apache Avro's", digest)
+		t.Errorf("got results with the digest %s, want the digest of Apache Avro's results", digest)
 	}
 }
 
-// avroGenerator draws each type from a seed of its own, so that a choice that noise has changed
-// leaves the rest of the schema as it was.
+// avroGenerator generates random Avro schemas. Each type has its own seed, so a mutation in one type leaves the rest of
+// the schema unchanged.
 type avroGenerator struct {
 	noise   *rand.Rand
 	rate    float64
@@ -79,7 +84,7 @@ func (g *avroGenerator) object(r *rand.Rand, members ...string) string {
 		g.pick(r, "", "", "", `"doc": ""`, `"doc": "a \"b\"\n\u001f/\u00e9 € <&>"`, `"doc": null`),
 		g.pick(r, "", "", "", `"z": {"b": [1.50, 1e7, 2.5E-4, -0.0], "a": null}`, `"a": 1234567890123456789`, `"avro.java.string": "String"`))
 	r.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
-	return "{ " + strings.Join(present(members), " , ") + " }"
+	return "{ " + strings.Join(nonEmpty(members), " , ") + " }"
 }
 
 func (g *avroGenerator) typ(seed uint64, depth int, space string, kinds ...string) string {
@@ -121,8 +126,8 @@ func (g *avroGenerator) named(r *rand.Rand, kind string, depth int, space string
 		var fields []string
 		for i := range 4 {
 			if r := rand.New(rand.NewPCG(r.Uint64(), 0)); g.pick(r, "", "there", "there") != "" {
-				names := g.pick(r, "fg", "fg", "gf") // Apache Avro throws if a field is its own alias.
-				fields = append(fields, g.object(r, fmt.Sprintf(`"name": "%c%d"`, names[0], i), `"type": `+g.typ(r.Uint64(), depth+1, full.space, inner...),
+				names := g.pick(r, "fg", "fg", "gf") // Apache Avro throws an exception if a field has its own name as an alias.
+				fields = append(fields, g.object(r, fmt.Sprintf(`"name": "%c%d"`, names[0], i), `"type": `+g.typ(r.Uint64(), depth+1, full.namespace, inner...),
 					g.pick(r, "", "", "", `"default": null`, `"default": 1.10`, `"default": "7"`, `"default": {"k": [3]}`),
 					g.pick(r, "", "", "", `"order": "ascending"`, `"order": "IGNORE"`),
 					g.pick(r, "", "", "", fmt.Sprintf(`"aliases": ["old", "%c%d"]`, names[1], i))))

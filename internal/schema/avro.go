@@ -9,10 +9,10 @@ import (
 	"unicode"
 )
 
-// avroSchema is an Avro schema as Apache Avro 1.12 understands it.
+// avroSchema is a parsed Avro schema. It follows the rules of Apache Avro 1.12.
 type avroSchema struct {
 	root *avroType
-	// named are its records, enums and fixed types, in the order of their first mention.
+	// named lists the records, enums and fixed types in the order in which the schema first mentions them.
 	named []*avroType
 }
 
@@ -38,17 +38,17 @@ type avroField struct {
 	definition *node
 }
 
-type avroName struct{ space, simple string }
+type avroName struct{ namespace, simple string }
 
-// newAvroName reads a name that stands in a namespace.
-func newAvroName(name, space string) avroName {
+// newAvroName parses a type name. A name without a dot belongs to the given enclosing namespace.
+func newAvroName(name, namespace string) avroName {
 	if i := strings.LastIndexByte(name, '.'); i >= 0 {
 		return avroName{name[:i], name[i+1:]}
 	}
-	return avroName{space, name}
+	return avroName{namespace, name}
 }
 
-func (n avroName) full() string { return qualify(n.space, n.simple) }
+func (n avroName) full() string { return qualify(n.namespace, n.simple) }
 
 func qualify(scope, name string) string {
 	if scope == "" {
@@ -88,7 +88,7 @@ func parseAvro(source Source) (*avroSchema, error) {
 	}
 	for _, t := range p.named {
 		if t.kind == "" {
-			return nil, fmt.Errorf("the type %q is not defined: define it, or name the schema that does among the references", t.full())
+			return nil, fmt.Errorf("the type %q is not defined: define it, or add a reference to the schema that defines it", t.full())
 		}
 	}
 	return &p.avroSchema, nil
@@ -102,36 +102,36 @@ func (p *avroParser) parseText(text string) error {
 	return err
 }
 
-func (p *avroParser) parse(n *node, space string) (*avroType, error) {
+func (p *avroParser) parse(n *node, namespace string) (*avroType, error) {
 	switch {
 	case len(p.named) > maxAvroNames:
-		return nil, fmt.Errorf("%w: it names more than %d types", ErrTooLarge, maxAvroNames)
+		return nil, fmt.Errorf("%w: it has more than %d named types", ErrTooLarge, maxAvroNames)
 	case n.is(text):
-		return p.mention(n.text, space), nil
+		return p.lookupType(n.text, namespace), nil
 	case n.is(array):
-		return p.parseUnion(n, space)
+		return p.parseUnion(n, namespace)
 	case !n.get("type").is(text):
-		return nil, fmt.Errorf(`%s is no type: that is a name, a list, or an object whose "type" is a string`, n.path())
+		return nil, fmt.Errorf(`%s is not a valid type: expected a name, an array, or an object whose "type" is a string`, n.path())
 	}
 	switch kind := n.get("type").text; kind {
 	case "record", "error":
-		return p.parseNamed(n, "record", space, p.parseFields)
+		return p.parseNamed(n, "record", namespace, p.parseFields)
 	case "enum":
-		return p.parseNamed(n, kind, space, p.checkSymbols)
+		return p.parseNamed(n, kind, namespace, p.checkSymbols)
 	case "fixed":
-		return p.parseNamed(n, kind, space, checkAvroSize)
+		return p.parseNamed(n, kind, namespace, checkAvroSize)
 	case "array", "map":
 		inner := n.get(avroPartKey(kind))
 		if inner == nil {
 			return nil, fmt.Errorf("the %s at %s needs %q", kind, n.path(), avroPartKey(kind))
 		}
-		part, err := p.parse(inner, space)
+		part, err := p.parse(inner, namespace)
 		return &avroType{kind: kind, definition: n, parts: []*avroType{part}}, err
 	default:
 		if isAvroPrimitive(kind) {
 			return &avroType{kind: kind, definition: n}, nil
 		}
-		return p.mention(kind, space), nil
+		return p.lookupType(kind, namespace), nil
 	}
 }
 
@@ -142,15 +142,15 @@ func avroPartKey(kind string) string {
 	return "items"
 }
 
-// mention returns the type of a name, which may be defined later.
-func (p *avroParser) mention(name, space string) *avroType {
+// lookupType returns the type with the given name. It declares the type if the schema has not defined it yet.
+func (p *avroParser) lookupType(name, namespace string) *avroType {
 	if isAvroPrimitive(name) {
 		return &avroType{kind: name}
 	}
-	if t := cmp.Or(p.byName[newAvroName(name, space)], p.byName[newAvroName(name, "")]); t != nil && (t.complete || p.lax) {
-		return t // Since Apache Avro 1.12, a name outside all namespaces is not found from within its own definition.
+	if t := cmp.Or(p.byName[newAvroName(name, namespace)], p.byName[newAvroName(name, "")]); t != nil && (t.complete || p.lax) {
+		return t // Since Apache Avro 1.12, a type without a namespace is not found from within its own definition.
 	}
-	return p.declare(newAvroName(name, space))
+	return p.declare(newAvroName(name, namespace))
 }
 
 func (p *avroParser) declare(name avroName) *avroType {
@@ -161,17 +161,17 @@ func (p *avroParser) declare(name avroName) *avroType {
 	return p.byName[name]
 }
 
-func (p *avroParser) parseUnion(n *node, space string) (*avroType, error) {
+func (p *avroParser) parseUnion(n *node, namespace string) (*avroType, error) {
 	union, seen := &avroType{kind: "union"}, map[string]bool{}
 	for _, item := range n.items {
-		branch, err := p.parse(item, space)
+		branch, err := p.parse(item, namespace)
 		switch {
 		case err != nil:
 			return nil, err
 		case branch.kind == "union":
-			return nil, fmt.Errorf("the union at %s has a union in it: list all branches in one", n.path())
+			return nil, fmt.Errorf("the union at %s contains another union: list all branches in a single union", n.path())
 		case seen[branch.String()]:
-			return nil, fmt.Errorf("the union at %s has %s twice", n.path(), branch)
+			return nil, fmt.Errorf("the union at %s contains %s twice", n.path(), branch)
 		}
 		seen[branch.String()] = true
 		union.parts = append(union.parts, branch)
@@ -179,13 +179,13 @@ func (p *avroParser) parseUnion(n *node, space string) (*avroType, error) {
 	return union, nil
 }
 
-func (p *avroParser) parseNamed(n *node, kind, space string, body func(*avroType) error) (*avroType, error) {
+func (p *avroParser) parseNamed(n *node, kind, namespace string, body func(*avroType) error) (*avroType, error) {
 	if own := n.get("namespace"); own.is(text) {
-		space = own.text
+		namespace = own.text
 	}
-	name := newAvroName(n.get("name").string(), space)
+	name := newAvroName(n.get("name").string(), namespace)
 	if name.simple == "" || len(name.full()) > maxName || isAvroPrimitive(name.full()) {
-		return nil, fmt.Errorf(`the %s at %s needs a "name" of 1 to %d bytes that no primitive type has`, kind, n.path(), maxName)
+		return nil, fmt.Errorf(`the %s at %s needs a "name" of 1 to %d bytes that is not the name of a primitive type`, kind, n.path(), maxName)
 	}
 	for part := range strings.SplitSeq(name.full(), ".") {
 		if err := p.checkName(part, n); err != nil {
@@ -194,10 +194,10 @@ func (p *avroParser) parseNamed(n *node, kind, space string, body func(*avroType
 	}
 	t := p.declare(name)
 	if t.kind != "" {
-		if t.imported && p.importing || t.complete && essence(t.definition) == essence(n) {
-			return t, nil // Two references have it written out, or it is the same again.
+		if t.imported && p.importing || t.complete && comparableDefinition(t.definition) == comparableDefinition(n) {
+			return t, nil // Two imports define this type, or the new definition is identical to the first.
 		}
-		return nil, fmt.Errorf("%s is defined twice: the second time, only name it", t)
+		return nil, fmt.Errorf("%s is defined twice: define it once and refer to it by name elsewhere", t)
 	}
 	t.kind, t.definition, t.imported = kind, n, p.importing
 	aliases, err := avroAliases(n)
@@ -205,7 +205,7 @@ func (p *avroParser) parseNamed(n *node, kind, space string, body func(*avroType
 		return nil, err
 	}
 	for _, alias := range aliases {
-		t.aliases = append(t.aliases, newAvroName(alias, name.space))
+		t.aliases = append(t.aliases, newAvroName(alias, name.namespace))
 	}
 	t.aliases = distinct(t.aliases)
 	err = body(t)
@@ -213,8 +213,8 @@ func (p *avroParser) parseNamed(n *node, kind, space string, body func(*avroType
 	return t, err
 }
 
-// essence is what two definitions of one name must agree on.
-func essence(definition *node) string {
+// comparableDefinition prints the attributes of a named type that must be equal if the type is defined twice.
+func comparableDefinition(definition *node) string {
 	p := treePrinter{sorted: true, fraction: javaDouble}
 	for _, n := range p.ordered(definition) {
 		if !slices.Contains([]string{"name", "namespace", "doc", "aliases"}, n.key) {
@@ -230,7 +230,7 @@ func (p *avroParser) checkName(name string, at *node) error {
 		valid = valid && (p.lax || r == '_' || unicode.IsLetter(r) || i > 0 && unicode.IsDigit(r))
 	}
 	if !valid {
-		return fmt.Errorf("%.80q at %s is no name: that is a letter or _, then also digits", name, at.path())
+		return fmt.Errorf("%.80q at %s is not a valid name: use letters, digits and underscores, and do not start with a digit", name, at.path())
 	}
 	return nil
 }
@@ -243,7 +243,7 @@ func avroAliases(n *node) ([]string, error) {
 	return distinct(aliases.strings()), nil
 }
 
-// distinct removes, in place, what the list has had before.
+// distinct removes duplicates from list in place. It keeps the first occurrence of each element.
 func distinct[T comparable](list []T) []T {
 	seen := map[T]bool{}
 	return slices.DeleteFunc(list, func(item T) bool {
@@ -271,7 +271,7 @@ func (p *avroParser) parseFields(t *avroType) (err error) {
 		case !slices.Contains([]string{"ascending", "descending", "ignore"}, f.order()):
 			return fmt.Errorf("the order of %s.%s must be ascending, descending or ignore", t, f.name)
 		}
-		if f.typ, err = p.parse(n.get("type"), t.space); err != nil {
+		if f.typ, err = p.parse(n.get("type"), t.namespace); err != nil {
 			return err
 		}
 		if f.aliases, err = avroAliases(n); err != nil {
@@ -294,7 +294,7 @@ func (t *avroType) symbols() []string { return t.definition.get("symbols").strin
 func (p *avroParser) checkSymbols(t *avroType) error {
 	symbols := t.symbols()
 	if !t.definition.get("symbols").is(array) || len(distinct(t.symbols())) < len(symbols) {
-		return fmt.Errorf(`the enum %s needs a list of "symbols", each of them once`, t)
+		return fmt.Errorf(`the enum %s needs a list of "symbols" without duplicates`, t)
 	}
 	for _, symbol := range symbols {
 		if err := p.checkName(symbol, t.definition); err != nil {
@@ -302,7 +302,7 @@ func (p *avroParser) checkSymbols(t *avroType) error {
 		}
 	}
 	if fallback := t.definition.get("default"); fallback.is(text) && !slices.Contains(symbols, fallback.text) {
-		return fmt.Errorf("the default of the enum %s is none of its symbols", t)
+		return fmt.Errorf("the default of the enum %s is not one of its symbols", t)
 	}
 	return nil
 }

@@ -6,8 +6,9 @@ import (
 	"strconv"
 )
 
-// CheckDefaults tells of an Avro field whose default is not of its type. Such a schema would pass
-// for compatible, and its readers would fail on the first record that lacks the field. Imports are not judged.
+// CheckDefaults returns an error if the default of an Avro field does not match the field's type. Such a schema would
+// pass the compatibility check, but its readers would fail on the first record without that field. Imported schemas are
+// not checked.
 func (s *Schema) CheckDefaults() error {
 	m, ok := s.model.(*avroSchema)
 	if !ok {
@@ -17,28 +18,28 @@ func (s *Schema) CheckDefaults() error {
 	for _, t := range m.named {
 		for _, f := range t.fields {
 			switch value := f.definition.get("default"); {
-			case t.imported || value == nil || f.hasDefault(value, &b):
-			case b.spent():
-				return fmt.Errorf("%w: the default of %s.%s holds itself, or takes more than %d steps to check", ErrTooLarge, t, f.name, maxSteps)
+			case t.imported || value == nil || f.isValidDefault(value, &b):
+			case b.exhausted():
+				return fmt.Errorf("%w: the default of %s.%s is recursive, or takes more than %d steps to check", ErrTooLarge, t, f.name, maxSteps)
 			default:
-				return fmt.Errorf(`the default of %s.%s is no %s: give it one that is, or for null a union with "null"`, t, f.name, f.typ)
+				return fmt.Errorf(`the default of %s.%s is not a valid %s: change the default, or use a union with "null" to allow null`, t, f.name, f.typ)
 			}
 		}
 	}
 	return nil
 }
 
-func (f *avroField) hasDefault(value *node, b *budget) bool {
+func (f *avroField) isValidDefault(value *node, b *budget) bool {
 	if (f.typ.kind == "float" || f.typ.kind == "double") && value.is(text) {
-		_, err := strconv.ParseFloat(value.text, 64) // As for "NaN".
+		_, err := strconv.ParseFloat(value.text, 64) // A float default may be a string, such as "NaN".
 		return b.spend(len(value.text)/16) && err == nil
 	}
-	return f.typ.holds(value, b)
+	return f.typ.acceptsDefault(value, b)
 }
 
-// holds is as lenient as Apache Avro: any string is a symbol, any branch of a union will do, and a
-// record may have further members.
-func (t *avroType) holds(value *node, b *budget) bool {
+// acceptsDefault reports whether value is a valid default for the type. It is as lenient as Apache Avro. Any string
+// counts as an enum symbol, the value may match any branch of a union, and a record may have extra members.
+func (t *avroType) acceptsDefault(value *node, b *budget) bool {
 	defer b.leave()
 	if !b.enter(1 + len(t.fields)) {
 		return false
@@ -57,17 +58,17 @@ func (t *avroType) holds(value *node, b *budget) bool {
 	case "float", "double":
 		return value.is(number)
 	case "union":
-		return slices.ContainsFunc(t.parts, func(branch *avroType) bool { return branch.holds(value, b) })
+		return slices.ContainsFunc(t.parts, func(branch *avroType) bool { return branch.acceptsDefault(value, b) })
 	case "array", "map":
 		return (t.kind == "array" && value.is(array) || t.kind == "map" && value.is(object)) &&
-			!slices.ContainsFunc(value.items, func(item *node) bool { return !t.parts[0].holds(item, b) })
+			!slices.ContainsFunc(value.items, func(item *node) bool { return !t.parts[0].acceptsDefault(item, b) })
 	case "record":
 		return value.is(object) && !slices.ContainsFunc(t.fields, func(f *avroField) bool {
 			if member := value.get(f.name); member != nil {
-				return !f.typ.holds(member, b)
+				return !f.typ.acceptsDefault(member, b)
 			}
-			own := f.definition.get("default")
-			return own == nil || !f.hasDefault(own, b)
+			fieldDefault := f.definition.get("default")
+			return fieldDefault == nil || !f.isValidDefault(fieldDefault, b)
 		})
 	}
 	return value.is(text)

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// avroPrinter writes what Apache Avro's Schema.toString does.
+// avroPrinter prints a schema in the same form as Apache Avro's Schema.toString.
 type avroPrinter struct {
 	treePrinter
-	// known are the types that go by their name from here on.
+	// known contains the types that are already printed or imported. The printer refers to these types by name.
 	known map[*avroType]bool
 }
 
@@ -23,21 +23,21 @@ func (s *avroSchema) print(style style) string {
 	return p.String()
 }
 
-// The keys that mean something to Avro. Any other is a property, and is kept.
+// These attribute names are defined by Avro. Any other attribute is a custom property, which the printer preserves.
 var (
 	avroTypeKeys  = []string{"type", "name", "namespace", "doc", "aliases", "fields", "items", "values", "size", "symbols"}
 	avroFieldKeys = []string{"type", "name", "doc", "aliases", "default", "order"}
 )
 
-func (p *avroPrinter) typ(t *avroType, space string) {
+func (p *avroPrinter) typ(t *avroType, namespace string) {
 	if p.known[t] {
-		p.quote(t.in(space))
+		p.quote(t.relativeTo(namespace))
 		return
 	}
 	properties := p.properties(t)
 	switch {
 	case t.kind == "union":
-		p.list('[', ']', len(t.parts), func(i int) { p.typ(t.parts[i], space) })
+		p.list('[', ']', len(t.parts), func(i int) { p.typ(t.parts[i], namespace) })
 		return
 	case isAvroPrimitive(t.kind) && len(properties) == 0:
 		p.quote(t.kind)
@@ -46,18 +46,18 @@ func (p *avroPrinter) typ(t *avroType, space string) {
 	p.WriteByte('{')
 	p.member("type", t.definition.get("type"))
 	if t.simple != "" {
-		p.named(t, space)
+		p.named(t, namespace)
 	}
 	for _, part := range t.parts {
 		p.WriteString(`,"` + avroPartKey(t.kind) + `":`)
-		p.typ(part, space)
+		p.typ(part, namespace)
 	}
 	for _, property := range properties {
-		p.further(property.key, property)
+		p.nextMember(property.key, property)
 	}
 	var aliases []string
 	for _, alias := range t.aliases {
-		aliases = append(aliases, alias.in(t.space))
+		aliases = append(aliases, alias.relativeTo(t.namespace))
 	}
 	p.aliases(aliases)
 	p.WriteByte('}')
@@ -74,44 +74,44 @@ func (p *avroPrinter) properties(t *avroType) []*node {
 	return properties
 }
 
-// in spells the name as short as it can be inside a namespace.
-func (n avroName) in(space string) string {
-	if n.space != space || isAvroPrimitive(n.simple) || slices.Contains([]string{"record", "enum", "array", "map", "union", "fixed"}, n.simple) {
+// relativeTo returns the shortest spelling of the name that is valid inside the given namespace.
+func (n avroName) relativeTo(namespace string) string {
+	if n.namespace != namespace || isAvroPrimitive(n.simple) || slices.Contains([]string{"record", "enum", "array", "map", "union", "fixed"}, n.simple) {
 		return n.full()
 	}
 	return n.simple
 }
 
-func (p *avroPrinter) named(t *avroType, space string) {
+func (p *avroPrinter) named(t *avroType, namespace string) {
 	p.known[t] = true
-	p.further("name", newText(t.simple))
-	if t.space != space {
-		p.further("namespace", newText(t.space))
+	p.nextMember("name", newText(t.simple))
+	if t.namespace != namespace {
+		p.nextMember("namespace", newText(t.namespace))
 	}
 	if doc := t.definition.get("doc"); doc.is(text) && (doc.text != "" || !p.sorted) {
-		p.further("doc", doc)
+		p.nextMember("doc", doc)
 	}
 	switch t.kind {
 	case "record":
 		p.WriteString(`,"fields":`)
-		p.list('[', ']', len(t.fields), func(i int) { p.field(t.fields[i], t.space) })
+		p.list('[', ']', len(t.fields), func(i int) { p.field(t.fields[i], t.namespace) })
 	case "enum":
-		p.further("symbols", t.definition.get("symbols"))
+		p.nextMember("symbols", t.definition.get("symbols"))
 		if fallback := t.definition.get("default"); fallback.is(text) {
-			p.further("default", fallback)
+			p.nextMember("default", fallback)
 		}
 	default:
-		p.further("size", t.definition.get("size"))
+		p.nextMember("size", t.definition.get("size"))
 	}
 }
 
-func (p *avroPrinter) field(f *avroField, space string) {
+func (p *avroPrinter) field(f *avroField, namespace string) {
 	p.WriteByte('{')
 	p.member("name", newText(f.name))
 	p.WriteString(`,"type":`)
-	p.typ(f.typ, space)
+	p.typ(f.typ, namespace)
 	if doc := f.definition.get("doc"); doc.is(text) {
-		p.further("doc", doc)
+		p.nextMember("doc", doc)
 	}
 	if value := f.definition.get("default"); value != nil {
 		if (f.typ.kind == "float" || f.typ.kind == "double") && (value.is(text) || p.sorted) {
@@ -119,15 +119,15 @@ func (p *avroPrinter) field(f *avroField, space string) {
 				value = &node{kind: number, text: javaDouble(value.text)}
 			}
 		}
-		p.further("default", value)
+		p.nextMember("default", value)
 	}
 	if f.order() != "ascending" {
-		p.further("order", newText(f.order()))
+		p.nextMember("order", newText(f.order()))
 	}
 	p.aliases(f.aliases)
 	for _, n := range p.ordered(f.definition) {
 		if !slices.Contains(avroFieldKeys, n.key) {
-			p.further(n.key, n)
+			p.nextMember(n.key, n)
 		}
 	}
 	p.WriteByte('}')
@@ -138,19 +138,19 @@ func (p *avroPrinter) aliases(names []string) {
 		names = slices.Sorted(slices.Values(names))
 	}
 	if len(names) > 0 {
-		p.further("aliases", newTexts(names))
+		p.nextMember("aliases", newTexts(names))
 	}
 }
 
-// further writes a member that is not the first.
-func (p *avroPrinter) further(key string, n *node) {
+// nextMember writes a comma and then an object member.
+func (p *avroPrinter) nextMember(key string, n *node) {
 	p.WriteByte(',')
 	p.member(key, n)
 }
 
-// javaDouble spells a number as Java's Double.toString does.
+// javaDouble formats a number in the same way as Java's Double.toString.
 func javaDouble(digits string) string {
-	x, _ := strconv.ParseFloat(digits, 64) // Out of range gives infinity.
+	x, _ := strconv.ParseFloat(digits, 64) // ParseFloat returns infinity for a number that is out of range.
 	mantissa, exponent := strconv.FormatFloat(x, 'f', -1, 64), ""
 	switch size := math.Abs(x); {
 	case math.IsInf(x, 0):

@@ -7,36 +7,37 @@ import (
 	"strings"
 )
 
-// Policy says how strictly JSON Schemas are compared.
+// Policy determines how strictly JSON Schemas are compared.
 type Policy string
 
-// The policies. The empty one is Strict.
+// These are the compatibility policies. The empty Policy is equivalent to Strict.
 const (
 	Strict Policy = "STRICT"
-	// Lenient trusts that documents have no properties but those that their schema names.
+	// Lenient assumes that documents contain only the properties that their schema declares.
 	Lenient Policy = "LENIENT"
 )
 
-// Difference is one reason why a reader cannot read what a writer wrote.
+// Difference is one reason why data written with one schema cannot be read with another schema.
 type Difference struct {
-	// Kind is the word that Apache Avro or Confluent's registry has for it.
+	// Kind is the error type that Apache Avro or Confluent's registry uses, such as TYPE_MISMATCH.
 	Kind string
-	// Path names the field: Order.total, or #/properties/total.
+	// Path identifies the field, for example Order.total or #/properties/total.
 	Path string
-	// Cause and Hint are halves of a sentence. They speak of "the reader" and "the writer".
+	// Cause completes a sentence whose subject is Path, and Hint explains how to fix the problem. Both refer to the two
+	// schemas as "the reader" and "the writer".
 	Cause, Hint string
 }
 
 const (
 	maxDifferences = 20
-	// maxSteps bounds a comparison or validation to some tenths of a second.
+	// maxSteps limits a comparison or validation to a few hundred milliseconds.
 	maxSteps = 4_000_000
-	// maxWalk bounds how deep it follows references.
+	// maxWalk limits the recursion depth of a comparison or validation, including references that it follows.
 	maxWalk = 4 * maxDepth
 )
 
-// Check returns the first 20 reasons why data written with writer may not be readable with reader:
-// none if they are compatible. Schemas whose comparison outruns its budget are not.
+// Check returns up to 20 reasons why data written with writer may not be readable with reader. It returns nil if the
+// schemas are compatible. If the comparison exceeds its budget of steps, the schemas count as incompatible.
 //
 // A schema is always compatible with itself and with its normalized form, however complex it is.
 func Check(reader, writer *Schema, policy Policy) []Difference {
@@ -59,38 +60,40 @@ func (s *Schema) equivalent(other *Schema) bool {
 // compare compares the structures of two schemas.
 func compare(reader, writer *Schema, policy Policy) []Difference {
 	if reader.Type() != writer.Type() {
-		return differ("SCHEMA_TYPE_CHANGED", "the schema", "use another subject", "is %s for the reader and %s for the writer", reader.Type(), writer.Type())
+		return newDifference("SCHEMA_TYPE_CHANGED", "the schema", "use a different subject", "is %s for the reader and %s for the writer", reader.Type(), writer.Type())
 	}
-	c := &comparison{policy: policy, pairs: map[[2]any]*verdict{}}
+	c := &comparison{policy: policy, pairs: map[[2]any]*pairResult{}}
 	for {
-		c.misled = false
-		found := reader.model.reads(writer.model, c)
+		c.wrongAssumption = false
+		found := reader.model.compareWith(writer.model, c)
 		if c.patternErr != nil {
-			return differ("PATTERN_NOT_EVALUATED", "the schema", "change that pattern",
+			return newDifference("PATTERN_NOT_EVALUATED", "the schema", "change that pattern",
 				"cannot be compared because of %v", c.patternErr)
 		}
-		if c.spent() {
-			return differ("TOO_COMPLEX", "the schema", "give it fewer alternatives", "takes more than %d steps to compare", maxSteps)
+		if c.exhausted() {
+			return newDifference("TOO_COMPLEX", "the schema", "reduce the number of alternatives", "takes more than %d steps to compare", maxSteps)
 		}
-		if len(found) > 0 || !c.misled {
+		if len(found) > 0 || !c.wrongAssumption {
 			return found
 		}
-		maps.DeleteFunc(c.pairs, func(_ [2]any, v *verdict) bool { return len(v.found) == 0 })
+		maps.DeleteFunc(c.pairs, func(_ [2]any, v *pairResult) bool { return len(v.found) == 0 })
 	}
 }
 
-// budget counts the work of one walk. Once it is spent the walk's result means nothing.
+// budget counts the steps of one traversal of a schema. If the budget is exhausted, the result of the traversal is
+// invalid.
 type budget struct{ steps, depth int }
 
-func (b *budget) spent() bool { return b.steps > maxSteps }
+func (b *budget) exhausted() bool { return b.steps > maxSteps }
 
-// spend reports whether there were that many steps left.
+// spend deducts steps from the budget and reports whether the budget was sufficient.
 func (b *budget) spend(steps int) bool {
 	b.steps += steps
-	return !b.spent()
+	return !b.exhausted()
 }
 
-// enter goes one level down, if it may. Either way leave must follow.
+// enter increases the recursion depth, deducts steps, and reports whether the traversal may continue. The caller must
+// call leave afterwards, whatever the result.
 func (b *budget) enter(steps int) bool {
 	if b.depth++; b.depth > maxWalk {
 		steps = maxSteps + 1
@@ -100,24 +103,26 @@ func (b *budget) enter(steps int) bool {
 
 func (b *budget) leave() { b.depth-- }
 
-// comparison compares each pair of types once. A pair that is met inside itself is assumed to be
-// compatible; if it then is not, what passed meanwhile is in doubt, and Check goes round again.
+// comparison holds the state of one compatibility check, which compares each pair of types once.
+//
+// When the check reaches a pair again through a recursive type, it assumes that the pair is compatible. If that
+// assumption turns out to be wrong, other pairs may have passed incorrectly, so the check runs again.
 type comparison struct {
 	validation
-	policy Policy
-	pairs  map[[2]any]*verdict
-	misled bool
+	policy          Policy
+	pairs           map[[2]any]*pairResult
+	wrongAssumption bool
 }
 
-type verdict struct {
+type pairResult struct {
 	found   []Difference
 	assumed bool
 }
 
-// pairSteps is the price of a pair: it bounds the memory of a comparison too.
+// pairSteps is the cost of remembering one pair of types. Charging it also limits the memory of a comparison.
 const pairSteps = 20
 
-func (c *comparison) once(reader, writer any, compare func() []Difference) []Difference {
+func (c *comparison) memoize(reader, writer any, compare func() []Difference) []Difference {
 	pair := [2]any{reader, writer}
 	if v, ok := c.pairs[pair]; ok {
 		c.spend(1 + len(v.found))
@@ -128,20 +133,20 @@ func (c *comparison) once(reader, writer any, compare func() []Difference) []Dif
 	if !c.enter(pairSteps) {
 		return nil
 	}
-	v := new(verdict)
+	v := new(pairResult)
 	c.pairs[pair] = v
 	v.found = slices.Clip(compare())
 	c.spend(pairSteps * len(v.found))
-	c.misled = c.misled || v.assumed && len(v.found) > 0
+	c.wrongAssumption = c.wrongAssumption || v.assumed && len(v.found) > 0
 	return v.found
 }
 
-func differ(kind, path, hint, cause string, args ...any) []Difference {
+func newDifference(kind, path, hint, cause string, args ...any) []Difference {
 	return []Difference{{Kind: kind, Path: path, Hint: hint, Cause: fmt.Sprintf(cause, args...)}}
 }
 
-// gather adds what is not yet found, up to maxDifferences.
-func gather(found, more []Difference) []Difference {
+// mergeDifferences appends the elements of more that are not yet in found, up to a total of maxDifferences.
+func mergeDifferences(found, more []Difference) []Difference {
 	for _, d := range more {
 		if len(found) < maxDifferences && !slices.Contains(found, d) {
 			found = append(found, d)

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// repeated returns n copies of a form, in which # is 1, 2 and so on.
+// repeated concatenates n copies of a template, and replaces # with 1, 2 and so on.
 func repeated(n int, form string) string {
 	var b strings.Builder
 	for i := range n {
@@ -16,8 +18,9 @@ func repeated(n int, form string) string {
 	return b.String()
 }
 
-// diamonds returns n imports from a form in which each refers to the two before it, so that the number of paths to the
-// first grows exponentially. The form gets the numbers of the import and of those two.
+// diamonds returns n imports in which each refers to the two before it, so that the number of paths to the first import
+// grows exponentially. The first two imports use the template first. The others use the format string form, whose
+// arguments are the numbers of the import and of its two predecessors.
 func diamonds(n int, first, form string) []Import {
 	var imports []Import
 	for i := range n {
@@ -30,7 +33,7 @@ func diamonds(n int, first, form string) []Import {
 	return imports
 }
 
-func TestDiamondsOfReferencesTakePolynomialTime(t *testing.T) {
+func TestDiamondImportsTakePolynomialTime(t *testing.T) {
 	t.Parallel()
 	public := diamonds(100, "message F# {}",
 		`package a.b; import public "F%[2]d"; import public "F%[3]d"; message F%[1]d { optional F0 f = 1; }`)
@@ -43,18 +46,18 @@ func TestDiamondsOfReferencesTakePolynomialTime(t *testing.T) {
 			`{"title":"%d","oneOf":[{"$ref":"F%d"},{"anyOf":[{"$ref":"F%d"},{"$ref":"F%[2]d"}]}]}`)},
 	} {
 		s := parse(t, source.Type, source.Text, source.Imports...)
-		checkAcceptedAgain(t, source)
+		checkRoundTrip(t, source)
 		parse(t, source.Type, s.Format("serialized"), source.Imports...)
 		_, _ = s.Resolved(), s.Tags()
 	}
 	missing := `import "F99"; message M { optional Missing m = 1; }`
 	_, err := Parse(Source{Type: Protobuf, Text: missing, Imports: public})
 	if err == nil || !strings.Contains(err.Error(), "unknown type Missing") {
-		t.Errorf("a missing type: %v", err)
+		t.Errorf("got %v, want an error about the unknown type", err)
 	}
 }
 
-func TestOnlyPublicImportsArePassedOn(t *testing.T) {
+func TestOnlyPublicImportsAreTransitive(t *testing.T) {
 	imports := []Import{{"a", "message A {}"}, {"b", `import "a"; message B {}`}, {"c", `import public "b";`}}
 	for typ, visible := range map[string]bool{"A": false, "B": true} {
 		text := `import public "c"; message M { optional ` + typ + " f = 1; }"
@@ -62,13 +65,14 @@ func TestOnlyPublicImportsArePassedOn(t *testing.T) {
 		if (err == nil) != visible {
 			t.Errorf("%s: %v", typ, err)
 		} else if visible && parse(t, Protobuf, s.Format("serialized"), imports...).Normalized() != s.Normalized() {
-			t.Errorf("the descriptor has other imports than\n%s", s.Text())
+			t.Errorf("the descriptor does not have the same imports as\n%s", s.Text())
 		}
 	}
 }
 
-// Without the bound, the cost of each of these grows with the square of its size or faster.
-func TestLinkingHasABudget(t *testing.T) {
+// Without the limit, the time to link each of these schemas grows at least quadratically with its size.
+func TestProtobufLinkingCostIsLimited(t *testing.T) {
+	testtier.RequireFull(t)
 	t.Parallel()
 	long := strings.Repeat("N", 1000)
 	var empty []Import
@@ -90,18 +94,18 @@ func TestLinkingHasABudget(t *testing.T) {
 	}
 }
 
-func TestTheParserGetsNoLongLinesOfManySigns(t *testing.T) {
+func TestPrepareTextBreaksLongLines(t *testing.T) {
 	for _, item := range []string{`reserved "a#";`, `"a#",`, "/**/a#"} {
 		text := repeated(30_000, item)
 		prepared, err := new(linkCost).prepareText(text)
 		if err != nil || strings.ReplaceAll(prepared, "\n", "") != text ||
 			strings.Index(prepared, "\n") > len(text)/4 || strings.Count(prepared, "\n") < 20_000 {
-			t.Errorf("%s is in %d lines: %v", item, strings.Count(prepared, "\n"), err)
+			t.Errorf("%s is split into %d lines, error %v", item, strings.Count(prepared, "\n"), err)
 		}
 	}
 	ordinary := repeated(30_000, "  string field_# = #; // A comment.\n")
 	if prepared, _ := new(linkCost).prepareText(ordinary); prepared != ordinary {
-		t.Error("the lines of an ordinary file have changed")
+		t.Error("prepareText changed the lines of an ordinary file")
 	}
 }
 
@@ -113,7 +117,7 @@ func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
 	}
 }
 
-func TestOptionsAreChargedOnlyForTheTypesThatTheyCanSearch(t *testing.T) {
+func TestOptionCostCountsOnlyReachableTypes(t *testing.T) {
 	t.Parallel()
 	const imports = `import "google/protobuf/descriptor.proto"; import "google/protobuf/any.proto";`
 	large := `syntax="proto3";` + imports + "enum E {Z=0;" + repeated(4000, "V#=#;") + "} message L {repeated E e=1;}"
@@ -126,7 +130,7 @@ func TestOptionsAreChargedOnlyForTheTypesThatTheyCanSearch(t *testing.T) {
 	}
 }
 
-func TestARepeatedImportDoesNotChangeWhichImportsArePublic(t *testing.T) {
+func TestDuplicateImportKeepsPublicImports(t *testing.T) {
 	for _, text := range []string{
 		`import "a"; import "a"; import public "b";`,
 		`import "a"; import "a"; import public "b"; import "c";`,
@@ -140,10 +144,11 @@ func TestARepeatedImportDoesNotChangeWhichImportsArePublic(t *testing.T) {
 	}
 }
 
-// The service of Google Ads has this shape. Lookups take time in proportion to the square of the number of imports.
-func TestAMessageCanUseHundredsOfImports(t *testing.T) {
+// The Google Ads API has a message like this. The time for lookups is quadratic in the number of imports.
+func TestMessageCanUseHundredsOfImports(t *testing.T) {
 	t.Parallel()
-	const n, root = 280, "com.example.ads.v1"
+	const root = "com.example.ads.v1"
+	n := testtier.Pick(100, 280)
 	var imports []Import
 	for i := range n {
 		imports = append(imports, Import{fmt.Sprint(i + 1), fmt.Sprintf("package %s.rows; message R%d {}", root, i+1)})

@@ -1,13 +1,15 @@
-// Package schema reads Avro, Protobuf and JSON Schema as a schema registry must: [Parse] gives a
-// [Schema], which prints the text that Confluent's registry stores, and [Check] tells why one
-// schema cannot read what another has written. [ReadID] finds the schema's id in a record.
+// Package schema parses, prints and compares Avro, Protobuf and JSON Schema definitions for a schema registry. [Parse]
+// returns a [Schema], which prints the same text that Confluent's registry stores. [Check] reports why data written
+// with one schema cannot be read with another. [ReadID] reads the schema ID from a record, and [Cache] keeps recently
+// parsed schemas.
 //
-// Schemas come from strangers. Sizes, nesting and names are bounded, every walk over a schema
-// ends on cycles and has a budget of steps, and nothing is ever fetched: what a schema refers to
-// comes with it as an [Import]. The package is pure, and costs nothing until it is called.
+// Schemas come from untrusted clients. Their size, nesting depth and name lengths are limited, and every traversal of a
+// schema handles cycles and has a budget of steps. The Protobuf compiler has no limits of its own, so linkCost accounts
+// for its work. The package performs no I/O and never fetches a referenced schema. The caller passes each referenced
+// schema as an [Import].
 //
-// The Protobuf compiler has no bounds of its own, so linkCost charges for its work.
+// This package does not encode or decode records. Package serde converts records to and from JSON text, and package row
+// converts them to and from typed values.
 //
-// It does not encode or decode records. For Avro, Apache Avro's Schema.toString and
-// SchemaCompatibility are the measure (apache_avro_test.go).
+// For Avro, the reference implementations are Apache Avro's Schema.toString and SchemaCompatibility.
 package schema

@@ -9,12 +9,12 @@ import (
 	"strings"
 )
 
-// jsonSchema is a JSON Schema of draft 4, 6, 7, 2019-09 or 2020-12 with every $ref resolved. The
-// keywords of all drafts hold in each.
+// jsonSchema is a JSON Schema of draft 4, 6, 7, 2019-09 or 2020-12 in which every $ref is resolved. The keywords of all
+// these drafts apply, regardless of the draft that the schema declares.
 type jsonSchema struct {
 	root *node
-	// refAlone says that what stands beside a $ref does not count, as up to draft 7.
-	refAlone bool
+	// ignoreRefSiblings is true if keywords next to a $ref are ignored, as in draft 7 and earlier.
+	ignoreRefSiblings bool
 }
 
 func (s *jsonSchema) name() string { return s.root.get("title").string() }
@@ -27,7 +27,7 @@ func (s *jsonSchema) print(style style) string {
 	return p.String()
 }
 
-// javaDecimal spells a number as Java's BigDecimal.toString does.
+// javaDecimal formats a number in the same way as Java's BigDecimal.toString.
 func javaDecimal(literal string) string {
 	mantissa, exponent := splitExponent(literal)
 	whole, fraction, _ := strings.Cut(mantissa, ".")
@@ -43,7 +43,8 @@ func javaDecimal(literal string) string {
 	return pointAt(len(digits) - scale)
 }
 
-// keyword tells what a member of a schema must be (0: anything), and which schemas are in it.
+// keyword returns the JSON types that the value of a schema keyword may have, or 0 if any type is allowed. It also
+// returns the subschemas in that value.
 func keyword(member *node) (want kind, schemas []*node) {
 	switch member.key {
 	case "items":
@@ -77,12 +78,12 @@ func keyword(member *node) (want kind, schemas []*node) {
 	return want, nil
 }
 
-// jsonLinker checks documents and leads each $ref to its target.
+// jsonLinker validates JSON Schema documents and resolves each $ref to its target.
 type jsonLinker struct {
 	lax bool
-	// known has the documents, and the schemas with an $id or anchor, by address.
+	// known maps URIs to documents and to subschemas that have an $id or an anchor.
 	known map[string]*node
-	// base has what addresses are relative to, for each schema that was seen.
+	// base maps each visited schema to the base URI of its relative references.
 	base      map[*node]*url.URL
 	referring []*node
 }
@@ -99,12 +100,12 @@ func parseJSONSchema(source Source) (*jsonSchema, error) {
 			return nil, fmt.Errorf("reference %s: %w", i.Name, err)
 		}
 	}
-	for i := 0; i < len(l.referring); i++ { // It grows.
+	for i := 0; i < len(l.referring); i++ { // Linking can append to l.referring.
 		if err := l.link(l.referring[i]); err != nil {
 			return nil, err
 		}
 	}
-	return &jsonSchema{root: root, refAlone: !strings.Contains(root.get("$schema").string(), "/draft/20")}, nil
+	return &jsonSchema{root: root, ignoreRefSiblings: !strings.Contains(root.get("$schema").string(), "/draft/20")}, nil
 }
 
 func (l *jsonLinker) add(document Import, base *url.URL) (*node, error) {
@@ -116,7 +117,7 @@ func (l *jsonLinker) add(document Import, base *url.URL) (*node, error) {
 	return root, l.walk(root, l.declare(root, base, document.Name))
 }
 
-// declare makes n known at an address, and gives the base for what is in it.
+// declare registers the schema n under a URI, and returns the base URI for references inside n.
 func (l *jsonLinker) declare(n *node, base *url.URL, address string) *url.URL {
 	u, err := base.Parse(address)
 	if err != nil || len(u.String()) > maxName {
@@ -132,7 +133,7 @@ func (l *jsonLinker) walk(n *node, base *url.URL) error {
 		return nil
 	}
 	if !n.is(object|boolean) && !l.lax {
-		return fmt.Errorf("%s is no schema: that is an object, true or false", n.path())
+		return fmt.Errorf("%s is not a valid schema: expected an object, true or false", n.path())
 	}
 	if id := cmp.Or(n.get("$id"), n.get("id")); id.is(text) {
 		base = l.declare(n, base, id.text)
@@ -146,7 +147,7 @@ func (l *jsonLinker) walk(n *node, base *url.URL) error {
 	}
 	for _, name := range n.get("type").strings() {
 		if !l.lax && !slices.Contains([]string{"null", "boolean", "integer", "number", "string", "array", "object"}, name) {
-			return fmt.Errorf("%s has the type %.80q, which JSON does not have", n.path(), name)
+			return fmt.Errorf("%s has the type %.80q, which is not a JSON Schema type", n.path(), name)
 		}
 	}
 	for _, member := range n.items {
@@ -163,7 +164,7 @@ func (l *jsonLinker) walk(n *node, base *url.URL) error {
 	return nil
 }
 
-// refOf returns a schema's reference. A dynamic one leads where it would if nothing extended the schema.
+// refOf returns the reference keyword of a schema, or nil. A dynamic reference is treated like a static $ref.
 func refOf(n *node) *node { return cmp.Or(n.get("$ref"), n.get("$dynamicRef"), n.get("$recursiveRef")) }
 
 func (l *jsonLinker) link(n *node) error {
@@ -173,20 +174,20 @@ func (l *jsonLinker) link(n *node) error {
 	if u, err := l.base[n].Parse(address); err == nil {
 		document = cmp.Or(l.known[u.String()], document)
 		if document == nil && u.Host == "json-schema.org" {
-			return nil // "Any schema": taken as anything.
+			return nil // A reference to a meta-schema accepts any value.
 		}
 	}
 	if document == nil {
-		return fmt.Errorf("the $ref %.200q at %s is not among the references, and nothing is fetched: register that schema, and name it there", ref, n.path())
+		return fmt.Errorf("the $ref %.200q at %s is not among the references, and the registry does not fetch URLs: register that schema and add it as a reference", ref, n.path())
 	}
-	if n.target = cmp.Or(follow(document, fragment), l.known[l.base[document].String()+"#"+fragment]); !n.target.is(object | boolean) {
-		return fmt.Errorf("the $ref %.200q at %s leads to no schema", ref, n.path())
+	if n.target = cmp.Or(resolvePointer(document, fragment), l.known[l.base[document].String()+"#"+fragment]); !n.target.is(object | boolean) {
+		return fmt.Errorf("the $ref %.200q at %s does not point to a schema", ref, n.path())
 	}
 	return l.walk(n.target, l.base[document])
 }
 
-// follow goes the way of a JSON pointer (RFC 6901) in a URL's fragment.
-func follow(n *node, pointer string) *node {
+// resolvePointer returns the node that a JSON pointer (RFC 6901) from a URL fragment identifies, or nil.
+func resolvePointer(n *node, pointer string) *node {
 	if unescaped, err := url.PathUnescape(pointer); err == nil {
 		pointer = unescaped
 	}
@@ -204,7 +205,8 @@ func follow(n *node, pointer string) *node {
 	return n
 }
 
-// tuple returns the schemas of an array's first items, and that of all others (nil: any).
+// tuple returns the schemas of the leading items of an array, and the schema of the remaining items. A nil schema
+// accepts any item.
 func tuple(s *node) (first []*node, others *node) {
 	if items := s.get("items"); items.is(array) {
 		return items.items, s.get("additionalItems")
@@ -212,5 +214,6 @@ func tuple(s *node) (first []*node, others *node) {
 	return s.get("prefixItems").all(), s.get("items")
 }
 
-// dependencyKeywords say what else must hold if an object has a property: a list of names, or a schema.
+// dependencyKeywords are the keywords that add a constraint when an object has a certain property. The constraint is a
+// list of required properties or a schema.
 var dependencyKeywords = []string{"dependencies", "dependentRequired", "dependentSchemas"}

@@ -6,25 +6,26 @@ import (
 	"strings"
 )
 
-// facet is one of the things that a JSON Schema demands at once. Comparing facets one by one errs
-// on the side of refusing.
+// facet is one of the constraints that a JSON Schema combines. Comparing schemas facet by facet is conservative, so it
+// may report two compatible schemas as incompatible.
 type facet struct {
-	of *node
-	// what is a type's name with the keywords for that type; or "types", "enum", "not", "allOf",
-	// "anyOf", "oneOf" for that keyword; or empty for the whole schema.
-	what string
+	schema *node
+	// constraint selects a part of the schema. A type name selects the keywords for that type. The values "types",
+	// "enum", "not", "allOf", "anyOf" and "oneOf" select that keyword. The empty string selects the whole schema.
+	constraint string
 }
 
-// jsonComparison asks whether every document of the writer is one of the reader.
+// jsonComparison checks whether every document that is valid for the writer's schema is also valid for the reader's.
 type jsonComparison struct{ *comparison }
 
-func (s *jsonSchema) reads(writer model, c *comparison) []Difference {
+func (s *jsonSchema) compareWith(writer model, c *comparison) []Difference {
 	w := writer.(*jsonSchema)
-	c.refAlone = s.refAlone && w.refAlone
+	c.ignoreRefSiblings = s.ignoreRefSiblings && w.ignoreRefSiblings
 	return jsonComparison{c}.schemas(s.root, w.root)
 }
 
-// typeKeywords are the keywords of each type. A schema that names no type is taken to mean that of its keywords.
+// typeKeywords lists each JSON type followed by the keywords that apply to it. If a schema has no "type", its type is
+// inferred from these keywords.
 var typeKeywords = [][]string{
 	{"object", "properties", "required", "additionalProperties", "patternProperties", "unevaluatedProperties", "minProperties", "maxProperties", "dependencies", "dependentRequired", "dependentSchemas"},
 	{"array", "items", "prefixItems", "additionalItems", "unevaluatedItems", "uniqueItems", "minItems", "maxItems", "minContains", "maxContains"},
@@ -32,27 +33,29 @@ var typeKeywords = [][]string{
 	{"string", "minLength", "maxLength", "pattern"},
 }
 
-func (f facet) isProduct() bool { return f.what == "" || f.what == "allOf" }
-func (f facet) isSum() bool     { return f.what == "types" || f.what == "anyOf" || f.what == "oneOf" }
+func (f facet) isProduct() bool { return f.constraint == "" || f.constraint == "allOf" }
+func (f facet) isSum() bool {
+	return f.constraint == "types" || f.constraint == "anyOf" || f.constraint == "oneOf"
+}
 
-// parts returns the facets of which all (a product) or one (a sum) must hold.
+// parts returns the facets that f consists of. A value must satisfy all parts of a product, or one part of a sum.
 func (c jsonComparison) parts(f facet) (parts []facet) {
 	defer func() { c.spend(len(parts)) }()
-	s := f.of
-	switch f.what {
+	s := f.schema
+	switch f.constraint {
 	case "types":
 		for _, name := range s.get("type").strings() {
 			parts = append(parts, facet{s, name})
 		}
 		return parts
 	case "allOf", "anyOf", "oneOf":
-		for _, inner := range s.get(f.what).all() {
-			parts = append(parts, facet{of: inner})
+		for _, inner := range s.get(f.constraint).all() {
+			parts = append(parts, facet{schema: inner})
 		}
 		return parts
 	}
 	if s.target != nil {
-		if parts = append(parts, facet{of: s.target}); c.refAlone {
+		if parts = append(parts, facet{schema: s.target}); c.ignoreRefSiblings {
 			return parts
 		}
 	}
@@ -76,9 +79,9 @@ func (c jsonComparison) parts(f facet) (parts []facet) {
 	return parts
 }
 
-// simplest steps through what has only one part, such as a $ref.
-func (c jsonComparison) simplest(f facet) facet {
-	for i := 0; i < maxDepth && (f.isProduct() || f.isSum()) && !c.spent(); i++ {
+// unwrap replaces a facet that has a single part, such as a $ref, with that part, repeatedly.
+func (c jsonComparison) unwrap(f facet) facet {
+	for i := 0; i < maxDepth && (f.isProduct() || f.isSum()) && !c.exhausted(); i++ {
 		parts := c.parts(f)
 		if len(parts) != 1 {
 			break
@@ -88,67 +91,69 @@ func (c jsonComparison) simplest(f facet) facet {
 	return f
 }
 
-func (c jsonComparison) takesAll(s *node) bool {
+func (c jsonComparison) acceptsAll(s *node) bool {
 	if s == nil {
 		return true
 	}
-	f := c.simplest(facet{of: s})
-	return f.isProduct() && !f.of.isFalse() && len(c.parts(f)) == 0
+	f := c.unwrap(facet{schema: s})
+	return f.isProduct() && !f.schema.isFalse() && len(c.parts(f)) == 0
 }
 
 func (c jsonComparison) schemas(reader, writer *node) []Difference {
-	return c.facets(facet{of: reader}, facet{of: writer})
+	return c.facets(facet{schema: reader}, facet{schema: writer})
 }
 
 func (c jsonComparison) facets(reader, writer facet) []Difference {
-	reader, writer = c.simplest(reader), c.simplest(writer)
-	return c.once(reader, writer, func() (found []Difference) {
+	reader, writer = c.unwrap(reader), c.unwrap(writer)
+	return c.memoize(reader, writer, func() (found []Difference) {
 		switch {
-		case writer.of.isFalse():
-		case reader.of.isFalse() && !writer.isSum():
+		case writer.schema.isFalse():
+		case reader.schema.isFalse() && !writer.isSum():
 			if !writer.isProduct() || len(c.alternatives(reader, writer)) > 0 {
-				return narrowed("TYPE_CHANGED", reader.of)
+				return narrowed("TYPE_CHANGED", reader.schema)
 			}
-		case reader.what == "oneOf" && writer.what == "anyOf":
-			// The writer's alternatives may overlap, so one alternative of the reader must take them all.
+		case reader.constraint == "oneOf" && writer.constraint == "anyOf":
+			// The writer's alternatives may overlap, so a single alternative of the reader must accept all of them.
 			if len(c.alternatives(reader, writer)) == 0 {
 				return nil
 			}
-			return differ("COMBINED_TYPE_CHANGED", reader.of.path(), "keep anyOf", "must fit exactly one alternative of the reader, and may fit several of the writer")
-		case reader.isProduct() && !reader.of.isFalse():
+			return newDifference("COMBINED_TYPE_CHANGED", reader.schema.path(), "keep anyOf", "must match exactly one alternative of the reader, but may match several of the writer")
+		case reader.isProduct() && !reader.schema.isFalse():
 			for _, part := range c.parts(reader) {
-				found = gather(found, c.facets(part, writer))
+				found = mergeDifferences(found, c.facets(part, writer))
 			}
 		case writer.isSum():
 			for _, part := range c.parts(writer) {
-				found = gather(found, c.facets(reader, part))
+				found = mergeDifferences(found, c.facets(reader, part))
 			}
 		case reader.isSum() || writer.isProduct():
 			return c.alternatives(reader, writer)
 		default:
-			return c.simple(reader, writer)
+			return c.compareLeaves(reader, writer)
 		}
 		return found
 	})
 }
 
-// alternatives looks for one branch of the reader, or one demand of the writer, that is enough.
+// alternatives returns nil if one branch of the reader accepts the writer, or if one constraint of the writer satisfies
+// the reader. Otherwise it returns the differences of the closest match.
 func (c jsonComparison) alternatives(reader, writer facet) []Difference {
 	var pairs [][2]facet
 	kind := "PRODUCT_TYPE_EXTENDED"
 	if writer.isProduct() {
 		for _, part := range c.parts(writer) {
-			pairs = append(pairs, [2]facet{reader, c.simplest(part)})
+			pairs = append(pairs, [2]facet{reader, c.unwrap(part)})
 		}
 	}
 	if reader.isSum() {
 		kind = "SUM_TYPE_NARROWED"
 		for _, part := range c.parts(reader) {
-			pairs = append(pairs, [2]facet{c.simplest(part), writer})
+			pairs = append(pairs, [2]facet{c.unwrap(part), writer})
 		}
 	}
-	// Most alternatives have stayed where they were: trying those first keeps long lists linear.
-	if i := slices.IndexFunc(pairs, func(p [2]facet) bool { return p[0].of.key == p[1].of.key }); i > 0 {
+	// Most alternatives keep their position between versions. Trying that position first keeps the time linear for long
+	// lists.
+	if i := slices.IndexFunc(pairs, func(p [2]facet) bool { return p[0].schema.key == p[1].schema.key }); i > 0 {
 		pairs[0], pairs[i] = pairs[i], pairs[0]
 	}
 	var nearest []Difference
@@ -157,18 +162,18 @@ func (c jsonComparison) alternatives(reader, writer facet) []Difference {
 		if len(found) == 0 {
 			return nil
 		}
-		if nearest == nil && pair[0].what == pair[1].what {
+		if nearest == nil && pair[0].constraint == pair[1].constraint {
 			nearest = found
 		}
 	}
 	if nearest != nil {
 		return nearest
 	}
-	return narrowed(kind, reader.of)
+	return narrowed(kind, reader.schema)
 }
 
 func narrowed(kind string, at *node) []Difference {
-	return differ(kind, at.path(), "leave it as it was", "lets less pass in the reader than in the writer")
+	return newDifference(kind, at.path(), "revert this change", "accepts fewer values in the reader than in the writer")
 }
 
 func enumValues(s *node) []*node {
@@ -178,22 +183,22 @@ func enumValues(s *node) []*node {
 	return s.get("enum").all()
 }
 
-// simple compares facets that have no parts.
-func (c jsonComparison) simple(reader, writer facet) []Difference {
-	r, w := reader.of, writer.of
+// compareLeaves compares two facets that have no parts.
+func (c jsonComparison) compareLeaves(reader, writer facet) []Difference {
+	r, w := reader.schema, writer.schema
 	switch {
-	case reader.what == "integer" && writer.what == "number":
-		return differ("TYPE_NARROWED", r.path(), "keep its type", "is an integer for the reader and any number for the writer")
-	case reader.what == "number" && writer.what == "integer", reader.what == writer.what:
+	case reader.constraint == "integer" && writer.constraint == "number":
+		return newDifference("TYPE_NARROWED", r.path(), "keep its type", "is an integer for the reader and any number for the writer")
+	case reader.constraint == "number" && writer.constraint == "integer", reader.constraint == writer.constraint:
 	case r.get("connect.type").string() == "bytes" && w.get("connect.type").string() == "bytes":
-		return nil // Kafka Connect has described its decimals in two ways.
+		return nil // Kafka Connect has used two different JSON types for its decimals.
 	default:
-		return differ("TYPE_CHANGED", r.path(), "keep its type, or allow both with oneOf", "is %.20s for the reader and %.20s for the writer", reader.what, writer.what)
+		return newDifference("TYPE_CHANGED", r.path(), "keep its type, or allow both with oneOf", "is %.20s for the reader and %.20s for the writer", reader.constraint, writer.constraint)
 	}
-	switch reader.what {
+	switch reader.constraint {
 	case "enum":
-		if missing := c.missing(c.identities(enumValues(r)), c.identities(enumValues(w))); len(missing) > 0 {
-			return differ("ENUM_ARRAY_NARROWED", r.path(), "have the value in both", "can be %.80s, which the reader lacks", missing[0])
+		if missing := c.missing(c.canonicalAll(enumValues(r)), c.canonicalAll(enumValues(w))); len(missing) > 0 {
+			return newDifference("ENUM_ARRAY_NARROWED", r.path(), "include the value in both schemas", "can be %.80s, which the reader does not allow", missing[0])
 		}
 	case "not":
 		if rn, wn := r.get("not"), w.get("not"); rn != nil && wn != nil && len(c.schemas(wn, rn)) > 0 {
@@ -204,52 +209,52 @@ func (c jsonComparison) simple(reader, writer facet) []Difference {
 	case "number", "integer":
 		return c.bounds(r, w, "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf")
 	case "array":
-		return gather(c.bounds(r, w, "minItems", "maxItems", "minContains", "maxContains", "uniqueItems"), c.items(r, w))
+		return mergeDifferences(c.bounds(r, w, "minItems", "maxItems", "minContains", "maxContains", "uniqueItems"), c.items(r, w))
 	case "object":
-		return gather(c.bounds(r, w, "minProperties", "maxProperties"), slices.Concat(c.required(r, w), c.properties(r, w), c.dependencies(r, w)))
+		return mergeDifferences(c.bounds(r, w, "minProperties", "maxProperties"), slices.Concat(c.required(r, w), c.properties(r, w), c.dependencies(r, w)))
 	}
 	return nil
 }
 
 func (c jsonComparison) bounds(reader, writer *node, keywords ...string) (found []Difference) {
 	for _, k := range keywords {
-		r, w, how := reader.get(k), writer.get(k), ""
+		r, w, change := reader.get(k), writer.get(k), ""
 		switch lower := strings.Contains(strings.ToLower(k), "min"); {
 		case r == nil || r.isFalse() || w != nil && r.text == w.text:
 		case w == nil || w.isFalse():
-			how = "_ADDED"
+			change = "_ADDED"
 		case !r.is(number) || !w.is(number) || k == "multipleOf" && !c.meetsNumber(r, w):
-			how = "_CHANGED"
+			change = "_CHANGED"
 		case k == "multipleOf":
 		case lower && c.rational(r).Cmp(c.rational(w)) > 0:
-			how = "_INCREASED"
+			change = "_INCREASED"
 		case !lower && c.rational(r).Cmp(c.rational(w)) < 0:
-			how = "_DECREASED"
+			change = "_DECREASED"
 		}
-		if how != "" {
-			found = gather(found, narrowed(shout(k)+how, r))
+		if change != "" {
+			found = mergeDifferences(found, narrowed(upperSnakeCase(k)+change, r))
 		}
 	}
 	return found
 }
 
-// shout turns maxLength into MAX_LENGTH.
-func shout(keyword string) string {
+// upperSnakeCase converts a keyword such as maxLength to MAX_LENGTH.
+func upperSnakeCase(keyword string) string {
 	if i := strings.IndexFunc(keyword, func(r rune) bool { return r < 'a' }); i > 0 {
 		keyword = keyword[:i] + "_" + keyword[i:]
 	}
 	return strings.ToUpper(keyword)
 }
 
-// others compares what is said of the properties or items that have no schema of their own.
-func (c jsonComparison) others(reader, writer *node) []Difference {
+// compareAdditional compares the schemas for additional properties or additional items.
+func (c jsonComparison) compareAdditional(reader, writer *node) []Difference {
 	switch {
-	case c.takesAll(reader) || writer.isFalse():
+	case c.acceptsAll(reader) || writer.isFalse():
 		return nil
 	case reader.isFalse():
-		return narrowed(shout(reader.key)+"_REMOVED", reader)
-	case c.takesAll(writer):
-		return narrowed(shout(reader.key)+"_NARROWED", reader)
+		return narrowed(upperSnakeCase(reader.key)+"_REMOVED", reader)
+	case c.acceptsAll(writer):
+		return narrowed(upperSnakeCase(reader.key)+"_NARROWED", reader)
 	}
 	return c.schemas(reader, writer)
 }
@@ -259,7 +264,7 @@ func (c jsonComparison) items(reader, writer *node) []Difference {
 	written, writtenOthers := tuple(writer)
 	readOthers = cmp.Or(readOthers, reader.get("additionalItems"), reader.get("unevaluatedItems"))
 	writtenOthers = cmp.Or(writtenOthers, writer.get("additionalItems"), writer.get("unevaluatedItems"))
-	found := c.others(readOthers, writtenOthers)
+	found := c.compareAdditional(readOthers, writtenOthers)
 	for i := 0; i < max(len(read), len(written)) && c.spend(pairSteps); i++ {
 		r, w := readOthers, writtenOthers
 		if i < len(read) {
@@ -269,13 +274,13 @@ func (c jsonComparison) items(reader, writer *node) []Difference {
 			w = written[i]
 		}
 		switch {
-		case c.takesAll(r) || w.isFalse():
-		case i >= len(written) && c.takesAll(w):
-			found = gather(found, narrowed("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", r))
+		case c.acceptsAll(r) || w.isFalse():
+		case i >= len(written) && c.acceptsAll(w):
+			found = mergeDifferences(found, narrowed("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", r))
 		case i >= len(read) && r.isFalse():
-			found = gather(found, narrowed("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL", w))
+			found = mergeDifferences(found, narrowed("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL", w))
 		default:
-			found = gather(found, c.schemas(r, w))
+			found = mergeDifferences(found, c.schemas(r, w))
 		}
 	}
 	return found
@@ -284,8 +289,8 @@ func (c jsonComparison) items(reader, writer *node) []Difference {
 func (c jsonComparison) required(reader, writer *node) (found []Difference) {
 	for _, name := range c.missing(writer.get("required").strings(), reader.get("required").strings()) {
 		if property := reader.get("properties").get(name); property.get("default") == nil && len(found) < maxDifferences {
-			found = gather(found, differ("REQUIRED_ATTRIBUTE_ADDED", cmp.Or(property, reader).path(), "make it optional, or give it a default",
-				"has %.80q required by the reader and not by the writer", name))
+			found = mergeDifferences(found, newDifference("REQUIRED_ATTRIBUTE_ADDED", cmp.Or(property, reader).path(), "make it optional, or give it a default",
+				"requires %.80q in the reader but not in the writer", name))
 		}
 	}
 	return found
@@ -302,37 +307,37 @@ func (c jsonComparison) properties(reader, writer *node) (found []Difference) {
 	}
 	strict := c.policy != Lenient
 	schemaOf := func(s *node, name string) *node {
-		if own := s.get("properties").get(name); own != nil {
-			return own
+		if declared := s.get("properties").get(name); declared != nil {
+			return declared
 		}
 		return append(c.propertySchemas(s, name), otherProperties(s))[0]
 	}
 	for _, property := range slices.Concat(read.all(), written.all()) {
 		r, w := schemaOf(reader, property.key), schemaOf(writer, property.key)
 		switch {
-		case !c.spend(len(property.key)/64) || c.takesAll(r) || w.isFalse():
-		case written.get(property.key) == nil && c.takesAll(w):
+		case !c.spend(len(property.key)/64) || c.acceptsAll(r) || w.isFalse():
+		case written.get(property.key) == nil && c.acceptsAll(w):
 			if strict {
-				found = gather(found, differ("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", r.path(),
-					`set the subject's compatibilityPolicy to LENIENT, or begin with "additionalProperties": false`,
-					"is described only by the reader, while the writer allows any value under a name that it does not know"))
+				found = mergeDifferences(found, newDifference("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", r.path(),
+					`set the subject's compatibilityPolicy to LENIENT, or use "additionalProperties": false from the first version`,
+					"is declared only by the reader, while the writer allows any value for undeclared properties"))
 			}
 		case read.get(property.key) == nil && r.isFalse():
 			if strict {
-				found = gather(found, differ("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", w.path(),
-					"have it in both, or set the subject's compatibilityPolicy to LENIENT", "is known only to the writer, and the reader allows no other properties"))
+				found = mergeDifferences(found, newDifference("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", w.path(),
+					"declare it in both schemas, or set the subject's compatibilityPolicy to LENIENT", "is declared only by the writer, and the reader allows no additional properties"))
 			}
 		default:
-			found = gather(found, c.schemas(r, w))
+			found = mergeDifferences(found, c.schemas(r, w))
 		}
 	}
 	for _, r := range reader.get("patternProperties").all() {
 		if w := writer.get("patternProperties").get(r.key); c.spend(1+len(r.key)/64) && w != nil {
-			found = gather(found, c.schemas(r, w))
+			found = mergeDifferences(found, c.schemas(r, w))
 		}
 	}
-	if r, w := otherProperties(reader), otherProperties(writer); strict || !r.isFalse() && !c.takesAll(w) {
-		found = gather(found, c.others(r, w))
+	if r, w := otherProperties(reader), otherProperties(writer); strict || !r.isFalse() && !c.acceptsAll(w) {
+		found = mergeDifferences(found, c.compareAdditional(r, w))
 	}
 	return found
 }
@@ -350,12 +355,12 @@ func (c jsonComparison) dependencies(reader, writer *node) (found []Difference) 
 			case !c.spend(pairSteps + len(r.key)/64):
 			case r.is(array):
 				if len(c.missing(w.strings(), r.strings())) > 0 {
-					found = gather(found, narrowed("DEPENDENCY_ARRAY_EXTENDED", r))
+					found = mergeDifferences(found, narrowed("DEPENDENCY_ARRAY_EXTENDED", r))
 				}
 			case w == nil:
-				found = gather(found, narrowed("DEPENDENCY_SCHEMA_ADDED", r))
+				found = mergeDifferences(found, narrowed("DEPENDENCY_SCHEMA_ADDED", r))
 			default:
-				found = gather(found, c.schemas(r, w))
+				found = mergeDifferences(found, c.schemas(r, w))
 			}
 		}
 	}

@@ -11,60 +11,62 @@ import (
 	"moldau.dev/moldau/internal/base/saferegexp"
 )
 
-// Validate tells why a JSON document does not fit this JSON Schema; nil if it does. It gives up
-// with an error after some tenths of a second. "format" is a note and not checked.
+// Validate returns an error if a JSON document is not valid for this JSON Schema. It also returns an error if the
+// validation exceeds its budget of a few hundred milliseconds. The keyword "format" is an annotation and is not
+// checked.
 //
 // Patterns have the meaning that they have in Java, as for Confluent's serializers. If the result depends on a pattern
 // that cannot be evaluated, the error names the pattern and the cause.
 func (s *Schema) Validate(document []byte) error {
 	m, ok := s.model.(*jsonSchema)
 	if !ok {
-		return fmt.Errorf("a schema of type %s does not describe JSON", s.Type())
+		return fmt.Errorf("cannot validate a JSON document with a schema of type %s", s.Type())
 	}
 	n, err := parseTree(string(document))
 	if err != nil {
 		return err
 	}
-	v := validation{refAlone: m.refAlone}
+	v := validation{ignoreRefSiblings: m.ignoreRefSiblings}
 	switch _, f := v.check(m.root, n); {
 	case v.patternErr != nil:
 		return fmt.Errorf("the document cannot be checked against %w", v.patternErr)
-	case v.spent():
-		return errors.New("the document takes too long to check: the schema refers to itself without end, or has too many alternatives")
+	case v.exhausted():
+		return errors.New("the document takes too long to validate: the schema is infinitely recursive or has too many alternatives")
 	case f != nil:
-		return fmt.Errorf("%s of the document does not meet %s of the schema (%.100s)", f.value.path(), f.rule.path(), v.identity(f.rule))
+		return fmt.Errorf("%s of the document does not meet %s of the schema (%.100s)", f.value.path(), f.rule.path(), v.canonical(f.rule))
 	}
 	return nil
 }
 
-// validation is one check of a document.
+// validation holds the state for validating one document.
 type validation struct {
 	budget
-	refAlone bool
-	patterns map[string]*saferegexp.Java
-	// patternErr is set when a pattern could not be evaluated. The result of the walk then means nothing.
+	ignoreRefSiblings bool
+	patterns          map[string]*saferegexp.Java
+	// patternErr is set when a pattern could not be evaluated. The result of the validation is then invalid.
 	patternErr error
 }
 
-// fault is a value and the keyword that it does not meet.
-type fault struct{ value, rule *node }
+// violation identifies a value of the document and the schema keyword that rejects it.
+type violation struct{ value, rule *node }
 
-// check also gives the members or items of n that the schema has looked at.
-func (v *validation) check(s, n *node) (evaluated []*node, _ *fault) {
+// check validates the value n against the schema s. It returns the members or items of n that s has evaluated, which
+// the keywords unevaluatedProperties and unevaluatedItems need.
+func (v *validation) check(s, n *node) (evaluated []*node, _ *violation) {
 	if s == nil {
 		return nil, nil
 	}
 	defer v.leave()
 	if !v.enter(1+len(s.items)+len(n.items)) || s.isFalse() {
-		return nil, &fault{n, s}
+		return nil, &violation{n, s}
 	}
 	evaluated, f := v.check(s.target, n)
-	if f != nil || s.target != nil && v.refAlone {
+	if f != nil || s.target != nil && v.ignoreRefSiblings {
 		return evaluated, f
 	}
 	for _, rule := range s.items {
 		if !v.spend(len(rule.items)) || !v.meets(rule, n) {
-			return nil, &fault{n, rule}
+			return nil, &violation{n, rule}
 		}
 		more, f := v.apply(rule, n)
 		if f != nil {
@@ -72,27 +74,27 @@ func (v *validation) check(s, n *node) (evaluated []*node, _ *fault) {
 		}
 		evaluated = append(evaluated, more...)
 	}
-	return v.checkInside(s, n, evaluated)
+	return v.checkChildren(s, n, evaluated)
 }
 
-// meets checks a keyword that says something of n itself.
+// meets reports whether the value n satisfies an assertion keyword, which is a keyword without subschemas.
 func (v *validation) meets(rule, n *node) bool {
 	switch key := rule.key; {
 	case key == "type":
 		types := rule.strings()
 		return slices.Contains(types, n.kind.String()) || n.is(number) && slices.Contains(types, "integer") && v.rational(n).IsInt()
 	case key == "const":
-		return v.identity(rule) == v.identity(n)
+		return v.canonical(rule) == v.canonical(n)
 	case key == "enum" && n.is(text):
 		return v.spend(len(n.text)/64) && slices.ContainsFunc(rule.items, func(item *node) bool { return item.is(text) && item.text == n.text })
 	case key == "enum":
-		return slices.Contains(v.identities(rule.items), v.identity(n))
+		return slices.Contains(v.canonicalAll(rule.items), v.canonical(n))
 	case key == "pattern" && n.is(text):
 		return v.match(rule.text, n.text)
 	case key == "required" && n.is(object):
 		return v.hasAll(n, rule)
 	case key == "uniqueItems" && n.is(array) && rule.isTrue():
-		return len(distinct(v.identities(n.items))) == len(n.items)
+		return len(distinct(v.canonicalAll(n.items))) == len(n.items)
 	case !rule.is(number):
 		return true
 	case n.is(number):
@@ -109,7 +111,7 @@ func (v *validation) hasAll(n, names *node) bool {
 	return !slices.ContainsFunc(names.items, func(name *node) bool { return !v.spend(1+len(name.text)/64) || n.get(name.text) == nil })
 }
 
-// within checks a count against a keyword that begins with min or max, if there is one.
+// within reports whether count satisfies a limit keyword such as minItems or maxLength. A nil rule sets no limit.
 func (v *validation) within(rule *node, count int) bool {
 	if !rule.is(number) {
 		return true
@@ -135,9 +137,9 @@ func (v *validation) meetsNumber(rule, n *node) bool {
 	return true
 }
 
-// apply checks a keyword that holds further schemas.
-func (v *validation) apply(rule, n *node) (evaluated []*node, f *fault) {
-	fits := func(s, n *node) bool {
+// apply validates the value n against an applicator keyword, which is a keyword that contains subschemas.
+func (v *validation) apply(rule, n *node) (evaluated []*node, f *violation) {
+	matches := func(s, n *node) bool {
 		var more []*node
 		more, f = v.check(s, n)
 		evaluated = append(evaluated, more...)
@@ -146,46 +148,47 @@ func (v *validation) apply(rule, n *node) (evaluated []*node, f *fault) {
 	ok := true
 	switch key := rule.key; {
 	case key == "allOf" || key == "anyOf" || key == "oneOf":
-		fitting := 0
+		matching := 0
 		for _, s := range rule.items {
-			if fits(s, n) {
-				fitting++
+			if matches(s, n) {
+				matching++
 			} else if key == "allOf" {
 				return nil, f
 			}
 		}
-		ok = key == "allOf" || fitting == 1 || key == "anyOf" && fitting > 1
+		ok = key == "allOf" || matching == 1 || key == "anyOf" && matching > 1
 	case key == "not":
-		ok = !fits(rule, n)
+		ok = !matches(rule, n)
 	case key == "if":
 		branch := "else"
-		if fits(rule, n) {
+		if matches(rule, n) {
 			branch = "then"
 		}
-		if !fits(rule.parent.get(branch), n) {
+		if !matches(rule.parent.get(branch), n) {
 			return nil, f
 		}
 	case key == "propertyNames" && n.is(object):
-		ok = !slices.ContainsFunc(n.items, func(m *node) bool { return !fits(rule, newText(m.key)) })
+		ok = !slices.ContainsFunc(n.items, func(m *node) bool { return !matches(rule, newText(m.key)) })
 	case key == "contains" && n.is(array):
-		evaluated = slices.DeleteFunc(slices.Clone(n.items), func(item *node) bool { return !fits(rule, item) })
+		evaluated = slices.DeleteFunc(slices.Clone(n.items), func(item *node) bool { return !matches(rule, item) })
 		least, count := rule.parent.get("minContains"), len(evaluated)
 		ok = (least != nil || count > 0) && v.within(least, count) && v.within(rule.parent.get("maxContains"), count)
 	case slices.Contains(dependencyKeywords, key):
 		for _, d := range rule.items {
-			if n.get(d.key) != nil && (d.is(array) && !v.hasAll(n, d) || !d.is(array) && !fits(d, n)) {
-				return nil, &fault{n, d}
+			if n.get(d.key) != nil && (d.is(array) && !v.hasAll(n, d) || !d.is(array) && !matches(d, n)) {
+				return nil, &violation{n, d}
 			}
 		}
 	}
 	if !ok {
-		return nil, &fault{n, rule}
+		return nil, &violation{n, rule}
 	}
 	return evaluated, nil
 }
 
-// checkInside checks the members or items of n, of which others have evaluated some.
-func (v *validation) checkInside(s, n *node, before []*node) (evaluated []*node, _ *fault) {
+// checkChildren validates the members or items of n. before lists the children that other keywords have already
+// evaluated.
+func (v *validation) checkChildren(s, n *node, before []*node) (evaluated []*node, _ *violation) {
 	seen := map[*node]bool{}
 	for _, item := range before {
 		seen[item] = true
@@ -222,14 +225,14 @@ func (v *validation) checkInside(s, n *node, before []*node) (evaluated []*node,
 	return evaluated, nil
 }
 
-// propertySchemas gives what s says of a property by its name, and by patterns.
+// propertySchemas returns the subschemas of s that apply to a property, from "properties" and "patternProperties".
 func (v *validation) propertySchemas(s *node, name string) (schemas []*node) {
 	patterns := s.get("patternProperties").all()
 	if !v.spend(len(patterns) + len(name)/64) {
 		return nil
 	}
-	if own := s.get("properties").get(name); own != nil {
-		schemas = append(schemas, own)
+	if declared := s.get("properties").get(name); declared != nil {
+		schemas = append(schemas, declared)
 	}
 	for _, p := range patterns {
 		if v.match(p.key, name) {
@@ -239,7 +242,8 @@ func (v *validation) propertySchemas(s *node, name string) (schemas []*node) {
 	return schemas
 }
 
-// match reports whether a regular expression matches anywhere in s. It sets patternErr if it cannot tell.
+// match reports whether a regular expression matches anywhere in s. It sets patternErr if the expression cannot be
+// evaluated.
 func (v *validation) match(expression, s string) (matches bool) {
 	if v.patternErr != nil || !v.spend(len(expression)/64) {
 		return false
@@ -261,14 +265,14 @@ func (v *validation) match(expression, s string) (matches bool) {
 }
 
 func (b *budget) rational(n *node) *big.Rat {
-	x, _ := new(big.Rat).SetString(n.text) // The parser has bounded digits and exponent.
+	x, _ := new(big.Rat).SetString(n.text) // The JSON parser has already limited the digits and the exponent.
 	b.spend(4 + (x.Num().BitLen()+x.Denom().BitLen())/16)
 	return x
 }
 
-// identity is equal for values that JSON Schema takes as equal.
-func (b *budget) identity(n *node) string {
-	if b.spent() {
+// canonical returns a string that is the same for two values exactly if JSON Schema considers them equal.
+func (b *budget) canonical(n *node) string {
+	if b.exhausted() {
 		return ""
 	}
 	p := treePrinter{sorted: true, fraction: func(digits string) string { return b.rational(&node{text: digits}).RatString() }}
@@ -277,10 +281,10 @@ func (b *budget) identity(n *node) string {
 	return p.String()
 }
 
-func (b *budget) identities(values []*node) []string {
+func (b *budget) canonicalAll(values []*node) []string {
 	texts := make([]string, len(values))
 	for i, n := range values {
-		texts[i] = b.identity(n)
+		texts[i] = b.canonical(n)
 	}
 	return texts
 }

@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// expand returns one of the forms, with each @ in it replaced by something of inner.
+// expand picks a random template from forms, and replaces each @ in it with a result of inner.
 func expand(r *rand.Rand, inner func() string, forms ...string) string {
 	form := forms[r.IntN(len(forms))]
 	for strings.Contains(form, "@") {
@@ -35,35 +37,35 @@ func generateDocument(r *rand.Rand) string {
 	return expand(r, func() string { return generateDocument(r) }, "null", "true", "1", "1.0", "2.5", "0.3", `"a"`, `"é"`, `"ba"`, "[]", "[@]", "[@,@]", `{"a":@}`, `{"b":@,"ab":@}`)
 }
 
-func TestValidationAgreesWithAnotherValidator(t *testing.T) {
+func TestValidateMatchesJSONSchemaLibrary(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 1))
 	decode := func(text string) any {
 		v, _ := jsonschema.UnmarshalJSON(strings.NewReader(text))
 		return v
 	}
-	for range 1000 {
+	for range testtier.Pick(200, 1000) {
 		text, compiler := generateJSONSchema(r, 3), jsonschema.NewCompiler()
 		compiler.AddResource("s.json", decode(text))
 		ours, theirs := parse(t, JSON, text), compiler.MustCompile("s.json")
 		for range 20 {
 			document := generateDocument(r)
 			if got, want := ours.Validate([]byte(document)), theirs.Validate(decode(document)); (got == nil) != (want == nil) {
-				t.Fatalf("%s under %s: %v, want %v", document, text, got, want)
+				t.Fatalf("document %s, schema %s: got %v, want %v", document, text, got, want)
 			}
 		}
 	}
 }
 
-func TestPatternsGiveJavasResultOrTheCause(t *testing.T) {
-	const fault, unsupported = "does not meet", `\p{InGreek} is not supported`
+func TestPatternsMatchLikeJavaOrReturnError(t *testing.T) {
+	const mismatch, unsupported = "does not meet", `\p{InGreek} is not supported`
 	for _, c := range [][3]string{
 		{`{"pattern":"^(?!x)"}`, `"y"`, ""},
-		{`{"pattern":"^(?!x)"}`, `"x"`, fault},
-		{`{"pattern":"^\\u0041$"}`, `"B"`, fault},
+		{`{"pattern":"^(?!x)"}`, `"x"`, mismatch},
+		{`{"pattern":"^\\u0041$"}`, `"B"`, mismatch},
 		{`{"not":{"pattern":"^\\u0041$"}}`, `"B"`, ""},
 		{`{"patternProperties":{"^(?=a)":{}},"additionalProperties":false}`, `{"a":1}`, ""},
-		{`{"pattern":"^` + strings.Repeat("a", 2000) + `"}`, `"b"`, fault},
+		{`{"pattern":"^` + strings.Repeat("a", 2000) + `"}`, `"b"`, mismatch},
 		{`{"pattern":"("}`, `"a"`, "missing closing )"},
 		{`{"not":{"pattern":"\\p{InGreek}"}}`, `"a"`, unsupported},
 		{`{"patternProperties":{"\\p{InGreek}":false}}`, `{"a":1}`, unsupported},
@@ -71,7 +73,7 @@ func TestPatternsGiveJavasResultOrTheCause(t *testing.T) {
 	} {
 		err := parse(t, JSON, c[0]).Validate([]byte(c[1]))
 		if (err == nil) != (c[2] == "") || err != nil && !strings.Contains(err.Error(), c[2]) {
-			t.Errorf("%.40s under %.80s: %v, want %q", c[1], c[0], err, c[2])
+			t.Errorf("document %.40s, schema %.80s: got %v, want %q", c[1], c[0], err, c[2])
 		}
 	}
 	reader := parse(t, JSON, `{"patternProperties":{"\\p{InGreek}":false}}`)

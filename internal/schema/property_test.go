@@ -7,14 +7,17 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// checkAcceptedAgain tests what must hold for every schema that Parse accepts, and reports whether it did. Each text
-// that the registry may store is accepted, is printed the same again, and is compatible with the schema both ways.
+// checkRoundTrip reports whether Parse accepts the source. If it does, checkRoundTrip checks each text that the
+// registry may store. That text must parse, print identically again, and be compatible with the original in both
+// directions.
 //
-// Except for Avro it uses compare and not Check, which would take equal schemas as compatible without comparing them.
-// An Avro record in which the alias of one field is the name of another needs that rule.
-func checkAcceptedAgain(t *testing.T, source Source) bool {
+// Except for Avro, it calls compare instead of Check, because Check treats equal schemas as compatible without
+// comparing them. Avro needs that shortcut for a record in which the alias of one field is the name of another field.
+func checkRoundTrip(t *testing.T, source Source) bool {
 	t.Helper()
 	s, err := Parse(source)
 	if err != nil {
@@ -35,7 +38,7 @@ func checkAcceptedAgain(t *testing.T, source Source) bool {
 		case form(again) != stored.Text:
 			t.Errorf("%.2000s\nis printed again as\n%.2000s", stored.Text, form(again))
 		case s.CheckDefaults() == nil && again.CheckDefaults() != nil:
-			t.Errorf("%.2000s\nhas wrong defaults once stored: %v", source.Text, again.CheckDefaults())
+			t.Errorf("%.2000s\nhas invalid defaults after it is stored: %v", source.Text, again.CheckDefaults())
 		}
 		for _, policy := range []Policy{Strict, Lenient} {
 			if found := append(check(s, again, policy), check(again, s, policy)...); len(found) > 0 {
@@ -46,7 +49,7 @@ func checkAcceptedAgain(t *testing.T, source Source) bool {
 	return true
 }
 
-func TestAcceptedSchemasAreAcceptedAgain(t *testing.T) {
+func TestPrintedSchemasParseAgain(t *testing.T) {
 	t.Parallel()
 	for _, source := range []Source{
 		{Type: JSON, Text: `{"oneOf":[{"type":"null"},{"anyOf":[{"type":"string"},{"type":"integer"}]}]}`},
@@ -57,27 +60,27 @@ func TestAcceptedSchemasAreAcceptedAgain(t *testing.T) {
 		{Text: `{"type":"record","name":"R","fields":[{"name":"a","type":"int","aliases":["b"]},` +
 			`{"name":"b","type":"int"}]}`},
 	} {
-		if !checkAcceptedAgain(t, source) {
+		if !checkRoundTrip(t, source) {
 			t.Errorf("%s is rejected", source.Text)
 		}
 	}
 	datadriven.RunTest(t, "testdata/texts", func(t *testing.T, d *datadriven.TestData) string {
-		checkAcceptedAgain(t, Source{Type: Type(d.Cmd), Text: d.Input})
+		checkRoundTrip(t, Source{Type: Type(d.Cmd), Text: d.Input})
 		return d.Expected
 	})
 }
 
-func TestGeneratedSchemasAreAcceptedAgain(t *testing.T) {
+func TestPrintedRandomSchemasParseAgain(t *testing.T) {
 	t.Parallel()
 	for typ, generate := range map[Type]func(*rand.Rand) string{
 		Avro:     func(r *rand.Rand) string { return generateAvro(r.Uint64(), 0.1) },
 		JSON:     func(r *rand.Rand) string { return generateJSONComposition(r, 3) },
 		Protobuf: generateProtobuf,
 	} {
-		const schemas = 300
+		schemas := testtier.Pick(30, 300)
 		r, accepted := rand.New(rand.NewPCG(1, 1)), 0
 		for i := 0; i < schemas && !t.Failed(); i++ {
-			if checkAcceptedAgain(t, Source{Type: typ, Text: generate(r)}) {
+			if checkRoundTrip(t, Source{Type: typ, Text: generate(r)}) {
 				accepted++
 			}
 		}
@@ -87,7 +90,7 @@ func TestGeneratedSchemasAreAcceptedAgain(t *testing.T) {
 	}
 }
 
-func TestASchemaThatIsTooComplexToCompareIsCompatibleWithItself(t *testing.T) {
+func TestVeryComplexSchemaIsCompatibleWithItself(t *testing.T) {
 	text := `{"$ref":"#/$defs/0","$defs":{`
 	for i := range maxWalk {
 		text += fmt.Sprintf(`"%d":{"items":{"$ref":"#/$defs/%d"}},`, i, i+1)
@@ -98,7 +101,7 @@ func TestASchemaThatIsTooComplexToCompareIsCompatibleWithItself(t *testing.T) {
 	}
 }
 
-// generateJSONComposition nests mostly the keywords that combine schemas.
+// generateJSONComposition returns a random JSON Schema that mostly nests allOf, anyOf, oneOf and not.
 func generateJSONComposition(r *rand.Rand, depth int) string {
 	if depth == 0 {
 		return expand(r, nil, generateJSONSchema(r, r.IntN(3)), `{"type":"null"}`, `{"$ref":"#"}`, `{"type":[]}`)
@@ -110,7 +113,8 @@ func generateJSONComposition(r *rand.Rand, depth int) string {
 		`{"$ref":"#/$defs/a","allOf":[@],"$defs":{"a":@},"$schema":"https://json-schema.org/draft/2020-12/schema"}`)
 }
 
-// generateProtobuf fills in forms, in which @ is a declaration in a message and # is a number that is used once.
+// generateProtobuf returns a random .proto file. In its templates, @ stands for a declaration inside a message, and #
+// stands for a unique number.
 func generateProtobuf(r *rand.Rand) string {
 	pick := func(forms ...string) string { return expand(r, nil, forms...) }
 	syntax := r.IntN(3)

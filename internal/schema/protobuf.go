@@ -21,29 +21,31 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// protoSchema is a Protobuf file twice: as it was written, to print it, and linked, to understand it.
+// protoSchema holds two forms of a Protobuf file. The declarations as written are used for printing, and the linked
+// descriptor is used for comparing schemas and decoding records.
 type protoSchema struct {
 	file   *element
 	linked linker.Result
 }
 
 const (
-	// maxProtoDepth bounds how deep messages and options nest, as protoc does.
+	// maxProtoDepth limits the nesting depth of messages and options, as protoc does.
 	maxProtoDepth = 32
-	// maxMisnamed bounds the pairs of an import and a reference that may stand for it.
+	// maxMisnamed limits the number of imports times the number of references when a lax parse searches all references
+	// for an import whose name matches none of them.
 	maxMisnamed = 100
-	// protoFileName is what Confluent's registry calls a file that has no name.
+	// protoFileName is the name that Confluent's registry uses for the top-level file of a schema.
 	protoFileName = "default"
 	metaFileName  = "confluent/meta.proto"
 )
 
-// wellKnown has the files that need no reference, each after a line "-- name". As text they cost
-// nothing until one is imported.
+// wellKnown contains the Protobuf files that a schema may import without a reference. Each file follows a line of the
+// form "-- name". A file is compiled only when a schema imports it.
 //
 //go:embed well_known.txt
 var wellKnown string
 
-// Descriptor returns the file of a Protobuf schema, linked with its imports; nil for the others.
+// Descriptor returns the linked file descriptor of a Protobuf schema. It returns nil for other schema types.
 func (s *Schema) Descriptor() protoreflect.FileDescriptor {
 	if m, ok := s.model.(*protoSchema); ok {
 		return m.linked
@@ -51,10 +53,10 @@ func (s *Schema) Descriptor() protoreflect.FileDescriptor {
 	return nil
 }
 
-// Message returns the message of a Protobuf schema that a record's indexes name (ReadIndexes).
+// Message returns the message type of a Protobuf schema at the given message indexes (see ReadIndexes).
 func (s *Schema) Message(indexes []int) (protoreflect.MessageDescriptor, error) {
 	if s.Type() != Protobuf || len(indexes) == 0 {
-		return nil, errors.New("a message is named by a Protobuf schema and at least one index")
+		return nil, errors.New("selecting a message requires a Protobuf schema and at least one message index")
 	}
 	var message protoreflect.MessageDescriptor
 	messages := s.Descriptor().Messages()
@@ -81,7 +83,7 @@ func (s *protoSchema) hasField(name string) bool {
 	})
 }
 
-// descriptors is one of protoreflect's lists.
+// descriptors is the interface that the list types of package protoreflect have in common.
 type descriptors[T any] interface {
 	Len() int
 	Get(int) T
@@ -95,12 +97,12 @@ func listOf[T any](list descriptors[T]) []T {
 	return all
 }
 
-// protoLinker compiles a file and, once each, what it imports.
+// protoLinker compiles a file and its imports. It compiles each import only once.
 type protoLinker struct {
 	texts map[string]string
-	// files has nil for those that are under way.
+	// files maps names to linked files. The entry is nil while a file is being compiled, which detects import cycles.
 	files map[string]linker.File
-	// public has, for each linked file, the names of all files that it imports publicly, directly or not.
+	// public maps each linked file to the names of all files that it imports publicly, directly or indirectly.
 	public  map[string][]string
 	symbols linker.Symbols
 	cost    *linkCost
@@ -111,7 +113,7 @@ func parseProtobuf(source Source) (_ *protoSchema, err error) {
 	cost := &linkCost{optionTypes: map[protoreflect.FullName]bool{}}
 	defer func() {
 		cost.done = true
-		// The linker trusts descriptors to come from a compiler, and these come from a client.
+		// The linker may panic on a malformed descriptor from a client, because it expects the output of a compiler.
 		if p := recover(); cost.steps > maxLinkSteps {
 			err = errLinkCost
 		} else if p != nil {
@@ -139,12 +141,12 @@ func parseProtobuf(source Source) (_ *protoSchema, err error) {
 	return newLinker().compile(protoFileName, source.Text)
 }
 
-// decompile returns the text of a FileDescriptorProto.
+// decompile converts a serialized FileDescriptorProto to the text of a .proto file.
 func (l *protoLinker) decompile(descriptor []byte) (string, error) {
-	file, again := new(descriptorpb.FileDescriptorProto), new(descriptorpb.FileDescriptorProto)
-	reading := proto.UnmarshalOptions{RecursionLimit: maxProtoDepth, DiscardUnknown: true}
-	if err := reading.Unmarshal(descriptor, file); err != nil {
-		return "", fmt.Errorf("this is neither the text of a .proto file nor its descriptor in Base64: %w", err)
+	file, withOptions := new(descriptorpb.FileDescriptorProto), new(descriptorpb.FileDescriptorProto)
+	decoder := proto.UnmarshalOptions{RecursionLimit: maxProtoDepth, DiscardUnknown: true}
+	if err := decoder.Unmarshal(descriptor, file); err != nil {
+		return "", fmt.Errorf("the schema is neither the text of a .proto file nor a file descriptor in Base64: %w", err)
 	}
 	file.Name = new(protoFileName)
 	linked, err := l.link(file)
@@ -157,11 +159,11 @@ func (l *protoLinker) decompile(descriptor []byte) (string, error) {
 			_ = extensions.RegisterExtension(f.Type()) // The linker has rejected duplicates.
 		}
 	}
-	reading.Resolver = extensions // Now its own options can be read.
-	if err := reading.Unmarshal(descriptor, again); err != nil {
+	decoder.Resolver = extensions // With the extensions known, a second pass can decode the file's custom options.
+	if err := decoder.Unmarshal(descriptor, withOptions); err != nil {
 		return "", fmt.Errorf("read the descriptor's options: %w", err)
 	}
-	return (&protoSchema{file: describedFile(again)}).print(plain), nil
+	return (&protoSchema{file: fileFromDescriptor(withOptions)}).print(plain), nil
 }
 
 func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
@@ -173,14 +175,14 @@ func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
 	if err != nil {
 		return nil, err
 	}
-	written, err := writtenFile(tree)
+	written, err := fileFromAST(tree)
 	if err == nil {
-		err = l.cost.admitWritten(written)
+		err = l.cost.chargeSource(written)
 	}
 	if err != nil {
 		return nil, err
 	}
-	// Serializers send map fields as protoc has expanded them, which protoc itself would refuse.
+	// Serializers send map fields in expanded form, with an explicit map_entry option. protoc would reject that option.
 	parsed, err := parser.ResultFromAST(tree, !l.lax && name == protoFileName, reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
 		if strings.Contains(err.Error(), "map_entry option") {
 			return nil
@@ -195,32 +197,32 @@ func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
 		file.Dependency = append(file.Dependency, metaFileName)
 	}
 	mergeRepeatedImports(file)
-	visit(file, settleMapEntries)
+	visit(file, fixMapEntries)
 	linked, err := l.link(file)
 	return &protoSchema{file: written, linked: linked}, err
 }
 
 // mergeRepeatedImports keeps the first import of each file, and corrects the indexes of the public and weak imports.
 func mergeRepeatedImports(file *descriptorpb.FileDescriptorProto) {
-	written, places := file.Dependency, map[string]int32{}
+	written, positions := file.Dependency, map[string]int32{}
 	file.Dependency = distinct(slices.Clone(written))
 	for i, name := range file.Dependency {
-		places[name] = int32(i)
+		positions[name] = int32(i)
 	}
 	for _, indexes := range []*[]int32{&file.PublicDependency, &file.WeakDependency} {
 		for i, index := range *indexes {
-			(*indexes)[i] = places[written[index]]
+			(*indexes)[i] = positions[written[index]]
 		}
 		*indexes = distinct(*indexes)
 	}
 }
 
-// settleMapEntries puts the entries that the compiler has made last, since message indexes count only
-// what the text has, and marks those that the text has.
-func settleMapEntries(m *descriptorpb.DescriptorProto) {
-	made := func(m *descriptorpb.DescriptorProto) bool { return m.GetOptions().GetMapEntry() }
-	entries := slices.DeleteFunc(slices.Clone(m.NestedType), func(m *descriptorpb.DescriptorProto) bool { return !made(m) })
-	m.NestedType = append(slices.DeleteFunc(m.NestedType, made), entries...)
+// fixMapEntries moves the map entry messages that the compiler generated to the end, because message indexes count only
+// the messages in the text. It also sets MapEntry for a message whose text has the map_entry option.
+func fixMapEntries(m *descriptorpb.DescriptorProto) {
+	isGenerated := func(m *descriptorpb.DescriptorProto) bool { return m.GetOptions().GetMapEntry() }
+	entries := slices.DeleteFunc(slices.Clone(m.NestedType), func(m *descriptorpb.DescriptorProto) bool { return !isGenerated(m) })
+	m.NestedType = append(slices.DeleteFunc(m.NestedType, isGenerated), entries...)
 	for _, o := range m.GetOptions().GetUninterpretedOption() {
 		if o.Name[0].GetNamePart() == "map_entry" {
 			m.Options.MapEntry = new(o.GetIdentifierValue() == "true" && len(m.Field) == 2 && m.Field[0].GetNumber() == 1 && m.Field[1].GetNumber() == 2)
@@ -228,8 +230,8 @@ func settleMapEntries(m *descriptorpb.DescriptorProto) {
 	}
 }
 
-// renameMapEntries calls the entries as protoc does, which the linker insists on. Confluent's Java
-// library has labelEntry for LabelEntry.
+// renameMapEntries gives map entry messages the names that protoc generates, which the linker requires. For example,
+// Confluent's Java library writes labelEntry instead of LabelEntry.
 func renameMapEntries(m *descriptorpb.DescriptorProto) {
 	entries := map[string]*descriptorpb.DescriptorProto{}
 	for _, nested := range m.NestedType {
@@ -239,15 +241,16 @@ func renameMapEntries(m *descriptorpb.DescriptorProto) {
 	}
 	for _, f := range m.Field {
 		start := strings.LastIndexByte(f.GetTypeName(), '.') + 1
-		if name, usual := f.GetTypeName()[start:], jsonName("_"+f.GetName())+"Entry"; entries[name] != nil && strings.EqualFold(name, usual) {
-			entries[name].Name, f.TypeName = &usual, new(f.GetTypeName()[:start]+usual)
+		if name, standard := f.GetTypeName()[start:], jsonName("_"+f.GetName())+"Entry"; entries[name] != nil && strings.EqualFold(name, standard) {
+			entries[name].Name, f.TypeName = &standard, new(f.GetTypeName()[:start]+standard)
 		}
 	}
 }
 
-// link takes options that nobody has declared, as Confluent's registry does: they stay in the text only.
+// link links a file with its imports. Like Confluent's registry, it accepts undeclared options, which are then
+// preserved only in the text of the schema.
 func (l *protoLinker) link(file *descriptorpb.FileDescriptorProto) (linker.Result, error) {
-	if err := l.cost.admit(file); err != nil {
+	if err := l.cost.chargeFile(file); err != nil {
 		return nil, err
 	}
 	visit(file, renameMapEntries)
@@ -255,8 +258,8 @@ func (l *protoLinker) link(file *descriptorpb.FileDescriptorProto) (linker.Resul
 	if err != nil {
 		return nil, err
 	}
-	// The linker searches public imports once for each path that leads to them, which takes exponential time. So it
-	// gets every visible file as a direct import, and no public ones.
+	// The linker searches public imports once for each path that leads to them, which takes exponential time. To avoid
+	// that, pass every visible file as a direct import, and pass no public imports.
 	defer func(all []string, public []int32) {
 		file.Dependency, file.PublicDependency = all, public
 	}(file.Dependency, file.PublicDependency)
@@ -274,15 +277,15 @@ func (l *protoLinker) link(file *descriptorpb.FileDescriptorProto) (linker.Resul
 	if linked == nil || err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
 		return nil, err
 	}
-	if err := l.cost.admitLinked(linked); err != nil {
+	if err := l.cost.chargeLinked(linked); err != nil {
 		return nil, err
 	}
 	_, err = options.InterpretOptionsLenient(linked)
 	return linked, err
 }
 
-// loadVisible returns the files whose declarations file may use, each once: its imports, and then the files that those
-// import publicly.
+// loadVisible returns the files whose declarations file may use, without duplicates. These are the direct imports,
+// followed by the files that the direct imports import publicly.
 func (l *protoLinker) loadVisible(file *descriptorpb.FileDescriptorProto) (linker.Files, error) {
 	visible := slices.Clone(file.Dependency)
 	for _, name := range file.Dependency {
@@ -310,7 +313,7 @@ func (l *protoLinker) loadVisible(file *descriptorpb.FileDescriptorProto) (linke
 func visibleDescriptors(file protoreflect.FileDescriptor) map[protoreflect.FullName]protoreflect.Descriptor {
 	all := map[protoreflect.FullName]protoreflect.Descriptor{}
 	for _, f := range append(listOf(file.Imports()), protoreflect.FileImport{FileDescriptor: file}) {
-		_ = walk.Descriptors(f, func(d protoreflect.Descriptor) error { // Only this function could fail.
+		_ = walk.Descriptors(f, func(d protoreflect.Descriptor) error { // Only the callback could cause an error, and it returns none.
 			all[d.FullName()] = d
 			return nil
 		})
@@ -319,7 +322,7 @@ func visibleDescriptors(file protoreflect.FileDescriptor) map[protoreflect.FullN
 }
 
 func (l *protoLinker) load(name string) (file linker.File, err error) {
-	file, begun := l.files[name]
+	file, inProgress := l.files[name]
 	if file != nil {
 		return file, nil
 	}
@@ -328,18 +331,18 @@ func (l *protoLinker) load(name string) (file linker.File, err error) {
 	if known, _, _ = strings.Cut(known, "\n-- "); known != "" {
 		known = `syntax = "proto3";` + known
 	} else if l.lax && l.texts[name] == "" && len(l.files)*len(l.texts) < maxMisnamed {
-		// Other registries take a reference whose name is not that of its import.
+		// Other registries accept a reference whose name differs from the name in the import statement.
 		for _, other := range slices.Sorted(maps.Keys(l.texts)) {
 			known += "import public " + protoQuote(other) + ";"
 		}
 	}
 	switch text, descriptor := cmp.Or(l.texts[name], known), descriptorpb.File_google_protobuf_descriptor_proto; {
-	case begun:
+	case inProgress:
 		return nil, fmt.Errorf("%q imports itself", name)
 	case name == descriptor.Path():
 		file, err = linker.NewFileRecursive(descriptor)
 	case text == "":
-		return nil, fmt.Errorf("the import %.200q is not among the references: register that file, and name it there", name)
+		return nil, fmt.Errorf("the import %.200q is not among the references: register that file and add it as a reference", name)
 	default:
 		var s *protoSchema
 		if s, err = l.compile(name, text); err == nil {
@@ -350,8 +353,8 @@ func (l *protoLinker) load(name string) (file linker.File, err error) {
 	return file, err
 }
 
-// inner returns the messages that are directly in m.
-func inner(m protoreflect.Message) (messages []protoreflect.Message) {
+// childMessages returns the message values of the fields of m, except for map fields.
+func childMessages(m protoreflect.Message) (messages []protoreflect.Message) {
 	for f, v := range m.Range {
 		switch {
 		case f.Message() == nil || f.IsMap():
@@ -366,17 +369,18 @@ func inner(m protoreflect.Message) (messages []protoreflect.Message) {
 	return messages
 }
 
-// visit calls f for each message of type T in m, the outer ones first.
+// visit calls f for m and for each message nested in m, if that message has type T. Parents are visited before their
+// children.
 func visit[T proto.Message](m proto.Message, f func(T)) {
 	if t, ok := m.(T); ok {
 		f(t)
 	}
-	for _, part := range inner(m.ProtoReflect()) {
+	for _, part := range childMessages(m.ProtoReflect()) {
 		visit(part.Interface(), f)
 	}
 }
 
-// serialize returns the FileDescriptorProto in Base64, with nothing that the text does not say.
+// serialize returns the FileDescriptorProto in Base64. It omits uninterpreted options and default JSON names.
 func (s *protoSchema) serialize() string {
 	file := proto.Clone(s.linked.FileDescriptorProto())
 	visit(file, func(m proto.Message) {
@@ -387,11 +391,11 @@ func (s *protoSchema) serialize() string {
 			f.JsonName = nil
 		}
 	})
-	b, _ := proto.MarshalOptions{Deterministic: true, AllowPartial: true}.Marshal(file) // What has been linked can be written.
+	b, _ := proto.MarshalOptions{Deterministic: true, AllowPartial: true}.Marshal(file) // Marshaling a linked descriptor cannot fail.
 	return base64.StdEncoding.EncodeToString(b)
 }
 
-// jsonName is what a field is called in JSON unless it says otherwise.
+// jsonName returns the default JSON name of a Protobuf field.
 func jsonName(name string) string {
 	words := strings.Split(name, "_")
 	for i, word := range words {

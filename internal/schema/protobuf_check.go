@@ -7,15 +7,15 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-func (s *protoSchema) reads(writer model, c *comparison) (found []Difference) {
+func (s *protoSchema) compareWith(writer model, c *comparison) (found []Difference) {
 	r, w := s.linked, writer.(*protoSchema).linked
 	if r.Package() != w.Package() {
-		found = differ("PACKAGE_CHANGED", "the package", "keep its name", "is %q for the reader and %q for the writer", r.Package(), w.Package())
+		found = newDifference("PACKAGE_CHANGED", "the package", "keep its name", "is %q for the reader and %q for the writer", r.Package(), w.Package())
 	}
-	return gather(found, c.messages(r.Messages(), w.Messages()))
+	return mergeDifferences(found, c.messages(r.Messages(), w.Messages()))
 }
 
-// localName is a full name without the package.
+// localName returns the full name of a declaration without its package.
 func localName(d protoreflect.Descriptor) string {
 	return strings.TrimPrefix(string(d.FullName()), string(d.ParentFile().Package())+".")
 }
@@ -30,19 +30,19 @@ func (c *comparison) messages(reader, writer protoreflect.MessageDescriptors) (f
 		switch r := named[w.Name()]; {
 		case w.IsMapEntry():
 		case r == nil:
-			found = gather(found, differ("MESSAGE_REMOVED", localName(w), "have it in both", "is a message that only the writer has"))
+			found = mergeDifferences(found, newDifference("MESSAGE_REMOVED", localName(w), "include it in both schemas", "is a message that only the writer has"))
 		default:
-			found = gather(found, c.message(r, w))
+			found = mergeDifferences(found, c.message(r, w))
 		}
 	}
 	return found
 }
 
-// numbered are a message's fields.
-type numbered map[protoreflect.FieldNumber]protoreflect.FieldDescriptor
+// fieldsByNumber maps field numbers to the fields of a message.
+type fieldsByNumber map[protoreflect.FieldNumber]protoreflect.FieldDescriptor
 
-func fieldsOf(m protoreflect.MessageDescriptor) numbered {
-	fields := numbered{}
+func fieldsOf(m protoreflect.MessageDescriptor) fieldsByNumber {
+	fields := fieldsByNumber{}
 	for _, f := range listOf(m.Fields()) {
 		fields[f.Number()] = f
 	}
@@ -50,36 +50,36 @@ func fieldsOf(m protoreflect.MessageDescriptor) numbered {
 }
 
 func (c *comparison) message(reader, writer protoreflect.MessageDescriptor) []Difference {
-	return c.once(reader, writer, func() (found []Difference) {
+	return c.memoize(reader, writer, func() (found []Difference) {
 		read, written := fieldsOf(reader), fieldsOf(writer)
 		c.spend(4*(len(read)+len(written)) + reader.Oneofs().Len()*writer.Oneofs().Len()/16)
 		for _, w := range listOf(writer.Fields()) {
 			if r := read[w.Number()]; r != nil {
-				found = gather(found, c.field(r, w))
+				found = mergeDifferences(found, c.field(r, w))
 			} else if w.Cardinality() == protoreflect.Required {
-				found = gather(found, differ("REQUIRED_FIELD_REMOVED", localName(w), "have it in both", "is required by the writer and missing in the reader"))
+				found = mergeDifferences(found, newDifference("REQUIRED_FIELD_REMOVED", localName(w), "include it in both schemas", "is required by the writer and missing in the reader"))
 			}
 		}
 		for _, r := range listOf(reader.Fields()) {
 			if written[r.Number()] == nil && r.Cardinality() == protoreflect.Required {
-				found = gather(found, differ("REQUIRED_FIELD_ADDED", localName(r), "make it optional", "is required by the reader and missing in the writer"))
+				found = mergeDifferences(found, newDifference("REQUIRED_FIELD_ADDED", localName(r), "make it optional", "is required by the reader and missing in the writer"))
 			}
 		}
 		for _, oneof := range listOf(reader.Oneofs()) {
-			found = gather(found, joinedInOneof(oneof, written))
+			found = mergeDifferences(found, joinedInOneof(oneof, written))
 		}
 		for _, oneof := range listOf(writer.Oneofs()) {
 			lost := slices.DeleteFunc(listOf(oneof.Fields()), func(w protoreflect.FieldDescriptor) bool { return read[w.Number()] != nil })
-			if len(lost) > 0 && !oneof.IsSynthetic() && !c.spent() && (len(lost) < oneof.Fields().Len() || reader.Oneofs().ByName(oneof.Name()) != nil) {
-				found = gather(found, differ("ONEOF_FIELD_REMOVED", localName(lost[0]), "have it in both", "is a case of %s that the reader would take for none", oneof.Name()))
+			if len(lost) > 0 && !oneof.IsSynthetic() && !c.exhausted() && (len(lost) < oneof.Fields().Len() || reader.Oneofs().ByName(oneof.Name()) != nil) {
+				found = mergeDifferences(found, newDifference("ONEOF_FIELD_REMOVED", localName(lost[0]), "include it in both schemas", "is a member of the oneof %s, which the reader would see as unset", oneof.Name()))
 			}
 		}
-		return gather(found, c.messages(reader.Messages(), writer.Messages()))
+		return mergeDifferences(found, c.messages(reader.Messages(), writer.Messages()))
 	})
 }
 
-// joinedInOneof complains of a reader's oneof with fields that the writer may set together.
-func joinedInOneof(oneof protoreflect.OneofDescriptor, written numbered) []Difference {
+// joinedInOneof returns a difference if a oneof of the reader contains fields that the writer may set at the same time.
+func joinedInOneof(oneof protoreflect.OneofDescriptor, written fieldsByNumber) []Difference {
 	free, oneofs := 0, map[protoreflect.Name]bool{}
 	for _, r := range listOf(oneof.Fields()) {
 		switch w := written[r.Number()]; {
@@ -96,10 +96,10 @@ func joinedInOneof(oneof protoreflect.OneofDescriptor, written numbered) []Diffe
 	} else if free+len(oneofs) <= 1 {
 		return nil
 	}
-	return differ(kind, localName(oneof), "give the oneof fields with new numbers", "lets the reader keep only one of several fields that the writer may set together")
+	return newDifference(kind, localName(oneof), "give the oneof fields with new numbers", "lets the reader keep only one of several fields that the writer may set together")
 }
 
-// wireKind is the same for kinds that read each other's bytes.
+// wireKind returns the same kind for all field kinds whose encodings are compatible with each other.
 func wireKind(f protoreflect.FieldDescriptor) protoreflect.Kind {
 	switch f.Kind() {
 	case protoreflect.Int32Kind, protoreflect.Uint32Kind, protoreflect.Uint64Kind, protoreflect.BoolKind, protoreflect.EnumKind:
@@ -117,9 +117,9 @@ func wireKind(f protoreflect.FieldDescriptor) protoreflect.Kind {
 }
 
 func (c *comparison) field(r, w protoreflect.FieldDescriptor) []Difference {
-	const hint = "leave it as it was, and add a field with a new number"
+	const hint = "revert this change and add a field with a new number"
 	changed := func(kind string) []Difference {
-		return differ(kind, localName(r), hint, "(number %d) is %s for the reader and %s for the writer", r.Number(), typeName(r), typeName(w))
+		return newDifference(kind, localName(r), hint, "(number %d) is %s for the reader and %s for the writer", r.Number(), typeName(r), typeName(w))
 	}
 	switch {
 	case r.IsMap() != w.IsMap() || (r.Message() == nil) != (w.Message() == nil):
@@ -131,7 +131,7 @@ func (c *comparison) field(r, w protoreflect.FieldDescriptor) []Difference {
 	case r.Message() != nil:
 		return c.message(r.Message(), w.Message())
 	case r.Cardinality() != w.Cardinality() && wireKind(r) != protoreflect.BytesKind:
-		return differ("FIELD_NUMERIC_LABEL_CHANGED", localName(r), hint, "is %s for the reader and %s for the writer", r.Cardinality(), w.Cardinality())
+		return newDifference("FIELD_NUMERIC_LABEL_CHANGED", localName(r), hint, "is %s for the reader and %s for the writer", r.Cardinality(), w.Cardinality())
 	}
 	return nil
 }

@@ -16,34 +16,34 @@ import (
 //
 // The compiler library is written for trusted files. It cannot be cancelled, and it searches lists linearly, so 2 MiB
 // of input can keep it busy for minutes. Its work is bounded in two ways. Searches within a file follow from the shape
-// of the file, and admit charges for them in advance. Searches through imports usually end early, so meteredFile counts
+// of the file, and chargeFile charges for them in advance. Searches through imports usually end early, so meteredFile counts
 // them as they happen.
 type linkCost struct {
-	// steps counts list elements that were searched, each in a few nanoseconds.
+	// steps counts the list elements that the linker has searched. One step takes a few nanoseconds.
 	steps int64
 	// longestList is the largest number of fields, enum values or extension ranges of one type so far.
 	longestList int64
-	// optionTypes has the types of which an option can contain a value, and longestOptionList is the largest number of
-	// fields or values of one of them.
+	// optionTypes contains the message types that can occur in the value of an option. longestOptionList is the largest
+	// number of fields or enum values in any type that can occur there.
 	optionTypes       map[protoreflect.FullName]bool
 	longestOptionList int64
-	// columns is the sum of the columns of all signs so far, in bytes.
+	// columns is the sum of the column positions, in bytes, of all punctuation tokens seen so far.
 	columns int64
-	// done is set when linking has ended. From then on the files are shared, and nothing is counted.
+	// done is set when linking has finished. The linked files are then shared between goroutines, so counting stops.
 	done bool
 }
 
 const (
-	// maxLinkSteps bounds the searches of the linker to a second or two.
+	// maxLinkSteps limits the searches of the linker to one or two seconds.
 	maxLinkSteps = 200_000_000
-	// maxColumns is the value of linkCost.columns from which on lines are broken.
+	// maxColumns is the value of linkCost.columns above which prepareText inserts line breaks.
 	maxColumns = 100_000_000
-	// nameSteps is the price of building a name and comparing it.
+	// nameSteps is the cost of building a name and comparing it.
 	nameSteps = 32
-	// nameByteSteps is the price of one byte of a full name. It bounds the memory of the linked files and the size of
+	// nameByteSteps is the cost of one byte of a full name. It limits the memory of the linked files and the size of
 	// the normalized text, in which every name is a full name.
 	nameByteSteps = 16
-	// optionByteSteps is the price of copying one byte of the text of an option. It bounds the memory of the copies.
+	// optionByteSteps is the cost of copying one byte of the text of an option. It limits the memory of the copies.
 	optionByteSteps = 256
 )
 
@@ -57,21 +57,21 @@ func (c *linkCost) spend(steps int64) error {
 	return nil
 }
 
-// prepareText returns the text to give to the parser, or an error if it has too many signs. The parser takes
-// hundreds of bytes for each sign, and thousands for each bracket that is open.
+// prepareText returns the text to pass to the parser, or an error if the text has too many punctuation tokens or nests
+// too deeply. The parser allocates hundreds of bytes for each token, and thousands for each open bracket.
 //
-// The parser also scans the line up to each comment, import and reserved name to find its column. Once that could
-// become expensive, which takes lines of tens of KiB, prepareText breaks the line after each list item, statement and
+// The parser also scans the line up to each comment, import and reserved name to find its column. That becomes
+// expensive for lines of tens of KiB. In that case, prepareText breaks the line after each list item, statement and
 // comment. Errors after that point have higher line numbers than in the original.
 func (c *linkCost) prepareText(text string) (string, error) {
 	var prepared strings.Builder
-	for depth, signs, column := 0, 0, 0; depth <= maxDepth && signs <= maxNodes; signs++ {
+	for depth, tokens, column := 0, 0, 0; depth <= maxDepth && tokens <= maxNodes; tokens++ {
 		i := strings.IndexAny(text, `{}[]<>;,."'/`)
 		if i < 0 {
 			return prepared.String() + text, nil
 		}
-		sign, rest := text[i], skipSign(text[i:])
-		switch sign {
+		token, rest := text[i], skipToken(text[i:])
+		switch token {
 		case '{', '[', '<':
 			depth++
 		case '}', ']', '>':
@@ -83,25 +83,25 @@ func (c *linkCost) prepareText(text string) (string, error) {
 		}
 		column += len(passed)
 		prepared.WriteString(passed)
-		if c.columns += int64(column); c.columns > maxColumns && (sign == ';' || sign == ',' || sign == '/') {
+		if c.columns += int64(column); c.columns > maxColumns && (token == ';' || token == ',' || token == '/') {
 			prepared.WriteByte('\n')
 			column = 0
 		}
 		text = rest
 	}
-	return "", fmt.Errorf("%w: it may have %d levels of brackets and %d signs", ErrTooLarge, maxDepth, maxNodes)
+	return "", fmt.Errorf("%w: the limits are %d levels of brackets and %d punctuation tokens", ErrTooLarge, maxDepth, maxNodes)
 }
 
-// skipSign returns what follows the sign, string or comment with which the text begins.
-func skipSign(text string) (rest string) {
-	switch sign := text[0]; {
+// skipToken returns the text after its leading punctuation character, string literal or comment.
+func skipToken(text string) (rest string) {
+	switch token := text[0]; {
 	case strings.HasPrefix(text, "/*"):
 		_, rest, _ = strings.Cut(text[2:], "*/")
 	case strings.HasPrefix(text, "//"):
 		_, rest, _ = strings.Cut(text, "\n")
-	case sign == '"' || sign == '\'':
+	case token == '"' || token == '\'':
 		i := 1
-		for ; i < len(text) && text[i] != sign; i++ {
+		for ; i < len(text) && text[i] != token; i++ {
 			if text[i] == '\\' {
 				i++
 			}
@@ -113,12 +113,12 @@ func skipSign(text string) (rest string) {
 	return rest
 }
 
-// admitWritten checks a declaration before the parser turns it into a descriptor.
+// chargeSource checks a declaration before the parser turns it into a descriptor.
 //
-// The parser copies the options of an extensions statement to each of its ranges, so the copies are charged. Two fields
-// of one name are rejected. The linker would do so too, but before that the parser takes cubic time to invent distinct
-// names for the oneofs of optional fields.
-func (c *linkCost) admitWritten(e *element) error {
+// The parser copies the options of an extensions statement to each of its ranges, so chargeSource charges for the
+// copies. It also rejects two fields with the same name. The linker would reject them too, but before that the parser
+// takes cubic time to generate distinct names for the oneofs of optional fields.
+func (c *linkCost) chargeSource(e *element) error {
 	if len(e.spans) > 1 {
 		if err := c.spend(optionByteSteps * int64(len(e.spans)-1) * int64(len(optionLines(e)))); err != nil {
 			return err
@@ -132,21 +132,22 @@ func (c *linkCost) admitWritten(e *element) error {
 			}
 			seen[child.name] = true
 		}
-		if err := c.admitWritten(child); err != nil {
+		if err := c.chargeSource(child); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// admit checks the names of a file that is about to be linked, and charges for the searches within it.
-func (c *linkCost) admit(file *descriptorpb.FileDescriptorProto) error {
+// chargeFile checks the name lengths of a file that is about to be linked, and charges for the searches within the
+// file.
+func (c *linkCost) chargeFile(file *descriptorpb.FileDescriptorProto) error {
 	longest, total := declaredNames(file.ProtoReflect(), len(file.GetPackage()))
 	for _, name := range append(referencedNames(file), file.Dependency...) {
 		longest = max(longest, len(strings.TrimPrefix(name, ".")))
 	}
 	if longest > maxName {
-		return fmt.Errorf("a full name has %d bytes, and may have %d", longest, maxName)
+		return fmt.Errorf("a full name has %d bytes, but the limit is %d", longest, maxName)
 	}
 	steps, searches := nameByteSteps*total, 0
 	visit(file, func(m proto.Message) {
@@ -165,10 +166,10 @@ func (c *linkCost) admit(file *descriptorpb.FileDescriptorProto) error {
 	return c.spend(steps + int64(searches)*c.longestList)
 }
 
-// admitLinked charges for the full names in a linked file, and for interpreting its options. Each name in an option
-// is searched for among the fields or values of its type.
-func (c *linkCost) admitLinked(linked linker.Result) error {
-	_ = walk.Descriptors(linked, func(d protoreflect.Descriptor) error { // Only this function could fail.
+// chargeLinked charges for the full names in a linked file, and for interpreting its options. The compiler searches for
+// each name in an option among the fields or enum values of the option's type.
+func (c *linkCost) chargeLinked(linked linker.Result) error {
+	_ = walk.Descriptors(linked, func(d protoreflect.Descriptor) error { // Only the callback could cause an error, and it returns none.
 		if f, ok := d.(protoreflect.FieldDescriptor); ok && f.IsExtension() {
 			c.addOptionType(f)
 		} else if ok && isOptionsMessage(f.ContainingMessage().FullName()) {
@@ -185,13 +186,13 @@ func (c *linkCost) admitLinked(linked linker.Result) error {
 	visit(file, func(o *descriptorpb.UninterpretedOption) {
 		searches += int64(len(o.Name) + len(o.GetAggregateValue())/4)
 	})
-	if c.optionTypes["google.protobuf.Any"] { // It can contain every type.
+	if c.optionTypes["google.protobuf.Any"] { // An Any can contain a message of every type.
 		return c.spend(steps + searches*c.longestList)
 	}
 	return c.spend(steps + searches*c.longestOptionList)
 }
 
-// isOptionsMessage reports whether a message of that name would replace one of the options of descriptor.proto.
+// isOptionsMessage reports whether a message with the given name would replace an options message of descriptor.proto.
 func isOptionsMessage(name protoreflect.FullName) bool {
 	return name.Parent() == "google.protobuf" &&
 		(strings.HasSuffix(string(name), "Options") || name.Name() == "FeatureSet")
@@ -210,7 +211,8 @@ func (c *linkCost) addOptionType(f protoreflect.FieldDescriptor) {
 	}
 }
 
-// mapsAndGroups counts the fields of m whose types are searched for by name among their siblings.
+// mapsAndGroups counts the map and group fields of m. The linker searches for their types by name among the nested
+// messages.
 func mapsAndGroups(m *descriptorpb.DescriptorProto) (n int) {
 	for _, nested := range m.NestedType {
 		if nested.GetOptions().GetMapEntry() {
@@ -229,7 +231,7 @@ func mapsAndGroups(m *descriptorpb.DescriptorProto) (n int) {
 // scope is the size of the full name of m.
 func declaredNames(m protoreflect.Message, scope int) (longest int, total int64) {
 	longest = scope
-	for _, part := range inner(m) {
+	for _, part := range childMessages(m) {
 		if named, ok := part.Interface().(interface{ GetName() string }); ok {
 			size := scope + 1 + len(named.GetName())
 			innerLongest, innerTotal := declaredNames(part, size)
@@ -260,7 +262,7 @@ func referencedNames(file *descriptorpb.FileDescriptorProto) (names []string) {
 type meteredFile struct {
 	parser.Result
 	cost *linkCost
-	// visitSteps is the price of one visit, which may scan the imports of the file.
+	// visitSteps is the cost of one visit by the linker, which may scan the imports of the file.
 	visitSteps int64
 }
 

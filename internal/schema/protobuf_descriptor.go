@@ -10,12 +10,13 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// describer makes elements of a descriptor. It is the file's syntax.
-type describer string
+// descriptorReader converts a file descriptor to a tree of elements. Its value is the syntax of the file, such as
+// "proto3".
+type descriptorReader string
 
-func describedFile(f *descriptorpb.FileDescriptorProto) *element {
-	d := describer(cmp.Or(f.GetSyntax(), "proto2"))
-	file := described("file", f.GetPackage(), f.Options)
+func fileFromDescriptor(f *descriptorpb.FileDescriptorProto) *element {
+	d := descriptorReader(cmp.Or(f.GetSyntax(), "proto2"))
+	file := newElement("file", f.GetPackage(), f.Options)
 	if d == "editions" {
 		file.label = "edition = " + protoQuote(strings.TrimPrefix(f.GetEdition().String(), "EDITION_"))
 	} else if f.GetSyntax() != "" {
@@ -30,24 +31,24 @@ func describedFile(f *descriptorpb.FileDescriptorProto) *element {
 	d.types(file, f.MessageType, f.EnumType, f.Extension)
 	stream := map[bool]string{true: "stream"}
 	for _, s := range f.Service {
-		service := file.add(described("service", s.GetName(), s.Options))
+		service := file.add(newElement("service", s.GetName(), s.Options))
 		for _, m := range s.Method {
-			service.add(described("rpc", m.GetName(), m.Options)).types = []string{
-				words(stream[m.GetClientStreaming()], m.GetInputType()), words(stream[m.GetServerStreaming()], m.GetOutputType()),
+			service.add(newElement("rpc", m.GetName(), m.Options)).types = []string{
+				joinWords(stream[m.GetClientStreaming()], m.GetInputType()), joinWords(stream[m.GetServerStreaming()], m.GetOutputType()),
 			}
 		}
 	}
 	return file
 }
 
-func (d describer) types(parent *element, messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto, extensions []*descriptorpb.FieldDescriptorProto) {
+func (d descriptorReader) types(parent *element, messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto, extensions []*descriptorpb.FieldDescriptorProto) {
 	for _, m := range messages {
 		parent.add(d.message(m))
 	}
 	for _, e := range enums {
-		enum := parent.add(described("enum", e.GetName(), e.Options))
+		enum := parent.add(newElement("enum", e.GetName(), e.Options))
 		for _, v := range e.Value {
-			enum.add(described("field", v.GetName(), v.Options)).number = int64(v.GetNumber())
+			enum.add(newElement("field", v.GetName(), v.Options)).number = int64(v.GetNumber())
 		}
 		for _, r := range e.ReservedRange {
 			enum.reserve(numberSpan(int64(r.GetStart()), int64(r.GetEnd())))
@@ -65,7 +66,7 @@ func (d describer) types(parent *element, messages []*descriptorpb.DescriptorPro
 
 func (e *element) reserve(s span) { e.add(&element{keyword: "reserved", spans: []span{s}}) }
 
-func (d describer) reserveNames(e *element, names []string) {
+func (d descriptorReader) reserveNames(e *element, names []string) {
 	for _, name := range names {
 		if d != "editions" {
 			name = protoQuote(name)
@@ -74,15 +75,15 @@ func (d describer) reserveNames(e *element, names []string) {
 	}
 }
 
-func (d describer) message(m *descriptorpb.DescriptorProto) *element {
-	message := described("message", m.GetName(), m.Options)
+func (d descriptorReader) message(m *descriptorpb.DescriptorProto) *element {
+	message := newElement("message", m.GetName(), m.Options)
 	d.types(message, m.NestedType, m.EnumType, m.Extension)
 	oneofs := make([]*element, len(m.OneofDecl))
 	for _, f := range m.Field {
 		field, parent := d.field(f), message
 		if i := f.GetOneofIndex(); f.OneofIndex != nil && !f.GetProto3Optional() {
 			if oneofs[i] == nil {
-				oneofs[i] = message.add(described("oneof", m.OneofDecl[i].GetName(), m.OneofDecl[i].Options))
+				oneofs[i] = message.add(newElement("oneof", m.OneofDecl[i].GetName(), m.OneofDecl[i].Options))
 			}
 			field.label, parent = "", oneofs[i]
 		}
@@ -98,25 +99,25 @@ func (d describer) message(m *descriptorpb.DescriptorProto) *element {
 	}
 	d.reserveNames(message, m.ReservedName)
 	for _, r := range m.ExtensionRange {
-		message.add(described("extensions", "", r.Options)).spans = []span{numberSpan(int64(r.GetStart()), int64(r.GetEnd())-1)}
+		message.add(newElement("extensions", "", r.Options)).spans = []span{numberSpan(int64(r.GetStart()), int64(r.GetEnd())-1)}
 	}
 	return message
 }
 
-func (d describer) field(f *descriptorpb.FieldDescriptorProto) *element {
-	field := described("field", f.GetName(), f.Options)
+func (d descriptorReader) field(f *descriptorpb.FieldDescriptorProto) *element {
+	field := newElement("field", f.GetName(), f.Options)
 	field.number = int64(f.GetNumber())
 	field.types = []string{cmp.Or(f.GetTypeName(), protoreflect.Kind(f.GetType()).String())}
 	if label := protoreflect.Cardinality(f.GetLabel()); label == protoreflect.Repeated || d == "proto2" || f.GetProto3Optional() {
 		field.label = label.String()
 	}
 	if f.DefaultValue != nil {
-		value := bare(f.GetDefaultValue())
+		value := newLiteral(f.GetDefaultValue())
 		switch field.types[0] {
 		case "string":
 			value.kind = text
 		case "bytes":
-			value.text = `"` + value.text + `"` // It has its escapes already.
+			value.text = `"` + value.text + `"` // The descriptor stores a bytes default in escaped form.
 		}
 		field.options = append(field.options, option{[]string{"default"}, value})
 	}
@@ -126,9 +127,9 @@ func (d describer) field(f *descriptorpb.FieldDescriptorProto) *element {
 	return field
 }
 
-func described(keyword, name string, options proto.Message) *element {
+func newElement(keyword, name string, options proto.Message) *element {
 	e := &element{keyword: keyword, name: name}
-	for _, o := range describedMessage(options.ProtoReflect(), "(", ")").items {
+	for _, o := range optionsToNode(options.ProtoReflect(), "(", ")").items {
 		for _, value := range o.asList() {
 			e.options = append(e.options, option{[]string{o.key}, value})
 		}
@@ -136,8 +137,9 @@ func described(keyword, name string, options proto.Message) *element {
 	return e
 }
 
-// describedMessage returns the fields in the order of their declaration, then the extensions, whose names get brackets.
-func describedMessage(m protoreflect.Message, left, right string) *node {
+// optionsToNode converts an options message to a node. Fields come first, in declaration order, followed by extensions.
+// The name of each extension is enclosed in left and right.
+func optionsToNode(m protoreflect.Message, left, right string) *node {
 	var fields []protoreflect.FieldDescriptor
 	for f := range m.Range {
 		fields = append(fields, f)
@@ -158,44 +160,44 @@ func describedMessage(m protoreflect.Message, left, right string) *node {
 		switch {
 		case f.IsList():
 			for _, item := range listOf(m.Get(f).List()) {
-				value.items = append(value.items, describedValue(f, item))
+				value.items = append(value.items, optionValueToNode(f, item))
 			}
 		case f.IsMap():
 			for k, v := range m.Get(f).Map().Range {
 				entry := &node{kind: object, key: k.String()}
-				entry.set("key", describedValue(f.MapKey(), k.Value()))
-				entry.set("value", describedValue(f.MapValue(), v))
+				entry.set("key", optionValueToNode(f.MapKey(), k.Value()))
+				entry.set("value", optionValueToNode(f.MapValue(), v))
 				if f.FullName() == "confluent.Meta.params" && (entry.key == "precision" || entry.key == "scale") {
-					slices.Reverse(entry.items) // As Confluent's serializers spell a decimal.
+					slices.Reverse(entry.items) // Confluent's serializers print the value before the key for the parameters of a decimal.
 				}
 				value.items = append(value.items, entry)
 			}
 			slices.SortFunc(value.items, byKey)
 		default:
-			value = describedValue(f, m.Get(f))
+			value = optionValueToNode(f, m.Get(f))
 		}
 		message.set(name, value)
 	}
 	return message
 }
 
-func describedValue(f protoreflect.FieldDescriptor, v protoreflect.Value) *node {
+func optionValueToNode(f protoreflect.FieldDescriptor, v protoreflect.Value) *node {
 	switch value := v.Interface().(type) {
 	case protoreflect.Message:
-		return describedMessage(value, "[", "]")
+		return optionsToNode(value, "[", "]")
 	case string:
 		return newText(value)
 	case []byte:
 		return newText(string(value))
 	case protoreflect.EnumNumber:
 		if named := f.Enum().Values().ByNumber(value); named != nil {
-			return bare(string(named.Name()))
+			return newLiteral(string(named.Name()))
 		}
 	case float32, float64:
 		if digits := strings.ToLower(v.String()); strings.Contains(digits, "n") {
-			return bare(strings.TrimPrefix(digits, "+")) // inf, nan
+			return newLiteral(strings.TrimPrefix(digits, "+")) // The value is inf or nan.
 		}
-		return bare(javaDouble(v.String()))
+		return newLiteral(javaDouble(v.String()))
 	}
-	return bare(v.String())
+	return newLiteral(v.String())
 }

@@ -10,22 +10,23 @@ import (
 	"github.com/bufbuild/protocompile/ast"
 )
 
-// element is a declaration of a .proto file, or the file.
+// element is a node in the tree of a .proto file. It represents a declaration or the whole file.
 type element struct {
-	// keyword begins the declaration; it is "field" for a field and an enum's value.
+	// keyword is the keyword of the declaration, such as "message". It is "field" for fields and enum values.
 	keyword string
-	// label is a field's, "public" or "weak" of an import, and the first line of a file.
+	// label is the label of a field, the modifier "public" or "weak" of an import, or the syntax line of a file.
 	label, name string
 	number      int64
-	// types are a field's type, a map's two, or an rpc's two with "stream " in front where they are.
+	// types holds the type of a field, the key and value types of a map, or the request and response types of an rpc. A
+	// streamed rpc type has the prefix "stream ".
 	types []string
-	// spans are what is reserved, or left to extensions.
+	// spans holds the numbers and names of a reserved or extensions statement.
 	spans    []span
 	options  []option
 	children []*element
 }
 
-// span is a number, range or name as it is printed; first orders it.
+// span is the printed form of a field number, a range of numbers or a field name. first is its sort key.
 type span struct {
 	first int64
 	text  string
@@ -45,39 +46,39 @@ func numberSpan(first, last int64) span {
 
 func nameSpan(text string) span { return span{math.MaxInt64, text} }
 
-// option has a name in parts, and a value in which all that is printed bare counts as a number.
+// option is a Protobuf option. Its name is split at the dots. In its value, every unquoted literal has the kind number.
 type option struct {
 	name  []string
 	value *node
 }
 
-func bare(literal string) *node { return &node{kind: number, text: literal} }
+func newLiteral(literal string) *node { return &node{kind: number, text: literal} }
 
 func (e *element) add(child *element) *element {
 	e.children = append(e.children, child)
 	return child
 }
 
-// of returns the children of one keyword, in a slice of their own.
-func (e *element) of(keyword string) []*element {
+// childrenWith returns a new slice of the children that have the given keyword.
+func (e *element) childrenWith(keyword string) []*element {
 	return slices.DeleteFunc(slices.Clone(e.children), func(c *element) bool { return c.keyword != keyword })
 }
 
-// astReader makes elements of a syntax tree.
+// astReader converts a Protobuf syntax tree to a tree of elements.
 type astReader struct {
 	file    *ast.FileNode
 	tooDeep bool
 }
 
-func writtenFile(tree *ast.FileNode) (*element, error) {
+func fileFromAST(tree *ast.FileNode) (*element, error) {
 	r, file := astReader{file: tree}, &element{keyword: "file"}
 	if r.read(file, tree, 0); r.tooDeep {
-		return nil, fmt.Errorf("messages or options nest more than %d deep", maxProtoDepth)
+		return nil, fmt.Errorf("messages or options are nested more than %d levels deep", maxProtoDepth)
 	}
 	return file, nil
 }
 
-// read adds the declarations in n to e.
+// read adds the declarations in the syntax node n to the element e.
 func (r *astReader) read(e *element, n ast.CompositeNode, depth int) {
 	if r.tooDeep = r.tooDeep || depth > maxProtoDepth; r.tooDeep {
 		return
@@ -99,7 +100,7 @@ func (r *astReader) read(e *element, n ast.CompositeNode, depth int) {
 			}
 			e.options = append(e.options, o)
 		case *ast.RangeNode:
-			first, _ := n.StartValueAsInt32(math.MinInt32, math.MaxInt32) // The compiler complains of the range.
+			first, _ := n.StartValueAsInt32(math.MinInt32, math.MaxInt32) // The compiler reports numbers that are out of range.
 			last, _ := n.EndValueAsInt32(math.MinInt32, math.MaxInt32)
 			e.spans = append(e.spans, numberSpan(int64(first), int64(last)))
 		case ast.CompositeNode:
@@ -112,19 +113,19 @@ func (r *astReader) read(e *element, n ast.CompositeNode, depth int) {
 
 func identifier(n ast.IdentValueNode) string { return string(n.AsIdentifier()) }
 
-func word(n *ast.KeywordNode) string {
+func keywordText(n *ast.KeywordNode) string {
 	if n == nil {
 		return ""
 	}
 	return n.Val
 }
 
-// declaration returns the element that n begins, or nil.
+// declaration returns a new element for the syntax node n, or nil if n is not a declaration.
 func declaration(n ast.Node) *element {
 	tag := func(n *ast.UintLiteralNode) int64 { return int64(cmp.Or(n, new(ast.UintLiteralNode)).Val) }
 	switch n := n.(type) {
 	case *ast.ImportNode:
-		return &element{keyword: "import", label: word(cmp.Or(n.Public, n.Weak)), name: n.Name.AsString()}
+		return &element{keyword: "import", label: keywordText(cmp.Or(n.Public, n.Weak)), name: n.Name.AsString()}
 	case *ast.MessageNode:
 		return &element{keyword: "message", name: n.Name.Val}
 	case *ast.EnumNode:
@@ -136,17 +137,17 @@ func declaration(n ast.Node) *element {
 	case *ast.ExtendNode:
 		return &element{keyword: "extend", name: identifier(n.Extendee)}
 	case *ast.FieldNode:
-		return &element{keyword: "field", label: word(n.Label.KeywordNode), types: []string{identifier(n.FldType)}, name: n.Name.Val, number: tag(n.Tag)}
+		return &element{keyword: "field", label: keywordText(n.Label.KeywordNode), types: []string{identifier(n.FldType)}, name: n.Name.Val, number: tag(n.Tag)}
 	case *ast.MapFieldNode:
 		return &element{keyword: "field", types: []string{n.MapType.KeyType.Val, identifier(n.MapType.ValueType)}, name: n.Name.Val, number: tag(n.Tag)}
 	case *ast.GroupNode:
-		return &element{keyword: "group", label: word(n.Label.KeywordNode), name: n.Name.Val, number: tag(n.Tag)}
+		return &element{keyword: "group", label: keywordText(n.Label.KeywordNode), name: n.Name.Val, number: tag(n.Tag)}
 	case *ast.EnumValueNode:
-		number, _ := n.Number.AsInt64() // The compiler complains of the range.
+		number, _ := n.Number.AsInt64() // The compiler reports numbers that are out of range.
 		return &element{keyword: "field", name: n.Name.Val, number: number}
 	case *ast.RPCNode:
 		return &element{keyword: "rpc", name: n.Name.Val, types: []string{
-			words(word(n.Input.Stream), identifier(n.Input.MessageType)), words(word(n.Output.Stream), identifier(n.Output.MessageType)),
+			joinWords(keywordText(n.Input.Stream), identifier(n.Input.MessageType)), joinWords(keywordText(n.Output.Stream), identifier(n.Output.MessageType)),
 		}}
 	case *ast.ExtensionRangeNode:
 		return &element{keyword: "extensions"}
@@ -165,9 +166,9 @@ func declaration(n ast.Node) *element {
 
 func (r *astReader) value(n ast.Node, depth int) *node {
 	if r.tooDeep = r.tooDeep || depth > maxProtoDepth; r.tooDeep {
-		return bare("")
+		return newLiteral("")
 	}
-	value := bare("")
+	value := newLiteral("")
 	switch n := n.(type) {
 	case ast.StringValueNode:
 		value = newText(n.AsString())
@@ -179,9 +180,9 @@ func (r *astReader) value(n ast.Node, depth int) *node {
 	case *ast.MessageLiteralNode:
 		value.kind = object
 		for _, field := range n.Elements {
-			value.repeat(field.Name.Value(), r.value(field.Val, depth+1))
+			value.setRepeated(field.Name.Value(), r.value(field.Val, depth+1))
 		}
-	case ast.CompositeNode: // A sign and a number.
+	case ast.CompositeNode: // This node is a number with a sign.
 		for _, token := range n.Children() {
 			value.text += r.file.NodeInfo(token).RawText()
 		}
@@ -191,8 +192,8 @@ func (r *astReader) value(n ast.Node, depth int) *node {
 	return value
 }
 
-// repeat sets a member of an option's value. One that is set again becomes a list.
-func (n *node) repeat(key string, value *node) {
+// setRepeated sets a member of an option's value. If the member is already set, its values are collected in a list.
+func (n *node) setRepeated(key string, value *node) {
 	if before := n.get(key); before != nil {
 		value = &node{kind: array, items: append(before.asList(), value.asList()...)}
 	}

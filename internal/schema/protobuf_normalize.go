@@ -9,14 +9,14 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// protoNormalizer normalizes one file.
+// protoNormalizer computes the normalized form of one Protobuf file.
 type protoNormalizer struct {
 	*protoSchema
 	visible map[protoreflect.FullName]protoreflect.Descriptor
 }
 
-// normalize returns a copy of e, which stands in scope, that is the same whether a person wrote it or a
-// serializer made it of a descriptor. It is nil for a map's entry.
+// normalize returns a normalized copy of the element e, which is declared in scope. The result is the same for
+// handwritten text and for text that a serializer generated from a descriptor. It is nil for a map entry message.
 func (s protoNormalizer) normalize(e *element, scope string) *element {
 	n := &element{keyword: e.keyword, label: e.label, name: e.name, number: e.number, types: e.types, spans: e.spans}
 	n.options = s.normalOptions(e.options, cmp.Or(scope, s.file.name))
@@ -25,7 +25,7 @@ func (s protoNormalizer) normalize(e *element, scope string) *element {
 		n.label, scope = strings.TrimPrefix(e.label, `syntax = "proto2"`), e.name
 	case "message", "group", "service":
 		scope = qualify(scope, e.name)
-		found := s.find(scope) // Nil for an entry that has been renamed.
+		found := s.find(scope) // The result is nil for a map entry message that renameMapEntries has renamed.
 		if m, ok := found.(protoreflect.MessageDescriptor); found == nil || ok && m.IsMapEntry() {
 			return nil
 		}
@@ -33,7 +33,7 @@ func (s protoNormalizer) normalize(e *element, scope string) *element {
 		n.name = "." + s.resolve(scope, e.name)
 	case "rpc":
 		m, stream := s.find(qualify(scope, e.name)).(protoreflect.MethodDescriptor), map[bool]string{true: "stream"}
-		n.types = []string{words(stream[m.IsStreamingClient()], "."+string(m.Input().FullName())), words(stream[m.IsStreamingServer()], "."+string(m.Output().FullName()))}
+		n.types = []string{joinWords(stream[m.IsStreamingClient()], "."+string(m.Input().FullName())), joinWords(stream[m.IsStreamingServer()], "."+string(m.Output().FullName()))}
 	case "field":
 		if f, ok := s.find(qualify(scope, e.name)).(protoreflect.FieldDescriptor); ok && f.IsMap() {
 			n.label, n.types = "", []string{typeName(f.MapKey()), typeName(f.MapValue())}
@@ -62,7 +62,7 @@ func (s protoNormalizer) normalize(e *element, scope string) *element {
 	}
 	n.sort()
 	if e.keyword == "enum" && s.linked.Syntax() != protoreflect.Proto2 {
-		// An open enum must begin with its zero value, also if it has negative ones.
+		// An open enum must begin with its zero value, even if it has negative values.
 		rank := func(e *element) int64 { return min(max(e.number, -e.number), 1) }
 		slices.SortStableFunc(n.children, func(a, b *element) int { return cmp.Compare(rank(a), rank(b)) })
 	}
@@ -90,7 +90,7 @@ func (s protoNormalizer) find(fullName string) protoreflect.Descriptor {
 	return s.linked.FindDescriptorByName(protoreflect.FullName(fullName))
 }
 
-// resolve returns the full name of what is called name in scope.
+// resolve returns the full name of the declaration that name refers to in the given scope.
 func (s protoNormalizer) resolve(scope, name string) string {
 	for outer := protoreflect.FullName(scope); outer != ""; outer = outer.Parent() {
 		if d := s.visible[outer+"."+protoreflect.FullName(name)]; d != nil {
@@ -112,7 +112,7 @@ func typeName(f protoreflect.FieldDescriptor) string {
 	return f.Kind().String()
 }
 
-// normalOptions sorts by full name, and joins (a).b = 1 and (a).c = 2 into one value.
+// normalOptions sorts options by full name. It merges options such as (a).b = 1 and (a).c = 2 into one value.
 func (s protoNormalizer) normalOptions(options []option, scope string) (normal []option) {
 	all := &node{kind: object}
 	for _, o := range options {
@@ -124,7 +124,7 @@ func (s protoNormalizer) normalOptions(options []option, scope string) (normal [
 				part = "[" + s.resolve(scope, name) + "]"
 			}
 			if i == len(o.name)-1 {
-				at.repeat(part, normalValue(o.value))
+				at.setRepeated(part, normalValue(o.value))
 			} else if !at.get(part).is(object) {
 				at.set(part, &node{kind: object})
 			}
@@ -139,7 +139,8 @@ func (s protoNormalizer) normalOptions(options []option, scope string) (normal [
 	return normal
 }
 
-// normalValue returns a copy with sorted keys, decimal numbers, and no lists of one or none.
+// normalValue returns a copy of an option value with sorted keys and numbers in decimal notation. It removes empty
+// lists, and replaces a list of one element with that element.
 func normalValue(n *node) *node {
 	normal := &node{kind: n.kind, text: n.text}
 	switch n.kind {

@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// protoPrinter lays a file out as Confluent's registry does: declarations of a kind stand together
-// in a paragraph, and messages keep their order, since records name them by index.
+// protoPrinter formats a Protobuf file in the same way as Confluent's registry. It groups declarations by kind.
+// Messages keep their order, because records refer to them by index.
 type protoPrinter style
 
 func (s *protoSchema) print(style style) string {
@@ -34,7 +34,7 @@ func (p protoPrinter) all(parent *element, keyword string) string {
 	if style(p) == withoutExtensions && (keyword == "extend" || keyword == "extensions") {
 		return ""
 	}
-	children := parent.of(keyword)
+	children := parent.childrenWith(keyword)
 	if keyword == "import" {
 		slices.SortStableFunc(children, func(a, b *element) int { return cmp.Compare(a.label, b.label) })
 	}
@@ -46,22 +46,22 @@ func (p protoPrinter) all(parent *element, keyword string) string {
 }
 
 func (p protoPrinter) declaration(e *element) string {
-	head := words(e.label, e.keyword, e.name)
+	head := joinWords(e.label, e.keyword, e.name)
 	switch e.keyword {
 	case "import":
-		return words("import", e.label, protoQuote(e.name)) + ";"
+		return joinWords("import", e.label, protoQuote(e.name)) + ";"
 	case "field":
 		typ := strings.Join(e.types, ", ")
 		if len(e.types) > 1 {
 			typ = "map<" + typ + ">"
 		}
-		return words(e.label, typ, e.name, fmt.Sprint("= ", e.number), p.optionList(e)) + ";"
+		return joinWords(e.label, typ, e.name, fmt.Sprint("= ", e.number), p.optionList(e)) + ";"
 	case "reserved", "extensions":
 		var spans []string
 		for _, s := range e.spans {
 			spans = append(spans, s.text)
 		}
-		return words(head, strings.Join(spans, ", "), p.optionList(e)) + ";"
+		return joinWords(head, strings.Join(spans, ", "), p.optionList(e)) + ";"
 	case "rpc":
 		if head += " (" + e.types[0] + ") returns (" + e.types[1] + ")"; len(e.options) > 0 {
 			head = block(head, optionLines(e))
@@ -130,18 +130,18 @@ func block(head string, parts ...string) string {
 	return head + " {" + paragraphs(parts...) + "}"
 }
 
-// paragraphs puts a line break before each part that is not empty.
+// paragraphs concatenates the non-empty parts, with a line break before each.
 func paragraphs(parts ...string) string {
-	return strings.Join(append([]string{""}, present(parts)...), "\n")
+	return strings.Join(append([]string{""}, nonEmpty(parts)...), "\n")
 }
 
-func words(parts ...string) string { return strings.Join(present(parts), " ") }
+func joinWords(parts ...string) string { return strings.Join(nonEmpty(parts), " ") }
 
-func present(parts []string) []string {
+func nonEmpty(parts []string) []string {
 	return slices.DeleteFunc(parts, func(s string) bool { return s == "" })
 }
 
-// indent indents empty lines too.
+// indent indents every line, including empty lines.
 func indent(lines string) string {
 	var b strings.Builder
 	for line := range strings.Lines(lines) {

@@ -5,65 +5,67 @@ import (
 	"fmt"
 )
 
-// Type is the language of a schema, as the registry's API names it.
+// Type identifies a schema language by its name in the registry's API.
 type Type string
 
-// The languages. The empty Type counts as Avro.
+// These are the supported schema languages. The empty Type is equivalent to Avro.
 const (
 	Avro     Type = "AVRO"
 	Protobuf Type = "PROTOBUF"
 	JSON     Type = "JSON"
 )
 
-// MaxSize bounds the bytes of a schema together with all that it imports.
+// MaxSize is the maximum size in bytes of a schema together with all its imports.
 const MaxSize = 2 << 20
 
 const (
-	// maxDepth bounds how deep the brackets of a text nest.
+	// maxDepth limits the nesting depth of brackets in the text of a schema.
 	maxDepth = 500
-	// maxName bounds a full name in bytes: everything inside what it names repeats it.
+	// maxName limits the length of a full name in bytes, because every nested declaration repeats the name of its
+	// parent.
 	maxName = 1024
 )
 
-// ErrTooLarge is wrapped by Parse for a source beyond MaxSize.
+// ErrTooLarge is wrapped in the error for a schema that exceeds MaxSize or a limit on complexity.
 var ErrTooLarge = errors.New("the schema is too large")
 
-// Source is a schema as somebody wrote it.
+// Source is the unparsed text of a schema and of its imports.
 type Source struct {
 	Type Type
-	// Text of Protobuf may also be a FileDescriptorProto in Base64.
+	// Text is the schema definition. For Protobuf it may also be a FileDescriptorProto in Base64.
 	Text string
-	// Imports are all schemas that Text refers to, directly or not, each before those that need it.
+	// Imports lists all schemas that Text refers to, directly or indirectly. Each import precedes the imports that
+	// depend on it.
 	Imports []Import
-	// Lax takes what older registries took and the language forbids, such as a hyphen in an Avro
-	// name: a schema that is stored must stay readable.
+	// Lax makes Parse accept invalid schemas that older registries accepted, such as an Avro name with a hyphen. This
+	// keeps stored schemas readable.
 	Lax bool
 }
 
-// Import is a schema that another one knows by Name: a type's full name in Avro, a file's in
-// Protobuf, a $ref in JSON Schema.
+// Import is a schema that another schema refers to by Name. Name is the full name of a type in Avro, a file name in
+// Protobuf, and the target of a $ref in JSON Schema.
 type Import struct{ Name, Text string }
 
-// Schema is a valid schema. It is immutable, and may be used concurrently.
+// Schema is a parsed, valid schema. It is immutable and safe for concurrent use.
 type Schema struct {
 	source Source
 	text   string
 	model  model
 }
 
-// model is a schema in the terms of its language.
+// model is the language-specific representation of a schema.
 type model interface {
 	print(style) string
 	name() string
-	// hasField reports whether the outermost record has the field.
+	// hasField reports whether the top-level record has a field with the given name.
 	hasField(name string) bool
-	// places lists what can carry tags.
-	places() []place
-	// reads compares it with a writer's model of the same language.
-	reads(writer model, c *comparison) []Difference
+	// tagTargets returns the records and fields that can have tags.
+	tagTargets() []tagTarget
+	// compareWith returns the reasons why this schema cannot read data from writer, which must be of the same language.
+	compareWith(writer model, c *comparison) []Difference
 }
 
-// style is a way to print. A language that has no use for one prints plain.
+// style selects an output format. A schema language that does not support a style uses the plain style instead.
 type style int8
 
 const (
@@ -74,14 +76,15 @@ const (
 	serialized
 )
 
-// Parse checks a schema. The error says what is wrong and where, for whoever wrote it.
+// Parse parses and validates a schema. The error describes the problem and its location, and is meant for the author of
+// the schema.
 func Parse(source Source) (*Schema, error) {
 	size := len(source.Text)
 	for _, i := range source.Imports {
 		size += len(i.Text)
 	}
 	if size > MaxSize {
-		return nil, fmt.Errorf("%w: it has %d bytes with its references, and may have %d", ErrTooLarge, size, MaxSize)
+		return nil, fmt.Errorf("%w: it has %d bytes including its references, but the limit is %d", ErrTooLarge, size, MaxSize)
 	}
 	var (
 		m   model
@@ -96,7 +99,7 @@ func Parse(source Source) (*Schema, error) {
 	case JSON:
 		m, err = parseJSONSchema(source)
 	default:
-		err = fmt.Errorf("there is no schema type %q: it is AVRO, PROTOBUF or JSON", source.Type)
+		err = fmt.Errorf("unknown schema type %q: use AVRO, PROTOBUF or JSON", source.Type)
 	}
 	if err != nil {
 		return nil, err
@@ -104,27 +107,29 @@ func Parse(source Source) (*Schema, error) {
 	return &Schema{source: source, text: m.print(plain), model: m}, nil
 }
 
-// Type returns the language.
+// Type returns the language of the schema.
 func (s *Schema) Type() Type { return s.source.Type }
 
-// Text returns the schema as a registry stores and returns it, without comments and with spaces of its own.
+// Text returns the schema in the form that a registry stores and returns, without comments and with standard white
+// space.
 func (s *Schema) Text() string { return s.text }
 
-// Normalized is Text with all that has no order sorted, and with full names in Protobuf.
+// Normalized is like Text, but sorts all elements whose order has no meaning. For Protobuf it also uses full names.
 func (s *Schema) Normalized() string { return s.model.print(normalized) }
 
-// Resolved returns an Avro schema with the types of its imports written out; Text for the others.
+// Resolved returns the text of an Avro schema with the definitions of imported types inlined. For other schema types it
+// is the same as Text.
 func (s *Schema) Resolved() string { return s.model.print(resolved) }
 
-// Format prints as the API's parameter format asks: "resolved" (Avro), "serialized" or
-// "ignore_extensions" (Protobuf). Any other gives Text.
+// Format returns the text for a value of the API parameter "format", which is "resolved" for Avro, and "serialized" or
+// "ignore_extensions" for Protobuf. For any other value it returns Text.
 func (s *Schema) Format(format string) string {
 	return s.model.print(map[string]style{"resolved": resolved, "serialized": serialized, "ignore_extensions": withoutExtensions}[format])
 }
 
-// Name returns the record name of the subject name strategies: the full name of the Avro type or of
-// the first Protobuf message, the title of a JSON Schema. It may be empty.
+// Name returns the record name that the subject name strategies use. This is the full name of the Avro type or of the
+// first Protobuf message, or the title of a JSON Schema. It may be empty.
 func (s *Schema) Name() string { return s.model.name() }
 
-// HasField reports whether the outermost record, message or object has a field of that name.
+// HasField reports whether the top-level record, message or object has a field with the given name.
 func (s *Schema) HasField(name string) bool { return s.model.hasField(name) }

@@ -19,7 +19,7 @@ func parse(t *testing.T, typ Type, text string, imports ...Import) *Schema {
 	return s
 }
 
-func TestTexts(t *testing.T) {
+func TestPrintedAndNormalizedText(t *testing.T) {
 	datadriven.RunTest(t, "testdata/texts", func(t *testing.T, d *datadriven.TestData) string {
 		typ := Type(d.Cmd)
 		s, err := Parse(Source{Type: typ, Text: d.Input})
@@ -27,7 +27,7 @@ func TestTexts(t *testing.T) {
 			return "error: " + err.Error()
 		}
 		if again := parse(t, typ, s.Text()).Text(); again != s.Text() {
-			t.Errorf("the text changes when it is read again:\n%s", again)
+			t.Errorf("the text changed after it was parsed and printed again:\n%s", again)
 		}
 		described := parse(t, typ, s.Format("serialized"))
 		if described.Normalized() != s.Normalized() && !d.HasArg("undeclared") {
@@ -41,7 +41,7 @@ func TestTexts(t *testing.T) {
 	})
 }
 
-func TestCompatibility(t *testing.T) {
+func TestCheckReportsIncompatibleChanges(t *testing.T) {
 	message := func(body string) string { return `syntax="proto3"; message M {` + body + "}" }
 	const list = `{"type":"object","properties":{"next":{"$ref":"#"},"v":{"type":"%s"}}}`
 	for _, c := range []struct {
@@ -74,13 +74,13 @@ func TestCompatibility(t *testing.T) {
 		for _, d := range Check(parse(t, c.typ, c.reader), parse(t, c.typ, c.writer), Strict) {
 			got = append(got, d.Kind, d.Path)
 		}
-		if words(got...) != c.want {
-			t.Errorf("%s reads %s: %v, want %s", c.reader, c.writer, got, c.want)
+		if joinWords(got...) != c.want {
+			t.Errorf("reader %s, writer %s: got %v, want %s", c.reader, c.writer, got, c.want)
 		}
 	}
 }
 
-func TestAChangeInAnImportIsSeen(t *testing.T) {
+func TestCheckDetectsChangeInImport(t *testing.T) {
 	for typ, c := range map[Type][3]string{
 		Avro:     {`["null","I"]`, `{"type":"fixed","name":"I","size":1}`, `{"type":"fixed","name":"I","size":2}`},
 		Protobuf: {`import "I"; message M {optional I i=1;}`, "message I {optional bool a=1;}", "message I {optional string a=1;}"},
@@ -92,7 +92,7 @@ func TestAChangeInAnImportIsSeen(t *testing.T) {
 	}
 }
 
-func TestWhatOlderRegistriesTookStaysReadable(t *testing.T) {
+func TestLaxParsingAcceptsLegacySchemas(t *testing.T) {
 	for _, s := range []Source{
 		{Text: `{"type":"fixed","name":"a-b.F","size":1}`},
 		{Text: `{"type":"record","name":"F","fields":[{"name":"r","type":{"type":"record","name":"a.R","fields":[{"name":"f","type":["null","F"]}]}}]}`},
@@ -108,8 +108,9 @@ func TestWhatOlderRegistriesTookStaysReadable(t *testing.T) {
 	}
 }
 
-// Confluent's Java serializer sends this for a schema that it has read from a text with a map.
-func TestAMapWhoseEntryIsNotCalledAsByProtoc(t *testing.T) {
+// Confluent's Java serializer sends a map entry named labelEntry for a schema that it has parsed from text with a map
+// field.
+func TestMapEntryWithNonstandardNameIsAccepted(t *testing.T) {
 	written := parse(t, Protobuf, `syntax="proto3"; message M { map<string,bool> label = 1; }`)
 	sent := parse(t, Protobuf, `syntax="proto3"; message M { repeated .M.labelEntry label = 1; message labelEntry { option map_entry = true; string key = 1; bool value = 2; } }`)
 	if sent.Normalized() != written.Normalized() || Check(sent, written, "") != nil || !strings.Contains(sent.Text(), "message labelEntry") {
@@ -117,7 +118,7 @@ func TestAMapWhoseEntryIsNotCalledAsByProtoc(t *testing.T) {
 	}
 }
 
-func TestWellKnownImports(t *testing.T) {
+func TestWellKnownImportsCompile(t *testing.T) {
 	for line := range strings.Lines(wellKnown) {
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "-- "); ok {
 			parse(t, Protobuf, `import "`+name+`";`)
@@ -125,7 +126,7 @@ func TestWellKnownImports(t *testing.T) {
 	}
 }
 
-func TestTagsComeAndGo(t *testing.T) {
+func TestRetagAddsAndRemovesTags(t *testing.T) {
 	for typ, c := range map[Type][2]string{
 		Avro:     {`{"type":"record","name":"a.R","fields":[{"name":"f","type":"int"}]}`, "a.R.f"},
 		Protobuf: {"message R {oneof o {int32 f=1;}}", "R.f"},
@@ -142,27 +143,27 @@ func TestTagsComeAndGo(t *testing.T) {
 	}
 }
 
-// Each of these would take for ever, or all memory, without its bound.
-func TestHostileSchemas(t *testing.T) {
+// Without the limits of the parser, each of these schemas would use unbounded time or memory.
+func TestMaliciousSchemasHitLimits(t *testing.T) {
 	t.Parallel()
 	many := strings.Repeat
 	for name, s := range map[string]Source{
-		"deep JSON":         {Text: many("[", 1_000_000)},
-		"large":             {Text: `"int"` + many(" ", MaxSize)},
-		"huge exponent":     {Type: JSON, Text: `{"minimum":1e999999999}`},
-		"deep messages":     {Type: Protobuf, Text: many("message M {", 5000) + many("}", 5000)},
-		"deep option":       {Type: Protobuf, Text: "option (a) = " + many("{a:", 5000) + "1" + many("}", 5000) + ";"},
-		"long name":         {Type: Protobuf, Text: "message " + many("M", 5000) + " {}"},
-		"imports in a ring": {Type: Protobuf, Text: `import "a";`, Imports: []Import{{"a", `import "b";`}, {"b", `import "a";`}}},
-		"a file":            {Type: JSON, Text: `{"$ref":"file:///etc/passwd"}`},
+		"deep JSON":                 {Text: many("[", 1_000_000)},
+		"large":                     {Text: `"int"` + many(" ", MaxSize)},
+		"huge exponent":             {Type: JSON, Text: `{"minimum":1e999999999}`},
+		"deep messages":             {Type: Protobuf, Text: many("message M {", 5000) + many("}", 5000)},
+		"deep option":               {Type: Protobuf, Text: "option (a) = " + many("{a:", 5000) + "1" + many("}", 5000) + ";"},
+		"long name":                 {Type: Protobuf, Text: "message " + many("M", 5000) + " {}"},
+		"import cycle":              {Type: Protobuf, Text: `import "a";`, Imports: []Import{{"a", `import "b";`}, {"b", `import "a";`}}},
+		"reference to a local file": {Type: JSON, Text: `{"$ref":"file:///etc/passwd"}`},
 	} {
 		if _, err := Parse(s); err == nil {
-			t.Errorf("%s is taken", name)
+			t.Errorf("%s: Parse succeeded, want an error", name)
 		}
 	}
 	for _, text := range []string{"option (a) = " + many(`{b:"\"}" /*}*/ a`, 5000), many(";", MaxSize)} {
 		if _, err := Parse(Source{Type: Protobuf, Text: text}); !errors.Is(err, ErrTooLarge) {
-			t.Errorf("%.40s reaches the parser: %v", text, err)
+			t.Errorf("%.40s: got %v, want ErrTooLarge before the text reaches the parser", text, err)
 		}
 	}
 	parse(t, Protobuf, "// it's "+many("{", 5000)+"\noption java_package = '"+many("{", 5000)+"';")
@@ -173,7 +174,7 @@ func TestHostileSchemas(t *testing.T) {
 	for _, text := range []string{doubling + "}}", `{"$ref":"#"}`, `{"allOf":[{"$ref":"#"},{"$ref":"#"}]}`} {
 		s := parse(t, JSON, text)
 		if Check(s, s, ""); s.Validate([]byte("1")) == nil {
-			t.Errorf("%.50s comes to an end", text)
+			t.Errorf("%.50s: Validate succeeded, want an error for the exhausted budget", text)
 		}
 	}
 	alternatives := func(value string) *Schema {
@@ -184,11 +185,11 @@ func TestHostileSchemas(t *testing.T) {
 	}
 }
 
-func TestWire(t *testing.T) {
+func TestIDAndMessageIndexesRoundTrip(t *testing.T) {
 	for _, want := range [][]int{{0}, {1}, {0, 70}} {
 		id, rest, _ := ReadID(append(AppendIndexes(AppendID(nil, 7), want), 'x'))
 		if got, rest, ok := ReadIndexes(rest); !ok || id.String() != "7" || !slices.Equal(got, want) || string(rest) != "x" {
-			t.Errorf("%v came back as %v %v %q", want, id, got, rest)
+			t.Errorf("indexes %v: got ID %v, indexes %v and payload %q", want, id, got, rest)
 		}
 	}
 }

@@ -6,17 +6,19 @@ import (
 	"strings"
 )
 
-// Tags are words on a record or field, written into the schema, by which clients' rules find it.
+// Tags lists the tags of a record or field. Tags are stored in the schema text, and data contract rules use them to
+// select fields.
 type Tags struct {
 	Entity Entity   `json:"schemaEntity"`
 	Tags   []string `json:"tags"`
 }
 
-// Entity is a record or field.
+// Entity identifies a record or field in a schema.
 type Entity struct {
-	// Path is like shop.Order.total in Avro, Order.total in Protobuf, object.total in JSON Schema.
+	// Path locates the entity, for example shop.Order.total in Avro, Order.total in Protobuf, and object.total in JSON
+	// Schema.
 	Path string `json:"entityPath"`
-	// Type is sr_record or sr_field.
+	// Type is "sr_record" or "sr_field".
 	Type string `json:"entityType"`
 }
 
@@ -27,8 +29,9 @@ const (
 	metaPrefix   = "(confluent."
 )
 
-// place is an entity, which may also go by a short path, and what holds its tags.
-type place struct {
+// tagTarget is an entity together with the definition that stores its tags. short is an alternative path without the
+// namespace.
+type tagTarget struct {
 	Entity
 	short string
 	tagged
@@ -39,9 +42,9 @@ type tagged interface {
 	setTags([]string)
 }
 
-// Tags lists the entities that have tags.
+// Tags returns the tags of all entities that have any.
 func (s *Schema) Tags() (all []Tags) {
-	for _, p := range s.model.places() {
+	for _, p := range s.model.tagTargets() {
 		if tags := p.tags(); len(tags) > 0 {
 			all = append(all, Tags{p.Entity, tags})
 		}
@@ -49,20 +52,20 @@ func (s *Schema) Tags() (all []Tags) {
 	return all
 }
 
-// Retag returns a schema that has the tags of inherit where it has such entities, and those of add,
-// but not those of remove. It is an error if it lacks an entity of the last two.
+// Retag returns a copy of the schema with the tags in inherit and add added, and the tags in remove removed. It ignores
+// entities in inherit that the schema does not have. For unknown entities in add or remove it returns an error.
 func (s *Schema) Retag(inherit, add, remove []Tags) (*Schema, error) {
-	own, err := Parse(s.source)
+	clone, err := Parse(s.source)
 	if err != nil {
 		return nil, err
 	}
-	places := map[Entity]tagged{}
-	for _, p := range own.model.places() {
-		places[Entity{p.short, p.Type}], places[p.Entity] = p.tagged, p.tagged
+	targets := map[Entity]tagged{}
+	for _, p := range clone.model.tagTargets() {
+		targets[Entity{p.short, p.Type}], targets[p.Entity] = p.tagged, p.tagged
 	}
 	var b budget
 	for i, t := range slices.Concat(inherit, add, remove) {
-		switch p := places[Entity{strings.TrimPrefix(t.Entity.Path, "."), strings.ToLower(t.Entity.Type)}]; {
+		switch p := targets[Entity{strings.TrimPrefix(t.Entity.Path, "."), strings.ToLower(t.Entity.Type)}]; {
 		case p == nil && i < len(inherit):
 		case p == nil:
 			return nil, fmt.Errorf("the schema has no %.20s at %.200q to tag", t.Entity.Type, t.Entity.Path)
@@ -75,7 +78,7 @@ func (s *Schema) Retag(inherit, add, remove []Tags) (*Schema, error) {
 		}
 	}
 	source := s.source
-	source.Text = own.model.print(plain)
+	source.Text = clone.model.print(plain)
 	return Parse(source)
 }
 
@@ -89,24 +92,24 @@ func (n *node) setTexts(key string, texts []string) {
 	}
 }
 
-func (s *avroSchema) places() (all []place) {
+func (s *avroSchema) tagTargets() (all []tagTarget) {
 	for _, t := range s.named {
 		if t.kind != "record" || t.imported {
 			continue
 		}
-		all = append(all, place{Entity{t.full(), recordEntity}, t.simple, t.definition})
+		all = append(all, tagTarget{Entity{t.full(), recordEntity}, t.simple, t.definition})
 		for _, f := range t.fields {
-			all = append(all, place{Entity{t.full() + "." + f.name, fieldEntity}, t.simple + "." + f.name, f.definition})
+			all = append(all, tagTarget{Entity{t.full() + "." + f.name, fieldEntity}, t.simple + "." + f.name, f.definition})
 		}
 	}
 	return all
 }
 
-func (s *jsonSchema) places() (all []place) {
+func (s *jsonSchema) tagTargets() (all []tagTarget) {
 	var walk func(n *node, path string)
 	add := func(n *node, path, typ string) {
 		if n.is(object) {
-			all = append(all, place{Entity{path, typ}, path, n})
+			all = append(all, tagTarget{Entity{path, typ}, path, n})
 		}
 	}
 	walk = func(n *node, path string) {
@@ -131,18 +134,18 @@ func (s *jsonSchema) places() (all []place) {
 	return all
 }
 
-func (s *protoSchema) places() (all []place) {
+func (s *protoSchema) tagTargets() (all []tagTarget) {
 	var walk func(parent *element, scope string)
 	walk = func(parent *element, scope string) {
 		for _, e := range parent.children {
 			switch path := qualify(scope, e.name); e.keyword {
 			case "message":
-				all = append(all, place{Entity{path, recordEntity}, path, e})
+				all = append(all, tagTarget{Entity{path, recordEntity}, path, e})
 				walk(e, path)
 			case "oneof":
 				walk(e, scope)
 			case "field":
-				all = append(all, place{Entity{path, fieldEntity}, path, e})
+				all = append(all, tagTarget{Entity{path, fieldEntity}, path, e})
 			}
 		}
 	}
@@ -150,7 +153,7 @@ func (s *protoSchema) places() (all []place) {
 	return all
 }
 
-// metaOption is the name of the option that has an element's tags.
+// metaOption returns the name of the Protobuf option that stores the tags of the element.
 func (e *element) metaOption() string { return metaPrefix + e.keyword + "_meta)" }
 
 func (e *element) tags() (tags []string) {
@@ -172,10 +175,10 @@ func (e *element) setTags(tags []string) {
 		case o.name[0] != e.metaOption() || len(o.name) > 2:
 			return false
 		case len(o.name) == 2:
-			meta.repeat(o.name[1], o.value)
+			meta.setRepeated(o.name[1], o.value)
 		default:
 			for _, member := range o.value.items {
-				meta.repeat(member.key, member)
+				meta.setRepeated(member.key, member)
 			}
 		}
 		return true

@@ -9,24 +9,24 @@ import (
 	"unicode/utf8"
 )
 
-// node is a JSON value that keeps the order of its members and the digits of its numbers. A nil
-// node is a member that is absent: the methods that read take it.
+// node is a JSON value that preserves the order of object members and the digits of numbers. A nil node represents an
+// absent member, and the read-only methods accept a nil receiver.
 type node struct {
 	kind kind
-	// text is a string's content, or a literal as it was written.
+	// text is the content of a string, or the source text of any other literal.
 	text string
-	// items are an array's elements or an object's members.
+	// items holds the elements of an array or the members of an object.
 	items []*node
-	// index finds the members of a large object.
+	// index maps the keys of a large object to their positions in items, plus one. It is nil for small objects.
 	index map[string]int
-	// key is its name or index in parent.
+	// key is the member name or array index of this node in its parent.
 	key    string
 	parent *node
-	// target is the schema that the $ref of this one leads to.
+	// target is the schema that this node's $ref points to.
 	target *node
 }
 
-// kind is a JSON type, or a set of them.
+// kind is a bit set of JSON types.
 type kind uint8
 
 const (
@@ -69,7 +69,7 @@ func (n *node) all() []*node {
 	return n.items
 }
 
-// string returns the content of a string, and "" for all else.
+// string returns the content of a JSON string. It returns "" for other JSON types.
 func (n *node) string() string {
 	if !n.is(text) {
 		return ""
@@ -77,7 +77,7 @@ func (n *node) string() string {
 	return n.text
 }
 
-// strings returns the strings of an array, or the one that n is.
+// strings returns the strings in a JSON array. If n is a string, it returns a slice with that string.
 func (n *node) strings() []string {
 	if n.is(text) {
 		return []string{n.text}
@@ -105,7 +105,7 @@ func (n *node) get(key string) *node {
 	return nil
 }
 
-// set returns an object a member, in the place of an earlier one of that key.
+// set adds a member to an object, or replaces the existing member with that key.
 func (n *node) set(key string, member *node) {
 	member.key, member.parent = key, n
 	if i := n.find(key); i >= 0 {
@@ -127,7 +127,7 @@ func (n *node) remove(key string) {
 
 func byKey(a, b *node) int { return strings.Compare(a.key, b.key) }
 
-// path says where the node is, for people: of a long way only the end.
+// path returns the location of the node for error messages. A long path is shortened to its end.
 func (n *node) path() string {
 	path := ""
 	for ; n.parent != nil; n = n.parent {
@@ -139,7 +139,7 @@ func (n *node) path() string {
 	return "#" + path
 }
 
-// treeParser reads JSON, with the comments that Apache Avro allows in it.
+// treeParser parses JSON. It also accepts comments, because Apache Avro allows them.
 type treeParser struct {
 	source, rest string
 	nodes        int
@@ -153,19 +153,19 @@ const (
 func parseTree(source string) (*node, error) {
 	p := treeParser{source: source, rest: source}
 	n, err := p.value(0)
-	if p.skip(); err == nil && p.rest != "" {
+	if p.skipSpace(); err == nil && p.rest != "" {
 		return nil, p.expected("the end")
 	}
 	return n, err
 }
 
-func (p *treeParser) expected(what string) error {
+func (p *treeParser) expected(expectation string) error {
 	before := p.source[:len(p.source)-len(p.rest)]
 	return fmt.Errorf("line %d, column %d of the JSON: expected %s, found %.20q",
-		strings.Count(before, "\n")+1, len(before)-strings.LastIndexByte(before, '\n'), what, p.rest)
+		strings.Count(before, "\n")+1, len(before)-strings.LastIndexByte(before, '\n'), expectation, p.rest)
 }
 
-func (p *treeParser) skip() {
+func (p *treeParser) skipSpace() {
 	for {
 		switch p.rest = strings.TrimLeft(p.rest, " \t\r\n"); {
 		case strings.HasPrefix(p.rest, "//"):
@@ -178,28 +178,28 @@ func (p *treeParser) skip() {
 	}
 }
 
-func (p *treeParser) take(token string) (taken bool) {
-	p.skip()
-	p.rest, taken = strings.CutPrefix(p.rest, token)
-	return taken
+func (p *treeParser) consume(token string) (found bool) {
+	p.skipSpace()
+	p.rest, found = strings.CutPrefix(p.rest, token)
+	return found
 }
 
 func (p *treeParser) value(depth int) (*node, error) {
 	switch p.nodes++; {
 	case depth > maxDepth || p.nodes > maxNodes:
 		return nil, p.expected(fmt.Sprintf("at most %d levels and %d values", maxDepth, maxNodes))
-	case p.take("{"):
+	case p.consume("{"):
 		return p.members(&node{kind: object}, "}", depth)
-	case p.take("["):
+	case p.consume("["):
 		return p.members(&node{kind: array}, "]", depth)
 	case strings.HasPrefix(p.rest, `"`):
 		s, err := p.string()
 		return newText(s), err
-	case p.take("null"):
+	case p.consume("null"):
 		return &node{kind: null, text: "null"}, nil
-	case p.take("true"):
+	case p.consume("true"):
 		return &node{kind: boolean, text: "true"}, nil
-	case p.take("false"):
+	case p.consume("false"):
 		return &node{kind: boolean, text: "false"}, nil
 	}
 	digits := p.rest[:len(p.rest)-len(strings.TrimLeft(p.rest, "+-.0123456789eE"))]
@@ -213,14 +213,14 @@ func (p *treeParser) value(depth int) (*node, error) {
 func splitExponent(digits string) (mantissa string, exponent int) {
 	mantissa, e, found := strings.Cut(strings.ToLower(digits), "e")
 	if found {
-		exponent, _ = strconv.Atoi(e) // Out of range gives the largest.
+		exponent, _ = strconv.Atoi(e) // Atoi returns the nearest int for an exponent that is out of range.
 	}
 	return mantissa, exponent
 }
 
 func (p *treeParser) members(n *node, end string, depth int) (_ *node, err error) {
-	for !p.take(end) {
-		if len(n.items) > 0 && !p.take(",") {
+	for !p.consume(end) {
+		if len(n.items) > 0 && !p.consume(",") {
 			return nil, p.expected(", or " + end)
 		}
 		var key string
@@ -228,7 +228,7 @@ func (p *treeParser) members(n *node, end string, depth int) (_ *node, err error
 			if key, err = p.string(); err != nil {
 				return nil, err
 			}
-			if !p.take(":") {
+			if !p.consume(":") {
 				return nil, p.expected(":")
 			}
 		}
@@ -247,7 +247,7 @@ func (p *treeParser) members(n *node, end string, depth int) (_ *node, err error
 }
 
 func (p *treeParser) string() (string, error) {
-	p.skip()
+	p.skipSpace()
 	for i := 1; i < len(p.rest) && p.rest[0] == '"' && p.rest[i] >= ' '; i++ {
 		if p.rest[i] == '\\' {
 			i++
@@ -263,11 +263,11 @@ func (p *treeParser) string() (string, error) {
 	return "", p.expected("a string")
 }
 
-// treePrinter writes JSON without spaces, byte for byte as Java's Jackson does.
+// treePrinter writes compact JSON that is identical to the output of Java's Jackson library.
 type treePrinter struct {
 	strings.Builder
 	sorted bool
-	// fraction spells a number that was not written as an integer.
+	// fraction formats a number that has a decimal point or an exponent.
 	fraction func(string) string
 }
 
@@ -315,8 +315,8 @@ func (p *treePrinter) member(key string, n *node) {
 
 func (p *treePrinter) quote(s string) { p.Write(AppendQuoted(nil, s)) }
 
-// AppendQuoted appends s as a JSON string with the escapes that Java's Jackson chooses, for where
-// the bytes must be those of Confluent's registry.
+// AppendQuoted appends s as a JSON string, with the same escape sequences as Java's Jackson library. Use it where the
+// bytes must be identical to those of Confluent's registry.
 func AppendQuoted(dst []byte, s string) []byte {
 	dst = append(slices.Grow(dst, len(s)+2), '"')
 	for _, c := range []byte(s) {

@@ -8,13 +8,14 @@ import (
 	"strings"
 )
 
-// The headers that carry the id where it is not in front of the key or value.
+// These record headers carry the schema ID if the key or value has no ID prefix.
 const (
 	KeyIDHeader   = "__key_schema_id"
 	ValueIDHeader = "__value_schema_id"
 )
 
-// ID is how a record names its schema: by GUID unless that is zero, else by Number.
+// ID identifies the schema of a key or value. GUID takes precedence over Number unless GUID is zero. The two wire
+// formats are:
 //
 //	0x00 | number, 4 bytes, big-endian | Protobuf: message indexes | payload
 //	0x01 | guid, 16 bytes              | Protobuf: message indexes | payload
@@ -30,10 +31,10 @@ func (id ID) String() string {
 	return strconv.Itoa(int(id.Number))
 }
 
-// GUID names a schema by its content, in every registry alike.
+// GUID is a hash of a schema's content, so it is the same in every registry.
 type GUID [16]byte
 
-// ParseGUID reads 32 hexadecimal digits, with or without hyphens.
+// ParseGUID parses 32 hexadecimal digits, with or without hyphens, and reports whether the text is valid.
 func ParseGUID(text string) (GUID, bool) {
 	b, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
 	if err != nil || len(b) != len(GUID{}) {
@@ -46,7 +47,8 @@ func (g GUID) String() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])
 }
 
-// ReadID takes the id off the front of a key, value or header. The rest aliases b.
+// ReadID reads the schema ID at the start of a key, value or header, and reports whether there is one. The returned
+// slice holds the bytes after the ID and aliases b.
 func ReadID(b []byte) (id ID, rest []byte, ok bool) {
 	switch {
 	case len(b) >= 5 && b[0] == 0:
@@ -57,13 +59,14 @@ func ReadID(b []byte) (id ID, rest []byte, ok bool) {
 	return ID{}, b, false
 }
 
-// AppendID appends the five bytes that name a schema by its number.
+// AppendID appends the five-byte prefix for a numeric schema ID to dst.
 func AppendID(dst []byte, number int32) []byte {
 	return binary.BigEndian.AppendUint32(append(dst, 0), uint32(number))
 }
 
-// ReadIndexes takes off what follows the id of a Protobuf schema: the way to a message in its
-// file, as zigzag varints after their count. A count of 0 stands for the first message.
+// ReadIndexes reads the message indexes that follow the ID of a Protobuf schema, and returns the remaining bytes. The
+// indexes are the path to a message in the .proto file. They are encoded as zigzag varints, preceded by their count. A
+// count of 0 means the first message.
 func ReadIndexes(b []byte) (indexes []int, rest []byte, ok bool) {
 	count, n := binary.Varint(b)
 	if n <= 0 || count < 0 || count > maxProtoDepth {
@@ -80,7 +83,7 @@ func ReadIndexes(b []byte) (indexes []int, rest []byte, ok bool) {
 	return indexes, rest, true
 }
 
-// AppendIndexes appends what ReadIndexes reads.
+// AppendIndexes appends Protobuf message indexes to dst, in the encoding that ReadIndexes describes.
 func AppendIndexes(dst []byte, indexes []int) []byte {
 	if len(indexes) == 1 && indexes[0] == 0 {
 		indexes = nil

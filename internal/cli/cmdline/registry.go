@@ -18,11 +18,11 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// Registry is how a command reaches a schema registry: by its flag, and by the properties of its
-// Connection. It is for one goroutine.
+// Registry connects a command to a schema registry. It takes the address and credentials from the flag --registry and
+// from the properties of its Connection. It is not safe for concurrent use.
 type Registry struct {
 	conn *Connection
-	// defaultPort is where discover looks first.
+	// defaultPort is the port that discover tries first.
 	defaultPort string
 	// base is the URL of the registry. It is empty until the first request.
 	base string
@@ -31,31 +31,25 @@ type Registry struct {
 // RegistryVariable is the environment variable that names a registry if neither a flag nor a property does.
 const RegistryVariable = "MOLDAU_REGISTRY"
 
-// RegistryHelp tells in lines where a Registry is, and how it logs in.
-const RegistryHelp = `--registry, -X schema.registry.url or $MOLDAU_REGISTRY names the registry. By
-default the command looks on port 8081 of the brokers and at the ports in their
-configuration, and uses only a registry that reports the ID of the cluster.
-
-A registry on a broker's host gets the login of the cluster (sasl.*), if it is
-reached by HTTPS or runs on this machine. Any other takes
--X basic.auth.user.info=USER:PASSWORD or -X bearer.auth.token, best in the file
-of --command-config.`
+// RegistryHelp is the help text that explains how a command finds the registry and authenticates to it.
+const RegistryHelp = "Name the registry with --registry, -X schema.registry.url or $MOLDAU_REGISTRY.\nBy default the command tries port 8081 of the brokers and the ports in their\nconfiguration, and uses only a registry that reports the ID of the cluster.\n\nA registry on a broker's host receives the cluster's credentials (sasl.*) if it\nuses HTTPS or runs on this machine. For any other registry, set\n-X basic.auth.user.info=USER:PASSWORD or -X bearer.auth.token, preferably in the\n--command-config file."
 
 const registryPrefix = "schema.registry."
 
-// registryProperties have the names of Confluent's serializers. Every command takes them: they share a file.
+// registryProperties returns the client properties for the registry, with the names that Confluent's serializers use.
+// Every command accepts them, because all commands share one properties file.
 func registryProperties() []Property {
 	return []Property{
-		{Name: registryPrefix + "url", Doc: "the schema registry; of several, the first"},
+		{Name: registryPrefix + "url", Doc: "URL of the schema registry; only the first of a list is used"},
 		{Name: registryPrefix + "ssl.truststore.location", Doc: "file with the certificates to trust for the registry"},
-		{Name: registryPrefix + "ssl.truststore.password", Doc: "the password of that file"},
-		{Name: "basic.auth.user.info", Doc: "user:password at the registry"},
-		{Name: "basic.auth.credentials.source", Doc: "SASL_INHERIT gives the login of the cluster to the registry, wherever that is"},
-		{Name: "bearer.auth.token", Doc: "a token for the registry (default what $MOLDAU_REGISTRY_TOKEN says)"},
+		{Name: registryPrefix + "ssl.truststore.password", Doc: "password of the registry trust store"},
+		{Name: "basic.auth.user.info", Doc: "user:password for the registry"},
+		{Name: "basic.auth.credentials.source", Doc: "SASL_INHERIT sends the cluster's credentials to the registry, on any host"},
+		{Name: "bearer.auth.token", Doc: "bearer token for the registry (default $MOLDAU_REGISTRY_TOKEN)"},
 	}
 }
 
-// NewRegistry adds the flag that names a registry to a command; its children inherit it.
+// NewRegistry adds the flag --registry to a command and its subcommands, and returns a Registry that uses it.
 func NewRegistry(conn *Connection, cmd *cobra.Command) *Registry {
 	cmd.PersistentFlags().StringVar(&conn.registry, "registry", "",
 		"`URL` of the schema registry (default: the one that belongs to the cluster)")
@@ -76,9 +70,9 @@ func (r *Registry) Ask(ctx context.Context, method, target string, body []byte, 
 	}
 	switch err := r.send(ctx, s, method, r.base+target, body, out); {
 	case errors.As(err, new(*url.Error)):
-		return WithHint(err, "'moldau start' runs one; --registry names another")
+		return WithHint(err, "start a node with 'moldau start', or name another registry with --registry")
 	case statusOf(err) == http.StatusNotFound:
-		return WithHint(err, "'moldau schemas list --deleted' lists what there is")
+		return WithHint(err, "'moldau schemas list --deleted' lists all subjects")
 	default:
 		return err
 	}
@@ -88,12 +82,12 @@ func (r *Registry) Ask(ctx context.Context, method, target string, body []byte, 
 func (r *Registry) send(ctx context.Context, s *settings, method, target string, body []byte, out any) error {
 	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
 	if err != nil {
-		return Usagef("the address of the registry is no URL") // The error would show the password.
+		return Usagef("the address of the registry is not a valid URL") // The original error would reveal a password in the URL.
 	}
 	req.Header.Set("Content-Type", "application/vnd.schemaregistry.v1+json")
 	req.Header.Set("Confluent-Accept-Unknown-Properties", "true")
 	client, err := s.httpClient(req.URL.Hostname())
-	if err := errors.Join(err, r.logIn(s, req)); err != nil {
+	if err := errors.Join(err, r.authenticate(s, req)); err != nil {
 		return err
 	}
 	if r.conn.verbosity > 0 {
@@ -110,23 +104,24 @@ func (r *Registry) send(ctx context.Context, s *settings, method, target string,
 	}
 	if err = response.Decode(out); resp.StatusCode == http.StatusUnauthorized {
 		return WithHint(err, "set basic.auth.user.info=USER:PASSWORD, or basic.auth.credentials.source=SASL_INHERIT, "+
-			"by -X or --command-config")
+			"with -X or --command-config")
 	}
 	return err
 }
 
-// statusOf returns the HTTP status with which the registry refused a request, or 0 for any other error.
+// statusOf returns the HTTP status with which the registry rejected a request, or 0 for any other error.
 func statusOf(err error) int {
-	if refusal := (*service.Error)(nil); errors.As(err, &refusal) {
-		return refusal.Status()
+	if rejected := (*service.Error)(nil); errors.As(err, &rejected) {
+		return rejected.Status()
 	}
 	return 0
 }
 
-// logIn does not, unasked, give the cluster's password to a stranger or send it over a network in the clear.
-func (r *Registry) logIn(s *settings, req *http.Request) error {
+// authenticate adds credentials to a request. It sends the cluster's credentials only to a broker's host, over HTTPS or
+// the loopback interface, unless the user has set SASL_INHERIT.
+func (r *Registry) authenticate(s *settings, req *http.Request) error {
 	host := req.URL.Hostname()
-	addr, _ := netip.ParseAddr(host) // A name is not of the loopback interface.
+	addr, _ := netip.ParseAddr(host) // A host name results in the zero address, which is not a loopback address.
 	safe := s.hasBrokerAt(host) && (req.URL.Scheme == "https" || host == "localhost" || addr.IsLoopback())
 	user, password, given := strings.Cut(s.values["basic.auth.user.info"], ":")
 	switch token := cmp.Or(s.values["bearer.auth.token"], r.conn.env.Getenv("MOLDAU_REGISTRY_TOKEN")); {

@@ -37,14 +37,15 @@ func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
 	if named == "" {
 		return r.discover(ctx, s, admin, cluster)
 	}
-	// Not every registry reports a cluster ID, and the request that follows reports a connection error better.
+	// Ignore other errors. Some registries report no cluster ID, and the next request reports a connection error more
+	// clearly.
 	if err := r.verify(ctx, s, base, cluster.Cluster); errors.Is(err, errOtherCluster) {
 		namedBy := "$" + RegistryVariable
 		if origin == fromFile {
 			namedBy, _ = r.conn.configFile()
 		}
 		err = fmt.Errorf("the schema registry that %s names does not serve %s: %w", namedBy, r.conn.address(), err)
-		return "", WithHint(err, "name a registry with --registry; that one is used without this check")
+		return "", WithHint(err, "name the registry with --registry to skip this check")
 	}
 	return base, nil
 }
@@ -78,14 +79,14 @@ func (r *Registry) discover(ctx context.Context, s *settings, admin *kadm.Client
 		}
 	}
 	err := fmt.Errorf("found no schema registry of the cluster at %s:\n%w", r.conn.address(), errors.Join(failures...))
-	if _, ok := Hint(err); ok { // The registry asks for a login.
+	if _, ok := Hint(err); ok { // The error already has a hint, because the registry requires credentials.
 		return "", err
 	}
 	return "", WithHint(err, "name the registry with --registry, or with %surl in the properties file", registryPrefix)
 }
 
-// configuredURLs returns the URLs at which a broker of Moldau is configured to serve the registry. It returns none
-// for other brokers, and if the user may not read the configuration.
+// configuredURLs returns the URLs at which a Moldau broker is configured to serve the registry. It returns nil for
+// other brokers, and if the user may not read the configuration.
 func (r *Registry) configuredURLs(ctx context.Context, admin *kadm.Client, b kadm.BrokerDetail) (urls []string) {
 	resources, _ := admin.DescribeBrokerConfigs(ctx, b.NodeID)
 	values := map[string]string{}

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-func TestWhichRegistryGetsTheLoginOfTheCluster(t *testing.T) {
+func TestClusterCredentialsAreSentOnlyToTrustedRegistries(t *testing.T) {
 	for flags, want := range map[string]string{
 		"--registry localhost:8081": "http://localhost:8081 alice:secret",
 
@@ -43,7 +43,7 @@ func TestWhichRegistryGetsTheLoginOfTheCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, base, nil)
-		err = r.logIn(s, req)
+		err = r.authenticate(s, req)
 		if user, password, _ := req.BasicAuth(); err != nil || base+" "+user+":"+password != want {
 			t.Errorf("%s: %s %s:%s (%v), want %s", flags, base, user, password, err, want)
 		}
@@ -53,7 +53,7 @@ func TestWhichRegistryGetsTheLoginOfTheCluster(t *testing.T) {
 func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 	a := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
 	b := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
-	anonymous := httptest.NewServer(http.NotFoundHandler()) // A registry that reports no cluster ID.
+	anonymous := httptest.NewServer(http.NotFoundHandler()) // This server acts as a registry that reports no cluster ID.
 	defer anonymous.Close()
 	fileOfA := filepath.Join(t.TempDir(), "a.properties")
 	text := "bootstrap.servers=" + a.Kafka + "\nschema.registry.url=" + a.Registry
@@ -63,23 +63,23 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 	const other = "belongs to another cluster"
 	for name, test := range map[string]struct {
 		atDefaultPort, flags, variable, value string
-		want, refusal                         string
+		want, wantErr                         string
 	}{
 		"default port, own cluster":   {atDefaultPort: a.Registry, flags: "-b " + a.Kafka, want: a.Registry},
-		"default port, other cluster": {atDefaultPort: a.Registry, flags: "-b " + b.Kafka, refusal: other},
+		"default port, other cluster": {atDefaultPort: a.Registry, flags: "-b " + b.Kafka, wantErr: other},
 		"default port, other cluster in the environment": {
-			atDefaultPort: a.Registry, variable: BrokersVariable, value: b.Kafka, refusal: other,
+			atDefaultPort: a.Registry, variable: BrokersVariable, value: b.Kafka, wantErr: other,
 		},
 		"default port, unknown cluster": {
-			atDefaultPort: anonymous.URL, flags: "-b " + b.Kafka, refusal: "does not report",
+			atDefaultPort: anonymous.URL, flags: "-b " + b.Kafka, wantErr: "does not report",
 		},
 		"file": {variable: ConfigVariable, value: fileOfA, want: a.Registry},
 		"file, brokers overridden": {
-			flags: "-b " + b.Kafka, variable: ConfigVariable, value: fileOfA, refusal: other,
+			flags: "-b " + b.Kafka, variable: ConfigVariable, value: fileOfA, wantErr: other,
 		},
 		"variable alone": {variable: RegistryVariable, value: a.Registry, want: a.Registry},
 		"variable, other cluster": {
-			flags: "-b " + b.Kafka, variable: RegistryVariable, value: a.Registry, refusal: other,
+			flags: "-b " + b.Kafka, variable: RegistryVariable, value: a.Registry, wantErr: other,
 		},
 		"variable, unknown cluster": {
 			flags: "-b " + b.Kafka, variable: RegistryVariable, value: anonymous.URL, want: anonymous.URL,
@@ -97,8 +97,8 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 			err := r.Ask(t.Context(), http.MethodGet, "/schemas/types", nil, new(any))
-			if r.base != test.want || !strings.Contains(fmt.Sprint(err), test.refusal) {
-				t.Errorf("registry %q, error %v; want %q, error %q", r.base, err, test.want, test.refusal)
+			if r.base != test.want || !strings.Contains(fmt.Sprint(err), test.wantErr) {
+				t.Errorf("registry %q, error %v; want %q, error %q", r.base, err, test.want, test.wantErr)
 			}
 		})
 	}

@@ -17,15 +17,15 @@ func (t *tool) newConfig() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config [SUBJECT]",
 		Short:   "Show or set compatibility and mode",
-		Long:    "Show or set compatibility and mode: of a subject, or of all that have none of\ntheir own. An empty value unsets.",
+		Long:    "Show or set the compatibility and mode of a subject. Without a subject, show or\nset the defaults. An empty value removes a setting.",
 		Example: "  moldau schemas config orders-value --compatibility full_transitive\n  moldau schemas config --mode readonly",
 		Args:    cmdline.Args(0, 1),
 	}
 	flags := cmd.Flags()
 	flags.String("compatibility", "", "`level`: backward, forward or full, each also with _transitive, or none")
-	flags.String("policy", "", "`policy` for JSON Schema: strict, or lenient to let optional properties come and go")
+	flags.String("policy", "", "`policy` for JSON Schema: strict, or lenient to allow adding and removing optional properties")
 	flags.String("group", "", "compare only versions with the same value of this metadata `property`")
-	flags.String("alias", "", "make this another name for that `subject`")
+	flags.String("alias", "", "make the subject an alias of this `subject`")
 	mode := flags.String("mode", "", "`mode`: readwrite, readonly or import")
 	cmdline.AllowEmpty(flags, "compatibility", "policy", "group", "alias", "mode")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
@@ -41,12 +41,12 @@ func (t *tool) newConfig() *cobra.Command {
 			}
 		}
 		if len(changes) > 0 {
-			err = t.ask(ctx, http.MethodPut, "/config"+scope, changes, new(any))
+			err = t.request(ctx, http.MethodPut, "/config"+scope, changes, new(any))
 		}
 		if err == nil && *mode != "" {
-			err = t.ask(ctx, http.MethodPut, "/mode"+scope, map[string]string{"mode": strings.ToUpper(*mode)}, new(any))
+			err = t.request(ctx, http.MethodPut, "/mode"+scope, map[string]string{"mode": strings.ToUpper(*mode)}, new(any))
 		} else if err == nil && flags.Changed("mode") {
-			err = t.ask(ctx, http.MethodDelete, "/mode"+scope, nil, new(any))
+			err = t.request(ctx, http.MethodDelete, "/mode"+scope, nil, new(any))
 		}
 		if err != nil {
 			return err
@@ -59,7 +59,7 @@ func (t *tool) newConfig() *cobra.Command {
 func (t *tool) showConfig(ctx context.Context, scope string) error {
 	var settings map[string]any
 	for _, resource := range []string{"/config", "/mode"} {
-		if err := t.ask(ctx, http.MethodGet, resource+scope+"?defaultToGlobal=true", nil, &settings); err != nil {
+		if err := t.request(ctx, http.MethodGet, resource+scope+"?defaultToGlobal=true", nil, &settings); err != nil {
 			return err
 		}
 	}
@@ -67,7 +67,7 @@ func (t *tool) showConfig(ctx context.Context, scope string) error {
 		facts := cmdline.NewFacts(t.env)
 		for _, name := range slices.Sorted(maps.Keys(settings)) {
 			if _, nested := settings[name].(map[string]any); nested {
-				settings[name] = "(-o json shows it)"
+				settings[name] = "(use -o json to see it)"
 			}
 			facts.Add(name, settings[name])
 		}

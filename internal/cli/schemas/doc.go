@@ -1,3 +1,3 @@
-// Package schemas is `moldau schemas`. It speaks only Confluent's HTTP API, so it works with any
-// schema registry, and its user needs no right on the topic _schemas.
+// Package schemas implements the command `moldau schemas`. It uses only Confluent's REST API, so it works with any
+// compatible schema registry, and the user needs no permission on the topic _schemas.
 package schemas

@@ -34,19 +34,19 @@ func (t *tool) newList() *cobra.Command {
 			return t.writeVersions(versions)
 		},
 	}
-	cmd.Flags().BoolVar(&deleted, "deleted", false, "also what is soft-deleted")
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "include soft-deleted subjects")
 	return cmd
 }
 
 func (t *tool) newVersions() *cobra.Command {
 	return &cobra.Command{
 		Use:     "versions SUBJECT",
-		Short:   "List the versions of a subject, soft-deleted ones too",
+		Short:   "List the versions of a subject, including soft-deleted ones",
 		Example: "  moldau schemas versions orders-value",
 		Args:    cmdline.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var latest catalog.Version // It tells which subject an alias stands for.
-			if err := t.ask(cmd.Context(), http.MethodGet, subjectPath(args[0])+"/versions/latest?deleted=true", nil, &latest); err != nil {
+			var latest catalog.Version // The response contains the real subject if the argument is an alias.
+			if err := t.request(cmd.Context(), http.MethodGet, subjectPath(args[0])+"/versions/latest?deleted=true", nil, &latest); err != nil {
 				return err
 			}
 			versions, err := t.versions(cmd.Context(), string(latest.Subject), "deleted=true")
@@ -62,7 +62,7 @@ func (t *tool) versions(ctx context.Context, prefix, query string) ([]catalog.Ve
 	const limit = 500
 	for all := []catalog.Version{}; ; {
 		var page []catalog.Version
-		err := t.ask(ctx, http.MethodGet, fmt.Sprintf("/schemas?subjectPrefix=%s&%s&offset=%d&limit=%d", url.QueryEscape(prefix), query, len(all), limit), nil, &page)
+		err := t.request(ctx, http.MethodGet, fmt.Sprintf("/schemas?subjectPrefix=%s&%s&offset=%d&limit=%d", url.QueryEscape(prefix), query, len(all), limit), nil, &page)
 		if all = append(all, page...); err != nil || len(page) != limit {
 			return all, err
 		}
@@ -89,7 +89,7 @@ func (t *tool) newShow() *cobra.Command {
 		Args:    cmdline.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (id == "") == (len(args) == 0) {
-				return cmdline.Usagef("name either a subject or --id")
+				return cmdline.Usagef("specify either a subject or --id")
 			}
 			target := "/schemas/ids/" + url.PathEscape(id)
 			if _, ok := schema.ParseGUID(id); ok {
@@ -97,12 +97,12 @@ func (t *tool) newShow() *cobra.Command {
 			} else if id == "" {
 				target = subjectPath(args[0]) + "/versions/" + url.PathEscape(version)
 			}
-			var answer map[string]any
-			if err := t.ask(cmd.Context(), http.MethodGet, fmt.Sprintf("%s?format=%s&deleted=%t", target, url.QueryEscape(format), version != "latest"), nil, &answer); err != nil {
+			var resp map[string]any
+			if err := t.request(cmd.Context(), http.MethodGet, fmt.Sprintf("%s?format=%s&deleted=%t", target, url.QueryEscape(format), version != "latest"), nil, &resp); err != nil {
 				return err
 			}
-			return t.out.Write(answer, func() error {
-				text, indented := fmt.Sprint(answer["schema"]), new(bytes.Buffer)
+			return t.out.Write(resp, func() error {
+				text, indented := fmt.Sprint(resp["schema"]), new(bytes.Buffer)
 				if json.Indent(indented, []byte(text), "", "  ") == nil {
 					text = indented.String()
 				}
@@ -110,9 +110,9 @@ func (t *tool) newShow() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&version, "version", "latest", "`number` of the version")
-	cmd.Flags().StringVar(&id, "id", "", "the `id` or guid that records have")
-	cmd.Flags().StringVar(&format, "format", "", "`form`: resolved (Avro), serialized or ignore_extensions (Protobuf)")
+	cmd.Flags().StringVar(&version, "version", "latest", "version `number`")
+	cmd.Flags().StringVar(&id, "id", "", "schema `id` or GUID, as found in records")
+	cmd.Flags().StringVar(&format, "format", "", "output `format`: resolved (Avro), serialized or ignore_extensions (Protobuf)")
 	cmdline.Excludes(cmd, "id", "version")
 	return cmd
 }

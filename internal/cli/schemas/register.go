@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// proposal is the flags that describe a schema in a file.
+// proposal holds the flags that the commands register and check share.
 type proposal struct {
 	*tool
 	typ        string
@@ -29,10 +29,10 @@ type proposal struct {
 
 func (t *tool) newProposal(cmd *cobra.Command, run func(p *proposal, ctx context.Context, subject string, content catalog.Content) error) *cobra.Command {
 	p := &proposal{tool: t}
-	cmd.Flags().StringVar(&p.typ, "type", "", "`language`: avro, protobuf or json; by default what .avsc, .proto or .json says")
-	cmd.Flags().StringArrayVar(&p.references, "reference", nil, "a schema that this one uses, as `NAME=SUBJECT[@VERSION]`; may be repeated")
-	cmd.Flags().StringToStringVar(&p.properties, "metadata", nil, "a property, as `NAME=VALUE`; may be repeated")
-	cmd.Flags().BoolVar(&p.normalize, "normalize", false, "sort what has no order, so that it makes no new version")
+	cmd.Flags().StringVar(&p.typ, "type", "", "schema `type`: avro, protobuf or json (default: from the file extension .avsc, .proto or .json)")
+	cmd.Flags().StringArrayVar(&p.references, "reference", nil, "a schema that this schema refers to, as `NAME=SUBJECT[@VERSION]`; may be repeated")
+	cmd.Flags().StringToStringVar(&p.properties, "metadata", nil, "a metadata property, as `NAME=VALUE`; may be repeated")
+	cmd.Flags().BoolVar(&p.normalize, "normalize", false, "normalize the schema, so that insignificant differences in order create no new version")
 	cmdline.HideDefault(cmd.Flags(), "metadata")
 	cmd.Args = cmdline.Args(2, 2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -52,7 +52,7 @@ func (p *proposal) read(file string) (c catalog.Content, err error) {
 		subject, version, _ := strings.Cut(target, "@")
 		number, err := strconv.ParseInt(cmp.Or(version, "-1"), 10, 32)
 		if !named || err != nil {
-			return c, cmdline.Usagef("--reference %s is not like shop.Money=money@1", reference)
+			return c, cmdline.Usagef("--reference %s must have the form NAME=SUBJECT[@VERSION], such as shop.Money=money@1", reference)
 		}
 		c.References = append(c.References, catalog.Reference{Name: name, Subject: catalog.Subject(subject), Version: int32(number)})
 	}
@@ -75,41 +75,41 @@ func (t *tool) newRegister() *cobra.Command {
 		Use:     "register SUBJECT FILE",
 		Aliases: []string{"create", "add"},
 		Short:   "Register a schema as a subject's next version",
-		Long:    "Register a schema as a subject's next version, unless the subject has it.\nThe file - is standard input.",
+		Long:    "Register a schema as the next version of a subject, unless the subject already\nhas that schema. If FILE is -, the schema is read from standard input.",
 		Example: "  moldau schemas register orders-value order.avsc\n  moldau schemas register orders-value order.proto --reference money.proto=money",
 	}, (*proposal).register)
 }
 
 func (p *proposal) register(ctx context.Context, subject string, content catalog.Content) error {
 	v, query := catalog.Version{Subject: catalog.Subject(subject)}, fmt.Sprint("?normalize=", p.normalize)
-	err := p.ask(ctx, http.MethodPost, subjectPath(subject)+"/versions"+query, content, &v)
-	if err == nil && v.Version == 0 { // Older registries tell only the id.
-		err = p.ask(ctx, http.MethodPost, subjectPath(subject)+query, content, &v)
+	err := p.request(ctx, http.MethodPost, subjectPath(subject)+"/versions"+query, content, &v)
+	if err == nil && v.Version == 0 { // Older registries return only the ID.
+		err = p.request(ctx, http.MethodPost, subjectPath(subject)+query, content, &v)
 	}
 	if err != nil {
 		return err
 	}
 	return p.out.Write(v, func() error {
-		return p.env.Printf("This is version %d of %s, with the id %d.", v.Version, v.Subject, v.ID)
+		return p.env.Printf("The schema is version %d of %s and has the ID %d.", v.Version, v.Subject, v.ID)
 	})
 }
 
 func (t *tool) newCheck() *cobra.Command {
 	return t.newProposal(&cobra.Command{
 		Use:     "check SUBJECT FILE",
-		Short:   "Tell whether a schema may be a subject's next version",
-		Long:    "Tell whether a schema may be a subject's next version. If not, it says why, and\nthe exit code is 1.",
+		Short:   "Check whether a schema is compatible with a subject",
+		Long:    "Check whether a schema can be registered as the next version of a subject. If it\ncannot, the command prints the reasons and exits with code 1.",
 		Example: "  moldau schemas check orders-value order.avsc",
 	}, (*proposal).check)
 }
 
 func (p *proposal) check(ctx context.Context, subject string, content catalog.Content) error {
-	var answer map[string]any
-	if err := p.ask(ctx, http.MethodPost, fmt.Sprint("/compatibility", subjectPath(subject), "/versions?verbose=true&normalize=", p.normalize), content, &answer); err != nil {
+	var resp map[string]any
+	if err := p.request(ctx, http.MethodPost, fmt.Sprint("/compatibility", subjectPath(subject), "/versions?verbose=true&normalize=", p.normalize), content, &resp); err != nil {
 		return err
 	}
-	compatible, _ := answer["is_compatible"].(bool)
-	messages, _ := answer["messages"].([]any)
+	compatible, _ := resp["is_compatible"].(bool)
+	messages, _ := resp["messages"].([]any)
 	err := p.out.Write(map[string]any{"compatible": compatible, "messages": messages}, func() error {
 		if compatible {
 			return p.env.Printf("%s with %s.", p.env.Good("Compatible"), subject)

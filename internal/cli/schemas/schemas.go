@@ -11,24 +11,22 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// tool is what the verbs share.
+// tool holds the state that the subcommands share.
 type tool struct {
 	env      *cmdline.Env
 	out      *cmdline.Output
 	registry *cmdline.Registry
 }
 
-// New returns the command.
+// New returns the command "moldau schemas".
 func New(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "schemas",
 		Aliases: []string{"schema"},
 		Short:   "Register, check, show and delete schemas",
-		Long: `Work with a schema registry: that of a node, or any other with Confluent's API.
-
-` + cmdline.RegistryHelp,
+		Long:    "Work with the schema registry of a Moldau cluster, or with any other registry\nthat has Confluent's API.\n\n" + cmdline.RegistryHelp,
 		Example: `  moldau schemas register orders-value order.avsc
-  moldau schemas check orders-value order.avsc   # in CI: may this come next?
+  moldau schemas check orders-value order.avsc   # check compatibility, e.g. in CI
   moldau schemas show --id 7`,
 		Args: cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -40,8 +38,9 @@ func New(env *cmdline.Env) *cobra.Command {
 
 func subjectPath(subject string) string { return "/subjects/" + url.PathEscape(subject) }
 
-// ask sends in, unless it is nil, and reads the answer into out. A refusal is a *web.Error.
-func (t *tool) ask(ctx context.Context, method, target string, in, out any) error {
+// request sends in as the JSON body, unless it is nil, and decodes the response into out. If the registry rejects the
+// request, the error wraps a *service.Error.
+func (t *tool) request(ctx context.Context, method, target string, in, out any) error {
 	var body bytes.Buffer
 	if in != nil {
 		if err := json.NewEncoder(&body).Encode(in); err != nil {

@@ -12,11 +12,11 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-func TestALifeOfASubject(t *testing.T) {
+func TestCommandsRegisterCheckConfigureAndDeleteSubject(t *testing.T) {
 	node := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
 	for _, step := range []struct{ line, in, want string }{
-		{"register money -", `{"type":"fixed","name":"Money","size":8}`, "version 1 of money, with the id 1"},
-		{"register a/b - --reference Money=money --metadata owner=me", `["Money"]`, "version 1 of a/b, with the id 2"},
+		{"register money -", `{"type":"fixed","name":"Money","size":8}`, "version 1 of money and has the ID 1"},
+		{"register a/b - --reference Money=money --metadata owner=me", `["Money"]`, "version 1 of a/b and has the ID 2"},
 		{"show --id 2 --format resolved", "", `"size": 8`},
 		{"show a/b -o json", "", `"owner": "me"`},
 		{"check a/b -", `"int"`, `(?s)Not compatible.*version 1's Money.*failed`},
@@ -26,7 +26,7 @@ func TestALifeOfASubject(t *testing.T) {
 		{"delete a/b --version 1", "", "Deleted version 1 of a/b"},
 		{"versions a/b", "", `1 +2 +AVRO +deleted\na/b +2`},
 		{"delete a/b --version 1 --permanent", "", "failed"},
-		{"delete a/b --version 1 --permanent -y", "", "Deleted version 1 of a/b for good"},
+		{"delete a/b --version 1 --permanent -y", "", "Deleted version 1 of a/b permanently"},
 		{"delete a/b", "", "Deleted a/b"},
 		{"list a --deleted", "", `a/b +2 +3 +PROTOBUF +deleted`},
 		{"register n - --normalize", `{"type":"enum","name":"E","symbols":["A"],"b":1,"a":2}`, "version 1 of n"},

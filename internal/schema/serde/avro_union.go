@@ -10,14 +10,14 @@ import (
 	"unicode/utf8"
 )
 
-// isChoice tells a union that has more than null and one other type.
+// isChoice reports whether t is a union with more than one non-null branch.
 func (t *avroType) isChoice() bool {
 	return t.kind == "union" && (len(t.types) > 2 || len(t.types) == 2 && t.types[0].kind != "null" && t.types[1].kind != "null")
 }
 
 func (t *avroType) isFloat() bool { return t.kind == "float" || t.kind == "double" }
 
-// contains reports whether matches is true for t or for a type inside it.
+// contains reports whether matches is true for t or for a type nested in t.
 func (t *avroType) contains(matches func(*avroType) bool, seen map[*avroType]bool) bool {
 	if seen[t] {
 		return false
@@ -27,12 +27,14 @@ func (t *avroType) contains(matches func(*avroType) bool, seen map[*avroType]boo
 		slices.ContainsFunc(t.types, func(inner *avroType) bool { return inner.contains(matches, seen) })
 }
 
-// prepareDocument rewrites or refuses the parts of a document that the library would encode wrongly or slowly:
+// prepareDocument rewrites or rejects the parts of a JSON document that the Avro library would encode incorrectly or
+// slowly:
 //
-//   - It names the branch of each choice, and refuses a value that fits several. The library would take the first
-//     branch that it can. Of two records it would always take the first, and drop the fields of the other.
-//   - It refuses null for a float or double. The library would write NaN.
-//   - It bounds the sum of the exponents of decimals. The library computes each power of ten.
+//   - It names the branch of each union that has several non-null branches, and rejects a value that matches several.
+//     The library would use the first possible branch. Of two records it would always use the first, and drop the
+//     fields of the other.
+//   - It rejects null for a float or double. The library would write NaN.
+//   - It limits the sum of the exponents of decimals. The library computes each power of ten.
 func prepareDocument(root *avroType, document []byte) ([]byte, error) {
 	if !json.Valid(document) {
 		return nil, json.Unmarshal(document, new(any))
@@ -45,9 +47,10 @@ func prepareDocument(root *avroType, document []byte) ([]byte, error) {
 	return Marshal(tree), nil
 }
 
-// documentPreparer changes a document in place. It keeps its first error, and leaves other faults to the library.
+// documentPreparer modifies a document in place. It records its first error, and leaves other invalid input for the
+// Avro library to reject.
 type documentPreparer struct {
-	// spent counts steps, and the bytes of the names that it adds.
+	// spent counts the steps of work and the bytes of the added branch names.
 	spent int
 	err   error
 }
@@ -69,7 +72,7 @@ func (n *documentPreparer) value(t *avroType, v any) any {
 		}
 	case "bytes", "fixed":
 		if _, exponent, ok := strings.Cut(strings.ToLower(string(as[json.Number](v))), "e"); ok {
-			size, _ := strconv.ParseUint(strings.TrimLeft(exponent, "+-"), 10, 30) // Out of range, it is the maximum.
+			size, _ := strconv.ParseUint(strings.TrimLeft(exponent, "+-"), 10, 30) // ParseUint returns the maximum for an exponent that is out of range.
 			n.spend(int(size))
 		}
 	case "array":
@@ -95,34 +98,35 @@ func (n *documentPreparer) union(t *avroType, v any) any {
 	if v == nil || !n.spend(len(t.types)*(1+len(members)+len(as[string](v))/64)) {
 		return v
 	}
-	if branch, name := t.namedIn(members); branch != nil {
+	if branch, name := t.namedBranch(members); branch != nil {
 		members[name] = n.value(branch, members[name])
 		return v
 	}
-	fitting := slices.DeleteFunc(slices.Clone(t.types), func(branch *avroType) bool {
-		return branch.kind == "null" || t.isChoice() && !branch.resembles(v)
+	candidates := slices.DeleteFunc(slices.Clone(t.types), func(branch *avroType) bool {
+		return branch.kind == "null" || t.isChoice() && !branch.couldMatch(v)
 	})
-	// What was read has all the fields of its record.
-	if whole := slices.DeleteFunc(slices.Clone(fitting), func(branch *avroType) bool {
+	// Prefer the record whose fields are all present, because decoded documents always have all fields.
+	if complete := slices.DeleteFunc(slices.Clone(candidates), func(branch *avroType) bool {
 		return branch.kind != "map" && len(branch.names) != len(members)
-	}); members != nil && len(whole) == 1 {
-		fitting = whole
+	}); members != nil && len(complete) == 1 {
+		candidates = complete
 	}
 	switch {
-	case len(fitting) > 1:
-		n.err = fmt.Errorf(`%.80s fits %s and %s in its union: name the branch, as in {"%[3]s": …}`, Marshal(v), fitting[0], fitting[1])
-	case len(fitting) == 0:
-		n.err = fmt.Errorf("%.80s fits no branch of its union", Marshal(v))
+	case len(candidates) > 1:
+		n.err = fmt.Errorf(`%.80s matches both %s and %s in its union: name the branch, as in {"%[3]s": …}`, Marshal(v), candidates[0], candidates[1])
+	case len(candidates) == 0:
+		n.err = fmt.Errorf("%.80s matches no branch of its union", Marshal(v))
 	case !t.isChoice():
-		return n.value(fitting[0], v)
-	case n.spend(len(fitting[0].name)):
-		return map[string]any{fitting[0].String(): n.value(fitting[0], v)}
+		return n.value(candidates[0], v)
+	case n.spend(len(candidates[0].name)):
+		return map[string]any{candidates[0].String(): n.value(candidates[0], v)}
 	}
 	return v
 }
 
-// namedIn returns the branch that is the only member's name, in full or else without its namespace.
-func (t *avroType) namedIn(members map[string]any) (*avroType, string) {
+// namedBranch returns the union branch that the only member of an object names, with or without its namespace. It also
+// returns the name of that member.
+func (t *avroType) namedBranch(members map[string]any) (*avroType, string) {
 	if len(members) != 1 {
 		return nil, ""
 	}
@@ -131,16 +135,17 @@ func (t *avroType) namedIn(members map[string]any) (*avroType, string) {
 		if i < 0 {
 			i = slices.IndexFunc(t.types, func(branch *avroType) bool { return strings.HasSuffix(branch.name, "."+name) })
 		}
-		// Else it is a record with a field that is called as a record is, or a map with the key "map".
-		if _, isObject := member.(map[string]any); i >= 0 && (isObject || !t.types[i].resembles(map[string]any{})) {
+		// The member is not a branch name if the branch needs an object and the member has another type. It may then be
+		// a record field with the same name as a record, or the map key "map".
+		if _, isObject := member.(map[string]any); i >= 0 && (isObject || !t.types[i].couldMatch(map[string]any{})) {
 			return t.types[i], name
 		}
 	}
 	return nil, ""
 }
 
-// resembles reports whether a value may be of a type, by its outermost level.
-func (t *avroType) resembles(v any) bool {
+// couldMatch reports whether the JSON value v could be of type t. It does not check nested values.
+func (t *avroType) couldMatch(v any) bool {
 	switch v := v.(type) {
 	case bool:
 		return t.kind == "boolean"

@@ -1,12 +1,15 @@
-// Package serde turns keys and values into JSON and back, and decides what of them is shown.
+// Package serde converts record keys and values to and from JSON, and applies field masks and filters to them.
 //
-// Schemas asks a schema registry in one user's name. A Schema encodes and decodes Avro, Protobuf or
-// JSON in the framing of Confluent's serializers. A View makes Data of a record's key and value,
-// whatever they are, with a Mask applied; a Filter judges what the view has left.
+// [Schemas] looks up schemas in a registry on behalf of one user. A [Schema] encodes and decodes Avro, Protobuf or JSON
+// in the wire format of Confluent's serializers, such as KafkaAvroSerializer. A [View] decodes the key and value of any
+// record into [Data] and applies a [Mask]. A [Filter] evaluates a condition on the result.
 //
-// What always holds: numbers keep all their digits; null is not empty; what a mask cannot look into
-// is hidden whole; no filter sees what is masked; the work for one record has a bound, whatever
-// record, schema and filter are.
+// The package maintains these invariants:
 //
-// It runs no rules of data contracts. At Confluent: KafkaAvroSerializer and its kin.
+//   - Numbers keep all their digits, and null is distinct from empty.
+//   - If a mask applies to data that cannot be decoded, the whole data is hidden.
+//   - A filter never sees masked data.
+//   - The work for one record is bounded for every record, schema and filter.
+//
+// The package does not execute data contract rules.
 package serde

@@ -21,39 +21,42 @@ import (
 )
 
 const (
-	// maxFilterSize bounds the text of a filter in bytes, and maxExpandedSize its syntax tree (see sizer).
+	// maxFilterSize limits the text of a filter in bytes. maxExpandedSize limits the size of its syntax tree (see
+	// sizer).
 	maxFilterSize, maxExpandedSize = 2000, 4000
 	// maxPatternsSize bounds the cost of compiling all regular expressions of one filter (see measurePattern).
 	maxPatternsSize = 64 << 10
-	// budget is what a filter may spend on one record, in units of about a nanosecond: stepCost for
-	// each operand and each element in it, and one for each byte.
+	// budget is the work that a filter may do for one record, in units of about a nanosecond. Each operand and each
+	// element of an operand costs stepCost, and each byte of a string costs 1.
 	budget, stepCost = 50_000_000, 100
-	// functions are those of expr whose work, and result, are no larger than their arguments.
+	// functions lists the allowed built-in functions of expr. Their work and their results are no larger than their
+	// arguments.
 	functions = "abs all any ceil count filter find first float floor get hasPrefix hasSuffix indexOf int keys last len lower max mean min none one round sum trimPrefix trimSuffix type upper values"
 	variables = "key value headers partition offset timestamp"
 )
 
-// ErrBudget is the error of a filter that needs too long.
-var ErrBudget = errors.New("the filter needs more than its budget for one record: use fewer loops in loops, or a simpler regular expression")
+// ErrBudget indicates that a filter needs too much work for one record.
+var ErrBudget = errors.New("the filter exceeds its budget for one record: use fewer nested loops, or a simpler regular expression")
 
-// Filter is an expression of github.com/expr-lang/expr about a record. It is for one goroutine.
+// Filter is a condition on a record, written in the language of github.com/expr-lang/expr. It is not safe for
+// concurrent use.
 type Filter struct {
 	program *vm.Program
 	machine vm.VM
-	// uses has the variables that are worth making.
+	// uses contains the variables that the expression refers to. Matches computes only these.
 	uses map[string]bool
-	// left is the remaining budget of the current call of Matches, and done the Done channel of its context.
-	left int
-	done <-chan struct{}
+	// remaining is the unused budget of the current call of Matches. done is the Done channel of that call's context.
+	remaining int
+	done      <-chan struct{}
 }
 
-// NewFilter compiles a filter, with a bounded amount of work. The error is for the person who wrote it.
+// NewFilter compiles a filter with a bounded amount of work. The error is meant for the author of the filter.
 //
-// It runs the steps of expr.Compile separately, because that function checks types before it shows the tree to a
+// It runs the steps of expr.Compile separately, because that function checks types before it passes the tree to a
 // visitor. The type check already takes exponential time for some trees, and it compiles regular expressions.
 func NewFilter(text string) (*Filter, error) {
 	if len(text) > maxFilterSize {
-		return nil, fmt.Errorf("a filter has at most %d bytes", maxFilterSize)
+		return nil, fmt.Errorf("the filter is longer than the limit of %d bytes", maxFilterSize)
 	}
 	if err := checkExpandedSize(text); err != nil {
 		return nil, err
@@ -63,8 +66,8 @@ func NewFilter(text string) (*Filter, error) {
 		return nil, err
 	}
 	m := meter{uses: map[string]bool{}, metered: map[ast.Node]bool{}}
-	if ast.Walk(&tree.Node, &m); m.refusal != nil {
-		return nil, m.refusal
+	if ast.Walk(&tree.Node, &m); m.err != nil {
+		return nil, m.err
 	}
 	f, config := &Filter{uses: m.uses}, conf.CreateNew()
 	expr.Optimize(false)(config)
@@ -107,16 +110,15 @@ func (s *sizer) Visit(node *ast.Node) {
 	}
 }
 
-// Matches reports whether the filter is true for a record. A record that lacks a field, or has it with
-// another type, does not match. It returns ErrBudget if the evaluation needs too much work, and ctx.Err() if ctx
-// ends first.
+// Matches reports whether the filter is true for a record. A record does not match if a field is missing or has an
+// unexpected type. Matches returns ErrBudget if the evaluation needs too much work, and ctx.Err() if ctx ends first.
 func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
 	env := map[string]any{"partition": int(r.Partition), "offset": int(r.Offset), "timestamp": int(r.Timestamp.UnixMilli())}
 	if f.uses["key"] {
-		env["key"] = withNumbers(r.Key.tree())
+		env["key"] = convertNumbers(r.Key.tree())
 	}
 	if f.uses["value"] {
-		env["value"] = withNumbers(r.Value.tree())
+		env["value"] = convertNumbers(r.Value.tree())
 	}
 	if f.uses["headers"] {
 		headers := map[string]any{}
@@ -127,111 +129,113 @@ func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
 		}
 		env["headers"] = headers
 	}
-	f.left = budget + 4*len(r.Record.Value) // However large it is, it can be searched.
+	f.remaining = budget + 4*len(r.Record.Value) // The extra budget allows one search through a value of any size.
 	f.done = ctx.Done()
 	result, err := f.machine.Run(f.program, env)
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
-	if f.left < 0 || err != nil && strings.HasPrefix(err.Error(), "memory budget") { // The library's own has no type.
+	if f.remaining < 0 || err != nil && strings.HasPrefix(err.Error(), "memory budget") { // The library's error for its memory budget has no distinct type.
 		return false, fmt.Errorf("offset %d of partition %d: %w", r.Offset, r.Partition, ErrBudget)
 	}
 	return as[bool](result), nil
 }
 
-// withNumbers makes whole numbers exact integers, and floats of the others.
-func withNumbers(tree any) any {
+// convertNumbers replaces each json.Number in tree with an int if it is an integer, and with a float64 otherwise.
+func convertNumbers(tree any) any {
 	switch tree := tree.(type) {
 	case json.Number:
 		if n, err := tree.Int64(); err == nil {
 			return int(n)
 		}
-		f, _ := tree.Float64() // Beyond the range it is infinite.
+		f, _ := tree.Float64() // A number that is out of range becomes infinity.
 		return f
 	case []any:
 		for i, element := range tree {
-			tree[i] = withNumbers(element)
+			tree[i] = convertNumbers(element)
 		}
 	case map[string]any:
 		for name, field := range tree {
-			tree[name] = withNumbers(field)
+			tree[name] = convertNumbers(field)
 		}
 	}
 	return tree
 }
 
-// spend takes a value and a price for each of its bytes, and gives the value if the budget lasts.
+// spend is called by the rewritten expression with an operand and its cost per byte. It returns the operand, or
+// ErrBudget if the budget is exhausted.
 func (f *Filter) spend(arguments ...any) (any, error) {
 	select {
 	case <-f.done:
 		return nil, context.Canceled
 	default:
 	}
-	if f.charge(arguments[0], as[int](arguments[1])); f.left < 0 {
+	if f.charge(arguments[0], as[int](arguments[1])); f.remaining < 0 {
 		return nil, ErrBudget
 	}
 	return arguments[0], nil
 }
 
-func (f *Filter) charge(value any, price int) {
-	if f.left -= stepCost; f.left < 0 {
+func (f *Filter) charge(value any, cost int) {
+	if f.remaining -= stepCost; f.remaining < 0 {
 		return
 	}
 	switch value := value.(type) {
 	case string:
-		f.left -= len(value) * price
+		f.remaining -= len(value) * cost
 	case []any:
 		for _, element := range value {
-			f.charge(element, price)
+			f.charge(element, cost)
 		}
 	case map[string]any:
 		for name, field := range value {
-			f.left -= len(name)
-			f.charge(field, price)
+			f.remaining -= len(name)
+			f.charge(field, cost)
 		}
 	}
 }
 
-// meter rewrites an expression so that every operand passes spend, and refuses what could grow.
-// The library bounds only memory, not time.
+// meter rewrites an expression so that every operand is passed through Filter.spend. It rejects constructs that could
+// create large values. This is needed because the library limits only memory, not time.
 type meter struct {
 	uses map[string]bool
-	// metered has the nodes that need no further rewriting. A node that the parser shares is visited more than once.
+	// metered contains the nodes that need no further rewriting. A node that the parser shares is visited more than
+	// once.
 	metered      map[ast.Node]bool
 	patternsSize int
-	refusal      error
+	err          error
 }
 
 func (m *meter) Visit(node *ast.Node) {
-	if m.metered[*node] || m.refusal != nil {
+	if m.metered[*node] || m.err != nil {
 		return
 	}
 	m.metered[*node] = true
-	spend := func(operand *ast.Node, price int) {
+	spend := func(operand *ast.Node, cost int) {
 		callee := &ast.IdentifierNode{Value: "spend"}
-		*operand = &ast.CallNode{Callee: callee, Arguments: []ast.Node{*operand, &ast.IntegerNode{Value: price}}}
+		*operand = &ast.CallNode{Callee: callee, Arguments: []ast.Node{*operand, &ast.IntegerNode{Value: cost}}}
 		m.metered[callee], m.metered[*operand] = true, true
 	}
 	switch n := (*node).(type) {
 	case *ast.IdentifierNode:
 		if m.uses[n.Value] = true; !slices.Contains(strings.Fields(variables), n.Value) {
-			m.refusal = fmt.Errorf("a filter knows no %s, but: %s. Put text in quotes", n.Value, variables)
+			m.err = fmt.Errorf("unknown variable %s in the filter: use one of %s, or put text in quotes", n.Value, variables)
 		}
 	case *ast.BinaryNode:
-		price := 1
+		cost := 1
 		switch n.Operator {
 		case "..":
-			m.refusal = errors.New("a filter has no ranges: write x >= 1 && x <= 5")
+			m.err = errors.New("filters do not support ranges: write x >= 1 && x <= 5")
 		case "matches":
-			price = m.priceOfPattern(n.Right)
+			cost = m.patternCost(n.Right)
 		}
-		spend(&n.Left, price)
-		if _, literal := n.Right.(*ast.StringNode); !literal { // A literal pattern is compiled once.
+		spend(&n.Left, cost)
+		if _, literal := n.Right.(*ast.StringNode); !literal { // A pattern must remain a literal, so that the library compiles it only once.
 			spend(&n.Right, 1)
 		}
 	case *ast.BuiltinNode:
 		if !slices.Contains(strings.Fields(functions), n.Name) {
-			m.refusal = fmt.Errorf("a filter has no function %s, but: %s", n.Name, functions)
+			m.err = fmt.Errorf("filters do not support the function %s; the available functions are: %s", n.Name, functions)
 		}
 		for i, argument := range n.Arguments {
 			if predicate, ok := argument.(*ast.PredicateNode); ok {
@@ -254,21 +258,21 @@ func (m *meter) Visit(node *ast.Node) {
 		}
 	case *ast.NilNode, *ast.BoolNode, *ast.IntegerNode, *ast.FloatNode, *ast.StringNode, *ast.ChainNode, *ast.PredicateNode, *ast.PointerNode:
 	default:
-		m.refusal = fmt.Errorf("a filter is one condition, without variables or objects of its own, and has only these functions: %s", functions)
+		m.err = fmt.Errorf("a filter must be a single condition that declares no variables or objects and calls only these functions: %s", functions)
 	}
 }
 
-// priceOfPattern is what a regular expression may cost for each byte of text.
-func (m *meter) priceOfPattern(node ast.Node) int {
+// patternCost returns the worst-case cost of matching a regular expression, per byte of input.
+func (m *meter) patternCost(node ast.Node) int {
 	const perInstruction = 4
 	literal, ok := node.(*ast.StringNode)
 	if !ok {
-		m.refusal = errors.New("after matches comes a regular expression in quotes")
+		m.err = errors.New("the operator matches must be followed by a regular expression in quotes")
 		return 0
 	}
 	steps, size, err := measurePattern(literal.Value, maxPatternsSize-m.patternsSize)
 	if err != nil {
-		m.refusal = err
+		m.err = err
 	}
 	m.patternsSize += size
 	return perInstruction * steps

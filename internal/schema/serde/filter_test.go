@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestCompilingNestedFiltersIsBounded nests each construct of the language in itself, ever deeper, up to the largest
-// filter that is allowed. Allocations are the measure of work.
+// TestCompilingNestedFiltersIsBounded nests each construct of the filter language in itself, up to the maximum filter
+// size. It measures the work of compiling as the number of allocations.
 func TestCompilingNestedFiltersIsBounded(t *testing.T) {
 	const maxAllocations = 100_000
 	forms := []string{
@@ -36,7 +36,7 @@ func TestCompilingNestedFiltersIsBounded(t *testing.T) {
 	}
 }
 
-func TestFilterThatExpandsExponentiallyIsRefused(t *testing.T) {
+func TestExponentiallyExpandingFilterIsRejected(t *testing.T) {
 	for _, text := range []string{
 		strings.Repeat("(", 20) + "1" + strings.Repeat("?:1)", 20),
 		strings.Repeat("(1<", 20) + "1" + strings.Repeat("<1)", 20),
@@ -56,7 +56,7 @@ func TestFilterStopsWhenItsContextEnds(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err = f.Matches(ctx, new(View).Show(kgo.StringRecord("[0"+strings.Repeat(",0", 999)+"]")))
-	if !errors.Is(err, context.Canceled) || f.left < budget {
-		t.Errorf("got %v after spending %d of the budget", err, budget-f.left)
+	if !errors.Is(err, context.Canceled) || f.remaining < budget {
+		t.Errorf("got %v after spending %d of the budget", err, budget-f.remaining)
 	}
 }

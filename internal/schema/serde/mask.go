@@ -13,18 +13,18 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// hidden stands in place of what is masked.
+// hidden is the placeholder that replaces masked data.
 const hidden = "***"
 
-// Mask has, for "key", "value" and "headers", the paths of what is hidden in them. Names match
-// whatever their case and underscores: Protobuf's card_number is cardNumber in JSON.
+// Mask maps "key", "value" and "headers" to the paths of the fields to hide in that part of a record. Names are
+// compared without regard to case and underscores, because a Protobuf field card_number is named cardNumber in JSON.
 type Mask map[string][][]string
 
-// MaskOf returns the mask of a topic for a user; it is empty if nothing is hidden from them.
+// MaskOf returns the mask that applies when principal reads topic. The mask is empty if no field is hidden.
 func MaskOf(c config.HTTP, principal, topic string) Mask {
 	mask := Mask{}
 	for _, field := range c.MaskedFields {
-		// The pattern has been checked.
+		// The pattern was validated when the configuration was loaded.
 		if matches, _ := path.Match(field.Topics, topic); matches && !slices.Contains(c.UnmaskedUsers, principal) {
 			mask[field.Path[0]] = append(mask[field.Path[0]], field.Path[1:])
 		}
@@ -32,7 +32,7 @@ func MaskOf(c config.HTTP, principal, topic string) Mask {
 	return mask
 }
 
-// aliases has the other names that a schema declares for its fields. A mask matches those names too.
+// aliases is the set of alternative names that a schema declares for its fields. A mask also matches these names.
 type aliases map[alias]bool
 
 // alias is the name of a field in JSON and another name of that field, both normalized.
@@ -65,7 +65,7 @@ func (m Mask) headers(headers []kgo.RecordHeader) []kgo.RecordHeader {
 	return headers
 }
 
-// hide replaces all of d.
+// hide replaces the whole content of d with the placeholder.
 func (d *Data) hide() { *d = Data{Type: String, Bytes: []byte(hidden), Size: d.Size, Masked: true} }
 
 func (d *Data) mask(paths [][]string, aliases aliases) {
@@ -82,15 +82,15 @@ func (d *Data) mask(paths [][]string, aliases aliases) {
 
 // selection is the part of a mask that applies to one value of a document.
 type selection struct {
-	// paths are relative to the value. An empty path hides all of it.
+	// paths are relative to the value. An empty path hides the whole value.
 	paths [][]string
 	// named is set if a path reaches the value by its name rather than by a wildcard. The mask then expects an object.
 	// A scalar in its place is hidden, because it may hold the masked field in an encoding such as Base64.
 	named bool
 }
 
-// masker copies a valid document token by token, so that its order stays, and a name that an
-// object has twice is seen twice.
+// masker copies a valid JSON document token by token and hides the masked fields. Working on tokens preserves the order
+// of members and also masks duplicate members.
 type masker struct {
 	in      *json.Decoder
 	aliases aliases
@@ -108,10 +108,10 @@ func (m *masker) value(s selection, depth int) {
 		m.out = append(m.out, whole...)
 		return
 	}
-	token, _ := m.in.Token() // It is valid.
+	token, _ := m.in.Token() // The document is known to be valid JSON.
 	opening, nested := token.(json.Delim)
 	if !nested {
-		// The field may be in a document that is kept as a string.
+		// A string may contain a nested JSON document that has the masked field.
 		text := strings.TrimLeftFunc(as[string](token), func(r rune) bool {
 			return unicode.IsSpace(r) || r == '"' || r == '\\' || r == '\ufeff'
 		})

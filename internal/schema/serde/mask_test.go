@@ -12,11 +12,11 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// TestMasksHoldInEveryFormat checks that neither the decoded nor the raw view shows a masked value.
-func TestMasksHoldInEveryFormat(t *testing.T) {
+// TestMasksApplyToEveryFormat checks that neither the decoded nor the raw view shows a masked value.
+func TestMasksApplyToEveryFormat(t *testing.T) {
 	const (
 		avroSecret  = "\x0csecret"
-		protoSecret = "\x00\x0a\x06secret" // The first message, and its field 1.
+		protoSecret = "\x00\x0a\x06secret" // The payload has the message index 0, followed by field 1.
 		proto3      = `syntax="proto3"; `
 		hiddenWhole = `"***"`
 	)
@@ -83,7 +83,7 @@ func TestMaskedDataIsHiddenIfTheRegistryFails(t *testing.T) {
 	}
 }
 
-func TestOneReaderKeepsABoundedAmountOfSchemas(t *testing.T) {
+func TestSchemasRetainedPerReaderAreBounded(t *testing.T) {
 	text := fmt.Sprintf(`{"type":"fixed","name":"F","size":1,"doc":%q}`, strings.Repeat("a", maxFoundSize/8))
 	schemas := Schemas{Cache: new(Cache), Ask: func(_, _ string, _ []byte, out any) error {
 		return json.Unmarshal(Marshal(stored{Schema: text}), out)

@@ -17,10 +17,10 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// Type is how a key or value is written, by the names of Confluent's REST API.
+// Type is the format of a key or value, with the names of Confluent's REST API.
 type Type string
 
-// The types.
+// These are the supported formats of keys and values.
 const (
 	Binary     Type = "BINARY"
 	String     Type = "STRING"
@@ -30,7 +30,7 @@ const (
 	JSONSchema Type = "JSONSCHEMA"
 )
 
-// HasSchema tells the types that name a schema of the registry.
+// HasSchema reports whether data of this type refers to a schema in the registry.
 func (t Type) HasSchema() bool { return t == Avro || t == Protobuf || t == JSONSchema }
 
 func (t Type) language() schema.Type {
@@ -41,23 +41,23 @@ func (t Type) language() schema.Type {
 }
 
 const (
-	// maxDecoded bounds, in bytes, a key or value that is looked into, and maxJSON what may become
-	// of it: a schema can make gigabytes of a few bytes.
+	// maxDecoded is the size in bytes of the largest key or value that is decoded or encoded. maxJSON limits the size
+	// of the result, because a schema can expand a few bytes to gigabytes.
 	maxDecoded, maxJSON = 4 << 20, 16 << 20
 	maxDepth            = 200
 )
 
 const anyName = "google.protobuf.Any"
 
-var errTooLarge = fmt.Errorf("it would grow beyond %d MiB, or is nested more than %d deep", maxJSON>>20, maxDepth)
+var errTooLarge = fmt.Errorf("the result would be larger than %d MiB or nested more than %d levels deep", maxJSON>>20, maxDepth)
 
 // Schema is a parsed schema. It is safe for concurrent use.
 type Schema struct {
 	source *schema.Schema
 	avro   *avroSchema
-	types  *dynamicpb.Types // What a google.protobuf.Any may hold.
+	types  *dynamicpb.Types // types resolves the message types that a google.protobuf.Any may contain.
 	hasAny bool
-	// hash and size, in bytes, are those of its source.
+	// hash and size are the hash of the schema's source and its size in bytes.
 	hash       [sha256.Size]byte
 	size       int
 	hasImports bool
@@ -114,7 +114,7 @@ func (a aliases) addProtobuf(scope protobufScope) {
 	}
 }
 
-// fieldAliases returns the other names of the schema's fields. The schema may be nil.
+// fieldAliases returns the alternative names of the schema's fields. s may be nil.
 func (s *Schema) fieldAliases() aliases {
 	if s == nil {
 		return nil
@@ -122,7 +122,7 @@ func (s *Schema) fieldAliases() aliases {
 	return s.aliases
 }
 
-// Type is one of those that have a schema.
+// Type returns Avro, Protobuf or JSONSchema.
 func (s *Schema) Type() Type {
 	if s.source.Type() == schema.JSON {
 		return JSONSchema
@@ -130,14 +130,14 @@ func (s *Schema) Type() Type {
 	return Type(s.source.Type())
 }
 
-// Name is the record name of the subject name strategies.
+// Name returns the record name that the subject name strategies use.
 func (s *Schema) Name() string { return s.source.Name() }
 
-// Encode returns a JSON document as a key or value with the id in front. Of Protobuf it is the first
-// message; the unions of Avro need to name their branch only where several fit.
+// Encode converts a JSON document to a key or value that begins with the schema ID. For Protobuf it uses the first
+// message of the schema. A value of an Avro union must name its branch only if it matches several branches.
 func (s *Schema) Encode(id int32, document []byte) ([]byte, error) {
 	if len(document) > maxDecoded {
-		return nil, fmt.Errorf("more than %d MiB are not encoded: send them as BINARY", maxDecoded>>20)
+		return nil, fmt.Errorf("cannot encode more than %d MiB: send the data as BINARY", maxDecoded>>20)
 	}
 	out := schema.AppendID(nil, id)
 	switch s.Type() {
@@ -161,14 +161,14 @@ func (s *Schema) Encode(id int32, document []byte) ([]byte, error) {
 	}
 }
 
-// Compact appends a JSON document without the spaces between its parts.
+// Compact appends a JSON document to dst without insignificant white space.
 func Compact(dst, document []byte) ([]byte, error) {
 	out := bytes.NewBuffer(dst)
 	err := json.Compact(out, document)
 	return out.Bytes(), err
 }
 
-// decode gives what follows an id as JSON.
+// decode converts the bytes after the schema ID to JSON.
 func (s *Schema) decode(payload []byte, taggedUnions bool) ([]byte, error) {
 	switch s.Type() {
 	case Avro:
@@ -184,17 +184,18 @@ func (s *Schema) decode(payload []byte, taggedUnions bool) ([]byte, error) {
 func (s *Schema) readMessageType(payload []byte) (protoreflect.MessageDescriptor, []byte, error) {
 	indexes, payload, ok := schema.ReadIndexes(payload)
 	if !ok {
-		return nil, nil, errors.New("it names no message")
+		return nil, nil, errors.New("the Protobuf message indexes are missing or malformed")
 	}
 	descriptor, err := s.source.Message(indexes)
 	return descriptor, payload, err
 }
 
-// hasUndeclaredFields reports whether a Protobuf payload has extensions or unknown fields, which its JSON may lack.
+// hasUndeclaredFields reports whether a Protobuf payload has extensions or unknown fields, which its JSON form may
+// omit.
 func (s *Schema) hasUndeclaredFields(payload []byte) bool {
 	descriptor, payload, err := s.readMessageType(payload)
-	walk := protobufWalk{room: maxJSON}
-	return err != nil || !s.fits(descriptor, payload, &walk, 0) || walk.undeclared
+	walk := protobufWalk{budget: maxJSON}
+	return err != nil || !s.withinLimits(descriptor, payload, &walk, 0) || walk.undeclared
 }
 
 func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
@@ -202,7 +203,7 @@ func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !s.fits(descriptor, payload, &protobufWalk{room: maxJSON}, 0) {
+	if !s.withinLimits(descriptor, payload, &protobufWalk{budget: maxJSON}, 0) {
 		return nil, errTooLarge
 	}
 	message := dynamicpb.NewMessage(descriptor)
@@ -216,27 +217,28 @@ func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
 	return Compact(nil, document)
 }
 
-// protobufWalk is the state of fits for one payload.
+// protobufWalk holds the state of withinLimits for one payload.
 type protobufWalk struct {
-	// room is the remaining budget in bytes.
-	room int
-	// undeclared is set once a field has been seen that its message does not declare.
+	// budget is the remaining budget in bytes.
+	budget int
+	// undeclared is set when the payload has a field that its message type does not declare.
 	undeclared bool
 }
 
-// fits takes from room what a message costs beyond its bytes: memory, and the names that JSON
-// repeats. What is malformed is left to the decoder.
-func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, walk *protobufWalk, depth int) bool {
+// withinLimits reports whether decoding the message b stays within the limits on size and depth. It deducts the memory
+// of each message, and the names that JSON repeats, from the budget. It leaves malformed input for the decoder to
+// reject.
+func (s *Schema) withinLimits(message protoreflect.MessageDescriptor, b []byte, walk *protobufWalk, depth int) bool {
 	const messageSize = 100
-	room := &walk.room
-	*room -= messageSize
+	budget := &walk.budget
+	*budget -= messageSize
 	fields := message.Fields()
 	for i := range fields.Len() {
-		*room -= len(fields.Get(i).JSONName()) + longestName(fields.Get(i).Enum(), room)
+		*budget -= len(fields.Get(i).JSONName()) + longestName(fields.Get(i).Enum(), budget)
 	}
 	var anyURL, anyValue []byte
 	seen := map[protowire.Number]bool{}
-	for len(b) > 0 && *room >= 0 && depth <= maxDepth {
+	for len(b) > 0 && *budget >= 0 && depth <= maxDepth {
 		number, wire, size := protowire.ConsumeField(b)
 		if size < 0 {
 			break
@@ -248,14 +250,14 @@ func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, walk *pr
 		}
 		field := fields.ByNumber(number)
 		walk.undeclared = walk.undeclared || field == nil
-		if field == nil && s.hasAny { // Extensions are decoded inside an Any.
+		if field == nil && s.hasAny { // The decoder resolves extensions inside an Any.
 			if extension, err := s.types.FindExtensionByNumber(message.FullName(), number); err == nil {
 				field = extension.TypeDescriptor()
-				*room -= len(field.FullName())
+				*budget -= len(field.FullName())
 			}
 		}
 		if s.hasAny && field != nil && field.Message() != nil && field.Cardinality() != protoreflect.Repeated {
-			if seen[number] { // The decoder would merge the two, and so make an Any that was not looked at.
+			if seen[number] { // The decoder would merge both occurrences, which could create an Any that this function has not checked.
 				return false
 			}
 			seen[number] = true
@@ -263,8 +265,8 @@ func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, walk *pr
 		switch {
 		case field == nil:
 		case field.Enum() != nil:
-			*room -= len(value) * longestName(field.Enum(), room)
-		case field.Message() != nil && !s.fits(field.Message(), value, walk, depth+1):
+			*budget -= len(value) * longestName(field.Enum(), budget)
+		case field.Message() != nil && !s.withinLimits(field.Message(), value, walk, depth+1):
 			return false
 		case number == 1 && wire == protowire.BytesType:
 			anyURL = value
@@ -274,17 +276,17 @@ func (s *Schema) fits(message protoreflect.MessageDescriptor, b []byte, walk *pr
 	}
 	if message.FullName() == anyName {
 		if inner, err := s.types.FindMessageByURL(string(anyURL)); err == nil {
-			*room -= len(anyValue)
-			return s.fits(inner.Descriptor(), anyValue, walk, depth+1)
+			*budget -= len(anyValue)
+			return s.withinLimits(inner.Descriptor(), anyValue, walk, depth+1)
 		}
 	}
-	return *room >= 0 && depth <= maxDepth
+	return *budget >= 0 && depth <= maxDepth
 }
 
-func longestName(enum protoreflect.EnumDescriptor, room *int) (size int) {
-	for i := 0; enum != nil && i < enum.Values().Len() && *room >= 0; i++ {
+func longestName(enum protoreflect.EnumDescriptor, budget *int) (size int) {
+	for i := 0; enum != nil && i < enum.Values().Len() && *budget >= 0; i++ {
 		size = max(size, len(enum.Values().Get(i).Name()))
-		*room--
+		*budget--
 	}
 	return size
 }

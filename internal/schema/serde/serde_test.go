@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// viewOf has one schema under all ids.
+// viewOf returns a View whose registry returns the given schema for every ID, and the parsed schema.
 func viewOf(t testing.TB, kind Type, text string) (*View, *Schema) {
 	t.Helper()
 	schemas := &Schemas{Cache: new(Cache), Ask: func(_, target string, _ []byte, out any) error {
@@ -33,8 +33,8 @@ func viewOf(t testing.TB, kind Type, text string) (*View, *Schema) {
 }
 
 var samples = []struct {
-	kind                    Type
-	schema, document, wrong string
+	kind                      Type
+	schema, document, invalid string
 }{
 	{
 		Avro, `{"type":"record","name":"a.R","fields":[{"name":"id","type":"long"},{"name":"b","type":"bytes"},{"name":"f","type":{"type":"fixed","name":"b.F","size":1}},
@@ -50,12 +50,12 @@ var samples = []struct {
 	{JSONSchema, `{"properties":{"id":{"type":"integer"}}}`, `{"id":9007199254740993}`, `{"id":"a"}`},
 }
 
-func TestDocumentsComeBackAsTheyWere(t *testing.T) {
+func TestEncodeDecodeRoundTrip(t *testing.T) {
 	for _, sample := range samples {
 		view, s := viewOf(t, sample.kind, sample.schema)
 		b, err := s.Encode(7, []byte(sample.document))
-		if _, wrong := s.Encode(7, []byte(sample.wrong)); err != nil || wrong == nil {
-			t.Fatalf("%s: %v; a wrong one: %v", sample.kind, err, wrong)
+		if _, invalid := s.Encode(7, []byte(sample.invalid)); err != nil || invalid == nil {
+			t.Fatalf("%s: got error %v for the valid document and %v for the invalid one", sample.kind, err, invalid)
 		}
 		shown := view.Show(&kgo.Record{Key: b, Value: b[5:], Headers: []kgo.RecordHeader{{Key: schema.ValueIDHeader, Value: b[:5]}}})
 		for _, d := range []*Data{shown.Key, shown.Value} {
@@ -66,7 +66,7 @@ func TestDocumentsComeBackAsTheyWere(t *testing.T) {
 	}
 }
 
-func TestAUnionWithoutItsBranchIsNotGuessed(t *testing.T) {
+func TestAmbiguousUnionValueIsRejected(t *testing.T) {
 	record := func(name, field string) string {
 		return `{"type":"record","name":"a.` + name + `","fields":[{"name":"` + field + `","type":["null","long"],"default":null}]}`
 	}
@@ -74,13 +74,13 @@ func TestAUnionWithoutItsBranchIsNotGuessed(t *testing.T) {
 	for _, test := range [][3]string{
 		{events, `{"sum":9007199254740993}`, `{"a.Paid":{"sum":{"long":9007199254740993}}}`},
 		{events, `{"Lost":{"id":1}}`, `{"a.Lost":{"id":{"long":1}}}`},
-		{events, `{"id":1}`, `fits a.Sent and a.Lost`},
-		{events, `{"other":1}`, `fits no branch`},
+		{events, `{"id":1}`, `matches both a.Sent and a.Lost`},
+		{events, `{"other":1}`, `matches no branch`},
 		{events, `null`, `null`},
 		{`{"type":"array","items":[` + record("Paid", "sum") + "," + record("Sent", "id") + "]}", `[{"id":1}]`, `[{"a.Sent":{"id":{"long":1}}}]`},
 		{`{"type":"map","values":["long","double","string"]}`, `{"a":0.5}`, `{"a":{"double":0.5}}`},
-		{`["float","double"]`, `0.1`, `fits float and double`},
-		{`["string","bytes"]`, `"ÿ"`, `fits string and bytes`},
+		{`["float","double"]`, `0.1`, `matches both float and double`},
+		{`["string","bytes"]`, `"ÿ"`, `matches both string and bytes`},
 		{`[{"type":"enum","name":"E","symbols":["X"]},"string"]`, `"Y"`, `{"string":"Y"}`},
 	} {
 		_, s := viewOf(t, Avro, test[0])
@@ -94,7 +94,7 @@ func TestAUnionWithoutItsBranchIsNotGuessed(t *testing.T) {
 	}
 }
 
-func TestWhatApacheAvroPassesOverDoesNotHinderWriting(t *testing.T) {
+func TestEncodeIgnoresInvalidDefaultsAndLogicalTypes(t *testing.T) {
 	for _, field := range []string{`"type":"bytes","default":null`, `"type":{"type":"bytes","logicalType":"decimal","precision":0,"scale":"2"}`} {
 		_, s := viewOf(t, Avro, `{"type":"record","name":"R","fields":[{"name":"b",`+field+`}]}`)
 		if b, err := s.Encode(1, []byte(`{"b":"x"}`)); err != nil || string(b[5:]) != "\x02x" {
@@ -136,7 +136,7 @@ func FuzzView(f *testing.F) {
 	})
 }
 
-func TestFewBytesDoNotBecomeGigabytes(t *testing.T) {
+func TestExpansionOfSmallInputIsLimited(t *testing.T) {
 	long, doubling := strings.Repeat("n", 1000), `{"type":"record","name":"R0","fields":[]}`
 	for i := 1; i < 25; i++ {
 		doubling = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a%s","type":%s},{"name":"b","type":"R%d"}]}`, i, long, doubling, i-1)
@@ -148,7 +148,7 @@ func TestFewBytesDoNotBecomeGigabytes(t *testing.T) {
 	}{
 		"nulls":      {Avro, `{"type":"array","items":"null"}`, binary.AppendVarint(nil, 1<<60)},
 		"doubling":   {Avro, doubling, nil},
-		"itself":     {Avro, `{"type":"record","name":"R","fields":[{"name":"r","type":"R"}]}`, nil},
+		"recursive":  {Avro, `{"type":"record","name":"R","fields":[{"name":"r","type":"R"}]}`, nil},
 		"long names": {Protobuf, `syntax="proto3"; message M { repeated M ` + long + ` = 1; }`, append([]byte{0}, bytes.Repeat([]byte{10, 0}, 1<<20)...)},
 	} {
 		_, s := viewOf(t, test.kind, test.schema)
@@ -170,17 +170,17 @@ func TestFewBytesDoNotBecomeGigabytes(t *testing.T) {
 	}
 }
 
-// Each Any is decoded from a copy of its bytes, and the library does not count how deep.
-func TestAnyInAnyHasABound(t *testing.T) {
+// The Protobuf library decodes each Any from a copy of its bytes, and does not limit how deeply they are nested.
+func TestNestedAnyDepthIsLimited(t *testing.T) {
 	_, s := viewOf(t, Protobuf, `import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 1; extensions 2; } extend M { optional google.protobuf.Any x = 2; }`)
 	in := func(number protowire.Number, parts ...[]byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), slices.Concat(parts...))
 	}
 	url := in(1, []byte("/M"))
 	for name, wrap := range map[string]func([]byte) []byte{
-		"plainly":         func(b []byte) []byte { return in(1, url, in(2, b)) },
-		"in an extension": func(b []byte) []byte { return in(2, url, in(2, b)) },
-		"in two halves":   func(b []byte) []byte { return append(in(1, url), in(1, in(2, b))...) },
+		"directly":                     func(b []byte) []byte { return in(1, url, in(2, b)) },
+		"in an extension":              func(b []byte) []byte { return in(2, url, in(2, b)) },
+		"split across two occurrences": func(b []byte) []byte { return append(in(1, url), in(1, in(2, b))...) },
 	} {
 		var b []byte
 		for range 2 * maxDepth {
@@ -192,7 +192,7 @@ func TestAnyInAnyHasABound(t *testing.T) {
 	}
 }
 
-func TestMasks(t *testing.T) {
+func TestMaskHidesMatchingJSONFields(t *testing.T) {
 	for _, test := range [][3]string{
 		{"a.b", `{"z":9007199254740993,"a":[{"b":{"x":1},"c":2}],"b":3}`, `{"z":9007199254740993,"a":[{"b":"***","c":2}],"b":3}`},
 		{"**.card_no", `{"x":{"y":{"cardNo":1}},"CARD_NO":2,"n":null}`, `{"x":{"y":{"cardNo":"***"}},"CARD_NO":"***","n":null}`},
@@ -208,7 +208,7 @@ func TestMasks(t *testing.T) {
 	}
 }
 
-func TestFilters(t *testing.T) {
+func TestFilterResultsAndLimits(t *testing.T) {
 	shown := new(View).Show(kgo.KeyStringRecord("Key", `{"n":5,"items":[{"sku":"A1"}],"s":"`+strings.Repeat("a", 1<<20)+`","l":[0`+strings.Repeat(",0", 999)+`]}`))
 	for want, filters := range map[string][]string{
 		"true": {
@@ -220,7 +220,7 @@ func TestFilters(t *testing.T) {
 		"budget": {
 			`all(value.l, all(value.l, all(value.l, all(value.l, true))))`, `all(value.l, value.s + value.s != "")`, `value.s matches "(a?){300}b"`, `all(value.l, value == value)`,
 		},
-		"refused": {
+		"rejected": {
 			`let a = key + key; a + a`, `all(1..1000000, true)`, `repeat(key, 999999)`, `reduce(value.l, #acc + #acc, key)`, `map(value.l, value)`, `key matches value.s`,
 			`spend(key, -9)`, `$env`, `key.Len()`, `amount > 5`, `key matches "(abcdefgh){999}"`, `key matches "("`, strings.Repeat("!", 3000) + "true",
 			`key matches "^\\pL{990}$"`, strings.Repeat(`key matches "\\pL{40}" || `, 10) + "true",
@@ -228,7 +228,7 @@ func TestFilters(t *testing.T) {
 		},
 	} {
 		for _, text := range filters {
-			got := "refused"
+			got := "rejected"
 			f, err := NewFilter(text)
 			if err == nil {
 				matches, err := f.Matches(t.Context(), shown)

@@ -13,43 +13,43 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// Data is a key or value that is not null, as it is shown.
+// Data is a decoded key or value that is not null.
 type Data struct {
 	Type Type
-	// Bytes are JSON, but for Binary and String. They may alias the record.
+	// Bytes holds a JSON document unless Type is Binary or String. It may alias the record.
 	Bytes []byte
-	// Size is that in the record, in bytes.
+	// Size is the size in bytes of the original key or value.
 	Size int
-	// Schema is set if the type has one.
+	// Schema is the schema ID if Type.HasSchema is true.
 	Schema schema.ID
-	// Masked says that something is hidden.
+	// Masked is true if a mask has hidden some or all of the data.
 	Masked bool
-	// Problem says why what looks as if it had a schema is not decoded.
+	// Problem explains why data that appears to begin with a schema ID was not decoded.
 	Problem string
 }
 
-// Record is one as it is shown. Its Key, Value and Headers hide the original ones.
+// Record is a decoded and masked record. Its Key, Value and Headers shadow the fields of the embedded record.
 type Record struct {
 	*kgo.Record
 	Key, Value *Data
 	Headers    []kgo.RecordHeader
-	// HeadersMasked says that a header is not what the record has.
+	// HeadersMasked is true if a mask has hidden the value of a header.
 	HeadersMasked bool
 }
 
-// View shows the records of a topic to one user.
+// View decodes and masks the records of a topic for one user.
 type View struct {
 	Schemas *Schemas
 	Mask    Mask
-	// Raw leaves keys and values Binary, unless something in them is masked.
+	// Raw returns keys and values as Binary, unless a mask hides a part of them.
 	Raw bool
-	// TaggedUnions has Avro name the branch of each union, as its specification wants. Where fields
-	// are masked it does not: the names would be in the way of their paths.
+	// TaggedUnions wraps each value of an Avro union in an object that names its branch, as the Avro specification
+	// requires. It is ignored for masked data, because the branch names would change the paths of fields.
 	TaggedUnions bool
 }
 
-// Show decodes and masks a record. Each key and value is taken for what it looks like: something
-// with a schema, a JSON object or array, text, or else bytes.
+// Show decodes and masks a record. It detects from the content whether each key and value has a schema ID, is a JSON
+// object or array, is text, or is binary.
 func (v *View) Show(r *kgo.Record) Record {
 	headers := v.Mask.headers(r.Headers)
 	masked := !slices.EqualFunc(headers, r.Headers, func(a, b kgo.RecordHeader) bool { return bytes.Equal(a.Value, b.Value) })
@@ -65,7 +65,7 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 		return &raw
 	}
 	d, framed := raw, b
-	for _, h := range slices.Backward(r.Headers) { // The last one counts, as for deserializers and the broker's check.
+	for _, h := range slices.Backward(r.Headers) { // The last ID header takes precedence, as in deserializers and in the broker's validation.
 		if h.Key == idHeader && h.Value != nil && len(b) <= maxDecoded {
 			framed = slices.Concat(h.Value, b)
 			break
@@ -77,10 +77,10 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 		var err error
 		if s, err = v.decode(&d, id, r.Topic+"-"+name, payload, paths != nil); errors.Is(err, errAmbiguous) {
 			d.hide()
-			d.Problem = fmt.Sprintf("It is hidden because of its schema ID %v: %v", id, err)
+			d.Problem = fmt.Sprintf("The data is hidden because of its schema ID %v: %v", id, err)
 			return &d
 		} else if err != nil {
-			d.Problem = fmt.Sprintf("It begins as if it had the schema %v, but: %v", id, err)
+			d.Problem = fmt.Sprintf("The data appears to use schema %v but cannot be decoded: %v", id, err)
 		}
 	} else if IsText(b) {
 		d.Type = String
@@ -94,7 +94,7 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 	if !v.Raw || d.Masked {
 		return &d
 	}
-	// The raw bytes would contain fields that the mask has not seen.
+	// Do not return the raw bytes, because they contain fields that the mask has not checked.
 	if d.Type == Protobuf && s.hasUndeclaredFields(payload) {
 		d.Masked = true
 		return &d
@@ -102,18 +102,18 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 	return &raw
 }
 
-// errAmbiguous is the error of masked data whose field names are not certain. A record does not say in which context
-// its schema ID was assigned. A user who may register schemas can obtain any ID in a new context, for a schema with
-// field names that no mask matches.
+// errAmbiguous indicates that the field names of masked data are uncertain. A record does not identify the context in
+// which its schema ID was assigned. A user who may register schemas can obtain any ID in a new context, for a schema
+// with field names that no mask matches.
 var errAmbiguous = errors.New("fields are masked, and the ID may mean a different schema in another context")
 
 // decode stores the payload in d as JSON, and returns its schema. It leaves d unchanged if it fails.
 func (v *View) decode(d *Data, id schema.ID, subject string, payload []byte, masked bool) (*Schema, error) {
 	if len(payload) > maxDecoded {
-		return nil, fmt.Errorf("more than %d MiB are not decoded", maxDecoded>>20)
+		return nil, fmt.Errorf("cannot decode more than %d MiB", maxDecoded>>20)
 	}
 	if v.Schemas == nil {
-		return nil, errors.New("there is no registry to ask")
+		return nil, errors.New("no schema registry is configured")
 	}
 	s, err := v.Schemas.ByID(id, subject)
 	if err != nil {
@@ -130,7 +130,7 @@ func (v *View) decode(d *Data, id schema.ID, subject string, payload []byte, mas
 	return s, nil
 }
 
-// IsText tells UTF-8 without control characters other than tabs and ends of lines.
+// IsText reports whether b is valid UTF-8 without control characters other than tabs and line breaks.
 func IsText(b []byte) bool {
 	return !slices.ContainsFunc(b, func(c byte) bool { return c < ' ' && c != '\t' && c != '\n' && c != '\r' }) && utf8.Valid(b)
 }
@@ -138,7 +138,7 @@ func IsText(b []byte) bool {
 // IsJSON reports whether Bytes are a JSON document.
 func (d *Data) IsJSON() bool { return d.Type != Binary && d.Type != String }
 
-// tree returns the document with its numbers as json.Number, or else the bytes as a string.
+// tree returns the parsed JSON document, with numbers as json.Number. For data that is not JSON it returns a string.
 func (d *Data) tree() (tree any) {
 	switch {
 	case d == nil:
@@ -147,12 +147,12 @@ func (d *Data) tree() (tree any) {
 	default:
 		decoder := json.NewDecoder(bytes.NewReader(d.Bytes))
 		decoder.UseNumber()
-		_ = decoder.Decode(&tree) // It is valid.
+		_ = decoder.Decode(&tree) // The document is known to be valid JSON.
 	}
 	return tree
 }
 
-// Marshal returns a value that has a form in JSON on one line, with <, > and & as they are.
+// Marshal encodes v as JSON on one line, without escaping <, > and &. It returns "null" if v cannot be encoded.
 func Marshal(v any) []byte {
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)

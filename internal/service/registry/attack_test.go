@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
+func TestOneClientCannotStarveOthersOnAnyRoute(t *testing.T) {
 	var patterns []string
 	for _, r := range routes() {
 		patterns = append(patterns, r.method+" /"+strings.Join(r.path, "/"))

@@ -17,48 +17,49 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// call is one request. Its handler may run several times, each time with a newer View.
+// call holds the state of one API request. Its handler may run several times, each time with a newer View.
 type call struct {
 	*catalog.View
-	ctx   context.Context
-	host  *service.Host
-	who   *service.Identity
-	route *route
-	// context is that of /contexts/{context}/ in front of path, or empty.
+	ctx      context.Context
+	host     *service.Host
+	identity *service.Identity
+	route    *route
+	// context is the schema context from a path prefix of the form /contexts/{context}/. It is empty if there is no
+	// such prefix.
 	context string
 	path    []string
 	query   url.Values
 	body    []byte
-	// modern says that the client bears the fields of version 8.
+	// modern is true if the client accepts the response fields that version 8 of Confluent's registry added.
 	modern bool
 
-	// subject is that of the path, in its context, and what it is an alias for.
+	// subject is the subject in the request path, qualified with its context and with any alias resolved.
 	subject catalog.Subject
-	// work waits for a turn to work on schemas. Only an authorized call may ask for one.
-	work func() error
-	// timeless is set by a handler whose answer no later record but a permanent delete would change.
-	timeless bool
+	// beginStep waits until the call may start a CPU-intensive step. A handler must authorize the caller first.
+	beginStep func() error
+	// stable is set by a handler if only a permanent delete could change its response.
+	stable bool
 }
 
-// maxBody bounds a request in bytes.
+// maxBody is the maximum size of a request body in bytes.
 const maxBody = schema.MaxSize
 
-func (c *call) answer() (any, error) {
+func (c *call) dispatch() (any, error) {
 	if c.subject = c.pathSubject(); slices.Contains(c.route.path, "subjects") {
 		c.subject = c.Unalias(c.subject)
 	}
-	if c.route.needs != none {
-		if err := c.authorizeSubject(c.route.needs); err != nil {
+	if c.route.permission != none {
+		if err := c.authorizeSubject(c.route.permission); err != nil {
 			return nil, err
 		}
 	}
 	return c.route.handle(c)
 }
 
-// pathSubject returns the subject as the path names it, which may be an alias.
+// pathSubject returns the subject in the request path without resolving aliases.
 func (c *call) pathSubject() catalog.Subject { return c.qualify(c.segment("{subject}")) }
 
-// authorizeSubject checks a permission on c.subject.
+// authorizeSubject checks that the caller has a permission on c.subject.
 func (c *call) authorizeSubject(op kmsg.ACLOperation) error {
 	if c.subject != c.pathSubject() {
 		return c.authorizeUnnamed(c.subject, op, "the subject that this alias refers to")
@@ -71,32 +72,32 @@ func (c *call) authorizeSubject(op kmsg.ACLOperation) error {
 func (c *call) authorizeUnnamed(subject catalog.Subject, op kmsg.ACLOperation, description string) error {
 	err := c.authorize(subject, op)
 	if err == nil || subject.Name() == "" ||
-		c.who.May(c.ctx, kmsg.ACLResourceTypeTopic, subject.Topic(), kmsg.ACLOperationDescribe) {
+		c.identity.May(c.ctx, kmsg.ACLResourceTypeTopic, subject.Topic(), kmsg.ACLOperationDescribe) {
 		return err
 	}
-	refusal := service.AsError(err)
-	if refusal.Status() != http.StatusForbidden {
+	denied := service.AsError(err)
+	if denied.Status() != http.StatusForbidden {
 		return err
 	}
-	return service.Errorf(refusal.Code, "%s lacks the ACL %v on the topic of %s: ask an administrator for it",
-		c.who.Principal, op, description)
+	return service.Errorf(denied.Code, "%s is missing the ACL %v on the topic of %s: ask an administrator to grant it",
+		c.identity.Principal, op, description)
 }
 
-// authorize checks a right on a subject's topic, or on the cluster for a context. To look, it is
-// enough to read or to write the topic: serializers look schemas up too.
+// authorize checks a permission on the topic of a subject, or on the cluster if the subject is a whole context. Either
+// READ or WRITE on the topic allows reading a subject, because serializers also look up schemas.
 func (c *call) authorize(subject catalog.Subject, op kmsg.ACLOperation) error {
 	if subject.Name() == "" {
-		return c.who.Authorize(c.ctx, kmsg.ACLResourceTypeCluster, service.ClusterName, op)
+		return c.identity.Authorize(c.ctx, kmsg.ACLResourceTypeCluster, service.ClusterName, op)
 	}
-	if (op == read || op == inspect) && c.sees(subject) {
+	if (op == read || op == inspect) && c.canRead(subject) {
 		return nil
 	}
-	return c.who.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, subject.Topic(), op)
+	return c.identity.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, subject.Topic(), op)
 }
 
-func (c *call) sees(subject catalog.Subject) bool {
+func (c *call) canRead(subject catalog.Subject) bool {
 	topic := subject.Topic()
-	return c.who.May(c.ctx, kmsg.ACLResourceTypeTopic, topic, read) || c.who.May(c.ctx, kmsg.ACLResourceTypeTopic, topic, write)
+	return c.identity.May(c.ctx, kmsg.ACLResourceTypeTopic, topic, read) || c.identity.May(c.ctx, kmsg.ACLResourceTypeTopic, topic, write)
 }
 
 func (c *call) segment(name string) string {
@@ -124,8 +125,8 @@ func (c *call) filter() catalog.Filter {
 	return catalog.Live
 }
 
-// number returns the version of the path, and 0 if that has none.
-func (c *call) number() (int32, error) {
+// versionNumber returns the version number in the request path, or 0 if the path has none.
+func (c *call) versionNumber() (int32, error) {
 	text := strings.TrimSpace(c.segment("{version}"))
 	switch n, err := strconv.ParseInt(text, 10, 32); {
 	case strings.EqualFold(text, "latest") || n == int64(catalog.Latest):
@@ -138,17 +139,17 @@ func (c *call) number() (int32, error) {
 
 func (c *call) decode(v any) error {
 	if len(c.body) == 0 {
-		return service.Errorf(http.StatusUnprocessableEntity, "The request needs a body in JSON")
+		return service.Errorf(http.StatusUnprocessableEntity, "The request needs a JSON body")
 	}
-	if err := c.work(); err != nil { // Decoded, the body may be a hundred times as large.
+	if err := c.beginStep(); err != nil { // The decoded body may be a hundred times as large as its text.
 		return err
 	}
 	return service.JSONError(jackson.Unmarshal(c.body, v))
 }
 
-// page returns the part of a list that offset and limit ask for; never nil.
+// page returns the part of a list that the query parameters offset and limit select. The result is never nil.
 func page[T any](c *call, list []T) []T {
-	offset, _ := strconv.Atoi(c.query.Get("offset")) // What is no number counts as not given.
+	offset, _ := strconv.Atoi(c.query.Get("offset")) // A parameter that is not a number is ignored.
 	limit, _ := strconv.Atoi(c.query.Get("limit"))
 	if list = list[min(max(offset, 0), len(list)):]; limit > 0 {
 		list = list[:min(limit, len(list))]
@@ -156,8 +157,8 @@ func page[T any](c *call, list []T) []T {
 	return append([]T{}, list...)
 }
 
-// shown is a version as clients get it.
-type shown struct {
+// versionResponse is the JSON form of a schema version in API responses.
+type versionResponse struct {
 	Subject catalog.Subject `json:"subject,omitempty"`
 	Version int32           `json:"version,omitempty"`
 	ID      *int32          `json:"id,omitempty"`
@@ -170,12 +171,13 @@ type shown struct {
 	Deleted     *bool             `json:"deleted,omitempty"`
 }
 
-// show returns a version as format, referenceFormat and findTags ask. It passes an error on.
-func (c *call) show(v *catalog.Version, err error) (*shown, error) {
+// render builds the response for a version according to the query parameters format, referenceFormat and findTags. If
+// err is not nil, render returns it.
+func (c *call) render(v *catalog.Version, err error) (*versionResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &shown{Subject: v.Subject, Version: v.Version, ID: &v.ID, Content: v.Content}
+	s := &versionResponse{Subject: v.Subject, Version: v.Version, ID: &v.ID, Content: v.Content}
 	if c.modern {
 		s.GUID, s.Type, s.TimestampMs, s.Deleted = v.GUID.String(), cmp.Or(v.Type, schema.Avro), v.TimestampMs, &v.Deleted
 	}
@@ -207,13 +209,13 @@ func (c *call) show(v *catalog.Version, err error) (*shown, error) {
 	return s, nil
 }
 
-// textOf gives only the schema of what a handler shows.
-func textOf(handle func(*call) (any, error)) func(*call) (any, error) {
+// schemaTextOnly wraps a handler so that it responds with only the text of the schema.
+func schemaTextOnly(handle func(*call) (any, error)) func(*call) (any, error) {
 	return func(c *call) (any, error) {
-		answer, err := handle(c)
+		resp, err := handle(c)
 		if err != nil {
 			return nil, err
 		}
-		return bareText(answer.(*shown).Schema), nil
+		return plainText(resp.(*versionResponse).Schema), nil
 	}
 }

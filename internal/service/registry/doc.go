@@ -1,15 +1,18 @@
-// Package registry is a schema registry with Confluent's API and its topic _schemas. It is the shell
-// around package catalog, and speaks only Kafka's protocol: any number of registries, in brokers
-// or beside any Kafka cluster, can share the topic without knowing of each other.
+// Package registry implements a schema registry that is compatible with Confluent's REST API and with its topic
+// _schemas. Package catalog contains the logic, and this package adds HTTP, authorization and storage. It uses only the
+// Kafka protocol, so any number of registries can share the topic without knowing of each other. They can run inside
+// brokers or next to any Kafka cluster.
 //
-// A request catches up with the topic, has the catalog decide, and offers the records to the leader
-// of _schemas-0 for the very offset up to which it has read. The leader writes one batch for each
-// offset and fences all others, whose registries read on and decide again
-// (docs/adr/0008-registry-writes.md). So no id stands for two schemas through any failover or pause.
+// A write request first reads the topic to its end. The catalog then computes the records to append, and the registry
+// sends them to the leader of _schemas-0 for exactly that end offset. The leader accepts one batch for each offset and
+// fences all others. A fenced registry reads the new records and computes its records again (see
+// docs/adr/0008-registry-writes.md). As a result, an ID never identifies two schemas, even after a failover or a
+// process pause.
 //
-// A schema that is known is given by its id from memory. That an id is unknown is said only when the
-// in-sync replicas have confirmed who leads. While there is no leader, what is known is still answered.
+// A lookup by ID is served from memory if the schema is known. The registry reports an ID as unknown only after the
+// in-sync replicas have confirmed the current leader. While the partition has no leader, the registry still serves the
+// data that it has already read.
 //
-// It also judges the schema ids of batches that are produced (inspect.go). docs/compat/registry.md
-// lists the API.
+// The registry also validates the schema IDs in produced batches (see inspect.go). docs/compat/registry.md lists the
+// API.
 package registry

@@ -15,128 +15,130 @@ import (
 )
 
 const (
-	// maxComplaints bounds the records of a batch that are named.
-	maxComplaints = 100
-	// maxMarks bounds the different schemas in the keys, or values, of one batch, and so its cost.
-	maxMarks = 1000
+	// maxRecordErrors limits the number of invalid records that are reported individually for one batch.
+	maxRecordErrors = 100
+	// maxPrefixes limits the number of distinct schemas in the keys, or in the values, of one batch. This bounds the
+	// cost of validating the batch.
+	maxPrefixes = 1000
 )
 
 // CatchUp implements validation.Inspector.
 func (r *registry) CatchUp(ctx context.Context) error {
-	_, err := r.store.catchUpSurely(ctx)
+	_, err := r.store.catchUpConfirmed(ctx)
 	return err
 }
 
 // Inspect implements validation.Inspector.
 func (r *registry) Inspect(
 	ctx context.Context, topic string, rules *config.SchemaValidation, batch record.Batch,
-) (found validation.Findings, late error) {
+) (found validation.Findings, timeoutErr error) {
 	view := catalog.View{State: r.store.known(), Parse: func(source schema.Source) (*schema.Schema, error) {
-		s, err := r.parseInTurn(ctx, source)
-		if errors.Is(err, errNoTurn) {
-			late = err
+		s, err := r.parseThrottled(ctx, source)
+		if errors.Is(err, errParseTimeout) {
+			timeoutErr = err
 		}
 		return s, err
 	}}
-	keys := inspection{view: &view, topic: topic, part: "key", strategy: rules.KeySubject}
-	values := inspection{view: &view, topic: topic, part: "value", strategy: rules.ValueSubject}
-	sound := batch.Marks(schema.KeyIDHeader, schema.ValueIDHeader, func(index int32, key, value []byte) {
-		if late != nil {
+	keys := idValidator{view: &view, topic: topic, part: "key", strategy: rules.KeySubject}
+	values := idValidator{view: &view, topic: topic, part: "value", strategy: rules.ValueSubject}
+	wellFormed := batch.Marks(schema.KeyIDHeader, schema.ValueIDHeader, func(index int32, key, value []byte) {
+		if timeoutErr != nil {
 			return
 		}
-		fault := ""
-		if rules.ChecksKeys && !keys.passes(key) {
-			fault = keys.judge(key)
+		problem := ""
+		if rules.ChecksKeys && !keys.isKnownValid(key) {
+			problem = keys.validate(key)
 		}
-		if rules.ChecksValues && fault == "" && !values.passes(value) {
-			fault = values.judge(value)
+		if rules.ChecksValues && problem == "" && !values.isKnownValid(value) {
+			problem = values.validate(value)
 		}
-		if fault == "" {
+		if problem == "" {
 			return
 		}
-		if found.Count++; found.Count <= maxComplaints {
-			found.Errors = append(found.Errors, record.RecordError{Index: index, Message: fmt.Sprintf("Record %d: its %s", index, fault)})
+		if found.Count++; found.Count <= maxRecordErrors {
+			found.Errors = append(found.Errors, record.RecordError{Index: index, Message: fmt.Sprintf("Record %d: its %s", index, problem)})
 		}
 	})
-	if late != nil || !sound || found.Count > 0 && !batch.ChecksumHolds() {
-		return validation.Findings{}, late
+	if timeoutErr != nil || !wellFormed || found.Count > 0 && !batch.ChecksumHolds() {
+		return validation.Findings{}, timeoutErr
 	}
-	// Counting must not make producers wait for a topic that is known to be away.
-	found.Doubtful = (keys.doubtful || values.doubtful) && (!rules.OnlyCounts || !r.store.failing.Load())
+	// In count-only mode, producers must not wait for the _schemas topic while it is known to be unavailable.
+	found.Doubtful = (keys.needsRefresh || values.needsRefresh) && (!rules.OnlyCounts || !r.store.failing.Load())
 	return found, nil
 }
 
-var errNoTurn = errors.New("the registry is busy with other schemas: try again, or send fewer schemas in one request")
+var errParseTimeout = errors.New("the registry is busy with other schemas: try again, or send fewer schemas in one request")
 
-// parseInTurn parses a schema, and waits for a turn to work unless the schema is cached. It returns errNoTurn if ctx
-// ends first.
-func (r *registry) parseInTurn(ctx context.Context, source schema.Source) (*schema.Schema, error) {
-	if ctx.Err() != nil { // Even the cache has to hash the whole source.
-		return nil, errNoTurn
+// parseThrottled returns a schema from the cache, or waits for a slot in cpuPool and parses it. It returns
+// errParseTimeout if ctx ends first.
+func (r *registry) parseThrottled(ctx context.Context, source schema.Source) (*schema.Schema, error) {
+	if ctx.Err() != nil { // Even a cache lookup has to hash the whole source.
+		return nil, errParseTimeout
 	}
 	return r.parsed.parse(source, func(source schema.Source) (*schema.Schema, error) {
-		working, err := r.working.Acquire(ctx, 1)
+		lease, err := r.cpuPool.Acquire(ctx, 1)
 		if err != nil {
-			return nil, errNoTurn
+			return nil, errParseTimeout
 		}
-		defer working.Release()
+		defer lease.Release()
 		return schema.Parse(source)
 	})
 }
 
-// inspection judges the keys, or the values, of one batch.
-type inspection struct {
+// idValidator validates the schema IDs in either the keys or the values of one batch.
+type idValidator struct {
 	view        *catalog.View
 	topic, part string
 	strategy    config.SubjectStrategy
-	// good is the last mark that has passed: most batches have no other.
-	good     []byte
-	faults   map[string]string
-	schemas  map[schema.ID]*schema.Schema
-	doubtful bool
+	// lastValid is the most recent ID prefix that passed validation. Most batches use only one schema.
+	lastValid    []byte
+	problems     map[string]string
+	schemas      map[schema.ID]*schema.Schema
+	needsRefresh bool
 }
 
-func (i *inspection) passes(b []byte) bool {
-	return b == nil || i.good != nil && bytes.HasPrefix(b, i.good)
+func (i *idValidator) isKnownValid(b []byte) bool {
+	return b == nil || i.lastValid != nil && bytes.HasPrefix(b, i.lastValid)
 }
 
-// judge gives what is wrong with a key or value, empty if nothing.
-func (i *inspection) judge(b []byte) string {
+// validate returns a description of the problem with a key or value, or "" if its schema ID is valid.
+func (i *idValidator) validate(b []byte) string {
 	id, rest, ok := schema.ReadID(b)
 	switch {
 	case !ok:
 		return i.part + " has no schema id: produce with a serializer of the schema registry"
-	case len(i.faults) >= maxMarks:
-		return i.part + " has one of too many schemas for one batch: send smaller ones"
+	case len(i.problems) >= maxPrefixes:
+		return i.part + " exceeds the limit on different schemas in one batch: send smaller batches"
 	}
 	name := i.part
 	if i.strategy != config.TopicNameStrategy {
 		name, rest = i.recordName(id, rest)
 	}
-	mark := b[:len(b)-len(rest)]
-	fault, judged := i.faults[string(mark)]
-	if !judged {
-		if fault = i.fault(id, name); fault != "" || i.good != nil {
-			if i.faults == nil {
-				i.faults = map[string]string{}
+	prefix := b[:len(b)-len(rest)]
+	problem, checked := i.problems[string(prefix)]
+	if !checked {
+		if problem = i.checkSubject(id, name); problem != "" || i.lastValid != nil {
+			if i.problems == nil {
+				i.problems = map[string]string{}
 			}
-			i.faults[string(mark)] = fault
+			i.problems[string(prefix)] = problem
 		}
 	}
-	if fault == "" {
-		i.good = mark
+	if problem == "" {
+		i.lastValid = prefix
 	}
-	return fault
+	return problem
 }
 
-// recordName is empty if the schema is unknown or has no such name. It takes Protobuf's indexes off rest.
-func (i *inspection) recordName(id schema.ID, rest []byte) (string, []byte) {
-	s, asked := i.schemas[id]
-	if v := i.firstUse(id, ""); !asked && v != nil {
+// recordName returns the record name of the schema with the given ID, or "" if the schema is unknown or has no name. It
+// also returns rest without any Protobuf message indexes.
+func (i *idValidator) recordName(id schema.ID, rest []byte) (string, []byte) {
+	s, cached := i.schemas[id]
+	if v := i.firstUse(id, ""); !cached && v != nil {
 		if i.schemas == nil {
 			i.schemas = map[schema.ID]*schema.Schema{}
 		}
-		s, _ = i.view.Schema(v) // What cannot be read has no name.
+		s, _ = i.view.Schema(v) // A schema that cannot be parsed has no record name.
 		i.schemas[id] = s
 	}
 	switch {
@@ -145,7 +147,7 @@ func (i *inspection) recordName(id schema.ID, rest []byte) (string, []byte) {
 	case s.Type() != schema.Protobuf:
 		return s.Name(), rest
 	}
-	indexes, rest, _ := schema.ReadIndexes(rest) // None name no message.
+	indexes, rest, _ := schema.ReadIndexes(rest) // If the indexes are malformed, Message returns an error.
 	message, err := s.Message(indexes)
 	if err != nil {
 		return "", rest
@@ -153,15 +155,16 @@ func (i *inspection) recordName(id schema.ID, rest []byte) (string, []byte) {
 	return string(message.FullName()), rest
 }
 
-func (i *inspection) firstUse(id schema.ID, subject catalog.Subject) *catalog.Version {
+func (i *idValidator) firstUse(id schema.ID, subject catalog.Subject) *catalog.Version {
 	for v := range i.view.Uses(id, subject) {
 		return v
 	}
 	return nil
 }
 
-// fault does not say which subject has the schema: the producer may have no right to know.
-func (i *inspection) fault(id schema.ID, name string) string {
+// checkSubject returns a description of the problem if the schema is not registered under the expected subject, and ""
+// otherwise. The text does not name the schema's actual subject, because the producer may not be allowed to know it.
+func (i *idValidator) checkSubject(id schema.ID, name string) string {
 	subject := catalog.Subject(name)
 	if i.strategy != config.RecordNameStrategy {
 		subject = catalog.Subject(i.topic + "-" + name)
@@ -171,14 +174,14 @@ func (i *inspection) fault(id schema.ID, name string) string {
 	if v != nil && v.Subject == subject.In(v.Subject.Context()) {
 		return ""
 	}
-	switch i.doubtful = true; {
+	switch i.needsRefresh = true; {
 	case v == nil:
 		return fmt.Sprintf("%s has the schema id %v, which the registry does not know: check the producer's schema.registry.url", i.part, id)
 	case name == "":
-		return fmt.Sprintf("%s has schema %v, and no record name in it, which the topic's subject name strategy needs", i.part, id)
+		return fmt.Sprintf("%s has schema %v, which has no record name, but the topic's subject name strategy needs one", i.part, id)
 	case i.strategy != config.TopicNameStrategy: // The subject contains the record name, which is part of the schema.
 		return fmt.Sprintf("%s has schema %v, which is not registered under the subject for its record name: "+
 			"register it there", i.part, id)
 	}
-	return fmt.Sprintf("%s has schema %v, which is no version of %s: register it there, or produce to the topic that it belongs to", i.part, id, subject)
+	return fmt.Sprintf("%s has schema %v, which is not a version of %s: register it there, or produce to the topic that it belongs to", i.part, id, subject)
 }

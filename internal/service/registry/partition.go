@@ -19,34 +19,35 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// partition is _schemas-0 as one broker has described it, and the requests to its leader.
+// partition holds the metadata of _schemas-0 as reported by one broker. Its methods send requests to the leader.
 type partition struct {
 	client *kgo.Client
 	exists bool
-	// topicID tells a topic from an earlier one of its name.
+	// topicID distinguishes the topic from a deleted topic with the same name.
 	topicID     [16]byte
 	leader      int32
 	leaderEpoch int32
-	// witnesses would know of a later leader: the in-sync replicas, or all brokers if there is no topic.
+	// witnesses lists the brokers that would know of a newer leader. These are the in-sync replicas, or all brokers if
+	// the topic does not exist.
 	witnesses []int32
 }
 
-// What ListOffsets takes for a time.
+// These special timestamps make ListOffsets return the latest or the earliest offset.
 const (
 	latest   = -1
 	earliest = -2
 )
 
 var (
-	errNoAnswer = fmt.Errorf("the answer leaves the partition out: %w", kerr.LeaderNotAvailable)
-	errDiverged = errors.New("the topic has lost records that were read")
+	errMissingPartition = fmt.Errorf("the response does not include the partition: %w", kerr.LeaderNotAvailable)
+	errDiverged         = errors.New("the topic has lost records that the registry had already read")
 )
 
 func describe(ctx context.Context, client *kgo.Client, broker kmsg.Requestor) (partition, error) {
 	p := partition{client: client, leaderEpoch: -1}
 	resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.SchemasTopic)}}}).RequestWith(ctx, broker)
 	if err != nil || len(resp.Topics) != 1 || len(resp.Brokers) == 0 {
-		return p, cmp.Or(err, errNoAnswer)
+		return p, cmp.Or(err, errMissingPartition)
 	}
 	t := resp.Topics[0]
 	switch err := kerr.ErrorForCode(t.ErrorCode); {
@@ -66,12 +67,13 @@ func describe(ctx context.Context, client *kgo.Client, broker kmsg.Requestor) (p
 	return partition{client, true, t.TopicID, first.Leader, first.LeaderEpoch, first.ISR}, nil
 }
 
-// confirm fails unless all witnesses agree. A leader that has been cut off does not know that it is
-// none any more, and a broker may not yet know of a topic that has records already.
-func (p partition) confirm(ctx context.Context) error {
-	var asking errgroup.Group
+// confirmLeader returns an error if a witness is unreachable or knows a newer leader epoch. This check is needed
+// because an isolated leader does not know that it has been replaced, and a broker may not yet know of a topic that
+// already has records.
+func (p partition) confirmLeader(ctx context.Context) error {
+	var group errgroup.Group
 	for _, id := range p.witnesses {
-		asking.Go(func() error {
+		group.Go(func() error {
 			seen, err := describe(ctx, p.client, p.client.Broker(int(id)))
 			if err == nil && seen.leaderEpoch > p.leaderEpoch {
 				return kerr.FencedLeaderEpoch
@@ -79,10 +81,11 @@ func (p partition) confirm(ctx context.Context) error {
 			return err
 		})
 	}
-	return asking.Wait()
+	return group.Wait()
 }
 
-// create makes the topic. An id must outlast a power failure, also on a single node.
+// create creates the topic. It sets flush.messages=1 so that an assigned ID survives a power failure, even on a single
+// node.
 func (p partition) create(ctx context.Context) error {
 	replicas := min(3, len(p.witnesses))
 	_, err := kadm.NewClient(p.client).CreateTopic(ctx, 1, int16(replicas), map[string]*string{
@@ -95,13 +98,13 @@ func (p partition) create(ctx context.Context) error {
 	return err
 }
 
-// checkPolicy refuses a topic from which retention would delete schemas.
-func (p partition) checkPolicy(ctx context.Context) error {
+// checkCleanupPolicy returns an error if retention could delete schemas from the topic.
+func (p partition) checkCleanupPolicy(ctx context.Context) error {
 	resp, err := (&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
 		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: kafka.SchemasTopic, ConfigNames: []string{"cleanup.policy"}},
 	}}).RequestWith(ctx, p.broker())
 	if err != nil || len(resp.Resources) != 1 {
-		return cmp.Or(err, errNoAnswer)
+		return cmp.Or(err, errMissingPartition)
 	}
 	for _, c := range resp.Resources[0].Configs {
 		if c.Value != nil && *c.Value != "compact" {
@@ -111,13 +114,13 @@ func (p partition) checkPolicy(ctx context.Context) error {
 	return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
 
-// checkAlone refuses while Confluent's registry or Karapace runs, which nothing fences. They elect
-// their writer in a group of the protocol type sr.
-func (p partition) checkAlone(ctx context.Context) error {
+// checkNoOtherRegistry returns an error while Confluent's registry or Karapace is running, because their writes cannot
+// be fenced. It detects them by the group with the protocol type "sr" in which they elect their writer.
+func (p partition) checkNoOtherRegistry(ctx context.Context) error {
 	groups, err := kadm.NewClient(p.client).ListGroups(ctx, "Stable", "PreparingRebalance", "CompletingRebalance")
 	for _, g := range groups {
 		if g.ProtocolType == "sr" {
-			return catalog.Errorf(catalog.StoreFailed, "Another kind of registry has written %s last and still runs (group %s), so ids might clash: stop it, or name it in moldau.registry.url", kafka.SchemasTopic, g.Group)
+			return catalog.Errorf(catalog.StoreFailed, "Another schema registry wrote the last record of %s and is still running (group %s), so ids could collide: stop it, or set moldau.registry.url to its address", kafka.SchemasTopic, g.Group)
 		}
 	}
 	return err
@@ -125,28 +128,28 @@ func (p partition) checkAlone(ctx context.Context) error {
 
 func (p partition) broker() *kgo.Broker { return p.client.Broker(int(p.leader)) }
 
-// offset asks for the latest or earliest one. Unlike the high watermark in a fetch, the latest never
-// falls behind what an earlier leader has acknowledged (KIP-207).
-func (p partition) offset(ctx context.Context, which int64) (kafka.Offset, error) {
+// listOffset returns the latest or earliest offset of the partition. Unlike the high watermark in a fetch response, the
+// latest offset is never lower than an offset that an earlier leader has acknowledged (KIP-207).
+func (p partition) listOffset(ctx context.Context, timestamp int64) (kafka.Offset, error) {
 	req := kmsg.NewListOffsetsRequest()
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: kafka.SchemasTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: p.leaderEpoch, Timestamp: which}}}}
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: kafka.SchemasTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: p.leaderEpoch, Timestamp: timestamp}}}}
 	resp, err := req.RequestWith(ctx, p.broker())
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return 0, cmp.Or(err, errNoAnswer)
+		return 0, cmp.Or(err, errMissingPartition)
 	}
-	answer := resp.Topics[0].Partitions[0]
-	return kafka.Offset(answer.Offset), kerr.ErrorForCode(answer.ErrorCode)
+	result := resp.Topics[0].Partitions[0]
+	return kafka.Offset(result.Offset), kerr.ErrorForCode(result.ErrorCode)
 }
 
-// position is how far the topic has been read, and the leader epoch of the last batch.
+// position is the offset up to which the topic has been read, together with the leader epoch of the last batch.
 type position struct {
 	end       kafka.Offset
 	lastEpoch kafka.LeaderEpoch
-	// foreign says that no registry of this kind has written that batch.
-	foreign bool
+	// external is true if the last batch was not written by a Moldau registry.
+	external bool
 }
 
-// fetch returns the records of at least one batch, for which it waits a moment, and of about maxBytes at most.
+// fetch returns the records of at least one batch, up to about maxBytes. It waits up to 200 ms for data.
 func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (records []catalog.Record, to position, _ error) {
 	req, part := kmsg.NewFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 	part.CurrentLeaderEpoch, part.FetchOffset, part.LastFetchedEpoch, part.PartitionMaxBytes = p.leaderEpoch, int64(from.end), int32(from.lastEpoch), maxBytes
@@ -154,16 +157,16 @@ func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (re
 	req.MinBytes, req.MaxWaitMillis = 1, 200
 	resp, err := req.RequestWith(ctx, p.broker())
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, from, cmp.Or(err, errNoAnswer)
+		return nil, from, cmp.Or(err, errMissingPartition)
 	}
-	answer := resp.Topics[0].Partitions[0]
-	if answer.DivergingEpoch.EndOffset >= 0 || answer.ErrorCode == kerr.OffsetOutOfRange.Code {
+	result := resp.Topics[0].Partitions[0]
+	if result.DivergingEpoch.EndOffset >= 0 || result.ErrorCode == kerr.OffsetOutOfRange.Code {
 		return nil, from, errDiverged
 	}
 	to = from
-	for batch, err := range record.Batches(answer.RecordBatches) {
+	for batch, err := range record.Batches(result.RecordBatches) {
 		if err != nil || !batch.ChecksumHolds() {
-			break // The last one may be cut off.
+			break // The last batch of a fetch response may be truncated.
 		}
 		for r, err := range batch.Records(record.DefaultMaxDecompressed) {
 			if err != nil {
@@ -176,17 +179,19 @@ func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (re
 		to = position{batch.NextOffset(), batch.LeaderEpoch(), batch.ProducerID() < fenceProducerID}
 	}
 	if to == from {
-		return nil, from, cmp.Or(kerr.ErrorForCode(answer.ErrorCode), fmt.Errorf("no sound batch at offset %d", from.end))
+		return nil, from, cmp.Or(kerr.ErrorForCode(result.ErrorCode), fmt.Errorf("no valid batch at offset %d", from.end))
 	}
 	return records, to, nil
 }
 
-// fenceProducerID plus an offset is the producer of the batch for that offset. No cluster counts that far.
+// fenceProducerID is added to an offset to form the producer ID of the batch for that offset. A cluster never allocates
+// producer IDs that high.
 const fenceProducerID = 1 << 62
 
-// offer has the leader append the records unless it has a batch for that offset: all who have read
-// up to there are the same producer with the same sequence to it. Only the log tells whose it is.
-func (p partition) offer(ctx context.Context, at kafka.Offset, records []catalog.Record) error {
+// produceAt appends the records at the given offset, unless the leader already has a batch for that offset. All
+// registries use the same producer ID and sequence number for one offset, so the leader deduplicates their batches. The
+// caller must read the log to learn whose batch was stored.
+func (p partition) produceAt(ctx context.Context, at kafka.Offset, records []catalog.Record) error {
 	options := record.NewOptions(0)
 	options.ProducerID, options.ProducerEpoch, options.BaseSequence = fenceProducerID+kafka.ProducerID(at), 0, 0
 	batch, nowMs := record.NewBuilder(options), time.Now().UnixMilli()
@@ -197,16 +202,16 @@ func (p partition) offer(ctx context.Context, at kafka.Offset, records []catalog
 		{Topic: kafka.SchemasTopic, TopicID: p.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}},
 	}}).RequestWith(ctx, p.broker())
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return cmp.Or(err, errNoAnswer)
+		return cmp.Or(err, errMissingPartition)
 	}
-	answer := resp.Topics[0].Partitions[0]
-	switch err := kerr.ErrorForCode(answer.ErrorCode); {
+	result := resp.Topics[0].Partitions[0]
+	switch err := kerr.ErrorForCode(result.ErrorCode); {
 	case errors.Is(err, kerr.OutOfOrderSequenceNumber), errors.Is(err, kerr.DuplicateSequenceNumber):
 		return nil
 	case errors.Is(err, kerr.MessageTooLarge), errors.Is(err, kerr.RecordListTooLarge):
-		return catalog.Errorf(catalog.TooLarge, "This takes %d bytes in the topic %s, which is too large: raise its max.message.bytes", batch.Len(), kafka.SchemasTopic)
-	case err == nil && answer.BaseOffset != int64(at):
-		return catalog.Errorf(catalog.StoreFailed, "Another kind of registry has written offset %d of %s meanwhile, and ids may clash: stop it, or name it in moldau.registry.url", at, kafka.SchemasTopic)
+		return catalog.Errorf(catalog.TooLarge, "The write needs %d bytes, which is too large for the topic %s: raise its max.message.bytes", batch.Len(), kafka.SchemasTopic)
+	case err == nil && result.BaseOffset != int64(at):
+		return catalog.Errorf(catalog.StoreFailed, "Another schema registry has concurrently written offset %d of %s, so ids could collide: stop it, or set moldau.registry.url to its address", at, kafka.SchemasTopic)
 	default:
 		return err
 	}

@@ -18,8 +18,8 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-// startOpened starts a node. It returns the URL of its registry, and a channel that gets the registry after the first
-// request.
+// startOpened starts a node. It returns the URL of the node's registry, and a channel that receives the registry
+// instance after the first request.
 func startOpened(t *testing.T, settings ...string) (string, <-chan *registry) {
 	opened := make(chan *registry, 1)
 	open := func(host *service.Host) (service.Handler, error) {
@@ -31,34 +31,34 @@ func startOpened(t *testing.T, settings ...string) (string, <-chan *registry) {
 	return servicetest.Start(t, service.Services{servicetest.Stub(service.Registry, open)}, 1, settings...)[0].Registry, opened
 }
 
-// writeOvertaken writes for a call whose first decision another write has made stale.
-func writeOvertaken(t *testing.T, r *registry, handle func(*call) (any, error)) (any, error) {
+// writeStale calls write with an outcome that is based on an outdated snapshot, so that the handler has to run again.
+func writeStale(t *testing.T, r *registry, handle func(*call) (any, error)) (any, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
 	defer cancel()
-	c := &call{ctx: ctx, route: &route{needs: none, handle: handle}}
+	c := &call{ctx: ctx, route: &route{permission: none, handle: handle}}
 	return r.write(c, outcome{base: &snapshot{State: new(catalog.State)}, records: make([]catalog.Record, 1)})
 }
 
-func TestBusyPoolsDoNotStarveAWriteThatWasOvertaken(t *testing.T) {
+func TestBusyPoolsDoNotStarveRetriedWrite(t *testing.T) {
 	base, opened := startOpened(t)
-	expect(t, ask(base, `PUT /config {"compatibility":"FULL"}`), "200")
+	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r := <-opened
-	defer must(r.working.Acquire(t.Context(), math.MaxInt64)).Release()
-	if _, err := writeOvertaken(t, r, func(c *call) (any, error) { return nil, c.work() }); err != nil {
+	defer must(r.cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
+	if _, err := writeStale(t, r, func(c *call) (any, error) { return nil, c.beginStep() }); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestASlowDecisionIsRepeatedWhileOthersCanWrite(t *testing.T) {
+func TestSlowHandlerIsRetriedWithoutWriteLock(t *testing.T) {
 	base, opened := startOpened(t)
-	expect(t, ask(base, `PUT /config {"compatibility":"FULL"}`), "200")
+	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r, decisions := <-opened, 0
-	_, err := writeOvertaken(t, r, func(c *call) (any, error) {
+	_, err := writeStale(t, r, func(c *call) (any, error) {
 		if decisions++; decisions == 1 {
-			await(t, "the end of the turn", func() bool { return c.work() != nil })
-			return nil, errors.New("a handler may report the end of its turn as another error")
+			await(t, "the write lock to time out", func() bool { return c.beginStep() != nil })
+			return nil, errors.New("a handler may report the timeout as a different error")
 		}
-		writing, err := r.writing.TryAcquire(fair.Client{}, 1)
+		writing, err := r.writePool.TryAcquire(fair.Client{}, 1)
 		if writing.Release(); err != nil {
 			return nil, err
 		}
@@ -66,16 +66,16 @@ func TestASlowDecisionIsRepeatedWhileOthersCanWrite(t *testing.T) {
 		return c.setConfig()
 	})
 	if err != nil || decisions != 2 {
-		t.Errorf("%d decisions: %v", decisions, err)
+		t.Errorf("got %d handler runs and error %v, want 2 runs and no error", decisions, err)
 	}
-	expect(t, ask(base, "GET /config"), "NONE")
+	expect(t, send(base, "GET /config"), "NONE")
 }
 
-func TestInspectParsesOnlyInItsTurn(t *testing.T) {
+func TestInspectWaitsForCPUPoolOnlyOnCacheMiss(t *testing.T) {
 	base, opened := startOpened(t)
 	for _, name := range []string{"A", "B"} {
 		text := fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, name)
-		expect(t, ask(base, fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, name, text)), "200")
+		expect(t, send(base, fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, name, text)), "200")
 	}
 	r := <-opened
 	r.parsed.mu.Lock()
@@ -90,13 +90,13 @@ func TestInspectParsesOnlyInItsTurn(t *testing.T) {
 		return r.Inspect(ctx, "t", rules, batch.Build())
 	}
 	if found, err := inspect(time.Minute, 1); found.Count != 0 || err != nil {
-		t.Errorf("with a free pool: %v, %v", found, err)
+		t.Errorf("with a free pool: got %v and error %v, want no findings", found, err)
 	}
-	defer must(r.working.Acquire(t.Context(), math.MaxInt64)).Release()
+	defer must(r.cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
 	if found, err := inspect(time.Minute, 1); found.Count != 0 || err != nil {
-		t.Errorf("a cached schema needs no turn: %v, %v", found, err)
+		t.Errorf("cached schema with a full pool: got %v and error %v, want no findings", found, err)
 	}
 	if found, err := inspect(10*time.Millisecond, 2); found.Count != 0 || err == nil {
-		t.Errorf("a schema that was not parsed must give an error and no findings: %v, %v", found, err)
+		t.Errorf("uncached schema with a full pool: got %v and error %v, want an error and no findings", found, err)
 	}
 }

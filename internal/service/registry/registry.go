@@ -17,32 +17,34 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// registry is the service of one process.
+// registry is the schema registry service of one process.
 type registry struct {
 	host   *service.Host
 	store  *store
 	routes []route
 	parsed parseCache
-	// writing keeps the writes of this process from fencing each other. working leaves half the
-	// processors to the broker, whatever schemas come.
-	writing, working *fair.Pool
-	// deciding bounds the calls that hold a decoded body, which may be a hundred times as large as its text.
-	deciding  *fair.Pool
-	following sync.WaitGroup
+	// writePool serializes the writes of this process, so that they do not fence each other. cpuPool limits work on
+	// schemas to half of the CPUs, and leaves the rest to the broker.
+	writePool, cpuPool *fair.Pool
+	// requestPool limits the number of calls that hold a decoded body, which may be a hundred times as large as its
+	// text.
+	requestPool *fair.Pool
+	poller      sync.WaitGroup
 }
 
 const (
-	// requestTimeout is longer than a failover takes, and shorter than service.Timeout.
+	// requestTimeout is longer than a leader failover, and shorter than service.Timeout.
 	requestTimeout = 25 * time.Second
-	// patience is how long a request waits for a leader if what is known will do.
-	patience = 2 * time.Second
-	// maxWriteTurn bounds how long a request may work on schemas while it keeps others from writing.
-	maxWriteTurn = time.Second
-	// followEvery bounds how long an id is still known after another node has deleted it for good.
-	followEvery = time.Second
+	// staleReadTimeout is how long a read waits for the leader before it falls back to the data in memory.
+	staleReadTimeout = 2 * time.Second
+	// maxWriteLockTime limits how long a request may work on schemas while it blocks other writes.
+	maxWriteLockTime = time.Second
+	// pollInterval is the time between background reads of the topic. It limits how long this node serves an ID that
+	// another node has permanently deleted.
+	pollInterval = time.Second
 )
 
-// Open returns the registry of a host. It creates nothing in the cluster before the first write.
+// Open starts the registry service for a host. It does not create the _schemas topic until the first write.
 func Open(host *service.Host) (service.Handler, error) {
 	client, err := host.NewClient(kgo.ClientID("moldau-registry"), kgo.RequestRetries(0))
 	if err != nil {
@@ -50,33 +52,34 @@ func Open(host *service.Host) (service.Handler, error) {
 	}
 	r := &registry{
 		host: host, store: newStore(client, host.Logger), routes: routes(),
-		writing:  fair.NewPool(fair.Limit{Name: "registry writes", Size: 1}),
-		working:  fair.NewPool(fair.Limit{Name: "schema computations", Size: int64(max(1, runtime.GOMAXPROCS(0)/2))}),
-		deciding: fair.NewPool(fair.Limit{Name: "schema requests", Size: maxDeciding, Revocable: true}),
+		writePool:   fair.NewPool(fair.Limit{Name: "registry writes", Size: 1}),
+		cpuPool:     fair.NewPool(fair.Limit{Name: "schema computations", Size: int64(max(1, runtime.GOMAXPROCS(0)/2))}),
+		requestPool: fair.NewPool(fair.Limit{Name: "schema requests", Size: maxDecodedRequests, Revocable: true}),
 	}
-	r.following.Go(func() { r.follow(host.Context()) })
+	r.poller.Go(func() { r.poll(host.Context()) })
 	return r, nil
 }
 
 func (r *registry) Close() {
-	r.following.Wait()
+	r.poller.Wait()
 	r.store.client.Close()
 }
 
-func (r *registry) follow(ctx context.Context) {
+func (r *registry) poll(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(followEvery):
+		case <-time.After(pollInterval):
 		}
 		if at := r.store.current.Load(); at == nil || at.exists || r.store.failing.Load() {
-			_, _ = r.store.catchUp(ctx) // Requests meet the same error, and tell it.
+			_, _ = r.store.catchUp(ctx) // Requests will encounter the same error and report it.
 		}
 	}
 }
 
-// outcome is what a request would be answered on a snapshot, if its records came next.
+// outcome is the result of running a handler on the snapshot base. The response is valid only if the records are
+// appended directly after that snapshot.
 type outcome struct {
 	base     *snapshot
 	response any
@@ -86,20 +89,20 @@ type outcome struct {
 
 func (o outcome) isRead() bool { return o.err == nil && len(o.records) == 0 }
 
-// execute answers a call on a snapshot that is as fresh as the answer needs.
+// execute runs a call on a snapshot that is recent enough for the kind of request, and stores any resulting records.
 func (r *registry) execute(c *call) (any, error) {
 	known := r.store.current.Load()
 	if known != nil && c.route.byID {
-		if o := r.decide(c, known); o.isRead() && c.timeless {
+		if o := r.decide(c, known); o.isRead() && c.stable {
 			return o.response, nil
 		}
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
 	defer cancel()
 	c.ctx = ctx
-	soon, cancel := context.WithTimeout(ctx, patience)
+	shortCtx, cancel := context.WithTimeout(ctx, staleReadTimeout)
 	defer cancel()
-	at, err := r.store.catchUp(soon)
+	at, err := r.store.catchUp(shortCtx)
 	if err != nil {
 		if known != nil {
 			if o := r.decide(c, known); o.isRead() {
@@ -107,13 +110,13 @@ func (r *registry) execute(c *call) (any, error) {
 			}
 		}
 		if at, err = r.store.catchUp(ctx); err != nil {
-			return nil, unreadable(err)
+			return nil, readError(err)
 		}
 	}
 	o := r.decide(c, at)
 	if e, ok := errors.AsType[*catalog.Error](o.err); ok && e.Code == catalog.SchemaNotFound && c.route.byID {
-		if at, err = r.store.catchUpSurely(ctx); err != nil {
-			return nil, unreadable(err)
+		if at, err = r.store.catchUpConfirmed(ctx); err != nil {
+			return nil, readError(err)
 		}
 		o = r.decide(c, at)
 	}
@@ -123,32 +126,32 @@ func (r *registry) execute(c *call) (any, error) {
 	return r.write(c, o)
 }
 
-// write appends the records of an outcome. If another write has come first, it decides again.
+// write appends the records of an outcome. If another write was appended first, it runs the handler again.
 func (r *registry) write(c *call, o outcome) (any, error) {
 	if err := r.host.Writable(); err != nil {
 		return nil, err
 	}
 	for o.err == nil && !o.isRead() {
-		if o = r.writeInTurn(c, o); !errors.Is(o.err, errBusy) || c.ctx.Err() != nil {
+		if o = r.writeExclusively(c, o); !errors.Is(o.err, errBusy) || c.ctx.Err() != nil {
 			break
 		}
-		o = r.decide(c, o.base) // Deciding takes long, so it is done while others can write.
+		o = r.decide(c, o.base) // The handler is slow, so run it without blocking other writes.
 	}
 	return o.response, o.err
 }
 
-// writeInTurn is write while this process starts no other write. The outcome has errBusy if the request has ended, or
-// if deciding again takes longer than maxWriteTurn.
-func (r *registry) writeInTurn(c *call, o outcome) outcome {
-	writing, err := r.writing.Acquire(c.ctx, 1)
+// writeExclusively is like write, but blocks the other writes of this process. The outcome has errBusy if the request
+// ends first, or if running the handler again takes longer than maxWriteLockTime.
+func (r *registry) writeExclusively(c *call, o outcome) outcome {
+	lease, err := r.writePool.Acquire(c.ctx, 1)
 	if err != nil {
 		return outcome{base: o.base, err: errBusy}
 	}
-	defer writing.Release()
+	defer lease.Release()
 	for {
 		at, err := r.store.catchUp(c.ctx)
 		if err != nil {
-			return outcome{err: unreadable(err)}
+			return outcome{err: readError(err)}
 		}
 		if at.State != o.base.State {
 			if o = r.decideAsWriter(c, at); o.err != nil || o.isRead() {
@@ -157,84 +160,84 @@ func (r *registry) writeInTurn(c *call, o outcome) outcome {
 		}
 		appended, err := r.store.append(c.ctx, at, o.records)
 		if err != nil {
-			err = storeError(catalog.TimedOut, "has not confirmed the write, which may yet take effect", err)
+			err = storeError(catalog.TimedOut, "has not confirmed the write, which may still take effect", err)
 			return outcome{err: err}
 		}
 		if appended {
-			soon, cancel := context.WithTimeout(c.ctx, patience)
+			shortCtx, cancel := context.WithTimeout(c.ctx, staleReadTimeout)
 			defer cancel()
-			_, _ = r.store.round(soon) // So that an id that is deleted is gone here at once. The write holds either way.
+			_, _ = r.store.round(shortCtx) // Read the write back, so that this node stops serving a deleted ID at once. The write is durable even if this read fails.
 			return o
 		}
 	}
 }
 
-// maxDeciding is the size of registry.deciding.
-const maxDeciding = 8
+// maxDecodedRequests is the size of registry.requestPool.
+const maxDecodedRequests = 8
 
-var errBusy = catalog.Errorf(catalog.TimedOut, "The registry is busy with other schemas, or this one has too many versions to compare with: try again")
+var errBusy = catalog.Errorf(catalog.TimedOut, "The registry is busy with other schemas, or this subject has too many versions to compare with: try again")
 
-// decide runs the handler of a call on a snapshot. The call queues for a turn to work before it decodes its body and
-// again before each schema that it parses, so other principals wait for one such step and not for the whole call.
-// The outcome has errBusy if the request ends before the last of these steps begins.
+// decide runs the handler of a call on a snapshot. The call queues for cpuPool before it decodes its body and before
+// each schema that it parses, so other principals wait for one such step and not for the whole call. The outcome has
+// errBusy if the request ends before the last of these steps begins.
 func (r *registry) decide(c *call, at *snapshot) outcome {
-	var deciding, working *fair.Lease
+	var requestLease, cpuLease *fair.Lease
 	defer func() {
-		working.Release()
-		deciding.Release()
+		cpuLease.Release()
+		requestLease.Release()
 	}()
 	return r.run(c, at, func() (err error) {
-		if working.Release(); deciding == nil {
-			deciding, err = r.deciding.Acquire(c.ctx, 1)
+		if cpuLease.Release(); requestLease == nil {
+			requestLease, err = r.requestPool.Acquire(c.ctx, 1)
 		}
 		if err == nil {
-			working, err = r.working.Acquire(c.ctx, 1)
+			cpuLease, err = r.cpuPool.Acquire(c.ctx, 1)
 		}
 		return err
 	})
 }
 
-// decideAsWriter is decide for the call that holds registry.writing. The outcome has errBusy if a step would begin
-// after maxWriteTurn. The call does not queue for the other pools: the steps of other principals would use up its
-// time on every attempt, while all writes wait.
+// decideAsWriter is like decide, for the call that holds registry.writePool. The outcome has errBusy if a step would
+// begin after maxWriteLockTime. The call does not queue for the other pools, because the steps of other principals
+// would use up its time on every attempt while all writes are blocked.
 func (r *registry) decideAsWriter(c *call, at *snapshot) outcome {
-	brief, cancel := context.WithTimeout(c.ctx, maxWriteTurn)
+	shortCtx, cancel := context.WithTimeout(c.ctx, maxWriteLockTime)
 	defer cancel()
-	return r.run(c, at, brief.Err)
+	return r.run(c, at, shortCtx.Err)
 }
 
-// run runs the handler of a call on a snapshot, and calls beginStep before each step of work. Once that has failed,
-// no further step begins and the outcome has errBusy.
+// run runs the handler of a call on a snapshot, and calls beginStep before each step of work. After beginStep has
+// failed, no further step begins and the outcome has errBusy.
 func (r *registry) run(c *call, at *snapshot, beginStep func() error) outcome {
-	late := false
-	c.work = func() error {
-		if late = late || beginStep() != nil; late {
+	timedOut := false
+	c.beginStep = func() error {
+		if timedOut = timedOut || beginStep() != nil; timedOut {
 			return errBusy
 		}
 		return nil
 	}
 	c.View = &catalog.View{State: at.State, Parse: func(source schema.Source) (*schema.Schema, error) {
-		if err := c.work(); err != nil {
+		if err := c.beginStep(); err != nil {
 			return nil, err
 		}
 		return r.parsed.parse(source, schema.Parse)
 	}}
-	answer, err := c.answer()
-	if late {
+	resp, err := c.dispatch()
+	if timedOut {
 		err = errBusy
 	}
-	return outcome{at, answer, c.Records(), err}
+	return outcome{at, resp, c.Records(), err}
 }
 
-func unreadable(err error) error { return storeError(catalog.StoreFailed, "cannot be read", err) }
+func readError(err error) error { return storeError(catalog.StoreFailed, "cannot be read", err) }
 
-func storeError(code int, what string, err error) error {
+func storeError(code int, problem string, err error) error {
 	if _, ok := errors.AsType[*catalog.Error](err); ok {
 		return err
 	}
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		return catalog.Errorf(catalog.StoreFailed, "The registry itself may not use the topic %s: add its principal, in a broker that of the listener between brokers, to super.users, "+
-			"or: moldau acls allow NAME create,read,write,describe-configs --topic %[1]s -b BROKER", kafka.SchemasTopic)
+		return catalog.Errorf(catalog.StoreFailed, "The registry is not authorized to use the topic %s: add its principal (in a broker, the inter-broker principal) to super.users, "+
+			"or run: moldau acls allow NAME create,read,write,describe-configs --topic %[1]s -b BROKER", kafka.SchemasTopic)
 	}
-	return catalog.Errorf(code, "The topic %s %s; try again, %s: %v", kafka.SchemasTopic, what, service.HealthHint, err)
+	return catalog.Errorf(code, "The topic %s %s; try again, %s: %v", kafka.SchemasTopic, problem, service.HealthHint, err)
 }

@@ -47,8 +47,9 @@ func connect(t *testing.T, n *servicetest.Node, opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// ask sends "METHOD /path body", after "8 " as a client of version 8. In the body, a string may stand in backquotes.
-func ask(base, line string) string {
+// send sends a request of the form "METHOD /path body", and returns the status and the response body. The prefix "8 "
+// makes it act as a client of version 8. Text in backquotes in the body is converted to a JSON string.
+func send(base, line string) string {
 	line, modern := strings.CutPrefix(strings.TrimSpace(line), "8 ")
 	words := append(strings.SplitN(line, " ", 3), "")
 	parts := strings.Split(words[2], "`")
@@ -67,41 +68,41 @@ var timestamps = regexp.MustCompile(`"ts":\d+`)
 func expect(t *testing.T, got, part string) {
 	t.Helper()
 	if !strings.Contains(got, part) {
-		t.Errorf("got %.1000s\nwant %s in it", got, part)
+		t.Errorf("got %.1000s\nwant it to contain %s", got, part)
 	}
 }
 
-func await(t *testing.T, what string, holds func() bool) {
+func await(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); !condition(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("waited in vain for", what)
+			t.Fatal("timed out waiting for", what)
 		}
 	}
 }
 
-func TestAPI(t *testing.T) {
+func TestAPIResponsesMatchGoldenFile(t *testing.T) {
 	node := start(t, 1)[0]
-	datadriven.RunTest(t, "testdata/api", func(_ *testing.T, d *datadriven.TestData) (answers string) {
+	datadriven.RunTest(t, "testdata/api", func(_ *testing.T, d *datadriven.TestData) (responses string) {
 		for line := range strings.Lines(d.Input) {
-			answers += ask(node.Registry, line) + "\n"
+			responses += send(node.Registry, line) + "\n"
 		}
-		return answers
+		return responses
 	})
-	expect(t, ask(node.Registry, "POST /subjects/large/versions {\"schema\":`{\"type\":\"int\",\"a\":\""+strings.Repeat("a", 1100_000)+"\"}`}"), "raise its max.message.bytes")
+	expect(t, send(node.Registry, "POST /subjects/large/versions {\"schema\":`{\"type\":\"int\",\"a\":\""+strings.Repeat("a", 1100_000)+"\"}`}"), "raise its max.message.bytes")
 }
 
 func TestEveryRouteIsDocumented(t *testing.T) {
 	page := string(must(os.ReadFile("../../../docs/compat/registry.md")))
 	for _, r := range routes() {
 		if name := "`" + r.method + " /" + strings.Join(r.path, "/") + "`"; !strings.Contains(page, name) {
-			t.Error(name, "is missing")
+			t.Error(name, "is missing from docs/compat/registry.md")
 		}
 	}
 }
 
-// A registry that has been paused between deciding and sending must not get its records in.
-func TestTheLeaderTakesOneBatchForEachOffset(t *testing.T) {
+// A registry that was paused between computing and sending its records must not be able to append them later.
+func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
 	s, ctx := newStore(connect(t, start(t, 1)[0]), slog.New(slog.DiscardHandler)), t.Context()
 	mode := func(m string) catalog.Record {
 		return catalog.Record{Key: []byte(`{"keytype":"MODE","magic":0}`), Value: []byte(`{"mode":"` + m + `"}`)}
@@ -111,29 +112,29 @@ func TestTheLeaderTakesOneBatchForEachOffset(t *testing.T) {
 		stale = must(s.catchUp(ctx))
 		return must(s.append(ctx, stale, []catalog.Record{mode("IMPORT")}))
 	})
-	for range 10 { // More than the batches that a leader remembers of one producer.
+	for range 10 { // Write more batches than the leader remembers for one producer.
 		must(s.append(ctx, must(s.catchUp(ctx)), []catalog.Record{mode("READWRITE")}))
 	}
 	for _, late := range [][]catalog.Record{{mode("READONLY")}, {mode("READONLY"), mode("READONLY")}} {
-		if err := stale.offer(ctx, stale.end, late); err != nil || must(s.append(ctx, stale, late)) {
-			t.Errorf("a late batch counts as appended: %v", err)
+		if err := stale.produceAt(ctx, stale.end, late); err != nil || must(s.append(ctx, stale, late)) {
+			t.Errorf("a stale batch was reported as appended, error %v", err)
 		}
 	}
 	if at := must(s.catchUp(ctx)); at.end != 11 || at.Mode("") != catalog.ReadWrite {
-		t.Errorf("the topic ends at %d in the mode %s", at.end, at.Mode(""))
+		t.Errorf("got end offset %d and mode %s, want 11 and READWRITE", at.end, at.Mode(""))
 	}
 }
 
-func TestReadsCreateNothingAndRetentionIsRefused(t *testing.T) {
+func TestReadDoesNotCreateTopicAndDeletePolicyIsRejected(t *testing.T) {
 	node := start(t, 1)[0]
-	expect(t, ask(node.Registry, "GET /schemas/ids/1"), "40403")
+	expect(t, send(node.Registry, "GET /schemas/ids/1"), "40403")
 	must(kadm.NewClient(connect(t, node)).CreateTopic(t.Context(), 1, 1, nil, "_schemas"))
-	expect(t, ask(node.Registry, "PUT /config {}"), "cleanup.policy=delete")
+	expect(t, send(node.Registry, "PUT /config {}"), "cleanup.policy=delete")
 }
 
-func TestNothingIsWrittenWhileAnotherKindOfRegistryRuns(t *testing.T) {
+func TestWritesAreRejectedWhileConfluentRegistryRuns(t *testing.T) {
 	node, ctx := start(t, 1, "offsets.topic.num.partitions=1")[0], t.Context()
-	expect(t, ask(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
+	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
 	other := connect(t, node)
 	join := &kmsg.JoinGroupRequest{
 		Group: "theirs", InstanceID: new("one"), SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000,
@@ -143,39 +144,39 @@ func TestNothingIsWrittenWhileAnotherKindOfRegistryRuns(t *testing.T) {
 		resp, err := join.RequestWith(ctx, other)
 		return err == nil && resp.ErrorCode == 0
 	})
-	expect(t, ask(node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ") // So far it may be of another topic.
+	expect(t, send(node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ") // The other registry has not written to _schemas yet, so it may be using a different topic.
 	must(other.ProduceSync(ctx, &kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).First())
-	expect(t, ask(node.Registry, `PUT /config {"compatibility":"FULL"}`), "group theirs")
-	expect(t, ask(node.Registry, "GET /config"), "NONE")
+	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "group theirs")
+	expect(t, send(node.Registry, "GET /config"), "NONE")
 	must(kadm.NewClient(other).LeaveGroup(ctx, kadm.LeaveGroup("theirs").InstanceIDs("one")))
-	expect(t, ask(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
+	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
 }
 
-func TestRegistryURLThatLeadsBack(t *testing.T) {
+func TestRegistryURLForwardingLoopIsDetected(t *testing.T) {
 	proxy := httptest.NewUnstartedServer(nil)
 	defer proxy.Close()
 	node := start(t, 1, "moldau.registry.url=http://"+proxy.Listener.Addr().String())[0]
 	proxy.Config.Handler = httputil.NewSingleHostReverseProxy(must(url.Parse(node.Registry)))
 	proxy.Start()
-	expect(t, ask(node.Registry, "GET /subjects"), "508 ")
+	expect(t, send(node.Registry, "GET /subjects"), "508 ")
 }
 
-func TestRegistryWithoutRightsSaysWhichItNeeds(t *testing.T) {
+func TestUnauthorizedRegistryReportsRequiredACLs(t *testing.T) {
 	node := start(t, 1, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")[0]
-	expect(t, ask(node.Registry, "GET /subjects"), "super.users")
+	expect(t, send(node.Registry, "GET /subjects"), "super.users")
 }
 
-func TestAListDoesNotWriteOneReferenceOutWithoutEnd(t *testing.T) {
+func TestResolvedSchemaListHasSizeLimit(t *testing.T) {
 	base := start(t, 1)[0].Registry
-	expect(t, ask(base, "POST /subjects/large/versions {\"schema\":`{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\""+strings.Repeat("a", 900_000)+"\"}`}"), "200")
+	expect(t, send(base, "POST /subjects/large/versions {\"schema\":`{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\""+strings.Repeat("a", 900_000)+"\"}`}"), "200")
 	for i := range 5 {
-		expect(t, ask(base, fmt.Sprint("POST /subjects/s", i, `/versions {"schema":"\"F\"","references":[{"name":"F","subject":"large","version":1}]}`)), "200")
+		expect(t, send(base, fmt.Sprint("POST /subjects/s", i, `/versions {"schema":"\"F\"","references":[{"name":"F","subject":"large","version":1}]}`)), "200")
 	}
-	expect(t, ask(base, "GET /schemas?format=resolved"), "limit=4")
-	expect(t, ask(base, "GET /schemas?format=resolved&limit=4"), "200 [{")
+	expect(t, send(base, "GET /schemas?format=resolved"), "limit=4")
+	expect(t, send(base, "GET /schemas?format=resolved&limit=4"), "200 [{")
 }
 
-func TestScalarsAreTakenAsJacksonTakesThem(t *testing.T) {
+func TestJSONScalarsAreCoercedLikeJackson(t *testing.T) {
 	base := start(t, 1)[0].Registry
 	for _, c := range [][2]string{
 		{`POST /subjects/a/versions {"schema":"\"int\"","version":"1","metadata":{"properties":{"n":1}}}`, `"n":"1"`},
@@ -184,25 +185,25 @@ func TestScalarsAreTakenAsJacksonTakesThem(t *testing.T) {
 		{`PUT /config/a {"normalize":"true"}`, "200"},
 		{"GET /config/a", `"normalize":true`},
 	} {
-		expect(t, ask(base, c[0]), c[1])
+		expect(t, send(base, c[0]), c[1])
 	}
 }
 
-func TestWorkOnSchemasComesAfterAuthorization(t *testing.T) {
+func TestAuthorizationPrecedesSchemaParsing(t *testing.T) {
 	base, opened := startOpened(t, securedSettings...)
 	alice := strings.Replace(base, "//", "//alice:p@", 1)
-	await(t, "the registry", func() bool { return ask(alice, "GET /subjects") == "200 []" })
-	defer must((<-opened).working.Acquire(t.Context(), math.MaxInt64)).Release() // The whole pool.
-	expect(t, ask(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
+	await(t, "the registry", func() bool { return send(alice, "GET /subjects") == "200 []" })
+	defer must((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64)).Release() // Occupy the whole pool.
+	expect(t, send(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
 }
 
-func TestReadOnlySwitch(t *testing.T) {
+func TestReadOnlySettingRejectsWrites(t *testing.T) {
 	node := start(t, 1, "moldau.http.read.only=true")[0]
-	expect(t, ask(node.Registry, "POST /subjects/a/versions {\"schema\":`\"int\"`}"), "moldau.http.read.only")
-	expect(t, ask(node.Registry, "POST /compatibility/subjects/a/versions {\"schema\":`\"int\"`}"), "200")
+	expect(t, send(node.Registry, "POST /subjects/a/versions {\"schema\":`\"int\"`}"), "moldau.http.read.only")
+	expect(t, send(node.Registry, "POST /compatibility/subjects/a/versions {\"schema\":`\"int\"`}"), "200")
 }
 
-// securedSettings give a node the super user root and the user alice, who has no ACLs.
+// securedSettings configure a node with the super user root and the user alice, who has no ACLs.
 var securedSettings = []string{
 	"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 	"super.users=User:root;User:ANONYMOUS",
@@ -226,14 +227,14 @@ func startSecured(t *testing.T) (node *servicetest.Node, root, alice string, all
 	}
 }
 
-func TestASubjectCountsAsItsTopic(t *testing.T) {
+func TestSubjectsUseACLsOfTheirTopic(t *testing.T) {
 	node, root, alice, allow := startSecured(t)
 	allow("orders", write, configure)
 	await(t, "the ACLs", func() bool {
-		return strings.HasPrefix(ask(alice, `PUT /config/orders-key {"alias":"wages-value"}`), "200")
+		return strings.HasPrefix(send(alice, `PUT /config/orders-key {"alias":"wages-value"}`), "200")
 	})
-	expect(t, ask(root, `POST /subjects/wages-value/versions {"schema":"\"long\""}`), `{"id":1}`)
-	expect(t, ask(node.Registry, "GET /subjects"), "401")
+	expect(t, send(root, `POST /subjects/wages-value/versions {"schema":"\"long\""}`), `{"id":1}`)
+	expect(t, send(node.Registry, "GET /subjects"), "401")
 	for _, c := range [][2]string{
 		{`POST /subjects/orders-value/versions {"schema":"\"int\""}`, `{"id":2}`},
 		{"GET /schemas/ids/2", "200"},
@@ -248,7 +249,7 @@ func TestASubjectCountsAsItsTopic(t *testing.T) {
 		{"PUT /config {}", "ALTER_CONFIGS on cluster"},
 		{`PUT /mode/orders-value?force=true {"mode":"IMPORT"}`, "ALTER_CONFIGS on cluster"},
 	} {
-		expect(t, ask(alice, c[0]), c[1])
+		expect(t, send(alice, c[0]), c[1])
 	}
 }
 
@@ -268,16 +269,16 @@ func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
 		}
 		ids[name] = must((&kmsg.CreateTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(t.Context(), client)).Topics[0].TopicID
 	}
-	// produce returns the error code and the complaints. Each record has the same for key and value.
-	produce := func(topic string, header []byte, marks ...[]byte) (outcome string) {
+	// produce returns the error code and the record errors. Each record uses the same bytes as key and value.
+	produce := func(topic string, header []byte, payloads ...[]byte) (outcome string) {
 		options := record.NewOptions(0)
 		options.Codec = compress.LZ4
 		batch := record.NewBuilder(options)
-		for _, mark := range marks {
-			batch.Append(time.Now().UnixMilli(), mark, mark, record.Header{Key: schema.ValueIDHeader, Value: header})
+		for _, payload := range payloads {
+			batch.Append(time.Now().UnixMilli(), payload, payload, record.Header{Key: schema.ValueIDHeader, Value: header})
 		}
 		req := kmsg.ProduceRequest{Topics: []kmsg.ProduceRequestTopic{{Topic: topic, TopicID: ids[topic], Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}}}}
-		await(t, "a final answer", func() bool {
+		await(t, "a final produce response", func() bool {
 			p := must(req.RequestWith(t.Context(), client.Broker(1))).Topics[0].Partitions[0]
 			outcome = fmt.Sprint("code ", p.ErrorCode)
 			for _, r := range p.ErrorRecords {
@@ -290,21 +291,21 @@ func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
 	id := func(n int32, more ...byte) []byte { return append(schema.AppendID(nil, n), more...) }
 
 	expect(t, produce("orders", nil, id(1)), "code 87 [0] Record 0: its value has the schema id 1, which the registry does not know")
-	// The other node registers, and this one knows at once.
-	registered := ask(nodes[1].Registry, `8 POST /subjects/orders-value/versions {"schema":"\"int\""}`)
+	// A schema that is registered through the other node is accepted by this node immediately.
+	registered := send(nodes[1].Registry, `8 POST /subjects/orders-value/versions {"schema":"\"int\""}`)
 	expect(t, produce("orders", nil, id(1, 2), nil, id(1)), "code 0")
 	for _, subject := range []string{"p.B", "both-p.A"} {
-		expect(t, ask(nodes[1].Registry, "POST /subjects/"+subject+`/versions {"schemaType":"PROTOBUF","schema":"package p; message A {} message B {}"}`), `{"id":2}`)
+		expect(t, send(nodes[1].Registry, "POST /subjects/"+subject+`/versions {"schemaType":"PROTOBUF","schema":"package p; message A {} message B {}"}`), `{"id":2}`)
 	}
-	expect(t, produce("orders", nil, id(1), id(2), id(1)), "code 87 [1] Record 1: its value has schema 2, which is no version of orders-value")
+	expect(t, produce("orders", nil, id(1), id(2), id(1)), "code 87 [1] Record 1: its value has schema 2, which is not a version of orders-value")
 	expect(t, produce("orders", nil, id(1), []byte{}), "code 87 [1] Record 1: its value has no schema id")
 	guid, _ := schema.ParseGUID(regexp.MustCompile(`[-0-9a-f]{36}`).FindString(registered))
 	expect(t, produce("orders", append([]byte{1}, guid[:]...), []byte("x")), "code 0")
 	expect(t, produce("orders", id(2), id(1)), "code 87")
-	expect(t, produce("keys", nil, nil, id(1)), "code 87 [1] Record 1: its key has schema 1, which is no version of keys-key")
+	expect(t, produce("keys", nil, nil, id(1)), "code 87 [1] Record 1: its key has schema 1, which is not a version of keys-key")
 	const unregistered = "code 87 [1] Record 1: its value has schema 2, which is not registered under the subject for"
 	expect(t, produce("named", nil, id(2, 2, 2), id(2, 0)), unregistered)
 	expect(t, produce("both", nil, id(2, 0), id(2, 2, 2)), unregistered)
 	expect(t, produce("counted", nil, []byte("x"), nil, []byte("y")), "code 0")
-	expect(t, ask(nodes[0].Console, "GET /metrics"), `moldau_schema_invalid_records_total{topic="counted"} 2`)
+	expect(t, send(nodes[0].Console, "GET /metrics"), `moldau_schema_invalid_records_total{topic="counted"} 2`)
 }

@@ -18,16 +18,18 @@ import (
 // route is one operation of the API.
 type route struct {
 	method string
-	// path has a name in braces where any segment may stand.
+	// path holds the segments of the URL pattern. A segment in braces matches any value.
 	path []string
-	// needs is the right on the subject, or on the cluster if there is none.
-	needs  kmsg.ACLOperation
-	handle func(*call) (any, error)
-	// byID says that it asks for what an id stands for.
+	// permission is the ACL operation that the caller needs on the subject, or on the cluster if the path has no
+	// subject.
+	permission kmsg.ACLOperation
+	handle     func(*call) (any, error)
+	// byID is true if the route looks up a schema by its ID or GUID.
 	byID bool
 }
 
-// The rights. A handler that needs none gives only what its caller may read.
+// These are the permissions that routes require. A handler with the permission none must return only data that the
+// caller may read.
 const (
 	none      = kmsg.ACLOperationUnknown
 	read      = kmsg.ACLOperationRead
@@ -38,14 +40,14 @@ const (
 )
 
 func routes() []route {
-	on := func(pattern string, needs kmsg.ACLOperation, handle func(*call) (any, error)) route {
+	on := func(pattern string, permission kmsg.ACLOperation, handle func(*call) (any, error)) route {
 		method, path, _ := strings.Cut(pattern, " ")
-		return route{method, segments(path), needs, handle, strings.Contains(path, "id}")}
+		return route{method, segments(path), permission, handle, strings.Contains(path, "id}")}
 	}
-	always := func(answer any) func(*call) (any, error) { return func(*call) (any, error) { return answer, nil } }
+	always := func(resp any) func(*call) (any, error) { return func(*call) (any, error) { return resp, nil } }
 	all := []route{
 		on("GET /schemas/ids/{id}", none, (*call).schemaByID),
-		on("GET /schemas/ids/{id}/schema", none, textOf((*call).schemaByID)),
+		on("GET /schemas/ids/{id}/schema", none, schemaTextOnly((*call).schemaByID)),
 		on("GET /schemas/ids/{id}/subjects", none, (*call).subjectsOfID),
 		on("GET /schemas/ids/{id}/versions", none, (*call).versionsOfID),
 		on("GET /schemas/guids/{guid}", none, (*call).schemaByID),
@@ -60,7 +62,7 @@ func routes() []route {
 		on("POST /subjects/{subject}/versions", write, (*call).register),
 		on("GET /subjects/{subject}/versions/{version}", read, (*call).showVersion),
 		on("DELETE /subjects/{subject}/versions/{version}", remove, (*call).deleteVersion),
-		on("GET /subjects/{subject}/versions/{version}/schema", read, textOf((*call).showVersion)),
+		on("GET /subjects/{subject}/versions/{version}/schema", read, schemaTextOnly((*call).showVersion)),
 		on("GET /subjects/{subject}/versions/{version}/referencedby", read, (*call).referencedBy),
 		on("POST /subjects/{subject}/versions/{version}/tags", write, (*call).retag),
 		on("POST /compatibility/subjects/{subject}/versions", read, (*call).check),
@@ -86,24 +88,24 @@ func routes() []route {
 	return all
 }
 
-// apiVersion is that of Confluent's registry whose API this is.
+// apiVersion is the version of Confluent's registry whose API this package implements.
 const apiVersion = "8.0.0"
 
-// mediaTypes are those of requests and answers; the first unless the client wants another.
+// mediaTypes lists the supported content types. Responses use the first unless the Accept header names another.
 var mediaTypes = []string{"application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"}
 
 type object = map[string]any
 
-// bareText is an answer that is not wrapped in JSON.
-type bareText string
+// plainText is a response body that is written without JSON encoding.
+type plainText string
 
 func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	accept := req.Header.Get("Accept")
 	w.Header().Set("Content-Type", mediaTypes[max(0, slices.IndexFunc(mediaTypes, func(t string) bool { return strings.Contains(accept, t) }))])
-	var answer any
+	var resp any
 	c, err := r.newCall(req)
 	if err == nil {
-		answer, err = r.execute(c)
+		resp, err = r.execute(c)
 	}
 	if e, ok := errors.AsType[*catalog.Error](err); ok {
 		err = (*service.Error)(e)
@@ -112,22 +114,22 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		service.WriteError(w, err)
 		return
 	}
-	switch answer := answer.(type) {
+	switch resp := resp.(type) {
 	case listing:
-		answer.write(w)
-	case bareText:
-		_, _ = io.WriteString(w, string(answer)) // Whoever asked is gone otherwise.
+		resp.write(w)
+	case plainText:
+		_, _ = io.WriteString(w, string(resp)) // A write error means that the client has disconnected.
 	case nil:
 		w.WriteHeader(http.StatusNoContent)
 	default:
-		service.WriteJSON(w, http.StatusOK, answer)
+		service.WriteJSON(w, http.StatusOK, resp)
 	}
 }
 
 func segments(path string) []string {
 	parts := strings.FieldsFunc(path, func(r rune) bool { return r == '/' })
 	for i, part := range parts {
-		parts[i], _ = url.PathUnescape(part) // The server has parsed it.
+		parts[i], _ = url.PathUnescape(part) // The HTTP server has already validated the escapes.
 	}
 	return parts
 }
@@ -138,7 +140,7 @@ func contextName(segment string) string {
 
 func (r *registry) newCall(req *http.Request) (_ *call, err error) {
 	c := &call{
-		ctx: req.Context(), host: r.host, who: service.Who(req), path: segments(req.URL.EscapedPath()), query: req.URL.Query(),
+		ctx: req.Context(), host: r.host, identity: service.Who(req), path: segments(req.URL.EscapedPath()), query: req.URL.Query(),
 		modern: strings.EqualFold(req.Header.Get("Confluent-Accept-Unknown-Properties"), "true"),
 	}
 	if len(c.path) > 2 && c.path[0] == "contexts" {
@@ -155,7 +157,7 @@ func (r *registry) newCall(req *http.Request) (_ *call, err error) {
 				c.body, err = io.ReadAll(io.LimitReader(req.Body, maxBody+1))
 			}
 			if len(c.body) > maxBody {
-				err = cmp.Or(err, catalog.Errorf(catalog.TooLarge, "The request has more than %d bytes: split the schema by references", maxBody))
+				err = cmp.Or(err, catalog.Errorf(catalog.TooLarge, "The request is larger than %d bytes: split the schema into several schemas that use references", maxBody))
 			}
 			return c, err
 		}

@@ -14,18 +14,18 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// uses returns the versions with the id of the path that the caller may read: at least one, and no
-// more than most unless that is 0.
-func (c *call) uses(most int) (visible []*catalog.Version, _ error) {
+// uses returns the versions that have the schema ID in the request path and that the caller may read. It returns at
+// least one version or an error. If limit is not 0, it returns at most limit versions.
+func (c *call) uses(limit int) (visible []*catalog.Version, _ error) {
 	id, ok := parseID(c.segment("{id}"), c.segment("{guid}"))
 	if !ok {
 		return nil, statusError(http.StatusNotFound)
 	}
 	var hidden *catalog.Version
-	for v := range c.Uses(id, c.askedSubject()) {
-		if !c.sees(v.Subject) {
+	for v := range c.Uses(id, c.requestedSubject()) {
+		if !c.canRead(v.Subject) {
 			hidden = cmp.Or(hidden, v)
-		} else if visible = append(visible, v); len(visible) == most {
+		} else if visible = append(visible, v); len(visible) == limit {
 			break
 		}
 	}
@@ -38,7 +38,7 @@ func (c *call) uses(most int) (visible []*catalog.Version, _ error) {
 	return nil, catalog.Errorf(catalog.SchemaNotFound, "Schema %.40s not found", c.path[2])
 }
 
-// parseID reports whether number is a schema ID or guid is a GUID, and returns it.
+// parseID parses guid as a GUID or, failing that, number as a numeric schema ID. It reports whether either is valid.
 func parseID(number, guid string) (schema.ID, bool) {
 	if parsed, ok := schema.ParseGUID(guid); ok {
 		return schema.ID{GUID: parsed}, true
@@ -47,26 +47,28 @@ func parseID(number, guid string) (schema.ID, bool) {
 	return schema.ID{Number: int32(parsed)}, err == nil
 }
 
-// authorizeUse checks that the caller may read a version that it has asked for by ID.
+// authorizeUse checks that the caller may read a version that it has requested by ID.
 func (c *call) authorizeUse(v *catalog.Version) error {
 	return c.authorizeUnnamed(v.Subject, read, "a subject that has this schema")
 }
 
-func (c *call) askedSubject() catalog.Subject { return c.Unalias(c.qualify(c.query.Get("subject"))) }
+func (c *call) requestedSubject() catalog.Subject {
+	return c.Unalias(c.qualify(c.query.Get("subject")))
+}
 
 func (c *call) schemaByID() (any, error) {
 	uses, err := c.uses(1)
 	if err != nil {
 		return nil, err
 	}
-	s, err := c.show(uses[0], nil)
+	s, err := c.render(uses[0], nil)
 	if err != nil {
 		return nil, err
 	}
-	asked := c.askedSubject()
-	c.timeless = asked.Name() == "" || asked == s.Subject
+	requested := c.requestedSubject()
+	c.stable = requested.Name() == "" || requested == s.Subject
 	if c.flag("fetchMaxId") {
-		s.MaxID, c.timeless = c.HighestID(s.Subject.Context()), false
+		s.MaxID, c.stable = c.HighestID(s.Subject.Context()), false
 	}
 	if s.ID = nil; !c.modern {
 		s.Subject, s.Version = "", 0
@@ -74,8 +76,8 @@ func (c *call) schemaByID() (any, error) {
 	return s, nil
 }
 
-// listUses lists something of each use of the id, once each.
-func listUses[T comparable](c *call, f catalog.Filter, of func(*catalog.Version) T) (any, error) {
+// listUses applies project to each version that has the requested ID, and returns the results without duplicates.
+func listUses[T comparable](c *call, f catalog.Filter, project func(*catalog.Version) T) (any, error) {
 	uses, err := c.uses(0)
 	slices.SortFunc(uses, func(a, b *catalog.Version) int {
 		return cmp.Or(cmp.Compare(a.Subject.Context(), b.Subject.Context()), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
@@ -83,7 +85,7 @@ func listUses[T comparable](c *call, f catalog.Filter, of func(*catalog.Version)
 	var list []T
 	for _, v := range uses {
 		if f.Takes(v) {
-			list = append(list, of(v))
+			list = append(list, project(v))
 		}
 	}
 	return page(c, slices.Compact(list)), err
@@ -94,7 +96,9 @@ func (c *call) subjectsOfID() (any, error) {
 }
 
 func (c *call) versionsOfID() (any, error) {
-	return listUses(c, c.filter(), func(v *catalog.Version) *shown { return &shown{Subject: v.Subject, Version: v.Version} })
+	return listUses(c, c.filter(), func(v *catalog.Version) *versionResponse {
+		return &versionResponse{Subject: v.Subject, Version: v.Version}
+	})
 }
 
 func (c *call) idsOfGUID() (any, error) {
@@ -105,31 +109,32 @@ func (c *call) idsOfGUID() (any, error) {
 	return listUses(c, catalog.All, func(v *catalog.Version) contextID { return contextID{v.Subject.Context(), v.ID} })
 }
 
-// maxListed bounds the schemas of one answer, as in Confluent's registry.
+// maxListed limits the number of schemas in one response, as in Confluent's registry.
 const maxListed = 1000
 
-// maxFormatted bounds in bytes those that are printed for it: each may write the same reference out.
+// maxFormatted limits the total size in bytes of reformatted schemas in one response. Each schema may inline the same
+// large reference.
 const maxFormatted = 2 * schema.MaxSize
 
-// listing is sent one by one. Its texts are those of the state, which may have hundreds of MiB.
-type listing []*shown
+// listing is a response that is encoded one element at a time, because the schemas in it may total hundreds of MiB.
+type listing []*versionResponse
 
 func (l listing) write(w io.Writer) {
-	var one bytes.Buffer
-	encoder := json.NewEncoder(&one)
+	var buf bytes.Buffer
+	encoder := json.NewEncoder(&buf)
 	encoder.SetEscapeHTML(false)
-	one.WriteByte('[')
+	buf.WriteByte('[')
 	for i, s := range l {
 		if i > 0 {
-			one.WriteByte(',')
+			buf.WriteByte(',')
 		}
-		_ = encoder.Encode(s) // It has been JSON.
-		one.Truncate(one.Len() - len("\n"))
-		if _, err := one.WriteTo(w); err != nil {
+		_ = encoder.Encode(s) // The value was decoded from JSON, so encoding cannot fail.
+		buf.Truncate(buf.Len() - len("\n"))
+		if _, err := buf.WriteTo(w); err != nil {
 			return
 		}
 	}
-	_, _ = w.Write(append(one.Bytes(), "]\n"...)) // Whoever asked is gone otherwise.
+	_, _ = w.Write(append(buf.Bytes(), "]\n"...)) // A write error means that the client has disconnected.
 }
 
 func (c *call) listSchemas() (any, error) {
@@ -144,23 +149,23 @@ func (c *call) listSchemas() (any, error) {
 	subjects := slices.AppendSeq(c.Subjects(c.prefix(), catalog.All), maps.Keys(aliases))
 	slices.Sort(subjects)
 	for _, subject := range c.visible(slices.Compact(subjects)) {
-		own, _ := c.Versions(subject, c.filter()) // None are none.
+		matching, _ := c.Versions(subject, c.filter()) // A subject without matching versions is skipped.
 		if c.flag("latestOnly") {
-			own = own[max(0, len(own)-1):]
+			matching = matching[max(0, len(matching)-1):]
 		}
-		versions = append(versions, slices.DeleteFunc(own, func(v *catalog.Version) bool {
+		versions = append(versions, slices.DeleteFunc(matching, func(v *catalog.Version) bool {
 			return ruleType != "" && !slices.ContainsFunc(v.RuleSet.Rules(), func(r catalog.Rule) bool { return r.Type == ruleType })
 		})...)
 	}
 	versions = page(c, versions)
 	list, size := make(listing, min(len(versions), maxListed)), 0
 	for i := range list {
-		s, err := c.show(versions[i], nil)
+		s, err := c.render(versions[i], nil)
 		if err != nil {
 			return nil, err
 		}
 		if size += len(s.Schema); size > maxFormatted && i > 0 && c.query.Get("format") != "" {
-			return nil, catalog.Errorf(catalog.TooLarge, "In this format the schemas have more than %d bytes: ask for them in pages, this one with limit=%d", maxFormatted, i)
+			return nil, catalog.Errorf(catalog.TooLarge, "In this format the schemas are larger than %d bytes: request them in pages, and use limit=%d for this page", maxFormatted, i)
 		}
 		list[i], s.Aliases = s, c.visible(slices.Clone(aliases[s.Subject]))
 	}

@@ -16,7 +16,7 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 		record    = `{"schema":"{\"type\":\"record\",\"name\":\"Secret\",\"fields\":[]}"}`
 		referring = `{"schema":"[\"int\",\"F\"]","references":[{"name":"F","subject":"own-value","version":1}]}`
 	)
-	registered := ask(root, "8 POST /subjects/secret-value/versions "+record)
+	registered := send(root, "8 POST /subjects/secret-value/versions "+record)
 	guid := regexp.MustCompile(`[-0-9a-f]{36}`).FindString(registered)
 	for _, request := range []string{
 		`POST /subjects/own-value/versions {"schema":"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1}"}`,
@@ -27,7 +27,7 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 		`PUT /config/alias {"alias":"secret-value"}`,
 		`PUT /config/secret-alias {"alias":"own-value"}`,
 	} {
-		expect(t, ask(root, request), "200 ")
+		expect(t, send(root, request), "200 ")
 	}
 	placeholders := map[string][]string{
 		"{id}": {"1", "2", "3"}, "{guid}": {guid}, "{version}": {"1"}, "{context}": {".known"},
@@ -42,7 +42,7 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 			for _, path := range expand([]string{"", "/contexts/.known"}, route.path, placeholders) {
 				for _, query := range queries {
 					request := "8 " + route.method + " " + path + query + ` {"schema":"\"int\""}`
-					if response := ask(alice, request); strings.Contains(strings.ToLower(response), "secret") {
+					if response := send(alice, request); strings.Contains(strings.ToLower(response), "secret") {
 						t.Errorf("%s: %s", request, response)
 					}
 				}
@@ -50,23 +50,23 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 		}
 	}
 	callAllRoutes()
-	expect(t, ask(alice, "GET /contexts"), `["."]`)
-	expect(t, ask(root, "GET /contexts"), `[".",".known",".secret",".secret-empty"]`)
+	expect(t, send(alice, "GET /contexts"), `["."]`)
+	expect(t, send(root, "GET /contexts"), `[".",".known",".secret",".secret-empty"]`)
 
-	// A permission on one topic reveals nothing about the others.
+	// A permission on one topic must not reveal the names of other topics.
 	allow("own", read)
-	await(t, "the ACL", func() bool { return strings.Contains(ask(alice, "GET /subjects"), "own-value") })
+	await(t, "the ACL", func() bool { return strings.Contains(send(alice, "GET /subjects"), "own-value") })
 	callAllRoutes()
-	expect(t, ask(alice, "GET /subjects/own-value/versions/1/referencedby"), "200 []")
-	expect(t, ask(root, "POST /subjects/:.known:own-value/versions "+record), `{"id":1}`)
-	expect(t, ask(alice, "GET /contexts"), `[".",".known"]`)
-	expect(t, ask(alice, "GET /contexts?schemaId=2"), `200 ["."]`)
-	expect(t, ask(alice, "GET /contexts?schemaId=1"), "403 ")
-	expect(t, ask(root, "GET /contexts?schemaId="+guid), `[".",".known",".secret"]`)
+	expect(t, send(alice, "GET /subjects/own-value/versions/1/referencedby"), "200 []")
+	expect(t, send(root, "POST /subjects/:.known:own-value/versions "+record), `{"id":1}`)
+	expect(t, send(alice, "GET /contexts"), `[".",".known"]`)
+	expect(t, send(alice, "GET /contexts?schemaId=2"), `200 ["."]`)
+	expect(t, send(alice, "GET /contexts?schemaId=1"), "403 ")
+	expect(t, send(root, "GET /contexts?schemaId="+guid), `[".",".known",".secret"]`)
 
-	// A caller who may describe the topic learns which ACL is missing.
+	// If the caller may describe the topic, the error names the topic that needs the ACL.
 	allow("secret", kmsg.ACLOperationDescribe)
-	await(t, "the ACL", func() bool { return strings.Contains(ask(alice, "GET /schemas/ids/1"), "on topic secret") })
+	await(t, "the ACL", func() bool { return strings.Contains(send(alice, "GET /schemas/ids/1"), "on topic secret") })
 }
 
 // expand appends the segments to each of the paths, with all combinations of values for the placeholders.

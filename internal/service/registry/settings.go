@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// config leaves out for old clients what version 8 has added.
-func (c *call) config(config catalog.Config, err error) (any, error) {
+// configResponse returns config without the fields that version 8 added, unless the client accepts them.
+func (c *call) configResponse(config catalog.Config, err error) (any, error) {
 	if !c.modern {
 		config.Policy, config.AliasForDEKs, config.ValidateNewSchemas = "", "", nil
 	}
@@ -23,9 +23,9 @@ func (c *call) config(config catalog.Config, err error) (any, error) {
 
 func (c *call) showConfig() (any, error) {
 	if c.flag("defaultToGlobal") || c.segment("{subject}") == "" {
-		return c.config(c.Config(c.subject), nil)
+		return c.configResponse(c.Config(c.subject), nil)
 	}
-	return c.config(c.OwnConfig(c.subject))
+	return c.configResponse(c.OwnConfig(c.subject))
 }
 
 func (c *call) setConfig() (any, error) {
@@ -36,7 +36,7 @@ func (c *call) setConfig() (any, error) {
 	return changes, c.Configure(c.subject, changes)
 }
 
-func (c *call) deleteConfig() (any, error) { return c.config(c.DeleteConfig(c.subject)) }
+func (c *call) deleteConfig() (any, error) { return c.configResponse(c.DeleteConfig(c.subject)) }
 
 type modeBody struct {
 	Mode catalog.Mode `json:"mode"`
@@ -57,12 +57,12 @@ func (c *call) setMode() (any, error) {
 	}
 	var members map[string]json.RawMessage
 	if c.decode(&members) == nil && string(members["mode"]) == "null" {
-		_, _ = c.DeleteMode(c.subject) // It fails if there is none.
+		_, _ = c.DeleteMode(c.subject) // DeleteMode fails only if the subject has no mode of its own.
 		return members, nil
 	}
 	mode := catalog.Mode(strings.ToUpper(string(body.Mode)))
 	if mode == catalog.Import {
-		// Ids belong to all subjects: to choose them is not for the owner of one.
+		// All subjects share one ID space, so importing with chosen IDs requires a permission on the cluster.
 		err := c.authorize("", configure)
 		if err == nil && !c.flag("force") && c.Mode(c.subject) != mode {
 			err = c.ClearForImport(c.subject)
@@ -82,17 +82,17 @@ func (c *call) deleteMode() (any, error) {
 	return modeBody{mode}, err
 }
 
-// listContexts lists the default context and those in which the caller may read a subject. A caller who may read the
-// settings of contexts gets all of them.
+// listContexts lists the default context and the contexts in which the caller may read a subject. A caller who may read
+// the settings of contexts gets all contexts.
 func (c *call) listContexts() (any, error) {
 	if c.query.Has("schemaId") {
 		return c.contextsOfID(c.query.Get("schemaId"))
 	}
 	contexts := c.Contexts()
-	if !c.who.May(c.ctx, kmsg.ACLResourceTypeCluster, service.ClusterName, inspect) {
+	if !c.identity.May(c.ctx, kmsg.ACLResourceTypeCluster, service.ClusterName, inspect) {
 		visible := map[string]bool{catalog.DefaultContext: true}
 		for _, subject := range c.Subjects(catalog.Subject("").In(catalog.AnyContext), catalog.All) {
-			visible[subject.Context()] = visible[subject.Context()] || c.sees(subject)
+			visible[subject.Context()] = visible[subject.Context()] || c.canRead(subject)
 		}
 		contexts = slices.DeleteFunc(contexts, func(context string) bool { return !visible[context] })
 	}
@@ -107,10 +107,10 @@ func (c *call) contextsOfID(text string) (any, error) {
 	if !ok {
 		return nil, service.Errorf(http.StatusBadRequest, "The parameter schemaId must be a schema ID or a GUID")
 	}
-	// uses has one version for each context, and a readable one if there is any.
+	// uses holds one version for each context, preferably one that the caller may read.
 	uses := map[string]*catalog.Version{}
 	for v := range c.UsesInAllContexts(id) {
-		if context := v.Subject.Context(); uses[context] == nil || !c.sees(uses[context].Subject) {
+		if context := v.Subject.Context(); uses[context] == nil || !c.canRead(uses[context].Subject) {
 			uses[context] = v
 		}
 	}

@@ -17,22 +17,25 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// store follows the topic and appends to it. It has no goroutine: who needs it fresh reads for all.
+// store reads the _schemas topic and appends to it. It has no goroutine of its own. A caller that needs current data
+// reads the topic, and concurrent callers share the result.
 type store struct {
 	client *kgo.Client
 	logger *slog.Logger
 	// current is nil until the topic has been read to its end once.
 	current atomic.Pointer[snapshot]
-	// rounds counts the attempts to catch up that have begun; failing says that the last one failed.
+	// rounds counts the attempts to catch up that have started. failing is true if the last attempt failed.
 	rounds  atomic.Uint64
 	failing atomic.Bool
 
-	// reading is held for a round, and guards read, which may be ahead of current.
+	// reading is held during a round, and guards read. read may be ahead of current. It is a semaphore, so that waiting
+	// can be cancelled.
 	reading turn
 	read    snapshot
 }
 
-// snapshot is the topic up to a position, and the round that found this to be its end.
+// snapshot is the state of the topic up to a position. round identifies the attempt to catch up that found this
+// position to be the end of the topic.
 type snapshot struct {
 	*catalog.State
 	position
@@ -41,7 +44,7 @@ type snapshot struct {
 }
 
 const (
-	// attemptTimeout is how long a broker may be silent before another one is asked who leads.
+	// attemptTimeout is how long the store waits for a broker before it looks up the leader through another broker.
 	attemptTimeout = 5 * time.Second
 	fetchBytes     = 8 << 20
 )
@@ -50,7 +53,6 @@ func newStore(client *kgo.Client, logger *slog.Logger) *store {
 	return &store{client: client, logger: logger, reading: make(turn, 1)}
 }
 
-// turn lets as many in as it has room for, in the order in which they come.
 type turn chan struct{}
 
 func (t turn) take(ctx context.Context) error {
@@ -64,14 +66,15 @@ func (t turn) take(ctx context.Context) error {
 
 func (t turn) leave() { <-t }
 
-// retry tries until it works, the error is final, or ctx ends; then it gives the last error that says something.
+// retry calls try until it succeeds, returns a non-retriable error, or ctx ends. When ctx ends, retry prefers the last
+// error that was not caused by the end of ctx.
 func retry(ctx context.Context, try func(context.Context) error) (last error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		err := try(attempt)
 		cancel()
-		_, refused := errors.AsType[*catalog.Error](err)
-		if e, ok := errors.AsType[*kerr.Error](err); err == nil || refused || ok && !e.Retriable {
+		_, rejected := errors.AsType[*catalog.Error](err)
+		if e, ok := errors.AsType[*kerr.Error](err); err == nil || rejected || ok && !e.Retriable {
 			return err
 		}
 		if last == nil || ctx.Err() == nil {
@@ -85,7 +88,7 @@ func retry(ctx context.Context, try func(context.Context) error) (last error) {
 	}
 }
 
-// catchUp returns all that the leader had acknowledged when it was called.
+// catchUp returns a snapshot with all records that the leader had acknowledged when catchUp was called.
 func (s *store) catchUp(ctx context.Context) (at *snapshot, err error) {
 	err = retry(ctx, func(ctx context.Context) (err error) {
 		at, err = s.round(ctx)
@@ -94,11 +97,12 @@ func (s *store) catchUp(ctx context.Context) (at *snapshot, err error) {
 	return at, err
 }
 
-// catchUpSurely returns all that any leader had acknowledged.
-func (s *store) catchUpSurely(ctx context.Context) (at *snapshot, err error) {
+// catchUpConfirmed is like catchUp, but also confirms the leader with the in-sync replicas. The snapshot therefore
+// includes all records that any leader had acknowledged.
+func (s *store) catchUpConfirmed(ctx context.Context) (at *snapshot, err error) {
 	err = retry(ctx, func(ctx context.Context) (err error) {
 		if at, err = s.round(ctx); err == nil && at.exists {
-			if err = at.confirm(ctx); err != nil {
+			if err = at.confirmLeader(ctx); err != nil {
 				s.failing.Store(true)
 			}
 		}
@@ -107,14 +111,14 @@ func (s *store) catchUpSurely(ctx context.Context) (at *snapshot, err error) {
 	return at, err
 }
 
-// round is one attempt to catch up. Those who wait meanwhile share the next.
+// round makes one attempt to catch up with the topic. Callers that arrive during a round share the next round.
 func (s *store) round(ctx context.Context) (*snapshot, error) {
-	asked := s.rounds.Load()
+	startedBefore := s.rounds.Load()
 	if err := s.reading.take(ctx); err != nil {
 		return nil, err
 	}
 	defer s.reading.leave()
-	if at := s.current.Load(); at != nil && at.round > asked {
+	if at := s.current.Load(); at != nil && at.round > startedBefore {
 		return at, nil
 	}
 	round := s.rounds.Add(1)
@@ -123,8 +127,8 @@ func (s *store) round(ctx context.Context) (*snapshot, error) {
 		err = s.readToEnd(ctx)
 	}
 	if errors.Is(err, errDiverged) {
-		s.logger.Error("The topic of the schema registry has lost records, and is read anew", "topic", kafka.SchemasTopic, "readUpTo", s.read.end,
-			"hint", "import the schemas that are missing before new ones get their ids")
+		s.logger.Error("The topic of the schema registry has lost records and will be read again from the start", "topic", kafka.SchemasTopic, "readUpTo", s.read.end,
+			"hint", "import the missing schemas before their ids are assigned to new schemas")
 		s.read.State = nil
 	}
 	if s.failing.Store(err != nil); err != nil {
@@ -136,15 +140,15 @@ func (s *store) round(ctx context.Context) (*snapshot, error) {
 	return &at, nil
 }
 
-// locate finds the leader: by asking it as long as all is well, else any broker.
+// locate refreshes the metadata of the partition. It queries the known leader, or any broker if the last round failed.
 func (s *store) locate(ctx context.Context) error {
-	var asked kmsg.Requestor = s.client
+	var broker kmsg.Requestor = s.client
 	if s.read.exists && !s.failing.Load() {
-		asked = s.read.broker()
+		broker = s.read.broker()
 	}
-	p, err := describe(ctx, s.client, asked)
+	p, err := describe(ctx, s.client, broker)
 	if err == nil && !p.exists {
-		err = p.confirm(ctx)
+		err = p.confirmLeader(ctx)
 	}
 	switch {
 	case err != nil:
@@ -165,17 +169,17 @@ func (s *store) readToEnd(ctx context.Context) error {
 		return nil
 	}
 	if r.State == nil {
-		start, err := r.offset(ctx, earliest)
+		start, err := r.listOffset(ctx, earliest)
 		if err != nil {
 			return err
 		}
 		r.State, r.position = new(catalog.State), position{end: start, lastEpoch: kafka.NoLeaderEpoch}
 	}
-	end, err := r.offset(ctx, latest)
+	end, err := r.listOffset(ctx, latest)
 	if err != nil {
 		return err
 	}
-	// If the end lies before what has been read, the fetch reports whether records are lost.
+	// If the end offset is below the read position, the fetch detects whether records were lost.
 	for behind := r.end != end; behind; behind = r.end < end {
 		records, to, err := r.fetch(ctx, r.position, fetchBytes)
 		if err != nil {
@@ -183,14 +187,15 @@ func (s *store) readToEnd(ctx context.Context) error {
 		}
 		state, skipped := r.Replay(records)
 		if r.State, r.position = state, to; len(skipped) > 0 {
-			s.logger.Warn("The schema registry passes over records that it cannot read", "topic", kafka.SchemasTopic, "records", len(skipped), "error", skipped[0])
+			s.logger.Warn("The schema registry skipped records that it cannot parse", "topic", kafka.SchemasTopic, "records", len(skipped), "error", skipped[0])
 		}
 	}
 	return nil
 }
 
-// append reports whether the records are now the next after base. If not, and without an error, they
-// are not in the topic and never will be. After an error they may be, or may come.
+// append tries to write the records directly after base, and reports whether it succeeded. If it returns false and no
+// error, the records are not in the topic and never will be. After an error, they may have been written or may still be
+// written later.
 func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Record) (appended bool, err error) {
 	err = retry(ctx, func(ctx context.Context) error {
 		at, err := s.round(ctx)
@@ -202,11 +207,11 @@ func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Re
 		case !base.exists || at.topicID != base.topicID || at.end < base.end:
 			return nil
 		case at.end == base.end:
-			if err = at.checkPolicy(ctx); err == nil && at.foreign {
-				err = at.checkAlone(ctx)
+			if err = at.checkCleanupPolicy(ctx); err == nil && at.external {
+				err = at.checkNoOtherRegistry(ctx)
 			}
 			if err == nil {
-				err = at.offer(ctx, base.end, records)
+				err = at.produceAt(ctx, base.end, records)
 			}
 			if err != nil {
 				s.failing.Store(true)
@@ -220,7 +225,7 @@ func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Re
 	return appended, err
 }
 
-// known gives what has been read so far, without waiting.
+// known returns the state that has been read so far, without blocking.
 func (s *store) known() *catalog.State {
 	if at := s.current.Load(); at != nil {
 		return at.State

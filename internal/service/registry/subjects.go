@@ -8,14 +8,14 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// visible removes, in place, the subjects that the caller may not read.
+// visible removes the subjects that the caller may not read from the slice, in place.
 func (c *call) visible(subjects []catalog.Subject) []catalog.Subject {
-	return slices.DeleteFunc(subjects, func(s catalog.Subject) bool { return !c.sees(s) })
+	return slices.DeleteFunc(subjects, func(s catalog.Subject) bool { return !c.canRead(s) })
 }
 
 func (c *call) listSubjects() (any, error) {
 	prefix := c.prefix()
-	if !c.query.Has("subjectPrefix") { // Unlike the list of schemas, this one is of all contexts then.
+	if !c.query.Has("subjectPrefix") { // Without a prefix, the list of subjects covers all contexts, unlike the list of schemas.
 		prefix = catalog.Subject("").In(cmp.Or(c.context, catalog.AnyContext))
 	}
 	return page(c, c.visible(c.Subjects(prefix, c.filter()))), nil
@@ -33,16 +33,18 @@ func (c *call) numbers(versions []*catalog.Version, err error) (any, error) {
 
 func (c *call) listVersions() (any, error) { return c.numbers(c.Versions(c.subject, c.filter())) }
 
-// version gives that of the path.
+// version returns the version of subject whose number is in the request path.
 func (c *call) version(subject catalog.Subject, f catalog.Filter) (*catalog.Version, error) {
-	number, err := c.number()
+	number, err := c.versionNumber()
 	if err != nil {
 		return nil, err
 	}
 	return c.Version(subject, number, f)
 }
 
-func (c *call) showVersion() (any, error) { return c.show(c.version(c.Locate(c.subject), c.filter())) }
+func (c *call) showVersion() (any, error) {
+	return c.render(c.version(c.Locate(c.subject), c.filter()))
+}
 
 func (c *call) versionByMetadata() (any, error) {
 	versions, err := c.Versions(c.Locate(c.subject), c.filter())
@@ -51,7 +53,7 @@ func (c *call) versionByMetadata() (any, error) {
 	}
 	for _, v := range slices.Backward(versions) {
 		if v.Metadata != nil && slices.EqualFunc(c.query["key"], c.query["value"], func(key, value string) bool { return string(v.Metadata.Property(key)) == value }) {
-			return c.show(v, nil)
+			return c.render(v, nil)
 		}
 	}
 	return nil, catalog.ErrNoSchema
@@ -64,7 +66,7 @@ func (c *call) referencedBy() (any, error) {
 	}
 	var ids []int32
 	for _, from := range c.Referring(v.Subject, v.Version, c.filter()) {
-		if c.sees(from.Subject) {
+		if c.canRead(from.Subject) {
 			ids = append(ids, from.ID)
 		}
 	}
@@ -72,13 +74,14 @@ func (c *call) referencedBy() (any, error) {
 	return page(c, slices.Compact(ids)), nil
 }
 
-// proposal reads the body. What a schema refers to can be read through it, and so needs that right.
+// proposal decodes the schema in the request body. The caller needs read permission on each referenced subject, because
+// a schema exposes the content of its references.
 func (c *call) proposal() (catalog.Proposal, error) {
 	p := catalog.Proposal{Normalize: c.flag("normalize"), Force: c.flag("force")}
 	if err := c.decode(&p); err != nil {
 		return p, err
 	}
-	if len(p.References) > catalog.MaxImports { // Authorizing each may take a request to the cluster.
+	if len(p.References) > catalog.MaxImports { // Authorizing each reference may require a request to the cluster.
 		return p, catalog.ErrTooManyImports
 	}
 	for _, r := range p.References {
@@ -97,7 +100,7 @@ func (c *call) lookUp() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.show(c.Lookup(c.Locate(c.subject), p, c.filter()))
+	return c.render(c.Lookup(c.Locate(c.subject), p, c.filter()))
 }
 
 func (c *call) register() (any, error) {
@@ -105,17 +108,18 @@ func (c *call) register() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.registered(c.Register(c.subject, p))
+	return c.registerResponse(c.Register(c.subject, p))
 }
 
-// registered tells an old client only the id, unless the schema has what old clients never send.
-func (c *call) registered(v *catalog.Version, err error) (any, error) {
-	s, err := c.show(v, err)
+// registerResponse builds the response to a registration. A client before version 8 gets only the ID, unless the schema
+// has metadata or rules.
+func (c *call) registerResponse(v *catalog.Version, err error) (any, error) {
+	s, err := c.render(v, err)
 	if err != nil {
 		return nil, err
 	}
 	if s.Subject = ""; !c.modern && v.Metadata == nil && v.RuleSet == nil {
-		s = &shown{ID: s.ID}
+		s = &versionResponse{ID: s.ID}
 	}
 	return s, nil
 }
@@ -129,11 +133,11 @@ func (c *call) retag() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.registered(c.Retag(v, r))
+	return c.registerResponse(c.Retag(v, r))
 }
 
 func (c *call) check() (any, error) {
-	number, err := c.number()
+	number, err := c.versionNumber()
 	if err != nil {
 		return nil, err
 	}
@@ -141,15 +145,15 @@ func (c *call) check() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	objections, err := c.Check(c.subject, number, p)
+	messages, err := c.Check(c.subject, number, p)
 	if e, ok := errors.AsType[*catalog.Error](err); ok && e.Code == catalog.InvalidSchema && c.flag("verbose") {
-		objections, err = []string{e.Message}, nil
+		messages, err = []string{e.Message}, nil
 	}
-	answer := object{"is_compatible": len(objections) == 0}
+	resp := object{"is_compatible": len(messages) == 0}
 	if c.flag("verbose") {
-		answer["messages"] = append([]string{}, objections...)
+		resp["messages"] = append([]string{}, messages...)
 	}
-	return answer, err
+	return resp, err
 }
 
 func (c *call) deleteSubject() (any, error) {
@@ -160,7 +164,7 @@ func (c *call) deleteSubject() (any, error) {
 }
 
 func (c *call) deleteVersion() (any, error) {
-	number, err := c.number()
+	number, err := c.versionNumber()
 	if err != nil {
 		return nil, err
 	}

@@ -3,15 +3,18 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.io.*;
 import org.apache.avro.*;
 
-/** Reads lines of two schemas with a tab between; writes their texts, whether their defaults fit, and whether each reads the other. */
+/**
+ * Reads lines with two schemas that are separated by a tab. For each line, prints the text of both schemas, whether
+ * their defaults are valid, and whether each schema can read data written with the other.
+ */
 public class Oracle {
     public static void main(String[] args) {
         try (var out = new PrintWriter(new OutputStreamWriter(System.out, UTF_8))) {
-            new BufferedReader(new InputStreamReader(System.in, UTF_8)).lines().forEach(line -> out.print(judge(line.split("\t")) + "\n"));
+            new BufferedReader(new InputStreamReader(System.in, UTF_8)).lines().forEach(line -> out.print(compare(line.split("\t")) + "\n"));
         }
     }
 
-    static String judge(String[] pair) {
+    static String compare(String[] pair) {
         Schema a, b;
         try {
             a = new Schema.Parser().setValidateDefaults(false).parse(pair[0]);
@@ -19,10 +22,10 @@ public class Oracle {
         } catch (RuntimeException e) {
             return "invalid";
         }
-        return a + "\t" + b + "\t" + fits(pair[0]) + "\t" + fits(pair[1]) + "\t" + reads(a, b) + "\t" + reads(b, a);
+        return a + "\t" + b + "\t" + hasValidDefaults(pair[0]) + "\t" + hasValidDefaults(pair[1]) + "\t" + reads(a, b) + "\t" + reads(b, a);
     }
 
-    static boolean fits(String text) {
+    static boolean hasValidDefaults(String text) {
         try {
             return new Schema.Parser().parse(text) != null;
         } catch (RuntimeException e) {
@@ -34,7 +37,7 @@ public class Oracle {
         try {
             return SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getResult().getIncompatibilities().isEmpty();
         } catch (RuntimeException e) {
-            return false; // A field's aliases name two of the writer's.
+            return false; // The aliases of one reader field match two fields of the writer.
         }
     }
 }

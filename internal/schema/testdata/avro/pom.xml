@@ -1,4 +1,4 @@
-<!-- Apache Avro, whose answers apache_avro_test.go compares with ours. -->
+<!-- Downloads Apache Avro, which apache_avro_test.go uses as the reference implementation. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.moldau</groupId>

@@ -8,8 +8,9 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// Check returns a sentence for each reason why the proposal cannot follow a version of the subject;
-// with the number 0, why it cannot be registered. Anything may follow the Latest of none.
+// Check returns one message for each reason why the proposal is incompatible with the given version of the subject. If
+// number is 0, it checks all versions that a registration would check. If number is Latest and the subject has no
+// versions, every valid proposal is compatible.
 func (v *View) Check(subject Subject, number int32, p Proposal) ([]string, error) {
 	earlier := v.versions(subject, Live)
 	if number > 0 || number == Latest && len(earlier) > 0 {
@@ -26,15 +27,16 @@ func (v *View) Check(subject Subject, number int32, p Proposal) ([]string, error
 	if err != nil {
 		return nil, err
 	}
-	return v.objections(c, earlier)
+	return v.incompatibilities(c, earlier)
 }
 
-// objections stops at the newest of the earlier versions that has any.
-func (v *View) objections(c *candidate, earlier []*Version) ([]string, error) {
-	sentences := c.reservations(earlier)
+// incompatibilities compares the candidate with the earlier versions, newest first. It returns the messages for the
+// first version that is incompatible.
+func (v *View) incompatibilities(c *candidate, earlier []*Version) ([]string, error) {
+	messages := c.checkReservedFields(earlier)
 	level, transitive := strings.CutSuffix(string(c.config.Level), "_TRANSITIVE")
 	for _, version := range slices.Backward(earlier) {
-		if level == "NONE" || len(sentences) > 0 {
+		if level == "NONE" || len(messages) > 0 {
 			break
 		}
 		if group := c.config.Group; group != "" && version.Metadata.Property(group) != c.merged.Metadata.Property(group) {
@@ -48,7 +50,7 @@ func (v *View) objections(c *candidate, earlier []*Version) ([]string, error) {
 		compare := func(reader, writer *schema.Schema, backward bool) {
 			roles := strings.NewReplacer("the reader", names[backward], "the writer", names[!backward])
 			for _, d := range schema.Check(reader, writer, c.config.Policy) {
-				sentences = append(sentences, fmt.Sprintf("%s %s: %s (%s, %s against %s).", d.Path, roles.Replace(d.Cause), roles.Replace(d.Hint), d.Kind, c.config.Level, names[false]))
+				messages = append(messages, fmt.Sprintf("%s %s: %s (%s, %s against %s).", d.Path, roles.Replace(d.Cause), roles.Replace(d.Hint), d.Kind, c.config.Level, names[false]))
 			}
 		}
 		if level != "FORWARD" {
@@ -61,11 +63,12 @@ func (v *View) objections(c *candidate, earlier []*Version) ([]string, error) {
 			break
 		}
 	}
-	return sentences, nil
+	return messages, nil
 }
 
-// reservations holds a schema to the names that its metadata reserves, if validateFields says so.
-func (c *candidate) reservations(earlier []*Version) []string {
+// checkReservedFields checks the candidate against the field names that its metadata reserves. It does nothing unless
+// validateFields is set.
+func (c *candidate) checkReservedFields(earlier []*Version) []string {
 	if !isTrue(c.config.ValidateFields) {
 		return nil
 	}
@@ -74,12 +77,12 @@ func (c *candidate) reservations(earlier []*Version) []string {
 	}
 	reserved := names(c.merged.Metadata)
 	if i := slices.IndexFunc(reserved, c.parsed.HasField); i >= 0 {
-		return []string{fmt.Sprintf("%s is a name that %s reserves: call the field otherwise.", reserved[i], reservedProperty)}
+		return []string{fmt.Sprintf("The field name %s is reserved by %s: rename the field.", reserved[i], reservedProperty)}
 	}
 	for _, last := range earlier[max(0, len(earlier)-1):] {
 		for _, name := range names(last.Metadata) {
 			if _, kept := slices.BinarySearch(reserved, name); !kept {
-				return []string{fmt.Sprintf("%s is reserved by version %d and no longer: keep it in %s.", name, last.Version, reservedProperty)}
+				return []string{fmt.Sprintf("%s is reserved by version %d but not by the new schema: keep it in %s.", name, last.Version, reservedProperty)}
 			}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// Content is what an id stands for. Nothing in it is changed once it is shared.
+// Content is the data that a schema ID identifies. It must not be modified after it is shared.
 type Content struct {
 	// Type is empty for Avro.
 	Type       schema.Type `json:"schemaType,omitempty"`
@@ -23,28 +23,28 @@ type Content struct {
 	Schema     string      `json:"schema,omitempty"`
 }
 
-// Reference says which version a schema means by a name. Its subject is in the context of the
-// schema unless it names one.
+// Reference maps a name that a schema uses to a version of a subject. An unqualified Subject belongs to the context of
+// the referring schema.
 type Reference struct {
 	Name    string  `json:"name"`
 	Subject Subject `json:"subject"`
 	Version int32   `json:"version"`
 }
 
-// Metadata is what people say of a schema.
+// Metadata holds the user-defined tags and properties of a schema.
 type Metadata struct {
 	Tags       map[string][]string `json:"tags,omitempty"`
 	Properties map[string]string   `json:"properties,omitempty"`
 	Sensitive  []string            `json:"sensitive,omitempty"`
 }
 
-// Properties with a meaning: the number of the version, and field names that must not be used.
+// These metadata properties are interpreted by the registry. They hold the version number and the reserved field names.
 const (
 	versionProperty  = "confluent:version"
 	reservedProperty = "confluent:reserved"
 )
 
-// RuleSet has the rules of a data contract. The registry keeps them, and clients run them.
+// RuleSet holds the rules of a data contract. The registry only stores the rules, and clients execute them.
 type RuleSet struct {
 	Migration []Rule `json:"migrationRules,omitempty"`
 	Domain    []Rule `json:"domainRules,omitempty"`
@@ -52,7 +52,7 @@ type RuleSet struct {
 	EnableAt  string `json:"enableAt,omitempty"`
 }
 
-// Rule is one of a RuleSet.
+// Rule is one data contract rule in a RuleSet.
 type Rule struct {
 	Name      string            `json:"name"`
 	Doc       string            `json:"doc,omitempty"`
@@ -71,7 +71,7 @@ func (c Content) equal(other Content) bool {
 	return c.Schema == other.Schema && bytes.Equal(marshal(c), marshal(other))
 }
 
-// guid is the one that Confluent's registry gives. It is no proof of equality.
+// guid computes the same MD5 hash as Confluent's registry. Equal GUIDs do not prove that two contents are equal.
 func (c Content) guid() schema.GUID {
 	b := []byte(c.Schema)
 	add := func(texts ...string) {
@@ -112,7 +112,7 @@ func (c Content) guid() schema.GUID {
 	return md5.Sum(b)
 }
 
-// Property returns a property, empty if there is none; m may be nil.
+// Property returns the value of a metadata property, or "" if it is not set. m may be nil.
 func (m *Metadata) Property(name string) string {
 	if m == nil {
 		return ""
@@ -120,7 +120,8 @@ func (m *Metadata) Property(name string) string {
 	return m.Properties[name]
 }
 
-// withVersion returns a copy with that versionProperty, or without any; nil if nothing is left.
+// withVersion returns a copy of m with versionProperty set to version, or removed if version is empty. It returns nil
+// if the copy would be empty.
 func (m *Metadata) withVersion(version string) *Metadata {
 	m = mergeMetadata(m, &Metadata{Properties: map[string]string{versionProperty: version}})
 	if version == "" {
@@ -132,11 +133,11 @@ func (m *Metadata) withVersion(version string) *Metadata {
 	return m
 }
 
-func set(lists ...[]string) []string {
+func sortedSet(lists ...[]string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }
 
-// mergeMetadata gives new metadata in which later layers win; nil if all are.
+// mergeMetadata returns new metadata in which later layers take precedence. It returns nil if all layers are nil.
 func mergeMetadata(layers ...*Metadata) (merged *Metadata) {
 	for _, m := range layers {
 		if m == nil {
@@ -144,10 +145,10 @@ func mergeMetadata(layers ...*Metadata) (merged *Metadata) {
 		}
 		merged = cmp.Or(merged, &Metadata{Tags: map[string][]string{}, Properties: map[string]string{}})
 		for path, tags := range m.Tags {
-			merged.Tags[path] = set(tags)
+			merged.Tags[path] = sortedSet(tags)
 		}
 		maps.Copy(merged.Properties, m.Properties)
-		merged.Sensitive = set(merged.Sensitive, m.Sensitive)
+		merged.Sensitive = sortedSet(merged.Sensitive, m.Sensitive)
 	}
 	return merged
 }
@@ -163,7 +164,7 @@ func (s *RuleSet) Rules() []Rule {
 func (s *RuleSet) phases() []*[]Rule { return []*[]Rule{&s.Migration, &s.Domain, &s.Encoding} }
 
 func (s *RuleSet) remove(names []string) {
-	names = set(names)
+	names = sortedSet(names)
 	for _, rules := range s.phases() {
 		*rules = slices.DeleteFunc(*rules, func(r Rule) bool {
 			_, found := slices.BinarySearch(names, r.Name)
@@ -179,7 +180,8 @@ func (s *RuleSet) names() (names []string) {
 	return names
 }
 
-// mergeRules returns a new set in which a rule replaces that of its name in earlier layers; nil if all are.
+// mergeRules returns a new rule set in which a rule replaces any rule of the same name from an earlier layer. It
+// returns nil if all layers are nil.
 func mergeRules(layers ...*RuleSet) (merged *RuleSet) {
 	for _, s := range layers {
 		if s == nil {
@@ -190,7 +192,7 @@ func mergeRules(layers ...*RuleSet) (merged *RuleSet) {
 		merged.remove(s.names())
 		for i, rules := range merged.phases() {
 			for _, r := range *s.phases()[i] {
-				r.Kind, r.Mode, r.Tags = cmp.Or(r.Kind, "TRANSFORM"), cmp.Or(r.Mode, "WRITEREAD"), set(r.Tags)
+				r.Kind, r.Mode, r.Tags = cmp.Or(r.Kind, "TRANSFORM"), cmp.Or(r.Mode, "WRITEREAD"), sortedSet(r.Tags)
 				*rules = append(*rules, r)
 			}
 		}
@@ -199,22 +201,22 @@ func mergeRules(layers ...*RuleSet) (merged *RuleSet) {
 }
 
 func (s *RuleSet) check() error {
-	if names := s.names(); len(set(names)) < len(names) {
-		return Errorf(InvalidRuleSet, "Two rules have the same name: give each its own")
+	if names := s.names(); len(sortedSet(names)) < len(names) {
+		return Errorf(InvalidRuleSet, "Two rules have the same name: give each rule a unique name")
 	}
 	for i, r := range mergeRules(s).Rules() {
 		modes := []string{"WRITE", "READ", "WRITEREAD"}
 		if i < len(s.Migration) {
 			modes = []string{"UPGRADE", "DOWNGRADE", "UPDOWN"}
 		}
-		foreign := func(c rune) bool { return !unicode.IsLetter(c) && !unicode.IsDigit(c) && c != '_' && c != '-' }
+		isInvalid := func(c rune) bool { return !unicode.IsLetter(c) && !unicode.IsDigit(c) && c != '_' && c != '-' }
 		switch {
-		case r.Name == "" || len(r.Name) > 64 || strings.ContainsFunc(r.Name, foreign):
+		case r.Name == "" || len(r.Name) > 64 || strings.ContainsFunc(r.Name, isInvalid):
 			return Errorf(InvalidRuleSet, "The rule %.80q needs a name of 1 to 64 letters, digits, - and _", r.Name)
 		case r.Type == "" || r.Kind != "TRANSFORM" && r.Kind != "CONDITION":
 			return Errorf(InvalidRuleSet, "The rule %s needs a type, and the kind TRANSFORM or CONDITION", r.Name)
 		case !slices.Contains(modes, r.Mode):
-			return Errorf(InvalidRuleSet, "The rule %s needs one of the modes %v where it stands", r.Name, modes)
+			return Errorf(InvalidRuleSet, "The rule %s must have one of the modes %v in this list of rules", r.Name, modes)
 		}
 	}
 	return nil

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// DeleteSubject soft-deletes a subject's live versions, and gives them. Their ids stay readable.
+// DeleteSubject soft-deletes the live versions of a subject and returns them. Their schemas remain readable by ID.
 func (v *View) DeleteSubject(subject Subject) ([]*Version, error) {
 	all, live := v.subjects[subject], v.versions(subject, Live)
 	switch {
@@ -14,12 +14,13 @@ func (v *View) DeleteSubject(subject Subject) ([]*Version, error) {
 	case len(live) == 0:
 		return nil, Errorf(SubjectSoftDeleted, "Subject '%s' was soft deleted.Set permanent=true to delete permanently", subject)
 	}
-	// Up to the highest of all: compaction lets this record replace that of an earlier delete.
+	// Use the highest version, including soft-deleted ones, because compaction replaces an earlier DELETE_SUBJECT
+	// record with this one.
 	v.put(key{Type: deleteSubjectKey, Subject: subject}, value{Subject: subject, Version: all[len(all)-1].Version})
-	return live, v.deletable(subject, 0, Live)
+	return live, v.checkDeletable(subject, 0, Live)
 }
 
-// PurgeSubject removes a soft-deleted subject for good, with its config and mode, and gives its versions.
+// PurgeSubject permanently deletes a soft-deleted subject with its config and mode, and returns its versions.
 func (v *View) PurgeSubject(subject Subject) ([]*Version, error) {
 	versions, err := v.Versions(subject, All)
 	if err != nil {
@@ -31,17 +32,17 @@ func (v *View) PurgeSubject(subject Subject) ([]*Version, error) {
 	for _, version := range versions {
 		v.purge(version)
 	}
-	v.forget(subject)
-	return versions, v.deletable(subject, 0, All)
+	v.removeSettings(subject)
+	return versions, v.checkDeletable(subject, 0, All)
 }
 
-// forget removes what is left of a subject without versions.
-func (v *View) forget(subject Subject) {
+// removeSettings removes the config and the mode of a subject.
+func (v *View) removeSettings(subject Subject) {
 	v.unset(configKey, subject)
 	v.unset(modeKey, subject)
 }
 
-// DeleteVersion soft-deletes a version, or the Latest that is live, and gives it.
+// DeleteVersion soft-deletes a version and returns it. Latest selects the highest live version.
 func (v *View) DeleteVersion(subject Subject, number int32) (*Version, error) {
 	if old := v.at(key{Subject: subject, Version: number}); old != nil && old.Deleted {
 		return nil, Errorf(VersionSoftDeleted, "Subject '%s' Version %d was soft deleted.Set permanent=true to delete permanently", subject, number)
@@ -51,10 +52,10 @@ func (v *View) DeleteVersion(subject Subject, number int32) (*Version, error) {
 		return nil, err
 	}
 	v.put(version.key(), version.asDeleted())
-	return version, v.deletable(subject, version.Version, Live)
+	return version, v.checkDeletable(subject, version.Version, Live)
 }
 
-// PurgeVersion removes a soft-deleted version for good, and gives it.
+// PurgeVersion permanently deletes a soft-deleted version and returns it.
 func (v *View) PurgeVersion(subject Subject, number int32) (*Version, error) {
 	version, err := v.Version(subject, number, All)
 	if err != nil {
@@ -64,22 +65,23 @@ func (v *View) PurgeVersion(subject Subject, number int32) (*Version, error) {
 		return nil, Errorf(VersionNotSoftDeleted, "Subject '%s' Version %d was not deleted first before being permanently deleted", subject, version.Version)
 	}
 	if v.purge(version); len(v.subjects[subject]) == 1 {
-		v.forget(subject)
+		v.removeSettings(subject)
 	}
-	return version, v.deletable(subject, version.Version, All)
+	return version, v.checkDeletable(subject, version.Version, All)
 }
 
-// deletable checks the mode, and that nothing refers to the version, or from outside to the subject if number is 0.
-func (v *View) deletable(subject Subject, number int32, f Filter) error {
+// checkDeletable returns an error if the subject is read-only or another schema refers to the version. If number is 0,
+// it checks for references from other subjects to any version.
+func (v *View) checkDeletable(subject Subject, number int32, f Filter) error {
 	referring := slices.DeleteFunc(v.Referring(subject, number, f), func(from *Version) bool { return number == 0 && from.Subject == subject })
-	if err := v.writable(subject); err != nil || len(referring) == 0 {
+	if err := v.checkWritable(subject); err != nil || len(referring) == 0 {
 		return err
 	}
 	return stillReferenced(subject, slices.MinFunc(referring, func(a, b *Version) int { return cmp.Compare(a.ID, b.ID) }))
 }
 
 func stillReferenced(subject Subject, from *Version) error {
-	return Errorf(StillReferenced, "One or more references exist to the schema of %s, as in the schema with the id %d: delete those first", subject, from.ID)
+	return Errorf(StillReferenced, "One or more references exist to the schema of %s, for example from the schema with id %d: delete the referring schemas first", subject, from.ID)
 }
 
 // DeleteContext removes a context that has no subjects.

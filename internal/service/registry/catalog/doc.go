@@ -1,10 +1,14 @@
-// Package catalog is the core of the schema registry. A [State] is the replay of the topic _schemas
-// up to some record, and never changes. A [View] answers one request from it, and collects the
-// records that must be appended, right behind that record, for the answer to hold.
+// Package catalog contains the logic of the schema registry. A [State] is the immutable result of replaying the topic
+// _schemas up to some record. A [View] handles one request on a State and collects the records that the request
+// produces. The result of the request is valid only if those records are appended directly after the last replayed
+// record.
 //
-// What always holds: within a context an id stands for one schema, also after that one has been
-// deleted for good, unless somebody imports another under it; a compacted topic replays to the
-// same state as the whole one; the records are those of Confluent's registry (docs/formats/schemas.md).
+// The package maintains these invariants:
 //
-// It has no clock, lock or I/O, and knows neither HTTP nor who asks.
+//   - Within a context, an ID identifies one schema. The ID is not reused after a permanent delete, unless a user
+//     imports another schema with that ID.
+//   - Replaying the compacted topic results in the same state as replaying the full topic.
+//   - The records have the format of Confluent's registry (see docs/formats/schemas.md).
+//
+// The package uses no clock, locks or I/O, and knows nothing about HTTP or authorization.
 package catalog

@@ -2,7 +2,7 @@ package catalog
 
 import "fmt"
 
-// Error is a refusal with the error_code of Confluent's API.
+// Error is a rejected request with an error_code of Confluent's API.
 type Error struct {
 	Code    int
 	Message string
@@ -10,7 +10,7 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
-// The codes. The first three digits are the status of HTTP.
+// These are the error codes of Confluent's API. The first three digits are the HTTP status.
 const (
 	SubjectNotFound       = 40401
 	VersionNotFound       = 40402
@@ -36,13 +36,13 @@ const (
 	TimedOut              = 50002
 )
 
-// Errorf makes an *Error.
+// Errorf returns an *Error with the given code and a formatted message.
 func Errorf(code int, format string, args ...any) error {
 	return &Error{code, fmt.Sprintf(format, args...)}
 }
 
-// ErrNoSchema is for a schema that is not there. Clients compare the words of this and the other
-// errors of what is not found, so these are Confluent's and no more.
+// ErrNoSchema indicates that a schema was not found. Clients match the text of the "not found" errors, so these errors
+// use exactly Confluent's wording.
 var ErrNoSchema = Errorf(SchemaNotFound, "Schema not found")
 
 func noSubject(s Subject) error { return Errorf(SubjectNotFound, "Subject '%s' not found.", s) }

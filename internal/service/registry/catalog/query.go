@@ -8,23 +8,24 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// Filter chooses versions by whether they are soft-deleted.
+// Filter selects versions by whether they are soft-deleted.
 type Filter int8
 
-// The filters.
+// These filters select the versions that are not deleted, all versions, or only the soft-deleted versions.
 const (
 	Live Filter = iota
 	All
 	DeletedOnly
 )
 
-// Takes reports whether the version is chosen.
+// Matches reports whether the filter selects the version.
 func (f Filter) Takes(v *Version) bool { return f == All || v.Deleted == (f == DeletedOnly) }
 
-// Latest stands for the number of the highest version.
+// Latest is the version number that selects the highest version of a subject.
 const Latest int32 = -1
 
-// Subjects lists, in order, those with the prefix. A subject counts as deleted when all its versions are.
+// Subjects returns the sorted subjects that have the prefix. A subject counts as deleted if all its versions are
+// soft-deleted.
 func (s *State) Subjects(prefix Subject, f Filter) (subjects []Subject) {
 	for subject, versions := range s.subjects {
 		if subject.hasPrefix(prefix) && (f == All || slices.ContainsFunc(versions, Live.Takes) == (f == Live)) {
@@ -35,16 +36,17 @@ func (s *State) Subjects(prefix Subject, f Filter) (subjects []Subject) {
 	return subjects
 }
 
-// Contexts lists the contexts in order, of which the default is the first.
+// Contexts returns the sorted names of all contexts. The default context is first.
 func (s *State) Contexts() []string {
 	return slices.Compact(append([]string{DefaultContext}, slices.Sorted(maps.Keys(s.contexts))...))
 }
 
-// Locate returns the subject or, if the default context lacks it, the first of its name in another.
+// Locate returns subject if it exists. If an unqualified subject does not exist in the default context, Locate returns
+// the subject of that name in the first context that has one.
 func (s *State) Locate(subject Subject) Subject {
 	for _, context := range s.Contexts() {
-		if there := subject.In(context); s.subjects[there] != nil {
-			return there
+		if qualified := subject.In(context); s.subjects[qualified] != nil {
+			return qualified
 		}
 	}
 	return subject
@@ -54,7 +56,8 @@ func (s *State) versions(subject Subject, f Filter) []*Version {
 	return slices.DeleteFunc(slices.Clone(s.subjects[subject]), func(v *Version) bool { return !f.Takes(v) })
 }
 
-// Versions returns a subject's versions in ascending order, in a slice of their own; or SubjectNotFound.
+// Versions returns a new slice with the versions of a subject in ascending order. It fails with SubjectNotFound if the
+// subject does not exist.
 func (s *State) Versions(subject Subject, f Filter) ([]*Version, error) {
 	versions := s.versions(subject, f)
 	if len(versions) == 0 && (f == Live || s.subjects[subject] == nil) {
@@ -63,7 +66,8 @@ func (s *State) Versions(subject Subject, f Filter) ([]*Version, error) {
 	return versions, nil
 }
 
-// Version returns one by its number, or Latest; else SubjectNotFound or VersionNotFound.
+// Version returns the version with the given number, which may be Latest. It fails with SubjectNotFound or
+// VersionNotFound.
 func (s *State) Version(subject Subject, number int32, f Filter) (*Version, error) {
 	versions, err := s.Versions(subject, f)
 	if err != nil {
@@ -78,8 +82,9 @@ func (s *State) Version(subject Subject, number int32, f Filter) (*Version, erro
 	return nil, Errorf(VersionNotFound, "Version %d not found.", number)
 }
 
-// Having returns the subject's newest version with that id, soft-deleted or not; or nil.
-func (s *State) Having(subject Subject, id schema.ID) *Version {
+// VersionWithID returns the newest version of the subject that has the given ID, even if it is soft-deleted. It returns
+// nil if there is none.
+func (s *State) VersionWithID(subject Subject, id schema.ID) *Version {
 	for _, v := range slices.Backward(s.subjects[subject]) {
 		if id == (schema.ID{Number: v.ID}) || id.GUID == v.GUID {
 			return v
@@ -88,14 +93,15 @@ func (s *State) Having(subject Subject, id schema.ID) *Version {
 	return nil
 }
 
-// Uses returns all versions with an id, soft-deleted or not; that of subject, which may be empty,
-// first. A number is looked for in the subject's context, or in that which has it under the subject's name.
+// Uses returns all versions that have the given ID, including soft-deleted ones. A version of subject, which may be
+// empty, comes first. A numeric ID is looked up in the context of subject, or else in the first context where a subject
+// of the same name has that ID.
 func (s *State) Uses(id schema.ID, subject Subject) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
-		context, own := subject.Context(), s.Having(subject, id)
+		context, own := subject.Context(), s.VersionWithID(subject, id)
 		if own == nil && subject != "" {
 			for _, other := range s.Contexts() {
-				if own = s.Having(subject.In(other), id); own != nil {
+				if own = s.VersionWithID(subject.In(other), id); own != nil {
 					context = other
 					break
 				}
@@ -132,10 +138,11 @@ func (s *State) UsesInAllContexts(id schema.ID) iter.Seq[*Version] {
 	}
 }
 
-// HighestID returns the highest id that a context has ever had.
+// HighestID returns the highest ID that was ever assigned in a context.
 func (s *State) HighestID(context string) int32 { return s.highestIDs[context] }
 
-// Referring gives, in no order, the versions that refer to a version of the subject, or to any if number is 0.
+// Referring returns the versions that refer to the given version of the subject, in no particular order. If number is
+// 0, references to any version count.
 func (s *State) Referring(subject Subject, number int32, f Filter) (referring []*Version) {
 	for from, versions := range s.subjects {
 		for _, v := range versions {

@@ -8,14 +8,14 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// Record is one of the topic _schemas. A nil Value removes what the key names.
+// Record is a record of the topic _schemas. A nil Value is a tombstone.
 type Record struct {
 	Key, Value []byte
-	// TimestampMs is set in records that are replayed.
+	// TimestampMs is the timestamp of a replayed record. It is not set in records that a View produces.
 	TimestampMs int64
 }
 
-// The types of keys.
+// These are the values of the field "keytype" in record keys.
 const (
 	schemaKey        = "SCHEMA"
 	configKey        = "CONFIG"
@@ -26,11 +26,12 @@ const (
 	noopKey          = "NOOP"
 )
 
-// highestIDsKey keeps the highest id of each context when the schema that had it is gone. Other
-// registries pass over it as a NOOP, and compaction tells it from theirs by the order of its fields.
+// highestIDsKey is the key of the record that preserves the highest ID of each context after the schema with that ID is
+// deleted. Other registries ignore it as a NOOP record. Its fields are in a different order than in their NOOP keys, so
+// compaction treats it as a different key.
 const highestIDsKey = `{"magic":0,"keytype":"NOOP"}`
 
-// key is what a record's key means, however it is spelled.
+// key is a decoded record key. Different byte sequences can decode to the same key.
 type key struct {
 	Type    string  `json:"keytype"`
 	Subject Subject `json:"subject"`
@@ -38,7 +39,7 @@ type key struct {
 	Context string  `json:"context"`
 }
 
-// bytes spells the key as Confluent's registry does today.
+// bytes encodes the key in the same way as current versions of Confluent's registry.
 func (k key) bytes() []byte {
 	b := append(append(make([]byte, 0, 80+len(k.Subject)), `{"keytype":"`+k.Type...), '"')
 	if k.Subject != "" {
@@ -53,25 +54,25 @@ func (k key) bytes() []byte {
 	return append(b, `,"magic":0}`...)
 }
 
-// Version is a version of a subject, and the value of its record.
+// Version is one version of a subject. Its JSON form is the value of a SCHEMA record.
 type Version struct {
 	Subject Subject `json:"subject"`
 	Version int32   `json:"version"`
 	ID      int32   `json:"id"`
-	// MD5 is the GUID, where Confluent's registry has written it down.
+	// MD5 holds the GUID if Confluent's registry has stored it in the record.
 	MD5 []byte `json:"md5,omitempty"`
 	Content
 	Deleted bool `json:"deleted"`
 
 	GUID        schema.GUID `json:"-"`
 	TimestampMs int64       `json:"-"`
-	// size is the bytes of its record.
+	// size is the size of the record's value in bytes.
 	size int
 }
 
 func (v *Version) key() key { return key{Type: schemaKey, Subject: v.Subject, Version: v.Version} }
 
-// value is that of all records but a version's.
+// value is the JSON value of all record types except SCHEMA.
 type value struct {
 	Subject Subject `json:"subject,omitempty"`
 	Version int32   `json:"version,omitempty"`
@@ -86,6 +87,6 @@ func marshal(v any) []byte {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(v) // The types of this package can all be written.
+	_ = encoder.Encode(v) // Encoding cannot fail for the types of this package.
 	return bytes.TrimSpace(b.Bytes())
 }

@@ -11,10 +11,11 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// Proposal is a schema that somebody registers, looks for or tries out.
+// Proposal is a schema that a client registers, looks up or checks for compatibility.
 type Proposal struct {
 	Content
-	// Version, unless 0, must be the next one; Latest makes it so. ID is for the mode Import.
+	// Version must be 0, Latest or the number of the next version. Latest requests the next version. ID may be set only
+	// in the mode Import.
 	Version       int32         `json:"version,omitempty"`
 	ID            *int32        `json:"id,omitempty"`
 	AddTags       []schema.Tags `json:"schemaTagsToAdd,omitempty"`
@@ -22,19 +23,20 @@ type Proposal struct {
 	PropagateTags bool          `json:"propagateSchemaTags,omitempty"`
 
 	Normalize bool `json:"-"`
-	// Force registers what is not compatible.
+	// Force skips the compatibility check.
 	Force bool `json:"-"`
 }
 
-// candidate is a proposal made ready to be stored.
+// candidate is a proposal that has been parsed and converted to its stored form.
 type candidate struct {
-	// given has the metadata and rules of the proposal; merged also those that it inherits.
+	// given has only the metadata and rules of the proposal. merged also has those inherited from the config and the
+	// previous version.
 	given, merged Content
 	parsed        *schema.Schema
 	config        Config
 }
 
-// prepare parses a proposal, whose references must pass the filter.
+// prepare parses a proposal. The versions that the proposal refers to must match the filter.
 func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error) {
 	previous, err := v.Version(subject, Latest, Live)
 	if err != nil {
@@ -58,7 +60,7 @@ func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error
 	if c.parsed, err = v.parseProposal(subject, p, previous); err != nil {
 		return nil, err
 	}
-	// An import copies what an id stands for elsewhere, so its text stays.
+	// An import copies a schema from another registry together with its ID, so the text is not normalized.
 	if c.given.Schema = c.parsed.Text(); (p.Normalize || isTrue(c.config.Normalize)) && v.Mode(subject) != Import {
 		c.given.Schema = c.parsed.Normalized()
 		slices.SortStableFunc(c.given.References, func(a, b Reference) int {
@@ -91,11 +93,11 @@ func (v *View) parseProposal(subject Subject, p Proposal, previous *Version) (*s
 	if err == nil && len(inherited)+len(p.AddTags)+len(p.RemoveTags) > 0 {
 		parsed, err = parsed.Retag(inherited, p.AddTags, p.RemoveTags)
 	}
-	return parsed, invalid(p.Type, err)
+	return parsed, invalidSchemaError(p.Type, err)
 }
 
-// validate holds a schema that is new to the letter of its language. It reads the very text that
-// will be stored, so that nothing is stored that cannot be read again.
+// validate checks a new schema strictly against the rules of its language. It parses exactly the text that will be
+// stored, so that every stored schema can be parsed again.
 func (v *View) validate(subject Subject, c *candidate) error {
 	imports, err := v.imports(subject, c.given.References)
 	if err != nil {
@@ -105,13 +107,13 @@ func (v *View) validate(subject Subject, c *candidate) error {
 	parsed, err := v.Parse(schema.Source{Type: c.given.Type, Text: c.given.Schema, Imports: imports, Lax: lax})
 	if err == nil && !lax {
 		if err = parsed.CheckDefaults(); err != nil {
-			err = fmt.Errorf("%w. Older registries took this, and so does a subject whose validateNewSchemas is false", err)
+			err = fmt.Errorf("%w. Older registries accepted this; to accept it here, set validateNewSchemas to false for the subject", err)
 		}
 	}
-	return invalid(c.given.Type, err)
+	return invalidSchemaError(c.given.Type, err)
 }
 
-func invalid(t schema.Type, err error) error {
+func invalidSchemaError(t schema.Type, err error) error {
 	code := InvalidSchema
 	if errors.Is(err, schema.ErrTooLarge) {
 		code = TooLarge
@@ -121,7 +123,8 @@ func invalid(t schema.Type, err error) error {
 	return Errorf(code, "Invalid schema of type %.20s: %.2000s", cmp.Or(t, schema.Avro), err.Error())
 }
 
-// Lookup returns the subject's newest version with that schema; else SubjectNotFound or SchemaNotFound.
+// Lookup returns the newest version of the subject that matches the proposal. It fails with SubjectNotFound or
+// SchemaNotFound.
 func (v *View) Lookup(subject Subject, p Proposal, f Filter) (*Version, error) {
 	versions, err := v.Versions(subject, f)
 	if err != nil {
@@ -137,20 +140,21 @@ func (v *View) Lookup(subject Subject, p Proposal, f Filter) (*Version, error) {
 	return nil, ErrNoSchema
 }
 
-// match returns the newest version with one of the contents, which differ in metadata and rules only.
-// One that is just the first goes before those that also have their number: a serializer keeps its id.
+// match returns the newest version that has one of the contents, or nil. The contents may differ only in metadata and
+// rules. An exact match of the first content takes precedence over a match that ignores versionProperty, so that a
+// serializer keeps getting the same ID.
 func (v *View) match(versions []*Version, contents ...Content) *Version {
 	for _, version := range slices.Backward(versions) {
 		if version.equal(contents[0]) {
 			return version
 		}
 	}
-	for _, spell := range []func(*Version) Content{func(old *Version) Content { return old.Content }, func(old *Version) Content { return v.respell(old, contents[0]) }} {
+	for _, format := range []func(*Version) Content{func(old *Version) Content { return old.Content }, func(old *Version) Content { return v.reformat(old, contents[0]) }} {
 		for _, c := range contents {
 			number := c.Metadata.Property(versionProperty)
 			c.Metadata = c.Metadata.withVersion("")
 			for _, version := range slices.Backward(versions) {
-				old := spell(version)
+				old := format(version)
 				if old.Schema != c.Schema || number != "" && number != fmt.Sprint(version.Version) {
 					continue
 				}
@@ -163,9 +167,9 @@ func (v *View) match(versions []*Version, contents ...Content) *Version {
 	return nil
 }
 
-// respell returns a version as a client may send it: older registries have stored other spellings,
-// and Avro's generated classes have their references written out.
-func (v *View) respell(old *Version, like Content) Content {
+// reformat returns the content of a version in the form in which a client may send it. Older registries stored schemas
+// with different formatting, and Avro's generated classes inline their references.
+func (v *View) reformat(old *Version, like Content) Content {
 	c := old.Content
 	if parsed, err := v.Schema(old); err == nil {
 		if c.Schema = parsed.Text(); len(like.References) == 0 && len(c.References) > 0 {
@@ -175,14 +179,15 @@ func (v *View) respell(old *Version, like Content) Content {
 	return c
 }
 
-// Register returns the live version that has the schema, in every mode; or makes a new one.
+// Register adds a new version to the subject and returns it. If a live version already has the schema, Register returns
+// that version, even in a read-only mode.
 func (v *View) Register(subject Subject, p Proposal) (*Version, error) {
 	importing, referable := v.Mode(subject) == Import, Live
 	if importing {
 		referable = All
 	}
 	if p.ID != nil && (*p.ID < 0 || *p.ID == 0 && !importing) {
-		p.ID = nil // How clients without optional fields say none.
+		p.ID = nil // Clients that cannot omit the ID field send 0 or -1.
 	}
 	c, err := v.prepare(subject, p, referable)
 	if err != nil {
@@ -191,10 +196,10 @@ func (v *View) Register(subject Subject, p Proposal) (*Version, error) {
 	if importing {
 		c.merged = c.given
 	}
-	if found := v.registered(subject, p, c); found != nil {
+	if found := v.findRegistered(subject, p, c); found != nil {
 		return found, nil
 	}
-	if err := cmp.Or(v.writable(subject), v.admit(subject), v.validate(subject, c)); err != nil {
+	if err := cmp.Or(v.checkWritable(subject), v.admit(subject), v.validate(subject, c)); err != nil {
 		return nil, err
 	}
 	version := &Version{Subject: subject, Version: 1, Content: c.merged}
@@ -205,11 +210,11 @@ func (v *View) Register(subject Subject, p Proposal) (*Version, error) {
 	case subject.Name() == "":
 		err = Errorf(InvalidSubject, "The subject %q has no name", subject)
 	case importing != (p.ID != nil):
-		err = Errorf(NotPermitted, "Subject %s is in the mode %s: a schema comes with its id in the mode IMPORT, and only there", subject, v.Mode(subject))
+		err = Errorf(NotPermitted, "Subject %s is in mode %s: an id is required in mode IMPORT and is not allowed in other modes", subject, v.Mode(subject))
 	case importing:
-		err = v.placeImported(version, p)
+		err = v.assignImported(version, p)
 	default:
-		err = v.placeNext(version, p, c)
+		err = v.assignNext(version, p, c)
 	}
 	if err != nil {
 		return nil, err
@@ -217,7 +222,7 @@ func (v *View) Register(subject Subject, p Proposal) (*Version, error) {
 	return version, v.add(version)
 }
 
-func (v *View) registered(subject Subject, p Proposal, c *candidate) *Version {
+func (v *View) findRegistered(subject Subject, p Proposal, c *candidate) *Version {
 	live := v.versions(subject, Live)
 	if p.Version == Latest {
 		live = live[max(0, len(live)-1):]
@@ -231,19 +236,19 @@ func (v *View) registered(subject Subject, p Proposal, c *candidate) *Version {
 	return v.match(live, c.given, c.merged)
 }
 
-// placeNext checks the version as the subject's next, and gives it its id.
-func (v *View) placeNext(version *Version, p Proposal, c *candidate) error {
+// assignNext checks that version may become the next version of its subject, and assigns its ID.
+func (v *View) assignNext(version *Version, p Proposal, c *candidate) error {
 	if p.Version > 0 && p.Version != version.Version {
 		return Errorf(InvalidSchema, "Invalid schema: the next version of %s is %d, not %d", version.Subject, version.Version, p.Version)
 	}
 	live, numbered := v.versions(version.Subject, Live), p.Metadata
 	if !p.Force {
-		objections, err := v.objections(c, live)
+		messages, err := v.incompatibilities(c, live)
 		if err != nil {
 			return err
 		}
-		if len(objections) > 0 {
-			return Errorf(Incompatible, "Schema being registered is incompatible with an earlier schema for subject %q: %s", version.Subject, strings.Join(objections, " "))
+		if len(messages) > 0 {
+			return Errorf(Incompatible, "Schema being registered is incompatible with an earlier schema for subject %q: %s", version.Subject, strings.Join(messages, " "))
 		}
 	}
 	if len(live) > 0 {
@@ -263,25 +268,26 @@ func (v *View) placeNext(version *Version, p Proposal, c *candidate) error {
 	return nil
 }
 
-func (v *View) placeImported(version *Version, p Proposal) error {
+func (v *View) assignImported(version *Version, p Proposal) error {
 	if version.ID = *p.ID; p.Version > 0 {
 		version.Version = p.Version
 	}
 	for _, k := range v.ids[contextID{version.Subject.Context(), version.ID}] {
 		if !v.at(k).equal(version.Content) {
-			return Errorf(NotPermitted, "Overwrite new schema with id %d is not permitted: import into a context of its own", version.ID)
+			return Errorf(NotPermitted, "Overwrite new schema with id %d is not permitted: import into a separate context", version.ID)
 		}
 	}
 	if old := v.at(version.key()); old != nil && old.ID != version.ID {
-		return Errorf(NotPermitted, "Version %d of %s has the id %d already: delete it permanently first", old.Version, old.Subject, old.ID)
+		return Errorf(NotPermitted, "Version %d of %s already has the id %d: delete it permanently first", old.Version, old.Subject, old.ID)
 	}
 	return nil
 }
 
-// add writes a version, which takes the place of soft-deleted ones with its id.
+// add writes a version. It removes earlier soft-deleted versions of the subject that have the same ID and are not
+// referenced.
 func (v *View) add(version *Version) error {
 	if version.ID < 0 || version.Version < 0 {
-		return Errorf(NotPermitted, "An import has used up the ids or versions, which end at %d: use another context", math.MaxInt32)
+		return Errorf(NotPermitted, "An import has exhausted the ids or versions, whose maximum is %d: use another context", math.MaxInt32)
 	}
 	version.GUID = version.guid()
 	v.put(version.key(), version)
@@ -293,7 +299,7 @@ func (v *View) add(version *Version) error {
 	return nil
 }
 
-// Retagging asks for a new version that is an old one with other tags, metadata or rules.
+// Retagging is a request to register a copy of an existing version with different tags, metadata or rules.
 type Retagging struct {
 	NewVersion  int32         `json:"newVersion"`
 	Add         []schema.Tags `json:"tagsToAdd"`
@@ -304,14 +310,14 @@ type Retagging struct {
 	RemoveRules []string      `json:"rulesToRemove"`
 }
 
-// Retag registers what r makes of a version.
+// Retag applies the changes in r to the version old, and registers the result as a new version.
 func (v *View) Retag(old *Version, r Retagging) (*Version, error) {
 	p := Proposal{Content: old.Content, Version: cmp.Or(r.NewVersion, Latest), AddTags: r.Add, RemoveTags: r.Remove}
 	p.Metadata, p.RuleSet = cmp.Or(r.Metadata, old.Metadata).withVersion(""), r.RuleSet
 	if r.MergeRules != nil || len(r.RemoveRules) > 0 {
 		latest, err := v.Version(old.Subject, Latest, Live)
 		if err != nil || r.RuleSet != nil {
-			return nil, cmp.Or(err, Errorf(InvalidRuleSet, "Give either ruleSet, or rulesToMerge and rulesToRemove"))
+			return nil, cmp.Or(err, Errorf(InvalidRuleSet, "Specify either ruleSet, or rulesToMerge and rulesToRemove"))
 		}
 		p.RuleSet = mergeRules(new(RuleSet), latest.RuleSet, r.MergeRules)
 		p.RuleSet.remove(r.RemoveRules)

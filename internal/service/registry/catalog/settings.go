@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// Config is that of a subject or context. A field that is zero is not set.
+// Config holds the settings of a subject or context. A field with the zero value is not set.
 type Config struct {
 	Alias              Subject       `json:"alias,omitempty"`
 	AliasForDEKs       string        `json:"aliasForDeks,omitempty"`
@@ -22,7 +22,7 @@ type Config struct {
 	ValidateRules      *bool         `json:"validateRules,omitempty"`
 	Level              Level         `json:"compatibilityLevel,omitempty"`
 	Policy             schema.Policy `json:"compatibilityPolicy,omitempty"`
-	// Group names a property: only versions that have the same value for it are compared.
+	// Group is the name of a metadata property. Only versions with the same value of that property are compared.
 	Group            string    `json:"compatibilityGroup,omitempty"`
 	DefaultMetadata  *Metadata `json:"defaultMetadata,omitempty"`
 	OverrideMetadata *Metadata `json:"overrideMetadata,omitempty"`
@@ -30,28 +30,30 @@ type Config struct {
 	OverrideRuleSet  *RuleSet  `json:"overrideRuleSet,omitempty"`
 }
 
-// Level says who must be able to read whom: BACKWARD, the new version the old; FORWARD; FULL; NONE.
-// With _TRANSITIVE the old one is every earlier version, not just the latest.
+// Level is a compatibility level. With BACKWARD, the new version must be able to read data of the previous version.
+// FORWARD requires the reverse, FULL requires both, and NONE requires neither. The suffix _TRANSITIVE extends the check
+// to all earlier versions.
 type Level string
 
 var levels = []Level{"BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"}
 
-// Mode says what may be written.
+// Mode determines which writes a subject or context allows.
 type Mode string
 
-// The modes.
+// These are the modes of Confluent's API.
 const (
 	ReadWrite Mode = "READWRITE"
 	ReadOnly  Mode = "READONLY"
-	// ReadOnlyOverride, on a context, holds whatever its subjects say.
+	// ReadOnlyOverride makes a context read-only, regardless of the modes of its subjects.
 	ReadOnlyOverride Mode = "READONLY_OVERRIDE"
-	// Import takes schemas with their ids and versions, and does not compare them.
+	// Import accepts schemas with given IDs and version numbers, and skips compatibility checks.
 	Import Mode = "IMPORT"
 )
 
 func isTrue(b *bool) bool { return b != nil && *b }
 
-// Config gives what holds for a subject or context: each field from the nearest scope that sets it.
+// Config returns the effective settings of a subject or context. Each field comes from the most specific scope that
+// sets it.
 func (s *State) Config(subject Subject) Config {
 	c := Config{Level: "BACKWARD"}
 	for _, scope := range slices.Backward(subject.scopes()) {
@@ -66,7 +68,8 @@ func (s *State) Config(subject Subject) Config {
 	return c
 }
 
-// OwnConfig gives what is set on the subject itself, and the level that holds; or NoOwnConfig.
+// OwnConfig returns the settings of the subject itself, together with its effective compatibility level. It fails with
+// NoOwnConfig if the subject has no settings.
 func (s *State) OwnConfig(subject Subject) (Config, error) {
 	c, ok := s.configs[subject]
 	if !ok && subject != "" {
@@ -76,7 +79,8 @@ func (s *State) OwnConfig(subject Subject) (Config, error) {
 	return c, nil
 }
 
-// Unalias returns the subject that this one is another name for, or itself. An alias is followed once.
+// Unalias returns the target of subject if subject is an alias, and subject otherwise. It does not follow chains of
+// aliases.
 func (s *State) Unalias(subject Subject) Subject {
 	if alias := s.configs[subject].Alias; alias != "" && subject.Name() != "" {
 		return alias.In(subject.Context())
@@ -84,7 +88,7 @@ func (s *State) Unalias(subject Subject) Subject {
 	return subject
 }
 
-// Aliases returns the other names of subjects, in order, as far as these have the prefix.
+// Aliases maps each subject to the sorted list of its aliases that have the prefix.
 func (s *State) Aliases(prefix Subject) map[Subject][]Subject {
 	aliases := map[Subject][]Subject{}
 	for _, alias := range slices.Sorted(maps.Keys(s.configs)) {
@@ -95,14 +99,14 @@ func (s *State) Aliases(prefix Subject) map[Subject][]Subject {
 	return aliases
 }
 
-// Configure sets the fields that changes has, by their names in JSON, and unsets those that are
-// null. The level is called compatibility here.
+// Configure applies changes to the settings of a subject. The keys are the JSON field names of Config, and a null value
+// unsets a field. The key "compatibility" sets the level.
 func (v *View) Configure(subject Subject, changes map[string]json.RawMessage) error {
 	var (
 		fields map[string]json.RawMessage
 		c      Config
 	)
-	_ = json.Unmarshal(marshal(v.configs[subject]), &fields) // It has just been written.
+	_ = json.Unmarshal(marshal(v.configs[subject]), &fields) // The input comes from marshal, so it is valid.
 	maps.Copy(fields, changes)
 	if level, ok := changes["compatibility"]; ok {
 		fields["compatibilityLevel"] = level
@@ -115,23 +119,23 @@ func (v *View) Configure(subject Subject, changes map[string]json.RawMessage) er
 	case c.Level != "" && !slices.Contains(levels, c.Level):
 		return Errorf(InvalidConfig, "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive")
 	case !slices.Contains([]schema.Policy{"", schema.Strict, schema.Lenient}, c.Policy):
-		return Errorf(InvalidConfig, "Invalid compatibility policy %.40q: it is STRICT or LENIENT", c.Policy)
+		return Errorf(InvalidConfig, "Invalid compatibility policy %.40q. Valid values are STRICT and LENIENT", c.Policy)
 	}
-	if err := cmp.Or(c.DefaultRuleSet.check(), c.OverrideRuleSet.check(), v.writable(subject), v.admit(subject)); err != nil {
+	if err := cmp.Or(c.DefaultRuleSet.check(), c.OverrideRuleSet.check(), v.checkWritable(subject), v.admit(subject)); err != nil {
 		return err
 	}
 	v.put(key{Type: configKey, Subject: subject}, value{Subject: subject, Config: c})
 	return nil
 }
 
-// DeleteConfig removes a subject's own config, and gives it.
+// DeleteConfig removes the settings of a subject and returns them.
 func (v *View) DeleteConfig(subject Subject) (Config, error) {
 	c, err := v.OwnConfig(subject)
 	if err != nil {
 		return c, noSubject(subject)
 	}
 	v.unset(configKey, subject)
-	return c, v.writable(subject)
+	return c, v.checkWritable(subject)
 }
 
 func (v *View) unset(keyType string, subject Subject) {
@@ -140,7 +144,7 @@ func (v *View) unset(keyType string, subject Subject) {
 	}
 }
 
-// Mode returns the mode that holds for a subject or context.
+// Mode returns the effective mode of a subject or context.
 func (s *State) Mode(subject Subject) Mode {
 	mode := ReadWrite
 	for _, scope := range slices.Backward(subject.scopes()) {
@@ -151,7 +155,7 @@ func (s *State) Mode(subject Subject) Mode {
 	return mode
 }
 
-// OwnMode is Mode for a subject that has one of its own; else NoOwnMode.
+// OwnMode is like Mode, but fails with NoOwnMode if no mode is set on the subject itself.
 func (s *State) OwnMode(subject Subject) (Mode, error) {
 	if s.modes[subject] == "" && subject != "" {
 		return "", Errorf(NoOwnMode, "Subject '%s' does not have subject-level mode configured", subject)
@@ -159,7 +163,7 @@ func (s *State) OwnMode(subject Subject) (Mode, error) {
 	return s.Mode(subject), nil
 }
 
-func (s *State) writable(subject Subject) error {
+func (s *State) checkWritable(subject Subject) error {
 	if mode := s.Mode(subject); mode == ReadOnly || mode == ReadOnlyOverride {
 		return Errorf(NotPermitted, "Subject %s is in read-only mode: set the mode to READWRITE first", cmp.Or(subject, ":.:"))
 	}
@@ -169,16 +173,17 @@ func (s *State) writable(subject Subject) error {
 // SetMode sets the mode of a subject or context.
 func (v *View) SetMode(subject Subject, mode Mode) error {
 	if modes := []Mode{ReadWrite, ReadOnly, ReadOnlyOverride, Import}; !slices.Contains(modes, mode) {
-		return Errorf(InvalidMode, "Invalid mode %.40q: it is one of %v", mode, modes)
+		return Errorf(InvalidMode, "Invalid mode %.40q. Valid values are %v", mode, modes)
 	}
 	v.put(key{Type: modeKey, Subject: subject}, value{Subject: subject, Mode: mode})
 	if v.modes[subject] != "" {
-		return nil // Also in a full registry, or nothing could be deleted.
+		return nil // Changing an existing mode must work in a full registry, because read-only subjects could not be deleted otherwise.
 	}
 	return v.admit(subject)
 }
 
-// ClearForImport removes the soft-deleted versions of a subject or context for good. It must have no others.
+// ClearForImport permanently deletes the soft-deleted versions of a subject or context. It fails if there are live
+// versions.
 func (v *View) ClearForImport(scope Subject) error {
 	for _, version := range v.coveredBy(scope) {
 		if !version.Deleted {
@@ -196,7 +201,7 @@ func (v *View) ClearForImport(scope Subject) error {
 	return nil
 }
 
-// DeleteMode removes a subject's own mode, and gives it.
+// DeleteMode removes the mode that is set on a subject and returns it.
 func (v *View) DeleteMode(subject Subject) (Mode, error) {
 	mode, err := v.OwnMode(subject)
 	if err != nil {
@@ -206,7 +211,7 @@ func (v *View) DeleteMode(subject Subject) (Mode, error) {
 	return mode, nil
 }
 
-// DeleteModes removes the modes of a context and of all its subjects, and gives that of the context.
+// DeleteModes removes the modes of a context and of all its subjects. It returns the previous mode of the context.
 func (v *View) DeleteModes(context Subject) Mode {
 	for _, subject := range slices.Sorted(maps.Keys(v.modes)) {
 		if context.covers(subject) {

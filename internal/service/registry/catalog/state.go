@@ -12,24 +12,25 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// State is what the records of _schemas say. It is immutable, and its zero value is the empty topic.
+// State is the content of the registry after replaying records of _schemas. It is immutable. The zero value represents
+// an empty topic.
 //
-// States share their slices: one that follows may append to them, and copies them for all else.
+// Successive states share slices. A later state may append to a shared slice, but must copy it for any other change.
 type State struct {
-	// subjects has the versions in ascending order, the soft-deleted ones too.
+	// subjects holds the versions of each subject in ascending order, including soft-deleted versions.
 	subjects map[Subject][]*Version
 	ids      map[contextID][]key
 	guids    map[schema.GUID][]key
-	// highestIDs never falls.
+	// highestIDs holds the highest ID that was ever assigned in each context. Its values never decrease.
 	highestIDs map[string]int32
 	contexts   map[string]bool
 	configs    map[Subject]Config
 	modes      map[Subject]Mode
-	// spellings has the key bytes that hold a value in the topic, unless these are just the usual
-	// ones of a key that exists. Those of a key that was removed under other bytes are orphans:
-	// compaction would bring their value back.
-	spellings map[key][]string
-	// size estimates the memory of versions and configs, in bytes.
+	// keyEncodings lists the encodings of a key that have a value in the topic. A key that exists only in its standard
+	// encoding has no entry. If a key was deleted with a tombstone in one encoding, its other encodings are orphans,
+	// and compaction would restore their values.
+	keyEncodings map[key][]string
+	// size is an estimate of the memory used by versions and configs, in bytes.
 	size int
 }
 
@@ -38,16 +39,17 @@ type contextID struct {
 	id      int32
 }
 
-// entrySize is about what an entry takes in memory beside the bytes of its record.
+// entrySize is the approximate memory overhead of an entry in bytes, in addition to the size of its record.
 const entrySize = 600
 
-// Replay returns the state after the records, which it does not keep. Those that cannot be read are
-// passed over, as Confluent's registry does, and told. It copies the state's maps, so give it many
-// at once; and call it at most once on each state.
+// Replay returns the state that results from applying the records. It does not retain the records. Like Confluent's
+// registry, it skips records that it cannot parse, and it returns an error for each of them.
+//
+// Replay copies the maps of the state, so pass many records at once. Call it at most once on each state.
 func (s *State) Replay(records []Record) (_ *State, skipped []error) {
 	next := &State{
 		subjects: clone(s.subjects), ids: clone(s.ids), guids: clone(s.guids), highestIDs: clone(s.highestIDs), contexts: clone(s.contexts),
-		configs: clone(s.configs), modes: clone(s.modes), spellings: clone(s.spellings), size: s.size,
+		configs: clone(s.configs), modes: clone(s.modes), keyEncodings: clone(s.keyEncodings), size: s.size,
 	}
 	for _, r := range records {
 		if err := next.replay(r); err != nil {
@@ -80,18 +82,18 @@ func (s *State) replay(r Record) error {
 	switch k.Type {
 	case configKey:
 		s.size += len(marshal(v.Config)) - len(marshal(s.configs[k.Subject]))
-		s.noteSpelling(k, r, store(s.configs, k.Subject, v.Config, present))
+		s.trackKeyEncoding(k, r, store(s.configs, k.Subject, v.Config, present))
 	case modeKey:
-		s.noteSpelling(k, r, store(s.modes, k.Subject, v.Mode, present))
+		s.trackKeyEncoding(k, r, store(s.modes, k.Subject, v.Mode, present))
 	case contextKey:
-		s.noteSpelling(k, r, store(s.contexts, k.Context, true, present))
+		s.trackKeyEncoding(k, r, store(s.contexts, k.Context, true, present))
 	case deleteSubjectKey:
 		s.softDelete(k.Subject, v.Version)
 	case clearSubjectKey:
 		for _, version := range s.coveredBy(k.Subject) {
 			if present && version.Deleted {
 				s.remove(version)
-				s.noteSpelling(version.key(), Record{}, true)
+				s.trackKeyEncoding(version.key(), Record{}, true)
 			}
 		}
 	case noopKey:
@@ -102,7 +104,8 @@ func (s *State) replay(r Record) error {
 	return nil
 }
 
-// store sets or removes an entry, and reports whether there was one.
+// store sets m[k] to v if present is true, and deletes the entry otherwise. It reports whether the entry existed
+// before.
 func store[K comparable, V any](m map[K]V, k K, v V, present bool) (existed bool) {
 	if _, existed = m[k]; present {
 		m[k] = v
@@ -112,18 +115,18 @@ func store[K comparable, V any](m map[K]V, k K, v V, present bool) (existed bool
 	return existed
 }
 
-func (s *State) noteSpelling(k key, r Record, existed bool) {
-	usual, spellings := k.bytes(), s.spellings[k]
-	if spellings == nil && bytes.Equal(r.Key, usual) {
+func (s *State) trackKeyEncoding(k key, r Record, existed bool) {
+	standard, encodings := k.bytes(), s.keyEncodings[k]
+	if encodings == nil && bytes.Equal(r.Key, standard) {
 		return
 	}
-	if spellings == nil && existed {
-		spellings = []string{string(usual)}
+	if encodings == nil && existed {
+		encodings = []string{string(standard)}
 	}
-	if spellings = without(spellings, string(r.Key)); r.Value != nil {
-		spellings = append(spellings, string(r.Key))
+	if encodings = without(encodings, string(r.Key)); r.Value != nil {
+		encodings = append(encodings, string(r.Key))
 	}
-	store(s.spellings, k, spellings, len(spellings) > 0)
+	store(s.keyEncodings, k, encodings, len(encodings) > 0)
 }
 
 func (s *State) has(k key) (exists bool) {
@@ -153,7 +156,7 @@ func (s *State) replayVersion(k key, r Record) error {
 	if old != nil {
 		s.remove(old)
 	}
-	if s.noteSpelling(k, r, old != nil); r.Value == nil {
+	if s.trackKeyEncoding(k, r, old != nil); r.Value == nil {
 		return nil
 	}
 	v.Subject, v.Version, v.GUID = k.Subject, k.Version, v.guid()
@@ -174,13 +177,13 @@ func (s *State) replayVersion(k key, r Record) error {
 }
 
 func (s *State) remove(v *Version) {
-	unlist(s.subjects, v.Subject, v)
-	unlist(s.ids, contextID{v.Subject.Context(), v.ID}, v.key())
-	unlist(s.guids, v.GUID, v.key())
+	removeFromList(s.subjects, v.Subject, v)
+	removeFromList(s.ids, contextID{v.Subject.Context(), v.ID}, v.key())
+	removeFromList(s.guids, v.GUID, v.key())
 	s.size -= v.size + entrySize
 }
 
-func unlist[K, V comparable](m map[K][]V, k K, item V) {
+func removeFromList[K, V comparable](m map[K][]V, k K, item V) {
 	rest := without(m[k], item)
 	store(m, k, rest, len(rest) > 0)
 }
@@ -213,7 +216,7 @@ func (s *State) at(k key) *Version {
 	return nil
 }
 
-// coveredBy returns the versions of a subject, or of all in a context.
+// coveredBy returns the versions of a subject, or of all subjects in a context.
 func (s *State) coveredBy(scope Subject) (versions []*Version) {
 	if scope.Name() != "" {
 		return s.subjects[scope]

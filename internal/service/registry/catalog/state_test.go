@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// topic is _schemas, and a registry that has followed it all along.
+// topic simulates _schemas, together with the state of a registry that has replayed every record.
 type topic struct {
 	*State
 	records []Record
@@ -31,7 +31,7 @@ func (t *topic) do(decide func(*View) error) error {
 	return err
 }
 
-// compacted is what a registry reads after the cleaner has done all that it may.
+// compacted returns the state that a registry would load from the fully compacted topic.
 func (t *topic) compacted() *State {
 	var kept []Record
 	seen := map[string]bool{}
@@ -54,8 +54,8 @@ func fixed(size int) Proposal {
 	return Proposal{Content: Content{Schema: fmt.Sprintf(`{"type":"fixed","name":"F","size":%d}`, size)}, Force: true}
 }
 
-// inherited is the topic of registries of several ages.
-func inherited() *topic {
+// legacyTopic returns a topic with records from several versions of Confluent's registry.
+func legacyTopic() *topic {
 	t := &topic{State: new(State)}
 	for _, r := range [][2]string{
 		{`{"keytype":"NOOP","magic":0}`},
@@ -63,7 +63,7 @@ func inherited() *topic {
 		{`{"keytype":"SCHEMA","subject":"a","version":1,"magic":0}`, `{"subject":"a","version":1,"id":21,"schema":"{\"type\": \"string\"}","deleted":false}`},
 		{`{"keytype":"CONFIG","subject":null,"magic":0}`, `{"compatibilityLevel":"FULL"}`},
 		{`{"keytype":"SCHEMA","subject":"b","version":1,"magic":0}`, `{"subject":"b","version":1,"id":22,"schema":"\"int\""}`},
-		{`{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}`}, // Under other bytes: compaction would bring it back.
+		{`{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}`}, // This tombstone uses a different key encoding, so compaction would restore the value.
 		{`{"keytype":"SCHEMA","subject":"c","version":1,"magic":1}`, `{"subject":"c","version":1,"id":3,"schemaType":"AVRO","schema":"\"long\"","deleted":true,"ts":1}`},
 		{`{"keytype":"CLEAR_SUBJECT","subject":"c","magic":0}`, `{"subject":"c"}`},
 		{`{"keytype":"ASSOC","tenant":"default","subject":"a","magic":0}`, `{}`},
@@ -74,11 +74,11 @@ func inherited() *topic {
 	return t
 }
 
-func TestATopicIsTakenOverAndGivenBack(t *testing.T) {
-	log := inherited()
+func TestWritesToLegacyTopicStayConfluentCompatible(t *testing.T) {
+	log := legacyTopic()
 	before := len(log.records)
 	for _, decide := range []func(*View) error{
-		func(v *View) error { return errorOf(v.Register("a", Proposal{Content: Content{Schema: `"string"`}})) }, // It has that.
+		func(v *View) error { return errorOf(v.Register("a", Proposal{Content: Content{Schema: `"string"`}})) }, // The subject already has this schema.
 		func(v *View) error {
 			return errorOf(v.Register(":.x:é<", Proposal{Content: Content{Type: "JSON", Schema: "{ }"}}))
 		},
@@ -114,10 +114,10 @@ func TestATopicIsTakenOverAndGivenBack(t *testing.T) {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-func TestCompactionChangesNothingAndNoIDIsUsedTwice(t *testing.T) {
+func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
 	for seed := range uint64(20) {
-		r, log, texts := rand.New(rand.NewPCG(seed, 0)), inherited(), map[contextID]string{}
-		log.do(func(v *View) error { return v.SetMode("", ReadWrite) }) // The first write removes the orphans.
+		r, log, texts := rand.New(rand.NewPCG(seed, 0)), legacyTopic(), map[contextID]string{}
+		log.do(func(v *View) error { return v.SetMode("", ReadWrite) }) // The first write removes the orphaned key encodings.
 		for step := range 60 {
 			subject, number := []Subject{"a", "b", ":.x:a"}[r.IntN(3)], 1+r.Int32N(3)
 			old, was := log.State, describe(log.State)
@@ -140,7 +140,7 @@ func TestCompactionChangesNothingAndNoIDIsUsedTwice(t *testing.T) {
 				}
 				id := contextID{subject.Context(), version.ID}
 				if text, used := texts[id]; used && text != version.Schema {
-					t.Fatalf("seed %d, step %d: %v stands for %s and %s", seed, step, id, text, version.Schema)
+					t.Fatalf("seed %d, step %d: ID %v was assigned to both %s and %s", seed, step, id, text, version.Schema)
 				}
 				texts[id] = version.Schema
 				return nil
@@ -156,12 +156,12 @@ func TestCompactionChangesNothingAndNoIDIsUsedTwice(t *testing.T) {
 	}
 }
 
-func TestTopicOfASubject(t *testing.T) {
+func TestSubjectMapsToTopicName(t *testing.T) {
 	for subject, want := range map[Subject]string{
 		"orders-value": "orders", ":.x:a-b-key": "a-b", "orders-shop.Order": "orders", "shop.Order": "shop.Order", "my-file.proto": "my-file.proto", "-key": "-key",
 	} {
 		if got := subject.Topic(); got != want {
-			t.Errorf("%s belongs to %s, want %s", subject, got, want)
+			t.Errorf("subject %s: got topic %s, want %s", subject, got, want)
 		}
 	}
 }

@@ -5,22 +5,22 @@ import (
 	"unicode"
 )
 
-// Subject is "name" in the default context, and ":.context:name" in another. Without a name it
-// stands for the context itself.
+// Subject is a subject name. It has the form "name" in the default context, and ":.context:name" in other contexts. A
+// Subject with an empty name refers to the context itself.
 type Subject string
 
 const (
-	// DefaultContext is the context of a subject that names none.
+	// DefaultContext is the context of an unqualified subject.
 	DefaultContext = "."
-	// AnyContext stands for all contexts in a prefix.
+	// AnyContext is the wildcard that matches all contexts in a subject prefix.
 	AnyContext = "*"
-	// global has the settings that hold for all contexts.
+	// global is the scope of the settings that apply to all contexts.
 	global Subject = ":.__GLOBAL:"
-	// maxSubject bounds a subject in bytes.
+	// maxSubject is the maximum length of a subject in bytes.
 	maxSubject = 1024
 )
 
-// In returns the subject in its shortest spelling, and in that context unless it names one.
+// In returns the subject in its shortest form. An unqualified subject is placed in the given context.
 func (s Subject) In(context string) Subject {
 	own, name := s.split()
 	if name != string(s) {
@@ -52,8 +52,9 @@ func (s Subject) Name() string {
 	return name
 }
 
-// Topic returns the topic whose ACLs hold for the subject: orders for orders-key, orders-value and
-// orders-shop.Order, whose record name is known by its capital; else the subject's own name.
+// Topic returns the topic whose ACLs apply to the subject. The result is "orders" for orders-key, orders-value and
+// orders-shop.Order. A record name is recognized by its initial capital letter. For any other subject, the result is
+// the name of the subject.
 func (s Subject) Topic() string {
 	name := s.Name()
 	i := strings.LastIndexByte(name, '-')
@@ -70,18 +71,18 @@ func (s Subject) hasPrefix(prefix Subject) bool {
 	return (context == AnyContext || context == s.Context()) && strings.HasPrefix(s.Name(), name)
 }
 
-// covers reports whether s is the other subject, or its context.
+// covers reports whether s is the other subject, the context of the other subject, or the global scope.
 func (s Subject) covers(other Subject) bool {
 	return s == other || s == global || s.Name() == "" && s.Context() == other.Context()
 }
 
-// scopes are where the subject's settings come from, the nearest first.
+// scopes returns the scopes from which the subject gets its settings, starting with the most specific.
 func (s Subject) scopes() []Subject { return []Subject{s, Subject("").In(s.Context()), global} }
 
 func (s Subject) check() error {
 	if name := s.Name(); len(s) > maxSubject || strings.ContainsFunc(string(s), func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }) ||
 		s.Context() == AnyContext || name == "__GLOBAL" || name == "__EMPTY" || name == "*" || name != "" && s.Context() == global.Context() {
-		return Errorf(InvalidSubject, "The subject %.80q is not valid: use up to %d bytes without control characters, and none of *, __GLOBAL and __EMPTY", s, maxSubject)
+		return Errorf(InvalidSubject, "The subject %.80q is not valid: use up to %d bytes without control characters, and avoid the reserved names *, __GLOBAL and __EMPTY", s, maxSubject)
 	}
 	return nil
 }

@@ -6,57 +6,59 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-// View is a State for the time of one request. Its methods decide, and change nothing: what they
-// answer holds once Records are the next in the topic. After an error the records count for nothing.
+// View handles one request on a State. Its methods do not modify the State. They collect records instead, and their
+// results become valid once Records are appended directly after the State. If a method returns an error, the caller
+// must discard the records.
 type View struct {
 	*State
-	// Parse is schema.Parse, or a cache of it. It comes before all work that may be long, so it can
-	// end a request that has run out of time.
+	// Parse is schema.Parse or a caching wrapper. The View calls it before every expensive step, so it can abort a
+	// request that has timed out.
 	Parse func(schema.Source) (*schema.Schema, error)
 
 	records []Record
-	// forgetsHighest says that the records remove a version with the highest id of its context.
-	forgetsHighest bool
+	// deletesHighestID is true if the records delete the version with the highest ID of its context.
+	deletesHighestID bool
 }
 
 const (
-	// maxStateSize bounds the memory of a State, in bytes: beyond it nothing is added.
+	// maxStateSize limits the memory of a State in bytes. Above the limit, the registry rejects additions.
 	maxStateSize = 512 << 20
-	// MaxImports bounds the schemas that one refers to, directly or not.
+	// MaxImports limits the number of schemas that one schema refers to, directly or indirectly.
 	MaxImports = 1000
-	// maxSweep bounds the orphans that one write removes on its way.
-	maxSweep = 100
+	// maxOrphansPerWrite limits the number of tombstones for orphaned key encodings that are added to one write.
+	maxOrphansPerWrite = 100
 )
 
 // ErrTooManyImports is the error for a schema with more than MaxImports references.
-var ErrTooManyImports = Errorf(TooLarge, "The schema refers to more than %d others", MaxImports)
+var ErrTooManyImports = Errorf(TooLarge, "The schema refers to more than %d other schemas", MaxImports)
 
-// Records gives what is to be appended, all or nothing; none if the request changes nothing.
+// Records returns the records that the caller must append atomically. It returns nil if the request changes nothing.
 func (v *View) Records() []Record {
 	if len(v.records) == 0 {
 		return nil
 	}
 	var orphans []string
-	for k, spellings := range v.spellings {
+	for k, encodings := range v.keyEncodings {
 		if !v.has(k) {
-			orphans = append(orphans, spellings...)
+			orphans = append(orphans, encodings...)
 		}
 	}
 	slices.Sort(orphans)
 	var first []Record
-	if v.forgetsHighest || len(orphans) > 0 {
+	if v.deletesHighestID || len(orphans) > 0 {
 		first = append(first, Record{Key: []byte(highestIDsKey), Value: marshal(value{HighestIDs: v.highestIDs})})
 	}
-	for _, orphan := range orphans[:min(len(orphans), maxSweep)] {
+	for _, orphan := range orphans[:min(len(orphans), maxOrphansPerWrite)] {
 		first = append(first, Record{Key: []byte(orphan)})
 	}
 	return append(first, v.records...)
 }
 
-// put writes a value, or removes it if that is nil, so that no other bytes of the key keep one.
+// put adds a record for the key, or a tombstone if value is nil. It also adds tombstones for all other encodings of the
+// key.
 func (v *View) put(k key, value any) {
 	r := Record{Key: k.bytes()}
-	for _, other := range without(v.spellings[k], string(r.Key)) {
+	for _, other := range without(v.keyEncodings[k], string(r.Key)) {
 		v.records = append(v.records, Record{Key: []byte(other)})
 	}
 	if value != nil {
@@ -65,16 +67,17 @@ func (v *View) put(k key, value any) {
 	v.records = append(v.records, r)
 }
 
-// purge removes a version for good.
+// purge permanently deletes a version.
 func (v *View) purge(version *Version) {
 	v.put(version.key(), nil)
-	v.forgetsHighest = v.forgetsHighest || version.ID == v.highestIDs[version.Subject.Context()]
+	v.deletesHighestID = v.deletesHighestID || version.ID == v.highestIDs[version.Subject.Context()]
 }
 
-// admit checks that something may be added under the subject, and makes its context known.
+// admit checks that the subject is valid and that the registry is not full. It also creates the subject's context if
+// necessary.
 func (v *View) admit(subject Subject) error {
 	if v.size+(len(v.configs)+len(v.modes)+len(v.contexts))*(entrySize+maxSubject) > maxStateSize {
-		return Errorf(TooLarge, "The registry is full, with %d MiB: delete subjects permanently", maxStateSize>>20)
+		return Errorf(TooLarge, "The registry has reached its size limit of %d MiB: delete subjects permanently", maxStateSize>>20)
 	}
 	if context := subject.Context(); context != DefaultContext && subject != global && !v.contexts[context] {
 		v.put(key{Type: contextKey, Context: context}, value{Tenant: "default", Context: context})
@@ -82,7 +85,7 @@ func (v *View) admit(subject Subject) error {
 	return subject.check()
 }
 
-// Schema parses a version with all that it refers to.
+// Schema parses a version together with all schemas that it refers to.
 func (v *View) Schema(version *Version) (*schema.Schema, error) {
 	imports, err := v.imports(version.Subject, version.References)
 	if err != nil {
@@ -90,12 +93,12 @@ func (v *View) Schema(version *Version) (*schema.Schema, error) {
 	}
 	s, err := v.Parse(schema.Source{Type: version.Type, Text: version.Schema, Imports: imports, Lax: true})
 	if err != nil {
-		return nil, Errorf(InvalidSchema, "Version %d of %s cannot be read, so delete it or set the compatibility to NONE: %v", version.Version, version.Subject, err)
+		return nil, Errorf(InvalidSchema, "Version %d of %s cannot be parsed, so delete it or set the compatibility to NONE: %v", version.Version, version.Subject, err)
 	}
 	return s, nil
 }
 
-// imports follows references. Each name counts once, which also ends cycles.
+// imports resolves references recursively. It visits each name only once, so cyclic references terminate.
 func (v *View) imports(subject Subject, references []Reference) (imports []schema.Import, _ error) {
 	seen := map[string]bool{}
 	var follow func(Subject, []Reference) error
@@ -125,7 +128,7 @@ func (v *View) imports(subject Subject, references []Reference) (imports []schem
 func (v *View) referenced(from Subject, r Reference, f Filter) (*Version, error) {
 	target, err := v.Version(r.Subject.In(from.Context()), r.Version, f)
 	if err != nil || r.Name == "" {
-		return nil, Errorf(InvalidSchema, "Invalid schema: the reference %.200q is to version %d of %.200q, which does not exist: register that first", r.Name, r.Version, r.Subject)
+		return nil, Errorf(InvalidSchema, "Invalid schema: the reference %.200q points to version %d of %.200q, which does not exist: register that schema first", r.Name, r.Version, r.Subject)
 	}
 	return target, nil
 }
