@@ -116,7 +116,7 @@ func (g *avroGenerator) named(r *rand.Rand, kind string, depth int, space string
 		space, namespace = own, `"namespace": "`+own+`"`
 	}
 	full := newAvroName(name, space)
-	g.defined = append(g.defined, full.full())
+	g.defined = append(g.defined, full.FullName())
 	aliases := strings.ReplaceAll(g.pick(r, "", "", `"aliases": []`, `"aliases": ["B#", "A#"]`, `"aliases": ["x.y.A#", "shop.B#", "B#"]`), "#", number)
 	body := `"size": ` + g.pick(r, "4", "16")
 	switch kind {

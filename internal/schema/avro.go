@@ -11,31 +11,9 @@ import (
 
 // avroSchema is a parsed Avro schema. It follows the rules of Apache Avro 1.12.
 type avroSchema struct {
-	root *avroType
+	root *AvroType
 	// named lists the records, enums and fixed types in the order in which the schema first mentions them.
-	named []*avroType
-}
-
-type avroType struct {
-	// kind is "record", "union", "int" and so on; empty for a name that is yet to be defined.
-	kind string
-	avroName
-	aliases []avroName
-	// definition is the object that defines it, if there is one.
-	definition *node
-	// complete says that the parser has reached the end of the definition.
-	complete, imported bool
-	fields             []*avroField
-	fieldNamed         map[string]*avroField
-	// parts are the branches of a union, or the one type in an array or map.
-	parts []*avroType
-}
-
-type avroField struct {
-	name       string
-	aliases    []string
-	typ        *avroType
-	definition *node
+	named []*AvroType
 }
 
 type avroName struct{ namespace, simple string }
@@ -48,7 +26,8 @@ func newAvroName(name, namespace string) avroName {
 	return avroName{namespace, name}
 }
 
-func (n avroName) full() string { return qualify(n.namespace, n.simple) }
+// FullName returns the name with its namespace. It is empty for a type that has no name.
+func (n avroName) FullName() string { return qualify(n.namespace, n.simple) }
 
 func qualify(scope, name string) string {
 	if scope == "" {
@@ -57,13 +36,11 @@ func qualify(scope, name string) string {
 	return scope + "." + name
 }
 
-func (t *avroType) String() string { return cmp.Or(t.full(), t.kind) }
-
 func isAvroPrimitive(name string) bool {
 	return slices.Contains([]string{"null", "boolean", "int", "long", "float", "double", "bytes", "string"}, name)
 }
 
-func (s *avroSchema) name() string { return s.root.full() }
+func (s *avroSchema) name() string { return s.root.FullName() }
 
 func (s *avroSchema) hasField(name string) bool { return s.root.fieldNamed[name] != nil }
 
@@ -71,12 +48,12 @@ const maxAvroNames = 20_000
 
 type avroParser struct {
 	avroSchema
-	byName         map[avroName]*avroType
+	byName         map[avroName]*AvroType
 	lax, importing bool
 }
 
 func parseAvro(source Source) (*avroSchema, error) {
-	p := avroParser{byName: map[avroName]*avroType{}, lax: true, importing: true}
+	p := avroParser{byName: map[avroName]*AvroType{}, lax: true, importing: true}
 	for _, i := range source.Imports {
 		if err := p.parseText(i.Text); err != nil {
 			return nil, fmt.Errorf("reference %s: %w", i.Name, err)
@@ -87,8 +64,8 @@ func parseAvro(source Source) (*avroSchema, error) {
 		return nil, err
 	}
 	for _, t := range p.named {
-		if t.kind == "" {
-			return nil, fmt.Errorf("the type %q is not defined: define it, or add a reference to the schema that defines it", t.full())
+		if t.Kind == "" {
+			return nil, fmt.Errorf("the type %q is not defined: define it, or add a reference to the schema that defines it", t.FullName())
 		}
 	}
 	return &p.avroSchema, nil
@@ -102,7 +79,7 @@ func (p *avroParser) parseText(text string) error {
 	return err
 }
 
-func (p *avroParser) parse(n *node, namespace string) (*avroType, error) {
+func (p *avroParser) parse(n *node, namespace string) (*AvroType, error) {
 	switch {
 	case len(p.named) > maxAvroNames:
 		return nil, fmt.Errorf("%w: it has more than %d named types", ErrTooLarge, maxAvroNames)
@@ -117,19 +94,19 @@ func (p *avroParser) parse(n *node, namespace string) (*avroType, error) {
 	case "record", "error":
 		return p.parseNamed(n, "record", namespace, p.parseFields)
 	case "enum":
-		return p.parseNamed(n, kind, namespace, p.checkSymbols)
+		return p.parseNamed(n, kind, namespace, p.parseSymbols)
 	case "fixed":
-		return p.parseNamed(n, kind, namespace, checkAvroSize)
+		return p.parseNamed(n, kind, namespace, parseAvroSize)
 	case "array", "map":
 		inner := n.get(avroPartKey(kind))
 		if inner == nil {
 			return nil, fmt.Errorf("the %s at %s needs %q", kind, n.path(), avroPartKey(kind))
 		}
 		part, err := p.parse(inner, namespace)
-		return &avroType{kind: kind, definition: n, parts: []*avroType{part}}, err
+		return &AvroType{Kind: kind, definition: n, Parts: []*AvroType{part}}, err
 	default:
 		if isAvroPrimitive(kind) {
-			return &avroType{kind: kind, definition: n}, nil
+			return &AvroType{Kind: kind, definition: n}, nil
 		}
 		return p.lookupType(kind, namespace), nil
 	}
@@ -143,9 +120,9 @@ func avroPartKey(kind string) string {
 }
 
 // lookupType returns the type with the given name. It declares the type if the schema has not defined it yet.
-func (p *avroParser) lookupType(name, namespace string) *avroType {
+func (p *avroParser) lookupType(name, namespace string) *AvroType {
 	if isAvroPrimitive(name) {
-		return &avroType{kind: name}
+		return &AvroType{Kind: name}
 	}
 	if t := cmp.Or(p.byName[newAvroName(name, namespace)], p.byName[newAvroName(name, "")]); t != nil && (t.complete || p.lax) {
 		return t // Since Apache Avro 1.12, a type without a namespace is not found from within its own definition.
@@ -153,53 +130,53 @@ func (p *avroParser) lookupType(name, namespace string) *avroType {
 	return p.declare(newAvroName(name, namespace))
 }
 
-func (p *avroParser) declare(name avroName) *avroType {
+func (p *avroParser) declare(name avroName) *AvroType {
 	if p.byName[name] == nil {
-		p.byName[name] = &avroType{avroName: name}
+		p.byName[name] = &AvroType{avroName: name}
 		p.named = append(p.named, p.byName[name])
 	}
 	return p.byName[name]
 }
 
-func (p *avroParser) parseUnion(n *node, namespace string) (*avroType, error) {
-	union, seen := &avroType{kind: "union"}, map[string]bool{}
+func (p *avroParser) parseUnion(n *node, namespace string) (*AvroType, error) {
+	union, seen := &AvroType{Kind: "union"}, map[string]bool{}
 	for _, item := range n.items {
 		branch, err := p.parse(item, namespace)
 		switch {
 		case err != nil:
 			return nil, err
-		case branch.kind == "union":
+		case branch.Kind == "union":
 			return nil, fmt.Errorf("the union at %s contains another union: list all branches in a single union", n.path())
 		case seen[branch.String()]:
 			return nil, fmt.Errorf("the union at %s contains %s twice", n.path(), branch)
 		}
 		seen[branch.String()] = true
-		union.parts = append(union.parts, branch)
+		union.Parts = append(union.Parts, branch)
 	}
 	return union, nil
 }
 
-func (p *avroParser) parseNamed(n *node, kind, namespace string, body func(*avroType) error) (*avroType, error) {
+func (p *avroParser) parseNamed(n *node, kind, namespace string, body func(*AvroType) error) (*AvroType, error) {
 	if own := n.get("namespace"); own.is(text) {
 		namespace = own.text
 	}
 	name := newAvroName(n.get("name").string(), namespace)
-	if name.simple == "" || len(name.full()) > maxName || isAvroPrimitive(name.full()) {
+	if name.simple == "" || len(name.FullName()) > maxName || isAvroPrimitive(name.FullName()) {
 		return nil, fmt.Errorf(`the %s at %s needs a "name" of 1 to %d bytes that is not the name of a primitive type`, kind, n.path(), maxName)
 	}
-	for part := range strings.SplitSeq(name.full(), ".") {
+	for part := range strings.SplitSeq(name.FullName(), ".") {
 		if err := p.checkName(part, n); err != nil {
 			return nil, err
 		}
 	}
 	t := p.declare(name)
-	if t.kind != "" {
+	if t.Kind != "" {
 		if t.imported && p.importing || t.complete && comparableDefinition(t.definition) == comparableDefinition(n) {
 			return t, nil // Two imports define this type, or the new definition is identical to the first.
 		}
 		return nil, fmt.Errorf("%s is defined twice: define it once and refer to it by name elsewhere", t)
 	}
-	t.kind, t.definition, t.imported = kind, n, p.importing
+	t.Kind, t.definition, t.imported = kind, n, p.importing
 	aliases, err := avroAliases(n)
 	if err != nil {
 		return nil, err
@@ -253,63 +230,66 @@ func distinct[T comparable](list []T) []T {
 	})
 }
 
-func (p *avroParser) parseFields(t *avroType) (err error) {
+func (p *avroParser) parseFields(t *AvroType) (err error) {
 	fields := t.definition.get("fields")
 	if !fields.is(array) {
 		return fmt.Errorf(`the record %s needs a list of "fields"`, t)
 	}
-	t.fieldNamed = make(map[string]*avroField, len(fields.items))
+	t.fieldNamed = make(map[string]*AvroField, len(fields.items))
 	for _, n := range fields.items {
-		f := &avroField{name: n.get("name").string(), definition: n}
-		switch err := p.checkName(f.name, n); {
+		f := &AvroField{Name: n.get("name").string(), definition: n}
+		switch err := p.checkName(f.Name, n); {
 		case err != nil:
 			return err
 		case n.get("type") == nil:
-			return fmt.Errorf(`the field %s.%s needs a "type"`, t, f.name)
-		case t.fieldNamed[f.name] != nil:
-			return fmt.Errorf("the record %s has the field %s twice", t, f.name)
+			return fmt.Errorf(`the field %s.%s needs a "type"`, t, f.Name)
+		case t.fieldNamed[f.Name] != nil:
+			return fmt.Errorf("the record %s has the field %s twice", t, f.Name)
 		case !slices.Contains([]string{"ascending", "descending", "ignore"}, f.order()):
-			return fmt.Errorf("the order of %s.%s must be ascending, descending or ignore", t, f.name)
+			return fmt.Errorf("the order of %s.%s must be ascending, descending or ignore", t, f.Name)
 		}
-		if f.typ, err = p.parse(n.get("type"), t.namespace); err != nil {
+		if f.Type, err = p.parse(n.get("type"), t.namespace); err != nil {
 			return err
 		}
-		if f.aliases, err = avroAliases(n); err != nil {
+		if f.Aliases, err = avroAliases(n); err != nil {
 			return err
 		}
-		t.fields, t.fieldNamed[f.name] = append(t.fields, f), f
+		t.Fields, t.fieldNamed[f.Name] = append(t.Fields, f), f
 	}
 	return nil
 }
 
-func (f *avroField) order() string {
+func (f *AvroField) order() string {
 	if order := f.definition.get("order"); order != nil {
 		return strings.ToLower(order.string())
 	}
 	return "ascending"
 }
 
-func (t *avroType) symbols() []string { return t.definition.get("symbols").strings() }
-
-func (p *avroParser) checkSymbols(t *avroType) error {
-	symbols := t.symbols()
-	if !t.definition.get("symbols").is(array) || len(distinct(t.symbols())) < len(symbols) {
+func (p *avroParser) parseSymbols(t *AvroType) error {
+	t.Symbols = t.definition.get("symbols").strings()
+	t.symbolSet = make(map[string]bool, len(t.Symbols))
+	for _, symbol := range t.Symbols {
+		t.symbolSet[symbol] = true
+	}
+	if !t.definition.get("symbols").is(array) || len(t.symbolSet) < len(t.Symbols) {
 		return fmt.Errorf(`the enum %s needs a list of "symbols" without duplicates`, t)
 	}
-	for _, symbol := range symbols {
+	for _, symbol := range t.Symbols {
 		if err := p.checkName(symbol, t.definition); err != nil {
 			return err
 		}
 	}
-	if fallback := t.definition.get("default"); fallback.is(text) && !slices.Contains(symbols, fallback.text) {
+	if fallback := t.definition.get("default"); fallback.is(text) && !t.HasSymbol(fallback.text) {
 		return fmt.Errorf("the default of the enum %s is not one of its symbols", t)
 	}
 	return nil
 }
 
-func checkAvroSize(t *avroType) error {
+func parseAvroSize(t *AvroType) error {
 	if size := t.definition.get("size"); size.is(number) {
-		if _, err := strconv.ParseUint(size.text, 10, 31); err == nil {
+		if n, err := strconv.ParseUint(size.text, 10, 31); err == nil {
+			t.Size = int(n)
 			return nil
 		}
 	}

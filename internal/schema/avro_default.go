@@ -16,35 +16,35 @@ func (s *Schema) CheckDefaults() error {
 	}
 	var b budget
 	for _, t := range m.named {
-		for _, f := range t.fields {
+		for _, f := range t.Fields {
 			switch value := f.definition.get("default"); {
 			case t.imported || value == nil || f.isValidDefault(value, &b):
 			case b.exhausted():
-				return fmt.Errorf("%w: the default of %s.%s is recursive, or takes more than %d steps to check", ErrTooLarge, t, f.name, maxSteps)
+				return fmt.Errorf("%w: the default of %s.%s is recursive, or takes more than %d steps to check", ErrTooLarge, t, f.Name, maxSteps)
 			default:
-				return fmt.Errorf(`the default of %s.%s is not a valid %s: change the default, or use a union with "null" to allow null`, t, f.name, f.typ)
+				return fmt.Errorf(`the default of %s.%s is not a valid %s: change the default, or use a union with "null" to allow null`, t, f.Name, f.Type)
 			}
 		}
 	}
 	return nil
 }
 
-func (f *avroField) isValidDefault(value *node, b *budget) bool {
-	if (f.typ.kind == "float" || f.typ.kind == "double") && value.is(text) {
+func (f *AvroField) isValidDefault(value *node, b *budget) bool {
+	if (f.Type.Kind == "float" || f.Type.Kind == "double") && value.is(text) {
 		_, err := strconv.ParseFloat(value.text, 64) // A float default may be a string, such as "NaN".
 		return b.spend(len(value.text)/16) && err == nil
 	}
-	return f.typ.acceptsDefault(value, b)
+	return f.Type.acceptsDefault(value, b)
 }
 
 // acceptsDefault reports whether value is a valid default for the type. It is as lenient as Apache Avro. Any string
 // counts as an enum symbol, the value may match any branch of a union, and a record may have extra members.
-func (t *avroType) acceptsDefault(value *node, b *budget) bool {
+func (t *AvroType) acceptsDefault(value *node, b *budget) bool {
 	defer b.leave()
-	if !b.enter(1 + len(t.fields)) {
+	if !b.enter(1 + len(t.Fields)) {
 		return false
 	}
-	switch t.kind {
+	switch t.Kind {
 	case "null":
 		return value.is(null)
 	case "boolean":
@@ -54,18 +54,18 @@ func (t *avroType) acceptsDefault(value *node, b *budget) bool {
 			return false
 		}
 		n, err := strconv.ParseInt(value.text, 10, 64)
-		return err == nil && (t.kind == "long" || n == int64(int32(n)))
+		return err == nil && (t.Kind == "long" || n == int64(int32(n)))
 	case "float", "double":
 		return value.is(number)
 	case "union":
-		return slices.ContainsFunc(t.parts, func(branch *avroType) bool { return branch.acceptsDefault(value, b) })
+		return slices.ContainsFunc(t.Parts, func(branch *AvroType) bool { return branch.acceptsDefault(value, b) })
 	case "array", "map":
-		return (t.kind == "array" && value.is(array) || t.kind == "map" && value.is(object)) &&
-			!slices.ContainsFunc(value.items, func(item *node) bool { return !t.parts[0].acceptsDefault(item, b) })
+		return (t.Kind == "array" && value.is(array) || t.Kind == "map" && value.is(object)) &&
+			!slices.ContainsFunc(value.items, func(item *node) bool { return !t.Parts[0].acceptsDefault(item, b) })
 	case "record":
-		return value.is(object) && !slices.ContainsFunc(t.fields, func(f *avroField) bool {
-			if member := value.get(f.name); member != nil {
-				return !f.typ.acceptsDefault(member, b)
+		return value.is(object) && !slices.ContainsFunc(t.Fields, func(f *AvroField) bool {
+			if member := value.get(f.Name); member != nil {
+				return !f.Type.acceptsDefault(member, b)
 			}
 			fieldDefault := f.definition.get("default")
 			return fieldDefault == nil || !f.isValidDefault(fieldDefault, b)

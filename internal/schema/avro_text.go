@@ -11,11 +11,11 @@ import (
 type avroPrinter struct {
 	treePrinter
 	// known contains the types that are already printed or imported. The printer refers to these types by name.
-	known map[*avroType]bool
+	known map[*AvroType]bool
 }
 
 func (s *avroSchema) print(style style) string {
-	p := avroPrinter{treePrinter{sorted: style == normalized, fraction: javaDouble}, map[*avroType]bool{}}
+	p := avroPrinter{treePrinter{sorted: style == normalized, fraction: javaDouble}, map[*AvroType]bool{}}
 	for _, t := range s.named {
 		p.known[t] = t.imported && style != resolved
 	}
@@ -29,18 +29,18 @@ var (
 	avroFieldKeys = []string{"type", "name", "doc", "aliases", "default", "order"}
 )
 
-func (p *avroPrinter) typ(t *avroType, namespace string) {
+func (p *avroPrinter) typ(t *AvroType, namespace string) {
 	if p.known[t] {
 		p.quote(t.relativeTo(namespace))
 		return
 	}
 	properties := p.properties(t)
 	switch {
-	case t.kind == "union":
-		p.list('[', ']', len(t.parts), func(i int) { p.typ(t.parts[i], namespace) })
+	case t.Kind == "union":
+		p.list('[', ']', len(t.Parts), func(i int) { p.typ(t.Parts[i], namespace) })
 		return
-	case isAvroPrimitive(t.kind) && len(properties) == 0:
-		p.quote(t.kind)
+	case isAvroPrimitive(t.Kind) && len(properties) == 0:
+		p.quote(t.Kind)
 		return
 	}
 	p.WriteByte('{')
@@ -48,8 +48,8 @@ func (p *avroPrinter) typ(t *avroType, namespace string) {
 	if t.simple != "" {
 		p.named(t, namespace)
 	}
-	for _, part := range t.parts {
-		p.WriteString(`,"` + avroPartKey(t.kind) + `":`)
+	for _, part := range t.Parts {
+		p.WriteString(`,"` + avroPartKey(t.Kind) + `":`)
 		p.typ(part, namespace)
 	}
 	for _, property := range properties {
@@ -63,9 +63,9 @@ func (p *avroPrinter) typ(t *avroType, namespace string) {
 	p.WriteByte('}')
 }
 
-func (p *avroPrinter) properties(t *avroType) []*node {
+func (p *avroPrinter) properties(t *AvroType) []*node {
 	properties := slices.DeleteFunc(slices.Clone(p.ordered(t.definition)), func(n *node) bool {
-		return slices.Contains(avroTypeKeys, n.key) || t.kind == "enum" && n.key == "default"
+		return slices.Contains(avroTypeKeys, n.key) || t.Kind == "enum" && n.key == "default"
 	})
 	if p.sorted && t.definition.get("logicalType") != nil {
 		first := []string{"scale", "precision", "logicalType"}
@@ -77,12 +77,12 @@ func (p *avroPrinter) properties(t *avroType) []*node {
 // relativeTo returns the shortest spelling of the name that is valid inside the given namespace.
 func (n avroName) relativeTo(namespace string) string {
 	if n.namespace != namespace || isAvroPrimitive(n.simple) || slices.Contains([]string{"record", "enum", "array", "map", "union", "fixed"}, n.simple) {
-		return n.full()
+		return n.FullName()
 	}
 	return n.simple
 }
 
-func (p *avroPrinter) named(t *avroType, namespace string) {
+func (p *avroPrinter) named(t *AvroType, namespace string) {
 	p.known[t] = true
 	p.nextMember("name", newText(t.simple))
 	if t.namespace != namespace {
@@ -91,10 +91,10 @@ func (p *avroPrinter) named(t *avroType, namespace string) {
 	if doc := t.definition.get("doc"); doc.is(text) && (doc.text != "" || !p.sorted) {
 		p.nextMember("doc", doc)
 	}
-	switch t.kind {
+	switch t.Kind {
 	case "record":
 		p.WriteString(`,"fields":`)
-		p.list('[', ']', len(t.fields), func(i int) { p.field(t.fields[i], t.namespace) })
+		p.list('[', ']', len(t.Fields), func(i int) { p.field(t.Fields[i], t.namespace) })
 	case "enum":
 		p.nextMember("symbols", t.definition.get("symbols"))
 		if fallback := t.definition.get("default"); fallback.is(text) {
@@ -105,16 +105,16 @@ func (p *avroPrinter) named(t *avroType, namespace string) {
 	}
 }
 
-func (p *avroPrinter) field(f *avroField, namespace string) {
+func (p *avroPrinter) field(f *AvroField, namespace string) {
 	p.WriteByte('{')
-	p.member("name", newText(f.name))
+	p.member("name", newText(f.Name))
 	p.WriteString(`,"type":`)
-	p.typ(f.typ, namespace)
+	p.typ(f.Type, namespace)
 	if doc := f.definition.get("doc"); doc.is(text) {
 		p.nextMember("doc", doc)
 	}
 	if value := f.definition.get("default"); value != nil {
-		if (f.typ.kind == "float" || f.typ.kind == "double") && (value.is(text) || p.sorted) {
+		if (f.Type.Kind == "float" || f.Type.Kind == "double") && (value.is(text) || p.sorted) {
 			if x, err := strconv.ParseFloat(value.text, 64); err == nil && !math.IsNaN(x) && !math.IsInf(x, 0) {
 				value = &node{kind: number, text: javaDouble(value.text)}
 			}
@@ -124,7 +124,7 @@ func (p *avroPrinter) field(f *avroField, namespace string) {
 	if f.order() != "ascending" {
 		p.nextMember("order", newText(f.order()))
 	}
-	p.aliases(f.aliases)
+	p.aliases(f.Aliases)
 	for _, n := range p.ordered(f.definition) {
 		if !slices.Contains(avroFieldKeys, n.key) {
 			p.nextMember(n.key, n)

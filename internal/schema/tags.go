@@ -94,12 +94,12 @@ func (n *node) setTexts(key string, texts []string) {
 
 func (s *avroSchema) tagTargets() (all []tagTarget) {
 	for _, t := range s.named {
-		if t.kind != "record" || t.imported {
+		if t.Kind != "record" || t.imported {
 			continue
 		}
-		all = append(all, tagTarget{Entity{t.full(), recordEntity}, t.simple, t.definition})
-		for _, f := range t.fields {
-			all = append(all, tagTarget{Entity{t.full() + "." + f.name, fieldEntity}, t.simple + "." + f.name, f.definition})
+		all = append(all, tagTarget{Entity{t.FullName(), recordEntity}, t.simple, t.definition})
+		for _, f := range t.Fields {
+			all = append(all, tagTarget{Entity{t.FullName() + "." + f.Name, fieldEntity}, t.simple + "." + f.Name, f.definition})
 		}
 	}
 	return all

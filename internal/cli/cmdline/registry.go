@@ -1,12 +1,10 @@
 package cmdline
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -15,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
 // Registry connects a command to a schema registry. It takes the address and credentials from the flag --registry and
@@ -35,6 +33,9 @@ const RegistryVariable = "MOLDAU_REGISTRY"
 const RegistryHelp = "Name the registry with --registry, -X schema.registry.url or $MOLDAU_REGISTRY.\nBy default the command tries port 8081 of the brokers and the ports in their\nconfiguration, and uses only a registry that reports the ID of the cluster.\n\nA registry on a broker's host receives the cluster's credentials (sasl.*) if it\nuses HTTPS or runs on this machine. For any other registry, set\n-X basic.auth.user.info=USER:PASSWORD or -X bearer.auth.token, preferably in the\n--command-config file."
 
 const registryPrefix = "schema.registry."
+
+// maxRegistryResponse limits a response of the registry in bytes. It is enough for a page of 500 schemas of 2 MiB.
+const maxRegistryResponse = 1 << 30
 
 // registryProperties returns the client properties for the registry, with the names that Confluent's serializers use.
 // Every command accepts them, because all commands share one properties file.
@@ -56,9 +57,8 @@ func NewRegistry(conn *Connection, cmd *cobra.Command) *Registry {
 	return &Registry{conn: conn, defaultPort: "8081"}
 }
 
-// Ask sends a request of Confluent's API, with JSON or nil, and reads the answer into out. A refusal
-// has a *service.Error in its chain.
-func (r *Registry) Ask(ctx context.Context, method, target string, body []byte, out any) error {
+// Send is a registryclient.Transport. The first call locates the registry. Send adds hints to common errors.
+func (r *Registry) Send(ctx context.Context, method, target string, body []byte, out any) error {
 	s, err := r.conn.settings()
 	if err != nil {
 		return err
@@ -68,53 +68,50 @@ func (r *Registry) Ask(ctx context.Context, method, target string, body []byte, 
 			return err
 		}
 	}
-	switch err := r.send(ctx, s, method, r.base+target, body, out); {
+	switch err := r.transport(s, r.base)(ctx, method, target, body, out); {
 	case errors.As(err, new(*url.Error)):
 		return WithHint(err, "start a node with 'moldau start', or name another registry with --registry")
-	case statusOf(err) == http.StatusNotFound:
+	case registryclient.StatusOf(err) == http.StatusNotFound:
 		return WithHint(err, "'moldau schemas list --deleted' lists all subjects")
 	default:
 		return err
 	}
 }
 
-// send makes one request to a full URL and decodes the response into out.
-func (r *Registry) send(ctx context.Context, s *settings, method, target string, body []byte, out any) error {
-	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
-	if err != nil {
-		return Usagef("the address of the registry is not a valid URL") // The original error would reveal a password in the URL.
+// transport returns the transport for the registry at the URL base.
+func (r *Registry) transport(s *settings, base string) registryclient.Transport {
+	transport := registryclient.HTTP{
+		URL:             base,
+		Do:              func(req *http.Request) (*http.Response, error) { return r.do(s, req) },
+		MaxResponseSize: maxRegistryResponse,
 	}
-	req.Header.Set("Content-Type", "application/vnd.schemaregistry.v1+json")
-	req.Header.Set("Confluent-Accept-Unknown-Properties", "true")
-	client, err := s.httpClient(req.URL.Hostname())
-	if err := errors.Join(err, r.authenticate(s, req)); err != nil {
+	return func(ctx context.Context, method, target string, body []byte, out any) error {
+		err := transport.Send(ctx, method, target, body, out)
+		switch {
+		case errors.Is(err, registryclient.ErrInvalidURL):
+			return Usagef("%v", err)
+		case registryclient.StatusOf(err) == http.StatusUnauthorized:
+			return WithHint(err, "set basic.auth.user.info=USER:PASSWORD, or basic.auth.credentials.source=SASL_INHERIT, "+
+				"with -X or --command-config")
+		}
 		return err
 	}
+}
+
+// do sends an HTTP request with the TLS settings and the credentials for its host.
+func (r *Registry) do(s *settings, req *http.Request) (*http.Response, error) {
+	client, err := s.httpClient(req.URL.Hostname())
+	if err := errors.Join(err, r.authenticate(s, req)); err != nil {
+		return nil, err
+	}
 	if r.conn.verbosity > 0 {
-		r.conn.env.Notef("%s %s", method, req.URL.Redacted())
+		r.conn.env.Notef("%s %s", req.Method, req.URL.Redacted())
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("cannot reach the schema registry: %w", err)
+		return nil, fmt.Errorf("cannot reach the schema registry: %w", err)
 	}
-	defer resp.Body.Close()
-	response := service.Answer{Status: resp.StatusCode}
-	if response.Body, err = io.ReadAll(resp.Body); err != nil {
-		return err
-	}
-	if err = response.Decode(out); resp.StatusCode == http.StatusUnauthorized {
-		return WithHint(err, "set basic.auth.user.info=USER:PASSWORD, or basic.auth.credentials.source=SASL_INHERIT, "+
-			"with -X or --command-config")
-	}
-	return err
-}
-
-// statusOf returns the HTTP status with which the registry rejected a request, or 0 for any other error.
-func statusOf(err error) int {
-	if rejected := (*service.Error)(nil); errors.As(err, &rejected) {
-		return rejected.Status()
-	}
-	return 0
+	return resp, nil
 }
 
 // authenticate adds credentials to a request. It sends the cluster's credentials only to a broker's host, over HTTPS or

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
 // find returns the base URL of the registry that belongs to the cluster of the command.
@@ -116,15 +117,12 @@ var errOtherCluster = errors.New("it belongs to another cluster")
 func (r *Registry) verify(ctx context.Context, s *settings, base, clusterID string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.dialTimeout)
 	defer cancel()
-	var metadata struct {
-		Scope struct{ Clusters map[string]string }
-	}
-	err := r.send(ctx, s, http.MethodGet, base+"/v1/metadata/id", nil, &metadata)
-	switch id := metadata.Scope.Clusters["kafka-cluster"]; {
-	case statusOf(err) == http.StatusNotFound, err == nil && id == "":
-		return errors.New("it does not report which cluster it belongs to")
+	id, err := registryclient.Client{Transport: r.transport(s, base)}.ClusterID(ctx)
+	switch {
 	case err != nil:
 		return err
+	case id == "":
+		return errors.New("it does not report which cluster it belongs to")
 	case id != clusterID:
 		return fmt.Errorf("%w (ID %s, not %s)", errOtherCluster, id, clusterID)
 	}

@@ -96,7 +96,7 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 			if err := cmd.ParseFlags(strings.Fields(test.flags)); err != nil {
 				t.Fatal(err)
 			}
-			err := r.Ask(t.Context(), http.MethodGet, "/schemas/types", nil, new(any))
+			err := r.Send(t.Context(), http.MethodGet, "/schemas/types", nil, new(any))
 			if r.base != test.want || !strings.Contains(fmt.Sprint(err), test.wantErr) {
 				t.Errorf("registry %q, error %v; want %q, error %q", r.base, err, test.want, test.wantErr)
 			}

@@ -27,21 +27,19 @@ func parseExpression(text string) (func(*kgo.Record) (bool, error), error) {
 
 // schemas does the work of a codec.
 type schemas struct {
-	serde.Schemas
+	*serde.Schemas
 	// latest has the id of each subject as it was when it was first needed.
 	latest map[string]int32
 }
 
 func newSchemas(ctx context.Context, registry *cmdline.Registry) *schemas {
-	return &schemas{serde.Schemas{Cache: new(serde.Cache), Ask: func(method, target string, body []byte, out any) error {
-		return registry.Ask(ctx, method, target, body, out)
-	}}, map[string]int32{}}
+	return &schemas{serde.NewSchemas(ctx, new(serde.Cache), registry.Send), map[string]int32{}}
 }
 
 func (s *schemas) decode(r *kgo.Record, p *part) error {
 	alone := kgo.Record{Topic: r.Topic, Headers: r.Headers}
 	*p.of(&alone) = *p.of(r)
-	shown := (&serde.View{Schemas: &s.Schemas}).Show(&alone)
+	shown := (&serde.View{Schemas: s.Schemas}).Show(&alone)
 	d, header := shown.Value, schema.ValueIDHeader
 	if d == nil {
 		d, header = shown.Key, schema.KeyIDHeader

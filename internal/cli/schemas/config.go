@@ -41,12 +41,12 @@ func (t *tool) newConfig() *cobra.Command {
 			}
 		}
 		if len(changes) > 0 {
-			err = t.request(ctx, http.MethodPut, "/config"+scope, changes, new(any))
+			err = t.client.Do(ctx, http.MethodPut, "/config"+scope, changes, new(any))
 		}
 		if err == nil && *mode != "" {
-			err = t.request(ctx, http.MethodPut, "/mode"+scope, map[string]string{"mode": strings.ToUpper(*mode)}, new(any))
+			err = t.client.Do(ctx, http.MethodPut, "/mode"+scope, map[string]string{"mode": strings.ToUpper(*mode)}, new(any))
 		} else if err == nil && flags.Changed("mode") {
-			err = t.request(ctx, http.MethodDelete, "/mode"+scope, nil, new(any))
+			err = t.client.Do(ctx, http.MethodDelete, "/mode"+scope, nil, new(any))
 		}
 		if err != nil {
 			return err
@@ -59,7 +59,7 @@ func (t *tool) newConfig() *cobra.Command {
 func (t *tool) showConfig(ctx context.Context, scope string) error {
 	var settings map[string]any
 	for _, resource := range []string{"/config", "/mode"} {
-		if err := t.request(ctx, http.MethodGet, resource+scope+"?defaultToGlobal=true", nil, &settings); err != nil {
+		if err := t.client.Do(ctx, http.MethodGet, resource+scope+"?defaultToGlobal=true", nil, &settings); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
 func (t *tool) newDelete() *cobra.Command {
@@ -27,7 +28,7 @@ func (t *tool) newDelete() *cobra.Command {
 	cmd.Flags().BoolVar(&permanent, "permanent", false, "permanently remove a soft-deleted subject or version")
 	confirm := cmdline.NewConfirmation(t.env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		target, description, versions := subjectPath(args[0]), args[0], []int32{0}
+		target, description, versions := registryclient.SubjectPath(args[0]), args[0], []int32{0}
 		var resp any = &versions
 		if cmd.Flags().Changed("version") {
 			target, description, resp = target+"/versions/"+url.PathEscape(version), "version "+version+" of "+description, &versions[0]
@@ -38,7 +39,7 @@ func (t *tool) newDelete() *cobra.Command {
 				return err
 			}
 		}
-		if err := t.request(cmd.Context(), http.MethodDelete, fmt.Sprint(target, "?permanent=", permanent), nil, resp); err != nil {
+		if err := t.client.Do(cmd.Context(), http.MethodDelete, fmt.Sprint(target, "?permanent=", permanent), nil, resp); err != nil {
 			return err
 		}
 		return t.out.Write(versions, func() error { return t.env.Printf("Deleted %s.", description) })

@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
@@ -46,7 +47,7 @@ func (t *tool) newVersions() *cobra.Command {
 		Args:    cmdline.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var latest catalog.Version // The response contains the real subject if the argument is an alias.
-			if err := t.request(cmd.Context(), http.MethodGet, subjectPath(args[0])+"/versions/latest?deleted=true", nil, &latest); err != nil {
+			if err := t.client.Do(cmd.Context(), http.MethodGet, registryclient.SubjectPath(args[0])+"/versions/latest?deleted=true", nil, &latest); err != nil {
 				return err
 			}
 			versions, err := t.versions(cmd.Context(), string(latest.Subject), "deleted=true")
@@ -62,7 +63,7 @@ func (t *tool) versions(ctx context.Context, prefix, query string) ([]catalog.Ve
 	const limit = 500
 	for all := []catalog.Version{}; ; {
 		var page []catalog.Version
-		err := t.request(ctx, http.MethodGet, fmt.Sprintf("/schemas?subjectPrefix=%s&%s&offset=%d&limit=%d", url.QueryEscape(prefix), query, len(all), limit), nil, &page)
+		err := t.client.Do(ctx, http.MethodGet, fmt.Sprintf("/schemas?subjectPrefix=%s&%s&offset=%d&limit=%d", url.QueryEscape(prefix), query, len(all), limit), nil, &page)
 		if all = append(all, page...); err != nil || len(page) != limit {
 			return all, err
 		}
@@ -95,10 +96,10 @@ func (t *tool) newShow() *cobra.Command {
 			if _, ok := schema.ParseGUID(id); ok {
 				target = "/schemas/guids/" + id
 			} else if id == "" {
-				target = subjectPath(args[0]) + "/versions/" + url.PathEscape(version)
+				target = registryclient.SubjectPath(args[0]) + "/versions/" + url.PathEscape(version)
 			}
 			var resp map[string]any
-			if err := t.request(cmd.Context(), http.MethodGet, fmt.Sprintf("%s?format=%s&deleted=%t", target, url.QueryEscape(format), version != "latest"), nil, &resp); err != nil {
+			if err := t.client.Do(cmd.Context(), http.MethodGet, fmt.Sprintf("%s?format=%s&deleted=%t", target, url.QueryEscape(format), version != "latest"), nil, &resp); err != nil {
 				return err
 			}
 			return t.out.Write(resp, func() error {

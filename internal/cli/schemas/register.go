@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
@@ -82,9 +83,9 @@ func (t *tool) newRegister() *cobra.Command {
 
 func (p *proposal) register(ctx context.Context, subject string, content catalog.Content) error {
 	v, query := catalog.Version{Subject: catalog.Subject(subject)}, fmt.Sprint("?normalize=", p.normalize)
-	err := p.request(ctx, http.MethodPost, subjectPath(subject)+"/versions"+query, content, &v)
+	err := p.client.Do(ctx, http.MethodPost, registryclient.SubjectPath(subject)+"/versions"+query, content, &v)
 	if err == nil && v.Version == 0 { // Older registries return only the ID.
-		err = p.request(ctx, http.MethodPost, subjectPath(subject)+query, content, &v)
+		err = p.client.Do(ctx, http.MethodPost, registryclient.SubjectPath(subject)+query, content, &v)
 	}
 	if err != nil {
 		return err
@@ -105,7 +106,7 @@ func (t *tool) newCheck() *cobra.Command {
 
 func (p *proposal) check(ctx context.Context, subject string, content catalog.Content) error {
 	var resp map[string]any
-	if err := p.request(ctx, http.MethodPost, fmt.Sprint("/compatibility", subjectPath(subject), "/versions?verbose=true&normalize=", p.normalize), content, &resp); err != nil {
+	if err := p.client.Do(ctx, http.MethodPost, fmt.Sprint("/compatibility", registryclient.SubjectPath(subject), "/versions?verbose=true&normalize=", p.normalize), content, &resp); err != nil {
 		return err
 	}
 	compatible, _ := resp["is_compatible"].(bool)

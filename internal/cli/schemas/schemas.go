@@ -1,21 +1,17 @@
 package schemas
 
 import (
-	"bytes"
-	"context"
-	"encoding/json"
-	"net/url"
-
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
 // tool holds the state that the subcommands share.
 type tool struct {
-	env      *cmdline.Env
-	out      *cmdline.Output
-	registry *cmdline.Registry
+	env    *cmdline.Env
+	out    *cmdline.Output
+	client registryclient.Client
 }
 
 // New returns the command "moldau schemas".
@@ -31,21 +27,8 @@ func New(env *cmdline.Env) *cobra.Command {
 		Args: cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	t := &tool{env: env, out: cmdline.NewOutput(env, cmd), registry: cmdline.NewRegistry(cmdline.NewConnection(env, cmd), cmd)}
+	t := &tool{env: env, out: cmdline.NewOutput(env, cmd)}
+	t.client.Transport = cmdline.NewRegistry(cmdline.NewConnection(env, cmd), cmd).Send
 	cmd.AddCommand(t.newList(), t.newVersions(), t.newShow(), t.newRegister(), t.newCheck(), t.newDelete(), t.newConfig())
 	return cmd
-}
-
-func subjectPath(subject string) string { return "/subjects/" + url.PathEscape(subject) }
-
-// request sends in as the JSON body, unless it is nil, and decodes the response into out. If the registry rejects the
-// request, the error wraps a *service.Error.
-func (t *tool) request(ctx context.Context, method, target string, in, out any) error {
-	var body bytes.Buffer
-	if in != nil {
-		if err := json.NewEncoder(&body).Encode(in); err != nil {
-			return err
-		}
-	}
-	return t.registry.Ask(ctx, method, target, body.Bytes(), out)
 }

@@ -8,11 +8,14 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
 // TestCompilingNestedFiltersIsBounded nests each construct of the filter language in itself, up to the maximum filter
 // size. It measures the work of compiling as the number of allocations.
 func TestCompilingNestedFiltersIsBounded(t *testing.T) {
+	testtier.RequireFull(t)
 	const maxAllocations = 100_000
 	forms := []string{
 		"(%s?:1)", "(1?:%s)", "(1<%s<1)", "(%s<1<1)", "(%s?1:1)", "(%s??1)", "(%s)?.a", "(%s).a", "key[%s]", "key[%s:]",

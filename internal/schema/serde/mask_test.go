@@ -1,6 +1,7 @@
 package serde
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -68,13 +69,13 @@ func TestMasksApplyToEveryFormat(t *testing.T) {
 func TestMaskedDataIsHiddenIfTheRegistryFails(t *testing.T) {
 	for _, failing := range []string{"/contexts", "/schemas/ids/1?referenceFormat=qualified&subject=%3A.%3A"} {
 		view, _ := viewOf(t, JSONSchema, `{}`)
-		ask := view.Schemas.Ask
+		send := view.Schemas.client.Transport
 		view.Mask = Mask{"value": {{"card"}}}
-		view.Schemas.Ask = func(method, target string, body []byte, out any) error {
+		view.Schemas.client.Transport = func(ctx context.Context, method, target string, body []byte, out any) error {
 			if strings.HasPrefix(target, failing) {
 				return errors.New("unavailable")
 			}
-			return ask(method, target, body, out)
+			return send(ctx, method, target, body, out)
 		}
 		got := view.Show(&kgo.Record{Value: append(schema.AppendID(nil, 1), `{"n":1}`...)}).Value
 		if string(got.Bytes) != hidden || !strings.Contains(got.Problem, "another context") {
@@ -85,9 +86,9 @@ func TestMaskedDataIsHiddenIfTheRegistryFails(t *testing.T) {
 
 func TestSchemasRetainedPerReaderAreBounded(t *testing.T) {
 	text := fmt.Sprintf(`{"type":"fixed","name":"F","size":1,"doc":%q}`, strings.Repeat("a", maxFoundSize/8))
-	schemas := Schemas{Cache: new(Cache), Ask: func(_, _ string, _ []byte, out any) error {
-		return json.Unmarshal(Marshal(stored{Schema: text}), out)
-	}}
+	schemas := NewSchemas(t.Context(), new(Cache), func(_ context.Context, _, _ string, _ []byte, out any) error {
+		return json.Unmarshal(Marshal(map[string]any{"schema": text}), out)
+	})
 	for id := range int32(10) {
 		if _, err := schemas.ByID(schema.ID{Number: id}, ""); err != nil || len(schemas.found) > 8 {
 			t.Fatalf("%d schemas are kept: %v", len(schemas.found), err)

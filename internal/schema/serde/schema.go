@@ -2,7 +2,6 @@ package serde
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -54,11 +53,11 @@ var errTooLarge = fmt.Errorf("the result would be larger than %d MiB or nested m
 // Schema is a parsed schema. It is safe for concurrent use.
 type Schema struct {
 	source *schema.Schema
-	avro   *avroSchema
+	avro   *avroCodec
 	types  *dynamicpb.Types // types resolves the message types that a google.protobuf.Any may contain.
 	hasAny bool
 	// hash and size are the hash of the schema's source and its size in bytes.
-	hash       [sha256.Size]byte
+	hash       schema.Hash
 	size       int
 	hasImports bool
 	aliases    aliases
@@ -69,10 +68,13 @@ func parse(source schema.Source) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Schema{source: parsed, hasImports: len(source.Imports) > 0, aliases: aliases{}}
+	s := &Schema{
+		source: parsed, hash: source.Hash(), size: source.Size(),
+		hasImports: len(source.Imports) > 0, aliases: aliases{},
+	}
 	switch s.Type() {
 	case Avro:
-		s.avro, err = parseAvro(parsed.Resolved(), s.aliases)
+		s.avro = newAvroCodec(parsed, s.aliases)
 	case Protobuf:
 		files := new(protoregistry.Files)
 		register(files, parsed.Descriptor())
@@ -82,7 +84,7 @@ func parse(source schema.Source) (*Schema, error) {
 		_, missing := files.FindDescriptorByName(anyName)
 		s.types, s.hasAny = dynamicpb.NewTypes(files), missing == nil
 	}
-	return s, err
+	return s, nil
 }
 
 func register(files *protoregistry.Files, file protoreflect.FileDescriptor) {

@@ -1,185 +1,141 @@
 package serde
 
 import (
-	"cmp"
-	"crypto/sha256"
-	"encoding/json"
+	"context"
 	"errors"
-	"fmt"
 	"net/http"
-	"net/url"
-	"slices"
-	"strconv"
-	"strings"
-	"sync"
 	"time"
 
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
 const (
-	// cacheSize bounds, in bytes of their texts, the schemas that stay parsed.
-	cacheSize = 4 << 20
-	// maxFoundSize bounds, in bytes of their texts, the schemas that one Schemas keeps.
-	maxFoundSize = 2 * cacheSize
-	// One Schemas looks up at most maxLookups ids in lookupTime, and then forgets them: binary
-	// data that begins like an id must not become a flood of requests.
+	// maxFoundSize limits the total source size, in bytes, of the schemas that one Schemas retains.
+	maxFoundSize = 2 * schema.DefaultCacheSize
+	// One Schemas looks up at most maxLookups IDs within lookupTime, and then forgets the results. The limit prevents
+	// a flood of requests for binary data that happens to begin like a schema ID.
 	maxLookups = 256
 	lookupTime = 30 * time.Second
-	maxImports = 1000
-	// qualified has references name their context.
-	qualified = "?referenceFormat=qualified"
 )
 
-// Cache keeps schemas parsed, by their content, for all users. The zero value is empty; it is safe
-// for concurrent use.
-type Cache struct {
-	mu     sync.Mutex // Guards the fields below.
-	parsed map[[sha256.Size]byte]*Schema
-	size   int
-}
+// Cache keeps parsed schemas by their content, so all users can share it. The zero value is an empty cache.
+type Cache = schema.Cache[*Schema]
 
-func (c *Cache) parse(source schema.Source) (*Schema, error) {
-	text, _ := json.Marshal(source) // It has only texts.
-	key := sha256.Sum256(text)
-	c.mu.Lock()
-	s := c.parsed[key]
-	c.mu.Unlock()
-	if s != nil {
-		return s, nil
-	}
-	s, err := parse(source)
-	if err != nil {
-		return nil, err
-	}
-	s.hash, s.size = key, len(text)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.size += len(text); c.parsed == nil || c.size > cacheSize {
-		c.parsed, c.size = map[[sha256.Size]byte]*Schema{}, len(text)
-	}
-	c.parsed[key] = s
-	return s, nil
-}
+// Version identifies one version of a subject.
+type Version = registryclient.Version
 
-// Schemas is a registry as one user sees it, for one goroutine. Errors of Ask come back as they are.
+// Schemas looks up and parses schemas on behalf of one user, for the duration of one request or command. It returns
+// the errors of its transport unchanged. It is not safe for concurrent use.
 type Schemas struct {
-	Cache *Cache
-	// Ask sends a request of Confluent's API, and reads its answer into out.
-	Ask func(method, target string, body []byte, out any) error
+	ctx    context.Context
+	cache  *Cache
+	client registryclient.Client
 
 	// found and unique remember the results of ByID and isUnique. They are reset after lookupTime.
-	found  map[lookup]found
-	unique map[meaning]bool
+	found  map[lookupKey]lookupResult
+	unique map[uniqueKey]bool
 	since  time.Time
-	// lookups counts the calls of ByID that have asked the registry since then.
+	// lookups counts the calls of ByID that have sent a request to the registry since the last reset.
 	lookups int
-	// foundSize is the size in bytes of the texts of the schemas in found.
+	// foundSize is the total source size, in bytes, of the schemas in found.
 	foundSize int
 }
 
-type lookup struct {
+type lookupKey struct {
 	id      schema.ID
 	subject string
 }
 
-// meaning is an ID with the hash of a schema that it stands for.
-type meaning struct {
-	id   schema.ID
-	hash [sha256.Size]byte
-}
-
-type found struct {
+type lookupResult struct {
 	schema *Schema
 	err    error
 }
 
-// Version is a schema under a subject.
-type Version struct {
-	Subject string `json:"subject"`
-	Version int    `json:"version"`
-	ID      int32  `json:"id"`
+// uniqueKey is a schema ID together with the hash of one schema that has this ID.
+type uniqueKey struct {
+	id   schema.ID
+	hash schema.Hash
 }
 
-type stored struct {
-	Schema     string      `json:"schema"`
-	Type       schema.Type `json:"schemaType,omitempty"`
-	References []struct {
-		Name, Subject string
-		Version       int
-	} `json:"references,omitempty"`
+// NewSchemas returns a Schemas that sends its requests through transport. All requests use ctx.
+func NewSchemas(ctx context.Context, cache *Cache, transport registryclient.Transport) *Schemas {
+	return &Schemas{ctx: ctx, cache: cache, client: registryclient.Client{Transport: transport}}
 }
 
-// ByID returns the schema of an id. The subject, which may be empty, tells in which context to look first.
-// A subject of the form ":.context:" restricts the search to that context.
+// ByID returns the schema with the given ID. The registry searches the context of subject first, unless subject is
+// empty. A subject of the form ":.context:" restricts the search to that context.
 func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
 	if time.Since(s.since) > lookupTime {
-		s.found, s.unique = map[lookup]found{}, map[meaning]bool{}
-		s.since, s.lookups, s.foundSize = time.Now(), 0, 0
+		s.found = map[lookupKey]lookupResult{}
+		s.unique = map[uniqueKey]bool{}
+		s.since = time.Now()
+		s.lookups = 0
+		s.foundSize = 0
 	}
-	f, known := s.found[lookup{id, subject}]
-	if known {
-		return f.schema, f.err
+	key := lookupKey{id, subject}
+	if result, known := s.found[key]; known {
+		return result.schema, result.err
 	}
-	if s.lookups++; s.lookups > maxLookups {
-		return nil, errors.New("too many different ids in one read")
+	s.lookups++
+	if s.lookups > maxLookups {
+		return nil, errors.New("too many different schema IDs in one read")
 	}
-	target := "/schemas/ids/" + id.String()
-	if id.GUID != (schema.GUID{}) {
-		target = "/schemas/guids/" + id.String()
-	}
-	target += qualified
-	var st stored
-	f.err = s.Ask(http.MethodGet, target+"&subject="+url.QueryEscape(subject), nil, &st)
-	if f.err != nil && subject != "" && !strings.HasSuffix(subject, ":") {
-		f.err = s.Ask(http.MethodGet, target, nil, &st)
-	}
-	source := schema.Source{Type: cmp.Or(st.Type, schema.Avro), Text: st.Schema, Lax: true}
-	if f.err == nil {
-		f.err = s.addImports(&source, st, map[string]bool{})
-	}
-	if f.err == nil {
-		f.schema, f.err = s.Cache.parse(source)
-	}
-	if f.err == nil {
-		// Without this bound, each reader could keep maxLookups large schemas in memory that the Cache has dropped.
-		if s.foundSize += f.schema.size; s.foundSize > maxFoundSize {
+	parsed, err := s.fetch(id, subject)
+	if err == nil {
+		// Without this limit, each reader could retain maxLookups large schemas that the Cache has evicted.
+		s.foundSize += parsed.size
+		if s.foundSize > maxFoundSize {
 			clear(s.found)
-			s.foundSize = f.schema.size
+			s.foundSize = parsed.size
 		}
 	}
-	s.found[lookup{id, subject}] = f
-	return f.schema, f.err
+	s.found[key] = lookupResult{parsed, err}
+	return parsed, err
 }
 
-// isUnique reports whether all contexts that have id agree with found, which ByID has just returned for it. It reports
-// false if that cannot be established, for example because the user may not read one of the schemas.
+func (s *Schemas) fetch(id schema.ID, subject string) (*Schema, error) {
+	stored, err := s.client.SchemaByID(s.ctx, id.String(), subject)
+	if err != nil {
+		return nil, err
+	}
+	// The registry has already accepted the schema, so parse it in lax mode.
+	source := schema.Source{Type: schema.Type(stored.Type), Text: stored.Text, Lax: true}
+	for _, i := range stored.Imports {
+		source.Imports = append(source.Imports, schema.Import(i))
+	}
+	return s.cache.Get(source, parse)
+}
+
+// isUnique reports whether id identifies the schema found in every context that has this ID. ByID must just have
+// returned found. The result is false if the check fails, for example because the user may not read one of the schemas.
 func (s *Schemas) isUnique(id schema.ID, found *Schema) bool {
-	key := meaning{id, found.hash}
+	key := uniqueKey{id, found.hash}
 	unique, known := s.unique[key]
 	if !known {
-		unique = s.askUnique(id, found)
+		unique = s.checkUnique(id, found)
 		s.unique[key] = unique
 	}
 	return unique
 }
 
-func (s *Schemas) askUnique(id schema.ID, found *Schema) bool {
+func (s *Schemas) checkUnique(id schema.ID, found *Schema) bool {
 	// A GUID is a hash of the schema's text and of the names of its references, but not of the referenced schemas.
 	isGUID := id.GUID != (schema.GUID{})
 	if isGUID && !found.hasImports {
 		return true
 	}
-	// Confluent's registry ignores the parameter and lists all contexts. A registry without contexts returns 404.
-	var contexts []string
-	if err := s.Ask(http.MethodGet, "/contexts?schemaId="+id.String(), nil, &contexts); err != nil {
+	contexts, err := s.client.ContextsWithID(s.ctx, id.String())
+	if err != nil {
+		// A registry that does not support contexts responds with status 404.
 		return isNotFound(err)
 	}
-	if isGUID { // A GUID cannot be looked up in one context.
+	if isGUID {
+		// The API cannot restrict the lookup of a GUID to one context.
 		return len(contexts) == 1
 	}
-	for _, context := range contexts {
-		other, err := s.ByID(id, ":"+context+":")
+	for _, name := range contexts {
+		other, err := s.ByID(id, ":"+name+":")
 		if err == nil && other.hash != found.hash || err != nil && !isNotFound(err) {
 			return false
 		}
@@ -187,58 +143,24 @@ func (s *Schemas) askUnique(id schema.ID, found *Schema) bool {
 	return true
 }
 
-func isNotFound(err error) bool {
-	var refusal interface{ Status() int }
-	return errors.As(err, &refusal) && refusal.Status() == http.StatusNotFound
-}
+func isNotFound(err error) bool { return registryclient.StatusOf(err) == http.StatusNotFound }
 
-func (s *Schemas) addImports(source *schema.Source, of stored, seen map[string]bool) error {
-	for _, ref := range of.References {
-		if seen[ref.Name] {
-			continue
-		}
-		if seen[ref.Name] = true; len(seen) > maxImports {
-			return fmt.Errorf("the schema refers to more than %d others", maxImports)
-		}
-		var st stored
-		if err := s.Ask(http.MethodGet, versionsOf(ref.Subject)+"/"+strconv.Itoa(ref.Version)+qualified+"&deleted=true", nil, &st); err != nil {
-			return err
-		}
-		if err := s.addImports(source, st, seen); err != nil {
-			return err
-		}
-		source.Imports = append(source.Imports, schema.Import{Name: ref.Name, Text: st.Schema})
-	}
-	return nil
-}
-
-func versionsOf(subject string) string { return "/subjects/" + url.PathEscape(subject) + "/versions" }
-
-// Parse reads a schema without references; kind is one of those that have a schema.
+// Parse parses a schema that has no references. kind must be Avro, Protobuf or JSONSchema.
 func (s *Schemas) Parse(kind Type, text string) (*Schema, error) {
-	return s.Cache.parse(schema.Source{Type: kind.language(), Text: text})
+	return s.cache.Get(schema.Source{Type: kind.language(), Text: text}, parse)
 }
 
-// Version returns a version of a subject; -1 is the latest.
-func (s *Schemas) Version(subject string, number int) (v Version, err error) {
-	err = s.Ask(http.MethodGet, versionsOf(subject)+"/"+strconv.Itoa(number), nil, &v)
-	return v, err
+// Version returns a version of a subject. The number -1 selects the latest version.
+func (s *Schemas) Version(subject string, number int) (Version, error) {
+	return s.client.Version(s.ctx, subject, number)
 }
 
-// VersionOf returns the version of a subject that has an id; the zero value if there is none.
+// VersionOf returns the version of a subject that has the given schema ID, or the zero Version if there is none.
 func (s *Schemas) VersionOf(subject string, id int32) (Version, error) {
-	var all []Version
-	err := s.Ask(http.MethodGet, fmt.Sprintf("/schemas/ids/%d/versions", id), nil, &all)
-	if i := slices.IndexFunc(all, func(v Version) bool { return v.Subject == subject }); i >= 0 {
-		return Version{subject, all[i].Version, id}, err
-	}
-	return Version{}, err
+	return s.client.VersionWithID(s.ctx, subject, id)
 }
 
-// Register adds a schema to a subject, unless that has it, and gives its id.
+// Register adds a schema to a subject, unless the subject already has it, and returns its ID.
 func (s *Schemas) Register(subject string, parsed *Schema) (int32, error) {
-	body, _ := json.Marshal(stored{Schema: parsed.source.Text(), Type: parsed.source.Type()}) // It has only texts.
-	var v Version
-	err := s.Ask(http.MethodPost, versionsOf(subject), body, &v)
-	return v.ID, err
+	return s.client.Register(s.ctx, subject, string(parsed.source.Type()), parsed.source.Text())
 }

@@ -2,6 +2,7 @@ package serde
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -19,12 +20,12 @@ import (
 // viewOf returns a View whose registry returns the given schema for every ID, and the parsed schema.
 func viewOf(t testing.TB, kind Type, text string) (*View, *Schema) {
 	t.Helper()
-	schemas := &Schemas{Cache: new(Cache), Ask: func(_, target string, _ []byte, out any) error {
+	schemas := NewSchemas(t.Context(), new(Cache), func(_ context.Context, _, target string, _ []byte, out any) error {
 		if strings.HasPrefix(target, "/contexts") {
 			return json.Unmarshal([]byte(`["."]`), out)
 		}
-		return json.Unmarshal(Marshal(stored{Schema: text, Type: kind.language()}), out)
-	}}
+		return json.Unmarshal(Marshal(map[string]any{"schema": text, "schemaType": kind.language()}), out)
+	})
 	s, err := schemas.Parse(kind, text)
 	if err != nil {
 		t.Fatal(err)
@@ -137,6 +138,7 @@ func FuzzView(f *testing.F) {
 }
 
 func TestExpansionOfSmallInputIsLimited(t *testing.T) {
+	t.Parallel()
 	long, doubling := strings.Repeat("n", 1000), `{"type":"record","name":"R0","fields":[]}`
 	for i := 1; i < 25; i++ {
 		doubling = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a%s","type":%s},{"name":"b","type":"R%d"}]}`, i, long, doubling, i-1)
@@ -209,6 +211,7 @@ func TestMaskHidesMatchingJSONFields(t *testing.T) {
 }
 
 func TestFilterResultsAndLimits(t *testing.T) {
+	t.Parallel()
 	shown := new(View).Show(kgo.KeyStringRecord("Key", `{"n":5,"items":[{"sku":"A1"}],"s":"`+strings.Repeat("a", 1<<20)+`","l":[0`+strings.Repeat(",0", 999)+`]}`))
 	for want, filters := range map[string][]string{
 		"true": {

@@ -75,7 +75,7 @@ func (r *registry) parseThrottled(ctx context.Context, source schema.Source) (*s
 	if ctx.Err() != nil { // Even a cache lookup has to hash the whole source.
 		return nil, errParseTimeout
 	}
-	return r.parsed.parse(source, func(source schema.Source) (*schema.Schema, error) {
+	return r.parsed.Get(source, func(source schema.Source) (*schema.Schema, error) {
 		lease, err := r.cpuPool.Acquire(ctx, 1)
 		if err != nil {
 			return nil, errParseTimeout

@@ -78,9 +78,7 @@ func TestInspectWaitsForCPUPoolOnlyOnCacheMiss(t *testing.T) {
 		expect(t, send(base, fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, name, text)), "200")
 	}
 	r := <-opened
-	r.parsed.mu.Lock()
-	clear(r.parsed.schemas)
-	r.parsed.mu.Unlock()
+	r.parsed.Clear()
 	inspect := func(timeout time.Duration, id byte) (validation.Findings, error) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()

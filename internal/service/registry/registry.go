@@ -22,7 +22,7 @@ type registry struct {
 	host   *service.Host
 	store  *store
 	routes []route
-	parsed parseCache
+	parsed schema.Cache[*schema.Schema]
 	// writePool serializes the writes of this process, so that they do not fence each other. cpuPool limits work on
 	// schemas to half of the CPUs, and leaves the rest to the broker.
 	writePool, cpuPool *fair.Pool
@@ -42,6 +42,9 @@ const (
 	// pollInterval is the time between background reads of the topic. It limits how long this node serves an ID that
 	// another node has permanently deleted.
 	pollInterval = time.Second
+	// parseCacheSize limits the source size of the cached schemas in bytes. The cache avoids parsing all earlier
+	// versions of a subject again for each new version.
+	parseCacheSize = 1 << 20
 )
 
 // Open starts the registry service for a host. It does not create the _schemas topic until the first write.
@@ -52,6 +55,7 @@ func Open(host *service.Host) (service.Handler, error) {
 	}
 	r := &registry{
 		host: host, store: newStore(client, host.Logger), routes: routes(),
+		parsed:      schema.Cache[*schema.Schema]{MaxSize: parseCacheSize},
 		writePool:   fair.NewPool(fair.Limit{Name: "registry writes", Size: 1}),
 		cpuPool:     fair.NewPool(fair.Limit{Name: "schema computations", Size: int64(max(1, runtime.GOMAXPROCS(0)/2))}),
 		requestPool: fair.NewPool(fair.Limit{Name: "schema requests", Size: maxDecodedRequests, Revocable: true}),
@@ -220,7 +224,7 @@ func (r *registry) run(c *call, at *snapshot, beginStep func() error) outcome {
 		if err := c.beginStep(); err != nil {
 			return nil, err
 		}
-		return r.parsed.parse(source, schema.Parse)
+		return r.parsed.Get(source, schema.Parse)
 	}}
 	resp, err := c.dispatch()
 	if timedOut {

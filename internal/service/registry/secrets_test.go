@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
 // TestNoRouteRevealsSecretNames calls every route with every parameter that the caller could guess. All names that the
@@ -49,7 +51,10 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 			}
 		}
 	}
-	callAllRoutes()
+	// The quick tier calls all routes only once, after the caller has received an ACL.
+	if testtier.IsFull() {
+		callAllRoutes()
+	}
 	expect(t, send(alice, "GET /contexts"), `["."]`)
 	expect(t, send(root, "GET /contexts"), `[".",".known",".secret",".secret-empty"]`)
 

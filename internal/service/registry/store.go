@@ -12,7 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
@@ -30,7 +33,7 @@ type store struct {
 
 	// reading is held during a round, and guards read. read may be ahead of current. It is a semaphore, so that waiting
 	// can be cancelled.
-	reading turn
+	reading *semaphore.Weighted
 	read    snapshot
 }
 
@@ -50,26 +53,14 @@ const (
 )
 
 func newStore(client *kgo.Client, logger *slog.Logger) *store {
-	return &store{client: client, logger: logger, reading: make(turn, 1)}
+	return &store{client: client, logger: logger, reading: semaphore.NewWeighted(1)}
 }
-
-type turn chan struct{}
-
-func (t turn) take(ctx context.Context) error {
-	select {
-	case t <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (t turn) leave() { <-t }
 
 // retry calls try until it succeeds, returns a non-retriable error, or ctx ends. When ctx ends, retry prefers the last
 // error that was not caused by the end of ctx.
 func retry(ctx context.Context, try func(context.Context) error) (last error) {
-	for pause := time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
+	delays := backoff.Policy{Min: time.Millisecond, Max: 200 * time.Millisecond}
+	for retries := 0; ; retries++ {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		err := try(attempt)
 		cancel()
@@ -80,10 +71,8 @@ func retry(ctx context.Context, try func(context.Context) error) (last error) {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		select {
-		case <-ctx.Done():
+		if pause.For(ctx, delays.Delay(retries)) != nil {
 			return last
-		case <-time.After(pause):
 		}
 	}
 }
@@ -114,10 +103,10 @@ func (s *store) catchUpConfirmed(ctx context.Context) (at *snapshot, err error) 
 // round makes one attempt to catch up with the topic. Callers that arrive during a round share the next round.
 func (s *store) round(ctx context.Context) (*snapshot, error) {
 	startedBefore := s.rounds.Load()
-	if err := s.reading.take(ctx); err != nil {
+	if err := s.reading.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer s.reading.leave()
+	defer s.reading.Release(1)
 	if at := s.current.Load(); at != nil && at.round > startedBefore {
 		return at, nil
 	}

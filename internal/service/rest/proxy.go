@@ -191,7 +191,7 @@ func (c *call) admin() *kadm.Client { return kadm.NewClient(c.id.Client()) }
 
 // schemas is the registry as a user sees it.
 func (p *proxy) schemas(ctx context.Context, id *service.Identity) *serde.Schemas {
-	return &serde.Schemas{Cache: &p.parsed, Ask: func(method, target string, body []byte, out any) error {
+	return serde.NewSchemas(ctx, &p.parsed, func(ctx context.Context, method, target string, body []byte, out any) error {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
 		answer, err := p.host.Call(ctx, id, service.Here, service.Registry, method, target, body)
@@ -199,7 +199,7 @@ func (p *proxy) schemas(ctx context.Context, id *service.Identity) *serde.Schema
 			return err
 		}
 		return answer.Decode(out)
-	}}
+	})
 }
 
 // refusal is the error of a response's code, with the broker's own words if it has any.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -115,7 +116,7 @@ func TestWritesToLegacyTopicStayConfluentCompatible(t *testing.T) {
 func errorOf[T any](_ T, err error) error { return err }
 
 func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testtier.Pick[uint64](5, 20) {
 		r, log, texts := rand.New(rand.NewPCG(seed, 0)), legacyTopic(), map[contextID]string{}
 		log.do(func(v *View) error { return v.SetMode("", ReadWrite) }) // The first write removes the orphaned key encodings.
 		for step := range 60 {
