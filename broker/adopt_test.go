@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/offline"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -26,7 +27,7 @@ import (
 func lost(t *testing.T) (*memfs.FS, *history) {
 	t.Helper()
 	fs := memfs.New()
-	h, err := liveOnce(t, faultfs.New(fs))
+	h, err := liveOnce(t.Context(), t, faultfs.New(fs))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,9 +50,11 @@ func adopt(t *testing.T, fs vfs.FS) error {
 // Whatever fails in an adoption, and wherever the power goes, there is either no metadata log,
 // and it can be done again, or one with all topics.
 func TestAdoptionCanBeRepeated(t *testing.T) {
+	t.Parallel()
 	base, h := lost(t)
+	step := testtier.Pick(4, 1)
 	met := 0
-	for n, hit := 1, true; hit; n++ {
+	for n, hit := 1, true; hit; n += step {
 		fs := base.CrashClone(memfs.CrashOptions{KeepPercent: 100})
 		faulty := faultfs.New(fs)
 		fault := faulty.FailNth(n, syscall.EIO, faultfs.MkdirAll, faultfs.Write, faultfs.Sync, faultfs.Rename, faultfs.SyncDir)
@@ -66,7 +69,7 @@ func TestAdoptionCanBeRepeated(t *testing.T) {
 			}
 			checkLives(t, crashed, h)
 		}
-		met++
+		met += step
 	}
 	if met < 10 {
 		t.Errorf("only %d operations", met)
@@ -75,6 +78,7 @@ func TestAdoptionCanBeRepeated(t *testing.T) {
 
 // An earlier build began a new cluster, and set all partitions aside.
 func TestStraysAreAdopted(t *testing.T) {
+	t.Parallel()
 	fs, h := lost(t)
 	for _, dir := range []string{"/a/", "/b/"} {
 		entries, err := fs.ReadDir(dir)
@@ -98,6 +102,7 @@ func TestStraysAreAdopted(t *testing.T) {
 // Clients that still run know the leader epochs and producer ids of before, also those that no
 // record tells of: nothing may go back.
 func TestAdoptedClusterIsAheadOfTheOldOne(t *testing.T) {
+	t.Parallel()
 	fs := memfs.New()
 	n := prepareNodeOn(t, fs)
 	n.start()
@@ -125,6 +130,7 @@ func TestAdoptedClusterIsAheadOfTheOldOne(t *testing.T) {
 
 // A start that would begin anew beside what is there is refused, and changes nothing.
 func TestRefusedStartTouchesNothing(t *testing.T) {
+	t.Parallel()
 	base, _ := lost(t)
 	for name, prepare := range map[string]func(fs vfs.FS) error{
 		"lost metadata log": func(vfs.FS) error { return nil },
@@ -173,6 +179,7 @@ func TestRefusedStartTouchesNothing(t *testing.T) {
 
 // A new volume has directories of its own, and an old one, too.
 func TestFoldersOfAVolumeAreNoData(t *testing.T) {
+	t.Parallel()
 	fs := memfs.New()
 	for _, name := range []string{"lost+found", ".snapshot", ".Trash-1000/files", "..data"} {
 		if err := fs.MkdirAll("/a/"+name, 0o755); err != nil {
@@ -190,6 +197,7 @@ func TestFoldersOfAVolumeAreNoData(t *testing.T) {
 
 // What an adoption finds, it tells: gaps, directories that contradict each other, old topics.
 func TestAdoptionTellsWhatItFound(t *testing.T) {
+	t.Parallel()
 	id, other := kafka.NewUUID(), kafka.NewUUID()
 	for name, c := range map[string]struct {
 		ids     map[string]kafka.UUID
@@ -230,6 +238,7 @@ func TestAdoptionTellsWhatItFound(t *testing.T) {
 // A disk is lost, and with it the metadata log and some partitions of __consumer_offsets. Where
 // a group's offsets are depends on how many there were.
 func TestAdoptionFindsTheNumberOfCoordinators(t *testing.T) {
+	t.Parallel()
 	for _, configured := range []string{"7", "50"} {
 		fs := memfs.New()
 		n := prepareNodeOn(t, fs, "log.dirs=/a", "offsets.topic.num.partitions=7")

@@ -33,6 +33,7 @@ func produceRequest(topic string, partition int32, records []byte) *kmsg.Produce
 }
 
 func TestRefusedBatchesAreAnsweredAsByKafka(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
 	c := n.named()
@@ -83,6 +84,7 @@ func fetchRequest(topic string, partition int32) *kmsg.FetchRequest {
 // A consumer that asks for a topic which is gone, and for another, must not ask
 // again and again without a pause.
 func TestFetchWaitsAlthoughATopicIsUnknown(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
 	c := n.named()
@@ -107,6 +109,7 @@ func TestFetchWaitsAlthoughATopicIsUnknown(t *testing.T) {
 }
 
 func TestIsolationLevelsAreChecked(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
 	c := n.named()

@@ -72,7 +72,7 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 	if resp, err := req.RequestWith(n.t.Context(), n.client(comingAs("root"))); err != nil || resp.Results[0].ErrorCode != 0 {
 		n.t.Fatalf("%+v, %v", resp, err)
 	}
-	await(n.t, func() bool {
+	eventually(n.t, "the node has applied the ACLs", func() bool {
 		now, _, _ := n.authorizer.Stats()
 		return now > before
 	})
@@ -81,6 +81,7 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 // The broker is no controller: clients' requests go in envelopes, and its own topics are created
 // with its own rights.
 func TestRightsHoldAtABrokerOfAnotherController(t *testing.T) {
+	t.Parallel()
 	controller := startNode(t, guarded("process.roles=controller", "listeners=CONTROLLER://localhost:0")...)
 	n := &testNode{t: t, cfg: Config{Overrides: guarded("process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "moldau.http.listener=",
 		"log.dirs="+t.TempDir(), "controller.quorum.bootstrap.servers="+controller.Addr("CONTROLLER").String())}}
@@ -124,6 +125,7 @@ func TestRightsHoldAtABrokerOfAnotherController(t *testing.T) {
 }
 
 func TestAFetchSessionIsOnlyItsOwners(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, guarded("max.incremental.fetch.session.cache.slots=1")...)
 	fetch := func(user string, replica, session, epoch int32) *kmsg.FetchResponse {
 		req := kmsg.NewPtrFetchRequest()
@@ -149,6 +151,7 @@ func TestAFetchSessionIsOnlyItsOwners(t *testing.T) {
 
 // Without a majority a controller cannot know whether the cluster has ACLs.
 func TestAControllerWithoutTheACLsServesOnlySuperUsers(t *testing.T) {
+	t.Parallel()
 	for settings, hint := range map[string]string{
 		"allow.everyone.if.no.acl.found=true":                        "add User:ANONYMOUS to super.users",
 		"super.users=User:ANONYMOUS early.start.listeners=PLAINTEXT": "add it to early.start.listeners",
@@ -179,6 +182,7 @@ func TestAControllerWithoutTheACLsServesOnlySuperUsers(t *testing.T) {
 }
 
 func TestTheAuditTrailHasWhatWasDoneAndNothingHasSecrets(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "audit")
 	n := &testNode{t: t, cfg: Config{Overrides: guarded("listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
 		"moldau.http.listener=", "log.dirs="+t.TempDir(), "moldau.audit.file="+file, "moldau.audit.topic=_audit", "ssl.key.password=hush-1", "plugin.password=hush-2")}}

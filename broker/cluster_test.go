@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -15,7 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // testCluster is nodes of combined roles, on ports of localhost that they keep.
@@ -42,15 +44,17 @@ func bootstrapServers(controllers []string) string {
 // newTestCluster configures nodes and starts none.
 func newTestCluster(t *testing.T, size int, quorum func(controllers []string) string, overrides ...string) *testCluster {
 	t.Helper()
-	ports := freePorts(t, 2*size) // A single call cannot return the same port twice.
+	ports := reservePorts(t, 2*size)
 	c := &testCluster{t: t, nodes: make([]*testNode, size), addresses: ports[:size:size]}
 	controllers := ports[size:]
 	for i := range size {
 		c.configs = append(c.configs, Config{
 			Logger: testLogger(t).With("node", i+1), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
+			Listen:   testport.Listen,
+			Internal: nodehooks.Hooks{FS: memfs.New()},
 			Overrides: append([]string{
 				fmt.Sprint("node.id=", i+1), "listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + controllers[i],
-				quorum(controllers), "moldau.http.listener=", "log.dirs=" + t.TempDir(),
+				quorum(controllers), "moldau.http.listener=", "log.dirs=/data",
 				"controller.quorum.election.timeout.ms=200",
 			}, overrides...),
 		})
@@ -58,18 +62,27 @@ func newTestCluster(t *testing.T, size int, quorum func(controllers []string) st
 	return c
 }
 
-// freePorts gives addresses that nobody listens on.
-func freePorts(t *testing.T, n int) (addresses []string) {
+// reservePorts returns n loopback addresses that are reserved until the test ends. A node can listen on them only if
+// its Config.Listen is testport.Listen.
+func reservePorts(t *testing.T, n int) (addresses []string) {
 	t.Helper()
 	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		address, release, err := testport.Reserve()
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Close()
-		addresses = append(addresses, l.Addr().String())
+		t.Cleanup(release)
+		addresses = append(addresses, address)
 	}
 	return addresses
+}
+
+// useDisk stores the data of all nodes in temporary directories instead of in memory.
+func (c *testCluster) useDisk() {
+	for i := range c.configs {
+		c.configs[i].Internal = nodehooks.Hooks{}
+		c.configs[i].Overrides = append(c.configs[i].Overrides, "log.dirs="+c.t.TempDir())
+	}
 }
 
 // format declares the cluster to be new on these static voters, so that a majority can start without the rest.
@@ -121,7 +134,7 @@ func (n *testNode) abandon() {
 // active waits until one of the nodes leads the quorum, and gives its place.
 func (c *testCluster) active() (place int) {
 	c.t.Helper()
-	await(c.t, func() bool {
+	eventually(c.t, "a controller is active", func() bool {
 		for i, n := range c.nodes {
 			if n != nil && n.quorum.IsActive() {
 				place = i
@@ -135,7 +148,7 @@ func (c *testCluster) active() (place int) {
 
 func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.addresses...), kgo.RetryTimeout(30 * time.Second)}, opts...)...)
+	cl, err := kgo.NewClient(append(clientOptions(c.addresses...), opts...)...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -147,7 +160,7 @@ func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 // guarantees that the controller has committed the topic. All nodes must be running.
 func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions int32, configs map[string]*string) {
 	c.t.Helper()
-	await(c.t, func() bool {
+	eventually(c.t, "the topic is created", func() bool {
 		_, err := kadm.NewClient(client).CreateTopic(c.t.Context(), partitions, 3, configs, topic)
 		if errors.Is(err, kerr.InvalidReplicationFactor) {
 			return false // A broker is still fenced.
@@ -159,7 +172,7 @@ func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions i
 		return true
 	})
 	for _, n := range c.nodes {
-		await(c.t, func() bool {
+		eventually(c.t, "the node knows the topic", func() bool {
 			return n.metadata.Image().Topic(topic) != nil && n.replicas.Image().Topic(topic) != nil
 		})
 	}
@@ -168,6 +181,7 @@ func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions i
 // Three nodes elect a controller, and when that is gone, another: metadata can be changed
 // again, and all that was there still is.
 func TestClusterOutlivesItsActiveController(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)
 	c.start(0, 1, 2)
 	admin := kadm.NewClient(c.client())
@@ -187,7 +201,7 @@ func TestClusterOutlivesItsActiveController(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(first)
-	await(t, func() bool { return c.nodes[first].metadata.Image().Topic("after") != nil })
+	eventually(t, "the restarted node knows the new topic", func() bool { return c.nodes[first].metadata.Image().Topic("after") != nil })
 	for _, n := range c.nodes {
 		image := n.metadata.Image()
 		if image.Topic("before") == nil || image.Broker(kafka.NodeID(first+1)) == nil {
@@ -198,6 +212,7 @@ func TestClusterOutlivesItsActiveController(t *testing.T) {
 
 // Nodes that are stopped one after the other do not wait for a majority that is gone.
 func TestClusterStopsNodeByNode(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)
 	c.start(0, 1, 2)
 	for i, n := range c.nodes {
@@ -213,6 +228,7 @@ func TestClusterStopsNodeByNode(t *testing.T) {
 // A cluster that one controller began grows by those that join it, each by itself, and then
 // does without the first.
 func TestControllersJoinARunningCluster(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, bootstrapServers, "controller.quorum.auto.join.enable=true")
 	if _, err := Start(t.Context(), c.configs[0]); err == nil || !strings.Contains(err.Error(), "moldau format") {
 		t.Fatalf("a start without a word about who the first controllers are: %v", err)
@@ -224,7 +240,7 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 	}
 	c.start(0)
 	c.start(1, 2)
-	await(t, func() bool { return len(c.nodes[0].quorum.Voters()) == 3 && c.nodes[0].quorum.IsActive() })
+	eventually(t, "the quorum has three voters", func() bool { return len(c.nodes[0].quorum.Voters()) == 3 && c.nodes[0].quorum.IsActive() })
 	first := c.nodes[0]
 	c.nodes[0] = nil
 	first.abandon()
@@ -235,6 +251,7 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 }
 
 func TestFormatAsksWhatItHasToKnow(t *testing.T) {
+	t.Parallel()
 	dynamic, static := newTestCluster(t, 2, bootstrapServers).configs[0], newTestCluster(t, 2, staticVoters).configs[0]
 	id := kafka.NewUUID()
 	nobodysCluster := static
@@ -272,6 +289,7 @@ func TestFormatAsksWhatItHasToKnow(t *testing.T) {
 
 // The controller knows the quorum's kraft.version: it does not say yes to an upgrade and do nothing.
 func TestStaticQuorumIsNotSaidToBecomeDynamic(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1, staticVoters)
 	c.start(0)
 	for level, want := range []int16{0, kerr.InvalidUpdateVersion.Code} {

@@ -113,6 +113,7 @@ func errorsWithin(t *testing.T, e *kmsg.EnvelopeRequest, data []byte) any {
 // testdata/controller.jsonl has requests of Apache Kafka's brokers, and hand-made ones that a
 // controller refuses, with what an Apache Kafka 4.4.0 controller answered.
 func TestControllerAnswersAsApacheKafka(t *testing.T) {
+	t.Parallel()
 	n := &testNode{t: t, dir: t.TempDir()}
 	n.cfg = Config{Logger: testLogger(t), Environ: []string{"CLUSTER_ID=MoldauWireCapture00001"}, Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=" + n.dir, "controller.quorum.bootstrap.servers=localhost:0",

@@ -15,11 +15,12 @@ import (
 
 // A node that follows the metadata gets a snapshot in pieces, cut anywhere.
 func TestSnapshotIsFetchedInPieces(t *testing.T) {
-	n := startNode(t, "metadata.log.max.record.bytes.between.snapshots=2000", "controller.quorum.fetch.snapshot.max.bytes=300")
+	t.Parallel()
+	n := startNodeOnDisk(t, "metadata.log.max.record.bytes.between.snapshots=2000", "controller.quorum.fetch.snapshot.max.bytes=300")
 	for i := range 30 {
 		n.createTopic(fmt.Sprint("t", i), 1, nil)
 	}
-	await(t, func() bool { return n.quorum.Snapshots.Newest().Offset > 0 })
+	eventually(t, "a snapshot exists", func() bool { return n.quorum.Snapshots.Newest().Offset > 0 })
 	newest := n.quorum.Snapshots.Newest()
 	file, err := os.ReadFile(filepath.Join(n.dir, "__cluster_metadata-0", newest.Name()))
 	if err != nil {

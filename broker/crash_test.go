@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
@@ -82,14 +83,11 @@ func (c *crasher) taken() []crash {
 // know all that was acknowledged before, go on, and still know it after another
 // restart.
 func TestPowerFailureLosesNothingAcknowledged(t *testing.T) {
-	seeds := 3
-	if testing.Short() {
-		seeds = 1
-	}
-	for seed := range uint64(seeds) {
+	t.Parallel()
+	for seed := range testtier.Pick[uint64](1, 3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			for i, c := range crashesUnderLoad(t, seed, 6) {
-				t.Run(fmt.Sprint(i), func(t *testing.T) { checkCrash(t, c, 2) })
+			for i, c := range crashesUnderLoad(t, seed, testtier.Pick(3, 6)) {
+				t.Run(fmt.Sprint(i), func(t *testing.T) { checkCrash(t, c, testtier.Pick(1, 2)) })
 			}
 		})
 	}

@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/logdirs"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -148,8 +149,12 @@ func storedRecords(files map[string]string) map[string]string {
 // A node that finds any of its files damaged loses no record without saying so, brings no
 // deleted one back, deletes nothing, and serves its other partitions.
 func TestDamagedFilesLoseNothingInSilence(t *testing.T) {
+	t.Parallel()
 	starts := 0
-	for how, fs := range sound(t) {
+	every := testtier.Pick(9, 1) // The step is coprime to len(damages), so that every kind of damage occurs.
+	disks := sound(t)
+	for _, how := range slices.Sorted(maps.Keys(disks)) {
+		fs := disks[how]
 		files := tree(t, fs, "/a")
 		for _, path := range slices.Sorted(maps.Keys(files)) {
 			if strings.HasPrefix(path, "/a/events-1") || filepath.Base(path) == logdirs.LockFile {
@@ -157,6 +162,9 @@ func TestDamagedFilesLoseNothingInSilence(t *testing.T) {
 			}
 			for _, damage := range damages {
 				starts++
+				if starts%every != 0 {
+					continue
+				}
 				t.Run(fmt.Sprintf("%s/%s/%s", how, strings.TrimPrefix(path, "/a/"), damage.name), func(t *testing.T) {
 					damaged := fs.CrashClone(memfs.CrashOptions{KeepPercent: 100})
 					if err := damage.do(damaged, path, []byte(files[path])); err != nil {
@@ -175,6 +183,7 @@ func TestDamagedFilesLoseNothingInSilence(t *testing.T) {
 // A node that has lost its metadata log does not begin a new cluster on top of partitions
 // that this would not know.
 func TestLostMetadataLogIsNoNewCluster(t *testing.T) {
+	t.Parallel()
 	fs := sound(t)["stopped"]
 	if err := fs.RemoveAll("/a/" + damagedMetadata); err != nil {
 		t.Fatal(err)
@@ -196,6 +205,7 @@ func TestLostMetadataLogIsNoNewCluster(t *testing.T) {
 // A directory in front of the one with the metadata log gets no second one: the topics and
 // configurations of the first would be gone.
 func TestMetadataLogInAnotherFolderIsNamed(t *testing.T) {
+	t.Parallel()
 	for name, override := range map[string]string{"bootstrap servers": "node.id=1", "static voters": "controller.quorum.voters=1@localhost:9093"} {
 		t.Run(name, func(t *testing.T) {
 			fs := memfs.New()
@@ -289,6 +299,7 @@ func checkPartition(t *testing.T, n *testNode, partition int32) {
 // A damaged partition answers KAFKA_STORAGE_ERROR, which /readyz and DescribeLogDirs explain,
 // and its topic can be deleted and created again.
 func TestDamagedPartitionCanBeDeleted(t *testing.T) {
+	t.Parallel()
 	fs := sound(t)["stopped"]
 	if err := fs.Remove("/a/events-0/00000000000000000004.log"); err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 // TestDashboardAndAlertsUseMetricsThatExist looks for every metric and label of the
 // Grafana dashboard and of the alert rules on a node that clients have used.
 func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, newTestAuthority(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL")...)
 	n.createTopic("events", 1, nil)
 	n.produce("events", 0, 10)
@@ -43,6 +44,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 
 // TestPublicDashboardsFindTheirMetrics compares /metrics with what boards of others ask for.
 func TestPublicDashboardsFindTheirMetrics(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("events", 1, nil)
 	n.produce("events", 0, 10)

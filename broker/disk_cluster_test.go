@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -23,6 +22,7 @@ import (
 // followers in it. Clients write to all partitions all the time: others lead, and commit without
 // that node. Where there is space again, it is back in sync.
 func TestClusterGoesOnWithoutADisk(t *testing.T) {
+	t.Parallel()
 	const partitions = 8
 	for name, test := range map[string]struct {
 		fault faultfs.Fault
@@ -32,13 +32,9 @@ func TestClusterGoesOnWithoutADisk(t *testing.T) {
 		"full":   {faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Create}, Path: "/b/*/*", Err: syscall.ENOSPC}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newTestCluster(t, 3, staticVoters)
+			t.Parallel()
+			c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
 			faulty := faultfs.New(memfs.New())
-			for i := range c.configs {
-				c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New()}
-				o := c.configs[i].Overrides
-				o[slices.IndexFunc(o, func(s string) bool { return strings.HasPrefix(s, "log.dirs=") })] = "log.dirs=/a,/b"
-			}
 			c.configs[1].Internal = nodehooks.Hooks{FS: faulty}
 			c.start(0, 1, 2)
 			c.createTopic(c.client(), "events", partitions, map[string]*string{"min.insync.replicas": new("2")})
@@ -76,11 +72,11 @@ func TestClusterGoesOnWithoutADisk(t *testing.T) {
 					}
 				}
 			})
-			await(t, func() bool { return inSync(2) == partitions })
+			eventually(t, "node 2 is in every ISR", func() bool { return inSync(2) == partitions })
 			<-rounds
 
 			faulty.Inject(test.fault)
-			await(t, func() bool { return inSync(2) < partitions })
+			eventually(t, "node 2 has left an ISR", func() bool { return inSync(2) < partitions })
 			for range 20 {
 				<-rounds
 			}
@@ -94,7 +90,7 @@ func TestClusterGoesOnWithoutADisk(t *testing.T) {
 			}
 			faulty.Clear()
 			if test.heals {
-				await(t, func() bool { return inSync(2) == partitions })
+				eventually(t, "node 2 is back in every ISR", func() bool { return inSync(2) == partitions })
 			}
 			<-rounds
 			cancel()

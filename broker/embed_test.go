@@ -18,6 +18,7 @@ import (
 
 // TestNodesOfOneProcessShareNothing runs nodes of different clusters side by side.
 func TestNodesOfOneProcessShareNothing(t *testing.T) {
+	t.Parallel()
 	var wg sync.WaitGroup
 	nodes := make([]*testNode, 3)
 	for i := range nodes {
@@ -42,6 +43,7 @@ func TestNodesOfOneProcessShareNothing(t *testing.T) {
 
 // TestNodeOutlivesTheContextOfItsStart cancels that context, which must end nothing.
 func TestNodeOutlivesTheContextOfItsStart(t *testing.T) {
+	t.Parallel()
 	n := prepareNodeOn(t, memfs.New())
 	ctx, cancel := context.WithCancel(t.Context())
 	node, err := Start(ctx, n.cfg)
@@ -64,6 +66,7 @@ func TestNodeOutlivesTheContextOfItsStart(t *testing.T) {
 }
 
 func TestHandlerServesHealth(t *testing.T) {
+	t.Parallel()
 	n := startNodeOn(t, memfs.New())
 	for path, want := range map[string]int{"/": http.StatusOK, "/healthz": http.StatusOK, "/readyz": http.StatusOK, "/nothing": http.StatusNotFound} {
 		w := httptest.NewRecorder()
@@ -100,6 +103,7 @@ func TestIdleNodeIsDurablyBlocked(t *testing.T) {
 }
 
 func TestInterceptedRequests(t *testing.T) {
+	t.Parallel()
 	n := prepareNodeOn(t, memfs.New())
 	seen := make(chan kmsg.Request, 100)
 	n.cfg.Intercept = func(_ context.Context, r *ClientRequest) Interception {

@@ -49,6 +49,7 @@ func (c *rawClient) wantFullDisk(topic string, partitions int32) {
 // appends answer KAFKA_STORAGE_ERROR, reads, deletions and admin calls go on, and
 // once there is space again everything does, without a restart.
 func TestFullDiskRefusesWritesAndHealsByItself(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	n := startNodeOn(t, mem, "log.dirs=/a", "offsets.topic.num.partitions=1")
 	n.createTopic("t", 3, nil)
@@ -100,6 +101,7 @@ func TestFullDiskRefusesWritesAndHealsByItself(t *testing.T) {
 // TestFullDiskIsToldEverywhere asks all who tell of a node's health, while its disk is full
 // and afterwards. Nobody who reads may be kept away, so that it stays ready.
 func TestFullDiskIsToldEverywhere(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	n := startNodeOn(t, mem, "log.dirs=/a", "moldau.http.listener=localhost:0")
 	n.createTopic("t", 1, nil)
@@ -174,6 +176,7 @@ func (c *rawClient) createUntilRefused() int {
 // a power failure, and starts it without a byte of space: it serves what it has,
 // and takes records again once there is space.
 func TestNodeStartsWithZeroBytesFree(t *testing.T) {
+	t.Parallel()
 	for name, cleanly := range map[string]bool{"clean stop": true, "power failure": false} {
 		t.Run(name, func(t *testing.T) {
 			mem := memfs.New()

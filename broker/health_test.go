@@ -47,6 +47,7 @@ func get(t *testing.T, url, accept string) (status int, body string, header http
 // TestReadinessTellsHowFarARecoveryIs holds the opening of one log back, and asks
 // meanwhile.
 func TestReadinessTellsHowFarARecoveryIs(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	n := startNodeOn(t, mem)
 	n.createTopic("events", 3, nil)
@@ -104,6 +105,7 @@ func TestReadinessTellsHowFarARecoveryIs(t *testing.T) {
 }
 
 func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
+	t.Parallel()
 	faulty := faultfs.New(memfs.New())
 	n := startNodeOn(t, faulty, "moldau.http.listener=localhost:0")
 	n.createTopic("events", 4, nil)
@@ -131,6 +133,7 @@ func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
 
 // A broker that was unregistered while it ran is out of service until it is started again.
 func TestReadinessTellsOfAnUnregisteredBroker(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "moldau.http.listener=localhost:0", "broker.heartbeat.interval.ms=50")
 	n.createTopic("events", 1, nil)
 	n.produce("events", 0, 10)
@@ -153,6 +156,7 @@ func TestReadinessTellsOfAnUnregisteredBroker(t *testing.T) {
 }
 
 func TestProfilesAreOffUnlessConfigured(t *testing.T) {
+	t.Parallel()
 	for setting, want := range map[string]int{"false": http.StatusNotFound, "true": http.StatusOK} {
 		n := startNode(t, "moldau.http.listener=localhost:0", "moldau.http.pprof="+setting)
 		if status, _, _ := get(t, "http://"+n.HTTPAddr().String()+"/debug/pprof/goroutine?debug=1", ""); status != want {
@@ -164,6 +168,7 @@ func TestProfilesAreOffUnlessConfigured(t *testing.T) {
 // A client that sends garbage again and again, and one that asks for topics which
 // cannot be created, must not fill the disk with log lines.
 func TestFloodsOfLogLinesAreThinnedOut(t *testing.T) {
+	t.Parallel()
 	n := prepareNodeOn(t, memfs.New(), "default.replication.factor=3")
 	var garbage, topics atomic.Int64
 	n.cfg.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line []byte) {
@@ -208,6 +213,7 @@ func (f writerFunc) Write(p []byte) (int, error) {
 
 // Somebody who did not ask for the HTTP server need not do without a broker for it.
 func TestDefaultHTTPPortInUseIsAWarning(t *testing.T) {
+	t.Parallel()
 	if l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "localhost:9080"); err == nil {
 		defer l.Close()
 	}
@@ -223,6 +229,7 @@ func TestDefaultHTTPPortInUseIsAWarning(t *testing.T) {
 }
 
 func TestSettingsThatAskForMoreThanThereIs(t *testing.T) {
+	t.Parallel()
 	for setting, want := range map[string]struct{ refused, warned string }{
 		"create.topic.policy.class.name=com.example.Policy":            {refused: "classes of Java cannot run here. Remove it only if every topic may be created"},
 		"authorizer.class.name=com.example.Authorizer":                 {refused: "which is built in"},

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/race"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
@@ -35,6 +36,9 @@ func TestLargeAnswersTakeLittleMemory(t *testing.T) {
 	for _, key := range n.advertised() {
 		switch kmsg.Key(key.ApiKey) {
 		case kmsg.UnregisterBroker, kmsg.JoinGroup, kmsg.Produce, kmsg.Fetch: // They name one thing, or have tests of their own.
+			continue
+		}
+		if !testtier.IsFull() && kmsg.Key(key.ApiKey) != kmsg.Metadata {
 			continue
 		}
 		for _, kind := range kindsOf(key.ApiKey) {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/race"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -41,6 +42,9 @@ func TestDecompressionBombsAreRefused(t *testing.T) {
 	n.createTopic("recompressed", 1, map[string]*string{"compression.type": kadm.StringPtr("lz4")})
 	for name, codec := range map[string]compress.Codec{"zstd": compress.Zstd, "gzip": compress.Gzip, "lz4": compress.LZ4} {
 		t.Run(name, func(t *testing.T) {
+			if codec != compress.LZ4 {
+				testtier.RequireFull(t)
+			}
 			batch := bomb(codec)
 			before, peak := heap(), peakHeap()
 			var wg sync.WaitGroup
@@ -70,6 +74,7 @@ func TestDecompressionBombsAreRefused(t *testing.T) {
 
 // TestGiantGroupsAreRefused returns the group coordinator more than it should keep.
 func TestGiantGroupsAreRefused(t *testing.T) {
+	t.Parallel()
 	n := startNodeOn(t, memfs.New(), "group.initial.rebalance.delay.ms=0", "group.max.size=5")
 	n.createTopic("t", 1, nil)
 	c := n.raw()

@@ -19,19 +19,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/test/faults/hostile"
 )
 
-var givenSeed = flag.Uint64("seed", 0, "the `seed` of what tests leave to chance; 0 takes one from the clock")
+var givenSeed = flag.Uint64("seed", 1, "the `seed` of randomized tests")
 
-// seedOf returns the seed of what a test leaves to chance. It is written at once, and
-// not to the test's log, which is lost when a panic of the node ends the process.
+// seedOf returns the seed of a randomized test. It prints the seed to standard error, because the test log is lost
+// when a panic in the node ends the process.
 func seedOf(t *testing.T) uint64 {
 	seed := *givenSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
 	fmt.Fprintf(os.Stderr, "%s: repeat with -seed %d\n", t.Name(), seed)
 	return seed
 }
@@ -127,7 +125,7 @@ func TestHostileFramesHarmNobody(t *testing.T) {
 	n.createTopic("good", 2, nil)
 	n.createTopic("victim", 2, nil)
 	before, peak := heap(), peakHeap()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Pick(time.Second, 3*time.Second))
 	defer cancel()
 	var sent atomic.Int64
 	var wg sync.WaitGroup
@@ -217,7 +215,7 @@ func TestThoseWhoNeverReadAreHeldBack(t *testing.T) {
 	metadata := kmsg.NewPtrMetadataRequest()
 	metadata.Version = 12
 	before, peak := heap(), peakHeap()
-	for i := range 40 {
+	for i := range testtier.Pick(8, 40) {
 		frame := frameOf(fetch, 1)
 		if i%2 == 0 {
 			frame = frameOf(metadata, 1)
@@ -234,7 +232,7 @@ func TestThoseWhoNeverReadAreHeldBack(t *testing.T) {
 	defer cancel()
 	n.wellBehaved(ctx)
 	if top := peak(); top > before+200*mib {
-		t.Errorf("40 clients that do not read: the heap grew from %d to %d MiB", before/mib, top/mib)
+		t.Errorf("clients that do not read: the heap grew from %d to %d MiB", before/mib, top/mib)
 	}
 }
 

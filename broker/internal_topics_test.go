@@ -15,6 +15,7 @@ import (
 // A node alone has a configuration for production: its groups work, with as many copies of
 // their offsets as there can be.
 func TestGroupsWorkWithFewerBrokersThanReplicas(t *testing.T) {
+	t.Parallel()
 	n := prepareNodeOn(t, memfs.New(), "offsets.topic.replication.factor=3", "group.initial.rebalance.delay.ms=0")
 	var mu sync.Mutex
 	var lines bytes.Buffer

@@ -64,6 +64,7 @@ func loginAtControllers(user, password string) string {
 
 // The ACLs that the broker asks for must be enough for it to join.
 func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
+	t.Parallel()
 	first := startNode(t, guarded()...)
 	j := startJoining(t, first.Addr("CONTROLLER").String(), nil, guarded(loginAtControllers("alice", "hush-alice"))...)
 	allow := func(op kadm.ACLOperation) {
@@ -84,6 +85,7 @@ func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
 }
 
 func TestJoiningBrokerNamesTheCause(t *testing.T) {
+	t.Parallel()
 	authority, untrusted := newTestAuthority(t), newTestAuthority(t)
 	plaintext, withSASL, withTLS := startNode(t), startNode(t, guarded()...), startNode(t, authority.settings()...)
 	foreignKey := "ssl.keystore.location=" + untrusted.store("node", time.Hour)

@@ -16,23 +16,11 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// eventually asks again until it holds. It polls: what it waits for has no event
-// that a client could wait for.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for !holds() {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
-
 // TestFailedLogDirTakesOnlyItsPartitions lets an operation fail in the second of
 // two log directories. Its partitions answer KAFKA_STORAGE_ERROR and lose their
 // leader, those of the first go on, and a restart after the repair brings all back.
 func TestFailedLogDirTakesOnlyItsPartitions(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]faultfs.Fault{
 		"write a batch":     {Kinds: []faultfs.Kind{faultfs.Write}, Path: "/b/t-*/*.log"},
 		"torn write":        {Kinds: []faultfs.Kind{faultfs.Write}, Path: "/b/t-*/*.log", Torn: true},
@@ -94,6 +82,7 @@ func TestFailedLogDirTakesOnlyItsPartitions(t *testing.T) {
 // TestFailureBeforeALogIsSetAsideTakesOnlyItsDirectory lets one of two disks fail at the moment when
 // a start moves a directory out of the way that the cluster does not know.
 func TestFailureBeforeALogIsSetAsideTakesOnlyItsDirectory(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	faulty := faultfs.New(mem)
 	n := startNodeOn(t, faulty)
@@ -132,6 +121,7 @@ func checkDirIsOffline(t *testing.T, c *rawClient, where map[string][]int32) {
 // TestNodeEndsWithoutWorkingLogDir lets every log directory fail, or the one that
 // holds the metadata log: the node says so by Done, and can be shut down.
 func TestNodeEndsWithoutWorkingLogDir(t *testing.T) {
+	t.Parallel()
 	for name, paths := range map[string][]string{
 		"all directories":        {"/a/t-*/*.log", "/b/t-*/*.log"},
 		"the metadata directory": {"/a/__cluster_metadata-0/*.log"},

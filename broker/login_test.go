@@ -21,6 +21,7 @@ import (
 // Two controllers, which need each other, and a broker speak nothing but SCRAM, also when they all
 // start anew and none knows the users yet.
 func TestClusterThatHasOnlySCRAM(t *testing.T) {
+	t.Parallel()
 	const entry = ".scram-sha-512.sasl.jaas.config=" + sasl.SCRAMModule + ` required username="node" password="a,b";`
 	c := newTestCluster(t, 3, func(controllers []string) string { return staticVoters(controllers[:2]) },
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
@@ -63,6 +64,7 @@ func TestClusterThatHasOnlySCRAM(t *testing.T) {
 }
 
 func TestAStrangersNamesFillNeitherLogNorMetrics(t *testing.T) {
+	t.Parallel()
 	n := prepareNodeOn(t, memfs.New(), guarded()...)
 	logged := logToFile(t, &n.cfg)
 	n.start()

@@ -133,7 +133,8 @@ func (c *rawClient) write(topic string, batches map[int32][]byte) (size int) {
 }
 
 func TestMetricsOfTopicsAreTrue(t *testing.T) {
-	n := startNode(t)
+	t.Parallel()
+	n := startNodeOnDisk(t)
 	n.createTopic("events", 2, nil)
 	n.createTopic("other", 1, nil)
 	c := n.named()
@@ -180,6 +181,7 @@ func TestMetricsOfTopicsAreTrue(t *testing.T) {
 
 // A real client's records, a real group's commits.
 func TestLagOfGroupsIsTrue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("events", 1, nil)
 	const records = 50
@@ -245,6 +247,7 @@ func offsetsOf(topic string, offset int64) kadm.Offsets {
 }
 
 func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("events", 1, nil)
 	c := n.named()
@@ -291,6 +294,7 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 }
 
 func TestConnectionsAreCounted(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	// Settled: nothing else opens or closes connections from now on.
 	eventually(t, "the node has tried its own address", func() bool {
@@ -320,6 +324,7 @@ func TestConnectionsAreCounted(t *testing.T) {
 }
 
 func TestSeriesAreBounded(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "moldau.metrics.max.topics=2", "moldau.metrics.max.partitions=4", "moldau.metrics.max.groups=2")
 	for _, topic := range []string{"a", "b", "c"} {
 		n.createTopic(topic, 3, nil)
@@ -369,7 +374,7 @@ func TestMetricsOfProduceDoNotAllocate(t *testing.T) {
 	if race.Enabled {
 		t.Skip("the race detector allocates")
 	}
-	n := startNode(t)
+	n := startNodeOnDisk(t)
 	n.createTopic("events", 1, nil)
 	conn := n.dial("PLAINTEXT")
 	batch := batchAt(time.Now(), 1)
@@ -398,6 +403,7 @@ func TestMetricsOfProduceDoNotAllocate(t *testing.T) {
 
 // A scrape must not be able to hang, whatever the node is doing.
 func TestMetricsAreServedWhileTheNodeStops(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("events", 1, nil)
 	n.stop()
@@ -414,6 +420,7 @@ func TestMetricsAreServedWhileTheNodeStops(t *testing.T) {
 }
 
 func TestLagOfPartitionsThatOthersLead(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "offsets.topic.num.partitions=1", "moldau.http.listener=localhost:0")
 	c.start(0, 1, 2)
 	cl := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))

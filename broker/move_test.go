@@ -16,10 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/nodehooks"
 )
 
 var moved = kafka.TopicPartition{Topic: "moved"}
@@ -49,7 +49,7 @@ func (n *testNode) alterLogDir(dir string, want error) {
 func (n *testNode) awaitIn(dirs ...string) {
 	n.t.Helper()
 	admin := n.admin()
-	await(n.t, func() bool {
+	eventually(n.t, "the replica is in the expected log directories", func() bool {
 		described, err := admin.DescribeBrokerLogDirs(n.t.Context(), int32(n.nodeID()), kadm.TopicsSet{moved.Topic: {0: {}}})
 		var got []string
 		for _, p := range described.SortedPartitions() {
@@ -73,7 +73,7 @@ func (n *testNode) throttleMoves(rate int64) {
 	if _, err := n.admin().AlterBrokerConfigs(n.t.Context(), []kadm.AlterConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: new(fmt.Sprint(rate))}}); err != nil {
 		n.t.Fatal(err)
 	}
-	await(n.t, func() bool {
+	eventually(n.t, "the throttle is applied", func() bool {
 		n.follower.mu.Lock()
 		defer n.follower.mu.Unlock()
 		return n.settings.Broker().ReplicaAlterLogDirsIOMaxBytesPerSecond == rate
@@ -81,6 +81,7 @@ func (n *testNode) throttleMoves(rate int64) {
 }
 
 func TestThrottledMoveIsCancelledOrGoesOnAfterARestart(t *testing.T) {
+	t.Parallel()
 	n, _ := withThreeDisks(t)
 	n.throttleMoves(0)
 	n.alterLogDir("/d", kerr.LogDirNotFound)
@@ -99,6 +100,7 @@ func TestThrottledMoveIsCancelledOrGoesOnAfterARestart(t *testing.T) {
 
 // The checkpoints of the destination name the partition, which has no directory of that name there.
 func TestShutdownDuringAMoveIsClean(t *testing.T) {
+	t.Parallel()
 	n, _ := withThreeDisks(t)
 	n.throttleMoves(0)
 	n.alterLogDir("/a", nil)
@@ -112,6 +114,7 @@ func TestShutdownDuringAMoveIsClean(t *testing.T) {
 
 // The disk goes wrong at the last moment, when the controller has been told of the new directory.
 func TestMoveMeetsABadDisk(t *testing.T) {
+	t.Parallel()
 	writes := []faultfs.Kind{faultfs.Write, faultfs.Create}
 	for name, test := range map[string]struct {
 		fault faultfs.Fault
@@ -132,9 +135,9 @@ func TestMoveMeetsABadDisk(t *testing.T) {
 				disks.Inject(faultfs.Fault{Kinds: writes, Path: "/b/*/*", Err: syscall.ENOSPC})
 			}
 			n.alterLogDir("/c", nil)
-			await(t, func() bool { return injected.Hits() > 0 })
+			eventually(t, "the fault is triggered", func() bool { return injected.Hits() > 0 })
 			if test.in == "" {
-				await(t, func() bool { return n.metadata.Image().Partition(moved).Leader == kafka.NoNode })
+				eventually(t, "the partition has no leader", func() bool { return n.metadata.Image().Partition(moved).Leader == kafka.NoNode })
 				disks.Clear()
 				n.restart()
 			}
@@ -147,14 +150,12 @@ func TestMoveMeetsABadDisk(t *testing.T) {
 
 // All replicas move to and fro while a client writes, and the leader changes.
 func TestReplicasMoveUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
-	for i := range c.configs {
-		c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New()}
-	}
 	c.start(0, 1, 2)
 	client := c.client(kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
 	admin := kadm.NewClient(client)
-	await(t, func() bool {
+	eventually(t, "every node has a replica", func() bool {
 		_, _ = admin.CreateTopic(t.Context(), 1, 3, map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic) // Until it is there.
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.replicas.All()) == 0 })
 	})
@@ -171,9 +172,9 @@ func TestReplicasMoveUnderLoad(t *testing.T) {
 			}
 		}
 	})
-	for round := range int32(8) {
+	for round := range testtier.Pick[int32](4, 8) {
 		before := produced.Load()
-		await(t, func() bool { return produced.Load() > before+10 })
+		eventually(t, "more records are produced", func() bool { return produced.Load() > before+10 })
 		dir := []string{"/b", "/a"}[round%2]
 		for _, n := range c.nodes {
 			n.alterLogDir(dir, nil)
@@ -191,7 +192,7 @@ func TestReplicasMoveUnderLoad(t *testing.T) {
 	producing.Wait()
 	count := int(produced.Load())
 	checkDense(t, moved.Topic, c.nodes[0].consume(moved.Topic, count), count)
-	await(t, func() bool {
+	eventually(t, "all replicas are identical", func() bool {
 		first, _ := c.nodes[0].logs.Log(moved)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {
 			l, _ := n.logs.Log(moved)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -29,8 +29,14 @@ type testNode struct {
 	cfg Config
 }
 
-// startNode starts a node on free ports of localhost.
+// startNode starts a node on free ports of localhost, with its data in memory.
 func startNode(t *testing.T, overrides ...string) *testNode {
+	t.Helper()
+	return startNodeOn(t, memfs.New(), append([]string{"log.dirs=/data"}, overrides...)...)
+}
+
+// startNodeOnDisk is like startNode, but stores the data in the temporary directory testNode.dir.
+func startNodeOnDisk(t *testing.T, overrides ...string) *testNode {
 	t.Helper()
 	n := &testNode{t: t, dir: t.TempDir()}
 	n.cfg = Config{Logger: testLogger(t), Overrides: append([]string{
@@ -67,9 +73,20 @@ func (n *testNode) restart() {
 	n.start()
 }
 
+// clientOptions returns the default options of test clients. They refresh metadata much sooner than franz-go's default
+// of five seconds, and therefore need more retries for a topic that a broker does not know yet.
+func clientOptions(seeds ...string) []kgo.Opt {
+	return []kgo.Opt{
+		kgo.SeedBrokers(seeds...),
+		kgo.RetryTimeout(30 * time.Second),
+		kgo.MetadataMinAge(100 * time.Millisecond),
+		kgo.UnknownTopicRetries(200),
+	}
+}
+
 func (n *testNode) client(opts ...kgo.Opt) *kgo.Client {
 	n.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.Addr("PLAINTEXT").String()), kgo.RetryTimeout(20 * time.Second)}, opts...)...)
+	cl, err := kgo.NewClient(append(clientOptions(n.Addr("PLAINTEXT").String()), opts...)...)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -159,7 +176,8 @@ func (w testWriter) Write(p []byte) (int, error) {
 }
 
 func TestEveryCodecRoundTripsAndSurvivesARestart(t *testing.T) {
-	n := startNode(t)
+	t.Parallel()
+	n := startNodeOnDisk(t)
 	codecs := map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	}
@@ -176,6 +194,7 @@ func TestEveryCodecRoundTripsAndSurvivesARestart(t *testing.T) {
 }
 
 func TestTopicIsRecompressedAsItsConfigurationSays(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("z", 1, map[string]*string{"compression.type": kadm.StringPtr("zstd")})
 	n.produce("z", 0, 500, kgo.ProducerBatchCompression(kgo.GzipCompression()))
@@ -189,12 +208,14 @@ func TestTopicIsRecompressedAsItsConfigurationSays(t *testing.T) {
 }
 
 func TestTopicIsCreatedOnFirstUse(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.produce("fresh", 0, 5, kgo.AllowAutoTopicCreation())
 	checkDense(t, "fresh", n.consume("fresh", 5), 5)
 }
 
 func TestConsumerGroupKeepsItsOffsetsAcrossRestart(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("orders", 4, nil)
 	n.produce("orders", 0, 100)
@@ -226,6 +247,7 @@ func TestConsumerGroupKeepsItsOffsetsAcrossRestart(t *testing.T) {
 }
 
 func TestWorkIsSharedAmongMembersOfAGroup(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("shared", 6, nil)
 	var members []*kgo.Client
@@ -260,6 +282,7 @@ func TestWorkIsSharedAmongMembersOfAGroup(t *testing.T) {
 }
 
 func TestIdempotentProducerIsDescribed(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
 	n.produce("t", 0, 10)
@@ -274,6 +297,7 @@ func TestIdempotentProducerIsDescribed(t *testing.T) {
 }
 
 func TestAdminSeesAndChangesTopics(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	admin, ctx := n.admin(), t.Context()
 	n.createTopic("a", 2, map[string]*string{"retention.ms": kadm.StringPtr("60000")})
@@ -314,6 +338,7 @@ func TestAdminSeesAndChangesTopics(t *testing.T) {
 }
 
 func TestDynamicBrokerConfigurationTakesEffectAtOnce(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
 	ctx := t.Context()
@@ -336,7 +361,8 @@ func TestDynamicBrokerConfigurationTakesEffectAtOnce(t *testing.T) {
 }
 
 func TestDeleteRecordsMovesTheStart(t *testing.T) {
-	n := startNode(t)
+	t.Parallel()
+	n := startNodeOnDisk(t)
 	n.createTopic("d", 1, nil)
 	n.produce("d", 0, 100)
 	var upTo kadm.Offsets
@@ -345,7 +371,7 @@ func TestDeleteRecordsMovesTheStart(t *testing.T) {
 	if err != nil || deleted.Error() != nil {
 		t.Fatal(err, deleted.Error())
 	}
-	crashed := startNode(t, "log.dirs="+copyFolder(t, n.dir))
+	crashed := startNodeOnDisk(t, "log.dirs="+copyFolder(t, n.dir))
 	for _, n := range []*testNode{n, crashed} {
 		starts, err := n.admin().ListStartOffsets(t.Context(), "d")
 		if o, _ := starts.Lookup("d", 0); err != nil || o.Offset != 60 {
@@ -359,7 +385,8 @@ func TestDeleteRecordsMovesTheStart(t *testing.T) {
 }
 
 func TestFlushMessagesAcknowledgesWhatIsOnDisk(t *testing.T) {
-	n := startNode(t)
+	t.Parallel()
+	n := startNodeOnDisk(t)
 	n.createTopic("f", 2, map[string]*string{"flush.messages": kadm.StringPtr("1")})
 	n.produce("f", 0, 200, kgo.MaxBufferedRecords(50))
 	checkDense(t, "f", n.consume("f", 200), 200)
@@ -368,10 +395,11 @@ func TestFlushMessagesAcknowledgesWhatIsOnDisk(t *testing.T) {
 // TestLeaderRecoversAfterACrash starts a second node on a copy of the first one's
 // directory, taken while it runs: nothing says that it was shut down cleanly.
 func TestLeaderRecoversAfterACrash(t *testing.T) {
-	n := startNode(t)
+	t.Parallel()
+	n := startNodeOnDisk(t)
 	n.createTopic("t", 3, nil)
 	n.produce("t", 0, 30)
-	crashed := startNode(t, "log.dirs="+copyFolder(t, n.dir))
+	crashed := startNodeOnDisk(t, "log.dirs="+copyFolder(t, n.dir))
 	checkDense(t, "t", crashed.consume("t", 30), 30)
 	deadline := time.Now().Add(20 * time.Second)
 	for p := range int32(3) {
@@ -397,7 +425,8 @@ func copyFolder(t *testing.T, from string) string {
 }
 
 func TestControllerLearnsWhichDirectoryAPartitionIsIn(t *testing.T) {
-	n := startNode(t)
+	t.Parallel()
+	n := startNodeOnDisk(t)
 	n.stop()
 	n.cfg.Overrides = append(n.cfg.Overrides, "log.dirs="+n.dir+","+t.TempDir())
 	n.start()
@@ -429,12 +458,13 @@ func TestControllerLearnsWhichDirectoryAPartitionIsIn(t *testing.T) {
 }
 
 func TestUnusableLogDirectoryLeavesTheOthersServing(t *testing.T) {
+	t.Parallel()
 	broken := t.TempDir() + "/file"
 	if err := os.WriteFile(broken, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	good := t.TempDir()
-	n := startNode(t, "log.dirs="+good+","+broken)
+	n := startNodeOnDisk(t, "log.dirs="+good+","+broken)
 	n.createTopic("t", 4, nil)
 	n.produce("t", 0, 20)
 	checkDense(t, "t", n.consume("t", 20), 20)
@@ -449,7 +479,8 @@ func TestUnusableLogDirectoryLeavesTheOthersServing(t *testing.T) {
 // topic back where its successor of the same name belongs: what is left when the
 // node dies between the deletion in the metadata and on the disk.
 func TestLogOfADeletedTopicIsNotTakenForItsSuccessor(t *testing.T) {
-	n := startNode(t)
+	t.Parallel()
+	n := startNodeOnDisk(t)
 	n.createTopic("t", 1, nil)
 	n.produce("t", 0, 7)
 	n.stop()
@@ -473,12 +504,8 @@ func TestLogOfADeletedTopicIsNotTakenForItsSuccessor(t *testing.T) {
 }
 
 func TestUnreachableAdvertisedListenerIsExplained(t *testing.T) {
-	closed, err := net.Listen("tcp", "localhost:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := closed.Addr().String()
-	closed.Close()
+	t.Parallel()
+	address := reservePorts(t, 1)[0]
 	warnings := &warningLog{seen: make(chan string, 16)}
 	cfg := Config{Logger: slog.New(slog.NewTextHandler(warnings, nil)), Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "advertised.listeners=PLAINTEXT://" + address, "moldau.http.listener=",
@@ -514,7 +541,8 @@ func (w *warningLog) Write(p []byte) (int, error) {
 }
 
 func TestSecondProcessOnAFolderIsRefused(t *testing.T) {
-	n := startNode(t)
+	t.Parallel()
+	n := startNodeOnDisk(t)
 	cfg := n.cfg
 	_, err := Start(t.Context(), cfg)
 	if err == nil || !strings.Contains(err.Error(), "in use by another process") {
@@ -523,7 +551,8 @@ func TestSecondProcessOnAFolderIsRefused(t *testing.T) {
 }
 
 func TestForeignFoldersAreRefused(t *testing.T) {
-	n := startNode(t)
+	t.Parallel()
+	n := startNodeOnDisk(t)
 	n.stop()
 	for override, want := range map[string]string{
 		"node.id=7": "set node.id=1",
@@ -539,7 +568,7 @@ func TestForeignFoldersAreRefused(t *testing.T) {
 	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "belongs to cluster") {
 		t.Errorf("another cluster: %v", err)
 	}
-	other := startNode(t)
+	other := startNodeOnDisk(t)
 	other.stop()
 	cfg = n.cfg
 	cfg.Overrides = append(cfg.Overrides, "log.dirs="+n.dir+","+other.dir)

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"syscall"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
@@ -22,25 +22,29 @@ import (
 // to the node, nothing it has acknowledged is lost, and it starts again without
 // the fault.
 func TestEveryOperationOfTheDiskMayFail(t *testing.T) {
-	step := 3 // Operations vary from run to run, so that in time all are met.
+	t.Parallel()
+	step := testtier.Pick(23, 3) // Operations vary from run to run, so that in time all are met.
 	n := 1
 	for met := true; met; n += step {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
 			var failed faultfs.Op
 			faulty := faultfs.New(memfs.New())
 			seen := atomic.Int64{}
 			faulty.SetHook(func(op faultfs.Op) {
 				if seen.Add(1) == int64(n) {
 					failed = op
+					time.AfterFunc(300*time.Millisecond, cancel) // The client may never succeed after the fault.
 				}
 			})
 			fault := faulty.FailNth(n, syscall.EIO)
-			h, err := liveOnce(t, faulty)
+			h, err := liveOnce(ctx, t, faulty)
 			if met = fault.Hits() > 0; met {
 				t.Logf("%v failed: %v", failed, err)
 				faulty.Clear()
 				checkLives(t, faulty, h)
-			} else if err != nil && !kerr.IsRetriable(err) && !errors.Is(err, context.DeadlineExceeded) { // The client has little time.
+			} else if err != nil && !kerr.IsRetriable(err) {
 				t.Errorf("without a fault: %v", err)
 			}
 		})
@@ -52,7 +56,7 @@ func TestEveryOperationOfTheDiskMayFail(t *testing.T) {
 
 // liveOnce starts a node, uses it and stops it. The error is what went wrong
 // first; clients do not insist.
-func liveOnce(t *testing.T, fsys *faultfs.FS) (h *history, err error) {
+func liveOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h *history, err error) {
 	t.Helper()
 	h = newHistory()
 	cfg := prepareNodeOn(t, fsys, synced, rolling, "offsets.topic.num.partitions=1").cfg
@@ -62,7 +66,7 @@ func liveOnce(t *testing.T, fsys *faultfs.FS) (h *history, err error) {
 		return h, fmt.Errorf("start: %w", err)
 	}
 	n := &testNode{t: t, Node: node}
-	if err = n.use(h); err != nil {
+	if err = n.use(workloadCtx, h); err != nil {
 		err = fmt.Errorf("use: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -77,10 +81,11 @@ func liveOnce(t *testing.T, fsys *faultfs.FS) (h *history, err error) {
 }
 
 // use is a short life: topics, records, offsets of a group, deletions.
-func (n *testNode) use(h *history) error {
-	ctx, cancel := context.WithTimeout(n.t.Context(), 300*time.Millisecond)
+func (n *testNode) use(ctx context.Context, h *history) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	cl := n.client(kgo.DefaultProduceTopic(crashTopic), kgo.RecordRetries(0), kgo.AllowIdempotentProduceCancellation(), kgo.RetryTimeout(100*time.Millisecond))
+	cl := n.client(kgo.DefaultProduceTopic(crashTopic), kgo.RecordRetries(0), kgo.AllowIdempotentProduceCancellation(),
+		kgo.RequestRetries(1000), kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
 	defer cl.Close()
 	admin := kadm.NewClient(cl)
 	created, err := admin.CreateTopic(ctx, crashPartitions, 1, nil, crashTopic)

@@ -8,12 +8,16 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
 // TestBrokerSaysWhatItsStartWaitsFor starts a broker before its controller: it waits, tells
 // why, and goes on by itself.
 func TestBrokerSaysWhatItsStartWaitsFor(t *testing.T) {
-	ports := freePorts(t, 2)
+	t.Parallel()
+	controllerAddress := reservePorts(t, 1)[0]
 	lines, logged := io.Pipe()
 	defer logged.Close()
 	address := make(chan string, 1)
@@ -25,7 +29,7 @@ func TestBrokerSaysWhatItsStartWaitsFor(t *testing.T) {
 		}
 	}()
 	n := &testNode{t: t, cfg: Config{Logger: slog.New(slog.NewTextHandler(logged, nil)), Overrides: []string{
-		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + ports[0], "controller.quorum.bootstrap.servers=" + ports[1],
+		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "controller.quorum.bootstrap.servers=" + controllerAddress,
 		"log.dirs=" + t.TempDir(), "moldau.http.listener=localhost:0",
 	}}}
 	started := make(chan error, 1)
@@ -38,9 +42,11 @@ func TestBrokerSaysWhatItsStartWaitsFor(t *testing.T) {
 	const want = "not ok\nstart: formatting the log directories: cannot reach any controller: start them, or correct controller.quorum.bootstrap.servers ("
 	eventually(t, "the broker says what it waits for", func() bool {
 		status, body, _ := get(t, url, "")
-		return status == http.StatusServiceUnavailable && strings.HasPrefix(body, want+ports[1]+": connect: connection refused)")
+		return status == http.StatusServiceUnavailable && strings.HasPrefix(body, want+controllerAddress+": connect: connection refused)")
 	})
-	startNode(t, "process.roles=controller", "listeners=CONTROLLER://"+ports[1], "controller.quorum.bootstrap.servers="+ports[1])
+	controller := prepareNodeOn(t, memfs.New(), "process.roles=controller", "listeners=CONTROLLER://"+controllerAddress, "controller.quorum.bootstrap.servers="+controllerAddress)
+	controller.cfg.Listen = testport.Listen
+	controller.start()
 	if err := <-started; err != nil {
 		t.Fatal(err)
 	}
@@ -51,14 +57,15 @@ func TestBrokerSaysWhatItsStartWaitsFor(t *testing.T) {
 }
 
 func TestBrokerGivesUpOnControllersThatAreNotThere(t *testing.T) {
-	ports := freePorts(t, 2)
+	t.Parallel()
+	controllerAddress := reservePorts(t, 1)[0]
 	cfg := Config{Environ: []string{"CLUSTER_ID=abc"}, Overrides: []string{
-		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + ports[0], "controller.quorum.bootstrap.servers=" + ports[1],
+		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "controller.quorum.bootstrap.servers=" + controllerAddress,
 		"log.dirs=" + t.TempDir(), "moldau.http.listener=", "initial.broker.registration.timeout.ms=300",
 	}}
 	began := time.Now()
 	_, err := Start(t.Context(), cfg)
-	if err == nil || !strings.Contains(err.Error(), "cannot reach any controller") || !strings.Contains(err.Error(), ports[1]) {
+	if err == nil || !strings.Contains(err.Error(), "cannot reach any controller") || !strings.Contains(err.Error(), controllerAddress) {
 		t.Errorf("after %v: %v", time.Since(began), err)
 	}
 }

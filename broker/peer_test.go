@@ -14,6 +14,7 @@ import (
 // Other nodes reach this one by the address that the metadata has, and only if they mean
 // this node of this cluster.
 func TestOtherNodesReachThisOne(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	id := n.nodeID()
 	var address string

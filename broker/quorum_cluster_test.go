@@ -22,6 +22,7 @@ import (
 
 // Without auto-join a new controller serves as a broker, and shows all that it takes to add it.
 func TestControllerFollowsUntilItIsAdded(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 2, bootstrapServers)
 	for i, o := range []FormatOptions{{Standalone: true}, {NoInitialControllers: true}} {
 		if _, err := Format(t.Context(), c.configs[i], o); err != nil {
@@ -30,7 +31,7 @@ func TestControllerFollowsUntilItIsAdded(t *testing.T) {
 		c.start(i)
 	}
 	var follower quorum.Voter
-	await(t, func() bool {
+	eventually(t, "the observer has caught up", func() bool {
 		s, _ := c.nodes[0].quorum.Status(t.Context())
 		if len(s.Observers) != 1 {
 			return false
@@ -45,7 +46,7 @@ func TestControllerFollowsUntilItIsAdded(t *testing.T) {
 	if err := c.nodes[0].quorum.AddVoter(t.Context(), follower); err != nil && !errors.Is(err, kerr.NotController) { // Two may elect anew.
 		t.Fatal(err)
 	}
-	await(t, func() bool {
+	eventually(t, "both voters have caught up", func() bool {
 		s, _ := c.nodes[c.active()].quorum.Status(t.Context())
 		return len(s.Observers) == 0 && len(s.Voters) == 2 && !s.Voters[0].LastCaughtUp.IsZero() && !s.Voters[1].LastCaughtUp.IsZero()
 	})
@@ -53,8 +54,10 @@ func TestControllerFollowsUntilItIsAdded(t *testing.T) {
 
 // A broker that cannot write the metadata would be given partitions, and never hear of them.
 func TestBrokerWithStaleMetadataStandsAside(t *testing.T) {
+	t.Parallel()
 	for _, role := range []string{"voter", "observer"} {
 		t.Run(role, func(t *testing.T) {
+			t.Parallel()
 			voters := map[string]int{"voter": 3, "observer": 2}[role]
 			c := newTestCluster(t, 3, func(all []string) string { return staticVoters(all[:voters]) },
 				"broker.heartbeat.interval.ms=100", "metadata.max.idle.interval.ms=50")
@@ -75,19 +78,20 @@ func TestBrokerWithStaleMetadataStandsAside(t *testing.T) {
 				_, err := peer.DoOnce(t.Context(), n.controllerPeers(nil), c.addresses[2], kmsg.NewPtrMetadataRequest())
 				return err == nil
 			}
-			await(t, func() bool { return !fenced() })
+			eventually(t, "the broker is unfenced", func() bool { return !fenced() })
 			disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: n.static.Broker.MetadataDir + "/__cluster_metadata-0/*.log", Err: syscall.ENOSPC})
-			await(t, func() bool { return n.lifecycle.Stale() && fenced() && !answers() })
+			eventually(t, "the broker is fenced and stops responding", func() bool { return n.lifecycle.Stale() && fenced() && !answers() })
 			if r := n.health.Readiness(); r.OK || !strings.Contains(fmt.Sprint(r), "go on without this node") {
 				t.Errorf("it reports %v", r)
 			}
 			disk.Clear()
-			await(t, func() bool { return !fenced() && n.health.Readiness().OK && answers() })
+			eventually(t, "the broker has recovered", func() bool { return !fenced() && n.health.Readiness().OK && answers() })
 		})
 	}
 }
 
 func TestNodeWithoutAMajoritySaysWhoIsInTheWay(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 2, staticVoters)
 	c.start(0, 1)
 	c.nodes[1].abandon()
@@ -95,7 +99,7 @@ func TestNodeWithoutAMajoritySaysWhoIsInTheWay(t *testing.T) {
 	says := func(text string) func() bool {
 		return func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].health.Readiness()), text) }
 	}
-	await(t, says("this node; 2@127.0.0.1:"))
+	eventually(t, "the readiness report names the missing voter", says("this node; 2@127.0.0.1:"))
 
 	stranger := c.configs[1]
 	stranger.Internal, stranger.Environ = nodehooks.Hooks{FS: memfs.New()}, []string{"CLUSTER_ID=AnotherTestCluster0001"}
@@ -104,5 +108,5 @@ func TestNodeWithoutAMajoritySaysWhoIsInTheWay(t *testing.T) {
 	defer starting.Wait()
 	defer cancel()
 	starting.Go(func() { _, _ = Start(ctx, stranger) }) // It waits for a majority.
-	await(t, says("it belongs to another cluster"))
+	eventually(t, "the readiness report names the cluster ID mismatch", says("it belongs to another cluster"))
 }

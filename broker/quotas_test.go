@@ -50,6 +50,7 @@ func askAnew[Resp kmsg.Response](n *testNode, req kmsg.Request, version int16) R
 }
 
 func TestProducersAndConsumersAreThrottled(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, longWindows...)
 	n.createTopic("events", 1, nil)
 	setDefaultQuota(t, n.admin(), "user", "producer_byte_rate", 1)
@@ -89,6 +90,7 @@ func TestProducersAndConsumersAreThrottled(t *testing.T) {
 }
 
 func TestWhoHeedsNoThrottleIsNotRead(t *testing.T) {
+	t.Parallel()
 	for key, req := range map[string]kmsg.Request{
 		"producer_byte_rate": produceRequest("events", 0, batchAt(time.Now(), 10_000)), "request_percentage": kmsg.NewPtrDescribeClusterRequest(),
 	} {
@@ -108,6 +110,7 @@ func TestWhoHeedsNoThrottleIsNotRead(t *testing.T) {
 }
 
 func TestRequestTimeCountsUnlessTheRequestIsANodes(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, guarded(longWindows...)...)
 	setDefaultQuota(t, kadm.NewClient(n.client(comingAs("root"))), "client-id", "request_percentage", 1e6)
 	follow := kmsg.NewPtrFetchRequest()
@@ -132,6 +135,7 @@ func TestRequestTimeCountsUnlessTheRequestIsANodes(t *testing.T) {
 }
 
 func TestMutationsAreThrottledWhicheverBrokerIsAsked(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, longWindows...)
 	c.start(0, 1, 2)
 	setDefaultQuota(t, kadm.NewClient(c.client()), "user", "controller_mutation_rate", 0.0001)
@@ -152,6 +156,7 @@ func TestMutationsAreThrottledWhicheverBrokerIsAsked(t *testing.T) {
 }
 
 func TestAnAddressThatConnectsTooOftenIsRefused(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "quota.window.num=1")
 	setDefaultQuota(t, n.admin(), "ip", "connection_creation_rate", 1)
 	eventually(t, "a connection that is closed", func() bool {

@@ -14,6 +14,7 @@ import (
 // A consumer reads from the follower in its rack, also what comes later, and from the leader when
 // that follower is gone: franz-go asks the leader again after an interval only.
 func TestConsumerReadsInItsRack(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "replica.selector.class="+config.RackAwareReplicaSelector)
 	for i := range c.configs {
 		c.configs[i].Overrides = append(c.configs[i].Overrides, fmt.Sprint("broker.rack=rack-", i+1))
@@ -44,7 +45,7 @@ func TestConsumerReadsInItsRack(t *testing.T) {
 			n += fetches.NumRecords()
 		}
 	}
-	await(t, func() bool {
+	eventually(t, "the ISR is complete", func() bool {
 		return len(c.nodes[leader].metadata.Image().Partition(kafka.TopicPartition{Topic: "events"}).ISR) == 3
 	})
 	consume()

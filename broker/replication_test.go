@@ -17,7 +17,9 @@ import (
 // partition is gone without a word, and comes back later: nothing that was acknowledged is
 // lost, and the nodes hold the same.
 func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=300")
+	c.useDisk()
 	c.start(0, 1, 2)
 	c.createTopic(c.client(), "events", 1, map[string]*string{"min.insync.replicas": new("2")})
 
@@ -46,7 +48,7 @@ func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
 	more := func() {
 		t.Helper()
 		before := written()
-		await(t, func() bool { return written() >= before+100 })
+		eventually(t, "100 more records are acknowledged", func() bool { return written() >= before+100 })
 	}
 	more()
 
@@ -55,12 +57,12 @@ func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
 	c.nodes[leader] = nil
 	gone.abandon()
 	more()
-	await(t, func() bool { // The broker that is asked may learn of the election after the new leader does.
+	eventually(t, "another node is the leader", func() bool { // The broker that is asked may learn of the election after the new leader does.
 		next := c.leaderOf("events")
 		return next >= 0 && next != leader
 	})
 	c.start(leader)
-	await(t, func() bool { return len(c.nodes[leader].metadata.Image().Partition(eventsPartition).ISR) == 3 })
+	eventually(t, "the old leader is back in the ISR", func() bool { return len(c.nodes[leader].metadata.Image().Partition(eventsPartition).ISR) == 3 })
 	more()
 	cancel()
 	producing.Wait()
@@ -77,7 +79,7 @@ func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
 			}
 		})
 	}
-	await(t, func() bool {
+	eventually(t, "all replicas have the same end offset", func() bool {
 		ends := map[int64]bool{}
 		for _, n := range c.nodes {
 			if log, ok := n.logs.Log(eventsPartition); ok {

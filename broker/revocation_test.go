@@ -84,6 +84,7 @@ func startSCRAMCluster(t *testing.T) *testCluster {
 }
 
 func TestCredentialsInACluster(t *testing.T) {
+	t.Parallel()
 	c := startSCRAMCluster(t)
 	client := c.client(kgo.SASL(scramAs("admin")))
 	admin, remote := kadm.NewClient(client), c.nodes[1]
@@ -125,7 +126,7 @@ func TestCredentialsInACluster(t *testing.T) {
 			}
 		}
 		expire()
-		await(t, func() bool { return !works(c.nodes[0], "alice", false) && !works(remote, "alice", false) })
+		eventually(t, "the expired token is rejected", func() bool { return !works(c.nodes[0], "alice", false) && !works(remote, "alice", false) })
 	})
 
 	t.Run("a deletion ends a long poll at another broker", func(t *testing.T) {
@@ -151,8 +152,8 @@ func TestCredentialsInACluster(t *testing.T) {
 		}()
 		replicate(t)
 		deleteUser(t, admin, "alice")
-		await(t, func() bool { return len(ended) > 0 })
-		await(t, func() bool {
+		eventually(t, "the long poll ends", func() bool { return len(ended) > 0 })
+		eventually(t, "the idle connection is closed", func() bool {
 			_, err := idle(&kmsg.MetadataRequest{Version: 1})
 			return err != nil
 		})
@@ -163,7 +164,7 @@ func TestCredentialsInACluster(t *testing.T) {
 		_, err := sasl.Login(t.Context(), scramAs("bob"), "", func(req kmsg.Request) (kmsg.Response, error) {
 			if messages++; messages == 3 { // This is the second SCRAM message, with the proof.
 				deleteUser(t, admin, "bob")
-				await(t, func() bool { return remote.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil })
+				eventually(t, "the broker has applied the deletion", func() bool { return remote.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil })
 			}
 			return ask(req)
 		})
@@ -175,7 +176,7 @@ func TestCredentialsInACluster(t *testing.T) {
 	t.Run("replication survives a change of the nodes' password", func(t *testing.T) {
 		setPassword(t, admin, "node", "new")
 		for _, n := range c.nodes {
-			await(t, func() bool { return n.metadata.PublishedOffset() >= c.nodes[0].metadata.Image().Offset() })
+			eventually(t, "the node has applied the new password", func() bool { return n.metadata.PublishedOffset() >= c.nodes[0].metadata.Image().Offset() })
 		}
 		replicate(t)
 		setPassword(t, admin, "node", "secret")
@@ -187,6 +188,7 @@ func TestCredentialsInACluster(t *testing.T) {
 }
 
 func TestRemovingAnAuthorityClosesItsConnections(t *testing.T) {
+	t.Parallel()
 	kept, removed := newTestAuthority(t), newTestAuthority(t)
 	both := kept.file(slices.Concat(kept.CertificatePEM(), removed.CertificatePEM()))
 	n := startNode(t, kept.settings("ssl.truststore.location="+both)...)
@@ -202,13 +204,14 @@ func TestRemovingAnAuthorityClosesItsConnections(t *testing.T) {
 	if err != nil || results[0].Err != nil {
 		t.Fatal(results, err)
 	}
-	await(t, func() bool { return askVersionsOver(leaving) != nil })
+	eventually(t, "the connection of the removed CA is closed", func() bool { return askVersionsOver(leaving) != nil })
 	if err := askVersionsOver(staying); err != nil {
 		t.Errorf("the connection of the other authority: %v", err)
 	}
 }
 
 func TestSASLNamesAreKeptApartFromNodes(t *testing.T) {
+	t.Parallel()
 	a, provider := newTestAuthority(t), sasltest.Start(t)
 	oauthSettings := []string{
 		"sasl.enabled.mechanisms=OAUTHBEARER", "connection.failed.authentication.delay.ms=0",

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"flag"
@@ -17,10 +18,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-var robustness = flag.Duration("robustness", time.Second, "how long to send nonsense to a node")
+var robustness = flag.Duration("robustness", 0, "how long to send random requests to a node (default: depends on the test tier)")
 
 // Whatever comes in a request, the node answers, or closes that connection.
 func TestNoRequestEndsTheNode(t *testing.T) {
@@ -28,10 +30,11 @@ func TestNoRequestEndsTheNode(t *testing.T) {
 	n.createTopic("t", 2, nil)
 	seed := seedOf(t)
 	versions, id := n.advertised(), n.raw().topicID("t")
+	duration := cmp.Or(*robustness, testtier.Pick(250*time.Millisecond, time.Second))
 	var strangers sync.WaitGroup
 	for i := range uint64(8) {
-		s := &stranger{t: t, addr: n.Addr("PLAINTEXT").String(), topicID: id, rand: rand.New(rand.NewPCG(seed, i))} //nolint:gosec // No secret.
-		strangers.Go(func() { s.talk(versions, time.Now().Add(*robustness)) })
+		s := &stranger{t: t, addr: n.Addr("PLAINTEXT").String(), topicID: id, rand: rand.New(rand.NewPCG(seed, i))}
+		strangers.Go(func() { s.talk(versions, time.Now().Add(duration)) })
 	}
 	strangers.Wait()
 	if len(n.advertised()) == 0 {

@@ -15,6 +15,7 @@ import (
 // TestConfigsWithoutEffectAreLogged alters the broker, and then topics: whoever waits for
 // their leaders knows that all of it has been followed.
 func TestConfigsWithoutEffectAreLogged(t *testing.T) {
+	t.Parallel()
 	n := prepareNodeOn(t, memfs.New())
 	var log bytes.Buffer
 	n.cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -45,6 +46,7 @@ func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 
 // Two of the three hand the request on to a controller with another node.id.
 func TestEachBrokerOfAClusterHasItsOwnConfigs(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {
@@ -53,6 +55,6 @@ func TestEachBrokerOfAClusterHasItsOwnConfigs(t *testing.T) {
 		if err != nil || altered[0].Err != nil {
 			t.Fatal(err, altered)
 		}
-		await(t, func() bool { return n.settings.Broker().LeaderReplicationThrottledRate == int64(id) })
+		eventually(t, "the broker has applied its configuration", func() bool { return n.settings.Broker().LeaderReplicationThrottledRate == int64(id) })
 	}
 }

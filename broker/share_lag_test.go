@@ -10,6 +10,7 @@ import (
 )
 
 func TestLagOfAShareGroupIsTrue(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "moldau.http.listener=localhost:0", "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
 		"group.share.record.lock.duration.ms=60000")
 	n.createTopic("jobs", 1, nil)

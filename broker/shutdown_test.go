@@ -33,7 +33,7 @@ func TestShutdownEndsWhatWaits(t *testing.T) {
 			}
 			ask[*kmsg.FindCoordinatorResponse](admin, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
 			// The first of these creates the topic of the groups; until that is loaded a join is refused at once.
-			await(t, func() bool { return n.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0 })
+			eventually(t, "the group coordinator has loaded", func() bool { return n.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0 })
 			fetch := fetchRequest("t", 0)
 			fetch.MinBytes, fetch.MaxWaitMillis = 1, 60_000
 			join := kmsg.NewPtrJoinGroupRequest()
@@ -50,7 +50,7 @@ func TestShutdownEndsWhatWaits(t *testing.T) {
 					answers <- err
 				}()
 			}
-			await(t, func() bool {
+			eventually(t, "the fetch and the join are waiting", func() bool {
 				groups := n.groups.DescribeGroups(t.Context(), []string{"g"}, 0)
 				return n.replicas.Waiting()["Fetch"] == 1 && groups[0].State == "PreparingRebalance"
 			})
@@ -83,6 +83,7 @@ func TestShutdownEndsWhatWaits(t *testing.T) {
 // refused and written nowhere. A producer that is told neither would have to send
 // again what is there already.
 func TestShutdownAnswersWhatIsAppended(t *testing.T) {
+	t.Parallel()
 	disk := faultfs.New(memfs.New())
 	n := startNodeOn(t, disk)
 	n.createTopic("t", 1, map[string]*string{"flush.messages": kadm.StringPtr("1")})
@@ -107,13 +108,13 @@ func TestShutdownAnswersWhatIsAppended(t *testing.T) {
 	for i := range int32(inFlight) {
 		send(i)
 	}
-	await(t, func() bool { return n.replicas.Waiting()["Produce"] == inFlight })
+	eventually(t, "all produce requests are waiting", func() bool { return n.replicas.Waiting()["Produce"] == inFlight })
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		n.stop()
 	}()
-	await(t, func() bool { return n.replicas.Image().Partition(tp).Leader != n.nodeID() })
+	eventually(t, "the node has given up leadership", func() bool { return n.replicas.Image().Partition(tp).Leader != n.nodeID() })
 	send(inFlight) // Whether it is still read is a matter of time.
 	close(held)
 	for i := range int32(inFlight) {
@@ -135,15 +136,5 @@ func TestShutdownAnswersWhatIsAppended(t *testing.T) {
 	n.start()
 	if records := readAll(t, n, "t")[0]; len(records) != inFlight {
 		t.Errorf("%d records", len(records))
-	}
-}
-
-// await polls until ok.
-func await(t *testing.T, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("it did not come to that")
-		}
 	}
 }

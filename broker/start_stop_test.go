@@ -96,6 +96,7 @@ func (c *rawClient) memberID(join *kmsg.JoinGroupRequest) string {
 }
 
 func TestShutdownTwiceGivesTheSame(t *testing.T) {
+	t.Parallel()
 	n := startNodeOn(t, memfs.New())
 	var wg sync.WaitGroup
 	errs := make([]error, 4)
@@ -152,6 +153,7 @@ func TestShutdownDoesNotWaitForThoseWhoWait(t *testing.T) {
 // TestShutdownWithoutTimeStillStops returns a stop no time at all: it must leave
 // nothing running, and the records must be there after the next start.
 func TestShutdownWithoutTimeStillStops(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	n := prepareNodeOn(t, mem)
 	node, err := Start(t.Context(), n.cfg)

@@ -16,6 +16,7 @@ import (
 // TestStrangersAreExplained sends what comes to a broker's port by mistake. The log must say
 // what it is, who sends it, and what to do.
 func TestStrangersAreExplained(t *testing.T) {
+	t.Parallel()
 	request := func(req kmsg.Request, version int16) string {
 		req.SetVersion(version)
 		return string(kmsg.NewRequestFormatter(kmsg.FormatterClientID("billing")).AppendRequest(nil, req, 7))

@@ -28,6 +28,7 @@ func (n *testNode) subscribeToClients(op kmsg.IncrementalAlterConfigOp) {
 }
 
 func TestTelemetryIsAdvertisedWhileThereIsASubscription(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	want := func(advertised bool) {
 		t.Helper()
@@ -46,6 +47,7 @@ func TestTelemetryIsAdvertisedWhileThereIsASubscription(t *testing.T) {
 }
 
 func TestMetricsOfAClientAreShownAndForwarded(t *testing.T) {
+	t.Parallel()
 	var authorization atomic.Value
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { authorization.Store(r.Header.Get("Authorization")) }))
 	t.Cleanup(receiver.Close)

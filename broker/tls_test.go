@@ -79,8 +79,10 @@ func askVersionsOver(conn *tls.Conn) error {
 }
 
 func TestThreeNodesWithTLSBetweenThem(t *testing.T) {
+	t.Parallel()
 	a := newTestAuthority(t)
 	c := newTestCluster(t, 3, staticVoters, a.settings()...)
+	c.useDisk()
 	c.start(0, 1, 2)
 	alice := kgo.DialTLSConfig(a.client(a.store("alice", time.Hour)))
 	c.createTopic(c.client(alice), "events", 3, map[string]*string{"min.insync.replicas": new("3")})
@@ -90,6 +92,7 @@ func TestThreeNodesWithTLSBetweenThem(t *testing.T) {
 }
 
 func TestRefusedHandshakesAreExplained(t *testing.T) {
+	t.Parallel()
 	a, stranger := newTestAuthority(t), newTestAuthority(t)
 	old := a.client(a.store("alice", time.Hour))
 	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
@@ -129,6 +132,7 @@ func TestRefusedHandshakesAreExplained(t *testing.T) {
 }
 
 func TestACertificateIsRenewedByConfiguration(t *testing.T) {
+	t.Parallel()
 	a := newTestAuthority(t)
 	n := startNode(t, a.settings()...)
 	alice := a.client(a.store("alice", time.Hour))

@@ -15,6 +15,7 @@ import (
 
 // Transactions of both protocols span three nodes, and one that is open outlives its coordinator.
 func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	must := func(err error) {

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"moldau.dev/moldau/internal/base/simnet"
+	"moldau.dev/moldau/internal/base/testport"
 )
 
 const (
@@ -38,7 +39,7 @@ func newPlace(network *simnet.Network, id int, virtual bool) (*place, error) {
 		return p, nil
 	}
 	var err error
-	p.kafka, p.release, err = reservePort()
+	p.kafka, p.release, err = testport.Reserve()
 	return p, err
 }
 
@@ -63,7 +64,7 @@ func (p *place) listen(ctx context.Context, network, address string) (net.Listen
 	if onVirtualNetwork(address) {
 		return p.host.Listen(ctx, network, address)
 	}
-	return listenReserved(ctx, address)
+	return testport.Listen(ctx, network, address)
 }
 
 func (p *place) dial(ctx context.Context, network, address string) (net.Conn, error) {

@@ -1,6 +1,6 @@
 //go:build unix
 
-package moldautest
+package testport
 
 import (
 	"context"
@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reservePort takes a free port of loopback without listening on it: who connects is refused,
-// as by a machine whose broker is gone, and nobody else gets the port.
-func reservePort() (address string, release func(), err error) {
-	syscall.ForkLock.RLock() // macOS has no SOCK_CLOEXEC.
+// Reserve binds a free loopback port without listening on it. Until release is called, the kernel does not assign the
+// port to another socket. Connections to it fail with ECONNREFUSED except while a listener from [Listen] is open.
+func Reserve() (address string, release func(), err error) {
+	syscall.ForkLock.RLock() // Block forks until close-on-exec is set, because macOS has no SOCK_CLOEXEC.
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
 	if err == nil {
 		unix.CloseOnExec(fd)
@@ -42,13 +42,13 @@ func reservePort() (address string, release func(), err error) {
 	inet, ok := bound.(*unix.SockaddrInet4)
 	if !ok {
 		release()
-		return "", nil, fmt.Errorf("the port is of %T", bound)
+		return "", nil, fmt.Errorf("unexpected socket address type %T", bound)
 	}
 	return netip.AddrPortFrom(netip.AddrFrom4(inet.Addr), uint16(inet.Port)).String(), release, nil
 }
 
-// listenReserved listens on a port that reservePort has taken.
-func listenReserved(ctx context.Context, address string) (net.Listener, error) {
+// Listen listens on an address that [Reserve] has returned. It has the signature of [net.ListenConfig.Listen].
+func Listen(ctx context.Context, network, address string) (net.Listener, error) {
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		var failed error
 		if err := c.Control(func(fd uintptr) { failed = sharePort(int(fd)) }); err != nil {
@@ -56,10 +56,10 @@ func listenReserved(ctx context.Context, address string) (net.Listener, error) {
 		}
 		return failed
 	}}
-	return lc.Listen(ctx, "tcp", address)
+	return lc.Listen(ctx, network, address)
 }
 
-// sharePort lets sockets of this user have the same port.
+// sharePort sets SO_REUSEPORT, which lets sockets of the same user bind the same port.
 func sharePort(fd int) error {
 	return os.NewSyscallError("setsockopt", unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1))
 }
