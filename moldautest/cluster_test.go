@@ -14,6 +14,7 @@ import (
 // TestClusterOutlivesEachOfItsBrokers ends one broker after the other, in every way, while
 // records are written: all of them are there at the end.
 func TestClusterOutlivesEachOfItsBrokers(t *testing.T) {
+	t.Parallel()
 	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
 		began := time.Now()
 		c := moldautest.StartCluster(t, 3, append(opts, moldautest.WithTopic("t", 1, "min.insync.replicas=2"))...)
@@ -50,6 +51,7 @@ func TestClusterOutlivesEachOfItsBrokers(t *testing.T) {
 
 // In a bubble the time that a cluster needs to notice a dead broker passes at once.
 func TestClusterInABubble(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
 		c.Produce("t", "a")

@@ -64,6 +64,7 @@ func fatally(f func()) (message string) {
 
 // TestBrokerThatEndsFailsTheTest lets the disk of a broker fail unasked.
 func TestBrokerThatEndsFailsTheTest(t *testing.T) {
+	t.Parallel()
 	r := &recorder{TB: t}
 	b := Start(r, WithTopic("t", 1, "flush.messages=1"))
 	b.disk.faulty.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Err: syscall.EIO})
@@ -86,6 +87,7 @@ func TestBrokerThatEndsFailsTheTest(t *testing.T) {
 }
 
 func TestWrongUseIsExplained(t *testing.T) {
+	t.Parallel()
 	for want, use := range map[string]func(r *recorder){
 		"num.partitions":                             func(r *recorder) { Start(r, WithConfig("num.partitions=many")) },
 		"retention.ms":                               func(r *recorder) { Start(r, WithTopic("t", 1, "retention.ms=never")) },
@@ -111,6 +113,7 @@ func TestWrongUseIsExplained(t *testing.T) {
 }
 
 func TestBubbleNeedsAVirtualNetwork(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		if got := fatally(func() { Start(&recorder{TB: t}) }); !strings.Contains(got, "WithVirtualNetwork") {
 			t.Errorf("the test ends with %q", got)
@@ -120,6 +123,7 @@ func TestBubbleNeedsAVirtualNetwork(t *testing.T) {
 
 // TestWantRecordsTellsTheDifference reads topics that are not as wanted.
 func TestWantRecordsTellsTheDifference(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
 		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
@@ -159,6 +163,7 @@ func TestWantRecordsTellsTheDifference(t *testing.T) {
 }
 
 func TestDifferenceOfPartitions(t *testing.T) {
+	t.Parallel()
 	record := func(partition int32, offset int64, value string) *kgo.Record {
 		return &kgo.Record{Partition: partition, Offset: offset, Value: []byte(value)}
 	}
@@ -171,6 +176,7 @@ func TestDifferenceOfPartitions(t *testing.T) {
 }
 
 func TestWantRecordsFailsIfItCannotRead(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
 		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
@@ -182,6 +188,7 @@ func TestWantRecordsFailsIfItCannotRead(t *testing.T) {
 }
 
 func TestWantRecordsTellsOfAnOpenTransaction(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
 		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))

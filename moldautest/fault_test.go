@@ -19,6 +19,7 @@ import (
 )
 
 func TestProducerRetriesAfterErrors(t *testing.T) {
+	t.Parallel()
 	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1))...)
 		fault := b.Inject(moldautest.Fault{Error: "NOT_ENOUGH_REPLICAS", Times: 2}, "Produce")
@@ -31,6 +32,7 @@ func TestProducerRetriesAfterErrors(t *testing.T) {
 }
 
 func TestErrorReachesTheClient(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	fault := b.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED"}, "Produce")
 	cl := b.Client(kgo.DefaultProduceTopic("t"))
@@ -49,6 +51,7 @@ func TestErrorReachesTheClient(t *testing.T) {
 // written the record, the producer does not know, sends it again, and it is there
 // once.
 func TestDroppedResponse(t *testing.T) {
+	t.Parallel()
 	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1))...)
 		fault := b.Inject(moldautest.Fault{DropResponse: true, Times: 1}, "Produce")
@@ -62,6 +65,7 @@ func TestDroppedResponse(t *testing.T) {
 }
 
 func TestDisconnectDoesNothing(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t)
 	b.Inject(moldautest.Fault{Disconnect: true}, "CreateTopics")
 	cl := b.Client(kgo.RequestRetries(0))
@@ -82,6 +86,7 @@ func TestDisconnectDoesNothing(t *testing.T) {
 }
 
 func TestSkipTimesAndMatch(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1), moldautest.WithTopic("other", 1))
 	fault := b.Inject(moldautest.Fault{
 		Error: "INVALID_RECORD", Skip: 1, Times: 2,
@@ -102,6 +107,7 @@ func TestSkipTimesAndMatch(t *testing.T) {
 }
 
 func TestDelayHoldsTheAnswerBack(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t)
 	b.Inject(moldautest.Fault{Delay: 50 * time.Millisecond, Times: 1}, "Metadata")
 	began := time.Now()
@@ -116,6 +122,7 @@ func TestDelayHoldsTheAnswerBack(t *testing.T) {
 // TestErrorOfEveryAPI asks every API, with one of everything, while it has a fault:
 // the answer must carry the error, and name what was asked for.
 func TestErrorOfEveryAPI(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t)
 	cl := b.Client(kgo.RequestRetries(0))
 	if err := cl.Ping(t.Context()); err != nil {
@@ -228,6 +235,7 @@ func codes(v reflect.Value) int {
 }
 
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	produce(t, b, "t", "a")
 	b.FillDisk()
@@ -249,6 +257,7 @@ func TestFullDisk(t *testing.T) {
 // TestFailedSync breaks the only disk: the broker ends, which does not fail the
 // test, and with a disk that works it is there again.
 func TestFailedSync(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1, "flush.messages=1"))
 	produce(t, b, "t", "a")
 	b.FailSync()

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
 // TestMain fails if a broker leaves a goroutine behind, or if anybody asked a name server: brokers
@@ -22,6 +24,7 @@ func TestMain(m *testing.M) {
 		asked.Add(1)
 		return nil, errors.New("tests ask no name server")
 	}}
+	testtier.RaiseParallelism()
 	code := m.Run()
 	t.end()
 	err := goleak.Find()

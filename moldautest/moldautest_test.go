@@ -24,6 +24,7 @@ func eachKind(t *testing.T, test func(t *testing.T, opts ...moldautest.Option)) 
 }
 
 func TestRestartKeepsDataAndAddress(t *testing.T) {
+	t.Parallel()
 	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1, "retention.ms=-1"))...)
 		addr := b.Addr()
@@ -39,6 +40,7 @@ func TestRestartKeepsDataAndAddress(t *testing.T) {
 }
 
 func TestKilledBrokerKeepsWhatItHasWritten(t *testing.T) {
+	t.Parallel()
 	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1))...)
 		produce(t, b, "t", "a")
@@ -55,6 +57,7 @@ func TestKilledBrokerKeepsWhatItHasWritten(t *testing.T) {
 // TestPowerFailureLosesWhatWasNotSynced shows both: acknowledged records that were
 // flushed stay, those that were not are lost.
 func TestPowerFailureLosesWhatWasNotSynced(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t,
 		moldautest.WithTopic("synced", 1, "flush.messages=1"), moldautest.WithTopic("unsynced", 1))
 	for range 3 {
@@ -76,6 +79,7 @@ func TestPowerFailureLosesWhatWasNotSynced(t *testing.T) {
 }
 
 func TestTopicsAndConfigs(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithConfig("auto.create.topics.enable=false", "num.partitions=4"),
 		moldautest.WithTopic("a", 3, "cleanup.policy=delete", "retention.ms = 1000"))
 	b.CreateTopic("b", 2, "retention.ms=2000")
@@ -101,6 +105,7 @@ func TestTopicsAndConfigs(t *testing.T) {
 }
 
 func TestManyBrokersAtOnce(t *testing.T) {
+	t.Parallel()
 	for i := range 20 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()

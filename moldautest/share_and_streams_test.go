@@ -46,6 +46,7 @@ func untilAnswered[Resp kmsg.Response](c coordinated, req kmsg.Request, tell fun
 }
 
 func TestTheLagOfAShareGroupComesFromAllBrokers(t *testing.T) {
+	t.Parallel()
 	coordinate(t, func(c coordinated) {
 		for _, partition := range []int32{0, 1, 1, 2, 2, 2} {
 			if err := c.cl.ProduceSync(c.t.Context(), &kgo.Record{Topic: "t", Partition: partition}).FirstErr(); err != nil {
@@ -81,6 +82,7 @@ func TestTheLagOfAShareGroupComesFromAllBrokers(t *testing.T) {
 }
 
 func TestAStreamsGroupGetsItsTopicsAndOutlivesItsCoordinator(t *testing.T) {
+	t.Parallel()
 	coordinate(t, func(c coordinated) {
 		join := func(group string, replicas int16) kmsg.Request {
 			none := []kmsg.TaskIDs{}

@@ -2,6 +2,7 @@ package moldautest_test
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -30,6 +32,8 @@ func inBubble(t *testing.T, test func(t *testing.T, b *moldautest.Broker), opts 
 // TestRetentionDeletesSegments produces a record on each of three days, and finds
 // each gone seven days later.
 func TestRetentionDeletesSegments(t *testing.T) {
+	t.Parallel()
+	day := testtier.Pick(2*time.Hour, day) // Virtual time costs CPU, so the quick tier has short days.
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		for range 3 {
 			produce(t, b, "t", "x")
@@ -47,7 +51,7 @@ func TestRetentionDeletesSegments(t *testing.T) {
 			}
 			time.Sleep(day)
 		}
-	}, moldautest.WithTopic("t", 1, "retention.ms=604800000", "segment.ms=3600000"))
+	}, moldautest.WithTopic("t", 1, fmt.Sprint("retention.ms=", (7*day).Milliseconds()), "segment.ms=3600000"))
 }
 
 // consumeInBackground has a member of a group consume until the test ends.
@@ -83,6 +87,7 @@ func wantShares(t *testing.T, adm *kadm.Client, want map[string]int) {
 // TestSilentMemberLosesItsPartitions cuts one of two members off from the broker:
 // after its session timeout the other one has all partitions.
 func TestSilentMemberLosesItsPartitions(t *testing.T) {
+	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		consumeInBackground(t, b, "one")
 		consumeInBackground(t, b, "two")
@@ -100,6 +105,12 @@ func TestSilentMemberLosesItsPartitions(t *testing.T) {
 // TestCommittedOffsetsExpire commits and leaves: a day before the end of
 // offsets.retention.minutes the offset is there, a day after it is not.
 func TestCommittedOffsetsExpire(t *testing.T) {
+	t.Parallel()
+	day := testtier.Pick(time.Hour, day) // Virtual time costs CPU, so the quick tier has short days.
+	var retention []string
+	if !testtier.IsFull() {
+		retention = append(retention, fmt.Sprint("offsets.retention.minutes=", (7*day).Minutes()))
+	}
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		produce(t, b, "t", "x")
 		cl := b.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -126,12 +137,13 @@ func TestCommittedOffsetsExpire(t *testing.T) {
 		if committed() {
 			t.Error("the offset is there after eight days")
 		}
-	}, moldautest.WithTopic("t", 1))
+	}, moldautest.WithTopic("t", 1), moldautest.WithConfig(retention...))
 }
 
 // TestClocksOfBubblesDoNotMix compresses in one bubble after the other: nothing
 // that is kept for reuse may belong to the first.
 func TestClocksOfBubblesDoNotMix(t *testing.T) {
+	t.Parallel()
 	for range 2 {
 		inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 			for topic, codec := range map[string]kgo.CompressionCodec{

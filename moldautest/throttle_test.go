@@ -10,12 +10,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/moldautest"
 )
 
 // A new replica gets 2 MB at 50 kB a second, of which the first ten seconds' come at once. Those in
 // sync use the quota up, and do not wait for it.
 func TestReplicationIsThrottled(t *testing.T) {
+	t.Parallel()
 	const soon = 2 * time.Second
 	for name, test := range map[string]struct {
 		side, replicas string
@@ -32,6 +34,9 @@ func TestReplicationIsThrottled(t *testing.T) {
 		"those in sync do not wait": {side: "follower", replicas: "*", inSync: true, least: 30 * time.Second, most: 36 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if test.raised || test.inSync {
+				testtier.RequireFull(t)
+			}
 			bubble.Test(t, func(t *testing.T) {
 				c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithConfig("replica.fetch.max.bytes=1"),
 					moldautest.WithTopic("t", 1, test.side+".replication.throttled.replicas="+test.replicas))

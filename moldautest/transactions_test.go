@@ -97,6 +97,7 @@ func (x *transacting) wantRead(within time.Duration, want ...string) {
 }
 
 func TestTransactionEndsAtItsTimeoutWhoeverIsKilled(t *testing.T) {
+	t.Parallel()
 	for _, victim := range []func(*transacting) *moldautest.Broker{
 		func(x *transacting) *moldautest.Broker { return x.coordinator }, func(x *transacting) *moldautest.Broker { return x.leader },
 	} {
@@ -117,6 +118,7 @@ func TestTransactionEndsAtItsTimeoutWhoeverIsKilled(t *testing.T) {
 
 // The record of an abort may be longer than that of the open transaction.
 func TestTransactionThatFillsItsRecordEndsAtItsTimeout(t *testing.T) {
+	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		x := &transacting{t: t}
 		cl, open := b.Client(kgo.MaxVersions(kversion.V3_5_0())), ""
@@ -140,6 +142,7 @@ func TestTransactionThatFillsItsRecordEndsAtItsTimeout(t *testing.T) {
 }
 
 func TestTransactionMarkersOutliveTheirCoordinator(t *testing.T) {
+	t.Parallel()
 	onThreeBrokers(t, func(x *transacting) {
 		x.begin()
 		fault := x.leader.Inject(moldautest.Fault{Disconnect: true}, "WriteTxnMarkers")
@@ -152,6 +155,7 @@ func TestTransactionMarkersOutliveTheirCoordinator(t *testing.T) {
 }
 
 func TestTransactionWaitsForTheMarkersOfTheOneBefore(t *testing.T) {
+	t.Parallel()
 	onThreeBrokers(t, func(x *transacting) {
 		x.begin()
 		x.leader.Inject(moldautest.Fault{Delay: 50 * time.Millisecond}, "WriteTxnMarkers")
@@ -169,6 +173,7 @@ func TestTransactionWaitsForTheMarkersOfTheOneBefore(t *testing.T) {
 }
 
 func TestTransactionOutlivesItsTopic(t *testing.T) {
+	t.Parallel()
 	onThreeBrokers(t, func(x *transacting) {
 		x.begin()
 		admin := kadm.NewClient(x.client())
@@ -184,6 +189,7 @@ func TestTransactionOutlivesItsTopic(t *testing.T) {
 
 // The records are synced and the coordinator's are not: it knows nothing of the transaction afterwards.
 func TestTransactionThatHangsAfterAPowerFailureIsAborted(t *testing.T) {
+	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		x := newTransacting(t, b.Client)
 		x.begin()
@@ -194,6 +200,7 @@ func TestTransactionThatHangsAfterAPowerFailureIsAborted(t *testing.T) {
 }
 
 func TestTransactionWhoseCommitMarkerIsLostIsCommitted(t *testing.T) {
+	t.Parallel()
 	onThreeBrokers(t, func(x *transacting) {
 		x.begin()
 		x.leader.Inject(moldautest.Fault{Error: "INVALID_PRODUCER_EPOCH"}, "WriteTxnMarkers") // The coordinator takes it for done.
@@ -203,6 +210,7 @@ func TestTransactionWhoseCommitMarkerIsLostIsCommitted(t *testing.T) {
 }
 
 func TestTransactionDoesNotHangBecauseItsCoordinatorIsAway(t *testing.T) {
+	t.Parallel()
 	onThreeBrokers(t, func(x *transacting) {
 		x.begin()
 		fault := x.leader.Inject(moldautest.Fault{Disconnect: true}, "WriteTxnMarkers")
@@ -217,6 +225,7 @@ func TestTransactionDoesNotHangBecauseItsCoordinatorIsAway(t *testing.T) {
 
 // A marker of version 1 that was held up on an old connection must not commit the next transaction.
 func TestTransactionIsNotTornByALateMarker(t *testing.T) {
+	t.Parallel()
 	onThreeBrokers(t, func(x *transacting) {
 		x.producer = x.client(kgo.TransactionalID("x"), kgo.MaxVersions(kversion.V3_5_0()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		x.begin()
@@ -238,6 +247,7 @@ func TestTransactionIsNotTornByALateMarker(t *testing.T) {
 }
 
 func TestRecordsHasWhatWasJustCommitted(t *testing.T) {
+	t.Parallel()
 	onThreeBrokers(t, func(x *transacting) {
 		x.begin()
 		x.leader.Inject(moldautest.Fault{Delay: time.Second}, "WriteTxnMarkers")

@@ -11,6 +11,7 @@ import (
 // TestACLScripts runs the scripts of testdata/acls, each against a node at which everybody may do
 // what no ACL is about.
 func TestACLScripts(t *testing.T) {
+	t.Parallel()
 	clitest.Run(t, clitest.Params{Dir: "testdata/acls", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
 		return clitest.Cluster{Address: moldautest.Start(t, moldautest.WithConfig(
 			"authorizer.class.name="+config.StandardAuthorizer, "super.users=User:root; User:CN=a,O=b", "allow.everyone.if.no.acl.found=true",

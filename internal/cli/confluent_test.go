@@ -31,6 +31,7 @@ type goldenRecord struct {
 // TestConfluentWireFormat checks for every top-level type that REST and the command line write the same bytes as
 // Confluent's serializers, and that they read those bytes as the same document.
 func TestConfluentWireFormat(t *testing.T) {
+	t.Parallel()
 	golden, err := os.ReadFile("testdata/confluent/golden.jsonl")
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 // Whoever starts a cluster in a script may ask for it before it is there.
 func TestHealthWaitsForTheCluster(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t)
 	b.Stop()
 	health := func(flags ...string) (code int, out string) {

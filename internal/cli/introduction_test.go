@@ -14,6 +14,7 @@ import (
 // A request that does not say which software sent it is not valid (KIP-511). The
 // broker would count it as an error of ours, and an operator would wonder.
 func TestCommandsSayWhichSoftwareTheyAre(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t)
 	const introduced = 3 // The first version with a name.
 	said := func(name bool) *moldautest.Injected {

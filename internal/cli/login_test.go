@@ -10,6 +10,7 @@ import (
 
 // TestLoginScripts runs the scripts of testdata/login, each against a node with SASL.
 func TestLoginScripts(t *testing.T) {
+	t.Parallel()
 	clitest.Run(t, clitest.Params{Dir: "testdata/login", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
 		const listener, module = "listener.name.sasl_plaintext.", ".sasl.jaas.config=org.apache.kafka.common.security."
 		node, err := broker.Start(t.Context(), broker.Config{Overrides: []string{

@@ -41,7 +41,11 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), endings()...)
 	defer stop()
 	context.AfterFunc(ctx, stop)
-	env := cmdline.NewEnv(stdin, stdout, stderr)
+	return Execute(ctx, cmdline.NewEnv(stdin, stdout, stderr), args)
+}
+
+// Execute runs a command line in env, reports its error, and returns the exit code.
+func Execute(ctx context.Context, env *cmdline.Env, args []string) int {
 	addCommands := addAllCommands
 	if len(args) > 0 && args[0] == "start" {
 		// Building the other commands would add about a tenth to the time that a node takes to start.
@@ -108,8 +112,8 @@ says; $MOLDAU_CONFIG names a properties file with the rest, such as TLS and SASL
 
 The exit code is 0 when all is done, 1 when some of it failed, 2 when the command
 line is wrong and nothing was done, 130 when it was interrupted.`,
-		Example: `  moldau start                                   # run a node: Kafka on localhost:9092
-  moldau topics create orders -p 6               # make a topic
+		Example: ` moldau start # run a node: Kafka on localhost:9092
+  moldau topics create orders -p 6 # make a topic
   moldau groups describe billing -b kafka:9092   # lag and members, of any cluster`,
 		SilenceErrors: true,
 		SilenceUsage:  true,

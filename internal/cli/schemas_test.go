@@ -18,6 +18,7 @@ import (
 )
 
 func TestRecordsWithSchemas(t *testing.T) {
+	t.Parallel()
 	node := servicetest.Start(t, service.Services{registry.Definition()}, 1, "group.share.assignment.interval.ms=0", "share.coordinator.state.topic.num.partitions=1")[0]
 	for _, step := range []struct{ line, in, want string }{
 		{"topics create t -c confluent.value.schema.validation=true", "", "created"},

@@ -7,19 +7,22 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/cli/clitest"
 	"moldau.dev/moldau/moldautest"
 )
 
-func TestMain(m *testing.M) { clitest.Main(m) }
+func TestMain(m *testing.M) { clitest.MainInProcess(m) }
 
 // TestScripts runs the scripts of testdata/script, each against a node of its own.
 func TestScripts(t *testing.T) {
+	t.Parallel()
 	clitest.Run(t, clitest.Params{Dir: "testdata/script", Software: clitest.Moldau, Cluster: startNode})
 }
 
 // TestClusterScripts runs the scripts of testdata/cluster, each against three nodes of its own.
 func TestClusterScripts(t *testing.T) {
+	t.Parallel()
 	clitest.Run(t, clitest.Params{Dir: "testdata/cluster", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
 		c := moldautest.StartCluster(t, 3, moldautest.WithRacks("a", "b", "c"), moldautest.WithConfig(
 			"log.dirs=/a,/b",
@@ -38,8 +41,8 @@ func TestClusterScripts(t *testing.T) {
 }
 
 func startNode(t *testing.T) clitest.Cluster {
-	node, err := broker.Start(t.Context(), broker.Config{Overrides: []string{
-		"node.id=1", "log.dirs=" + t.TempDir(), "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
+	node, err := broker.Start(t.Context(), broker.Config{FS: memfs.New(), Overrides: []string{
+		"node.id=1", "log.dirs=/data", "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
 		"moldau.http.listener=", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4", "share.coordinator.state.topic.num.partitions=2",
 		"offsets.topic.replication.factor=3",                                   // As a configuration for production has it.
 		"transaction.abort.timed.out.transaction.cleanup.interval.ms=86400000", // What hangs is left to the scripts.

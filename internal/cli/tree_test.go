@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -81,6 +82,8 @@ func TestEveryCommandContactsTheGivenCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	var running sync.WaitGroup
+	defer running.Wait()
 	const closed = "127.0.0.1:1"
 	varying := regexp.MustCompile(` (-b|--wait) \S+`)
 	for _, cmd := range leaves(newTree()) {
@@ -96,14 +99,17 @@ func TestEveryCommandContactsTheGivenCluster(t *testing.T) {
 			if strings.Contains(line, "--permanent") {
 				line += " --yes"
 			}
-			if out, _ := (shell{}).run(t, line); !strings.Contains(out, "cannot reach "+closed) {
-				t.Errorf("moldau %s:\n%s", line, out)
-			}
+			running.Go(func() {
+				if out, _ := (shell{}).run(t, line); !strings.Contains(out, "cannot reach "+closed) {
+					t.Errorf("moldau %s:\n%s", line, out)
+				}
+			})
 		}
 	}
 }
 
 func TestEveryDryRunChangesNothing(t *testing.T) {
+	t.Parallel()
 	cluster := moldautest.StartCluster(t, 2, moldautest.WithConfig(
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 	))
@@ -178,6 +184,7 @@ func TestEveryDryRunChangesNothing(t *testing.T) {
 }
 
 func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
+	t.Parallel()
 	meaningful := regexp.MustCompile(`^(schemas config --(compatibility|policy|group|alias|mode)|` +
 		`produce --(key|null)|(share )?consume --(format|key-separator|delimiter|null|key))$`)
 	for _, cmd := range leaves(newTree()) {
@@ -199,6 +206,7 @@ func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
 // A flag that no script uses could lose its effect unnoticed. Flags that commands share, which have the
 // same name and help text, count as one.
 func TestEveryFlagIsUsedByAScript(t *testing.T) {
+	t.Parallel()
 	root, used := newTree(), map[string]bool{}
 	invocation := regexp.MustCompile(`(?m)^(?:\[\S+\] )?(?:! |exec |await (?:'[^']*'|\S+) |exits 1 )*moldau (.*)`)
 	err := filepath.WalkDir(".", func(file string, _ fs.DirEntry, err error) error {

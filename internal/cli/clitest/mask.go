@@ -3,11 +3,8 @@ package clitest
 import (
 	"bytes"
 	"io"
-	"os"
 	"regexp"
 	"strings"
-
-	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
 // masks find what differs from run to run. Of a match the digits of its first
@@ -65,15 +62,16 @@ func hide(text []byte, letters bool) {
 
 // masked masks what is written to a stream, line by line.
 type masked struct {
-	to   io.Writer
-	rest []byte
+	to      io.Writer
+	brokers string // brokers is the value of $MOLDAU_BROKERS.
+	rest    []byte
 }
 
 // mask also removes the -b with which suggested commands repeat $MOLDAU_BROKERS, because even the number of
 // addresses depends on the cluster.
 func (m *masked) mask(text []byte) []byte {
-	if brokers := os.Getenv(cmdline.BrokersVariable); brokers != "" {
-		text = bytes.ReplaceAll(text, []byte(" -b "+brokers), nil)
+	if m.brokers != "" {
+		text = bytes.ReplaceAll(text, []byte(" -b "+m.brokers), nil)
 	}
 	return Mask(text)
 }

@@ -2,11 +2,8 @@ package clitest
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -18,27 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/cli"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
 // patience bounds what waits for a broker; it only ends what hangs.
 const patience = 2 * time.Minute
-
-// Main is for TestMain: it makes the test binary the command `moldau` of
-// scripts, or runs the tests. It does not return.
-func Main(m *testing.M) {
-	testscript.Main(m, map[string]func(){"moldau": func() {
-		if os.Getenv("MOLDAU_TEST_UNMASKED") != "" {
-			os.Exit(cli.Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
-		}
-		stdout, stderr := &masked{to: os.Stdout}, &masked{to: os.Stderr}
-		code := cli.Main(os.Args[1:], os.Stdin, stdout, stderr)
-		stdout.flush()
-		stderr.flush()
-		os.Exit(code)
-	}})
-}
 
 // Software is what runs behind the address that a script gets.
 type Software string
@@ -92,6 +74,7 @@ func Run(t *testing.T, p Params) {
 	if err != nil || len(scripts) == 0 {
 		t.Fatalf("no scripts in %s: %v", p.Dir, err)
 	}
+	quick := p.Software == Moldau && !testtier.IsFull()
 	var T testscript.T = parallel{t}
 	if p.Serial {
 		T = serial{parallel{t}}
@@ -102,6 +85,9 @@ func Run(t *testing.T, p Params) {
 		RequireExplicitExec: false,
 		RequireUniqueNames:  true,
 		Condition: func(name string) (bool, error) {
+			if name == "quick" {
+				return quick, nil
+			}
 			switch Software(name) {
 			case Moldau, Kafka:
 				return Software(name) == p.Software, nil
@@ -111,6 +97,7 @@ func Run(t *testing.T, p Params) {
 		Setup: func(env *testscript.Env) error {
 			cluster := p.Cluster(testOf(env.T()))
 			env.Values[clusterKey{}] = cluster
+			env.Values[quickKey{}] = quick
 			env.Setenv("BROKER", cluster.Address)
 			env.Setenv(cmdline.BrokersVariable, cluster.Address)
 			env.Setenv("TZ", "UTC")
@@ -118,14 +105,18 @@ func Run(t *testing.T, p Params) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"seed": seed, "join": join, "leave": leave, "await": await, "exits": exits, "capture": capture, "begin": begin, "hang": hang, "stream": stream,
+			"moldau": moldau, "seed": seed, "join": join, "leave": leave, "await": await, "exits": exits, "capture": capture, "begin": begin, "hang": hang, "stream": stream,
 			"crash": onNode(func(c Cluster) func(int) error { return c.Kill }),
 			"start": onNode(func(c Cluster) func(int) error { return c.Start }),
 		},
 	})
 }
 
-type clusterKey struct{}
+// The keys of values in a script's environment.
+type (
+	clusterKey struct{}
+	quickKey   struct{}
+)
 
 // onNode makes the command that does something to a node.
 func onNode(what func(Cluster) func(id int) error) func(*testscript.TestScript, bool, []string) {
@@ -215,16 +206,9 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
-	err = ts.Exec(args[1], args[2:]...)
-	var exit *exec.ExitError
-	code := 0
-	switch {
-	case errors.As(err, &exit):
-		code = exit.ExitCode()
-	case err != nil:
-		ts.Fatalf("%v", err)
-	}
-	if code != want {
+	result := execute(ts, args[1], args[2:])
+	result.publish(ts)
+	if code := result.exitCode; code != want {
 		ts.Fatalf("%s exits with %d, not %d", strings.Join(args[1:], " "), code, want)
 	}
 }
@@ -237,14 +221,15 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
 	for deadline := time.Now().Add(patience); ; {
-		err := ts.Exec(args[1], args[2:]...)
-		if pattern.MatchString(ts.ReadFile("stdout")) {
+		result := execute(ts, args[1], args[2:])
+		if pattern.MatchString(result.stdout) {
+			result.publish(ts)
 			return
 		}
 		if time.Now().After(deadline) {
-			ts.Fatalf("%s does not print %q: %v\n%s\n%s", strings.Join(args[1:], " "), args[0], err, ts.ReadFile("stdout"), ts.ReadFile("stderr"))
+			ts.Fatalf("timed out waiting for %s to print %q; exit code %d\n%s\n%s", strings.Join(args[1:], " "), args[0], result.exitCode, result.stdout, result.stderr)
 		}
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond)
 	}
 }
 

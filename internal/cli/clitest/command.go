@@ -1,0 +1,160 @@
+package clitest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"moldau.dev/moldau/internal/base/testtier"
+	"moldau.dev/moldau/internal/cli"
+	"moldau.dev/moldau/internal/cli/cmdline"
+)
+
+// Main is the body of TestMain for a package with scripts. It runs the tests, or acts as the command moldau if a script
+// has started the test binary under that name. Every command of a script gets its own process. Main does not return.
+func Main(m *testing.M) {
+	testscript.Main(m, map[string]func(){"moldau": mainMasked})
+}
+
+// MainInProcess is like [Main], but in the quick tier most commands run inside the test process, which is much faster.
+// The scripts must be run with [Run].
+func MainInProcess(m *testing.M) {
+	if filepath.Base(os.Args[0]) == "moldau" {
+		mainMasked()
+	}
+	time.Local = time.UTC // Run sets TZ=UTC for child processes.
+	testtier.RaiseParallelism()
+	// testscript.Main is not used here, because the command that it registers would hide the one of Run.
+	code, err := runWithMoldauInPath(m)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
+	os.Exit(code)
+}
+
+// runWithMoldauInPath runs the tests while $PATH has a link named moldau to the test binary.
+func runWithMoldauInPath(m *testing.M) (exitCode int, err error) {
+	binary, err := os.Executable()
+	if err != nil {
+		return 0, err
+	}
+	dir, err := os.MkdirTemp("", "clitest")
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	// A symbolic link would not do: "cluster local" starts os.Executable, which resolves symbolic links.
+	link := filepath.Join(dir, "moldau")
+	if os.Link(binary, link) != nil {
+		content, err := os.ReadFile(binary)
+		if err != nil {
+			return 0, err
+		}
+		if err := os.WriteFile(link, content, 0o700); err != nil {
+			return 0, err
+		}
+	}
+	if err := os.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH")); err != nil {
+		return 0, err
+	}
+	return m.Run(), nil
+}
+
+// mainMasked runs moldau with the arguments of this process and masked output, and exits.
+func mainMasked() {
+	os.Exit(withMasks(os.Getenv, os.Stdout, os.Stderr, func(stdout, stderr io.Writer) int {
+		return cli.Main(os.Args[1:], os.Stdin, stdout, stderr)
+	}))
+}
+
+// withMasks calls run with streams that mask its output, unless $MOLDAU_TEST_UNMASKED is set.
+func withMasks(getenv func(string) string, stdout, stderr io.Writer, run func(stdout, stderr io.Writer) int) int {
+	if getenv("MOLDAU_TEST_UNMASKED") != "" {
+		return run(stdout, stderr)
+	}
+	brokers := getenv(cmdline.BrokersVariable)
+	maskedOut := &masked{to: stdout, brokers: brokers}
+	maskedErr := &masked{to: stderr, brokers: brokers}
+	defer maskedOut.flush()
+	defer maskedErr.flush()
+	return run(maskedOut, maskedErr)
+}
+
+// moldau implements the script command of that name under [MainInProcess].
+func moldau(ts *testscript.TestScript, neg bool, args []string) {
+	result := execute(ts, "moldau", args)
+	result.publish(ts)
+	if (result.exitCode != 0) != neg {
+		ts.Fatalf("unexpected exit code %d", result.exitCode)
+	}
+}
+
+// result is the outcome of a command.
+type result struct {
+	exitCode       int
+	stdout, stderr string
+}
+
+// publish makes the output available to the following script commands, such as stdout and cmp.
+func (r result) publish(ts *testscript.TestScript) {
+	_, errOut := io.WriteString(ts.Stdout(), r.stdout)
+	_, errErr := io.WriteString(ts.Stderr(), r.stderr)
+	ts.Check(errors.Join(errOut, errErr))
+}
+
+// execute runs a command of a script, in this process if possible.
+func execute(ts *testscript.TestScript, name string, args []string) result {
+	if name != "moldau" || needsProcess(ts, args) {
+		return executeProcess(ts, name, args)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	var stdout, stderr strings.Builder
+	code := withMasks(ts.Getenv, &stdout, &stderr, func(stdout, stderr io.Writer) int {
+		env := cmdline.NewEnv(strings.NewReader(""), stdout, stderr)
+		env.Getenv = ts.Getenv
+		return cli.Execute(ctx, env, append([]string{}, args...)) // For a nil slice, cobra would use os.Args.
+	})
+	return result{code, stdout.String(), stderr.String()}
+}
+
+func executeProcess(ts *testscript.TestScript, name string, args []string) result {
+	err := ts.Exec(name, args...)
+	r := result{stdout: ts.ReadFile("stdout"), stderr: ts.ReadFile("stderr")}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		r.exitCode = exit.ExitCode()
+	} else {
+		ts.Check(err)
+	}
+	return r
+}
+
+// needsProcess reports whether moldau must run in a child process. That is the case in the full tier, against Apache
+// Kafka, and if the command depends on the script's working directory, standard input or process environment.
+func needsProcess(ts *testscript.TestScript, args []string) bool {
+	if !ts.Value(quickKey{}).(bool) || ts.Getenv(cmdline.ConfigVariable) != "" || ts.Getenv("KAFKA_OPTS") != "" {
+		return true
+	}
+	// testscript has no accessor for the input that its command stdin has set.
+	if reflect.ValueOf(ts).Elem().FieldByName("stdin").Len() > 0 {
+		return true
+	}
+	// These commands write files or change settings of the process.
+	stateful := []string{"certs", "console", "find", "format", "local", "log", "rest", "start"}
+	return slices.ContainsFunc(args, func(arg string) bool {
+		_, err := os.Stat(ts.MkAbs(arg[strings.LastIndex(arg, "=")+1:]))
+		return err == nil || slices.Contains(stateful, arg)
+	})
+}
