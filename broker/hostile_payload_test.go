@@ -49,7 +49,7 @@ func TestDecompressionBombsAreRefused(t *testing.T) {
 			before, peak := heap(), peakHeap()
 			var wg sync.WaitGroup
 			for _, topic := range []string{"t", "recompressed"} {
-				for range bombsPerTopic {
+				for range testtier.Pick(1, bombsPerTopic) {
 					c := n.raw()
 					c.topicID(topic)
 					wg.Go(func() {

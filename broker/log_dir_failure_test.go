@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
@@ -33,6 +34,9 @@ func TestFailedLogDirTakesOnlyItsPartitions(t *testing.T) {
 		"everything":        {Path: "/b/*/*", Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync, faultfs.Create, faultfs.Read, faultfs.Rename}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "torn write" && name != "sync, once" && name != "write checkpoint" {
+				testtier.RequireFull(t)
+			}
 			mem := memfs.New()
 			faulty := faultfs.New(mem)
 			n := startNodeOn(t, faulty, synced, rolling, "log.flush.offset.checkpoint.interval.ms=50", "log.index.interval.bytes=0")

@@ -9,6 +9,7 @@ import (
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/cli/clitest"
+	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -41,7 +42,7 @@ func TestClusterScripts(t *testing.T) {
 }
 
 func startNode(t *testing.T) clitest.Cluster {
-	node, err := broker.Start(t.Context(), broker.Config{FS: memfs.New(), Overrides: []string{
+	node, err := broker.Start(t.Context(), broker.Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
 		"node.id=1", "log.dirs=/data", "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
 		"moldau.http.listener=", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4", "share.coordinator.state.topic.num.partitions=2",
 		"offsets.topic.replication.factor=3",                                   // As a configuration for production has it.

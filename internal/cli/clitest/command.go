@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -35,6 +36,7 @@ func MainInProcess(m *testing.M) {
 	}
 	time.Local = time.UTC // Run sets TZ=UTC for child processes.
 	testtier.RaiseParallelism()
+	debug.SetGCPercent(400) // Commands create much garbage, and the live heap is small.
 	// testscript.Main is not used here, because the command that it registers would hide the one of Run.
 	code, err := runWithMoldauInPath(m)
 	if err != nil {
@@ -152,7 +154,7 @@ func needsProcess(ts *testscript.TestScript, args []string) bool {
 		return true
 	}
 	// These commands write files or change settings of the process.
-	stateful := []string{"certs", "console", "find", "format", "local", "log", "rest", "start"}
+	stateful := []string{"bench", "certs", "console", "find", "format", "local", "log", "rest", "start"}
 	return slices.ContainsFunc(args, func(arg string) bool {
 		_, err := os.Stat(ts.MkAbs(arg[strings.LastIndex(arg, "=")+1:]))
 		return err == nil || slices.Contains(stateful, arg)

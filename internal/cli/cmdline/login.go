@@ -6,13 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
 // loginProperties are those about SASL, which are a node's too.
-func loginProperties() []Property {
+var loginProperties = sync.OnceValue(func() []Property {
 	properties := []Property{
 		{Name: "sasl.mechanism", Doc: sasl.Mechanisms},
 		{Name: "sasl.jaas.config", Doc: `... required username="..." password="...";`},
@@ -32,7 +33,7 @@ func loginProperties() []Property {
 		}
 	}
 	return properties
-}
+})
 
 // login returns how a client with these properties logs in; nil is not at all. As Kafka's tools do,
 // it finds a JAAS file and krb5.conf in $KAFKA_OPTS.
