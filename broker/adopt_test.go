@@ -22,12 +22,12 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// lost returns the files of a node that has lost its metadata log, and what its clients were
-// told.
-func lost(t *testing.T) (*memfs.FS, *history) {
+// filesWithoutMetadataLog returns the files of a node that has lost its metadata log, and the history of the writes
+// that the node acknowledged.
+func filesWithoutMetadataLog(t *testing.T) (*memfs.FS, *history) {
 	t.Helper()
 	fs := memfs.New()
-	h, err := liveOnce(t.Context(), t, faultfs.New(fs))
+	h, err := runNodeOnce(t.Context(), t, faultfs.New(fs))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,13 +47,13 @@ func adopt(t *testing.T, fs vfs.FS) error {
 	return a.Apply()
 }
 
-// Whatever fails in an adoption, and wherever the power goes, there is either no metadata log,
-// and it can be done again, or one with all topics.
-func TestAdoptionCanBeRepeated(t *testing.T) {
+// An adoption that is interrupted by an I/O error or a power failure leaves either no metadata log, so that it can be
+// repeated, or a metadata log with all topics.
+func TestInterruptedAdoptionCanBeRepeated(t *testing.T) {
 	t.Parallel()
-	base, h := lost(t)
+	base, h := filesWithoutMetadataLog(t)
 	step := testtier.Pick(4, 1)
-	met := 0
+	operations := 0
 	for n, hit := 1, true; hit; n += step {
 		fs := base.CrashClone(memfs.CrashOptions{KeepPercent: 100})
 		faulty := faultfs.New(fs)
@@ -65,21 +65,22 @@ func TestAdoptionCanBeRepeated(t *testing.T) {
 		for keep := range 2 {
 			crashed := faultfs.New(fs.CrashClone(memfs.CrashOptions{KeepPercent: keep * 60, Seed: uint64(n)}))
 			if err := adopt(t, crashed); err != nil && !strings.Contains(err.Error(), "knows the topics") {
-				t.Fatalf("operation %d: it cannot be repeated: %v", n, err)
+				t.Fatalf("operation %d: the adoption cannot be repeated: %v", n, err)
 			}
-			checkLives(t, crashed, h)
+			checkRecovery(t, crashed, h)
 		}
-		met += step
+		operations += step
 	}
-	if met < 10 {
-		t.Errorf("only %d operations", met)
+	if operations < 10 {
+		t.Errorf("only %d operations", operations)
 	}
 }
 
-// An earlier build began a new cluster, and set all partitions aside.
-func TestStraysAreAdopted(t *testing.T) {
+// An earlier version of Moldau created a new cluster after the loss of the metadata log, and renamed all partition
+// directories to -stray.
+func TestStrayDirectoriesAreAdopted(t *testing.T) {
 	t.Parallel()
-	fs, h := lost(t)
+	fs, h := filesWithoutMetadataLog(t)
 	for _, dir := range []string{"/a/", "/b/"} {
 		entries, err := fs.ReadDir(dir)
 		if err != nil {
@@ -96,12 +97,12 @@ func TestStraysAreAdopted(t *testing.T) {
 	if err := adopt(t, fs); err != nil {
 		t.Fatal(err)
 	}
-	checkLives(t, faultfs.New(fs), h)
+	checkRecovery(t, faultfs.New(fs), h)
 }
 
-// Clients that still run know the leader epochs and producer ids of before, also those that no
-// record tells of: nothing may go back.
-func TestAdoptedClusterIsAheadOfTheOldOne(t *testing.T) {
+// Running clients know the old leader epochs and producer IDs, including those that appear in no record. After an
+// adoption, both must be higher than before.
+func TestAdoptionRaisesLeaderEpochsAndProducerIDs(t *testing.T) {
 	t.Parallel()
 	fs := memfs.New()
 	n := prepareNodeOn(t, fs)
@@ -119,7 +120,7 @@ func TestAdoptedClusterIsAheadOfTheOldOne(t *testing.T) {
 	defer n.stop()
 	now := n.metadata.Image()
 	if a, b := before.Topic("t"), now.Topic("t"); a.ID != b.ID || a.Partition(0).LeaderEpoch >= b.Partition(0).LeaderEpoch {
-		t.Errorf("%+v, and before %+v", b.Partition(0), a.Partition(0))
+		t.Errorf("partition after the adoption: %+v; before: %+v", b.Partition(0), a.Partition(0))
 	}
 	if a, b := before.NextProducerID(), now.NextProducerID(); a == 0 || a >= b {
 		t.Errorf("the next producer id is %d, and was %d", b, a)
@@ -128,10 +129,10 @@ func TestAdoptedClusterIsAheadOfTheOldOne(t *testing.T) {
 	checkDense(t, "t", n.consume("t", 6), 6)
 }
 
-// A start that would begin anew beside what is there is refused, and changes nothing.
-func TestRefusedStartTouchesNothing(t *testing.T) {
+// A node refuses to create a new cluster beside existing data, and does not change any file.
+func TestRejectedStartChangesNoFiles(t *testing.T) {
 	t.Parallel()
-	base, _ := lost(t)
+	base, _ := filesWithoutMetadataLog(t)
 	for name, prepare := range map[string]func(fs vfs.FS) error{
 		"lost metadata log": func(vfs.FS) error { return nil },
 		"lost disk":         func(fs vfs.FS) error { return errors.Join(fs.RemoveAll("/a"), fs.MkdirAll("/a", 0o755)) },
@@ -144,9 +145,9 @@ func TestRefusedStartTouchesNothing(t *testing.T) {
 			}
 			return errors.Join(err, fs.RemoveAll("/a"), fs.MkdirAll("/a", 0o755))
 		},
-		"other disk in front": func(fs vfs.FS) error {
-			folder := "/b/" + damagedMetadata
-			return errors.Join(fs.MkdirAll(folder, 0o755), vfs.WriteFile(fs, folder+"/00000000000000000000.log", nil))
+		"metadata log in another directory": func(fs vfs.FS) error {
+			dir := "/b/" + damagedMetadata
+			return errors.Join(fs.MkdirAll(dir, 0o755), vfs.WriteFile(fs, dir+"/00000000000000000000.log", nil))
 		},
 		"ZooKeeper": func(fs vfs.FS) error {
 			for _, dir := range []string{"/a/", "/b/"} {
@@ -164,7 +165,7 @@ func TestRefusedStartTouchesNothing(t *testing.T) {
 		before := tree(t, fs, "/")
 		_, err := Start(t.Context(), prepareNodeOn(t, fs).cfg)
 		if err == nil || !strings.Contains(err.Error(), "metadata.log.dir") {
-			t.Errorf("%s: it starts: %v", name, err)
+			t.Errorf("%s: got %v, want an error that names metadata.log.dir", name, err)
 		}
 		after := tree(t, fs, "/")
 		for _, lock := range []string{"/a/.lock", "/b/.lock"} {
@@ -177,8 +178,8 @@ func TestRefusedStartTouchesNothing(t *testing.T) {
 	}
 }
 
-// A new volume has directories of its own, and an old one, too.
-func TestFoldersOfAVolumeAreNoData(t *testing.T) {
+// Directories that the operating system or Kubernetes creates on a volume, such as lost+found, are not partitions.
+func TestSystemDirectoriesInLogDirAreIgnored(t *testing.T) {
 	t.Parallel()
 	fs := memfs.New()
 	for _, name := range []string{"lost+found", ".snapshot", ".Trash-1000/files", "..data"} {
@@ -190,26 +191,26 @@ func TestFoldersOfAVolumeAreNoData(t *testing.T) {
 	n.start()
 	n.restart()
 	defer n.stop()
-	if there, err := vfs.Exists(fs, "/a/.Trash-1000/files"); err != nil || !there || len(n.logs.Logs()) > 0 {
-		t.Errorf("the trash of a desktop is taken for a partition: %v", err)
+	if exists, err := vfs.Exists(fs, "/a/.Trash-1000/files"); err != nil || !exists || len(n.logs.Logs()) > 0 {
+		t.Errorf("the trash directory was treated as a partition: %v", err)
 	}
 }
 
-// What an adoption finds, it tells: gaps, directories that contradict each other, old topics.
-func TestAdoptionTellsWhatItFound(t *testing.T) {
+// FindAdoption reports missing partitions, conflicting directories and re-created topics.
+func TestAdoptionReportsGapsAndConflicts(t *testing.T) {
 	t.Parallel()
 	id, other := kafka.NewUUID(), kafka.NewUUID()
 	for name, c := range map[string]struct {
 		ids     map[string]kafka.UUID
 		missing int
-		want    string // Of the error.
+		want    string // want is a substring of the expected error.
 	}{
-		"whole":               {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-1": id}},
-		"without ids":         {ids: map[string]kafka.UUID{"/a/t-0": {}, "/b/t-1": {}}},
-		"a gap":               {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-4": {}}, missing: 3},
-		"created again":       {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-1": other}, want: "deleted and created again"},
-		"a copy":              {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/u-0": id}, want: "the same id"},
-		"a ridiculous number": {ids: map[string]kafka.UUID{"/a/t-2147483647": id}, want: "partitions without a directory"},
+		"whole":                 {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-1": id}},
+		"without ids":           {ids: map[string]kafka.UUID{"/a/t-0": {}, "/b/t-1": {}}},
+		"missing partitions":    {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-4": {}}, missing: 3},
+		"re-created topic":      {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-1": other}, want: "deleted and created again"},
+		"duplicate topic ID":    {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/u-0": id}, want: "the same id"},
+		"huge partition number": {ids: map[string]kafka.UUID{"/a/t-2147483647": id}, want: "partitions without a directory"},
 	} {
 		fs := memfs.New()
 		for path, id := range c.ids {
@@ -235,9 +236,9 @@ func TestAdoptionTellsWhatItFound(t *testing.T) {
 	}
 }
 
-// A disk is lost, and with it the metadata log and some partitions of __consumer_offsets. Where
-// a group's offsets are depends on how many there were.
-func TestAdoptionFindsTheNumberOfCoordinators(t *testing.T) {
+// A lost disk held the metadata log and some partitions of __consumer_offsets. The adoption must find the original
+// partition count, because the count determines which partition holds a group's offsets.
+func TestAdoptionInfersOffsetsTopicPartitionCount(t *testing.T) {
 	t.Parallel()
 	for _, configured := range []string{"7", "50"} {
 		fs := memfs.New()

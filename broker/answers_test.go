@@ -13,10 +13,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// What test/interop/compat has found to differ from Apache Kafka, without Apache Kafka.
+// The tests in this file cover differences from Apache Kafka that test/interop/compat once found. They do not need
+// Apache Kafka.
 
-// named is a raw client whose requests name topics, not their ids.
-func (n *testNode) named() *rawClient {
+// rawWithTopicNames returns a raw client that uses protocol versions with topic names instead of topic IDs.
+func (n *testNode) rawWithTopicNames() *rawClient {
 	c := n.raw()
 	c.cl = n.client(kgo.RequestRetries(0), kgo.MaxVersions(kversion.V3_0_0()))
 	return c
@@ -32,11 +33,11 @@ func produceRequest(topic string, partition int32, records []byte) *kmsg.Produce
 	return req
 }
 
-func TestRefusedBatchesAreAnsweredAsByKafka(t *testing.T) {
+func TestInvalidBatchErrorsMatchKafka(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
-	c := n.named()
+	c := n.rawWithTopicNames()
 	batch := func(change func(o *record.Options)) record.Batch {
 		o := record.NewOptions(0)
 		if change != nil {
@@ -57,14 +58,14 @@ func TestRefusedBatchesAreAnsweredAsByKafka(t *testing.T) {
 		want    error
 		start   int64
 	}{
-		"control batch":                        {"t", control, kerr.InvalidRecord, 0},
-		"checksum":                             {"t", corrupt, kerr.CorruptMessage, -1},
-		"cut":                                  {"t", good[:len(good)-1], kerr.InvalidRecord, -1},
-		"unknown before what it is":            {"nope", control, kerr.UnknownTopicOrPartition, -1},
-		"unknown before internal":              {"__transaction_state", good, kerr.UnknownTopicOrPartition, -1},
-		"transactional without transaction id": {"t", transactional, kerr.TransactionalIDAuthorizationFailed, -1},
+		"control batch": {"t", control, kerr.InvalidRecord, 0},
+		"checksum":      {"t", corrupt, kerr.CorruptMessage, -1},
+		"cut":           {"t", good[:len(good)-1], kerr.InvalidRecord, -1},
+		"unknown topic is checked before the batch":      {"nope", control, kerr.UnknownTopicOrPartition, -1},
+		"unknown topic is checked before internal topic": {"__transaction_state", good, kerr.UnknownTopicOrPartition, -1},
+		"transactional without transaction id":           {"t", transactional, kerr.TransactionalIDAuthorizationFailed, -1},
 	} {
-		p := ask[*kmsg.ProduceResponse](c, produceRequest(test.topic, 0, test.records)).Topics[0].Partitions[0]
+		p := sendRequest[*kmsg.ProduceResponse](c, produceRequest(test.topic, 0, test.records)).Topics[0].Partitions[0]
 		if err := kerr.ErrorForCode(p.ErrorCode); !errors.Is(err, test.want) || p.LogStartOffset != test.start {
 			t.Errorf("%s: %v, log start offset %d; want %v, %d", name, err, p.LogStartOffset, test.want, test.start)
 		}
@@ -81,20 +82,20 @@ func fetchRequest(topic string, partition int32) *kmsg.FetchRequest {
 	return req
 }
 
-// A consumer that asks for a topic which is gone, and for another, must not ask
-// again and again without a pause.
+// A fetch that names an unknown topic beside a known one must still wait for records. Otherwise the consumer would
+// fetch in a busy loop.
 func TestFetchWaitsAlthoughATopicIsUnknown(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
-	c := n.named()
+	c := n.rawWithTopicNames()
 	req := fetchRequest("t", 0)
 	req.Topics = append(req.Topics, fetchRequest("nope", 0).Topics...)
 	req.MinBytes, req.MaxWaitMillis = 1, 300
 	started := time.Now()
-	resp := ask[*kmsg.FetchResponse](c, req)
+	resp := sendRequest[*kmsg.FetchResponse](c, req)
 	if waited := time.Since(started); waited < 250*time.Millisecond {
-		t.Errorf("the answer came after %v", waited)
+		t.Errorf("the response came after %v, want at least 250ms", waited)
 	}
 	if code := resp.Topics[1].Partitions[0].ErrorCode; code != kerr.UnknownTopicOrPartition.Code {
 		t.Errorf("the unknown topic has error code %d", code)
@@ -102,9 +103,9 @@ func TestFetchWaitsAlthoughATopicIsUnknown(t *testing.T) {
 	req.Topics = req.Topics[1:]
 	req.MaxWaitMillis = 20_000
 	started = time.Now()
-	ask[*kmsg.FetchResponse](c, req)
+	sendRequest[*kmsg.FetchResponse](c, req)
 	if waited := time.Since(started); waited > 10*time.Second {
-		t.Errorf("the answer about an unknown topic alone came after %v", waited)
+		t.Errorf("the response for only an unknown topic came after %v, want it at once", waited)
 	}
 }
 
@@ -112,10 +113,10 @@ func TestIsolationLevelsAreChecked(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
-	c := n.named()
+	c := n.rawWithTopicNames()
 	fetch := fetchRequest("t", 0)
 	fetch.IsolationLevel = 2
-	if code := ask[*kmsg.FetchResponse](c, fetch).Topics[0].Partitions[0].ErrorCode; code != kerr.InvalidRequest.Code {
+	if code := sendRequest[*kmsg.FetchResponse](c, fetch).Topics[0].Partitions[0].ErrorCode; code != kerr.InvalidRequest.Code {
 		t.Errorf("fetch at level 2 has error code %d", code)
 	}
 	p := kmsg.NewListOffsetsRequestTopicPartition()
@@ -123,7 +124,7 @@ func TestIsolationLevelsAreChecked(t *testing.T) {
 	list := kmsg.NewPtrListOffsetsRequest()
 	list.IsolationLevel, list.ReplicaID = 2, -1
 	list.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
-	if code := ask[*kmsg.ListOffsetsResponse](c, list).Topics[0].Partitions[0].ErrorCode; code != kerr.InvalidRequest.Code {
+	if code := sendRequest[*kmsg.ListOffsetsResponse](c, list).Topics[0].Partitions[0].ErrorCode; code != kerr.InvalidRequest.Code {
 		t.Errorf("list offsets at level 2 has error code %d", code)
 	}
 }

@@ -28,9 +28,9 @@ import (
 
 const withAuthorizer = "authorizer.class.name=" + config.StandardAuthorizer
 
-// guarded are the settings of a node whose listeners want a password, of root or alice. All secrets
-// begin with hush.
-func guarded(more ...string) []string {
+// securedSettings returns the settings of a node with an authorizer, whose listeners require the SASL/PLAIN password of
+// root or alice. All secrets begin with "hush", so that tests can search for leaks.
+func securedSettings(more ...string) []string {
 	const jaas = `.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required ` +
 		`username="root" password="hush-root" user_root="hush-root" user_alice="hush-alice";`
 	return append([]string{
@@ -41,11 +41,11 @@ func guarded(more ...string) []string {
 	}, more...)
 }
 
-func comingAs(user string) kgo.Opt {
+func loginAs(user string) kgo.Opt {
 	return kgo.SASL(plain.Auth{User: user, Pass: "hush-" + user}.AsMechanism())
 }
 
-// logToFile has a node log everything, and gives the function that reads it.
+// logToFile makes a node log to a file at debug level, and returns a function that reads the file.
 func logToFile(t *testing.T, cfg *Config) func() string {
 	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
@@ -59,17 +59,18 @@ func logToFile(t *testing.T, cfg *Config) func() string {
 	}
 }
 
-// grant has root allow or deny alice to read the topic and the group t, and waits until the node knows.
+// grant creates ACLs that allow or deny alice to read the topic t and the group t, and waits until the node has applied
+// them.
 func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 	n.t.Helper()
 	before, _, _ := n.authorizer.Stats()
 	req := kmsg.NewPtrCreateACLsRequest()
-	for _, of := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup} {
+	for _, resourceType := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup} {
 		req.Creations = append(req.Creations, acl.Binding{
-			Pattern: acl.Pattern{Type: of, Name: "t", PatternType: acl.Literal}, Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Permission: permission,
+			Pattern: acl.Pattern{Type: resourceType, Name: "t", PatternType: acl.Literal}, Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Permission: permission,
 		}.Creation())
 	}
-	if resp, err := req.RequestWith(n.t.Context(), n.client(comingAs("root"))); err != nil || resp.Results[0].ErrorCode != 0 {
+	if resp, err := req.RequestWith(n.t.Context(), n.client(loginAs("root"))); err != nil || resp.Results[0].ErrorCode != 0 {
 		n.t.Fatalf("%+v, %v", resp, err)
 	}
 	eventually(n.t, "the node has applied the ACLs", func() bool {
@@ -78,39 +79,39 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 	})
 }
 
-// The broker is no controller: clients' requests go in envelopes, and its own topics are created
-// with its own rights.
-func TestRightsHoldAtABrokerOfAnotherController(t *testing.T) {
+// The broker is not a controller, so it forwards client requests in envelopes and creates internal topics as its own
+// principal.
+func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 	t.Parallel()
-	controller := startNode(t, guarded("process.roles=controller", "listeners=CONTROLLER://localhost:0")...)
-	n := &testNode{t: t, cfg: Config{Overrides: guarded("process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "moldau.http.listener=",
+	controller := startNode(t, securedSettings("process.roles=controller", "listeners=CONTROLLER://localhost:0")...)
+	n := &testNode{t: t, cfg: Config{Overrides: securedSettings("process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "moldau.http.listener=",
 		"log.dirs="+t.TempDir(), "controller.quorum.bootstrap.servers="+controller.Addr("CONTROLLER").String())}}
 	logged := logToFile(t, &n.cfg)
 	n.start()
-	n.produce("t", 0, 1, comingAs("root"), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))
+	n.produce("t", 0, 1, loginAs("root"), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))
 	n.grant(acl.Allow)
 	n.restart()
-	n.consume("t", 1, comingAs("alice"), kgo.ConsumerGroup("t"))
+	n.consume("t", 1, loginAs("alice"), kgo.ConsumerGroup("t"))
 
-	reader := n.client(comingAs("alice"), kgo.ConsumeTopics("t"), kgo.FetchMaxWait(50*time.Millisecond))
+	reader := n.client(loginAs("alice"), kgo.ConsumeTopics("t"), kgo.FetchMaxWait(50*time.Millisecond))
 	if err := reader.PollFetches(t.Context()).Err(); err != nil {
 		t.Fatal(err)
 	}
-	n.grant(acl.Deny) // While the partition rests in her fetch session.
-	n.produce("t", 1, 1, comingAs("root"))
+	n.grant(acl.Deny) // The ACL changes while the partition is idle in alice's fetch session.
+	n.produce("t", 1, 1, loginAs("root"))
 	if got := reader.PollFetches(t.Context()); got.NumRecords() > 0 || !errors.Is(got.Err(), kerr.TopicAuthorizationFailed) {
-		t.Errorf("%d records after the right has gone, and %v", got.NumRecords(), got.Err())
+		t.Errorf("after the deny ACL: got %d records and %v, want TOPIC_AUTHORIZATION_FAILED", got.NumRecords(), got.Err())
 	}
 	if _, _, err := reader.ProducerID(t.Context()); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
-		t.Errorf("a producer id for who may write nowhere: %v", err)
+		t.Errorf("InitProducerID without write permission: got %v, want CLUSTER_AUTHORIZATION_FAILED", err)
 	}
 	if resp, err := reader.SeedBrokers()[0].Request(t.Context(), cluster.RelayRequest([]byte("{}"))); err != nil ||
 		resp.(*kmsg.DescribeClusterResponse).ErrorCode != kerr.ClusterAuthorizationFailed.Code {
-		t.Errorf("a client speaks as the HTTP services of a broker: %+v, %v", resp, err)
+		t.Errorf("relay request from a client: got %+v, %v, want CLUSTER_AUTHORIZATION_FAILED", resp, err)
 	}
 	for _, hint := range []string{"moldau acls remove --deny User:alice read --topic t", "moldau acls allow User:alice write --topic NAME"} {
 		if !strings.Contains(logged(), hint) {
-			t.Errorf("the log does not say %q:\n%s", hint, logged())
+			t.Errorf("the log does not contain %q:\n%s", hint, logged())
 		}
 	}
 	if n.scrape().want(4, "kafka_server_plugins_acls_total_count"); n.scrape().value("moldau_authorizations_total", "result", "denied") < 2 {
@@ -120,18 +121,18 @@ func TestRightsHoldAtABrokerOfAnotherController(t *testing.T) {
 	n.stop()
 	n.cfg.Overrides = n.cfg.Overrides[1:]
 	if _, err := Start(t.Context(), n.cfg); err == nil || !strings.Contains(err.Error(), withAuthorizer) {
-		t.Errorf("a broker that would let everybody in: %v", err)
+		t.Errorf("start without an authorizer in a cluster with ACLs: got %v, want an error that names the setting", err)
 	}
 }
 
-func TestAFetchSessionIsOnlyItsOwners(t *testing.T) {
+func TestFetchSessionIsPrivateToItsPrincipal(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, guarded("max.incremental.fetch.session.cache.slots=1")...)
+	n := startNode(t, securedSettings("max.incremental.fetch.session.cache.slots=1")...)
 	fetch := func(user string, replica, session, epoch int32) *kmsg.FetchResponse {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaState.ID, req.SessionID, req.SessionEpoch = replica, session, epoch
 		req.Topics = []kmsg.FetchRequestTopic{{TopicID: [16]byte{1}, Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
-		resp, err := req.RequestWith(t.Context(), n.client(comingAs(user)).SeedBrokers()[0])
+		resp, err := req.RequestWith(t.Context(), n.client(loginAs(user)).SeedBrokers()[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -139,18 +140,18 @@ func TestAFetchSessionIsOnlyItsOwners(t *testing.T) {
 	}
 	id := fetch("root", -1, 0, 0).SessionID
 	if resp := fetch("alice", -1, id, 1); resp.ErrorCode != kerr.FetchSessionIDNotFound.Code {
-		t.Errorf("she goes on with his session: %+v", resp)
+		t.Errorf("alice can use root's fetch session: %+v", resp)
 	}
 	if fetch("alice", 2, 0, 0).SessionID != 0 {
-		t.Error("she takes its place, as a follower")
+		t.Error("alice evicted root's fetch session by posing as a follower")
 	}
 	if fetch("alice", -1, id, -1); fetch("root", -1, id, 1).ErrorCode != 0 {
-		t.Error("she has closed it")
+		t.Error("alice closed root's fetch session")
 	}
 }
 
 // Without a majority a controller cannot know whether the cluster has ACLs.
-func TestAControllerWithoutTheACLsServesOnlySuperUsers(t *testing.T) {
+func TestControllerServesOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 	t.Parallel()
 	for settings, hint := range map[string]string{
 		"allow.everyone.if.no.acl.found=true":                        "add User:ANONYMOUS to super.users",
@@ -181,18 +182,18 @@ func TestAControllerWithoutTheACLsServesOnlySuperUsers(t *testing.T) {
 	}
 }
 
-func TestTheAuditTrailHasWhatWasDoneAndNothingHasSecrets(t *testing.T) {
+func TestAuditLogRecordsEventsAndNoOutputLeaksSecrets(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "audit")
-	n := &testNode{t: t, cfg: Config{Overrides: guarded("listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
+	n := &testNode{t: t, cfg: Config{Overrides: securedSettings("listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
 		"moldau.http.listener=", "log.dirs="+t.TempDir(), "moldau.audit.file="+file, "moldau.audit.topic=_audit", "ssl.key.password=hush-1", "plugin.password=hush-2")}}
 	logged := logToFile(t, &n.cfg)
 	n.start()
-	ctx, root := t.Context(), kadm.NewClient(n.client(comingAs("root")))
+	ctx, root := t.Context(), kadm.NewClient(n.client(loginAs("root")))
 	var shown bytes.Buffer
-	show := func(answer any, err error) {
+	show := func(resp any, err error) {
 		t.Helper()
-		if err = errors.Join(err, json.NewEncoder(&shown).Encode(answer)); err != nil {
+		if err = errors.Join(err, json.NewEncoder(&shown).Encode(resp)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -205,8 +206,8 @@ func TestTheAuditTrailHasWhatWasDoneAndNothingHasSecrets(t *testing.T) {
 	show(root.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "bob", Mechanism: kadm.ScramSha256, Iterations: 4096, Salt: []byte("hush"), SaltedPassword: []byte("hush")}}))
 	show(root.DescribeUserSCRAMs(ctx))
 	show(nil, n.metrics.Write(ctx, &shown))
-	n.client(comingAs("mallory")).Ping(ctx)
-	kadm.NewClient(n.client(comingAs("alice"))).CreateTopic(ctx, 1, 1, nil, "hers")
+	n.client(loginAs("mallory")).Ping(ctx)
+	kadm.NewClient(n.client(loginAs("alice"))).CreateTopic(ctx, 1, 1, nil, "hers")
 	show(root.CreateTopic(ctx, 1, 1, nil, "his"))
 
 	want := map[string]bool{
@@ -216,7 +217,7 @@ func TestTheAuditTrailHasWhatWasDoneAndNothingHasSecrets(t *testing.T) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var records []string
-	for reader := n.client(comingAs("root"), kgo.ConsumeTopics("_audit"), kgo.MetadataMinAge(100*time.Millisecond)); len(want) > 0; {
+	for reader := n.client(loginAs("root"), kgo.ConsumeTopics("_audit"), kgo.MetadataMinAge(100*time.Millisecond)); len(want) > 0; {
 		for _, r := range reader.PollFetches(ctx).Records() {
 			var l audit.Line
 			show(string(r.Value), json.Unmarshal(r.Value, &l))
@@ -224,19 +225,19 @@ func TestTheAuditTrailHasWhatWasDoneAndNothingHasSecrets(t *testing.T) {
 			records = append(records, string(r.Value))
 		}
 		if ctx.Err() != nil {
-			t.Fatalf("the topic lacks %v:\n%s", want, strings.Join(records, "\n"))
+			t.Fatalf("the audit topic is missing %v:\n%s", want, strings.Join(records, "\n"))
 		}
 	}
 	n.stop()
 	lines, err := os.ReadFile(file)
 	for _, r := range records {
 		if !bytes.Contains(lines, []byte(r+"\n")) {
-			t.Errorf("the file lacks %s: %v", r, err)
+			t.Errorf("the audit file is missing %s: %v", r, err)
 		}
 	}
 	for line := range strings.Lines(shown.String() + logged() + string(lines)) {
 		if at := strings.Index(line, "hush"); at >= 0 {
-			t.Errorf("a secret is shown: %s", line[max(0, at-200):at+4])
+			t.Errorf("a secret has leaked: %s", line[max(0, at-200):at+4])
 		}
 	}
 }

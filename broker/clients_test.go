@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// startNodeOn starts a node whose files are in fsys, below /.
+// startNodeOn starts a node on fsys, with the log directories /a and /b.
 func startNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 	t.Helper()
 	n := prepareNodeOn(t, fsys, overrides...)
@@ -27,7 +27,7 @@ func startNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 	return n
 }
 
-// prepareNodeOn returns the node that startNodeOn starts.
+// prepareNodeOn configures a node as startNodeOn does, but does not start it.
 func prepareNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 	t.Helper()
 	return &testNode{t: t, cfg: Config{Internal: nodehooks.Hooks{FS: fsys}, Logger: testLogger(t), Overrides: append([]string{
@@ -36,16 +36,16 @@ func prepareNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 	}, overrides...)}}
 }
 
-// history is what clients were told. It is safe for concurrent use.
+// history records the writes that a node has acknowledged to clients. It is safe for concurrent use.
 type history struct {
 	mu sync.Mutex
-	// acked are the values of acknowledged records.
+	// acked holds the values of the acknowledged records.
 	acked map[string]bool
-	// topics are those whose creation was acknowledged, with their ids; deleted are
-	// those whose deletion was.
+	// topics maps the topics whose creation was acknowledged to their IDs. deleted holds the topics whose deletion was
+	// acknowledged.
 	topics  map[string]kadm.TopicID
 	deleted map[string]bool
-	// committed are the last acknowledged offsets of the group by partition.
+	// committed holds the last acknowledged offset commit of crashGroup, by partition.
 	committed map[int32]int64
 }
 
@@ -59,7 +59,7 @@ func (h *history) snapshot() *history {
 	return &history{acked: maps.Clone(h.acked), topics: maps.Clone(h.topics), deleted: maps.Clone(h.deleted), committed: maps.Clone(h.committed)}
 }
 
-func (h *history) note(f func()) {
+func (h *history) update(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f()
@@ -73,20 +73,19 @@ const (
 
 var sequence atomic.Int64
 
-// produceLoad writes records one by one until ctx ends.
+// produceLoad produces one record at a time until ctx is canceled.
 func (h *history) produceLoad(ctx context.Context, cl *kgo.Client) error {
 	for ctx.Err() == nil {
 		value := fmt.Sprintf("%d-%s", sequence.Add(1), strings.Repeat("x", 100))
 		if err := cl.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr(); err != nil {
 			return err
 		}
-		h.note(func() { h.acked[value] = true })
+		h.update(func() { h.acked[value] = true })
 	}
 	return nil
 }
 
-// commitOnceLoaded commits, asking again while the coordinator loads its
-// partition, as every consumer does.
+// commitOnceLoaded commits offsets for crashGroup. Like a consumer, it retries while the coordinator is loading.
 func commitOnceLoaded(ctx context.Context, admin *kadm.Client, offsets kadm.Offsets) error {
 	return commitGroup(ctx, admin, crashGroup, offsets)
 }
@@ -98,14 +97,14 @@ func commitGroup(ctx context.Context, admin *kadm.Client, group string, offsets 
 			return err
 		}
 		select {
-		case <-ctx.Done(): // The test may be over before the coordinator has loaded.
+		case <-ctx.Done(): // The test may end before the coordinator has loaded.
 			return ctx.Err()
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }
 
-// commitLoad commits ever higher offsets until ctx ends.
+// commitLoad commits increasing offsets until ctx is canceled.
 func (h *history) commitLoad(ctx context.Context, admin *kadm.Client) error {
 	for at := int64(1); ctx.Err() == nil; at++ {
 		partition := int32(at % crashPartitions)
@@ -114,12 +113,12 @@ func (h *history) commitLoad(ctx context.Context, admin *kadm.Client) error {
 		if err := commitOnceLoaded(ctx, admin, offsets); err != nil {
 			return err
 		}
-		h.note(func() { h.committed[partition] = at })
+		h.update(func() { h.committed[partition] = at })
 	}
 	return nil
 }
 
-// topicLoad creates topics, and deletes every third, until ctx ends.
+// topicLoad creates topics and deletes about every third one, until ctx is canceled.
 func (h *history) topicLoad(ctx context.Context, admin *kadm.Client) error {
 	for ctx.Err() == nil {
 		i := sequence.Add(1)
@@ -128,20 +127,21 @@ func (h *history) topicLoad(ctx context.Context, admin *kadm.Client) error {
 		if err != nil {
 			return err
 		}
-		h.note(func() { h.topics[topic] = created.ID })
+		h.update(func() { h.topics[topic] = created.ID })
 		if i%3 != 0 {
 			continue
 		}
-		h.note(func() { delete(h.topics, topic) }) // From here on either is right.
+		h.update(func() { delete(h.topics, topic) }) // While the deletion is in flight, the topic may or may not survive a crash.
 		if _, err := admin.DeleteTopic(ctx, topic); err != nil {
 			return err
 		}
-		h.note(func() { h.deleted[topic] = true })
+		h.update(func() { h.deleted[topic] = true })
 	}
 	return nil
 }
 
-// check compares a node with the history: it may know more, but not less.
+// check verifies that the node has every acknowledged write of the history. The node may also have unacknowledged
+// writes.
 func (h *history) check(t *testing.T, n *testNode) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -158,7 +158,7 @@ func (h *history) check(t *testing.T, n *testNode) {
 	}
 	for topic := range h.deleted {
 		if topics.Has(topic) {
-			t.Errorf("topic %s is back", topic)
+			t.Errorf("deleted topic %s has reappeared", topic)
 		}
 	}
 	for name, topic := range topics {
@@ -180,7 +180,8 @@ func (h *history) check(t *testing.T, n *testNode) {
 	h.checkRecords(t, readAll(t, n, crashTopic))
 }
 
-// checkRecords wants dense offsets, no record twice, and every acknowledged one.
+// checkRecords verifies that the offsets are contiguous, that no record is duplicated, and that every acknowledged
+// record is present.
 func (h *history) checkRecords(t *testing.T, byPartition map[int32][]*kgo.Record) {
 	t.Helper()
 	seen := map[string]bool{}
@@ -190,7 +191,7 @@ func (h *history) checkRecords(t *testing.T, byPartition map[int32][]*kgo.Record
 				t.Fatalf("partition %d: record %d has offset %d, the first one %d", partition, i, r.Offset, records[0].Offset)
 			}
 			if seen[string(r.Value)] {
-				t.Errorf("record %.20s... is there twice", r.Value)
+				t.Errorf("record %.20s... is duplicated", r.Value)
 			}
 			seen[string(r.Value)] = true
 		}
@@ -202,7 +203,7 @@ func (h *history) checkRecords(t *testing.T, byPartition map[int32][]*kgo.Record
 	}
 }
 
-// readAll reads a topic from its start to the end it has now.
+// readAll reads a topic from its start to its current end.
 func readAll(t *testing.T, n *testNode, topic string) map[int32][]*kgo.Record {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

@@ -20,15 +20,17 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// testCluster is nodes of combined roles, on ports of localhost that they keep.
+// testCluster is a cluster of nodes that are both broker and controller. Each node keeps its loopback ports across
+// restarts.
 type testCluster struct {
 	t         *testing.T
-	nodes     []*testNode // nil where one is down.
+	nodes     []*testNode // An entry of nodes is nil while that node is down.
 	configs   []Config
-	addresses []string // Of the listeners for clients.
+	addresses []string // addresses are the addresses of the client listeners.
 }
 
-// staticVoters and bootstrapServers are the two ways to configure a quorum.
+// staticVoters returns the setting for a static quorum of these controllers. For a dynamic quorum, use
+// bootstrapServers.
 func staticVoters(controllers []string) string {
 	var voters []string
 	for i, address := range controllers {
@@ -41,7 +43,7 @@ func bootstrapServers(controllers []string) string {
 	return "controller.quorum.bootstrap.servers=" + strings.Join(controllers, ",")
 }
 
-// newTestCluster configures nodes and starts none.
+// newTestCluster configures a cluster with its data in memory, but does not start it.
 func newTestCluster(t *testing.T, size int, quorum func(controllers []string) string, overrides ...string) *testCluster {
 	t.Helper()
 	ports := reservePorts(t, 2*size)
@@ -85,35 +87,37 @@ func (c *testCluster) useDisk() {
 	}
 }
 
-// format declares the cluster to be new on these static voters, so that a majority can start without the rest.
+// format formats the given static voters as members of a new cluster, so that a majority can start without the other
+// voters.
 func (c *testCluster) format(nodes ...int) {
 	c.t.Helper()
-	for _, place := range nodes {
-		if _, err := Format(c.t.Context(), c.configs[place], FormatOptions{}); err != nil {
+	for _, index := range nodes {
+		if _, err := Format(c.t.Context(), c.configs[index], FormatOptions{}); err != nil {
 			c.t.Fatal(err)
 		}
 	}
 }
 
-// start starts nodes, by their places, together: none is ready without a majority.
+// start starts the nodes with the given indexes. It starts them concurrently, because no node becomes ready without a
+// majority.
 func (c *testCluster) start(nodes ...int) {
 	c.t.Helper()
 	var starting sync.WaitGroup
 	errs := make([]error, len(nodes))
-	for i, place := range nodes {
+	for i, index := range nodes {
 		starting.Go(func() {
-			node, err := Start(c.t.Context(), c.configs[place])
+			node, err := Start(c.t.Context(), c.configs[index])
 			if errs[i] = err; err == nil {
-				c.nodes[place] = &testNode{Node: node, t: c.t, cfg: c.configs[place]}
+				c.nodes[index] = &testNode{Node: node, t: c.t, cfg: c.configs[index]}
 			}
 		})
 	}
 	starting.Wait()
-	c.t.Cleanup(func() { // All at once: the last ones have no majority to ask.
+	c.t.Cleanup(func() { // Stop the nodes without a controlled shutdown, because the last nodes would wait for a majority.
 		var stopping sync.WaitGroup
-		for _, place := range nodes {
-			if n := c.nodes[place]; n != nil {
-				c.nodes[place] = nil
+		for _, index := range nodes {
+			if n := c.nodes[index]; n != nil {
+				c.nodes[index] = nil
 				stopping.Go(func() { n.abandon() })
 			}
 		}
@@ -124,26 +128,26 @@ func (c *testCluster) start(nodes ...int) {
 	}
 }
 
-// abandon stops a node without waiting for anybody.
+// abandon stops a node at once, without a controlled shutdown.
 func (n *testNode) abandon() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = n.Shutdown(ctx) // It says what was left undone.
+	_ = n.Shutdown(ctx) // The error only lists the shutdown steps that were skipped.
 }
 
-// active waits until one of the nodes leads the quorum, and gives its place.
-func (c *testCluster) active() (place int) {
+// active waits until a node is the active controller, and returns its index.
+func (c *testCluster) active() (index int) {
 	c.t.Helper()
 	eventually(c.t, "a controller is active", func() bool {
 		for i, n := range c.nodes {
 			if n != nil && n.quorum.IsActive() {
-				place = i
+				index = i
 				return true
 			}
 		}
 		return false
 	})
-	return place
+	return index
 }
 
 func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
@@ -178,9 +182,9 @@ func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions i
 	}
 }
 
-// Three nodes elect a controller, and when that is gone, another: metadata can be changed
-// again, and all that was there still is.
-func TestClusterOutlivesItsActiveController(t *testing.T) {
+// When the active controller fails, the other two nodes elect a new one. The metadata is preserved and can be changed
+// again.
+func TestClusterSurvivesControllerFailure(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)
 	c.start(0, 1, 2)
@@ -193,7 +197,7 @@ func TestClusterOutlivesItsActiveController(t *testing.T) {
 	c.nodes[first] = nil
 	gone.abandon()
 	if second := c.active(); second == first {
-		t.Fatal("nobody else took over")
+		t.Fatal("no other node became the active controller")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -205,13 +209,13 @@ func TestClusterOutlivesItsActiveController(t *testing.T) {
 	for _, n := range c.nodes {
 		image := n.metadata.Image()
 		if image.Topic("before") == nil || image.Broker(kafka.NodeID(first+1)) == nil {
-			t.Errorf("node %d misses something", n.nodeID())
+			t.Errorf("node %d is missing the first topic or the restarted broker", n.nodeID())
 		}
 	}
 }
 
-// Nodes that are stopped one after the other do not wait for a majority that is gone.
-func TestClusterStopsNodeByNode(t *testing.T) {
+// Nodes that are stopped one at a time do not wait for a majority that no longer exists.
+func TestSequentialShutdownDoesNotWaitForLostQuorum(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)
 	c.start(0, 1, 2)
@@ -225,13 +229,13 @@ func TestClusterStopsNodeByNode(t *testing.T) {
 	}
 }
 
-// A cluster that one controller began grows by those that join it, each by itself, and then
-// does without the first.
+// Two controllers join a standalone controller automatically. The cluster then survives the loss of the first
+// controller.
 func TestControllersJoinARunningCluster(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, bootstrapServers, "controller.quorum.auto.join.enable=true")
 	if _, err := Start(t.Context(), c.configs[0]); err == nil || !strings.Contains(err.Error(), "moldau format") {
-		t.Fatalf("a start without a word about who the first controllers are: %v", err)
+		t.Fatalf("start without initial controllers: got %v, want a hint to run moldau format", err)
 	}
 	for i, o := range []FormatOptions{{Standalone: true}, {NoInitialControllers: true}, {NoInitialControllers: true}} {
 		if _, err := Format(t.Context(), c.configs[i], o); err != nil {
@@ -250,29 +254,29 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 	}
 }
 
-func TestFormatAsksWhatItHasToKnow(t *testing.T) {
+func TestFormatValidatesQuorumOptions(t *testing.T) {
 	t.Parallel()
 	dynamic, static := newTestCluster(t, 2, bootstrapServers).configs[0], newTestCluster(t, 2, staticVoters).configs[0]
 	id := kafka.NewUUID()
-	nobodysCluster := static
-	nobodysCluster.Environ = nil
+	withoutClusterID := static
+	withoutClusterID.Environ = nil
 	for name, test := range map[string]struct {
 		cfg  Config
 		o    FormatOptions
-		says string
+		want string
 	}{
-		"nobody is said to begin":        {dynamic, FormatOptions{}, "--standalone"},
-		"two answers":                    {dynamic, FormatOptions{Standalone: true, NoInitialControllers: true}, "one of"},
-		"an answer that is there":        {static, FormatOptions{Standalone: true}, "controller.quorum.voters"},
-		"no cluster id":                  {nobodysCluster, FormatOptions{}, "--cluster-id"},
-		"others without this node":       {dynamic, FormatOptions{InitialControllers: []string{"2@localhost:1:" + id.String()}}, "node.id is 1"},
-		"a controller without directory": {dynamic, FormatOptions{InitialControllers: []string{"1@localhost:9093"}}, "directory-id"},
-		"a controller twice": {dynamic, FormatOptions{InitialControllers: []string{
+		"no initial controllers":                {dynamic, FormatOptions{}, "--standalone"},
+		"conflicting options":                   {dynamic, FormatOptions{Standalone: true, NoInitialControllers: true}, "one of"},
+		"standalone with static voters":         {static, FormatOptions{Standalone: true}, "controller.quorum.voters"},
+		"no cluster id":                         {withoutClusterID, FormatOptions{}, "--cluster-id"},
+		"initial controllers without this node": {dynamic, FormatOptions{InitialControllers: []string{"2@localhost:1:" + id.String()}}, "node.id is 1"},
+		"controller without directory ID":       {dynamic, FormatOptions{InitialControllers: []string{"1@localhost:9093"}}, "directory-id"},
+		"duplicate controller": {dynamic, FormatOptions{InitialControllers: []string{
 			"1@localhost:1:" + id.String(), "1@localhost:2:" + kafka.NewUUID().String(),
 		}}, "twice"},
 	} {
-		if _, err := Format(t.Context(), test.cfg, test.o); err == nil || !strings.Contains(err.Error(), test.says) {
-			t.Errorf("%s: %v, want %q", name, err, test.says)
+		if _, err := Format(t.Context(), test.cfg, test.o); err == nil || !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s: %v, want %q", name, err, test.want)
 		}
 	}
 	f, err := Format(t.Context(), dynamic, FormatOptions{InitialControllers: []string{"1@localhost:1:" + id.String()}})
@@ -280,15 +284,15 @@ func TestFormatAsksWhatItHasToKnow(t *testing.T) {
 		t.Errorf("%+v, %v", f, err)
 	}
 	if _, err := Format(t.Context(), dynamic, FormatOptions{Standalone: true}); err == nil || !strings.Contains(err.Error(), "formatted already") {
-		t.Errorf("a second time: %v", err)
+		t.Errorf("second format: %v", err)
 	}
 	if again, err := Format(t.Context(), dynamic, FormatOptions{Standalone: true, IgnoreFormatted: true}); err != nil || !again.Already || again.DirectoryID != id.String() {
-		t.Errorf("a second time, ignored: %+v, %v", again, err)
+		t.Errorf("second format with IgnoreFormatted: %+v, %v", again, err)
 	}
 }
 
-// The controller knows the quorum's kraft.version: it does not say yes to an upgrade and do nothing.
-func TestStaticQuorumIsNotSaidToBecomeDynamic(t *testing.T) {
+// The controller of a static quorum rejects an upgrade of kraft.version instead of accepting it without effect.
+func TestStaticQuorumRejectsKRaftVersionUpgrade(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, staticVoters)
 	c.start(0)

@@ -17,20 +17,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// replay sends requests that were captured between a broker and an Apache Kafka controller.
-// Broker epochs are offsets, which are others here.
+// replay sends requests that were captured between a broker and an Apache Kafka controller. It has to translate broker
+// epochs, because they are metadata log offsets and differ between clusters.
 type replay struct {
 	t    *testing.T
 	conn net.Conn
-	// then and now are the epoch of the captured broker, there and here.
-	then, now int64
+	// capturedEpoch is the broker's epoch in the capture, and currentEpoch its epoch in this cluster.
+	capturedEpoch, currentEpoch int64
 }
 
-// translate puts the epoch and the offsets of this cluster into a request.
+// translate shifts the broker epoch and the metadata offset of a captured request to the values of this cluster.
 func (r *replay) translate(req kmsg.Request) {
 	epoch := func(e *int64) {
-		if r.now != 0 {
-			*e += r.now - r.then
+		if r.currentEpoch != 0 {
+			*e += r.currentEpoch - r.capturedEpoch
 		}
 	}
 	switch req := req.(type) {
@@ -44,7 +44,7 @@ func (r *replay) translate(req kmsg.Request) {
 	}
 }
 
-// normalize leaves out of a response what depends on the rest of the cluster.
+// normalize removes the parts of a response that depend on the state of the cluster, such as offsets and ports.
 func (r *replay) normalize(resp kmsg.Response) kmsg.Response {
 	switch resp := resp.(type) {
 	case *kmsg.BrokerRegistrationResponse:
@@ -57,7 +57,7 @@ func (r *replay) normalize(resp kmsg.Response) kmsg.Response {
 			for i := range topic.Partitions {
 				p := &topic.Partitions[i]
 				p.HighWatermark = min(p.HighWatermark, 0)
-				p.RecordBatches = p.RecordBatches[:min(len(p.RecordBatches), 8)] // The offset of the first batch.
+				p.RecordBatches = p.RecordBatches[:min(len(p.RecordBatches), 8)] // Keep only the base offset of the first batch.
 				p.DivergingEpoch.EndOffset = min(p.DivergingEpoch.EndOffset, 0)
 			}
 		}
@@ -65,7 +65,7 @@ func (r *replay) normalize(resp kmsg.Response) kmsg.Response {
 	return resp
 }
 
-func (r *replay) ask(req kmsg.Request) (frame []byte) {
+func (r *replay) roundTrip(req kmsg.Request) (frame []byte) {
 	r.t.Helper()
 	if _, err := r.conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("9")).AppendRequest(nil, req, 0)); err != nil {
 		r.t.Fatal(err)
@@ -81,8 +81,9 @@ func (r *replay) ask(req kmsg.Request) (frame []byte) {
 	return frame
 }
 
-// errorsWithin returns the error codes of what an Envelope holds.
-func errorsWithin(t *testing.T, e *kmsg.EnvelopeRequest, data []byte) any {
+// envelopeOutcome decodes the response inside an Envelope response, and returns its error code or, for DescribeQuorum,
+// its leader ID.
+func envelopeOutcome(t *testing.T, e *kmsg.EnvelopeRequest, data []byte) any {
 	t.Helper()
 	h, body, err := protocol.ParseHeader(e.RequestData)
 	if err != nil {
@@ -106,13 +107,13 @@ func errorsWithin(t *testing.T, e *kmsg.EnvelopeRequest, data []byte) any {
 	case *kmsg.DescribeQuorumResponse:
 		return resp.Topics[0].Partitions[0].LeaderID
 	}
-	t.Fatalf("nothing is known of %T", resp)
+	t.Fatalf("unexpected response type %T", resp)
 	return nil
 }
 
-// testdata/controller.jsonl has requests of Apache Kafka's brokers, and hand-made ones that a
-// controller refuses, with what an Apache Kafka 4.4.0 controller answered.
-func TestControllerAnswersAsApacheKafka(t *testing.T) {
+// testdata/controller.jsonl contains requests of Apache Kafka brokers and hand-written invalid requests, each with the
+// response of an Apache Kafka 4.4.0 controller.
+func TestControllerResponsesMatchApacheKafka(t *testing.T) {
 	t.Parallel()
 	n := &testNode{t: t, dir: t.TempDir()}
 	n.cfg = Config{Logger: testLogger(t), Environ: []string{"CLUSTER_ID=MoldauWireCapture00001"}, Overrides: []string{
@@ -150,14 +151,14 @@ func TestControllerAnswersAsApacheKafka(t *testing.T) {
 		if _, err := protocol.DecodeResponse(want, response); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := protocol.DecodeResponse(got, r.ask(req)); err != nil {
+		if _, err := protocol.DecodeResponse(got, r.roundTrip(req)); err != nil {
 			t.Fatalf("%s: %v", exchange.Note, err)
 		}
 		if registered, ok := got.(*kmsg.BrokerRegistrationResponse); ok && registered.ErrorCode == 0 {
-			r.then, r.now = want.(*kmsg.BrokerRegistrationResponse).BrokerEpoch, registered.BrokerEpoch
+			r.capturedEpoch, r.currentEpoch = want.(*kmsg.BrokerRegistrationResponse).BrokerEpoch, registered.BrokerEpoch
 		}
 		if e, ok := req.(*kmsg.EnvelopeRequest); ok {
-			want, got := errorsWithin(t, e, want.(*kmsg.EnvelopeResponse).ResponseData), errorsWithin(t, e, got.(*kmsg.EnvelopeResponse).ResponseData)
+			want, got := envelopeOutcome(t, e, want.(*kmsg.EnvelopeResponse).ResponseData), envelopeOutcome(t, e, got.(*kmsg.EnvelopeResponse).ResponseData)
 			if want != got {
 				t.Errorf("%s: %v, Apache Kafka %v", exchange.Note, got, want)
 			}

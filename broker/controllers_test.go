@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// A node that follows the metadata gets a snapshot in pieces, cut anywhere.
-func TestSnapshotIsFetchedInPieces(t *testing.T) {
+// FetchSnapshot returns a metadata snapshot in chunks that may end at any byte.
+func TestSnapshotIsFetchedInChunks(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t, "metadata.log.max.record.bytes.between.snapshots=2000", "controller.quorum.fetch.snapshot.max.bytes=300")
 	for i := range 30 {
@@ -27,7 +27,7 @@ func TestSnapshotIsFetchedInPieces(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := &replay{t: t, conn: n.dial("CONTROLLER")}
-	ask := func(change func(*kmsg.FetchSnapshotRequestTopicPartition)) *kmsg.FetchSnapshotResponseTopicPartition {
+	fetch := func(change func(*kmsg.FetchSnapshotRequestTopicPartition)) *kmsg.FetchSnapshotResponseTopicPartition {
 		t.Helper()
 		p := kmsg.NewFetchSnapshotRequestTopicPartition()
 		p.CurrentLeaderEpoch, p.SnapshotID.EndOffset, p.SnapshotID.Epoch = 1, int64(newest.Offset), int32(newest.Epoch)
@@ -37,37 +37,37 @@ func TestSnapshotIsFetchedInPieces(t *testing.T) {
 		req := kmsg.NewPtrFetchSnapshotRequest()
 		req.Version, req.MaxBytes, req.Topics = 1, 1<<20, append(req.Topics, topic)
 		resp := req.ResponseKind().(*kmsg.FetchSnapshotResponse)
-		if _, err := protocol.DecodeResponse(resp, r.ask(req)); err != nil {
+		if _, err := protocol.DecodeResponse(resp, r.roundTrip(req)); err != nil {
 			t.Fatal(err)
 		}
 		if len(resp.NodeEndpoints) != 1 || resp.Topics[0].Partitions[0].CurrentLeader.LeaderID != 1 {
-			t.Errorf("nobody learns from it who leads: %+v", resp)
+			t.Errorf("the response does not identify the leader: %+v", resp)
 		}
 		return &resp.Topics[0].Partitions[0]
 	}
 	var got []byte
 	for len(got) < len(file) {
-		p := ask(func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Position = int64(len(got)) })
+		p := fetch(func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Position = int64(len(got)) })
 		if p.ErrorCode != 0 || p.Size != int64(len(file)) || p.Position != int64(len(got)) || len(p.Bytes) == 0 || len(p.Bytes) > 300 {
 			t.Fatalf("at %d of %d: %+v", len(got), len(file), p)
 		}
 		got = append(got, p.Bytes...)
 	}
 	if !bytes.Equal(got, file) {
-		t.Error("the pieces are not the file")
+		t.Error("the chunks differ from the snapshot file")
 	}
 	for name, test := range map[string]struct {
 		change func(*kmsg.FetchSnapshotRequestTopicPartition)
 		want   *kerr.Error
 	}{
-		"one that is not there": {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.SnapshotID.EndOffset++ }, kerr.SnapshotNotFound},
-		"the bootstrap one":     {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.SnapshotID.EndOffset, p.SnapshotID.Epoch = 0, 0 }, kerr.SnapshotNotFound},
-		"behind its end":        {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Position = int64(len(file)) }, kerr.PositionOutOfRange},
-		"of an old leader":      {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 0 }, kerr.FencedLeaderEpoch},
-		"of a leader to come":   {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 7 }, kerr.UnknownLeaderEpoch},
-		"of another partition":  {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Partition = 1 }, kerr.UnknownTopicOrPartition},
+		"unknown snapshot":    {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.SnapshotID.EndOffset++ }, kerr.SnapshotNotFound},
+		"bootstrap snapshot":  {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.SnapshotID.EndOffset, p.SnapshotID.Epoch = 0, 0 }, kerr.SnapshotNotFound},
+		"position at the end": {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Position = int64(len(file)) }, kerr.PositionOutOfRange},
+		"old leader epoch":    {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 0 }, kerr.FencedLeaderEpoch},
+		"future leader epoch": {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 7 }, kerr.UnknownLeaderEpoch},
+		"unknown partition":   {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Partition = 1 }, kerr.UnknownTopicOrPartition},
 	} {
-		if p := ask(test.change); p.ErrorCode != test.want.Code || len(p.Bytes) > 0 {
+		if p := fetch(test.change); p.ErrorCode != test.want.Code || len(p.Bytes) > 0 {
 			t.Errorf("%s: %v, want %v", name, kerr.ErrorForCode(p.ErrorCode), test.want)
 		}
 	}

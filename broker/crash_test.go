@@ -17,14 +17,13 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// synced lets everything that is acknowledged be on disk: records, group offsets.
+// synced is a setting that makes a node sync records and offset commits before it acknowledges them.
 const synced = "log.flush.interval.messages=1"
 
-// rolling gives logs many segments.
+// rolling is a setting that makes logs roll to a new segment often.
 const rolling = "log.roll.ms=30"
 
-// crash is a file system as a power failure left it, with what clients had been
-// told before.
+// crash is the state of a file system after a power failure, with the writes that were acknowledged before the failure.
 type crash struct {
 	fsys    *memfs.FS
 	history *history
@@ -32,21 +31,21 @@ type crash struct {
 	op      faultfs.Op
 }
 
-// crasher takes crashes at chosen operations of a file system.
+// crasher simulates power failures by cloning a file system before randomly chosen operations.
 type crasher struct {
 	mem     *memfs.FS
 	history *history
-	random  *rand.Rand
+	rng     *rand.Rand
 
-	mu      sync.Mutex // Guards the fields below; it is held while a crash is taken.
-	next    int        // operations until the next crash.
+	mu      sync.Mutex // mu guards the fields below. It is held while the file system is cloned.
+	next    int        // next is the number of operations until the next crash.
 	crashes []crash
 	limit   int
 	enough  chan struct{}
 }
 
-// hook is the file system's: what was acknowledged before this operation began
-// must survive a crash just before it.
+// hook is called before every file system operation. A write that was acknowledged before the operation must survive a
+// crash at this point.
 func (c *crasher) hook(op faultfs.Op) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,17 +53,17 @@ func (c *crasher) hook(op faultfs.Op) {
 	if c.next > 0 || len(c.crashes) == c.limit {
 		return
 	}
-	c.next = 1 + c.random.IntN(400)
-	told := c.history.snapshot()
-	options := memfs.CrashOptions{Seed: c.random.Uint64()}
-	switch c.random.IntN(4) {
-	case 0: // Only what was synced survives.
+	c.next = 1 + c.rng.IntN(400)
+	acknowledged := c.history.snapshot()
+	options := memfs.CrashOptions{Seed: c.rng.Uint64()}
+	switch c.rng.IntN(4) {
+	case 0: // Only synced data survives.
 	case 1:
 		options.KeepPercent = 100
 	default:
-		options.KeepPercent, options.TearPercent = c.random.IntN(101), c.random.IntN(101)
+		options.KeepPercent, options.TearPercent = c.rng.IntN(101), c.rng.IntN(101)
 	}
-	c.crashes = append(c.crashes, crash{fsys: c.mem.CrashClone(options), history: told, options: options, op: op})
+	c.crashes = append(c.crashes, crash{fsys: c.mem.CrashClone(options), history: acknowledged, options: options, op: op})
 	if len(c.crashes) == c.limit {
 		close(c.enough)
 	}
@@ -76,13 +75,11 @@ func (c *crasher) taken() []crash {
 	return c.crashes
 }
 
-// TestPowerFailureLosesNothingAcknowledged runs a node on a file system in memory
-// with clients that produce, commit offsets, create and delete topics, and lets
-// the power fail just before operations of the file system chosen by chance: what
-// was not synced is lost, kept or torn. A node that starts on what is left must
-// know all that was acknowledged before, go on, and still know it after another
-// restart.
-func TestPowerFailureLosesNothingAcknowledged(t *testing.T) {
+// TestPowerFailureLosesNoAcknowledgedWrite runs a node on an in-memory file system, with clients that produce, commit
+// offsets, and create and delete topics. The power fails before random file system operations, and unsynced data is
+// lost, kept or torn. A node that starts on the remaining data must have every acknowledged write, must accept new
+// writes, and must keep both across another restart.
+func TestPowerFailureLosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
 	for seed := range testtier.Pick[uint64](1, 3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -93,14 +90,14 @@ func TestPowerFailureLosesNothingAcknowledged(t *testing.T) {
 	}
 }
 
-// crashesUnderLoad gives what is left of a node that clients use, after power
-// failures from its very first start on.
+// crashesUnderLoad runs a node under client load and returns limit crashes. A crash may occur as early as the node's
+// first start.
 func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 	t.Helper()
 	mem := memfs.New()
 	h := newHistory()
-	random := rand.New(rand.NewPCG(seed, 1))
-	c := &crasher{mem: mem, history: h, random: random, next: 1 + random.IntN(300), limit: limit, enough: make(chan struct{})}
+	rng := rand.New(rand.NewPCG(seed, 1))
+	c := &crasher{mem: mem, history: h, rng: rng, next: 1 + rng.IntN(300), limit: limit, enough: make(chan struct{})}
 	faulty := faultfs.New(mem)
 	faulty.SetHook(c.hook)
 	n := startNodeOn(t, faulty, synced, rolling, "offsets.topic.num.partitions=3")
@@ -134,12 +131,12 @@ func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 	return c.taken()
 }
 
-// checkCrash starts a node on what a crash has left, twice. The power may fail
-// again meanwhile; then what that has left is checked, too.
-func checkCrash(t *testing.T, c crash, again int) {
+// checkCrash starts a node on the files of a crash, verifies its data, restarts it and verifies the data again. The
+// power may fail again meanwhile. Such crashes are checked recursively, up to the given depth.
+func checkCrash(t *testing.T, c crash, depth int) {
 	t.Logf("crash before %v with %d records acknowledged, %+v", c.op, len(c.history.acked), c.options)
-	random := rand.New(rand.NewPCG(c.options.Seed, 2))
-	recovery := &crasher{mem: c.fsys, history: c.history.snapshot(), random: random, next: 1 + random.IntN(600), limit: 1, enough: make(chan struct{})}
+	rng := rand.New(rand.NewPCG(c.options.Seed, 2))
+	recovery := &crasher{mem: c.fsys, history: c.history.snapshot(), rng: rng, next: 1 + rng.IntN(600), limit: 1, enough: make(chan struct{})}
 	faulty := faultfs.New(c.fsys)
 	faulty.SetHook(recovery.hook)
 	n := startNodeOn(t, faulty, synced, rolling, "offsets.topic.num.partitions=3")
@@ -153,7 +150,7 @@ func checkCrash(t *testing.T, c crash, again int) {
 		if len(c.history.acked)+len(c.history.committed)+len(c.history.topics) > 0 {
 			t.Fatal("the topic is lost")
 		}
-		n.createTopic(crashTopic, crashPartitions, nil) // The crash was before its creation.
+		n.createTopic(crashTopic, crashPartitions, nil) // The crash occurred before the topic was created.
 	}
 	c.history.check(t, n)
 	value := fmt.Sprintf("after-%d", sequence.Add(1))
@@ -167,8 +164,8 @@ func checkCrash(t *testing.T, c crash, again int) {
 	c.history.check(t, n)
 	n.stop()
 	for _, next := range recovery.taken() {
-		if again > 0 {
-			checkCrash(t, next, again-1)
+		if depth > 0 {
+			checkCrash(t, next, depth-1)
 		}
 	}
 }

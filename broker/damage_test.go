@@ -25,14 +25,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// damages are what a bad disk, or a person, does to a file.
+// damages lists the ways in which a faulty disk or an operator can damage a file.
 var damages = []struct {
 	name string
 	do   func(fs vfs.FS, path string, content []byte) error
 }{
-	{"a bit near the beginning", flipAt(func(n int) int { return min(n/8, n-1) }, 0)},
-	{"a bit in the middle", flipAt(func(n int) int { return n / 2 }, 2)},
-	{"a bit near the end", flipAt(func(n int) int { return max(n-3, 0) }, 0)},
+	{"bit flip near the beginning", flipAt(func(n int) int { return min(n/8, n-1) }, 0)},
+	{"bit flip in the middle", flipAt(func(n int) int { return n / 2 }, 2)},
+	{"bit flip near the end", flipAt(func(n int) int { return max(n-3, 0) }, 0)},
 	{"cut", func(fs vfs.FS, path string, content []byte) error {
 		return vfs.WriteFile(fs, path, content[:len(content)/2])
 	}},
@@ -60,8 +60,8 @@ func flipAt(at func(size int) int, bit int) func(vfs.FS, string, []byte) error {
 
 const (
 	damagedTopic    = "events"
-	damagedRecords  = 14 // In each partition.
-	deletedRecords  = 2  // Of the first partition.
+	damagedRecords  = 14 // damagedRecords is the number of records in each partition.
+	deletedRecords  = 2  // deletedRecords is the number of records deleted from partition 0.
 	damagedMetadata = "__cluster_metadata-0"
 )
 
@@ -73,9 +73,9 @@ func damageNode(t *testing.T, fs vfs.FS) *testNode {
 	return n
 }
 
-// sound returns the files of a node that was stopped, and of one that was killed when its
-// storedRecords were on disk.
-func sound(t *testing.T) map[string]*memfs.FS {
+// intactDisks returns the files of a node that was stopped cleanly, and of a node that was killed after it had synced
+// its records.
+func intactDisks(t *testing.T) map[string]*memfs.FS {
 	mem := memfs.New()
 	n := damageNode(t, mem)
 	n.start()
@@ -99,7 +99,7 @@ func sound(t *testing.T) map[string]*memfs.FS {
 	if _, err := n.admin().DeleteRecords(t.Context(), offsets); err != nil {
 		t.Fatal(err)
 	}
-	produce(damagedRecords-1, damagedRecords) // With its sync the epochs are written, too.
+	produce(damagedRecords-1, damagedRecords) // The sync of this record also writes the leader epoch checkpoint.
 	eventually(t, "the recovery points and epochs are on disk", func() bool {
 		points, err := checkpoint.ReadOffsets(mem, "/a/"+checkpoint.RecoveryPointFile)
 		epochs, epochsErr := vfs.ReadFile(mem, "/a/events-0/leader-epoch-checkpoint")
@@ -111,16 +111,16 @@ func sound(t *testing.T) map[string]*memfs.FS {
 	return map[string]*memfs.FS{"killed": killed, "stopped": mem}
 }
 
-// tree returns the content of all files below a directory.
-func tree(t *testing.T, fs vfs.FS, folder string) map[string]string {
+// tree returns the contents of all files below a directory, by path.
+func tree(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
-	entries, err := fs.ReadDir(folder)
+	entries, err := fs.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		path := filepath.Join(folder, e.Name())
+		path := filepath.Join(dir, e.Name())
 		if e.IsDir() {
 			maps.Copy(files, tree(t, fs, path))
 			continue
@@ -134,8 +134,7 @@ func tree(t *testing.T, fs vfs.FS, folder string) map[string]string {
 	return files
 }
 
-// storedRecords returns the files with the records of topics, by their last names: the directory may
-// be set aside.
+// storedRecords returns the non-empty segment files among the files, except those of the metadata log.
 func storedRecords(files map[string]string) map[string]string {
 	logs := map[string]string{}
 	for path, content := range files {
@@ -146,13 +145,13 @@ func storedRecords(files map[string]string) map[string]string {
 	return logs
 }
 
-// A node that finds any of its files damaged loses no record without saying so, brings no
-// deleted one back, deletes nothing, and serves its other partitions.
-func TestDamagedFilesLoseNothingInSilence(t *testing.T) {
+// Whichever file is damaged, a node reports any loss of records, does not restore deleted records, does not delete
+// segments, and keeps serving its other partitions.
+func TestDamagedFilesCauseNoSilentDataLoss(t *testing.T) {
 	t.Parallel()
 	starts := 0
 	every := testtier.Pick(9, 1) // The step is coprime to len(damages), so that every kind of damage occurs.
-	disks := sound(t)
+	disks := intactDisks(t)
 	for _, how := range slices.Sorted(maps.Keys(disks)) {
 		fs := disks[how]
 		files := tree(t, fs, "/a")
@@ -176,15 +175,15 @@ func TestDamagedFilesLoseNothingInSilence(t *testing.T) {
 		}
 	}
 	if starts < 284 {
-		t.Errorf("only %d starts", starts)
+		t.Errorf("only %d combinations of file and damage, want at least 284", starts)
 	}
 }
 
-// A node that has lost its metadata log does not begin a new cluster on top of partitions
-// that this would not know.
-func TestLostMetadataLogIsNoNewCluster(t *testing.T) {
+// A node that has lost its metadata log does not create a new cluster, because the new cluster would not know the
+// existing partitions.
+func TestLostMetadataLogDoesNotCreateNewCluster(t *testing.T) {
 	t.Parallel()
-	fs := sound(t)["stopped"]
+	fs := intactDisks(t)["stopped"]
 	if err := fs.RemoveAll("/a/" + damagedMetadata); err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +193,7 @@ func TestLostMetadataLogIsNoNewCluster(t *testing.T) {
 		cfg.Overrides = append(cfg.Overrides, override)
 		_, err := Start(t.Context(), cfg)
 		if err == nil || !strings.Contains(err.Error(), "restore the directory "+damagedMetadata) {
-			t.Fatalf("it starts with %s: %v", override, err)
+			t.Fatalf("start with %s: got %v, want a hint to restore the metadata log", override, err)
 		}
 	}
 	if !maps.Equal(storedRecords(tree(t, fs, "/a")), before) {
@@ -202,9 +201,9 @@ func TestLostMetadataLogIsNoNewCluster(t *testing.T) {
 	}
 }
 
-// A directory in front of the one with the metadata log gets no second one: the topics and
-// configurations of the first would be gone.
-func TestMetadataLogInAnotherFolderIsNamed(t *testing.T) {
+// When a new directory is prepended to log.dirs, the node must not create a second metadata log there, because all
+// topics and configurations would be lost.
+func TestStartErrorNamesMisplacedMetadataLog(t *testing.T) {
 	t.Parallel()
 	for name, override := range map[string]string{"bootstrap servers": "node.id=1", "static voters": "controller.quorum.voters=1@localhost:9093"} {
 		t.Run(name, func(t *testing.T) {
@@ -216,7 +215,7 @@ func TestMetadataLogInAnotherFolderIsNamed(t *testing.T) {
 			cfg.Overrides = append(cfg.Overrides, "log.dirs=/new,/a", override)
 			_, err := Start(t.Context(), cfg)
 			if err == nil || !strings.Contains(err.Error(), "set metadata.log.dir=/a") {
-				t.Fatalf("it starts: %v", err)
+				t.Fatalf("start: got %v, want a hint to set metadata.log.dir", err)
 			}
 			cfg.Overrides = append(cfg.Overrides, "metadata.log.dir=/a", "controller.quorum.voters=")
 			node, err := Start(t.Context(), cfg)
@@ -238,7 +237,7 @@ func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 	if err == nil {
 		n.Node = node
 		for _, l := range n.logs.Logs() {
-			_, _ = l.DeleteOldSegments(time.Now()) // A corrupt time index may want to.
+			_, _ = l.DeleteOldSegments(time.Now()) // A corrupt time index must not cause retention to delete segments.
 		}
 		checkPartition(t, n, 1)
 		checkPartition(t, n, 0)
@@ -254,7 +253,7 @@ func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 	}
 }
 
-// checkPartition reads a partition: it has all records, or says that it has not.
+// checkPartition verifies that a partition either returns all its records or reports an error.
 func checkPartition(t *testing.T, n *testNode, partition int32) {
 	t.Helper()
 	tp := kafka.TopicPartition{Topic: damagedTopic, Partition: partition}
@@ -275,10 +274,10 @@ func checkPartition(t *testing.T, n *testNode, partition int32) {
 		slice.Release()
 		if err = readErr; err == nil {
 			if len(b) == 0 {
-				t.Errorf("%v: no record at %d, and nobody says so", tp, next)
+				t.Errorf("%v: no record at offset %d, and no error", tp, next)
 				return
 			}
-			err = record.Batch(b).Check() // As consumers do.
+			err = record.Batch(b).Check() // Consumers verify the checksum, too.
 		}
 		if err == nil && record.Batch(b).BaseOffset() != next {
 			t.Errorf("%v: offset %d where %d should be", tp, record.Batch(b).BaseOffset(), next)
@@ -296,11 +295,11 @@ func checkPartition(t *testing.T, n *testNode, partition int32) {
 	}
 }
 
-// A damaged partition answers KAFKA_STORAGE_ERROR, which /readyz and DescribeLogDirs explain,
-// and its topic can be deleted and created again.
+// A damaged partition responds with KAFKA_STORAGE_ERROR, and /readyz and DescribeLogDirs report the damage. Its topic
+// can be deleted and created again.
 func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	t.Parallel()
-	fs := sound(t)["stopped"]
+	fs := intactDisks(t)["stopped"]
 	if err := fs.Remove("/a/events-0/00000000000000000004.log"); err != nil {
 		t.Fatal(err)
 	}

@@ -16,33 +16,33 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// TestDashboardAndAlertsUseMetricsThatExist looks for every metric and label of the
-// Grafana dashboard and of the alert rules on a node that clients have used.
+// TestDashboardAndAlertsUseMetricsThatExist checks that a node with some traffic exports every metric and label that
+// the Grafana dashboard and the alert rules use.
 func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, newTestAuthority(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL")...)
+	n := startNode(t, newTestCA(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL")...)
 	n.createTopic("events", 1, nil)
 	n.produce("events", 0, 10)
 	n.consume("events", 10)
 	if err := commitOnceLoaded(t.Context(), n.admin(), offsetsOf("events", 5)); err != nil {
 		t.Fatal(err)
 	}
-	c := n.named()
-	ask[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0))
+	c := n.rawWithTopicNames()
+	sendRequest[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0))
 	known := seriesOf(n.scrape())
 	for what, exprs := range map[string][]string{"deploy/grafana/moldau.json": dashboardQueries(t), "deploy/prometheus/alerts.yml": alertQueries(t)} {
 		if len(exprs) < 20 {
 			t.Errorf("%s has %d queries", what, len(exprs))
 		}
 		for _, expr := range exprs {
-			for _, problem := range check(expr, known) {
+			for _, problem := range checkQuery(expr, known) {
 				t.Errorf("%s: %s: %s", what, expr, problem)
 			}
 		}
 	}
 }
 
-// TestPublicDashboardsFindTheirMetrics compares /metrics with what boards of others ask for.
+// TestPublicDashboardsFindTheirMetrics compares /metrics with the metrics that third-party dashboards query.
 func TestPublicDashboardsFindTheirMetrics(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -65,7 +65,7 @@ func TestPublicDashboardsFindTheirMetrics(t *testing.T) {
 		name, read, _ := strings.Cut(strings.TrimSuffix(name, "}"), "{")
 		labels, ok := known[name]
 		if ok == missing {
-			t.Errorf("%s: there %t, and the list says %q", name, ok, why)
+			t.Errorf("%s: exported is %t, but the list has the note %q", name, ok, why)
 		}
 		for label := range strings.SplitSeq(read, ",") {
 			if label != "" && !labels[label] {
@@ -75,10 +75,10 @@ func TestPublicDashboardsFindTheirMetrics(t *testing.T) {
 	}
 }
 
-// seriesOf returns the labels that each series name has, those of Prometheus included.
+// seriesOf returns the label names of each series, including the labels that Prometheus adds.
 func seriesOf(s *scrape) map[string]map[string]bool {
 	known := map[string]map[string]bool{"up": {"instance": true, "job": true}}
-	if runtime.GOOS != "linux" { // Others do not tell all of the process.
+	if runtime.GOOS != "linux" { // Some process metrics are available only on Linux.
 		for _, name := range []string{"resident_memory_bytes", "cpu_seconds_total", "open_fds", "max_fds", "start_time_seconds"} {
 			known["process_"+name] = known["up"]
 		}
@@ -192,9 +192,9 @@ func alertQueries(t *testing.T) []string {
 			if !slices.Contains([]string{"critical", "warning", "info"}, r.Labels["severity"]) {
 				t.Errorf("%s has the severity %q", r.Alert, r.Labels["severity"])
 			}
-			// What is wrong, and what to do.
+			// The summary must have the form "problem: hint".
 			if wrong, hint, _ := strings.Cut(r.Annotations["summary"], ": "); len(wrong) < 20 || len(hint) < 20 {
-				t.Errorf("%s: the summary %q does not name a hint", r.Alert, r.Annotations["summary"])
+				t.Errorf("%s: the summary %q has no hint", r.Alert, r.Annotations["summary"])
 			}
 			if r.Annotations["description"] == "" {
 				t.Errorf("%s has no description", r.Alert)
@@ -218,9 +218,9 @@ var (
 	operators = []string{"and", "or", "unless", "on", "by", "without", "ignoring", "group_left", "group_right", "bool", "offset"}
 )
 
-// check gives what a query names that does not exist. It knows just enough of PromQL
-// to tell the names of series and labels from those of functions.
-func check(query string, known map[string]map[string]bool) []string {
+// checkQuery returns a message for each series and label in the query that is not known. It parses just enough PromQL
+// to distinguish series and labels from functions.
+func checkQuery(query string, known map[string]map[string]bool) []string {
 	var problems, used []string
 	if m := labelArgs.FindStringSubmatch(query); m != nil {
 		query, used = m[1], append(used, m[2])
@@ -258,7 +258,7 @@ func check(query string, known map[string]map[string]bool) []string {
 	return problems
 }
 
-func TestCheckFindsWhatDoesNotExist(t *testing.T) {
+func TestCheckQueryFindsUnknownSeriesAndLabels(t *testing.T) {
 	known := map[string]map[string]bool{"a_total": {"topic": true, "instance": true}, "b_bucket": {"le": true, "request": true}}
 	for query, problems := range map[string]int{
 		`rate(a_total{topic="x{y}"}[5m])`: 0, `sum by (topic) (rate(a_total[5m])) > 1 and on (instance) a_total`: 0,
@@ -266,7 +266,7 @@ func TestCheckFindsWhatDoesNotExist(t *testing.T) {
 		`label_values(a_total{instance=~"$i"}, topic)`:                                                      0, `label_values(a_total, group)`: 1,
 		`rate(c_total[5m])`: 1, `a_total{group="g"}`: 1, `sum by (group) (a_total)`: 1, `a_total / a_totals`: 1,
 	} {
-		if got := check(query, known); len(got) != problems {
+		if got := checkQuery(query, known); len(got) != problems {
 			t.Errorf("%s: %q, want %d problems", query, got, problems)
 		}
 	}

@@ -18,15 +18,15 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// One of three nodes has a log directory that fails, or whose disk is full, with leaders and
-// followers in it. Clients write to all partitions all the time: others lead, and commit without
-// that node. Where there is space again, it is back in sync.
-func TestClusterGoesOnWithoutADisk(t *testing.T) {
+// On one of three nodes, a log directory with leaders and followers fails or fills up while a client writes to all
+// partitions. The other nodes take over leadership and commit without that node. If the disk was only full, the node
+// rejoins the ISRs once there is space again.
+func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 	t.Parallel()
 	const partitions = 8
 	for name, test := range map[string]struct {
-		fault faultfs.Fault
-		heals bool
+		fault    faultfs.Fault
+		recovers bool
 	}{
 		"failed": {faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, Path: "/b/*/*", Err: syscall.EIO}, false},
 		"full":   {faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Create}, Path: "/b/*/*", Err: syscall.ENOSPC}, true},
@@ -89,7 +89,7 @@ func TestClusterGoesOnWithoutADisk(t *testing.T) {
 				t.Errorf("the partitions of the other directory are out of sync, too")
 			}
 			faulty.Clear()
-			if test.heals {
+			if test.recovers {
 				eventually(t, "node 2 is back in every ISR", func() bool { return inSync(2) == partitions })
 			}
 			<-rounds

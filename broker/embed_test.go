@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestNodesOfOneProcessShareNothing runs nodes of different clusters side by side.
-func TestNodesOfOneProcessShareNothing(t *testing.T) {
+// TestNodesInOneProcessAreIndependent runs the nodes of three different clusters in one process.
+func TestNodesInOneProcessAreIndependent(t *testing.T) {
 	t.Parallel()
 	var wg sync.WaitGroup
 	nodes := make([]*testNode, 3)
@@ -34,15 +34,15 @@ func TestNodesOfOneProcessShareNothing(t *testing.T) {
 	for i, n := range nodes {
 		checkDense(t, "t", n.consume("t", 10*(i+1)), 10*(i+1))
 		if n.ClusterID() == nodes[(i+1)%len(nodes)].ClusterID() {
-			t.Error("two nodes are of one cluster")
+			t.Error("two nodes have the same cluster ID")
 		}
 	}
 	nodes[0].stop()
 	nodes[1].produce("t", 20, 1)
 }
 
-// TestNodeOutlivesTheContextOfItsStart cancels that context, which must end nothing.
-func TestNodeOutlivesTheContextOfItsStart(t *testing.T) {
+// Canceling the context that was passed to Start does not stop the running node.
+func TestCancelingStartContextDoesNotStopNode(t *testing.T) {
 	t.Parallel()
 	n := prepareNodeOn(t, memfs.New())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -57,7 +57,7 @@ func TestNodeOutlivesTheContextOfItsStart(t *testing.T) {
 	n.produce("t", 0, 1)
 	select {
 	case <-n.Done():
-		t.Error("the node is over")
+		t.Error("the node has stopped")
 	default:
 	}
 	if err := n.Err(); err != nil {
@@ -72,14 +72,13 @@ func TestHandlerServesHealth(t *testing.T) {
 		w := httptest.NewRecorder()
 		n.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
 		if w.Code != want {
-			t.Errorf("%s gives %d, want %d", path, w.Code, want)
+			t.Errorf("%s: got status %d, want %d", path, w.Code, want)
 		}
 	}
 }
 
-// TestIdleNodeIsDurablyBlocked runs a node with Kafka's own intervals in a bubble of
-// testing/synctest: if any of its goroutines waited for something outside, the
-// clock would stand still.
+// TestIdleNodeIsDurablyBlocked runs a node with Kafka's default intervals in a synctest bubble. If any of the node's
+// goroutines waited for an event outside the bubble, virtual time would not advance.
 func TestIdleNodeIsDurablyBlocked(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		network := simnet.New()
@@ -102,7 +101,7 @@ func TestIdleNodeIsDurablyBlocked(t *testing.T) {
 	})
 }
 
-func TestInterceptedRequests(t *testing.T) {
+func TestInterceptCanReplaceResponse(t *testing.T) {
 	t.Parallel()
 	n := prepareNodeOn(t, memfs.New())
 	seen := make(chan kmsg.Request, 100)

@@ -14,59 +14,58 @@ import (
 	"moldau.dev/moldau/broker"
 )
 
-// local returns the settings of a node that has its data in dir and takes any free
-// ports of localhost.
+// local returns the configuration of a node that stores its data in dir and listens on free ports of localhost.
 func local(dir string) broker.Config {
 	return broker.Config{
 		Overrides: []string{
 			"log.dirs=" + dir,
 			"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0",
-			"moldau.http.listener=", // None: see Node.Handler.
+			"moldau.http.listener=", // Disable the node's own HTTP server. See Node.Handler.
 		},
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 }
 
-func check(err error) {
+func checkQuery(err error) {
 	if err != nil {
 		panic(err)
 	}
 }
 
-// A program with Kafka inside: its clients, and those of other programs, connect to
-// it as to any broker.
+// This example embeds a Kafka broker in a program. Clients in this program and in other programs connect to it as to
+// any other broker.
 func ExampleStart() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "kafka")
-	check(err)
+	checkQuery(err)
 	defer os.RemoveAll(dir)
 
 	node, err := broker.Start(ctx, local(dir))
-	check(err) // It serves clients now, or says why not.
+	checkQuery(err) // When Start returns without an error, the node is serving clients.
 	defer func() {
 		ctx, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
-		check(node.Shutdown(ctx))
+		checkQuery(node.Shutdown(ctx))
 	}()
 
 	cl, err := kgo.NewClient(kgo.SeedBrokers(node.Addr("PLAINTEXT").String()),
 		kgo.AllowAutoTopicCreation(), kgo.ConsumeTopics("greetings"))
-	check(err)
+	checkQuery(err)
 	defer cl.Close()
-	check(cl.ProduceSync(ctx, &kgo.Record{Topic: "greetings", Value: []byte("ahoj")}).FirstErr())
+	checkQuery(cl.ProduceSync(ctx, &kgo.Record{Topic: "greetings", Value: []byte("ahoj")}).FirstErr())
 	for _, record := range cl.PollFetches(ctx).Records() {
 		fmt.Printf("%s\n", record.Value)
 	}
 	// Output: ahoj
 }
 
-// A program with an HTTP server of its own serves the node's health and metrics there.
+// This example serves the node's health and metrics endpoints on the program's own HTTP server.
 func ExampleNode_Handler() {
 	dir, err := os.MkdirTemp("", "kafka")
-	check(err)
+	checkQuery(err)
 	defer os.RemoveAll(dir)
 	node, err := broker.Start(context.Background(), local(dir))
-	check(err)
+	checkQuery(err)
 	defer node.Shutdown(context.Background())
 
 	mux := http.NewServeMux()
@@ -75,27 +74,27 @@ func ExampleNode_Handler() {
 	defer server.Close()
 
 	resp, err := server.Client().Get(server.URL + "/kafka/readyz")
-	check(err)
-	check(resp.Body.Close())
+	checkQuery(err)
+	checkQuery(resp.Body.Close())
 	fmt.Println(resp.Status)
 	// Output: 200 OK
 }
 
-// A node that fails by itself, because its disk does, tells so by Done and Err. The
-// program decides what becomes of it.
+// If a node fails, for example because of its disk, the channel of Done is closed and Err returns the cause. The
+// program decides how to react.
 func ExampleNode_Done() {
 	dir, err := os.MkdirTemp("", "kafka")
-	check(err)
+	checkQuery(err)
 	defer os.RemoveAll(dir)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 	defer cancel()
 	node, err := broker.Start(context.WithoutCancel(ctx), local(dir))
-	check(err)
+	checkQuery(err)
 
 	select {
 	case <-node.Done():
 		fmt.Println("the broker has failed:", node.Err())
-	case <-ctx.Done(): // The program is to end.
+	case <-ctx.Done(): // The program is shutting down.
 	}
 	fmt.Println(node.Shutdown(context.Background()), node.Err())
 	// Output: <nil> <nil>

@@ -21,11 +21,11 @@ import (
 
 const (
 	bootstrapKey = "controller.quorum.bootstrap.servers"
-	// settleTime is the virtual time in which a cluster has elected a leader and has added its voters.
+	// settleTime is enough virtual time for a cluster to elect a leader and add its voters.
 	settleTime = 15 * time.Second
 )
 
-// virtualNode is a node on a network and a disk in memory. It must be used in a synctest bubble.
+// virtualNode is a node with an in-memory network and disk. It must be used in a synctest bubble.
 type virtualNode struct {
 	t   *testing.T
 	cfg Config
@@ -36,8 +36,8 @@ type virtualNode struct {
 	err     error
 }
 
-// newVirtualNodes configures the nodes 1 to n with both roles, on the hosts node1 and so on. The name
-// controllers resolves to the caller's own host, which is the worst case for a name that all nodes share.
+// newVirtualNodes configures the nodes 1 to n as broker and controller, on the hosts node1, node2 and so on. The host
+// name "controllers" resolves to the caller's own host, which is the worst case for a DNS name that all nodes share.
 func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtualNode {
 	network := simnet.New()
 	network.SetLatency(time.Millisecond)
@@ -161,8 +161,8 @@ func wantOriginalCluster(nodes ...*virtualNode) {
 	}
 }
 
-// grownCluster returns a cluster that node 1 has founded without a format step, and that the others have
-// joined. The nodes after the first voters ones are brokers only.
+// grownCluster returns a cluster that node 1 has bootstrapped without formatting and that the other nodes have joined.
+// The parameter voters is the number of controllers, and the remaining nodes are only brokers.
 func grownCluster(t *testing.T, size, voters int) []*virtualNode {
 	t.Helper()
 	nodes := newVirtualNodes(t, size, map[string]string{bootstrapKey: "node1:9093"})
@@ -203,7 +203,7 @@ func TestControllerWithEmptyDiskRejoins(t *testing.T) {
 	}
 }
 
-// The other controllers log in at a node that has no metadata yet, and so no SCRAM credentials.
+// The other controllers must be able to log in to a node that has no metadata yet, and therefore no SCRAM credentials.
 func TestControllerWithEmptyDiskRejoinsWithSCRAM(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 3, map[string]string{
@@ -237,8 +237,8 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 }
 
 // The new node advertises the host of its bootstrap server, as nodes behind one load balancer do. No controller
-// calls it, because it has never been a voter.
-func TestNewControllerJoinsABootstrapServerThatLooksLikeItself(t *testing.T) {
+// contacts the new node, because it has never been a voter.
+func TestNewControllerJoinsBootstrapServerOnItsAdvertisedHost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 2, map[string]string{bootstrapKey: "node1:9093"})
 		launch(nodes[0])
@@ -253,7 +253,7 @@ func TestNewControllerJoinsABootstrapServerThatLooksLikeItself(t *testing.T) {
 	})
 }
 
-func TestEmptyControllersWithSharedNameFoundNothing(t *testing.T) {
+func TestEmptyControllersWithSharedDNSNameDoNotBootstrap(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 3, map[string]string{bootstrapKey: "controllers:9093"})
 		launch(nodes...)
@@ -278,7 +278,7 @@ func TestOnlyControllerWithEmptyDiskRefusesToStartWhileBrokersRun(t *testing.T) 
 	}
 }
 
-// Node 1 cannot know of the others while they are down, and founds a second cluster.
+// Node 1 cannot detect the other nodes while they are down, so it bootstraps a second cluster.
 func TestSecondClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := grownCluster(t, 4, 3)
@@ -287,7 +287,8 @@ func TestSecondClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
 		first.replaceDisk()
 		launch(first)
 
-		// A voter without a majority and a broker may be left over from a cluster that was given up.
+		// The second cluster keeps running, because a voter without a majority and a broker may be left over from an
+		// abandoned cluster.
 		launch(nodes[1], broker)
 		wantState("serving", first)
 		wantState("starting", nodes[1], broker)

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// produceBig writes a record that needs blocks of its own.
+// produceBig produces a 20 kB record, which needs new disk blocks.
 func (c *rawClient) produceBig(topic string, partition int32) error {
 	c.t.Helper()
 	value := fmt.Sprintf("%d-%0*d", sequence.Add(1), 20_000, 0)
@@ -26,13 +26,12 @@ func (c *rawClient) produceBig(topic string, partition int32) error {
 	b.Append(time.Now().UnixMilli(), nil, []byte(value))
 	err := c.produceBatch(topic, partition, b.Build())
 	if err == nil {
-		c.history.note(func() { c.history.acked[value] = true })
+		c.history.update(func() { c.history.acked[value] = true })
 	}
 	return err
 }
 
-// wantFullDisk checks what a node can do on a full disk: appends are refused,
-// reads go on.
+// wantFullDisk checks that appends fail with KAFKA_STORAGE_ERROR and that fetches succeed.
 func (c *rawClient) wantFullDisk(topic string, partitions int32) {
 	c.t.Helper()
 	for p := range partitions {
@@ -45,26 +44,25 @@ func (c *rawClient) wantFullDisk(topic string, partitions int32) {
 	}
 }
 
-// TestFullDiskRefusesWritesAndHealsByItself fills the disk of a running node:
-// appends answer KAFKA_STORAGE_ERROR, reads, deletions and admin calls go on, and
-// once there is space again everything does, without a restart.
-func TestFullDiskRefusesWritesAndHealsByItself(t *testing.T) {
+// TestFullDiskRejectsWritesUntilSpaceIsFreed fills the disk of a running node. Appends fail with KAFKA_STORAGE_ERROR,
+// while reads, deletions and admin requests still work. When there is space again, the node recovers without a restart.
+func TestFullDiskRejectsWritesUntilSpaceIsFreed(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	n := startNodeOn(t, mem, "log.dirs=/a", "offsets.topic.num.partitions=1")
 	n.createTopic("t", 3, nil)
-	n.createTopic("doomed", 3, nil)
+	n.createTopic("obsolete", 3, nil)
 	c := n.raw()
 	for p := range int32(3) {
 		for range 3 {
-			if err := errors.Join(c.produceBig("t", p), c.produce("doomed", p)); err != nil {
+			if err := errors.Join(c.produceBig("t", p), c.produce("obsolete", p)); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	mem.SetCapacity(0)
 	c.wantFullDisk("t", 3)
-	late := c.createUntilRefused()
+	late := c.createUntilRejected()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	admin := n.admin()
@@ -73,7 +71,7 @@ func TestFullDiskRefusesWritesAndHealsByItself(t *testing.T) {
 	if deleted, err := admin.DeleteRecords(ctx, upTo); err != nil || deleted.Error() != nil {
 		t.Errorf("delete records on a full disk: %v, %v", err, deleted.Error())
 	}
-	if _, err := admin.DeleteTopic(ctx, "doomed"); err != nil {
+	if _, err := admin.DeleteTopic(ctx, "obsolete"); err != nil {
 		t.Errorf("delete a topic on a full disk: %v", err)
 	}
 	if _, errs := c.logDirs("t"); errs["/a"] != nil {
@@ -85,22 +83,22 @@ func TestFullDiskRefusesWritesAndHealsByItself(t *testing.T) {
 			t.Errorf("produce to partition %d with space again: %v", p, err)
 		}
 	}
-	for i := range late { // Their logs are made up for.
+	for i := range late { // The node now creates the logs that it could not create on the full disk.
 		eventually(t, "the partition is online", func() bool { return c.produce(fmt.Sprintf("late-%d", i), 0) == nil })
 	}
 	n.createTopic("new", 3, nil)
 	n.restart()
 	for value := range c.history.acked {
 		if len(value) < 1000 {
-			delete(c.history.acked, value) // Of the other topics.
+			delete(c.history.acked, value) // Short values belong to the other topics.
 		}
 	}
 	c.history.checkTail(t, readAll(t, n, "t"), 2)
 }
 
-// TestFullDiskIsToldEverywhere asks all who tell of a node's health, while its disk is full
-// and afterwards. Nobody who reads may be kept away, so that it stays ready.
-func TestFullDiskIsToldEverywhere(t *testing.T) {
+// A full disk is reported by /readyz, the metrics and DescribeLogDirs. The node stays ready, because consumers must
+// still be able to reach it.
+func TestFullDiskIsReportedByReadinessAndMetrics(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	n := startNodeOn(t, mem, "log.dirs=/a", "moldau.http.listener=localhost:0")
@@ -114,7 +112,7 @@ func TestFullDiskIsToldEverywhere(t *testing.T) {
 		return body
 	}
 	usable := func() int64 {
-		resp := ask[*kmsg.DescribeLogDirsResponse](c, kmsg.NewPtrDescribeLogDirsRequest())
+		resp := sendRequest[*kmsg.DescribeLogDirsResponse](c, kmsg.NewPtrDescribeLogDirsRequest())
 		return resp.Dirs[0].UsableBytes
 	}
 	if err := c.produceBig("t", 0); err != nil {
@@ -136,7 +134,7 @@ func TestFullDiskIsToldEverywhere(t *testing.T) {
 	n.scrape().want(0, "moldau_log_directory_refuses_writes", "logdirectory", "/a")
 }
 
-// checkTail is checkRecords for a topic whose first records of partition 0 were deleted.
+// checkTail checks that a topic has as many records as were acknowledged, minus the deleted ones.
 func (h *history) checkTail(t *testing.T, byPartition map[int32][]*kgo.Record, deleted int) {
 	t.Helper()
 	got := 0
@@ -148,22 +146,21 @@ func (h *history) checkTail(t *testing.T, byPartition map[int32][]*kgo.Record, d
 	}
 }
 
-// createUntilRefused creates topics until the metadata log has no space for more,
-// and returns how many there are.
-func (c *rawClient) createUntilRefused() int {
+// createUntilRejected creates topics until the metadata log is out of space, and returns the number of topics created.
+func (c *rawClient) createUntilRejected() int {
 	c.t.Helper()
 	for i := 0; ; i++ {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("late-%d", i), 1, 1
-		value := strings.Repeat("1:1,", 4000) + "1:1" // Something long, for the disk to be full soon.
+		value := strings.Repeat("1:1,", 4000) + "1:1" // A long value fills the metadata log sooner.
 		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "leader.replication.throttled.replicas", Value: &value}}
 		req.TimeoutMillis, req.Topics = 5000, append(req.Topics, topic)
-		created := ask[*kmsg.CreateTopicsResponse](c, req).Topics[0]
+		created := sendRequest[*kmsg.CreateTopicsResponse](c, req).Topics[0]
 		switch err := kerr.ErrorForCode(created.ErrorCode); {
 		case errors.Is(err, kerr.KafkaStorageError):
 			if created.ErrorMessage == nil || !strings.Contains(*created.ErrorMessage, "full") {
-				c.t.Errorf("the refusal does not say why: %v", created.ErrorMessage)
+				c.t.Errorf("the error message does not mention the full disk: %v", created.ErrorMessage)
 			}
 			return i
 		case err != nil || i > 500:
@@ -172,9 +169,8 @@ func (c *rawClient) createUntilRefused() int {
 	}
 }
 
-// TestNodeStartsWithZeroBytesFree stops a node whose disk is full, cleanly and by
-// a power failure, and starts it without a byte of space: it serves what it has,
-// and takes records again once there is space.
+// TestNodeStartsWithZeroBytesFree stops a node whose disk is full, either cleanly or by a power failure, and starts it
+// again without free space. The node serves its existing data, and accepts records once there is space.
 func TestNodeStartsWithZeroBytesFree(t *testing.T) {
 	t.Parallel()
 	for name, cleanly := range map[string]bool{"clean stop": true, "power failure": false} {
@@ -211,7 +207,7 @@ func TestNodeStartsWithZeroBytesFree(t *testing.T) {
 				t.Errorf("the group's offset on a full disk: %+v, %v", o, err)
 			}
 			full.SetCapacity(-1)
-			eventually(t, "appends go on with space", func() bool { return c2.produceBig("t", 0) == nil })
+			eventually(t, "appends succeed again", func() bool { return c2.produceBig("t", 0) == nil })
 			n2.restart()
 			c2.history.checkRecords(t, readAll(t, n2, "t"))
 		})

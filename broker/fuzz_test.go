@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// FuzzFrame sends frames to a node. It must answer or close the connection, and
-// answer others as before.
+// FuzzFrame sends arbitrary frames to a node. The node must respond or close the connection, and must keep serving
+// other connections.
 func FuzzFrame(f *testing.F) {
 	for key := range int16(95) {
 		if req := kmsg.RequestForKey(key); req != nil {
@@ -45,9 +45,9 @@ func FuzzFrame(f *testing.F) {
 		defer func() { _ = conn.Close() }()
 		_, err = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
 		if err != nil {
-			return // Closed.
+			return // The node has closed the connection.
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(5 * time.Millisecond)) // Some wait, as they asked for.
+		_ = conn.SetReadDeadline(time.Now().Add(5 * time.Millisecond)) // The timeout is short because some requests, such as Fetch, legitimately block.
 		_, _ = readFrame(conn)
 		other, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", node.Addr("PLAINTEXT").String())
 		if err != nil {
@@ -59,7 +59,7 @@ func FuzzFrame(f *testing.F) {
 			t.Fatal(err)
 		}
 		if _, err := readFrame(other); err != nil {
-			t.Fatalf("another client gets no answer: %v", err)
+			t.Fatalf("another client gets no response: %v", err)
 		}
 	})
 }

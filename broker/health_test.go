@@ -23,7 +23,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// get asks the node's HTTP server.
+// get sends an HTTP GET request and returns the response.
 func get(t *testing.T, url, accept string) (status int, body string, header http.Header) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
@@ -44,9 +44,8 @@ func get(t *testing.T, url, accept string) (status int, body string, header http
 	return resp.StatusCode, string(text), resp.Header
 }
 
-// TestReadinessTellsHowFarARecoveryIs holds the opening of one log back, and asks
-// meanwhile.
-func TestReadinessTellsHowFarARecoveryIs(t *testing.T) {
+// TestReadinessReportsRecoveryProgress blocks the opening of one log, and queries the HTTP endpoints meanwhile.
+func TestReadinessReportsRecoveryProgress(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	n := startNodeOn(t, mem)
@@ -83,7 +82,7 @@ func TestReadinessTellsHowFarARecoveryIs(t *testing.T) {
 	}()
 	url := "http://" + <-address
 	<-held
-	// The other two may be on their way.
+	// The other two logs may still be opening.
 	eventually(t, "two of three logs are open", func() bool {
 		status, body, _ := get(t, url+"/readyz", "")
 		return status == http.StatusServiceUnavailable && body == "not ok\nstart: recovering logs: 2 of 3\n"
@@ -92,7 +91,7 @@ func TestReadinessTellsHowFarARecoveryIs(t *testing.T) {
 		t.Errorf("a node that recovers its logs is not healthy: %d %q", status, body)
 	}
 	if _, body, _ := get(t, url+"/metrics", ""); !strings.Contains(body, "kafka_log_logmanager_remaininglogstorecover 1\n") || !strings.Contains(body, "kafka_server_kafkaserver_brokerstate 2\n") {
-		t.Errorf("metrics meanwhile:\n%s", body)
+		t.Errorf("metrics during recovery:\n%s", body)
 	}
 	close(release)
 	if err := <-started; err != nil {
@@ -100,7 +99,7 @@ func TestReadinessTellsHowFarARecoveryIs(t *testing.T) {
 	}
 	t.Cleanup(n.stop)
 	if status, body, _ := get(t, url+"/readyz", ""); status != http.StatusOK || body != "ok\n" {
-		t.Errorf("a node that is ready says %d %q", status, body)
+		t.Errorf("/readyz of a ready node: got %d %q", status, body)
 	}
 }
 
@@ -112,7 +111,7 @@ func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
 	faulty.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write}, Path: "/b/*/*", Err: io.ErrClosedPipe})
 	c := n.raw()
 	for p := range int32(4) {
-		_ = c.produce("events", p) // Half of them fail.
+		_ = c.produce("events", p) // The appends to the two partitions in /b fail.
 	}
 	url := "http://" + n.HTTPAddr().String()
 	status, body, header := get(t, url+"/readyz", "application/json")
@@ -120,7 +119,7 @@ func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
 	if err := json.Unmarshal([]byte(body), &got); err != nil || header.Get("Content-Type") != "application/json" {
 		t.Fatalf("%q: %v", body, err)
 	}
-	// The partitions of the other directory are served.
+	// The node stays ready, because it still serves the partitions in the other directory.
 	if status != http.StatusOK || !got.OK || len(got.Reasons) != 1 || got.Reasons[0].Component != "log.dirs" || !strings.Contains(got.Reasons[0].Detail, "/b is offline") {
 		t.Errorf("%d %s", status, body)
 	}
@@ -131,15 +130,15 @@ func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
 	s.want(2, "kafka_server_replicamanager_offlinereplicacount")
 }
 
-// A broker that was unregistered while it ran is out of service until it is started again.
-func TestReadinessTellsOfAnUnregisteredBroker(t *testing.T) {
+// A broker that is unregistered while it runs is not ready until it is restarted.
+func TestReadinessReportsUnregisteredBroker(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "moldau.http.listener=localhost:0", "broker.heartbeat.interval.ms=50")
 	n.createTopic("events", 1, nil)
 	n.produce("events", 0, 10)
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = 1
-	if resp := ask[*kmsg.UnregisterBrokerResponse](n.raw(), req); resp.ErrorCode != 0 {
+	if resp := sendRequest[*kmsg.UnregisterBrokerResponse](n.raw(), req); resp.ErrorCode != 0 {
 		t.Fatalf("error %d: %v", resp.ErrorCode, resp.ErrorMessage)
 	}
 	url := "http://" + n.HTTPAddr().String()
@@ -148,7 +147,7 @@ func TestReadinessTellsOfAnUnregisteredBroker(t *testing.T) {
 		return status == http.StatusServiceUnavailable && strings.Contains(body, "the broker is not registered any more (STALE_BROKER_EPOCH") && strings.Contains(body, "restart it")
 	})
 	if status, body, _ := get(t, url+"/healthz", ""); status != http.StatusOK {
-		t.Errorf("its controller serves on, but it is not healthy: %d %q", status, body)
+		t.Errorf("/healthz: got %d %q, want 200 because the controller still runs", status, body)
 	}
 	n.restart()
 	n.produce("events", 10, 10)
@@ -165,9 +164,9 @@ func TestProfilesAreOffUnlessConfigured(t *testing.T) {
 	}
 }
 
-// A client that sends garbage again and again, and one that asks for topics which
-// cannot be created, must not fill the disk with log lines.
-func TestFloodsOfLogLinesAreThinnedOut(t *testing.T) {
+// Clients that repeatedly send garbage, or request topics that cannot be created, must not fill the disk with log
+// lines.
+func TestRepeatedLogLinesAreRateLimited(t *testing.T) {
 	t.Parallel()
 	n := prepareNodeOn(t, memfs.New(), "default.replication.factor=3")
 	var garbage, topics atomic.Int64
@@ -194,12 +193,12 @@ func TestFloodsOfLogLinesAreThinnedOut(t *testing.T) {
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.Topic = kmsg.StringPtr("t" + string(rune('a'+i%26)) + string(rune('a'+i/26)))
 		req.Topics = append(req.Topics, topic)
-		ask[*kmsg.MetadataResponse](c, req)
+		sendRequest[*kmsg.MetadataResponse](c, req)
 	}
-	eventually(t, "lines about both", func() bool { return garbage.Load() >= 1 && topics.Load() >= 20 })
-	// One more for each second that it took.
+	eventually(t, "both problems are logged", func() bool { return garbage.Load() >= 1 && topics.Load() >= 20 })
+	// The rate limit allows one more line per elapsed second.
 	most := int64(20 + time.Since(begun)/time.Second + 30)
-	if garbage.Load() > 4 || topics.Load() > most { // The garbage is of one address.
+	if garbage.Load() > 4 || topics.Load() > most { // The limit for garbage is lower, because all of it comes from one address.
 		t.Errorf("%d and %d lines of 200 each, want 4 and %d at most", garbage.Load(), topics.Load(), most)
 	}
 }
@@ -211,7 +210,7 @@ func (f writerFunc) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Somebody who did not ask for the HTTP server need not do without a broker for it.
+// If the default HTTP port is in use and the user has not configured it, the node logs a warning and starts anyway.
 func TestDefaultHTTPPortInUseIsAWarning(t *testing.T) {
 	t.Parallel()
 	if l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "localhost:9080"); err == nil {
@@ -228,19 +227,19 @@ func TestDefaultHTTPPortInUseIsAWarning(t *testing.T) {
 	}
 }
 
-func TestSettingsThatAskForMoreThanThereIs(t *testing.T) {
+func TestUnsupportedSettingsAreRejectedOrLogged(t *testing.T) {
 	t.Parallel()
-	for setting, want := range map[string]struct{ refused, warned string }{
-		"create.topic.policy.class.name=com.example.Policy":            {refused: "classes of Java cannot run here. Remove it only if every topic may be created"},
-		"authorizer.class.name=com.example.Authorizer":                 {refused: "which is built in"},
+	for setting, want := range map[string]struct{ rejected, warned string }{
+		"create.topic.policy.class.name=com.example.Policy":            {rejected: "classes of Java cannot run here. Remove it only if every topic may be created"},
+		"authorizer.class.name=com.example.Authorizer":                 {rejected: "which is built in"},
 		"metric.reporters=com.example.Reporter":                        {warned: "metric.reporters (metrics are served for Prometheus"},
 		"metric.reporters=org.apache.kafka.common.metrics.JmxReporter": {},
 		"log.local.retention.ms=5":                                     {warned: "log.local.retention.ms (there is no tiered storage yet)"},
 	} {
 		var log bytes.Buffer
 		_, err := Config{Overrides: []string{setting}, Logger: slog.New(slog.NewTextHandler(&log, nil))}.resolve()
-		if (err != nil) != (want.refused != "") || err != nil && !strings.Contains(err.Error(), want.refused) {
-			t.Errorf("%s: %v, want %q", setting, err, want.refused)
+		if (err != nil) != (want.rejected != "") || err != nil && !strings.Contains(err.Error(), want.rejected) {
+			t.Errorf("%s: %v, want %q", setting, err, want.rejected)
 		}
 		if (log.Len() > 0) != (want.warned != "") || !strings.Contains(log.String(), want.warned) {
 			t.Errorf("%s: log %q, want %q", setting, log.String(), want.warned)

@@ -17,14 +17,14 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestLargeAnswersTakeLittleMemory asks every API for 30,000 things at once: for as many
-// different ones as a few hundred kilobytes can name, or again and again for one that there is,
-// with all that can be said of it. The answer may have a hundred megabytes, but not the node.
-func TestLargeAnswersTakeLittleMemory(t *testing.T) {
+// TestLargeResponsesUseBoundedMemory sends requests that name 30,000 items each, either all different or the same
+// existing item repeated. The response may have a hundred megabytes, but the node's heap must grow by less than 50 MiB.
+// The full tier tests every API, and the quick tier only Metadata.
+func TestLargeResponsesUseBoundedMemory(t *testing.T) {
 	if race.Enabled {
-		t.Skip("the bound is that of the binary: with the race detector things are larger, and pools drop what they are given")
+		t.Skip("the bound does not hold under the race detector, which enlarges objects and makes pools drop them")
 	}
-	const things = 30_000
+	const items = 30_000
 	n := startNodeOn(t, memfs.New(), "auto.create.topics.enable=false")
 	n.createTopic("t", 2, nil)
 	n.produce("t", 0, 10)
@@ -35,20 +35,20 @@ func TestLargeAnswersTakeLittleMemory(t *testing.T) {
 	}
 	for _, key := range n.advertised() {
 		switch kmsg.Key(key.ApiKey) {
-		case kmsg.UnregisterBroker, kmsg.JoinGroup, kmsg.Produce, kmsg.Fetch: // They name one thing, or have tests of their own.
+		case kmsg.UnregisterBroker, kmsg.JoinGroup, kmsg.Produce, kmsg.Fetch: // These APIs name only one item or have their own tests.
 			continue
 		}
 		if !testtier.IsFull() && kmsg.Key(key.ApiKey) != kmsg.Metadata {
 			continue
 		}
-		for _, kind := range kindsOf(key.ApiKey) {
+		for _, kind := range resourceTypesOf(key.ApiKey) {
 			for depth := range 2 {
 				for _, same := range []bool{false, true} {
 					req := kmsg.RequestForKey(key.ApiKey)
 					req.SetVersion(key.MaxVersion)
-					crowd := crowd{kind: kind, things: things, depth: depth, same: same}
-					crowd.fill(reflect.ValueOf(req).Elem(), "", 0)
-					what := fmt.Sprintf("%s, kind %d, at depth %d, the same %v", kmsg.NameForKey(key.ApiKey), kind, depth, same)
+					bulkFiller := bulkFiller{kind: kind, items: items, depth: depth, same: same}
+					bulkFiller.fill(reflect.ValueOf(req).Elem(), "", 0)
+					what := fmt.Sprintf("%s, resource type %d, depth %d, repeated %v", kmsg.NameForKey(key.ApiKey), kind, depth, same)
 					n.checkMemory(what, frameOf(req, 1))
 				}
 			}
@@ -56,15 +56,15 @@ func TestLargeAnswersTakeLittleMemory(t *testing.T) {
 	}
 }
 
-// kindsOf returns the types of resources that an API is asked for.
-func kindsOf(key int16) []int64 {
+// resourceTypesOf returns the resource types with which to test an API.
+func resourceTypesOf(key int16) []int64 {
 	if key := kmsg.Key(key); key == kmsg.DescribeConfigs || key == kmsg.IncrementalAlterConfigs || key == kmsg.AlterConfigs {
 		return []int64{2, 4, 8, 16, 32}
 	}
 	return []int64{0}
 }
 
-// checkMemory sends a request, reads the answer, and looks at the memory meanwhile.
+// checkMemory sends a request, reads the response, and checks the peak heap growth in between.
 func (n *testNode) checkMemory(what string, frame []byte) {
 	n.t.Helper()
 	conn := n.dial("PLAINTEXT")
@@ -76,28 +76,28 @@ func (n *testNode) checkMemory(what string, frame []byte) {
 	}
 	var size [4]byte
 	_, err := io.ReadFull(conn, size[:])
-	answer := int64(binary.BigEndian.Uint32(size[:]))
+	respSize := int64(binary.BigEndian.Uint32(size[:]))
 	if err == nil {
-		_, err = io.CopyN(io.Discard, conn, answer)
+		_, err = io.CopyN(io.Discard, conn, respSize)
 	}
 	grown := peak() - before
 	if err != nil {
-		n.t.Errorf("%s: no answer: %v", what, err)
+		n.t.Errorf("%s: no response: %v", what, err)
 	}
 	if grown > 50*mib {
-		n.t.Errorf("%s: %d KiB are answered with %d KiB, and take %d MiB", what, len(frame)>>10, answer>>10, grown/mib)
+		n.t.Errorf("%s: a request of %d KiB has a response of %d KiB and uses %d MiB of heap", what, len(frame)>>10, respSize>>10, grown/mib)
 	}
 }
 
-// crowd fills requests: the lists at one depth have very many elements, the others one.
-type crowd struct {
-	kind          int64
-	things, depth int
-	same          bool
-	next          int
+// bulkFiller fills a request so that the lists at one nesting depth have many elements, and all other lists have one.
+type bulkFiller struct {
+	kind         int64
+	items, depth int
+	same         bool
+	next         int
 }
 
-func (c *crowd) fill(v reflect.Value, name string, depth int) {
+func (c *bulkFiller) fill(v reflect.Value, name string, depth int) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
@@ -112,11 +112,11 @@ func (c *crowd) fill(v reflect.Value, name string, depth int) {
 		}
 	case reflect.Slice:
 		if name == "ConfigNames" || name == "ReplicaAssignment" || v.Type().Elem().Kind() == reflect.Uint8 {
-			return // All configs, please.
+			return // An empty ConfigNames requests all configurations.
 		}
 		n := 1
 		if depth == c.depth {
-			n = c.things
+			n = c.items
 		}
 		v.Set(reflect.MakeSlice(v.Type(), n, n))
 		for i := range n {
@@ -139,7 +139,7 @@ func (c *crowd) fill(v reflect.Value, name string, depth int) {
 	}
 }
 
-func (c *crowd) fillNumber(v reflect.Value, name string) {
+func (c *bulkFiller) fillNumber(v reflect.Value, name string) {
 	switch {
 	case name == "ResourceType":
 		v.SetInt(c.kind)

@@ -27,13 +27,13 @@ func bomb(codec compress.Codec) []byte {
 	return b.Build()
 }
 
-// bombsPerTopic are as many as the broker decompresses at once, and one more in
-// all. The race detector makes each of them take seconds.
+// bombsPerTopic is the number of bombs that are produced concurrently to each of two topics. The total exceeds the
+// number of batches that the broker decompresses at once.
 const bombsPerTopic = 2
 
-// TestDecompressionBombsAreRefused produces batches that would fill the memory if
-// they were decompressed, several at once.
-func TestDecompressionBombsAreRefused(t *testing.T) {
+// TestDecompressionBombsAreRejected concurrently produces batches that would exhaust the memory if they were fully
+// decompressed.
+func TestDecompressionBombsAreRejected(t *testing.T) {
 	if race.Enabled {
 		t.Skip("decompressing that much takes minutes with the race detector")
 	}
@@ -54,7 +54,7 @@ func TestDecompressionBombsAreRefused(t *testing.T) {
 					c.topicID(topic)
 					wg.Go(func() {
 						if err := c.produceBatch(topic, 0, append([]byte(nil), batch...)); err == nil {
-							t.Errorf("a bomb of %d bytes was taken", len(batch))
+							t.Errorf("a bomb of %d bytes was accepted", len(batch))
 						}
 					})
 				}
@@ -72,8 +72,8 @@ func TestDecompressionBombsAreRefused(t *testing.T) {
 	}
 }
 
-// TestGiantGroupsAreRefused returns the group coordinator more than it should keep.
-func TestGiantGroupsAreRefused(t *testing.T) {
+// TestGroupCoordinatorEnforcesSizeLimits exceeds the limits on offset metadata, group size and assignment size.
+func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 	t.Parallel()
 	n := startNodeOn(t, memfs.New(), "group.initial.rebalance.delay.ms=0", "group.max.size=5")
 	n.createTopic("t", 1, nil)
@@ -87,22 +87,22 @@ func TestGiantGroupsAreRefused(t *testing.T) {
 	commit.Group, commit.Generation = "offsets", -1
 	metadata := strings.Repeat("m", 4097) // offset.metadata.max.bytes is 4096.
 	commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", TopicID: c.topicID("t"), Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1, Metadata: &metadata}}}}
-	eventually(t, "the commit is refused", func() bool { // At first the coordinator loads.
-		committed := ask[*kmsg.OffsetCommitResponse](c, commit)
+	eventually(t, "the commit is rejected", func() bool { // The first attempts fail while the coordinator is loading.
+		committed := sendRequest[*kmsg.OffsetCommitResponse](c, commit)
 		err := kerr.ErrorForCode(committed.Topics[0].Partitions[0].ErrorCode)
 		if err == nil {
-			t.Fatalf("a commit with %d bytes of metadata was taken", len(metadata))
+			t.Fatalf("a commit with %d bytes of metadata was accepted", len(metadata))
 		}
 		return errors.Is(err, kerr.OffsetMetadataTooLarge)
 	})
 
-	// More members than group.max.size. The ids come from the coordinator.
-	refused := 0
+	// Join with more members than group.max.size. The first round obtains member IDs from the coordinator.
+	rejected := 0
 	var ids []string
 	for range 10 {
-		resp := ask[*kmsg.JoinGroupResponse](c, join)
+		resp := sendRequest[*kmsg.JoinGroupResponse](c, join)
 		if errors.Is(kerr.ErrorForCode(resp.ErrorCode), kerr.GroupMaxSizeReached) {
-			refused++
+			rejected++
 		}
 		ids = append(ids, resp.MemberID)
 	}
@@ -113,37 +113,37 @@ func TestGiantGroupsAreRefused(t *testing.T) {
 		again := *join
 		again.MemberID = id
 		wg.Go(func() {
-			resp := ask[*kmsg.JoinGroupResponse](cl, &again)
+			resp := sendRequest[*kmsg.JoinGroupResponse](cl, &again)
 			mu.Lock()
 			defer mu.Unlock()
 			if errors.Is(kerr.ErrorForCode(resp.ErrorCode), kerr.GroupMaxSizeReached) {
-				refused++
+				rejected++
 			}
 		})
 	}
 	wg.Wait()
-	// Members that do not come back for a rebalance lose their place, so that
-	// how many of the ten were refused is a matter of time. How many are in is not.
+	// Members that do not rejoin during a rebalance are removed, so the number of rejections depends on timing. The
+	// limit on the group size does not.
 	describe := kmsg.NewPtrDescribeGroupsRequest()
 	describe.Groups = []string{"g"}
-	members := len(ask[*kmsg.DescribeGroupsResponse](c, describe).Groups[0].Members)
-	if refused == 0 || members > 5 {
-		t.Errorf("%d of 10 members refused and %d in the group, want some refused and at most 5", refused, members)
+	members := len(sendRequest[*kmsg.DescribeGroupsResponse](c, describe).Groups[0].Members)
+	if rejected == 0 || members > 5 {
+		t.Errorf("%d of 10 members were rejected and %d are in the group, want at least 1 and at most 5", rejected, members)
 	}
 
-	// A member whose metadata alone is larger than a record of __consumer_offsets.
+	// Join with member metadata that is larger than the maximum record size of __consumer_offsets.
 	big := *join
 	big.Group = "big"
 	big.MemberID = c.memberID(&big)
 	big.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, 2*mib)}}
 	before := heap()
-	joined := ask[*kmsg.JoinGroupResponse](c, &big)
+	joined := sendRequest[*kmsg.JoinGroupResponse](c, &big)
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Group, sync.MemberID, sync.Generation = "big", joined.MemberID, joined.Generation
 	sync.ProtocolType, sync.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
 	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: make([]byte, 2*mib)}}
 	if joined.ErrorCode == 0 {
-		resp := ask[*kmsg.SyncGroupResponse](c, sync)
+		resp := sendRequest[*kmsg.SyncGroupResponse](c, sync)
 		t.Logf("sync of a giant assignment: %v", kerr.ErrorForCode(resp.ErrorCode))
 		if resp.ErrorCode == 0 {
 			t.Error("an assignment that fits no record was acknowledged")
@@ -170,9 +170,9 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 			partition.Partition, partition.PartitionMaxBytes = p, 1
 			topic.Partitions = append(topic.Partitions, partition)
 		}
-		fetch.SessionEpoch = 0 // A new session.
+		fetch.SessionEpoch = 0 // Epoch 0 creates a new session.
 		fetch.MaxBytes, fetch.Topics = 1, append(fetch.Topics, topic)
-		if resp := ask[*kmsg.FetchResponse](c, fetch); resp.SessionID != 0 {
+		if resp := sendRequest[*kmsg.FetchResponse](c, fetch); resp.SessionID != 0 {
 			cached[resp.SessionID] = true
 		}
 	}
@@ -180,6 +180,6 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 		t.Errorf("2000 sessions of 50 partitions: the heap grew by %d MiB", grown/mib)
 	}
 	if len(cached) == 0 || len(cached) > 50 {
-		t.Errorf("%d sessions kept at once, want 1 to 50: the others are too young to give way", len(cached))
+		t.Errorf("%d sessions were cached, want 1 to 50 because recent sessions cannot be evicted", len(cached))
 	}
 }

@@ -34,7 +34,7 @@ func seedOf(t *testing.T) uint64 {
 	return seed
 }
 
-// frameOf encodes a request as a client does, with its size in front.
+// frameOf encodes a request with its size prefix.
 func frameOf(req kmsg.Request, correlation int32) []byte { return hostile.Frame(req, correlation) }
 
 func (n *testNode) dial(listener string) net.Conn {
@@ -58,7 +58,7 @@ func readFrame(conn net.Conn) ([]byte, error) {
 	return body, err
 }
 
-// heap returns the bytes in use after a collection.
+// heap returns the heap and stack bytes in use after a garbage collection.
 func heap() int64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -66,7 +66,7 @@ func heap() int64 {
 	return int64(m.HeapInuse + m.StackInuse)
 }
 
-// peakHeap watches the heap until stop is called, which gives its peak.
+// peakHeap samples the heap size until stop is called. stop returns the peak in bytes.
 func peakHeap() (stop func() int64) {
 	var peak atomic.Int64
 	done, ended := make(chan struct{}), make(chan struct{})
@@ -94,7 +94,7 @@ func peakHeap() (stop func() int64) {
 
 const mib = 1 << 20
 
-// attackWith sends frames over connection after connection until ctx ends.
+// attackWith sends hostile frames until ctx is canceled, reconnecting as needed. It returns the number of frames sent.
 func attackWith(ctx context.Context, f *hostile.Frames, addr string) (sent int) {
 	for ctx.Err() == nil {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
@@ -108,7 +108,7 @@ func attackWith(ctx context.Context, f *hostile.Frames, addr string) (sent int) 
 			sent++
 			_ = conn.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
 			if _, err := readFrame(conn); err != nil {
-				break // Closed, or one of those that wait.
+				break // The node has closed the connection, or the request is blocking.
 			}
 		}
 		_ = conn.Close()
@@ -116,10 +116,10 @@ func attackWith(ctx context.Context, f *hostile.Frames, addr string) (sent int) 
 	return sent
 }
 
-// TestHostileFramesHarmNobody has connections send random requests of every API,
-// whole and damaged, to both listeners, while a well-behaved client produces and
-// fetches. Nothing panics, the client notices nothing, and the memory stays small.
-func TestHostileFramesHarmNobody(t *testing.T) {
+// TestHostileFramesDoNotAffectOtherClients sends random requests of every API, both intact and corrupted, to both
+// listeners while a well-behaved client produces and fetches. The node must not panic, the client must see no errors,
+// and memory must stay bounded.
+func TestHostileFramesDoNotAffectOtherClients(t *testing.T) {
 	seed := seedOf(t)
 	n := startNodeOn(t, memfs.New(), "group.initial.rebalance.delay.ms=0")
 	n.createTopic("good", 2, nil)
@@ -138,7 +138,7 @@ func TestHostileFramesHarmNobody(t *testing.T) {
 	top := peak()
 	t.Logf("%d hostile frames, %d records of the good client; heap %d MiB before, %d at its peak, %d after", sent.Load(), good, before/mib, top/mib, heap()/mib)
 	if sent.Load() < 100 || good < 10 {
-		t.Error("hardly anything happened")
+		t.Error("too few frames or records for a meaningful test")
 	}
 	if top > before+300*mib {
 		t.Errorf("the heap grew from %d to %d MiB", before/mib, top/mib)
@@ -146,8 +146,8 @@ func TestHostileFramesHarmNobody(t *testing.T) {
 	n.produce("good", 1_000_000, 10)
 }
 
-// wellBehaved produces and fetches until ctx ends, and fails the test if a round
-// trip fails or takes long. It returns how many records came back.
+// wellBehaved produces and fetches until ctx is canceled, and fails the test if a round trip fails or takes over 10
+// seconds. It returns the number of round trips.
 func (n *testNode) wellBehaved(ctx context.Context) (records int) {
 	n.t.Helper()
 	cl := n.client(kgo.DefaultProduceTopic("good"), kgo.ConsumeTopics("good"), kgo.ProducerLinger(0), kgo.FetchMaxWait(100*time.Millisecond))
@@ -167,9 +167,9 @@ func (n *testNode) wellBehaved(ctx context.Context) (records int) {
 	return records
 }
 
-// TestGiantLengthsCostNothing announces frames that never come: too large ones
-// end the connection, allowed ones take no memory before their bytes are there.
-func TestGiantLengthsCostNothing(t *testing.T) {
+// TestAnnouncedFrameSizeAllocatesNoMemory sends size prefixes without the frames. An excessive size closes the
+// connection. A permitted size uses no memory until the bytes arrive.
+func TestAnnouncedFrameSizeAllocatesNoMemory(t *testing.T) {
 	n := startNodeOn(t, memfs.New())
 	for _, size := range []uint32{math.MaxInt32, 1 << 31, math.MaxUint32, 100*mib + 1, 0} {
 		conn := n.dial("PLAINTEXT")
@@ -185,7 +185,7 @@ func TestGiantLengthsCostNothing(t *testing.T) {
 		conns[i] = n.dial("PLAINTEXT")
 		_, _ = conns[i].Write(append(binary.BigEndian.AppendUint32(nil, 100*mib), frameOf(kmsg.NewPtrMetadataRequest(), 1)[4:]...))
 	}
-	n.createTopic("good", 1, nil) // The node has seen all of them by now, or nearly.
+	n.createTopic("good", 1, nil) // This round trip gives the node time to read the size prefixes.
 	n.produce("good", 0, 100)
 	if top := peak(); top > before+50*mib {
 		t.Errorf("50 announcements of 100 MiB: the heap grew from %d to %d MiB", before/mib, top/mib)
@@ -197,9 +197,9 @@ func isReset(err error) bool {
 	return errors.As(err, &op) && !op.Timeout()
 }
 
-// TestThoseWhoNeverReadAreHeldBack has clients ask for much and read nothing: the
-// node stops reading from them instead of piling up answers.
-func TestThoseWhoNeverReadAreHeldBack(t *testing.T) {
+// TestClientsThatNeverReadGetBackpressure has clients send many requests without reading the responses. The node must
+// stop reading from them instead of buffering responses.
+func TestClientsThatNeverReadGetBackpressure(t *testing.T) {
 	n := startNodeOn(t, memfs.New())
 	n.createTopic("good", 1, nil)
 	c := n.raw()
@@ -224,7 +224,7 @@ func TestThoseWhoNeverReadAreHeldBack(t *testing.T) {
 		_ = conn.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
 		for range 20_000 {
 			if _, err := conn.Write(frame); err != nil {
-				break // The node reads no more.
+				break // The node has stopped reading.
 			}
 		}
 	}
@@ -236,8 +236,8 @@ func TestThoseWhoNeverReadAreHeldBack(t *testing.T) {
 	}
 }
 
-// TestIdleConnectionsAreCheap opens many connections that have spoken once.
-func TestIdleConnectionsAreCheap(t *testing.T) {
+// TestIdleConnectionsUseLittleMemory measures the memory of connections that are idle after one request.
+func TestIdleConnectionsUseLittleMemory(t *testing.T) {
 	const connections = 2000
 	n := startNodeOn(t, memfs.New())
 	before := heap()

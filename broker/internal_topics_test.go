@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// A node alone has a configuration for production: its groups work, with as many copies of
-// their offsets as there can be.
+// Groups work on a single node that is configured with a replication factor of 3 for __consumer_offsets. The topic gets
+// as many replicas as there are brokers.
 func TestGroupsWorkWithFewerBrokersThanReplicas(t *testing.T) {
 	t.Parallel()
 	n := prepareNodeOn(t, memfs.New(), "offsets.topic.replication.factor=3", "group.initial.rebalance.delay.ms=0")
@@ -37,7 +37,7 @@ func TestGroupsWorkWithFewerBrokersThanReplicas(t *testing.T) {
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	if said := strings.Count(lines.String(), "too few brokers"); said != 1 {
-		t.Errorf("said %d times:\n%s", said, &lines)
+	if count := strings.Count(lines.String(), "too few brokers"); count != 1 {
+		t.Errorf("the warning was logged %d times, want once:\n%s", count, &lines)
 	}
 }

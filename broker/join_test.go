@@ -10,11 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// joiner is a broker whose start is under way.
+// joiner is a broker that is starting in the background.
 type joiner struct {
 	*testNode
 	readyURL string
-	started  chan struct{} // Closed when Start has returned.
+	started  chan struct{} // started is closed when Start has returned.
 	err      error
 }
 
@@ -43,7 +43,7 @@ func startJoining(t *testing.T, controller string, environ []string, overrides .
 	return j
 }
 
-func (j *joiner) expectToSay(want string) {
+func (j *joiner) wantReadinessMessage(want string) {
 	j.t.Helper()
 	var body string
 	defer func() {
@@ -51,7 +51,7 @@ func (j *joiner) expectToSay(want string) {
 			j.t.Log(body)
 		}
 	}()
-	eventually(j.t, "the broker says "+want, func() bool {
+	eventually(j.t, "/readyz contains "+want, func() bool {
 		_, body, _ = get(j.t, j.readyURL, "")
 		return strings.Contains(body, want)
 	})
@@ -62,34 +62,34 @@ func loginAtControllers(user, password string) string {
 		`required username="` + user + `" password="` + password + `";`
 }
 
-// The ACLs that the broker asks for must be enough for it to join.
+// The ACLs that the broker's hint names must be sufficient for the broker to join.
 func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
 	t.Parallel()
-	first := startNode(t, guarded()...)
-	j := startJoining(t, first.Addr("CONTROLLER").String(), nil, guarded(loginAtControllers("alice", "hush-alice"))...)
+	first := startNode(t, securedSettings()...)
+	j := startJoining(t, first.Addr("CONTROLLER").String(), nil, securedSettings(loginAtControllers("alice", "hush-alice"))...)
 	allow := func(op kadm.ACLOperation) {
 		acls := kadm.NewACLs().Allow("User:alice").Clusters().Operations(op).ResourcePatternType(kadm.ACLPatternLiteral)
-		results, err := kadm.NewClient(first.client(comingAs("root"))).CreateACLs(t.Context(), acls)
+		results, err := kadm.NewClient(first.client(loginAs("root"))).CreateACLs(t.Context(), acls)
 		if err != nil || results[0].Err != nil {
 			t.Fatal(results, err)
 		}
 	}
 	const denied = "the controllers deny this node access: it needs the ACL CLUSTER_ACTION on the cluster, and ALTER"
-	j.expectToSay("formatting the log directories: " + denied)
+	j.wantReadinessMessage("formatting the log directories: " + denied)
 	allow(kadm.OpAlter)
-	j.expectToSay("metadata of the controllers: " + denied)
+	j.wantReadinessMessage("metadata of the controllers: " + denied)
 	allow(kadm.OpClusterAction)
 	if <-j.started; j.err != nil {
 		t.Fatal(j.err)
 	}
 }
 
-func TestJoiningBrokerNamesTheCause(t *testing.T) {
+func TestJoiningBrokerReportsWhyItCannotConnect(t *testing.T) {
 	t.Parallel()
-	authority, untrusted := newTestAuthority(t), newTestAuthority(t)
-	plaintext, withSASL, withTLS := startNode(t), startNode(t, guarded()...), startNode(t, authority.settings()...)
+	ca, untrusted := newTestCA(t), newTestCA(t)
+	plaintext, withSASL, withTLS := startNode(t), startNode(t, securedSettings()...), startNode(t, ca.settings()...)
 	foreignKey := "ssl.keystore.location=" + untrusted.store("node", time.Hour)
-	wrongPassword := guarded(loginAtControllers("alice", "wrong"))
+	wrongPassword := securedSettings(loginAtControllers("alice", "wrong"))
 	const controller, tlsFailed, dropped = "CONTROLLER", "the TLS handshake with", "reject or drop requests"
 	for name, test := range map[string]struct {
 		node      *testNode
@@ -100,18 +100,18 @@ func TestJoiningBrokerNamesTheCause(t *testing.T) {
 		"wrong password":       {withSASL, controller, wrongPassword, "SASL authentication"},
 		"SASL is missing":      {withSASL, controller, nil, dropped},
 		"untrusted controller": {withTLS, controller, untrusted.settings(), tlsFailed},
-		"untrusted broker":     {withTLS, controller, authority.settings(foreignKey), tlsFailed},
+		"untrusted broker":     {withTLS, controller, ca.settings(foreignKey), tlsFailed},
 		"TLS is missing":       {withTLS, controller, nil, dropped},
-		"TLS is not expected":  {plaintext, controller, authority.settings(), tlsFailed},
+		"TLS is not expected":  {plaintext, controller, ca.settings(), tlsFailed},
 		"a broker's listener":  {plaintext, "PLAINTEXT", nil, "names a broker listener"},
-		"SASL is not expected": {plaintext, controller, guarded(), "SASL authentication"},
+		"SASL is not expected": {plaintext, controller, securedSettings(), "SASL authentication"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			address := test.node.Addr(test.listener).String()
-			startJoining(t, address, nil, test.overrides...).expectToSay(test.want)
-			startJoining(t, address, []string{"CLUSTER_ID=abc"}, test.overrides...).expectToSay(test.want)
+			startJoining(t, address, nil, test.overrides...).wantReadinessMessage(test.want)
+			startJoining(t, address, []string{"CLUSTER_ID=abc"}, test.overrides...).wantReadinessMessage(test.want)
 		})
 	}
 	foreign := startJoining(t, plaintext.Addr(controller).String(), []string{"CLUSTER_ID=abc"})
-	foreign.expectToSay("belong to another cluster")
+	foreign.wantReadinessMessage("belong to another cluster")
 }

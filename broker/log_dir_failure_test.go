@@ -17,10 +17,10 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestFailedLogDirTakesOnlyItsPartitions lets an operation fail in the second of
-// two log directories. Its partitions answer KAFKA_STORAGE_ERROR and lose their
-// leader, those of the first go on, and a restart after the repair brings all back.
-func TestFailedLogDirTakesOnlyItsPartitions(t *testing.T) {
+// TestLogDirFailureAffectsOnlyItsPartitions makes an operation fail in the second of two log directories. The
+// partitions in that directory respond with KAFKA_STORAGE_ERROR and lose their leader, while the others keep working. A
+// restart after the repair brings all partitions back.
+func TestLogDirFailureAffectsOnlyItsPartitions(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]faultfs.Fault{
 		"write a batch":     {Kinds: []faultfs.Kind{faultfs.Write}, Path: "/b/t-*/*.log"},
@@ -47,14 +47,14 @@ func TestFailedLogDirTakesOnlyItsPartitions(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			where, _ := c.logDirs("t")
-			if len(where["/a"]) != 4 || len(where["/b"]) != 4 {
-				t.Fatalf("partitions %v", where)
+			partitionsByDir, _ := c.logDirs("t")
+			if len(partitionsByDir["/a"]) != 4 || len(partitionsByDir["/b"]) != 4 {
+				t.Fatalf("partitions %v", partitionsByDir)
 			}
 			fault.Err = syscall.EIO
 			injected := faulty.Inject(fault)
-			eventually(t, "the fault shows", func() bool {
-				for _, p := range where["/b"] {
+			eventually(t, "the log directory is offline", func() bool {
+				for _, p := range partitionsByDir["/b"] {
 					err := c.produce("t", p)
 					if err == nil && injected.Hits() > 0 && fault.Times != 1 && slices.Contains(fault.Kinds, faultfs.Sync) {
 						t.Fatalf("partition %d: acknowledged although a sync failed", p)
@@ -63,13 +63,13 @@ func TestFailedLogDirTakesOnlyItsPartitions(t *testing.T) {
 				_, errs := c.logDirs("t")
 				return errors.Is(errs["/b"], kerr.KafkaStorageError)
 			})
-			checkDirIsOffline(t, c, where)
+			checkDirIsOffline(t, c, partitionsByDir)
 			faulty.Clear()
-			checkDirIsOffline(t, c, where) // A directory that has failed stays offline.
+			checkDirIsOffline(t, c, partitionsByDir) // A directory that has failed stays offline.
 			n.restart()
-			told := c.history
+			acknowledged := c.history
 			c = n.raw()
-			c.history = told
+			c.history = acknowledged
 			for p := range int32(8) {
 				if err := c.produce("t", p); err != nil {
 					t.Errorf("partition %d after the repair: %v", p, err)
@@ -83,27 +83,27 @@ func TestFailedLogDirTakesOnlyItsPartitions(t *testing.T) {
 	}
 }
 
-// TestFailureBeforeALogIsSetAsideTakesOnlyItsDirectory lets one of two disks fail at the moment when
-// a start moves a directory out of the way that the cluster does not know.
-func TestFailureBeforeALogIsSetAsideTakesOnlyItsDirectory(t *testing.T) {
+// One of two disks fails while the starting node renames an unknown partition directory to -stray. Only that disk's log
+// directory goes offline.
+func TestFailedStrayRenameAffectsOnlyItsLogDir(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	faulty := faultfs.New(mem)
 	n := startNodeOn(t, faulty)
 	n.createTopic("t", 2, nil)
-	where, _ := n.raw().logDirs("t")
+	partitionsByDir, _ := n.raw().logDirs("t")
 	n.stop()
 	if err := mem.MkdirAll("/b/unknown-0", 0o755); err != nil {
 		t.Fatal(err)
 	}
 	faulty.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename}, Path: "/b/unknown-0", Err: syscall.EIO})
 	n.start()
-	checkDirIsOffline(t, n.raw(), where)
+	checkDirIsOffline(t, n.raw(), partitionsByDir)
 }
 
-func checkDirIsOffline(t *testing.T, c *rawClient, where map[string][]int32) {
+func checkDirIsOffline(t *testing.T, c *rawClient, partitionsByDir map[string][]int32) {
 	t.Helper()
-	for _, p := range where["/b"] {
+	for _, p := range partitionsByDir["/b"] {
 		eventually(t, "the partition loses its leader", func() bool { return c.leader("t", p) == -1 })
 		if err := c.produce("t", p); !errors.Is(err, kerr.KafkaStorageError) {
 			t.Errorf("produce to partition %d of the failed directory: %v", p, err)
@@ -112,7 +112,7 @@ func checkDirIsOffline(t *testing.T, c *rawClient, where map[string][]int32) {
 			t.Errorf("fetch from partition %d of the failed directory: %v", p, err)
 		}
 	}
-	for _, p := range where["/a"] {
+	for _, p := range partitionsByDir["/a"] {
 		if err := c.produce("t", p); err != nil {
 			t.Errorf("produce to partition %d of the good directory: %v", p, err)
 		}
@@ -122,9 +122,9 @@ func checkDirIsOffline(t *testing.T, c *rawClient, where map[string][]int32) {
 	}
 }
 
-// TestNodeEndsWithoutWorkingLogDir lets every log directory fail, or the one that
-// holds the metadata log: the node says so by Done, and can be shut down.
-func TestNodeEndsWithoutWorkingLogDir(t *testing.T) {
+// TestNodeStopsWithoutWorkingLogDir makes all log directories fail, or the one with the metadata log. The node must
+// close its Done channel, and Shutdown must return the I/O error.
+func TestNodeStopsWithoutWorkingLogDir(t *testing.T) {
 	t.Parallel()
 	for name, paths := range map[string][]string{
 		"all directories":        {"/a/t-*/*.log", "/b/t-*/*.log"},
@@ -161,13 +161,13 @@ func TestNodeEndsWithoutWorkingLogDir(t *testing.T) {
 			select {
 			case <-n.Done():
 			case <-ctx.Done():
-				t.Fatal("the node goes on without its log directories")
+				t.Fatal("the node keeps running without its log directories")
 			}
 			cancel()
 			began := time.Now()
 			err = n.Shutdown(context.Background())
 			if !errors.Is(err, syscall.EIO) {
-				t.Errorf("shutdown: %v, want the reason", err)
+				t.Errorf("shutdown: got %v, want EIO", err)
 			}
 			if took := time.Since(began); took > 10*time.Second {
 				t.Errorf("shutdown took %v", took)

@@ -18,9 +18,9 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// Two controllers, which need each other, and a broker speak nothing but SCRAM, also when they all
-// start anew and none knows the users yet.
-func TestClusterThatHasOnlySCRAM(t *testing.T) {
+// Two controllers and a broker authenticate only with SCRAM. The quorum needs both controllers, so they must log in to
+// each other after a full restart, before either has loaded the users from the metadata log.
+func TestSCRAMOnlyClusterSurvivesFullRestart(t *testing.T) {
 	t.Parallel()
 	const entry = ".scram-sha-512.sasl.jaas.config=" + sasl.SCRAMModule + ` required username="node" password="a,b";`
 	c := newTestCluster(t, 3, func(controllers []string) string { return staticVoters(controllers[:2]) },
@@ -40,7 +40,7 @@ func TestClusterThatHasOnlySCRAM(t *testing.T) {
 	alice := c.nodes[2].client(kgo.SASL(franzscram.Auth{User: "alice", Pass: "secret"}.AsSha512Mechanism()))
 	token, err := kmsg.NewPtrCreateDelegationTokenRequest().RequestWith(t.Context(), alice.SeedBrokers()[0])
 	if err != nil || token.ErrorCode != 0 || token.PrincipalName != "alice" {
-		t.Fatalf("a token through the broker: %+v, %v", token, err)
+		t.Fatalf("creating a token through the broker: %+v, %v", token, err)
 	}
 	for i, n := range slices.Backward(c.nodes) {
 		if c.nodes[i] = nil; i == 2 {
@@ -53,34 +53,34 @@ func TestClusterThatHasOnlySCRAM(t *testing.T) {
 	job := as(franzscram.Auth{User: token.TokenID, Pass: scram.TokenPassword(token.HMAC), IsToken: true})
 	c.createTopic(job, "t", 1, nil)
 	if err := job.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
-		t.Errorf("a record for all replicas: %v", err)
+		t.Errorf("producing to all replicas: %v", err)
 	}
 	if _, err := kadm.NewClient(job).RenewDelegationToken(t.Context(), token.HMAC, -1); !errors.Is(err, kerr.DelegationTokenRequestNotAllowed) {
-		t.Errorf("a token renews itself: %v", err)
+		t.Errorf("renewal after a token login: got %v, want DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", err)
 	}
 	if err := as(franzscram.Auth{User: "alice", Pass: "wrong"}).Ping(t.Context()); !errors.Is(err, kerr.SaslAuthenticationFailed) {
 		t.Errorf("a wrong password: %v", err)
 	}
 }
 
-func TestAStrangersNamesFillNeitherLogNorMetrics(t *testing.T) {
+func TestLongClientNamesAreTruncatedInLogAndMetrics(t *testing.T) {
 	t.Parallel()
-	n := prepareNodeOn(t, memfs.New(), guarded()...)
+	n := prepareNodeOn(t, memfs.New(), securedSettings()...)
 	logged := logToFile(t, &n.cfg)
 	n.start()
 	conn, long := n.dial("PLAINTEXT"), strings.Repeat("x", 30_000)
 	greeting := kmsg.NewRequestFormatter(kmsg.FormatterClientID(long)).AppendRequest(nil,
 		&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: long, ClientSoftwareVersion: long}, 1)
 	var shown bytes.Buffer
-	for _, refused := range []bool{false, true} {
+	for _, rejected := range []bool{false, true} {
 		_, _ = conn.Write(greeting)
-		if _, err := readFrame(conn); (err != nil) != refused || n.metrics.Write(t.Context(), &shown) != nil {
-			t.Fatalf("to be refused: %v, and the error is %v", refused, err)
+		if _, err := readFrame(conn); (err != nil) != rejected || n.metrics.Write(t.Context(), &shown) != nil {
+			t.Fatalf("got error %[2]v, want rejection %[1]v", rejected, err)
 		}
 	}
 	for where, text := range map[string]string{"log": logged(), "metrics": shown.String()} {
 		if !strings.Contains(text, long[:100]) || strings.Contains(text, long[:1000]) {
-			t.Errorf("%s: want just the beginning of the names", where)
+			t.Errorf("%s: want the names to be truncated", where)
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// BenchmarkScrape10000Partitions is /metrics of a node with 10,000 partitions, all
-// of which a group lags behind in.
+// BenchmarkScrape10000Partitions measures /metrics on a node with 10,000 partitions and a group that has lag in each of
+// them.
 func BenchmarkScrape10000Partitions(b *testing.B) {
 	node, err := Start(b.Context(), Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a", "controller.quorum.bootstrap.servers=localhost:0",

@@ -24,7 +24,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// scrape is what /metrics says at one time.
+// scrape is a parsed snapshot of /metrics.
 type scrape struct {
 	t        *testing.T
 	families map[string]*dto.MetricFamily
@@ -44,15 +44,15 @@ func (n *testNode) scrape() *scrape {
 	return &scrape{n.t, families}
 }
 
-// find returns the one sample of a metric that has exactly these labels, given as
-// name and value in turns.
+// find returns the sample of a metric that has exactly these labels, or nil. The labels are given as alternating names
+// and values.
 func (s *scrape) find(name string, labels ...string) *dto.Metric {
 	s.t.Helper()
 	var found *dto.Metric
 	for _, m := range s.families[name].GetMetric() {
 		if maps.Equal(labelsOf(m), pairs(labels)) {
 			if found != nil {
-				s.t.Fatalf("%s%v is there twice", name, labels)
+				s.t.Fatalf("%s%v is exported twice", name, labels)
 			}
 			found = m
 		}
@@ -110,7 +110,7 @@ func (s *scrape) values(name, label string) []string {
 	return slices.Sorted(maps.Keys(seen))
 }
 
-// batchAt is a batch of that many records with one timestamp.
+// batchAt returns a batch with the given number of records, which all have the same timestamp.
 func batchAt(at time.Time, records int) []byte {
 	b := record.NewBuilder(record.NewOptions(0))
 	for i := range records {
@@ -119,11 +119,11 @@ func batchAt(at time.Time, records int) []byte {
 	return b.Build()
 }
 
-// write appends batches to partition 0 and 1 of a topic, and gives their size.
+// write produces a batch to each of the given partitions, and returns their total size in bytes.
 func (c *rawClient) write(topic string, batches map[int32][]byte) (size int) {
 	c.t.Helper()
 	for partition, batch := range batches {
-		resp := ask[*kmsg.ProduceResponse](c, produceRequest(topic, partition, batch))
+		resp := sendRequest[*kmsg.ProduceResponse](c, produceRequest(topic, partition, batch))
 		if code := resp.Topics[0].Partitions[0].ErrorCode; code != 0 {
 			c.t.Fatalf("produce to %s-%d: error %d", topic, partition, code)
 		}
@@ -132,16 +132,16 @@ func (c *rawClient) write(topic string, batches map[int32][]byte) (size int) {
 	return size
 }
 
-func TestMetricsOfTopicsAreTrue(t *testing.T) {
+func TestTopicMetricsMatchTraffic(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	n.createTopic("events", 2, nil)
 	n.createTopic("other", 1, nil)
-	c := n.named()
+	c := n.rawWithTopicNames()
 	size := c.write("events", map[int32][]byte{0: batchAt(time.Now(), 7), 1: batchAt(time.Now(), 30)})
 	otherSize := c.write("other", map[int32][]byte{0: batchAt(time.Now(), 5)})
-	if code := ask[*kmsg.ProduceResponse](c, produceRequest("events", 0, []byte("nonsense"))).Topics[0].Partitions[0].ErrorCode; code == 0 {
-		t.Fatal("nonsense was taken for records")
+	if code := sendRequest[*kmsg.ProduceResponse](c, produceRequest("events", 0, []byte("nonsense"))).Topics[0].Partitions[0].ErrorCode; code == 0 {
+		t.Fatal("an invalid batch was accepted")
 	}
 
 	s := n.scrape()
@@ -159,9 +159,9 @@ func TestMetricsOfTopicsAreTrue(t *testing.T) {
 	s.want(3, "kafka_server_replicamanager_leadercount")
 	s.want(1, "kafka_log_log_numlogsegments", "topic", "events", "partition", "0")
 
-	fetched := ask[*kmsg.FetchResponse](c, fetchRequest("events", 1)).Topics[0].Partitions[0].RecordBatches
-	if ask[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0)).Topics[0].Partitions[0].ErrorCode == 0 {
-		t.Fatal("records of a topic that does not exist")
+	fetched := sendRequest[*kmsg.FetchResponse](c, fetchRequest("events", 1)).Topics[0].Partitions[0].RecordBatches
+	if sendRequest[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0)).Topics[0].Partitions[0].ErrorCode == 0 {
+		t.Fatal("a fetch from an unknown topic succeeded")
 	}
 	s = n.scrape()
 	s.want(float64(len(fetched)), "kafka_server_brokertopicmetrics_bytesout_total", "topic", "events")
@@ -179,15 +179,15 @@ func TestMetricsOfTopicsAreTrue(t *testing.T) {
 	})
 }
 
-// A real client's records, a real group's commits.
-func TestLagOfGroupsIsTrue(t *testing.T) {
+// The lag metrics match the records and offset commits of a real client.
+func TestGroupLagMetricsMatchCommits(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("events", 1, nil)
 	const records = 50
 	old := time.Now().Add(-time.Hour)
 	cl := n.client(kgo.DefaultProduceTopic("events"))
-	for i := range records { // One batch each.
+	for i := range records { // Each record gets its own batch.
 		r := &kgo.Record{Timestamp: old.Add(time.Duration(i) * time.Minute), Value: fmt.Append(nil, i)}
 		if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
 			t.Fatal(err)
@@ -218,13 +218,13 @@ func TestLagOfGroupsIsTrue(t *testing.T) {
 	for _, at := range []int{0, 20, 49} {
 		commit(int64(at))
 		check(records-at, old.Add(time.Duration(at)*time.Minute))
-		check(records-at, old.Add(time.Duration(at)*time.Minute)) // From memory.
+		check(records-at, old.Add(time.Duration(at)*time.Minute)) // The second scrape uses the cached timestamp.
 	}
 	commit(10)
 	if _, err := n.admin().DeleteRecords(t.Context(), offsetsOf("events", 30)); err != nil {
 		t.Fatal(err)
 	}
-	check(40, old.Add(30*time.Minute)) // What is deleted cannot be read any more.
+	check(40, old.Add(30*time.Minute)) // The age is that of the oldest record that has not been deleted.
 	commit(records)
 	s := n.scrape()
 	s.want(0, "moldau_group_lag", labels...)
@@ -250,16 +250,16 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("events", 1, nil)
-	c := n.named()
+	c := n.rawWithTopicNames()
 	for range 5 {
-		ask[*kmsg.ListGroupsResponse](c, kmsg.NewPtrListGroupsRequest())
+		sendRequest[*kmsg.ListGroupsResponse](c, kmsg.NewPtrListGroupsRequest())
 	}
-	ask[*kmsg.ProduceResponse](c, produceRequest(kafka.ConsumerOffsetsTopic, 0, batchAt(time.Now(), 1)))
+	sendRequest[*kmsg.ProduceResponse](c, produceRequest(kafka.ConsumerOffsetsTopic, 0, batchAt(time.Now(), 1)))
 	c.write("events", map[int32][]byte{0: batchAt(time.Now(), 1)})
 	waiting := fetchRequest("events", 0)
 	waiting.Topics[0].Partitions[0].FetchOffset = 1
 	waiting.MaxWaitMillis, waiting.MinBytes = 200, 1
-	ask[*kmsg.FetchResponse](c, waiting)
+	sendRequest[*kmsg.FetchResponse](c, waiting)
 
 	// A client may have its response before the broker has counted it.
 	eventually(t, "all requests are counted", func() bool {
@@ -287,7 +287,7 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 	total := s.find("kafka_network_requestmetrics_totaltimems", "request", "FetchConsumer").GetHistogram().GetSampleSum()
 	remote := s.find("kafka_network_requestmetrics_remotetimems", "request", "FetchConsumer").GetHistogram().GetSampleSum()
 	local := s.find("kafka_network_requestmetrics_localtimems", "request", "FetchConsumer").GetHistogram().GetSampleSum()
-	// It waited on the goroutine that handles requests, which must not count as work.
+	// The fetch waited on the goroutine that handles requests. That wait must count as remote time, not as local time.
 	if total < 199 || remote <= 0 || local > total-remote+1e-6 {
 		t.Errorf("a fetch that waited 200 ms took %v ms: %v local, %v remote", total, local, remote)
 	}
@@ -296,7 +296,7 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 func TestConnectionsAreCounted(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	// Settled: nothing else opens or closes connections from now on.
+	// Wait until the node has checked its advertised listener. Afterwards only this test opens and closes connections.
 	eventually(t, "the node has tried its own address", func() bool {
 		return n.scrape().value("kafka_server_socket_server_metrics_connection_close_total", "listener", "PLAINTEXT") == 1
 	})
@@ -323,7 +323,7 @@ func TestConnectionsAreCounted(t *testing.T) {
 	s.want(created, "moldau_connections_closed_total", "listener", "PLAINTEXT", "reason", "client")
 }
 
-func TestSeriesAreBounded(t *testing.T) {
+func TestMetricCardinalityIsBounded(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "moldau.metrics.max.topics=2", "moldau.metrics.max.partitions=4", "moldau.metrics.max.groups=2")
 	for _, topic := range []string{"a", "b", "c"} {
@@ -346,7 +346,7 @@ func TestSeriesAreBounded(t *testing.T) {
 		t.Errorf("topics %v, want %v", topics, want)
 	}
 	s.want(2, "moldau_metrics_dropped", "what", "topics")
-	// 3 topics of 3 partitions and 50 of __consumer_offsets.
+	// There are 59 partitions: 3 in each of 3 topics, and 50 in __consumer_offsets.
 	if got := len(s.families["kafka_log_log_size"].GetMetric()); got != 4 {
 		t.Errorf("%d partitions", got)
 	}
@@ -355,12 +355,12 @@ func TestSeriesAreBounded(t *testing.T) {
 		t.Errorf("groups %v", groups)
 	}
 	s.want(1, "moldau_metrics_dropped", "what", "groups")
-	// A group is shown with all its partitions or none.
+	// The lag of a group is exported for all of its partitions or for none.
 	if groups := s.values("moldau_group_lag", "group"); !slices.Equal(groups, []string{"g1"}) {
 		t.Errorf("groups with lags: %v", groups)
 	}
 	s.want(3, "moldau_metrics_dropped", "what", "group partitions")
-	// Totals know all of them.
+	// The totals include the topics, partitions and groups whose own series were dropped.
 	s.want(59, "kafka_server_replicamanager_partitioncount")
 	s.want(3, "kafka_coordinator_group_groupmetadatamanager_numgroups")
 	if in := s.value("kafka_server_brokertopicmetrics_messagesin_total"); in < 30 {
@@ -368,9 +368,9 @@ func TestSeriesAreBounded(t *testing.T) {
 	}
 }
 
-// TestMetricsOfProduceDoNotAllocate compares a node with its counters to the bound
-// that holds for the handler alone, see TestHotPathsDoNotAllocatePerRecord.
-func TestMetricsOfProduceDoNotAllocate(t *testing.T) {
+// TestProduceMetricsDoNotAllocate checks that a whole node with metrics meets the allocation bound of the produce
+// handler alone. See TestHotPathsDoNotAllocatePerRecord.
+func TestProduceMetricsDoNotAllocate(t *testing.T) {
 	if race.Enabled {
 		t.Skip("the race detector allocates")
 	}
@@ -401,7 +401,7 @@ func TestMetricsOfProduceDoNotAllocate(t *testing.T) {
 	}
 }
 
-// A scrape must not be able to hang, whatever the node is doing.
+// A metrics scrape must not hang, even after the node has stopped.
 func TestMetricsAreServedWhileTheNodeStops(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -412,14 +412,14 @@ func TestMetricsAreServedWhileTheNodeStops(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := n.metrics.Write(ctx, io.Discard); !errors.Is(err, context.Canceled) {
-		t.Errorf("scrape of a client that has left: %v", err)
+		t.Errorf("scrape with a canceled context: %v", err)
 	}
 	if !strings.Contains(n.health.Readiness().Reasons[0].Detail, "stopping") {
 		t.Errorf("%+v", n.health.Readiness())
 	}
 }
 
-func TestLagOfPartitionsThatOthersLead(t *testing.T) {
+func TestGroupLagIncludesPartitionsOnOtherBrokers(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "offsets.topic.num.partitions=1", "moldau.http.listener=localhost:0")
 	c.start(0, 1, 2)

@@ -24,7 +24,8 @@ import (
 
 var moved = kafka.TopicPartition{Topic: "moved"}
 
-// withThreeDisks starts a node whose partition is in /b, since it was asked for before it came.
+// withThreeDisks starts a node with three log directories and one partition. The partition is in /b, because
+// AlterReplicaLogDirs requested that directory before the topic was created.
 func withThreeDisks(t *testing.T) (*testNode, *faultfs.FS) {
 	t.Helper()
 	disks := faultfs.New(memfs.New())
@@ -45,7 +46,8 @@ func (n *testNode) alterLogDir(dir string, want error) {
 	}
 }
 
-// awaitIn waits until DescribeLogDirs has the logs there, and the metadata the replica in the first.
+// awaitIn waits until the replica has a leader and both DescribeLogDirs and the metadata place it in dirs[0]. Further
+// elements of dirs describe the expected future replicas.
 func (n *testNode) awaitIn(dirs ...string) {
 	n.t.Helper()
 	admin := n.admin()
@@ -80,7 +82,7 @@ func (n *testNode) throttleMoves(rate int64) {
 	})
 }
 
-func TestThrottledMoveIsCancelledOrGoesOnAfterARestart(t *testing.T) {
+func TestThrottledMoveCanBeCanceledAndResumesAfterRestart(t *testing.T) {
 	t.Parallel()
 	n, _ := withThreeDisks(t)
 	n.throttleMoves(0)
@@ -98,7 +100,8 @@ func TestThrottledMoveIsCancelledOrGoesOnAfterARestart(t *testing.T) {
 	checkDense(t, moved.Topic, n.consume(moved.Topic, 500), 500)
 }
 
-// The checkpoints of the destination name the partition, which has no directory of that name there.
+// During a move, the checkpoints of the destination name a partition that has only a future directory there. The
+// shutdown must still count as clean.
 func TestShutdownDuringAMoveIsClean(t *testing.T) {
 	t.Parallel()
 	n, _ := withThreeDisks(t)
@@ -112,13 +115,14 @@ func TestShutdownDuringAMoveIsClean(t *testing.T) {
 	}
 }
 
-// The disk goes wrong at the last moment, when the controller has been told of the new directory.
-func TestMoveMeetsABadDisk(t *testing.T) {
+// A disk fails at the end of a move, after the controller has been informed of the new directory.
+func TestLogDirMoveSurvivesDiskFaults(t *testing.T) {
 	t.Parallel()
 	writes := []faultfs.Kind{faultfs.Write, faultfs.Create}
 	for name, test := range map[string]struct {
 		fault faultfs.Fault
-		// in is where the partition is served then; none until a restart.
+		// in is the directory that serves the partition after the fault. It is empty if the partition is offline until
+		// a restart.
 		in string
 	}{
 		"the destination is full": {faultfs.Fault{Kinds: writes, Path: "/c/*/*500.snapshot", Err: syscall.ENOSPC}, "/b"},
@@ -148,7 +152,7 @@ func TestMoveMeetsABadDisk(t *testing.T) {
 	}
 }
 
-// All replicas move to and fro while a client writes, and the leader changes.
+// All replicas move back and forth between log directories while a client produces and the leader changes.
 func TestReplicasMoveUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
@@ -156,16 +160,16 @@ func TestReplicasMoveUnderLoad(t *testing.T) {
 	client := c.client(kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
 	admin := kadm.NewClient(client)
 	eventually(t, "every node has a replica", func() bool {
-		_, _ = admin.CreateTopic(t.Context(), 1, 3, map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic) // Until it is there.
+		_, _ = admin.CreateTopic(t.Context(), 1, 3, map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic) // The creation is retried until it succeeds.
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.replicas.All()) == 0 })
 	})
 	var produced atomic.Int64
-	var enough atomic.Bool
+	var stop atomic.Bool
 	var producing sync.WaitGroup
 	defer producing.Wait()
-	defer enough.Store(true)
+	defer stop.Store(true)
 	producing.Go(func() {
-		for ; !enough.Load(); produced.Add(1) {
+		for ; !stop.Load(); produced.Add(1) {
 			if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: moved.Topic, Value: fmt.Appendf(nil, "moved/%d", produced.Load())}).FirstErr(); err != nil {
 				t.Error(err)
 				return
@@ -179,7 +183,7 @@ func TestReplicasMoveUnderLoad(t *testing.T) {
 		for _, n := range c.nodes {
 			n.alterLogDir(dir, nil)
 		}
-		if round%3 == 1 { // Should the controller be busy, the leader stays.
+		if round%3 == 1 { // Try to change the leader. Errors are ignored because the controller may be busy.
 			first := round / 3
 			_, _ = admin.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{moved.Topic: {0: {first + 1, (first+1)%3 + 1, (first+2)%3 + 1}}})
 			_, _ = admin.ElectLeaders(t.Context(), kadm.ElectPreferredReplica, nil)
@@ -188,7 +192,7 @@ func TestReplicasMoveUnderLoad(t *testing.T) {
 			n.awaitIn(dir)
 		}
 	}
-	enough.Store(true)
+	stop.Store(true)
 	producing.Wait()
 	count := int(produced.Load())
 	checkDense(t, moved.Topic, c.nodes[0].consume(moved.Topic, count), count)

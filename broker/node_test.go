@@ -21,7 +21,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// testNode is a node in a directory of its own, with the clients that drive it.
+// testNode is a node with helpers that use it through Kafka clients.
 type testNode struct {
 	*Node
 	t   *testing.T
@@ -66,7 +66,7 @@ func (n *testNode) stop() {
 	}
 }
 
-// restart stops the node cleanly and starts it again on its directory.
+// restart stops the node cleanly and starts it again with the same data.
 func (n *testNode) restart() {
 	n.t.Helper()
 	n.stop()
@@ -103,7 +103,7 @@ func (n *testNode) createTopic(topic string, partitions int32, configs map[strin
 	}
 }
 
-// produce writes that many records, "topic/i" as value, and waits for their acknowledgements.
+// produce writes count records with the values "topic/i", starting at i = from, and waits for their acknowledgements.
 func (n *testNode) produce(topic string, from, count int, opts ...kgo.Opt) {
 	n.t.Helper()
 	cl := n.client(append([]kgo.Opt{kgo.DefaultProduceTopic(topic)}, opts...)...)
@@ -119,7 +119,7 @@ func (n *testNode) produce(topic string, from, count int, opts ...kgo.Opt) {
 	cl.Close()
 }
 
-// consume reads that many records of the topic from the start, by partition.
+// consume reads exactly count records from the start of the topic, and returns them by partition.
 func (n *testNode) consume(topic string, count int, opts ...kgo.Opt) map[int32][]*kgo.Record {
 	n.t.Helper()
 	cl := n.client(append([]kgo.Opt{kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}, opts...)...)
@@ -143,8 +143,8 @@ func (n *testNode) consume(topic string, count int, opts ...kgo.Opt) map[int32][
 	return byPartition
 }
 
-// checkDense fails unless each partition's offsets go up by one from 0, and every
-// value of 0 to count comes once.
+// checkDense fails the test unless the offsets of each partition are contiguous from 0, and all values from "topic/0"
+// to "topic/count-1" are present.
 func checkDense(t *testing.T, topic string, byPartition map[int32][]*kgo.Record, count int) {
 	t.Helper()
 	seen := map[string]bool{}
@@ -163,7 +163,7 @@ func checkDense(t *testing.T, topic string, byPartition map[int32][]*kgo.Record,
 	}
 }
 
-// testLogger shows warnings and errors of the node in the test's output.
+// testLogger returns a logger that writes warnings and errors to the test log.
 func testLogger(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
@@ -193,7 +193,7 @@ func TestEveryCodecRoundTripsAndSurvivesARestart(t *testing.T) {
 	}
 }
 
-func TestTopicIsRecompressedAsItsConfigurationSays(t *testing.T) {
+func TestBatchesAreRecompressedToTopicCodec(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("z", 1, map[string]*string{"compression.type": kadm.StringPtr("zstd")})
@@ -246,7 +246,7 @@ func TestConsumerGroupKeepsItsOffsetsAcrossRestart(t *testing.T) {
 	}
 }
 
-func TestWorkIsSharedAmongMembersOfAGroup(t *testing.T) {
+func TestGroupMembersSharePartitionsEvenly(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("shared", 6, nil)
@@ -296,7 +296,7 @@ func TestIdempotentProducerIsDescribed(t *testing.T) {
 	}
 }
 
-func TestAdminSeesAndChangesTopics(t *testing.T) {
+func TestAdminCreatesAltersAndDeletesTopics(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	admin, ctx := n.admin(), t.Context()
@@ -331,7 +331,7 @@ func TestAdminSeesAndChangesTopics(t *testing.T) {
 	if _, err := admin.DeleteTopics(ctx, "a"); err != nil {
 		t.Fatal(err)
 	}
-	// A client of its own: the other one remembers the metadata for a while.
+	// Use a new client, because the first one caches the metadata.
 	if topics, err = n.admin().ListTopics(ctx); err != nil || topics.Has("a") {
 		t.Fatalf("after the deletion: %v, %v", topics, err)
 	}
@@ -349,9 +349,9 @@ func TestDynamicBrokerConfigurationTakesEffectAtOnce(t *testing.T) {
 	if err := cl.ProduceSync(ctx, &kgo.Record{Value: make([]byte, 500)}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
 		t.Fatalf("a batch above message.max.bytes: %v", err)
 	}
-	answers, err := n.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "max.connections.per.ip", Value: kadm.StringPtr("1")}})
-	if err != nil || answers[0].Err != nil {
-		t.Fatal(err, answers)
+	results, err := n.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "max.connections.per.ip", Value: kadm.StringPtr("1")}})
+	if err != nil || results[0].Err != nil {
+		t.Fatal(err, results)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -360,7 +360,7 @@ func TestDynamicBrokerConfigurationTakesEffectAtOnce(t *testing.T) {
 	}
 }
 
-func TestDeleteRecordsMovesTheStart(t *testing.T) {
+func TestDeleteRecordsAdvancesLogStartOffset(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	n.createTopic("d", 1, nil)
@@ -371,7 +371,7 @@ func TestDeleteRecordsMovesTheStart(t *testing.T) {
 	if err != nil || deleted.Error() != nil {
 		t.Fatal(err, deleted.Error())
 	}
-	crashed := startNodeOnDisk(t, "log.dirs="+copyFolder(t, n.dir))
+	crashed := startNodeOnDisk(t, "log.dirs="+copyDir(t, n.dir))
 	for _, n := range []*testNode{n, crashed} {
 		starts, err := n.admin().ListStartOffsets(t.Context(), "d")
 		if o, _ := starts.Lookup("d", 0); err != nil || o.Offset != 60 {
@@ -384,7 +384,7 @@ func TestDeleteRecordsMovesTheStart(t *testing.T) {
 	}
 }
 
-func TestFlushMessagesAcknowledgesWhatIsOnDisk(t *testing.T) {
+func TestProduceWithFlushAfterEveryMessage(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	n.createTopic("f", 2, map[string]*string{"flush.messages": kadm.StringPtr("1")})
@@ -392,14 +392,14 @@ func TestFlushMessagesAcknowledgesWhatIsOnDisk(t *testing.T) {
 	checkDense(t, "f", n.consume("f", 200), 200)
 }
 
-// TestLeaderRecoversAfterACrash starts a second node on a copy of the first one's
-// directory, taken while it runs: nothing says that it was shut down cleanly.
+// TestLeaderRecoversAfterACrash starts a second node on a copy of a running node's directory. The copy has no
+// clean-shutdown marker.
 func TestLeaderRecoversAfterACrash(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	n.createTopic("t", 3, nil)
 	n.produce("t", 0, 30)
-	crashed := startNodeOnDisk(t, "log.dirs="+copyFolder(t, n.dir))
+	crashed := startNodeOnDisk(t, "log.dirs="+copyDir(t, n.dir))
 	checkDense(t, "t", crashed.consume("t", 30), 30)
 	deadline := time.Now().Add(20 * time.Second)
 	for p := range int32(3) {
@@ -415,7 +415,7 @@ func TestLeaderRecoversAfterACrash(t *testing.T) {
 	crashed.produce("t", 30, 5)
 }
 
-func copyFolder(t *testing.T, from string) string {
+func copyDir(t *testing.T, from string) string {
 	t.Helper()
 	to := t.TempDir()
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
@@ -448,7 +448,7 @@ func TestControllerLearnsWhichDirectoryAPartitionIsIn(t *testing.T) {
 			err := n.metadata.WaitOffset(ctx, n.metadata.PublishedOffset()+1)
 			cancel()
 			if err != nil {
-				t.Fatalf("%v is in %v, but the metadata says %v: %v", tp, log.DirectoryID(), dir, err)
+				t.Fatalf("%v is in %v, but the metadata has %v: %v", tp, log.DirectoryID(), dir, err)
 			}
 		}
 	}
@@ -475,16 +475,16 @@ func TestUnusableLogDirectoryLeavesTheOthersServing(t *testing.T) {
 	}
 }
 
-// TestLogOfADeletedTopicIsNotTakenForItsSuccessor puts the directory of a deleted
-// topic back where its successor of the same name belongs: what is left when the
-// node dies between the deletion in the metadata and on the disk.
-func TestLogOfADeletedTopicIsNotTakenForItsSuccessor(t *testing.T) {
+// TestRecreatedTopicDoesNotReuseOldLog puts the directory of a deleted topic in the place of a new topic with the same
+// name. This state occurs when a node crashes after the deletion is committed to the metadata but before the directory
+// is removed.
+func TestRecreatedTopicDoesNotReuseOldLog(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	n.createTopic("t", 1, nil)
 	n.produce("t", 0, 7)
 	n.stop()
-	old := copyFolder(t, n.dir+"/t-0")
+	old := copyDir(t, n.dir+"/t-0")
 	n.start()
 	if _, err := n.admin().DeleteTopics(t.Context(), "t"); err != nil {
 		t.Fatal(err)
@@ -498,8 +498,8 @@ func TestLogOfADeletedTopicIsNotTakenForItsSuccessor(t *testing.T) {
 	n.produce("t", 0, 3)
 	checkDense(t, "t", n.consume("t", 3), 3)
 	strays, err := filepath.Glob(n.dir + "/t-0.*-stray")
-	if err != nil || len(strays) != 0 { // The node's metadata say that it was deleted.
-		t.Fatalf("directories set aside: %v, %v", strays, err)
+	if err != nil || len(strays) != 0 { // The old directory is deleted rather than renamed to -stray, because the metadata records the deletion.
+		t.Fatalf("stray directories: %v, %v", strays, err)
 	}
 }
 
@@ -523,14 +523,14 @@ func TestUnreachableAdvertisedListenerIsExplained(t *testing.T) {
 	select {
 	case line := <-warnings.seen:
 		if !strings.Contains(line, "hint=\"set advertised.listeners") || !strings.Contains(line, address) {
-			t.Fatalf("the warning says %s", line)
+			t.Fatalf("unexpected warning: %s", line)
 		}
 	case <-time.After(10 * time.Second):
 		t.Fatal("no warning about the advertised address")
 	}
 }
 
-// warningLog hands over the lines that tell of a hint.
+// warningLog sends the log lines that contain a hint to a channel.
 type warningLog struct{ seen chan string }
 
 func (w *warningLog) Write(p []byte) (int, error) {
@@ -540,7 +540,7 @@ func (w *warningLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestSecondProcessOnAFolderIsRefused(t *testing.T) {
+func TestLockedLogDirIsRejected(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	cfg := n.cfg
@@ -550,7 +550,7 @@ func TestSecondProcessOnAFolderIsRefused(t *testing.T) {
 	}
 }
 
-func TestForeignFoldersAreRefused(t *testing.T) {
+func TestLogDirsOfAnotherNodeOrClusterAreRejected(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	n.stop()

@@ -17,15 +17,14 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestEveryOperationOfTheDiskMayFail lets the n-th operation of the file system
-// fail in the life of a node that starts, is used, and stops. Whatever that does
-// to the node, nothing it has acknowledged is lost, and it starts again without
-// the fault.
-func TestEveryOperationOfTheDiskMayFail(t *testing.T) {
+// TestAnyDiskErrorLosesNoAcknowledgedWrite makes the n-th file system operation fail while a node starts, serves a
+// client and stops. Whatever the effect on that run, the node must start again without the fault and have every
+// acknowledged write.
+func TestAnyDiskErrorLosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
-	step := testtier.Pick(23, 3) // Operations vary from run to run, so that in time all are met.
+	step := testtier.Pick(23, 3) // The order of operations varies between runs, so repeated runs cover all of them.
 	n := 1
-	for met := true; met; n += step {
+	for hit := true; hit; n += step {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
@@ -39,11 +38,11 @@ func TestEveryOperationOfTheDiskMayFail(t *testing.T) {
 				}
 			})
 			fault := faulty.FailNth(n, syscall.EIO)
-			h, err := liveOnce(ctx, t, faulty)
-			if met = fault.Hits() > 0; met {
+			h, err := runNodeOnce(ctx, t, faulty)
+			if hit = fault.Hits() > 0; hit {
 				t.Logf("%v failed: %v", failed, err)
 				faulty.Clear()
-				checkLives(t, faulty, h)
+				checkRecovery(t, faulty, h)
 			} else if err != nil && !kerr.IsRetriable(err) {
 				t.Errorf("without a fault: %v", err)
 			}
@@ -54,9 +53,9 @@ func TestEveryOperationOfTheDiskMayFail(t *testing.T) {
 	}
 }
 
-// liveOnce starts a node, uses it and stops it. The error is what went wrong
-// first; clients do not insist.
-func liveOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h *history, err error) {
+// runNodeOnce starts a node, runs a workload until workloadCtx is canceled at the latest, and stops the node. It
+// returns the acknowledged writes and the first error.
+func runNodeOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h *history, err error) {
 	t.Helper()
 	h = newHistory()
 	cfg := prepareNodeOn(t, fsys, synced, rolling, "offsets.topic.num.partitions=1").cfg
@@ -66,8 +65,8 @@ func liveOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h *h
 		return h, fmt.Errorf("start: %w", err)
 	}
 	n := &testNode{t: t, Node: node}
-	if err = n.use(workloadCtx, h); err != nil {
-		err = fmt.Errorf("use: %w", err)
+	if err = n.runWorkload(workloadCtx, h); err != nil {
+		err = fmt.Errorf("workload: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -80,8 +79,9 @@ func liveOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h *h
 	return h, err
 }
 
-// use is a short life: topics, records, offsets of a group, deletions.
-func (n *testNode) use(ctx context.Context, h *history) error {
+// runWorkload creates topics, produces records, commits an offset and deletes a topic. It records the acknowledged
+// writes in h.
+func (n *testNode) runWorkload(ctx context.Context, h *history) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	cl := n.client(kgo.DefaultProduceTopic(crashTopic), kgo.RecordRetries(0), kgo.AllowIdempotentProduceCancellation(),
@@ -115,8 +115,8 @@ func (n *testNode) use(ctx context.Context, h *history) error {
 	return err
 }
 
-// checkLives starts a node on what a life with a fault has left.
-func checkLives(t *testing.T, fsys *faultfs.FS, h *history) {
+// checkRecovery starts a node on fsys and verifies that it has the acknowledged writes of h.
+func checkRecovery(t *testing.T, fsys *faultfs.FS, h *history) {
 	t.Helper()
 	n := prepareNodeOn(t, fsys, synced, rolling, "offsets.topic.num.partitions=1")
 	n.cfg.Logger = nil

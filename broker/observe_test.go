@@ -13,9 +13,9 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestBrokerSaysWhatItsStartWaitsFor starts a broker before its controller: it waits, tells
-// why, and goes on by itself.
-func TestBrokerSaysWhatItsStartWaitsFor(t *testing.T) {
+// A broker that starts before its controller waits, reports the reason at /readyz, and continues when the controller is
+// up.
+func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 	t.Parallel()
 	controllerAddress := reservePorts(t, 1)[0]
 	lines, logged := io.Pipe()
@@ -40,7 +40,7 @@ func TestBrokerSaysWhatItsStartWaitsFor(t *testing.T) {
 	}()
 	url := "http://" + <-address + "/readyz"
 	const want = "not ok\nstart: formatting the log directories: cannot reach any controller: start them, or correct controller.quorum.bootstrap.servers ("
-	eventually(t, "the broker says what it waits for", func() bool {
+	eventually(t, "/readyz reports the unreachable controller", func() bool {
 		status, body, _ := get(t, url, "")
 		return status == http.StatusServiceUnavailable && strings.HasPrefix(body, want+controllerAddress+": connect: connection refused)")
 	})
@@ -52,11 +52,11 @@ func TestBrokerSaysWhatItsStartWaitsFor(t *testing.T) {
 	}
 	t.Cleanup(n.stop)
 	if status, body, _ := get(t, url, ""); status != http.StatusOK || body != "ok\n" {
-		t.Errorf("a node that is ready says %d %q", status, body)
+		t.Errorf("/readyz of a ready node: got %d %q", status, body)
 	}
 }
 
-func TestBrokerGivesUpOnControllersThatAreNotThere(t *testing.T) {
+func TestBrokerStartTimesOutWithoutControllers(t *testing.T) {
 	t.Parallel()
 	controllerAddress := reservePorts(t, 1)[0]
 	cfg := Config{Environ: []string{"CLUSTER_ID=abc"}, Overrides: []string{

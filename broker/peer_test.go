@@ -11,14 +11,13 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Other nodes reach this one by the address that the metadata has, and only if they mean
-// this node of this cluster.
-func TestOtherNodesReachThisOne(t *testing.T) {
+// Other nodes can reach a node at the address in the metadata, but only if they name the right node ID and cluster ID.
+func TestPeerConnectionsCheckNodeAndClusterID(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	id := n.nodeID()
 	var address string
-	for ok := false; !ok; { // The controller registers beside the rest of the start.
+	for ok := false; !ok; { // The controller registers asynchronously during the start.
 		seen := n.metadata.PublishedOffset()
 		if address, ok = n.controllerAddress(id); !ok {
 			if err := n.metadata.WaitOffset(t.Context(), seen+1); err != nil {
@@ -27,9 +26,9 @@ func TestOtherNodesReachThisOne(t *testing.T) {
 		}
 	}
 	if want := n.Addr("CONTROLLER").String(); address != want && address != "localhost"+want[len("127.0.0.1"):] {
-		t.Errorf("the controller is said to be at %s, and listens on %s", address, want)
+		t.Errorf("the controller is registered at %s, but listens on %s", address, want)
 	}
-	ask := func(address, cluster string, node kafka.NodeID) error {
+	describe := func(address, cluster string, node kafka.NodeID) error {
 		c := peer.New(peer.Options{ClusterID: cluster, Address: func(kafka.NodeID) (string, bool) { return address, true }})
 		defer c.Close()
 		req := kmsg.NewPtrDescribeClusterRequest()
@@ -44,15 +43,15 @@ func TestOtherNodesReachThisOne(t *testing.T) {
 		return kerr.ErrorForCode(resp.(*kmsg.DescribeClusterResponse).ErrorCode)
 	}
 	for _, listener := range []string{"PLAINTEXT", "CONTROLLER"} {
-		if err := ask(n.Addr(listener).String(), n.ClusterID(), id); err != nil {
+		if err := describe(n.Addr(listener).String(), n.ClusterID(), id); err != nil {
 			t.Errorf("%s: %v", listener, err)
 		}
 	}
 	plaintext := n.Addr("PLAINTEXT").String()
-	if err := ask(plaintext, "another", id); !errors.Is(err, peer.ErrNotDelivered) || !errors.Is(err, kerr.RebootstrapRequired) {
-		t.Errorf("who means another cluster: %v", err)
+	if err := describe(plaintext, "another", id); !errors.Is(err, peer.ErrNotDelivered) || !errors.Is(err, kerr.RebootstrapRequired) {
+		t.Errorf("request for another cluster: %v", err)
 	}
-	if err := ask(plaintext, n.ClusterID(), id+1); !errors.Is(err, peer.ErrNotDelivered) || !errors.Is(err, kerr.RebootstrapRequired) {
-		t.Errorf("who means another node: %v", err)
+	if err := describe(plaintext, n.ClusterID(), id+1); !errors.Is(err, peer.ErrNotDelivered) || !errors.Is(err, kerr.RebootstrapRequired) {
+		t.Errorf("request for another node: %v", err)
 	}
 }

@@ -20,8 +20,9 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// Without auto-join a new controller serves as a broker, and shows all that it takes to add it.
-func TestControllerFollowsUntilItIsAdded(t *testing.T) {
+// Without auto-join, a new controller is an observer of the quorum. The quorum status shows the node ID and directory
+// ID that are needed to add it as a voter.
+func TestNewControllerIsObserverUntilAdded(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 2, bootstrapServers)
 	for i, o := range []FormatOptions{{Standalone: true}, {NoInitialControllers: true}} {
@@ -43,7 +44,7 @@ func TestControllerFollowsUntilItIsAdded(t *testing.T) {
 		t.Fatalf("the observer is %+v", follower)
 	}
 	follower.Endpoints, follower.MaxKRaftVersion = c.nodes[1].member.Endpoints, 1
-	if err := c.nodes[0].quorum.AddVoter(t.Context(), follower); err != nil && !errors.Is(err, kerr.NotController) { // Two may elect anew.
+	if err := c.nodes[0].quorum.AddVoter(t.Context(), follower); err != nil && !errors.Is(err, kerr.NotController) { // Adding the second voter may cause a new election.
 		t.Fatal(err)
 	}
 	eventually(t, "both voters have caught up", func() bool {
@@ -52,8 +53,9 @@ func TestControllerFollowsUntilItIsAdded(t *testing.T) {
 	})
 }
 
-// A broker that cannot write the metadata would be given partitions, and never hear of them.
-func TestBrokerWithStaleMetadataStandsAside(t *testing.T) {
+// A broker that cannot write its metadata log must get itself fenced. Otherwise the controller would assign it
+// partitions that it never learns of.
+func TestBrokerWithStaleMetadataIsFenced(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"voter", "observer"} {
 		t.Run(role, func(t *testing.T) {
@@ -74,39 +76,39 @@ func TestBrokerWithStaleMetadataStandsAside(t *testing.T) {
 				b := c.nodes[0].metadata.Image().Broker(3)
 				return b == nil || b.Fenced
 			}
-			answers := func() bool {
+			responds := func() bool {
 				_, err := peer.DoOnce(t.Context(), n.controllerPeers(nil), c.addresses[2], kmsg.NewPtrMetadataRequest())
 				return err == nil
 			}
 			eventually(t, "the broker is unfenced", func() bool { return !fenced() })
 			disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: n.static.Broker.MetadataDir + "/__cluster_metadata-0/*.log", Err: syscall.ENOSPC})
-			eventually(t, "the broker is fenced and stops responding", func() bool { return n.lifecycle.Stale() && fenced() && !answers() })
+			eventually(t, "the broker is fenced and stops responding", func() bool { return n.lifecycle.Stale() && fenced() && !responds() })
 			if r := n.health.Readiness(); r.OK || !strings.Contains(fmt.Sprint(r), "go on without this node") {
-				t.Errorf("it reports %v", r)
+				t.Errorf("unexpected readiness report: %v", r)
 			}
 			disk.Clear()
-			eventually(t, "the broker has recovered", func() bool { return !fenced() && n.health.Readiness().OK && answers() })
+			eventually(t, "the broker has recovered", func() bool { return !fenced() && n.health.Readiness().OK && responds() })
 		})
 	}
 }
 
-func TestNodeWithoutAMajoritySaysWhoIsInTheWay(t *testing.T) {
+func TestNodeWithoutMajorityReportsUnavailableVoters(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 2, staticVoters)
 	c.start(0, 1)
 	c.nodes[1].abandon()
 	c.nodes[1] = nil
-	says := func(text string) func() bool {
+	reports := func(text string) func() bool {
 		return func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].health.Readiness()), text) }
 	}
-	eventually(t, "the readiness report names the missing voter", says("this node; 2@127.0.0.1:"))
+	eventually(t, "the readiness report names the missing voter", reports("this node; 2@127.0.0.1:"))
 
-	stranger := c.configs[1]
-	stranger.Internal, stranger.Environ = nodehooks.Hooks{FS: memfs.New()}, []string{"CLUSTER_ID=AnotherTestCluster0001"}
+	foreign := c.configs[1]
+	foreign.Internal, foreign.Environ = nodehooks.Hooks{FS: memfs.New()}, []string{"CLUSTER_ID=AnotherTestCluster0001"}
 	ctx, cancel := context.WithCancel(t.Context())
 	var starting sync.WaitGroup
 	defer starting.Wait()
 	defer cancel()
-	starting.Go(func() { _, _ = Start(ctx, stranger) }) // It waits for a majority.
-	eventually(t, "the readiness report names the cluster ID mismatch", says("it belongs to another cluster"))
+	starting.Go(func() { _, _ = Start(ctx, foreign) }) // This start blocks, because the node never finds a majority.
+	eventually(t, "the readiness report names the cluster ID mismatch", reports("it belongs to another cluster"))
 }

@@ -17,10 +17,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// longWindows make the time that a test takes nothing beside them: a quota of 1 allows 10,000 at once.
+// longWindows are settings that make quota windows so long that the duration of a test is negligible. A rate of 1 per
+// second then allows a burst of 10,000.
 var longWindows = []string{"quota.window.size.seconds=1000", "controller.quota.window.size.seconds=1000"}
 
-// setDefaultQuota removes the quota if the value is 0.
+// setDefaultQuota sets the default quota of an entity type, or removes it if the value is 0.
 func setDefaultQuota(t *testing.T, admin *kadm.Client, entityType, key string, value float64) {
 	t.Helper()
 	results, err := admin.AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
@@ -31,8 +32,8 @@ func setDefaultQuota(t *testing.T, admin *kadm.Client, entityType, key string, v
 	}
 }
 
-// askAnew asks over a connection that is not muted, and heeds no throttle.
-func askAnew[Resp kmsg.Response](n *testNode, req kmsg.Request, version int16) Resp {
+// requestOnNewConn sends a request on a new connection, which no earlier throttle has muted.
+func requestOnNewConn[Resp kmsg.Response](n *testNode, req kmsg.Request, version int16) Resp {
 	n.t.Helper()
 	conn := n.dial("PLAINTEXT")
 	defer conn.Close()
@@ -61,20 +62,20 @@ func TestProducersAndConsumersAreThrottled(t *testing.T) {
 		records += 10
 	}
 	for _, over := range []bool{false, true} {
-		resp := askAnew[*kmsg.ProduceResponse](n, produceRequest("events", 0, batchAt(time.Now(), records)), 9)
+		resp := requestOnNewConn[*kmsg.ProduceResponse](n, produceRequest("events", 0, batchAt(time.Now(), records)), 9)
 		if resp.ThrottleMillis > 0 != over || resp.Topics[0].Partitions[0].ErrorCode != 0 {
-			t.Fatalf("over the quota: %v, answer: %+v", over, resp)
+			t.Fatalf("want throttling %v, got response %+v", over, resp)
 		}
 	}
 	fetch, partition := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 	partition.PartitionMaxBytes = 1 << 20
 	fetch.SessionEpoch, fetch.Topics = 0, []kmsg.FetchRequestTopic{{Topic: "events", Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
-	first := askAnew[*kmsg.FetchResponse](n, fetch, 12)
+	first := requestOnNewConn[*kmsg.FetchResponse](n, fetch, 12)
 	if got := len(first.Topics[0].Partitions[0].RecordBatches); got < 7000 || got > 10_000 {
 		t.Fatalf("%d bytes at once, where the quota allows 10,000", got)
 	}
 	fetch.SessionID, fetch.SessionEpoch, fetch.Topics[0].Partitions[0].FetchOffset = first.SessionID, 1, int64(records)
-	if resp := askAnew[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) > 0 || resp.ThrottleMillis == 0 || resp.SessionID != first.SessionID {
+	if resp := requestOnNewConn[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) > 0 || resp.ThrottleMillis == 0 || resp.SessionID != first.SessionID {
 		t.Fatalf("over the quota: %d topics, throttle %d, session %d", len(resp.Topics), resp.ThrottleMillis, resp.SessionID)
 	}
 	for _, name := range []string{"produce_byte_rate", "produce_throttle_time", "fetch_byte_rate", "fetch_throttle_time"} {
@@ -84,12 +85,12 @@ func TestProducersAndConsumersAreThrottled(t *testing.T) {
 	}
 	setDefaultQuota(t, n.admin(), "user", "consumer_byte_rate", 0)
 	fetch.SessionEpoch, fetch.Topics = 2, nil
-	if resp := askAnew[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
-		t.Fatalf("what was withheld does not come: %+v", resp)
+	if resp := requestOnNewConn[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
+		t.Fatalf("the withheld records were not delivered: %+v", resp)
 	}
 }
 
-func TestWhoHeedsNoThrottleIsNotRead(t *testing.T) {
+func TestThrottledConnectionIsMuted(t *testing.T) {
 	t.Parallel()
 	for key, req := range map[string]kmsg.Request{
 		"producer_byte_rate": produceRequest("events", 0, batchAt(time.Now(), 10_000)), "request_percentage": kmsg.NewPtrDescribeClusterRequest(),
@@ -102,17 +103,17 @@ func TestWhoHeedsNoThrottleIsNotRead(t *testing.T) {
 		if _, err := readFrame(conn); err != nil {
 			t.Fatal(err)
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) // The throttle lasts a quarter of an hour.
+		_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) // The throttle time is about 15 minutes.
 		if _, err := readFrame(conn); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: the next request ends with %v", key, err)
 		}
 	}
 }
 
-func TestRequestTimeCountsUnlessTheRequestIsANodes(t *testing.T) {
+func TestRequestQuotaExemptsInterBrokerRequests(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, guarded(longWindows...)...)
-	setDefaultQuota(t, kadm.NewClient(n.client(comingAs("root"))), "client-id", "request_percentage", 1e6)
+	n := startNode(t, securedSettings(longWindows...)...)
+	setDefaultQuota(t, kadm.NewClient(n.client(loginAs("root"))), "client-id", "request_percentage", 1e6)
 	follow := kmsg.NewPtrFetchRequest()
 	follow.ReplicaState.ID = 2
 	for id, test := range map[string]struct {
@@ -126,7 +127,7 @@ func TestRequestTimeCountsUnlessTheRequestIsANodes(t *testing.T) {
 		"no follower": {"alice", follow, true},
 		"impostor":    {"alice", kmsg.NewPtrWriteTxnMarkersRequest(), true},
 	} {
-		_, err := n.client(comingAs(test.user), kgo.ClientID(id)).SeedBrokers()[0].Request(t.Context(), test.req)
+		_, err := n.client(loginAs(test.user), kgo.ClientID(id)).SeedBrokers()[0].Request(t.Context(), test.req)
 		accounts, _ := n.quotas.Usage(quota.Request)
 		if err != nil || slices.ContainsFunc(accounts, func(u quota.Usage) bool { return u.ClientID == id }) != test.counts {
 			t.Errorf("%s: %v, %+v", id, err, accounts)
@@ -134,32 +135,32 @@ func TestRequestTimeCountsUnlessTheRequestIsANodes(t *testing.T) {
 	}
 }
 
-func TestMutationsAreThrottledWhicheverBrokerIsAsked(t *testing.T) {
+func TestMutationQuotaAppliesOnEveryBroker(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, longWindows...)
 	c.start(0, 1, 2)
 	setDefaultQuota(t, kadm.NewClient(c.client()), "user", "controller_mutation_rate", 0.0001)
 	for _, n := range c.nodes {
-		eventually(t, "the quota on each node", func() bool { return n.quotas.Has(quota.Mutation) })
+		eventually(t, "the node has applied the quota", func() bool { return n.quotas.Has(quota.Mutation) })
 	}
 	for _, n := range c.nodes {
-		// The first topic empties the bucket, unless that has been done.
+		// The first topic exhausts the token bucket, unless an earlier request already has.
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.ValidateOnly, req.Topics = true, []kmsg.CreateTopicsRequestTopic{{Topic: "a", NumPartitions: 2, ReplicationFactor: 1}, {Topic: "b", NumPartitions: 1, ReplicationFactor: 1}}
-		if resp := askAnew[*kmsg.CreateTopicsResponse](n, req, 7); resp.Topics[1].ErrorCode != kerr.ThrottlingQuotaExceeded.Code || resp.ThrottleMillis == 0 {
+		if resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req, 7); resp.Topics[1].ErrorCode != kerr.ThrottlingQuotaExceeded.Code || resp.ThrottleMillis == 0 {
 			t.Errorf("node %d: %+v", n.nodeID(), resp)
 		}
-		if resp := askAnew[*kmsg.CreateTopicsResponse](n, req, 4); resp.Topics[1].ErrorCode != 0 || resp.ThrottleMillis == 0 {
+		if resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req, 4); resp.Topics[1].ErrorCode != 0 || resp.ThrottleMillis == 0 {
 			t.Errorf("node %d, an old client: %+v", n.nodeID(), resp)
 		}
 	}
 }
 
-func TestAnAddressThatConnectsTooOftenIsRefused(t *testing.T) {
+func TestConnectionRateQuotaClosesExcessConnections(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "quota.window.num=1")
 	setDefaultQuota(t, n.admin(), "ip", "connection_creation_rate", 1)
-	eventually(t, "a connection that is closed", func() bool {
+	eventually(t, "the node closes a new connection", func() bool {
 		conn := n.dial("PLAINTEXT")
 		defer conn.Close()
 		_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1))

@@ -11,9 +11,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// A consumer reads from the follower in its rack, also what comes later, and from the leader when
-// that follower is gone: franz-go asks the leader again after an interval only.
-func TestConsumerReadsInItsRack(t *testing.T) {
+// A consumer reads from the follower in its rack, including records that are produced later. When that follower fails,
+// the consumer returns to the leader, which franz-go does only after its recheck interval.
+func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "replica.selector.class="+config.RackAwareReplicaSelector)
 	for i := range c.configs {
@@ -24,12 +24,12 @@ func TestConsumerReadsInItsRack(t *testing.T) {
 	leader := c.leaderOf("events")
 	near := (leader + 1) % 3
 	if near == c.active() {
-		near = (leader + 2) % 3 // The quorum is not what is tried.
+		near = (leader + 2) % 3 // Avoid the active controller, because this test is not about controller failover.
 	}
 	producer := c.client(kgo.DefaultProduceTopic("events"))
 	consumer := c.client(kgo.ConsumeTopics("events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Rack(fmt.Sprint("rack-", near+1)),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.RecheckPreferredReplicaInterval(time.Second))
-	bytesOut := func(place int) int64 { return c.nodes[place].replicas.StatsFor("events").BytesOut.Load() }
+	bytesOut := func(index int) int64 { return c.nodes[index].replicas.StatsFor("events").BytesOut.Load() }
 	consume := func() {
 		t.Helper()
 		for i := range 10 {

@@ -14,13 +14,13 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// rawClient sends single requests to a node: no retries hide its answers.
+// rawClient sends single requests to a node, without retries that would hide errors.
 type rawClient struct {
 	t  *testing.T
 	cl *kgo.Client
-	// ids are the topics' by name.
+	// ids caches topic IDs by topic name.
 	ids map[string]kadm.TopicID
-	// history holds what produce was told.
+	// history records the values that the node has acknowledged.
 	history *history
 }
 
@@ -28,8 +28,8 @@ func (n *testNode) raw() *rawClient {
 	return &rawClient{t: n.t, cl: n.client(kgo.RequestRetries(0)), ids: map[string]kadm.TopicID{}, history: newHistory()}
 }
 
-// ask sends a request to the only broker.
-func ask[Resp kmsg.Response](c *rawClient, req kmsg.Request) Resp {
+// sendRequest sends a request to broker 1 and returns the response.
+func sendRequest[Resp kmsg.Response](c *rawClient, req kmsg.Request) Resp {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
 	defer cancel()
@@ -49,12 +49,12 @@ func (c *rawClient) topicID(topic string) kadm.TopicID {
 	t := kmsg.NewMetadataRequestTopic()
 	t.Topic = kmsg.StringPtr(topic)
 	req.Topics = append(req.Topics, t)
-	resp := ask[*kmsg.MetadataResponse](c, req)
+	resp := sendRequest[*kmsg.MetadataResponse](c, req)
 	c.ids[topic] = resp.Topics[0].TopicID
 	return c.ids[topic]
 }
 
-// produce writes one record with acks=all and gives the error it was answered with.
+// produce writes one record with acks=all, and returns the partition's error.
 func (c *rawClient) produce(topic string, partition int32) error {
 	c.t.Helper()
 	value := fmt.Sprintf("%d-%s/%d", sequence.Add(1), topic, partition)
@@ -62,7 +62,7 @@ func (c *rawClient) produce(topic string, partition int32) error {
 	b.Append(time.Now().UnixMilli(), nil, []byte(value))
 	err := c.produceBatch(topic, partition, b.Build())
 	if err == nil {
-		c.history.note(func() { c.history.acked[value] = true })
+		c.history.update(func() { c.history.acked[value] = true })
 	}
 	return err
 }
@@ -76,11 +76,11 @@ func (c *rawClient) produceBatch(topic string, partition int32, batch []byte) er
 	t.Partitions = append(t.Partitions, p)
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis, req.Topics = -1, 5000, append(req.Topics, t)
-	resp := ask[*kmsg.ProduceResponse](c, req)
+	resp := sendRequest[*kmsg.ProduceResponse](c, req)
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// fetch reads from the start and gives what there is.
+// fetch returns the batches at the start of a partition, and the partition's error.
 func (c *rawClient) fetch(topic string, partition int32) ([]byte, error) {
 	c.t.Helper()
 	p := kmsg.NewFetchRequestTopicPartition()
@@ -90,16 +90,16 @@ func (c *rawClient) fetch(topic string, partition int32) ([]byte, error) {
 	t.Partitions = append(t.Partitions, p)
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes, req.SessionEpoch, req.Topics = 1<<20, -1, append(req.Topics, t)
-	resp := ask[*kmsg.FetchResponse](c, req)
-	answer := resp.Topics[0].Partitions[0]
-	return answer.RecordBatches, kerr.ErrorForCode(answer.ErrorCode)
+	resp := sendRequest[*kmsg.FetchResponse](c, req)
+	fetched := resp.Topics[0].Partitions[0]
+	return fetched.RecordBatches, kerr.ErrorForCode(fetched.ErrorCode)
 }
 
-// logDirs gives where the partitions of a topic are, and the errors of directories.
+// logDirs returns the partitions of a topic in each log directory, and the error of each directory.
 func (c *rawClient) logDirs(topic string) (partitions map[string][]int32, errs map[string]error) {
 	c.t.Helper()
 	partitions, errs = map[string][]int32{}, map[string]error{}
-	resp := ask[*kmsg.DescribeLogDirsResponse](c, kmsg.NewPtrDescribeLogDirsRequest())
+	resp := sendRequest[*kmsg.DescribeLogDirsResponse](c, kmsg.NewPtrDescribeLogDirsRequest())
 	for _, dir := range resp.Dirs {
 		errs[dir.Dir] = kerr.ErrorForCode(dir.ErrorCode)
 		for _, t := range dir.Topics {
@@ -114,14 +114,14 @@ func (c *rawClient) logDirs(topic string) (partitions map[string][]int32, errs m
 	return partitions, errs
 }
 
-// leader returns a partition's leader by the metadata, -1 for none.
+// leader returns the leader of a partition according to a Metadata request, or -1 if there is none.
 func (c *rawClient) leader(topic string, partition int32) int32 {
 	c.t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	t := kmsg.NewMetadataRequestTopic()
 	t.Topic = kmsg.StringPtr(topic)
 	req.Topics = append(req.Topics, t)
-	for _, p := range ask[*kmsg.MetadataResponse](c, req).Topics[0].Partitions {
+	for _, p := range sendRequest[*kmsg.MetadataResponse](c, req).Topics[0].Partitions {
 		if p.Partition == partition {
 			return p.Leader
 		}

@@ -13,10 +13,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Three nodes have a topic with three replicas, and a client writes to it. The leader of the
-// partition is gone without a word, and comes back later: nothing that was acknowledged is
-// lost, and the nodes hold the same.
-func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
+// The leader of a partition with three replicas stops abruptly while a client produces, and restarts later. No
+// acknowledged record is lost, and all replicas end at the same offset.
+func TestLeaderFailureLosesNoAcknowledgedRecord(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=300")
 	c.useDisk()
@@ -57,7 +56,7 @@ func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
 	c.nodes[leader] = nil
 	gone.abandon()
 	more()
-	eventually(t, "another node is the leader", func() bool { // The broker that is asked may learn of the election after the new leader does.
+	eventually(t, "another node is the leader", func() bool { // The queried broker may learn of the election later than the new leader.
 		next := c.leaderOf("events")
 		return next >= 0 && next != leader
 	})
@@ -92,8 +91,8 @@ func TestReplicatedTopicOutlivesItsLeader(t *testing.T) {
 
 var eventsPartition = kafka.TopicPartition{Topic: "events"}
 
-// leaderOf returns the place of the node that leads the topic's first partition.
-func (c *testCluster) leaderOf(topic string) (place int) {
+// leaderOf returns the index of the node that leads the topic's first partition.
+func (c *testCluster) leaderOf(topic string) (index int) {
 	c.t.Helper()
 	topics, err := kadm.NewClient(c.client()).ListTopics(c.t.Context(), topic)
 	if err != nil || topics[topic].Err != nil {

@@ -25,11 +25,11 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// The test of all credentials, revocations and ways in is TestRevocation in package rest.
+// TestRevocation in package rest covers all combinations of credential, revocation and entry point.
 
-func askOn(conn net.Conn) sasl.Ask {
+func roundTripperOn(conn net.Conn) sasl.Ask {
 	return func(req kmsg.Request) (kmsg.Response, error) {
-		_, _ = conn.Write(frameOf(req, 1)) // Reading reports the error.
+		_, _ = conn.Write(frameOf(req, 1)) // The following read reports any error.
 		frame, err := readFrame(conn)
 		resp := req.ResponseKind()
 		if err == nil {
@@ -59,7 +59,8 @@ func deleteUser(t *testing.T, admin *kadm.Client, user string) {
 	}
 }
 
-// startSCRAMCluster starts a controller with a broker, and a second broker. They log in as the SCRAM user "node".
+// startSCRAMCluster starts a combined controller and broker, and a second broker. The nodes log in as the SCRAM user
+// "node".
 func startSCRAMCluster(t *testing.T) *testCluster {
 	const entry = ".scram-sha-512.sasl.jaas.config=" + sasl.SCRAMModule + ` required username="node" password="secret";`
 	c := newTestCluster(t, 2, func(controllers []string) string { return staticVoters(controllers[:1]) },
@@ -83,7 +84,7 @@ func startSCRAMCluster(t *testing.T) *testCluster {
 	return c
 }
 
-func TestCredentialsInACluster(t *testing.T) {
+func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 	t.Parallel()
 	c := startSCRAMCluster(t)
 	client := c.client(kgo.SASL(scramAs("admin")))
@@ -104,18 +105,18 @@ func TestCredentialsInACluster(t *testing.T) {
 		token := c.nodes[0].gateway.IssueAddressToken(ctx, "User:alice", netip.MustParseAddr("10.1.2.3"))
 		greeting := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: service.Software, ClientSoftwareVersion: token}
 		works := func(n *testNode, user string, afterLogin bool) bool {
-			ask := askOn(n.dial("PLAINTEXT"))
+			roundTrip := roundTripperOn(n.dial("PLAINTEXT"))
 			greet := func() bool {
-				resp, err := ask(greeting)
+				resp, err := roundTrip(greeting)
 				return err == nil && resp.(*kmsg.ApiVersionsResponse).ErrorCode == 0
 			}
 			if !afterLogin && !greet() {
 				return false
 			}
-			if _, err := sasl.Login(t.Context(), scramAs(user), "", ask); err != nil || afterLogin && !greet() {
+			if _, err := sasl.Login(t.Context(), scramAs(user), "", roundTrip); err != nil || afterLogin && !greet() {
 				return false
 			}
-			_, err := ask(&kmsg.MetadataRequest{Version: 1})
+			_, err := roundTrip(&kmsg.MetadataRequest{Version: 1})
 			return err == nil
 		}
 		for _, n := range c.nodes {
@@ -134,9 +135,9 @@ func TestCredentialsInACluster(t *testing.T) {
 		if leader.metadata.Image().Topic("t").Partition(0).Leader != leader.nodeID() {
 			leader = remote
 		}
-		polling, idle := askOn(leader.dial("PLAINTEXT")), askOn(remote.dial("PLAINTEXT"))
-		for _, ask := range []sasl.Ask{polling, idle} {
-			if _, err := sasl.Login(t.Context(), scramAs("alice"), "", ask); err != nil {
+		polling, idle := roundTripperOn(leader.dial("PLAINTEXT")), roundTripperOn(remote.dial("PLAINTEXT"))
+		for _, roundTrip := range []sasl.Ask{polling, idle} {
+			if _, err := sasl.Login(t.Context(), scramAs("alice"), "", roundTrip); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -160,13 +161,13 @@ func TestCredentialsInACluster(t *testing.T) {
 	})
 
 	t.Run("a login cannot be completed after the deletion", func(t *testing.T) {
-		ask, messages := askOn(remote.dial("PLAINTEXT")), 0
+		roundTrip, messages := roundTripperOn(remote.dial("PLAINTEXT")), 0
 		_, err := sasl.Login(t.Context(), scramAs("bob"), "", func(req kmsg.Request) (kmsg.Response, error) {
 			if messages++; messages == 3 { // This is the second SCRAM message, with the proof.
 				deleteUser(t, admin, "bob")
 				eventually(t, "the broker has applied the deletion", func() bool { return remote.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil })
 			}
-			return ask(req)
+			return roundTrip(req)
 		})
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
 			t.Errorf("login: %v", err)
@@ -187,14 +188,14 @@ func TestCredentialsInACluster(t *testing.T) {
 	})
 }
 
-func TestRemovingAnAuthorityClosesItsConnections(t *testing.T) {
+func TestRemovingACAClosesItsConnections(t *testing.T) {
 	t.Parallel()
-	kept, removed := newTestAuthority(t), newTestAuthority(t)
+	kept, removed := newTestCA(t), newTestCA(t)
 	both := kept.file(slices.Concat(kept.CertificatePEM(), removed.CertificatePEM()))
 	n := startNode(t, kept.settings("ssl.truststore.location="+both)...)
 	alice := kept.client(kept.store("alice", time.Hour))
-	staying, errStaying := n.askOverTLS(alice)
-	leaving, errLeaving := n.askOverTLS(kept.client(removed.store("bob", time.Hour)))
+	staying, errStaying := n.connectTLS(alice)
+	leaving, errLeaving := n.connectTLS(kept.client(removed.store("bob", time.Hour)))
 	if err := errors.Join(errStaying, errLeaving); err != nil {
 		t.Fatal(err)
 	}
@@ -204,15 +205,15 @@ func TestRemovingAnAuthorityClosesItsConnections(t *testing.T) {
 	if err != nil || results[0].Err != nil {
 		t.Fatal(results, err)
 	}
-	eventually(t, "the connection of the removed CA is closed", func() bool { return askVersionsOver(leaving) != nil })
-	if err := askVersionsOver(staying); err != nil {
-		t.Errorf("the connection of the other authority: %v", err)
+	eventually(t, "the connection of the removed CA is closed", func() bool { return requestAPIVersions(leaving) != nil })
+	if err := requestAPIVersions(staying); err != nil {
+		t.Errorf("connection with a certificate of the remaining CA: %v", err)
 	}
 }
 
-func TestSASLNamesAreKeptApartFromNodes(t *testing.T) {
+func TestSASLLoginCannotImpersonateNodePrincipal(t *testing.T) {
 	t.Parallel()
-	a, provider := newTestAuthority(t), sasltest.Start(t)
+	a, provider := newTestCA(t), sasltest.Start(t)
 	oauthSettings := []string{
 		"sasl.enabled.mechanisms=OAUTHBEARER", "connection.failed.authentication.delay.ms=0",
 		"sasl.oauthbearer.jwks.endpoint.url=" + provider.URL + "/keys",
@@ -237,9 +238,9 @@ func TestSASLNamesAreKeptApartFromNodes(t *testing.T) {
 			logged := logToFile(t, &n.cfg)
 			n.start()
 			for subject, want := range test.outcomes {
-				ask := askOn(tls.Client(n.dial("OUT"), a.client("")))
+				roundTrip := roundTripperOn(tls.Client(n.dial("OUT"), a.client("")))
 				login := oauth.Auth{Token: provider.Token(subject, nil)}.AsMechanism()
-				_, err := sasl.Login(t.Context(), login, "", ask)
+				_, err := sasl.Login(t.Context(), login, "", roundTrip)
 				got := "accepted"
 				if errors.Is(err, kerr.SaslAuthenticationFailed) && strings.Contains(logged(), "reserved for nodes") {
 					got = "refused"

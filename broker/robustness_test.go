@@ -24,21 +24,21 @@ import (
 
 var robustness = flag.Duration("robustness", 0, "how long to send random requests to a node (default: depends on the test tier)")
 
-// Whatever comes in a request, the node answers, or closes that connection.
-func TestNoRequestEndsTheNode(t *testing.T) {
+// Whatever a request contains, the node either responds or closes that connection.
+func TestRandomRequestsDoNotCrashNode(t *testing.T) {
 	n := startNode(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=2")
 	n.createTopic("t", 2, nil)
 	seed := seedOf(t)
 	versions, id := n.advertised(), n.raw().topicID("t")
 	duration := cmp.Or(*robustness, testtier.Pick(250*time.Millisecond, time.Second))
-	var strangers sync.WaitGroup
+	var clients sync.WaitGroup
 	for i := range uint64(8) {
-		s := &stranger{t: t, addr: n.Addr("PLAINTEXT").String(), topicID: id, rand: rand.New(rand.NewPCG(seed, i))}
-		strangers.Go(func() { s.talk(versions, time.Now().Add(duration)) })
+		s := &randomClient{t: t, addr: n.Addr("PLAINTEXT").String(), topicID: id, rand: rand.New(rand.NewPCG(seed, i))}
+		clients.Go(func() { s.run(versions, time.Now().Add(duration)) })
 	}
-	strangers.Wait()
+	clients.Wait()
 	if len(n.advertised()) == 0 {
-		t.Error("the node does not answer any more")
+		t.Error("the node no longer responds")
 	}
 }
 
@@ -46,28 +46,28 @@ func (n *testNode) advertised() []kmsg.ApiVersionsResponseApiKey {
 	n.t.Helper()
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "test", "1"
-	return ask[*kmsg.ApiVersionsResponse](n.raw(), req).ApiKeys
+	return sendRequest[*kmsg.ApiVersionsResponse](n.raw(), req).ApiKeys
 }
 
-// stranger sends requests that decode, and mean nothing.
-type stranger struct {
+// randomClient sends well-formed requests with random field values.
+type randomClient struct {
 	t       *testing.T
 	addr    string
-	topicID [16]byte // Of a topic that there is.
+	topicID [16]byte // topicID is the ID of an existing topic.
 	rand    *rand.Rand
 	conn    net.Conn
 	failed  bool
 }
 
-// talk sends requests of every API until then.
-func (s *stranger) talk(versions []kmsg.ApiVersionsResponseApiKey, until time.Time) {
-	defer s.hangUp()
+// run sends random requests of every API until the deadline.
+func (s *randomClient) run(versions []kmsg.ApiVersionsResponseApiKey, deadline time.Time) {
+	defer s.disconnect()
 	sent := 0
-	for ; !s.failed && time.Now().Before(until); sent++ {
+	for ; !s.failed && time.Now().Before(deadline); sent++ {
 		key := versions[s.rand.IntN(len(versions))]
 		req := kmsg.RequestForKey(key.ApiKey)
 		if req == nil || kmsg.Key(key.ApiKey) == kmsg.UnregisterBroker {
-			continue // The latter may rightly end the node's session.
+			continue // UnregisterBroker could legitimately end the node's registration.
 		}
 		req.SetVersion(key.MinVersion + int16(s.rand.IntN(int(key.MaxVersion-key.MinVersion)+1)))
 		s.fill(reflect.ValueOf(req).Elem(), "")
@@ -76,26 +76,26 @@ func (s *stranger) talk(versions []kmsg.ApiVersionsResponseApiKey, until time.Ti
 	s.t.Logf("%d requests", sent)
 }
 
-func (s *stranger) hangUp() {
+func (s *randomClient) disconnect() {
 	if s.conn != nil {
 		_ = s.conn.Close()
 		s.conn = nil
 	}
 }
 
-// send sends a request and waits a moment for an answer.
-func (s *stranger) send(req kmsg.Request) {
+// send sends a request and waits briefly for a response.
+func (s *randomClient) send(req kmsg.Request) {
 	if s.conn == nil {
 		conn, err := (&net.Dialer{}).DialContext(s.t.Context(), "tcp", s.addr)
 		if err != nil {
-			s.t.Errorf("the node takes no connections any more: %v", err)
+			s.t.Errorf("the node no longer accepts connections: %v", err)
 			s.failed = true
 			return
 		}
 		s.conn = conn
 	}
-	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("stranger")).AppendRequest(nil, req, 1)
-	if s.rand.IntN(20) == 0 { // A cut or changed request.
+	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("random")).AppendRequest(nil, req, 1)
+	if s.rand.IntN(20) == 0 { // Truncate the request or flip a bit in it.
 		if at := 8 + s.rand.IntN(len(frame)-8); s.rand.IntN(2) == 0 {
 			frame = frame[:at]
 			binary.BigEndian.PutUint32(frame, uint32(at-4))
@@ -105,7 +105,7 @@ func (s *stranger) send(req kmsg.Request) {
 	}
 	_ = s.conn.SetDeadline(time.Now().Add(20 * time.Millisecond))
 	if _, err := s.conn.Write(frame); err != nil {
-		s.hangUp()
+		s.disconnect()
 		return
 	}
 	var size [4]byte
@@ -117,14 +117,14 @@ func (s *stranger) send(req kmsg.Request) {
 		if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			s.t.Logf("%s: %v", kmsg.NameForKey(req.Key()), err)
 		}
-		s.hangUp()
+		s.disconnect()
 	}
 }
 
-func pick[E any](s *stranger, from ...E) E { return from[s.rand.IntN(len(from))] }
+func pick[E any](s *randomClient, from ...E) E { return from[s.rand.IntN(len(from))] }
 
-// fill sets every field to something that is likely to be special.
-func (s *stranger) fill(v reflect.Value, name string) {
+// fill sets every field of v to a random value that is likely to be an edge case.
+func (s *randomClient) fill(v reflect.Value, name string) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
@@ -164,7 +164,7 @@ func (s *stranger) fill(v reflect.Value, name string) {
 	}
 }
 
-func (s *stranger) fillInt(v reflect.Value, name string) {
+func (s *randomClient) fillInt(v reflect.Value, name string) {
 	if strings.HasSuffix(name, "Millis") {
 		v.SetInt(pick[int64](s, -1, 0, 1, 10, 6000))
 		return
@@ -177,8 +177,8 @@ func (s *stranger) fillInt(v reflect.Value, name string) {
 	v.SetInt(pick[int64](s, -2, -1, -1, 0, 0, 0, 1, 1, 2, 3, 16, 32, 100))
 }
 
-// bytes are records, a subscription, or nothing of the kind.
-func (s *stranger) bytes() []byte {
+// bytes returns nil, random bytes, a consumer subscription or a record batch.
+func (s *randomClient) bytes() []byte {
 	switch s.rand.IntN(4) {
 	case 0:
 		return nil

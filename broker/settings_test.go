@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestConfigsWithoutEffectAreLogged alters the broker, and then topics: whoever waits for
-// their leaders knows that all of it has been followed.
+// TestConfigsWithoutEffectAreLogged alters the broker's configuration and then creates topics. Metadata is applied in
+// order, so the node has applied all changes once the topics have leaders.
 func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 	t.Parallel()
 	n := prepareNodeOn(t, memfs.New())
@@ -36,7 +36,7 @@ func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 		`"Configurations of topics have no effect here" configs="local.retention.ms (there is no tiered storage yet)" topics=[profiles] count=1`,
 	} {
 		if strings.Count(log.String(), want) != 1 {
-			t.Errorf("there is not one line with %s", want)
+			t.Errorf("want exactly one log line with %s", want)
 		}
 	}
 	if strings.Contains(log.String(), "plain") || strings.Contains(log.String(), "throttled") || strings.Contains(log.String(), "__consumer_offsets") || t.Failed() {
@@ -44,7 +44,7 @@ func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 	}
 }
 
-// Two of the three hand the request on to a controller with another node.id.
+// Two of the three brokers forward the request to a controller with a different node.id.
 func TestEachBrokerOfAClusterHasItsOwnConfigs(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)

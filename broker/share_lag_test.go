@@ -9,14 +9,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-func TestLagOfAShareGroupIsTrue(t *testing.T) {
+func TestShareGroupLagMatchesAcknowledgements(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "moldau.http.listener=localhost:0", "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
 		"group.share.record.lock.duration.ms=60000")
 	n.createTopic("jobs", 1, nil)
 	n.produce("jobs", 0, 10)
 	admin := n.admin()
-	eventually(t, "the group is made", func() bool {
+	eventually(t, "the share group is created", func() bool {
 		errs, err := admin.AlterShareGroupOffsets(t.Context(), "workers", offsetsOf("jobs", 0))
 		return err == nil && errs["jobs"][0] == nil
 	})
@@ -42,7 +42,7 @@ func TestLagOfAShareGroupIsTrue(t *testing.T) {
 
 	member.MarkAcks(kgo.AckRelease)
 	member.Close()
-	n.restart() // Nobody fetches now, which is when the lag matters most.
+	n.restart() // After the restart no member fetches, which is when the lag matters most.
 	labels := []string{"group", "workers", "topic", "jobs", "partition", "0"}
 	var s *scrape
 	eventually(t, "the lag is shown", func() bool {

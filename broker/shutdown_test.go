@@ -19,20 +19,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Requests that may wait for a minute must neither hold up the end nor outlive
-// it. A stop that has time answers them.
-func TestShutdownEndsWhatWaits(t *testing.T) {
-	for name, given := range map[string]time.Duration{"in time": time.Minute, "at once": 0} {
+// Requests that could block for a minute must neither delay a shutdown nor outlive it. A graceful shutdown responds to
+// them.
+func TestShutdownCompletesBlockedRequests(t *testing.T) {
+	for name, timeout := range map[string]time.Duration{"graceful": time.Minute, "immediate": 0} {
 		t.Run(name, func(t *testing.T) {
 			before := goleak.IgnoreCurrent()
 			n := startNode(t, "group.initial.rebalance.delay.ms=60000")
-			old := kgo.MaxVersions(kversion.V2_0_0()) // JoinGroup waits at once.
+			old := kgo.MaxVersions(kversion.V2_0_0()) // Old versions of JoinGroup block on the first request, without a MEMBER_ID_REQUIRED round trip.
 			admin := &rawClient{t: t, cl: n.client(old)}
 			if _, err := kadm.NewClient(admin.cl).CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {
 				t.Fatal(err)
 			}
-			ask[*kmsg.FindCoordinatorResponse](admin, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
-			// The first of these creates the topic of the groups; until that is loaded a join is refused at once.
+			sendRequest[*kmsg.FindCoordinatorResponse](admin, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
+			// FindCoordinator creates __consumer_offsets. JoinGroup would fail instead of blocking until that topic is
+			// loaded.
 			eventually(t, "the group coordinator has loaded", func() bool { return n.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0 })
 			fetch := fetchRequest("t", 0)
 			fetch.MinBytes, fetch.MaxWaitMillis = 1, 60_000
@@ -40,36 +41,36 @@ func TestShutdownEndsWhatWaits(t *testing.T) {
 			join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = "g", "consumer", 30_000, 60_000
 			join.Protocols = append(join.Protocols, kmsg.JoinGroupRequestProtocol{Name: "range", Metadata: []byte{}})
 
-			answers := make(chan error, 2)
+			results := make(chan error, 2)
 			var clients []*kgo.Client
 			for _, req := range []kmsg.Request{fetch, join} {
 				cl := n.client(kgo.RequestRetries(0), old)
 				clients = append(clients, cl)
 				go func() {
 					_, err := cl.Broker(1).Request(context.Background(), req)
-					answers <- err
+					results <- err
 				}()
 			}
 			eventually(t, "the fetch and the join are waiting", func() bool {
 				groups := n.groups.DescribeGroups(t.Context(), []string{"g"}, 0)
 				return n.replicas.Waiting()["Fetch"] == 1 && groups[0].State == "PreparingRebalance"
 			})
-			ctx, cancel := context.WithTimeout(t.Context(), given)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			began := time.Now()
 			err := n.Shutdown(ctx)
 			if took := time.Since(began); took > 20*time.Second {
-				t.Errorf("it took %v", took)
+				t.Errorf("shutdown took %v", took)
 			}
-			if given > 0 && err != nil {
+			if timeout > 0 && err != nil {
 				t.Error(err)
 			}
 			for range clients {
-				if err := <-answers; given > 0 && err != nil {
-					t.Errorf("a request was not answered: %v", err)
+				if err := <-results; timeout > 0 && err != nil {
+					t.Errorf("a request got no response: %v", err)
 				}
 			}
-			n.shutdownErr = nil // It says what was left undone, which the clean-up would take for a failure.
+			n.shutdownErr = nil // The error lists the skipped shutdown steps, and the test's cleanup would report it as a failure.
 			for _, cl := range append(clients, admin.cl) {
 				cl.Close()
 			}
@@ -78,11 +79,10 @@ func TestShutdownEndsWhatWaits(t *testing.T) {
 	}
 }
 
-// Requests whose records wait for the disk when the stop begins are acknowledged
-// before their connection ends, however slow the disk is; what comes later is
-// refused and written nowhere. A producer that is told neither would have to send
-// again what is there already.
-func TestShutdownAnswersWhatIsAppended(t *testing.T) {
+// Produce requests that are waiting for a sync when the shutdown begins are acknowledged before their connection
+// closes, however slow the disk is. Later requests are rejected and not written. Otherwise a producer would have to
+// resend records that are already in the log.
+func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 	t.Parallel()
 	disk := faultfs.New(memfs.New())
 	n := startNodeOn(t, disk)
@@ -115,16 +115,16 @@ func TestShutdownAnswersWhatIsAppended(t *testing.T) {
 		n.stop()
 	}()
 	eventually(t, "the node has given up leadership", func() bool { return n.replicas.Image().Partition(tp).Leader != n.nodeID() })
-	send(inFlight) // Whether it is still read is a matter of time.
+	send(inFlight) // Whether the node still reads this request depends on timing.
 	close(held)
 	for i := range int32(inFlight) {
 		frame, err := readFrame(conn)
 		if err != nil {
-			t.Fatalf("request %d has no answer: %v", i, err)
+			t.Fatalf("request %d got no response: %v", i, err)
 		}
 		resp := kmsg.NewPtrProduceResponse()
 		resp.Version = 12
-		if err := resp.ReadFrom(frame[5:]); err != nil { // Behind the correlation id and no tags.
+		if err := resp.ReadFrom(frame[5:]); err != nil { // Skip the correlation ID and the empty tagged fields of the header.
 			t.Fatal(err)
 		}
 		p := resp.Topics[0].Partitions[0]

@@ -19,9 +19,9 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestFailedStartLeavesNothingBehind lets a start fail at its steps: no
-// goroutine, no lock and no port is left, so that the next start works.
-func TestFailedStartLeavesNothingBehind(t *testing.T) {
+// TestFailedStartReleasesResources makes the start fail at various steps. It must leave no goroutine, lock or port
+// behind, so that the next start succeeds.
+func TestFailedStartReleasesResources(t *testing.T) {
 	occupied, err := net.Listen("tcp", "localhost:0")
 	if err != nil {
 		t.Fatal(err)
@@ -80,22 +80,22 @@ func TestFailedStartLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// memberID has the coordinator give an id for a member to join with.
+// memberID obtains a new member ID from the group coordinator.
 func (c *rawClient) memberID(join *kmsg.JoinGroupRequest) string {
 	c.t.Helper()
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKeys = []string{join.Group}
-	ask[*kmsg.FindCoordinatorResponse](c, find) // Creates __consumer_offsets.
+	sendRequest[*kmsg.FindCoordinatorResponse](c, find) // FindCoordinator creates __consumer_offsets.
 	var id string
-	eventually(c.t, "the coordinator gives a member id", func() bool {
-		resp := ask[*kmsg.JoinGroupResponse](c, join)
+	eventually(c.t, "the coordinator assigns a member ID", func() bool {
+		resp := sendRequest[*kmsg.JoinGroupResponse](c, join)
 		id = resp.MemberID
 		return errors.Is(kerr.ErrorForCode(resp.ErrorCode), kerr.MemberIDRequired)
 	})
 	return id
 }
 
-func TestShutdownTwiceGivesTheSame(t *testing.T) {
+func TestConcurrentShutdownCallsAllSucceed(t *testing.T) {
 	t.Parallel()
 	n := startNodeOn(t, memfs.New())
 	var wg sync.WaitGroup
@@ -114,9 +114,9 @@ func TestShutdownTwiceGivesTheSame(t *testing.T) {
 	}
 }
 
-// TestShutdownDoesNotWaitForThoseWhoWait stops a node while clients wait in a
-// rebalance, for records, and for an acknowledgement that cannot come.
-func TestShutdownDoesNotWaitForThoseWhoWait(t *testing.T) {
+// TestShutdownIsNotDelayedByBlockedRequests stops a node while one client waits in a rebalance and another waits for
+// records.
+func TestShutdownIsNotDelayedByBlockedRequests(t *testing.T) {
 	n := startNodeOn(t, memfs.New(), "group.initial.rebalance.delay.ms=60000")
 	n.createTopic("t", 1, nil)
 	c := n.raw()
@@ -139,7 +139,7 @@ func TestShutdownDoesNotWaitForThoseWhoWait(t *testing.T) {
 	eventually(t, "the member waits", func() bool {
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Groups = []string{"g"}
-		return len(ask[*kmsg.DescribeGroupsResponse](c, describe).Groups[0].Members) == 1
+		return len(sendRequest[*kmsg.DescribeGroupsResponse](c, describe).Groups[0].Members) == 1
 	})
 	began := time.Now()
 	n.stop()
@@ -150,9 +150,9 @@ func TestShutdownDoesNotWaitForThoseWhoWait(t *testing.T) {
 	wg.Wait()
 }
 
-// TestShutdownWithoutTimeStillStops returns a stop no time at all: it must leave
-// nothing running, and the records must be there after the next start.
-func TestShutdownWithoutTimeStillStops(t *testing.T) {
+// TestShutdownWithCanceledContextKeepsRecords passes a canceled context to Shutdown. The node must still stop
+// completely, and must have its records after the next start.
+func TestShutdownWithCanceledContextKeepsRecords(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	n := prepareNodeOn(t, mem)

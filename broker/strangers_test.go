@@ -13,9 +13,9 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestStrangersAreExplained sends what comes to a broker's port by mistake. The log must say
-// what it is, who sends it, and what to do.
-func TestStrangersAreExplained(t *testing.T) {
+// TestMisdirectedTrafficIsLoggedWithHint sends the traffic that typically reaches a broker's port by mistake. One log
+// line must identify the traffic and its sender, and contain a hint.
+func TestMisdirectedTrafficIsLoggedWithHint(t *testing.T) {
 	t.Parallel()
 	request := func(req kmsg.Request, version int16) string {
 		req.SetVersion(version)
@@ -28,15 +28,15 @@ func TestStrangersAreExplained(t *testing.T) {
 		listener, send string
 		want           []string
 	}{
-		"HTTP":            {"PLAINTEXT", "GET /healthz HTTP/1.1\r\n\r\n", []string{"an HTTP request on a Kafka listener", "moldau.http.listener"}},
-		"TLS":             {"PLAINTEXT", string(tls), []string{"a TLS handshake on a plaintext listener", "security.protocol=PLAINTEXT"}},
-		"text":            {"PLAINTEXT", "hello\r\n", []string{`text starting with \"hell\"`, "not a Kafka client"}},
-		"an old client":   {"PLAINTEXT", request(kmsg.NewPtrFetchRequest(), 3), []string{"the client is too old: it sends version 3 of Fetch", "the oldest is 4", "Upgrade it", "client.id=billing"}},
-		"one that tells":  {"PLAINTEXT", request(introduced, 3) + request(kmsg.NewPtrFetchRequest(), 3), []string{`software="sarama 1.19"`}},
-		"a newer client":  {"PLAINTEXT", request(kmsg.NewPtrMetadataRequest(), 99), []string{"the newest here is 13"}},
-		"a login":         {"PLAINTEXT", request(kmsg.NewPtrSASLHandshakeRequest(), 1), []string{"wants to log in with SASL", "security.protocol=PLAINTEXT"}},
-		"the wrong port":  {"CONTROLLER", request(kmsg.NewPtrMetadataRequest(), 12), []string{"Metadata came to a controller's listener", "bootstrap.servers"}},
-		"another feature": {"PLAINTEXT", request(kmsg.NewPtrVoteRequest(), 1), []string{"Vote is not supported"}},
+		"HTTP":                              {"PLAINTEXT", "GET /healthz HTTP/1.1\r\n\r\n", []string{"an HTTP request on a Kafka listener", "moldau.http.listener"}},
+		"TLS":                               {"PLAINTEXT", string(tls), []string{"a TLS handshake on a plaintext listener", "security.protocol=PLAINTEXT"}},
+		"text":                              {"PLAINTEXT", "hello\r\n", []string{`text starting with \"hell\"`, "not a Kafka client"}},
+		"old client":                        {"PLAINTEXT", request(kmsg.NewPtrFetchRequest(), 3), []string{"the client is too old: it sends version 3 of Fetch", "the oldest is 4", "Upgrade it", "client.id=billing"}},
+		"old client with a software name":   {"PLAINTEXT", request(introduced, 3) + request(kmsg.NewPtrFetchRequest(), 3), []string{`software="sarama 1.19"`}},
+		"newer client":                      {"PLAINTEXT", request(kmsg.NewPtrMetadataRequest(), 99), []string{"the newest here is 13"}},
+		"SASL on a plaintext listener":      {"PLAINTEXT", request(kmsg.NewPtrSASLHandshakeRequest(), 1), []string{"wants to log in with SASL", "security.protocol=PLAINTEXT"}},
+		"client on the controller listener": {"CONTROLLER", request(kmsg.NewPtrMetadataRequest(), 12), []string{"Metadata came to a controller's listener", "bootstrap.servers"}},
+		"unsupported API":                   {"PLAINTEXT", request(kmsg.NewPtrVoteRequest(), 1), []string{"Vote is not supported"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := prepareNodeOn(t, memfs.New(), "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0")
@@ -59,11 +59,11 @@ func TestStrangersAreExplained(t *testing.T) {
 				defer mu.Unlock()
 				return log.String()
 			}
-			eventually(t, "a line in the log", func() bool { return strings.Contains(logged(), "127.0.0.1") })
+			eventually(t, "the node logs a warning", func() bool { return strings.Contains(logged(), "127.0.0.1") })
 			_ = conn.Close()
 			for _, want := range append(test.want, "address=127.0.0.1") {
 				if got := logged(); !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {
-					t.Errorf("no %q, or not one line:\n%s", want, got)
+					t.Errorf("want exactly one line that contains %q, got:\n%s", want, got)
 				}
 			}
 		})

@@ -46,7 +46,7 @@ func TestTelemetryIsAdvertisedWhileThereIsASubscription(t *testing.T) {
 	want(false)
 }
 
-func TestMetricsOfAClientAreShownAndForwarded(t *testing.T) {
+func TestClientMetricsAreExportedAndForwarded(t *testing.T) {
 	t.Parallel()
 	var authorization atomic.Value
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { authorization.Store(r.Header.Get("Authorization")) }))
@@ -57,7 +57,7 @@ func TestMetricsOfAClientAreShownAndForwarded(t *testing.T) {
 	if err := n.client(kgo.ClientID("app")).ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the metrics are there", func() bool {
+	eventually(t, "the client's metrics are exported and forwarded", func() bool {
 		return authorization.Load() == "Basic YQ==" && slices.Contains(n.scrape().values("kafka_client_producer_connection_creation_total", "client_id"), "app")
 	})
 }

@@ -21,21 +21,21 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// testAuthority writes stores.
-type testAuthority struct {
+// testCA is a certificate authority that writes key stores and trust stores to temporary files.
+type testCA struct {
 	*ssl.Authority
 	t     *testing.T
 	trust string
 }
 
-func newTestAuthority(t *testing.T) *testAuthority {
+func newTestCA(t *testing.T) *testCA {
 	authority, _ := ssl.NewAuthority("ca", 100*time.Hour)
-	a := &testAuthority{Authority: authority, t: t}
+	a := &testCA{Authority: authority, t: t}
 	a.trust = a.file(a.CertificatePEM())
 	return a
 }
 
-func (a *testAuthority) file(text []byte) string {
+func (a *testCA) file(text []byte) string {
 	path := filepath.Join(a.t.TempDir(), "store.pem")
 	if err := os.WriteFile(path, text, 0o600); err != nil {
 		a.t.Fatal(err)
@@ -43,20 +43,20 @@ func (a *testAuthority) file(text []byte) string {
 	return path
 }
 
-func (a *testAuthority) store(name string, validity time.Duration) string {
+func (a *testCA) store(name string, validity time.Duration) string {
 	identity, _ := a.Issue(ssl.Subject{Name: name, Hosts: []string{"localhost", "127.0.0.1"}}, validity)
 	return a.file(identity.PEM())
 }
 
-// settings have both listeners want certificates.
-func (a *testAuthority) settings(more ...string) []string {
+// settings returns the settings of a node whose listeners both require client certificates.
+func (a *testCA) settings(more ...string) []string {
 	return append([]string{
 		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL", "inter.broker.listener.name=PLAINTEXT", "ssl.client.auth=required",
 		"ssl.keystore.location=" + a.store("node", 10*time.Hour), "ssl.truststore.location=" + a.trust,
 	}, more...)
 }
 
-func (a *testAuthority) client(keyStore string) *tls.Config {
+func (a *testCA) client(keyStore string) *tls.Config {
 	c, err := ssl.Load(func(key string) string {
 		return map[string]string{"ssl.keystore.location": keyStore, "ssl.truststore.location": a.trust}[key]
 	})
@@ -66,21 +66,21 @@ func (a *testAuthority) client(keyStore string) *tls.Config {
 	return c.ClientOf("localhost")
 }
 
-// askOverTLS returns the error with which the first request of a connection fails.
-func (n *testNode) askOverTLS(config *tls.Config) (*tls.Conn, error) {
+// connectTLS opens a TLS connection, and returns it with the error of its first request.
+func (n *testNode) connectTLS(config *tls.Config) (*tls.Conn, error) {
 	conn := tls.Client(n.dial("PLAINTEXT"), config)
-	return conn, askVersionsOver(conn)
+	return conn, requestAPIVersions(conn)
 }
 
-func askVersionsOver(conn *tls.Conn) error {
-	_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)) // Reading tells more.
+func requestAPIVersions(conn *tls.Conn) error {
+	_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)) // The following read returns a more specific error.
 	_, err := readFrame(conn)
 	return err
 }
 
-func TestThreeNodesWithTLSBetweenThem(t *testing.T) {
+func TestReplicationOverMutualTLS(t *testing.T) {
 	t.Parallel()
-	a := newTestAuthority(t)
+	a := newTestCA(t)
 	c := newTestCluster(t, 3, staticVoters, a.settings()...)
 	c.useDisk()
 	c.start(0, 1, 2)
@@ -91,52 +91,52 @@ func TestThreeNodesWithTLSBetweenThem(t *testing.T) {
 	c.nodes[1].consume("events", 20_000, alice, soon)
 }
 
-func TestRefusedHandshakesAreExplained(t *testing.T) {
+func TestFailedTLSHandshakesAreLoggedWithHint(t *testing.T) {
 	t.Parallel()
-	a, stranger := newTestAuthority(t), newTestAuthority(t)
+	a, untrusted := newTestCA(t), newTestCA(t)
 	old := a.client(a.store("alice", time.Hour))
 	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
 	for name, test := range map[string]struct {
-		client       *tls.Config // nil speaks in the clear.
-		told, logged string
+		client              *tls.Config // If client is nil, the test connects without TLS.
+		clientError, logged string
 	}{
-		"no certificate":      {a.client(""), "certificate required", "give the client an ssl.keystore.location"},
-		"an expired one":      {a.client(a.store("alice", -time.Hour)), "expired certificate", "CN=alice, issued by CN=ca, is not valid at this time: renew it"},
-		"another authority":   {a.client(stranger.store("alice", time.Hour)), "unknown certificate authority", "add its authority to ssl.truststore.location"},
-		"no rule":             {a.client(a.store("bob", time.Hour)), "", "applies to CN=bob: add a rule"},
-		"the node distrusted": {stranger.client(""), "unknown authority", "needs the authority in its ssl.truststore.location"},
-		"TLS 1.1":             {old, "protocol version", "ssl.enabled.protocols"},
-		"clear text":          {nil, "\x15\x03\x03\x00\x02\x02\x50", "security.protocol=SSL"},
+		"no certificate":                 {a.client(""), "certificate required", "give the client an ssl.keystore.location"},
+		"expired certificate":            {a.client(a.store("alice", -time.Hour)), "expired certificate", "CN=alice, issued by CN=ca, is not valid at this time: renew it"},
+		"untrusted CA":                   {a.client(untrusted.store("alice", time.Hour)), "unknown certificate authority", "add its authority to ssl.truststore.location"},
+		"no principal mapping rule":      {a.client(a.store("bob", time.Hour)), "", "applies to CN=bob: add a rule"},
+		"client does not trust the node": {untrusted.client(""), "unknown authority", "needs the authority in its ssl.truststore.location"},
+		"TLS 1.1":                        {old, "protocol version", "ssl.enabled.protocols"},
+		"plaintext":                      {nil, "\x15\x03\x03\x00\x02\x02\x50", "security.protocol=SSL"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := prepareNodeOn(t, memfs.New(), a.settings("ssl.principal.mapping.rules=RULE:CN=(alice|node)/$1/")...)
-			var said sync.Map
-			n.cfg.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line []byte) { said.Store(strings.Contains(string(line), test.logged), nil) }), nil))
+			var matched sync.Map
+			n.cfg.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line []byte) { matched.Store(strings.Contains(string(line), test.logged), nil) }), nil))
 			n.start()
 			var err error
 			if test.client != nil {
-				_, err = n.askOverTLS(test.client)
+				_, err = n.connectTLS(test.client)
 			} else {
 				conn := n.dial("PLAINTEXT")
 				_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1))
-				answer, _ := io.ReadAll(conn)
-				err = errors.New(string(answer))
+				resp, _ := io.ReadAll(conn)
+				err = errors.New(string(resp))
 			}
-			if err == nil || !strings.Contains(err.Error(), test.told) {
-				t.Errorf("the client hears %q, want %q", err, test.told)
+			if err == nil || !strings.Contains(err.Error(), test.clientError) {
+				t.Errorf("the client got %q, want %q", err, test.clientError)
 			}
-			eventually(t, "a line with "+test.logged, func() bool { _, ok := said.Load(true); return ok })
+			eventually(t, "the log contains "+test.logged, func() bool { _, ok := matched.Load(true); return ok })
 			n.scrape().want(1, "kafka_server_socket_server_metrics_failed_authentication_total", "listener", "PLAINTEXT")
 		})
 	}
 }
 
-func TestACertificateIsRenewedByConfiguration(t *testing.T) {
+func TestCertificateIsRenewedByDynamicConfiguration(t *testing.T) {
 	t.Parallel()
-	a := newTestAuthority(t)
+	a := newTestCA(t)
 	n := startNode(t, a.settings()...)
 	alice := a.client(a.store("alice", time.Hour))
-	before, _ := n.askOverTLS(alice)
+	before, _ := n.connectTLS(alice)
 	admin := kadm.NewClient(n.client(kgo.DialTLSConfig(alice)))
 	set := func(store string) kadm.AlterConfigsResponse {
 		results, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "listener.name.plaintext.ssl.keystore.location", Value: &store}}, int32(n.nodeID()))
@@ -147,7 +147,7 @@ func TestACertificateIsRenewedByConfiguration(t *testing.T) {
 	}
 	for store, want := range map[string]string{
 		"/nonexistent": "no such file", a.store("other", time.Hour): "DistinguishedName does not match", a.store("node", -time.Hour): "valid only from",
-		newTestAuthority(t).store("node", time.Hour): "the trust store does not accept",
+		newTestCA(t).store("node", time.Hour): "the trust store does not accept",
 	} {
 		if r := set(store); !errors.Is(r.Err, kerr.InvalidRequest) || !strings.Contains(r.ErrMessage, want) {
 			t.Errorf("%+v, want %q", r, want)
@@ -156,11 +156,11 @@ func TestACertificateIsRenewedByConfiguration(t *testing.T) {
 	if r := set(a.store("node", 50*time.Hour)); r.Err != nil {
 		t.Fatal(r)
 	}
-	if err := askVersionsOver(before); err != nil {
-		t.Errorf("the connection from before: %v", err)
+	if err := requestAPIVersions(before); err != nil {
+		t.Errorf("connection opened before the renewal: %v", err)
 	}
 	for range 2 {
-		conn, err := n.askOverTLS(alice)
+		conn, err := n.connectTLS(alice)
 		if err != nil {
 			t.Fatal(err)
 		}

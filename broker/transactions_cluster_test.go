@@ -13,8 +13,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Transactions of both protocols span three nodes, and one that is open outlives its coordinator.
-func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
+// Transactions of protocol versions 1 and 2 span three nodes, and open transactions survive the failure of their
+// coordinator.
+func TestTransactionsSurviveCoordinatorFailure(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -48,9 +49,9 @@ func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
 			must(p.ProduceSync(ctx, records...).FirstErr())
 		}
 		if round == 2 {
-			place := c.leaderOf(kafka.TransactionStateTopic)
-			c.nodes[place].abandon()
-			c.nodes[place] = nil
+			index := c.leaderOf(kafka.TransactionStateTopic)
+			c.nodes[index].abandon()
+			c.nodes[index] = nil
 		}
 		for _, p := range producers {
 			must(p.EndTransaction(ctx, end))
@@ -63,6 +64,6 @@ func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
 	}
 	slices.Sort(got)
 	if slices.Sort(want); !slices.Equal(got, want) {
-		t.Errorf("read %q, committed were %q", got, want)
+		t.Errorf("read %q, want the committed records %q", got, want)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// BenchmarkStart measures how long a test waits for its broker, and for its end.
+// BenchmarkStart measures how long it takes to start a broker.
 func BenchmarkStart(b *testing.B) {
 	for name, opts := range map[string][]moldautest.Option{
 		"memory": nil, "virtual network": {moldautest.WithVirtualNetwork()}, "temp dir": {moldautest.WithTempDir()},

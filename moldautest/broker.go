@@ -14,45 +14,45 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// patience bounds what never takes long; it ends tests that would hang.
-const patience = 30 * time.Second
+// operationTimeout limits operations that are normally fast, so that a test fails instead of hanging.
+const operationTimeout = 30 * time.Second
 
-// Broker is a broker that runs in a test. Its methods are safe for concurrent use,
-// except that those that stop and start it must not run at the same time. They
-// fail the test if what they do fails, and belong on the test's own goroutine.
+// Broker is a Kafka broker that runs inside a test. Its methods are safe for concurrent use, except that the methods
+// that stop and start it must not overlap. A method that fails also fails the test, possibly with t.Fatal, so call the
+// methods from the test's goroutine.
 type Broker struct {
 	clients
 	id        int
 	logger    *slog.Logger
 	clusterID string
 	overrides []string
-	place     *place
+	endpoint  *endpoint
 	disk      *disk
 	faults    faults
 
-	mu    sync.Mutex // Guards the fields below.
-	node  *broker.Node
-	wires *wires
-	// doomed says that the node's end is no surprise.
-	doomed  bool
-	watched chan struct{} // Closed when the node's end has been noticed.
+	mu      sync.Mutex // mu guards the fields below.
+	node    *broker.Node
+	tracker *connTracker
+	// stopExpected is set when the test has stopped or killed the node.
+	stopExpected bool
+	watched      chan struct{} // watched is closed when the goroutine that watches the node has handled its exit.
 }
 
-// ID is the broker's node.id: 1, or in a cluster from 1 on.
+// ID returns the broker's node.id. The brokers of a cluster are numbered from 1.
 func (b *Broker) ID() int { return b.id }
 
-// checkConfig ends a test whose settings the broker would only warn of, such as one that is
-// misspelled or has no effect: it would show something else than it says.
+// checkConfig fails the test if the broker would log a warning about a setting, for example because the setting is
+// misspelled or has no effect. Such a test would not test what its author intended.
 func (b *Broker) checkConfig() {
 	b.t.Helper()
-	// What is wrong altogether is told by the broker's start.
+	// Invalid settings are reported when the broker starts.
 	if _, warnings, err := config.Load(config.Sources{Overrides: b.overrides}); err == nil && len(warnings) > 0 {
 		b.t.Fatalf("moldautest: WithConfig: %s", warnings[0])
 	}
 }
 
-// Start brings a broker back that was stopped or killed, with the data that was
-// left, on the same address. It does nothing to one that runs.
+// Start restarts a broker that was stopped or killed. The broker keeps its address and the data that survived. Start
+// does nothing if the broker is running.
 func (b *Broker) Start() {
 	b.t.Helper()
 	if err := b.start(); err != nil {
@@ -67,44 +67,44 @@ func (b *Broker) start() error {
 	if node != nil && node.Err() == nil {
 		return nil
 	}
-	if err := b.stop(); err != nil { // What has ended by itself still holds its files.
+	if err := b.stop(); err != nil { // A node that has failed still holds its files open.
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.t.Context()), patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.t.Context()), operationTimeout)
 	defer cancel()
-	wires := newWires(b.place)
+	tracker := newConnTracker(b.endpoint)
 	node, err := broker.Start(ctx, broker.Config{
 		Environ: []string{"CLUSTER_ID=" + b.clusterID}, Overrides: b.overrides, Logger: b.logger, Internal: nodehooks.Hooks{FS: b.disk.files()},
-		Listen: wires.Listen, Dial: wires.Dial, Intercept: b.intercept,
+		Listen: tracker.Listen, Dial: tracker.Dial, Intercept: b.intercept,
 	})
 	if err != nil {
 		return fmt.Errorf("start the broker: %w", err)
 	}
 	watched := make(chan struct{})
 	b.mu.Lock()
-	b.node, b.wires, b.doomed, b.watched = node, wires, false, watched
+	b.node, b.tracker, b.stopExpected, b.watched = node, tracker, false, watched
 	b.mu.Unlock()
 	go func() {
 		defer close(watched)
 		<-node.Done()
-		b.over(node)
+		b.handleExit(node)
 	}()
 	return nil
 }
 
-// over notices the end of a node, which is a failure unless the test has asked for it.
-func (b *Broker) over(node *broker.Node) {
+// handleExit fails the test if the node has exited with an error that the test did not cause.
+func (b *Broker) handleExit(node *broker.Node) {
 	b.mu.Lock()
-	expected := b.doomed
+	expected := b.stopExpected
 	b.mu.Unlock()
 	if err := node.Err(); err != nil && !expected && !b.disk.broken() {
-		b.t.Errorf("moldautest: the broker has ended: %v", err)
+		b.t.Errorf("moldautest: the broker stopped unexpectedly: %v", err)
 	}
 }
 
-// Stop stops the broker as SIGTERM does: others take over what it leads, requests in flight
-// are answered, all is flushed. Clients are refused until Start. It does nothing to one that
-// is down.
+// Stop shuts the broker down gracefully, as SIGTERM does. The broker transfers leadership to other brokers, responds to
+// requests in flight and flushes its logs. Connections are refused until [Broker.Start] is called. Stop does nothing if
+// the broker is down.
 func (b *Broker) Stop() {
 	b.t.Helper()
 	if err := b.stop(); err != nil {
@@ -113,10 +113,10 @@ func (b *Broker) Stop() {
 }
 
 func (b *Broker) stop() error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.t.Context()), patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.t.Context()), operationTimeout)
 	defer cancel()
 	var failed error
-	b.take(func(node *broker.Node, _ *wires) {
+	b.stopWith(func(node *broker.Node, _ *connTracker) {
 		if err := node.Shutdown(ctx); err != nil && !b.disk.broken() {
 			failed = fmt.Errorf("stop the broker: %w", err)
 		}
@@ -124,68 +124,68 @@ func (b *Broker) stop() error {
 	return failed
 }
 
-// Restart is Stop and Start.
+// Restart calls [Broker.Stop] and then [Broker.Start].
 func (b *Broker) Restart() {
 	b.t.Helper()
 	b.Stop()
 	b.Start()
 }
 
-// Kill ends the broker as kill -9 does: connections break off without answers,
-// nothing is flushed or closed properly. What it has written is still there at the
-// next Start. It does nothing to one that is down.
+// Kill terminates the broker as kill -9 does. Connections are reset without responses, and no file is flushed or closed
+// cleanly. Data that the broker has written is still there after [Broker.Start]. Kill does nothing if the broker is
+// down.
 func (b *Broker) Kill() {
 	b.t.Helper()
-	b.crash(b.disk.pull)
+	b.crash(b.disk.detach)
 }
 
-// PowerFailure ends the broker and its machine: of the files only that is left
-// which was synced. Kafka, by default, syncs records seldom and relies on
-// replication; with flush.messages=1, as a topic's or the broker's setting
-// log.flush.interval.messages, it answers a producer only after that. It needs
-// the data in memory. It does nothing to a broker that is down.
+// PowerFailure terminates the broker and discards all data that was not synced to disk. By default, Kafka rarely syncs
+// records and relies on replication. To sync each record before it is acknowledged, set flush.messages=1 for the topic
+// or log.flush.interval.messages=1 for the broker.
+//
+// PowerFailure fails the test if the broker was started with [WithTempDir]. It does nothing if the broker is down.
 func (b *Broker) PowerFailure() {
 	b.t.Helper()
 	if b.disk.mem == nil {
-		b.t.Fatal("moldautest: PowerFailure needs the data in memory, without WithTempDir")
+		b.t.Fatal("moldautest: PowerFailure needs the data in memory; remove WithTempDir")
 	}
-	b.crash(b.disk.lose)
+	b.crash(b.disk.losePower)
 }
 
-// crash cuts the broker off from all others, then from its disk. Whatever it still
-// does reaches neither.
+// crash disconnects the broker from the network and then from its disk, so that the shutdown that follows has no
+// visible effect.
 func (b *Broker) crash(cutDisk func()) {
-	b.take(func(node *broker.Node, wires *wires) {
-		wires.slam()
+	b.stopWith(func(node *broker.Node, tracker *connTracker) {
+		tracker.resetAll()
 		cutDisk()
 		ctx, cancel := context.WithCancel(context.WithoutCancel(b.t.Context()))
 		cancel()
-		_ = node.Shutdown(ctx) // It fails: it has no disk.
-		b.disk.plugIn()
+		_ = node.Shutdown(ctx) // The shutdown fails because the disk is detached.
+		b.disk.attach()
 	})
 }
 
-// take lets stop end the node that runs, if one does.
-func (b *Broker) take(stop func(node *broker.Node, wires *wires)) {
+// stopWith calls stop with the running node, if there is one, and waits until the node has exited.
+func (b *Broker) stopWith(stop func(node *broker.Node, tracker *connTracker)) {
 	b.mu.Lock()
-	node, wires, watched := b.node, b.wires, b.watched
-	b.node, b.doomed = nil, true
+	node, tracker, watched := b.node, b.tracker, b.watched
+	b.node, b.stopExpected = nil, true
 	b.mu.Unlock()
 	if node == nil {
 		return
 	}
-	stop(node, wires)
+	stop(node, tracker)
 	<-watched
 }
 
-// runs reports whether the broker has been started and not ended.
-func (b *Broker) runs() bool {
+// isRunning reports whether the broker has been started and has neither stopped nor failed.
+func (b *Broker) isRunning() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.node != nil && b.node.Err() == nil
 }
 
-// each does the same to several brokers at once.
+// each calls do for all brokers concurrently, and returns the joined errors.
 func each(brokers []*Broker, do func(*Broker) error) error {
 	errs := make([]error, len(brokers))
 	var all sync.WaitGroup
@@ -196,11 +196,11 @@ func each(brokers []*Broker, do func(*Broker) error) error {
 	return errors.Join(errs...)
 }
 
-// newLogger logs to the test.
+// newLogger returns a logger that writes to the test's output.
 func newLogger(t testing.TB) *slog.Logger {
 	level := slog.LevelInfo
 	if _, ok := t.(*testing.B); ok {
-		level = slog.LevelWarn // A benchmark shows its log in any case.
+		level = slog.LevelWarn // The output of a benchmark is always shown, so keep it short.
 	}
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level}))
 }

@@ -19,20 +19,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// clients is how a test reaches brokers: one of them, or all of a cluster.
+// clients implements the client methods that Broker and Cluster share.
 type clients struct {
 	t testing.TB
-	// host is where clients dial from on a virtual network; nil over TCP.
+	// host is the host from which clients dial on a virtual network. It is nil for TCP.
 	host      *simnet.Host
 	addresses []string
 }
 
-// Addr is the address for a client's bootstrap.servers, of a cluster with a comma between
-// those of its brokers. It stays the same for the time of the test.
+// Addr returns the value for a client's bootstrap.servers. For a cluster, this is a comma-separated list of all
+// brokers. The address does not change during the test.
 func (c *clients) Addr() string { return strings.Join(c.addresses, ",") }
 
-// DialContext connects to a broker, on the virtual network if it is on one: a
-// client has to dial with it then, and may over TCP.
+// DialContext connects to a broker. With [WithVirtualNetwork], clients must use it as their dialer. Otherwise it is
+// optional and opens a TCP connection.
 func (c *clients) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	if c.host != nil {
 		return c.host.DialContext(ctx, network, address)
@@ -40,9 +40,9 @@ func (c *clients) DialContext(ctx context.Context, network, address string) (net
 	return (&net.Dialer{}).DialContext(ctx, network, address)
 }
 
-// Client returns a franz-go client, which is closed at the end of the
-// test. The options go after those that connect it, and that let it ask for
-// metadata again at once after an error, where franz-go by default waits for seconds.
+// Client returns a franz-go client that is closed when the test ends. Unlike a default client, it refreshes its
+// metadata immediately after an error instead of waiting for seconds. The given options take precedence over these
+// defaults.
 func (c *clients) Client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.addresses...), kgo.Dialer(c.DialContext), kgo.MetadataMinAge(10 * time.Millisecond)}, opts...)...)
@@ -53,20 +53,21 @@ func (c *clients) Client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// CreateTopic creates a topic, with settings of the topic as key=value.
+// CreateTopic creates a topic. Each element of config is a topic setting of the form key=value. CreateTopic fails the
+// test if the topic exists, or if a setting is invalid or has no effect.
 func (c *clients) CreateTopic(name string, partitions int, config ...string) {
 	c.t.Helper()
-	c.prepare(func(ctx context.Context, cl *kgo.Client) error {
+	c.withClient(func(ctx context.Context, cl *kgo.Client) error {
 		return createTopic(ctx, cl, topic{name, partitions, config})
 	})
 }
 
-// prepare runs f with a client of our own.
-func (c *clients) prepare(f func(ctx context.Context, cl *kgo.Client) error, opts ...kgo.Opt) {
+// withClient calls f with an internal client, and fails the test if f returns an error.
+func (c *clients) withClient(f func(ctx context.Context, cl *kgo.Client) error, opts ...kgo.Opt) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), operationTimeout)
 	defer cancel()
-	cl, err := c.newClient(append(opts, kgo.RetryTimeout(patience))...)
+	cl, err := c.newClient(append(opts, kgo.RetryTimeout(operationTimeout))...)
 	if err != nil {
 		c.t.Fatalf("moldautest: client: %v", err)
 	}
@@ -76,7 +77,7 @@ func (c *clients) prepare(f func(ctx context.Context, cl *kgo.Client) error, opt
 	}
 }
 
-// newClient returns a client of our own, which faults do not hit.
+// newClient returns an internal client, which is exempt from injected faults.
 func (c *clients) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(c.addresses...), kgo.Dialer(c.DialContext), kgo.ClientID(ownClientID),
@@ -84,9 +85,8 @@ func (c *clients) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	}, opts...)...)
 }
 
-// awaitCoordinator has the broker create the topic in which groups keep their
-// offsets, so that the first consumer of the test does not wait for it: clients
-// wait long before they ask again.
+// awaitCoordinator makes the broker create and load __consumer_offsets. Otherwise the test's first consumer would get a
+// retriable error and back off for a long time.
 func awaitCoordinator(ctx context.Context, cl *kgo.Client) error {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group = "moldautest"
@@ -95,7 +95,7 @@ func awaitCoordinator(ctx context.Context, cl *kgo.Client) error {
 	req.Groups = append(req.Groups, group)
 	for {
 		_, err := req.RequestWith(ctx, cl)
-		// In a cluster, a broker may not know the topic yet that another one has created.
+		// In a cluster, a broker may not yet know a topic that another broker has created.
 		if !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.CoordinatorLoadInProgress) && !errors.Is(err, kerr.NotCoordinator) {
 			return err
 		}
@@ -105,7 +105,7 @@ func awaitCoordinator(ctx context.Context, cl *kgo.Client) error {
 	}
 }
 
-// retryPause is the time before something is asked again.
+// retryPause is the delay before a request is retried.
 const retryPause = 10 * time.Millisecond
 
 func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
@@ -127,31 +127,31 @@ func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
 		create.Configs = append(create.Configs, config)
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.TimeoutMillis = append(req.Topics, create), int32(patience/time.Millisecond)
+	req.Topics, req.TimeoutMillis = append(req.Topics, create), int32(operationTimeout/time.Millisecond)
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
 		return fail(err)
 	}
-	answer := resp.Topics[0]
-	if err := kerr.ErrorForCode(answer.ErrorCode); err != nil {
-		if answer.ErrorMessage != nil {
-			err = fmt.Errorf("%w: %s", err, *answer.ErrorMessage)
+	created := resp.Topics[0]
+	if err := kerr.ErrorForCode(created.ErrorCode); err != nil {
+		if created.ErrorMessage != nil {
+			err = fmt.Errorf("%w: %s", err, *created.ErrorMessage)
 		}
 		return fail(err)
 	}
 	return nil
 }
 
-// self is what metadata tells of the broker.
+// self returns the broker's entry for a Metadata response.
 func (b *Broker) self() kmsg.MetadataResponseBroker {
 	self := kmsg.NewMetadataResponseBroker()
-	host, service, _ := net.SplitHostPort(b.Addr()) // It comes from JoinHostPort.
+	host, service, _ := net.SplitHostPort(b.Addr()) // The address is always a valid host:port pair.
 	port, _ := strconv.Atoi(service)
 	self.NodeID, self.Host, self.Port = int32(b.id), host, int32(port)
 	return self
 }
 
-// settingsOf splits key=value.
+// settingsOf parses settings of the form key=value.
 func settingsOf(config []string) (map[string]*string, error) {
 	settings := map[string]*string{}
 	for _, setting := range config {

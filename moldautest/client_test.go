@@ -10,8 +10,8 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// produce writes records with these values to partition 0, and waits for their
-// acknowledgement.
+// produce writes records with the given values to partition 0 and waits until they are acknowledged. Unlike
+// Broker.Produce, it is subject to injected faults.
 func produce(t *testing.T, b *moldautest.Broker, topic string, values ...string) {
 	t.Helper()
 	cl := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -23,7 +23,7 @@ func produce(t *testing.T, b *moldautest.Broker, topic string, values ...string)
 	}
 }
 
-// poll reads that many records.
+// poll reads at least count records and returns their values.
 func poll(t *testing.T, cl *kgo.Client, count int) []string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

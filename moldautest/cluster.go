@@ -17,37 +17,35 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Cluster is several brokers that replicate to each other, each a controller too: any
-// minority of them may be down. Its methods are like those of Broker, which it has for
-// every one of them.
+// Cluster is a group of brokers that replicate to each other. Each broker is also a controller, so the cluster keeps
+// working while a minority of its brokers is down. Use [Cluster.Broker] to stop an individual broker or to inject
+// faults into it.
 type Cluster struct {
 	clients
 	brokers []*Broker
 }
 
-// Start starts a broker and returns when it serves clients and the topics of the
-// options are there. It stops at the end of the test. What fails meanwhile fails
-// the test, with the broker's log.
+// Start starts a broker, and returns when the broker serves clients and the topics of [WithTopic] exist. The broker
+// stops when the test ends. If the broker cannot start, Start fails the test.
 func Start(t testing.TB, opts ...Option) *Broker {
 	t.Helper()
 	return StartCluster(t, 1, opts...).brokers[0]
 }
 
-// StartCluster starts that many brokers as one cluster. Topics have three replicas, or as many
-// as there are brokers, unless default.replication.factor says otherwise. Every option counts
-// for each of the brokers.
+// StartCluster is like [Start], but starts a cluster of size brokers. The size must be at least 1. The options apply to
+// every broker. Unless default.replication.factor is set, topics have three replicas, or one per broker in a smaller
+// cluster.
 func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 	t.Helper()
 	if size < 1 {
-		t.Fatalf("moldautest: a cluster of %d brokers", size)
+		t.Fatalf("moldautest: the cluster size is %d, but must be at least 1", size)
 	}
 	var o options
 	for _, opt := range opts {
 		opt(&o)
 	}
 	if !o.virtualNetwork && inBubble() {
-		t.Fatal("moldautest: a broker inside testing/synctest needs moldautest.WithVirtualNetwork(), and clients that dial with Broker.DialContext: " +
-			"who waits for a real socket keeps time from passing")
+		t.Fatal("moldautest: a broker inside testing/synctest needs moldautest.WithVirtualNetwork(), and its clients must dial with Broker.DialContext, ")
 	}
 	if o.logger == nil {
 		o.logger = newLogger(t)
@@ -58,21 +56,21 @@ func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 		c.host = network.Host(clientHost)
 	}
 	for id := 1; id <= size; id++ {
-		p, err := newPlace(network, id, o.virtualNetwork)
+		p, err := newEndpoint(network, id, o.virtualNetwork)
 		if err != nil {
 			t.Fatalf("moldautest: %v", err)
 		}
 		t.Cleanup(p.close)
-		b := &Broker{clients: clients{t: t, host: c.host, addresses: []string{p.kafka}}, id: id, logger: o.logger, place: p, disk: newDisk(t, o.tempDir)}
+		b := &Broker{clients: clients{t: t, host: c.host, addresses: []string{p.kafka}}, id: id, logger: o.logger, endpoint: p, disk: newDisk(t, o.tempDir)}
 		c.brokers = append(c.brokers, b)
 		c.addresses = append(c.addresses, p.kafka)
 	}
 	c.configure(o)
-	t.Cleanup(c.end)
-	if err := each(c.brokers, (*Broker).start); err != nil { // None is ready without a majority.
+	t.Cleanup(c.cleanup)
+	if err := each(c.brokers, (*Broker).start); err != nil { // Start the brokers concurrently, because none becomes ready without a majority.
 		t.Fatalf("moldautest: %v", err)
 	}
-	c.prepare(func(ctx context.Context, cl *kgo.Client) error {
+	c.withClient(func(ctx context.Context, cl *kgo.Client) error {
 		for _, topic := range o.topics {
 			if err := createTopic(ctx, cl, topic); err != nil {
 				return err
@@ -86,15 +84,15 @@ func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 func (c *Cluster) configure(o options) {
 	c.t.Helper()
 	size := len(c.brokers)
-	// A broker that is alone need not tell itself twice a second that it is alive:
-	// in a bubble, that would be most of what there is to do.
+	// A single broker needs no frequent heartbeats or no-op records. In a synctest bubble, they would use most of the
+	// CPU time.
 	common := []string{"metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=3600000", "broker.session.timeout.ms=86400000"}
-	// Port 0 says that no other node can know this controller, so it does not wait for an existing cluster.
+	// Port 0 means that no other node can know this controller, so it does not wait for an existing cluster.
 	common = append(common, "controller.quorum.bootstrap.servers=localhost:0")
 	if size > 1 {
 		voters := make([]string, size)
 		for i, b := range c.brokers {
-			voters[i] = fmt.Sprintf("%d@%s", b.id, b.place.controller)
+			voters[i] = fmt.Sprintf("%d@%s", b.id, b.endpoint.controller)
 		}
 		common = []string{
 			"controller.quorum.voters=" + strings.Join(voters, ","), "controller.quorum.election.timeout.ms=200",
@@ -105,7 +103,7 @@ func (c *Cluster) configure(o options) {
 	for _, b := range c.brokers {
 		b.clusterID = clusterID
 		b.overrides = slices.Concat([]string{
-			fmt.Sprint("node.id=", b.id), "listeners=PLAINTEXT://" + b.place.kafka + ",CONTROLLER://" + b.place.controller,
+			fmt.Sprint("node.id=", b.id), "listeners=PLAINTEXT://" + b.endpoint.kafka + ",CONTROLLER://" + b.endpoint.controller,
 			"moldau.http.listener=", "log.dirs=" + b.disk.dir, "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
 		}, common, o.config)
 		if len(o.racks) > 0 {
@@ -118,12 +116,11 @@ func (c *Cluster) configure(o options) {
 	c.brokers[0].checkConfig()
 }
 
-// inBubble reports whether this is a bubble of testing/synctest: it begins in the
-// year 2000, which no other clock shows any more.
+// inBubble reports whether the caller runs in a testing/synctest bubble. The clock of a bubble starts in the year 2000.
 func inBubble() bool { return time.Now().Year() < 2010 }
 
-// end is the end of the test.
-func (c *Cluster) end() {
+// cleanup stops all brokers at the end of the test.
+func (c *Cluster) cleanup() {
 	for _, b := range c.brokers {
 		b.faults.clear()
 	}
@@ -131,14 +128,14 @@ func (c *Cluster) end() {
 		c.brokers[0].Stop()
 		return
 	}
-	// Nobody is left whom the last ones could hand their partitions to.
+	// Kill the brokers, because a graceful shutdown would wait for other brokers to take over.
 	_ = each(c.brokers, func(b *Broker) error {
 		b.Kill()
 		return nil
 	})
 }
 
-// Broker returns the broker with that node.id, from 1 on.
+// Broker returns the broker with the given node.id. IDs start at 1. An unknown ID fails the test.
 func (c *Cluster) Broker(id int) *Broker {
 	c.t.Helper()
 	if id < 1 || id > len(c.brokers) {
@@ -147,17 +144,18 @@ func (c *Cluster) Broker(id int) *Broker {
 	return c.brokers[id-1]
 }
 
-// Brokers returns all brokers, those that are down too.
+// Brokers returns all brokers in the order of their IDs, including those that are down.
 func (c *Cluster) Brokers() []*Broker { return slices.Clone(c.brokers) }
 
-// Leader returns the broker that leads a partition. After its end it waits for the next one.
+// Leader returns the broker that leads a partition. If the leader is down, Leader waits for a new one, and fails the
+// test after 30 seconds.
 func (c *Cluster) Leader(topic string, partition int) *Broker {
 	c.t.Helper()
 	return c.await(fmt.Sprintf("leader of %s-%d", topic, partition), func(ctx context.Context, cl *kgo.Client) (int32, error) {
 		req := kmsg.NewPtrMetadataRequest()
-		asked := kmsg.NewMetadataRequestTopic()
-		asked.Topic = kmsg.StringPtr(topic)
-		req.Topics = append(req.Topics, asked)
+		requested := kmsg.NewMetadataRequestTopic()
+		requested.Topic = kmsg.StringPtr(topic)
+		req.Topics = append(req.Topics, requested)
 		resp, err := req.RequestWith(ctx, cl)
 		if err != nil {
 			return -1, err
@@ -170,11 +168,12 @@ func (c *Cluster) Leader(topic string, partition int) *Broker {
 				return p.Leader, nil
 			}
 		}
-		return -1, fmt.Errorf("it has %d partitions", len(resp.Topics[0].Partitions))
+		return -1, fmt.Errorf("the topic has %d partitions", len(resp.Topics[0].Partitions))
 	})
 }
 
-// Controller returns the active controller. After its end it waits for the next one.
+// Controller returns the active controller. If it is down, Controller waits for a new one, and fails the test after 30
+// seconds.
 func (c *Cluster) Controller() *Broker {
 	c.t.Helper()
 	return c.await("active controller", func(ctx context.Context, cl *kgo.Client) (int32, error) {
@@ -193,14 +192,14 @@ func (c *Cluster) Controller() *Broker {
 	})
 }
 
-// await asks until the answer is a broker that runs.
-func (c *Cluster) await(what string, ask func(context.Context, *kgo.Client) (id int32, err error)) *Broker {
+// await calls lookup until it returns the ID of a running broker, and returns that broker.
+func (c *Cluster) await(what string, lookup func(context.Context, *kgo.Client) (id int32, err error)) *Broker {
 	c.t.Helper()
 	var found *Broker
-	c.prepare(func(ctx context.Context, cl *kgo.Client) error {
+	c.withClient(func(ctx context.Context, cl *kgo.Client) error {
 		for {
-			id, err := ask(ctx, cl)
-			if err == nil && id >= 1 && int(id) <= len(c.brokers) && c.brokers[id-1].runs() {
+			id, err := lookup(ctx, cl)
+			if err == nil && id >= 1 && int(id) <= len(c.brokers) && c.brokers[id-1].isRunning() {
 				found = c.brokers[id-1]
 				return nil
 			}

@@ -11,9 +11,9 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// TestClusterOutlivesEachOfItsBrokers ends one broker after the other, in every way, while
-// records are written: all of them are there at the end.
-func TestClusterOutlivesEachOfItsBrokers(t *testing.T) {
+// TestClusterSurvivesRepeatedLeaderFailures stops or kills the partition leader three times, and produces before and
+// after each failure. No record may be lost.
+func TestClusterSurvivesRepeatedLeaderFailures(t *testing.T) {
 	t.Parallel()
 	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
 		began := time.Now()
@@ -39,7 +39,7 @@ func TestClusterOutlivesEachOfItsBrokers(t *testing.T) {
 			end.end(leader)
 			write(fmt.Sprintf("after the %s of %d", end.how, leader.ID()))
 			if next := c.Leader("t", 0); next == leader {
-				t.Fatalf("broker %d is down and leads", leader.ID())
+				t.Fatalf("broker %d is down but is still the leader", leader.ID())
 			}
 			began := time.Now()
 			leader.Start()
@@ -49,8 +49,8 @@ func TestClusterOutlivesEachOfItsBrokers(t *testing.T) {
 	})
 }
 
-// In a bubble the time that a cluster needs to notice a dead broker passes at once.
-func TestClusterInABubble(t *testing.T) {
+// In a synctest bubble, the timeouts with which a cluster detects a dead broker take no real time.
+func TestControllerFailoverInVirtualTime(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
@@ -58,7 +58,7 @@ func TestClusterInABubble(t *testing.T) {
 		controller := c.Controller()
 		controller.Kill()
 		if next := c.Controller(); next == controller {
-			t.Errorf("broker %d is down and the active controller", next.ID())
+			t.Errorf("broker %d is down but is still the active controller", next.ID())
 		}
 		c.Produce("t", "b")
 		c.WantRecords("t", "a", "b")

@@ -11,21 +11,21 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// errPulled is what a broker that was killed gets of its disk.
-var errPulled = errors.New("the test has killed this broker")
+// errKilled is the error of all file operations of a broker that was killed.
+var errKilled = errors.New("the test has killed this broker")
 
-// disk is the broker's disk for the time of the test.
+// disk is a broker's storage. It persists across restarts of the broker.
 type disk struct {
-	dir string // log.dirs.
+	dir string // dir is the value of log.dirs.
 
-	mu sync.Mutex // Guards the fields below.
-	// mem is the disk if it is in memory. A power failure leaves another one.
+	mu sync.Mutex // mu guards the fields below.
+	// mem is the in-memory file system, or nil with WithTempDir. A power failure replaces it.
 	mem *memfs.FS
-	// faulty is the disk as the broker's current run sees it.
+	// faulty is the file system that the current run of the broker uses.
 	faulty *faultfs.FS
-	// noSync is set while syncs fail.
+	// noSync is the injected fault while FailSync is in effect, and nil otherwise.
 	noSync *faultfs.Injected
-	// syncFailed stays set: the run of a broker that has seen a failed sync is lost.
+	// syncFailed reports whether FailSync was in effect at any time during the current run of the broker.
 	syncFailed bool
 }
 
@@ -38,7 +38,7 @@ func newDisk(t testing.TB, tempDir bool) *disk {
 	return &disk{dir: "/kafka", mem: mem, faulty: faultfs.New(mem)}
 }
 
-// files returns the next run of the broker its file system.
+// files returns the file system for the next run of the broker.
 func (d *disk) files() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -46,23 +46,23 @@ func (d *disk) files() vfs.FS {
 	return d.faulty
 }
 
-// pull takes the disk away from the broker's current run, as it is.
-func (d *disk) pull() {
+// detach makes all further file operations of the broker's current run fail. The data is kept.
+func (d *disk) detach() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.faulty.Inject(faultfs.Fault{Err: errPulled})
+	d.faulty.Inject(faultfs.Fault{Err: errKilled})
 }
 
-// lose takes the disk away, and from it what was not synced.
-func (d *disk) lose() {
-	d.pull()
+// losePower detaches the disk and discards all data that was not synced.
+func (d *disk) losePower() {
+	d.detach()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mem = d.mem.CrashClone(memfs.CrashOptions{})
 }
 
-// plugIn makes the disk ready for the next run.
-func (d *disk) plugIn() {
+// attach prepares the disk for the next run of the broker.
+func (d *disk) attach() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.faulty = faultfs.New(vfs.Default)
@@ -74,7 +74,7 @@ func (d *disk) plugIn() {
 	}
 }
 
-// broken reports whether the broker may have come to its end by a failed sync.
+// broken reports whether an injected sync failure may have stopped the broker.
 func (d *disk) broken() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -83,14 +83,14 @@ func (d *disk) broken() bool {
 
 var failedSync = faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync, faultfs.SyncDir}, Err: syscall.EIO}
 
-// FillDisk leaves no free byte on the broker's disk until FreeDisk: producers get
-// KAFKA_STORAGE_ERROR, consumers go on. It needs the data in memory.
+// FillDisk makes the broker's disk full until [Broker.FreeDisk] is called. Producers get KAFKA_STORAGE_ERROR, while
+// consumers keep working. FillDisk fails the test if the broker was started with [WithTempDir].
 func (b *Broker) FillDisk() {
 	b.t.Helper()
 	b.setCapacity(0)
 }
 
-// FreeDisk undoes FillDisk.
+// FreeDisk undoes [Broker.FillDisk].
 func (b *Broker) FreeDisk() {
 	b.t.Helper()
 	b.setCapacity(-1)
@@ -101,14 +101,14 @@ func (b *Broker) setCapacity(bytes int64) {
 	b.disk.mu.Lock()
 	defer b.disk.mu.Unlock()
 	if b.disk.mem == nil {
-		b.t.Fatal("moldautest: FillDisk needs the data in memory, without WithTempDir")
+		b.t.Fatal("moldautest: FillDisk needs the data in memory; remove WithTempDir")
 	}
 	b.disk.mem.SetCapacity(bytes)
 }
 
-// FailSync lets every fsync fail until HealSync. As with Kafka, a log directory
-// whose sync has failed goes offline for good, and a broker that has no other one
-// ends; this does not fail the test. HealSync and Start bring it back.
+// FailSync makes every fsync fail until [Broker.HealSync] is called. As in Kafka, a failed sync takes the log directory
+// offline until the next start, and a broker without another log directory stops. This does not fail the test. To bring
+// the broker back, call HealSync and then [Broker.Start].
 func (b *Broker) FailSync() {
 	b.disk.mu.Lock()
 	defer b.disk.mu.Unlock()
@@ -118,7 +118,7 @@ func (b *Broker) FailSync() {
 	}
 }
 
-// HealSync undoes FailSync.
+// HealSync undoes [Broker.FailSync].
 func (b *Broker) HealSync() {
 	b.disk.mu.Lock()
 	defer b.disk.mu.Unlock()

@@ -1,35 +1,36 @@
-// Package moldautest runs a real Kafka broker inside a Go test: the whole of
-// Moldau, not a fake, ready in milliseconds and gone with the test.
+// Package moldautest runs a real Kafka broker inside a Go test. The broker is Moldau itself, not a fake. It starts in
+// milliseconds and stops when the test ends.
 //
 //	func TestOrders(t *testing.T) {
 //		b := moldautest.Start(t, moldautest.WithTopic("orders", 3))
-//		go service.Run(t.Context(), b.Addr()) // With any client of Kafka.
+//		go service.Run(t.Context(), b.Addr()) // The service can use any Kafka client.
 //		b.Produce("orders", "one beer")
 //		b.WantRecords("bills", `{"bill": "one beer"}`)
 //	}
 //
-// Every test has a broker of its own, so tests may run in parallel. It keeps its
-// data in memory and listens on a free port of loopback, which any client of Kafka
-// can use. With WithTempDir the data is in a directory of the test; with
-// WithVirtualNetwork there is no socket either, and broker and clients can live in
-// a bubble of testing/synctest, where days pass in milliseconds: sessions time
-// out, retention deletes, committed offsets expire.
+// Each test gets its own broker, so tests can run in parallel. By default, the broker keeps its data in memory and
+// listens on a free loopback port. [WithTempDir] stores the data in a temporary directory instead. [WithVirtualNetwork]
+// replaces sockets with an in-memory network, so that the broker and its clients can run in a [testing/synctest]
+// bubble. In a bubble, days pass in a fraction of a second, which makes it easy to test session timeouts, retention and
+// offset expiration.
 //
-// StartCluster starts three brokers, or as many as the test wants, which replicate to each
-// other: what a program does when one of them dies can be seen within a second or two.
+// [StartCluster] starts several brokers that replicate to each other. Use it to test how a program behaves during a
+// failover, which takes a second or two.
 //
-// Transactions and compaction need no setting. There is no schema registry, REST proxy or console.
+// Transactions and compaction work without any configuration. The schema registry, the REST proxy and the console are
+// not available.
 //
-// What a test of a client must also see is under its control: Inject answers
-// requests with errors, late, or not at all; Stop, Kill, PowerFailure and Start
-// take the broker away and bring it back with the data that would be left;
-// FillDisk and FailSync break its disk.
+// A test can simulate these failures:
 //
-// The broker's log is the test's: it is shown with -v, and when the test fails. A
-// broker that ends by itself fails the test.
+//   - [Broker.Inject] makes requests fail, delays them, or drops their responses.
+//   - [Broker.Stop], [Broker.Kill] and [Broker.PowerFailure] take the broker down, and [Broker.Start] restarts it with
+//     the data that survived.
+//   - [Broker.FillDisk] and [Broker.FailSync] make its disk fail.
 //
-// Brokers have Kafka's defaults, except that __consumer_offsets has one partition, that a
-// group's first rebalance does not wait for further members, and that a cluster misses a dead
-// broker after two seconds. WithConfig changes any of it; a setting that is
-// misspelled or without effect fails the test.
+// The broker logs to the test's output, which go test shows with -v or when the test fails. If a broker stops
+// unexpectedly, the test fails.
+//
+// Brokers use Kafka's default configuration with a few exceptions: __consumer_offsets has one partition, the first
+// rebalance of a group does not wait for more members, and a cluster detects a dead broker after two seconds. Use
+// [WithConfig] to change any setting. A setting that is misspelled or has no effect fails the test.
 package moldautest

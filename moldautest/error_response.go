@@ -7,9 +7,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// errorResponse returns the response that refuses a request, as Kafka's own does; nil where the
-// client expects none, or it has no place for the error. self is what metadata tells of the
-// broker, without which a client would ask nobody again.
+// errorResponse returns the response with which Kafka would reject a request. It returns nil if the client expects no
+// response or the response has no field for the error. A Metadata response lists self as the only broker, because a
+// client that receives no brokers would have none to retry with.
 func errorResponse(req kmsg.Request, err *kerr.Error, self kmsg.MetadataResponseBroker) kmsg.Response {
 	if req, ok := req.(*kmsg.DescribeLogDirsRequest); ok && req.Version < 3 {
 		return nil

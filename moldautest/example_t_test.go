@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// t stands in the examples for the *testing.T of a test.
+// t stands in for a test's *testing.T in the examples.
 var t = &exampleT{}
 
-// exampleT is what a broker needs of a test, for functions that are none.
+// exampleT implements the methods of testing.TB that a broker needs, because example functions have no *testing.T.
 type exampleT struct {
 	testing.TB
 	cleanups []func()
@@ -21,7 +21,7 @@ func (*exampleT) Context() context.Context { return context.Background() }
 func (*exampleT) Output() io.Writer        { return io.Discard }
 func (e *exampleT) Cleanup(f func())       { e.cleanups = append(e.cleanups, f) }
 
-// The failures show in what the example prints.
+// Errorf prints the failure, which makes the example's output differ from the expected output.
 func (*exampleT) Errorf(format string, args ...any) { fmt.Printf(format+"\n", args...) }
 func (*exampleT) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 func (*exampleT) Fatal(args ...any)                 { panic(fmt.Sprint(args...)) }

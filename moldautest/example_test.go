@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// A broker with a topic, for any client: this one is franz-go. t is the test's
-// *testing.T.
+// This example starts a broker with a topic and uses it with franz-go. Any Kafka client works. In all examples, t is
+// the test's *testing.T.
 func ExampleStart() {
 	b := moldautest.Start(t, moldautest.WithTopic("orders", 3))
 
@@ -33,8 +33,8 @@ func ExampleStart() {
 	// Output: one beer
 }
 
-// The broker that leads a partition dies: another one takes over, with all records that were
-// acknowledged, and clients go on. Later it comes back.
+// This example kills the leader of a partition. Another broker takes over with all acknowledged records, and clients
+// continue. The old leader later rejoins.
 func ExampleStartCluster() {
 	c := moldautest.StartCluster(t, 3, moldautest.WithTopic("orders", 1, "min.insync.replicas=2"))
 	c.Produce("orders", "one beer")
@@ -42,17 +42,17 @@ func ExampleStartCluster() {
 	leader := c.Leader("orders", 0)
 	leader.Kill()
 	c.Produce("orders", "dinner")
-	fmt.Println("another one leads:", c.Leader("orders", 0) != leader)
+	fmt.Println("the leader has changed:", c.Leader("orders", 0) != leader)
 
 	leader.Start()
 	c.WantRecords("orders", "one beer", "dinner")
-	// Output: another one leads: true
+	// Output: the leader has changed: true
 }
 
-// A service that copies orders is given two, and the test wants their bills.
+// This example tests a service that writes a bill for each order.
 func ExampleBroker_WantRecords() {
 	b := moldautest.Start(t, moldautest.WithTopic("orders", 1), moldautest.WithTopic("bills", 1))
-	go func() { // The service.
+	go func() { // This goroutine is the service under test.
 		cl := b.Client(kgo.ConsumeTopics("orders"), kgo.DefaultProduceTopic("bills"))
 		for {
 			fetches := cl.PollFetches(t.Context())
@@ -69,7 +69,7 @@ func ExampleBroker_WantRecords() {
 	// Output:
 }
 
-// Records has whatever else a record says.
+// Records returns whole records, so that a test can check keys, headers and timestamps.
 func ExampleBroker_Records() {
 	b := moldautest.Start(t, moldautest.WithTopic("orders", 3))
 	cl := b.Client(kgo.DefaultProduceTopic("orders"))
@@ -80,7 +80,7 @@ func ExampleBroker_Records() {
 	// Output: anna at table 7: one beer
 }
 
-// Settings of the broker and of topics are Kafka's.
+// Brokers and topics are configured with Kafka's keys.
 func ExampleWithConfig() {
 	b := moldautest.Start(t,
 		moldautest.WithConfig("auto.create.topics.enable=false", "message.max.bytes=1000"),
@@ -92,7 +92,7 @@ func ExampleWithConfig() {
 	// Output: true
 }
 
-// The first two attempts to produce fail: the client has to try again.
+// The first two produce requests fail, so the client has to retry.
 func ExampleBroker_Inject() {
 	b := moldautest.Start(t, moldautest.WithTopic("orders", 1))
 	fault := b.Inject(moldautest.Fault{Error: "NOT_ENOUGH_REPLICAS", Times: 2}, "Produce")
@@ -103,8 +103,8 @@ func ExampleBroker_Inject() {
 	// Output: <nil> after 2 failures
 }
 
-// The broker writes the record and is not heard: an idempotent producer sends it
-// again, and it is there once.
+// The broker writes the first record but drops the response. The idempotent producer sends the record again, and the
+// topic contains it only once.
 func ExampleBroker_Inject_dropResponse() {
 	b := moldautest.Start(t, moldautest.WithTopic("orders", 1))
 	b.Inject(moldautest.Fault{DropResponse: true, Times: 1}, "Produce")
@@ -126,7 +126,7 @@ func ExampleBroker_Inject_dropResponse() {
 	// 1: the bill
 }
 
-// The machine loses its power. What the topic had synced is there afterwards.
+// A record survives a power failure if the topic syncs before it acknowledges.
 func ExampleBroker_PowerFailure() {
 	b := moldautest.Start(t, moldautest.WithTopic("payments", 1, "flush.messages=1"))
 	cl := b.Client(kgo.DefaultProduceTopic("payments"), kgo.ConsumeTopics("payments"))
@@ -143,10 +143,10 @@ func ExampleBroker_PowerFailure() {
 	// Output: 100 crowns
 }
 
-// In a bubble of testing/synctest a day passes in milliseconds: what the topic
-// keeps for an hour is gone the next morning.
+// In a testing/synctest bubble, a day passes in a fraction of a second. A record with a retention of one hour is gone
+// the next day.
 func ExampleWithVirtualNetwork() {
-	_ = func(t *testing.T) { // A test of yours.
+	_ = func(t *testing.T) { // This function stands for your test.
 		synctest.Test(t, func(t *testing.T) {
 			b := moldautest.Start(t, moldautest.WithVirtualNetwork(),
 				moldautest.WithTopic("codes", 1, "retention.ms=3600000"))

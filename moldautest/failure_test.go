@@ -18,10 +18,10 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 )
 
-// recorder is a test that may fail.
+// recorder is a testing.TB that records failures and log output instead of reporting them.
 type recorder struct {
 	testing.TB
-	mu     sync.Mutex // Guards the fields below.
+	mu     sync.Mutex // mu guards the fields below.
 	log    bytes.Buffer
 	failed string
 }
@@ -46,13 +46,13 @@ func (r *recorder) failure() string {
 	return r.failed
 }
 
-// fatal is what Fatal panics with.
+// fatal is the panic value of recorder.Fatal and recorder.Fatalf.
 type fatal string
 
 func (r *recorder) Fatalf(format string, args ...any) { panic(fatal(fmt.Sprintf(format, args...))) }
 func (r *recorder) Fatal(args ...any)                 { panic(fatal(fmt.Sprint(args...))) }
 
-func fatally(f func()) (message string) {
+func catchFatal(f func()) (message string) {
 	defer func() {
 		if m, ok := recover().(fatal); ok {
 			message = string(m)
@@ -62,8 +62,8 @@ func fatally(f func()) (message string) {
 	return ""
 }
 
-// TestBrokerThatEndsFailsTheTest lets the disk of a broker fail unasked.
-func TestBrokerThatEndsFailsTheTest(t *testing.T) {
+// TestUnexpectedBrokerExitFailsTheTest breaks the broker's disk without calling FailSync.
+func TestUnexpectedBrokerExitFailsTheTest(t *testing.T) {
 	t.Parallel()
 	r := &recorder{TB: t}
 	b := Start(r, WithTopic("t", 1, "flush.messages=1"))
@@ -74,19 +74,19 @@ func TestBrokerThatEndsFailsTheTest(t *testing.T) {
 	for r.failure() == "" && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}
-	if !strings.Contains(r.failure(), "the broker has ended: ") || !strings.Contains(r.failure(), "input/output error") {
+	if !strings.Contains(r.failure(), "the broker stopped unexpectedly: ") || !strings.Contains(r.failure(), "input/output error") {
 		t.Errorf("the test has failed with %q", r.failure())
 	}
 	if r.mu.Lock(); !strings.Contains(r.log.String(), "level=ERROR") {
-		t.Errorf("the log says %q", r.log.String())
+		t.Errorf("the log has no error: %q", r.log.String())
 	}
 	r.mu.Unlock()
 	cancel()
-	b.disk.plugIn()
-	_ = fatally(b.Stop)
+	b.disk.attach()
+	_ = catchFatal(b.Stop)
 }
 
-func TestWrongUseIsExplained(t *testing.T) {
+func TestMisuseFailsWithClearMessage(t *testing.T) {
 	t.Parallel()
 	for want, use := range map[string]func(r *recorder){
 		"num.partitions":                             func(r *recorder) { Start(r, WithConfig("num.partitions=many")) },
@@ -101,28 +101,28 @@ func TestWrongUseIsExplained(t *testing.T) {
 		"Unknown topic config name":                  func(r *recorder) { Start(r, WithTopic("t", 1, "retention.msec=1")) },
 		"did you mean NOT_LEADER_OR_FOLLOWER?":       func(r *recorder) { Start(r).Inject(Fault{Error: "NOT_LEADER"}) },
 		"mean AlterConfigs or IncrementalAlterConfi": func(r *recorder) { Start(r).Inject(Fault{}, "AlterConfig") },
-		`"x" is not the name of an API of Kafka`:     func(r *recorder) { Start(r).Inject(Fault{}, "x") },
+		`"x" is not a Kafka API`:                     func(r *recorder) { Start(r).Inject(Fault{}, "x") },
 		"TOPIC_ALREADY_EXISTS":                       func(r *recorder) { Start(r, WithTopic("t", 1)).CreateTopic("t", 1) },
 	} {
 		t.Run(want, func(t *testing.T) {
-			if got := fatally(func() { use(&recorder{TB: t}) }); !strings.Contains(got, want) {
-				t.Errorf("the test ends with %q", got)
+			if got := catchFatal(func() { use(&recorder{TB: t}) }); !strings.Contains(got, want) {
+				t.Errorf("unexpected fatal message %q", got)
 			}
 		})
 	}
 }
 
-func TestBubbleNeedsAVirtualNetwork(t *testing.T) {
+func TestSynctestRequiresVirtualNetwork(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		if got := fatally(func() { Start(&recorder{TB: t}) }); !strings.Contains(got, "WithVirtualNetwork") {
-			t.Errorf("the test ends with %q", got)
+		if got := catchFatal(func() { Start(&recorder{TB: t}) }); !strings.Contains(got, "WithVirtualNetwork") {
+			t.Errorf("unexpected fatal message %q", got)
 		}
 	})
 }
 
-// TestWantRecordsTellsTheDifference reads topics that are not as wanted.
-func TestWantRecordsTellsTheDifference(t *testing.T) {
+// TestWantRecordsReportsDifferences checks the failure messages of WantRecords, and how long it waits.
+func TestWantRecordsReportsDifferences(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
@@ -135,7 +135,7 @@ func TestWantRecordsTellsTheDifference(t *testing.T) {
 		}{
 			{[]string{"a", `{"name":"anna","id":1}`, "c"}, "", 0},
 			{[]string{"a", `{"name":"anna","id":2}`, "c"}, "  a\n- {\"name\":\"anna\",\"id\":2}\n  c\n+ {\"id\": 1, \"name\": \"anna\"} (partition 0, offset 1)\n", 0},
-			{[]string{"a", `{"name":"anna","id":1}`, "c", "d\n"}, "- \"d\\n\"\n", recordsPatience},
+			{[]string{"a", `{"name":"anna","id":1}`, "c", "d\n"}, "- \"d\\n\"\n", recordsTimeout},
 			{nil, "+ a (partition 0, offset 0)\n", 0},
 			{[]string{"c", `{"name":"anna","id":1}`, "a"}, "partition 0 has its records in another order:\n  a (partition 0, offset 0)\n", 0},
 		} {
@@ -146,8 +146,8 @@ func TestWantRecordsTellsTheDifference(t *testing.T) {
 				t.Errorf("%q: after %v %s", c.want, took, r.failed)
 			}
 		}
-		if got := fatally(func() { b.Records("t", 4) }); !strings.Contains(got, "topic t has 3 records, want 4") {
-			t.Errorf("the test ends with %q", got)
+		if got := catchFatal(func() { b.Records("t", 4) }); !strings.Contains(got, "topic t has 3 records, want 4") {
+			t.Errorf("unexpected fatal message %q", got)
 		}
 		r.failed = ""
 		b.WantRecords("nowhere")
@@ -162,7 +162,7 @@ func TestWantRecordsTellsTheDifference(t *testing.T) {
 	})
 }
 
-func TestDifferenceOfPartitions(t *testing.T) {
+func TestRecordOrderMattersOnlyWithinPartitions(t *testing.T) {
 	t.Parallel()
 	record := func(partition int32, offset int64, value string) *kgo.Record {
 		return &kgo.Record{Partition: partition, Offset: offset, Value: []byte(value)}
@@ -182,12 +182,12 @@ func TestWantRecordsFailsIfItCannotRead(t *testing.T) {
 		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
 		b.Stop()
 		if b.WantRecords("t", "never written"); !strings.Contains(r.failure(), "cannot be read") {
-			t.Errorf("the test is told %q", r.failure())
+			t.Errorf("unexpected failure message %q", r.failure())
 		}
 	})
 }
 
-func TestWantRecordsTellsOfAnOpenTransaction(t *testing.T) {
+func TestWantRecordsReportsOpenTransaction(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
@@ -197,7 +197,7 @@ func TestWantRecordsTellsOfAnOpenTransaction(t *testing.T) {
 			t.Fatal(err)
 		}
 		if b.WantRecords("t", "a"); !strings.Contains(r.failure(), "open transaction") {
-			t.Errorf("the test is told %q", r.failure())
+			t.Errorf("unexpected failure message %q", r.failure())
 		}
 	})
 }

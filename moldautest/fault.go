@@ -12,61 +12,61 @@ import (
 	"moldau.dev/moldau/broker"
 )
 
-// Fault says what goes wrong with requests. The zero value lets them pass, and
-// counts them.
+// Fault describes how requests fail. The zero value only counts requests and does not affect them.
 type Fault struct {
-	// Delay lets the request wait first, and those behind it on its connection.
+	// Delay delays the request, and with it all later requests on the same connection.
 	Delay time.Duration
-	// Error, if not empty, is the answer, for each topic, partition or group that the
-	// request asks for; the broker does nothing. It is Kafka's name of an error, such
-	// as NOT_ENOUGH_REPLICAS. Where a response has no place for an error the connection
-	// is closed.
+	// Error is the name of a Kafka error, such as NOT_ENOUGH_REPLICAS. If it is set, the broker does not process the
+	// request, and returns this error for each topic, partition or group in it. If the response has no field for an
+	// error, the broker closes the connection instead.
 	Error string
-	// Disconnect closes the connection; the broker does nothing.
+	// Disconnect makes the broker close the connection without processing the request.
 	Disconnect bool
-	// DropResponse has the broker do what it is asked, and then close the connection
-	// instead of answering: the client cannot know whether it has.
+	// DropResponse makes the broker process the request and then close the connection instead of responding. The client
+	// cannot know whether the request took effect.
 	DropResponse bool
 
-	// ClientID, if not empty, is the client.id of the only client that is meant. With
-	// Disconnect, the others do not see it any more.
+	// ClientID, if not empty, restricts the fault to requests with this client.id. Combine it with Disconnect to cut
+	// one client off from the broker.
 	ClientID string
-	// Match, if not nil, tells which of the requests are meant. It must not keep them.
+	// Match, if not nil, restricts the fault to requests for which it returns true. It must not retain the request.
 	Match func(kmsg.Request) bool
-	// Skip is how many requests pass before the first is hit.
+	// Skip is the number of matching requests that pass before the fault takes effect.
 	Skip int
-	// Times is how many are hit; 0 means all from then on.
+	// Times is the number of requests that the fault affects. Zero means no limit.
 	Times int
 }
 
-// Injected is a fault in force.
+// Injected is a handle for a fault that was injected with [Broker.Inject].
 type Injected struct {
 	faults *faults
 	fault  Fault
-	err    *kerr.Error // That of fault.Error.
+	err    *kerr.Error // err is the error that fault.Error names, or nil.
 	keys   []kmsg.Key
-	// seen and hit are guarded by the lock of faults.
+	// seen counts the matching requests and hit the affected ones. Both are guarded by faults.mu.
 	seen, hit int
 }
 
-// Hits is how many requests the fault has hit.
+// Hits returns the number of requests that the fault has affected so far.
 func (i *Injected) Hits() int {
 	i.faults.mu.Lock()
 	defer i.faults.mu.Unlock()
 	return i.hit
 }
 
-// Remove ends the fault. Requests that it delays already wait on.
+// Remove deactivates the fault. Requests that are already delayed keep waiting.
 func (i *Injected) Remove() {
 	i.faults.mu.Lock()
 	defer i.faults.mu.Unlock()
 	i.faults.all = slices.DeleteFunc(i.faults.all, func(other *Injected) bool { return other == i })
 }
 
-// Inject has requests of those APIs go wrong, by Kafka's names such as Produce and Fetch,
-// or of every API if none is given, until the fault has hit as often as it says, or is
-// removed. Faults outlive Stop, Kill and Start. Of several that match, the first to be
-// injected hits. What Broker itself asks for, such as WantRecords, is never hit.
+// Inject applies a fault to requests of the given APIs, or of all APIs if none is given. APIs have Kafka's names, such
+// as Produce and Fetch. An unknown API or error name fails the test.
+//
+// The fault stays active until it has affected [Fault.Times] requests or is removed, even across restarts of the
+// broker. If several faults match a request, the one that was injected first applies. Faults never affect the requests
+// of this package's helper methods, such as WantRecords.
 func (b *Broker) Inject(fault Fault, apis ...string) *Injected {
 	b.t.Helper()
 	i := &Injected{faults: &b.faults, fault: fault}
@@ -89,9 +89,9 @@ func (b *Broker) Inject(fault Fault, apis ...string) *Injected {
 	return i
 }
 
-// faults are those in force.
+// faults is the list of a broker's active faults.
 type faults struct {
-	mu  sync.Mutex // Guards the field below.
+	mu  sync.Mutex // mu guards all.
 	all []*Injected
 }
 
@@ -101,7 +101,7 @@ func (f *faults) clear() {
 	f.all = nil
 }
 
-// hit returns the fault that hits a request; nil for none.
+// hit returns the fault that applies to a request, or nil.
 func (f *faults) hit(r *broker.ClientRequest) *Injected {
 	if r.ClientID == ownClientID {
 		return nil
@@ -131,7 +131,7 @@ func (i *Injected) matches(r *broker.ClientRequest) bool {
 	return err == nil && i.fault.Match(req)
 }
 
-// due counts a matching request and reports whether it is hit.
+// due counts a matching request and reports whether the fault affects it, according to Skip and Times.
 func (i *Injected) due() bool {
 	i.faults.mu.Lock()
 	defer i.faults.mu.Unlock()
@@ -143,7 +143,7 @@ func (i *Injected) due() bool {
 	return true
 }
 
-// intercept lets the fault that hits a request have its effect.
+// intercept applies the first matching fault to a request.
 func (b *Broker) intercept(ctx context.Context, r *broker.ClientRequest) broker.Interception {
 	injected := b.faults.hit(r)
 	if injected == nil {

@@ -25,13 +25,13 @@ func TestProducerRetriesAfterErrors(t *testing.T) {
 		fault := b.Inject(moldautest.Fault{Error: "NOT_ENOUGH_REPLICAS", Times: 2}, "Produce")
 		produce(t, b, "t", "a")
 		if fault.Hits() != 2 {
-			t.Errorf("%d produce requests were refused", fault.Hits())
+			t.Errorf("%d produce requests were rejected, want 2", fault.Hits())
 		}
 		b.WantRecords("t", "a")
 	})
 }
 
-func TestErrorReachesTheClient(t *testing.T) {
+func TestInjectedErrorReachesTheClient(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	fault := b.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED"}, "Produce")
@@ -47,10 +47,9 @@ func TestErrorReachesTheClient(t *testing.T) {
 	b.WantRecords("t", "b")
 }
 
-// TestDroppedResponse shows what an idempotent producer is for: the broker has
-// written the record, the producer does not know, sends it again, and it is there
-// once.
-func TestDroppedResponse(t *testing.T) {
+// The broker writes a record but drops the response. The idempotent producer sends the record again, and the topic
+// contains it only once.
+func TestDroppedResponseCausesNoDuplicate(t *testing.T) {
 	t.Parallel()
 	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1))...)
@@ -64,7 +63,7 @@ func TestDroppedResponse(t *testing.T) {
 	})
 }
 
-func TestDisconnectDoesNothing(t *testing.T) {
+func TestDisconnectedRequestIsNotProcessed(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t)
 	b.Inject(moldautest.Fault{Disconnect: true}, "CreateTopics")
@@ -74,7 +73,7 @@ func TestDisconnectDoesNothing(t *testing.T) {
 	create.Topic, create.NumPartitions, create.ReplicationFactor = "t", 1, 1
 	req.Topics = append(req.Topics, create)
 	if _, err := req.RequestWith(t.Context(), cl); err == nil {
-		t.Error("there was an answer")
+		t.Error("got a response, want a closed connection")
 	}
 	topics, err := kadm.NewClient(b.Client()).ListTopics(t.Context(), "t")
 	if err != nil {
@@ -85,7 +84,7 @@ func TestDisconnectDoesNothing(t *testing.T) {
 	}
 }
 
-func TestSkipTimesAndMatch(t *testing.T) {
+func TestFaultHonorsSkipTimesAndMatch(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1), moldautest.WithTopic("other", 1))
 	fault := b.Inject(moldautest.Fault{
@@ -106,7 +105,7 @@ func TestSkipTimesAndMatch(t *testing.T) {
 	}
 }
 
-func TestDelayHoldsTheAnswerBack(t *testing.T) {
+func TestDelayPostponesTheResponse(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t)
 	b.Inject(moldautest.Fault{Delay: 50 * time.Millisecond, Times: 1}, "Metadata")
@@ -115,13 +114,13 @@ func TestDelayHoldsTheAnswerBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if took := time.Since(began); took < 50*time.Millisecond {
-		t.Errorf("answered after %v", took)
+		t.Errorf("the response came after %v, want at least 50ms", took)
 	}
 }
 
-// TestErrorOfEveryAPI asks every API, with one of everything, while it has a fault:
-// the answer must carry the error, and name what was asked for.
-func TestErrorOfEveryAPI(t *testing.T) {
+// TestErrorCanBeInjectedIntoEveryAPI sends every version of every API, with one element in each list. The response must
+// contain the injected error.
+func TestErrorCanBeInjectedIntoEveryAPI(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t)
 	cl := b.Client(kgo.RequestRetries(0))
@@ -135,33 +134,34 @@ func TestErrorOfEveryAPI(t *testing.T) {
 	for _, api := range versions.ApiKeys {
 		key := kmsg.Key(api.ApiKey)
 		if key == kmsg.ApiVersions {
-			continue // The client would not get far.
+			continue // Clients cannot connect if ApiVersions fails.
 		}
 		for version := api.MinVersion; version <= api.MaxVersion; version++ {
 			req := kmsg.RequestForKey(api.ApiKey)
-			one(reflect.ValueOf(req).Elem())
+			fillOneOfEach(reflect.ValueOf(req).Elem())
 			req.SetVersion(version)
 			if produce, ok := req.(*kmsg.ProduceRequest); ok {
-				produce.Acks = 1 // Else there is no answer.
+				produce.Acks = 1 // A request with acks=0 has no response.
 			}
 			fault := b.Inject(moldautest.Fault{Error: "POLICY_VIOLATION", Match: func(r kmsg.Request) bool { return r.GetVersion() == version }}, protocol.KeyName(api.ApiKey))
 			resp := rawRequest(t, b, req)
 			fault.Remove()
 			if resp == nil {
 				if key == kmsg.DescribeLogDirs && version < 3 {
-					continue // It has no place for an error as long as there is no log directory.
+					continue // These versions have no top-level error code.
 				}
 				t.Errorf("%s version %d: disconnected", key.Name(), version)
 				continue
 			}
-			if n := codes(reflect.ValueOf(resp).Elem()); n == 0 {
+			if n := countInjectedErrors(reflect.ValueOf(resp).Elem()); n == 0 {
 				t.Errorf("%s version %d: no error in %+v", key.Name(), version, resp)
 			}
 		}
 	}
 }
 
-// rawRequest asks over a connection of its own, in the version that the request has.
+// rawRequest sends a request in its exact version on a new connection. It returns nil if the broker closes the
+// connection.
 func rawRequest(t *testing.T, b *moldautest.Broker, req kmsg.Request) kmsg.Response {
 	t.Helper()
 	conn, err := b.DialContext(t.Context(), "tcp", b.Addr())
@@ -193,8 +193,8 @@ func rawRequest(t *testing.T, b *moldautest.Broker, req kmsg.Request) kmsg.Respo
 	return resp
 }
 
-// one returns every list one element, and every name a value.
-func one(v reflect.Value) {
+// fillOneOfEach puts one element in every list of a request, and a value in every string.
+func fillOneOfEach(v reflect.Value) {
 	for i := range v.NumField() {
 		f := v.Field(i)
 		switch {
@@ -205,18 +205,18 @@ func one(v reflect.Value) {
 			f.Set(reflect.MakeSlice(f.Type(), 1, 1))
 			switch e := f.Index(0); e.Kind() {
 			case reflect.Struct:
-				one(e)
+				fillOneOfEach(e)
 			case reflect.String:
 				e.SetString("x")
 			}
 		case f.Kind() == reflect.Struct:
-			one(f)
+			fillOneOfEach(f)
 		}
 	}
 }
 
-// codes counts the error codes that are set.
-func codes(v reflect.Value) int {
+// countInjectedErrors returns the number of error code fields in a response that are POLICY_VIOLATION.
+func countInjectedErrors(v reflect.Value) int {
 	n := 0
 	for i := range v.NumField() {
 		f := v.Field(i)
@@ -224,17 +224,17 @@ func codes(v reflect.Value) int {
 		case strings.HasSuffix(v.Type().Field(i).Name, "ErrorCode") && f.Kind() == reflect.Int16 && f.Int() == int64(kerr.PolicyViolation.Code):
 			n++
 		case f.Kind() == reflect.Struct:
-			n += codes(f)
+			n += countInjectedErrors(f)
 		case f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct:
 			for j := range f.Len() {
-				n += codes(f.Index(j))
+				n += countInjectedErrors(f.Index(j))
 			}
 		}
 	}
 	return n
 }
 
-func TestFullDisk(t *testing.T) {
+func TestFullDiskRejectsProduceUntilFreed(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	produce(t, b, "t", "a")
@@ -254,9 +254,9 @@ func TestFullDisk(t *testing.T) {
 	b.WantRecords("t", "a", large)
 }
 
-// TestFailedSync breaks the only disk: the broker ends, which does not fail the
-// test, and with a disk that works it is there again.
-func TestFailedSync(t *testing.T) {
+// TestBrokerRestartsAfterFailedSync makes syncs fail on the only disk. The broker stops without failing the test, and
+// restarts once the disk works again.
+func TestBrokerRestartsAfterFailedSync(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1, "flush.messages=1"))
 	produce(t, b, "t", "a")
@@ -271,7 +271,7 @@ func TestFailedSync(t *testing.T) {
 	produce(t, b, "t", "c")
 	cl := b.Client(kgo.ConsumeTopics("t"))
 	got := poll(t, cl, 1)
-	for got[len(got)-1] != "c" { // The record that was not acknowledged may be there or not.
+	for got[len(got)-1] != "c" { // The unacknowledged record may or may not be present.
 		got = append(got, poll(t, cl, 1)...)
 	}
 	if got[0] != "a" {

@@ -14,22 +14,21 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// TestMain fails if a broker leaves a goroutine behind, or if anybody asked a name server: brokers
-// and clients of a test reach each other in memory and on loopback. A lookup that is under way
-// outside a bubble when the same one begins inside it would end the process, since net shares the
-// answer between both.
+// TestMain fails if a broker leaks a goroutine or if any DNS query is sent. Brokers and clients must reach each other
+// only in memory and on loopback. Package net merges concurrent lookups of the same name, which crashes the process if
+// one lookup is inside a synctest bubble and the other is outside.
 func TestMain(m *testing.M) {
-	var asked atomic.Int64
+	var queries atomic.Int64
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		asked.Add(1)
-		return nil, errors.New("tests ask no name server")
+		queries.Add(1)
+		return nil, errors.New("tests must not send DNS queries")
 	}}
 	testtier.RaiseParallelism()
 	code := m.Run()
 	t.end()
 	err := goleak.Find()
-	if n := asked.Load(); n > 0 {
-		err = errors.Join(err, fmt.Errorf("a name server was asked %d times: somebody did not dial with moldautest", n))
+	if n := queries.Load(); n > 0 {
+		err = errors.Join(err, fmt.Errorf("%d DNS queries were sent: a client did not use the dialer of moldautest", n))
 	}
 	if err != nil && code == 0 {
 		fmt.Fprintln(os.Stderr, err)

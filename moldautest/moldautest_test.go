@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// kinds are the brokers that every test of this file must hold for.
+// kinds are the broker configurations with which eachKind runs a test.
 var kinds = map[string][]moldautest.Option{
 	"memory": nil, "temp dir": {moldautest.WithTempDir()}, "virtual network": {moldautest.WithVirtualNetwork()},
 }
@@ -33,19 +33,19 @@ func TestRestartKeepsDataAndAddress(t *testing.T) {
 		if b.Addr() != addr {
 			t.Errorf("the address was %s, and is %s", addr, b.Addr())
 		}
-		b.Start() // Does nothing.
+		b.Start() // Start does nothing, because the broker is running.
 		produce(t, b, "t", "c")
 		b.WantRecords("t", "a", "b", "c")
 	})
 }
 
-func TestKilledBrokerKeepsWhatItHasWritten(t *testing.T) {
+func TestKillKeepsWrittenRecords(t *testing.T) {
 	t.Parallel()
 	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1))...)
 		produce(t, b, "t", "a")
 		b.Kill()
-		b.Kill() // Does nothing.
+		b.Kill() // The second Kill does nothing.
 		b.Start()
 		produce(t, b, "t", "b")
 		b.Kill()
@@ -54,9 +54,8 @@ func TestKilledBrokerKeepsWhatItHasWritten(t *testing.T) {
 	})
 }
 
-// TestPowerFailureLosesWhatWasNotSynced shows both: acknowledged records that were
-// flushed stay, those that were not are lost.
-func TestPowerFailureLosesWhatWasNotSynced(t *testing.T) {
+// A power failure keeps acknowledged records that were synced, and loses those that were not.
+func TestPowerFailureLosesUnsyncedRecords(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t,
 		moldautest.WithTopic("synced", 1, "flush.messages=1"), moldautest.WithTopic("unsynced", 1))
@@ -78,7 +77,7 @@ func TestPowerFailureLosesWhatWasNotSynced(t *testing.T) {
 	}
 }
 
-func TestTopicsAndConfigs(t *testing.T) {
+func TestTopicsAreCreatedWithTheirConfigs(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithConfig("auto.create.topics.enable=false", "num.partitions=4"),
 		moldautest.WithTopic("a", 3, "cleanup.policy=delete", "retention.ms = 1000"))
@@ -104,7 +103,7 @@ func TestTopicsAndConfigs(t *testing.T) {
 	}
 }
 
-func TestManyBrokersAtOnce(t *testing.T) {
+func TestBrokersRunInParallel(t *testing.T) {
 	t.Parallel()
 	for i := range 20 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {

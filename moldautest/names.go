@@ -12,10 +12,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// maxErrorCode is above all codes that Kafka has.
+// maxErrorCode is larger than every Kafka error code.
 const maxErrorCode = 1000
 
-// errorNamed finds the error that Kafka has that name for.
+// errorNamed returns the Kafka error with the given name.
 func errorNamed(name string) (*kerr.Error, error) {
 	byName := map[string]*kerr.Error{}
 	for code := int16(-1); code < maxErrorCode; code++ {
@@ -23,20 +23,20 @@ func errorNamed(name string) (*kerr.Error, error) {
 			byName[protocol.ErrorName(code)] = err
 		}
 	}
-	return named("an error", name, byName)
+	return named("error", name, byName)
 }
 
-// apiNamed finds the API that Kafka has that name for.
+// apiNamed returns the key of the Kafka API with the given name.
 func apiNamed(name string) (kmsg.Key, error) {
 	byName := map[string]kmsg.Key{}
 	for key := range int16(protocol.MaxKey + 1) {
 		byName[protocol.KeyName(key)] = kmsg.Key(key)
 	}
-	return named("an API", name, byName)
+	return named("API", name, byName)
 }
 
-// named looks a name up, in any case of letters. The error tells which ones are near.
-func named[T any](what, name string, byName map[string]T) (T, error) {
+// named looks up a name, ignoring case. If the name is unknown, the error suggests similar names.
+func named[T any](kind, name string, byName map[string]T) (T, error) {
 	var near []string
 	for known, value := range byName {
 		if strings.EqualFold(known, name) {
@@ -58,7 +58,7 @@ func named[T any](what, name string, byName map[string]T) (T, error) {
 	slices.Sort(near)
 	var none T
 	if len(near) == 0 {
-		return none, fmt.Errorf("%q is not the name of %s of Kafka", name, what)
+		return none, fmt.Errorf("%q is not a Kafka %s", name, kind)
 	}
-	return none, fmt.Errorf("%q is not the name of %s of Kafka; did you mean %s?", name, what, strings.Join(near, " or "))
+	return none, fmt.Errorf("%q is not a Kafka %s; did you mean %s?", name, kind, strings.Join(near, " or "))
 }

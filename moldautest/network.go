@@ -15,26 +15,26 @@ import (
 
 const (
 	kafkaPort, controllerPort = "9092", "9093"
-	// domain is that of names on the virtual network. No resolver knows it, so that a client
-	// that dials by itself reaches nobody's broker.
+	// domain is the suffix of host names on the virtual network. It is reserved for testing (RFC 6761), so a client
+	// that bypasses DialContext cannot reach a real broker by accident.
 	domain = ".test"
-	// clientHost is where clients are on the virtual network.
+	// clientHost is the host name of clients on the virtual network.
 	clientHost = "client" + domain
 )
 
-// place is where a broker is reached for the time of the test, also after it was down. The
-// controllers are always on a network in memory: nobody but the brokers talks to them.
-type place struct {
+// endpoint holds the addresses of a broker, which stay the same across restarts. The controller listener is always on
+// the virtual network, because only the other brokers connect to it.
+type endpoint struct {
 	host       *simnet.Host
-	kafka      string // The address for clients.
+	kafka      string // kafka is the address for clients.
 	controller string
-	// release returns the port back; nil on the virtual network.
+	// release frees the reserved TCP port. It is nil on the virtual network.
 	release func()
 }
 
-func newPlace(network *simnet.Network, id int, virtual bool) (*place, error) {
+func newEndpoint(network *simnet.Network, id int, virtual bool) (*endpoint, error) {
 	name := fmt.Sprintf("broker-%d%s", id, domain)
-	p := &place{host: network.Host(name), kafka: net.JoinHostPort(name, kafkaPort), controller: net.JoinHostPort(name, controllerPort)}
+	p := &endpoint{host: network.Host(name), kafka: net.JoinHostPort(name, kafkaPort), controller: net.JoinHostPort(name, controllerPort)}
 	if virtual {
 		return p, nil
 	}
@@ -43,14 +43,14 @@ func newPlace(network *simnet.Network, id int, virtual bool) (*place, error) {
 	return p, err
 }
 
-func (p *place) close() {
+func (p *endpoint) close() {
 	if p.release != nil {
 		p.release()
 	}
 }
 
-// onVirtualNetwork tells by the name, or by the IP address that a connection said it leads to:
-// ports of the machine are reserved on its loopback address only.
+// onVirtualNetwork reports whether an address belongs to the virtual network. That is the case for a name in domain and
+// for any IP address other than loopback, because real ports are reserved only on loopback.
 func onVirtualNetwork(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -60,48 +60,50 @@ func onVirtualNetwork(address string) bool {
 	return strings.HasSuffix(host, domain) || err == nil && !ip.IsLoopback()
 }
 
-func (p *place) listen(ctx context.Context, network, address string) (net.Listener, error) {
+func (p *endpoint) listen(ctx context.Context, network, address string) (net.Listener, error) {
 	if onVirtualNetwork(address) {
 		return p.host.Listen(ctx, network, address)
 	}
 	return testport.Listen(ctx, network, address)
 }
 
-func (p *place) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (p *endpoint) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if onVirtualNetwork(address) {
 		return p.host.DialContext(ctx, network, address)
 	}
 	return (&net.Dialer{}).DialContext(ctx, network, address)
 }
 
-// wires are the connections of one run of a broker, from clients and to others, so that a
-// crash can break them all off.
-type wires struct {
-	place *place
+// connTracker tracks the listeners and the inbound and outbound connections of one run of a broker, so that a simulated
+// crash can reset them all.
+type connTracker struct {
+	endpoint *endpoint
 
-	mu        sync.Mutex // Guards the fields below.
+	mu        sync.Mutex // mu guards the fields below.
 	cut       bool
 	listeners []net.Listener
 	conns     map[net.Conn]struct{}
 }
 
-func newWires(p *place) *wires { return &wires{place: p, conns: map[net.Conn]struct{}{}} }
+func newConnTracker(p *endpoint) *connTracker {
+	return &connTracker{endpoint: p, conns: map[net.Conn]struct{}{}}
+}
 
-// Listen is for broker.Config.
-func (w *wires) Listen(ctx context.Context, network, address string) (net.Listener, error) {
-	l, err := w.place.listen(ctx, network, address)
+// Listen implements broker.Config.Listen.
+func (w *connTracker) Listen(ctx context.Context, network, address string) (net.Listener, error) {
+	l, err := w.endpoint.listen(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.listeners = append(w.listeners, l)
-	return &listener{Listener: l, wires: w, closed: make(chan struct{})}, nil
+	return &listener{Listener: l, tracker: w, closed: make(chan struct{})}, nil
 }
 
-// Dial is for broker.Config.
-func (w *wires) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := w.place.dial(ctx, network, address)
+// Dial implements broker.Config.Dial.
+func (w *connTracker) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := w.endpoint.dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -111,8 +113,8 @@ func (w *wires) Dial(ctx context.Context, network, address string) (net.Conn, er
 	return conn, nil
 }
 
-// slam breaks off all connections, and lets none come about any more.
-func (w *wires) slam() {
+// resetAll closes the listeners, resets all connections and prevents new ones.
+func (w *connTracker) resetAll() {
 	w.mu.Lock()
 	w.cut = true
 	listeners := w.listeners
@@ -122,7 +124,7 @@ func (w *wires) slam() {
 	}
 	w.mu.Unlock()
 	for _, l := range listeners {
-		_ = l.Close() // The broker closes it again.
+		_ = l.Close() // The broker closes the listener again during its shutdown.
 	}
 	for _, c := range conns {
 		reset(c)
@@ -131,48 +133,48 @@ func (w *wires) slam() {
 
 type listener struct {
 	net.Listener
-	wires  *wires
-	once   sync.Once
-	closed chan struct{}
+	tracker *connTracker
+	once    sync.Once
+	closed  chan struct{}
 }
 
-// Accept waits for a connection, or for Close. A broker that is cut off does not notice: to it,
-// nobody comes any more.
+// Accept waits for a connection. After resetAll, it blocks until Close is called, so that the crashed broker does not
+// see an error.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
-			if l.wires.isCut() {
+			if l.tracker.isCut() {
 				<-l.closed
 			}
 			return nil, err
 		}
-		if tracked := l.wires.track(conn); tracked != nil {
+		if tracked := l.tracker.track(conn); tracked != nil {
 			return tracked, nil
 		}
 	}
 }
 
-// Close lets nobody in any more.
+// Close closes the listener and unblocks Accept.
 func (l *listener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return l.Listener.Close()
 }
 
-func (w *wires) isCut() bool {
+func (w *connTracker) isCut() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.cut
 }
 
-// track wraps a connection so that it is forgotten with its end; nil if all are cut. What else
-// the connection can do, the broker still finds.
-func (w *wires) track(c net.Conn) net.Conn {
+// track returns a wrapper that tracks the connection until it is closed. After resetAll, it resets the connection and
+// returns nil. The wrapper keeps the optional methods of the connection, which the broker uses.
+func (w *connTracker) track(c net.Conn) net.Conn {
 	switch conn := c.(type) {
 	case *net.TCPConn:
-		c = &tcpConn{TCPConn: conn, wires: w}
+		c = &tcpConn{TCPConn: conn, tracker: w}
 	case *simnet.Conn:
-		c = &virtualConn{Conn: conn, wires: w}
+		c = &virtualConn{Conn: conn, tracker: w}
 	}
 	w.mu.Lock()
 	cut := w.cut
@@ -187,7 +189,7 @@ func (w *wires) track(c net.Conn) net.Conn {
 	return c
 }
 
-func (w *wires) forget(c net.Conn) {
+func (w *connTracker) forget(c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.conns, c)
@@ -195,33 +197,33 @@ func (w *wires) forget(c net.Conn) {
 
 type tcpConn struct {
 	*net.TCPConn
-	wires *wires
+	tracker *connTracker
 }
 
-// Close closes the connection.
+// Close closes the connection and stops tracking it.
 func (c *tcpConn) Close() error {
-	c.wires.forget(c)
+	c.tracker.forget(c)
 	return c.TCPConn.Close()
 }
 
 type virtualConn struct {
 	*simnet.Conn
-	wires *wires
+	tracker *connTracker
 }
 
-// Close closes the connection.
+// Close closes the connection and stops tracking it.
 func (c *virtualConn) Close() error {
-	c.wires.forget(c)
+	c.tracker.forget(c)
 	return c.Conn.Close()
 }
 
-// reset breaks a connection off as a crash does.
+// reset aborts a connection as a crash would.
 func reset(c net.Conn) {
 	switch c := c.(type) {
 	case *tcpConn:
-		_ = c.SetLinger(0) // Then Close resets; without it the client sees an end.
+		_ = c.SetLinger(0) // With a linger time of 0, Close sends RST instead of FIN.
 	case *virtualConn:
 		c.Reset()
 	}
-	_ = c.Close() // It may be closed already.
+	_ = c.Close() // The connection may already be closed.
 }

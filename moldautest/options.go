@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Option changes what Start starts.
+// Option configures [Start] and [StartCluster].
 type Option func(*options)
 
 type options struct {
@@ -23,32 +23,32 @@ type topic struct {
 	config     []string
 }
 
-// WithTopic has the topic there from the start, with settings of the topic as
-// key=value.
+// WithTopic creates a topic at the start. Each element of config is a topic setting of the form key=value.
 func WithTopic(name string, partitions int, config ...string) Option {
 	return func(o *options) {
 		o.topics = append(o.topics, topic{name, partitions, slices.Clone(config)})
 	}
 }
 
-// WithConfig sets the broker's settings, as key=value with the keys of Kafka's
-// server.properties. The last setting of a key counts.
+// WithConfig sets broker settings. Each has the form key=value, with a key of Kafka's server.properties. If a key is
+// set more than once, the last value wins.
 func WithConfig(settings ...string) Option {
 	return func(o *options) { o.config = append(o.config, settings...) }
 }
 
-// WithTempDir keeps the data in t.TempDir instead of in memory: real files, for
-// tests that look at them or need more data than memory holds.
+// WithTempDir stores the data in t.TempDir instead of in memory. Use it if the test inspects the files or has more data
+// than fits in memory.
 func WithTempDir() Option { return func(o *options) { o.tempDir = true } }
 
-// WithVirtualNetwork serves clients over a network in memory, which only
-// Broker.DialContext reaches. Inside testing/synctest it is needed, since who
-// waits for a socket there keeps time from passing.
+// WithVirtualNetwork serves clients over an in-memory network instead of TCP. Clients must dial with
+// Broker.DialContext. This option is required inside testing/synctest, because virtual time does not advance while a
+// goroutine waits for a real socket.
 func WithVirtualNetwork() Option { return func(o *options) { o.virtualNetwork = true } }
 
-// WithLogger has the broker log there, at every level, instead of to the test.
+// WithLogger sends the broker's log to the given logger instead of the test's output.
 func WithLogger(logger *slog.Logger) Option { return func(o *options) { o.logger = logger } }
 
-// WithRacks has the brokers of a cluster stand in these racks, in turns: replicas of a
-// partition are kept apart, and consumers with a client.rack read from their own.
+// WithRacks assigns the brokers of a cluster to the given racks in round-robin order. The replicas of a partition are
+// then spread across racks. To let consumers with a client.rack fetch from their own rack, also set
+// replica.selector.class.
 func WithRacks(racks ...string) Option { return func(o *options) { o.racks = slices.Clone(racks) } }

@@ -21,21 +21,21 @@ import (
 )
 
 const (
-	// ownClientID is the client.id of what Broker itself asks for.
+	// ownClientID is the client.id of this package's internal clients.
 	ownClientID = "moldautest"
-	// recordsPatience is how long WantRecords and Records wait.
-	recordsPatience = 10 * time.Second
+	// recordsTimeout is how long WantRecords and Records wait for records.
+	recordsTimeout = 10 * time.Second
 )
 
-// Produce writes records with these values to the topic and waits for the acknowledgement.
-// For keys and headers there is Client. Faults do not hit it.
+// Produce writes records with the given values to a topic and waits until they are acknowledged. To set keys or
+// headers, use Client instead. Injected faults do not affect Produce.
 func (c *clients) Produce(topic string, values ...string) {
 	c.t.Helper()
 	records := make([]*kgo.Record, len(values))
 	for i, value := range values {
 		records[i] = &kgo.Record{Topic: topic, Value: []byte(value)}
 	}
-	c.prepare(func(ctx context.Context, cl *kgo.Client) error {
+	c.withClient(func(ctx context.Context, cl *kgo.Client) error {
 		if err := cl.ProduceSync(ctx, records...).FirstErr(); err != nil {
 			return fmt.Errorf("produce to %s: %w", topic, err)
 		}
@@ -43,26 +43,27 @@ func (c *clients) Produce(topic string, values ...string) {
 	}, kgo.AllowAutoTopicCreation())
 }
 
-// WantRecords fails the test unless the topic has records with these values, and no others.
-// It waits for them, ten seconds at most, and not at all for what can no longer come right.
-// Records of one partition must be in the order given; between partitions there is none.
-// JSON objects and arrays are compared by what they say. It reads as read_committed: nothing of
-// aborted transactions, and nothing from an open one on. Faults do not hit it.
+// WantRecords fails the test unless the topic contains exactly the records with the given values. It waits up to ten
+// seconds for missing records, but fails immediately if it finds an unexpected one.
+//
+// Records in the same partition must be in the given order. The order between partitions does not matter. JSON objects
+// and arrays are compared regardless of white space and field order. WantRecords reads with isolation level
+// read_committed, so it skips aborted transactions and stops at the first open one. Injected faults do not affect it.
 func (c *clients) WantRecords(topic string, values ...string) {
 	c.t.Helper()
-	problem := "it cannot be read to its end"
+	problem := "the topic cannot be read to its end"
 	_, err := c.read(topic, func(records []*kgo.Record) bool {
 		var final bool
 		problem, final = difference(values, records)
 		return final
 	})
 	if problem != "" {
-		c.t.Errorf("moldautest: topic %s is not as wanted%s:\n%s", topic, because(err), problem)
+		c.t.Errorf("moldautest: topic %s does not have the expected records%s:\n%s", topic, because(err), problem)
 	}
 }
 
-// Records returns all committed records of the topic, by partition and offset, as soon as there are
-// count of them; when they are not there after ten seconds the test ends. Faults do not hit it.
+// Records waits until the topic has at least count committed records, and returns all of them, sorted by partition and
+// offset. It fails the test if the records do not arrive within ten seconds. Injected faults do not affect Records.
 func (c *clients) Records(topic string, count int) []*kgo.Record {
 	c.t.Helper()
 	records, err := c.read(topic, func(records []*kgo.Record) bool { return len(records) >= count })
@@ -72,7 +73,7 @@ func (c *clients) Records(topic string, count int) []*kgo.Record {
 	return records
 }
 
-// because says why the broker has not been read to the end, if that is not just the time.
+// because formats err as a suffix for a failure message. It returns "" for nil and for a timeout.
 func because(err error) string {
 	if err == nil || errors.Is(err, context.DeadlineExceeded) {
 		return ""
@@ -80,17 +81,17 @@ func because(err error) string {
 	return " (" + err.Error() + ")"
 }
 
-// read reads a topic to its end, and on until enough says so. A topic that does not exist has
-// no records.
+// read reads a topic to its end, and continues until enough returns true or recordsTimeout has passed. A topic that
+// does not exist has no records.
 func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Record, error) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), recordsPatience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), recordsTimeout)
 	defer cancel()
 	cl, err := c.newClient(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	if err != nil {
 		return nil, err
 	}
 	defer cl.Close()
-	r := reading{cl: cl, topic: topic, next: map[int32]int64{}}
+	r := topicReader{cl: cl, topic: topic, next: map[int32]int64{}}
 	for ctx.Err() == nil {
 		failed := r.catchUp(ctx)
 		if failed == nil && enough(r.records) {
@@ -99,7 +100,7 @@ func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Re
 		if failed == nil {
 			err, failed = nil, r.more(ctx)
 		}
-		if failed != nil && pause.For(ctx, retryPause) == nil { // A leader may be changing.
+		if failed != nil && pause.For(ctx, retryPause) == nil { // The error may come from a leader change, so retry.
 			err = failed
 		}
 	}
@@ -109,25 +110,25 @@ func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Re
 	return r.records, cmp.Or(err, ctx.Err())
 }
 
-// Times and isolation levels of ListOffsets.
+// These are the special timestamps and the isolation levels of ListOffsets.
 const (
 	latest, earliest               = -1, -2
 	readUncommitted, readCommitted = 0, 1
 )
 
-// reading is how far a topic has been read.
-type reading struct {
+// topicReader accumulates the committed records of a topic.
+type topicReader struct {
 	cl      *kgo.Client
 	topic   string
 	records []*kgo.Record
-	next    map[int32]int64 // By partition, the offset after the last one.
-	// heldBack says that there were records beyond the last stable offset at the last look.
+	next    map[int32]int64 // next is the next offset to read, by partition.
+	// heldBack reports whether the last check found records beyond the last stable offset.
 	heldBack bool
 }
 
-// stableEnds returns the last stable offsets. A commit is answered before its markers are written,
-// so it waits for the transactions that are ending.
-func (r *reading) stableEnds(ctx context.Context) (map[int32]int64, error) {
+// stableEnds returns the last stable offset of each partition. It first waits for transactions that are completing,
+// because a coordinator acknowledges a commit before it writes the markers.
+func (r *topicReader) stableEnds(ctx context.Context) (map[int32]int64, error) {
 	written, err := r.offsets(ctx, latest, readUncommitted)
 	if err != nil {
 		return nil, err
@@ -147,15 +148,15 @@ func (r *reading) stableEnds(ctx context.Context) (map[int32]int64, error) {
 	}
 }
 
-func (r *reading) anyEnding(ctx context.Context) bool {
+func (r *topicReader) anyEnding(ctx context.Context) bool {
 	list := kmsg.NewPtrListTransactionsRequest()
 	list.StateFilters = []string{"PrepareCommit", "PrepareAbort"}
-	listed, _ := list.RequestWith(ctx, r.cl) // A coordinator that is away ends nothing.
+	listed, _ := list.RequestWith(ctx, r.cl) // Errors are ignored, because a coordinator that is down completes no transactions.
 	return listed != nil && len(listed.TransactionStates) > 0
 }
 
-// catchUp reads what there is at this moment.
-func (r *reading) catchUp(ctx context.Context) error {
+// catchUp reads up to the current last stable offsets, and sorts the records.
+func (r *topicReader) catchUp(ctx context.Context) error {
 	starts, err := r.offsets(ctx, earliest, readCommitted)
 	if err != nil {
 		return err
@@ -177,16 +178,16 @@ func (r *reading) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// more waits until there may be more.
-func (r *reading) more(ctx context.Context) error {
+// more waits until more records may be available.
+func (r *topicReader) more(ctx context.Context) error {
 	if len(r.next) > 0 {
 		return r.poll(ctx)
 	}
-	// The client may not know the topic yet, and would ask for it again when it pleases.
+	// Do not block in a poll. The client may not know the topic yet, and could take long to refresh its metadata.
 	return pause.For(ctx, retryPause)
 }
 
-func (r *reading) poll(ctx context.Context) error {
+func (r *topicReader) poll(ctx context.Context) error {
 	fetches := r.cl.PollFetches(ctx)
 	fetches.EachRecord(func(record *kgo.Record) {
 		r.next[record.Partition] = record.Offset + 1
@@ -197,12 +198,12 @@ func (r *reading) poll(ctx context.Context) error {
 	return fetches.Err()
 }
 
-// offsets returns the offset of every partition at a timestamp as ListOffsets takes it.
-func (r *reading) offsets(ctx context.Context, timestamp int64, isolation int8) (map[int32]int64, error) {
+// offsets returns the result of ListOffsets for every partition of the topic.
+func (r *topicReader) offsets(ctx context.Context, timestamp int64, isolation int8) (map[int32]int64, error) {
 	metadata := kmsg.NewPtrMetadataRequest()
-	asked := kmsg.NewMetadataRequestTopic()
-	asked.Topic = &r.topic
-	metadata.Topics = append(metadata.Topics, asked)
+	requested := kmsg.NewMetadataRequestTopic()
+	requested.Topic = &r.topic
+	metadata.Topics = append(metadata.Topics, requested)
 	found, err := metadata.RequestWith(ctx, r.cl)
 	if err != nil {
 		return nil, err
@@ -234,8 +235,8 @@ func (r *reading) offsets(ctx context.Context, timestamp int64, isolation int8) 
 	return offsets, nil
 }
 
-// difference compares the records of a topic, which are sorted, with the values that are
-// wanted. It is empty if they agree, and final if no record that follows can change it.
+// difference compares the sorted records of a topic with the expected values, and describes the difference. The text is
+// empty if they match. final reports whether the result is final, which it is unless records are only missing.
 func difference(want []string, records []*kgo.Record) (text string, final bool) {
 	unmatched := map[string][]*kgo.Record{}
 	for _, r := range records {
@@ -262,12 +263,12 @@ func difference(want []string, records []*kgo.Record) (text string, final bool) 
 		}
 	}
 	if missing+extra > 0 {
-		return strings.Join(lines, "\n") + "\n(- is missing, + is not wanted)", extra > 0
+		return strings.Join(lines, "\n") + "\n(- is missing, + is unexpected)", extra > 0
 	}
 	return disorder(want, records), true
 }
 
-// disorder tells of a partition whose records are not in the order wanted.
+// disorder describes the first partition whose records are not in the expected order. It returns "" if there is none.
 func disorder(want []string, records []*kgo.Record) string {
 	for len(records) > 0 {
 		n := slices.IndexFunc(records, func(r *kgo.Record) bool { return r.Partition != records[0].Partition })
@@ -291,8 +292,7 @@ func disorder(want []string, records []*kgo.Record) string {
 	return ""
 }
 
-// canonical gives JSON objects and arrays one form, whatever their spaces and the order of
-// their fields, and leaves other values as they are.
+// canonical normalizes the white space and field order of a JSON object or array. It returns other values unchanged.
 func canonical(value string) string {
 	if trimmed := strings.TrimSpace(value); !strings.HasPrefix(trimmed, "{") && !strings.HasPrefix(trimmed, "[") {
 		return value
@@ -318,14 +318,14 @@ func describe(r *kgo.Record) string {
 	return text + ")"
 }
 
-// show prints a value on one line, as it is if that can be read.
+// show formats a value on one line. It quotes unprintable values and truncates long ones.
 func show(value string) string {
-	const most = 500
+	const maxRunes = 500
 	if value == "" || !utf8.ValidString(value) || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		value = fmt.Sprintf("%q", value)
 	}
-	if runes := []rune(value); len(runes) > most {
-		return fmt.Sprintf("%s... (%d characters)", string(runes[:most]), len(runes))
+	if runes := []rune(value); len(runes) > maxRunes {
+		return fmt.Sprintf("%s... (%d characters)", string(runes[:maxRunes]), len(runes))
 	}
 	return value
 }

@@ -17,7 +17,7 @@ import (
 
 const day = 24 * time.Hour
 
-// inBubble runs a test with a broker in a bubble, whose time passes at once.
+// inBubble runs a test with a broker in a synctest bubble, where time is virtual.
 func inBubble(t *testing.T, test func(t *testing.T, b *moldautest.Broker), opts ...moldautest.Option) {
 	t.Helper()
 	began := time.Now()
@@ -29,8 +29,8 @@ func inBubble(t *testing.T, test func(t *testing.T, b *moldautest.Broker), opts 
 	t.Logf("%v passed outside", time.Since(began).Round(time.Millisecond))
 }
 
-// TestRetentionDeletesSegments produces a record on each of three days, and finds
-// each gone seven days later.
+// TestRetentionDeletesSegments produces a record on each of three days, and checks that each record is deleted seven
+// days later.
 func TestRetentionDeletesSegments(t *testing.T) {
 	t.Parallel()
 	day := testtier.Pick(2*time.Hour, day) // Virtual time costs CPU, so the quick tier has short days.
@@ -39,7 +39,7 @@ func TestRetentionDeletesSegments(t *testing.T) {
 			produce(t, b, "t", "x")
 			time.Sleep(day)
 		}
-		time.Sleep(time.Hour) // Retention looks every few minutes.
+		time.Sleep(time.Hour) // The retention check runs every five minutes.
 		adm := kadm.NewClient(b.Client())
 		for i, want := range []int64{0, 0, 0, 0, 1, 2, 3} {
 			starts, err := adm.ListStartOffsets(t.Context(), "t")
@@ -54,7 +54,7 @@ func TestRetentionDeletesSegments(t *testing.T) {
 	}, moldautest.WithTopic("t", 1, fmt.Sprint("retention.ms=", (7*day).Milliseconds()), "segment.ms=3600000"))
 }
 
-// consumeInBackground has a member of a group consume until the test ends.
+// consumeInBackground starts a group member that consumes until the test ends.
 func consumeInBackground(t *testing.T, b *moldautest.Broker, clientID string) *kgo.Client {
 	t.Helper()
 	cl := b.Client(kgo.ClientID(clientID), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
@@ -66,8 +66,8 @@ func consumeInBackground(t *testing.T, b *moldautest.Broker, clientID string) *k
 	return cl
 }
 
-// wantShares checks how many partitions each member of the group has.
-func wantShares(t *testing.T, adm *kadm.Client, want map[string]int) {
+// wantAssignmentSizes checks how many partitions each member of the group has.
+func wantAssignmentSizes(t *testing.T, adm *kadm.Client, want map[string]int) {
 	t.Helper()
 	groups, err := adm.DescribeGroups(t.Context(), "g")
 	if err != nil {
@@ -84,8 +84,8 @@ func wantShares(t *testing.T, adm *kadm.Client, want map[string]int) {
 	}
 }
 
-// TestSilentMemberLosesItsPartitions cuts one of two members off from the broker:
-// after its session timeout the other one has all partitions.
+// TestSilentMemberLosesItsPartitions disconnects one of two members from the broker. After the session timeout, the
+// other member has all partitions.
 func TestSilentMemberLosesItsPartitions(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
@@ -93,17 +93,17 @@ func TestSilentMemberLosesItsPartitions(t *testing.T) {
 		consumeInBackground(t, b, "two")
 		adm := kadm.NewClient(b.Client())
 		time.Sleep(time.Minute)
-		wantShares(t, adm, map[string]int{"one": 2, "two": 2})
+		wantAssignmentSizes(t, adm, map[string]int{"one": 2, "two": 2})
 		b.Inject(moldautest.Fault{Disconnect: true, ClientID: "two"})
-		time.Sleep(40 * time.Second) // Its last heartbeat was three seconds ago at most.
-		wantShares(t, adm, map[string]int{"one": 2, "two": 2})
+		time.Sleep(40 * time.Second) // The session of 45 seconds has not expired, because the last heartbeat was at most 3 seconds before the fault.
+		wantAssignmentSizes(t, adm, map[string]int{"one": 2, "two": 2})
 		time.Sleep(20 * time.Second)
-		wantShares(t, adm, map[string]int{"one": 4})
+		wantAssignmentSizes(t, adm, map[string]int{"one": 4})
 	}, moldautest.WithTopic("t", 4))
 }
 
-// TestCommittedOffsetsExpire commits and leaves: a day before the end of
-// offsets.retention.minutes the offset is there, a day after it is not.
+// TestCommittedOffsetsExpire commits an offset and leaves the group. The offset exists one day before
+// offsets.retention.minutes has passed, and is gone one day after.
 func TestCommittedOffsetsExpire(t *testing.T) {
 	t.Parallel()
 	day := testtier.Pick(time.Hour, day) // Virtual time costs CPU, so the quick tier has short days.
@@ -140,16 +140,16 @@ func TestCommittedOffsetsExpire(t *testing.T) {
 	}, moldautest.WithTopic("t", 1), moldautest.WithConfig(retention...))
 }
 
-// TestClocksOfBubblesDoNotMix compresses in one bubble after the other: nothing
-// that is kept for reuse may belong to the first.
-func TestClocksOfBubblesDoNotMix(t *testing.T) {
+// TestCompressionWorksInConsecutiveBubbles compresses in two synctest bubbles in a row. No pooled object may be tied to
+// the first bubble.
+func TestCompressionWorksInConsecutiveBubbles(t *testing.T) {
 	t.Parallel()
 	for range 2 {
 		inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 			for topic, codec := range map[string]kgo.CompressionCodec{
 				"gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.NoCompression(),
 			} {
-				// The broker unpacks every one of them and packs it again.
+				// The broker decompresses each batch, and compresses it with the topic's codec.
 				b.CreateTopic(topic, 1, "compression.type="+topic)
 				cl := b.Client(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(codec))
 				if err := cl.ProduceSync(t.Context(), kgo.StringRecord("x")).FirstErr(); err != nil {

@@ -14,24 +14,25 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// A new replica gets 2 MB at 50 kB a second, of which the first ten seconds' come at once. Those in
-// sync use the quota up, and do not wait for it.
+// A new replica copies 2 MB at 50 kB per second, after an initial burst of ten seconds' quota. In-sync replicas count
+// against the quota but are not throttled.
 func TestReplicationIsThrottled(t *testing.T) {
 	t.Parallel()
 	const soon = 2 * time.Second
 	for name, test := range map[string]struct {
 		side, replicas string
-		// inSync has it begin while the quota remembers the producer; raised has the rate raised after five seconds.
+		// inSync starts the reassignment while the quota window still includes the traffic of the in-sync replicas.
+		// raised raises the rate after five seconds.
 		inSync, raised bool
 		least, most    time.Duration
 	}{
-		"by the leader":             {side: "leader", replicas: "0:1", least: 30 * time.Second, most: 36 * time.Second},
-		"by the follower":           {side: "follower", replicas: "0:3, 0:2", least: 30 * time.Second, most: 36 * time.Second},
-		"not for other replicas":    {side: "leader", replicas: "0:3,1:1", most: soon},
-		"until the leader's rises":  {side: "leader", replicas: "*", raised: true, least: 5 * time.Second, most: 5*time.Second + soon},
-		"until the follower's does": {side: "follower", replicas: "*", raised: true, least: 5 * time.Second, most: 5*time.Second + soon},
-		"those in sync count":       {side: "leader", replicas: "*", inSync: true, least: 40 * time.Second, most: 47 * time.Second},
-		"those in sync do not wait": {side: "follower", replicas: "*", inSync: true, least: 30 * time.Second, most: 36 * time.Second},
+		"by the leader":                            {side: "leader", replicas: "0:1", least: 30 * time.Second, most: 36 * time.Second},
+		"by the follower":                          {side: "follower", replicas: "0:3, 0:2", least: 30 * time.Second, most: 36 * time.Second},
+		"not for other replicas":                   {side: "leader", replicas: "0:3,1:1", most: soon},
+		"leader rate is raised":                    {side: "leader", replicas: "*", raised: true, least: 5 * time.Second, most: 5*time.Second + soon},
+		"follower rate is raised":                  {side: "follower", replicas: "*", raised: true, least: 5 * time.Second, most: 5*time.Second + soon},
+		"in-sync traffic counts against the quota": {side: "leader", replicas: "*", inSync: true, least: 40 * time.Second, most: 47 * time.Second},
+		"in-sync replicas are not throttled":       {side: "follower", replicas: "*", inSync: true, least: 30 * time.Second, most: 36 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if test.raised || test.inSync {
@@ -75,7 +76,7 @@ func TestReplicationIsThrottled(t *testing.T) {
 	}
 }
 
-// reassign returns how long it takes until these are the replicas, a minute at most.
+// reassign moves the partition to the given replicas and returns how long that took. It stops waiting after a minute.
 func reassign(t *testing.T, admin *kadm.Client, replicas ...int32) time.Duration {
 	t.Helper()
 	began := time.Now()

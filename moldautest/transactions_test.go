@@ -20,12 +20,13 @@ import (
 
 const (
 	transactionTimeout = 40 * time.Second
-	// hangingTime is the default of transaction.abort.timed.out.transaction.cleanup.interval.ms.
-	hangingTime = 10 * time.Second
+	// cleanupInterval is the default of transaction.abort.timed.out.transaction.cleanup.interval.ms.
+	cleanupInterval = 10 * time.Second
 )
 
-// transacting is a transactional producer of one partition, whose leader is not its coordinator.
-type transacting struct {
+// txnFixture is a transactional producer that writes to one partition. In a cluster, the partition's leader is not the
+// transaction coordinator.
+type txnFixture struct {
 	t                   *testing.T
 	client              func(...kgo.Opt) *kgo.Client
 	producer            *kgo.Client
@@ -33,19 +34,19 @@ type transacting struct {
 	partition           int32
 }
 
-func newTransacting(t *testing.T, client func(...kgo.Opt) *kgo.Client) *transacting {
-	x := &transacting{t: t, client: client}
+func newTxnFixture(t *testing.T, client func(...kgo.Opt) *kgo.Client) *txnFixture {
+	x := &txnFixture{t: t, client: client}
 	x.producer = client(kgo.TransactionalID("x"), kgo.TransactionTimeout(transactionTimeout), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	_, _, err := x.producer.ProducerID(t.Context())
 	x.must(err)
 	return x
 }
 
-func onThreeBrokers(t *testing.T, test func(x *transacting), settings ...string) {
+func onThreeBrokers(t *testing.T, test func(x *txnFixture), settings ...string) {
 	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 3),
 			moldautest.WithConfig(append(settings, "transaction.state.log.num.partitions=1")...))
-		x := newTransacting(t, c.Client)
+		x := newTxnFixture(t, c.Client)
 		x.coordinator = c.Leader("__transaction_state", 0)
 		for c.Leader("t", int(x.partition)) == x.coordinator {
 			x.partition++
@@ -55,33 +56,34 @@ func onThreeBrokers(t *testing.T, test func(x *transacting), settings ...string)
 	})
 }
 
-func (x *transacting) must(err error) {
+func (x *txnFixture) must(err error) {
 	x.t.Helper()
 	if err != nil {
 		x.t.Fatal(err)
 	}
 }
 
-func (x *transacting) write(cl *kgo.Client, value string) {
+func (x *txnFixture) write(cl *kgo.Client, value string) {
 	x.t.Helper()
 	x.must(cl.ProduceSync(x.t.Context(), &kgo.Record{Topic: "t", Partition: x.partition, Value: []byte(value)}).FirstErr())
 }
 
-// begin opens a transaction with "inside", which holds back another producer's "behind".
-func (x *transacting) begin() {
+// begin opens a transaction with the record "inside", and then writes the record "behind" from a non-transactional
+// producer.
+func (x *txnFixture) begin() {
 	x.t.Helper()
 	x.must(x.producer.BeginTransaction())
 	x.write(x.producer, "inside")
 	x.write(x.client(kgo.RecordPartitioner(kgo.ManualPartitioner())), "behind")
 }
 
-func (x *transacting) commit() {
+func (x *txnFixture) commit() {
 	x.t.Helper()
 	x.must(x.producer.EndTransaction(x.t.Context(), kgo.TryCommit))
 }
 
-// wantRead checks what a reader of committed records gets in that time.
-func (x *transacting) wantRead(within time.Duration, want ...string) {
+// wantRead checks the values that a read_committed consumer receives within the given time.
+func (x *txnFixture) wantRead(within time.Duration, want ...string) {
 	x.t.Helper()
 	ctx, cancel := context.WithTimeout(x.t.Context(), within)
 	defer cancel()
@@ -96,12 +98,12 @@ func (x *transacting) wantRead(within time.Duration, want ...string) {
 	}
 }
 
-func TestTransactionEndsAtItsTimeoutWhoeverIsKilled(t *testing.T) {
+func TestTransactionTimesOutAfterCoordinatorOrLeaderFailure(t *testing.T) {
 	t.Parallel()
-	for _, victim := range []func(*transacting) *moldautest.Broker{
-		func(x *transacting) *moldautest.Broker { return x.coordinator }, func(x *transacting) *moldautest.Broker { return x.leader },
+	for _, victim := range []func(*txnFixture) *moldautest.Broker{
+		func(x *txnFixture) *moldautest.Broker { return x.coordinator }, func(x *txnFixture) *moldautest.Broker { return x.leader },
 	} {
-		onThreeBrokers(t, func(x *transacting) {
+		onThreeBrokers(t, func(x *txnFixture) {
 			earliest := time.Now().Add(transactionTimeout)
 			x.begin()
 			latest := time.Now().Add(transactionTimeout)
@@ -116,11 +118,12 @@ func TestTransactionEndsAtItsTimeoutWhoeverIsKilled(t *testing.T) {
 	}
 }
 
-// The record of an abort may be longer than that of the open transaction.
-func TestTransactionThatFillsItsRecordEndsAtItsTimeout(t *testing.T) {
+// The state record of an abort may be larger than that of the open transaction, which already has the maximum size
+// here.
+func TestTransactionWithMaximumStateSizeTimesOut(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
-		x := &transacting{t: t}
+		x := &txnFixture{t: t}
 		cl, open := b.Client(kgo.MaxVersions(kversion.V3_5_0())), ""
 		for id := "x"; ; id += "x" {
 			p, err := (&kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1}).RequestWith(t.Context(), cl)
@@ -141,22 +144,22 @@ func TestTransactionThatFillsItsRecordEndsAtItsTimeout(t *testing.T) {
 	}, moldautest.WithTopic("t", 1), moldautest.WithConfig("message.max.bytes=200", "transaction.state.log.num.partitions=1"))
 }
 
-func TestTransactionMarkersOutliveTheirCoordinator(t *testing.T) {
+func TestPendingMarkersSurviveCoordinatorFailure(t *testing.T) {
 	t.Parallel()
-	onThreeBrokers(t, func(x *transacting) {
+	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
 		fault := x.leader.Inject(moldautest.Fault{Disconnect: true}, "WriteTxnMarkers")
 		x.commit()
-		x.wantRead(2 * hangingTime)
+		x.wantRead(2 * cleanupInterval)
 		x.coordinator.Kill()
 		fault.Remove()
 		x.wantRead(time.Minute, "inside", "behind")
 	})
 }
 
-func TestTransactionWaitsForTheMarkersOfTheOneBefore(t *testing.T) {
+func TestTransactionWaitsForMarkersOfPreviousTransaction(t *testing.T) {
 	t.Parallel()
-	onThreeBrokers(t, func(x *transacting) {
+	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
 		x.leader.Inject(moldautest.Fault{Delay: 50 * time.Millisecond}, "WriteTxnMarkers")
 		produces := x.leader.Inject(moldautest.Fault{Delay: time.Nanosecond}, "Produce")
@@ -172,9 +175,9 @@ func TestTransactionWaitsForTheMarkersOfTheOneBefore(t *testing.T) {
 	})
 }
 
-func TestTransactionOutlivesItsTopic(t *testing.T) {
+func TestTransactionCommitsAfterTopicDeletion(t *testing.T) {
 	t.Parallel()
-	onThreeBrokers(t, func(x *transacting) {
+	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
 		admin := kadm.NewClient(x.client())
 		_, err := admin.DeleteTopic(x.t.Context(), "t")
@@ -187,11 +190,12 @@ func TestTransactionOutlivesItsTopic(t *testing.T) {
 	})
 }
 
-// The records are synced and the coordinator's are not: it knows nothing of the transaction afterwards.
+// The partition's records are synced but the coordinator's state is not, so the coordinator does not know the
+// transaction after the power failure.
 func TestTransactionThatHangsAfterAPowerFailureIsAborted(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
-		x := newTransacting(t, b.Client)
+		x := newTxnFixture(t, b.Client)
 		x.begin()
 		b.PowerFailure()
 		b.Start()
@@ -201,32 +205,32 @@ func TestTransactionThatHangsAfterAPowerFailureIsAborted(t *testing.T) {
 
 func TestTransactionWhoseCommitMarkerIsLostIsCommitted(t *testing.T) {
 	t.Parallel()
-	onThreeBrokers(t, func(x *transacting) {
+	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
-		x.leader.Inject(moldautest.Fault{Error: "INVALID_PRODUCER_EPOCH"}, "WriteTxnMarkers") // The coordinator takes it for done.
+		x.leader.Inject(moldautest.Fault{Error: "INVALID_PRODUCER_EPOCH"}, "WriteTxnMarkers") // The coordinator treats this error as completion and does not retry the marker.
 		x.commit()
-		x.wantRead(hangingTime+time.Second, "inside", "behind")
+		x.wantRead(cleanupInterval+time.Second, "inside", "behind")
 	})
 }
 
-func TestTransactionDoesNotHangBecauseItsCoordinatorIsAway(t *testing.T) {
+func TestTransactionIsNotAbortedWhileCoordinatorIsDown(t *testing.T) {
 	t.Parallel()
-	onThreeBrokers(t, func(x *transacting) {
+	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
 		fault := x.leader.Inject(moldautest.Fault{Disconnect: true}, "WriteTxnMarkers")
 		x.commit()
 		x.coordinator.Kill()
 		fault.Remove()
-		x.wantRead(3 * hangingTime)
+		x.wantRead(3 * cleanupInterval)
 		x.coordinator.Start()
 		x.wantRead(time.Minute, "inside", "behind")
 	}, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
 }
 
-// A marker of version 1 that was held up on an old connection must not commit the next transaction.
-func TestTransactionIsNotTornByALateMarker(t *testing.T) {
+// A version 1 marker that was delayed on an old connection must not commit the next transaction.
+func TestLateMarkerDoesNotCommitNextTransaction(t *testing.T) {
 	t.Parallel()
-	onThreeBrokers(t, func(x *transacting) {
+	onThreeBrokers(t, func(x *txnFixture) {
 		x.producer = x.client(kgo.TransactionalID("x"), kgo.MaxVersions(kversion.V3_5_0()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		x.begin()
 		x.commit()
@@ -246,9 +250,9 @@ func TestTransactionIsNotTornByALateMarker(t *testing.T) {
 	})
 }
 
-func TestRecordsHasWhatWasJustCommitted(t *testing.T) {
+func TestRecordsWaitsForPendingCommitMarkers(t *testing.T) {
 	t.Parallel()
-	onThreeBrokers(t, func(x *transacting) {
+	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
 		x.leader.Inject(moldautest.Fault{Delay: time.Second}, "WriteTxnMarkers")
 		x.commit()

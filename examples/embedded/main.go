@@ -1,5 +1,5 @@
-// Command embedded has Kafka inside: a broker for its own use and for any client on
-// this machine, with its health and metrics in the program's own HTTP server.
+// Command embedded runs a Kafka broker inside the program. The program and any other client on this machine can use the
+// broker. The program's own HTTP server serves the broker's health and metrics endpoints.
 //
 //	go run ./examples/embedded
 //	curl localhost:8080/kafka/readyz
@@ -31,20 +31,20 @@ func main() {
 	}
 }
 
-// run runs until ctx ends, or until the broker fails.
+// run serves until ctx is canceled or the broker fails.
 func run(ctx context.Context, dir, kafkaAddr, httpAddr string, out io.Writer) (err error) {
 	node, err := broker.Start(ctx, broker.Config{
 		Overrides: []string{
 			"log.dirs=" + dir,
 			"listeners=PLAINTEXT://" + kafkaAddr + ",CONTROLLER://localhost:0",
-			"moldau.http.listener=", // It has ours.
+			"moldau.http.listener=", // Disable the broker's HTTP server, because the program has its own.
 		},
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {
 		return err
 	}
-	defer func() { // Last of all: whoever uses the broker ends before it.
+	defer func() { // The broker shuts down last, after the client and the HTTP server that use it.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
 		err = errors.Join(err, node.Shutdown(ctx))
@@ -68,7 +68,7 @@ func run(ctx context.Context, dir, kafkaAddr, httpAddr string, out io.Writer) (e
 		return err
 	}
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
-	defer server.Close() //nolint:errcheck // Its requests end with it.
+	defer server.Close() //nolint:errcheck // The program is exiting, so the error does not matter.
 	go func() { _ = server.Serve(listener) }()
 	fmt.Fprintf(out, "http://%s\n", listener.Addr())
 

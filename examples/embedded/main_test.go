@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestProgramServesBoth starts the program twice on one directory.
-func TestProgramServesBoth(t *testing.T) {
+// TestServesOwnAndBrokerEndpoints starts the program twice with the same data directory.
+func TestServesOwnAndBrokerEndpoints(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {
 		ctx, cancel := context.WithCancel(t.Context())

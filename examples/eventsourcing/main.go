@@ -1,6 +1,6 @@
-// Command eventsourcing keeps no state but a log: what is in the shelf of a brewery
-// follows from all that was ever put in or taken out. It reads the topic from its
-// start, decides, and appends what it has decided.
+// Command eventsourcing tracks the number of bottles on a shelf, with a topic as its only state. It replays the topic
+// from the start to compute the current stock, validates the command against that stock, and appends the resulting
+// event.
 //
 //	go run ./examples/eventsourcing host:port put|take number
 package main
@@ -18,20 +18,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const topic = "shelf" // One partition: one order of events. It is kept for ever (retention.ms=-1).
+const topic = "shelf" // The topic needs one partition, to keep events in order, and retention.ms=-1.
 
-// event is what has happened; it never changes afterwards.
+// event is an immutable record of a change to the shelf.
 type event struct {
 	Put   int `json:"put,omitempty"`
 	Taken int `json:"taken,omitempty"`
 }
 
-// shelf is the state, which only events change.
+// shelf is the state that results from applying events.
 type shelf struct{ bottles int }
 
 func (s *shelf) apply(e event) { s.bottles += e.Put - e.Taken }
 
-// replay returns the state at the end that the log has now.
+// replay applies all events up to the current end of the topic, and returns the resulting state.
 func replay(ctx context.Context, cl *kgo.Client) (*shelf, error) {
 	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topic)
 	if err != nil {
@@ -56,7 +56,7 @@ func replay(ctx context.Context, cl *kgo.Client) (*shelf, error) {
 	return s, nil
 }
 
-// run carries out one command.
+// run executes one put or take command.
 func run(ctx context.Context, addr, command string, n int, out io.Writer) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(topic),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
@@ -75,7 +75,7 @@ func run(ctx context.Context, addr, command string, n int, out io.Writer) error 
 	if e.Taken > s.bottles {
 		return fmt.Errorf("there are only %d bottles", s.bottles)
 	}
-	value, _ := json.Marshal(e) // It has nothing that could fail.
+	value, _ := json.Marshal(e) // Marshaling a struct of integers cannot fail.
 	if err := cl.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr(); err != nil {
 		return err
 	}

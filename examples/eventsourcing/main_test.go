@@ -7,9 +7,8 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// TestShelfIsWhatHasHappened puts and takes, with a restart of the broker before
-// each: the state is nowhere but in the log.
-func TestShelfIsWhatHasHappened(t *testing.T) {
+// TestStateIsRebuiltFromEvents restarts the broker between commands, to show that the topic holds all the state.
+func TestStateIsRebuiltFromEvents(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic(topic, 1, "retention.ms=-1"))
 	for _, step := range []struct {
 		command string

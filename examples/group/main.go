@@ -1,6 +1,5 @@
-// Command group consumes a topic as a member of a consumer group. Start it several
-// times: the members share the partitions, and when one of them ends, the others
-// take over where it was.
+// Command group consumes a topic as a member of a consumer group. If you start it several times, the members share the
+// partitions. When a member exits, the others continue from its committed offsets.
 //
 //	go run ./examples/group [host:port]
 package main
@@ -30,22 +29,21 @@ func main() {
 	}
 }
 
-// run consumes until ctx ends.
+// run consumes until ctx is canceled.
 func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 	cl, err := kgo.NewClient(append(opts,
 		kgo.ConsumerGroup("billing"),
 		kgo.ConsumeTopics("orders"),
-		// Where a group that has no offset yet begins.
+		// Start at the beginning of a partition if the group has no committed offset for it.
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		// Offsets are committed only for records that were processed, and partitions
-		// are given away only between two polls.
+		// Commit offsets only for records that were processed, and allow rebalances only between polls.
 		kgo.AutoCommitMarks(),
 		kgo.BlockRebalanceOnPoll(),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, gained map[string][]int32) {
 			fmt.Fprintf(out, "gained %s\n", list(gained))
 		}),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, cl *kgo.Client, lost map[string][]int32) {
-			if err := cl.CommitMarkedOffsets(ctx); err != nil { // The next owner goes on from here.
+			if err := cl.CommitMarkedOffsets(ctx); err != nil { // The next owner of the partitions continues from these offsets.
 				fmt.Fprintf(out, "commit: %v\n", err)
 			}
 			fmt.Fprintf(out, "gave up %s\n", list(lost))
@@ -54,7 +52,7 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 	if err != nil {
 		return err
 	}
-	defer cl.CloseAllowingRebalance() // Leaves the group: the others need not wait for the session timeout.
+	defer cl.CloseAllowingRebalance() // Closing leaves the group, so the other members need not wait for the session timeout.
 
 	for {
 		fetches := cl.PollFetches(ctx)
@@ -62,7 +60,7 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 			return nil
 		}
 		if err := fetches.Err(); err != nil {
-			fmt.Fprintln(out, err) // The client tries again by itself, for instance while the broker is down.
+			fmt.Fprintln(out, err) // The client retries automatically, for example while the broker is down.
 		}
 		for _, record := range fetches.Records() {
 			fmt.Fprintf(out, "partition %d, offset %d: %s\n", record.Partition, record.Offset, record.Value)

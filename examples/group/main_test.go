@@ -15,9 +15,9 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// output is what a member prints, for a test that waits for it.
+// output collects the output of a member. It is safe for concurrent use.
 type output struct {
-	mu   sync.Mutex // Guards text.
+	mu   sync.Mutex // mu guards text.
 	text bytes.Buffer
 }
 
@@ -33,19 +33,19 @@ func (o *output) String() string {
 	return o.text.String()
 }
 
-// waitFor waits a bubble's hour at most.
-func waitFor(t *testing.T, o *output, what string) {
+// waitFor waits up to one hour of virtual time until the output contains the text.
+func waitFor(t *testing.T, o *output, text string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Hour); !strings.Contains(o.String(), what); time.Sleep(time.Second) {
+	for deadline := time.Now().Add(time.Hour); !strings.Contains(o.String(), text); time.Sleep(time.Second) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waiting for %q, it says %q", what, o)
+			t.Fatalf("timed out waiting for %q in the output %q", text, o)
 		}
 	}
 }
 
-// TestMembersShareAndTakeOver starts one member after the other, and ends the first.
-// In a bubble of testing/synctest nobody waits for heartbeats.
-func TestMembersShareAndTakeOver(t *testing.T) {
+// TestMembersShareAndTakeOverPartitions starts two members in turn and then stops the first. It runs in a
+// testing/synctest bubble, so waiting for heartbeats takes no real time.
+func TestMembersShareAndTakeOverPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithTopic("orders", 2))
 		cl := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -75,14 +75,14 @@ func TestMembersShareAndTakeOver(t *testing.T) {
 		waitFor(t, &first, "offset 0: beer 0")
 		waitFor(t, &first, "offset 0: beer 1")
 		stopSecond := start(&second)
-		waitFor(t, &first, "gave up orders-") // One of two, cooperatively.
+		waitFor(t, &first, "gave up orders-") // The cooperative rebalance moves one of the two partitions.
 		waitFor(t, &second, "gained orders-")
 		stopFirst()
 		produce("bill")
 		waitFor(t, &second, "offset 1: bill 0")
 		waitFor(t, &second, "offset 1: bill 1")
 		if strings.Contains(second.String(), "beer") {
-			t.Errorf("the second member consumes again what the first has committed: %s", &second)
+			t.Errorf("the second member consumed records that the first had committed: %s", &second)
 		}
 		stopSecond()
 	})

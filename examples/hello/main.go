@@ -26,25 +26,25 @@ func main() {
 func run(ctx context.Context, addr string, out io.Writer) error {
 	cl, err := kgo.NewClient(
 		kgo.SeedBrokers(addr),
-		kgo.AllowAutoTopicCreation(), // The broker's auto.create.topics.enable permits it.
+		kgo.AllowAutoTopicCreation(), // This needs auto.create.topics.enable=true on the broker, which is the default.
 		kgo.DefaultProduceTopic("greetings"),
-		kgo.ConsumeTopics("greetings"), // Without a group: from the beginning, remembering nothing.
+		kgo.ConsumeTopics("greetings"), // Without a group, the client reads from the beginning and commits no offsets.
 	)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 
-	// Records with the same key go to the same partition, and stay in order there.
+	// Records with the same key go to the same partition, which keeps them in order.
 	for _, greeting := range []string{"Dobrý den", "Grüß Gott", "Hello"} {
 		record := &kgo.Record{Key: []byte("greeter"), Value: []byte(greeting)}
-		// ProduceSync waits for the acknowledgement; programs in a hurry use Produce.
+		// ProduceSync waits for the acknowledgement. For higher throughput, use the asynchronous Produce.
 		if err := cl.ProduceSync(ctx, record).FirstErr(); err != nil {
 			return fmt.Errorf("produce: %w", err)
 		}
 	}
 	for read := 0; read < 3; {
-		fetches := cl.PollFetches(ctx) // Waits until there is something.
+		fetches := cl.PollFetches(ctx) // PollFetches blocks until records arrive.
 		if err := fetches.Err(); err != nil {
 			return fmt.Errorf("consume: %w", err)
 		}

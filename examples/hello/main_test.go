@@ -14,6 +14,6 @@ func TestHello(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := "offset 0: Dobrý den\noffset 1: Grüß Gott\noffset 2: Hello\n"; out.String() != want {
-		t.Errorf("it says %q", out.String())
+		t.Errorf("unexpected output %q", out.String())
 	}
 }

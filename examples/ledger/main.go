@@ -1,6 +1,6 @@
-// Command ledger keeps balances from a topic of payments, each counted exactly once
-// whatever fails: the offset is stored together with the result, in one file that
-// is replaced as a whole, and not with the broker.
+// Command ledger computes account balances from a topic of payments, and counts each payment exactly once even after a
+// crash. Instead of committing its offset to the broker, it stores the offset together with the balances in one file,
+// which it replaces atomically.
 //
 //	go run ./examples/ledger [host:port]
 package main
@@ -18,10 +18,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ledger is what is stored. In a database one transaction would change it.
+// ledger is the stored state. With a database, you would update both fields in one transaction.
 type ledger struct {
 	Balances map[string]int64 `json:"balances"`
-	Next     int64            `json:"next"` // The first offset that is not counted.
+	Next     int64            `json:"next"` // Next is the offset of the first payment that has not been counted.
 }
 
 // payment is the value of a record.
@@ -34,7 +34,7 @@ func load(file string) (*ledger, error) {
 	l := &ledger{Balances: map[string]int64{}}
 	text, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return l, nil // Its first start: offset 0.
+		return l, nil // On the first start, begin at offset 0.
 	}
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func (l *ledger) store(file string) error {
 	if err := os.WriteFile(file+".new", text, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(file+".new", file) // All of it, or nothing.
+	return os.Rename(file+".new", file) // The rename is atomic, so the file has either the old or the new state.
 }
 
 func main() {
@@ -63,7 +63,7 @@ func main() {
 	}
 }
 
-// run counts payments until ctx ends.
+// run counts payments until ctx is canceled.
 func run(ctx context.Context, addr, file string, out io.Writer) error {
 	l, err := load(file)
 	if err != nil {

@@ -12,37 +12,37 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// stopAt ends the program as soon as it prints that.
+// stopAt is a writer that stops the program as soon as it prints the given text.
 type stopAt struct {
-	what string
+	text string
 	stop context.CancelFunc
 	all  strings.Builder
 }
 
 func (s *stopAt) Write(p []byte) (int, error) {
 	s.all.Write(p)
-	if strings.Contains(string(p), s.what) {
+	if strings.Contains(string(p), s.text) {
 		s.stop()
 	}
 	return len(p), nil
 }
 
-// TestEveryPaymentCountsOnce pays while responses to the producer get lost and the
-// broker is killed, and starts the ledger again for every payment.
+// TestEveryPaymentCountsOnce produces payments while responses get lost and the broker loses power. It restarts the
+// ledger for every payment.
 func TestEveryPaymentCountsOnce(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("payments", 1, "flush.messages=1"))
 	file := filepath.Join(t.TempDir(), "ledger.json")
-	runUntil := func(what string) {
+	runUntil := func(text string) {
 		t.Helper()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		s := &stopAt{what: what, stop: cancel}
+		s := &stopAt{text: text, stop: cancel}
 		if err := run(ctx, b.Addr(), file, s); ctx.Err() == nil {
 			t.Fatalf("%v, after %s", err, &s.all)
 		}
 	}
 	b.Inject(moldautest.Fault{DropResponse: true, Skip: 1, Times: 2}, "Produce")
-	// The producer is idempotent by default: what it sends again is written once.
+	// The producer is idempotent by default, so a retried record is written only once.
 	cl := b.Client(kgo.DefaultProduceTopic("payments"))
 	for i, want := range []string{"1 payments: map[anna:10]", "2 payments: map[anna:20]", "3 payments: map[anna:30]", "4 payments: map[anna:40]"} {
 		if err := cl.ProduceSync(t.Context(), kgo.StringRecord(`{"account":"anna","amount":10}`)).FirstErr(); err != nil {
@@ -58,6 +58,6 @@ func TestEveryPaymentCountsOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := run(t.Context(), b.Addr(), file, io.Discard); err == nil || !strings.Contains(err.Error(), "payment at offset 4") {
-		t.Errorf("nonsense is a payment: %v", err)
+		t.Errorf("got %v, want an error for the invalid payment", err)
 	}
 }

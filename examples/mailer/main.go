@@ -1,5 +1,5 @@
-// Command mailer sends a mail for every record of the topic signups. What is worth
-// seeing here is its test, which has a broker of its own and lets it fail.
+// Command mailer sends an email for every record in the topic signups. The interesting part is its test, which starts a
+// real broker and makes it fail.
 //
 //	go run ./examples/mailer [host:port]
 package main
@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// mailer sends each mail at least once.
+// mailer sends each email at least once.
 type mailer struct {
 	client *kgo.Client
 	send   func(to string) error
@@ -31,8 +31,8 @@ func newMailer(send func(to string) error, opts ...kgo.Opt) (*mailer, error) {
 	return &mailer{client: cl, send: send}, nil
 }
 
-// run sends until ctx ends or a mail cannot be sent. That mail is tried again at the
-// next start, since its offset is committed only after it was sent.
+// run sends emails until ctx is canceled or sending fails. A failed email is retried at the next start, because its
+// offset is committed only after it has been sent.
 func (m *mailer) run(ctx context.Context) error {
 	defer m.client.Close()
 	for {
@@ -41,14 +41,14 @@ func (m *mailer) run(ctx context.Context) error {
 			return nil
 		}
 		if err := fetches.Err(); err != nil {
-			log.Print(err) // The client tries again by itself, for instance while the broker is down.
+			log.Print(err) // The client retries automatically, for example while the broker is down.
 			continue
 		}
 		for _, record := range fetches.Records() {
 			if err := m.send(string(record.Value)); err != nil {
 				return fmt.Errorf("mail to %s: %w", record.Value, err)
 			}
-			// What was sent is committed, also when the program is to end.
+			// Commit the offset of a sent email even if the program is shutting down.
 			if err := m.client.CommitRecords(context.WithoutCancel(ctx), record); err != nil {
 				return err
 			}

@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// runMailer runs a mailer until it has sent that many mails, or fails.
+// runMailer runs a mailer until it has sent count emails or fails.
 func runMailer(t *testing.T, b *moldautest.Broker, count int, send func(to string) error) (sent []string, err error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -34,9 +34,9 @@ func runMailer(t *testing.T, b *moldautest.Broker, count int, send func(to strin
 	return sent, m.run(ctx)
 }
 
-func always(string) error { return nil }
+func alwaysSucceed(string) error { return nil }
 
-func TestMailThatFailsIsSentAtTheNextStart(t *testing.T) {
+func TestFailedEmailIsRetriedAfterRestart(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("signups", 1))
 	b.Produce("signups", "anna", "bedřich", "cyril")
 	down := errors.New("the mail server is down")
@@ -46,22 +46,22 @@ func TestMailThatFailsIsSentAtTheNextStart(t *testing.T) {
 		}
 		return nil
 	}); !errors.Is(err, down) {
-		t.Fatalf("the mailer ends with %v", err)
+		t.Fatalf("got %v, want the mail server's error", err)
 	}
-	if sent, _ := runMailer(t, b, 2, always); !slices.Equal(sent, []string{"bedřich", "cyril"}) {
-		t.Errorf("then it sends mails to %v", sent)
+	if sent, _ := runMailer(t, b, 2, alwaysSucceed); !slices.Equal(sent, []string{"bedřich", "cyril"}) {
+		t.Errorf("after the restart, emails went to %v", sent)
 	}
 }
 
-// TestMailerOutlastsTheBroker stops the broker for ten minutes: in a bubble
-// of testing/synctest they pass at once.
-func TestMailerOutlastsTheBroker(t *testing.T) {
+// TestMailerSurvivesBrokerOutage stops the broker for ten minutes, which take no real time in a testing/synctest
+// bubble.
+func TestMailerSurvivesBrokerOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithTopic("signups", 1))
 		b.Produce("signups", "anna")
 		var mailer sync.WaitGroup
 		mailer.Go(func() {
-			if sent, err := runMailer(t, b, 2, always); err != nil || !slices.Equal(sent, []string{"anna", "bedřich"}) {
+			if sent, err := runMailer(t, b, 2, alwaysSucceed); err != nil || !slices.Equal(sent, []string{"anna", "bedřich"}) {
 				t.Errorf("mails went to %v, %v", sent, err)
 			}
 		})

@@ -1,5 +1,5 @@
-// Command queue works off the jobs in a topic, as a member of a share group. Start it as often
-// as you like, however few partitions there are: each job goes to one member at a time.
+// Command queue processes the jobs in a topic as a member of a share group. You can run more members than there are
+// partitions. Each job is delivered to one member at a time.
 //
 //	moldau topics create jobs
 //	moldau share reset workers -t jobs --to-earliest -y
@@ -31,26 +31,26 @@ func main() {
 	}
 }
 
-// run works until ctx ends.
+// run processes jobs until ctx is canceled.
 func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 	cl, err := kgo.NewClient(append(opts,
 		kgo.ShareGroup("workers"),
 		kgo.ConsumeTopics("jobs"),
-		// A lock runs from the fetch, for 30 s: who has slow jobs takes none ahead.
+		// A job is locked for 30 seconds from the time it is fetched, so a worker with slow jobs should not prefetch.
 		kgo.ShareMaxRecords(1),
 		kgo.ShareMaxRecordsStrict(),
-		// Brokers are then asked in turn, and one without jobs must not hold up the others.
+		// With a strict limit, the client polls the brokers in turn. A broker without jobs must not delay the others.
 		kgo.FetchMaxWait(100*time.Millisecond),
 	)...)
 	if err != nil {
 		return err
 	}
-	defer cl.Close() // Sends the last acknowledgements.
+	defer cl.Close() // Close sends the pending acknowledgements.
 
 	for ctx.Err() == nil {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil && ctx.Err() == nil {
-			fmt.Fprintln(out, err) // The client tries again by itself.
+			fmt.Fprintln(out, err) // The client retries automatically.
 		}
 		for _, job := range fetches.Records() {
 			outcome := work(ctx, string(job.Value))
@@ -61,16 +61,17 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 	return nil
 }
 
-// work does a job, which is to wait. It must bear being done twice: an acknowledgement can be lost.
+// work processes a job, which in this example means waiting for a duration. A job must be idempotent, because it is
+// delivered again if its acknowledgement is lost.
 func work(ctx context.Context, job string) kgo.AckStatus {
 	duration, err := time.ParseDuration(job)
 	if err != nil {
-		return kgo.AckReject // No second try would help. It is a dead letter, if the group keeps those.
+		return kgo.AckReject // A retry would not help. The job goes to the group's dead-letter topic, if it has one.
 	}
 	select {
 	case <-time.After(duration):
 		return kgo.AckAccept
 	case <-ctx.Done():
-		return kgo.AckRelease // Another member gets it.
+		return kgo.AckRelease // The broker delivers the job to another member.
 	}
 }

@@ -10,15 +10,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-func TestShutdownIsCleanOnlyWithAllItsFolders(t *testing.T) {
-	for folder, want := range map[string]kafka.BrokerEpoch{"events-0": 7, "empty-0": checkpoint.NoBrokerEpoch} {
+func TestMissingPartitionDirectoryMakesShutdownUnclean(t *testing.T) {
+	for dir, want := range map[string]kafka.BrokerEpoch{"events-0": 7, "empty-0": checkpoint.NoBrokerEpoch} {
 		d := &Dirs{fs: memfs.New()}
-		if err := errors.Join(d.fs.MkdirAll("/a/"+folder, 0o755), checkpoint.WriteCleanShutdown(d.fs, "/a", 7),
+		if err := errors.Join(d.fs.MkdirAll("/a/"+dir, 0o755), checkpoint.WriteCleanShutdown(d.fs, "/a", 7),
 			vfs.WriteFileAtomic(d.fs, "/a/"+checkpoint.RecoveryPointFile, []byte("0\n2\nevents 0 5\nempty 0 0\n"))); err != nil {
 			t.Fatal(err)
 		}
 		if got := d.PreviousBrokerEpoch([]string{"/a"}); got != want {
-			t.Errorf("with only %s: broker epoch %d, want %d", folder, got, want)
+			t.Errorf("with only %s: broker epoch %d, want %d", dir, got, want)
 		}
 	}
 }

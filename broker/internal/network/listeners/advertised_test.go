@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// boundListener only has an address.
+// boundListener is a net.Listener stub that implements only Addr.
 type boundListener struct {
 	net.Listener
 	address string
@@ -22,7 +22,7 @@ func (l boundListener) Addr() net.Addr {
 	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(l.address))
 }
 
-func TestMappedContainerPortIsNoWarning(t *testing.T) {
+func TestMappedContainerPortCausesNoWarning(t *testing.T) {
 	const docker, kubernetes, image = "/.dockerenv", "KUBERNETES_SERVICE_HOST=x", "KAFKA_ADVERTISED_LISTENERS=x"
 	const mapped, warning = "mapping=29092:9092", "level=WARN"
 	refused, unresolved := syscall.ECONNREFUSED, &net.OpError{Err: &net.DNSError{IsNotFound: true}}

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// A name is listened on at all of its addresses that this machine has, at one port.
-func TestNameWithSeveralAddresses(t *testing.T) {
+// For a host name, listenAll listens on all of the name's local addresses, with the same port.
+func TestListenAllBindsEveryLocalAddressOfAName(t *testing.T) {
 	lookup := func(context.Context, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("::ffff:127.0.0.2"), netip.MustParseAddr("192.0.2.1")}, nil
 	}
@@ -31,7 +31,7 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 	if len(ports) != 1 {
 		t.Errorf("ports %v, want one", ports)
 	}
-	// An address in use is an error, whatever the others are.
+	// One address in use is an error, even if the other addresses are free.
 	if more, err := listenAll(t.Context(), all[1].Addr().String(), lookup, listen); err == nil {
 		t.Errorf("listens again on %v", more[0].Addr())
 	}
