@@ -53,7 +53,7 @@ func TestPublicDashboardsFindTheirMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	known := seriesOf(n.scrape())
-	text, err := os.ReadFile("testdata/boards.txt")
+	text, err := os.ReadFile("testdata/dashboard_metrics.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -45,7 +45,7 @@ func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 		opt(&o)
 	}
 	if !o.virtualNetwork && inBubble() {
-		t.Fatal("moldautest: a broker inside testing/synctest needs moldautest.WithVirtualNetwork(), and its clients must dial with Broker.DialContext, ")
+		t.Fatal("moldautest: a broker inside testing/synctest needs moldautest.WithVirtualNetwork(), and its clients must dial with Broker.DialContext, because virtual time does not advance while a goroutine waits for a real socket")
 	}
 	if o.logger == nil {
 		o.logger = newLogger(t)

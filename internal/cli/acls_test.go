@@ -8,8 +8,8 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// TestACLScripts runs the scripts of testdata/acls, each against a node at which everybody may do
-// what no ACL is about.
+// TestACLScripts runs each script in testdata/acls against a node with an authorizer. Resources without ACLs are open
+// to all users.
 func TestACLScripts(t *testing.T) {
 	t.Parallel()
 	clitest.Run(t, clitest.Params{Dir: "testdata/acls", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {

@@ -41,7 +41,7 @@ func TestConfluentWireFormat(t *testing.T) {
 	callHTTP(t, "PUT", node.Registry+"/config", `{"compatibility":"NONE"}`)
 	callHTTP(t, "POST", node.REST+"/v3/clusters/-/topics", `{"topic_name":"t","partitions_count":1}`)
 
-	// These have the origin, the bytes and the document of each record that has been produced.
+	// These slices hold the origin, the expected bytes and the expected document of each produced record.
 	var origins, values, documents []string
 	for line := range bytes.Lines(golden) {
 		var g goldenRecord
@@ -54,14 +54,14 @@ func TestConfluentWireFormat(t *testing.T) {
 			t.Fatal(err)
 		}
 		id, value := registered.ID, append(schema.AppendID(nil, registered.ID), payload...)
-		produced := func(way string, response any) {
-			origins = append(origins, fmt.Sprintf("%s by %s, with the response %s", g.Schema, way, response))
+		produced := func(via string, response any) {
+			origins = append(origins, fmt.Sprintf("%s by %s, with the response %s", g.Schema, via, response))
 			values, documents = append(values, hex.EncodeToString(value)), append(documents, string(g.Document))
 		}
 		produced("Confluent", callHTTP(t, "POST", records,
 			fmt.Sprintf(`{"value":{"type":"BINARY","data":%q}}`, base64.StdEncoding.EncodeToString(value))))
 		if g.SchemaType == schema.Protobuf && payload[0] != 0 {
-			continue // Only the first message of a file can be written.
+			continue // Moldau can serialize only the first message type of a Protobuf file.
 		}
 		produced("v3", callHTTP(t, "POST", records,
 			fmt.Sprintf(`{"value":{"schema_id":%d,"data":%s}}`, id, g.Document)))
@@ -105,7 +105,7 @@ func callHTTP(t *testing.T, method, url, body string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Only v2 looks at the media type, and there the schema ID overrides its format.
+	// Only the v2 API uses the media type, and even there the schema ID determines the format.
 	req.Header.Set("Content-Type", "application/vnd.kafka.avro.v2+json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

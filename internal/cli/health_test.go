@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// Whoever starts a cluster in a script may ask for it before it is there.
+// With --wait, a script can run "cluster health" before the cluster is up.
 func TestHealthWaitsForTheCluster(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t)
@@ -20,7 +20,7 @@ func TestHealthWaitsForTheCluster(t *testing.T) {
 		return code, stdout.String() + stderr.String()
 	}
 	if code, out := health(); code != 1 {
-		t.Errorf("exit code %d of a cluster that is down: %s", code, out)
+		t.Errorf("got exit code %d for a cluster that is down, want 1: %s", code, out)
 	}
 	waited := make(chan string)
 	go func() {

@@ -11,19 +11,19 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// A request that does not say which software sent it is not valid (KIP-511). The
-// broker would count it as an error of ours, and an operator would wonder.
-func TestCommandsSayWhichSoftwareTheyAre(t *testing.T) {
+// An ApiVersions request without a client software name is invalid (KIP-511), and would show up in the broker's error
+// metrics.
+func TestCommandsSendClientSoftwareName(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t)
-	const introduced = 3 // The first version with a name.
-	said := func(name bool) *moldautest.Injected {
+	const introduced = 3 // This is the first version with a client software name.
+	countRequests := func(name bool) *moldautest.Injected {
 		return b.Inject(moldautest.Fault{Match: func(r kmsg.Request) bool {
 			req := r.(*kmsg.ApiVersionsRequest)
 			return req.Version >= introduced && (req.ClientSoftwareName == "moldau-cli") == name
 		}}, "ApiVersions")
 	}
-	named, nameless := said(true), said(false)
+	named, nameless := countRequests(true), countRequests(false)
 	if code := cli.Main([]string{"topics", "list", "-b", b.Addr()}, strings.NewReader(""), io.Discard, io.Discard); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}

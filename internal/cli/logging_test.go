@@ -14,13 +14,13 @@ func TestLogFormatAndLevel(t *testing.T) {
 	for name, test := range map[string]struct {
 		flags    logging
 		variable string
-		want     string // Of a warning.
+		want     string // want is a substring of a logged warning, or the prefix of the expected error.
 		level    slog.Level
 	}{
-		"text":                        {logging{format: "text"}, "", `level=WARN msg=disk took=5ms`, slog.LevelInfo},
-		"json":                        {logging{format: "json", level: "debug"}, "", `"level":"WARN","msg":"disk","took":"5ms"`, slog.LevelDebug},
-		"the level of Kafka's image":  {logging{format: "text"}, "ERROR", "", slog.LevelError},
-		"the flag goes before it":     {logging{format: "text", level: "warn"}, "ERROR", "WARN", slog.LevelWarn},
+		"text": {logging{format: "text"}, "", `level=WARN msg=disk took=5ms`, slog.LevelInfo},
+		"json": {logging{format: "json", level: "debug"}, "", `"level":"WARN","msg":"disk","took":"5ms"`, slog.LevelDebug},
+		"level from the variable of Kafka's image":    {logging{format: "text"}, "ERROR", "", slog.LevelError},
+		"the flag takes precedence over the variable": {logging{format: "text", level: "warn"}, "ERROR", "WARN", slog.LevelWarn},
 		"no such format":              {logging{format: "xml"}, "", "--log-format xml: want text or json", 0},
 		"no such level":               {logging{format: "text", level: "loud"}, "", "--log-level loud: want", 0},
 		"no such level in a variable": {logging{format: "text"}, "loud", "$KAFKA_LOG4J_ROOT_LOGLEVEL loud: want", 0},

@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// The tests in this file hold for the whole command tree, so they also cover the commands and flags added later.
+// The tests in this file walk the whole command tree, so they also cover commands and flags that are added later.
 
 // shell runs command lines in this process, with its entries as the environment.
 type shell map[string]string
@@ -74,7 +74,7 @@ func leaves(cmd *cobra.Command) (all []*cobra.Command) {
 
 func path(cmd *cobra.Command) string { return strings.TrimPrefix(cmd.CommandPath(), "moldau ") }
 
-// Every example in the help is valid, and goes to the cluster that it is given and to no default address.
+// Every example in the help is valid and contacts the given cluster, never a default address.
 func TestEveryCommandContactsTheGivenCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, file := range []string{"order.avsc", "order.proto"} {
@@ -134,7 +134,8 @@ func TestEveryDryRunChangesNothing(t *testing.T) {
 		files, _ := filepath.Glob(filepath.Join(dir, "*"))
 		return all + strings.Join(files, "\n")
 	}
-	// Each command has arguments with which it would change something, or the script that tests it.
+	// arguments maps each command to arguments with which it would make a change, or to the script that tests its dry
+	// run.
 	arguments := map[string]string{
 		"format":                "--standalone -o log.dirs=" + filepath.Join(dir, "data"),
 		"topics create":         "payments",
@@ -188,7 +189,7 @@ func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
 	meaningful := regexp.MustCompile(`^(schemas config --(compatibility|policy|group|alias|mode)|` +
 		`produce --(key|null)|(share )?consume --(format|key-separator|delimiter|null|key))$`)
 	for _, cmd := range leaves(newTree()) {
-		cmd.InheritedFlags() // It merges them into Flags.
+		cmd.InheritedFlags() // InheritedFlags merges the inherited flags into Flags.
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			name := path(cmd) + " --" + f.Name
 			if meaningful.MatchString(name) || cmd.Flags().Set(f.Name, "") != nil {
@@ -216,7 +217,7 @@ func TestEveryFlagIsUsedByAScript(t *testing.T) {
 		script, err := os.ReadFile(file)
 		for _, line := range invocation.FindAllStringSubmatch(string(script), -1) {
 			cmd, args, _ := root.Find(words(line[1]))
-			cmd.InheritedFlags() // It merges them into Flags.
+			cmd.InheritedFlags() // InheritedFlags merges the inherited flags into Flags.
 			_ = cmd.Flags().ParseAll(args, func(f *pflag.Flag, _ string) error {
 				used[f.Name+f.Usage] = true
 				return nil
@@ -227,11 +228,11 @@ func TestEveryFlagIsUsedByAScript(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// These need more than a script can set up: a damaged follower, a skewed group, a new controller, a browser.
+	// A script cannot set up what these flags need: a damaged follower, a skewed group, a new controller or a browser.
 	needsMore := map[string]bool{"despite-replicas": true, "no-keys": true, "endpoint": true, "no-login": true}
 	for _, cmd := range leaves(root) {
 		if cmd.Parent().Name() == "schemas" {
-			continue // The nodes of scripts have no registry. Package schemas tests these flags.
+			continue // The nodes of scripts have no schema registry. Package schemas tests these flags.
 		}
 		var missing []string
 		cmd.InheritedFlags()

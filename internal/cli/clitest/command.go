@@ -121,7 +121,7 @@ func execute(ts *testscript.TestScript, name string, args []string) result {
 	if name != "moldau" || needsProcess(ts, args) {
 		return executeProcess(ts, name, args)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	var stdout, stderr strings.Builder
 	code := withMasks(ts.Getenv, &stdout, &stderr, func(stdout, stderr io.Writer) int {

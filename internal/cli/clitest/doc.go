@@ -1,13 +1,9 @@
-// Package clitest runs the scripts of the command line, against a broker of the
-// caller's: package cli does it with Moldau, test/interop/compat with Apache Kafka, and
-// what the commands print must be the same.
+// Package clitest runs command-line test scripts against a cluster that the caller provides. Package cli runs them
+// against Moldau, and test/interop/compat against Apache Kafka. The output must be the same for both.
 //
-// A script (testscript, *.txtar) runs `moldau` in a process of its own, with
-// MOLDAU_BROKERS set, beside commands of this package: seed, join, leave, crash,
-// start and await, told in Run. What differs from run to run is masked in the output of
-// `moldau`: the digits of ports, timestamps and ids become "#", so that columns
-// keep their widths. The conditions [moldau] and [kafka] guard lines of which
-// only one broker gives.
+// A script is a *.txtar file in the format of package testscript. It runs moldau with MOLDAU_BROKERS set, and can use
+// the additional commands and conditions that [Run] describes. Output that varies between runs, such as ports,
+// timestamps and IDs, is masked with "#" characters of the same length, so that columns keep their widths.
 //
-// `go test ./internal/cli -update` writes the outputs into the scripts.
+// To update the expected output in the scripts, run "go test ./internal/cli -update".
 package clitest

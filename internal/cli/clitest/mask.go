@@ -7,30 +7,29 @@ import (
 	"strings"
 )
 
-// masks find what differs from run to run. Of a match the digits of its first
-// group become "#", of ids all that they are made of.
+// masks match output that varies between runs. Only the first group of a match is masked. In IDs, letters and digits
+// become "#", and elsewhere only digits.
 var masks = []*regexp.Regexp{
 	regexp.MustCompile(`(?:localhost|127\.0\.0\.1|\[::1\]):([0-9]{4,5})\b`),
 	regexp.MustCompile(`"port": ([0-9]{4,5})\b`),
-	// A port that is a cell of a table.
+	// This matches a port in a table cell.
 	regexp.MustCompile(`(?:localhost|127\.0\.0\.1) +([0-9]{4,5})\b`),
-	// Times of this century, the fixed ones of the scripts (2020) excepted.
+	// This matches timestamps from 2021 on. The fixed timestamps of the scripts are from 2020 and stay visible.
 	regexp.MustCompile(`\b(20(?:2[1-9]|[3-9][0-9])-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]{3})?)Z`),
-	// Kafka's UUIDs: 22 characters of base64. Whole words only, with a digit or
-	// an upper case letter in them.
+	// This matches whole words with a digit or an upper-case letter. Those of 22 characters are Kafka UUIDs in base64.
 	regexp.MustCompile(`(?:^|[\s"])([A-Za-z0-9_-]*[A-Z0-9][A-Za-z0-9_-]*)(?:[\s"]|$)`),
-	// The UUIDs in the ids of members.
+	// This matches the UUID in a member ID.
 	regexp.MustCompile(`([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})`),
 }
 
-// uuidMask is the place of the mask for Kafka's UUIDs, which match by length;
-// those behind it are for other ids.
+// uuidMask is the index in masks of the pattern for Kafka UUIDs, which applies only to words of uuidLength characters.
+// The patterns after it match other IDs.
 const (
 	uuidMask   = 4
 	uuidLength = 22
 )
 
-// Mask masks what differs from run to run.
+// Mask replaces ports, timestamps and IDs in text with "#" characters. It modifies text in place and returns it.
 func Mask(text []byte) []byte {
 	for i, mask := range masks {
 		at := 0
@@ -60,11 +59,11 @@ func hide(text []byte, letters bool) {
 	}
 }
 
-// masked masks what is written to a stream, line by line.
+// masked is a writer that masks its output line by line.
 type masked struct {
-	to      io.Writer
-	brokers string // brokers is the value of $MOLDAU_BROKERS.
-	rest    []byte
+	to          io.Writer
+	brokers     string // brokers is the value of $MOLDAU_BROKERS.
+	partialLine []byte
 }
 
 // mask also removes the -b with which suggested commands repeat $MOLDAU_BROKERS, because even the number of
@@ -77,20 +76,20 @@ func (m *masked) mask(text []byte) []byte {
 }
 
 func (m *masked) Write(p []byte) (int, error) {
-	m.rest = append(m.rest, p...)
-	end := bytes.LastIndexByte(m.rest, '\n') + 1
+	m.partialLine = append(m.partialLine, p...)
+	end := bytes.LastIndexByte(m.partialLine, '\n') + 1
 	if end == 0 {
 		return len(p), nil
 	}
-	if _, err := m.to.Write(m.mask(m.rest[:end])); err != nil {
+	if _, err := m.to.Write(m.mask(m.partialLine[:end])); err != nil {
 		return 0, err
 	}
-	m.rest = append(m.rest[:0], m.rest[end:]...)
+	m.partialLine = append(m.partialLine[:0], m.partialLine[end:]...)
 	return len(p), nil
 }
 
-// flush writes what has no end of line.
+// flush writes the last line if it has no newline.
 func (m *masked) flush() {
-	_, _ = m.to.Write(m.mask(m.rest))
-	m.rest = nil
+	_, _ = m.to.Write(m.mask(m.partialLine))
+	m.partialLine = nil
 }

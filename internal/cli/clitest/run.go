@@ -19,55 +19,62 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// patience bounds what waits for a broker; it only ends what hangs.
-const patience = 2 * time.Minute
+// waitTimeout limits how long a script command waits for the cluster, so that a test fails instead of hanging.
+const waitTimeout = 2 * time.Minute
 
-// Software is what runs behind the address that a script gets.
+// Software identifies the broker implementation that scripts run against.
 type Software string
 
-// The brokers that scripts run against, by the names of their conditions.
+// Each of these values is also the name of a script condition.
 const (
 	Moldau Software = "moldau"
 	Kafka  Software = "kafka"
 )
 
-// Params say what to run, and on what.
+// Params selects the scripts to run and the cluster to run them against.
 type Params struct {
 	// Dir is the directory of the scripts.
 	Dir string
-	// Software is what Cluster starts.
+	// Software is the broker implementation that Cluster returns.
 	Software Software
-	// Cluster gives brokers without topics, groups and altered configurations, for the time
-	// of the test, which is one script.
+	// Cluster is called once per script. It returns a cluster without topics, groups or dynamic configurations, which
+	// must be available until t ends.
 	Cluster func(t *testing.T) Cluster
-	// Serial runs one script after the other.
+	// Serial runs the scripts one at a time instead of in parallel.
 	Serial bool
 }
 
-// Cluster is what a script runs against.
+// Cluster is the cluster that one script runs against.
 type Cluster struct {
-	// Address is what MOLDAU_BROKERS says.
+	// Address is the value of $MOLDAU_BROKERS.
 	Address string
-	// Kill ends the node with that node.id as kill -9 does, and Start brings it back; nil if
-	// there is only one.
+	// Kill terminates the node with the given node.id as kill -9 does, and Start restarts it. Both are nil for a single
+	// node.
 	Kill, Start func(id int) error
 }
 
-var update = flag.Bool("update", false, "write what the commands print into the scripts")
+var update = flag.Bool("update", false, "update the expected output in the scripts")
 
-// Run runs the scripts of a directory. Beside what testscript has, they may say:
+// Run runs the scripts in a directory. The conditions [moldau] and [kafka] select lines for one broker implementation,
+// and [quick] is true in the quick test tier against Moldau. In addition to the commands of testscript, scripts can
+// use:
 //
-//	seed TOPIC[:PARTITION] COUNT   produce records: key k<i>, value v<i>, header h=<i>, a second apart from 2020-01-01T00:00:00Z
-//	begin ID TOPIC                 leave a transaction open, with a record in partition 0
-//	hang TOPIC                     the same past all coordinators, as soon as brokers do not verify it
-//	join GROUP TOPIC...            consume in a group, until leave or the end; returns with partitions assigned
-//	leave GROUP                    end that member
-//	stream GROUP TOPIC,... TASKS   be the member of a streams group until it has so many tasks; -1 leaves
-//	exits CODE COMMAND...          run a command, which must exit with that code
-//	capture NAME PATTERN           set a variable to what the first group of the pattern finds in standard output
-//	crash NODE                     end a node of several as kill -9 does
-//	start NODE                     bring it back
-//	await PATTERN COMMAND...       run a command until its standard output matches, whatever its exit code, at most two minutes
+//   - seed TOPIC[:PARTITION] COUNT produces records with key k<i>, value v<i> and header h=<i>. Their timestamps are
+//     one second apart, starting at 2020-01-01T00:00:00Z.
+//   - begin ID TOPIC opens a transaction with one record in partition 0, and leaves it open.
+//   - hang TOPIC creates a hanging transaction that no coordinator knows. It retries until transaction verification is
+//     disabled.
+//   - join GROUP TOPIC... starts a group member and waits until it has partitions. The member runs until leave or the
+//     end of the script.
+//   - leave GROUP stops that member.
+//   - stream GROUP TOPIC,... TASKS acts as a member of a streams group until it has TASKS tasks. With -1 it leaves the
+//     group.
+//   - exits CODE COMMAND... runs a command and checks its exit code.
+//   - capture NAME PATTERN sets a variable to the first group of the pattern's match in the last standard output.
+//   - crash NODE terminates a node of a multi-node cluster as kill -9 does.
+//   - start NODE restarts that node.
+//   - await PATTERN COMMAND... repeats a command for up to two minutes until its standard output matches. It ignores
+//     the exit code.
 func Run(t *testing.T, p Params) {
 	t.Helper()
 	scripts, err := filepath.Glob(filepath.Join(p.Dir, "*.txtar"))
@@ -118,12 +125,12 @@ type (
 	quickKey   struct{}
 )
 
-// onNode makes the command that does something to a node.
-func onNode(what func(Cluster) func(id int) error) func(*testscript.TestScript, bool, []string) {
+// onNode returns a script command that applies one of the cluster's functions, Kill or Start, to a node.
+func onNode(action func(Cluster) func(id int) error) func(*testscript.TestScript, bool, []string) {
 	return func(ts *testscript.TestScript, neg bool, args []string) {
-		do := what(ts.Value(clusterKey{}).(Cluster))
+		do := action(ts.Value(clusterKey{}).(Cluster))
 		if neg || len(args) != 1 || do == nil {
-			ts.Fatalf("usage, with several nodes: crash NODE, start NODE")
+			ts.Fatalf("usage: crash NODE or start NODE (only in a cluster with several nodes)")
 		}
 		id, err := strconv.Atoi(args[0])
 		ts.Check(err)
@@ -131,7 +138,7 @@ func onNode(what func(Cluster) func(id int) error) func(*testscript.TestScript, 
 	}
 }
 
-// testOf returns the test that a script is.
+// testOf returns the *testing.T of a script.
 func testOf(t testscript.T) *testing.T {
 	if s, ok := t.(serial); ok {
 		return s.T
@@ -139,7 +146,7 @@ func testOf(t testscript.T) *testing.T {
 	return t.(parallel).T
 }
 
-// parallel is a testing.T for testscript.
+// parallel adapts a *testing.T to testscript.T.
 type parallel struct{ *testing.T }
 
 func (p parallel) Run(name string, f func(testscript.T)) {
@@ -147,7 +154,7 @@ func (p parallel) Run(name string, f func(testscript.T)) {
 }
 func (p parallel) Verbose() bool { return testing.Verbose() }
 
-// serial runs one script after the other.
+// serial is a testscript.T that runs scripts one at a time.
 type serial struct{ parallel }
 
 func (serial) Parallel() {}
@@ -155,7 +162,7 @@ func (s serial) Run(name string, f func(testscript.T)) {
 	s.T.Run(name, func(t *testing.T) { f(serial{parallel{t}}) })
 }
 
-// seed produces records that are the same in every run.
+// seed produces deterministic records.
 func seed(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: seed TOPIC[:PARTITION] COUNT")
@@ -187,19 +194,19 @@ func seed(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(failure)
 }
 
-// capture sets a variable from what the last command has printed.
+// capture sets a variable from the standard output of the last command.
 func capture(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: capture NAME PATTERN")
 	}
 	found := regexp.MustCompile(args[1]).FindStringSubmatch(ts.ReadFile("stdout"))
 	if len(found) < 2 {
-		ts.Fatalf("standard output has no %q", args[1])
+		ts.Fatalf("standard output does not match %q", args[1])
 	}
 	ts.Setenv(args[0], found[1])
 }
 
-// exits runs a command and looks at its exit code.
+// exits runs a command and checks its exit code.
 func exits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits CODE COMMAND...")
@@ -209,7 +216,7 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	result := execute(ts, args[1], args[2:])
 	result.publish(ts)
 	if code := result.exitCode; code != want {
-		ts.Fatalf("%s exits with %d, not %d", strings.Join(args[1:], " "), code, want)
+		ts.Fatalf("%s: got exit code %d, want %d", strings.Join(args[1:], " "), code, want)
 	}
 }
 
@@ -220,7 +227,7 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(waitTimeout); ; {
 		result := execute(ts, args[1], args[2:])
 		if pattern.MatchString(result.stdout) {
 			result.publish(ts)
@@ -233,7 +240,7 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// members are the consumers of a script, by their groups.
+// members holds the consumers that a script has started, by group.
 type (
 	members    map[string]*kgo.Client
 	membersKey struct{}
@@ -266,12 +273,12 @@ func join(ts *testscript.TestScript, neg bool, args []string) {
 	})
 	select {
 	case <-assigned:
-	case <-time.After(patience):
-		ts.Fatalf("group %s assigns nothing", group)
+	case <-time.After(waitTimeout):
+		ts.Fatalf("timed out waiting for an assignment in group %s", group)
 	}
 }
 
-// leave ends the consumer of a group, and waits until the group is empty.
+// leave closes the script's consumer in a group, which makes it leave the group.
 func leave(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: leave GROUP")
@@ -279,14 +286,13 @@ func leave(ts *testscript.TestScript, neg bool, args []string) {
 	joined := ts.Value(membersKey{}).(members)
 	client := joined[args[0]]
 	if client == nil {
-		ts.Fatalf("nobody has joined %s", args[0])
+		ts.Fatalf("the script has not joined group %s", args[0])
 	}
 	delete(joined, args[0])
 	client.CloseAllowingRebalance()
 }
 
-// Clean removes all topics and groups of a cluster, and what its brokers'
-// configurations override, so that the next script finds an empty one.
+// Clean deletes all groups and topics of a cluster, so that the next script starts with an empty cluster.
 func Clean(ctx context.Context, address string) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(address, ",")...), kgo.MetadataMinAge(10*time.Millisecond))
 	if err != nil {
@@ -309,21 +315,21 @@ func Clean(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	gone, err := admin.DeleteTopics(ctx, topics.Names()...)
+	deletedTopics, err := admin.DeleteTopics(ctx, topics.Names()...)
 	if err != nil {
 		return err
 	}
-	if err := gone.Error(); err != nil {
+	if err := deletedTopics.Error(); err != nil {
 		return err
 	}
-	for deadline := time.Now().Add(patience); ; {
-		// What the controller has deleted a broker may still list for a moment.
+	for deadline := time.Now().Add(waitTimeout); ; {
+		// A broker may briefly list a topic that the controller has already deleted.
 		topics, err := admin.ListTopics(ctx)
 		if err == nil && len(topics) == 0 {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("topics are still there: %v %w", topics.Names(), err)
+			return fmt.Errorf("topics still exist after their deletion: %v %w", topics.Names(), err)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

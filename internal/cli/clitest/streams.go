@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// stream sends the heartbeats of the only member of a streams group until it has a number of tasks;
-// with -1 it leaves.
+// stream sends heartbeats as the only member of a streams group until the member has the given number of tasks. If the
+// number is -1, the member leaves the group.
 func stream(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: stream GROUP TOPIC,... TASKS")

@@ -14,12 +14,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// producer returns a client and its patience, until the script ends.
+// producer returns a client and a context that expires after waitTimeout. Both are released when the script ends.
 func producer(ts *testscript.TestScript, opts ...kgo.Opt) (context.Context, *kgo.Client) {
 	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(ts.Getenv("BROKER"), ",")...),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))...)
 	ts.Check(err)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	ts.Defer(client.Close)
 	ts.Defer(cancel)
 	return ctx, client
@@ -46,7 +46,7 @@ func hang(ts *testscript.TestScript, neg bool, args []string) {
 	batch := builder.Build()
 	batch.SetTransactional(kafka.ProducerID(id), kafka.ProducerEpoch(epoch), 0)
 	req := kmsg.ProduceRequest{
-		TransactionID: new("nobody"), Acks: -1, TimeoutMillis: int32(patience.Milliseconds()),
+		TransactionID: new("unknown"), Acks: -1, TimeoutMillis: int32(waitTimeout.Milliseconds()),
 		Topics: []kmsg.ProduceRequestTopic{{Topic: args[0], Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}},
 	}
 	for {

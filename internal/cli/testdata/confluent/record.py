@@ -138,7 +138,7 @@ for number, (kind, serialize, deserialize, document, value) in enumerate(cases()
         sys.exit(f"{schema}: {report}")
     ours = base64.b64decode(requests.get(records + "?type=BINARY").json()["data"][0]["value"]["data"])
     if ours == written and len(written) == 5:
-        continue  # The Python deserializer refuses an empty payload, even if its own serializer wrote it.
+        continue  # The Python deserializer rejects an empty payload, even if its own serializer wrote it.
     want, got = deserialize(written, context), deserialize(ours, context)
     if repr(got) != repr(want):
         print(f"{schema}: sent {want!r}, but the deserializer read {got!r}", file=sys.stderr)
