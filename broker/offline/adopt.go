@@ -26,19 +26,19 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Adoption is the topics whose partitions lie in the log directories of a stopped node, while
-// the metadata that knew them is lost, damaged beyond repair, or was in ZooKeeper. Apply
-// takes them into a new cluster of this one node, with their ids, records and committed offsets.
-// Until it is closed no node can start on the log directories.
+// Adoption describes the topics whose partitions are in the log directories of a stopped node, although their metadata
+// is lost, damaged beyond repair, or was in ZooKeeper. Apply creates a new single-node cluster that contains these
+// topics with their IDs, records and committed offsets. The log directories stay locked until Close is called.
 type Adoption struct {
 	NodeID kafka.NodeID
-	// ClusterID is that of meta.properties, which stays; empty if there is none yet.
+	// ClusterID is the ID in meta.properties, which the new cluster keeps. It is empty before Apply if there is no such
+	// file.
 	ClusterID string
-	// Address is the host:port of the node's first advertised listener. It is empty if the node is no broker.
+	// Address is the host:port of the node's first advertised listener. It is empty if the node has no broker role.
 	Address string
 	// Topics are sorted by name.
 	Topics []*AdoptedTopic
-	// LeftOut are directories that were set aside and stay so.
+	// LeftOut are the paths of the stray partition directories that are not adopted.
 	LeftOut []string
 
 	fs     vfs.FS
@@ -46,37 +46,38 @@ type Adoption struct {
 	dirs   *logdirs.Dirs
 }
 
-// AdoptedTopic is a topic as its directories tell of it.
+// AdoptedTopic describes a topic as reconstructed from its partition directories.
 type AdoptedTopic struct {
 	Name string
-	// TopicID is new for directories of before Kafka 2.8.
+	// TopicID is newly generated if the directories are older than Kafka 2.8 and so have no topic ID.
 	TopicID kafka.UUID
-	// Partitions counts those up to the highest number; Missing are those without a directory,
-	// which begin empty.
+	// Partitions is the number of partitions, which is at least one more than the highest partition found. Missing
+	// lists the partitions without a directory, which start empty.
 	Partitions int32
 	Missing    []int32
-	// Offsets is how many there are from the first record to the last one; compaction may
-	// have left fewer records.
+	// Offsets is the sum of the offset ranges of all partitions. A compacted topic may have fewer records.
 	Offsets int64
 	Bytes   int64
-	// Configs are those that the topic gets: what it had is lost, and the defaults may delete
-	// what was kept for ever.
+	// Configs is the configuration that the topic gets. The original configuration is lost, and the broker's defaults
+	// could delete records that were meant to be kept forever.
 	Configs map[string]string
-	// Compacted says that the log cleaner has been at work, so that it may have had
-	// cleanup.policy=compact.
+	// Compacted is true if the log cleaner has processed the topic, so it probably had cleanup.policy=compact.
 	Compacted bool
 
-	folders map[int32]storage.Content
+	partitionDirs map[int32]storage.Content
 }
 
-// maxMissingPartitions bounds the partitions that a single directory's name can call for.
+// maxMissingPartitions limits the number of empty partitions that a directory with a high partition number can cause to
+// be created.
 const maxMissingPartitions = 10_000
 
-// keepAll are the configurations of an adopted topic: nobody knows whether its records may go.
-var keepAll = map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+// keepAllRecords is the configuration of an adopted topic. It disables retention and compaction, because it is unknown
+// whether any record may be deleted.
+var keepAllRecords = map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 
-// FindAdoption looks for the topics in the log directories of the configured node, which must
-// be stopped. It changes nothing. The caller closes the Adoption.
+// FindAdoption looks for topics in the log directories of the node that sources configures. It changes nothing. The
+// caller must close the result. FindAdoption fails if the node is running, still has a metadata log, or is configured
+// with other controllers.
 func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logger *slog.Logger) (_ *Adoption, err error) {
 	static, err := settings.Load(sources, fsys, logger)
 	if err != nil {
@@ -84,8 +85,7 @@ func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logg
 	}
 	b := static.Broker
 	if !membership.KnowsOnlyItself(b) {
-		return nil, errors.New("the configuration names other controllers, which have the cluster's metadata: start this node, and it gets it from there. " +
-			"If they are lost, too, name this one alone in controller.quorum.voters or controller.quorum.bootstrap.servers")
+		return nil, errors.New("the configuration names other controllers, which have the cluster's metadata: start this node, and it will fetch the metadata from them. " + "If they are also lost, list only this node in controller.quorum.voters or controller.quorum.bootstrap.servers")
 	}
 	dirs, err := logdirs.Open(fsys, static, logger)
 	if err != nil {
@@ -102,7 +102,7 @@ func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logg
 	}()
 	for _, path := range b.LogDirs {
 		if !dirs.IsOnline(path) {
-			return nil, fmt.Errorf("log directory %s cannot be used, and its partitions would be missing: see the error above, or take it out of log.dirs", path)
+			return nil, fmt.Errorf("log directory %s cannot be used, and its partitions would be missing: see the error above, or remove it from log.dirs", path)
 		}
 	}
 	found, err := dirs.Scan()
@@ -110,31 +110,30 @@ func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logg
 		return nil, err
 	}
 	if found.MetadataDir != "" {
-		folder := filepath.Join(b.MetadataDir, kafka.ClusterMetadataTopic+"-0")
-		return nil, fmt.Errorf("%s is there and knows the topics: start the node. "+
-			"If it is damaged, and neither 'moldau log repair %s' nor a copy helps, move it out of the log directory first", folder, folder)
+		metadataLog := filepath.Join(b.MetadataDir, kafka.ClusterMetadataTopic+"-0")
+		return nil, fmt.Errorf("%s exists and knows the topics: start the node. "+"If it is damaged, and neither 'moldau log repair %s' nor a backup helps, move it out of the log directory first", metadataLog, metadataLog)
 	}
-	return a, a.gather(ctx, found)
+	return a, a.collectTopics(ctx, found)
 }
 
-// Close lets nodes start again.
+// Close unlocks the log directories, so that the node can start.
 func (a *Adoption) Close() { a.dirs.Unlock() }
 
-// gather makes topics of the directories of partitions.
-func (a *Adoption) gather(ctx context.Context, found *logdirs.Contents) error {
-	folders, err := a.read(ctx, found.Partitions)
+// collectTopics groups the partition directories into topics.
+func (a *Adoption) collectTopics(ctx context.Context, found *logdirs.Contents) error {
+	contents, err := a.readDirs(ctx, found.Partitions)
 	if err != nil {
 		return err
 	}
 	byName := map[string]*AdoptedTopic{}
-	for _, c := range folders {
-		if err := a.topic(byName, c).add(c); err != nil {
+	for _, c := range contents {
+		if err := a.topicFor(byName, c).add(c); err != nil {
 			return err
 		}
 	}
-	// A new cluster that did not know them may have set them aside. The next start takes them
-	// back by the ids of their topics.
-	strays, err := a.read(ctx, found.Strays)
+	// A new cluster that did not know the topics may have renamed their directories to -stray. The next start restores
+	// those directories by their topic IDs.
+	strays, err := a.readDirs(ctx, found.Strays)
 	if err != nil {
 		return err
 	}
@@ -143,32 +142,32 @@ func (a *Adoption) gather(ctx context.Context, found *logdirs.Contents) error {
 		other := byName[c.Partition.Topic]
 		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsCut() || other != nil && (other.TopicID != c.TopicID || other.has(c.Partition.Partition)) {
 			a.LeftOut = append(a.LeftOut, c.Path)
-		} else if err := a.topic(byName, c).add(c); err != nil {
+		} else if err := a.topicFor(byName, c).add(c); err != nil {
 			return err
 		}
 	}
-	return a.complete(ctx, byName)
+	return a.summarize(ctx, byName)
 }
 
-// read tells what the directories hold.
-func (a *Adoption) read(ctx context.Context, folders []string) ([]storage.Content, error) {
+// readDirs summarizes the contents of each partition directory.
+func (a *Adoption) readDirs(ctx context.Context, folders []string) ([]storage.Content, error) {
 	contents := make([]storage.Content, 0, len(folders))
 	for _, path := range folders {
 		c, err := storage.ReadContent(a.fs, path)
 		if err = errors.Join(err, ctx.Err()); err != nil {
-			return nil, fmt.Errorf("read what %s holds: %w", path, err)
+			return nil, fmt.Errorf("read partition directory %s: %w", path, err)
 		}
 		contents = append(contents, c)
 	}
 	return contents, nil
 }
 
-// topic returns the topic of a directory.
-func (a *Adoption) topic(byName map[string]*AdoptedTopic, c storage.Content) *AdoptedTopic {
+// topicFor returns the topic that a partition directory belongs to, and adds the topic if it is new.
+func (a *Adoption) topicFor(byName map[string]*AdoptedTopic, c storage.Content) *AdoptedTopic {
 	name := c.Partition.Topic
 	t := byName[name]
 	if t == nil {
-		t = &AdoptedTopic{Name: name, Configs: a.configsFor(name), folders: map[int32]storage.Content{}}
+		t = &AdoptedTopic{Name: name, Configs: a.configsFor(name), partitionDirs: map[int32]storage.Content{}}
 		byName[name] = t
 		a.Topics = append(a.Topics, t)
 	}
@@ -176,37 +175,37 @@ func (a *Adoption) topic(byName map[string]*AdoptedTopic, c storage.Content) *Ad
 }
 
 func (t *AdoptedTopic) has(partition int32) bool {
-	_, ok := t.folders[partition]
+	_, ok := t.partitionDirs[partition]
 	return ok
 }
 
-// complete works out what the directories of each topic say together.
-func (a *Adoption) complete(ctx context.Context, byName map[string]*AdoptedTopic) error {
+// summarize sorts the topics, computes their totals, and checks that their IDs are unique.
+func (a *Adoption) summarize(ctx context.Context, byName map[string]*AdoptedTopic) error {
 	slices.SortFunc(a.Topics, func(x, y *AdoptedTopic) int { return strings.Compare(x.Name, y.Name) })
 	byID := map[kafka.UUID]*AdoptedTopic{}
 	for _, t := range a.Topics {
 		if t.Name == kafka.ConsumerOffsetsTopic || t.Name == kafka.TransactionStateTopic {
-			if err := a.countCoordinators(ctx, t); err != nil {
+			if err := a.inferPartitionCount(ctx, t); err != nil {
 				return err
 			}
 		}
-		if err := t.complete(); err != nil {
+		if err := t.summarize(); err != nil {
 			return err
 		}
 		if other := byID[t.TopicID]; other != nil {
-			return fmt.Errorf("the topics %s and %s have the same id %v, so that one is a copy: move the directories of the one that you do not need away", other.Name, t.Name, t.TopicID)
+			return fmt.Errorf("the topics %s and %s have the same id %v, so one of them is a copy: move the directories of the topic that you do not need out of the log directories", other.Name, t.Name, t.TopicID)
 		}
 		byID[t.TopicID] = t
 	}
-	return a.noteCompacted(byName)
+	return a.markCompacted(byName)
 }
 
-// add takes a directory. Of two of the same partition the one that never held a record gives
-// way, as at a start.
+// add adds a partition directory to the topic. If there are two directories for one partition, add ignores the
+// directory that never held a record, as a broker does at startup.
 func (t *AdoptedTopic) add(c storage.Content) error {
 	p := c.Partition.Partition
-	if other, ok := t.folders[p]; ok && other.LogEndOffset > 0 && c.LogEndOffset > 0 {
-		return fmt.Errorf("partition %v has records in %s and in %s: move the directory that is stale away", c.Partition, other.Path, c.Path)
+	if other, ok := t.partitionDirs[p]; ok && other.LogEndOffset > 0 && c.LogEndOffset > 0 {
+		return fmt.Errorf("partition %v has records in %s and in %s: move the stale directory out of the log directories", c.Partition, other.Path, c.Path)
 	} else if ok && c.LogEndOffset == 0 {
 		return nil
 	}
@@ -214,23 +213,23 @@ func (t *AdoptedTopic) add(c storage.Content) error {
 		t.TopicID = c.TopicID
 	}
 	if !c.TopicID.IsZero() && c.TopicID != t.TopicID {
-		return fmt.Errorf("topic %s was deleted and created again: %s is of the topic with the id %v, other directories of that with the id %v. Move the directories of the older one away",
+		return fmt.Errorf("topic %s was deleted and created again: %s has the topic id %v, but other directories have %v. Move the directories of the older topic out of the log directories",
 			t.Name, c.Path, c.TopicID, t.TopicID)
 	}
-	t.folders[p] = c
+	t.partitionDirs[p] = c
 	return nil
 }
 
-// complete works out what all directories together say.
-func (t *AdoptedTopic) complete() error {
+// summarize computes the topic's totals and missing partitions, and generates a topic ID if there is none.
+func (t *AdoptedTopic) summarize() error {
 	highest := int32(0)
-	for p, c := range t.folders {
+	for p, c := range t.partitionDirs {
 		highest = max(highest, p)
 		t.Offsets += int64(c.LogEndOffset - c.LogStartOffset)
 		t.Bytes += c.Bytes
 	}
-	if int(highest)-len(t.folders) >= maxMissingPartitions {
-		return fmt.Errorf("%s would give topic %s more than %d partitions without a directory: move it away", t.folders[highest].Path, t.Name, maxMissingPartitions)
+	if int(highest)-len(t.partitionDirs) >= maxMissingPartitions {
+		return fmt.Errorf("%s would give topic %s more than %d partitions without a directory: move it out of the log directory", t.partitionDirs[highest].Path, t.Name, maxMissingPartitions)
 	}
 	t.Partitions = max(t.Partitions, highest+1)
 	for p := range t.Partitions {
@@ -244,10 +243,10 @@ func (t *AdoptedTopic) complete() error {
 	return nil
 }
 
-// configsFor returns the configurations of an internal topic as they always are, and for any
-// other those that keep every record.
+// configsFor returns the standard configuration for an internal topic, and a configuration that keeps all records for
+// any other topic.
 func (a *Adoption) configsFor(name string) map[string]string {
-	configs := maps.Clone(keepAll)
+	configs := maps.Clone(keepAllRecords)
 	if kafka.IsInternalTopic(name) {
 		clear(configs)
 		for _, c := range topics.Describe(a.static, name).Configs {
@@ -259,13 +258,13 @@ func (a *Adoption) configsFor(name string) map[string]string {
 	}
 	const minISR = "min.insync.replicas"
 	if value, _ := a.static.Get(minISR); value != "1" || configs[minISR] != "" {
-		configs[minISR] = "1" // There is one replica of each partition for now, and with more nobody could produce.
+		configs[minISR] = "1" // Each partition has only one replica, so a higher minimum would block all producers.
 	}
 	return configs
 }
 
-// noteCompacted marks the topics that the log cleaner knew.
-func (a *Adoption) noteCompacted(byName map[string]*AdoptedTopic) error {
+// markCompacted sets Compacted for the topics that appear in a log cleaner checkpoint.
+func (a *Adoption) markCompacted(byName map[string]*AdoptedTopic) error {
 	for _, path := range a.static.Broker.LogDirs {
 		cleaned, err := checkpoint.ReadOffsets(a.fs, filepath.Join(path, checkpoint.CleanerOffsetFile))
 		if corrupt := (*checkpoint.CorruptError)(nil); err != nil && !errors.As(err, &corrupt) {
@@ -280,9 +279,8 @@ func (a *Adoption) noteCompacted(byName map[string]*AdoptedTopic) error {
 	return nil
 }
 
-// Apply writes the metadata of the new cluster. The snapshot that does it comes last and
-// appears as a whole: after an error, or a power failure, there is still no metadata log, and it
-// can be done again.
+// Apply writes the metadata of the new cluster. It writes the snapshot last and atomically. After an error or a power
+// failure there is still no metadata log, so the adoption can be repeated.
 func (a *Adoption) Apply() error {
 	if err := a.dirs.Format(); err != nil {
 		return err
@@ -291,7 +289,7 @@ func (a *Adoption) Apply() error {
 	return a.dirs.BootstrapCluster(membership.Endpoints(a.static.Broker.AdvertisedControllerListeners), a.records(time.Now())...)
 }
 
-// records are what the new cluster's metadata begins with, besides its features.
+// records returns the initial metadata records of the new cluster, except for the feature levels.
 func (a *Adoption) records(now time.Time) []metadata.Record {
 	var records []metadata.Record
 	for _, t := range a.Topics {
@@ -304,25 +302,25 @@ func (a *Adoption) records(now time.Time) []metadata.Record {
 			records = append(records, &metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: t.Name, Name: name, Value: &value})
 		}
 	}
-	// The logs remember their producers: were an id given out again, its first records would be
-	// taken for copies of old ones. Ids are given out by the thousand from 0 on, so that no cluster
-	// has come as far as the milliseconds since 1970, and a later adoption is further still.
+	// The logs still contain producer state. If a producer ID were assigned again, the new producer's first batches
+	// would be dropped as duplicates. IDs are assigned from 0 in blocks of 1,000, so no cluster has reached the current
+	// Unix time in milliseconds, and a later adoption starts higher still.
 	return append(records, &metadata.ProducerIDsRecord{BrokerID: kafka.NoNode, BrokerEpoch: -1, NextProducerID: kafka.ProducerID(now.UnixMilli())})
 }
 
-// epochLeap is how far the leader epoch of an adopted partition leaps ahead of its records.
-// Each start and each election has raised it, often without a record to tell. Clients that
-// still run know it, and turn metadata down that seems to be older.
-const epochLeap = 10_000
+// leaderEpochBump is added to the last leader epoch in an adopted partition's log. Every restart and election has
+// increased the real epoch, often without leaving a record in the log. Clients that are still running know the real
+// epoch, and reject metadata with a lower one.
+const leaderEpochBump = 10_000
 
 func (a *Adoption) partitionRecord(t *AdoptedTopic, p int32) *metadata.PartitionRecord {
-	c, dir := t.folders[p], kafka.UnassignedDirectory
+	c, dir := t.partitionDirs[p], kafka.UnassignedDirectory
 	if ids := a.dirs.IDs([]string{filepath.Dir(c.Path)}); len(ids) > 0 {
 		dir = ids[0]
 	}
 	return &metadata.PartitionRecord{
 		Version: metadata.NewestMetadataVersion.PartitionVersion(), PartitionID: p, TopicID: t.TopicID,
 		Replicas: []kafka.NodeID{a.NodeID}, ISR: []kafka.NodeID{a.NodeID}, Leader: a.NodeID, Directories: []kafka.UUID{dir},
-		LeaderEpoch: min(max(c.LeaderEpoch, 0), math.MaxInt32-2*epochLeap) + epochLeap,
+		LeaderEpoch: min(max(c.LeaderEpoch, 0), math.MaxInt32-2*leaderEpochBump) + leaderEpochBump,
 	}
 }

@@ -16,49 +16,48 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// countCoordinators finds out how many partitions __consumer_offsets or __transaction_state had.
-// The number decides where a group's offsets are, and the highest directory does not tell it, if
-// that was on a disk that is lost. But each id in the records must lead to the partition that
-// it is in.
-func (a *Adoption) countCoordinators(ctx context.Context, t *AdoptedTopic) error {
-	least := int32(1)
-	where := map[string]int32{}
-	for p, c := range t.folders {
-		least = max(least, p+1)
-		ids, err := coordinatedIDs(a.fs, c)
+// inferPartitionCount determines how many partitions __consumer_offsets or __transaction_state had. The count decides
+// which partition holds a group's offsets. The highest partition directory does not reveal it, because higher
+// partitions may have been on a lost disk. The function therefore chooses the count under which the most group or
+// transactional IDs hash to the partition in which they were found.
+func (a *Adoption) inferPartitionCount(ctx context.Context, t *AdoptedTopic) error {
+	minCount := int32(1)
+	partitionOf := map[string]int32{}
+	for p, c := range t.partitionDirs {
+		minCount = max(minCount, p+1)
+		ids, err := sampleCoordinatorIDs(a.fs, c)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
 		for _, id := range ids {
-			where[id] = p
+			partitionOf[id] = p
 		}
 	}
-	counts := []int32{max(least, topics.Describe(a.static, t.Name).NumPartitions)} // The likeliest first.
+	counts := []int32{max(minCount, topics.Describe(a.static, t.Name).NumPartitions)} // The most likely count is tried first.
 	for n := range int32(maxMissingPartitions) {
-		counts = append(counts, least+n)
+		counts = append(counts, minCount+n)
 	}
-	most := -1
+	bestMatches := -1
 	for _, n := range counts {
-		right := 0
-		for id, p := range where {
+		matches := 0
+		for id, p := range partitionOf {
 			if kafka.CoordinatorPartition(id, n) == p {
-				right++
+				matches++
 			}
 		}
-		if right > most {
-			t.Partitions, most = n, right
+		if matches > bestMatches {
+			t.Partitions, bestMatches = n, matches
 		}
-		if right == len(where) {
+		if matches == len(partitionOf) {
 			break
 		}
 	}
 	return nil
 }
 
-// coordinatedIDs returns the ids of groups, or transactions, that the first records of a partition
-// are about.
-func coordinatedIDs(fsys vfs.FS, c storage.Content) ([]string, error) {
-	const enough, enoughIDs = 1 << 20, 20
+// sampleCoordinatorIDs returns the group IDs or transactional IDs in the first records of a partition.
+func sampleCoordinatorIDs(fsys vfs.FS, c storage.Content) ([]string, error) {
+	const maxBytes, maxIDs = 1 << 20, 20
 	if c.Bytes == 0 {
 		return nil, nil
 	}
@@ -67,23 +66,23 @@ func coordinatedIDs(fsys vfs.FS, c storage.Content) ([]string, error) {
 		return nil, err
 	}
 	defer f.Close()
-	rest := make([]byte, min(c.Bytes, enough))
-	n, err := f.ReadAt(rest, 0)
+	remaining := make([]byte, min(c.Bytes, maxBytes))
+	n, err := f.ReadAt(remaining, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
 	var ids []string
-	rest = rest[:n]
-	for len(ids) < enoughIDs {
+	remaining = remaining[:n]
+	for len(ids) < maxIDs {
 		var b record.Batch
-		if b, rest, err = record.Read(rest); err != nil {
-			break // The end, or damage, which a start will find.
+		if b, remaining, err = record.Read(remaining); err != nil {
+			break // The buffer has ended, or the batch is damaged. The broker's recovery deals with damage.
 		}
 		if b.Check() != nil || b.IsControl() {
 			continue
 		}
-		for r, err := range b.Records(enough) {
-			if id, ok := coordinatedID(r.Key); ok && err == nil {
+		for r, err := range b.Records(maxBytes) {
+			if id, ok := parseCoordinatorID(r.Key); ok && err == nil {
 				ids = append(ids, id)
 			}
 		}
@@ -91,15 +90,16 @@ func coordinatedIDs(fsys vfs.FS, c storage.Content) ([]string, error) {
 	return ids, nil
 }
 
-// coordinatedID reads the id in a key: all begin with a version and the id.
-func coordinatedID(key []byte) (string, bool) {
-	const head = 2 + 2
-	if len(key) < head {
+// parseCoordinatorID returns the group ID or transactional ID in a record key. Every key starts with a version,
+// followed by that ID.
+func parseCoordinatorID(key []byte) (string, bool) {
+	const headerSize = 2 + 2
+	if len(key) < headerSize {
 		return "", false
 	}
 	n := int(binary.BigEndian.Uint16(key[2:]))
-	if n > len(key)-head {
+	if n > len(key)-headerSize {
 		return "", false
 	}
-	return string(key[head : head+n]), true
+	return string(key[headerSize : headerSize+n]), true
 }

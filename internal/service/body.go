@@ -24,25 +24,25 @@ const (
 	maxLoginBody = 16 << 10
 )
 
-// Body reads a request's body in pieces that are held in memory, such as the records of a stream.
-// A piece that is larger than moldau.http.max.request.bytes gives an *http.MaxBytesError, and a
-// large one waits until there is memory for it.
+// Body reads a request's body in pieces that are held in memory, such as the records of a stream. Read returns an
+// *http.MaxBytesError if a piece is larger than moldau.http.max.request.bytes. For a piece larger than 64 KiB, Read
+// waits until memory is available.
 type Body struct {
-	host  *Host
-	r     *http.Request
-	from  io.Reader
-	ahead []byte
-	read  int64
-	// memory is nil while the piece is small.
+	host       *Host
+	r          *http.Request
+	source     io.Reader
+	pushedBack []byte
+	read       int64
+	// memory is nil while the current piece is no larger than smallBody.
 	memory *fair.Lease
 }
 
-// NewBody begins the first piece. The caller ends each one with Release.
-func (h *Host) NewBody(r *http.Request) *Body { return &Body{host: h, r: r, from: r.Body} }
+// NewBody returns a Body that is at the start of its first piece. The caller must end each piece with Release.
+func (h *Host) NewBody(r *http.Request) *Body { return &Body{host: h, r: r, source: r.Body} }
 
 func (b *Body) Read(p []byte) (int, error) {
-	if n := copy(p, b.ahead); n > 0 {
-		b.ahead = b.ahead[n:]
+	if n := copy(p, b.pushedBack); n > 0 {
+		b.pushedBack = b.pushedBack[n:]
 		return n, nil
 	}
 	limit := b.host.Config.MaxRequestBytes
@@ -61,21 +61,22 @@ func (b *Body) Read(p []byte) (int, error) {
 	if b.read > limit {
 		return 0, &http.MaxBytesError{Limit: limit}
 	}
-	n, err := b.from.Read(p[:min(int64(len(p)), smallBody, limit+1-b.read)])
+	n, err := b.source.Read(p[:min(int64(len(p)), smallBody, limit+1-b.read)])
 	b.read += int64(n)
 	return n, err
 }
 
-// Unread gives back what was read beyond the end of a piece.
-func (b *Body) Unread(p []byte) { b.ahead = append(p, b.ahead...) }
+// Unread pushes back bytes that were read beyond the end of a piece, so that the next Read returns them.
+func (b *Body) Unread(p []byte) { b.pushedBack = append(p, b.pushedBack...) }
 
-// Release says that what was read so far is no longer held.
+// Release ends the current piece and frees its share of memory.
 func (b *Body) Release() {
 	b.memory.Release()
 	b.read, b.memory = 0, nil
 }
 
-// bufferBody reads the body, so that it can be read again to be forwarded, and has a known length.
+// bufferBody reads the whole body into memory, so that its length is known and Forward can read it again. The caller
+// must call release when the request is finished.
 func (h *Host) bufferBody(r *http.Request) (release func(), err error) {
 	if r.ContentLength == 0 {
 		return func() {}, nil
@@ -95,8 +96,8 @@ func (h *Host) bufferBody(r *http.Request) (release func(), err error) {
 	return body.Release, err
 }
 
-// ReadJSON reads the body into v, which stays as it is if there is none. The error has the status
-// 400 for what is not JSON, and 422 for JSON of another shape. Scalars are converted as by jackson.Unmarshal.
+// ReadJSON decodes the request's body into v, and leaves v unchanged if the body is empty. The error has the status 400
+// for invalid JSON, and 422 for JSON that does not fit v. Scalars are converted as by jackson.Unmarshal.
 func ReadJSON(r *http.Request, v any) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil || len(bytes.TrimSpace(body)) == 0 {
@@ -105,10 +106,10 @@ func ReadJSON(r *http.Request, v any) error {
 	return JSONError(jackson.Unmarshal(body, v))
 }
 
-// JSONError returns an error of decoding a request as ReadJSON does.
+// JSONError converts an error from decoding a request into the *Error that ReadJSON would return.
 func JSONError(err error) error {
-	if shape, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return Errorf(http.StatusUnprocessableEntity, "In the request, %q cannot be this %s", shape.Field, shape.Value)
+	if typeErr, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return Errorf(http.StatusUnprocessableEntity, "In the request, the field %q cannot be of type %s", typeErr.Field, typeErr.Value)
 	}
 	if err != nil && AsError(err).Code == http.StatusInternalServerError {
 		return Errorf(http.StatusBadRequest, "The request is not valid JSON: %v", err)
@@ -116,7 +117,7 @@ func JSONError(err error) error {
 	return err
 }
 
-// WriteJSON answers with a value, as application/json unless a Content-Type is set.
+// WriteJSON writes v as the response. It uses application/json unless a Content-Type is already set.
 func WriteJSON(w http.ResponseWriter, status int, v any) {
 	if w.Header().Get("Content-Type") == "" {
 		w.Header().Set("Content-Type", "application/json")
@@ -124,50 +125,50 @@ func WriteJSON(w http.ResponseWriter, status int, v any) {
 	w.WriteHeader(status)
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(v) // Whoever asked is gone otherwise.
+	_ = encoder.Encode(v) // An error means that the client has disconnected.
 }
 
-// stall is how long a stream waits for a client to take another smallBody bytes. What is large
-// it has to take at slowest bytes a second: others wait for that memory.
-const stall, slowest = 10 * time.Second, 256 << 10
+// streamStallTimeout is how long a Stream waits for its client to receive the next smallBody bytes. A client must also
+// receive a large write at minStreamRate bytes per second, because other requests may be waiting for that memory.
+const streamStallTimeout, minStreamRate = 10 * time.Second, 256 << 10
 
-// Stream is a response that may take any time, as long as its client reads. It buffers nothing
-// beyond what the server does.
+// Stream is a response without a time limit, as long as its client keeps reading. It adds no buffering to that of the
+// HTTP server.
 type Stream struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
 }
 
-// NewStream lifts the bounds on the time of a request and its response.
+// NewStream removes the time limits of a request and its response, and returns the response as a Stream.
 func NewStream(w http.ResponseWriter) *Stream {
 	if resp, ok := w.(*response); ok {
 		resp.timeout.Stop()
 	}
 	s := &Stream{w: w, control: http.NewResponseController(w)}
-	w.Header().Set("X-Accel-Buffering", "no")                                              // For nginx.
-	_, _ = s.control.SetReadDeadline(time.Time{}), s.control.SetWriteDeadline(time.Time{}) // Not every writer has them.
+	w.Header().Set("X-Accel-Buffering", "no")                                              // This header disables response buffering in nginx.
+	_, _ = s.control.SetReadDeadline(time.Time{}), s.control.SetWriteDeadline(time.Time{}) // Not every ResponseWriter supports deadlines.
 	return s
 }
 
 func (s *Stream) Write(p []byte) (written int, err error) {
 	for began := time.Now(); written < len(p) && err == nil; {
-		if time.Since(began) > stall+time.Duration(written/slowest)*time.Second {
-			_ = s.control.SetWriteDeadline(began) // So that nothing is sent after the gap.
+		if time.Since(began) > streamStallTimeout+time.Duration(written/minStreamRate)*time.Second {
+			_ = s.control.SetWriteDeadline(began) // The expired deadline makes the next write fail, so that no data can follow the skipped bytes.
 			_, _ = s.w.Write(p[written:])
 			return written, cmp.Or(s.control.Flush(), os.ErrDeadlineExceeded)
 		}
 		var n int
-		s.allow()
+		s.extendDeadline()
 		n, err = s.w.Write(p[written:min(written+smallBody, len(p))])
 		written += n
 	}
 	return written, err
 }
 
-// Flush sends what has been written.
+// Flush sends the buffered data to the client.
 func (s *Stream) Flush() error {
-	s.allow()
+	s.extendDeadline()
 	return s.control.Flush()
 }
 
-func (s *Stream) allow() { _ = s.control.SetWriteDeadline(time.Now().Add(stall)) } // As above.
+func (s *Stream) extendDeadline() { _ = s.control.SetWriteDeadline(time.Now().Add(streamStallTimeout)) } // Not every ResponseWriter supports deadlines.

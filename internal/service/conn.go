@@ -22,7 +22,7 @@ const (
 	smallHeader = 32 << 10
 )
 
-// listener admits connections to a Server.
+// listener wraps each accepted connection in a conn, and charges it to the Server's connection limit.
 type listener struct {
 	net.Listener
 	server *Server
@@ -40,7 +40,7 @@ func (l listener) Accept() (net.Conn, error) {
 	c := &conn{Conn: raw, server: s, inHeader: true, client: fair.Client{
 		Addr:  parseAddr(raw.RemoteAddr().String()),
 		Stats: s.Stats,
-		// Close the socket and not the TLS connection, which would wait to send an alert.
+		// Close the socket and not the TLS connection, which would block while it sends an alert.
 		Revoke: func(error) { _ = raw.Close() },
 	}}
 	c.lease = s.connections.Seize(c.client, 1)
@@ -52,7 +52,7 @@ func (l listener) Accept() (net.Conn, error) {
 }
 
 // conn is a connection that charges its client for the memory that net/http holds for it. It is layered above TLS, so
-// it sees plain text.
+// it sees the decrypted bytes.
 type conn struct {
 	net.Conn
 	server *Server
@@ -103,7 +103,7 @@ func (c *conn) setState(state http.ConnState) {
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.inHeader && n > 0 {
-		// The text counts twice, because net/http collects a long line in a growing buffer.
+		// The header bytes count twice, because net/http collects a long line in a growing buffer.
 		c.headerCost += int64(2*n + headerLineCost*bytes.Count(p[:n], []byte("\n")))
 		if c.headerCost > smallHeader {
 			c.headerLease.Release()

@@ -13,32 +13,33 @@ import (
 	"moldau.dev/moldau/internal/base/fair"
 )
 
-// Error is a refusal in the form of Confluent's APIs, whose old clients bear no further field.
+// Error is an error response in the format of Confluent's APIs. It must not get more fields, because old Confluent
+// clients reject unknown fields.
 type Error struct {
-	// Code is a status of HTTP, or one with two more digits.
+	// Code is an HTTP status, optionally followed by two more digits, as in 40403.
 	Code    int    `json:"error_code"`
 	Message string `json:"message"`
 }
 
 var (
-	// ErrLogin is for those who have not said who they are.
-	ErrLogin = Errorf(40101, "Log in as a user of the cluster: with name and password (Authorization: Basic), or with a token (Authorization: Bearer)")
-	// ErrNotReady is the answer of a node that starts or stops.
-	ErrNotReady = Errorf(50301, "This node is starting or stopping: try again, or at another node")
+	// ErrLogin is returned for a request without credentials when a login is required.
+	ErrLogin = Errorf(40101, "Log in as a user of the cluster, either with a user name and password (Authorization: Basic) or with a token (Authorization: Bearer)")
+	// ErrNotReady is returned while the node is starting or stopping.
+	ErrNotReady = Errorf(50301, "This node is starting or stopping: try again later, or use another node")
 )
 
-// HealthHint is for errors that are made without an Identity. With the placeholder, a copied command fails instead of
-// going to the default cluster.
+// HealthHint is a hint for errors that are created without an Identity, and so cannot name the brokers. The placeholder
+// makes a copied command fail instead of running against the default cluster.
 const HealthHint = "'moldau cluster health -b BROKER' shows the cause"
 
-// Errorf makes an *Error.
+// Errorf returns an *Error with the given code and a formatted message.
 func Errorf(code int, format string, args ...any) error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
 func (e *Error) Error() string { return e.Message }
 
-// Status is the status of HTTP that goes with the error.
+// Status returns the HTTP status of the error.
 func (e *Error) Status() int {
 	if e.Code >= 10_000 {
 		return e.Code / 100
@@ -46,7 +47,8 @@ func (e *Error) Status() int {
 	return e.Code
 }
 
-// AsError returns an error as clients are told it. Those of Kafka get the codes of Confluent's REST proxy.
+// AsError converts any error into the form that is sent to clients. Kafka errors get the codes of Confluent's REST
+// proxy.
 func AsError(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
@@ -55,7 +57,7 @@ func AsError(err error) *Error {
 		return &Error{http.StatusTooManyRequests, busy.Error()}
 	}
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return &Error{http.StatusRequestEntityTooLarge, fmt.Sprintf("The request has more than %d bytes: send less at once, or raise moldau.http.max.request.bytes", large.Limit)}
+		return &Error{http.StatusRequestEntityTooLarge, fmt.Sprintf("The request is larger than %d bytes: send a smaller request, or raise moldau.http.max.request.bytes", large.Limit)}
 	}
 	if e, ok := errors.AsType[*kerr.Error](err); ok {
 		return &Error{kafkaCode(e), err.Error()}
@@ -87,7 +89,7 @@ func kafkaCode(e *kerr.Error) int {
 	return 40002
 }
 
-// WriteError answers with an error.
+// WriteError writes err as the response. If the host has stopped the request, it writes the reason for that instead.
 func WriteError(w http.ResponseWriter, err error) {
 	if resp, ok := w.(*response); ok {
 		err = Cause(resp.ctx, err)

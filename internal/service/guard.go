@@ -12,7 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Guard keeps foreign web pages from using the browser of a user who can reach the ports.
+// Guard prevents web pages of other origins from reaching the ports through a user's browser. It protects against
+// cross-site request forgery and DNS rebinding.
 type Guard struct {
 	hosts, origins []string
 	forgery        *http.CrossOriginProtection
@@ -38,31 +39,32 @@ func (g Guard) Protect(handler http.Handler) http.Handler {
 	})
 }
 
-// check refuses what a foreign page has sent, and answers the preflights of allowed ones.
+// check returns an error for a browser request with an unknown host name or from an origin that is not allowed. It
+// responds to the CORS preflight requests of allowed origins, and reports whether it has done so.
 func (g Guard) check(service Name, w http.ResponseWriter, r *http.Request) (responded bool, err error) {
 	header := w.Header()
 	header.Set("X-Content-Type-Options", "nosniff")
 	if len(r.Host)+len(r.Header.Get("X-Forwarded-Proto"))+len(r.Header.Get("X-Forwarded-Host"))+len(r.Header.Get("X-Forwarded-Prefix")) > maxBaseURL {
-		return false, Errorf(http.StatusRequestHeaderFieldsTooLarge, "Host and X-Forwarded-Proto, -Host and -Prefix have more than %d bytes: call this server by a shorter address", maxBaseURL)
+		return false, Errorf(http.StatusRequestHeaderFieldsTooLarge, "The headers Host, X-Forwarded-Proto, X-Forwarded-Host and X-Forwarded-Prefix together exceed %d bytes: use a shorter address for this server", maxBaseURL)
 	}
 	if !fromBrowser(r) {
-		return false, nil // Containers call each other by names that nobody has configured.
+		return false, nil // Other clients may use any host name, because containers often use names that are not configured here.
 	}
 	header.Set("X-Frame-Options", "DENY")
 	header.Add("Vary", "Origin")
-	if service != Console { // Records and schemas are what others have written.
+	if service != Console { // Records and schemas are untrusted content, which a browser must not execute or cache.
 		header.Set("Content-Security-Policy", "default-src 'none'")
 		header.Set("Cache-Control", "no-store")
 	}
-	if host := (&url.URL{Host: r.Host}).Hostname(); !g.knows(host) {
-		return false, Errorf(40303, "Browsers may not call this server %q, since a foreign page can give it any name (DNS rebinding): if the name is yours, add it to moldau.http.allowed.hosts", host)
+	if host := (&url.URL{Host: r.Host}).Hostname(); !g.allowsHost(host) {
+		return false, Errorf(40303, "Browsers may not use the host name %q for this server, to prevent DNS rebinding: if the name is yours, add it to moldau.http.allowed.hosts", host)
 	}
-	if g.isOwn(service, r) {
+	if g.isSameOrigin(service, r) {
 		return false, nil
 	}
 	origin := r.Header.Get("Origin")
 	if service == Console || origin == "" || !slices.Contains(g.origins, origin) && !slices.Contains(g.origins, "*") {
-		return false, Errorf(40304, "A page of %s may not use this server: if the page is yours, add its origin to moldau.http.allowed.origins", cmp.Or(origin, "another site"))
+		return false, Errorf(40304, "A page from %s may not use this server: if the page is yours, add its origin to moldau.http.allowed.origins", cmp.Or(origin, "another site"))
 	}
 	r.Header.Del("Cookie")
 	header.Set("Access-Control-Allow-Origin", origin)
@@ -76,10 +78,10 @@ func (g Guard) check(service Name, w http.ResponseWriter, r *http.Request) (resp
 	return true, nil
 }
 
-// isOwn tells that no foreign page is behind a request, or only a link to the console. A GET is not
-// harmless here: it polls a consumer, or has gigabytes searched.
-func (g Guard) isOwn(service Name, r *http.Request) bool {
-	dest := r.Header.Get("Sec-Fetch-Dest") // Over plain HTTP there is none.
+// isSameOrigin reports whether a request comes from a page of this server, or only follows a link to the console. It
+// checks GET requests like POST requests, because a GET can poll a consumer or search gigabytes of records.
+func (g Guard) isSameOrigin(service Name, r *http.Request) bool {
+	dest := r.Header.Get("Sec-Fetch-Dest") // Browsers do not send this header over plain HTTP.
 	if service == Console && r.Method == http.MethodGet && (dest == "document" || dest == "" && r.Header.Get("Origin") == "") {
 		return true
 	}
@@ -89,31 +91,33 @@ func (g Guard) isOwn(service Name, r *http.Request) bool {
 	return g.forgery.Check(&http.Request{Method: http.MethodPost, Host: r.Host, URL: r.URL, Header: r.Header}) == nil
 }
 
-func (g Guard) knows(host string) bool {
+func (g Guard) allowsHost(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true
 	}
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
 	return slices.ContainsFunc(g.hosts, func(pattern string) bool {
-		matches, _ := path.Match(strings.ToLower(pattern), host) // A wrong pattern matches nothing.
+		matches, _ := path.Match(strings.ToLower(pattern), host) // A malformed pattern matches nothing.
 		return matches
 	})
 }
 
-// fromBrowser tells by any sign, since a page can remove some: in Firefox it may choose the
-// User-Agent, and over plain HTTP there is no Sec-Fetch-Site. It can change Accept-Language but not
-// leave it out. Node's fetch has that too, but unlike a browser Sec-Fetch-Mode without -Site.
+// fromBrowser reports whether a request shows any sign of a browser. It checks several headers because a page can
+// suppress some of them. Firefox lets a page choose the User-Agent, and browsers send no Sec-Fetch-Site over plain
+// HTTP. A page can change Accept-Language but cannot remove it. The fetch function of Node.js also sends
+// Accept-Language, but unlike a browser it sends Sec-Fetch-Mode without Sec-Fetch-Site.
 func fromBrowser(r *http.Request) bool {
 	has := func(name string) bool { return r.Header[name] != nil }
 	return has("Origin") || has("Sec-Fetch-Site") || has("Referer") || strings.HasPrefix(r.UserAgent(), "Mozilla/") ||
 		has("Accept-Language") && !has("Sec-Fetch-Mode")
 }
 
-// maxBaseURL bounds in bytes what BaseURL is made of: an answer may have it a hundred thousand times.
+// maxBaseURL limits the total size in bytes of the headers that BaseURL uses, because one response may repeat the base
+// URL a hundred thousand times.
 const maxBaseURL = 512
 
-// BaseURL returns the address of a request's service as its client sees it, without a slash at the
-// end. It believes X-Forwarded-Proto, -Host and -Prefix: it is for links, not for decisions.
+// BaseURL returns the URL of a request's service as the client sees it, without a trailing slash. It trusts
+// X-Forwarded-Proto, X-Forwarded-Host and X-Forwarded-Prefix, so use it only for links and never for access decisions.
 func BaseURL(r *http.Request) string {
 	forwarded := func(name string) string {
 		first, _, _ := strings.Cut(r.Header.Get("X-Forwarded-"+name), ",")

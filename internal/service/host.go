@@ -19,11 +19,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Cluster is the way to a Kafka cluster.
+// Cluster describes how the services and their users connect to a Kafka cluster.
 type Cluster struct {
 	// Brokers is the value of -b with which a user's shell reaches the cluster, for the commands that errors suggest.
 	Brokers string
-	// Own are the options of a client with the rights of the services themselves.
+	// Own holds the options of a client that has the credentials of the services themselves.
 	Own []kgo.Opt
 	// User returns the options of a client without credentials that acts for a principal at an address. The options
 	// are valid until ctx ends.
@@ -31,32 +31,31 @@ type Cluster struct {
 	// PasswordVersion, if not nil, returns a value that changes whenever the user's password for a SASL mechanism is
 	// set or deleted. It is called for each request and must not block. See also Host.PasswordsChanged.
 	PasswordVersion func(mechanism, user string) string
-	// Mechanisms are those of SASL by which users may log in. Without any nobody logs in.
+	// Mechanisms are the SASL mechanisms with which users may log in. If it is empty, all users are anonymous.
 	Mechanisms []string
-	// SubjectClaim is the claim of a token that names its user; by default sub.
+	// SubjectClaim is the claim of a bearer token that holds the user name. The default is "sub".
 	SubjectClaim string
-	// Admit, if not nil, gives an *Error for an address from which the cluster could not be
-	// used without HTTP.
+	// Admit, if not nil, returns an *Error for a client address from which the cluster could not be used without HTTP.
 	Admit func(from netip.Addr) error
 }
 
-// Options are what a host is made of.
+// Options configures a Host.
 type Options struct {
 	Config   config.HTTP
 	Services Services
 	Cluster  Cluster
-	// Node is nil outside a broker.
+	// Node is nil if the host runs outside a broker.
 	Node *Node
-	// Names are host names of this process that browsers may use, beside the configured ones.
+	// Names are host names of this process that browsers may use, in addition to moldau.http.allowed.hosts.
 	Names []string
-	// MaxRequests bounds the requests that are served at once; by default 1,024.
+	// MaxRequests limits the number of concurrent requests. The default is 1,024.
 	MaxRequests int
 	// Recheck is how long a revoked credential may still be accepted if Cluster.PasswordVersion does not show the
-	// revocation, and how long an unused identity is kept at least; by default 30 s.
+	// revocation. It is also the minimum time for which an unused identity is cached. The default is 30 seconds.
 	Recheck time.Duration
 	// Stats, if not nil, counts the requests that were rejected or stopped at a limit.
 	Stats *fair.Stats
-	// Logger is nil to discard.
+	// Logger receives the log of the host and its services. If it is nil, the log is discarded.
 	Logger *slog.Logger
 }
 
@@ -65,7 +64,7 @@ type Options struct {
 type Host struct {
 	Config config.HTTP
 	Logger *slog.Logger
-	// Node is nil outside a broker.
+	// Node is nil if the host runs outside a broker.
 	Node *Node
 
 	cluster Cluster
@@ -84,12 +83,12 @@ type Host struct {
 	stop context.CancelFunc
 	// serving is read-locked by every request, so that Close can wait for them.
 	serving sync.RWMutex
-	// requests has a unit for each request that is served, bodies one for each byte of large bodies.
+	// requests has one unit for each request that is being served, and bodies has one for each byte of large bodies.
 	requests, bodies *fair.Pool
 	stats            *fair.Stats
 }
 
-// NewHost returns a host whose services sleep.
+// NewHost returns a host that has not opened any service yet. The caller must call Close.
 func NewHost(o Options) *Host {
 	h := &Host{
 		Config: o.Config, Logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), Node: o.Node, cluster: o.Cluster,
@@ -104,7 +103,7 @@ func NewHost(o Options) *Host {
 	}
 	h.builtinRegistry = h.find(Registry)
 	if o.Config.RegistryURL != "" {
-		external := Definition{Name: Registry, Path: "/registry", Open: openForeignRegistry}
+		external := Definition{Name: Registry, Path: "/registry", Open: openExternalRegistry}
 		h.services = slices.DeleteFunc(h.services, func(s *lazyService) bool { return s == h.builtinRegistry })
 		h.services = slices.Insert(h.services, 0, &lazyService{Definition: external})
 	}
@@ -124,7 +123,8 @@ func (h *Host) Start() {
 	}
 }
 
-// find returns the service with the given name, or nil if the host has none.
+// NewClient returns a Kafka client with the credentials of the services themselves. Never use it to act on behalf of a
+// user; use Identity.NewClient for that. The caller must close the client.
 func (h *Host) find(name Name) *lazyService {
 	for _, s := range h.services {
 		if s.Name == name {
@@ -147,7 +147,7 @@ func (h *Host) mountedAt(path string) *lazyService {
 // mountKey is the context key of the Definition.Path under which a request arrived on the main port.
 type mountKey struct{}
 
-// Close ends all requests, waits for them, and closes the services and their clients.
+// Close cancels all requests, waits for them, and closes the services and their clients.
 func (h *Host) Close() {
 	h.stop()
 	h.serving.Lock()
@@ -162,7 +162,7 @@ func (h *Host) Close() {
 	h.identities.watchers.Wait()
 }
 
-// Context ends when the host closes.
+// Context returns a context that ends when the host closes.
 func (h *Host) Context() context.Context { return h.ctx }
 
 // NewClient makes a client with the rights of the services themselves, which are not for what
@@ -171,7 +171,8 @@ func (h *Host) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(slices.Concat(clientDefaults(), h.cluster.Own, opts)...)
 }
 
-// Software and SoftwareVersion are how the clients introduce themselves; the first is their client id, too.
+// Software and SoftwareVersion are the name and version that the host's Kafka clients report (KIP-511). Software is
+// also their client ID.
 const (
 	Software        = "moldau-http"
 	SoftwareVersion = "1"
@@ -180,12 +181,12 @@ const (
 func clientDefaults() []kgo.Opt {
 	return []kgo.Opt{
 		kgo.ClientID(Software), kgo.SoftwareNameAndVersion(Software, SoftwareVersion), kgo.DisableClientMetrics(),
-		// The next request acts on what the last one has changed.
+		// Refresh metadata quickly, because an HTTP request often depends on a change that the previous request made.
 		kgo.MetadataMinAge(10 * time.Millisecond),
 	}
 }
 
-// ClusterID returns the id of the cluster, for which a host outside a broker has to ask once.
+// ClusterID returns the ID of the cluster. Outside a broker, the first successful call sends a Metadata request.
 func (h *Host) ClusterID(ctx context.Context) (string, error) {
 	if h.Node != nil {
 		return h.Node.ClusterID, nil
@@ -206,20 +207,20 @@ func (h *Host) ClusterID(ctx context.Context) (string, error) {
 	return *resp.ClusterID, nil
 }
 
-// Writable returns the refusal of a change if the host is read-only.
+// Writable returns an error with the status 403 if moldau.http.read.only is set, and nil otherwise.
 func (h *Host) Writable() error {
 	if h.Config.ReadOnly {
-		return Errorf(40302, "Nothing can be changed over HTTP here, since moldau.http.read.only is set: use the moldau command or a Kafka client")
+		return Errorf(40302, "Changes over HTTP are disabled by moldau.http.read.only: use the moldau command or a Kafka client")
 	}
 	return nil
 }
 
-// Serve answers a request that has come to the port of a service. That of the console also has
-// the two others, under /registry/ and /rest/, and /session.
+// Serve handles a request that has arrived at the port of the named service. The console's port also serves /session,
+// and each other service under its Definition.Path.
 //
-// The context that a service gets ends when the client disconnects, when Timeout passes (except for a Stream), when
-// the credentials become invalid, when a pool revokes one of the request's leases, and when the host closes. It
-// carries a fair.Client, so every fair.Pool of a service is divided by principal and address, and is counted in Stats.
+// The context that a service gets ends when the client disconnects, when Timeout passes (except for a Stream), when the
+// credentials become invalid, when a pool revokes one of the request's leases, and when the host closes. It carries a
+// fair.Client, so every fair.Pool of a service is divided by principal and address, and is counted in Stats.
 func (h *Host) Serve(service Name, w http.ResponseWriter, r *http.Request) {
 	if inner := h.mountedAt(r.URL.Path); inner != nil && service == Console {
 		serveInner := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.Serve(inner.Name, w, r) })
@@ -239,18 +240,18 @@ func (h *Host) Serve(service Name, w http.ResponseWriter, r *http.Request) {
 	resp := &response{ResponseWriter: w, ctx: ctx, timeout: time.AfterFunc(Timeout, func() { cancel(errTimeout) })}
 	defer resp.timeout.Stop()
 	resp.unread.Store(r.ContentLength != 0)
-	defer during(ctx, resp.interrupt)()
+	defer afterFuncSync(ctx, resp.interrupt)()
 	ctx = fair.NewContext(ctx, fair.Client{Addr: remoteAddr(r), Revoke: cancel, Stats: h.stats})
 	if err := h.serve(service, resp, r.WithContext(ctx), cancel); err != nil {
-		if AsError(err).Status() == http.StatusUnauthorized && !fromBrowser(r) { // A browser would open a dialog of its own.
+		if AsError(err).Status() == http.StatusUnauthorized && !fromBrowser(r) { // With this header, a browser would open its own login dialog.
 			w.Header().Set("WWW-Authenticate", `Basic realm="Kafka", charset="UTF-8"`)
 		}
 		WriteError(resp, err)
 	}
 }
 
-// during calls fn if ctx ends before end is called. When end returns, fn does not run.
-func during(ctx context.Context, fn func()) (end func()) {
+// afterFuncSync is like context.AfterFunc, except that end also waits for fn if fn has already started.
+func afterFuncSync(ctx context.Context, fn func()) (end func()) {
 	var running sync.WaitGroup
 	running.Add(1)
 	stop := context.AfterFunc(ctx, func() {
@@ -264,7 +265,7 @@ func during(ctx context.Context, fn func()) (end func()) {
 	}
 }
 
-// enter read-locks serving, unless the host is closing.
+// enter read-locks h.serving, or returns ErrNotReady if the host is closing.
 func (h *Host) enter() error {
 	if !h.serving.TryRLock() {
 		return ErrNotReady
@@ -276,10 +277,11 @@ func (h *Host) enter() error {
 	return nil
 }
 
-// serve takes a unit of requests only after the login and after the body has arrived. Until then the request holds
-// only its connection, which the Server may close, so a stalled sender cannot keep other requests out.
+// serve authenticates a request and passes it to its service. It takes a unit of h.requests only after the login and
+// after the body has arrived. Until then the request holds only its connection, which the Server may close, so a
+// stalled sender cannot keep other requests out.
 func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.CancelCauseFunc) error {
-	if answered, err := h.guard.check(service, w, r); answered || err != nil {
+	if responded, err := h.guard.check(service, w, r); responded || err != nil {
 		return err
 	}
 	if h.cluster.Admit != nil {
@@ -324,39 +326,39 @@ func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.
 	return h.dispatch(service, id, w, r)
 }
 
-// visit is what the context of a request tells.
-type visit struct {
+// requestInfo is the value that dispatch stores in the context of a request. Its zero value is the context key.
+type requestInfo struct {
 	id      *Identity
 	service Name
-	// request is method and path, for the audit trail.
+	// request is the method and the path, for the audit trail.
 	request string
 }
 
-func visitOf(ctx context.Context) visit {
-	v, _ := ctx.Value(visit{}).(visit)
+func requestInfoOf(ctx context.Context) requestInfo {
+	v, _ := ctx.Value(requestInfo{}).(requestInfo)
 	return v
 }
 
-// Who tells who has sent a request. Only the console gets nil: for a GET of somebody who has yet
-// to log in.
-func Who(r *http.Request) *Identity { return visitOf(r.Context()).id }
+// IdentityOf returns the identity that has sent a request. The result is nil only in the console, for a GET request
+// from a user who has not logged in yet.
+func Who(r *http.Request) *Identity { return requestInfoOf(r.Context()).id }
 
 func (h *Host) dispatch(service Name, id *Identity, w http.ResponseWriter, r *http.Request) error {
 	s := h.find(service)
 	if s == nil {
-		return Errorf(http.StatusNotFound, "This process has no %s: 'moldau %[1]s' runs one", service)
+		return Errorf(http.StatusNotFound, "This process does not serve %s: 'moldau %[1]s' runs that service", service)
 	}
 	handler, err := s.handler(h)
 	if err != nil {
 		return err
 	}
-	handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), visit{}, visit{id, service, r.Method + " " + r.URL.Path})))
+	handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestInfo{}, requestInfo{id, service, r.Method + " " + r.URL.Path})))
 	return nil
 }
 
 func remoteAddr(r *http.Request) netip.Addr { return parseAddr(r.RemoteAddr) }
 
 func parseAddr(hostPort string) netip.Addr {
-	addr, _ := netip.ParseAddrPort(hostPort) // Not every network has addresses.
+	addr, _ := netip.ParseAddrPort(hostPort) // An in-memory network has no IP addresses.
 	return addr.Addr().Unmap().WithZone("")
 }

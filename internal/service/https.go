@@ -11,12 +11,13 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// renewal is how often, at most, handshakes have the key store's files looked at.
-const renewal = 5 * time.Second
+// keyStoreCheckInterval is the minimum time between two checks for changed key store files. A TLS handshake triggers
+// the check.
+const keyStoreCheckInterval = 5 * time.Second
 
-// Secure has the server speak HTTPS if the configuration says so; it is called before Serve. As on
-// a listener with SASL, only listener.name.http.ssl.client.auth asks clients for a certificate, and
-// that names nobody. Stores that are replaced count for new connections.
+// Secure enables HTTPS if moldau.http.ssl.enable is set. Call it before Serve. As on a SASL_SSL listener, only
+// listener.name.http.ssl.client.auth makes the server request a client certificate, and the certificate does not
+// determine the principal. New connections use a replaced key store or trust store without a restart.
 func (s *Server) Secure(b *config.Broker) error {
 	if !b.HTTP.SSLEnable {
 		return nil
@@ -25,7 +26,7 @@ func (s *Server) Secure(b *config.Broker) error {
 	load := func() (*ssl.Context, error) {
 		c, err := ssl.Load(func(key string) string { return keys[key] })
 		if err == nil && len(c.Own()) == 0 {
-			err = errors.New("there is no key store: set ssl.keystore.location; moldau certs makes one")
+			err = errors.New("there is no key store: set ssl.keystore.location; 'moldau certs' creates one")
 		}
 		return c, err
 	}
@@ -33,19 +34,20 @@ func (s *Server) Secure(b *config.Broker) error {
 	if err != nil {
 		return fmt.Errorf("moldau.http.ssl.enable: %w", err)
 	}
-	var mu sync.Mutex // Guards current and looked.
-	looked := time.Now()
+	var mu sync.Mutex // Guards current and lastCheck.
+	lastCheck := time.Now()
 	s.tls = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if time.Since(looked) < renewal {
+		if time.Since(lastCheck) < keyStoreCheckInterval {
 			return current.Server(), nil
 		}
-		if looked = time.Now(); current.Stale() {
+		lastCheck = time.Now()
+		if current.Stale() {
 			if next, err := load(); err == nil {
 				current = next
 			} else {
-				s.Logger.Warn("A changed key store for HTTPS cannot be used: the one before stays", "error", err)
+				s.Logger.Warn("Cannot load the changed key store for HTTPS, so the previous one stays in use", "error", err)
 			}
 		}
 		return current.Server(), nil

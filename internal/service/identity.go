@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// Anonymous is the principal of everybody where nobody logs in.
+// Anonymous is the principal of all users if the cluster requires no login.
 const Anonymous = "User:ANONYMOUS"
 
 // ClusterName is the name of the cluster in ACLs.
@@ -27,17 +27,17 @@ const ClusterName = "kafka-cluster"
 
 const codeDenied = 40301
 
-// Identity is somebody who uses the services, from one address. All their requests share it, and
-// it is valid until the last of them has returned, or called Release after Hold.
+// Identity is a user of the services at one address. All requests of that user from that address share it. It stays
+// valid until the last of these requests has returned and every Hold has been released.
 type Identity struct {
-	// Principal is the user as the cluster knows them, such as User:alice.
+	// Principal is the user's Kafka principal, such as User:alice.
 	Principal string
-	// Addr is where their requests come from.
+	// Addr is the IP address that the user's requests come from.
 	Addr netip.Addr
-	// Forwarded says that another broker has checked the login and relayed the request. Such an
-	// identity has no credentials, and so no clients.
+	// Forwarded is true if another broker has checked the login and relayed the request. Such an identity has no
+	// credentials, and so no clients.
 	Forwarded bool
-	// Refusals has what brokers have said to its producers.
+	// Refusals collects the error messages that brokers have sent to the identity's producers.
 	Refusals client.Refusals
 
 	host        *Host
@@ -52,21 +52,23 @@ type Identity struct {
 	expires time.Time
 	// verified is the Cluster.PasswordVersion that the credentials were last accepted under.
 	verified atomic.Pointer[string]
-	// revoked is set before ctx ends if the cluster has refused the credentials.
+	// revoked is set before ctx ends if the cluster has rejected the credentials.
 	revoked atomic.Bool
-	// wake makes the identity's watcher look for a changed password. Its capacity is 1.
+	// wake makes the identity's watcher goroutine check for a changed password. Its capacity is 1.
 	wake chan struct{}
 
-	// users and used are guarded by the lock of the host's identities.
+	// users is the number of references to the identity, and used is the time of the last Hold or Release. Both are
+	// guarded by identities.mu.
 	users int
 	used  time.Time
 
 	mu       sync.Mutex // Guards the fields below.
 	shared   *kgo.Client
 	producer *producer
-	// rights are the operations that the cluster has told since rightsSince, a bit each.
-	rights      map[resource]int32
-	rightsSince time.Time
+	// operations caches the authorized operations of each resource as a bit mask (KIP-430). The cache was last cleared
+	// at operationsSince.
+	operations      map[resource]int32
+	operationsSince time.Time
 }
 
 type resource struct {
@@ -74,7 +76,8 @@ type resource struct {
 	name string
 }
 
-// Context ends when the cluster no longer takes the credentials, or the host closes.
+// Context returns a context that ends when the cluster rejects the credentials, the identity is evicted, or the host
+// closes.
 func (id *Identity) Context() context.Context { return id.ctx }
 
 // FairClient returns the user as a client of a fair.Pool, for work that outlives a request. revoke may be nil.
@@ -88,7 +91,8 @@ func (id *Identity) At(ctx context.Context, addr netip.Addr) (*Identity, error) 
 	return id.host.identities.get(ctx, id.credentials, addr)
 }
 
-// Client returns the user's client for administration, which the caller does not close; nil if Forwarded.
+// Client returns the user's shared client for administrative requests. The caller must not close it. The result is nil
+// for a Forwarded identity.
 func (id *Identity) Client() *kgo.Client {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -97,51 +101,54 @@ func (id *Identity) Client() *kgo.Client {
 
 func (id *Identity) clientLocked() *kgo.Client {
 	if id.shared == nil {
-		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx)) // The options are valid.
+		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx)) // The options are valid, so this fails only for a Forwarded identity.
 	}
 	return id.shared
 }
 
-// userDefaults have a record sent at once, and given up while its request can still be told.
+// userDefaults returns the default options of a user's clients. They send records without lingering, and stop retrying
+// early enough that the HTTP request can still report the error.
 func userDefaults() []kgo.Opt {
 	return append(clientDefaults(), kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerLinger(0),
 		kgo.RetryTimeout(Timeout*2/3), kgo.RecordRetries(10))
 }
 
-// NewClient makes another client that acts as the user. The caller closes it.
+// NewClient returns a new Kafka client with the user's credentials. The caller must close it. NewClient fails for a
+// Forwarded identity.
 func (id *Identity) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	if id.Forwarded {
-		return nil, Errorf(500, "A request that another broker has relayed has no credentials: send it to this broker itself")
+		return nil, Errorf(500, "A request that another broker has relayed has no credentials: send it directly to this broker")
 	}
 	// Each client needs its own compression option, because franz-go writes to the option's slice.
 	uncompressed := []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression())}
 	return kgo.NewClient(slices.Concat(uncompressed, id.options, opts)...)
 }
 
-// Authorize checks a right on a topic, a group or the cluster, for what the cluster does not check
-// itself. A refusal names the ACL that is missing. Outside a broker, rights may be a second old.
+// Authorize checks whether the user may perform an operation on a topic, a group or the cluster. Use it for actions
+// that do not reach the cluster as a Kafka request of the user. The error of a denial names the missing ACL. Outside a
+// broker, the result may be cached for up to a second.
 func (id *Identity) Authorize(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
-	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, Via: visitOf(ctx).request})
+	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, Via: requestInfoOf(ctx).request})
 	if err != nil || allowed {
 		return err
 	}
 	return id.denied(kind, name, op)
 }
 
-// May is Authorize for what is left out of a list otherwise: a denial is nobody's mistake.
+// May is like Authorize, but does not log denials, and treats errors as denials. Use it to filter lists.
 func (id *Identity) May(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
 	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, Quiet: true})
 	return err == nil && allowed
 }
 
-// Explain turns the cluster's refusal of an operation into one that names the ACL. Other errors,
-// and refusals that concern another kind of resource, stay as they are.
+// Explain converts a Kafka authorization error into an error that names the missing ACL. It returns other errors
+// unchanged, including authorization errors for another kind of resource.
 func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
-	refusal := map[kmsg.ACLResourceType]error{
+	authErr := map[kmsg.ACLResourceType]error{
 		kmsg.ACLResourceTypeTopic: kerr.TopicAuthorizationFailed, kmsg.ACLResourceTypeGroup: kerr.GroupAuthorizationFailed,
 		kmsg.ACLResourceTypeCluster: kerr.ClusterAuthorizationFailed, kmsg.ACLResourceTypeTransactionalId: kerr.TransactionalIDAuthorizationFailed,
 	}[kind]
-	if err != nil && errors.Is(err, refusal) {
+	if err != nil && errors.Is(err, authErr) {
 		return id.denied(kind, name, op)
 	}
 	return err
@@ -149,7 +156,7 @@ func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, o
 
 func (id *Identity) denied(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
 	action := acl.Action{Principal: id.Principal, Operation: op, Resource: acl.Resource{Type: kind, Name: name}}
-	return Errorf(codeDenied, "%s lacks the ACL %v on %s %s. Unless a rule denies it, this grants it: %s",
+	return Errorf(codeDenied, "%s does not have the ACL %v on %s %s. Unless a DENY rule applies, this command grants it: %s",
 		id.Principal, op, acl.Word(kind), name, id.Suggest(action.Hint(acl.Decision{})))
 }
 
@@ -167,38 +174,38 @@ func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
 		a.Principal, a.Addr = id.Principal, id.Addr
 		return node.Authorize(a), nil
 	}
-	on := resource{a.Kind, a.Name}
+	key := resource{a.Kind, a.Name}
 	id.mu.Lock()
-	if time.Since(id.rightsSince) > time.Second {
-		id.rights, id.rightsSince = map[resource]int32{}, time.Now()
+	if time.Since(id.operationsSince) > time.Second {
+		id.operations, id.operationsSince = map[resource]int32{}, time.Now()
 	}
-	rights, known := id.rights[on]
+	operations, known := id.operations[key]
 	id.mu.Unlock()
 	if !known {
 		var err error
-		if rights, err = id.askRights(ctx, on); err != nil {
+		if operations, err = id.fetchOperations(ctx, key); err != nil {
 			return false, err
 		}
 		id.mu.Lock()
-		id.rights[on] = rights
+		id.operations[key] = operations
 		id.mu.Unlock()
 	}
-	return rights&(1<<a.Operation) != 0, nil
+	return operations&(1<<a.Operation) != 0, nil
 }
 
-// askRights asks for the authorized operations (KIP-430), which Kafka also tells of topics that do
-// not exist. Where it tells none, only the sign bit is set.
-func (id *Identity) askRights(ctx context.Context, on resource) (int32, error) {
-	switch on.kind {
+// fetchOperations requests the authorized operations of a resource (KIP-430). Kafka also returns them for topics that
+// do not exist. If Kafka omits them, only the sign bit of the result is set.
+func (id *Identity) fetchOperations(ctx context.Context, key resource) (int32, error) {
+	switch key.kind {
 	case kmsg.ACLResourceTypeTopic:
-		req := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &on.name}}, IncludeTopicAuthorizedOperations: true}
+		req := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &key.name}}, IncludeTopicAuthorizedOperations: true}
 		resp, err := req.RequestWith(ctx, id.Client())
 		if err != nil || len(resp.Topics) != 1 {
 			return 0, err
 		}
 		return resp.Topics[0].AuthorizedOperations, nil
 	case kmsg.ACLResourceTypeGroup:
-		return id.askGroupOperations(ctx, on.name)
+		return id.fetchGroupOperations(ctx, key.name)
 	case kmsg.ACLResourceTypeCluster:
 		req := kmsg.NewDescribeClusterRequest()
 		req.IncludeClusterAuthorizedOperations = true
@@ -212,9 +219,9 @@ func (id *Identity) askRights(ctx context.Context, on resource) (int32, error) {
 	}
 }
 
-// askGroupOperations uses its own client, because from version 6 on DescribeGroups returns no operations for a group
-// that does not exist yet or is not a classic group (KIP-1043).
-func (id *Identity) askGroupOperations(ctx context.Context, group string) (int32, error) {
+// fetchGroupOperations requests the authorized operations of a group with DescribeGroups version 5. From version 6 on,
+// Kafka returns no operations for a group that does not exist yet or is not a classic group (KIP-1043).
+func (id *Identity) fetchGroupOperations(ctx context.Context, group string) (int32, error) {
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(kmsg.DescribeGroups.Int16(), 5)
 	client, err := id.NewClient(kgo.MaxVersions(versions))

@@ -27,13 +27,13 @@ func newServer(t *testing.T, connections int) *service.Server {
 	return s
 }
 
-// serviceFunc is a service that has no protection of its own.
+// serviceFunc is a service without any limits of its own.
 type serviceFunc struct{ http.HandlerFunc }
 
 func (serviceFunc) Close() {}
 
-// hosted returns the console port of a host that has no login and serves two requests at once.
-func hosted(t *testing.T, handler http.HandlerFunc) http.Handler {
+// newHostHandler returns the main port of a host that requires no login and serves two requests at once.
+func newHostHandler(t *testing.T, handler http.HandlerFunc) http.Handler {
 	host := service.NewHost(service.Options{
 		Config: config.HTTP{MaxRequestBytes: 1 << 20}, MaxRequests: 2,
 		Services: service.Services{servicetest.Stub(service.Console, func(*service.Host) (service.Handler, error) {
@@ -61,7 +61,8 @@ func waitOrRespond(w http.ResponseWriter, r *http.Request) {
 func get(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: x\r\n\r\n" }
 
 func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
-	port := servicetest.Listen(t, newServer(t, 4), hosted(t, waitOrRespond), "10.0.0.1")
+	t.Parallel()
+	port := servicetest.Listen(t, newServer(t, 4), newHostHandler(t, waitOrRespond), "10.0.0.1")
 	stream := servicetest.Send(t, port, get("/stream"))
 	servicetest.Status(stream)
 	for _, path := range []string{"/", "/session"} {
@@ -69,20 +70,21 @@ func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
 			stalled := servicetest.Send(t, port, "POST "+path+" HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n"+
 				"Expect: 100-continue\r\n\r\n")
 			if status := servicetest.Status(stalled); status != http.StatusContinue {
-				t.Fatalf("POST %s: status %d", path, status)
+				t.Fatalf("POST %s: got status %d, want 100", path, status)
 			}
 		}
 	}
 	// The first stream has kept its connection and its slot, so the second one takes the last slot.
 	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
 		if status := servicetest.Status(servicetest.Send(t, port, get("/stream"))); status != want {
-			t.Errorf("status %d, want %d", status, want)
+			t.Errorf("got status %d, want %d", status, want)
 		}
 	}
 }
 
-func TestRequestOverItsShareIsStoppedAndToldWhy(t *testing.T) {
-	s, handler := newServer(t, 8), hosted(t, waitOrRespond)
+func TestRequestOverFairShareIsStoppedWithReason(t *testing.T) {
+	t.Parallel()
+	s, handler := newServer(t, 8), newHostHandler(t, waitOrRespond)
 	greedy, other := servicetest.Listen(t, s, handler, "10.0.0.1"), servicetest.Listen(t, s, handler, "10.0.0.2")
 	oldest, err := http.Get("http://" + greedy + "/stream")
 	if err != nil {
@@ -90,16 +92,16 @@ func TestRequestOverItsShareIsStoppedAndToldWhy(t *testing.T) {
 	}
 	servicetest.Status(servicetest.Send(t, greedy, get("/stream")))
 	if status := servicetest.Status(servicetest.Send(t, other, get("/"))); status != http.StatusOK {
-		t.Fatalf("another client gets status %d", status)
+		t.Fatalf("another client: got status %d, want 200", status)
 	}
 	if body, _ := io.ReadAll(oldest.Body); !strings.Contains(string(body), "limit for requests and stopped") {
-		t.Errorf("the oldest stream ends with %q", body)
+		t.Errorf("the oldest stream ended with %q, want a message about the request limit", body)
 	}
 }
 
-func TestStalledLargeBodiesMakeRoom(t *testing.T) {
+func TestStalledLargeBodiesAreEvicted(t *testing.T) {
 	t.Parallel()
-	s, handler := newServer(t, 8), hosted(t, waitOrRespond)
+	s, handler := newServer(t, 8), newHostHandler(t, waitOrRespond)
 	greedy, other := servicetest.Listen(t, s, handler, "10.0.0.1"), servicetest.Listen(t, s, handler, "10.0.0.2")
 	post := func(size, sent int) string {
 		return fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n", size) +
@@ -113,18 +115,18 @@ func TestStalledLargeBodiesMakeRoom(t *testing.T) {
 	for len(stopped) == 0 { // The first attempts may come before the stalled bodies have taken all memory.
 		conn := servicetest.Send(t, other, post(300_000, 300_000))
 		if status := servicetest.Status(conn); status != http.StatusOK {
-			t.Fatalf("another client gets status %d", status)
+			t.Fatalf("another client: got status %d, want 200", status)
 		}
 		conn.Close()
 	}
 	if status := <-stopped; status != http.StatusTooManyRequests {
-		t.Errorf("the stalled sender gets status %d", status)
+		t.Errorf("stalled sender: got status %d, want 429", status)
 	}
 }
 
 func TestOnlyStreamsOutliveTheTimeout(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		handler, bodies := hosted(t, waitOrRespond), make(chan string, 2)
+		handler, bodies := newHostHandler(t, waitOrRespond), make(chan string, 2)
 		for _, path := range []string{"/wait", "/stream"} {
 			go func() {
 				w := httptest.NewRecorder()
@@ -140,23 +142,25 @@ func TestOnlyStreamsOutliveTheTimeout(t *testing.T) {
 }
 
 func TestUnfinishedHeadersShareALimit(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, 100)
 	port := servicetest.Listen(t, s, http.NotFoundHandler(), "10.0.0.1")
 	closed := make(chan int, 14)
-	for range cap(closed) { // Each counts as 5.3 MB.
+	for range cap(closed) { // Each header is charged as 5.3 MB of memory.
 		conn := servicetest.Send(t, port, "GET / HTTP/1.1\r\nHost: x\r\n"+strings.Repeat("a:\n", 50_000))
 		go func() { closed <- servicetest.Status(conn) }()
 	}
 	<-closed
 	if s.Stats.Counts()[fair.Error{Resource: "large headers", Revoked: true}] == 0 {
-		t.Errorf("counts %v", s.Stats.Counts())
+		t.Errorf("got counts %v, want a revoked large header", s.Stats.Counts())
 	}
 	if status := servicetest.Status(servicetest.Send(t, port, get("/?"+strings.Repeat("x", 200_000)))); status != 404 {
-		t.Errorf("a request with a long cursor gets status %d", status)
+		t.Errorf("request with a long cursor: got status %d, want 404", status)
 	}
 }
 
 func TestUnreadResponsesShareALimit(t *testing.T) {
+	t.Parallel()
 	s, large, ended := newServer(t, 100), make([]byte, 100<<20), make(chan struct{}, 3)
 	port := servicetest.Listen(t, s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Write(large)
@@ -167,11 +171,12 @@ func TestUnreadResponsesShareALimit(t *testing.T) {
 	}
 	<-ended
 	if s.Stats.Counts()[fair.Error{Resource: "large responses", Revoked: true}] != 1 {
-		t.Errorf("counts %v", s.Stats.Counts())
+		t.Errorf("got counts %v, want one revoked large response", s.Stats.Counts())
 	}
 }
 
-func TestNoRouteOfTheNodeLetsOneClientLockOthersOut(t *testing.T) {
+func TestOneClientCannotStarveOthersOnNodeRoutes(t *testing.T) {
+	t.Parallel()
 	node := servicetest.Start(t, service.Services{}, 1, "moldau.http.pprof=true")[0]
 	servicetest.Attack(t, node.Handler(), "/metrics", []string{
 		"GET /", "GET /healthz", "GET /readyz", "GET /metrics", "GET /debug/pprof/", "GET /debug/pprof/symbol",
@@ -179,6 +184,7 @@ func TestNoRouteOfTheNodeLetsOneClientLockOthersOut(t *testing.T) {
 }
 
 func TestMonitoringMayUseAnyHostName(t *testing.T) {
+	t.Parallel()
 	handler := servicetest.Start(t, service.Services{}, 1)[0].Handler()
 	for agent, host := range map[string]string{
 		"Prometheus/3.5.0": "kafka-0.kafka.prod.svc.cluster.local", "kube-probe/1.33": "10.1.2.3",
@@ -188,7 +194,7 @@ func TestMonitoringMayUseAnyHostName(t *testing.T) {
 			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://"+host+":9080"+path, nil)
 			r.Header.Set("User-Agent", agent)
 			if handler.ServeHTTP(w, r); w.Code != http.StatusOK {
-				t.Errorf("%s of %s at %s: %s", path, agent, host, w.Body)
+				t.Errorf("%s requested by %s at %s: got %s, want status 200", path, agent, host, w.Body)
 			}
 		}
 	}
@@ -211,6 +217,7 @@ func (w stalledWriter) Write([]byte) (int, error) {
 }
 
 func TestSlowScrapeDoesNotBlockOthers(t *testing.T) {
+	t.Parallel()
 	handler, stalled := servicetest.Start(t, service.Services{}, 1)[0].Handler(), make(chan struct{})
 	scrape := func(w http.ResponseWriter) {
 		handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))

@@ -26,20 +26,20 @@ import (
 )
 
 const (
-	// maxIdentities bounds the users, each counted once per address, that are remembered.
+	// maxIdentities limits the number of cached identities. A user has one identity for each address.
 	maxIdentities = 4096
-	// maxLogins bounds the logins under way: SCRAM makes its client compute for milliseconds.
+	// maxLogins limits the number of concurrent logins, because a SCRAM login takes milliseconds of CPU time.
 	maxLogins = 8
 )
 
-var errCredentials = Errorf(40101, "The cluster does not take these credentials: check name and password, or get a new token")
+var errCredentials = Errorf(40101, "The cluster rejected these credentials: check the user name and password, or get a new token")
 
 var errTokenExpired = Errorf(40101, "The bearer token has expired: get a new one from the identity provider")
 
-// credentials are a user with a password, a token, or nothing.
+// credentials holds a user name with a password, or a bearer token. It is empty for an anonymous user.
 type credentials struct{ user, password, token string }
 
-// mechanisms returns those of the enabled ones that the credentials fit, the safest first.
+// mechanisms returns the enabled SASL mechanisms that can use the credentials, with the most secure one first.
 func (c credentials) mechanisms(enabled []string) []sasl.Mechanism {
 	all := []sasl.Mechanism{oauth.Auth{Token: c.token}.AsMechanism()}
 	if c.token == "" {
@@ -49,8 +49,9 @@ func (c credentials) mechanisms(enabled []string) []sasl.Mechanism {
 	return slices.DeleteFunc(all, func(m sasl.Mechanism) bool { return !slices.Contains(enabled, m.Name()) })
 }
 
-// wellFormed refuses what could name one user here and another to the cluster: control characters
-// part the fields of SASL's messages.
+// wellFormed reports whether the credentials are complete and contain no control characters. Such characters separate
+// the fields of SASL messages, so they could make the cluster authenticate another user than the one that the host
+// assumes.
 func (c credentials) wellFormed() bool {
 	return (c.token != "" || c.user != "" && c.password != "") && !strings.ContainsFunc(c.user+c.password+c.token, unicode.IsControl)
 }
@@ -76,7 +77,7 @@ func headerCredentials(r *http.Request) (c credentials, found bool) {
 	return c, found
 }
 
-// identify finds who has sent a request. The caller releases the identity.
+// identify authenticates a request and returns its identity. The caller must release the identity.
 func (h *Host) identify(r *http.Request) (*Identity, error) {
 	var c credentials
 	if len(h.cluster.Mechanisms) > 0 {
@@ -88,7 +89,8 @@ func (h *Host) identify(r *http.Request) (*Identity, error) {
 	return h.identities.get(r.Context(), c, remoteAddr(r))
 }
 
-// identifySession is identify for a request with a session cookie. It ends a session whose credentials are refused.
+// identifySession is like identify for a request with a session cookie. It ends the session if the cluster rejects its
+// credentials.
 func (h *Host) identifySession(r *http.Request) (*Identity, error) {
 	c, found := h.sessions.credentials(r)
 	if !found {
@@ -101,24 +103,26 @@ func (h *Host) identifySession(r *http.Request) (*Identity, error) {
 	return id, err
 }
 
-// identities remembers those whom the cluster has let in, so that not every request is a login.
+// identities caches the identities that the cluster has accepted, so that a request usually needs no new login.
 type identities struct {
 	host     *Host
 	logins   *fair.Pool
 	recheck  time.Duration
 	watchers sync.WaitGroup
 
-	mu  sync.Mutex // Guards all, and users and used of each.
+	mu  sync.Mutex // Guards all, and the fields users and used of each Identity.
 	all map[identityKey]*Identity
 }
 
-// identityKey has a hash of the credentials, so that the time of a look-up tells nothing of them.
+// identityKey identifies a cached identity. It holds a hash of the credentials, so that the duration of a lookup
+// reveals nothing about them.
 type identityKey struct {
 	hash [sha256.Size]byte
 	addr netip.Addr
 }
 
-// get returns the identity of credentials, held for the caller.
+// get returns the identity for credentials and an address, and logs in if it is not cached. The caller must release the
+// identity.
 func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*Identity, error) {
 	cluster := p.host.cluster
 	if len(cluster.Mechanisms) > 0 && !c.wellFormed() {
@@ -131,7 +135,7 @@ func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*
 			return id, nil
 		}
 		id.Release()
-		if !errors.Is(err, errCredentials) { // Otherwise another mechanism may still accept the password.
+		if !errors.Is(err, errCredentials) { // After errCredentials, continue with a new login, because another mechanism may still accept the password.
 			return nil, err
 		}
 	}
@@ -147,7 +151,7 @@ func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*
 		fresh.end()
 	}
 	if id == nil {
-		return nil, Errorf(http.StatusTooManyRequests, "This node serves %d users already: try again, or at another node", maxIdentities)
+		return nil, Errorf(http.StatusTooManyRequests, "This node already serves %d users: try again later, or use another node", maxIdentities)
 	}
 	return id, nil
 }
@@ -166,7 +170,7 @@ func (p *identities) newIdentity(c credentials, addr netip.Addr) *Identity {
 	return id
 }
 
-// login finds the mechanism by which the cluster knows a user.
+// login tries each suitable SASL mechanism until the cluster accepts the credentials, and stores that mechanism in id.
 func (p *identities) login(ctx context.Context, id *Identity) error {
 	if id.expired() {
 		return errTokenExpired
@@ -183,16 +187,16 @@ func (p *identities) login(ctx context.Context, id *Identity) error {
 	return errCredentials
 }
 
-// verify asks the cluster whether it accepts the credentials of an identity, and records the version of the password
-// if it does. A refusal is errCredentials or errTokenExpired.
+// verify checks whether the cluster accepts the credentials of an identity, and records the version of the password if
+// it does. If the cluster rejects them, the error is errCredentials or errTokenExpired.
 func (p *identities) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
-	turn, err := p.logins.Acquire(ctx, 1)
+	slot, err := p.logins.Acquire(ctx, 1)
 	if err != nil {
 		return err
 	}
-	defer turn.Release()
-	version := id.passwordVersion() // Read it first, so that a change during the login is noticed afterwards.
-	err = p.try(ctx, id, opts...)
+	defer slot.Release()
+	version := id.passwordVersion() // Read the version first, so that a change during the login is noticed afterwards.
+	err = p.tryLogin(ctx, id, opts...)
 	// The token may have expired meanwhile. A broker then accepts the login, because it allows for clock skew, but it
 	// closes the connection at the first request.
 	if id.expired() {
@@ -204,8 +208,8 @@ func (p *identities) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) 
 	return err
 }
 
-// try logs in on a new connection.
-func (p *identities) try(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
+// tryLogin logs in on a new connection. It returns errCredentials if the cluster rejects the credentials.
+func (p *identities) tryLogin(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout/2)
 	defer cancel()
 	client, err := id.NewClient(append(opts, kgo.WithContext(ctx))...)
@@ -214,14 +218,15 @@ func (p *identities) try(ctx context.Context, id *Identity, opts ...kgo.Opt) err
 	}
 	defer client.Close()
 	err = client.Ping(ctx)
-	// A token is refused by a challenge, for which the client has no error of its own.
+	// A broker rejects an OAUTHBEARER token with a challenge, for which franz-go has no typed error.
 	if errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) || err != nil && strings.Contains(err.Error(), "data in oauth response") {
 		return errCredentials
 	}
 	return err
 }
 
-// hold returns the identity of a key, which becomes fresh if there is none and room for one.
+// hold adds a reference to the cached identity of key and returns it. If there is none, hold caches fresh. It returns
+// nil if fresh is nil or the cache is full.
 func (p *identities) hold(key identityKey, fresh *Identity) *Identity {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -253,13 +258,14 @@ func (p *identities) makeRoomLocked() bool {
 	return len(p.all) < maxIdentities
 }
 
-// watch runs until the identity is no longer used, its token expires, or the cluster refuses its credentials.
+// watch revalidates an identity until it is no longer used, its token expires, or the cluster rejects its credentials.
+// It then closes the identity's clients.
 func (p *identities) watch(key identityKey, id *Identity) {
 	var expiry <-chan time.Time
 	if !id.expires.IsZero() {
 		expiry = time.After(time.Until(id.expires))
 	}
-	_ = p.confirm(id.ctx, key, id) // PasswordsChanged did not see the identity while it was logging in.
+	_ = p.confirm(id.ctx, key, id) // Check once now, because PasswordsChanged could not see the identity while it was logging in.
 	for ticks := time.Tick(p.recheck); id.ctx.Err() == nil; {
 		select {
 		case <-id.ctx.Done():
@@ -268,7 +274,7 @@ func (p *identities) watch(key identityKey, id *Identity) {
 		case <-id.wake:
 			_ = p.confirm(id.ctx, key, id) // If the cluster does not respond, the next tick tries again.
 		case <-ticks:
-			if id.credentials != (credentials{}) && errors.Is(p.try(id.ctx, id), errCredentials) {
+			if id.credentials != (credentials{}) && errors.Is(p.tryLogin(id.ctx, id), errCredentials) {
 				p.revoke(key, id)
 			}
 			p.mu.Lock()
@@ -280,16 +286,16 @@ func (p *identities) watch(key identityKey, id *Identity) {
 		}
 	}
 	id.retireProducer()
-	id.Client().Close() // Also for requests that have yet to ask for it.
+	id.Client().Close() // Client creates the client if necessary, so that a late request gets a closed client instead of leaking a new one.
 }
 
-// Hold keeps the identity beyond the request during which it is called, until Release.
-func (id *Identity) Hold() { id.use(1) }
+// Hold keeps the identity valid after the current request has returned, until Release is called.
+func (id *Identity) Hold() { id.addReferences(1) }
 
-// Release ends a Hold.
-func (id *Identity) Release() { id.use(-1) }
+// Release drops a reference that Hold or At has added.
+func (id *Identity) Release() { id.addReferences(-1) }
 
-func (id *Identity) use(n int) {
+func (id *Identity) addReferences(n int) {
 	id.host.identities.mu.Lock()
 	defer id.host.identities.mu.Unlock()
 	id.users += n

@@ -24,12 +24,13 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-// mirror tells who asks, and whether they may read the topic of the path; /wait does not end by itself.
-type mirror struct{}
+// echoIdentity is a service that responds with the user's principal, and with whether the user may read the topic that
+// the path names. The path /wait blocks until the request is canceled.
+type echoIdentity struct{}
 
-func (mirror) Close() {}
+func (echoIdentity) Close() {}
 
-func (mirror) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (echoIdentity) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch id := service.Who(r); {
 	case id == nil:
 		fmt.Fprint(w, "nobody")
@@ -41,22 +42,23 @@ func (mirror) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func openMirror(*service.Host) (service.Handler, error) { return mirror{}, nil }
+func openEchoIdentity(*service.Host) (service.Handler, error) { return echoIdentity{}, nil }
 
-// secured starts a broker with an open listener and, for clients, one of that protocol. It gives a browser that trusts it.
-func secured(t *testing.T, protocol string, settings ...string) (*servicetest.Node, browser) {
+// startSecured starts a broker with a plaintext listener and a client listener with the given security protocol. It
+// also returns a browser that trusts the broker's certificate.
+func startSecured(t *testing.T, protocol string, settings ...string) (*servicetest.Node, browser) {
 	t.Helper()
-	authority, _ := ssl.NewAuthority("test", time.Hour)
-	own, _ := authority.Issue(ssl.Subject{Name: "node", Hosts: []string{"127.0.0.1"}}, time.Hour)
-	node := servicetest.Start(t, service.Services{servicetest.Stub(service.REST, openMirror), servicetest.Stub(service.Console, openMirror)}, 1, append([]string{
+	ca, _ := ssl.NewAuthority("test", time.Hour)
+	nodeCert, _ := ca.Issue(ssl.Subject{Name: "node", Hosts: []string{"127.0.0.1"}}, time.Hour)
+	node := servicetest.Start(t, service.Services{servicetest.Stub(service.REST, openEchoIdentity), servicetest.Stub(service.Console, openEchoIdentity)}, 1, append([]string{
 		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:" + protocol,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER", "connection.failed.authentication.delay.ms=0",
 		"listener.name.out.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
-		"moldau.http.ssl.enable=true", "ssl.keystore.type=PEM", "ssl.keystore.key=" + string(own.PEM()), "ssl.keystore.certificate.chain=" + string(own.CertificatePEM()),
+		"moldau.http.ssl.enable=true", "ssl.keystore.type=PEM", "ssl.keystore.key=" + string(nodeCert.PEM()), "ssl.keystore.certificate.chain=" + string(nodeCert.CertificatePEM()),
 	}, settings...)...)[0]
 	trust, err := ssl.Load(func(key string) string {
-		return map[string]string{"ssl.truststore.type": "PEM", "ssl.truststore.certificates": string(authority.CertificatePEM())}[key]
+		return map[string]string{"ssl.truststore.type": "PEM", "ssl.truststore.certificates": string(ca.CertificatePEM())}[key]
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +84,7 @@ func (b browser) want(method, url, body, want string, header ...string) http.Hea
 	}
 	defer resp.Body.Close()
 	if got, _ := io.ReadAll(resp.Body); !strings.Contains(string(got), want) {
-		b.t.Errorf("%s %s %s: %s, want %s", method, url, body, got, want)
+		b.t.Errorf("%s %s %s: got %s, want %s", method, url, body, got, want)
 	}
 	return resp.Header
 }
@@ -102,8 +104,9 @@ func addAlice(t *testing.T, node *servicetest.Node) *kadm.Client {
 	return admin
 }
 
-func TestSessionOfAPassword(t *testing.T) {
-	node, b := secured(t, "SASL_SSL", "moldau.http.allowed.origins=*")
+func TestPasswordSessionLoginAndLogout(t *testing.T) {
+	t.Parallel()
+	node, b := startSecured(t, "SASL_SSL", "moldau.http.allowed.origins=*")
 	addAlice(t, node)
 	b.want("GET", node.Console+"/t", "", "nobody")
 	b.want("POST", node.Console+"/t", "", "40101")
@@ -123,16 +126,18 @@ func TestSessionOfAPassword(t *testing.T) {
 	b.want("GET", node.Console+"/t", "", "nobody", "Cookie", cookie)
 }
 
-func TestNoWayAroundCertificates(t *testing.T) {
-	node, b := secured(t, "SSL", "ssl.client.auth=required")
+func TestHTTPCannotBypassRequiredClientCertificates(t *testing.T) {
+	t.Parallel()
+	node, b := startSecured(t, "SSL", "ssl.client.auth=required")
 	b.want("GET", node.REST+"/t", "", "40305")
 	b.want("GET", node.Console+"/metrics", "", "go_goroutines")
 }
 
-func TestApartFromABrokerADeletedUserIsThrownOut(t *testing.T) {
-	node, b := secured(t, "SASL_PLAINTEXT")
+func TestStandaloneHostLogsOutDeletedUser(t *testing.T) {
+	t.Parallel()
+	node, b := startSecured(t, "SASL_PLAINTEXT")
 	admin := addAlice(t, node)
-	host := service.NewHost(service.Options{Config: config.HTTP{MaxRequestBytes: 1000}, Services: service.Services{servicetest.Stub(service.Console, openMirror)}, Recheck: 50 * time.Millisecond, Cluster: service.Cluster{
+	host := service.NewHost(service.Options{Config: config.HTTP{MaxRequestBytes: 1000}, Services: service.Services{servicetest.Stub(service.Console, openEchoIdentity)}, Recheck: 50 * time.Millisecond, Cluster: service.Cluster{
 		Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"},
 		User: func(context.Context, string, netip.Addr) []kgo.Opt {
 			return []kgo.Opt{kgo.SeedBrokers(node.Addr("OUT").String())}
@@ -143,7 +148,7 @@ func TestApartFromABrokerADeletedUserIsThrownOut(t *testing.T) {
 	defer host.Close()
 	b.want("POST", server.URL+"/session", alice, "User:alice")
 	b.want("GET", server.URL+"/hers", "", "User:alice <nil>")
-	b.want("GET", server.URL+"/other", "", "lacks the ACL READ on topic other")
+	b.want("GET", server.URL+"/other", "", "does not have the ACL READ on topic other")
 	stream, err := b.Get(server.URL + "/wait")
 	if err != nil {
 		t.Fatal(err)
@@ -155,14 +160,15 @@ func TestApartFromABrokerADeletedUserIsThrownOut(t *testing.T) {
 	b.want("GET", server.URL+"/hers", "", "nobody")
 }
 
-func TestOpenIDConnect(t *testing.T) {
+func TestOpenIDConnectLoginAndTokenRefresh(t *testing.T) {
+	t.Parallel()
 	token := func(user string, lifetime time.Duration) string {
 		part := base64.RawURLEncoding.EncodeToString
 		return part([]byte(`{"alg":"none"}`)) + "." + part(fmt.Appendf(nil, `{"sub":%q,"exp":%d}`, user, time.Now().Add(lifetime).Unix())) + "."
 	}
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch self := "http://" + r.Host; {
-		case r.URL.Path == "/authorize": // The code is the challenge, so that nothing has to be kept.
+		case r.URL.Path == "/authorize": // The provider uses the PKCE challenge as the authorization code, so that it needs no state.
 			http.Redirect(w, r, r.FormValue("redirect_uri")+"?state="+r.FormValue("state")+"&code="+r.FormValue("code_challenge"), http.StatusFound)
 		case r.FormValue("code") == oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")):
 			service.WriteJSON(w, 200, map[string]any{"access_token": token("first", time.Hour), "expires_in": 1, "refresh_token": "r"})
@@ -173,21 +179,22 @@ func TestOpenIDConnect(t *testing.T) {
 		}
 	}))
 	defer provider.Close()
-	node, b := secured(t, "SASL_SSL", "moldau.http.oidc.issuer="+provider.URL)
+	node, b := startSecured(t, "SASL_SSL", "moldau.http.oidc.issuer="+provider.URL)
 	b.want("GET", node.REST+"/t", "", "User:job ", "Authorization", "Bearer "+token("job", time.Hour))
 	b.want("GET", node.REST+"/t", "", "40101", "Authorization", "Bearer "+token("job", -time.Hour))
-	b.want("GET", node.Console+"/session/oidc?code=planted&state=", "", "not begun in this browser")
+	b.want("GET", node.Console+"/session/oidc?code=planted&state=", "", "not started in this browser")
 	b.want("GET", node.Console+"/session/oidc", "", "Continue")
 	b.want("GET", node.Console+"/session", "", `{"principal":"User:renewed","password":true,"oidc":true`)
 }
 
-func TestForeignRegistryGetsTheUsersCredentials(t *testing.T) {
-	foreign := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func TestExternalRegistryReceivesUserCredentials(t *testing.T) {
+	t.Parallel()
+	external := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, _, _ := r.BasicAuth()
 		fmt.Fprint(w, user, r.RequestURI, r.Cookies())
 	}))
-	defer foreign.Close()
-	node, b := secured(t, "SASL_SSL", "moldau.registry.url="+foreign.URL+"/sr/")
+	defer external.Close()
+	node, b := startSecured(t, "SASL_SSL", "moldau.registry.url="+external.URL+"/sr/")
 	addAlice(t, node)
 	b.want("POST", node.Console+"/session", alice, "User:alice")
 	b.want("GET", node.Console+"/registry/subjects/a%2Fb?x=1", "", "alice/sr/subjects/a%2Fb?x=1[]")
@@ -199,6 +206,6 @@ func TestOpenIDProviderWithAnotherIssuerIsRejected(t *testing.T) {
 		service.WriteJSON(w, 200, map[string]any{"issuer": "https://evil.test"})
 	}))
 	defer provider.Close()
-	node, b := secured(t, "SASL_SSL", "moldau.http.oidc.issuer="+provider.URL)
+	node, b := startSecured(t, "SASL_SSL", "moldau.http.oidc.issuer="+provider.URL)
 	b.want("GET", node.Console+"/session/oidc", "", "the provider's issuer is")
 }

@@ -17,20 +17,20 @@ import (
 	"moldau.dev/moldau/internal/base/fair"
 )
 
-// Node is what a broker gives to the services inside it beyond Kafka's protocol.
+// Node holds the functions that a broker offers to the services inside it, beyond the Kafka protocol.
 type Node struct {
 	ID        int32
 	ClusterID string
-	// Brokers returns the ids of the brokers that are not fenced, this one included.
+	// Brokers returns the IDs of the unfenced brokers, including this one.
 	Brokers func() []int32
-	// Authorize asks the broker's authorizer.
+	// Authorize reports whether the broker's authorizer allows an action.
 	Authorize func(Action) bool
-	// Relay has another broker's host answer a message, by Host.Relayed. It goes the way of all
-	// requests between brokers: so that needs no HTTP port, and is as safe as they are.
+	// Relay passes a message to Host.Relayed on another broker, and returns the response. It uses the inter-broker
+	// listener, so it needs no HTTP port and is as secure as other requests between brokers.
 	Relay func(ctx context.Context, to int32, message []byte) ([]byte, error)
 }
 
-// Action is what somebody wants to do to a resource.
+// Action is an operation that a user wants to perform on a resource.
 type Action struct {
 	Principal string
 	Addr      netip.Addr
@@ -39,14 +39,14 @@ type Action struct {
 	Name      string
 	// Via is the method and path of the request.
 	Via string
-	// Quiet says that a denial is not worth a line in a log.
+	// Quiet is true if a denial should not be logged.
 	Quiet bool
 }
 
-// Here stands for this process where a node is asked for.
+// Here is the node ID that stands for this process in Call and Forward.
 const Here int32 = -1
 
-// call is a request that does not come by a port, and in JSON the message of Node.Relay.
+// call is an HTTP request from one service to another. Its JSON form is the message of Node.Relay.
 type call struct {
 	Service   Name        `json:"service"`
 	Principal string      `json:"principal"`
@@ -57,56 +57,57 @@ type call struct {
 	Body      []byte      `json:"body"`
 }
 
-// Answer is a whole response.
+// BufferedResponse is a complete HTTP response in memory.
 type Answer struct {
 	Status int         `json:"status"`
 	Header http.Header `json:"header"`
 	Body   []byte      `json:"body"`
 }
 
-// Decode reads the body into v, or gives the *Error that it holds.
+// Decode decodes the JSON body into v. If the status is 400 or higher, it returns an *Error instead.
 func (a *Answer) Decode(v any) error {
 	if a.Status < http.StatusBadRequest {
 		return json.Unmarshal(a.Body, v)
 	}
-	var refusal Error
-	if json.Unmarshal(a.Body, &refusal) != nil || refusal.Status() != a.Status {
-		return Errorf(a.Status, "%s", cmp.Or(refusal.Message, http.StatusText(a.Status)))
+	var apiErr Error
+	if json.Unmarshal(a.Body, &apiErr) != nil || apiErr.Status() != a.Status {
+		return Errorf(a.Status, "%s", cmp.Or(apiErr.Message, http.StatusText(a.Status)))
 	}
-	return &refusal
+	return &apiErr
 }
 
-// Call asks a service, Here or (only REST) on another broker, in somebody's name. target is path and query, and
-// body JSON or nil. The error says that no answer came; the request may have had its effect.
+// Call sends a request to a service on behalf of id. node is Here or, for a Relayable service, the ID of another
+// broker. target is the path with the query, and body is JSON or nil. An error means that no response arrived, and that
+// the request may still have taken effect.
 func (h *Host) Call(ctx context.Context, id *Identity, node int32, service Name, method, target string, body []byte) (*Answer, error) {
 	return h.send(ctx, id, node, call{Service: service, Method: method, Target: target, Header: http.Header{"Content-Type": {"application/json"}}, Body: body})
 }
 
-// Forward has the same service on another broker answer a request, whose body may have been read.
-// After an error, which is as that of Call, nothing has been written.
+// Forward passes a request to the same service on another broker, and writes its response to w. The caller may already
+// have read the body. If Forward returns an error, it has written nothing, but the request may have taken effect.
 func (h *Host) Forward(w http.ResponseWriter, r *http.Request, node int32) error {
-	v := visitOf(r.Context())
+	v := requestInfoOf(r.Context())
 	c := call{Service: v.service, Method: r.Method, Target: r.URL.RequestURI(), Header: r.Header.Clone()}
 	for _, name := range []string{"Authorization", "Proxy-Authorization", "Cookie"} {
 		c.Header.Del(name)
 	}
 	if r.GetBody != nil {
-		body, _ := r.GetBody()       // It is in memory.
-		c.Body, _ = io.ReadAll(body) // Likewise.
+		body, _ := r.GetBody()       // The body is buffered in memory, so GetBody cannot fail.
+		c.Body, _ = io.ReadAll(body) // Reading from memory cannot fail.
 	}
-	answer, err := h.send(r.Context(), v.id, node, c)
+	resp, err := h.send(r.Context(), v.id, node, c)
 	if err != nil {
 		return err
 	}
-	maps.Copy(w.Header(), answer.Header)
-	w.WriteHeader(answer.Status)
-	_, _ = w.Write(answer.Body) // Whoever asked is gone otherwise.
+	maps.Copy(w.Header(), resp.Header)
+	w.WriteHeader(resp.Status)
+	_, _ = w.Write(resp.Body) // An error means that the client has disconnected.
 	return nil
 }
 
 func (h *Host) send(ctx context.Context, id *Identity, node int32, c call) (*Answer, error) {
 	if node == Here || h.Node == nil || node == h.Node.ID {
-		return h.answer(ctx, id, c), nil
+		return h.serveCall(ctx, id, c), nil
 	}
 	c.Principal, c.Addr = id.Principal, id.Addr
 	message, err := json.Marshal(c)
@@ -114,15 +115,15 @@ func (h *Host) send(ctx context.Context, id *Identity, node int32, c call) (*Ans
 		message, err = h.Node.Relay(ctx, node, message)
 	}
 	if err != nil {
-		return nil, Errorf(50301, "Broker %d has to answer this and does not; try again: %v", node, err)
+		return nil, Errorf(50301, "Broker %d must handle this request but does not respond; try again: %v", node, err)
 	}
-	answer := new(Answer)
-	return answer, json.Unmarshal(message, answer)
+	resp := new(Answer)
+	return resp, json.Unmarshal(message, resp)
 }
 
-// Relayed answers a message of Node.Relay. The caller has checked that it comes from a broker: the
-// principal in it is believed, as that of an Envelope is (KIP-590).
-func (h *Host) Relayed(ctx context.Context, message []byte) (answer []byte, err error) {
+// Relayed handles a message from Node.Relay on another broker. The caller must have checked that the sender is a
+// broker, because the principal in the message is trusted, like that of an Envelope request (KIP-590).
+func (h *Host) Relayed(ctx context.Context, message []byte) (resp []byte, err error) {
 	var c call
 	if err := json.Unmarshal(message, &c); err != nil {
 		return nil, err
@@ -134,10 +135,10 @@ func (h *Host) Relayed(ctx context.Context, message []byte) (answer []byte, err 
 		return nil, err
 	}
 	defer h.serving.RUnlock()
-	defer func() { // As an HTTP server does: a fault of a service is none of the broker.
-		if fault := recover(); fault != nil {
-			h.Logger.Error("A relayed request failed", "service", c.Service, "panic", fault, "stack", string(debug.Stack()))
-			err = fmt.Errorf("%s: %v", c.Service, fault)
+	defer func() { // Recover as net/http does, so that a panic in a service does not crash the broker.
+		if panicValue := recover(); panicValue != nil {
+			h.Logger.Error("A relayed request failed", "service", c.Service, "panic", panicValue, "stack", string(debug.Stack()))
+			err = fmt.Errorf("%s: %v", c.Service, panicValue)
 		}
 	}()
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
@@ -152,10 +153,10 @@ func (h *Host) Relayed(ctx context.Context, message []byte) (answer []byte, err 
 	}
 	defer slot.Release()
 	ctx = fair.NewContext(ctx, client)
-	return json.Marshal(h.answer(ctx, &Identity{Principal: c.Principal, Addr: c.Addr, Forwarded: true, host: h, ctx: h.ctx}, c))
+	return json.Marshal(h.serveCall(ctx, &Identity{Principal: c.Principal, Addr: c.Addr, Forwarded: true, host: h, ctx: h.ctx}, c))
 }
 
-func (h *Host) answer(ctx context.Context, id *Identity, c call) *Answer {
+func (h *Host) serveCall(ctx context.Context, id *Identity, c call) *Answer {
 	w := recorder{&Answer{Status: http.StatusOK, Header: http.Header{}}}
 	r, err := http.NewRequestWithContext(ctx, c.Method, c.Target, bytes.NewReader(c.Body))
 	if err == nil {
@@ -165,16 +166,16 @@ func (h *Host) answer(ctx context.Context, id *Identity, c call) *Answer {
 	if err != nil {
 		WriteError(w, err)
 	}
-	return w.answer
+	return w.resp
 }
 
-// recorder is an http.ResponseWriter into an answer.
-type recorder struct{ answer *Answer }
+// recorder is an http.ResponseWriter that writes to a BufferedResponse.
+type recorder struct{ resp *Answer }
 
-func (r recorder) Header() http.Header    { return r.answer.Header }
-func (r recorder) WriteHeader(status int) { r.answer.Status = status }
+func (r recorder) Header() http.Header    { return r.resp.Header }
+func (r recorder) WriteHeader(status int) { r.resp.Status = status }
 
 func (r recorder) Write(p []byte) (int, error) {
-	r.answer.Body = append(r.answer.Body, p...)
+	r.resp.Body = append(r.resp.Body, p...)
 	return len(p), nil
 }

@@ -12,18 +12,18 @@ import (
 	"golang.org/x/oauth2"
 )
 
-// returnPage leads back to the console. After a redirect that began at the provider, a browser
-// would not send the session's strict cookie.
+// returnPage leads the browser back to the console. An HTTP redirect would not work, because after a redirect chain
+// that began at the provider a browser does not send the SameSite=Strict session cookie.
 const returnPage = `<!DOCTYPE html><html lang="en"><title>Moldau</title><meta http-equiv="refresh" content="0; url=../"><a href="../">Continue</a>`
 
-// serveOIDC is both halves of the authorization code flow with PKCE (RFC 7636). In between, the
-// browser alone keeps the state. Nothing is believed of the token until the cluster has taken it.
+// serveOIDC handles both the start and the callback of the authorization code flow with PKCE (RFC 7636). Between the
+// two, only a cookie in the browser holds the state. The token is not trusted until the cluster has accepted it.
 func (h *Host) serveOIDC(w http.ResponseWriter, r *http.Request) error {
 	client := &http.Client{Timeout: Timeout / 3}
 	ctx := context.WithValue(r.Context(), oauth2.HTTPClient, client)
 	endpoint, err := h.sessions.discover(ctx, client, h.Config.OIDCIssuer)
 	if err != nil {
-		return Errorf(http.StatusBadGateway, "The OpenID provider cannot be asked; check moldau.http.oidc.issuer: %v", err)
+		return Errorf(http.StatusBadGateway, "Cannot get the configuration of the OpenID provider; check moldau.http.oidc.issuer: %v", err)
 	}
 	flow := oauth2.Config{
 		ClientID: h.Config.OIDCClientID, ClientSecret: h.Config.OIDCClientSecret, Scopes: h.Config.OIDCScopes,
@@ -38,27 +38,27 @@ func (h *Host) serveOIDC(w http.ResponseWriter, r *http.Request) error {
 		http.Redirect(w, r, flow.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier)), http.StatusFound)
 		return nil
 	}
-	state, verifier, begun := strings.Cut(cookieValue(r, "login"), ".")
-	if !begun || state != query.Get("state") {
-		return Errorf(40101, "This login was not begun in this browser, or more than ten minutes ago: log in again")
+	state, verifier, started := strings.Cut(cookieValue(r, "login"), ".")
+	if !started || state != query.Get("state") {
+		return Errorf(40101, "This login was not started in this browser, or was started more than ten minutes ago: log in again")
 	}
 	dropCookie(w, r, "login")
 	if query.Has("error") {
-		return Errorf(40101, "The OpenID provider refuses the login: %s %s", query.Get("error"), query.Get("error_description"))
+		return Errorf(40101, "The OpenID provider rejected the login: %s %s", query.Get("error"), query.Get("error_description"))
 	}
 	token, err := flow.Exchange(ctx, query.Get("code"), oauth2.VerifierOption(verifier))
 	if err != nil {
-		return Errorf(40101, "The OpenID provider gives no token; check moldau.http.oidc.client.id and .secret: %v", err)
+		return Errorf(40101, "The OpenID provider did not issue a token; check moldau.http.oidc.client.id and moldau.http.oidc.client.secret: %v", err)
 	}
 	id, err := h.identities.get(r.Context(), credentials{token: token.AccessToken}, remoteAddr(r))
 	if err != nil {
 		return err
 	}
 	defer id.Release()
-	ctx = context.WithValue(h.ctx, oauth2.HTTPClient, client) // Renewals outlive this request.
+	ctx = context.WithValue(h.ctx, oauth2.HTTPClient, client) // Token refreshes outlive this request.
 	h.sessions.begin(w, r, &session{principal: id.Principal, tokens: flow.TokenSource(ctx, token)})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_, _ = io.WriteString(w, returnPage) // Whoever asked is gone otherwise.
+	_, _ = io.WriteString(w, returnPage) // An error means that the client has disconnected.
 	return nil
 }
 

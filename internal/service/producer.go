@@ -7,35 +7,35 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// producer is the client that the requests of an identity share, whose lock guards it.
+// producer is the Kafka producer that the requests of one identity share. Identity.mu guards its fields.
 type producer struct {
 	client *kgo.Client
-	topics map[string]topicShape
-	// users counts the requests, and the identity while this is its producer.
+	topics map[string]topicLayout
+	// users counts the requests that use the producer, plus one while it is the identity's current producer.
 	users int
 }
 
-type topicShape struct {
+type topicLayout struct {
 	topicID    [16]byte
 	partitions int
 }
 
-// Producer lends the user's idempotent producer for a topic as the cluster has just described it.
-// A record goes to its Partition, or by its key if that is client.AnyPartition. done takes the first
-// error, if there was one.
+// Producer returns the user's shared idempotent producer for a topic. t must be the topic's current metadata. A record
+// goes to its Partition, or is partitioned by its key if that field is client.AnyPartition. The caller must call done
+// with the first produce error, or with nil.
 //
-// After an error or a change of the topic the next request gets a new one: a client takes minutes to
-// see new partitions, and never gets over a refused producer id or a topic that was created anew.
+// After an error or a change of the topic, the next request gets a new producer. A client takes minutes to notice new
+// partitions, and never recovers from a rejected producer ID or from a topic that was re-created.
 func (id *Identity) Producer(t *kmsg.MetadataResponseTopic) (_ *kgo.Client, done func(error), _ error) {
-	shape := topicShape{t.TopicID, len(t.Partitions)}
+	layout := topicLayout{t.TopicID, len(t.Partitions)}
 	var stale *producer
-	defer func() { id.giveBack(stale) }()
+	defer func() { id.releaseProducer(stale) }()
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	if id.ctx.Err() != nil {
 		return nil, nil, id.ctx.Err()
 	}
-	if p := id.producer; p != nil && p.topics[*t.Topic] != shape && p.topics[*t.Topic] != (topicShape{}) {
+	if p := id.producer; p != nil && p.topics[*t.Topic] != layout && p.topics[*t.Topic] != (topicLayout{}) {
 		stale, id.producer = p, nil
 	}
 	if id.producer == nil {
@@ -43,16 +43,16 @@ func (id *Identity) Producer(t *kmsg.MetadataResponseTopic) (_ *kgo.Client, done
 		if err != nil {
 			return nil, nil, err
 		}
-		id.producer = &producer{client, map[string]topicShape{}, 1}
+		id.producer = &producer{client, map[string]topicLayout{}, 1}
 	}
 	p := id.producer
-	p.topics[*t.Topic] = shape
+	p.topics[*t.Topic] = layout
 	p.users++
 	return p.client, func(err error) {
 		if err != nil {
 			id.retireProducer()
 		}
-		id.giveBack(p)
+		id.releaseProducer(p)
 	}, nil
 }
 
@@ -61,10 +61,11 @@ func (id *Identity) retireProducer() {
 	p := id.producer
 	id.producer = nil
 	id.mu.Unlock()
-	id.giveBack(p)
+	id.releaseProducer(p)
 }
 
-func (id *Identity) giveBack(p *producer) {
+// releaseProducer drops one reference to p, which may be nil, and closes the client after the last one.
+func (id *Identity) releaseProducer(p *producer) {
 	if p == nil {
 		return
 	}

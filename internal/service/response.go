@@ -11,15 +11,14 @@ import (
 	"moldau.dev/moldau/internal/base/fair"
 )
 
-// lastWords is how long a client has to receive the rest of a response after its request was stopped.
-const lastWords = time.Second
+// finalWriteTimeout is how long a client has to receive the remainder of a response after its request was stopped.
+const finalWriteTimeout = time.Second
 
-var errTimeout = Errorf(50003, "The request took longer than %v and was stopped. A change may have taken effect. "+
-	"Try again, or ask for less", Timeout)
+var errTimeout = Errorf(50003, "The request took longer than %v and was stopped. A change may have taken effect. "+"Try again, or request less data", Timeout)
 
 // response is the http.ResponseWriter that a Host passes to its services. It ties the connection to the request's
-// context: when the context ends, reads and writes that wait for the client fail, so that the handler returns and
-// releases what it holds.
+// context. When the context ends, reads and writes that wait for the client fail, so that the handler returns and
+// releases its resources.
 type response struct {
 	http.ResponseWriter
 	ctx context.Context
@@ -36,13 +35,13 @@ type response struct {
 	mu sync.Mutex // Orders changes of the write deadline, so that none undoes interrupt.
 }
 
-// interrupt is called when the context has ended.
+// interrupt unblocks the reads and writes of the connection. It is called when the request's context has ended.
 func (w *response) interrupt() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// Errors are ignored, because not every writer has deadlines.
 	control := http.NewResponseController(w.ResponseWriter)
-	_ = control.SetWriteDeadline(time.Now().Add(lastWords))
+	_ = control.SetWriteDeadline(time.Now().Add(finalWriteTimeout))
 	// An expired read deadline makes net/http cancel all later requests on the connection, so set it only if the
 	// handler may still be reading the body.
 	if w.unread.Load() {
@@ -50,12 +49,12 @@ func (w *response) interrupt() {
 	}
 }
 
-// WriteHeader replaces a server error with 401 if the request's login has ended. A service cannot tell that by itself,
-// because it sees only a cancelled context or a closed Kafka connection.
+// WriteHeader replaces a server error with 401 if the request's login has ended. A service cannot detect that by
+// itself, because it sees only a canceled context or a closed Kafka connection.
 func (w *response) WriteHeader(status int) {
 	if w.ctx.Err() != nil {
 		w.Header().Set("Connection", "close")
-		w.interrupt() // The handler may have needed longer than lastWords to stop.
+		w.interrupt() // Renew the deadline, because the handler may have needed longer than finalWriteTimeout to stop.
 	}
 	if err := w.loginError(); err != nil && status >= http.StatusInternalServerError {
 		w.replaced = true
@@ -74,7 +73,7 @@ func (w *response) Write(p []byte) (int, error) {
 	return w.ResponseWriter.Write(p)
 }
 
-// SetWriteDeadline is for http.ResponseController. It fails after the context has ended.
+// SetWriteDeadline supports http.ResponseController. It fails after the request's context has ended.
 func (w *response) SetWriteDeadline(t time.Time) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -84,11 +83,11 @@ func (w *response) SetWriteDeadline(t time.Time) error {
 	return http.NewResponseController(w.ResponseWriter).SetWriteDeadline(t)
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap returns the underlying writer for http.ResponseController.
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // Cause returns the reason why the host stopped the request of ctx. It returns err if the host did not stop it.
-// WriteError does this itself; a stream needs it to report an error in its body.
+// WriteError calls Cause itself, but a stream needs it to report an error in its body.
 func Cause(ctx context.Context, err error) error {
 	cause := context.Cause(ctx)
 	if _, revoked := errors.AsType[*fair.Error](cause); revoked || errors.Is(cause, errTimeout) {

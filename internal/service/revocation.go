@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// PasswordsChanged makes the host verify the cached logins whose Cluster.PasswordVersion has changed. The requests,
-// clients and consumer instances of a login that the cluster refuses then end. PasswordsChanged does not block.
+// PasswordsChanged makes the host verify the cached logins whose Cluster.PasswordVersion has changed. If the cluster
+// rejects a login, its requests, clients and consumer instances end. PasswordsChanged does not block.
 func (h *Host) PasswordsChanged() {
 	h.identities.mu.Lock()
 	defer h.identities.mu.Unlock()
@@ -23,7 +23,7 @@ func (h *Host) PasswordsChanged() {
 // confirm returns nil if a cached identity is still valid. It logs in again only if the user's password has been set
 // or deleted since the last login, so an identity survives when the same password is set again.
 func (p *identities) confirm(ctx context.Context, key identityKey, id *Identity) error {
-	if err := id.refusal(); err != nil {
+	if err := id.invalidReason(); err != nil {
 		return err
 	}
 	if verified := id.verified.Load(); verified == nil || *verified == id.passwordVersion() {
@@ -61,8 +61,8 @@ func (id *Identity) passwordVersion() string {
 
 func (id *Identity) expired() bool { return !id.expires.IsZero() && !time.Now().Before(id.expires) }
 
-// refusal returns the 401 error of an identity that is known to be invalid, and nil otherwise.
-func (id *Identity) refusal() error {
+// invalidReason returns the 401 error of an identity that is known to be invalid, and nil otherwise.
+func (id *Identity) invalidReason() error {
 	switch {
 	case id.expired():
 		return errTokenExpired
@@ -96,7 +96,7 @@ func (w *response) loginError() error {
 	case w.session != nil && w.session.ctx.Err() != nil:
 		return ErrLogin
 	case w.id != nil:
-		return w.id.refusal()
+		return w.id.invalidReason()
 	}
 	return nil
 }

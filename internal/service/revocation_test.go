@@ -19,16 +19,16 @@ func TestServerErrorsOfAnEndedLoginBecome401(t *testing.T) {
 		status int
 		body   string
 	}{
-		"valid":                   {&Identity{expires: time.Now().Add(time.Hour)}, io.EOF, 500, "EOF"},
-		"expired":                 {&Identity{expires: time.Now()}, io.EOF, 401, "has expired"},
-		"revoked":                 {revoked, ErrNotReady, 401, "credentials"},
-		"an error of the request": {revoked, Errorf(http.StatusNotFound, "missing"), 404, "missing"},
+		"valid":                {&Identity{expires: time.Now().Add(time.Hour)}, io.EOF, 500, "EOF"},
+		"expired":              {&Identity{expires: time.Now()}, io.EOF, 401, "has expired"},
+		"revoked":              {revoked, ErrNotReady, 401, "credentials"},
+		"client error is kept": {revoked, Errorf(http.StatusNotFound, "missing"), 404, "missing"},
 	} {
 		w := httptest.NewRecorder()
 		WriteError(&response{ResponseWriter: w, ctx: t.Context(), id: test.id}, test.err)
 		body := w.Body.String()
 		if w.Code != test.status || !strings.Contains(body, test.body) || strings.Count(body, "\n") != 1 {
-			t.Errorf("%s: %d %s", name, w.Code, body)
+			t.Errorf("%s: got status %d and body %s", name, w.Code, body)
 		}
 	}
 }

@@ -13,13 +13,15 @@ import (
 )
 
 const (
-	// Timeout bounds the transfer of a request, and the time until its response is sent, but for a Stream.
+	// Timeout limits the time to receive a request, and the time until its response is sent. It does not apply to a
+	// Stream.
 	Timeout = 30 * time.Second
 	// idleTimeout is how long a connection is kept without a request.
 	idleTimeout = 2 * time.Minute
-	// sendBuffer bounds, in bytes, what the kernel keeps for a client that does not read.
+	// sendBuffer is the size in bytes of a socket's send buffer. It limits the kernel memory for a client that does not
+	// read.
 	sendBuffer = 256 << 10
-	// maxHeaderBytes limits one request header. A cursor for thousands of partitions must fit.
+	// maxHeaderBytes limits the header of one request. A URL with a cursor for thousands of partitions must fit.
 	maxHeaderBytes = 256 << 10
 	// headerMemory and responseMemory limit, in bytes, all large request headers and all large responses together.
 	headerMemory, responseMemory = 64 << 20, 256 << 20
@@ -32,19 +34,20 @@ const (
 type Server struct {
 	// MaxConnections must be positive.
 	MaxConnections int
-	// Logger gets the messages of net/http.
+	// Logger receives the error messages of net/http.
 	Logger *slog.Logger
 	// Stats, if not nil, counts the connections that were closed at a limit.
 	Stats *fair.Stats
 
-	tls     *tls.Config // Nil for plain HTTP.
+	tls     *tls.Config // tls is nil for plain HTTP.
 	servers []*http.Server
 	serving sync.WaitGroup
 
 	connections, headers, responses *fair.Pool
 }
 
-// Serve takes over a listener and returns at once. Calls of Serve and Close must not overlap.
+// Serve starts to serve a listener in the background, and takes ownership of it. Calls of Serve and Close must not
+// overlap.
 func (s *Server) Serve(l net.Listener, handler http.Handler) {
 	if s.servers == nil {
 		s.connections = fair.NewPool(fair.Limit{Name: "connections", Size: int64(s.MaxConnections), Revocable: true})
@@ -59,7 +62,7 @@ func (s *Server) Serve(l net.Listener, handler http.Handler) {
 		ConnState:   func(c net.Conn, state http.ConnState) { c.(tracked).setState(state) },
 	}
 	s.servers = append(s.servers, server)
-	s.serving.Go(func() { _ = server.Serve(listener{l, s}) }) // It ends with Close, and only then.
+	s.serving.Go(func() { _ = server.Serve(listener{l, s}) }) // http.Server.Serve returns only after Close.
 }
 
 // tracked is a *conn or a tlsConn.
@@ -68,7 +71,7 @@ type tracked interface {
 	setState(http.ConnState)
 }
 
-// URL returns the address of a port for people.
+// URL returns the http or https URL of one of the server's addresses.
 func (s *Server) URL(addr net.Addr) string {
 	if s.tls != nil {
 		return "https://" + addr.String()
@@ -79,7 +82,7 @@ func (s *Server) URL(addr net.Addr) string {
 // Close closes the listeners and all connections.
 func (s *Server) Close() {
 	for _, server := range s.servers {
-		_ = server.Close() // There is nothing to do about a listener that does not close.
+		_ = server.Close() // The caller could do nothing about a listener that fails to close.
 	}
 	s.serving.Wait()
 }

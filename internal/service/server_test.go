@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// What the HTTP server has to say is a line of the node's log like any other.
-func TestHTTPServerLogsWhereTheNodeDoes(t *testing.T) {
+// The messages of net/http must go to the server's logger, so that they have the same format as other log lines.
+func TestHTTPServerUsesConfiguredLogger(t *testing.T) {
 	lines := make(chan []byte, 10)
 	logger := slog.New(slog.NewJSONHandler(writerFunc(func(line []byte) { lines <- bytes.Clone(line) }), nil))
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -20,7 +20,7 @@ func TestHTTPServerLogsWhereTheNodeDoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := Server{MaxConnections: 1, Logger: logger}
-	s.Serve(l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a fault") }))
+	s.Serve(l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("handler failed") }))
 	defer s.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -30,15 +30,15 @@ func TestHTTPServerLogsWhereTheNodeDoes(t *testing.T) {
 	}
 	if resp, err := new(http.Transport).RoundTrip(req); err == nil {
 		_ = resp.Body.Close()
-		t.Fatal("answered")
+		t.Fatal("got a response from a handler that panics")
 	}
 	select {
 	case line := <-lines:
 		if !json.Valid(line) {
-			t.Errorf("%s", line)
+			t.Errorf("got log line %s, want JSON", line)
 		}
 	case <-ctx.Done():
-		t.Error("nothing is logged")
+		t.Error("the panic was not logged")
 	}
 }
 

@@ -17,14 +17,15 @@ import (
 
 const (
 	sessionLifetime = 12 * time.Hour
-	// At either bound the oldest session ends; that of one user keeps them from ending others'.
-	maxSessions, maxSessionsOfUser = 10_000, 32
+	// When either limit is reached, the oldest session ends. The limit per user keeps one user from ending the sessions
+	// of all others.
+	maxSessions, maxSessionsPerUser = 10_000, 32
 )
 
-// sessions are the logins of browsers to this process. The cookie is only a random name for one.
+// sessions holds the browser logins of this process. A session cookie is only a random key and contains no credentials.
 type sessions struct {
 	mu       sync.Mutex // Guards the fields below.
-	all      []*session // The oldest first.
+	all      []*session // The oldest session is first.
 	byCookie map[[sha256.Size]byte]*session
 	provider *oauth2.Endpoint
 }
@@ -36,11 +37,12 @@ type session struct {
 	ctx      context.Context
 	end      context.CancelFunc
 	password credentials
-	// tokens is in place of password after a login by OpenID Connect.
+	// tokens replaces password after a login with OpenID Connect.
 	tokens oauth2.TokenSource
 }
 
-// newCookie has the port in its name: browsers share cookies between all ports of a host.
+// newCookie returns a cookie whose name includes a hash of the host and port, because browsers share cookies between
+// all ports of a host.
 func newCookie(r *http.Request, purpose, value string) *http.Cookie {
 	return &http.Cookie{
 		Name: fmt.Sprintf("moldau-%s-%08x", purpose, crc32.ChecksumIEEE([]byte(r.Host))), Value: value, Path: "/",
@@ -68,7 +70,7 @@ func (s *sessions) begin(w http.ResponseWriter, r *http.Request, fresh *session)
 	fresh.ctx, fresh.end = context.WithTimeout(context.Background(), sessionLifetime)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if own := slices.DeleteFunc(slices.Clone(s.all), func(o *session) bool { return o.principal != fresh.principal }); len(own) >= maxSessionsOfUser {
+	if own := slices.DeleteFunc(slices.Clone(s.all), func(o *session) bool { return o.principal != fresh.principal }); len(own) >= maxSessionsPerUser {
 		s.endLocked(own[0])
 	}
 	for len(s.all) >= maxSessions || len(s.all) > 0 && s.all[0].ctx.Err() != nil {
@@ -86,7 +88,7 @@ func (s *sessions) find(r *http.Request) *session {
 	return s.byCookie[sha256.Sum256([]byte(cookieValue(r, "session")))]
 }
 
-// credentials returns those of a request's session. It may wait for the provider to renew a token.
+// credentials returns the credentials of a request's session. It may wait for the OpenID provider to refresh a token.
 func (s *sessions) credentials(r *http.Request) (credentials, bool) {
 	found := s.find(r)
 	if found == nil || found.ctx.Err() != nil {
@@ -116,17 +118,17 @@ func (s *sessions) endLocked(old *session) {
 	s.all = slices.DeleteFunc(s.all, func(o *session) bool { return o == old })
 }
 
-// Session is what a page has to know of its login.
+// Session describes the login state to the console's web page.
 type Session struct {
-	// Principal is empty for somebody who has to log in.
+	// Principal is empty if the user has not logged in.
 	Principal string `json:"principal"`
-	// Password and OIDC are the ways to log in.
+	// Password and OIDC indicate which login methods are available.
 	Password bool `json:"password"`
 	OIDC     bool `json:"oidc"`
 	ReadOnly bool `json:"readOnly"`
 }
 
-// Session returns the answer of GET /session for an identity, which may be nil.
+// Session returns the response to GET /session for an identity, which may be nil.
 func (h *Host) Session(id *Identity) Session {
 	s := Session{
 		Password: len(credentials{}.mechanisms(h.cluster.Mechanisms)) > 0, ReadOnly: h.Config.ReadOnly,
@@ -142,12 +144,12 @@ func (h *Host) serveSession(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Cache-Control", "no-store")
 	var id *Identity
 	var err error
-	switch route, ways := r.Method+" "+r.URL.Path, h.Session(nil); {
+	switch route, methods := r.Method+" "+r.URL.Path, h.Session(nil); {
 	case route == "GET /session":
 		if id, err = h.identify(r); err != nil && AsError(err).Status() != http.StatusUnauthorized {
 			return err
 		}
-	case route == "POST /session" && ways.Password:
+	case route == "POST /session" && methods.Password:
 		var form struct{ User, Password string }
 		if err := ReadJSON(r, &form); err != nil {
 			return err
@@ -160,10 +162,10 @@ func (h *Host) serveSession(w http.ResponseWriter, r *http.Request) error {
 	case route == "DELETE /session":
 		h.sessions.end(r)
 		dropCookie(w, r, "session")
-	case route == "GET /session/oidc" && ways.OIDC:
+	case route == "GET /session/oidc" && methods.OIDC:
 		return h.serveOIDC(w, r)
 	default:
-		return Errorf(http.StatusNotFound, "This way to log in is not set up: GET /session tells which are")
+		return Errorf(http.StatusNotFound, "This login method is not configured: GET /session lists the available methods")
 	}
 	if id != nil {
 		defer id.Release()

@@ -23,23 +23,24 @@ import (
 )
 
 // An address token lets a broker's HTTP services connect on behalf of a user at another address. Without it, ACLs and
-// the audit trail would see the broker's address. The client sends it as its software version (KIP-511), which is in
-// the first request of each connection.
+// the audit trail would see the broker's address. The client sends the token as its software version (KIP-511), which
+// is in the first request of each connection.
 //
-// A token consists of the issuing broker's ID and a random number. Only the issuer knows what it stands for, so other
-// brokers ask the issuer. It is valid for one principal, and it expires with that principal's cached HTTP login.
+// A token consists of the issuing broker's ID and a random number. Only the issuer knows the user that a token stands
+// for, so other brokers query the issuer. A token is valid for one principal, and it expires with that principal's
+// cached HTTP login.
 const (
 	addressTokenPrefix      = extension.AddressTokenPrefix
-	addressTokenForm        = addressTokenPrefix + "%d-%x"
+	addressTokenFormat      = addressTokenPrefix + "%d-%x"
 	addressTokenRandomBytes = 16
 )
 
 var (
 	errUnknownAddressToken = kafka.Errorf(kerr.InvalidRequest, "The address token is invalid or has expired.")
-	errForeignAddressToken = errors.New("the connection presented the address token of another principal")
+	errWrongTokenPrincipal = errors.New("the connection presented the address token of another principal")
 )
 
-// httpUser is what an address token stands for. Its JSON form is the issuer's response to another broker.
+// httpUser is the user that an address token stands for. Its JSON form is the issuer's response to another broker.
 type httpUser struct {
 	Principal string     `json:"principal"`
 	Addr      netip.Addr `json:"addr"`
@@ -48,14 +49,14 @@ type httpUser struct {
 // addressTokens holds the valid tokens that this node has issued. The limit on cached HTTP logins bounds their number.
 // The zero value is ready for concurrent use.
 type addressTokens struct {
-	valid sync.Map // From address token to httpUser.
+	valid sync.Map // Maps each address token to its httpUser.
 }
 
 // IssueAddressToken returns a new address token for a user at an address. The token expires when ctx ends.
 func (g *Gateway) IssueAddressToken(ctx context.Context, principal string, addr netip.Addr) string {
 	random := make([]byte, addressTokenRandomBytes)
-	_, _ = rand.Read(random) // It never fails.
-	token := fmt.Sprintf(addressTokenForm, int32(g.config.NodeID), random)
+	_, _ = rand.Read(random) // crypto/rand.Read never fails.
+	token := fmt.Sprintf(addressTokenFormat, int32(g.config.NodeID), random)
 	g.tokens.valid.Store(token, httpUser{Principal: principal, Addr: addr})
 	context.AfterFunc(ctx, func() { g.tokens.valid.Delete(token) })
 	return token
@@ -69,19 +70,19 @@ func (v *addressTokens) lookUp(token string) (httpUser, error) {
 	return user.(httpUser), nil
 }
 
-// redeem returns what an address token stands for. It asks the issuer if that is another broker. from is the
-// address of the connection that presented the token.
+// verifyToken returns the user that an address token stands for. It queries the issuer if that is another broker. from
+// is the address of the connection that presented the token.
 func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string) (user httpUser, err error) {
 	var issuer int32
 	var random []byte
-	_, err = fmt.Sscanf(token, addressTokenForm, &issuer, &random)
-	if err != nil || len(random) != addressTokenRandomBytes || token != fmt.Sprintf(addressTokenForm, issuer, random) {
+	_, err = fmt.Sscanf(token, addressTokenFormat, &issuer, &random)
+	if err != nil || len(random) != addressTokenRandomBytes || token != fmt.Sprintf(addressTokenFormat, issuer, random) {
 		return user, errUnknownAddressToken
 	}
 	if issuer == int32(g.config.NodeID) {
 		return g.tokens.lookUp(token)
 	}
-	// Any client can present an address token, so the connections that this opens must be bounded. The slots are
+	// Any client can present an address token, so the number of connections to issuers must be bounded. The slots are
 	// revocable because a client can name an issuer that does not respond.
 	ctx, revoke := context.WithCancelCause(ctx)
 	defer revoke(nil)
@@ -99,14 +100,16 @@ func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string
 	return user, err
 }
 
-// withAddressTokens makes a broker's ApiVersions handler redeem address tokens.
+// WithAddressTokens wraps the ApiVersions handler in table so that it verifies address tokens. It modifies and returns
+// table.
 func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 	for i, row := range table {
 		if row.Key != kmsg.ApiVersions {
 			continue
 		}
 		table[i].Handle = func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
-			// After connection resets, the client falls back to a version that cannot carry a token.
+			// After connection resets, the client of the HTTP services falls back to a version that cannot carry a
+			// token. Reject that version, or the connection would run with the broker's address.
 			if rc.ClientID == service.Software && rc.Version < 3 {
 				return rc.Refuse(req, kerr.InvalidRequest)
 			}
@@ -137,7 +140,7 @@ type addressTokenGate struct{ next network.Handler }
 // Handle implements network.Handler.
 func (g addressTokenGate) Handle(ctx context.Context, r *network.Request) {
 	if principal := r.Conn.RequiredPrincipal; principal != "" && principal != r.Conn.Principal() {
-		r.Close(errForeignAddressToken)
+		r.Close(errWrongTokenPrincipal)
 		return
 	}
 	g.next.Handle(ctx, r)

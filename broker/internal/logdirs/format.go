@@ -151,7 +151,7 @@ func (p *FormatPlan) createMetadataLog(dirs *Dirs) error {
 	return quorum.Format(dirs.fs, dir.path, o, time.Now())
 }
 
-// dryRunFS lets Format inspect log directories without creating or locking them. A missing directory looks empty.
+// dryRunFS lets a dry run inspect log directories without creating or locking them. A missing directory looks empty.
 type dryRunFS struct{ vfs.FS }
 
 func (dryRunFS) MkdirAll(string, fs.FileMode) error { return nil }
@@ -165,28 +165,26 @@ func (d dryRunFS) ReadDir(name string) ([]fs.DirEntry, error) {
 	return entries, err
 }
 
-// initialControllers checks that the options and the configuration together say who the first
-// controllers are, and gives those of InitialControllers.
+// initialControllers checks that the options and the configuration together specify the initial controllers in exactly
+// one way. It returns the parsed InitialControllers.
 func (o *FormatOptions) initialControllers(b *config.Broker) ([]quorum.Voter, error) {
-	given := 0
+	modes := 0
 	for _, set := range []bool{o.Standalone, len(o.InitialControllers) > 0, o.NoInitialControllers} {
 		if set {
-			given++
+			modes++
 		}
 	}
 	const flags = "--standalone, --initial-controllers and --no-initial-controllers"
 	switch {
-	case given > 1:
-		return nil, fmt.Errorf("give one of %s", flags)
-	case o.NoInitialControllers: // Kafka accepts it for every node, and its documentation formats brokers with it.
-	case given > 0 && len(b.Voters) > 0:
-		return nil, errors.New("controller.quorum.voters says who the controllers are: " +
-			"leave out --standalone and --initial-controllers, or set controller.quorum.bootstrap.servers instead")
+	case modes > 1:
+		return nil, fmt.Errorf("use only one of %s", flags)
+	case o.NoInitialControllers: // Kafka accepts this option for every node, and its documentation formats brokers with it.
+	case modes > 0 && len(b.Voters) > 0:
+		return nil, errors.New("controller.quorum.voters already specifies the controllers: " + "omit --standalone and --initial-controllers, or set controller.quorum.bootstrap.servers instead")
 	case o.Standalone && !b.IsController:
-		return nil, errors.New("this node is no controller: leave out --standalone")
-	case given == 0 && b.IsController && len(b.Voters) == 0:
-		return nil, errors.New("who are the first controllers? Give --standalone if it is this node alone, --initial-controllers if there are others, " +
-			"or --no-initial-controllers if it joins a cluster")
+		return nil, errors.New("this node is not a controller: omit --standalone")
+	case modes == 0 && b.IsController && len(b.Voters) == 0:
+		return nil, errors.New("the initial controllers are not specified: use --standalone if this node is the only one, --initial-controllers if there are others, " + "or --no-initial-controllers if this node joins a cluster")
 	}
 	var voters []quorum.Voter
 	for _, entry := range o.InitialControllers {
@@ -195,28 +193,28 @@ func (o *FormatOptions) initialControllers(b *config.Broker) ([]quorum.Voter, er
 			return nil, err
 		}
 		if slices.ContainsFunc(voters, func(other quorum.Voter) bool { return other.ID == v.ID || other.DirectoryID == v.DirectoryID }) {
-			return nil, fmt.Errorf("--initial-controllers: node %d or its directory id is there twice", v.ID)
+			return nil, fmt.Errorf("--initial-controllers: node %d or its directory id is listed twice", v.ID)
 		}
 		voters = append(voters, v)
 	}
 	listed := slices.ContainsFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID })
 	if len(voters) > 0 && b.IsController && !listed {
-		return nil, fmt.Errorf("--initial-controllers lacks this node, whose node.id is %d", b.NodeID)
+		return nil, fmt.Errorf("--initial-controllers does not list this node, whose node.id is %d", b.NodeID)
 	}
 	return voters, nil
 }
 
-// parseController reads id@host:port:directory-id.
+// parseController parses a controller in the form id@host:port:directory-id.
 func parseController(s, listener string) (quorum.Voter, error) {
 	malformed := fmt.Errorf("--initial-controllers: %q is not of the form id@host:port:directory-id, such as 1@broker1:9093:%v", s, kafka.NewUUID())
-	id, rest, ok := strings.Cut(s, "@")
+	id, addressAndDir, ok := strings.Cut(s, "@")
 	node, err := strconv.ParseInt(id, 10, 32)
-	at := strings.LastIndexByte(rest, ':')
-	if !ok || err != nil || node < 0 || at < 0 {
+	colon := strings.LastIndexByte(addressAndDir, ':')
+	if !ok || err != nil || node < 0 || colon < 0 {
 		return quorum.Voter{}, malformed
 	}
-	directory, err := kafka.ParseUUID(rest[at+1:])
-	host, port, ok := config.ParseHostPort(rest[:at])
+	directory, err := kafka.ParseUUID(addressAndDir[colon+1:])
+	host, port, ok := config.ParseHostPort(addressAndDir[:colon])
 	if err != nil || !ok || directory.IsZero() {
 		return quorum.Voter{}, malformed
 	}

@@ -10,8 +10,8 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 )
 
-// bootstrapRecords returns the first records of a new cluster: its feature levels, and then its SCRAM users.
-// It returns an error if the options need more than the chosen metadata.version has.
+// bootstrapRecords returns the first records of a new cluster, which are its feature levels followed by its SCRAM
+// users. It returns an error if an option requires a newer metadata.version than the chosen one.
 func (o *FormatOptions) bootstrapRecords(dynamicQuorum bool) ([]metadata.Record, error) {
 	levels, err := parseFeatureLevels(o.Features)
 	if err != nil {
@@ -25,14 +25,13 @@ func (o *FormatOptions) bootstrapRecords(dynamicQuorum bool) ([]metadata.Record,
 	if err != nil {
 		return nil, err
 	}
-	tooOld := func(what string, needed metadata.MetadataVersion) error {
+	tooOld := func(option string, needed metadata.MetadataVersion) error {
 		return fmt.Errorf("%s needs metadata.version %v or later, not %v: choose a later --release-version",
-			what, needed, version)
+			option, needed, version)
 	}
 	switch level, given := levels[metadata.FeatureKRaftVersion]; {
 	case given && (level > 0) != dynamicQuorum:
-		return nil, errors.New("kraft.version must be 0 with controller.quorum.voters and 1 without it: " +
-			"leave out --feature kraft.version")
+		return nil, errors.New("kraft.version must be 0 with controller.quorum.voters and 1 without it: " + "omit --feature kraft.version")
 	case (o.Standalone || len(o.InitialControllers) > 0) && version < metadata.MetadataVersion39IV0:
 		return nil, tooOld("a dynamic quorum", metadata.MetadataVersion39IV0)
 	case len(users) > 0 && version < metadata.MetadataVersion35IV2:
@@ -48,7 +47,7 @@ func (o *FormatOptions) bootstrapRecords(dynamicQuorum bool) ([]metadata.Record,
 		}
 		switch {
 		case level == 0, f.Name == metadata.FeatureMetadataVersion:
-		case f.Name == metadata.FeatureKRaftVersion: // It is stored in the control records of the log.
+		case f.Name == metadata.FeatureKRaftVersion: // kraft.version is stored in the control records of the log instead.
 		case version < f.Needs(level):
 			return nil, tooOld(fmt.Sprintf("%s=%d", f.Name, level), f.Needs(level))
 		default:
@@ -58,7 +57,8 @@ func (o *FormatOptions) bootstrapRecords(dynamicQuorum bool) ([]metadata.Record,
 	return slices.Concat(records, users), nil
 }
 
-// metadataVersion returns the level that ReleaseVersion or the feature metadata.version asks for.
+// metadataVersion returns the version that ReleaseVersion or the feature metadata.version selects, or the newest
+// version if neither is set.
 func (o *FormatOptions) metadataVersion(levels map[string]int16) (metadata.MetadataVersion, error) {
 	level, given := levels[metadata.FeatureMetadataVersion]
 	switch {
@@ -77,7 +77,7 @@ func (o *FormatOptions) metadataVersion(levels map[string]int16) (metadata.Metad
 	return version, nil
 }
 
-// parseFeatureLevels reads name=level pairs and checks them against the supported features.
+// parseFeatureLevels parses name=level pairs and checks them against the supported features.
 func parseFeatureLevels(pairs []string) (map[string]int16, error) {
 	levels := map[string]int16{}
 	for _, pair := range pairs {

@@ -16,13 +16,14 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// scramRecords returns the first users of a cluster. Its errors quote nothing: they would have passwords.
+// scramRecords returns the records of the users in AddSCRAM. Its errors never quote the input, which contains
+// passwords.
 func (o *FormatOptions) scramRecords() ([]metadata.Record, error) {
 	var records []metadata.Record
 	for i, text := range o.AddSCRAM {
 		record, err := parseSCRAM(text)
 		if err != nil {
-			return nil, fmt.Errorf("--add-scram number %d: %w; it has the form 'SCRAM-SHA-512=[name=alice,password=secret]'", i+1, err)
+			return nil, fmt.Errorf("--add-scram number %d: %w; the expected form is 'SCRAM-SHA-512=[name=alice,password=secret]'", i+1, err)
 		}
 		records = append(records, record)
 	}
@@ -41,7 +42,7 @@ func parseSCRAM(text string) (metadata.Record, error) {
 	for list != "" {
 		found := field.FindStringSubmatch(list)
 		if found == nil {
-			return nil, errors.New("want only name, password, salt, saltedpassword and iterations, and quotes around what has a comma")
+			return nil, errors.New("want only name, password, salt, saltedpassword and iterations, with quotes around values that contain a comma")
 		}
 		fields[found[1]], list = found[2]+found[3], list[len(found[0]):]
 	}

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// The limits under attack are small, so that a few connections exhaust them.
+// The limits in these tests are small, so that a few connections exhaust them.
 const maxConnections, maxRequests = 12, 4
 
 // AttackService runs Attack against one service, on a separate host that uses the node as its cluster. Every service
@@ -35,9 +35,9 @@ func (n *Node) AttackService(t *testing.T, services service.Services, target ser
 	Attack(t, http.HandlerFunc(serve), probe, routes)
 }
 
-// Attack checks that no route lets one client lock another client out. For each route and each way to stall, one
-// address opens more connections than the server has. A GET of the path probe from another address must still succeed.
-// Attack also checks that each route refuses a browser after DNS rebinding. Routes are patterns of http.ServeMux.
+// Attack checks that no route lets one client starve another client. For each route and each kind of stall, one address
+// opens more connections than the server allows. A GET of the path probe from another address must still succeed.
+// Attack also checks that each route rejects a browser after DNS rebinding. Routes are patterns of http.ServeMux.
 func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 	t.Helper()
 	server := &service.Server{MaxConnections: maxConnections, Logger: slog.New(slog.DiscardHandler)}
@@ -48,25 +48,25 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 		line := wildcard.ReplaceAllString(strings.TrimSuffix(route, "{$}"), "1") + " HTTP/1.1\r\n"
 		rebound := Send(t, attacker, line+"Host: evil.test\r\nUser-Agent: Mozilla/5.0\r\n\r\n")
 		if status := Status(rebound); status != http.StatusForbidden {
-			t.Errorf("%s after DNS rebinding: status %d, want 403", route, status)
+			t.Errorf("%s after DNS rebinding: got status %d, want 403", route, status)
 		}
 		_ = rebound.Close()
-		for name, rest := range map[string]string{
+		for name, tail := range map[string]string{
 			"body is never sent":     "Content-Length: 9\r\n\r\n",
 			"response is never read": "\r\n",
 		} {
 			var held []net.Conn
 			for range maxConnections + 1 {
-				held = append(held, Send(t, attacker, line+"Host: x\r\n"+rest))
+				held = append(held, Send(t, attacker, line+"Host: x\r\n"+tail))
 			}
 			// Connections are accepted in order, so the attack is in place when this one gets a response or ends.
 			last := Send(t, attacker, "OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n")
 			Status(last)
 			conn := Send(t, victim, "GET "+probe+" HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
 			if status := Status(conn); status != http.StatusOK {
-				t.Errorf("%s whose %s: another client gets status %d", route, name, status)
+				t.Errorf("%s whose %s: another client got status %d, want 200", route, name, status)
 			}
-			_, _ = io.Copy(io.Discard, conn) // The server closes it after the request has released everything.
+			_, _ = io.Copy(io.Discard, conn) // The server closes the connection after the request has released its resources.
 			for _, c := range append(held, last, conn) {
 				_ = c.(*net.TCPConn).SetLinger(0) // Thousands of sockets in TIME_WAIT would use up the ports.
 				_ = c.Close()
@@ -82,7 +82,7 @@ func Listen(t testing.TB, server *service.Server, handler http.Handler, from str
 	if err != nil {
 		t.Fatal(err)
 	}
-	server.Serve(disguisedListener{l, &net.TCPAddr{IP: net.ParseIP(from)}}, handler)
+	server.Serve(spoofingListener{l, &net.TCPAddr{IP: net.ParseIP(from)}}, handler)
 	return l.Addr().String()
 }
 
@@ -107,22 +107,22 @@ func Status(conn net.Conn) int {
 	return resp.StatusCode
 }
 
-type disguisedListener struct {
+type spoofingListener struct {
 	net.Listener
 	from net.Addr
 }
 
-func (l disguisedListener) Accept() (net.Conn, error) {
+func (l spoofingListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return disguisedConn{conn, l.from}, nil
+	return spoofedConn{conn, l.from}, nil
 }
 
-type disguisedConn struct {
+type spoofedConn struct {
 	net.Conn
 	from net.Addr
 }
 
-func (c disguisedConn) RemoteAddr() net.Addr { return c.from }
+func (c spoofedConn) RemoteAddr() net.Addr { return c.from }

@@ -21,21 +21,22 @@ import (
 )
 
 const (
-	// secondClusterFile marks the metadata log of a node that has stopped because of another quorum, and holds
-	// the reason. Without it the node would serve clients for a moment after every restart.
+	// secondClusterFile marks the metadata log of a node that has stopped because of another quorum, and holds the
+	// reason. Without the file, the node would serve clients for a moment after every restart.
 	secondClusterFile = "second-cluster"
-	// otherQuorumPause limits how often a node asks other controllers for their quorum.
+	// otherQuorumPause is the minimum time between two DescribeQuorum requests to other controllers.
 	otherQuorumPause = 200 * time.Millisecond
 )
 
-// watchForOtherQuorum returns an error when this node turns out to be a voter of a second cluster that has the
-// ID of an older one. See founding.go for how that can happen.
+// WatchForOtherQuorum returns an error when this node turns out to be a voter of a second cluster that has the ID of an
+// older cluster. DetectCluster describes how that can happen. It returns nil when ctx ends.
 //
-// The voters of the older cluster keep sending raft messages to this node's previous disk. The second cluster
-// has no reason to send anything to them, so only its nodes stop. A message alone stops nothing: this node
-// connects to the sender with its own TLS and SASL settings, and the sender must show a working quorum.
+// The voters of the older cluster keep sending raft messages that are addressed to this node's previous disk. The
+// second cluster has no reason to send anything to them, so only its nodes stop. A message alone is not enough to stop
+// a node. This node connects to the sender with its own TLS and SASL settings, and the sender must show a working
+// quorum.
 //
-// Differs from Kafka: there both clusters keep running.
+// Differs from Kafka: in Kafka both clusters keep running.
 func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
 	b := m.Config
 	peers := m.Peers
@@ -55,7 +56,7 @@ func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
 		}
 		if time.Since(warned) >= time.Minute && ctx.Err() == nil {
 			warned = time.Now()
-			m.Logger.Warn("A controller that leads no other quorum sends messages for an earlier disk of this node",
+			m.Logger.Warn("A controller sends messages for an earlier disk of this node, but does not lead another quorum",
 				"controller", int32(sender), "address", address,
 				"hint", "if the disk of this node was replaced, this node may have founded a second cluster: stop it; "+
 					"if the other controller is left over from an earlier cluster, stop that controller")
@@ -66,15 +67,15 @@ func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
 	}
 }
 
-// isOtherQuorum reports whether resp describes a working quorum that has a voter with this node's ID, and no
-// voter in common with own. A deposed leader of this node's own quorum fails the test: it shares voters with
-// own, or has not heard from a majority within the election timeout.
+// isOtherQuorum reports whether resp describes a working quorum that has a voter with this node's ID, and no voter in
+// common with own. A deposed leader of this node's own quorum does not qualify, because it shares voters with own or
+// has not heard from a majority within the election timeout.
 func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *config.Broker) bool {
 	if resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return false
 	}
-	voters := resp.Topics[0].Partitions[0].CurrentVoters // Only an active leader lists them.
-	var nowMs int64                                      // By the leader's clock, which it reports for itself.
+	voters := resp.Topics[0].Partitions[0].CurrentVoters // Only an active leader lists the voters.
+	var nowMs int64                                      // The leader reports its current time as its own last fetch timestamp.
 	for _, v := range voters {
 		nowMs = max(nowMs, v.LastFetchTimestamp)
 	}
@@ -105,7 +106,7 @@ func (m *Member) markSecondCluster(leader kafka.NodeID, address string) error {
 	return errors.Join(errors.New(reason), vfs.WriteFileAtomic(m.FS, secondClusterPath(m.Config.MetadataDir), []byte(reason)))
 }
 
-// checkSecondCluster returns an error if markSecondCluster was called in an earlier run.
+// CheckSecondCluster returns an error if WatchForOtherQuorum has stopped this node in an earlier run.
 func CheckSecondCluster(fsys vfs.FS, metadataDir string) error {
 	path := secondClusterPath(metadataDir)
 	reason, err := vfs.ReadFile(fsys, path)

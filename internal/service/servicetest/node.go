@@ -1,4 +1,3 @@
-// Package servicetest runs brokers with HTTP services for the tests of those services.
 package servicetest
 
 import (
@@ -14,17 +13,17 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// Node is a running broker, with its data in memory.
+// Node is a running broker that keeps its data in memory.
 type Node struct {
 	*broker.Node
-	// Kafka is host:port of its listener PLAINTEXT.
+	// Kafka is the host:port of the broker's PLAINTEXT listener.
 	Kafka string
-	// Console, Registry and REST are URLs without a slash at the end.
+	// Console, Registry and REST are the URLs of the services' ports, without a trailing slash.
 	Console, Registry, REST string
 }
 
-// Start starts n brokers with the ids 1 to n, of which the first is also the only controller, until
-// the test ends. Settings are key=value.
+// Start starts n brokers with the IDs 1 to n, and stops them when the test ends. The first broker is also the only
+// controller. Each setting has the form key=value.
 func Start(t testing.TB, services service.Services, n int, settings ...string) []*Node {
 	t.Helper()
 	var nodes []*Node
@@ -50,11 +49,11 @@ func Start(t testing.TB, services service.Services, n int, settings ...string) [
 	return nodes
 }
 
-// Stop shuts the broker down; it may be called again.
+// Stop shuts the broker down. It may be called more than once.
 func (n *Node) Stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	_ = n.Shutdown(ctx) // Shutdowns have their own tests.
+	_ = n.Shutdown(ctx) // Other tests cover shutdown errors.
 }
 
 // Stub returns the definition of a service with the conventional path and listener key for its name.
