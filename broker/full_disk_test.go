@@ -122,7 +122,7 @@ func TestFullDiskIsReportedByReadinessAndMetrics(t *testing.T) {
 	if err := c.produceBig("t", 0); !errors.Is(err, kerr.KafkaStorageError) {
 		t.Fatalf("produce on a full disk: %v", err)
 	}
-	if body := ready(); !strings.HasPrefix(body, "ok\nlog.dirs: /a takes no writes since ") || !strings.Contains(body, "no space left on device") {
+	if body := ready(); !strings.HasPrefix(body, "ok\nlog.dirs: /a has rejected writes since ") || !strings.Contains(body, "no space left on device") {
 		t.Errorf("the readiness of a node with a full disk: %s", body)
 	}
 	n.scrape().want(1, "moldau_log_directory_refuses_writes", "logdirectory", "/a")

@@ -181,7 +181,7 @@ func TestJSONScalarsAreCoercedLikeJackson(t *testing.T) {
 	for _, c := range [][2]string{
 		{`POST /subjects/a/versions {"schema":"\"int\"","version":"1","metadata":{"properties":{"n":1}}}`, `"n":"1"`},
 		{`POST /subjects/b/versions {"schema":"[]","references":[{"name":"a","subject":"a","version":"1"}]}`, "200"},
-		{`POST /subjects/b/versions {"schema":"\"int\"","version":"one"}`, `version\" cannot be this string`},
+		{`POST /subjects/b/versions {"schema":"\"int\"","version":"one"}`, `version\" cannot be of type string`},
 		{`PUT /config/a {"normalize":"true"}`, "200"},
 		{"GET /config/a", `"normalize":true`},
 	} {

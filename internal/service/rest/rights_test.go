@@ -156,7 +156,7 @@ func TestNobodyVouchesForThemselves(t *testing.T) {
 			t.Error("a forged voucher is taken")
 		}
 		client.Close()
-		from(t, node, "10.1.2.3").want("GET /topics", 403, "only for its own machine")
+		from(t, node, "10.1.2.3").want("GET /topics", 403, "accepts only local connections")
 	}
 }
 

@@ -324,9 +324,9 @@ const steps = {
     await use("orders");
     await see("order-59");
     await use("Settings");
-    await see(/User:alice lacks the ACL DESCRIBE_CONFIGS on topic orders/i);
+    await see(/User:alice does not have the ACL DESCRIBE_CONFIGS on topic orders/i);
     await act("Send a record", { Value: "x" }, "Send");
-    await see(/User:alice lacks the ACL WRITE on topic orders/i);
+    await see(/User:alice does not have the ACL WRITE on topic orders/i);
     await check("refused");
   },
 };
