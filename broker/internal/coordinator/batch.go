@@ -11,19 +11,19 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// batch is the open batch of a partition: records that are replayed and not yet
-// appended, and who waits for them. Without records nobody waits.
+// batch is the open batch of a partition. It holds records that are replayed but not yet appended, and the operations
+// that wait for them. An empty batch has no waiters.
 type batch[R any] struct {
 	builder record.Builder
 	waiters []waiter
-	// begun is when the first record was added, position the journal's before it.
-	begun    time.Time
+	// start is the time when the first record was added, and position is the journal position before that record.
+	start    time.Time
 	position int
-	// proof goes with the batch of a transaction.
+	// proof is the transaction verification result that is appended with a transactional batch.
 	proof producerstate.Proof
 }
 
-// write puts the records of a decision into the batch and its waiter behind it.
+// write adds the records of an operation to the open batch, and arranges for done to be called when they are committed.
 func (p *partition[S, R]) write(now time.Time, r Result[R], done func(error)) {
 	w := waiter{hook: r.Done, done: done, deadline: now.Add(p.rt.settings().WriteTimeout)}
 	if len(r.Records) == 0 {
@@ -41,19 +41,18 @@ func (p *partition[S, R]) write(now time.Time, r Result[R], done func(error)) {
 	p.append(now, r, w)
 }
 
-// maxUncommitted bounds the changes that are remembered while the high watermark
-// stands still.
+// maxUncommitted limits the size of the journal while the high watermark is not advancing.
 const maxUncommitted = 1 << 17
 
-// writable returns the error with which a write is refused now.
+// writable returns an error if the partition cannot accept a write now.
 func (p *partition[S, R]) writable() error {
 	if p.env.Journal.Len() >= maxUncommitted {
-		return fmt.Errorf("%d changes are not committed: %w", maxUncommitted, kerr.CoordinatorNotAvailable)
+		return fmt.Errorf("%d changes are waiting to be committed: %w", maxUncommitted, kerr.CoordinatorNotAvailable)
 	}
 	return p.rt.opts.Log.CheckAppend(p.tp, p.epoch)
 }
 
-// park lets the waiter wait for all that was written before.
+// park delays the waiter until all earlier writes are committed.
 func (p *partition[S, R]) park(now time.Time, w waiter) {
 	switch {
 	case p.batch.builder.Count() > 0:
@@ -65,32 +64,32 @@ func (p *partition[S, R]) park(now time.Time, w waiter) {
 	}
 }
 
-// recordOverhead bounds what a record needs beside key and value: its length,
-// attributes, deltas, the lengths of key and value, and the header count.
+// recordOverhead is an upper bound on the size of a record without its key and value. It covers the length, attributes,
+// deltas, key and value lengths, and header count.
 const recordOverhead = 1 + 6*10
 
-// append replays the records of one decision and adds them to the batch. The
-// waiter belongs to the batch that takes the last one.
+// append replays the records of one operation and adds them to the open batch. If the records span several batches, the
+// waiter is attached to the last batch.
 func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 	producer := NoProducer
 	if r.Producer != nil {
 		producer = *r.Producer
 	}
-	alone := producer != NoProducer // A batch belongs to one producer.
-	whole := r.Atomic || alone
+	transactional := producer != NoProducer // A batch can hold the records of only one producer.
+	atomic := r.Atomic || transactional
 	encoded, size := p.encode(r.Records)
-	if err := p.checkSize(now, encoded, size, r.Reserve, whole); err != nil {
+	if err := p.checkSize(now, encoded, size, r.Reserve, atomic); err != nil {
 		p.complete(now, w, err)
 		return
 	}
-	if alone || whole && !p.roomFor(size) {
+	if transactional || atomic && !p.roomFor(size) {
 		if err := p.flush(now); err != nil {
 			p.complete(now, w, err)
 			return
 		}
 	}
 	for i, kv := range encoded {
-		if !whole && !p.roomFor(kv.size()) {
+		if !atomic && !p.roomFor(kv.size()) {
 			if err := p.flush(now); err != nil {
 				p.complete(now, w, err)
 				return
@@ -100,7 +99,7 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 			p.begin(now, producer)
 			p.batch.proof = r.Proof
 		}
-		if err := p.contain(func() { p.shard.Replay(p.batch.builder.NextOffset(), producer, r.Records[i]) }); err != nil {
+		if err := p.recoverPanic(func() { p.shard.Replay(p.batch.builder.NextOffset(), producer, r.Records[i]) }); err != nil {
 			p.batch.waiters = append(p.batch.waiters, w)
 			p.abort(now, err)
 			return
@@ -108,8 +107,8 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 		p.batch.builder.Append(now.UnixMilli(), kv.key, kv.value)
 	}
 	p.batch.waiters = append(p.batch.waiters, w)
-	if alone || p.rt.settings().AppendLinger == 0 || !p.roomFor(0) {
-		// The failure is told to all who wait for the batch.
+	if transactional || p.rt.settings().AppendLinger == 0 || !p.roomFor(0) {
+		// flush reports a failure to every waiter of the batch.
 		_ = p.flush(now)
 	}
 }
@@ -128,15 +127,14 @@ func (p *partition[S, R]) encode(records []R) (encoded []keyValue, size int) {
 	return encoded, size
 }
 
-// checkSize refuses records that the log will not take in any batch: all
-// together if they are whole, otherwise each. When they are appended, those who
-// share the batch would pay for it too.
-func (p *partition[S, R]) checkSize(now time.Time, records []keyValue, size, reserve int, whole bool) error {
+// checkSize rejects records that exceed the log's maximum batch size. It checks them together if atomic is set, and one
+// by one otherwise. Without this check, the append would also fail the other operations in the batch.
+func (p *partition[S, R]) checkSize(now time.Time, records []keyValue, size, reserve int, atomic bool) error {
 	limit := p.rt.opts.Log.MaxBatchSize(p.tp)
 	if limit <= 0 || record.HeaderSize+size+reserve <= limit {
-		return nil // without a limit the log is not here any more, and says so.
+		return nil // A limit of 0 means that the partition has moved, which the append will report.
 	}
-	if whole {
+	if atomic {
 		return p.checkBatch(now, records, reserve, limit)
 	}
 	for i := range records {
@@ -150,7 +148,7 @@ func (p *partition[S, R]) checkSize(now time.Time, records []keyValue, size, res
 	return nil
 }
 
-// checkBatch makes the batch to see how large it is, compressed as it will be.
+// checkBatch builds and compresses a trial batch and returns an error if it exceeds the limit.
 func (p *partition[S, R]) checkBatch(now time.Time, records []keyValue, reserve, limit int) error {
 	o := record.NewOptions(p.lastWritten)
 	o.Codec = p.rt.settings().Compression
@@ -159,7 +157,7 @@ func (p *partition[S, R]) checkBatch(now time.Time, records []keyValue, reserve,
 		builder.Append(now.UnixMilli(), kv.key, kv.value)
 	}
 	if size := builder.Build().Size() + reserve; size > limit {
-		return kafka.Errorf(kerr.MessageTooLarge, "what is to be stored needs a batch of %d bytes, %s takes %d: raise its max.message.bytes",
+		return kafka.Errorf(kerr.MessageTooLarge, "the records need a batch of %d bytes, but topic %s accepts at most %d; increase its max.message.bytes",
 			size, p.tp.Topic, limit)
 	}
 	return nil
@@ -169,22 +167,22 @@ func (p *partition[S, R]) roomFor(size int) bool {
 	return p.batch.builder.Len()+size < p.rt.opts.Log.MaxBatchSize(p.tp)
 }
 
-// begin opens a batch after the last record written.
+// begin opens a new batch at the end of the log.
 func (p *partition[S, R]) begin(now time.Time, producer Producer) {
 	o := record.NewOptions(p.lastWritten)
 	o.Codec = p.rt.settings().Compression
-	o.BaseSequence = 0 // As in Kafka, without a producer, too.
+	o.BaseSequence = 0 // Kafka uses base sequence 0 even for batches without a producer.
 	if producer != NoProducer {
 		o.ProducerID, o.ProducerEpoch = producer.ID, producer.Epoch
 		o.Transactional = true
 	}
 	p.batch.builder.Reset(o)
-	p.batch.begun = now
+	p.batch.start = now
 	p.batch.position = p.env.Journal.End()
 }
 
-// flush appends the open batch, if any. On failure what it has changed is taken
-// back, everyone in it is told, and the error returned.
+// flush appends the open batch, if there is one. If the append fails, flush rolls back the batch's changes, fails its
+// waiters and returns the error.
 func (p *partition[S, R]) flush(now time.Time) error {
 	if p.batch.builder.Count() == 0 {
 		return nil
@@ -195,8 +193,8 @@ func (p *partition[S, R]) flush(now time.Time) error {
 	case err == nil && end != want:
 		err = p.diverged(now, end, want)
 	case err != nil:
-		if !notLeader(err) && !producersFault(err) {
-			p.log.Error("Could not write", "error", err)
+		if !notLeader(err) && !isProducerError(err) {
+			p.log.Error("Could not append to the coordinator's log", "error", err)
 		}
 		p.abort(now, err)
 	default:
@@ -226,15 +224,15 @@ func (p *partition[S, R]) appended(now time.Time, end kafka.Offset) {
 	p.release(now)
 }
 
-// diverged loads the shard again because the log does not end where it should:
-// somebody else has written to it.
+// diverged reloads the shard after an append returned an unexpected end offset, which means that another writer has
+// appended to the log.
 func (p *partition[S, R]) diverged(now time.Time, end, want kafka.Offset) error {
-	p.log.Error("The log has changed beside its coordinator, which loads its state again", "end", int64(end), "want", int64(want))
+	p.log.Error("The coordinator's log has an unexpected end offset; reloading the state", "end", int64(end), "want", int64(want))
 	p.reload(now)
-	return fmt.Errorf("the log ends at %d, the state at %d: %w", end, want, kerr.NotCoordinator)
+	return fmt.Errorf("the log ends at offset %d, but the coordinator expected %d: %w", end, want, kerr.NotCoordinator)
 }
 
-// resetBatch empties the batch and keeps its memory if that is not too much.
+// resetBatch empties the batch. It keeps the buffer unless the buffer exceeds MaxCachedBuffer.
 func (p *partition[S, R]) resetBatch() {
 	if p.batch.builder.Len() > p.rt.settings().MaxCachedBuffer {
 		p.batch.builder = record.Builder{}
@@ -243,7 +241,7 @@ func (p *partition[S, R]) resetBatch() {
 	p.batch.builder.Reset(record.NewOptions(p.lastWritten))
 }
 
-// abort takes back what the open batch has changed and fails who waits for it.
+// abort rolls back the changes of the open batch and fails its waiters.
 func (p *partition[S, R]) abort(now time.Time, err error) {
 	if p.batch.builder.Count() == 0 && len(p.batch.waiters) == 0 {
 		return
@@ -261,14 +259,14 @@ func (p *partition[S, R]) abort(now time.Time, err error) {
 type Marker struct {
 	Producer
 	Committed bool
-	// CoordinatorEpoch is the transaction coordinator's.
+	// CoordinatorEpoch is the epoch of the transaction coordinator.
 	CoordinatorEpoch int32
-	// TransactionVersion and IfUnchanged are those of producerstate.Append.
+	// TransactionVersion and IfUnchanged are passed to the log in producerstate.Append.
 	TransactionVersion int16
 	IfUnchanged        *producerstate.Entry
 }
 
-// Batch gives what is appended for the marker, and how.
+// Batch returns the control batch for the marker and the options for appending it.
 func (m Marker) Batch(now time.Time) (record.Batch, producerstate.Append) {
 	end := record.EndTxnMarker{Commit: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch}
 	return record.NewEndTxnBatch(end, now.UnixMilli(), m.ID, m.Epoch),
@@ -277,7 +275,7 @@ func (m Marker) Batch(now time.Time) (record.Batch, producerstate.Append) {
 
 // endTransaction appends and replays a marker.
 func (p *partition[S, R]) endTransaction(now time.Time, m Marker, done func(error)) {
-	err := p.refusal()
+	err := p.checkActive()
 	if err == nil {
 		err = p.writable()
 	}
@@ -288,8 +286,8 @@ func (p *partition[S, R]) endTransaction(now time.Time, m Marker, done func(erro
 		done(err)
 		return
 	}
-	marker, as := m.Batch(now)
-	end, err := p.rt.opts.Log.AppendAs(p.tp, p.epoch, marker, as)
+	marker, appendOpts := m.Batch(now)
+	end, err := p.rt.opts.Log.AppendAs(p.tp, p.epoch, marker, appendOpts)
 	if err == nil && end != p.lastWritten+1 {
 		err = p.diverged(now, end, p.lastWritten+1)
 	}
@@ -297,8 +295,8 @@ func (p *partition[S, R]) endTransaction(now time.Time, m Marker, done func(erro
 		done(err)
 		return
 	}
-	if p.contain(func() { p.shard.ReplayEndTransaction(m.Producer, m.Committed) }) != nil {
-		p.reload(now) // It is in the log.
+	if p.recoverPanic(func() { p.shard.ReplayEndTransaction(m.Producer, m.Committed) }) != nil {
+		p.reload(now) // The marker is already in the log, so it cannot be rolled back.
 		done(kerr.NotCoordinator)
 		return
 	}

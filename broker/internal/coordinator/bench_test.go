@@ -12,15 +12,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// BenchmarkWrite measures writes of one record each from many callers.
+// BenchmarkWrite measures concurrent single-record writes.
 func BenchmarkWrite(b *testing.B) {
 	log := coordinatortest.NewLog()
-	rt := coordinator.New(coordinator.Options[*words, string]{
+	rt := coordinator.New(coordinator.Options[*wordShard, string]{
 		Name: "bench", Topic: tp.Topic, NodeID: self, Log: log, Codec: wordCodec{},
 		Settings: func() coordinator.Settings { return coordinator.Settings{AppendLinger: coordinator.AdaptiveLinger} },
 		Logger:   slog.New(slog.DiscardHandler),
-		NewShard: func(_ kafka.TopicPartition, env coordinator.Env) *words {
-			return &words{Env: env, list: make(map[int]string), gaveUp: func(error) {}}
+		NewShard: func(_ kafka.TopicPartition, env coordinator.Env) *wordShard {
+			return &wordShard{Env: env, list: make(map[int]string), onUnload: func(error) {}}
 		},
 	})
 	ctx, cancel := context.WithCancel(b.Context())
@@ -28,13 +28,13 @@ func BenchmarkWrite(b *testing.B) {
 	go func() { ended <- rt.Run(ctx) }()
 	rt.Follow(coordinatortest.Led(tp.Topic, 1, self, 1))
 	write := func() error {
-		return rt.Write(ctx, tp, func(s *words, _ time.Time) (coordinator.Result[string], error) {
+		return rt.Write(ctx, tp, func(s *wordShard, _ time.Time) (coordinator.Result[string], error) {
 			clear(s.list)
 			return coordinator.Result[string]{Records: []string{"a record of some length"}}, nil
 		})
 	}
 	for write() != nil {
-		runtime.Gosched() // until it is loaded.
+		runtime.Gosched() // Wait until the partition is loaded.
 	}
 	b.ReportAllocs()
 	b.SetParallelism(32)

@@ -1,37 +1,31 @@
-// Package coordinator runs replicated state machines over the partitions of an
-// internal topic: groups over __consumer_offsets, transactions over
-// __transaction_state, share state over __share_group_state.
+// Package coordinator runs replicated state machines over the partitions of an internal topic. Groups use
+// __consumer_offsets, transactions use __transaction_state, and share groups use __share_group_state.
 //
-// A Shard is the state machine of one partition: it decides and replays, and
-// knows no goroutine, lock, clock or log. The Runtime gives it all of these:
+// A Shard is the state machine of one partition. It handles operations and replays records, and it has no goroutines,
+// locks, clock or log of its own. The Runtime provides these:
 //
-//   - Follow takes over the metadata. For each partition that this broker leads a
-//     shard is built by replaying its log, on a goroutine of its own; meanwhile
-//     every operation is refused with COORDINATOR_LOAD_IN_PROGRESS. When another
-//     broker leads, everything that waits fails with NOT_COORDINATOR. The shards
-//     hear of the change, too.
-//   - A write runs on the event loop that owns the partition: it decides, its
-//     records are replayed at once, batched, appended to the log, and its
-//     caller is released when the high watermark has passed the batch.
-//   - A read runs on the same loop, at once, and sees only what is committed.
-//   - Timers are data, by key; the loop fires those that are due, and again if
-//     what they decide cannot be written.
-//   - Settings may change while it runs.
+//   - Follow applies a metadata update. For each partition that this broker leads, a separate goroutine builds a shard
+//     by replaying the log. Until it finishes, operations fail with COORDINATOR_LOAD_IN_PROGRESS. When another broker
+//     becomes the leader, pending operations fail with NOT_COORDINATOR. The shards also receive the update.
+//   - A write runs on the event loop that owns the partition. Its records are replayed immediately, batched and
+//     appended to the log. The write completes when the high watermark has passed the batch.
+//   - A read runs on the same loop without waiting for replication, and sees only committed state.
+//   - Timers are identified by key. The loop fires expired timers, and fires a timer again if its records cannot be
+//     written.
+//   - Settings may change while the runtime is running.
 //
-// The Journal makes that possible with plain Go maps: it remembers what records
-// have changed and is not committed yet, takes it back when an append fails, and
-// hides it from reads (docs/adr/0002-coordinators-without-timelines.md).
+// Shards keep their state in plain Go maps. The Journal records uncommitted changes to these maps, rolls them back when
+// an append fails, and hides them from reads (docs/adr/0002-coordinators-without-timelines.md).
 //
-// What always holds: a shard is touched by one goroutine only; a released
-// caller never saw state that a failover can lose; the shard's maps are those
-// of its log; an operation that fails, by whatever, has changed none of them.
-// Nothing that a shard does ends the process, and no time that a client chooses
-// keeps a loop busy.
+// Invariants:
 //
-// No goroutine waits per request here: callers may block on their own.
+//   - Only one goroutine at a time accesses a shard.
+//   - A completed operation never saw state that a failover can lose.
+//   - A shard's maps match its log, and a failed operation leaves them unchanged.
+//   - A panic in a shard does not end the process, and no client-supplied timeout can make a loop spin.
 //
-// The package does not know what the records mean.
+// The package starts no goroutine per request, and it does not interpret the records.
 //
-// In Apache Kafka: CoordinatorRuntime, CoordinatorShard, CoordinatorLoaderImpl,
-// PartitionWriter, CoordinatorOperationExceptionHelper, SnapshotRegistry.
+// In Apache Kafka: CoordinatorRuntime, CoordinatorShard, CoordinatorLoaderImpl, PartitionWriter,
+// CoordinatorOperationExceptionHelper, SnapshotRegistry.
 package coordinator

@@ -8,8 +8,8 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 )
 
-// ResponseError translates an error of an operation into the one a client of a
-// coordinator understands: those of the log underneath mean nothing to it.
+// ResponseError maps an operation's error to one that the clients of a coordinator expect. These clients do not handle
+// the errors of the underlying log.
 func ResponseError(err error) error {
 	var code *kerr.Error
 	if !errors.As(err, &code) {
@@ -17,7 +17,8 @@ func ResponseError(err error) error {
 	}
 	switch code.Code {
 	case kerr.NetworkException.Code:
-		// Verifying a transaction can end so; old clients only retry a load.
+		// Transaction verification can fail with NETWORK_EXCEPTION. Old clients do not retry that error, but they retry
+		// COORDINATOR_LOAD_IN_PROGRESS.
 		return kerr.CoordinatorLoadInProgress
 	case kerr.UnknownTopicOrPartition.Code, kerr.NotEnoughReplicas.Code, kerr.RequestTimedOut.Code:
 		return kerr.CoordinatorNotAvailable
@@ -30,7 +31,7 @@ func ResponseError(err error) error {
 	}
 }
 
-// producersFault reports whether the log has refused a transaction's batch for the state of its producer.
-func producersFault(err error) bool {
+// isProducerError reports whether the log rejected a transactional batch because of its producer's state.
+func isProducerError(err error) bool {
 	return errors.Is(err, producerstate.ErrMayBeLate) || errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.InvalidTxnState)
 }

@@ -2,19 +2,19 @@ package coordinator
 
 import "slices"
 
-// Journal remembers how records that are not committed have changed a shard's
-// maps. With it they are taken back when they cannot be written, and left out
-// while somebody reads. It belongs to one shard, like the maps.
+// Journal is an undo log of the changes that uncommitted records have made to a shard's maps. The runtime uses it to
+// roll back a failed write and to hide uncommitted changes from reads. Each shard has its own Journal.
 type Journal struct {
 	changes []change
-	// committed counts the changes that are forgotten. A position in the journal
-	// is the number of changes before it, these included.
+	// committed is the number of changes that were committed and discarded. A journal position is the number of
+	// preceding changes, including the discarded ones.
 	committed int
-	// silent says that nothing is remembered: the log is being loaded.
-	silent bool
+	// disabled turns off recording while the log is being loaded.
+	disabled bool
 }
 
-// change is one entry of a map or one field, as it was before or as it will be again.
+// change holds the previous value of a map entry or field. Calling swap undoes the change, and calling it again redoes
+// it.
 type change interface{ swap() }
 
 type entry[K comparable, V any] struct {
@@ -24,24 +24,24 @@ type entry[K comparable, V any] struct {
 	present bool
 }
 
-// Set puts a value into one of the shard's maps. It must be a value that nobody
-// changes any more, or a map that is changed by Set and Delete in its turn.
+// Set stores a value in one of the shard's maps and records the change. Afterwards, the value must be immutable or be
+// modified only through the journal.
 func Set[K comparable, V any](j *Journal, m map[K]V, key K, value V) {
-	remember(j, m, key)
+	recordEntry(j, m, key)
 	m[key] = value
 }
 
-// Delete takes a key out of one of the shard's maps.
+// Delete removes a key from one of the shard's maps and records the change.
 func Delete[K comparable, V any](j *Journal, m map[K]V, key K) {
 	if _, ok := m[key]; ok {
-		remember(j, m, key)
+		recordEntry(j, m, key)
 		delete(m, key)
 	}
 }
 
-// Assign changes a field of the shard, or of something in its maps.
+// Assign sets a field of the shard, or of a value in its maps, and records the change.
 func Assign[V any](j *Journal, to *V, value V) {
-	if !j.silent {
+	if !j.disabled {
 		j.changes = append(j.changes, &field[V]{to, *to})
 	}
 	*to = value
@@ -54,14 +54,14 @@ type field[V any] struct {
 
 func (f *field[V]) swap() { *f.at, f.value = f.value, *f.at }
 
-func remember[K comparable, V any](j *Journal, m map[K]V, key K) {
-	if !j.silent {
+func recordEntry[K comparable, V any](j *Journal, m map[K]V, key K) {
+	if !j.disabled {
 		value, present := m[key]
 		j.changes = append(j.changes, &entry[K, V]{of: m, key: key, value: value, present: present})
 	}
 }
 
-// swap exchanges what is in the map with what is remembered.
+// swap exchanges the map entry with the saved entry.
 func (e *entry[K, V]) swap() {
 	value, present := e.of[e.key]
 	if e.present {
@@ -72,23 +72,23 @@ func (e *entry[K, V]) swap() {
 	e.value, e.present = value, present
 }
 
-// Len is the number of changes that are not committed.
+// Len returns the number of uncommitted changes.
 func (j *Journal) Len() int { return len(j.changes) }
 
-// End is the position after the last change.
+// End returns the journal position after the last change.
 func (j *Journal) End() int { return j.committed + len(j.changes) }
 
-// Commit forgets the changes before a position: they are for ever.
+// Commit makes the changes before position permanent and discards their undo information.
 func (j *Journal) Commit(position int) {
 	n := position - j.committed
 	j.committed = position
 	clear(j.changes[:n])
 	if j.changes = j.changes[n:]; len(j.changes) == 0 {
-		j.changes = nil // A burst's memory is not kept.
+		j.changes = nil // Release the memory that a burst of writes allocated.
 	}
 }
 
-// Rollback takes back the changes from a position on.
+// Rollback undoes all changes at and after position.
 func (j *Journal) Rollback(position int) {
 	from := position - j.committed
 	j.swapBack(from)
@@ -96,7 +96,7 @@ func (j *Journal) Rollback(position int) {
 	j.changes = j.changes[:from]
 }
 
-// Read runs f on what is committed. f must not change anything.
+// Read calls f with all uncommitted changes temporarily undone. f must not modify the shard.
 func (j *Journal) Read(f func()) {
 	j.swapBack(0)
 	defer func() {

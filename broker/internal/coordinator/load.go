@@ -7,21 +7,18 @@ import (
 	"log/slog"
 	"time"
 
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// A load that fails is tried again after minLoadBackoff, then after twice as
-// long each time, up to maxLoadBackoff.
-const (
-	minLoadBackoff = time.Second
-	maxLoadBackoff = 30 * time.Second
-)
+// loadBackoff sets the delays between attempts to load a partition.
+var loadBackoff = backoff.Policy{Min: time.Second, Max: 30 * time.Second}
 
-// maxLoadedBatch bounds the decompressed size of a batch that is loaded.
+// maxLoadedBatch is the maximum decompressed size, in bytes, of a batch during loading.
 const maxLoadedBatch = 512 << 20
 
-// startLoad builds a new shard from the log on a goroutine of its own.
+// startLoad starts a goroutine that builds a new shard from the log.
 func (p *partition[S, R]) startLoad() {
 	rt := p.rt
 	ctx, cancel := context.WithCancel(context.Background())
@@ -42,55 +39,55 @@ func (p *partition[S, R]) startLoad() {
 	p.retryAt = time.Time{}
 	p.attempt++
 	attempt := p.attempt
-	begun := time.Now()
+	start := time.Now()
 	go func() {
 		defer rt.mu.loaders.Done()
 		defer cancel()
-		l := loader[S, R]{p: p, env: Env{Journal: &Journal{silent: true}, Timers: &Timers{}, LeaderEpoch: func() kafka.LeaderEpoch { return p.epoch }}}
+		l := loader[S, R]{p: p, env: Env{Journal: &Journal{disabled: true}, Timers: &Timers{}, LeaderEpoch: func() kafka.LeaderEpoch { return p.epoch }}}
 		var err error
-		if broken := p.contain(func() { err = l.run(ctx) }); broken != nil {
-			err = broken
+		if panicErr := p.recoverPanic(func() { err = l.run(ctx) }); panicErr != nil {
+			err = panicErr
 		}
 		p.loop.post(func(now time.Time) {
 			if p.attempt == attempt && !p.closed {
-				p.loaded(now, &l, err, begun)
+				p.loaded(now, &l, err, start)
 			}
 		})
 	}()
 }
 
-// cancelLoad ends the load that runs, if any. Safe from any goroutine.
+// cancelLoad cancels the load in progress, if any. It may be called from any goroutine.
 func (p *partition[S, R]) cancelLoad() {
 	if cancel := p.loadCancel.Load(); cancel != nil {
 		(*cancel)()
 	}
 }
 
-// loaded takes over what the loader has built. All of it counts as committed for
-// those who read: what the leader before has acknowledged is in the log, and
-// nobody can tell it from the rest before the high watermark is known (KIP-207).
-func (p *partition[S, R]) loaded(now time.Time, l *loader[S, R], err error, begun time.Time) {
+// loaded installs the shard that the loader has built. Reads treat all loaded records as committed. The log contains
+// every write that the previous leader acknowledged, and these cannot be distinguished from unacknowledged writes until
+// the high watermark is known (KIP-207).
+func (p *partition[S, R]) loaded(now time.Time, l *loader[S, R], err error, start time.Time) {
 	if err != nil {
 		p.loadFailed(now, err)
 		return
 	}
-	p.rt.noteLoad(max(now.Sub(begun), 0))
-	p.loadBackoff = 0
+	p.rt.recordLoadTime(max(now.Sub(start), 0))
+	p.loadRetries = 0
 	p.state = active
 	p.shard, p.env = l.shard, l.env
-	p.env.Journal.silent = false
+	p.env.Journal.disabled = false
 	p.lastWritten = l.end
 	p.resetBatch()
 	p.highWatermark.Store(0)
 	p.cancelListener = p.rt.opts.Log.OnHighWatermark(p.tp, p.onHighWatermark)
 	p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))
-	p.log.Log(context.Background(), p.routine(), "Loaded the coordinator's state", "epoch", int32(p.epoch), "records", l.records,
-		"bytes", l.bytes, "skipped", l.unknown, "took", now.Sub(begun))
-	_ = p.contain(func() { p.shard.Loaded(now) })
+	p.log.Log(context.Background(), p.lifecycleLogLevel(), "Loaded the coordinator's state", "epoch", int32(p.epoch), "records", l.records,
+		"bytes", l.bytes, "skipped", l.unknown, "took", now.Sub(start))
+	_ = p.recoverPanic(func() { p.shard.Loaded(now) })
 	p.follow(now, nil, p.rt.image.Load())
 }
 
-func (rt *Runtime[S, R]) noteLoad(took time.Duration) {
+func (rt *Runtime[S, R]) recordLoadTime(took time.Duration) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	rt.mu.loads++
@@ -98,27 +95,27 @@ func (rt *Runtime[S, R]) noteLoad(took time.Duration) {
 	rt.mu.longestLoad = max(rt.mu.longestLoad, took)
 }
 
-// LoadTimes tells how long it has taken to load a partition, with the wait for its turn, since the
-// start; zeros before the first.
+// LoadTimes returns the longest and the mean time to load a partition since the runtime started, including the wait for
+// a free loader. Both are zero before the first load.
 func (rt *Runtime[S, R]) LoadTimes() (longest, mean time.Duration) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	return rt.mu.longestLoad, rt.mu.loadTime / time.Duration(max(rt.mu.loads, 1))
 }
 
-// routine is the level of what every partition says at each start and stop of the
-// broker. Nobody has to read it fifty times of partitions that hold nothing.
-func (p *partition[S, R]) routine() slog.Level {
+// lifecycleLogLevel returns the log level for load and unload messages. Empty partitions log at debug level, so that a
+// broker with 50 of them does not flood its log at every start and stop.
+func (p *partition[S, R]) lifecycleLogLevel() slog.Level {
 	if p.lastWritten == 0 {
 		return slog.LevelDebug
 	}
 	return slog.LevelInfo
 }
 
-// loadFailed leaves the partition without coordinator.
+// loadFailed handles a failed load, which leaves the partition without a coordinator.
 //
-// Differs from Kafka: unless another broker leads, the load is tried again. There
-// the groups are lost until the next election, which a lone broker never sees.
+// Differs from Kafka: the load is retried unless another broker has become the leader. In Kafka the groups stay
+// unavailable until the next leader election, which never happens on a single broker.
 func (p *partition[S, R]) loadFailed(now time.Time, err error) {
 	p.state = failed
 	if notLeader(err) {
@@ -126,15 +123,16 @@ func (p *partition[S, R]) loadFailed(now time.Time, err error) {
 		return
 	}
 	level := slog.LevelError
-	if p.loadBackoff == maxLoadBackoff {
-		level = slog.LevelDebug // It has been said often enough.
+	if loadBackoff.Delay(p.loadRetries-1) == loadBackoff.Max {
+		level = slog.LevelDebug // The error has been logged several times already.
 	}
-	p.loadBackoff = min(max(2*p.loadBackoff, minLoadBackoff), maxLoadBackoff)
-	p.retryAt = now.Add(p.loadBackoff)
-	p.log.Log(context.Background(), level, "Could not load the coordinator's state", "epoch", int32(p.epoch), "error", err, "retry_in", p.loadBackoff)
+	delay := loadBackoff.Delay(p.loadRetries)
+	p.loadRetries++
+	p.retryAt = now.Add(delay)
+	p.log.Log(context.Background(), level, "Could not load the coordinator's state", "epoch", int32(p.epoch), "error", err, "retry_in", delay)
 }
 
-// loader replays a log onto a shard that nobody else knows yet.
+// loader replays a log into a new shard that no other goroutine can access yet.
 type loader[S Shard[R], R any] struct {
 	p     *partition[S, R]
 	shard S
@@ -189,7 +187,7 @@ func (l *loader[S, R]) replayControl(producer Producer, r record.Record) error {
 		l.shard.ReplayEndTransaction(producer, true)
 	case record.ControlAbort:
 		l.shard.ReplayEndTransaction(producer, false)
-	default: // It says nothing to a coordinator.
+	default: // Coordinators ignore other control records.
 	}
 	return nil
 }
@@ -198,7 +196,7 @@ func (l *loader[S, R]) replayRecord(offset kafka.Offset, producer Producer, r re
 	decoded, err := l.p.rt.opts.Codec.Decode(r.Key, r.Value)
 	if errors.Is(err, ErrUnknownRecord) {
 		if l.unknown++; l.unknown == 1 {
-			l.p.log.Warn("Skipped a record; a newer version may have left it", "offset", int64(offset), "error", err)
+			l.p.log.Warn("Skipped a record of an unknown type, which a newer version may have written", "offset", int64(offset), "error", err)
 		}
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// loop is one event loop: a goroutine, a queue, and the partitions hashed to it.
+// loop is an event loop. Its goroutine processes the queued events of the partitions that hash to it.
 type loop[S Shard[R], R any] struct {
 	wake chan struct{}
 
@@ -18,12 +18,11 @@ type loop[S Shard[R], R any] struct {
 		closed bool
 	}
 
-	// partitions are those with a shard, loading or failed. Only the loop's
-	// goroutine touches them.
+	// partitions lists the partitions that are active, loading or failed. Only the loop's goroutine accesses it.
 	partitions []*partition[S, R]
 }
 
-// post queues an event; false when the loop has ended.
+// post queues an event. It returns false if the loop has stopped.
 func (l *loop[S, R]) post(event func(now time.Time)) bool {
 	l.mu.Lock()
 	if l.mu.closed {
@@ -39,21 +38,21 @@ func (l *loop[S, R]) post(event func(now time.Time)) bool {
 	return true
 }
 
-// run handles what is queued, then appends the open batches, then fires timers,
-// until ctx ends.
+// run processes events until ctx is done. Each iteration handles the queued events, fires timers and appends the open
+// batches.
 func (l *loop[S, R]) run(ctx context.Context) {
 	sleep := time.NewTimer(0)
 	defer sleep.Stop()
 	var events []func(time.Time)
 	for ctx.Err() == nil {
-		heard := time.Now()
+		cutoff := time.Now()
 		events = l.take(events)
 		for i, event := range events {
 			event(time.Now())
 			events[i] = nil
 		}
-		next, some := l.tick(time.Now(), heard)
-		if some {
+		next, scheduled := l.tick(time.Now(), cutoff)
+		if scheduled {
 			sleep.Reset(time.Until(next))
 		} else {
 			sleep.Stop()
@@ -67,9 +66,9 @@ func (l *loop[S, R]) run(ctx context.Context) {
 	l.close()
 }
 
-// take swaps the queue for the emptied slice of the last round.
+// take returns the queued events and reuses the previous iteration's slice as the new queue.
 func (l *loop[S, R]) take(emptied []func(time.Time)) []func(time.Time) {
-	const keep = 1024 // a burst's backing array is not kept for ever.
+	const keep = 1024 // Larger slices are dropped, so that a burst does not pin memory.
 	if cap(emptied) > keep {
 		emptied = nil
 	}
@@ -80,19 +79,19 @@ func (l *loop[S, R]) take(emptied []func(time.Time)) []func(time.Time) {
 	return events
 }
 
-// tick appends the batches that are due, expires what waits too long, and fires
-// timers. All that was queued before heard is handled. It tells when it must run again.
-func (l *loop[S, R]) tick(now, heard time.Time) (next time.Time, some bool) {
+// tick runs the time-based work of every partition, and returns the time of the next tick, if one is needed. All events
+// queued before cutoff must already have been handled.
+func (l *loop[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled bool) {
 	for _, p := range l.partitions {
-		at, ok := p.tick(now, heard)
-		if ok && (!some || at.Before(next)) {
-			next, some = at, true
+		at, ok := p.tick(now, cutoff)
+		if ok && (!scheduled || at.Before(next)) {
+			next, scheduled = at, true
 		}
 	}
-	return next, some
+	return next, scheduled
 }
 
-// close unloads every partition and fails what was still queued.
+// close unloads every partition and fails the operations that are still queued.
 func (l *loop[S, R]) close() {
 	l.mu.Lock()
 	l.mu.closed = true

@@ -16,12 +16,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// partitionState is where a partition is in its life:
+// partitionState is the lifecycle state of a partition:
 //
 //	idle -> loading -> active -> idle
-//	           |  ^       |
-//	           v  |       | (the log is not what the state says)
-//	          failed      +--> loading
+//	         |  ^        |
+//	         v  |        | (the log has diverged from the shard)
+//	        failed       +--> loading
 type partitionState int8
 
 const (
@@ -31,8 +31,8 @@ const (
 	failed
 )
 
-// partition is the runtime's view of one partition of the internal topic. Only
-// its loop's goroutine touches it, except for the fields said to be atomic.
+// partition is the runtime's state for one partition of the internal topic. Only its loop's goroutine accesses it,
+// except where a field's comment states otherwise.
 type partition[S Shard[R], R any] struct {
 	rt   *Runtime[S, R]
 	loop *loop[S, R]
@@ -41,41 +41,40 @@ type partition[S Shard[R], R any] struct {
 
 	state partitionState
 	epoch kafka.LeaderEpoch
-	// attempt numbers the loads, so that the end of an abandoned one is ignored.
+	// attempt numbers the loads, so that the result of an abandoned load is ignored.
 	attempt int
-	// retryAt is when a load that has failed is tried again, after loadBackoff;
-	// zero if it is not.
+	// retryAt is the time at which a failed load is retried, or zero if no retry is scheduled.
 	retryAt     time.Time
-	loadBackoff time.Duration
-	// closed says that the runtime has ended.
+	loadRetries int
+	// closed is set when the runtime has stopped.
 	closed bool
 	// loadsQueued counts the queued calls of load (guarded by Runtime.mu).
 	loadsQueued int
 
-	// shard and env are valid while active.
+	// shard and env are valid only while the partition is active.
 	shard S
 	env   Env
 	// lastWritten is the offset after the last record appended.
 	lastWritten kafka.Offset
 	batch       batch[R]
-	// written has a mark for each batch in the log that is not yet committed.
+	// written has one entry for each batch that is appended but not yet committed.
 	written []mark
-	// parked are the operations in the log and not yet committed, by offset.
-	// Invariant: offsets and deadlines do not decrease.
+	// parked holds the operations that wait for the high watermark. Their offsets and deadlines are in non-decreasing
+	// order.
 	parked []parked
-	// reads wait for the end of the loop's round, to be done together.
+	// reads are queued until the end of the loop iteration, so that the journal is unwound only once for all of them.
 	reads []read[S]
 
 	cancelListener func()
-	// loadCancel cancels the load that runs, if any (atomic: Run cancels it too).
+	// loadCancel cancels the load in progress, if any. It is atomic because Run also uses it.
 	loadCancel atomic.Pointer[context.CancelFunc]
-	// highWatermark is the latest told by the log; hwQueued says that an event
-	// to look at it is queued (both atomic: the log's goroutines set them).
+	// highWatermark is the latest high watermark that the log has reported. hwQueued is set while an event to process
+	// it is queued. Both are atomic because the log's goroutines write them.
 	highWatermark atomic.Int64
 	hwQueued      atomic.Bool
 }
 
-// mark says which position of the journal is committed with which offset.
+// mark maps the end offset of a batch to the journal position that is committed with that batch.
 type mark struct {
 	end      kafka.Offset
 	position int
@@ -88,8 +87,7 @@ type waiter struct {
 	deadline time.Time
 }
 
-// parked is a waiter whose outcome is committed when the high watermark has
-// reached offset.
+// parked is an operation that completes when the high watermark reaches offset.
 type parked struct {
 	waiter
 	offset kafka.Offset
@@ -107,25 +105,24 @@ func newPartition[S Shard[R], R any](rt *Runtime[S, R], l *loop[S, R], tp kafka.
 	}
 }
 
-// load handles the election of this broker. A partition that is loaded keeps its
-// state if the broker has led it all along; of epochs in between nobody knows
-// what their leader has written.
+// load handles the election of this broker as the partition's leader. A loaded partition keeps its state if the epoch
+// rose by at most one. If an epoch was skipped, another leader may have written to the log, so the shard is reloaded.
 func (p *partition[S, R]) load(now time.Time, epoch kafka.LeaderEpoch) {
 	if p.closed || epoch < p.epoch {
 		return
 	}
-	another := epoch > p.epoch+1
+	skippedEpoch := epoch > p.epoch+1
 	p.epoch = epoch
 	switch {
 	case p.state == idle || p.state == failed:
-		p.loadBackoff = 0
+		p.loadRetries = 0
 		p.startLoad()
-	case another:
+	case skippedEpoch:
 		p.reload(now)
 	}
 }
 
-// unload gives everything up with err.
+// unload drops the partition's state and fails its pending operations with err.
 func (p *partition[S, R]) unload(now time.Time, err error) {
 	p.cancelLoad()
 	p.attempt++
@@ -135,24 +132,23 @@ func (p *partition[S, R]) unload(now time.Time, err error) {
 	p.epoch = kafka.NoLeaderEpoch
 	p.loop.partitions = slices.DeleteFunc(p.loop.partitions, func(other *partition[S, R]) bool { return other == p })
 	if wasActive {
-		p.giveUp(now, err)
-		p.log.Log(context.Background(), p.routine(), "Unloaded the coordinator's state")
+		p.dropShard(now, err)
+		p.log.Log(context.Background(), p.lifecycleLogLevel(), "Unloaded the coordinator's state")
 	}
 }
 
-// reload builds the shard anew. Who waits finds the coordinator again, as after
-// a failover.
+// reload rebuilds the shard from the log. Pending operations fail with NOT_COORDINATOR, as after a failover.
 func (p *partition[S, R]) reload(now time.Time) {
 	p.cancelLoad()
 	if p.state == active {
 		p.state = failed
-		p.giveUp(now, kerr.NotCoordinator)
+		p.dropShard(now, kerr.NotCoordinator)
 	}
 	p.startLoad()
 }
 
-// giveUp drops the shard and fails all that waits for it.
-func (p *partition[S, R]) giveUp(now time.Time, err error) {
+// dropShard discards the shard and fails its pending operations with err.
+func (p *partition[S, R]) dropShard(now time.Time, err error) {
 	p.cancelListener()
 	p.abort(now, err)
 	waiting, reads := p.parked, p.reads
@@ -163,17 +159,17 @@ func (p *partition[S, R]) giveUp(now time.Time, err error) {
 	for _, r := range reads {
 		r.done(err)
 	}
-	_ = p.contain(func() { p.shard.Unloaded(now, err) })
+	_ = p.recoverPanic(func() { p.shard.Unloaded(now, err) })
 	var none S
 	p.shard, p.env = none, Env{}
 }
 
-// contain runs a piece of the shard. If that breaks an invariant of ours it is
-// the end of what the shard was doing, not of the broker and all its clients.
-func (p *partition[S, R]) contain(f func()) (err error) {
+// recoverPanic calls shard code and converts a panic into an error. A bug in a shard then fails one operation instead
+// of crashing the broker.
+func (p *partition[S, R]) recoverPanic(f func()) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			p.log.Error("An operation has failed by a bug in Moldau", "panic", cause, "stack", string(debug.Stack()))
+			p.log.Error("A coordinator operation panicked; this is a bug in Moldau", "panic", cause, "stack", string(debug.Stack()))
 			err = fmt.Errorf("%w: %v", kerr.UnknownServerError, cause)
 		}
 	}()
@@ -183,21 +179,21 @@ func (p *partition[S, R]) contain(f func()) (err error) {
 
 func (p *partition[S, R]) complete(now time.Time, w waiter, err error) {
 	if w.hook != nil {
-		_ = p.contain(func() { w.hook(now, err) })
+		_ = p.recoverPanic(func() { w.hook(now, err) })
 	}
 	w.done(err)
 }
 
 // execute runs one operation.
 func (p *partition[S, R]) execute(now time.Time, op func(s S, now time.Time) (Result[R], error), done func(error)) {
-	if err := p.refusal(); err != nil {
+	if err := p.checkActive(); err != nil {
 		done(err)
 		return
 	}
 	var result Result[R]
 	var err error
-	if broken := p.contain(func() { result, err = op(p.shard, now) }); broken != nil {
-		err = broken
+	if panicErr := p.recoverPanic(func() { result, err = op(p.shard, now) }); panicErr != nil {
+		err = panicErr
 	}
 	if err != nil {
 		done(err)
@@ -206,9 +202,9 @@ func (p *partition[S, R]) execute(now time.Time, op func(s S, now time.Time) (Re
 	p.write(now, result, done)
 }
 
-// read has an operation see what is committed.
+// read queues an operation that reads committed state.
 func (p *partition[S, R]) read(op func(s S), done func(error)) {
-	if err := p.refusal(); err != nil {
+	if err := p.checkActive(); err != nil {
 		done(err)
 		return
 	}
@@ -223,13 +219,13 @@ func (p *partition[S, R]) serveReads() {
 	p.reads = nil
 	p.env.Journal.Read(func() {
 		for _, r := range reads {
-			r.done(p.contain(func() { r.op(p.shard) }))
+			r.done(p.recoverPanic(func() { r.op(p.shard) }))
 		}
 	})
 }
 
-// refusal is why an operation cannot run now; nil if it can.
-func (p *partition[S, R]) refusal() error {
+// checkActive returns an error if the partition cannot run operations now.
+func (p *partition[S, R]) checkActive() error {
 	switch {
 	case p.closed:
 		return kerr.CoordinatorNotAvailable
@@ -242,23 +238,23 @@ func (p *partition[S, R]) refusal() error {
 	}
 }
 
-// follow shows the shard new metadata.
+// follow passes a metadata update to the shard.
 func (p *partition[S, R]) follow(now time.Time, topics []metadata.TopicChange, image *metadata.Image) {
 	p.execute(now, func(s S, now time.Time) (Result[R], error) { return s.Follow(now, topics, image), nil }, func(error) {})
 }
 
-// maxExpired bounds the timers that are fired before requests get their turn.
+// maxExpired limits the timers fired per loop iteration, so that requests are not starved.
 const maxExpired = 1000
 
-// retryTimer is when a timer fires again whose decision could not be written.
+// retryTimer is the delay before a timer fires again after its records could not be written.
 const retryTimer = time.Second
 
-// fireTimers fires the timers that were due at heard. After a stall, as of the disk, there
-// may be a queue of requests that came in time to put them off.
-func (p *partition[S, R]) fireTimers(now, heard time.Time) {
+// fireTimers fires the timers that had expired at cutoff. It does not use the current time, because after a stall (such
+// as a slow disk write) the queue may hold requests that arrived in time to reset the timers.
+func (p *partition[S, R]) fireTimers(now, cutoff time.Time) {
 	for n := 0; p.state == active && n < maxExpired; n++ {
 		timers := p.env.Timers
-		key, ok := timers.Pop(heard)
+		key, ok := timers.Pop(cutoff)
 		if !ok {
 			return
 		}
@@ -270,7 +266,7 @@ func (p *partition[S, R]) fireTimers(now, heard time.Time) {
 	}
 }
 
-// release completes what the high watermark has passed.
+// release commits the journal up to the high watermark and completes the operations that waited for it.
 func (p *partition[S, R]) release(now time.Time) {
 	highWatermark := kafka.Offset(p.highWatermark.Load())
 	passed := 0
@@ -284,8 +280,8 @@ func (p *partition[S, R]) release(now time.Time) {
 	p.completeParked(now, nil, func(w *parked) bool { return w.offset <= highWatermark })
 }
 
-// completeParked completes parked operations from the front while ready says
-// so. Each is taken out first: its hook may give the whole partition up.
+// completeParked completes parked operations in order while ready returns true. It dequeues each operation before
+// completing it, because the operation's hook may unload the partition.
 func (p *partition[S, R]) completeParked(now time.Time, err error, ready func(*parked) bool) {
 	for len(p.parked) > 0 && ready(&p.parked[0]) {
 		w := p.parked[0]
@@ -295,7 +291,7 @@ func (p *partition[S, R]) completeParked(now time.Time, err error, ready func(*p
 	}
 }
 
-// onHighWatermark is the log's listener. One queued event serves many calls.
+// onHighWatermark is called by the log when the high watermark advances. Consecutive calls share one queued event.
 func (p *partition[S, R]) onHighWatermark(highWatermark kafka.Offset) {
 	p.raiseHighWatermark(highWatermark)
 	if p.hwQueued.CompareAndSwap(false, true) {
@@ -317,28 +313,28 @@ func (p *partition[S, R]) raiseHighWatermark(highWatermark kafka.Offset) {
 	}
 }
 
-// tick is the partition's share of the loop's tick.
-func (p *partition[S, R]) tick(now, heard time.Time) (next time.Time, some bool) {
+// tick retries a failed load, serves reads, fires timers, flushes the open batch and times out parked operations.
+func (p *partition[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled bool) {
 	if !p.retryAt.IsZero() && !p.retryAt.After(now) {
 		p.startLoad()
 	}
 	if p.state == active {
 		p.serveReads()
-		p.fireTimers(now, heard)
+		p.fireTimers(now, cutoff)
 	}
-	if p.state == active && p.batch.builder.Count() > 0 && now.Sub(p.batch.begun) >= p.rt.settings().AppendLinger {
-		// The failure is told to all who wait for the batch.
+	if p.state == active && p.batch.builder.Count() > 0 && now.Sub(p.batch.start) >= p.rt.settings().AppendLinger {
+		// flush reports a failure to every waiter of the batch.
 		_ = p.flush(now)
 	}
-	p.completeParked(now, kerr.RequestTimedOut, func(w *parked) bool { return !w.deadline.After(heard) })
+	p.completeParked(now, kerr.RequestTimedOut, func(w *parked) bool { return !w.deadline.After(cutoff) })
 	return p.next()
 }
 
-// next is when tick has something to do.
-func (p *partition[S, R]) next() (next time.Time, some bool) {
+// next returns the earliest time at which tick has work to do.
+func (p *partition[S, R]) next() (next time.Time, scheduled bool) {
 	earliest := func(at time.Time) {
-		if !some || at.Before(next) {
-			next, some = at, true
+		if !scheduled || at.Before(next) {
+			next, scheduled = at, true
 		}
 	}
 	if p.state != active {
@@ -348,15 +344,15 @@ func (p *partition[S, R]) next() (next time.Time, some bool) {
 		earliest(at)
 	}
 	if p.batch.builder.Count() > 0 {
-		earliest(p.batch.begun.Add(max(p.rt.settings().AppendLinger, 0)))
+		earliest(p.batch.start.Add(max(p.rt.settings().AppendLinger, 0)))
 	}
 	if len(p.parked) > 0 {
 		earliest(p.parked[0].deadline)
 	}
-	return next, some
+	return next, scheduled
 }
 
-// notLeader reports whether the log has refused because of a change of leader.
+// notLeader reports whether err indicates that this broker no longer leads the partition.
 func notLeader(err error) bool {
 	return errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) ||
 		errors.Is(err, kerr.UnknownTopicOrPartition)

@@ -18,50 +18,49 @@ import (
 
 // Options configures a Runtime. Topic, Log, Codec, NewShard and Logger are required.
 type Options[S Shard[R], R any] struct {
-	// Name stands in log lines: GroupCoordinator.
+	// Name identifies the coordinator in log lines, for example "GroupCoordinator".
 	Name string
 	// Topic is the internal topic, whose partitions are the shards' logs.
 	Topic string
-	// DefaultPartitions is the number of partitions that the topic will have.
+	// DefaultPartitions is the partition count to assume until the topic exists.
 	DefaultPartitions int32
 	NodeID            kafka.NodeID
 	Log               Log
-	// Codec is used from several goroutines.
+	// Codec must be safe for concurrent use.
 	Codec Codec[R]
-	// NewShard makes the empty state machine of a partition.
+	// NewShard returns an empty state machine for a partition.
 	NewShard func(tp kafka.TopicPartition, env Env) S
 	Logger   *slog.Logger
-	// Threads is the number of event loops (group.coordinator.threads); 0 is 1.
+	// Threads is the number of event loops (group.coordinator.threads). Zero means 1.
 	Threads int
-	// Settings gives what may change while the runtime runs; nil is the zero value.
+	// Settings returns the current dynamic settings. If it is nil, the defaults apply.
 	Settings func() Settings
 }
 
-// Settings are asked for whenever they matter.
+// Settings holds the options that may change at run time. The runtime fetches them on every use.
 type Settings struct {
-	// AppendLinger is how long a batch waits for more records, in full: 0 appends
-	// after every write. With AdaptiveLinger all that is queued when a batch is
-	// begun goes into it, and nothing waits (group.coordinator.append.linger.ms).
+	// AppendLinger is how long a batch waits for more records (group.coordinator.append.linger.ms). Zero appends after
+	// every write. With AdaptiveLinger, a batch collects the writes that are already queued and does not wait.
 	AppendLinger time.Duration
-	// WriteTimeout bounds how long an operation waits to be committed
-	// (offsets.commit.timeout.ms); 0 is 5 seconds.
+	// WriteTimeout limits how long an operation waits to be committed (offsets.commit.timeout.ms). Zero means 5
+	// seconds.
 	WriteTimeout time.Duration
 	// Compression is applied to the batches (offsets.topic.compression.codec).
 	Compression compress.Codec
-	// MaxCachedBuffer bounds the buffer kept per partition for the next batch, in
-	// bytes (group.coordinator.cached.buffer.max.bytes); 0 is 1 MiB.
+	// MaxCachedBuffer is the size in bytes of the largest buffer that a partition keeps for its next batch
+	// (group.coordinator.cached.buffer.max.bytes). Zero means 1 MiB.
 	MaxCachedBuffer int
 }
 
-// AdaptiveLinger is the AppendLinger that batches what is queued.
+// AdaptiveLinger is the AppendLinger value that batches already queued writes without waiting for more.
 const AdaptiveLinger time.Duration = -1
 
-// Runtime runs the shards of one internal topic. Safe for concurrent use; Run
-// must be running for anything to be answered.
+// Runtime runs the shards of one internal topic. It is safe for concurrent use. Operations complete only while Run is
+// running.
 type Runtime[S Shard[R], R any] struct {
 	opts  Options[S, R]
 	loops []*loop[S, R]
-	// loading bounds the number of logs read at once.
+	// loading is a semaphore that limits the number of concurrent loads.
 	loading chan struct{}
 	// image is the newest metadata.
 	image atomic.Pointer[metadata.Image]
@@ -71,16 +70,16 @@ type Runtime[S Shard[R], R any] struct {
 		partitions map[kafka.TopicPartition]*partition[S, R]
 		closed     bool
 		loaders    sync.WaitGroup
-		// So many loads have succeeded, in loadTime together.
+		// loads is the number of successful loads, and loadTime is their total duration.
 		loads                 int64
 		loadTime, longestLoad time.Duration
 	}
 }
 
-// New returns a Runtime without any partition.
+// New returns a Runtime that has no partitions yet.
 func New[S Shard[R], R any](opts Options[S, R]) *Runtime[S, R] {
 	invariant.Assert(opts.Topic != "" && opts.Log != nil && opts.Codec != nil && opts.NewShard != nil && opts.Logger != nil,
-		"runtime %q lacks a part", opts.Name)
+		"runtime %q is missing a required option", opts.Name)
 	opts.Threads = max(opts.Threads, 1)
 	rt := &Runtime[S, R]{opts: opts, loading: make(chan struct{}, opts.Threads)}
 	rt.image.Store(metadata.EmptyImage())
@@ -105,9 +104,8 @@ func (rt *Runtime[S, R]) settings() Settings {
 	return s
 }
 
-// Run runs the event loops until ctx ends; then every partition is unloaded
-// and everything that waits fails with COORDINATOR_NOT_AVAILABLE. It returns
-// when no goroutine of the runtime is left.
+// Run runs the event loops until ctx is done. It then unloads every partition, fails pending operations with
+// COORDINATOR_NOT_AVAILABLE, and returns after all of the runtime's goroutines have exited.
 func (rt *Runtime[S, R]) Run(ctx context.Context) error {
 	var g errgroup.Group
 	for _, l := range rt.loops {
@@ -127,8 +125,8 @@ func (rt *Runtime[S, R]) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Follow takes over new metadata: which partitions this broker leads, and what
-// the shards have to know. The replicas must have followed it before.
+// Follow applies a metadata update. It loads or unloads the partitions whose leader changed, and passes the update to
+// the shards. The replica manager must have applied the update first.
 func (rt *Runtime[S, R]) Follow(delta *metadata.Delta, image *metadata.Image) {
 	rt.image.Store(image)
 	topics := delta.Topics()
@@ -161,8 +159,8 @@ func (rt *Runtime[S, R]) elect(tp kafka.TopicPartition, p *metadata.Partition) {
 	}
 }
 
-// load makes this broker the coordinator of a partition, as its leader since
-// that leader epoch. The log is read in the background.
+// load makes this broker the coordinator of a partition that it leads in the given epoch. The log is read in the
+// background.
 func (rt *Runtime[S, R]) load(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -183,9 +181,8 @@ func (rt *Runtime[S, R]) load(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) 
 	})
 }
 
-// unload ends being the coordinator of a partition, because another broker
-// leads it since that epoch, or with NoLeaderEpoch unconditionally (the
-// partition was deleted). A load of a later epoch is not undone by it.
+// unload stops coordinating a partition because another broker leads it in the given epoch. It has no effect if the
+// partition was loaded in a later epoch. With NoLeaderEpoch, which is used for a deleted partition, it always unloads.
 func (rt *Runtime[S, R]) unload(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) {
 	if p := rt.partition(tp); p != nil {
 		p.loop.post(func(now time.Time) {
@@ -197,8 +194,8 @@ func (rt *Runtime[S, R]) unload(tp kafka.TopicPartition, epoch kafka.LeaderEpoch
 	}
 }
 
-// PartitionOf is the partition that an id (of a group, of a transaction) belongs
-// to: its leader is the id's coordinator.
+// PartitionOf returns the partition that a group ID or transactional ID maps to. The leader of that partition is the
+// ID's coordinator.
 func (rt *Runtime[S, R]) PartitionOf(id string) kafka.TopicPartition {
 	n := rt.opts.DefaultPartitions
 	if topic := rt.image.Load().Topic(rt.opts.Topic); topic != nil {
@@ -211,8 +208,7 @@ func (rt *Runtime[S, R]) topicPartition(id int32) kafka.TopicPartition {
 	return kafka.TopicPartition{Topic: rt.opts.Topic, Partition: id}
 }
 
-// Partitions lists the partitions this broker is, or is becoming, the
-// coordinator of, in no order.
+// Partitions returns the partitions that this broker coordinates or is loading, in unspecified order.
 func (rt *Runtime[S, R]) Partitions() []kafka.TopicPartition {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -223,30 +219,28 @@ func (rt *Runtime[S, R]) Partitions() []kafka.TopicPartition {
 	return tps
 }
 
-// Submit runs op on the partition's shard and calls done once, on an event
-// loop, when all that op has decided or seen is committed, or has failed; done
-// must not block. The errors are those of op and of the log (see ResponseError),
-// and COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR, COORDINATOR_NOT_AVAILABLE,
-// REQUEST_TIMED_OUT.
+// Submit runs op on the partition's shard. It calls done exactly once, when all state that op wrote or read is
+// committed or when the operation has failed. done runs on an event loop and must not block. It receives an error from
+// op or from the log (see ResponseError), or COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR, COORDINATOR_NOT_AVAILABLE
+// or REQUEST_TIMED_OUT.
 func (rt *Runtime[S, R]) Submit(tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error), done func(error)) {
 	rt.post(tp, func(p *partition[S, R], now time.Time) { p.execute(now, op, done) }, done)
 }
 
-// Write is Submit for a caller that waits. If ctx ends first its error is
-// returned, op may still run, and whatever op set must not be looked at.
+// Write is like Submit but waits for the result. If ctx is done first, Write returns ctx.Err(). In that case op may
+// still run, so the caller must not read variables that op sets.
 func (rt *Runtime[S, R]) Write(ctx context.Context, tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error)) error {
 	return Wait(ctx, func(done func(error)) { rt.Submit(tp, op, done) })
 }
 
-// Read runs op on the partition's shard as far as it is committed, and calls
-// done at once, whether or not more can be committed now. op must not change the
-// shard. Soft state has no such past: op sees it as it is.
+// Read runs op on the committed state of the partition's shard and then calls done, without waiting for replication. op
+// must not modify the shard. Soft state is not journaled, so op sees its latest value.
 func (rt *Runtime[S, R]) Read(tp kafka.TopicPartition, op func(s S), done func(error)) {
 	rt.post(tp, func(p *partition[S, R], _ time.Time) { p.read(op, done) }, done)
 }
 
-// EndTransaction appends a transaction marker to the partition, after all that
-// was written before, and replays it. done is called as by Submit.
+// EndTransaction appends a transaction marker after all earlier writes to the partition, and replays it. It calls done
+// as Submit does.
 func (rt *Runtime[S, R]) EndTransaction(tp kafka.TopicPartition, m Marker, done func(error)) {
 	rt.post(tp, func(p *partition[S, R], now time.Time) { p.endTransaction(now, m, done) }, done)
 }
@@ -262,8 +256,8 @@ func (rt *Runtime[S, R]) post(tp kafka.TopicPartition, event func(*partition[S, 
 	}
 }
 
-// Each begins n operations at once and waits for all, or until ctx ends: those that are not
-// done by then have context.Canceled.
+// Each starts n operations and waits until all have completed or ctx is done. It returns their errors by index, with
+// context.Canceled for operations that did not complete.
 func Each(ctx context.Context, n int, begin func(i int, done func(error))) (errs []error) {
 	type outcome struct {
 		i   int
@@ -286,7 +280,7 @@ func Each(ctx context.Context, n int, begin func(i int, done func(error))) (errs
 	return errs
 }
 
-// Wait begins an operation and waits for it, or gives the error of ctx.
+// Wait starts an operation and returns its error, or ctx.Err() if ctx is done first.
 func Wait(ctx context.Context, submit func(done func(error))) error {
 	outcome := make(chan error, 1)
 	submit(func(err error) { outcome <- err })
@@ -304,7 +298,7 @@ func (rt *Runtime[S, R]) partition(tp kafka.TopicPartition) *partition[S, R] {
 	return rt.mu.partitions[tp]
 }
 
-// drop forgets an unloaded partition, unless a load is queued behind.
+// drop removes an unloaded partition from the runtime, unless a new load is already queued.
 func (rt *Runtime[S, R]) drop(p *partition[S, R]) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()

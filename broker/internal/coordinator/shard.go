@@ -9,82 +9,78 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ErrUnknownRecord is what Codec.Decode returns for a record whose type this
-// version does not know: left over from a newer broker, it is skipped.
+// ErrUnknownRecord is returned by Codec.Decode for a record type that this version does not support. The loader skips
+// such records, which a newer broker may have written.
 var ErrUnknownRecord = errors.New("record of an unknown type")
 
 // Codec translates the records of a shard to the key and value in the log.
 type Codec[R any] interface {
-	// Encode gives key and value; a nil value is a tombstone.
+	// Encode returns the key and value of a record. A nil value is a tombstone.
 	Encode(r R) (key, value []byte)
-	// Decode reads what Encode, or Apache Kafka, wrote. It must not keep key and
-	// value. ErrUnknownRecord makes the loader skip the record, any other error
-	// fails the load.
+	// Decode parses a record that Encode or Apache Kafka wrote. It must not retain key or value. The loader skips a
+	// record on ErrUnknownRecord, and any other error fails the load.
 	Decode(key, value []byte) (R, error)
 }
 
-// Producer names the transaction a record belongs to. Use NoProducer outside
-// transactions.
+// Producer identifies the transactional producer of a record. Use NoProducer outside transactions.
 type Producer struct {
 	ID    kafka.ProducerID
 	Epoch kafka.ProducerEpoch
 }
 
-// NoProducer is that of records outside of transactions.
+// NoProducer is the Producer of non-transactional records.
 var NoProducer = Producer{ID: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch}
 
-// Env is what the runtime lends to one shard.
+// Env holds the facilities that the runtime provides to one shard.
 type Env struct {
-	// Journal goes with every change that Replay makes: see Set and Delete.
+	// Journal must record every change that Replay makes. See Set and Delete.
 	Journal *Journal
 	Timers  *Timers
-	// LeaderEpoch gives that of the partition, from Loaded on: the coordinator epoch.
+	// LeaderEpoch returns the partition's leader epoch, which is the coordinator epoch. Do not call it before
+	// Shard.Loaded.
 	LeaderEpoch func() kafka.LeaderEpoch
 }
 
-// Shard is the state machine of one partition. The runtime calls it from one
-// goroutine at a time: while it loads from the loader, then from its loop.
+// Shard is the state machine of one partition. The runtime calls it from one goroutine at a time, first from the loader
+// and then from the event loop.
 //
-// What the log says is kept in maps that only Replay and ReplayEndTransaction
-// change, through Set and Delete. Beside it a shard may have soft state, which a
-// failover loses: who waits, who was heard of when.
+// Persistent state is kept in maps that only Replay and ReplayEndTransaction modify, using Set and Delete. A shard may
+// also have soft state, such as pending requests and heartbeat times, which is lost in a failover.
 type Shard[R any] interface {
-	// Replay applies a record of the log, or one that is about to be appended at
-	// that offset.
+	// Replay applies a record that is in the log, or is about to be appended, at the given offset.
 	Replay(offset kafka.Offset, producer Producer, r R)
 	// ReplayEndTransaction applies a transaction marker.
 	ReplayEndTransaction(producer Producer, committed bool)
-	// Loaded is called once, when the whole log was replayed.
+	// Loaded is called once, after the whole log has been replayed.
 	Loaded(now time.Time)
-	// Follow takes over new metadata, with the topics that have changed. It is
-	// called first after Loaded, without changes. If what it decides cannot be
-	// written nobody tries again.
+	// Follow applies a metadata update, where topics lists the changed topics. The first call comes right after Loaded
+	// and has no changes. The runtime does not retry if the returned records cannot be written.
 	Follow(now time.Time, topics []metadata.TopicChange, image *metadata.Image) Result[R]
-	// Expire handles a timer that was due, and may have lost its point meanwhile.
-	// If what it decides cannot be written it is called again.
+	// Expire handles an expired timer, which may be obsolete by now. It is called again if the returned records cannot
+	// be written.
 	Expire(now time.Time, key TimerKey) Result[R]
-	// Unloaded is called when the shard is given up: whatever requests are parked
-	// in it must be answered with err.
+	// Unloaded is called when the shard is discarded. The shard must fail its pending requests with err.
 	Unloaded(now time.Time, err error)
 }
 
-// Result is the outcome of a write: what it decided.
+// Result holds the records that an operation wants to write, and the options for writing them.
 type Result[R any] struct {
-	// Records are to be appended. Without records the write is a read of the latest
-	// state, and waits until that is committed, unless it has seen Soft state only.
+	// Records are appended to the log. An operation without records reads the latest state and waits until that state
+	// is committed. If it read only soft state, it sets Soft and completes immediately.
 	Records []R
 	Soft    bool
 	// Atomic keeps all records in one batch.
 	Atomic bool
-	// Reserve refuses records that would not fit into a batch if they were longer by that many bytes.
+	// Reserve is a number of bytes that must remain free in the batch. The write is rejected if the records plus
+	// Reserve exceed the maximum batch size.
 	Reserve int
-	// Producer makes the batch part of that transaction if it is set and not
-	// NoProducer; such a batch is atomic and appended at once.
+	// Producer, unless nil or NoProducer, makes the batch part of that producer's transaction. Such a batch is atomic
+	// and is appended immediately.
 	Producer *Producer
-	// Proof is what the verification of that transaction has given.
+	// Proof is the result of verifying the producer's transaction.
 	Proof producerstate.Proof
-	// Done, if not nil, runs on the shard's loop before the caller is released:
-	// when the records are committed, or with the reason why they are not (a
-	// timeout included, after which they may still become so). It is for soft state.
+	// Done, if not nil, is a hook for updating soft state. It runs on the shard's loop just before the operation
+	// completes, with nil if the records are committed and with the error otherwise. After a timeout, the records may
+	// still be committed later.
 	Done func(now time.Time, err error)
 }

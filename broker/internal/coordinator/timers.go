@@ -5,20 +5,19 @@ import (
 	"time"
 )
 
-// TimerKey names a timer of a shard: whose it is (a group or transactional id),
-// what for, and, where there is one for each of them, of which member.
+// TimerKey identifies a timer of a shard by group or transactional ID, by kind and, for per-member timers, by member
+// ID.
 type TimerKey struct {
 	ID     string
 	Kind   TimerKind
 	Member string
 }
 
-// TimerKind says what a timer is for. Every shard has its own.
+// TimerKind identifies the purpose of a timer. Each shard type defines its own kinds.
 type TimerKind int8
 
-// Timers are the timers of a shard, as data. The runtime fires them: it takes
-// them out and calls Shard.Expire. The zero value has none. Not safe for
-// concurrent use.
+// Timers is a shard's set of pending timers. The runtime removes expired timers and calls Shard.Expire for each. The
+// zero value is an empty set. Timers is not safe for concurrent use.
 type Timers struct {
 	heap  timerHeap
 	byKey map[TimerKey]*timer
@@ -28,15 +27,15 @@ type Timers struct {
 type timer struct {
 	key   TimerKey
 	at    time.Time
-	order int64 // breaks ties, so that runs are reproducible.
+	order int64 // order breaks ties between equal deadlines, so that runs are reproducible.
 	index int
 }
 
-// minTimer is the shortest time a timer takes. So whatever fires now is not
-// due again now, and no number that a client sends can keep a loop busy.
+// minTimer is the minimum timer duration. It ensures that a timer which is reset while firing does not expire again
+// immediately, so a client-supplied timeout cannot make the loop spin.
 const minTimer = time.Millisecond
 
-// Set arms the key's timer, in place of an earlier setting.
+// Set arms the key's timer, replacing any earlier deadline.
 func (t *Timers) Set(key TimerKey, now time.Time, after time.Duration) {
 	at := now.Add(max(after, minTimer))
 	t.order++
@@ -64,7 +63,7 @@ func (t *Timers) Cancel(key TimerKey) {
 // Armed reports whether the key's timer is set.
 func (t *Timers) Armed(key TimerKey) bool { return t.byKey[key] != nil }
 
-// Next returns the earliest time.
+// Next returns the earliest deadline, if any timer is armed.
 func (t *Timers) Next() (at time.Time, ok bool) {
 	if len(t.heap) == 0 {
 		return time.Time{}, false
@@ -72,7 +71,7 @@ func (t *Timers) Next() (at time.Time, ok bool) {
 	return t.heap[0].at, true
 }
 
-// Pop takes out the earliest timer that is due at now.
+// Pop removes and returns the earliest timer that has expired at now.
 func (t *Timers) Pop(now time.Time) (key TimerKey, ok bool) {
 	if len(t.heap) == 0 || t.heap[0].at.After(now) {
 		return key, false
@@ -82,7 +81,7 @@ func (t *Timers) Pop(now time.Time) (key TimerKey, ok bool) {
 	return x.key, true
 }
 
-// Len is the number of armed timers.
+// Len returns the number of armed timers.
 func (t *Timers) Len() int { return len(t.heap) }
 
 type timerHeap []*timer

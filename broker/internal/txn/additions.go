@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Addition is what a leader asks of a coordinator about partitions, which are sorted: to add them
-// to the transaction of a V2 client, or to verify that a V1 client has.
+// Addition is a partition leader's AddPartitionsToTxn request to the coordinator. For a V2 client it adds the
+// partitions to the transaction. For a V1 client it verifies that the client has added them. Partitions must be sorted.
 type Addition struct {
 	txnstate.Request
 	Partitions []kafka.TopicPartition
@@ -22,36 +22,36 @@ type Addition struct {
 
 // AddPartitions adds partitions to a transaction at its client's request.
 func (s *Service) AddPartitions(ctx context.Context, req txnstate.Request, partitions []kafka.TopicPartition) error {
-	return s.addPartitions(ctx, req, partitions, clientPatience)
+	return s.addPartitions(ctx, req, partitions, clientWaitTimeout)
 }
 
-func (s *Service) addPartitions(ctx context.Context, req txnstate.Request, partitions []kafka.TopicPartition, patience time.Duration) error {
-	_, err := s.decide(ctx, req, patience, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
+func (s *Service) addPartitions(ctx context.Context, req txnstate.Request, partitions []kafka.TopicPartition, timeout time.Duration) error {
+	_, err := s.decide(ctx, req, timeout, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
 		return sh.AddPartitions(now, req, partitions)
 	})
 	return err
 }
 
-// AddOrVerify answers another broker, in the order of all. It hardly waits for transactions that are
-// ending: all producers of that broker wait with them.
+// AddOrVerify handles the additions from another broker and returns their results in the same order. It waits only
+// briefly for a transaction that is ending, because the wait delays all producers of that broker.
 func (s *Service) AddOrVerify(ctx context.Context, all []Addition) []Failures {
 	failures := make([]Failures, len(all))
 	var running sync.WaitGroup
 	for i, a := range all {
-		answer := func() { failures[i] = s.addOrVerify(ctx, a, s.opts.Config().AddPartitionsToTxnRetryBackoff) }
+		handle := func() { failures[i] = s.addOrVerify(ctx, a, s.opts.Config().AddPartitionsToTxnRetryBackoff) }
 		if n := i + 1; n < len(all) && n%maxBatched != 0 {
-			running.Go(answer)
+			running.Go(handle)
 			continue
 		}
-		answer()
+		handle()
 		running.Wait()
 	}
 	return failures
 }
 
-func (s *Service) addOrVerify(ctx context.Context, a Addition, patience time.Duration) (failures Failures) {
+func (s *Service) addOrVerify(ctx context.Context, a Addition, timeout time.Duration) (failures Failures) {
 	if a.Version == txnstate.V2 {
-		return FailAll(a.Partitions, s.addPartitions(ctx, a.Request, a.Partitions, patience))
+		return FailAll(a.Partitions, s.addPartitions(ctx, a.Request, a.Partitions, timeout))
 	}
 	var t *txnstate.Transaction
 	if _, err := s.decide(ctx, a.Request, 0, func(sh *shard, _ time.Time, req txnstate.Request) (d txnstate.Decision) {
@@ -68,22 +68,22 @@ func (s *Service) addOrVerify(ctx context.Context, a Addition, patience time.Dur
 	return failures
 }
 
-// askCoordinator has an addition answered, wherever its coordinator is. While the transaction
-// before is ending it tries for add.partitions.to.txn.retry.backoff.max.ms.
-func (s *Service) askCoordinator(ctx context.Context, a Addition) Failures {
+// sendToCoordinator submits an addition to its local or remote coordinator. While the previous transaction is ending,
+// it retries for up to add.partitions.to.txn.retry.backoff.max.ms.
+func (s *Service) sendToCoordinator(ctx context.Context, a Addition) Failures {
 	c := s.opts.Config()
-	for begun := time.Now(); ; {
+	for start := time.Now(); ; {
 		p := s.opts.Replicas.Image().Partition(s.runtime.PartitionOf(a.TransactionalID))
 		switch {
 		case p == nil || p.Leader == kafka.NoNode:
 			return FailAll(a.Partitions, kerr.CoordinatorNotAvailable)
-		case p.Leader == s.opts.NodeID || !validID(a.TransactionalID): // No other producer's request is to fail with it.
+		case p.Leader == s.opts.NodeID || !validID(a.TransactionalID): // An invalid ID is rejected locally, so that it cannot fail a request shared with other producers.
 			return s.addOrVerify(ctx, a, c.AddPartitionsToTxnRetryBackoffMax)
 		}
-		asked := time.Now()
+		sentAt := time.Now()
 		failures := s.additions.send(p.Leader, a.TransactionalID, a.Partitions, a).await(ctx)
-		if a.Version == txnstate.V1 || failures.count(kerr.ConcurrentTransactions) == 0 || time.Since(begun) >= c.AddPartitionsToTxnRetryBackoffMax ||
-			pause.For(ctx, c.AddPartitionsToTxnRetryBackoff-time.Since(asked)) != nil {
+		if a.Version == txnstate.V1 || failures.count(kerr.ConcurrentTransactions) == 0 || time.Since(start) >= c.AddPartitionsToTxnRetryBackoffMax ||
+			pause.For(ctx, c.AddPartitionsToTxnRetryBackoff-time.Since(sentAt)) != nil {
 			return failures
 		}
 	}
@@ -103,7 +103,7 @@ func additionsRequest(all []Addition) kmsg.Request {
 	return req
 }
 
-func additionsAnswers(resp kmsg.Response, each func(string, kafka.TopicPartition, int16)) error {
+func parseAdditionsResponse(resp kmsg.Response, each func(string, kafka.TopicPartition, int16)) error {
 	added := resp.(*kmsg.AddPartitionsToTxnResponse)
 	for _, a := range added.Transactions {
 		for _, t := range a.Topics {

@@ -15,10 +15,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Failures has the errors of those partitions that have one.
+// Failures maps each failed partition to its error.
 type Failures map[kafka.TopicPartition]error
 
-// FailAll returns all partitions the same error, or none.
+// FailAll returns Failures that map every partition to err, or nil if err is nil.
 func FailAll(partitions []kafka.TopicPartition, err error) (f Failures) {
 	for _, tp := range partitions {
 		f.add(tp, err)
@@ -49,66 +49,67 @@ func (f Failures) count(target error) (n int64) {
 	return n
 }
 
-// courier takes items about partitions to other brokers, whose responses have an error code for each.
-type courier[K comparable, T any] struct {
-	peer.Courier[K, T, map[place[K]]int16]
+// batchSender sends items to other brokers in batched requests whose responses have an error code per partition.
+type batchSender[K comparable, T any] struct {
+	peer.Courier[K, T, map[resultKey[K]]int16]
 }
 
-type place[K comparable] struct {
+type resultKey[K comparable] struct {
 	key K
 	tp  kafka.TopicPartition
 }
 
 const maxBatched = peer.MaxBatched
 
-// newCourier is given answers, which tells each error code of a response, or gives the error of the whole.
-func newCourier[K comparable, T any](
-	client *peer.Client, request func([]T) kmsg.Request, answers func(kmsg.Response, func(K, kafka.TopicPartition, int16)) error,
-) *courier[K, T] {
-	c := new(courier[K, T])
+// newBatchSender returns a batchSender. The parse function must report each partition's error code to its callback, and
+// return the top-level error of the response.
+func newBatchSender[K comparable, T any](
+	client *peer.Client, request func([]T) kmsg.Request, parse func(kmsg.Response, func(K, kafka.TopicPartition, int16)) error,
+) *batchSender[K, T] {
+	c := new(batchSender[K, T])
 	c.Client, c.Request = client, request
-	c.Parse = func(resp kmsg.Response) (map[place[K]]int16, error) {
-		codes := map[place[K]]int16{}
-		return codes, answers(resp, func(key K, tp kafka.TopicPartition, code int16) { codes[place[K]{key, tp}] = code })
+	c.Parse = func(resp kmsg.Response) (map[resultKey[K]]int16, error) {
+		codes := map[resultKey[K]]int16{}
+		return codes, parse(resp, func(key K, tp kafka.TopicPartition, code int16) { codes[resultKey[K]{key, tp}] = code })
 	}
 	return c
 }
 
-// receipt is for the answer to one item.
-type receipt struct {
+// pendingResult is a future for the result of one sent item.
+type pendingResult struct {
 	partitions []kafka.TopicPartition
-	answer     chan Failures
+	result     chan Failures
 }
 
-// await returns the answer. Without one from the broker it is NETWORK_EXCEPTION.
-func (r receipt) await(ctx context.Context) Failures {
+// await waits for the result. If the broker did not respond, every partition fails with NETWORK_EXCEPTION.
+func (r pendingResult) await(ctx context.Context) Failures {
 	select {
-	case f := <-r.answer:
+	case f := <-r.result:
 		return f
 	case <-ctx.Done():
-		return FailAll(r.partitions, unanswered(ctx.Err()))
+		return FailAll(r.partitions, networkError(ctx.Err()))
 	}
 }
 
-func unanswered(cause error) error {
+func networkError(cause error) error {
 	return fmt.Errorf("%w (%s)", kerr.NetworkException, cause.Error())
 }
 
-// send does not block.
-func (c *courier[K, T]) send(to kafka.NodeID, key K, partitions []kafka.TopicPartition, item T) receipt {
-	r := receipt{partitions, make(chan Failures, 1)}
-	c.Send(to, key, item, func(codes map[place[K]]int16, err error) {
+// send queues an item for a broker without blocking.
+func (c *batchSender[K, T]) send(to kafka.NodeID, key K, partitions []kafka.TopicPartition, item T) pendingResult {
+	r := pendingResult{partitions, make(chan Failures, 1)}
+	c.Send(to, key, item, func(codes map[resultKey[K]]int16, err error) {
 		var f Failures
 		for _, tp := range partitions {
-			if code, ok := codes[place[K]{key, tp}]; ok {
+			if code, ok := codes[resultKey[K]{key, tp}]; ok {
 				f.add(tp, kerr.ErrorForCode(code))
 			} else {
-				f.add(tp, unanswered(cmp.Or(err, errLeftOut)))
+				f.add(tp, networkError(cmp.Or(err, errPartitionMissing)))
 			}
 		}
-		r.answer <- f
+		r.result <- f
 	})
 	return r
 }
 
-var errLeftOut = errors.New("the response leaves the partition out")
+var errPartitionMissing = errors.New("the response does not include the partition")

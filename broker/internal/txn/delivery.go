@@ -10,17 +10,18 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// shard is a txnstate.Shard with what waits for it. It belongs to its event loop.
+// shard is a txnstate.Shard plus the requests that wait for its transactions to end. Only its event loop accesses it.
 type shard struct {
 	*txnstate.Shard
 	leaderEpoch func() kafka.LeaderEpoch
-	// stop ends the deliveries of its markers.
+	// stop cancels the shard's marker deliveries.
 	stop context.CancelFunc
-	// waiting are closed when the markers of the id's transaction are written.
+	// waiting maps a transactional ID to a channel that is closed when the markers of its transaction are written.
 	waiting map[string]chan struct{}
 }
 
@@ -51,7 +52,8 @@ func (sh *shard) wake(id string) {
 	}
 }
 
-// Expire is coordinator.Shard's. It may complete a transaction that could not be completed before.
+// Expire implements coordinator.Shard. It wakes waiting requests, because the timer may complete a transaction whose
+// final write failed earlier.
 func (sh *shard) Expire(now time.Time, key coordinator.TimerKey) txnstate.Result {
 	sh.wake(key.ID)
 	return sh.Shard.Expire(now, key)
@@ -65,15 +67,14 @@ func (sh *shard) Unloaded(time.Time, error) {
 	}
 }
 
-// Markers that have failed are sent again after minMarkerBackoff, then after twice as long each
-// time. Every complaintInterval the log says why.
-const (
-	minMarkerBackoff  = 5 * time.Millisecond
-	maxMarkerBackoff  = 250 * time.Millisecond
-	complaintInterval = 30 * time.Second
-)
+// markerBackoff sets the delays between attempts to deliver markers.
+var markerBackoff = backoff.Policy{Min: 5 * time.Millisecond, Max: 250 * time.Millisecond}
 
-// finish delivers the markers of a decided transaction and completes it, unless ctx ends first.
+// warnInterval is the time between warnings about markers that cannot be delivered.
+const warnInterval = 30 * time.Second
+
+// finish delivers the markers of a committed or aborted transaction and then completes it. It stops early if ctx is
+// done.
 func (s *Service) finish(ctx context.Context, tp kafka.TopicPartition, epoch kafka.LeaderEpoch, id string, t *txnstate.Transaction) {
 	s.Stats.Ending.Add(1)
 	defer s.Stats.Ending.Add(-1)
@@ -81,21 +82,21 @@ func (s *Service) finish(ctx context.Context, tp kafka.TopicPartition, epoch kaf
 		Producer: t.Producer, Committed: t.State == txnstate.PrepareCommit, CoordinatorEpoch: int32(epoch), TransactionVersion: int16(t.Version),
 	}}
 	quietSince := time.Now()
-	for backoff := minMarkerBackoff; ; backoff = min(2*backoff, maxMarkerBackoff) {
+	for retry := 0; ; retry++ {
 		missing := s.deliver(ctx, m)
 		if len(missing) == 0 {
 			break
 		}
 		m.Partitions = missing.partitions()
-		if time.Since(quietSince) >= complaintInterval {
+		if time.Since(quietSince) >= warnInterval {
 			quietSince = time.Now()
-			s.opts.Logger.Warn("A transaction cannot end: its markers are not written", "transactional.id", id, "partitions", len(missing),
+			s.opts.Logger.Warn("A transaction cannot complete because its markers could not be written", "transactional.id", id, "partitions", len(missing),
 				"error", fmt.Errorf("%v: %w", m.Partitions[0], missing[m.Partitions[0]]),
-				"hint", "give the partition a leader and min.insync.replicas, and brokers the right CLUSTER_ACTION; they are sent until then")
+				"hint", "make sure that the partition has a leader and min.insync.replicas in-sync replicas, and that brokers have the CLUSTER_ACTION permission; the markers are retried until then")
 		}
 		leaderless := missing.count(kerr.LeaderNotAvailable)
 		s.Stats.Leaderless.Add(leaderless)
-		again := pause.For(ctx, backoff) == nil
+		again := pause.For(ctx, markerBackoff.Delay(retry)) == nil
 		s.Stats.Leaderless.Add(-leaderless)
 		if !again {
 			return
@@ -107,15 +108,16 @@ func (s *Service) finish(ctx context.Context, tp kafka.TopicPartition, epoch kaf
 		s.Stats.Aborts.Add(1)
 	}
 	s.runtime.Submit(tp, func(sh *shard, now time.Time) (txnstate.Result, error) {
-		sh.wake(id) // They are decided after this record, and need not wait until it is committed.
+		sh.wake(id) // The waiting requests are ordered after this record, so they need not wait for it to be committed.
 		return sh.MarkersWritten(now, id, t), nil
-	}, func(error) {}) // The shard tries again, or the next one.
+	}, func(error) {}) // If the write fails, this shard or the next coordinator retries it.
 }
 
-// deliver sends markers to the leaders of their partitions once, and gives those that are still due.
+// deliver makes one attempt to send markers to the partition leaders, and returns the partitions that still need a
+// marker.
 //
-// Differs from Kafka: a partition that has seen a newer producer epoch counts as done. There the
-// transactional id is stuck for ever.
+// Differs from Kafka: a partition that has seen a newer producer epoch counts as done. In Kafka the transactional ID
+// stays stuck forever.
 func (s *Service) deliver(ctx context.Context, m Markers) (missing Failures) {
 	image := s.opts.Replicas.Image()
 	byLeader := map[kafka.NodeID][]kafka.TopicPartition{}
@@ -128,24 +130,24 @@ func (s *Service) deliver(ctx context.Context, m Markers) (missing Failures) {
 			byLeader[p.Leader] = append(byLeader[p.Leader], tp)
 		}
 	}
-	note := func(failures Failures) {
+	collect := func(failures Failures) {
 		for tp, err := range failures {
 			if !errors.Is(err, kerr.InvalidProducerEpoch) {
 				missing.add(tp, err)
 			}
 		}
 	}
-	var receipts []receipt
+	var pending []pendingResult
 	for leader, partitions := range byLeader {
 		if leader != s.opts.NodeID {
-			receipts = append(receipts, s.markers.send(leader, m.ID, partitions, Markers{m.Marker, partitions}))
+			pending = append(pending, s.markers.send(leader, m.ID, partitions, Markers{m.Marker, partitions}))
 		}
 	}
-	if own := byLeader[s.opts.NodeID]; own != nil {
-		note(s.WriteMarkers(ctx, []Markers{{m.Marker, own}})[0])
+	if local := byLeader[s.opts.NodeID]; local != nil {
+		collect(s.WriteMarkers(ctx, []Markers{{m.Marker, local}})[0])
 	}
-	for _, r := range receipts {
-		note(r.await(ctx))
+	for _, r := range pending {
+		collect(r.await(ctx))
 	}
 	return missing
 }

@@ -1,19 +1,19 @@
-// Package txn is a broker's part in transactions: the shell around the decisions of
-// package txn, and what the leader of a partition does for them.
+// Package txn implements the broker's side of transactions. It adds I/O and concurrency to the state machine in package
+// txnstate, and it implements the duties of partition leaders.
 //
-// As a coordinator, Service runs the shards of __transaction_state (service.go) and delivers the
-// markers of what they have decided (delivery.go). As a leader it asks the coordinator before it
-// takes a transaction's first batch (verify.go), writes markers (markers.go), and ends
-// transactions that no coordinator knows of (hanging.go). What is for another broker goes there
-// in batches (courier.go); what is for this one is a call.
+// As a coordinator, Service runs the shards of __transaction_state (service.go) and delivers commit and abort markers
+// (delivery.go). As a partition leader, it verifies a transaction with the coordinator before accepting the first batch
+// (verify.go), writes markers (markers.go), and ends hanging transactions (hanging.go). Requests to other brokers are
+// batched (sender.go). Requests to this broker are direct calls.
 //
-// What always holds: markers are sent until they are committed, their partition is deleted, or the
-// shard is given up; a request that meets a transaction that is ending waits for it, for a bounded time;
-// a leader ends a transaction by itself only when the coordinators of all partitions have said
-// that none of them will.
+// Invariants:
 //
-// There is a goroutine for each transaction whose markers are on their way, and for each
-// connection whose Produce is being verified. Requests are not authorised here.
+//   - Markers are resent until they are committed, their partition is deleted, or the shard is unloaded.
+//   - A request that arrives while the previous transaction is ending waits for it for a bounded time.
+//   - A leader ends a hanging transaction only after every coordinator has confirmed that it will not send a marker.
+//
+// The package runs one goroutine for each transaction with markers in flight, and one for each connection whose Produce
+// request is being verified. It does not authorize requests.
 //
 // In Apache Kafka: TransactionCoordinator, TransactionMarkerChannelManager, AddPartitionsToTxnManager.
 package txn

@@ -18,29 +18,29 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// opening names a transaction's part in a partition by its first record.
-type opening struct {
+// openTxn identifies an open transaction in a partition by its first offset.
+type openTxn struct {
 	tp     kafka.TopicPartition
 	offset kafka.Offset
 }
 
-// lateAfter is Kafka's margin on transaction.max.timeout.ms, after which a transaction counts as late.
+// lateAfter is the margin that Kafka adds to transaction.max.timeout.ms before it counts a transaction as late.
 const lateAfter = 5 * time.Minute
 
-// watchOpen looks at the transactions that are open in the partitions which this broker leads, and
-// asks the coordinators about those that it has seen before.
+// watchOpen periodically scans the partitions that this broker leads for open transactions. It queries the coordinators
+// about any transaction that was also open in the previous scan.
 //
-// Differs from Kafka: a hanging transaction, which no coordinator is going to end, is ended by the leader within
-// transaction.abort.timed.out.transaction.cleanup.interval.ms. There it holds back readers and
-// compaction until an operator aborts it (KIP-664).
+// Differs from Kafka: the leader ends a hanging transaction, which no coordinator will complete, within
+// transaction.abort.timed.out.transaction.cleanup.interval.ms. In Kafka such a transaction blocks read_committed
+// consumers and compaction until an operator aborts it (KIP-664).
 func (s *Service) watchOpen(ctx context.Context) {
-	var since map[opening]time.Time
-	for haste := s.awaitLook(ctx, 0); ctx.Err() == nil; haste = s.awaitLook(ctx, haste) {
+	var since map[openTxn]time.Time
+	for speedup := s.waitForScan(ctx, 0); ctx.Err() == nil; speedup = s.waitForScan(ctx, speedup) {
 		now, before := time.Now(), since
-		since = map[opening]time.Time{}
-		suspects, late := map[opening]producerstate.Entry{}, map[kafka.TopicPartition]bool{}
+		since = map[openTxn]time.Time{}
+		suspects, late := map[openTxn]producerstate.Entry{}, map[kafka.TopicPartition]bool{}
 		for tp, e := range s.opts.Replicas.OpenTransactions() {
-			o := opening{tp, e.CurrentTxnFirstOffset}
+			o := openTxn{tp, e.CurrentTxnFirstOffset}
 			since[o] = now
 			if first, seen := before[o]; seen {
 				since[o], suspects[o] = first, e
@@ -54,37 +54,39 @@ func (s *Service) watchOpen(ctx context.Context) {
 			continue
 		}
 		if err := s.endHanging(ctx, suspects); err != nil && len(late) > 0 && ctx.Err() == nil {
-			s.opts.Logger.Warn("Transactions are open for too long, and their coordinators cannot be asked", "partitions", len(late), "error", err,
-				"hint", "see moldau transactions find-hanging")
+			s.opts.Logger.Warn("Transactions have been open for too long, and their coordinators could not be queried", "partitions", len(late), "error", err,
+				"hint", "run moldau transactions find-hanging")
 		}
 	}
 }
 
-// maxHaste is how often the time between two looks is halved after an election: from 5 s to 0.3 s.
-const maxHaste = 4
+// maxSpeedup is how many times the scan interval is halved after a leader election (by default from 5 s to 0.3 s).
+const maxSpeedup = 4
 
-// awaitLook waits for the next look, and gives the haste of the one after. Writes are lost in crashes, which
-// elections follow: then it looks soon, since the time-out of what hangs is not known and may be short.
-func (s *Service) awaitLook(ctx context.Context, haste int) int {
-	usual := s.opts.Config().TransactionAbortTimedOutCleanupInterval / 2
+// waitForScan waits until the next scan is due, and returns the speedup for the following scan. Scans are more frequent
+// after a leader election. An election may follow a crash that lost writes and left a transaction hanging, and that
+// transaction's timeout is unknown and may be short.
+func (s *Service) waitForScan(ctx context.Context, speedup int) int {
+	interval := s.opts.Config().TransactionAbortTimedOutCleanupInterval / 2
 	select {
 	case <-s.elected:
-		_ = pause.For(ctx, usual>>maxHaste)
-		return maxHaste
-	case <-time.After(usual >> haste):
+		_ = pause.For(ctx, interval>>maxSpeedup)
+		return maxSpeedup
+	case <-time.After(interval >> speedup):
 	case <-ctx.Done():
 	}
-	return max(haste-1, 0)
+	return max(speedup-1, 0)
 }
 
-// noteElections tells awaitLook of changes to coordinators, and to the partitions that this broker leads. There is
-// no haste without verification: then only time lets this broker hear of the coordinator that a batch is from.
+// noteElections signals waitForScan when a coordinator partition, or a partition that this broker leads, has changed.
+// It does nothing if verification is disabled, because this broker then needs the full scan interval to learn of the
+// coordinator that a batch belongs to.
 func (s *Service) noteElections(delta *metadata.Delta) {
-	concerns := func(c metadata.TopicChange) bool {
+	isRelevant := func(c metadata.TopicChange) bool {
 		return c.New != nil && (c.New.Name == kafka.TransactionStateTopic ||
 			slices.ContainsFunc(c.Partitions, func(id int32) bool { return c.New.Partition(id).Leader == s.opts.NodeID }))
 	}
-	if s.opts.Config().TransactionPartitionVerificationEnable && slices.ContainsFunc(delta.Topics(), concerns) {
+	if s.opts.Config().TransactionPartitionVerificationEnable && slices.ContainsFunc(delta.Topics(), isRelevant) {
 		select {
 		case s.elected <- struct{}{}:
 		default:
@@ -92,15 +94,15 @@ func (s *Service) noteElections(delta *metadata.Delta) {
 	}
 }
 
-// endHanging ends those of the suspects that are no coordinator's. A coordinator has a partition
-// from before its first batch until after its marker. So if it does not have it now, and afterwards
-// the producer's state in the partition is still what it was before, no marker is going to come.
-func (s *Service) endHanging(ctx context.Context, suspects map[opening]producerstate.Entry) error {
+// endHanging ends the suspect transactions that no coordinator tracks. A coordinator tracks a partition from before the
+// transaction's first batch until after its marker. If the coordinator does not track the partition now, and the
+// partition's producer state is still unchanged afterwards, no marker will arrive.
+func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producerstate.Entry) error {
 	producers := map[kafka.ProducerID]bool{}
 	for _, e := range suspects {
 		producers[e.ProducerID] = true
 	}
-	known, err := s.inquire(ctx, producers)
+	known, err := s.queryCoordinators(ctx, producers)
 	if err != nil {
 		return err
 	}
@@ -112,24 +114,25 @@ func (s *Service) endHanging(ctx context.Context, suspects map[opening]producers
 		}
 		hanging = append(hanging, Markers{Partitions: []kafka.TopicPartition{o.tp}, Marker: coordinator.Marker{
 			Producer:         txnstate.Producer{ID: e.ProducerID, Epoch: txnstate.Fencing(e.ProducerEpoch)},
-			Committed:        t != nil && t.Committed(txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}), // The marker was lost.
+			Committed:        t != nil && t.Committed(txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}), // If the coordinator committed the transaction, the commit marker was lost.
 			CoordinatorEpoch: max(e.CoordinatorEpoch, 0), IfUnchanged: &e,
 		}})
 	}
 	for i, failures := range s.WriteMarkers(ctx, hanging) {
-		if m := hanging[i]; len(failures) == 0 { // The others have ended meanwhile, or are met again.
+		if m := hanging[i]; len(failures) == 0 { // If the write failed, the transaction has ended meanwhile or the next scan finds it again.
 			s.Stats.HangingEnded.Add(1)
-			s.opts.Logger.Warn("Ended a hanging transaction, which no coordinator knew of", "partition", m.Partitions[0].String(),
+			s.opts.Logger.Warn("Ended a hanging transaction that no coordinator was tracking", "partition", m.Partitions[0].String(),
 				"producer.id", int64(m.ID), "offset", int64(m.IfUnchanged.CurrentTxnFirstOffset), "committed", m.Committed,
-				"hint", "readers go on by themselves; docs/ops/transactions.md says how it comes about")
+				"hint", "consumers resume automatically; see docs/ops/transactions.md for the possible causes")
 		}
 	}
 	return nil
 }
 
-// inquire gives what the coordinators know of producers, if each partition of __transaction_state has
-// answered, and in no older leader epoch than this broker knows: none newer can have verified a batch for it.
-func (s *Service) inquire(ctx context.Context, producers map[kafka.ProducerID]bool) (map[kafka.ProducerID]*txnstate.Transaction, error) {
+// queryCoordinators returns the coordinators' state for the given producers. It fails unless every partition of
+// __transaction_state responds with a leader epoch at least as new as the one in this broker's metadata. A newer
+// coordinator cannot have verified a batch for this broker.
+func (s *Service) queryCoordinators(ctx context.Context, producers map[kafka.ProducerID]bool) (map[kafka.ProducerID]*txnstate.Transaction, error) {
 	known := map[kafka.ProducerID]*txnstate.Transaction{}
 	topic := s.opts.Replicas.Image().Topic(kafka.TransactionStateTopic)
 	if topic == nil {
@@ -138,10 +141,10 @@ func (s *Service) inquire(ctx context.Context, producers map[kafka.ProducerID]bo
 	listings := map[kafka.NodeID]Listing{}
 	for id := range int32(topic.NumPartitions()) {
 		p := topic.Partition(id)
-		if _, asked := listings[p.Leader]; !asked && p.Leader != kafka.NoNode {
+		if _, queried := listings[p.Leader]; !queried && p.Leader != kafka.NoNode {
 			l, err := s.listingOf(ctx, p.Leader, producers)
 			if err != nil {
-				return nil, fmt.Errorf("ask broker %d: %w", p.Leader, err)
+				return nil, fmt.Errorf("list the transactions of broker %d: %w", p.Leader, err)
 			}
 			listings[p.Leader] = l
 		}
@@ -151,7 +154,7 @@ func (s *Service) inquire(ctx context.Context, producers map[kafka.ProducerID]bo
 	}
 	for broker, l := range listings {
 		for _, r := range l.Records {
-			// A broker may list a partition that it does not know it has lost.
+			// Ignore entries from a broker that has not yet noticed that it lost the partition.
 			if topic.Partition(kafka.CoordinatorPartition(r.TransactionalID, int32(topic.NumPartitions()))).Leader == broker {
 				known[r.ID] = r.Transaction
 			}
@@ -169,7 +172,7 @@ func (s *Service) listingOf(ctx context.Context, broker kafka.NodeID, producers 
 	for id := range producers {
 		req.ProducerIDFilters = append(req.ProducerIDFilters, int64(id))
 	}
-	resp, err := s.inquiries.Do(ctx, broker, req)
+	resp, err := s.listClient.Do(ctx, broker, req)
 	if err != nil {
 		return l, err
 	}
@@ -177,7 +180,7 @@ func (s *Service) listingOf(ctx context.Context, broker kafka.NodeID, producers 
 	if err := kerr.ErrorForCode(listed.ErrorCode); err != nil {
 		return l, err
 	}
-	err = errors.New("a broker of Apache Kafka does not tell whether its list is complete")
+	err = errors.New("the broker runs Apache Kafka, which does not report whether its transaction list is complete")
 	listed.UnknownTags.Each(func(tag uint32, content []byte) {
 		if tag == ListingTag {
 			l, err = decodeListing(content)

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// Describe gives what is committed of a transactional id, or TRANSACTIONAL_ID_NOT_FOUND.
+// Describe returns the committed state of a transactional ID, or TRANSACTIONAL_ID_NOT_FOUND.
 func (s *Service) Describe(ctx context.Context, id string) (*txnstate.Transaction, error) {
 	if !validID(id) {
 		return nil, kerr.InvalidRequest
@@ -32,16 +32,16 @@ func (s *Service) Describe(ctx context.Context, id string) (*txnstate.Transactio
 	return t, nil
 }
 
-// Listing is what a broker coordinates.
+// Listing holds the transactions that one broker coordinates.
 type Listing struct {
 	// Records are sorted by transactional id.
 	Records []txnstate.Record
-	// LeaderEpochs has the partitions of __transaction_state that were looked at.
+	// LeaderEpochs holds the leader epoch of each __transaction_state partition that the listing covers.
 	LeaderEpochs map[int32]kafka.LeaderEpoch
 }
 
-// List returns the transactional ids that match, or COORDINATOR_LOAD_IN_PROGRESS. matches runs on the
-// event loops, and must be quick.
+// List returns the transactions for which matches returns true. It fails with COORDINATOR_LOAD_IN_PROGRESS while a
+// partition is loading. matches runs on the event loops and must be fast.
 func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) bool) (Listing, error) {
 	tps := s.runtime.Partitions()
 	found, epochs := make([][]txnstate.Record, len(tps)), make([]kafka.LeaderEpoch, len(tps))
@@ -60,7 +60,7 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 		switch {
 		case err == nil:
 			l.Records, l.LeaderEpochs[tps[i].Partition] = append(l.Records, found[i]...), epochs[i]
-		case !errors.Is(err, kerr.NotCoordinator): // Otherwise it has moved, and another broker lists it.
+		case !errors.Is(err, kerr.NotCoordinator): // NOT_COORDINATOR means that another broker now lists the partition.
 			return Listing{}, responseError(err)
 		}
 	}
@@ -68,9 +68,9 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 	return l, nil
 }
 
-// ListingTag is the tagged field of ListTransactions by which one broker of Moldau asks another for
-// the whole Listing, and gets it. Kafka's answer cannot prove that a producer is unknown: it leaves
-// out without a word what has moved, and what ACLs hide. Apache Kafka ignores the field.
+// ListingTag is a tagged field of ListTransactions that Moldau brokers use to request and return a complete Listing.
+// The standard response cannot prove that a producer is unknown, because it silently omits partitions that have moved
+// and IDs that ACLs hide. Apache Kafka ignores the field. The format is:
 //
 //	int32 count | partition int32, leader epoch int32 ... | int32 count | key bytes, value bytes ...
 const ListingTag = extension.TransactionListingTag

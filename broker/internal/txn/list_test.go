@@ -17,7 +17,7 @@ func FuzzDecodeListing(f *testing.F) {
 			return
 		}
 		if again, err := decodeListing(l.Encode()); err != nil || !maps.Equal(again.LeaderEpochs, l.LeaderEpochs) || len(again.Records) != len(l.Records) {
-			t.Errorf("%v is read again as %v, %v", l, again, err)
+			t.Errorf("round trip of %v returned %v, %v", l, again, err)
 		}
 	})
 }

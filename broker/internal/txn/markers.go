@@ -23,13 +23,14 @@ type Markers struct {
 	Partitions []kafka.TopicPartition
 }
 
-// markerTimeout bounds the wait for the replicas of a marker: those of other transactions wait behind it.
+// markerTimeout limits the wait for a marker to be replicated, because the markers of other transactions queue behind
+// it.
 const markerTimeout = 5 * time.Second
 
-// WriteMarkers appends markers to partitions that this broker leads, and waits until they are
-// committed. The answers are parallel to all.
+// WriteMarkers appends markers to partitions that this broker leads, and waits until they are committed. It returns one
+// result per element of all.
 func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
-	type place struct {
+	type target struct {
 		index int
 		tp    kafka.TopicPartition
 	}
@@ -37,38 +38,38 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 		failures         = make([]Failures, len(all))
 		appends          replica.Appends
 		appended         []replica.Appended
-		records, offsets []place // The first is parallel to appended.
+		records, offsets []target // records[i] identifies the marker and partition of appended[i].
 	)
 	now := time.Now()
 	for i, m := range all {
-		batch, as := m.Batch(now)
+		batch, appendOpts := m.Batch(now)
 		for _, tp := range m.Partitions {
 			r, err := s.opts.Replicas.Replica(tp)
 			switch {
 			case err != nil:
 			case m.ID < 0 || m.Epoch < 0:
-				err = kafka.Errorf(kerr.InvalidRequest, "a marker needs a producer id and an epoch")
+				err = kafka.Errorf(kerr.InvalidRequest, "a transaction marker requires a producer ID and a producer epoch")
 			case tp.Topic == kafka.ConsumerOffsetsTopic:
-				offsets = append(offsets, place{i, tp})
+				offsets = append(offsets, target{i, tp})
 			default:
 				var a replica.Appended
-				if a, err = appends.Append(r, batch.Clone(), replica.AcksAll, as); err == nil {
-					appended, records = append(appended, a), append(records, place{i, tp})
+				if a, err = appends.Append(r, batch.Clone(), replica.AcksAll, appendOpts); err == nil {
+					appended, records = append(appended, a), append(records, target{i, tp})
 				}
 			}
 			failures[i].add(tp, err)
 		}
 	}
 	appends.Done()
-	settled := make(chan struct{})
-	s.opts.Replicas.Await(appended, markerTimeout, func(bool) { close(settled) })
+	replicated := make(chan struct{})
+	s.opts.Replicas.Await(appended, markerTimeout, func(bool) { close(replicated) })
 	for i, err := range coordinator.Each(ctx, len(offsets), func(i int, done func(error)) {
 		s.opts.Groups.EndTransaction(offsets[i].tp.Partition, all[offsets[i].index].Marker, done)
 	}) {
-		failures[offsets[i].index].add(offsets[i].tp, asLeader(err))
+		failures[offsets[i].index].add(offsets[i].tp, asLeaderError(err))
 	}
 	select {
-	case <-settled:
+	case <-replicated:
 	case <-ctx.Done():
 	}
 	for i, at := range records {
@@ -81,16 +82,16 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 	return failures
 }
 
-// asLeader returns an error of the group coordinator as one of a partition's leader: the transaction
-// coordinator of Apache Kafka knows no others.
-func asLeader(err error) error {
+// asLeaderError maps a group coordinator error to a partition leader error. Apache Kafka's transaction coordinator
+// handles only the latter.
+func asLeaderError(err error) error {
 	if unavailable(err) || errors.Is(err, context.Canceled) {
 		return kerr.NotLeaderForPartition
 	}
 	return err
 }
 
-// unavailable reports whether an error says that no coordinator answers just now.
+// unavailable reports whether err indicates that the coordinator is temporarily unavailable.
 func unavailable(err error) bool {
 	return errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.CoordinatorNotAvailable) ||
 		errors.Is(err, kerr.CoordinatorLoadInProgress) || errors.Is(err, kerr.NetworkException)
@@ -111,7 +112,7 @@ func markersRequest(all []Markers) kmsg.Request {
 	return req
 }
 
-func markersAnswers(resp kmsg.Response, each func(kafka.ProducerID, kafka.TopicPartition, int16)) error {
+func parseMarkersResponse(resp kmsg.Response, each func(kafka.ProducerID, kafka.TopicPartition, int16)) error {
 	for _, m := range resp.(*kmsg.WriteTxnMarkersResponse).Markers {
 		for _, t := range m.Topics {
 			for _, p := range t.Partitions {

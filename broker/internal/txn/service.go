@@ -29,53 +29,52 @@ type Options struct {
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager
 	Groups   *group.Service
-	// Brokers says how other brokers are reached.
+	// Brokers configures the connections to other brokers.
 	Brokers peer.Options
-	// NextProducerID returns an id that nobody has had.
+	// NextProducerID allocates an unused producer ID.
 	NextProducerID func(context.Context) (kafka.ProducerID, error)
-	// Config returns the configuration, of which parts may change while it runs.
+	// Config returns the current configuration, parts of which are dynamic.
 	Config func() *config.TransactionSettings
 	Logger *slog.Logger
 }
 
-// Stats is what a Service counts.
+// Stats holds the metrics of a Service.
 type Stats struct {
-	// VerificationFailures counts the partitions that a coordinator did not confirm, VerificationTime
-	// how long the question took.
+	// VerificationFailures counts the partitions that a coordinator did not confirm. VerificationTime records the
+	// latency of verification requests.
 	VerificationFailures atomic.Int64
 	VerificationTime     histogram.Durations
 	// Commits and Aborts count the transactions whose markers this coordinator has delivered.
 	Commits, Aborts atomic.Int64
-	// Ending is the number of transactions whose markers are on their way, Leaderless that of the
-	// markers whose partition has no leader.
+	// Ending is the number of transactions with markers in flight. Leaderless is the number of markers whose partition
+	// has no leader.
 	Ending, Leaderless atomic.Int64
-	// HangingEnded counts the transactions that this leader has ended by itself. LatePartitions is the
-	// number of partitions in which one has been open for longer than any may be.
+	// HangingEnded counts the hanging transactions that this broker has ended. LatePartitions is the number of
+	// partitions with a transaction that has been open for longer than the maximum timeout.
 	HangingEnded, LatePartitions atomic.Int64
 }
 
-// Service is this broker's part in transactions. Its methods block until the outcome is committed,
-// unless they say otherwise, and their errors are the protocol's. Safe for concurrent use; Run must
-// be running.
+// Service implements transactions on this broker. Unless documented otherwise, its methods block until the outcome is
+// committed and return Kafka protocol errors. It is safe for concurrent use, and Run must be running.
 type Service struct {
 	Stats Stats
 
-	opts      Options
-	runtime   *coordinator.Runtime[*shard, txnstate.Record]
-	markers   *courier[kafka.ProducerID, Markers]
-	additions *courier[string, Addition]
-	inquiries *peer.Client
-	elected   chan struct{} // Capacity 1: see noteElections.
+	opts       Options
+	runtime    *coordinator.Runtime[*shard, txnstate.Record]
+	markers    *batchSender[kafka.ProducerID, Markers]
+	additions  *batchSender[string, Addition]
+	listClient *peer.Client
+	elected    chan struct{} // elected has capacity 1 and is signaled by noteElections.
 
-	mu      sync.Mutex // Guards stopped, and that nothing is added to tasks after it.
+	mu      sync.Mutex // mu guards stopped, and ensures that no task starts after stopped is set.
 	stopped bool
 	tasks   sync.WaitGroup
 }
 
-// maxLoops bounds the coordinator's event loops.
+// maxLoops is the maximum number of event loops of the coordinator.
 const maxLoops = 4
 
-// NewService returns a coordinator of no partition.
+// NewService returns a Service that coordinates no partitions yet.
 func NewService(opts Options) *Service {
 	s := &Service{opts: opts, elected: make(chan struct{}, 1)}
 	s.runtime = coordinator.New(coordinator.Options[*shard, txnstate.Record]{
@@ -89,9 +88,9 @@ func NewService(opts Options) *Service {
 		o.ClientID = fmt.Sprintf(name, opts.NodeID)
 		return peer.New(o)
 	}
-	s.markers = newCourier(client(MarkerSender), markersRequest, markersAnswers)
-	s.additions = newCourier(client("AddPartitionsManager-client-%d"), additionsRequest, additionsAnswers)
-	s.inquiries = client("broker-%d-txn-inquirer")
+	s.markers = newBatchSender(client(MarkerSender), markersRequest, parseMarkersResponse)
+	s.additions = newBatchSender(client("AddPartitionsManager-client-%d"), additionsRequest, parseAdditionsResponse)
+	s.listClient = client("broker-%d-txn-inquirer")
 	return s
 }
 
@@ -109,26 +108,26 @@ func (s *Service) Run(ctx context.Context) error {
 	return err
 }
 
-// Follow takes over new metadata, after the replicas.
+// Follow applies a metadata update. The replica manager must have applied it first.
 func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	s.runtime.Follow(delta, image)
 	s.noteElections(delta)
 	for _, c := range s.clients() {
-		c.Disconnect(func(node kafka.NodeID) bool { // Its partitions have other leaders, who are to be asked now.
+		c.Disconnect(func(node kafka.NodeID) bool { // Disconnect from fenced brokers, so that requests go to the new partition leaders.
 			b := image.Broker(node)
 			return b == nil || b.Fenced
 		})
 	}
 }
 
-// LoadTimes is coordinator.Runtime's.
+// LoadTimes returns the longest and the mean time to load a partition of __transaction_state.
 func (s *Service) LoadTimes() (longest, mean time.Duration) { return s.runtime.LoadTimes() }
 
 func (s *Service) clients() []*peer.Client {
-	return []*peer.Client{s.markers.Client, s.additions.Client, s.inquiries}
+	return []*peer.Client{s.markers.Client, s.additions.Client, s.listClient}
 }
 
-// spawn runs f beside its caller. After the stop, when nothing waits any more, it calls it.
+// spawn runs f in a new goroutine. After the service has stopped, f no longer blocks, so spawn calls it directly.
 func (s *Service) spawn(f func()) {
 	s.mu.Lock()
 	stopped := s.stopped
@@ -141,42 +140,44 @@ func (s *Service) spawn(f func()) {
 	}
 }
 
-// clientPatience is how long a client's request waits for the markers of the transaction before. They
-// take a round of replication, unless a partition has no leader.
+// clientWaitTimeout is how long a client's request waits for the markers of the previous transaction. Markers take one
+// round of replication, unless a partition has no leader.
 //
-// Differs from Kafka: it answers CONCURRENT_TRANSACTIONS at once, and the client backs off for 20 to 100 ms.
-const clientPatience = time.Second
+// Differs from Kafka: Kafka responds with CONCURRENT_TRANSACTIONS immediately, and the client backs off for 20 to 100
+// ms.
+const clientWaitTimeout = time.Second
 
-// InitProducerID returns the producer of a transactional id its id and epoch.
+// InitProducerID assigns a producer ID and epoch to the producer of a transactional ID.
 func (s *Service) InitProducerID(ctx context.Context, req txnstate.Request, timeoutMs int32) (txnstate.Producer, error) {
-	if most := s.opts.Config().TransactionMaxTimeout.Milliseconds(); validID(req.TransactionalID) && (timeoutMs <= 0 || int64(timeoutMs) > most) {
+	if maxTimeoutMs := s.opts.Config().TransactionMaxTimeout.Milliseconds(); validID(req.TransactionalID) && (timeoutMs <= 0 || int64(timeoutMs) > maxTimeoutMs) {
 		return coordinator.NoProducer, kafka.Errorf(kerr.InvalidTransactionTimeout,
-			"transaction.timeout.ms of the producer is %d: it must be from 1 to transaction.max.timeout.ms, %d", timeoutMs, most)
+			"the producer's transaction.timeout.ms is %d, but must be between 1 and transaction.max.timeout.ms (%d)", timeoutMs, maxTimeoutMs)
 	}
-	return s.decide(ctx, req, clientPatience, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
+	return s.decide(ctx, req, clientWaitTimeout, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
 		return sh.InitProducerID(now, req, timeoutMs)
 	})
 }
 
-// EndTxn decides a transaction, and gives the producer of the next. The markers follow.
+// EndTxn commits or aborts a transaction, and returns the producer ID and epoch for the next transaction. The markers
+// are written asynchronously.
 func (s *Service) EndTxn(ctx context.Context, req txnstate.Request, outcome txnstate.Outcome) (txnstate.Producer, error) {
-	return s.decide(ctx, req, clientPatience, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
+	return s.decide(ctx, req, clientWaitTimeout, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
 		return sh.EndTxn(now, req, outcome)
 	})
 }
 
-// validID reports whether the key of a record can hold a transactional id.
+// validID reports whether a transactional ID is non-empty and fits in a record key.
 func validID(id string) bool { return id != "" && len(id) <= math.MaxInt16 }
 
-// decide has the id's shard decide a request, and gets it what it lacks for that: a producer id, or
-// the end of the transaction before.
+// decide runs op on the shard of the request's transactional ID. If op needs a new producer ID, decide allocates one
+// and retries. If the previous transaction is still ending, it waits up to timeout and retries.
 func (s *Service) decide(
-	ctx context.Context, req txnstate.Request, patience time.Duration, op func(*shard, time.Time, txnstate.Request) txnstate.Decision,
+	ctx context.Context, req txnstate.Request, timeout time.Duration, op func(*shard, time.Time, txnstate.Request) txnstate.Decision,
 ) (txnstate.Producer, error) {
 	if !validID(req.TransactionalID) {
 		return coordinator.NoProducer, kerr.InvalidRequest
 	}
-	var impatient <-chan time.Time
+	var deadline <-chan time.Time
 	for {
 		var d txnstate.Decision
 		var ended <-chan struct{}
@@ -198,20 +199,20 @@ func (s *Service) decide(
 			continue
 		case ended == nil:
 			return d.Producer, d.Err
-		case impatient == nil:
-			impatient = time.After(patience)
+		case deadline == nil:
+			deadline = time.After(timeout)
 		}
 		select {
 		case <-ended:
 			continue
-		case <-impatient:
+		case <-deadline:
 		case <-ctx.Done():
 		}
 		return coordinator.NoProducer, d.Err
 	}
 }
 
-// responseError is what a client is told of an error of the runtime.
+// responseError maps a runtime error to the error that the client receives.
 func responseError(err error) error {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return kerr.CoordinatorNotAvailable

@@ -12,10 +12,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Write is what one request wants to append in a transaction.
+// Write describes the transactional batches of one request.
 type Write struct {
 	txnstate.Request
-	// KnowsAbortable says that the client understands TRANSACTION_ABORTABLE.
+	// KnowsAbortable indicates that the client supports TRANSACTION_ABORTABLE.
 	KnowsAbortable bool
 	Batches        map[kafka.TopicPartition]Batch
 }
@@ -23,15 +23,15 @@ type Write struct {
 // Batch is one partition's part of a Write.
 type Batch struct {
 	BaseSequence int32
-	// Verify sets Proof, which goes with the append, or Err. That is NOT_ENOUGH_REPLICAS, on which all
-	// producers try again, if the coordinator cannot tell now.
+	// Verify sets either Proof, which must be passed to the append, or Err. If the coordinator is unavailable, Err is
+	// NOT_ENOUGH_REPLICAS, which all producers retry.
 	Proof producerstate.Proof
 	Err   error
 }
 
-// Verify makes sure that the coordinator will send a marker to each partition of a write (KIP-890).
-// It waits for no more than an append does. done is called once, and may block: at once if the transaction is open in all
-// partitions, otherwise on another goroutine.
+// Verify ensures that the coordinator will send a marker to each partition of a write (KIP-890). It blocks no longer
+// than an append does. It calls done exactly once: directly if the transaction is already open in all partitions, and
+// otherwise on another goroutine. done may block.
 func (s *Service) Verify(ctx context.Context, w *Write, done func()) {
 	unknown := s.startVerification(w)
 	if len(unknown) == 0 {
@@ -39,18 +39,18 @@ func (s *Service) Verify(ctx context.Context, w *Write, done func()) {
 		return
 	}
 	s.spawn(func() {
-		begun := time.Now()
-		failures := s.askCoordinator(ctx, Addition{w.Request, txnstate.Sorted(unknown)})
-		s.Stats.VerificationTime.Observe(time.Since(begun))
+		start := time.Now()
+		failures := s.sendToCoordinator(ctx, Addition{w.Request, txnstate.Sorted(unknown)})
+		s.Stats.VerificationTime.Observe(time.Since(start))
 		s.Stats.VerificationFailures.Add(int64(len(failures)))
 		for tp, err := range failures {
-			w.Batches[tp] = Batch{Err: w.refusal(err)}
+			w.Batches[tp] = Batch{Err: w.produceError(err)}
 		}
 		done()
 	})
 }
 
-// startVerification returns the partitions that the coordinator has to be asked about.
+// startVerification returns the partitions that must be verified with the coordinator.
 func (s *Service) startVerification(w *Write) (unknown []kafka.TopicPartition) {
 	if w.Version == txnstate.V1 && !s.opts.Config().TransactionPartitionVerificationEnable {
 		return nil
@@ -69,15 +69,15 @@ func (s *Service) startVerification(w *Write) (unknown []kafka.TopicPartition) {
 	return unknown
 }
 
-// refusal returns a coordinator's error as one that the client expects of a write.
-func (w *Write) refusal(err error) error {
+// produceError maps a coordinator error to an error that the client expects from a write.
+func (w *Write) produceError(err error) error {
 	switch {
 	case errors.Is(err, kerr.ProducerFenced):
 		return kerr.InvalidProducerEpoch
 	case errors.Is(err, kerr.TransactionAbortable) && !w.KnowsAbortable:
 		return kafka.Errorf(kerr.InvalidTxnState, "Partition was not added to the transaction")
 	case unavailable(err), errors.Is(err, kerr.OperationNotAttempted), errors.Is(err, kerr.ConcurrentTransactions) && w.Version == txnstate.V1:
-		return kafka.Errorf(kerr.NotEnoughReplicas, "The transaction coordinator cannot tell now whether the partition is in the transaction: %v", err)
+		return kafka.Errorf(kerr.NotEnoughReplicas, "The transaction coordinator cannot currently verify that the partition is part of the transaction: %v", err)
 	default:
 		return err
 	}

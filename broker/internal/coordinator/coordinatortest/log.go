@@ -1,5 +1,4 @@
-// Package coordinatortest has an in-memory coordinator.Log, and metadata, for
-// tests of the runtime and of the coordinators on it.
+// Package coordinatortest provides an in-memory coordinator.Log and metadata helpers for testing coordinators.
 package coordinatortest
 
 import (
@@ -14,21 +13,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Log is a coordinator.Log in memory. Every partition exists and is led by this
-// broker unless Resign was called. Safe for concurrent use.
+// Log is an in-memory coordinator.Log. Every partition exists, and this broker leads it until Resign is called. Log is
+// safe for concurrent use.
 type Log struct {
 	mu         sync.Mutex
 	partitions map[kafka.TopicPartition]*partition
 
-	// manual stops high watermarks from following the appends.
+	// manual stops appends from advancing the high watermark.
 	manual bool
-	// checkErr, appendErrs and readErrs are given instead of doing what is asked.
-	checkErr   error
-	appendErrs []error
-	readErrs   []error
-	// maxBatchSize is what MaxBatchSize gives.
+	// checkErr, appendErrs and readErrs are the errors to inject into CheckAppend, Append and Read.
+	checkErr     error
+	appendErrs   []error
+	readErrs     []error
 	maxBatchSize int
-	// readGate, if set, is received from before Read begins.
+	// readGate, if not nil, blocks each Read until it receives a value.
 	readGate chan struct{}
 }
 
@@ -44,7 +42,7 @@ type partition struct {
 
 var _ coordinator.Log = (*Log)(nil)
 
-// NewLog returns an empty log whose high watermark follows the appends.
+// NewLog returns an empty log that commits every append immediately.
 func NewLog() *Log {
 	return &Log{partitions: make(map[kafka.TopicPartition]*partition), maxBatchSize: 1 << 20}
 }
@@ -107,12 +105,12 @@ func (l *Log) Append(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b record.
 	return end, nil
 }
 
-// AppendAs is coordinator.Log's. This log knows no producers.
+// AppendAs implements coordinator.Log. It does not check producer state.
 func (l *Log) AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b record.Batch, _ producerstate.Append) (kafka.Offset, error) {
 	return l.Append(tp, epoch, b)
 }
 
-// raise sets the high watermark and gives what calls the listeners.
+// raise advances the high watermark and returns a function that notifies the listeners.
 func (p *partition) raise(highWatermark kafka.Offset) (call func()) {
 	p.highWatermark = max(p.highWatermark, highWatermark)
 	var fns []func(kafka.Offset)
@@ -190,21 +188,21 @@ func (l *Log) MaxBatchSize(kafka.TopicPartition) int {
 	return l.maxBatchSize
 }
 
-// SetMaxBatchSize bounds the batches.
+// SetMaxBatchSize sets the maximum batch size in bytes.
 func (l *Log) SetMaxBatchSize(n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.maxBatchSize = n
 }
 
-// HoldCommits keeps high watermarks where they are until Commit.
+// HoldCommits stops appends from advancing the high watermark. Use Commit to advance it.
 func (l *Log) HoldCommits() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.manual = true
 }
 
-// Commit moves the partition's high watermark to its end.
+// Commit advances the partition's high watermark to the log end offset.
 func (l *Log) Commit(tp kafka.TopicPartition) {
 	l.mu.Lock()
 	p := l.partition(tp)
@@ -213,14 +211,14 @@ func (l *Log) Commit(tp kafka.TopicPartition) {
 	call()
 }
 
-// FailCheck makes CheckAppend give err; nil ends that.
+// FailCheck makes CheckAppend return err. Pass nil to clear the failure.
 func (l *Log) FailCheck(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.checkErr = err
 }
 
-// FailAppends makes the next appends give these errors, one each; nil succeeds.
+// FailAppends makes the next appends return these errors in order. A nil entry lets that append succeed.
 func (l *Log) FailAppends(errs ...error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -234,7 +232,7 @@ func (l *Log) EndFailures() {
 	l.appendErrs, l.readErrs = nil, nil
 }
 
-// FailReads makes the next reads give these errors, one each.
+// FailReads makes the next reads return these errors in order.
 func (l *Log) FailReads(errs ...error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -248,21 +246,21 @@ func (l *Log) GateReads(gate chan struct{}) {
 	l.readGate = gate
 }
 
-// Resign makes the partition refuse everything.
+// Resign makes appends and reads on the partition fail with NOT_LEADER_OR_FOLLOWER.
 func (l *Log) Resign(tp kafka.TopicPartition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.partition(tp).resigned = true
 }
 
-// Reads counts how often the partition was read.
+// Reads returns the number of Read calls for the partition.
 func (l *Log) Reads(tp kafka.TopicPartition) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.partition(tp).reads
 }
 
-// Batches gives copies of what was appended.
+// Batches returns copies of the batches appended to the partition.
 func (l *Log) Batches(tp kafka.TopicPartition) []record.Batch {
 	l.mu.Lock()
 	defer l.mu.Unlock()

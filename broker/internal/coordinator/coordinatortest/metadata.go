@@ -6,8 +6,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Led returns the metadata of a cluster that has one topic, all partitions of which
-// the node leads in that epoch, as a runtime follows it.
+// Led returns the arguments for Runtime.Follow for a cluster with one topic, whose partitions all have the given leader
+// and epoch.
 func Led(topic string, partitions int32, leader kafka.NodeID, epoch kafka.LeaderEpoch) (*metadata.Delta, *metadata.Image) {
 	id := kafka.UUID{0xff}
 	records := []metadata.Record{&metadata.TopicRecord{Name: topic, TopicID: id}}
@@ -19,7 +19,7 @@ func Led(topic string, partitions int32, leader kafka.NodeID, epoch kafka.Leader
 	return Changed(metadata.EmptyImage(), records...)
 }
 
-// Changed returns the metadata after more records.
+// Changed applies records to image and returns the delta and the new image.
 func Changed(image *metadata.Image, records ...metadata.Record) (*metadata.Delta, *metadata.Image) {
 	d := metadata.NewDelta(image)
 	for _, r := range records {

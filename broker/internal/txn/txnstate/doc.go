@@ -1,23 +1,26 @@
-// Package txnstate has the decisions of the transaction coordinator: which producer owns a
-// transactional id, which partitions its transaction has, and how that ends.
+// Package txnstate is the state machine of the transaction coordinator. It tracks which producer owns a transactional
+// ID, which partitions are in its transaction, and whether the transaction commits or aborts.
 //
-// An id lives in the partition of __transaction_state that it hashes to. A Shard is the pure state
-// machine of one such partition, which a coordinator.Runtime loads and runs; each Record holds the
-// whole Transaction of one id. The traces in testdata are the specification.
+// Each transactional ID hashes to one partition of __transaction_state. A Shard is the deterministic state machine of
+// one such partition, and a coordinator.Runtime loads and runs it. Each Record holds the complete Transaction of one
+// ID. The traces in testdata are the specification.
 //
-//	InitProducerId      AddPartitions        EndTxn                   markers written
+//	InitProducerId    AddPartitions       EndTxn                markers written
 //	──────────► Empty ──────────► Ongoing ──────────► PrepareCommit ──────────► CompleteCommit
 //	                                 └──────────────► PrepareAbort ───────────► CompleteAbort
-//	                             EndTxn, time-out, InitProducerId
+//	                             EndTxn, timeout, InitProducerId
 //
-// From the two complete states it goes on as from Empty.
+// CompleteCommit and CompleteAbort have the same transitions as Empty.
 //
-// What always holds: markers are asked for only when the decision is committed, and again by
-// whoever loads it, until all are written; nothing else happens to an id meanwhile; an open
-// transaction has a timer; an abort that its producer has not asked for raises the producer
-// epoch; the largest epoch is for markers, and given to nobody.
+// Invariants:
 //
-// Package transactions waits, delivers the markers, and is the side of the partitions' leaders.
+//   - Markers are sent only after the prepare record is committed. Every coordinator that loads the record sends them
+//     again, until all are written. The ID does not change state in the meantime.
+//   - Every open transaction has a timer.
+//   - An abort that the producer did not request bumps the producer epoch.
+//   - The largest epoch is reserved for markers and is never assigned to a producer.
+//
+// Package txn does the waiting, delivers the markers, and implements the partition leader's side.
 //
 // KIPs: 98, 360 (recovery), 664 (listing), 890 (transaction version 2), 994 and 1152 (filters).
 //

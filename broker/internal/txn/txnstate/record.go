@@ -23,7 +23,8 @@ type Record struct {
 	ValueVersion int16
 }
 
-// maxGrowth is by how many bytes the record that ends a transaction may be longer than the one before: by its tags.
+// maxGrowth is the maximum number of bytes that tagged fields add to the record that ends a transaction, compared with
+// the preceding record.
 const maxGrowth = 32
 
 // Codec is the coordinator.Codec of Record.
@@ -58,7 +59,7 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 	}
 	var k kmsg.TxnMetadataKey
 	if err := k.ReadFrom(key); err != nil {
-		return Record{}, fmt.Errorf("key of a transaction: %w", err)
+		return Record{}, fmt.Errorf("decode transaction record key: %w", err)
 	}
 	if value == nil {
 		return Record{TransactionalID: k.TransactionalID}, nil
@@ -66,11 +67,11 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 	v := kmsg.NewTxnMetadataValue()
 	switch err := v.ReadFrom(value); {
 	case v.Version < 0 || v.Version > 1:
-		return Record{}, fmt.Errorf("value of version %d, this broker knows 0 and 1", v.Version)
+		return Record{}, fmt.Errorf("unsupported transaction record version %d; this broker supports 0 and 1", v.Version)
 	case err != nil:
-		return Record{}, fmt.Errorf("value of a transaction: %w", err)
+		return Record{}, fmt.Errorf("decode transaction record value: %w", err)
 	case v.State < Empty || v.State > CompleteAbort:
-		return Record{}, fmt.Errorf("a transaction in state %d", v.State)
+		return Record{}, fmt.Errorf("invalid transaction state %d", v.State)
 	}
 	t := &Transaction{
 		Producer: Producer{ID: kafka.ProducerID(v.ProducerID), Epoch: kafka.ProducerEpoch(v.ProducerEpoch)},
@@ -85,10 +86,10 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 	return Record{TransactionalID: k.TransactionalID, Transaction: t, ValueVersion: v.Version}, nil
 }
 
-// impliedPreviousEpoch is previousEpoch as far as a record tells it.
+// impliedPreviousEpoch derives previousEpoch from the fields that a record stores.
 //
-// Differs from Kafka: a producer whose transaction has timed out recovers by InitProducerId also if
-// the coordinator has moved since. There it is fenced.
+// Differs from Kafka: a producer whose transaction timed out can recover with InitProducerId even after a coordinator
+// failover. Kafka fences that producer.
 func (t *Transaction) impliedPreviousEpoch() kafka.ProducerEpoch {
 	switch {
 	case t.Version < V2 || !t.ending() && !t.complete():

@@ -15,13 +15,14 @@ import (
 )
 
 type golden struct {
-	scene      string
+	scenario   string
 	level      int16
 	key, value []byte
 }
 
-// kafkasRecords gives them with their partitions sorted: Kafka's are in the order of a hash.
-func kafkasRecords(t testing.TB) (all []golden) {
+// kafkaRecords returns the records captured from Apache Kafka. It sorts their partitions, which Kafka writes in hash
+// order.
+func kafkaRecords(t testing.TB) (all []golden) {
 	text, err := os.ReadFile("testdata/kafka_records.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -29,11 +30,11 @@ func kafkasRecords(t testing.TB) (all []golden) {
 	for _, line := range slices.Collect(strings.Lines(string(text)))[1:] {
 		var g golden
 		var v kmsg.TxnMetadataValue
-		if _, err := fmt.Sscanf(line, "%s %d %x %x", &g.scene, &g.level, &g.key, &g.value); err != nil {
+		if _, err := fmt.Sscanf(line, "%s %d %x %x", &g.scenario, &g.level, &g.key, &g.value); err != nil {
 			t.Fatal(err)
 		}
 		if err := v.ReadFrom(g.value); err != nil || !bytes.Equal(v.AppendTo(nil), g.value) {
-			t.Fatalf("%s is not written as it was read: %v", line, err)
+			t.Fatalf("%s does not survive a round trip: %v", line, err)
 		}
 		slices.SortFunc(v.Topics, func(a, b kmsg.TxnMetadataValueTopic) int { return strings.Compare(a.Topic, b.Topic) })
 		for _, topic := range v.Topics {
@@ -45,33 +46,34 @@ func kafkasRecords(t testing.TB) (all []golden) {
 	return all
 }
 
-// Each record of Apache Kafka is what a shard writes after the one before, for the request that it tells of.
-func TestRecordsAreApacheKafkas(t *testing.T) {
-	var w *world
-	scene := ""
-	for i, g := range kafkasRecords(t) {
-		if g.scene != scene {
-			w, scene = newWorld(g.level), g.scene
+// For each record captured from Apache Kafka, the test infers the request that caused it and checks that a shard writes
+// the same bytes.
+func TestRecordsMatchApacheKafka(t *testing.T) {
+	var f *fixture
+	scenario := ""
+	for i, g := range kafkaRecords(t) {
+		if g.scenario != scenario {
+			f, scenario = newFixture(g.level), g.scenario
 		}
 		r, err := Codec{}.Decode(g.key, g.value)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if before := w.shard.Get(r.TransactionalID); before == nil && r.Epoch == 0 || before != nil && r.Epoch-before.Epoch <= 1 {
-			decided := cause(w.shard, before, r).Records
+		if before := f.shard.Get(r.TransactionalID); before == nil && r.Epoch == 0 || before != nil && r.Epoch-before.Epoch <= 1 {
+			decided := applyInferredRequest(f.shard, before, r).Records
 			if len(decided) != 1 {
 				t.Fatalf("line %d: %v does not lead to %v", i+2, before, r.Transaction)
 			}
 			r = decided[0]
-		} // Otherwise the scene has left out the records between.
+		} // If the epoch jumps, the capture omits the intermediate records.
 		if key, value := (Codec{}).Encode(r); !bytes.Equal(key, g.key) || !bytes.Equal(value, g.value) {
 			t.Errorf("line %d:\n got %x %x\nwant %x %x", i+2, key, value, g.key, g.value)
 		}
-		w.shard.Replay(0, coordinator.NoProducer, r)
+		f.shard.Replay(0, coordinator.NoProducer, r)
 	}
 }
 
-func cause(s *Shard, before *Transaction, r Record) Result {
+func applyInferredRequest(s *Shard, before *Transaction, r Record) Result {
 	now, id := time.UnixMilli(r.UpdateMs), r.TransactionalID
 	req := Request{TransactionalID: id, Version: r.Version, FreshID: new(r.successor().ID)}
 	if before != nil {
@@ -95,7 +97,7 @@ func cause(s *Shard, before *Transaction, r Record) Result {
 }
 
 func FuzzDecode(f *testing.F) {
-	for _, g := range kafkasRecords(f)[:8] {
+	for _, g := range kafkaRecords(f)[:8] {
 		f.Add(g.key, g.value)
 	}
 	f.Fuzz(func(t *testing.T, key, value []byte) {
@@ -104,7 +106,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		if again, err := (Codec{}).Decode(Codec{}.Encode(r)); err != nil || show(again) != show(r) {
-			t.Errorf("%s is read again as %s, %v", show(r), show(again), err)
+			t.Errorf("round trip of %s returned %s, %v", show(r), show(again), err)
 		}
 	})
 }

@@ -14,81 +14,82 @@ import (
 )
 
 var (
-	// ErrEnding says that the request can be decided when the markers of the last transaction are written.
+	// ErrEnding indicates that the request must be retried after the markers of the previous transaction are written.
 	ErrEnding = fmt.Errorf("the last transaction is still ending: %w", kerr.ConcurrentTransactions)
-	// ErrNeedsProducerID says that the request can be decided with a Request.FreshID.
+	// ErrNeedsProducerID indicates that the request must be retried with Request.FreshID set.
 	ErrNeedsProducerID = errors.New("a new producer id is needed")
 )
 
-// Request is what all requests about a transactional id have.
+// Request holds the fields common to all requests for a transactional ID.
 type Request struct {
 	TransactionalID string
-	// Producer is who the client takes itself for; a new one is coordinator.NoProducer.
+	// Producer is the producer ID and epoch that the client sent. A new client sends coordinator.NoProducer.
 	Producer
 	Version Version
-	// Connection is that of a V1 client.
+	// Connection identifies the connection of a V1 client.
 	Connection producerstate.Connection
-	// FreshID is a producer id that nobody has had, or nil.
+	// FreshID is an unused producer ID, or nil.
 	FreshID *kafka.ProducerID
 }
 
-// Decision is what becomes of a request. Its Result is written, or waited for, also beside an
-// error: a refusal too rests on records.
+// Decision is the outcome of a request. The caller must submit its Result even if Err is set, because a rejection may
+// also depend on uncommitted records.
 type Decision struct {
 	Result
-	// Producer is who the client is from now on, after InitProducerID and EndTxn.
+	// Producer is the client's producer ID and epoch after InitProducerID or EndTxn.
 	Producer Producer
 	Err      error
 }
 
-func refuse(err error) Decision { return Decision{Err: err} }
+func reject(err error) Decision { return Decision{Err: err} }
 
-// later is for what tells the client nothing, and so needs nothing committed.
-func later(err error) Decision { return Decision{Result: Result{Soft: true}, Err: err} }
+// retryLater returns a retriable error. It reveals no state to the client, so it does not wait for a commit.
+func retryLater(err error) Decision { return Decision{Result: Result{Soft: true}, Err: err} }
 
-// InitProducerID makes the client the id's one producer, with a new epoch. An open transaction is
-// aborted first. A client that says who it was gets on only if nobody has taken its place (KIP-360).
+// InitProducerID makes the client the only producer of the transactional ID and assigns a new epoch. It first aborts
+// any open transaction. If the client sends its previous producer ID and epoch, the request succeeds only if no other
+// producer has replaced it (KIP-360).
 //
-// Differs from Kafka: one that has been fenced cannot abort its successor's transaction by trying.
+// Differs from Kafka: a fenced producer cannot abort its successor's transaction by calling InitProducerId.
 func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Decision {
 	id, t := req.TransactionalID, s.transactions[req.TransactionalID]
 	if t == nil {
 		if req.FreshID == nil {
-			return later(ErrNeedsProducerID)
+			return retryLater(ErrNeedsProducerID)
 		}
 		t = &Transaction{Producer: Producer{ID: *req.FreshID, Epoch: kafka.NoProducerEpoch}, NextID: kafka.NoProducerID}
-		req.Producer = coordinator.NoProducer // Whoever it was has expired.
+		req.Producer = coordinator.NoProducer // The transactional ID has expired, so treat the client as a new producer.
 	}
-	owner := req.Producer == coordinator.NoProducer || req.Producer == t.Producer
-	again := t.State != Ongoing && req.Epoch == t.previousEpoch && t.follows(req.Producer)
+	isOwner := req.Producer == coordinator.NoProducer || req.Producer == t.Producer
+	isRetry := t.State != Ongoing && req.Epoch == t.previousEpoch && t.follows(req.Producer)
 	switch {
 	case t.ending():
-		return later(ErrEnding)
-	case !owner && !again:
-		return refuse(kerr.ProducerFenced)
+		return retryLater(ErrEnding)
+	case !isOwner && !isRetry:
+		return reject(kerr.ProducerFenced)
 	case t.State == Ongoing:
 		return Decision{Result: s.fence(now, id, t), Err: ErrEnding}
 	}
-	next := t.to(Empty, now.UnixMilli())
+	next := t.transitionTo(Empty, now.UnixMilli())
 	next.TimeoutMs, next.StartMs, next.previousEpoch = timeoutMs, -1, req.Epoch
 	switch {
-	case again && t.Epoch <= lastEpoch:
-		next.PreviousID = req.ID // This answer too may be lost.
+	case isRetry && t.Epoch <= lastEpoch:
+		next.PreviousID = req.ID // Allow another retry in case this response is lost too.
 	case t.Epoch < lastEpoch:
 		next.Epoch++
 	case req.FreshID == nil:
-		return later(ErrNeedsProducerID)
+		return retryLater(ErrNeedsProducerID)
 	default:
 		next.Producer = Producer{ID: *req.FreshID}
 	}
 	return Decision{Result: s.write(id, next), Producer: next.Producer}
 }
 
-// AddPartitions adds partitions to the producer's transaction, which begins with the first.
+// AddPartitions adds partitions to the producer's transaction. Adding the first partition starts the transaction.
 func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.TopicPartition) Decision {
-	t, refusal := s.Owned(req)
+	t, rejection := s.Owned(req)
 	if t == nil {
-		return refusal
+		return rejection
 	}
 	if req.Version == V1 {
 		var sender producerstate.Sender
@@ -98,7 +99,7 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 	if t.State == Ongoing && !slices.ContainsFunc(partitions, func(tp kafka.TopicPartition) bool { return !t.Has(tp) }) {
 		return Decision{}
 	}
-	next := t.to(Ongoing, now.UnixMilli())
+	next := t.transitionTo(Ongoing, now.UnixMilli())
 	next.Partitions, next.Version = Sorted(slices.Concat(t.Partitions, partitions)), req.Version
 	if t.State != Ongoing {
 		next.StartMs = next.UpdateMs
@@ -106,80 +107,81 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 	return Decision{Result: s.write(req.TransactionalID, next)}
 }
 
-// Owned returns the state of the id if the request is its producer's, and no transaction is ending;
-// otherwise nil and the refusal.
+// Owned returns the state of the transactional ID if the request comes from its current producer and no transaction is
+// ending. Otherwise it returns nil and the rejection.
 func (s *Shard) Owned(req Request) (*Transaction, Decision) {
 	switch t := s.transactions[req.TransactionalID]; {
 	case t != nil && t.ending():
-		return nil, later(ErrEnding)
+		return nil, retryLater(ErrEnding)
 	case t == nil || t.ID != req.ID:
-		return nil, refuse(kerr.InvalidProducerIDMapping)
+		return nil, reject(kerr.InvalidProducerIDMapping)
 	case t.Epoch != req.Epoch || t.Epoch > lastEpoch:
-		return nil, refuse(kerr.ProducerFenced)
+		return nil, reject(kerr.ProducerFenced)
 	default:
 		return t, Decision{}
 	}
 }
 
-// Outcome is how a transaction ends.
+// Outcome indicates whether a transaction commits or aborts.
 type Outcome bool
 
-// The outcomes.
+// The possible outcomes of a transaction.
 const (
 	Abort  Outcome = false
 	Commit Outcome = true
 )
 
-// EndTxn decides the producer's transaction. The answer does not wait for the markers.
+// EndTxn commits or aborts the producer's transaction. The response does not wait for the markers.
 func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	id := req.TransactionalID
 	if t := s.transactions[id]; t != nil && t.endedBy(req) {
 		return s.endAgain(now, req, t, outcome)
 	}
-	t, refusal := s.Owned(req)
+	t, rejection := s.Owned(req)
 	switch {
 	case t == nil:
-		return refusal
+		return rejection
 	case t.State != Ongoing && (req.Version == V1 || outcome == Commit):
-		// A V2 client cannot know whether a write that failed has begun a transaction, so it may abort none.
-		return refuse(kerr.InvalidTxnState)
+		// A V2 client may abort without an open transaction, because it cannot know whether a failed write started one.
+		return reject(kerr.InvalidTxnState)
 	case req.Version == V1 && !s.admit(now, req, t):
-		return later(kerr.ConcurrentTransactions)
+		return retryLater(kerr.ConcurrentTransactions)
 	}
 	next := t.decided(now, outcome, req.Version)
 	if next.Epoch > lastEpoch {
 		if req.FreshID == nil {
-			return later(ErrNeedsProducerID)
+			return retryLater(ErrNeedsProducerID)
 		}
 		next.NextID = *req.FreshID
 	}
 	return Decision{Result: s.write(id, next), Producer: next.successor()}
 }
 
-// endedBy reports whether an EndTxn is about the transaction that is complete.
+// endedBy reports whether an EndTxn request refers to the already completed transaction.
 func (t *Transaction) endedBy(req Request) bool {
 	if req.Version == V1 {
 		return t.complete() && t.Producer == req.Producer
 	}
-	return t.complete() && t.Version >= V2 && t.follows(req.Producer) // In V1 the epoch before is a fenced producer's.
+	return t.complete() && t.Version >= V2 && t.follows(req.Producer) // In V1, the previous epoch belongs to a fenced producer.
 }
 
-// endAgain answers a client that has missed the end of its transaction.
+// endAgain handles EndTxn from a client that does not know that its transaction has already completed.
 func (s *Shard) endAgain(now time.Time, req Request, t *Transaction, outcome Outcome) Decision {
 	switch {
 	case outcome != (t.State == CompleteCommit):
-		return refuse(kerr.InvalidTxnState)
+		return reject(kerr.InvalidTxnState)
 	case t.Epoch <= lastEpoch:
 		return Decision{Producer: t.Producer}
-	case req.FreshID == nil: // A time-out has used up the epochs.
-		return later(ErrNeedsProducerID)
+	case req.FreshID == nil: // The abort after a timeout exhausted the epochs.
+		return retryLater(ErrNeedsProducerID)
 	}
-	next := t.to(t.State, now.UnixMilli())
+	next := t.transitionTo(t.State, now.UnixMilli())
 	next.Producer = Producer{ID: *req.FreshID}
 	return Decision{Result: s.write(req.TransactionalID, next), Producer: next.Producer}
 }
 
-// admit reports whether an EndTxn is certainly meant for the transaction that is open now.
+// admit reports whether a V1 EndTxn request is certain to belong to the open transaction, rather than being a delayed
+// request for an earlier one.
 func (s *Shard) admit(now time.Time, req Request, t *Transaction) bool {
 	if req.Connection.OpenedMs > t.StartMs {
 		return true
@@ -190,8 +192,8 @@ func (s *Shard) admit(now time.Time, req Request, t *Transaction) bool {
 	return admitted
 }
 
-// fence aborts an open transaction against its producer's will. It takes no new producer id when the
-// epochs are used up: a time-out must not depend on the controller.
+// fence aborts an open transaction and bumps the epoch to fence its producer. It does not allocate a producer ID when
+// the epochs are exhausted, because a timeout must not depend on the controller.
 func (s *Shard) fence(now time.Time, id string, t *Transaction) Result {
 	next := t.decided(now, Abort, V2)
 	if s.level < int16(V2) {
@@ -201,7 +203,7 @@ func (s *Shard) fence(now time.Time, id string, t *Transaction) Result {
 }
 
 func (t *Transaction) decided(now time.Time, outcome Outcome, version Version) *Transaction {
-	next := t.to(PrepareAbort, now.UnixMilli())
+	next := t.transitionTo(PrepareAbort, now.UnixMilli())
 	if outcome == Commit {
 		next.State = PrepareCommit
 	}
@@ -214,5 +216,5 @@ func (t *Transaction) decided(now time.Time, outcome Outcome, version Version) *
 	return next
 }
 
-// Fencing returns the epoch of a marker after which a producer of that epoch cannot write.
+// Fencing returns the marker epoch that fences a producer with the given epoch.
 func Fencing(epoch kafka.ProducerEpoch) kafka.ProducerEpoch { return min(epoch, lastEpoch) + 1 }

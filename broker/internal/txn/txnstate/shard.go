@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Result is what a Shard has decided.
+// Result holds the records that a Shard operation wants to write.
 type Result = coordinator.Result[Record]
 
 // Options configures a Shard. All fields are required.
@@ -21,42 +21,41 @@ type Options struct {
 	coordinator.Env
 	IDExpiration              time.Duration // transactional.id.expiration.ms
 	IDExpirationCheckInterval time.Duration // transaction.remove.expired.transaction.cleanup.interval.ms
-	// SendMarkers has the markers of a decided transaction written, however long that takes, and
-	// then MarkersWritten called. It must not block.
+	// SendMarkers starts delivering the markers of a prepared transaction, and must not block. The delivery must retry
+	// until all markers are written, and then call MarkersWritten.
 	SendMarkers func(id string, t *Transaction)
 	Logger      *slog.Logger
 }
 
-// Shard is the state machine of one partition of __transaction_state. See coordinator.Shard for
-// who calls it.
+// Shard is the state machine of one partition of __transaction_state. It implements coordinator.Shard.
 type Shard struct {
 	opts Options
 	// level is the cluster's transaction.version.
 	level int16
 
-	// transactions is what the log says, by transactional id.
+	// transactions is the persistent state, by transactional ID.
 	transactions map[string]*Transaction
 
-	// Soft state: how far the markers of decided transactions are, and where the V1 producers of
-	// open ones.
+	// markers and senders are soft state. They track the marker delivery of prepared transactions and the connections
+	// of V1 producers with open transactions.
 	markers map[string]markers
 	senders map[string]producerstate.Sender
 }
 
-// markers says that those of a transaction were sent.
+// markers records that the markers of a transaction were sent, and whether all have been written.
 type markers struct {
 	of      *Transaction
 	written bool
 }
 
 const (
-	// transactionTimer is when the coordinator itself has to move an id's transaction on.
+	// transactionTimer fires when a transaction times out or its next state transition must be attempted.
 	transactionTimer coordinator.TimerKind = iota
-	// expirationTimer is when unused ids are looked for.
+	// expirationTimer fires periodically to remove unused transactional IDs.
 	expirationTimer
 )
 
-// retryBackoff is when the coordinator tries again what it could not write.
+// retryBackoff is the delay before the coordinator retries a failed write.
 const retryBackoff = 250 * time.Millisecond
 
 // NewShard returns an empty shard.
@@ -73,33 +72,34 @@ func (s *Shard) Replay(_ kafka.Offset, _ Producer, r Record) {
 	coordinator.Set(s.opts.Journal, s.transactions, r.TransactionalID, r.Transaction)
 }
 
-// ReplayEndTransaction is coordinator.Shard's. No transaction writes to this log.
+// ReplayEndTransaction implements coordinator.Shard. It does nothing, because __transaction_state has no transactional
+// records.
 func (*Shard) ReplayEndTransaction(Producer, bool) {}
 
-// Loaded is coordinator.Shard's: it takes up what the coordinator before has left.
+// Loaded implements coordinator.Shard. It resumes the transactions that the previous coordinator left unfinished.
 func (s *Shard) Loaded(now time.Time) {
 	s.opts.Timers.Set(coordinator.TimerKey{Kind: expirationTimer}, now, s.opts.IDExpirationCheckInterval)
-	for _, id := range s.where(func(t *Transaction) bool { return t.State == Ongoing || t.ending() }) {
+	for _, id := range s.matchingIDs(func(t *Transaction) bool { return t.State == Ongoing || t.ending() }) {
 		s.watch(now, id, 0)
 	}
 }
 
-// Follow is coordinator.Shard's. Open transactions need not care for a new transaction.version:
-// each request says which protocol it speaks.
+// Follow implements coordinator.Shard. A change of transaction.version does not affect open transactions, because each
+// request indicates its own protocol version.
 func (s *Shard) Follow(_ time.Time, _ []metadata.TopicChange, image *metadata.Image) Result {
 	s.level = image.Feature(metadata.FeatureTransactionVersion)
 	return Result{Soft: true}
 }
 
-// Get returns the state of a transactional id, nil if it is not known.
+// Get returns the state of a transactional ID, or nil if the ID is unknown.
 func (s *Shard) Get(id string) *Transaction { return s.transactions[id] }
 
-// All returns every transactional id, in no order.
+// All returns all transactional IDs and their states, in unspecified order.
 func (s *Shard) All() iter.Seq2[string, *Transaction] { return maps.All(s.transactions) }
 
-// Expire is coordinator.Shard's.
+// Expire implements coordinator.Shard.
 //
-// Differs from Kafka: a transaction is aborted at its time-out, not up to
+// Differs from Kafka: a transaction is aborted exactly at its timeout. Kafka aborts it up to
 // transaction.abort.timed.out.transaction.cleanup.interval.ms later.
 func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	if key.Kind == expirationTimer {
@@ -110,13 +110,13 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	switch {
 	case t == nil:
 		return Result{Soft: true}
-	case t.State == Ongoing && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs): // See timeLeft.
+	case t.State == Ongoing && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs): // A start time in the future means that a clock was wrong.
 		s.opts.Logger.Info("Rolling back an ongoing transaction due to timeout", "transactional.id", id, "transaction.timeout.ms", t.TimeoutMs)
 		return s.fence(now, id, t)
 	case s.markers[id] == markers{of: t, written: true}:
 		return s.MarkersWritten(now, id, t)
 	default:
-		// A decision that was loaded, or whose write has timed out, may not be committed yet.
+		// A prepare record that was loaded, or whose write timed out, may not be committed yet.
 		return Result{Done: s.whenCommitted(id, t)}
 	}
 }
@@ -124,10 +124,10 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 // MarkersWritten completes the transaction that was given to SendMarkers.
 func (s *Shard) MarkersWritten(now time.Time, id string, t *Transaction) Result {
 	if s.transactions[id] != t {
-		return Result{Soft: true} // It was another shard's: this one was loaded since.
+		return Result{Soft: true} // The transaction belongs to an earlier instance of this shard.
 	}
 	s.markers[id] = markers{of: t, written: true}
-	next := t.to(CompleteAbort, now.UnixMilli())
+	next := t.transitionTo(CompleteAbort, now.UnixMilli())
 	if t.State == PrepareCommit {
 		next.State = CompleteCommit
 	}
@@ -135,22 +135,22 @@ func (s *Shard) MarkersWritten(now time.Time, id string, t *Transaction) Result 
 	return s.write(id, next)
 }
 
-// Unloaded is coordinator.Shard's. Nobody waits in the core.
+// Unloaded implements coordinator.Shard. It does nothing, because the shard holds no pending requests.
 func (*Shard) Unloaded(time.Time, error) {}
 
 func (s *Shard) write(id string, t *Transaction) Result {
 	r := Record{TransactionalID: id, Transaction: t}
-	if s.level >= 1 || t.Version >= V2 { // Version 0 would lose what V2 needs after a failover.
+	if s.level >= 1 || t.Version >= V2 { // Record version 0 cannot store the fields that V2 needs after a failover.
 		r.ValueVersion = 1
 	}
 	result := Result{Records: []Record{r}, Done: s.whenCommitted(id, t)}
-	if t.State == Ongoing { // Or the transaction might never end.
+	if t.State == Ongoing { // Reserve room for the larger final record, or the transaction might never be able to end.
 		result.Reserve = maxGrowth
 	}
 	return result
 }
 
-// whenCommitted gives what follows the write of t, whatever has become of it.
+// whenCommitted returns the hook that runs after the write of t has been committed or has failed.
 func (s *Shard) whenCommitted(id string, t *Transaction) func(time.Time, error) {
 	return func(now time.Time, err error) {
 		if err != nil {
@@ -165,7 +165,8 @@ func (s *Shard) whenCommitted(id string, t *Transaction) func(time.Time, error) 
 	}
 }
 
-// watch sets the id's timer for what its state needs next, and drops the soft state that it does not need.
+// watch sets or cancels the transactional ID's timer according to its state, and drops soft state that is no longer
+// needed.
 func (s *Shard) watch(now time.Time, id string, atLeast time.Duration) {
 	key := coordinator.TimerKey{ID: id, Kind: transactionTimer}
 	switch t := s.transactions[id]; {
@@ -182,21 +183,22 @@ func (s *Shard) watch(now time.Time, id string, atLeast time.Duration) {
 	}
 }
 
-// timeLeft is at most the time-out. A start that still lies ahead after that is of a clock that was wrong.
+// timeLeft returns the time until the transaction times out. The result never exceeds the timeout, even if a wrong
+// clock put the start time in the future.
 func timeLeft(now time.Time, t *Transaction) time.Duration {
 	return time.UnixMilli(min(t.StartMs, now.UnixMilli()) + int64(t.TimeoutMs)).Sub(now)
 }
 
 func (s *Shard) expireIDs(now time.Time) (r Result) {
 	before := now.Add(-s.opts.IDExpiration).UnixMilli()
-	for _, id := range s.where(func(t *Transaction) bool { return (t.State == Empty || t.complete()) && t.UpdateMs <= before }) {
+	for _, id := range s.matchingIDs(func(t *Transaction) bool { return (t.State == Empty || t.complete()) && t.UpdateMs <= before }) {
 		r.Records = append(r.Records, Record{TransactionalID: id})
 	}
 	return r
 }
 
-// where gives ids in an order that makes runs reproducible.
-func (s *Shard) where(matches func(*Transaction) bool) (ids []string) {
+// matchingIDs returns the matching transactional IDs, sorted so that runs are reproducible.
+func (s *Shard) matchingIDs(matches func(*Transaction) bool) (ids []string) {
 	for id, t := range s.transactions {
 		if matches(t) {
 			ids = append(ids, id)

@@ -16,30 +16,31 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// TestTraces runs the scripts of one transactional id. A producer is written id/epoch; its time-out is 10s.
+// TestTransactionStateScripts runs scripts against one transactional ID. Producers are written as id/epoch, and the transaction timeout
+// is 10s. The commands are:
 //
-//	init [as=1/0]                                  InitProducerId
-//	add as=1/0 partitions=(0,1) [v1] [conn=1]      AddPartitionsToTxn
-//	commit|abort as=1/0 [v1] [conn=1] [new]        EndTxn; a new connection was opened just now
-//	written                                        the markers that were sent last are
-//	wait for=10s                                   timers fire
-//	log is=(well|refusing|stalled)                 appends fail, or are not committed in time
-//	failover                                       another shard loads the log
-//	level is=1                                     transaction.version, at first 2
-//	epoch is=32766                                 as if so many were used
-func TestTraces(t *testing.T) {
+//	init [as=1/0]                               send InitProducerId
+//	add as=1/0 partitions=(0,1) [v1] [conn=1]   send AddPartitionsToTxn
+//	commit|abort as=1/0 [v1] [conn=1] [new]     send EndTxn; "new" uses a newly opened connection
+//	written                                     report that the last markers were written
+//	wait for=10s                                advance the clock and fire timers
+//	log is=(healthy|rejecting|stalled)          make appends succeed, fail or time out
+//	failover                                    load the log into a new shard
+//	level is=1                                  set transaction.version, which starts at 2
+//	epoch is=32766                              set the producer epoch
+func TestTransactionStateScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/traces", func(t *testing.T, path string) {
-		w := newWorld(2)
+		f := newFixture(2)
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			w.out.Reset()
-			w.run(t, d)
-			return w.out.String()
+			f.out.Reset()
+			f.run(t, d)
+			return f.out.String()
 		})
 	})
 }
 
-// world is the least runtime that a shard needs.
-type world struct {
+// fixture is a minimal runtime for one shard.
+type fixture struct {
 	shard  *Shard
 	now    time.Time
 	log    []Record
@@ -49,80 +50,80 @@ type world struct {
 	out    strings.Builder
 }
 
-const theID = "x"
+const testID = "x"
 
-func newWorld(level int16) *world {
-	w := &world{now: time.UnixMilli(0)}
-	w.load(level)
-	return w
+func newFixture(level int16) *fixture {
+	f := &fixture{now: time.UnixMilli(0)}
+	f.load(level)
+	return f
 }
 
-func (w *world) load(level int16) {
-	w.shard = NewShard(Options{
+func (f *fixture) load(level int16) {
+	f.shard = NewShard(Options{
 		Env:          coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}},
 		IDExpiration: 2 * time.Hour, IDExpirationCheckInterval: time.Hour, Logger: slog.New(slog.DiscardHandler),
 		SendMarkers: func(_ string, t *Transaction) {
-			w.sent = t
-			fmt.Fprintf(&w.out, "markers %d/%d to %v\n", t.ID, t.Epoch, t.Partitions)
+			f.sent = t
+			fmt.Fprintf(&f.out, "markers %d/%d to %v\n", t.ID, t.Epoch, t.Partitions)
 		},
 	})
-	for _, r := range w.log {
+	for _, r := range f.log {
 		r, _ = Codec{}.Decode(Codec{}.Encode(r))
-		w.shard.Replay(0, coordinator.NoProducer, r)
+		f.shard.Replay(0, coordinator.NoProducer, r)
 	}
-	w.shard.level = level
-	w.shard.Loaded(w.now)
+	f.shard.level = level
+	f.shard.Loaded(f.now)
 }
 
-func (w *world) run(t *testing.T, d *datadriven.TestData) {
+func (f *fixture) run(t *testing.T, d *datadriven.TestData) {
 	var number int
 	switch d.Cmd {
 	case "init":
-		w.ask(t, d, func(req Request) Decision { return w.shard.InitProducerID(w.now, req, 10_000) })
+		f.request(t, d, func(req Request) Decision { return f.shard.InitProducerID(f.now, req, 10_000) })
 	case "add":
 		var partitions []kafka.TopicPartition
 		for _, text := range d.CmdArgs[1].Vals {
 			id, _ := strconv.Atoi(text)
 			partitions = append(partitions, kafka.TopicPartition{Topic: "t", Partition: int32(id)})
 		}
-		w.ask(t, d, func(req Request) Decision { return w.shard.AddPartitions(w.now, req, partitions) })
+		f.request(t, d, func(req Request) Decision { return f.shard.AddPartitions(f.now, req, partitions) })
 	case "commit", "abort":
-		w.ask(t, d, func(req Request) Decision { return w.shard.EndTxn(w.now, req, d.Cmd == "commit") })
+		f.request(t, d, func(req Request) Decision { return f.shard.EndTxn(f.now, req, d.Cmd == "commit") })
 	case "written":
-		w.write(w.shard.MarkersWritten(w.now, theID, w.sent))
+		f.write(f.shard.MarkersWritten(f.now, testID, f.sent))
 	case "wait":
-		long, err := time.ParseDuration(d.CmdArgs[0].Vals[0])
+		duration, err := time.ParseDuration(d.CmdArgs[0].Vals[0])
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.wait(w.now.Add(long))
+		f.wait(f.now.Add(duration))
 	case "log":
-		d.ScanArgs(t, "is", &w.health)
+		d.ScanArgs(t, "is", &f.health)
 	case "failover":
-		w.load(w.shard.level)
+		f.load(f.shard.level)
 	case "level":
 		d.ScanArgs(t, "is", &number)
-		w.shard.level = int16(number)
+		f.shard.level = int16(number)
 	case "epoch":
 		d.ScanArgs(t, "is", &number)
-		w.shard.Get(theID).Epoch = kafka.ProducerEpoch(number)
+		f.shard.Get(testID).Epoch = kafka.ProducerEpoch(number)
 	default:
-		t.Fatalf("no command %s", d.Cmd)
+		t.Fatalf("unknown command %s", d.Cmd)
 	}
 }
 
-func (w *world) wait(until time.Time) {
-	timers := w.shard.opts.Timers
+func (f *fixture) wait(until time.Time) {
+	timers := f.shard.opts.Timers
 	for at, _ := timers.Next(); !at.After(until); at, _ = timers.Next() {
 		key, _ := timers.Pop(at)
-		w.now = at
-		w.write(w.shard.Expire(at, key))
+		f.now = at
+		f.write(f.shard.Expire(at, key))
 	}
-	w.now = until
+	f.now = until
 }
 
-func (w *world) ask(t *testing.T, d *datadriven.TestData, decide func(Request) Decision) {
-	req, as, conn := Request{TransactionalID: theID, Version: V2}, "-1/-1", 1
+func (f *fixture) request(t *testing.T, d *datadriven.TestData, decide func(Request) Decision) {
+	req, as, conn := Request{TransactionalID: testID, Version: V2}, "-1/-1", 1
 	if d.HasArg("as") {
 		d.ScanArgs(t, "as", &as)
 	}
@@ -134,42 +135,42 @@ func (w *world) ask(t *testing.T, d *datadriven.TestData, decide func(Request) D
 		req.Version, req.Connection.Number = V1, int64(conn)
 	}
 	if d.HasArg("new") {
-		req.Connection.OpenedMs = w.now.UnixMilli()
+		req.Connection.OpenedMs = f.now.UnixMilli()
 	}
 	decision := decide(req)
 	if errors.Is(decision.Err, ErrNeedsProducerID) {
-		w.lastID++
-		req.FreshID = &w.lastID
+		f.lastID++
+		req.FreshID = &f.lastID
 		decision = decide(req)
 	}
 	var code *kerr.Error
-	switch err := errors.Join(coordinator.ResponseError(w.write(decision.Result)), decision.Err); {
+	switch err := errors.Join(coordinator.ResponseError(f.write(decision.Result)), decision.Err); {
 	case errors.Is(err, ErrEnding):
-		fmt.Fprintln(&w.out, "-> waits for the markers")
+		fmt.Fprintln(&f.out, "-> waits for the markers")
 	case errors.As(err, &code):
-		fmt.Fprintln(&w.out, "->", code.Message)
+		fmt.Fprintln(&f.out, "->", code.Message)
 	case d.Cmd == "add":
-		fmt.Fprintln(&w.out, "-> ok")
+		fmt.Fprintln(&f.out, "-> ok")
 	default:
-		fmt.Fprintf(&w.out, "-> %d/%d\n", decision.Producer.ID, decision.Producer.Epoch)
+		fmt.Fprintf(&f.out, "-> %d/%d\n", decision.Producer.ID, decision.Producer.Epoch)
 	}
 }
 
-func (w *world) write(r Result) (err error) {
+func (f *fixture) write(r Result) (err error) {
 	switch {
-	case w.health == "stalled" && !r.Soft:
+	case f.health == "stalled" && !r.Soft:
 		err = kerr.RequestTimedOut
-	case w.health == "refusing" && len(r.Records) > 0:
-		fmt.Fprintln(&w.out, "not written:", show(r.Records[0]))
+	case f.health == "rejecting" && len(r.Records) > 0:
+		fmt.Fprintln(&f.out, "not written:", show(r.Records[0]))
 		r.Records, err = nil, kerr.NotEnoughReplicas
 	}
 	for _, record := range r.Records {
-		w.log = append(w.log, record)
-		w.shard.Replay(0, coordinator.NoProducer, record)
-		fmt.Fprintln(&w.out, show(record))
+		f.log = append(f.log, record)
+		f.shard.Replay(0, coordinator.NoProducer, record)
+		fmt.Fprintln(&f.out, show(record))
 	}
 	if r.Done != nil {
-		r.Done(w.now, err)
+		r.Done(f.now, err)
 	}
 	return err
 }

@@ -21,23 +21,23 @@ const (
 	CompleteAbort  = kmsg.TransactionStateCompleteAbort
 )
 
-// Version is the transaction protocol that a request speaks, numbered as records and markers have it.
+// Version is the transaction protocol version of a request, with the numbering used in records and markers.
 type Version int16
 
 const (
 	// V1 clients add partitions themselves, and keep their epoch from one transaction to the next.
 	V1 Version = 0
-	// V2 has leaders add their partitions, and each transaction end with a new epoch (KIP-890).
+	// In V2, partition leaders add the partitions, and every transaction ends with an epoch bump (KIP-890).
 	V2 Version = 2
 )
 
-// lastEpoch is the largest that a producer gets: the one above is needed to fence it.
+// lastEpoch is the largest epoch assigned to a producer. The next epoch is reserved for fencing that producer.
 const lastEpoch kafka.ProducerEpoch = math.MaxInt16 - 1
 
 // Producer is a producer id with its epoch.
 type Producer = coordinator.Producer
 
-// Transaction is the state of a transactional id. It never changes, and may be shared.
+// Transaction is the state of a transactional ID. It is immutable and may be shared.
 type Transaction struct {
 	Producer
 	State kmsg.TransactionState
@@ -46,29 +46,30 @@ type Transaction struct {
 	TimeoutMs  int32
 	// StartMs is when the last transaction began, -1 in state Empty. UpdateMs is the time of the record.
 	StartMs, UpdateMs int64
-	// PreviousID is the producer id of the record before. NextID is the one that follows when this
-	// transaction is complete, if the epochs are used up; otherwise NoProducerID.
+	// PreviousID is the producer ID of the previous record. If the epochs are exhausted, NextID is the producer ID to
+	// use after this transaction completes. Otherwise NextID is NoProducerID.
 	PreviousID, NextID kafka.ProducerID
 	Version            Version
 
-	// previousEpoch is what the owner of the id may still take for its epoch, since it has missed an
-	// answer or a time-out (KIP-360); NoProducerEpoch if that was somebody else's. It is not stored.
+	// previousEpoch is the epoch that the current producer may still send because it missed a response or its
+	// transaction timed out (KIP-360). It is NoProducerEpoch if the previous epoch belonged to another producer. It is
+	// not persisted.
 	previousEpoch kafka.ProducerEpoch
 }
 
-// Has reports whether the partition is still to get a marker of this transaction.
+// Has reports whether the partition is part of this transaction and still needs a marker.
 func (t *Transaction) Has(tp kafka.TopicPartition) bool {
 	_, found := slices.BinarySearchFunc(t.Partitions, tp, kafka.TopicPartition.Compare)
 	return found
 }
 
-// Committed reports whether all that the producer wrote in its epoch is known to be committed. Only
-// V2 can know: there an epoch is one transaction.
+// Committed reports whether all writes of the given producer epoch are known to be committed. This can be known only in
+// V2, where each epoch has exactly one transaction.
 func (t *Transaction) Committed(p Producer) bool {
 	return t.State == CompleteCommit && t.Version >= V2 && t.follows(p)
 }
 
-// follows reports whether the producer is the one that comes right after p.
+// follows reports whether the current producer ID and epoch directly succeed p.
 func (t *Transaction) follows(p Producer) bool {
 	if p.ID == t.ID {
 		return p.Epoch >= 0 && p.Epoch == t.Epoch-1
@@ -80,14 +81,14 @@ func (t *Transaction) ending() bool { return t.State == PrepareCommit || t.State
 
 func (t *Transaction) complete() bool { return t.State == CompleteCommit || t.State == CompleteAbort }
 
-// to begins the next record.
-func (t *Transaction) to(state kmsg.TransactionState, nowMs int64) *Transaction {
+// transitionTo returns a copy of t in the given state.
+func (t *Transaction) transitionTo(state kmsg.TransactionState, nowMs int64) *Transaction {
 	next := *t
 	next.State, next.UpdateMs, next.PreviousID = state, nowMs, t.ID
 	return &next
 }
 
-// successor is the producer that goes on when the transaction is complete.
+// successor returns the producer ID and epoch to use after the transaction completes.
 func (t *Transaction) successor() Producer {
 	if t.NextID != kafka.NoProducerID {
 		return Producer{ID: t.NextID}
@@ -95,7 +96,7 @@ func (t *Transaction) successor() Producer {
 	return t.Producer
 }
 
-// ByTopic gives sorted partitions as records and requests have them.
+// ByTopic groups sorted partitions by topic, which is the layout of records and requests.
 func ByTopic(sorted []kafka.TopicPartition) iter.Seq2[string, []int32] {
 	return func(yield func(string, []int32) bool) {
 		ids, first := make([]int32, len(sorted)), 0
@@ -111,7 +112,7 @@ func ByTopic(sorted []kafka.TopicPartition) iter.Seq2[string, []int32] {
 	}
 }
 
-// AppendTopic is the reverse of ByTopic, for one topic.
+// AppendTopic appends the given partitions of one topic to tps.
 func AppendTopic(tps []kafka.TopicPartition, topic string, partitions []int32) []kafka.TopicPartition {
 	for _, p := range partitions {
 		tps = append(tps, kafka.TopicPartition{Topic: topic, Partition: p})
@@ -119,7 +120,7 @@ func AppendTopic(tps []kafka.TopicPartition, topic string, partitions []int32) [
 	return tps
 }
 
-// Sorted sorts partitions in place, and leaves out those that are there again.
+// Sorted sorts partitions in place and removes duplicates.
 func Sorted(tps []kafka.TopicPartition) []kafka.TopicPartition {
 	slices.SortFunc(tps, kafka.TopicPartition.Compare)
 	return slices.Compact(tps)
