@@ -10,29 +10,29 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// receipt is what became of the acknowledgements for one partition.
-type receipt struct {
+// ackResult is the result of applying the acknowledgements for one partition.
+type ackResult struct {
 	name kafka.TopicPartition
 	err  error
-	// They count when that version of that core is saved; p is nil if there is nothing to wait for.
+	// The acknowledgements are durable once core has saved version. p is nil if there is nothing to wait for.
 	p       *partition
 	core    *sharepartition.Partition
 	version sharepartition.Version
 }
 
 func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response) {
-	named := joined(req.Named)
-	receipts := make([]receipt, len(named))
+	named := mergeDuplicates(req.Named)
+	results := make([]ackResult, len(named))
 	for i, n := range named {
-		r := &receipts[i]
+		r := &results[i]
 		if r.name, r.err = s.readable(req, n.Partition); r.err == nil && len(n.Acknowledgements) > 0 {
 			r.err = s.apply(req, n, r)
 		}
 	}
-	begun := time.Now()
+	startTime := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, s.opts.Config().ShareCoordinatorWriteTimeout)
 	defer cancel()
-	for i, r := range receipts {
+	for i, r := range results {
 		if r.p != nil {
 			r.err = r.await(ctx)
 		}
@@ -42,24 +42,24 @@ func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response)
 			stats.FailedShareAcknowledgements.Add(1)
 		}
 	}
-	resp.Waited += time.Since(begun)
+	resp.Waited += time.Since(startTime)
 }
 
-// joined names each partition once: it gets one answer, and each naming costs a walk through all
-// that is in flight.
-func joined(all []Named) (once []Named) {
+// mergeDuplicates merges entries for the same partition. The response has one result per partition, and each duplicate
+// would cost another pass over all in-flight records.
+func mergeDuplicates(all []Named) (merged []Named) {
 	index := map[Partition]int{}
 	for _, n := range all {
 		if i, ok := index[n.Partition]; ok {
-			once[i].Acknowledgements = append(once[i].Acknowledgements, n.Acknowledgements...)
+			merged[i].Acknowledgements = append(merged[i].Acknowledgements, n.Acknowledgements...)
 		} else {
-			index[n.Partition], once = len(once), append(once, n)
+			index[n.Partition], merged = len(merged), append(merged, n)
 		}
 	}
-	return once
+	return merged
 }
 
-func (s *Service) apply(req *Request, n Named, r *receipt) error {
+func (s *Service) apply(req *Request, n Named, r *ackResult) error {
 	highest := sharepartition.Reject
 	if req.Renews {
 		highest = sharepartition.Renew
@@ -67,7 +67,7 @@ func (s *Service) apply(req *Request, n Named, r *receipt) error {
 	if err := sharepartition.Validate(n.Acknowledgements, highest); err != nil {
 		return err
 	}
-	if _, _, err := s.led(n.TopicID, r.name); err != nil {
+	if _, _, err := s.leaderReplica(n.TopicID, r.name); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -98,10 +98,10 @@ func (s *Service) apply(req *Request, n Named, r *receipt) error {
 	return nil
 }
 
-// await blocks until the acknowledgements are committed. After an error they may still become so.
-func (r *receipt) await(ctx context.Context) error {
+// await blocks until the acknowledgements are committed. After an error, they may still be committed later.
+func (r *ackResult) await(ctx context.Context) error {
 	for p := r.p; ; {
-		ended := context.Cause(p.life) // It may end as soon as all is saved.
+		ended := context.Cause(p.ctx) // Read the cause first, because the partition may stop as soon as its state is saved.
 		p.mu.Lock()
 		saved, reset, progress := r.core.IsSaved(r.version), p.core != r.core, p.progress
 		p.mu.Unlock()
@@ -114,11 +114,11 @@ func (r *receipt) await(ctx context.Context) error {
 			return ended
 		case ctx.Err() != nil:
 			return kafka.Errorf(kerr.CoordinatorNotAvailable,
-				"the acknowledgement is not committed in %s yet: the broker goes on trying, but the records may come again", kafka.ShareGroupStateTopic)
+				"the acknowledgement is not yet committed in %s; the broker keeps retrying, but the records may be redelivered", kafka.ShareGroupStateTopic)
 		}
 		select {
 		case <-progress:
-		case <-p.life.Done():
+		case <-p.ctx.Done():
 		case <-ctx.Done():
 		}
 	}

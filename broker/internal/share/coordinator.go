@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// Coordinator runs the shards of __share_group_state that this broker leads. Safe for concurrent use.
+// Coordinator runs the shards of __share_group_state that this broker leads. It is safe for concurrent use.
 type Coordinator struct {
 	opts    *Options
 	stats   *Stats
@@ -44,19 +44,19 @@ func newCoordinator(opts *Options, stats *Stats) *Coordinator {
 	})}
 }
 
-// Serve answers InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState,
-// DeleteShareGroupState or ReadShareGroupStateSummary, when all that the answer rests on is committed.
+// Serve handles InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and
+// ReadShareGroupStateSummary. It returns once the state that the response depends on is committed.
 func (c *Coordinator) Serve(ctx context.Context, req kmsg.Request) kmsg.Response {
 	if m := messageOf(req); m.GroupID == "" || slices.ContainsFunc(m.Topics, func(t messageTopic) bool { return len(t.Partitions) == 0 }) {
-		return req.ResponseKind() // As Kafka does.
+		return req.ResponseKind() // Kafka also returns an empty response here.
 	}
-	return respond(req, func(all []sharestate.Request) []answer { return gather(ctx, all, c.submit) })
+	return respond(req, func(all []sharestate.Request) []stateResult { return gather(ctx, all, c.submit) })
 }
 
-func (c *Coordinator) submit(req sharestate.Request, done func(answer)) {
-	var a answer
+func (c *Coordinator) submit(req sharestate.Request, done func(stateResult)) {
+	var a stateResult
 	c.runtime.Submit(c.runtime.PartitionOf(req.Key.String()), func(s *sharestate.Shard, now time.Time) (r sharestate.Result, _ error) {
-		a.State, r, a.err = s.Decide(now, req) // A refusal waits for what it rests on, too.
+		a.State, r, a.err = s.Decide(now, req) // A rejection also waits until the state that caused it is committed.
 		c.stats.StateWrites.Add(int64(len(r.Records)))
 		return r, nil
 	}, func(err error) {
@@ -67,29 +67,29 @@ func (c *Coordinator) submit(req sharestate.Request, done func(answer)) {
 	})
 }
 
-// gather begins all requests, and waits for their answers or the end of ctx.
-func gather(ctx context.Context, all []sharestate.Request, begin func(sharestate.Request, func(answer))) []answer {
-	arriving, answers := make([]answer, len(all)), make([]answer, len(all))
+// gather starts all requests and waits until they complete or ctx is done.
+func gather(ctx context.Context, all []sharestate.Request, begin func(sharestate.Request, func(stateResult))) []stateResult {
+	arriving, results := make([]stateResult, len(all)), make([]stateResult, len(all))
 	for i, err := range coordinator.Each(ctx, len(all), func(i int, done func(error)) {
-		begin(all[i], func(a answer) {
+		begin(all[i], func(a stateResult) {
 			arriving[i] = a
 			done(nil)
 		})
 	}) {
-		if answers[i].err = kerr.CoordinatorNotAvailable; err == nil {
-			answers[i] = arriving[i]
+		if results[i].err = kerr.CoordinatorNotAvailable; err == nil {
+			results[i] = arriving[i]
 		}
 	}
-	return answers
+	return results
 }
 
-// keepPruned deletes the records that no state needs, until ctx ends.
-func (c *Coordinator) keepPruned(ctx context.Context) {
+// pruneLoop periodically deletes obsolete records from __share_group_state until ctx is done.
+func (c *Coordinator) pruneLoop(ctx context.Context) {
 	for pause.For(ctx, c.opts.Config().ShareCoordinatorStateTopicPruneInterval) == nil {
 		for _, tp := range c.runtime.Partitions() {
 			if err := c.prune(ctx, tp); err != nil && ctx.Err() == nil && !kerr.IsRetriable(err) {
-				c.opts.Logger.Warn("Share state is not pruned, and its log grows", "partition", tp.String(), "error", err,
-					"hint", "the topic must have cleanup.policy=delete")
+				c.opts.Logger.Warn("Could not prune the share state log, so it keeps growing", "partition", tp.String(), "error", err,
+					"hint", "set cleanup.policy=delete on the topic")
 			}
 		}
 	}
@@ -107,7 +107,7 @@ func (c *Coordinator) prune(ctx context.Context, tp kafka.TopicPartition) error 
 	}); err != nil || needed <= r.Log().LogStartOffset() {
 		return err
 	}
-	// Else a power failure could take the new snapshots when the old ones are gone.
+	// Flush first. Otherwise a power failure could lose the new snapshots after the old ones were deleted.
 	if err := r.Log().Flush(ctx, r.Log().LogEndOffset()); err != nil {
 		return err
 	}

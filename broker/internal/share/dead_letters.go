@@ -18,48 +18,50 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Bounds, in bytes, of what is written at once for a dead-letter queue, and of a batch that is
-// decompressed for it.
+// deadLetterChunk limits the size of one write to a dead-letter queue, and maxDecompressedSize limits the decompressed
+// size of a source batch. Both are in bytes.
 const (
-	deadLetterChunk = 1 << 20
-	maxUnpacked     = 128 << 20
+	deadLetterChunk     = 1 << 20
+	maxDecompressedSize = 128 << 20
 )
 
-// burial writes dead letters to the queue of their group (KIP-1191).
-type burial struct {
+// dlqWriter writes records to their group's dead-letter queue (KIP-1191).
+type dlqWriter struct {
 	*partition
-	// dead is what has no letter yet; written is the offset below which all letters are committed.
+	// dead lists the source records that have not been added to a batch yet. All dead letters below the source offset
+	// written are committed.
 	dead          []sharepartition.DeadLetters
 	written, next kafka.Offset
 	queue         *metadata.Topic
 	maxBatchSize  int
-	// letters are the next to be written; full says that the one for next does not fit.
-	letters record.Builder
-	full    bool
+	// batch collects the dead letters for the next write. full is set when the record at offset next does not fit.
+	batch record.Builder
+	full  bool
 }
 
-// bury blocks until each record is in the queue at least once, or never will be, or the partition ends.
+// writeToDLQ blocks until every record has been written to the dead-letter queue at least once, the write has failed
+// permanently, or the share partition has stopped.
 //
-// Differs from Kafka: while a dead-letter queue lacks a leader or replicas, its records wait. There they are
-// dropped after five attempts.
-func (p *partition) bury(dead []sharepartition.DeadLetters) {
-	b := burial{partition: p}
+// Differs from Kafka: records wait while the dead-letter queue has no leader or too few replicas. Kafka drops them
+// after five attempts.
+func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
+	b := dlqWriter{partition: p}
 	for {
 		var err error
-		retry(p.life, func() bool {
+		retry(p.ctx, func() bool {
 			err = b.attempt(dead)
 			return !kerr.IsRetriable(err)
 		})
-		if err == nil || p.life.Err() != nil {
+		if err == nil || p.ctx.Err() != nil {
 			return
 		}
 		log := p.opts.Logger.With("group", p.key.Group, "partition", p.replica.TopicPartition().String(),
 			"offset", int64(max(b.written, dead[0].FirstOffset)), "queue", p.opts.GroupConfig(p.key.Group).DeadLetterQueueTopicName, "error", err)
 		if kerr.IsRetriable(err) {
-			log.Warn("Records wait for their dead-letter queue", "hint", "give the queue its leaders and min.insync.replicas, or the group another queue")
+			log.Warn("Records are waiting because their dead-letter queue is unavailable", "hint", "make sure that the dead-letter topic has leaders and min.insync.replicas in-sync replicas, or configure another topic for the group")
 			continue
 		}
-		log.Warn("Records are archived without reaching their dead-letter queue", "hint", "mend what the error says; brokers need the right WRITE on the queue")
+		log.Warn("Records were archived without being written to their dead-letter queue", "hint", "fix the cause in the error field; brokers need the WRITE permission on the dead-letter topic")
 		for _, d := range dead {
 			p.Stats.DeadLettersDropped.Add(max(0, int64(d.LastOffset+1-max(d.FirstOffset, b.written))))
 		}
@@ -67,17 +69,17 @@ func (p *partition) bury(dead []sharepartition.DeadLetters) {
 	}
 }
 
-// attempt goes on where the last one has failed.
-func (b *burial) attempt(dead []sharepartition.DeadLetters) error {
+// attempt writes the dead letters, resuming where the previous attempt failed.
+func (b *dlqWriter) attempt(dead []sharepartition.DeadLetters) error {
 	group := b.opts.GroupConfig(b.key.Group)
 	if err := b.findQueue(group.DeadLetterQueueTopicName); err != nil {
 		return err
 	}
-	defer func() { b.letters = record.Builder{} }() // The next attempt may be long in coming.
+	defer func() { b.batch = record.Builder{} }() // Release the buffer, because the next attempt may be much later.
 	b.dead = dead
 	for b.seek(b.written); len(b.dead) > 0; {
-		b.letters.Reset(record.NewOptions(0))
-		for b.full = false; b.collects(); {
+		b.batch.Reset(record.NewOptions(0))
+		for b.full = false; b.canAdd(); {
 			if !group.DeadLetterQueueCopyRecordEnable {
 				b.add(nil, nil)
 			} else if err := b.copyBatch(); err != nil {
@@ -91,23 +93,23 @@ func (b *burial) attempt(dead []sharepartition.DeadLetters) error {
 	return nil
 }
 
-// collects reports whether there is a next record, and there may be room for its letter.
-func (b *burial) collects() bool { return len(b.dead) > 0 && !b.full }
+// canAdd reports whether a source record remains and the batch is not full.
+func (b *dlqWriter) canAdd() bool { return len(b.dead) > 0 && !b.full }
 
-func (b *burial) findQueue(name string) error {
+func (b *dlqWriter) findQueue(name string) error {
 	broker := b.opts.Config()
 	switch {
 	case name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, broker.DeadLetterQueueTopicNamePrefix):
 		return fmt.Errorf("errors.deadletterqueue.topic.name of the group must begin with %q", broker.DeadLetterQueueTopicNamePrefix)
 	case b.opts.Replicas.Image().Topic(name) != nil:
 	case !broker.DeadLetterQueueAutoCreateTopicsEnable:
-		return errors.New("there is no such topic: create it, or set errors.deadletterqueue.auto.create.topics.enable")
+		return errors.New("the topic does not exist; create it, or set errors.deadletterqueue.auto.create.topics.enable")
 	default:
-		err := b.opts.CreateTopic(b.life, name, "errors.deadletterqueue.group.enable", "true", "message.timestamp.type", "CreateTime")
-		if _, refused := errors.AsType[*kerr.Error](err); refused && !errors.Is(err, kerr.InvalidReplicationFactor) {
+		err := b.opts.CreateTopic(b.ctx, name, "errors.deadletterqueue.group.enable", "true", "message.timestamp.type", "CreateTime")
+		if _, rejected := errors.AsType[*kerr.Error](err); rejected && !errors.Is(err, kerr.InvalidReplicationFactor) {
 			return err
 		} else if err != nil {
-			return kafka.Errorf(kerr.UnknownTopicOrPartition, "%v", err) // The controller or brokers are away.
+			return kafka.Errorf(kerr.UnknownTopicOrPartition, "%v", err) // Retry, because the controller or some brokers are unavailable.
 		}
 	}
 	if b.queue = b.opts.Replicas.Image().Topic(name); b.queue == nil {
@@ -120,8 +122,8 @@ func (b *burial) findQueue(name string) error {
 	return nil
 }
 
-// seek makes next the first dead record from that offset on.
-func (b *burial) seek(offset kafka.Offset) {
+// seek sets next to the first dead record at or after offset.
+func (b *dlqWriter) seek(offset kafka.Offset) {
 	for len(b.dead) > 0 && b.dead[0].LastOffset < offset {
 		b.dead = b.dead[1:]
 	}
@@ -130,10 +132,11 @@ func (b *burial) seek(offset kafka.Offset) {
 	}
 }
 
-// copyBatch adds letters with key and value for the batch that has the next record. What the log has
-// lost, or what cannot be unpacked, gets a letter without. A batch whose letters do not fit is unpacked
-// again for the rest: kept while the queue is waited for, it would be one for each share partition.
-func (b *burial) copyBatch() error {
+// copyBatch adds dead letters, with keys and values, for the source batch that contains the next record. A record that
+// is missing from the log or cannot be decompressed is written without key and value. If the dead letters do not all
+// fit, the source batch is decompressed again later. Caching it would hold one decompressed batch per share partition
+// while the queue is unavailable.
+func (b *dlqWriter) copyBatch() error {
 	got, err := b.replica.ReadAsLeader(b.leaderEpoch, replica.ReadUncommitted, b.next, 0)
 	if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) && !errors.Is(err, kerr.CorruptMessage) {
 		return err
@@ -145,33 +148,34 @@ func (b *burial) copyBatch() error {
 	batch, _, err := record.Read(stored)
 	switch {
 	case err != nil && b.next >= b.replica.Log().HighWatermark() && b.next < b.replica.Log().LogEndOffset():
-		return kerr.OffsetNotAvailable // The leader before has known more.
+		return kerr.OffsetNotAvailable // The previous leader had a higher high watermark.
 	case err != nil:
 		b.add(nil, nil)
 		return nil
 	}
-	for r, unreadable := range batch.RecordsInTurn(maxUnpacked) {
-		if unreadable != nil || !b.collects() {
+	for r, unreadable := range batch.RecordsInTurn(maxDecompressedSize) {
+		if unreadable != nil || !b.canAdd() {
 			break
 		}
-		if b.addBare(batch.Offset(&r)); b.collects() && b.next == batch.Offset(&r) {
+		if b.addHeadersOnly(batch.Offset(&r)); b.canAdd() && b.next == batch.Offset(&r) {
 			b.add(r.Key, r.Value)
 		}
 	}
-	b.addBare(batch.NextOffset())
+	b.addHeadersOnly(batch.NextOffset())
 	return nil
 }
 
-// addBare adds letters with nothing but headers for the records below end.
-func (b *burial) addBare(end kafka.Offset) {
-	for b.collects() && b.next < end {
+// addHeadersOnly adds dead letters without key and value for the records below end.
+func (b *dlqWriter) addHeadersOnly(end kafka.Offset) {
+	for b.canAdd() && b.next < end {
 		b.add(nil, nil)
 	}
 }
 
-// add adds the letter for the next record, if there is room; without key and value if the queue does not take so much.
-func (b *burial) add(key, value []byte) {
-	const framing = 80 // Bounds the lengths and deltas of a record with six headers.
+// add adds the dead letter for the next record, if the batch has room. It omits the key and value if they exceed the
+// queue's maximum batch size.
+func (b *dlqWriter) add(key, value []byte) {
+	const framing = 80 // This is an upper bound on the length and delta fields of a record with six headers.
 	cause := "Offset delivery count exceeded the threshold."
 	if b.dead[0].Rejected {
 		cause = "Offset rejected by client."
@@ -190,17 +194,17 @@ func (b *burial) add(key, value []byte) {
 	if record.HeaderSize+size+len(key)+len(value) > b.maxBatchSize {
 		key, value = nil, nil
 	}
-	if b.full = b.letters.Count() > 0 && b.letters.Len()+size+len(key)+len(value) > min(b.maxBatchSize, deadLetterChunk); b.full {
+	if b.full = b.batch.Count() > 0 && b.batch.Len()+size+len(key)+len(value) > min(b.maxBatchSize, deadLetterChunk); b.full {
 		return
 	}
-	b.letters.Append(time.Now().UnixMilli(), key, value, headers...)
+	b.batch.Append(time.Now().UnixMilli(), key, value, headers...)
 	b.seek(b.next + 1)
 }
 
-func (b *burial) flush() error {
-	n := b.letters.Count()
+func (b *dlqWriter) flush() error {
+	n := b.batch.Count()
 	b.Stats.DeadLetterProduces.Add(1)
-	if err := b.produce(b.letters.Build().Clone()); err != nil {
+	if err := b.produce(b.batch.Build().Clone()); err != nil {
 		b.Stats.FailedDeadLetterProduces.Add(1)
 		return err
 	}
@@ -210,17 +214,17 @@ func (b *burial) flush() error {
 }
 
 // produce writes a batch to the queue with acks=all.
-func (b *burial) produce(batch record.Batch) error {
+func (b *dlqWriter) produce(batch record.Batch) error {
 	tp := kafka.TopicPartition{Topic: b.queue.Name, Partition: b.key.Partition % int32(b.queue.NumPartitions())}
 	leader, timeout := b.queue.Partition(tp.Partition).Leader, b.opts.Config().ShareCoordinatorWriteTimeout
 	switch leader {
 	case kafka.NoNode:
 		return kerr.LeaderNotAvailable
 	case b.opts.NodeID:
-		return b.appendHere(tp, batch, timeout)
+		return b.appendLocal(tp, batch, timeout)
 	}
 	const byTopicID = 13
-	resp, err := b.producer.Do(b.life, leader, &kmsg.ProduceRequest{
+	resp, err := b.producer.Do(b.ctx, leader, &kmsg.ProduceRequest{
 		Version: byTopicID, Acks: int16(replica.AcksAll), TimeoutMillis: int32(timeout.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{{
 			Topic: tp.Topic, TopicID: b.queue.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: tp.Partition, Records: batch}},
 		}},
@@ -231,11 +235,11 @@ func (b *burial) produce(batch record.Batch) error {
 	if topics := resp.(*kmsg.ProduceResponse).Topics; len(topics) == 1 && len(topics[0].Partitions) == 1 {
 		return kerr.ErrorForCode(topics[0].Partitions[0].ErrorCode)
 	}
-	return kafka.Errorf(kerr.NetworkException, "the response of broker %d leaves the partition out", leader)
+	return kafka.Errorf(kerr.NetworkException, "the response from broker %d does not include the partition", leader)
 }
 
-func (b *burial) appendHere(tp kafka.TopicPartition, batch record.Batch, timeout time.Duration) error {
-	r, _, err := b.led(b.queue.ID, tp)
+func (b *dlqWriter) appendLocal(tp kafka.TopicPartition, batch record.Batch, timeout time.Duration) error {
+	r, _, err := b.leaderReplica(b.queue.ID, tp)
 	if err != nil {
 		return err
 	}
@@ -244,11 +248,11 @@ func (b *burial) appendHere(tp kafka.TopicPartition, batch record.Batch, timeout
 	if appends.Done(); err != nil {
 		return err
 	}
-	settled := newSignal()
-	b.opts.Replicas.Await([]replica.Appended{appended}, timeout, func(bool) { settled.raise() })
+	replicated := newSignal()
+	b.opts.Replicas.Await([]replica.Appended{appended}, timeout, func(bool) { replicated.raise() })
 	select {
-	case <-settled:
-	case <-b.life.Done():
+	case <-replicated:
+	case <-b.ctx.Done():
 	}
 	if acknowledged, err := appended.Acknowledged(); acknowledged {
 		return err

@@ -16,30 +16,31 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// Any number of share partitions may wait for a queue, each with a batch that is a thousandth of its records.
-func TestNoBatchStaysUnpackedWhileLettersWait(t *testing.T) {
+// Many share partitions may wait for a dead-letter queue, each with a highly compressed batch. They must not keep the
+// decompressed batches in memory.
+func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const size = 24 << 20
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // Clients that are closed may still sleep.
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // Let the background goroutines of closed clients finish sleeping.
 		c := moldautest.StartCluster(t, 2, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
-		w, other := &world{Broker: c.Leader("t", 0), t: t, members: map[string]*member{}}, c.Brokers()[0]
+		w, other := &fixture{Broker: c.Leader("t", 0), t: t, members: map[string]*member{}}, c.Brokers()[0]
 		if other == w.Broker {
 			other = c.Brokers()[1]
 		}
-		w.ask(&kmsg.CreateTopicsRequest{TimeoutMillis: 10_000, Topics: []kmsg.CreateTopicsRequestTopic{{
+		w.request(&kmsg.CreateTopicsRequest{TimeoutMillis: 10_000, Topics: []kmsg.CreateTopicsRequestTopic{{
 			Topic: "dlq.g", NumPartitions: -1, ReplicationFactor: -1,
 			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(other.ID())}}},
 		}}})
 		w.do("topic", []string{"dlq.g", "errors.deadletterqueue.group.enable=true", "max.message.bytes=500"})
 		w.do("group", []string{"errors.deadletterqueue.topic.name=dlq.g", "errors.deadletterqueue.copy.record.enable=true"})
-		w.topicID = w.ask(&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).(*kmsg.MetadataResponse).Topics[0].TopicID
+		w.topicID = w.request(&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).(*kmsg.MetadataResponse).Topics[0].TopicID
 		o := record.NewOptions(0)
 		o.Codec = compress.LZ4
 		b := record.NewBuilder(o)
 		for _, value := range [][]byte{{0}, {1}, {2}, make([]byte, size)} {
 			b.Append(time.Now().UnixMilli(), nil, value)
 		}
-		w.ask(&kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{
+		w.request(&kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{
 			TopicID: w.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}},
 		}}})
 		_, err := kadm.NewClient(c.Client()).AlterShareGroupOffsets(t.Context(), "g", kadm.Offsets{"t": {0: {Topic: "t"}}})
@@ -50,14 +51,14 @@ func TestNoBatchStaysUnpackedWhileLettersWait(t *testing.T) {
 		w.do("fetch", []string{"a", "wait=0", "0-2:reject"})
 		synctest.Wait()
 		if grown := liveHeap() - before; slow.Hits() != 1 || grown > size/2 {
-			t.Errorf("%d requests wait for the queue, with %d bytes; want one, and no batch", slow.Hits(), grown)
+			t.Errorf("got %d waiting requests and %d bytes of heap growth, want 1 request and no retained batch", slow.Hits(), grown)
 		}
 		var values [][]byte
 		for _, r := range c.Records("dlq.g", 3) {
 			values = append(values, r.Value)
 		}
 		if got := fmt.Sprint(values); got != "[[0] [1] [2]]" {
-			t.Errorf("the letters are %s", got)
+			t.Errorf("got dead letters %s, want [[0] [1] [2]]", got)
 		}
 	})
 }
@@ -65,7 +66,7 @@ func TestNoBatchStaysUnpackedWhileLettersWait(t *testing.T) {
 func liveHeap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // Pools keep what they have for one round.
+	runtime.GC() // A sync.Pool keeps its contents for one GC cycle.
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }

@@ -1,19 +1,22 @@
-// Package share is a broker's part in delivering records to share groups (KIP-932): the shell
-// around packages sharepartition and sharestate. Who is a member is the group coordinator's matter.
+// Package share delivers records to share groups (KIP-932). It adds I/O and concurrency to the state machines in
+// packages sharepartition and sharestate. Group membership is handled by the group coordinator.
 //
-// As a leader, Service keeps the members' sessions (session.go), and a share partition for what they
-// read (partition.go, load.go), from which requests acquire (fetch.go) and to which they acknowledge
-// (acknowledge.go). What a group gives up goes to its dead-letter queue (dead_letters.go). The
-// Persister takes requests about stored state to the broker whose Coordinator has it: in batches,
-// or by a call if that is this one.
+// As a partition leader, Service keeps the members' share sessions (session.go) and a share partition for each
+// partition that a group reads (partition.go, load.go). Requests acquire records from share partitions (fetch.go) and
+// acknowledge them (acknowledge.go). Records that a group rejects or fails to process go to its dead-letter queue
+// (dead_letters.go). The Persister routes share state requests to the responsible Coordinator, in batches if it is
+// remote and by a direct call if it is local.
 //
-// What always holds: an acknowledgement succeeds only when it is committed in __share_group_state;
-// nothing is delivered before the start offset is committed; a session gets nothing from a share
-// partition before the coordinator has confirmed its state, which an operator may have reset; a
-// write is repeated until it is committed or fenced.
+// Invariants:
 //
-// There is a goroutine for each share partition in use, and a second while it has dead letters. A
-// ShareFetch waits on that of its connection. Requests are not authorised here.
+//   - An acknowledgement succeeds only after it is committed in __share_group_state.
+//   - No record is delivered before the start offset is committed.
+//   - A session receives no records from a share partition until the coordinator has confirmed the partition's state,
+//     which an operator may have reset.
+//   - A state write is retried until it is committed or fenced.
+//
+// The package runs one goroutine for each share partition in use, and a second one while that partition has dead
+// letters to write. A ShareFetch request waits on its connection's goroutine. The package does not authorize requests.
 //
 // In Apache Kafka: SharePartitionManager, ShareSessionCache, DelayedShareFetch, DefaultStatePersister,
 // ShareCoordinatorService, ShareGroupDLQStateManager.

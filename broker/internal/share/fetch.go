@@ -17,14 +17,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// fetching is one request that acquires records. MaxRecords and MaxBytes are what it still wants.
-type fetching struct {
+// fetchState is the state of one request that acquires records. Its MaxRecords and MaxBytes hold the remaining limits.
+type fetchState struct {
 	Fetch
 	session *session
 	sources []source
 	waiter  waiter
-	// got says that it has records, failed that it has an error which should not wait.
-	got, failed bool
+	// gotRecords is set once records were acquired. failed is set once a partition has an error that must be returned
+	// without waiting.
+	gotRecords, failed bool
 	// ready is set once a source is loaded and has a free record lock, even if it has no records.
 	ready bool
 }
@@ -33,15 +34,15 @@ type fetching struct {
 type source struct {
 	entry *entry
 	name  kafka.TopicPartition
-	// use has no partition if err was known from the start.
-	use
+	// partitionRef has a nil partition if err was set before the fetch started.
+	partitionRef
 	err      error
 	records  storage.Slice
 	acquired []sharestate.Batch
 }
 
 func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline time.Time, resp *Response) {
-	f := fetching{Fetch: *req.Fetch, session: sn, sources: s.sources(sn, req)}
+	f := fetchState{Fetch: *req.Fetch, session: sn, sources: s.sources(sn, req)}
 	f.MinBytes = min(f.MinBytes, f.MaxBytes)
 	f.waiter = waiter{newSignal(), f.MinBytes > 1 || f.MaxRecords < 0}
 	if ctx.Err() == nil && !f.try() && slices.ContainsFunc(f.sources, func(src source) bool { return src.err == nil }) {
@@ -65,12 +66,12 @@ func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline
 	}
 }
 
-// sources returns the partitions of a session, each time with another one first. For a request that asks for no
-// records it returns only those with an error such as an unknown topic, and loads none.
+// sources returns the partitions of a session, rotated so that each fetch starts with a different one. If the request
+// fetches no records, sources returns only the partitions with an error, such as an unknown topic, and loads none.
 func (s *Service) sources(sn *session, req *Request) []source {
 	s.mu.Lock()
-	entries, turn := sn.entries, sn.turn
-	sn.turn++
+	entries, turn := sn.entries, sn.fetchCount
+	sn.fetchCount++
 	s.mu.Unlock()
 	sources, invalid := make([]source, len(entries)), req.Fetch.validate()
 	for i := range sources {
@@ -87,19 +88,20 @@ func (s *Service) sources(sn *session, req *Request) []source {
 	})
 	for i := range sources {
 		src, e := &sources[i], sources[i].entry
-		if src.err != nil || e.p != nil && e.p.life.Err() != nil {
+		if src.err != nil || e.p != nil && e.p.ctx.Err() != nil {
 			e.dropLocked()
 		}
 		if src.err == nil && e.p == nil {
-			e.use, src.err = s.useLocked(e.of(sn.Group), src.name)
+			e.partitionRef, src.err = s.useLocked(e.of(sn.Group), src.name)
 		}
-		src.use = e.use
+		src.partitionRef = e.partitionRef
 	}
 	return sources
 }
 
-// await tries whenever there may be something, and a last time at the deadline. It gives the time between.
-func (f *fetching) await(ctx context.Context, deadline time.Time) (waited time.Duration) {
+// await retries the fetch whenever records may be available, and once more at the deadline. It returns the time spent
+// waiting.
+func (f *fetchState) await(ctx context.Context, deadline time.Time) (waited time.Duration) {
 	for i := range f.sources {
 		if p := f.sources[i].p; p != nil {
 			p.waiting.join(f.waiter)
@@ -109,7 +111,7 @@ func (f *fetching) await(ctx context.Context, deadline time.Time) (waited time.D
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	for last := false; ctx.Err() == nil && !f.try() && !last; {
-		begun := time.Now()
+		startTime := time.Now()
 		select {
 		case <-f.waiter.signal:
 		case <-timer.C:
@@ -118,7 +120,7 @@ func (f *fetching) await(ctx context.Context, deadline time.Time) (waited time.D
 			last = true
 		case <-ctx.Done():
 		}
-		waited += time.Since(begun)
+		waited += time.Since(startTime)
 	}
 	return waited
 }
@@ -131,17 +133,17 @@ func (p *partition) leave(w waiter) {
 	}
 }
 
-// try acquires what there is, if that is enough, and reports whether the request is to be answered.
-func (f *fetching) try() bool {
+// try acquires the available records if they satisfy MinBytes, and reports whether the request is complete.
+func (f *fetchState) try() bool {
 	if f.MinBytes > 1 && !f.hasEnough() {
 		return f.failed
 	}
 	f.each(f.acquireLocked)
-	return f.got || f.failed || f.ready && f.MinBytes <= 0
+	return f.gotRecords || f.failed || f.ready && f.MinBytes <= 0
 }
 
 // hasEnough reports whether the sources have MinBytes, or one of them would not return more after a wait.
-func (f *fetching) hasEnough() bool {
+func (f *fetchState) hasEnough() bool {
 	size, endsEarly := 0, false
 	f.each(func(_ *source, got *replica.Fetched) {
 		size += got.Records.Size
@@ -150,9 +152,9 @@ func (f *fetching) hasEnough() bool {
 	return size >= f.MinBytes || endsEarly
 }
 
-// each calls look, under the partition's lock, with the records that each source has to give. They are
-// released unless it takes them.
-func (f *fetching) each(look func(*source, *replica.Fetched)) {
+// each calls visit with the available records of each source, holding the partition's lock. It releases the records
+// unless visit takes ownership of them.
+func (f *fetchState) each(visit func(*source, *replica.Fetched)) {
 	for i := 0; i < len(f.sources) && f.MaxRecords > 0; i++ {
 		src := &f.sources[i]
 		if src.err != nil {
@@ -160,8 +162,8 @@ func (f *fetching) each(look func(*source, *replica.Fetched)) {
 		}
 		var got replica.Fetched
 		src.p.lock()
-		if got, src.err = f.readLocked(src.use); got.Records.Size > 0 {
-			look(src, &got)
+		if got, src.err = f.readLocked(src.partitionRef); got.Records.Size > 0 {
+			visit(src, &got)
 		}
 		src.p.unlock()
 		got.Records.Release()
@@ -169,12 +171,12 @@ func (f *fetching) each(look func(*source, *replica.Fetched)) {
 	}
 }
 
-func (f *fetching) readLocked(u use) (replica.Fetched, error) {
+func (f *fetchState) readLocked(u partitionRef) (replica.Fetched, error) {
 	p := u.p
 	p.activity.LastFetch = time.Now()
-	// Who ends a session releases its records afterwards, under this lock.
-	if p.core == nil || p.life.Err() != nil || u.ticket > p.confirmed || f.session.hasEnded() {
-		return replica.Fetched{}, context.Cause(p.life)
+	// Closing a session marks it as ended and then releases its records under this lock, so no record stays acquired.
+	if p.core == nil || p.ctx.Err() != nil || u.ticket > p.confirmed || f.session.hasEnded() {
+		return replica.Fetched{}, context.Cause(p.ctx)
 	}
 	from, free := p.core.NextFetchOffset()
 	f.ready = f.ready || free
@@ -183,16 +185,16 @@ func (f *fetching) readLocked(u use) (replica.Fetched, error) {
 	}
 	got, err := p.replica.ReadAsLeader(p.leaderEpoch, p.isolation, from, f.MaxBytes)
 	switch {
-	case errors.Is(err, kerr.OffsetOutOfRange): // Retention has come between.
+	case errors.Is(err, kerr.OffsetOutOfRange): // Retention has deleted the records in the meantime.
 		f.waiter.raise()
 		return replica.Fetched{}, nil
-	case f.got && got.Records.Size > f.MaxBytes:
+	case f.gotRecords && got.Records.Size > f.MaxBytes:
 		got.Records.Size = 0
 	}
 	return got, err
 }
 
-func (f *fetching) acquireLocked(src *source, got *replica.Fetched) {
+func (f *fetchState) acquireLocked(src *source, got *replica.Fetched) {
 	p, now, before := src.p, time.Now(), src.p.core.Version()
 	var seen []segment.Extent
 	var err error
@@ -202,7 +204,7 @@ func (f *fetching) acquireLocked(src *source, got *replica.Fetched) {
 	src.acquired = p.core.Acquire(now, demand, func(yield func(sharepartition.LogBatch) bool) {
 		err = got.Records.Extents(func(e segment.Extent) bool {
 			seen = append(seen, e)
-			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First { // Else the work is quadratic.
+			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First { // Drop the aborted transactions that are already passed, to avoid quadratic work.
 				got.Aborted = got.Aborted[1:]
 			}
 			return yield(sharepartition.LogBatch{First: e.First, End: e.End, Void: !e.HasData || aborted(e, got.Aborted)})
@@ -210,9 +212,9 @@ func (f *fetching) acquireLocked(src *source, got *replica.Fetched) {
 	})
 	if len(src.acquired) == 0 {
 		if err != nil {
-			src.err = kafka.Errorf(kerr.KafkaStorageError, "the log of %v cannot be read: check it with moldau log verify", src.name)
+			src.err = kafka.Errorf(kerr.KafkaStorageError, "cannot read the log of %v; check it with moldau log verify", src.name)
 		} else if p.core.Version() != before {
-			f.waiter.raise() // There may be records behind what was archived.
+			f.waiter.raise() // More records may follow the ones that were just archived.
 		}
 		return
 	}
@@ -220,11 +222,11 @@ func (f *fetching) acquireLocked(src *source, got *replica.Fetched) {
 	seen = slices.DeleteFunc(seen, func(e segment.Extent) bool { return e.End <= first || e.First > last })
 	src.records, got.Records = got.Records, storage.Slice{}
 	src.records.Narrow(seen[0], seen[len(seen)-1])
-	f.got, f.MaxBytes = true, max(0, f.MaxBytes-src.records.Size)
+	f.gotRecords, f.MaxBytes = true, max(0, f.MaxBytes-src.records.Size)
 	for _, b := range src.acquired {
 		f.MaxRecords -= int(b.Len())
 	}
-	if p.alarm.IsZero() || now.Add(p.core.Config.LockDuration).Before(p.alarm) {
+	if p.nextExpiry.IsZero() || now.Add(p.core.Config.LockDuration).Before(p.nextExpiry) {
 		p.work.raise()
 	}
 }

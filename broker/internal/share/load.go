@@ -15,9 +15,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// load reads the stored state, and begins from it unless it is what this partition has written.
+// load reads the stored state from the coordinator. It rebuilds the in-memory state unless the stored state is the one
+// that this partition last wrote.
 func (p *partition) load(tickets int) error {
-	begun, core := time.Now(), p.core
+	startTime, core := time.Now(), p.core
 	diverging, err := p.divergence()
 	if err != nil {
 		return err
@@ -27,7 +28,8 @@ func (p *partition) load(tickets int) error {
 		return err
 	}
 	settings, isolation := p.configuration()
-	// A group that was deleted and made again can have the state epoch and the start offset of the one before.
+	// A group that was deleted and re-created can have the same state epoch and start offset as before, so also compare
+	// the number of complete records.
 	if core == nil || stored.StateEpoch != p.stateEpoch || stored.StartOffset != p.storedStart || countComplete(stored) < p.storedComplete {
 		p.stateEpoch = stored.StateEpoch
 		switch end := min(diverging, p.replica.Log().LogEndOffset()); {
@@ -40,7 +42,7 @@ func (p *partition) load(tickets int) error {
 			return err
 		}
 		core, p.storedStart, p.storedComplete = sharepartition.New(settings, stored), stored.StartOffset, countComplete(stored)
-		p.Stats.LoadTime.Observe(time.Since(begun))
+		p.Stats.LoadTime.Observe(time.Since(startTime))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -52,48 +54,52 @@ func (p *partition) load(tickets int) error {
 	return nil
 }
 
-// countComplete goes by the batches: ReadShareGroupState does not tell the number.
+// countComplete counts the complete records in the state's batches, because ReadShareGroupState does not return that
+// number.
 func countComplete(s sharestate.State) int32 { return s.Below(s.End()).DeliveryCompleteCount }
 
-// divergence returns the offset from which the stored state is about records that the log has lost, and
-// may have replaced since. That takes the epoch of the leader who wrote it, which this one's first
-// read overwrites. Epoch 0 tells nothing: an operator's reset has it, too. Nor does another tell more than
-// that it was not this leader: a broker of Apache Kafka writes the epoch of its first fetch for as long as
-// it leads, also after a reassignment has raised that.
+// divergence returns the offset from which the stored state describes records that the log has lost and may have
+// replaced. It returns math.MaxInt64 if it finds no such offset.
+//
+// The check needs the epoch of the leader that wrote the state, which this leader's first read overwrites. Epoch 0 is
+// inconclusive, because an operator's reset also writes it. Any other epoch proves only that this leader did not write
+// the state. An Apache Kafka broker keeps writing the epoch of its first fetch for as long as it leads, even after a
+// reassignment has bumped the epoch.
 func (p *partition) divergence() (kafka.Offset, error) {
-	const nowhere = math.MaxInt64
+	const noDivergence = math.MaxInt64
 	if p.core != nil {
-		return nowhere, nil
+		return noDivergence, nil
 	}
 	last, err := p.persist(kmsg.ReadShareGroupStateSummary, sharestate.State{})
 	if err != nil || last.LeaderEpoch <= 0 || last.LeaderEpoch >= p.leaderEpoch {
-		return nowhere, err
+		return noDivergence, err
 	}
-	// In that leader's name, so that it is fenced if another has come between.
+	// Read with the previous leader's epoch, so that the read is fenced if another leader has read in the meantime.
 	stored, err := p.persistAs(last.LeaderEpoch, kmsg.ReadShareGroupState, sharestate.State{})
 	_, end := p.replica.Log().EndOffsetForEpoch(last.LeaderEpoch)
-	_, begun := p.replica.Log().EndOffsetForEpoch(p.leaderEpoch - 1)
+	_, epochStart := p.replica.Log().EndOffsetForEpoch(p.leaderEpoch - 1)
 	switch {
 	case err != nil || end < 0 || stored.End() <= end:
-	case stored.End() > begun:
+	case stored.End() > epochStart:
 		return end, nil
 	default:
-		p.opts.Logger.Warn("A share group may have passed over records", "group", p.key.Group,
+		p.opts.Logger.Warn("A share group may have skipped records", "group", p.key.Group,
 			"partition", p.replica.TopicPartition().String(), "from", int64(end), "to", int64(stored.End()),
-			"hint", "none if Apache Kafka has led the partition; if its log has lost records, reset the group to the offset in from")
+			"hint", "no action is needed if Apache Kafka led the partition; if its log lost records, reset the group to the offset in the from field")
 	}
-	return nowhere, err
+	return noDivergence, err
 }
 
-// rewind stores and gives the state without what it says of the offsets from end on. Only an
-// initialization takes anything back; after a crash in the middle, records come again.
+// rewind removes all offsets at or after end from the state, and then stores and returns it. It re-initializes the
+// state, because an ordinary write cannot move it backwards. A crash between the steps causes records to be
+// redelivered.
 //
-// Differs from Kafka: a share group goes back to where an unclean election or a power failure has cut
-// the log. There it skips the records that take the offsets of the lost ones.
+// Differs from Kafka: a share group rewinds to the offset at which an unclean election or a power failure truncated the
+// log. Kafka skips the new records that reuse the lost offsets.
 func (p *partition) rewind(stored sharestate.State, end kafka.Offset) (sharestate.State, error) {
-	p.opts.Logger.Warn("A share group is ahead of the log, and goes back", "group", p.key.Group,
+	p.opts.Logger.Warn("Rewinding a share group that is ahead of the end of the log", "group", p.key.Group,
 		"partition", p.replica.TopicPartition().String(), "from", int64(stored.End()), "to", int64(end),
-		"hint", "unless it was reset to there, the log has lost records: see unclean.leader.election.enable and flush.messages")
+		"hint", "unless the group was reset to that offset, the log has lost records; see unclean.leader.election.enable and flush.messages")
 	stored = stored.Below(end)
 	for _, api := range []kmsg.Key{kmsg.InitializeShareGroupState, kmsg.ReadShareGroupState, kmsg.WriteShareGroupState} {
 		if _, err := p.persist(api, stored); err != nil {
@@ -103,21 +109,21 @@ func (p *partition) rewind(stored sharestate.State, end kafka.Offset) (sharestat
 	return stored, nil
 }
 
-// chooseStart stores and gives the offset that share.auto.offset.reset means now.
+// chooseStart resolves share.auto.offset.reset to a start offset, and then stores and returns that offset.
 //
-// Differs from Kafka: where share.auto.offset.reset has a share partition begin is stored before
-// anything is delivered. There the next leader chooses again, and with latest skips records.
+// Differs from Kafka: the start offset that share.auto.offset.reset selects is stored before any record is delivered.
+// In Kafka the next leader selects it again, which skips records if the setting is latest.
 func (p *partition) chooseStart() (start kafka.Offset, err error) {
 	timestamps := []int64{replica.LatestTimestamp}
 	switch reset, back, _ := config.ParseOffsetReset(p.opts.GroupConfig(p.key.Group).ShareAutoOffsetReset); reset {
 	case config.ResetEarliest:
 		timestamps[0] = replica.EarliestTimestamp
-	case config.ResetByDuration: // The latest stands if no record is that young.
+	case config.ResetByDuration: // Fall back to the latest offset if no record is recent enough.
 		timestamps = append(timestamps, max(0, time.Now().Add(-back).UnixMilli()))
 	}
 	for _, timestamp := range timestamps {
 		var found replica.OffsetAnswer
-		retry(p.life, func() bool {
+		retry(p.ctx, func() bool {
 			found, err = p.opts.Replicas.ListOffset(p.replica.TopicPartition(),
 				replica.OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: p.leaderEpoch, Replica: kafka.NoNode})
 			return !errors.Is(err, kerr.OffsetNotAvailable)

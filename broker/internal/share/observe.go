@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Observe tells of a group's share partitions that this broker leads, and that are in use.
+// Observe returns the status of the group's share partitions that are in use on this broker.
 func (s *Service) Observe(group string) map[kafka.TopicPartition]*observed.Queue {
 	queues := map[kafka.TopicPartition]*observed.Queue{}
 	for _, p := range s.Snapshot() {
@@ -30,8 +30,8 @@ func (s *Service) Observe(group string) map[kafka.TopicPartition]*observed.Queue
 	return queues
 }
 
-// Positions returns those of the share partitions that this broker coordinates, in use or not, sorted
-// by group and partition. What is not loaded, or not read before ctx ends, is left out.
+// Positions returns the positions of all share partitions that this broker coordinates, sorted by group and partition.
+// It omits shards that are not loaded or that do not respond before ctx is done.
 func (s *Service) Positions(ctx context.Context) (all []sharestate.Position) {
 	runtime := s.coordinator.runtime
 	tps := runtime.Partitions()

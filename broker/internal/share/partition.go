@@ -16,74 +16,77 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// partition is a share partition for one leader epoch, as long as a session has it or something is
-// left to do. Its goroutine talks to the coordinator and lets locks expire; requests do the rest.
+// partition is a share partition for one leader epoch. It exists while a session uses it or it has unfinished work. Its
+// goroutine communicates with the coordinator and expires record locks. All other work happens on request goroutines.
 type partition struct {
 	*Service
 	key         sharestate.Key
 	replica     *replica.Replica
 	leaderEpoch kafka.LeaderEpoch
-	// life has as its cause what clients are told when it has ended.
-	life context.Context
-	end  context.CancelCauseFunc
-	work signal
-	// waiting are the fetches that have found nothing.
+	// ctx is canceled when the partition stops. Its cause is the error that clients receive.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	work   signal
+	// waiting holds the fetches that found no records.
 	waiting queue
 
-	// users counts the sessions that have it, tickets those that ever had. Service.mu guards both.
+	// users is the number of sessions that use the partition, and tickets is the number that have ever used it.
+	// Service.mu guards both.
 	users, tickets int
-	// stateEpoch, storedStart and storedComplete are what the coordinator has. They are the goroutine's.
+	// stateEpoch, storedStart and storedComplete mirror the coordinator's state. Only the partition's goroutine
+	// accesses them.
 	stateEpoch, storedComplete int32
 	storedStart                kafka.Offset
 
-	// mu guards the fields below. Headers of batches are read under it: who comes next is to go on after them.
+	// mu guards the fields below. It is held while batch headers are read, so that the next fetch continues after those
+	// batches.
 	mu sync.Mutex
 	// core is nil until it is loaded.
 	core      *sharepartition.Partition
 	isolation replica.Isolation
-	// confirmed is the last ticket that was given before the state was read.
+	// confirmed is the last ticket that was issued before the stored state was last read.
 	confirmed int
-	// progress is closed, and replaced, when something is saved or the core is another.
+	// progress is closed and replaced whenever state is saved or core is replaced.
 	progress chan struct{}
-	// alarm is when the goroutine looks at the locks; zero is never.
-	alarm time.Time
-	// burying says that dead letters are being written.
-	burying  bool
-	activity Activity
+	// nextExpiry is the time at which the goroutine next checks for expired locks. Zero means never.
+	nextExpiry time.Time
+	// dlqWriteInFlight is set while dead letters are being written.
+	dlqWriteInFlight bool
+	activity         Activity
 }
 
-// use is a session's hold on a partition.
-type use struct {
+// partitionRef is a session's reference to a share partition.
+type partitionRef struct {
 	p      *partition
 	ticket int
 }
 
-// useLocked returns a hold on a share partition, which is loaded in the background.
-func (s *Service) useLocked(key sharestate.Key, tp kafka.TopicPartition) (use, error) {
-	r, epoch, err := s.led(key.TopicID, tp)
+// useLocked returns a new reference to a share partition, which is loaded in the background.
+func (s *Service) useLocked(key sharestate.Key, tp kafka.TopicPartition) (partitionRef, error) {
+	r, epoch, err := s.leaderReplica(key.TopicID, tp)
 	if err != nil {
-		return use{}, err
+		return partitionRef{}, err
 	}
 	if s.stopped {
-		return use{}, kerr.NotLeaderForPartition
+		return partitionRef{}, kerr.NotLeaderForPartition
 	}
 	p := s.partitions[key]
 	if p != nil && p.leaderEpoch != epoch {
-		p.end(kerr.NotLeaderForPartition)
+		p.cancel(kerr.NotLeaderForPartition)
 	}
-	if p == nil || p.life.Err() != nil {
+	if p == nil || p.ctx.Err() != nil {
 		p = &partition{Service: s, key: key, replica: r, leaderEpoch: epoch, work: newSignal(), progress: make(chan struct{})}
-		p.life, p.end = context.WithCancelCause(context.Background())
+		p.ctx, p.cancel = context.WithCancelCause(context.Background())
 		s.partitions[key] = p
 		s.tasks.Go(p.run)
 	}
 	p.users++
 	p.tickets++
 	p.work.raise()
-	return use{p, p.tickets}, nil
+	return partitionRef{p, p.tickets}, nil
 }
 
-func (u *use) dropLocked() {
+func (u *partitionRef) dropLocked() {
 	if u.p == nil {
 		return
 	}
@@ -93,7 +96,7 @@ func (u *use) dropLocked() {
 	u.p = nil
 }
 
-// lock is for those who change the core: it brings that up to date with configuration and log.
+// lock locks the partition for a change to core, and updates core with the current configuration and log start offset.
 func (p *partition) lock() {
 	p.mu.Lock()
 	if p.core != nil {
@@ -102,7 +105,7 @@ func (p *partition) lock() {
 	}
 }
 
-// unlock has what was decided saved.
+// unlock unlocks the partition and wakes its goroutine if there are unsaved changes.
 func (p *partition) unlock() {
 	if p.core != nil && !p.core.IsSaved(p.core.Version()) {
 		p.work.raise()
@@ -111,7 +114,7 @@ func (p *partition) unlock() {
 }
 
 func (p *partition) configuration() (sharepartition.Config, replica.Isolation) {
-	const deadLettersSince = 2 // KIP-1191
+	const minDLQShareVersion = 2 // KIP-1191
 	g, isolation := p.opts.GroupConfig(p.key.Group), replica.ReadUncommitted
 	if g.ShareIsolationLevel == "read_committed" {
 		isolation = replica.ReadCommitted
@@ -119,11 +122,11 @@ func (p *partition) configuration() (sharepartition.Config, replica.Isolation) {
 	return sharepartition.Config{
 		LockDuration: g.ShareRecordLockDuration, DeliveryCountLimit: int16(g.ShareDeliveryCountLimit),
 		MaxRecordLocks: g.SharePartitionMaxRecordLocks, RenewEnabled: g.ShareRenewAcknowledgeEnable,
-		HasDeadLetterQueue: g.DeadLetterQueueTopicName != "" && p.opts.Replicas.Image().Feature(metadata.FeatureShareVersion) >= deadLettersSince,
+		HasDeadLetterQueue: g.DeadLetterQueueTopicName != "" && p.opts.Replicas.Image().Feature(metadata.FeatureShareVersion) >= minDLQShareVersion,
 	}, isolation
 }
 
-// offerLocked wakes a fetch if there is something to acquire.
+// offerLocked wakes a waiting fetch if records are available.
 func (p *partition) offerLocked() {
 	if p.core == nil {
 		return
@@ -145,14 +148,14 @@ func (p *partition) run() {
 	defer p.replica.OnHighWatermark(func(kafka.Offset) { p.waiting.wakeNext() })()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for p.life.Err() == nil {
+	for p.ctx.Err() == nil {
 		if err := p.step(timer); err != nil {
-			p.end(err)
+			p.cancel(err)
 		}
 		select {
 		case <-p.work:
 		case <-timer.C:
-		case <-p.life.Done():
+		case <-p.ctx.Done():
 		}
 	}
 	p.waiting.wakeAll()
@@ -173,7 +176,7 @@ func (p *partition) step(timer *time.Timer) error {
 	if err := p.save(); err != nil {
 		return err
 	}
-	if idle := p.plan(timer); idle && users == 0 {
+	if idle := p.scheduleWork(timer); idle && users == 0 {
 		p.retire(tickets)
 	}
 	return nil
@@ -185,16 +188,16 @@ func (p *partition) usage() (users, tickets int) {
 	return p.users, p.tickets
 }
 
-// retire ends the partition unless a session has come since there were so many tickets.
+// retire stops the partition unless a new session has used it since tickets was read.
 func (p *partition) retire(tickets int) {
 	p.Service.mu.Lock()
 	defer p.Service.mu.Unlock()
 	if p.tickets == tickets {
-		p.end(kerr.NotLeaderForPartition)
+		p.cancel(kerr.NotLeaderForPartition)
 	}
 }
 
-// save lets locks expire, and writes all that was decided since the last write.
+// save expires record locks and writes all unsaved changes to the coordinator.
 func (p *partition) save() error {
 	p.lock()
 	p.activity.Expired += int64(p.core.Expire(time.Now()))
@@ -221,23 +224,24 @@ func (p *partition) progressedLocked() {
 	p.progress = make(chan struct{})
 }
 
-// plan sets going what is left to do, or tells that there is nothing.
-func (p *partition) plan(timer *time.Timer) (idle bool) {
+// scheduleWork arms the lock expiry timer and starts any pending dead-letter write. It reports whether the partition is
+// idle.
+func (p *partition) scheduleWork(timer *time.Timer) (idle bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	core, summary := p.core, p.core.Summary()
-	if now := time.Now(); !p.alarm.After(now) || summary.Acquired > 0 && summary.NextExpiry.Before(p.alarm) {
-		if p.alarm = summary.NextExpiry; summary.Acquired > 0 {
-			timer.Reset(p.alarm.Sub(now))
+	if now := time.Now(); !p.nextExpiry.After(now) || summary.Acquired > 0 && summary.NextExpiry.Before(p.nextExpiry) {
+		if p.nextExpiry = summary.NextExpiry; summary.Acquired > 0 {
+			timer.Reset(p.nextExpiry.Sub(now))
 		}
 	}
-	if dead := core.Archiving(); len(dead) > 0 && !p.burying {
-		p.burying = true
+	if dead := core.Archiving(); len(dead) > 0 && !p.dlqWriteInFlight {
+		p.dlqWriteInFlight = true
 		p.tasks.Go(func() {
-			p.bury(dead)
+			p.writeToDLQ(dead)
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			if p.burying = false; p.life.Err() == nil {
+			if p.dlqWriteInFlight = false; p.ctx.Err() == nil {
 				core.Archive(dead)
 			}
 			p.work.raise()
@@ -246,7 +250,8 @@ func (p *partition) plan(timer *time.Timer) (idle bool) {
 	return summary.Acquired == 0 && summary.Archiving == 0 && core.IsSaved(core.Version())
 }
 
-// persist asks the coordinator until there is one that answers. The error is one for consumers.
+// persist sends a request to the share coordinator and retries while the coordinator is unavailable. The returned error
+// is suitable for consumers.
 func (p *partition) persist(api kmsg.Key, state sharestate.State) (sharestate.State, error) {
 	return p.persistAs(p.leaderEpoch, api, state)
 }
@@ -254,19 +259,19 @@ func (p *partition) persist(api kmsg.Key, state sharestate.State) (sharestate.St
 func (p *partition) persistAs(leaderEpoch kafka.LeaderEpoch, api kmsg.Key, state sharestate.State) (sharestate.State, error) {
 	state.StateEpoch, state.LeaderEpoch = p.stateEpoch, leaderEpoch
 	for {
-		a := p.persister.ask(p.life, sharestate.Request{API: api, Key: p.key, State: state})[0]
+		a := p.persister.execute(p.ctx, sharestate.Request{API: api, Key: p.key, State: state})[0]
 		switch {
-		case a.err == nil, errors.Is(a.err, kerr.UnknownTopicOrPartition) && !p.persister.passing(p.key, a.err):
+		case a.err == nil, errors.Is(a.err, kerr.UnknownTopicOrPartition) && !p.persister.isTransient(p.key, a.err):
 			return a.State, a.err
-		case p.life.Err() != nil, errors.Is(a.err, kerr.FencedLeaderEpoch), errors.Is(a.err, kerr.FencedStateEpoch):
+		case p.ctx.Err() != nil, errors.Is(a.err, kerr.FencedLeaderEpoch), errors.Is(a.err, kerr.FencedStateEpoch):
 			return a.State, kerr.NotLeaderForPartition
 		case !errors.Is(a.err, kerr.InvalidRequest):
-			p.opts.Logger.Warn("The state of a share partition cannot be read or written", "group", p.key.Group,
+			p.opts.Logger.Warn("Could not read or write the state of a share partition", "group", p.key.Group,
 				"partition", p.replica.TopicPartition().String(), "error", a.err,
-				"hint", "give "+kafka.ShareGroupStateTopic+" its leaders and min.insync.replicas, and brokers the right CLUSTER_ACTION")
+				"hint", "make sure that "+kafka.ShareGroupStateTopic+" has leaders and min.insync.replicas in-sync replicas, and that brokers have the CLUSTER_ACTION permission")
 		}
-		if !p.persister.passing(p.key, a.err) {
-			return a.State, kafka.Errorf(kerr.UnknownServerError, "%v", a.err) // Consumers give up at codes that they do not expect.
+		if !p.persister.isTransient(p.key, a.err) {
+			return a.State, kafka.Errorf(kerr.UnknownServerError, "%v", a.err) // Consumers treat unexpected error codes as fatal.
 		}
 		if users, tickets := p.usage(); users == 0 && p.core == nil {
 			p.retire(tickets)

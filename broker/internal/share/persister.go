@@ -10,48 +10,51 @@ import (
 
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/share/sharestate"
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Persister has requests about share state answered wherever its coordinators are, and creates
-// __share_group_state if need be. Its methods block, and ask again for 15 seconds while there is no
-// coordinator. Responses are parallel to their requests. Safe for concurrent use.
+// Persister sends share state requests to the responsible coordinators, and creates __share_group_state if it does not
+// exist. Its methods block, and retry for up to 15 seconds while a coordinator is unavailable. Responses list the
+// partitions in request order. Persister is safe for concurrent use.
 type Persister struct {
 	opts  *Options
 	local *Coordinator
-	// couriers are several since a request is about one group, and others would wait while it is replicated.
-	couriers [8]peer.Courier[sharestate.Key, sharestate.Request, map[Partition]answer]
-	// creating is held by the one who creates the topic.
+	// There are several senders because a request covers only one group. With a single sender, other groups would wait
+	// for that request to be replicated.
+	senders [8]peer.Courier[sharestate.Key, sharestate.Request, map[Partition]stateResult]
+	// creating is a lock that is held while the topic is being created.
 	creating chan struct{}
 }
 
-// What has failed for the moment is tried again after minBackoff, then after twice as long each
-// time. After patience a caller is told, or the log.
-const (
-	minBackoff = 5 * time.Millisecond
-	maxBackoff = 500 * time.Millisecond
-	patience   = 15 * time.Second
-)
+// retryBackoff sets the delays between retries after a transient error.
+var retryBackoff = backoff.Policy{Min: 5 * time.Millisecond, Max: 500 * time.Millisecond}
 
-// retry calls try until that is content, patience is over, or ctx ends.
-func retry(ctx context.Context, try func() (content bool)) {
-	for begun, backoff := time.Now(), minBackoff; !try() && time.Since(begun) < patience && pause.For(ctx, backoff) == nil; {
-		backoff = min(2*backoff, maxBackoff)
+// retryTimeout is how long a transient error is retried before it is returned or logged.
+const retryTimeout = 15 * time.Second
+
+// retry calls try until it returns true, retryTimeout has passed, or ctx is done.
+func retry(ctx context.Context, try func() (done bool)) {
+	start := time.Now()
+	for n := 0; !try() && time.Since(start) < retryTimeout; n++ {
+		if pause.For(ctx, retryBackoff.Delay(n)) != nil {
+			return
+		}
 	}
 }
 
 func newPersister(opts *Options, local *Coordinator, connect func(name string) *peer.Client) *Persister {
 	p := &Persister{opts: opts, local: local, creating: make(chan struct{}, 1)}
-	for i := range p.couriers {
-		c := &p.couriers[i]
-		c.Client, c.Request, c.Parse = connect("Persister"), requestOf, answersOf
+	for i := range p.senders {
+		c := &p.senders[i]
+		c.Client, c.Request, c.Parse = connect("Persister"), requestOf, resultsOf
 		c.Together = func(a, b sharestate.Request) bool { return a.API == b.API && a.Key.Group == b.Key.Group }
 	}
 	return p
 }
 
-// Initialize begins share partitions anew.
+// Initialize creates or resets the state of share partitions.
 func (p *Persister) Initialize(ctx context.Context, req *kmsg.InitializeShareGroupStateRequest) *kmsg.InitializeShareGroupStateResponse {
 	return p.do(ctx, req).(*kmsg.InitializeShareGroupStateResponse)
 }
@@ -61,43 +64,43 @@ func (p *Persister) Delete(ctx context.Context, req *kmsg.DeleteShareGroupStateR
 	return p.do(ctx, req).(*kmsg.DeleteShareGroupStateResponse)
 }
 
-// ReadSummary tells how far share partitions are; the start offset is -1 for those without state.
+// ReadSummary returns the progress of share partitions. The start offset is -1 for a partition without state.
 func (p *Persister) ReadSummary(ctx context.Context, req *kmsg.ReadShareGroupStateSummaryRequest) *kmsg.ReadShareGroupStateSummaryResponse {
 	return p.do(ctx, req).(*kmsg.ReadShareGroupStateSummaryResponse)
 }
 
 func (p *Persister) do(ctx context.Context, req kmsg.Request) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
-	return respond(req, func(all []sharestate.Request) []answer { return p.ask(ctx, all...) })
+	return respond(req, func(all []sharestate.Request) []stateResult { return p.execute(ctx, all...) })
 }
 
-// ask gives answers in the order of all.
-func (p *Persister) ask(ctx context.Context, all ...sharestate.Request) []answer {
-	answers, places := make([]answer, len(all)), make([]int, len(all))
-	for i := range places {
-		places[i] = i
+// execute sends the requests, retries transient errors, and returns the results in request order.
+func (p *Persister) execute(ctx context.Context, all ...sharestate.Request) []stateResult {
+	results, indexes := make([]stateResult, len(all)), make([]int, len(all))
+	for i := range indexes {
+		indexes[i] = i
 	}
 	retry(ctx, func() bool {
 		send := p.send
 		if err := p.ensureTopic(ctx); err != nil {
-			send = func(_ sharestate.Request, done func(answer)) { done(unavailable(err)) }
+			send = func(_ sharestate.Request, done func(stateResult)) { done(unavailable(err)) }
 		}
-		asked, at := all, places
-		all, places = nil, nil
-		for i, a := range gather(ctx, asked, send) {
-			if answers[at[i]] = a; p.passing(asked[i].Key, a.err) {
-				all, places = append(all, asked[i]), append(places, at[i])
+		sent, at := all, indexes
+		all, indexes = nil, nil
+		for i, a := range gather(ctx, sent, send) {
+			if results[at[i]] = a; p.isTransient(sent[i].Key, a.err) {
+				all, indexes = append(all, sent[i]), append(indexes, at[i])
 			}
 		}
 		return len(all) == 0
 	})
-	return answers
+	return results
 }
 
-// passing reports whether an error goes away by itself.
-func (p *Persister) passing(key sharestate.Key, err error) bool {
-	if errors.Is(err, kerr.UnknownTopicOrPartition) { // The coordinator may not have heard of it yet.
+// isTransient reports whether a request that failed with err should be retried.
+func (p *Persister) isTransient(key sharestate.Key, err error) bool {
+	if errors.Is(err, kerr.UnknownTopicOrPartition) { // The coordinator's metadata may not include the topic yet.
 		_, unknown := Partition{key.TopicID, key.Partition}.Resolve(p.opts.Replicas.Image())
 		return unknown == nil
 	}
@@ -120,26 +123,26 @@ func (p *Persister) ensureTopic(ctx context.Context) error {
 	return p.opts.CreateTopic(ctx, kafka.ShareGroupStateTopic)
 }
 
-func (p *Persister) send(req sharestate.Request, done func(answer)) {
+func (p *Persister) send(req sharestate.Request, done func(stateResult)) {
 	switch log := p.opts.Replicas.Image().Partition(p.local.runtime.PartitionOf(req.Key.String())); {
 	case log == nil || log.Leader == kafka.NoNode:
 		done(unavailable(errors.New("its partition of " + kafka.ShareGroupStateTopic + " has no leader")))
 	case log.Leader == p.opts.NodeID:
 		p.local.submit(req, done)
 	default:
-		courier := &p.couriers[kafka.CoordinatorPartition(req.Key.Group, int32(len(p.couriers)))]
-		courier.Send(log.Leader, req.Key, req, func(answers map[Partition]answer, err error) {
-			a, ok := answers[Partition{req.Key.TopicID, req.Key.Partition}]
+		sender := &p.senders[kafka.CoordinatorPartition(req.Key.Group, int32(len(p.senders)))]
+		sender.Send(log.Leader, req.Key, req, func(results map[Partition]stateResult, err error) {
+			a, ok := results[Partition{req.Key.TopicID, req.Key.Partition}]
 			if err != nil {
 				a = unavailable(err)
 			} else if !ok {
-				a.err = kafka.Errorf(kerr.InvalidRequest, "the share coordinator does not take the group id %q", req.Key.Group)
+				a.err = kafka.Errorf(kerr.InvalidRequest, "the share coordinator rejected the group ID %q", req.Key.Group)
 			}
 			done(a)
 		})
 	}
 }
 
-func unavailable(cause error) answer {
-	return answer{err: kafka.Errorf(kerr.CoordinatorNotAvailable, "no share coordinator answers: %v", cause)}
+func unavailable(cause error) stateResult {
+	return stateResult{err: kafka.Errorf(kerr.CoordinatorNotAvailable, "no share coordinator is available: %v", cause)}
 }

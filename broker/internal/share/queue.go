@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// signal wakes one goroutine, now or when it next waits.
+// signal wakes one goroutine. If the goroutine is not waiting, its next wait returns immediately.
 type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
@@ -17,17 +17,17 @@ func (s signal) raise() {
 	}
 }
 
-// queue has the fetches that wait for a share partition, the oldest first. A record goes to one
-// member, so one is woken, not all; when it leaves it wakes the next if something is left.
+// queue holds the fetches that wait for a share partition, oldest first. Each record goes to only one member, so only
+// one fetch is woken. When that fetch leaves, it wakes the next one if records remain.
 type queue struct {
-	mu      sync.Mutex // Guards waiters; nothing is locked under it.
+	mu      sync.Mutex // mu guards waiters. No other lock is acquired while it is held.
 	waiters []waiter
 }
 
 type waiter struct {
 	signal
-	// choosy says that it may go on waiting although there are records.
-	choosy bool
+	// mayKeepWaiting indicates that the fetch may continue to wait even when records are available.
+	mayKeepWaiting bool
 }
 
 func (q *queue) join(w waiter) {
@@ -47,7 +47,7 @@ func (q *queue) wakeNext() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, w := range q.waiters {
-		if w.raise(); !w.choosy {
+		if w.raise(); !w.mayKeepWaiting {
 			return
 		}
 	}

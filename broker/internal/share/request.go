@@ -22,27 +22,28 @@ type Request struct {
 	Member
 	Epoch int32
 	Named []Named
-	// Renews says that locks may be renewed, and nothing is fetched.
+	// Renews indicates that the request may renew locks and fetches no records.
 	Renews bool
 	// Fetch is nil for ShareAcknowledge.
 	Fetch *Fetch
-	// Authorize reports whether the client may read a topic.
+	// Authorize returns an error if the client may not read the topic.
 	Authorize func(topic string) error
 }
 
-// Named is a partition that a request names.
+// Named is a partition listed in a request, with its acknowledgements.
 type Named struct {
 	Partition
 	Acknowledgements []sharepartition.Acknowledgement
 }
 
-// Fetch is what only ShareFetch has. Its numbers are the client's, so any of them may be zero or negative.
+// Fetch holds the fields that only ShareFetch has. The values come from the client, so any of them may be zero or
+// negative.
 type Fetch struct {
-	// MaxRecords limits the records that are acquired; Mode says how strictly. With 0 the request only acknowledges
-	// and updates its session, and returns at once.
+	// MaxRecords limits the number of acquired records, and Mode determines whether the limit is strict. With 0 the
+	// request only acknowledges records and updates its session, and returns immediately.
 	//
-	// Differs from Kafka: a negative MaxRecords gets its empty response after MaxWait. Kafka sends it as soon as
-	// records are available, which makes such a client repeat its request in a tight loop.
+	// Differs from Kafka: with a negative MaxRecords, the empty response is sent after MaxWait. Kafka sends it as soon
+	// as records are available, which makes such a client repeat its request in a tight loop.
 	MaxRecords int
 	Mode       AcquireMode
 	// BatchSize is the number of records after which the response begins another range of acquired records.
@@ -62,7 +63,7 @@ type Fetch struct {
 	Forgotten []Partition
 }
 
-// AcquireMode says whether a fetch may exceed its MaxRecords (KIP-1206).
+// AcquireMode determines whether a fetch may exceed its MaxRecords (KIP-1206).
 type AcquireMode int8
 
 const (
@@ -72,7 +73,7 @@ const (
 	RecordLimit
 )
 
-// acquires reports whether the request asks for any records.
+// acquires reports whether the request may acquire any records.
 func (f *Fetch) acquires() bool { return f.MaxRecords != 0 && f.MaxBytes != 0 }
 
 // validate returns INVALID_REQUEST, the error for each partition, if MaxBytes is negative or Mode is unknown.
@@ -94,24 +95,24 @@ func (r *Request) Acknowledges() bool {
 	return slices.ContainsFunc(r.Named, func(n Named) bool { return len(n.Acknowledgements) > 0 })
 }
 
-// Response is the answer to a Request.
+// Response is the response to a Request.
 type Response struct {
 	LockDuration time.Duration
 	// Outcomes has each partition at most once.
 	Outcomes []Outcome
-	// Waited is how much of its time the request did nothing.
+	// Waited is the time that the request spent waiting rather than working.
 	Waited time.Duration
 
 	index map[Partition]int
 }
 
-// Outcome is what a response says of one partition.
+// Outcome is the part of a response for one partition.
 type Outcome struct {
 	Partition
 	// Name is empty if the topic is not known.
 	Name                     kafka.TopicPartition
 	FetchErr, AcknowledgeErr error
-	// Records are whole batches that hold those Acquired. The caller releases them.
+	// Records holds the whole batches that contain the Acquired ranges. The caller must release it.
 	Records  storage.Slice
 	Acquired []sharestate.Batch
 }
@@ -128,22 +129,22 @@ func (r *Response) of(p Partition, name kafka.TopicPartition) *Outcome {
 // maxMemberID is the length of a UUID with dashes.
 const maxMemberID = 36
 
-// Serve applies a request's acknowledgements, waits until they are committed, and then acquires records,
-// for which it waits up to MaxWait. ctx must end with the client's connection. After an error nothing
-// is acknowledged or acquired.
+// Serve applies a request's acknowledgements, waits until they are committed, and then acquires records, waiting up to
+// MaxWait for them. ctx must be canceled when the client's connection closes. If Serve returns an error, nothing was
+// acknowledged or acquired.
 func (s *Service) Serve(ctx context.Context, req *Request) (*Response, error) {
-	begun, f := time.Now(), req.Fetch
+	startTime, f := time.Now(), req.Fetch
 	switch {
 	case s.opts.Replicas.Image().Feature(metadata.FeatureShareVersion) == 0:
-		return nil, kafka.Errorf(kerr.UnsupportedVersion, "share groups are switched off: raise the feature share.version")
+		return nil, kafka.Errorf(kerr.UnsupportedVersion, "share groups are disabled; upgrade the share.version feature to enable them")
 	case len(req.Group) > math.MaxInt16 || req.ID == "" || len(req.ID) > maxMemberID:
-		return nil, kafka.Errorf(kerr.InvalidRequest, "the request needs a group id of up to %d bytes, and a member id of 1 to %d", math.MaxInt16, maxMemberID)
+		return nil, kafka.Errorf(kerr.InvalidRequest, "the request needs a group ID of at most %d bytes and a member ID of 1 to %d bytes", math.MaxInt16, maxMemberID)
 	case req.Renews && f != nil && (f.MaxWait != 0 || f.MinBytes != 0 || f.MaxBytes != 0 || f.MaxRecords != 0):
-		return nil, kafka.Errorf(kerr.InvalidRequest, "a request that renews locks fetches nothing: its wait, bytes and records must be 0")
+		return nil, kafka.Errorf(kerr.InvalidRequest, "a request that renews locks cannot fetch records; its wait time, byte limits and record limit must be 0")
 	}
 	sn, err := s.begin(ctx, req)
 	if errors.Is(err, kerr.ShareSessionLimitReached) {
-		_ = pause.For(ctx, min(f.MaxWait, patience)) // Clients ask again at once.
+		_ = pause.For(ctx, min(f.MaxWait, retryTimeout)) // Delay the error, because clients retry immediately.
 	}
 	if err != nil {
 		return nil, err
@@ -156,12 +157,13 @@ func (s *Service) Serve(ctx context.Context, req *Request) (*Response, error) {
 	case req.Epoch == FinalEpoch:
 		s.close(sn)
 	case f != nil && !req.Renews:
-		s.fetch(ctx, sn, req, begun.Add(f.MaxWait), resp)
+		s.fetch(ctx, sn, req, startTime.Add(f.MaxWait), resp)
 	}
 	return resp, nil
 }
 
-// readable names a partition, with an error unless it exists and the client may read it.
+// readable resolves a partition's topic name. It returns an error if the partition does not exist or the client may not
+// read it.
 func (s *Service) readable(req *Request, p Partition) (kafka.TopicPartition, error) {
 	tp, err := p.Resolve(s.opts.Replicas.Image())
 	if tp.Topic != "" {

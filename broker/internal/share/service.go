@@ -22,24 +22,26 @@ import (
 type Options struct {
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager
-	// Brokers says how other brokers are reached.
+	// Brokers configures the connections to other brokers.
 	Brokers peer.Options
-	// CreateTopic returns when this node knows the topic. configs are names and values in turn.
+	// CreateTopic creates a topic and waits until it is in this node's metadata. configs holds alternating names and
+	// values.
 	CreateTopic func(ctx context.Context, topic string, configs ...string) error
-	// Config, GroupConfig and TopicConfig give what is in force, and are cheap.
+	// Config, GroupConfig and TopicConfig return the effective configuration. They must be cheap to call.
 	Config      func() *config.Broker
 	GroupConfig func(group string) *config.Group
 	TopicConfig func(topic string) *config.Topic
 	Logger      *slog.Logger
 }
 
-// Partition names a partition as share groups do.
+// Partition identifies a partition by topic ID, as the share group APIs do.
 type Partition struct {
 	TopicID   kafka.UUID
 	Partition int32
 }
 
-// Resolve returns its name, UNKNOWN_TOPIC_ID, or its name and UNKNOWN_TOPIC_OR_PARTITION.
+// Resolve returns the partition with its topic name. It returns UNKNOWN_TOPIC_ID if the topic does not exist. If only
+// the partition does not exist, it returns the name together with UNKNOWN_TOPIC_OR_PARTITION.
 func (p Partition) Resolve(image *metadata.Image) (kafka.TopicPartition, error) {
 	topic := image.TopicByID(p.TopicID)
 	if topic == nil {
@@ -56,29 +58,29 @@ func (p Partition) of(group string) sharestate.Key {
 	return sharestate.Key{Group: group, TopicID: p.TopicID, Partition: p.Partition}
 }
 
-// Service is this broker's part in share groups. Its errors are the protocol's. Safe for concurrent
-// use; Run must be running.
+// Service implements share consumption on this broker. Its methods return Kafka protocol errors. It is safe for
+// concurrent use, and Run must be running.
 type Service struct {
 	Stats Stats
 
 	opts        Options
 	coordinator *Coordinator
 	persister   *Persister
-	// producer writes dead letters; clients has it and those of the persister.
+	// producer writes dead letters. clients holds producer and the persister's clients.
 	producer *peer.Client
 	clients  []*peer.Client
 
-	// mu guards the fields below, and what sessions and partitions say it does. No partition's lock is
-	// taken under it.
+	// mu guards the fields below, and the fields of session and partition that are documented as such. A partition's
+	// lock must not be acquired while mu is held.
 	mu         sync.Mutex
 	sessions   map[Member]*session
 	partitions map[sharestate.Key]*partition
-	// stopped says that nothing is added to tasks.
+	// Once stopped is set, no new tasks are started.
 	stopped bool
 	tasks   sync.WaitGroup
 }
 
-// NewService returns a Service without sessions, which coordinates nothing.
+// NewService returns a Service that has no sessions and coordinates no partitions yet.
 func NewService(opts Options) *Service {
 	s := &Service{opts: opts, sessions: map[Member]*session{}, partitions: map[sharestate.Key]*partition{}}
 	connect := func(name string) *peer.Client {
@@ -92,21 +94,21 @@ func NewService(opts Options) *Service {
 	return s
 }
 
-// Coordinator gives what answers the persisters of other brokers.
+// Coordinator returns the local share coordinator, which serves the persisters of other brokers.
 func (s *Service) Coordinator() *Coordinator { return s.coordinator }
 
-// Persister returns the way to all share coordinators.
+// Persister returns the client for all share coordinators in the cluster.
 func (s *Service) Persister() *Persister { return s.persister }
 
 // Run serves until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
-	s.tasks.Go(func() { s.coordinator.keepPruned(ctx) })
+	s.tasks.Go(func() { s.coordinator.pruneLoop(ctx) })
 	err := s.coordinator.runtime.Run(ctx)
 	s.mu.Lock()
 	s.stopped = true
 	s.mu.Unlock()
 	for _, p := range s.all() {
-		p.end(kerr.NotLeaderForPartition)
+		p.cancel(kerr.NotLeaderForPartition)
 	}
 	for _, c := range s.clients {
 		c.Close()
@@ -115,11 +117,11 @@ func (s *Service) Run(ctx context.Context) error {
 	return err
 }
 
-// Follow takes over new metadata, after the replicas.
+// Follow applies a metadata update. The replica manager must have applied it first.
 func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	s.coordinator.runtime.Follow(delta, image)
 	for _, c := range s.clients {
-		c.Disconnect(func(node kafka.NodeID) bool { // Its partitions have other leaders, who are to be asked now.
+		c.Disconnect(func(node kafka.NodeID) bool { // Disconnect from fenced brokers, so that requests go to the new partition leaders.
 			b := image.Broker(node)
 			return b == nil || b.Fenced
 		})
@@ -129,7 +131,7 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	}
 	for _, p := range s.all() {
 		if _, epoch, leads := p.replica.Leadership(); !leads || epoch != p.leaderEpoch {
-			p.end(kerr.NotLeaderForPartition)
+			p.cancel(kerr.NotLeaderForPartition)
 		}
 	}
 }
@@ -140,8 +142,8 @@ func (s *Service) all() []*partition {
 	return slices.Collect(maps.Values(s.partitions))
 }
 
-// led returns the replica of a partition that this broker leads.
-func (s *Service) led(topicID kafka.UUID, tp kafka.TopicPartition) (*replica.Replica, kafka.LeaderEpoch, error) {
+// leaderReplica returns the replica and leader epoch of a partition, or an error if this broker does not lead it.
+func (s *Service) leaderReplica(topicID kafka.UUID, tp kafka.TopicPartition) (*replica.Replica, kafka.LeaderEpoch, error) {
 	r, err := s.opts.Replicas.Replica(tp)
 	if err != nil {
 		return nil, kafka.NoLeaderEpoch, err

@@ -10,25 +10,26 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The epochs by which a request opens and closes its session.
+// These epochs open and close a share session.
 const (
 	InitialEpoch = 0
 	FinalEpoch   = -1
 )
 
-// Member names a session.
+// Member identifies a share session by group ID and member ID.
 type Member struct{ Group, ID string }
 
-// session is what a member reads from this broker. Service.mu guards it.
+// session tracks the partitions that a member reads from this broker. Service.mu guards it.
 type session struct {
 	Member
 	epoch int32
-	// turn counts its fetches. The epoch will not do: with a ShareAcknowledge after each it is always even.
-	turn int
-	// entries is only appended to or replaced, so that a fetch can keep it.
+	// fetchCount rotates the partition order. The epoch cannot be used for that, because it is always even if a
+	// ShareAcknowledge follows each fetch.
+	fetchCount int
+	// entries is never modified in place, so a fetch can use it without holding the lock.
 	entries []*entry
 	byName  map[Partition]*entry
-	// ended is closed with it; unwatch makes it independent of its connection.
+	// ended is closed when the session ends. unwatch stops the session from being closed with its connection.
 	ended   chan struct{}
 	unwatch func() bool
 }
@@ -36,16 +37,16 @@ type session struct {
 // entry is a partition in a session.
 type entry struct {
 	Partition
-	use
-	// quiet says that the member knows that all is well with it.
+	partitionRef
+	// quiet is set if the last response reported no error for the partition. Later responses may then omit it.
 	quiet bool
 }
 
-// maxUnknown is how many more partitions than this broker knows of a session may have.
+// maxUnknown is the number of partitions that a session may have beyond the partition count in this broker's metadata.
 const maxUnknown = 1000
 
-// begin finds or opens the session of a request, and counts its epoch. A session ends with the
-// connection that has opened it, whose context ctx is.
+// begin finds or opens the request's session and advances its epoch. ctx is the context of the client's connection. A
+// session ends when the connection that opened it closes.
 func (s *Service) begin(ctx context.Context, req *Request) (*session, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,10 +58,10 @@ func (s *Service) begin(ctx context.Context, req *Request) (*session, error) {
 		return nil, kerr.InvalidRequest
 	case req.Epoch == InitialEpoch:
 		if sn != nil {
-			s.removeLocked(sn) // The member keeps its records.
+			s.removeLocked(sn) // The member keeps its acquired records.
 		}
-		if most := s.opts.Config().GroupShareMaxShareSessions; len(s.sessions) >= most {
-			return nil, kafka.Errorf(kerr.ShareSessionLimitReached, "the broker has %d share sessions: raise group.share.max.share.sessions", most)
+		if limit := s.opts.Config().GroupShareMaxShareSessions; len(s.sessions) >= limit {
+			return nil, kafka.Errorf(kerr.ShareSessionLimitReached, "the broker has reached its limit of %d share sessions; increase group.share.max.share.sessions", limit)
 		}
 		sn = s.openLocked(ctx, req.Member)
 	case sn == nil:
@@ -74,14 +75,14 @@ func (s *Service) begin(ctx context.Context, req *Request) (*session, error) {
 	if req.Fetch == nil {
 		return sn, nil
 	}
-	most := s.opts.Replicas.Image().NumPartitions() + maxUnknown
+	limit := s.opts.Replicas.Image().NumPartitions() + maxUnknown
 	for _, n := range req.Named {
 		if sn.byName[n.Partition] != nil {
 			continue
 		}
-		if len(sn.entries) >= most {
+		if len(sn.entries) >= limit {
 			s.removeLocked(sn)
-			return nil, kafka.Errorf(kerr.ShareSessionNotFound, "the share session has more partitions than the cluster: open one with those that exist")
+			return nil, kafka.Errorf(kerr.ShareSessionNotFound, "the share session has more partitions than the cluster; open a new session with only existing partitions")
 		}
 		e := &entry{Partition: n.Partition}
 		sn.entries, sn.byName[n.Partition] = append(sn.entries, e), e
@@ -122,7 +123,7 @@ func (sn *session) hasEnded() bool {
 	}
 }
 
-// close ends a session and releases its member's records; false if it has ended before.
+// close ends a session and releases its member's records. It returns false if the session had already ended.
 func (s *Service) close(sn *session) bool {
 	s.mu.Lock()
 	open := !sn.hasEnded()
@@ -133,7 +134,7 @@ func (s *Service) close(sn *session) bool {
 	if !open {
 		return false
 	}
-	for _, p := range s.all() { // It may hold records of partitions that it has forgotten.
+	for _, p := range s.all() { // Check all partitions, because the member may hold records of partitions that it removed from the session.
 		if p.key.Group == sn.Group {
 			p.releaseAll(sn.ID)
 		}

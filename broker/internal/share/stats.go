@@ -11,22 +11,22 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Stats is what a Service counts.
+// Stats holds the metrics of a Service.
 type Stats struct {
 	// Acknowledgements counts records by the type of their acknowledgement.
 	Acknowledgements [len(sharepartition.Tally{})]atomic.Int64
-	// Evictions counts the sessions that have ended with their connections.
+	// Evictions counts the sessions that ended because their connection closed.
 	Evictions atomic.Int64
-	// LoadTime is how long share partitions took until they could deliver.
+	// LoadTime records how long share partitions took to load.
 	LoadTime histogram.Durations
-	// StateWrites counts the records that requests have had this coordinator write.
+	// StateWrites counts the records that this coordinator has written for requests.
 	StateWrites atomic.Int64
-	// DeadLetters counts the records written to dead-letter queues, DeadLettersDropped those that were
-	// archived although they could not be. The others count attempts to write a batch.
+	// DeadLetters counts the records written to dead-letter queues, and DeadLettersDropped counts those archived after
+	// the write failed. The other two fields count attempted and failed batch writes.
 	DeadLetters, DeadLettersDropped, DeadLetterProduces, FailedDeadLetterProduces atomic.Int64
 }
 
-// Activity is what has happened in a share partition since it was loaded. Its numbers count records.
+// Activity holds the record counts and timestamps of a share partition since it was loaded.
 type Activity struct {
 	Accepted, Released, Rejected, Expired int64
 	LoadedAt, LastFetch, LastAck          time.Time

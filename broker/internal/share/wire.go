@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// message has the fields of all requests and responses of the persister, which kmsg calls the same
-// in each of the ten.
+// message is the union of the persister's five requests and five responses. kmsg uses the same field names in all of
+// them.
 type message struct {
 	GroupID string
 	Topics  []messageTopic
@@ -37,7 +37,7 @@ func messageOf(wire any) (m message) {
 
 func (m message) fill(wire any) { convert(reflect.ValueOf(wire).Elem(), reflect.ValueOf(m)) }
 
-// convert copies the fields that have the same names, through structures and lists.
+// convert recursively copies struct fields with matching names, including those in slices.
 func convert(to, from reflect.Value) {
 	switch to.Kind() {
 	case reflect.Struct:
@@ -59,14 +59,14 @@ func convert(to, from reflect.Value) {
 	}
 }
 
-// answer is that to one sharestate.Request.
-type answer struct {
+// stateResult is the result of one sharestate.Request.
+type stateResult struct {
 	sharestate.State
 	err error
 }
 
-// respond has the partitions of a request answered, and gives a response that is parallel to it.
-func respond(req kmsg.Request, ask func([]sharestate.Request) []answer) kmsg.Response {
+// respond calls handle for the partitions of a request, and builds a response that lists them in the same order.
+func respond(req kmsg.Request, handle func([]sharestate.Request) []stateResult) kmsg.Response {
 	m, resp := messageOf(req), req.ResponseKind()
 	var all []sharestate.Request
 	for _, t := range m.Topics {
@@ -74,21 +74,21 @@ func respond(req kmsg.Request, ask func([]sharestate.Request) []answer) kmsg.Res
 			all = append(all, sharestate.Request{API: kmsg.Key(req.Key()), Key: Partition{t.TopicID, p.Partition}.of(m.GroupID), State: p.State})
 		}
 	}
-	answers := ask(all)
+	results := handle(all)
 	for _, t := range m.Topics {
-		for i, a := range answers[:len(t.Partitions)] {
+		for i, a := range results[:len(t.Partitions)] {
 			if a.err != nil {
 				a.State = sharestate.State{DeliveryCompleteCount: -1}
 			}
 			t.Partitions[i] = messagePartition{t.Partitions[i].Partition, protocol.Code(a.err), protocol.Message(a.err), a.State}
 		}
-		answers = answers[len(t.Partitions):]
+		results = results[len(t.Partitions):]
 	}
 	m.fill(resp)
 	return resp
 }
 
-// requestOf puts requests of one API and one group into one.
+// requestOf combines requests for the same API and group into one wire request.
 func requestOf(all []sharestate.Request) kmsg.Request {
 	m, topics := message{GroupID: all[0].Key.Group}, map[kafka.UUID]int{}
 	for _, r := range all {
@@ -105,16 +105,16 @@ func requestOf(all []sharestate.Request) kmsg.Request {
 	return req
 }
 
-func answersOf(resp kmsg.Response) (map[Partition]answer, error) {
-	answers := map[Partition]answer{}
+func resultsOf(resp kmsg.Response) (map[Partition]stateResult, error) {
+	results := map[Partition]stateResult{}
 	for _, t := range messageOf(resp).Topics {
 		for _, p := range t.Partitions {
-			a := answer{p.State, kerr.ErrorForCode(p.ErrorCode)}
+			a := stateResult{p.State, kerr.ErrorForCode(p.ErrorCode)}
 			if a.err != nil && p.ErrorMessage != nil {
 				a.err = kafka.Errorf(kerr.TypedErrorForCode(p.ErrorCode), "%s", *p.ErrorMessage)
 			}
-			answers[Partition{t.TopicID, p.Partition}] = a
+			results[Partition{t.TopicID, p.Partition}] = a
 		}
 	}
-	return answers, nil
+	return results, nil
 }

@@ -59,7 +59,7 @@ func (sh *shard) Expire(now time.Time, key coordinator.TimerKey) txnstate.Result
 	return sh.Shard.Expire(now, key)
 }
 
-// Unloaded is coordinator.Shard's.
+// Unloaded implements coordinator.Shard.
 func (sh *shard) Unloaded(time.Time, error) {
 	sh.stop()
 	for id := range sh.waiting {

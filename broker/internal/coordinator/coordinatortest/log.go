@@ -56,7 +56,7 @@ func (l *Log) partition(tp kafka.TopicPartition) *partition {
 	return p
 }
 
-// CheckAppend is coordinator.Log's.
+// CheckAppend implements coordinator.Log.
 func (l *Log) CheckAppend(tp kafka.TopicPartition, _ kafka.LeaderEpoch) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,7 +66,7 @@ func (l *Log) CheckAppend(tp kafka.TopicPartition, _ kafka.LeaderEpoch) error {
 	return l.checkErr
 }
 
-// Append is coordinator.Log's.
+// Append implements coordinator.Log.
 func (l *Log) Append(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b record.Batch) (kafka.Offset, error) {
 	l.mu.Lock()
 	p := l.partition(tp)
@@ -125,7 +125,7 @@ func (p *partition) raise(highWatermark kafka.Offset) (call func()) {
 	}
 }
 
-// Read is coordinator.Log's.
+// Read implements coordinator.Log.
 func (l *Log) Read(ctx context.Context, tp kafka.TopicPartition, fn func(record.Batch) error) (kafka.Offset, error) {
 	l.mu.Lock()
 	gate := l.readGate
@@ -159,14 +159,14 @@ func (l *Log) Read(ctx context.Context, tp kafka.TopicPartition, fn func(record.
 	return end, nil
 }
 
-// HighWatermark is coordinator.Log's.
+// HighWatermark implements coordinator.Log.
 func (l *Log) HighWatermark(tp kafka.TopicPartition) kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.partition(tp).highWatermark
 }
 
-// OnHighWatermark is coordinator.Log's.
+// OnHighWatermark implements coordinator.Log.
 func (l *Log) OnHighWatermark(tp kafka.TopicPartition, fn func(kafka.Offset)) (cancel func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -181,7 +181,7 @@ func (l *Log) OnHighWatermark(tp kafka.TopicPartition, fn func(kafka.Offset)) (c
 	}
 }
 
-// MaxBatchSize is coordinator.Log's.
+// MaxBatchSize implements coordinator.Log.
 func (l *Log) MaxBatchSize(kafka.TopicPartition) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

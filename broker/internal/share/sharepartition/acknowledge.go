@@ -11,7 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The types of acknowledgement. A Gap is an offset without a record; Renew begins the lock anew (KIP-1222).
+// These are the acknowledgement types. Gap marks an offset without a record, and Renew restarts the lock timeout
+// (KIP-1222).
 const (
 	Gap int8 = iota
 	Accept
@@ -23,15 +24,15 @@ const (
 // Tally counts records by the type of their acknowledgement.
 type Tally [Renew + 1]int64
 
-// Acknowledgement is a member's word on the offsets up to and including LastOffset.
+// Acknowledgement acknowledges the offsets from FirstOffset to LastOffset, inclusive.
 type Acknowledgement struct {
 	FirstOffset, LastOffset kafka.Offset
-	// Types has one for all, or one for each.
+	// Types holds either one type for the whole range or one type per offset.
 	Types []int8
 }
 
-// Validate gives INVALID_REQUEST unless acknowledgements are well formed, in order, and of no type
-// above highest.
+// Validate returns INVALID_REQUEST if the acknowledgements are malformed, are out of order, or have a type above
+// highest.
 func Validate(acks []Acknowledgement, highest int8) error {
 	previous := kafka.UnknownOffset
 	for _, a := range acks {
@@ -45,13 +46,14 @@ func Validate(acks []Acknowledgement, highest int8) error {
 	return nil
 }
 
-// ErrNotAcquired is the answer to who acknowledges what it does not hold.
+// ErrNotAcquired is returned when a member acknowledges a record that it does not hold.
 var ErrNotAcquired = kafka.Errorf(kerr.InvalidRecordState,
 	"the member does not hold the record: it is acknowledged already, the leader has changed, or its lock has expired. "+
 		"If processing takes long, renew the lock or raise share.record.lock.duration.ms")
 
-// Acknowledge applies all of valid acknowledgements, or none: INVALID_RECORD_STATE, or
-// INVALID_REQUEST for offsets that were never delivered. Those below the start offset are passed over.
+// Acknowledge atomically applies acknowledgements that have passed Validate. It returns INVALID_RECORD_STATE if the
+// member does not hold a record, and INVALID_REQUEST for offsets that were never delivered. It ignores offsets below
+// the start offset.
 func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledgement) (tally Tally, err error) {
 	if n := len(acks); n > 0 && acks[n-1].LastOffset >= p.end {
 		if len(p.runs) == 0 {
@@ -59,16 +61,16 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 		}
 		return Tally{}, kafka.Errorf(kerr.InvalidRequest, "this leader has not delivered offset %d: acknowledge acquired records only", acks[n-1].LastOffset)
 	}
-	// next gets the runs below at as they will be; rest are those that reach beyond it.
-	next, rest, at := p.spare[:0], p.runs, p.start
+	// next collects the updated runs below offset at. remaining holds the old runs that extend beyond at.
+	next, remaining, at := p.spare[:0], p.runs, p.start
 	advance := func(to kafka.Offset) *run {
-		r := run{at, min(to, rest[0].end), rest[0].fate}
-		if next, at = append(next, r), r.end; at == rest[0].end {
-			rest = rest[1:]
+		r := run{at, min(to, remaining[0].end), remaining[0].recordState}
+		if next, at = append(next, r), r.end; at == remaining[0].end {
+			remaining = remaining[1:]
 		}
 		return &next[len(next)-1]
 	}
-	for v := range verdicts(acks) {
+	for v := range ackRanges(acks) {
 		switch {
 		case v.end <= p.start:
 			continue
@@ -88,7 +90,7 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 			if tally[v.kind] += int64(r.len()); v.kind == Renew {
 				r.deadline = now.Add(p.Config.LockDuration)
 			} else {
-				r.fate = p.after(r.fate, v.kind)
+				r.recordState = p.nextState(r.recordState, v.kind)
 			}
 		}
 	}
@@ -98,68 +100,68 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 	if p.runs, p.spare = next, p.runs; tally != (Tally{Renew: tally[Renew]}) {
 		p.version++
 	}
-	p.tidy()
+	p.compact()
 	return tally, nil
 }
 
-// verdict is a range of offsets with one type of acknowledgement.
-type verdict struct {
+// ackRange is a range of offsets with the same acknowledgement type.
+type ackRange struct {
 	first, end kafka.Offset
 	kind       int8
 }
 
-func verdicts(acks []Acknowledgement) iter.Seq[verdict] {
-	return func(yield func(verdict) bool) {
+func ackRanges(acks []Acknowledgement) iter.Seq[ackRange] {
+	return func(yield func(ackRange) bool) {
 		for _, a := range acks {
 			first, kind := a.FirstOffset, a.Types[0]
 			for i, next := range a.Types {
 				if at := a.FirstOffset + kafka.Offset(i); next != kind {
-					if !yield(verdict{first, at, kind}) {
+					if !yield(ackRange{first, at, kind}) {
 						return
 					}
 					first, kind = at, next
 				}
 			}
-			if !yield(verdict{first, a.LastOffset + 1, kind}) {
+			if !yield(ackRange{first, a.LastOffset + 1, kind}) {
 				return
 			}
 		}
 	}
 }
 
-// after gives what becomes of acquired records in the next version.
-func (p *Partition) after(held fate, kind int8) fate {
-	f := fate{state: sharestate.Archived, count: held.count, changed: p.version + 1}
+// nextState returns the state of acquired records after an acknowledgement of the given type.
+func (p *Partition) nextState(held recordState, kind int8) recordState {
+	f := recordState{state: sharestate.Archived, count: held.count, changed: p.version + 1}
 	switch {
 	case kind == Accept:
 		f.state = sharestate.Acknowledged
 	case kind == Release && held.count < p.Config.DeliveryCountLimit:
-		f.state, f.company = sharestate.Available, held.company
+		f.state, f.deliverySize = sharestate.Available, held.deliverySize
 	case kind != Gap && p.Config.HasDeadLetterQueue:
 		f.state, f.rejected = sharestate.Archiving, kind == Reject
 	}
 	return f
 }
 
-// ReleaseAll takes back what a member holds whose session has ended, and gives the number of records.
+// ReleaseAll releases the records of a member whose session has ended, and returns their number.
 func (p *Partition) ReleaseAll(member string) int {
-	return p.release(func(f *fate) bool { return f.holder == member })
+	return p.release(func(f *recordState) bool { return f.holder == member })
 }
 
-// Expire takes back the records whose locks have run out, and gives their number.
+// Expire releases the records whose locks have expired, and returns their number.
 func (p *Partition) Expire(now time.Time) int {
-	return p.release(func(f *fate) bool { return !f.deadline.After(now) })
+	return p.release(func(f *recordState) bool { return !f.deadline.After(now) })
 }
 
-func (p *Partition) release(due func(*fate) bool) (n int) {
+func (p *Partition) release(due func(*recordState) bool) (n int) {
 	for i := range p.runs {
-		if r := &p.runs[i]; r.state == sharestate.Acquired && due(&r.fate) {
-			r.fate, n = p.after(r.fate, Release), n+r.len()
+		if r := &p.runs[i]; r.state == sharestate.Acquired && due(&r.recordState) {
+			r.recordState, n = p.nextState(r.recordState, Release), n+r.len()
 		}
 	}
 	if n > 0 {
 		p.version++
-		p.tidy()
+		p.compact()
 	}
 	return n
 }

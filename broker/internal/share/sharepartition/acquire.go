@@ -8,10 +8,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Demand is what a member asks for.
+// Demand holds the parameters of a member's request for records.
 type Demand struct {
 	Member string
-	// MaxRecords is exceeded up to the end of a batch of the log, unless RecordLimit is set (KIP-1206).
+	// MaxRecords may be exceeded up to the end of a log batch, unless RecordLimit is set (KIP-1206).
 	MaxRecords  int
 	RecordLimit bool
 	// BatchSize is the number of records after which the response begins another range. A range ends
@@ -22,25 +22,27 @@ type Demand struct {
 	BatchSize int
 }
 
-// LogBatch is a batch of the log.
+// LogBatch is the offset range of a record batch in the log.
 type LogBatch struct {
 	First, End kafka.Offset
-	// Void says that it has nothing for the group: a marker, aborted records, or none.
+	// Void indicates that the batch has no deliverable records, because it is a transaction marker, is aborted, or is
+	// empty.
 	Void bool
 }
 
-// maxInFlight cuts even a batch of the log. However its records are acknowledged, a snapshot of
-// their states then fits into a batch of 1 MiB.
+// maxInFlight is a hard limit on in-flight records that applies even within a log batch. It ensures that a snapshot of
+// their states fits in a 1 MiB batch for any pattern of acknowledgements.
 const maxInFlight = 30_000
 
-// NextFetchOffset gives where the log is to be read for Acquire; false while all locks are taken.
+// NextFetchOffset returns the offset from which to read the log for Acquire. It returns false while all record locks
+// are taken.
 func (p *Partition) NextFetchOffset() (kafka.Offset, bool) {
 	r, ok := p.nextDeliverable(p.start)
 	return r.first, ok
 }
 
-// nextDeliverable returns the first run, from that offset on, that can be acquired. It may be the one
-// that follows those in flight.
+// nextDeliverable returns the first run at or after from that can be acquired. The run may lie beyond the in-flight
+// records.
 func (p *Partition) nextDeliverable(from kafka.Offset) (run, bool) {
 	for _, r := range p.runs[p.find(from):] {
 		if r.deliverable() {
@@ -51,11 +53,11 @@ func (p *Partition) nextDeliverable(from kafka.Offset) (run, bool) {
 	return run{first: p.end, end: p.start + maxInFlight}, int(p.end-p.start) < min(p.Config.MaxRecordLocks, maxInFlight)
 }
 
-// Acquire locks records for a member, and gives them in order. log has the batches from
-// NextFetchOffset on, and is read no further than needed. What it lacks, compaction has removed.
+// Acquire locks records for a member and returns their ranges in order. log yields the batches starting at
+// NextFetchOffset, and is read only as far as needed. Offsets missing from log are treated as removed by compaction.
 //
-// Differs from Kafka: transaction markers and holes between batches are archived by the broker, not
-// handed to a member of the share group to be acknowledged as gaps.
+// Differs from Kafka: the broker archives transaction markers and holes between batches. Kafka delivers them to a
+// member of the share group, which acknowledges them as gaps.
 func (p *Partition) Acquire(now time.Time, d Demand, log iter.Seq[LogBatch]) []sharestate.Batch {
 	at, ok := p.NextFetchOffset()
 	if !ok || d.MaxRecords <= 0 {
@@ -68,7 +70,7 @@ func (p *Partition) Acquire(now time.Time, d Demand, log iter.Seq[LogBatch]) []s
 		}
 		if b.First > at {
 			if p.archive(at, b.First, sharestate.Available); a.n == 0 {
-				p.tidy()
+				p.compact()
 			}
 		}
 		if !a.take(max(at, b.First), b.End) {
@@ -77,26 +79,27 @@ func (p *Partition) Acquire(now time.Time, d Demand, log iter.Seq[LogBatch]) []s
 		at = max(at, b.End)
 	}
 	for i := range p.runs {
-		if r := &p.runs[i]; r.state == sharestate.Acquired && r.company == 0 {
-			r.company = a.n
+		if r := &p.runs[i]; r.state == sharestate.Acquired && r.deliverySize == 0 {
+			r.deliverySize = a.n
 		}
 	}
-	p.tidy()
+	p.compact()
 	return a.ranges
 }
 
-// acquisition is one call of Acquire.
+// acquisition holds the state of one Acquire call.
 type acquisition struct {
 	Demand
 	p        *Partition
 	deadline time.Time
 	ranges   []sharestate.Batch
 	n        int
-	// suspects says that the records have failed often, and go without others.
-	suspects bool
+	// throttled indicates that the acquired records have failed repeatedly and are delivered separately from other
+	// records.
+	throttled bool
 }
 
-// take acquires from one batch of the log, and reports whether to go on with the next.
+// take acquires records from one log batch, and reports whether to continue with the next batch.
 func (a *acquisition) take(at, end kafka.Offset) bool {
 	p := a.p
 	for {
@@ -104,11 +107,11 @@ func (a *acquisition) take(at, end kafka.Offset) bool {
 		if !ok || r.first >= end {
 			return ok && a.n < a.MaxRecords
 		}
-		portion, suspect := p.portion(r.fate)
+		portion, throttle := p.redeliveryLimit(r.recordState)
 		switch {
-		case a.n == 0 && suspect:
-			a.suspects, a.RecordLimit, a.MaxRecords = true, true, min(a.MaxRecords, portion)
-		case (suspect || a.suspects) && r.count+1 != a.ranges[0].DeliveryCount:
+		case a.n == 0 && throttle:
+			a.throttled, a.RecordLimit, a.MaxRecords = true, true, min(a.MaxRecords, portion)
+		case (throttle || a.throttled) && r.count+1 != a.ranges[0].DeliveryCount:
 			return false
 		}
 		if r.end = min(r.end, end); a.RecordLimit {
@@ -120,7 +123,7 @@ func (a *acquisition) take(at, end kafka.Offset) bool {
 		if r.len() == 0 {
 			return false
 		}
-		r.fate = fate{state: sharestate.Acquired, count: r.count + 1, holder: a.Member, deadline: a.deadline}
+		r.recordState = recordState{state: sharestate.Acquired, count: r.count + 1, holder: a.Member, deadline: a.deadline}
 		p.isolate(r.first, r.end)[0] = r
 		if n := len(a.ranges); n > 0 && !a.RecordLimit && a.ranges[n-1].Len() >= int64(a.BatchSize) {
 			a.ranges = append(a.ranges, r.batch())
@@ -131,15 +134,16 @@ func (a *acquisition) take(at, end kafka.Offset) bool {
 	}
 }
 
-// portion bounds the next delivery of records that have used up half of theirs: it is half as large
-// each time, and the last has one record. So one that kills its consumers takes no others with it.
-func (p *Partition) portion(f fate) (n int, suspect bool) {
+// redeliveryLimit limits the size of the next delivery for records that have used half of their delivery attempts. The
+// size halves with each attempt, and the last attempt has a single record. A poison record therefore does not exhaust
+// the attempts of other records.
+func (p *Partition) redeliveryLimit(f recordState) (n int, throttle bool) {
 	switch limit := p.Config.DeliveryCountLimit; {
 	case f.count < max(2, (limit+1)/2):
 		return 0, false
 	case f.count >= limit-1:
 		return 1, true
 	default:
-		return max(1, f.company/2), true
+		return max(1, f.deliverySize/2), true
 	}
 }

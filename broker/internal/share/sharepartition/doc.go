@@ -1,22 +1,25 @@
-// Package sharepartition decides who in a share group gets which records of one partition
-// (KIP-932). It is the core of what the partition's leader keeps in memory.
+// Package sharepartition assigns the records of one partition to the members of a share group (KIP-932). It is the
+// in-memory state machine of the partition's leader.
 //
 //	available --Acquire--> acquired --accept--> acknowledged
 //	    ^                   |    |
 //	    +--release, expiry--+    +--reject, last delivery--> (archiving -->) archived
 //
-// A Partition has the records in flight, from the start offset to the end offset, as runs with one
-// fate each: its work goes by runs, not by records.
+// A Partition stores the in-flight records, from the start offset to the end offset, as runs of records with the same
+// state. The cost of an operation depends on the number of runs, not on the number of records.
 //
-// Nothing is ever taken back. A decision counts at once and raises the Version; the shell writes
-// what is Unsaved until the share coordinator has it, tells Saved, and only then answers who has
-// acknowledged. So the window moves on while the write is replicated, and one write carries the
-// acknowledgements of many members.
+// Changes are never rolled back. A change takes effect immediately and increments the Version. The caller writes the
+// Unsaved state to the share coordinator, calls Saved, and only then responds to the acknowledging members. The
+// in-flight window therefore advances while the write is being replicated, and one write carries the acknowledgements
+// of many members.
 //
-// What always holds: a record has at most one holder; a complete record is never acquired; only
-// complete records are below the start offset; a record is neither delivered again nor sent to the
-// dead-letter queue before the end of its last delivery is saved. Acquisitions are not saved: the next
-// leader delivers such records again, with the same count.
+// Invariants:
+//
+//   - At most one member holds a record.
+//   - A complete record is never acquired, and all records below the start offset are complete.
+//   - A record is not redelivered or sent to the dead-letter queue until the outcome of its last delivery is saved.
+//
+// Acquisitions are not saved, so the next leader redelivers acquired records with the same delivery count.
 //
 // In Apache Kafka: SharePartition, InFlightBatch, InFlightState.
 package sharepartition

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Config is what the group's configuration says.
+// Config holds the group settings that apply to a share partition.
 type Config struct {
 	LockDuration       time.Duration // share.record.lock.duration.ms
 	DeliveryCountLimit int16         // share.delivery.count.limit
@@ -19,36 +19,36 @@ type Config struct {
 	HasDeadLetterQueue bool          // errors.deadletterqueue.topic.name
 }
 
-// Version counts the decisions that have to be saved.
+// Version is a counter of the state changes that must be saved.
 type Version int64
 
-// Partition is one share partition at its leader. Not safe for concurrent use.
+// Partition is the leader's state for one share partition. It is not safe for concurrent use.
 type Partition struct {
 	// Config may be changed between calls.
 	Config Config
 
-	// runs cover the offsets from start to end without holes; the first is not complete.
+	// runs covers the offsets from start to end without holes. The first run is never complete.
 	start, end     kafka.Offset
 	runs, spare    []run
 	version, saved Version
 }
 
-// run is a range of offsets with one fate.
+// run is a range of offsets that have the same state.
 type run struct {
 	first, end kafka.Offset
-	fate
+	recordState
 }
 
-type fate struct {
+type recordState struct {
 	state sharestate.DeliveryState
 	count int16
-	// rejected tells why it is archiving.
+	// rejected indicates that the records are being archived because a member rejected them.
 	rejected bool
-	// company is the number of records in its last delivery.
-	company int
-	// changed is the version that has to be saved for it; 0 when that is done.
+	// deliverySize is the total number of records in the delivery that last included these records.
+	deliverySize int
+	// changed is the version that must be saved to make this state durable, or 0 if it is already durable.
 	changed Version
-	// holder has it until the deadline, if it is acquired.
+	// For acquired records, holder is the member that holds the lock, and deadline is when the lock expires.
 	holder   string
 	deadline time.Time
 }
@@ -59,33 +59,33 @@ func (r *run) batch() sharestate.Batch {
 	return sharestate.Batch{FirstOffset: r.first, LastOffset: r.end - 1, DeliveryState: r.state, DeliveryCount: r.count}
 }
 
-func (f *fate) deliverable() bool { return f.state == sharestate.Available && f.changed == 0 }
+func (f *recordState) deliverable() bool { return f.state == sharestate.Available && f.changed == 0 }
 
-// New takes up what the share coordinator has stored, which must have a start offset.
+// New returns a Partition restored from the share coordinator's state, which must have a start offset.
 func New(config Config, stored sharestate.State) *Partition {
 	p := &Partition{Config: config, start: stored.StartOffset, end: stored.StartOffset}
 	for _, b := range sharestate.Combine(stored.StartOffset, stored.StateBatches) {
-		f := fate{count: b.DeliveryCount, company: int(b.Len()), rejected: b.DeliveryCount < config.DeliveryCountLimit}
+		f := recordState{count: b.DeliveryCount, deliverySize: int(b.Len()), rejected: b.DeliveryCount < config.DeliveryCountLimit}
 		if b.DeliveryState.Complete() || b.DeliveryState == sharestate.Archiving {
 			f.state = b.DeliveryState
 		}
-		p.extend(b.FirstOffset, fate{})
+		p.extend(b.FirstOffset, recordState{})
 		p.extend(b.LastOffset+1, f)
 	}
-	p.tidy()
+	p.compact()
 	return p
 }
 
-// Version is that of the last decision.
+// Version returns the version of the latest change.
 func (p *Partition) Version() Version { return p.version }
 
-// IsSaved reports whether no change of leader undoes the decisions up to that one.
+// IsSaved reports whether all changes up to version v are durable.
 func (p *Partition) IsSaved(v Version) bool { return v <= p.saved }
 
-// Unsaved returns the write that saves the present Version, but for its epochs.
+// Unsaved returns the state update that saves the current Version. The caller must set its epochs.
 //
-// Differs from Kafka: a share partition's start offset is written with the acknowledgement that moves
-// it, not with the next one.
+// Differs from Kafka: a share partition's start offset is written with the acknowledgement that advances it. Kafka
+// writes it with the next acknowledgement.
 func (p *Partition) Unsaved() sharestate.State {
 	s, complete := sharestate.State{StartOffset: p.start}, 0
 	for i := range p.runs {
@@ -101,7 +101,7 @@ func (p *Partition) Unsaved() sharestate.State {
 	return s
 }
 
-// Saved tells that what Unsaved gave at that version is committed.
+// Saved records that the update which Unsaved returned at version v is committed.
 func (p *Partition) Saved(v Version) {
 	p.saved = max(p.saved, v)
 	for i := range p.runs {
@@ -109,17 +109,17 @@ func (p *Partition) Saved(v Version) {
 			p.runs[i].changed = 0
 		}
 	}
-	p.tidy()
+	p.compact()
 }
 
-// DeadLetters are records that the group has given up.
+// DeadLetters is a range of records to be written to the dead-letter queue.
 type DeadLetters struct {
 	sharestate.Batch
-	// Rejected says that a member did; else it was the limit of deliveries.
+	// Rejected is true if a member rejected the records, and false if they reached the delivery count limit.
 	Rejected bool
 }
 
-// Archiving gives what is to be written to the dead-letter queue, in order.
+// Archiving returns the records that are ready to be written to the dead-letter queue, in offset order.
 func (p *Partition) Archiving() (all []DeadLetters) {
 	for i := range p.runs {
 		if r := &p.runs[i]; r.state == sharestate.Archiving && r.changed == 0 {
@@ -129,36 +129,36 @@ func (p *Partition) Archiving() (all []DeadLetters) {
 	return all
 }
 
-// Archive completes what Archiving gave.
+// Archive marks records that Archiving returned as archived.
 func (p *Partition) Archive(all []DeadLetters) {
 	for _, d := range all {
 		p.archive(d.FirstOffset, d.LastOffset+1, sharestate.Archiving)
 	}
-	p.tidy()
+	p.compact()
 }
 
-// Trim gives up the records below the log start offset, but for those that a member still holds.
+// Trim archives the available records below the log start offset. It keeps records that a member still holds.
 func (p *Partition) Trim(logStartOffset kafka.Offset) {
 	if logStartOffset > p.start {
 		p.archive(p.start, logStartOffset, sharestate.Available)
-		p.tidy()
+		p.compact()
 	}
 }
 
-// Summary is what can be told of a Partition. Its numbers count offsets in flight.
+// Summary holds statistics about a Partition. Its counts refer to in-flight offsets.
 type Summary struct {
 	StartOffset, EndOffset                     kafka.Offset
 	Acquired, Redelivered, Archiving, Complete int
-	// Runs is the number of ranges in which they are kept.
+	// Runs is the number of ranges that store the in-flight offsets.
 	Runs int
-	// Holder, if any, and Deliveries are those of the record at the start offset.
+	// Holder and Deliveries are the holding member, if any, and the delivery count of the record at the start offset.
 	Holder     string
 	Deliveries int16
-	// NextExpiry is when Expire has something to do; zero if nothing is acquired.
+	// NextExpiry is the earliest lock expiry time, or zero if no record is acquired.
 	NextExpiry time.Time
 }
 
-// Summary looks at all runs.
+// Summary returns the partition's statistics. It scans all runs.
 func (p *Partition) Summary() Summary {
 	s := Summary{StartOffset: p.start, EndOffset: p.end, Runs: len(p.runs)}
 	for i := range p.runs {
@@ -183,34 +183,35 @@ func (p *Partition) Summary() Summary {
 	return s
 }
 
-// archive completes those records of a range that are in that state.
+// archive archives the records in [first, end) that are in the given state.
 func (p *Partition) archive(first, end kafka.Offset, state sharestate.DeliveryState) {
 	runs := p.isolate(first, end)
 	for i := range runs {
 		if r := &runs[i]; r.state == state {
 			p.version++
-			r.fate = fate{state: sharestate.Archived, count: r.count, changed: p.version}
+			r.recordState = recordState{state: sharestate.Archived, count: r.count, changed: p.version}
 		}
 	}
 }
 
-// isolate gives runs that cover just that range, as far as it is not below the start offset.
+// isolate splits runs as needed and returns those that exactly cover [first, end), excluding offsets below the start
+// offset.
 func (p *Partition) isolate(first, end kafka.Offset) []run {
 	if first >= end {
 		return nil
 	}
-	p.extend(end, fate{})
+	p.extend(end, recordState{})
 	i, j := p.split(first), p.split(end)
 	return p.runs[i:j]
 }
 
-func (p *Partition) extend(end kafka.Offset, f fate) {
+func (p *Partition) extend(end kafka.Offset, f recordState) {
 	if end > p.end {
 		p.runs, p.end = append(p.runs, run{p.end, end, f}), end
 	}
 }
 
-// split has a run begin at the offset, and gives its index.
+// split ensures that a run starts at the given offset, and returns that run's index.
 func (p *Partition) split(at kafka.Offset) int {
 	i := p.find(at)
 	if i == len(p.runs) || p.runs[i].first >= at {
@@ -226,14 +227,14 @@ func (p *Partition) find(offset kafka.Offset) int {
 	return sort.Search(len(p.runs), func(i int) bool { return p.runs[i].end > offset })
 }
 
-// tidy moves the start offset and joins equal neighbours.
-func (p *Partition) tidy() {
+// compact advances the start offset past complete runs and merges adjacent runs with the same state.
+func (p *Partition) compact() {
 	kept := p.runs[:0]
 	for _, r := range p.runs {
 		switch n := len(kept); {
 		case n == 0 && r.state.Complete():
 			p.start = r.end
-		case n > 0 && kept[n-1].fate == r.fate:
+		case n > 0 && kept[n-1].recordState == r.recordState:
 			kept[n-1].end = r.end
 		default:
 			kept = append(kept, r)

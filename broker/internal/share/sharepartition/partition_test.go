@@ -15,30 +15,30 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// world is a partition with its log, its clock, and what its coordinator has.
-type world struct {
+// fixture is a share partition with a fake log, clock and coordinator state.
+type fixture struct {
 	*Partition
 	log    []LogBatch
 	now    time.Time
 	stored sharestate.State
 }
 
-func newWorld(c Config) *world {
-	return &world{Partition: New(c, sharestate.State{}), now: time.Unix(1, 0)}
+func newFixture(c Config) *fixture {
+	return &fixture{Partition: New(c, sharestate.State{}), now: time.Unix(1, 0)}
 }
 
-func (w *world) unread() iter.Seq[LogBatch] {
-	from, _ := w.NextFetchOffset()
-	return slices.Values(slices.DeleteFunc(slices.Clone(w.log), func(b LogBatch) bool { return b.End <= from }))
+func (f *fixture) unread() iter.Seq[LogBatch] {
+	from, _ := f.NextFetchOffset()
+	return slices.Values(slices.DeleteFunc(slices.Clone(f.log), func(b LogBatch) bool { return b.End <= from }))
 }
 
-func (w *world) store(update sharestate.State) {
-	w.stored.StartOffset = max(w.stored.StartOffset, update.StartOffset)
-	w.stored.StateBatches = sharestate.Combine(w.stored.StartOffset, slices.Concat(w.stored.StateBatches, update.StateBatches))
+func (f *fixture) store(update sharestate.State) {
+	f.stored.StartOffset = max(f.stored.StartOffset, update.StartOffset)
+	f.stored.StateBatches = sharestate.Combine(f.stored.StartOffset, slices.Concat(f.stored.StateBatches, update.StateBatches))
 }
 
-// Each block of the file is a new partition, and each of its lines a step.
-func TestTraces(t *testing.T) {
+// Each block of the script runs on a new share partition, and each line is one step.
+func TestSharePartitionScripts(t *testing.T) {
 	datadriven.RunTest(t, "testdata/traces", func(t *testing.T, d *datadriven.TestData) string {
 		limit, locks := 5, 100
 		for name, value := range map[string]*int{"limit": &limit, "locks": &locks} {
@@ -46,34 +46,34 @@ func TestTraces(t *testing.T) {
 				d.ScanArgs(t, name, value)
 			}
 		}
-		w := newWorld(Config{30 * time.Second, int16(limit), locks, !d.HasArg("no-renew"), d.HasArg("queue")})
+		f := newFixture(Config{30 * time.Second, int16(limit), locks, !d.HasArg("no-renew"), d.HasArg("queue")})
 		var out strings.Builder
 		for line := range strings.Lines(d.Input) {
 			if words := strings.Fields(line); words[0] == "log" {
-				w.do(words)
+				f.do(words)
 			} else {
-				fmt.Fprintf(&out, "%s => %v\n", strings.TrimSpace(line), w.do(words))
+				fmt.Fprintf(&out, "%s => %v\n", strings.TrimSpace(line), f.do(words))
 			}
 		}
 		return out.String()
 	})
 }
 
-func (w *world) do(words []string) any {
+func (f *fixture) do(words []string) any {
 	var n int
 	fmt.Sscan(words[len(words)-1], &n)
 	switch words[0] {
 	case "log":
-		w.log = nil
+		f.log = nil
 		for _, word := range words[1:] {
 			b := LogBatch{Void: strings.HasSuffix(word, "void")}
 			fmt.Sscanf(word, "%d-%d", &b.First, &b.End)
 			b.End++
-			w.log = append(w.log, b)
+			f.log = append(f.log, b)
 		}
 		return nil
 	case "fetch", "fetch-exactly":
-		return w.Acquire(w.now, Demand{words[1], n, words[0] != "fetch", 20}, w.unread())
+		return f.Acquire(f.now, Demand{words[1], n, words[0] != "fetch", 20}, f.unread())
 	case "ack":
 		var acks []Acknowledgement
 		for _, word := range words[2:] {
@@ -86,31 +86,31 @@ func (w *world) do(words []string) any {
 		}
 		err := Validate(acks, Renew)
 		if err == nil {
-			_, err = w.Acknowledge(w.now, words[1], acks)
+			_, err = f.Acknowledge(f.now, words[1], acks)
 		}
 		return protocol.ErrorName(protocol.Code(err))
 	case "save":
-		update := w.Unsaved()
-		w.store(update)
-		w.Saved(w.Version())
+		update := f.Unsaved()
+		f.store(update)
+		f.Saved(f.Version())
 		return fmt.Sprintf("start %d, %d complete, %v", update.StartOffset, update.DeliveryCompleteCount, update.StateBatches)
 	case "wait":
-		w.now = w.now.Add(time.Duration(n) * time.Second)
-		return fmt.Sprint(w.Expire(w.now), " expired")
+		f.now = f.now.Add(time.Duration(n) * time.Second)
+		return fmt.Sprint(f.Expire(f.now), " expired")
 	case "leave":
-		return fmt.Sprint(w.ReleaseAll(words[1]), " released")
-	case "bury":
-		dead := w.Archiving()
-		w.Archive(dead)
+		return fmt.Sprint(f.ReleaseAll(words[1]), " released")
+	case "write-dlq":
+		dead := f.Archiving()
+		f.Archive(dead)
 		return dead
 	case "trim":
-		w.Trim(kafka.Offset(n))
+		f.Trim(kafka.Offset(n))
 	case "failover":
-		w.Partition = New(w.Config, w.stored)
+		f.Partition = New(f.Config, f.stored)
 	default:
 		panic(words[0])
 	}
-	return fmt.Sprint("start ", w.start)
+	return fmt.Sprint("start ", f.start)
 }
 
 func BenchmarkAcquireAndAccept(b *testing.B) {

@@ -1,16 +1,15 @@
-// Package sharestate is the core of the share coordinator (KIP-932): how far each share group is
-// in each partition, as the records of __share_group_state say it.
+// Package sharestate is the state machine of the share coordinator (KIP-932). It tracks the progress of each share
+// group in each partition, as stored in __share_group_state.
 //
-// A Shard decides the five requests of the persister. The group coordinator initializes and
-// deletes a State; the leader of the partition reads it, which fences the leaders before, and
-// writes what has changed.
+// A Shard handles the five persister requests. The group coordinator initializes and deletes a State. The partition
+// leader reads it, which fences earlier leaders, and writes updates to it.
 //
-// What always holds: between initializations the start offset never goes back, and a record keeps the
-// highest delivery count, and of that the highest state, that was ever written. So a write may be
-// repeated or overtaken. The topic is not compacted: each state is its last snapshot and the updates
-// after it, and nothing below Shard.OldestNeeded matters.
+// Between initializations, the start offset never decreases. Each record keeps the highest delivery count ever written,
+// and the highest state written for that count. Writes may therefore be repeated or reordered. The topic is not
+// compacted. Each state consists of its last snapshot and the updates after it, so records below Shard.OldestNeeded can
+// be deleted.
 //
-// It does not know who has acquired what: see package sharepartition.
+// Record acquisition is tracked by package sharepartition, not here.
 //
 // In Apache Kafka: ShareCoordinatorShard, PersisterStateBatchCombiner, ShareCoordinatorOffsetsManager.
 package sharestate

@@ -2,16 +2,16 @@ package sharestate
 
 import "moldau.dev/moldau/internal/kafka"
 
-// Position is how far a share group has come in a partition.
+// Position is the progress of a share group in one partition.
 type Position struct {
 	Group          string
 	TopicPartition kafka.TopicPartition
-	// First is the first offset that is not complete, and Complete counts those after it that are.
+	// First is the first incomplete offset, and Complete is the number of complete offsets after it.
 	First    kafka.Offset
 	Complete int64
 }
 
-// Positions returns those of the share partitions that have begun, in no order.
+// Positions returns the positions of the share partitions that have a start offset, in unspecified order.
 func (s *Shard) Positions() (all []Position) {
 	for key, state := range s.states {
 		topic := s.image.TopicByID(key.TopicID)

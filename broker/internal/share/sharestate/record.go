@@ -9,17 +9,16 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 )
 
-// RecordType is what a key begins with.
+// RecordType is the first field of a record key.
 type RecordType int16
 
-// A Snapshot is a whole state, an Update what has changed.
+// A Snapshot holds a complete state, and an Update holds the changes to it.
 const (
 	Snapshot RecordType = iota
 	Update
 )
 
-// Record is one record of __share_group_state; without a Value it is a tombstone. An Update lacks
-// what stands in brackets.
+// Record is one record of __share_group_state. A nil Value is a tombstone. An Update omits the fields in brackets.
 //
 //	key:   type int16 | group string | topic id | partition int32
 //	value: version int16 = 0, flexible | snapshot epoch int32 | [state epoch int32] | leader epoch int32 |
@@ -31,21 +30,21 @@ type Record struct {
 	Value *Value
 }
 
-// Value is a State as the log has it.
+// Value is a State with the additional fields that the log stores.
 type Value struct {
 	State
 	SnapshotEpoch int32
-	// WriteMs is later than CreateMs in a snapshot that was only made for the log to be pruned.
+	// WriteMs is later than CreateMs in a snapshot that was rewritten only to allow pruning.
 	CreateMs, WriteMs int64
 }
 
-// Sizes in bytes, without the group's id and the batches.
+// These are the encoded sizes in bytes of a key without its group ID, a value without its batches, and one batch.
 const keySize, valueSize, batchSize = 24, 50, 20
 
 // Codec is the coordinator.Codec of Record.
 type Codec struct{}
 
-// Encode is coordinator.Codec's.
+// Encode implements coordinator.Codec.
 func (Codec) Encode(r Record) (key, value []byte) {
 	key = kbin.AppendInt16(make([]byte, 0, keySize+len(r.Key.Group)), int16(r.Type))
 	key = kbin.AppendInt32(kbin.AppendUuid(kbin.AppendString(key, r.Key.Group), r.Key.TopicID), r.Key.Partition)
@@ -57,7 +56,7 @@ func (Codec) Encode(r Record) (key, value []byte) {
 	return key, c.Buffer()
 }
 
-// Decode is coordinator.Codec's.
+// Decode implements coordinator.Codec.
 func (Codec) Decode(key, value []byte) (Record, error) {
 	in := kbin.Reader{Src: key}
 	r := Record{Type: RecordType(in.Int16())}
@@ -66,7 +65,7 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 	}
 	r.Key = Key{Group: in.String(), TopicID: in.Uuid(), Partition: in.Int32()}
 	if err := in.Complete(); err != nil {
-		return Record{}, fmt.Errorf("key of a share partition: %w", err)
+		return Record{}, fmt.Errorf("decode share partition key: %w", err)
 	}
 	if value == nil {
 		return r, nil
@@ -82,7 +81,7 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 func (v *Value) code(c *flex.Codec, t RecordType) {
 	var version int16
 	if c.Int16(&version); version != 0 {
-		c.Fail(fmt.Errorf("value of version %d, this broker knows 0", version))
+		c.Fail(fmt.Errorf("unsupported value version %d; this broker supports version 0", version))
 	}
 	c.Int32(&v.SnapshotEpoch)
 	if t == Snapshot {

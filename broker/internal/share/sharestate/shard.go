@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Result is what a Shard has decided.
+// Result holds the records that a Shard operation wants to write.
 type Result = coordinator.Result[Record]
 
 // Options configures a Shard. All fields are required.
@@ -25,28 +25,27 @@ type Options struct {
 	ColdSnapshotInterval time.Duration // share.coordinator.cold.partition.snapshot.interval.ms
 }
 
-// Shard is the state machine of one partition of __share_group_state. See coordinator.Shard for
-// who calls it.
+// Shard is the state machine of one partition of __share_group_state. It implements coordinator.Shard.
 type Shard struct {
 	opts   Options
 	image  *metadata.Image
 	states map[Key]*stored
 }
 
-// stored is a snapshot with the updates after it.
+// stored is a snapshot with all later updates applied.
 type stored struct {
 	Value
 	snapshotAt kafka.Offset
 	updates    int
-	// newestLeader outlasts an initialization, whose record has leader epoch 0.
+	// newestLeader is the highest leader epoch seen. It survives an initialization, whose record has leader epoch 0.
 	newestLeader kafka.LeaderEpoch
 }
 
-// Request is what one of the persister's five APIs asks about one share partition.
+// Request is the part of a persister request that concerns one share partition.
 type Request struct {
 	API kmsg.Key
 	Key Key
-	// State has those fields set that the API has.
+	// Only the State fields that exist in the API are set.
 	State
 }
 
@@ -55,7 +54,7 @@ func NewShard(opts Options) *Shard {
 	return &Shard{opts: opts, image: metadata.EmptyImage(), states: map[Key]*stored{}}
 }
 
-// Replay is coordinator.Shard's.
+// Replay implements coordinator.Shard.
 func (s *Shard) Replay(offset kafka.Offset, _ coordinator.Producer, r Record) {
 	var next stored
 	old := s.states[r.Key]
@@ -70,7 +69,7 @@ func (s *Shard) Replay(offset kafka.Offset, _ coordinator.Producer, r Record) {
 		next.Value, next.snapshotAt, next.updates = *r.Value, offset, 0
 		next.StateBatches = nil
 	case old == nil:
-		return // Its snapshot is pruned, so another follows, or a tombstone.
+		return // The update's snapshot was pruned, so a newer snapshot or a tombstone follows.
 	default:
 		next.updates++
 	}
@@ -87,15 +86,16 @@ func (s State) with(update State) State {
 	return s
 }
 
-// ReplayEndTransaction is coordinator.Shard's. No transaction writes to this log.
+// ReplayEndTransaction implements coordinator.Shard. It does nothing, because __share_group_state has no transactional
+// records.
 func (*Shard) ReplayEndTransaction(coordinator.Producer, bool) {}
 
-// Loaded is coordinator.Shard's.
+// Loaded implements coordinator.Shard.
 func (s *Shard) Loaded(now time.Time) {
 	s.opts.Timers.Set(coordinator.TimerKey{}, now, s.opts.ColdSnapshotInterval)
 }
 
-// Follow is coordinator.Shard's: states go with their topics.
+// Follow implements coordinator.Shard. It deletes the states of deleted topics.
 func (s *Shard) Follow(_ time.Time, topics []metadata.TopicChange, image *metadata.Image) Result {
 	s.image = image
 	deleted := map[kafka.UUID]bool{}
@@ -116,8 +116,8 @@ func (s *Shard) Follow(_ time.Time, topics []metadata.TopicChange, image *metada
 	return r
 }
 
-// Decide answers a request. The state is what the two reads tell. The errors are INVALID_REQUEST,
-// FENCED_LEADER_EPOCH, FENCED_STATE_EPOCH and UNKNOWN_TOPIC_OR_PARTITION.
+// Decide handles a request. The returned State is the result of the two read APIs. The possible errors are
+// INVALID_REQUEST, FENCED_LEADER_EPOCH, FENCED_STATE_EPOCH and UNKNOWN_TOPIC_OR_PARTITION.
 func (s *Shard) Decide(now time.Time, req Request) (State, Result, error) {
 	old := s.states[req.Key]
 	if err := s.check(req, old); err != nil {
@@ -147,27 +147,27 @@ func (s *Shard) check(req Request, old *stored) error {
 	ofLeader, hasStateEpoch := writes || req.API == kmsg.ReadShareGroupState, writes || req.API == kmsg.InitializeShareGroupState
 	switch topic := s.image.TopicByID(req.Key.TopicID); {
 	case req.Key.Group == "" || len(req.Key.Group) > math.MaxInt16:
-		return kafka.Errorf(kerr.InvalidRequest, "a group id must have from 1 to %d bytes", math.MaxInt16)
+		return kafka.Errorf(kerr.InvalidRequest, "the group ID must be 1 to %d bytes long", math.MaxInt16)
 	case req.Key.Partition < 0, ofLeader && req.LeaderEpoch < 0, hasStateEpoch && req.StateEpoch < 0:
 		return kafka.Errorf(kerr.InvalidRequest, "partition, leader epoch and state epoch must not be negative")
 	case ofLeader && old == nil:
 		return kafka.Errorf(kerr.InvalidRequest, "the share group has no state for this partition: subscribe to its topic first or, if the state was lost, reset the group's offsets")
 	case ofLeader && req.LeaderEpoch < old.newestLeader:
-		return kafka.Errorf(kerr.FencedLeaderEpoch, "the leader of epoch %d has taken the share partition over", old.newestLeader)
-	// Differs from Kafka: a write of share state with too high a state epoch is fenced, too. It is for a
-	// group of that name that was deleted.
+		return kafka.Errorf(kerr.FencedLeaderEpoch, "the leader of epoch %d has taken over the share partition", old.newestLeader)
+	// Differs from Kafka: a write of share state whose state epoch is too high is also fenced. Such a write belongs to
+	// a deleted group with the same name.
 	case hasStateEpoch && old != nil && req.StateEpoch < old.StateEpoch, writes && req.StateEpoch != old.StateEpoch:
-		return kafka.Errorf(kerr.FencedStateEpoch, "the share partition was initialized anew in state epoch %d: read it again", old.StateEpoch)
+		return kafka.Errorf(kerr.FencedStateEpoch, "the share partition was re-initialized with state epoch %d; read its state again", old.StateEpoch)
 	case topic == nil || int(req.Key.Partition) >= topic.NumPartitions():
-		return kafka.Errorf(kerr.UnknownTopicOrPartition, "the share coordinator knows no partition %d of topic %v", req.Key.Partition, req.Key.TopicID)
+		return kafka.Errorf(kerr.UnknownTopicOrPartition, "the share coordinator does not know partition %d of topic %v", req.Key.Partition, req.Key.TopicID)
 	}
 	return nil
 }
 
-// initialize begins a state anew, unless the request is a repetition.
+// initialize returns the snapshot that resets a state, or nil if the request is a duplicate.
 //
-// Differs from Kafka: an initialization of share state without a start offset that comes again, late,
-// does not undo what has been consumed since.
+// Differs from Kafka: a delayed duplicate of a share state initialization without a start offset does not discard the
+// progress made since the original request.
 func initialize(now time.Time, req Request, old *stored) []Record {
 	v := &Value{State: State{StateEpoch: req.StateEpoch, StartOffset: req.StartOffset}, CreateMs: now.UnixMilli(), WriteMs: now.UnixMilli()}
 	if req.StartOffset < 0 {
@@ -184,7 +184,7 @@ func initialize(now time.Time, req Request, old *stored) []Record {
 
 func (s *Shard) write(now time.Time, key Key, old *stored, update State) []Record {
 	switch {
-	case update.StartOffset < old.StartOffset: // It was overtaken.
+	case update.StartOffset < old.StartOffset: // A newer write has already advanced the start offset.
 		update.StartOffset, update.DeliveryCompleteCount = old.StartOffset, old.DeliveryCompleteCount
 	case update.StartOffset == old.StartOffset:
 		update.DeliveryCompleteCount = max(update.DeliveryCompleteCount, old.DeliveryCompleteCount)
@@ -196,9 +196,9 @@ func (s *Shard) write(now time.Time, key Key, old *stored, update State) []Recor
 	return []Record{{Update, key, &Value{State: update, SnapshotEpoch: old.SnapshotEpoch}}}
 }
 
-// Expire is coordinator.Shard's. It copies old snapshots to the end of the log, so that they do not
-// keep it from being pruned, unless nothing but such copies has been written. And it drops the
-// states of topics whose deletion no coordinator has seen.
+// Expire implements coordinator.Shard. It copies old snapshots to the end of the log so that the log can be pruned,
+// unless only such copies have been written since. It also deletes the states of topics whose deletion no coordinator
+// observed.
 func (s *Shard) Expire(now time.Time, _ coordinator.TimerKey) Result {
 	s.Loaded(now)
 	r, keys := Result{Soft: true}, s.keys()
@@ -216,7 +216,7 @@ func (s *Shard) Expire(now time.Time, _ coordinator.TimerKey) Result {
 	return r
 }
 
-// OldestNeeded returns the offset of the oldest snapshot that a state rests on, at most limit.
+// OldestNeeded returns the offset of the oldest snapshot still in use, or limit if that is lower.
 func (s *Shard) OldestNeeded(limit kafka.Offset) kafka.Offset {
 	for _, state := range s.states {
 		limit = min(limit, state.snapshotAt)
@@ -224,10 +224,10 @@ func (s *Shard) OldestNeeded(limit kafka.Offset) kafka.Offset {
 	return limit
 }
 
-// Unloaded is coordinator.Shard's. Nobody waits in the core.
+// Unloaded implements coordinator.Shard. It does nothing, because the shard holds no pending requests.
 func (*Shard) Unloaded(time.Time, error) {}
 
-// keys are in an order that makes runs reproducible.
+// keys returns the keys sorted by snapshot offset, so that runs are reproducible.
 func (s *Shard) keys() []Key {
 	return slices.SortedFunc(maps.Keys(s.states), func(a, b Key) int { return cmp.Compare(s.states[a].snapshotAt, s.states[b].snapshotAt) })
 }

@@ -17,42 +17,43 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// topicID is that of coordinatortest.Led.
+// topicID is the topic ID that coordinatortest.Led uses.
 var topicID = kafka.UUID{0xff}
 
 const coldAfter = 10 * time.Second
 
-// world is a shard with its log.
-type world struct {
+// fixture is a shard with an in-memory log.
+type fixture struct {
 	*Shard
 	log []Record
 	now time.Time
 }
 
-func newWorld(updatesPerSnapshot int) *world {
+func newFixture(updatesPerSnapshot int) *fixture {
 	env := coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}
-	w := &world{Shard: NewShard(Options{env, updatesPerSnapshot, coldAfter})}
-	_, w.image = coordinatortest.Led("t", 3, 1, 0)
-	return w
+	fx := &fixture{Shard: NewShard(Options{env, updatesPerSnapshot, coldAfter})}
+	_, fx.image = coordinatortest.Led("t", 3, 1, 0)
+	return fx
 }
 
-func (w *world) append(r Result) []Record {
+func (fx *fixture) append(r Result) []Record {
 	for _, record := range r.Records {
 		decoded, err := Codec{}.Decode(Codec{}.Encode(record))
 		if err != nil {
 			panic(err)
 		}
-		w.Replay(kafka.Offset(len(w.log)), coordinator.NoProducer, decoded)
-		w.log = append(w.log, decoded)
+		fx.Replay(kafka.Offset(len(fx.log)), coordinator.NoProducer, decoded)
+		fx.log = append(fx.log, decoded)
 	}
 	return r.Records
 }
 
-func eachOfKafkas(t testing.TB, each func(scene string, key, value []byte)) {
+func forEachKafkaRecord(t testing.TB, each func(scenario string, key, value []byte)) {
 	text, err := os.ReadFile("testdata/kafka_records.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -65,46 +66,47 @@ func eachOfKafkas(t testing.TB, each func(scene string, key, value []byte)) {
 	}
 }
 
-// Each record of Apache Kafka is what a shard writes after those before, for the request that it tells of.
-func TestRecordsAreApacheKafkas(t *testing.T) {
-	worlds := map[string]*world{"two-consumers": newWorld(500), "errors": newWorld(500), "snapshots": newWorld(3)}
-	eachOfKafkas(t, func(scene string, key, value []byte) {
+// For each record captured from Apache Kafka, the test infers the request that caused it and checks that a shard writes
+// the same bytes.
+func TestRecordsMatchApacheKafka(t *testing.T) {
+	fixtures := map[string]*fixture{"two-consumers": newFixture(500), "errors": newFixture(500), "snapshots": newFixture(3)}
+	forEachKafkaRecord(t, func(scenario string, key, value []byte) {
 		want, err := Codec{}.Decode(key, value)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w, v, req := worlds[scene], want.Value, Request{API: kmsg.DeleteShareGroupState, Key: Key{want.Key.Group, topicID, 0}}
+		fx, v, req := fixtures[scenario], want.Value, Request{API: kmsg.DeleteShareGroupState, Key: Key{want.Key.Group, topicID, 0}}
 		if v != nil {
-			req.API, req.State, w.now = kmsg.InitializeShareGroupState, v.State, time.UnixMilli(v.WriteMs)
+			req.API, req.State, fx.now = kmsg.InitializeShareGroupState, v.State, time.UnixMilli(v.WriteMs)
 			if len(v.StateBatches) > 0 {
-				req.API, req.StateEpoch = kmsg.WriteShareGroupState, w.states[req.Key].StateEpoch
+				req.API, req.StateEpoch = kmsg.WriteShareGroupState, fx.states[req.Key].StateEpoch
 			}
 		}
-		_, r, err := w.Decide(w.now, req)
+		_, r, err := fx.Decide(fx.now, req)
 		if v != nil && v.WriteMs != v.CreateMs {
-			r = w.Expire(w.now, coordinator.TimerKey{})
+			r = fx.Expire(fx.now, coordinator.TimerKey{})
 		}
-		if len(w.append(r)) != 1 {
+		if len(fx.append(r)) != 1 {
 			t.Fatalf("%+v: %v, %v", req, r.Records, err)
 		}
 		r.Records[0].Key.TopicID = want.Key.TopicID
 		if k, v := (Codec{}).Encode(r.Records[0]); !bytes.Equal(k, key) || !bytes.Equal(v, value) {
-			t.Errorf("wrote\n%x %x, Kafka\n%x %x", k, v, key, value)
+			t.Errorf("got\n%x %x, want Kafka's\n%x %x", k, v, key, value)
 		}
 	})
 }
 
 func FuzzDecode(f *testing.F) {
-	eachOfKafkas(f, func(_ string, key, value []byte) { f.Add(key, value) })
+	forEachKafkaRecord(f, func(_ string, key, value []byte) { f.Add(key, value) })
 	f.Fuzz(func(_ *testing.T, key, value []byte) {
 		if r, err := (Codec{}).Decode(key, value); err == nil {
-			newWorld(1).append(Result{Records: []Record{r, r}})
+			newFixture(1).append(Result{Records: []Record{r, r}})
 		}
 	})
 }
 
-func TestTrace(t *testing.T) {
-	w, apis := newWorld(2), map[string]kmsg.Key{
+func TestShareStateScript(t *testing.T) {
+	fx, apis := newFixture(2), map[string]kmsg.Key{
 		"initialize": kmsg.InitializeShareGroupState, "read": kmsg.ReadShareGroupState, "write": kmsg.WriteShareGroupState,
 		"delete": kmsg.DeleteShareGroupState, "summary": kmsg.ReadShareGroupStateSummary,
 	}
@@ -118,11 +120,11 @@ func TestTrace(t *testing.T) {
 		var r Result
 		switch d.Cmd {
 		case "wait":
-			w.now = w.now.Add(coldAfter)
-			r = w.Expire(w.now, coordinator.TimerKey{})
+			fx.now = fx.now.Add(coldAfter)
+			r = fx.Expire(fx.now, coordinator.TimerKey{})
 		case "delete-topic":
-			delta, image := coordinatortest.Changed(w.image, &metadata.RemoveTopicRecord{TopicID: topicID})
-			r = w.Follow(w.now, delta.Topics(), image)
+			delta, image := coordinatortest.Changed(fx.image, &metadata.RemoveTopicRecord{TopicID: topicID})
+			r = fx.Follow(fx.now, delta.Topics(), image)
 			r.Records = r.Records[:arg("written")]
 		default:
 			req := Request{apis[d.Cmd], Key{"g", topicID, int32(arg("partition"))}, State{
@@ -134,14 +136,14 @@ func TestTrace(t *testing.T) {
 				fmt.Sscanf(word, "%d-%d:%d/%d", &b.FirstOffset, &b.LastOffset, &b.DeliveryState, &b.DeliveryCount)
 				req.StateBatches = append(req.StateBatches, b)
 			}
-			state, decided, err := w.Decide(w.now, req)
+			state, decided, err := fx.Decide(fx.now, req)
 			if r = decided; err != nil {
 				return protocol.ErrorName(protocol.Code(err))
 			} else if d.Cmd == "read" || d.Cmd == "summary" {
 				out = fmt.Sprintf("%+v\n", state)
 			}
 		}
-		for _, record := range w.append(r) {
+		for _, record := range fx.append(r) {
 			if out += fmt.Sprintf("partition %d: ", record.Key.Partition); record.Value == nil {
 				out += "tombstone\n"
 			} else {
@@ -152,48 +154,48 @@ func TestTrace(t *testing.T) {
 	})
 }
 
-// Each offset has the latest fate that was written for it, also after the pruned log is loaded.
-func TestRandomWrites(t *testing.T) {
+// Each offset must have the most advanced state that was written for it, even after the pruned log is reloaded.
+func TestRandomWritesMatchModel(t *testing.T) {
 	type model struct {
-		start kafka.Offset
-		fates [60]*Batch
+		start  kafka.Offset
+		states [60]*Batch
 	}
-	for seed := range uint64(100) {
-		d, models := rand.New(rand.NewPCG(seed, 0)), map[Key]*model{}
-		w := newWorld(d.IntN(8))
+	for seed := range testtier.Pick[uint64](20, 100) {
+		rng, models := rand.New(rand.NewPCG(seed, 0)), map[Key]*model{}
+		fx := newFixture(rng.IntN(8))
 		for range 100 {
-			req := Request{API: kmsg.WriteShareGroupState, Key: Key{"g", topicID, d.Int32N(3)}}
+			req := Request{API: kmsg.WriteShareGroupState, Key: Key{"g", topicID, rng.Int32N(3)}}
 			switch m := models[req.Key]; {
 			case m == nil:
 				req.API, models[req.Key] = kmsg.InitializeShareGroupState, &model{}
-			case d.IntN(15) == 0:
+			case rng.IntN(15) == 0:
 				req.API = kmsg.DeleteShareGroupState
 				delete(models, req.Key)
 			default:
-				req.StartOffset = m.start + kafka.Offset(d.IntN(6)-3)
+				req.StartOffset = m.start + kafka.Offset(rng.IntN(6)-3)
 				m.start = max(m.start, req.StartOffset)
-				for range d.IntN(5) {
-					first := kafka.Offset(d.IntN(50))
-					b := Batch{first, first + kafka.Offset(d.IntN(10)-1), DeliveryState(d.IntN(5)), int16(d.IntN(4))}
+				for range rng.IntN(5) {
+					first := kafka.Offset(rng.IntN(50))
+					b := Batch{first, first + kafka.Offset(rng.IntN(10)-1), DeliveryState(rng.IntN(5)), int16(rng.IntN(4))}
 					for req.StateBatches = append(req.StateBatches, b); first <= b.LastOffset; first++ {
-						if m.fates[first] == nil || compareFates(b, *m.fates[first]) > 0 {
-							m.fates[first] = &b
+						if m.states[first] == nil || compareProgress(b, *m.states[first]) > 0 {
+							m.states[first] = &b
 						}
 					}
 				}
 			}
-			_, r, _ := w.Decide(w.now, req)
-			w.append(r)
-			w.now = w.now.Add(time.Second)
-			w.append(w.Expire(w.now, coordinator.TimerKey{}))
-			next := newWorld(0)
-			if next.append(Result{Records: w.log[w.OldestNeeded(kafka.Offset(len(w.log))):]}); len(next.states) != len(models) {
+			_, r, _ := fx.Decide(fx.now, req)
+			fx.append(r)
+			fx.now = fx.now.Add(time.Second)
+			fx.append(fx.Expire(fx.now, coordinator.TimerKey{}))
+			next := newFixture(0)
+			if next.append(Result{Records: fx.log[fx.OldestNeeded(kafka.Offset(len(fx.log))):]}); len(next.states) != len(models) {
 				t.Fatalf("seed %d: %d states are loaded, want %d", seed, len(next.states), len(models))
 			}
 			for key, m := range models {
 				var want []Batch
-				for at := m.start; int(at) < len(m.fates); at++ {
-					if f := m.fates[at]; f != nil {
+				for at := m.start; int(at) < len(m.states); at++ {
+					if f := m.states[at]; f != nil {
 						want = Append(want, Batch{at, at, f.DeliveryState, f.DeliveryCount})
 					}
 				}

@@ -8,22 +8,22 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Key names a share partition: a partition as one group consumes it.
+// Key identifies a share partition, which is one partition as consumed by one group.
 type Key struct {
 	Group     string
 	TopicID   kafka.UUID
 	Partition int32
 }
 
-// String returns the key of FindCoordinator, whose hash chooses the partition of __share_group_state.
+// String returns the FindCoordinator key. Its hash selects the partition of __share_group_state.
 func (k Key) String() string {
 	return k.Group + ":" + k.TopicID.String() + ":" + strconv.Itoa(int(k.Partition))
 }
 
-// DeliveryState is where a record is in its life, by the numbers of wire and log.
+// DeliveryState is the delivery state of a record, numbered as in the protocol and the log.
 type DeliveryState int8
 
-// Acquired is never written. Archiving records are on their way to a dead-letter queue.
+// Acquired is never persisted. Archiving records are waiting to be written to a dead-letter queue.
 const (
 	Available DeliveryState = iota
 	Acquired
@@ -32,7 +32,7 @@ const (
 	Archived
 )
 
-// Complete reports whether nothing more happens to such a record.
+// Complete reports whether the state is final.
 func (s DeliveryState) Complete() bool { return s == Acknowledged || s == Archived }
 
 func (s DeliveryState) String() string {
@@ -42,34 +42,34 @@ func (s DeliveryState) String() string {
 	return [...]string{"available", "acquired", "acknowledged", "archiving", "archived"}[s]
 }
 
-// Batch is a range of offsets with one fate. As on the wire, it includes LastOffset.
+// Batch is a range of offsets with the same delivery state and count. LastOffset is inclusive, as in the protocol.
 type Batch struct {
 	FirstOffset, LastOffset kafka.Offset
 	DeliveryState           DeliveryState
 	DeliveryCount           int16
 }
 
-// Len is the number of offsets.
+// Len returns the number of offsets in the batch.
 func (b Batch) Len() int64 { return int64(b.LastOffset-b.FirstOffset) + 1 }
 
 func (b Batch) String() string {
 	return fmt.Sprintf("%d-%d:%v/%d", b.FirstOffset, b.LastOffset, b.DeliveryState, b.DeliveryCount)
 }
 
-// State is that of a share partition, or a change of it. Its fields have the names of the wire.
+// State is the state of a share partition, or an update to it. Its field names match the protocol.
 type State struct {
-	// StateEpoch is the group epoch in which it was initialized.
+	// StateEpoch is the group epoch in which the state was initialized.
 	StateEpoch  int32
 	LeaderEpoch kafka.LeaderEpoch
-	// StartOffset has only complete records below it; -1 leaves it to share.auto.offset.reset.
+	// All records below StartOffset are complete. The value -1 means that share.auto.offset.reset determines it.
 	StartOffset kafka.Offset
 	// DeliveryCompleteCount counts the complete records from StartOffset on; -1 is unknown.
 	DeliveryCompleteCount int32
-	// StateBatches leave out records of which nothing was ever written. Nobody changes them in place.
+	// StateBatches omits records for which no state was ever written. It must not be modified in place.
 	StateBatches []Batch
 }
 
-// End is the offset from which it says nothing.
+// End returns the offset after the last one that the state describes.
 func (s State) End() kafka.Offset {
 	end := s.StartOffset
 	for _, b := range s.StateBatches {
@@ -78,7 +78,7 @@ func (s State) End() kafka.Offset {
 	return end
 }
 
-// Below gives what it says of the offsets below end.
+// Below returns the state restricted to the offsets below end.
 func (s State) Below(end kafka.Offset) State {
 	batches := Combine(s.StartOffset, s.StateBatches)
 	s.StartOffset, s.StateBatches, s.DeliveryCompleteCount = min(s.StartOffset, end), nil, 0
@@ -93,8 +93,8 @@ func (s State) Below(end kafka.Offset) State {
 	return s
 }
 
-// Combine gives what batches in any order say of the offsets from start on: sorted, without
-// overlaps, equal neighbours joined. It takes O(n log n).
+// Combine merges batches, which may be in any order, and drops offsets below start. The result is sorted, has no
+// overlaps, and has equal neighbors joined. Combine takes O(n log n) time.
 func Combine(start kafka.Offset, batches []Batch) []Batch {
 	switch n := len(batches); {
 	case n > 1:
@@ -106,7 +106,7 @@ func Combine(start kafka.Offset, batches []Batch) []Batch {
 	}
 }
 
-// overlay combines two lists that are combined themselves.
+// overlay merges two lists that are each already in the form that Combine returns.
 func overlay(start kafka.Offset, a, b []Batch) (all []Batch) {
 	for done := max(start, 0) - 1; ; {
 		for len(a) > 0 && a[0].LastOffset <= done {
@@ -116,8 +116,8 @@ func overlay(start kafka.Offset, a, b []Batch) (all []Batch) {
 			b = b[1:]
 		}
 		if len(a) == 0 || len(b) > 0 &&
-			cmp.Or(cmp.Compare(max(b[0].FirstOffset, done+1), max(a[0].FirstOffset, done+1)), compareFates(a[0], b[0])) < 0 {
-			a, b = b, a // Now a begins first, or else wins.
+			cmp.Or(cmp.Compare(max(b[0].FirstOffset, done+1), max(a[0].FirstOffset, done+1)), compareProgress(a[0], b[0])) < 0 {
+			a, b = b, a // Now a[0] starts first or, if both start together, has the later state.
 		}
 		if len(a) == 0 {
 			return all
@@ -135,16 +135,16 @@ func overlay(start kafka.Offset, a, b []Batch) (all []Batch) {
 	}
 }
 
-// Append adds a batch that lies after all others, as part of the last if it can be.
+// Append appends a batch that follows all the others, merging it into the last batch if possible.
 func Append(batches []Batch, b Batch) []Batch {
-	if n := len(batches); n > 0 && batches[n-1].LastOffset+1 == b.FirstOffset && compareFates(batches[n-1], b) == 0 {
+	if n := len(batches); n > 0 && batches[n-1].LastOffset+1 == b.FirstOffset && compareProgress(batches[n-1], b) == 0 {
 		batches[n-1].LastOffset = b.LastOffset
 		return batches
 	}
 	return append(batches, b)
 }
 
-// compareFates is positive if a comes later in the life of a record.
-func compareFates(a, b Batch) int {
+// compareProgress orders batches by delivery count and then by delivery state.
+func compareProgress(a, b Batch) int {
 	return cmp.Or(cmp.Compare(a.DeliveryCount, b.DeliveryCount), cmp.Compare(a.DeliveryState, b.DeliveryState))
 }

@@ -30,7 +30,7 @@ const maxGrowth = 32
 // Codec is the coordinator.Codec of Record.
 type Codec struct{}
 
-// Encode is coordinator.Codec's.
+// Encode implements coordinator.Codec.
 func (Codec) Encode(r Record) (key, value []byte) {
 	const usualValue = 128
 	k := kmsg.TxnMetadataKey{TransactionalID: r.TransactionalID}
@@ -52,7 +52,7 @@ func (Codec) Encode(r Record) (key, value []byte) {
 	return key, v.AppendTo(make([]byte, 0, usualValue))
 }
 
-// Decode is coordinator.Codec's.
+// Decode implements coordinator.Codec.
 func (Codec) Decode(key, value []byte) (Record, error) {
 	if len(key) >= 2 && binary.BigEndian.Uint16(key) != 0 {
 		return Record{}, fmt.Errorf("type %d: %w", binary.BigEndian.Uint16(key), coordinator.ErrUnknownRecord)

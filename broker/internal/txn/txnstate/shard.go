@@ -63,7 +63,7 @@ func NewShard(opts Options) *Shard {
 	return &Shard{opts: opts, transactions: map[string]*Transaction{}, markers: map[string]markers{}, senders: map[string]producerstate.Sender{}}
 }
 
-// Replay is coordinator.Shard's.
+// Replay implements coordinator.Shard.
 func (s *Shard) Replay(_ kafka.Offset, _ Producer, r Record) {
 	if r.Transaction == nil {
 		coordinator.Delete(s.opts.Journal, s.transactions, r.TransactionalID)
