@@ -16,11 +16,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// BenchmarkLoad measures how fast a partition with a million committed offsets
-// is loaded: until then its groups have no coordinator.
+// BenchmarkLoad measures the time to load a partition with a million offset commits. Its groups have no coordinator
+// during that time.
 func BenchmarkLoad(b *testing.B) {
 	const groups, topics, partitions = 1000, 10, 100
-	for _, rounds := range []int{1, 10} { // Of the same offsets, as before compaction.
+	for _, rounds := range []int{1, 10} { // Each round commits the same partitions, as in an uncompacted log.
 		b.Run(fmt.Sprintf("commits=%d", rounds), func(b *testing.B) {
 			log, tp := coordinatortest.NewLog(), kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
 			for n := range rounds * groups / 10 {
@@ -51,10 +51,10 @@ func BenchmarkLoad(b *testing.B) {
 	}
 }
 
-// BenchmarkBesideLargeRequests measures what a member of another group feels of requests that
-// name very much: its heartbeats wait for the same event loop.
-func BenchmarkBesideLargeRequests(b *testing.B) {
-	const many = 900_000 // The network takes up to a million elements.
+// BenchmarkHeartbeatDuringLargeRequests measures how much very large requests delay the heartbeats of another group on
+// the same event loop.
+func BenchmarkHeartbeatDuringLargeRequests(b *testing.B) {
+	const many = 900_000 // The network layer accepts up to a million elements per request.
 	partitions := make([]int32, many)
 	ids := make([]string, many)
 	commit := kmsg.NewOffsetCommitRequestTopic()
@@ -89,8 +89,8 @@ func BenchmarkBesideLargeRequests(b *testing.B) {
 			service, stop := loaded(b, coordinatortest.NewLog(), kafka.ConsumerOffsetsTopic)
 			defer stop()
 			done := make(chan struct{})
-			var beside sync.WaitGroup
-			beside.Go(func() {
+			var background sync.WaitGroup
+			background.Go(func() {
 				for {
 					select {
 					case <-done:
@@ -110,13 +110,13 @@ func BenchmarkBesideLargeRequests(b *testing.B) {
 				}
 			}
 			close(done)
-			beside.Wait()
+			background.Wait()
 			b.ReportMetric(float64(longest.Microseconds())/1000, "ms-longest")
 		})
 	}
 }
 
-// load begins a coordinator and ends it when it has loaded the partition.
+// load starts a coordinator and stops it once it has loaded the partition.
 func load(b *testing.B, log *coordinatortest.Log, tp kafka.TopicPartition) {
 	_, stop := loaded(b, log, tp.Topic)
 	stop()
@@ -140,7 +140,7 @@ func loaded(b *testing.B, log *coordinatortest.Log, topic string) (service *Serv
 	}
 }
 
-// loadedHandler waits for the line that a partition is loaded.
+// loadedHandler is a log handler that signals when a partition has been loaded.
 type loadedHandler struct {
 	slog.Handler
 	loaded chan struct{}

@@ -10,33 +10,31 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// commit is what one request has a group commit. All that needs no state is done here, on
-// the goroutine of the client's connection: on the event loop of its coordinator a hundred
-// other groups would wait for it.
+// commit collects the offsets of one commit request. It does all work that needs no group state on the client
+// connection's goroutine, because on the coordinator's event loop that work would delay many other groups.
 //
-// Of a partition that a request names again the last commit counts, so that it stores no
-// more than there are partitions.
+// If a request lists a partition more than once, the last entry wins, so at most one record per partition is stored.
 //
-// Differs from Kafka: it stores a record for each entry.
+// Differs from Kafka: Kafka stores a record for each entry of an offset commit, including duplicates.
 type commit struct {
 	group       string
 	maxMetadata int
 	at          time.Time
-	expire      int64 // In milliseconds, or offset.NoExpiry.
+	expire      int64 // expire is a Unix time in milliseconds, or offset.NoExpiry.
 
 	records []Record
-	index   map[offset.Key]int // Where the partition's record is.
-	// size is what the records take at least in a batch, limit what there is; 0 if that is not known.
+	index   map[offset.Key]int // index maps a partition to its position in records.
+	// size is a lower bound on the records' size in a batch. limit is the maximum batch size, or 0 if it is unknown.
 	size, limit int
 }
 
-// minRecordOverhead is what a record takes in a batch at least, beside key and value.
+// minRecordOverhead is the minimum size of a record in a batch, excluding its key and value.
 const minRecordOverhead = 7
 
-// add commits an offset, and gives the error code for its partition.
+// add adds an offset to the commit and returns the error code for its partition.
 func (c *commit) add(topic string, topicID kafka.UUID, partition int32, at int64, epoch int32, metadata *string) int16 {
 	if c.tooLarge() {
-		return 0 // The whole request is refused.
+		return 0 // The whole request will be rejected.
 	}
 	r := OffsetCommit{Key: offset.Key{Group: c.group, Topic: topic, Partition: partition}, Value: &offset.Committed{
 		Offset: kafka.Offset(at), LeaderEpoch: kafka.LeaderEpoch(epoch), CommitTimestamp: c.at.UnixMilli(), ExpireTimestamp: c.expire, TopicID: topicID,
@@ -47,7 +45,7 @@ func (c *commit) add(topic string, topicID kafka.UUID, partition int32, at int64
 	if m := r.Value.Metadata; len(m) > c.maxMetadata && utf16Len(m) > c.maxMetadata {
 		return kerr.OffsetMetadataTooLarge.Code
 	}
-	if i, again := c.index[r.Key]; again {
+	if i, duplicate := c.index[r.Key]; duplicate {
 		old := c.records[i].(OffsetCommit)
 		r.encoded.key, r.encoded.value = old.encoded.key, encodeOffset(r.Value)
 		c.size += len(r.encoded.value) - len(old.encoded.value)
@@ -64,7 +62,7 @@ func (c *commit) add(topic string, topicID kafka.UUID, partition int32, at int64
 	return 0
 }
 
-// utf16Len measures as Kafka does: in UTF-16 units.
+// utf16Len returns the length of s in UTF-16 code units, which is how Kafka measures it.
 func utf16Len(s string) int {
 	n := 0
 	for _, r := range s {

@@ -8,8 +8,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Config is the group coordinator's part of the broker's configuration. All
-// fields must be set; ConfigOf does.
+// Config is the group coordinator's part of the broker configuration. All fields are required, and ConfigOf sets them
+// all.
 type Config struct {
 	// Broker has the settings of consumer, share and streams groups.
 	Broker *config.Broker
@@ -29,7 +29,7 @@ type Config struct {
 	OffsetsRetentionCheckInterval time.Duration // offsets.retention.check.interval.ms
 }
 
-// ConfigOf takes the coordinator's part out of the broker's configuration.
+// ConfigOf extracts the group coordinator's settings from the broker configuration.
 func ConfigOf(b *config.Broker) Config {
 	return Config{
 		Broker: b,

@@ -23,34 +23,34 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The same requests get the same answers and write the same records. Which member gets which partition
-// goes by the order of a hash map there, so Kafka's targets are put in: the assignor must leave them as they are.
-func TestConsumerGroupsDoWhatKafkaHasDone(t *testing.T) {
+// Requests captured from Kafka must produce the same responses and records. Kafka's assignment depends on hash map
+// order, so the test injects Kafka's target assignments, and the assignor must keep them unchanged.
+func TestConsumerGroupsMatchKafkaCapture(t *testing.T) {
 	file, err := os.ReadFile("testdata/consumer_groups.golden")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, scene := range strings.Split(string(file), "\nscene ")[1:] {
-		name, lines, _ := strings.Cut(scene, "\n")
-		t.Run(name, func(t *testing.T) { (&consumerScene{t: t, consumerRig: newConsumerRig(nil)}).play(lines) })
+	for _, scenario := range strings.Split(string(file), "\nscene ")[1:] {
+		name, lines, _ := strings.Cut(scenario, "\n")
+		t.Run(name, func(t *testing.T) { (&consumerScenario{t: t, consumerHarness: newConsumerHarness(nil)}).play(lines) })
 	}
 }
 
-type consumerScene struct {
-	*consumerRig
+type consumerScenario struct {
+	*consumerHarness
 	t *testing.T
 }
 
-func (s *consumerScene) play(lines string) {
+func (s *consumerScenario) play(lines string) {
 	ga, _ := kafka.ParseUUID("2fTJzZdQSD6zwfFn7u2DnA")
 	gb, _ := kafka.ParseUUID("Z2kH9GFyQvaPwUdF80ckLg")
 	s.topic("ga", ga, 3)
 	s.topic("gb", gb, 4)
-	began := s.now
+	start := s.now
 	var want, targets []Record
 	putTargets := func() {
 		for _, r := range targets {
-			if s.consumers(r.(Modern).Group) != nil {
+			if s.consumerGroup(r.(Modern).Group) != nil {
 				s.Replay(0, coordinator.NoProducer, r)
 			}
 		}
@@ -69,7 +69,7 @@ func (s *consumerScene) play(lines string) {
 			s.submit(s.Expire(s.now, coordinator.TimerKey{ID: f[1], Kind: common.SessionTimer, Member: f[2]}), nil, func(error) {})
 		case "ask":
 			at, _ := time.ParseDuration(f[1] + "ms")
-			s.now = began.Add(at)
+			s.now = start.Add(at)
 			putTargets()
 			s.exchange(at, s.bytes(f[2]), s.bytes(f[3]))
 			putTargets()
@@ -78,14 +78,14 @@ func (s *consumerScene) play(lines string) {
 		}
 		s.storeAll()
 	}
-	wantTypes, wantValues := s.outline(want)
-	types, values := s.outline(s.stored)
+	wantTypes, wantValues := s.summarize(want)
+	types, values := s.summarize(s.stored)
 	if diff := cmp.Diff(wantTypes, types) + cmp.Diff(wantValues, values); diff != "" {
 		s.t.Errorf("records (-Kafka +Moldau):\n%s", diff)
 	}
 }
 
-func (s *consumerScene) bytes(text string) []byte {
+func (s *consumerScenario) bytes(text string) []byte {
 	if text == "null" {
 		return nil
 	}
@@ -96,8 +96,8 @@ func (s *consumerScene) bytes(text string) []byte {
 	return b
 }
 
-// record reads one, and sees that it is written as it was, but for the order of partitions.
-func (s *consumerScene) record(keyText, valueText string) Record {
+// record decodes a record and checks that it re-encodes to the same bytes, ignoring partition order.
+func (s *consumerScenario) record(keyText, valueText string) Record {
 	key, value := s.bytes(keyText), s.bytes(valueText)
 	r, err := codec{}.Decode(key, slices.Clone(value))
 	if err != nil {
@@ -114,20 +114,20 @@ func (s *consumerScene) record(keyText, valueText string) Record {
 	return r
 }
 
-func (s *consumerScene) exchange(at time.Duration, request, response []byte) {
+func (s *consumerScenario) exchange(at time.Duration, request, response []byte) {
 	header := kbin.Reader{Src: request}
 	req := kmsg.RequestForKey(header.Int16())
 	req.SetVersion(header.Int16())
 	_, clientID, _ := header.Int32(), header.String(), header.Int8()
 	want := req.ResponseKind()
 	if req.ReadFrom(header.Src) != nil || want.ReadFrom(response[5:]) != nil {
-		s.t.Fatalf("at %v: no frames", at)
+		s.t.Fatalf("at %v: cannot decode the captured request or response", at)
 	}
 	if join, ok := want.(*kmsg.JoinGroupResponse); ok && join.ErrorCode == kerr.MemberIDRequired.Code {
 		s.newMemberID = func() string { return join.MemberID }
 	}
 	var got kmsg.Response
-	s.ask(clientID, req, func(resp kmsg.Response) { got = resp })
+	s.request(clientID, req, func(resp kmsg.Response) { got = resp })
 	s.storeAll()
 	if diff := cmp.Diff(want, got, cmpopts.IgnoreUnexported(kmsg.Tags{}), cmpopts.EquateEmpty(), cmpopts.SortSlices(func(a, b int32) bool { return a < b }),
 		cmpopts.IgnoreFields(kmsg.ConsumerGroupHeartbeatResponse{}, "HeartbeatIntervalMillis", "ErrorMessage")); diff != "" {
@@ -137,8 +137,9 @@ func (s *consumerScene) exchange(at time.Duration, request, response []byte) {
 
 var clockOrOffset = regexp.MustCompile(`(Timestamp|Version)":[1-9]\d*`)
 
-// outline returns the order of the types, and the values that each key has had, without targets and clocks.
-func (s *consumerScene) outline(records []Record) (types []common.RecordType, values map[string][]string) {
+// summarize returns the sequence of record types and the sequence of values for each key. It omits target assignments
+// and timestamps.
+func (s *consumerScenario) summarize(records []Record) (types []common.RecordType, values map[string][]string) {
 	values = map[string][]string{}
 	for _, r := range records {
 		switch r := r.(type) {

@@ -10,9 +10,9 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 )
 
-// modelConsumer is a client of either protocol, as the KIPs describe it.
+// modelConsumer is a simulated consumer that follows either the classic protocol or KIP-848.
 type modelConsumer struct {
-	w *consumerWorld
+	w *consumerSim
 
 	classic, eager     bool
 	version            int16
@@ -25,43 +25,46 @@ type modelConsumer struct {
 
 	id    string
 	epoch int32
-	// owned is what it consumes; told is what it is to, and owned follows that when it gets to it.
-	owned, told common.Assignment
-	// waiting says that a request is out. unsure makes it say everything, or join; moved makes it report.
-	waiting, unsure, moved bool
-	joined                 *kmsg.JoinGroupResponse
-	// due is when its next heartbeat is.
+	// owned is the set of partitions that the consumer reads. assigned is its latest assignment, which owned catches up
+	// with later.
+	owned, assigned common.Assignment
+	// waiting is set while a request is in flight. needsResync forces a full heartbeat or a rejoin. ownedChanged makes
+	// the next heartbeat report the owned partitions.
+	waiting, needsResync, ownedChanged bool
+	joined                             *kmsg.JoinGroupResponse
+	// due is the time of the next heartbeat.
 	due time.Time
 }
 
-func (c *modelConsumer) send(req kmsg.Request, answer func(kmsg.Response)) {
+func (c *modelConsumer) send(req kmsg.Request, onResponse func(kmsg.Response)) {
 	c.waiting = true
-	if c.classic && c.w.loses() { // The connection breaks, and a lower layer of the client sends the same again.
-		c.w.ask("c", req, nil)
+	if c.classic && c.w.dropsMessage() { // Simulate a broken connection, after which the client resends the request.
+		c.w.request("c", req, nil)
 	}
-	c.w.ask("c", req, func(resp kmsg.Response) {
-		if c.waiting = false; c.w.loses() {
-			c.unsure = true
+	c.w.request("c", req, func(resp kmsg.Response) {
+		if c.waiting = false; c.w.dropsMessage() {
+			c.needsResync = true
 		} else {
-			answer(resp)
+			onResponse(resp)
 		}
 	})
 }
 
-// follow gives up and takes what it was told to.
-func (c *modelConsumer) follow() {
-	if !slices.Equal(c.owned, c.told) {
-		gaveUp := slices.ContainsFunc(c.owned, func(p common.Partition) bool { return !c.told.Has(p) })
-		c.owned, c.moved, c.unsure = c.told, true, c.unsure || c.classic && gaveUp
+// applyAssignment revokes and acquires partitions to match the latest assignment.
+func (c *modelConsumer) applyAssignment() {
+	if !slices.Equal(c.owned, c.assigned) {
+		revoked := slices.ContainsFunc(c.owned, func(p common.Partition) bool { return !c.assigned.Has(p) })
+		c.owned, c.ownedChanged, c.needsResync = c.assigned, true, c.needsResync || c.classic && revoked
 	}
 }
 
-// tell makes it take what is new at once, which is the worst for others.
-func (c *modelConsumer) tell(a common.Assignment) {
-	c.told, c.owned, c.moved = a, common.NewAssignment(slices.Concat(c.owned, a)), true
+// receiveAssignment acquires new partitions immediately but delays revocation, which is the worst case for other
+// members.
+func (c *modelConsumer) receiveAssignment(a common.Assignment) {
+	c.assigned, c.owned, c.ownedChanged = a, common.NewAssignment(slices.Concat(c.owned, a)), true
 }
 
-func (c *modelConsumer) abandon() { c.owned, c.told = nil, nil }
+func (c *modelConsumer) abandon() { c.owned, c.assigned = nil, nil }
 
 func (c *modelConsumer) failed(code int16) bool {
 	switch err := kerr.TypedErrorForCode(code); err {
@@ -76,7 +79,7 @@ func (c *modelConsumer) failed(code int16) bool {
 	default:
 		c.w.fail("%s gets %v", c.id, err)
 	}
-	c.unsure = true
+	c.needsResync = true
 	return true
 }
 
@@ -87,7 +90,7 @@ func (c *modelConsumer) step() {
 		c.heartbeat()
 	case c.joined != nil:
 		c.sync()
-	case c.unsure:
+	case c.needsResync:
 		c.join()
 	default:
 		c.send(&kmsg.HeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, Generation: c.epoch}, func(resp kmsg.Response) {
@@ -98,14 +101,14 @@ func (c *modelConsumer) step() {
 
 func (c *modelConsumer) heartbeat() {
 	req := &kmsg.ConsumerGroupHeartbeatRequest{Version: c.version % 2, Group: "g", MemberID: c.id, MemberEpoch: c.epoch, InstanceID: c.instance, RebalanceTimeoutMillis: -1}
-	if c.unsure {
+	if c.needsResync {
 		req.RebalanceTimeoutMillis, req.ServerAssignor = c.timeoutMs, c.assignor
 		req.SubscribedTopicNames, req.SubscribedTopicRegex = append([]string{}, c.topics...), new(c.regex)
 	}
-	if c.unsure || c.moved {
+	if c.needsResync || c.ownedChanged {
 		req.Topics = reportOf(c.owned)
 	}
-	c.unsure, c.moved = false, false
+	c.needsResync, c.ownedChanged = false, false
 	c.send(req, func(r kmsg.Response) {
 		resp := r.(*kmsg.ConsumerGroupHeartbeatResponse)
 		if c.failed(resp.ErrorCode) {
@@ -115,17 +118,17 @@ func (c *modelConsumer) heartbeat() {
 			c.w.fail("%s goes from epoch %d to %d", c.id, c.epoch, resp.MemberEpoch)
 		}
 		if c.epoch, c.due = resp.MemberEpoch, c.w.now.Add(millis(resp.HeartbeatIntervalMillis)); resp.Assignment != nil {
-			c.tell(assignedIn(resp))
+			c.receiveAssignment(assignedIn(resp))
 		}
 	})
 }
 
 func (c *modelConsumer) join() {
-	if c.follow(); c.eager {
+	if c.applyAssignment(); c.eager {
 		c.abandon()
 	}
 	req := classicJoin(c.version, c.id, c.topics, c.owned, c.protocols...)
-	req.InstanceID, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis, c.unsure = c.instance, c.timeoutMs, c.sessionMs, false
+	req.InstanceID, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis, c.needsResync = c.instance, c.timeoutMs, c.sessionMs, false
 	c.send(req, func(r kmsg.Response) {
 		resp := r.(*kmsg.JoinGroupResponse)
 		if resp.ErrorCode == kerr.MemberIDRequired.Code {
@@ -143,12 +146,13 @@ func (c *modelConsumer) sync() {
 	c.joined = nil
 	c.send(req, func(r kmsg.Response) {
 		if resp := r.(*kmsg.SyncGroupResponse); !c.failed(resp.ErrorCode) {
-			c.tell(syncedIn(resp))
+			c.receiveAssignment(syncedIn(resp))
 		}
 	})
 }
 
-// lead assigns in turns; what another still owns is held back for a round (KIP-429).
+// lead computes a round-robin assignment as the group leader. It withholds partitions that another member still owns
+// until the next rebalance (KIP-429).
 func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignments []kmsg.SyncGroupRequestGroupAssignment) {
 	subscribers, parts := map[string][]string{}, map[string]common.Assignment{}
 	for _, m := range members {
@@ -179,11 +183,11 @@ func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignment
 func (c *modelConsumer) leave() {
 	switch {
 	case c.classic:
-		c.w.ask("c", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}}, nil)
+		c.w.request("c", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}}, nil)
 	case c.instance != nil:
-		c.w.ask("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, MemberEpoch: common.AwayEpoch}, nil)
+		c.w.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, MemberEpoch: common.AwayEpoch}, nil)
 	default:
-		c.w.ask("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, MemberEpoch: common.LeaveEpoch}, nil)
+		c.w.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, MemberEpoch: common.LeaveEpoch}, nil)
 	}
 }
 

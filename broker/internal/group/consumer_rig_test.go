@@ -21,37 +21,37 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// consumerRig runs a shard as the runtime does, but step by step: the test says when time passes and
-// what becomes of records.
-type consumerRig struct {
+// consumerHarness drives a shard like the runtime does, but one step at a time. The test controls the clock and decides
+// whether records are committed.
+type consumerHarness struct {
 	*Shard
 	now    time.Time
 	broker *config.Broker
 	image  *metadata.Image
 	ids    int
-	// stored is what is committed, pending what is decided beyond that.
+	// stored holds the committed records, and pending holds the uncommitted results.
 	stored  []Record
-	pending []decided
+	pending []pendingResult
 	queries []*consumer.Query
-	// errors is the log, which has the panics that were contained.
+	// errors collects the shard's error log, which includes recovered panics.
 	errors strings.Builder
 }
 
-type decided struct {
+type pendingResult struct {
 	result
 	// from and to are positions in the journal.
 	from, to int
 	done     func(error)
 }
 
-func newConsumerRig(settings map[string]string) *consumerRig {
-	r := &consumerRig{now: time.Unix(1_000_000, 0), image: metadata.EmptyImage()}
+func newConsumerHarness(settings map[string]string) *consumerHarness {
+	r := &consumerHarness{now: time.Unix(1_000_000, 0), image: metadata.EmptyImage()}
 	r.configure(settings)
 	r.load()
 	return r
 }
 
-func (r *consumerRig) configure(more map[string]string) {
+func (r *consumerHarness) configure(more map[string]string) {
 	settings := map[string]string{
 		"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "log.dir": "/d",
 		"controller.quorum.bootstrap.servers": "localhost:9093", "listeners": "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
@@ -62,13 +62,13 @@ func (r *consumerRig) configure(more map[string]string) {
 	r.broker = static.Broker
 }
 
-func (r *consumerRig) nextID() string {
+func (r *consumerHarness) nextID() string {
 	r.ids++
 	return fmt.Sprint(r.ids)
 }
 
-// replayed returns a shard that has read these records from their bytes.
-func (r *consumerRig) replayed(records []Record) *Shard {
+// replayed returns a new shard that has replayed the records after an encoding round trip.
+func (r *consumerHarness) replayed(records []Record) *Shard {
 	log := slog.New(slog.NewTextHandler(&r.errors, &slog.HandlerOptions{Level: slog.LevelError}))
 	s := newShard(func() Config { return ConfigOf(r.broker) }, log, coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}, r.nextID)
 	s.newMemberID = r.nextID
@@ -83,10 +83,10 @@ func (r *consumerRig) replayed(records []Record) *Shard {
 	return s
 }
 
-func (r *consumerRig) load() { r.Shard = r.replayed(r.stored) }
+func (r *consumerHarness) load() { r.Shard = r.replayed(r.stored) }
 
-// failover returns the log to a new coordinator, with that many of the pending decisions.
-func (r *consumerRig) failover(surviving int) {
+// failover loads the log into a new shard. The first surviving pending results are included in the log.
+func (r *consumerHarness) failover(surviving int) {
 	for _, d := range r.pending[:surviving] {
 		r.stored = append(r.stored, d.Records...)
 	}
@@ -95,8 +95,8 @@ func (r *consumerRig) failover(surviving int) {
 	r.load()
 }
 
-// compacted returns the log without those records that have a successor and that drop chooses.
-func (r *consumerRig) compacted(drop func() bool) (kept []Record) {
+// compacted returns the log without the superseded records that drop selects.
+func (r *consumerHarness) compacted(drop func() bool) (kept []Record) {
 	seen, dropping := map[string]bool{}, map[string]bool{}
 	for _, record := range slices.Backward(r.stored) {
 		key, _ := codec{}.Encode(record)
@@ -110,7 +110,7 @@ func (r *consumerRig) compacted(drop func() bool) (kept []Record) {
 	return kept
 }
 
-func (r *consumerRig) submit(res result, err error, done func(error)) {
+func (r *consumerHarness) submit(res result, err error, done func(error)) {
 	if err != nil || res.Soft {
 		done(err)
 		return
@@ -119,11 +119,11 @@ func (r *consumerRig) submit(res result, err error, done func(error)) {
 	for _, record := range res.Records {
 		r.Replay(0, coordinator.NoProducer, record)
 	}
-	r.pending = append(r.pending, decided{res, from, r.journal.End(), done})
+	r.pending = append(r.pending, pendingResult{res, from, r.journal.End(), done})
 }
 
-// store commits the first n pending decisions.
-func (r *consumerRig) store(n int) {
+// store commits the first n pending results.
+func (r *consumerHarness) store(n int) {
 	for _, d := range r.pending[:n] {
 		r.stored = append(r.stored, d.Records...)
 		r.journal.Commit(d.to)
@@ -131,17 +131,17 @@ func (r *consumerRig) store(n int) {
 	r.finish(0, n, nil)
 }
 
-func (r *consumerRig) storeAll() { r.store(len(r.pending)) }
+func (r *consumerHarness) storeAll() { r.store(len(r.pending)) }
 
-// takeBack fails the pending decisions from one on.
-func (r *consumerRig) takeBack(from int) {
+// rollBack fails the pending results starting at index from.
+func (r *consumerHarness) rollBack(from int) {
 	if from < len(r.pending) {
 		r.journal.Rollback(r.pending[from].from)
 		r.finish(from, len(r.pending), kerr.CoordinatorNotAvailable)
 	}
 }
 
-func (r *consumerRig) finish(from, end int, err error) {
+func (r *consumerHarness) finish(from, end int, err error) {
 	over := slices.Clone(r.pending[from:end])
 	r.pending = slices.Delete(r.pending, from, end)
 	for _, d := range over {
@@ -152,7 +152,7 @@ func (r *consumerRig) finish(from, end int, err error) {
 	}
 }
 
-func (r *consumerRig) advance(by time.Duration) {
+func (r *consumerHarness) advance(by time.Duration) {
 	end := r.now.Add(by)
 	for at, ok := r.timers.Next(); ok && !at.After(end); at, ok = r.timers.Next() {
 		r.now = at
@@ -166,13 +166,13 @@ func (r *consumerRig) advance(by time.Duration) {
 	r.now = end
 }
 
-func (r *consumerRig) follow(records ...metadata.Record) {
+func (r *consumerHarness) follow(records ...metadata.Record) {
 	var delta *metadata.Delta
 	delta, r.image = coordinatortest.Changed(r.image, records...)
 	r.submit(r.Follow(r.now, delta.Topics(), r.image), nil, func(error) {})
 }
 
-// idOfName is a topic id that tells the name.
+// idOfName returns a topic ID that encodes the topic name.
 func idOfName(name string) (id kafka.UUID) {
 	copy(id[:], name)
 	return id
@@ -180,8 +180,8 @@ func idOfName(name string) (id kafka.UUID) {
 
 func nameOfID(id kafka.UUID) string { return strings.TrimRight(string(id[:]), "\x00") }
 
-// topic creates or widens a topic, or with 0 partitions deletes it.
-func (r *consumerRig) topic(name string, id kafka.UUID, partitions int) {
+// topic creates a topic or adds partitions to it. A partition count of 0 deletes the topic.
+func (r *consumerHarness) topic(name string, id kafka.UUID, partitions int) {
 	var records []metadata.Record
 	from := 0
 	switch t := r.image.Topic(name); {
@@ -198,8 +198,8 @@ func (r *consumerRig) topic(name string, id kafka.UUID, partitions int) {
 	r.follow(records...)
 }
 
-// resolve does the work of the background threads, for clients that may not know of secrets.
-func (r *consumerRig) resolve() {
+// resolve runs the pending regular expression queries. Topics whose name contains "secret" are not authorized.
+func (r *consumerHarness) resolve() {
 	for _, q := range r.queries {
 		q.Resolve(func(topic string) bool { return !strings.Contains(topic, "secret") }, func() bool { return false })
 		res, err := r.resolved(r.now, q)
@@ -208,11 +208,11 @@ func (r *consumerRig) resolve() {
 	r.queries = nil
 }
 
-// ask serves a request, and calls answer once: now or later.
-func (r *consumerRig) ask(clientID string, req kmsg.Request, answer func(kmsg.Response)) {
+// request handles a request and calls onResponse once, possibly later.
+func (r *consumerHarness) request(clientID string, req kmsg.Request, onResponse func(kmsg.Response)) {
 	reply := func(resp kmsg.Response) {
-		if first := answer; first != nil {
-			answer = nil
+		if first := onResponse; first != nil {
+			onResponse = nil
 			resp.SetVersion(req.GetVersion())
 			first(resp)
 		}

@@ -18,25 +18,27 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// TestConsumerScripts runs testdata/consumer. A member has the epoch of its last answer, unless epoch= says another.
+// TestConsumerScripts runs the scripts in testdata/consumer. A member sends the epoch from its last response unless
+// epoch= overrides it. The commands are:
 //
 //	join|beat|leave a [topics=] [regex=] [instance=] [assignor=] [timeout=ms] [owns=(t-0,t-1)]
-//	classic a [owns=] [protocols=]                        the classic protocol, for topic t
+//	classic a [owns=] [protocols=]                   join with the classic protocol, for topic t
 //	sync a [assign=] [protocol=] | heartbeat a
 //	commit a t-0 [txn] [version=9] | fetch a | delete
-//	topic t 3 | set KEY VALUE | broker KEY VALUE          metadata, and settings of group and broker
+//	topic t 3 | set KEY VALUE | broker KEY VALUE     change a topic, a group setting or a broker setting
 //	advance 3s | resolve [lost] | failover
 //
-// With "unwritten" the records are taken back. Each prints answers, records and the group's state.
+// The argument "unwritten" rolls back the command's records. Each command prints the responses, the records and the
+// group's state.
 func TestConsumerScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/consumer", func(t *testing.T, path string) {
-		s := &consumerScript{consumerRig: newConsumerRig(nil), epochs: map[string]int32{}, classicIDs: map[string]string{}}
+		s := &consumerScript{consumerHarness: newConsumerHarness(nil), epochs: map[string]int32{}, classicIDs: map[string]string{}}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			s.out.Reset()
 			s.d = d
 			from := len(s.stored)
 			if s.command(t); d.HasArg("unwritten") {
-				s.takeBack(0)
+				s.rollBack(0)
 			}
 			s.storeAll()
 			for _, r := range s.stored[from:] {
@@ -51,7 +53,7 @@ func TestConsumerScripts(t *testing.T) {
 }
 
 type consumerScript struct {
-	*consumerRig
+	*consumerHarness
 	d          *datadriven.TestData
 	epochs     map[string]int32
 	classicIDs map[string]string
@@ -59,51 +61,53 @@ type consumerScript struct {
 }
 
 func (s *consumerScript) command(t *testing.T) {
-	who := s.word(0)
-	epoch := s.number("epoch", s.epochs[who])
-	send := func(req kmsg.Request) { s.ask(who, req, func(resp kmsg.Response) { s.answered(who, resp) }) }
+	member := s.word(0)
+	epoch := s.number("epoch", s.epochs[member])
+	send := func(req kmsg.Request) {
+		s.request(member, req, func(resp kmsg.Response) { s.printResponse(member, resp) })
+	}
 	switch s.d.Cmd {
 	case "join":
-		req := s.heartbeatRequest(who, common.JoinEpoch)
+		req := s.heartbeatRequest(member, common.JoinEpoch)
 		req.RebalanceTimeoutMillis, req.Topics = s.number("timeout", 300_000), reportOf(nil)
 		send(req)
 	case "beat":
-		send(s.heartbeatRequest(who, epoch))
+		send(s.heartbeatRequest(member, epoch))
 	case "leave":
-		send(s.heartbeatRequest(who, common.LeaveEpoch))
+		send(s.heartbeatRequest(member, common.LeaveEpoch))
 	case "classic":
-		send(classicJoin(3, s.classicIDs[who], []string{"t"}, s.partitions(s.list("owns")), s.list("protocols")...))
+		send(classicJoin(3, s.classicIDs[member], []string{"t"}, s.partitions(s.list("owns")), s.list("protocols")...))
 	case "sync":
-		req := &kmsg.SyncGroupRequest{Group: "g", MemberID: s.classicIDs[who], Generation: epoch, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
-			{MemberID: s.classicIDs[who], MemberAssignment: classicAssignment(s.partitions(s.list("assign")))},
+		req := &kmsg.SyncGroupRequest{Group: "g", MemberID: s.classicIDs[member], Generation: epoch, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
+			{MemberID: s.classicIDs[member], MemberAssignment: classicAssignment(s.partitions(s.list("assign")))},
 		}}
 		if named := s.list("protocol"); len(named) > 0 {
 			req.Protocol = &named[0]
 		}
 		send(req)
 	case "heartbeat":
-		send(&kmsg.HeartbeatRequest{Group: "g", MemberID: s.classicIDs[who], Generation: epoch})
+		send(&kmsg.HeartbeatRequest{Group: "g", MemberID: s.classicIDs[member], Generation: epoch})
 	case "commit":
 		p, c := s.partitions([]string{s.word(1)})[0], commit{group: "g", at: s.now, expire: offset.NoExpiry}
 		c.add(nameOfID(p.TopicID), p.TopicID, p.Index, 1, -1, nil)
-		by := common.Commit{MemberID: who, MemberEpoch: epoch, Transactional: s.d.HasArg("txn"), Version: int16(s.number("version", 9))}
+		by := common.Commit{MemberID: member, MemberEpoch: epoch, Transactional: s.d.HasArg("txn"), Version: int16(s.number("version", 9))}
 		s.submit(result{Records: c.records}, s.validateCommit("g", by, c.records), func(err error) { s.print(protocol.Code(err), "ok") })
 	case "fetch":
-		s.print(protocol.Code(s.validateFetch(&kmsg.OffsetFetchRequestGroup{Group: "g", MemberID: &who, MemberEpoch: epoch})), "ok")
+		s.print(protocol.Code(s.validateFetch(&kmsg.OffsetFetchRequestGroup{Group: "g", MemberID: &member, MemberEpoch: epoch})), "ok")
 	case "delete":
 		send(&kmsg.DeleteGroupsRequest{Groups: []string{"g"}})
 	case "topic":
 		n, _ := strconv.Atoi(s.word(1))
-		s.topic(who, idOfName(who), n)
+		s.topic(member, idOfName(member), n)
 	case "set":
-		s.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: who, Value: new(s.word(1))})
+		s.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: member, Value: new(s.word(1))})
 	case "broker":
-		s.configure(map[string]string{who: s.word(1)})
+		s.configure(map[string]string{member: s.word(1)})
 	case "advance":
-		by, _ := time.ParseDuration(who)
+		by, _ := time.ParseDuration(member)
 		s.advance(by)
 	case "resolve":
-		if who == "lost" {
+		if member == "lost" {
 			s.queries = nil
 		}
 		s.resolve()
@@ -114,9 +118,9 @@ func (s *consumerScript) command(t *testing.T) {
 	}
 }
 
-func (s *consumerScript) heartbeatRequest(who string, epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
+func (s *consumerScript) heartbeatRequest(member string, epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
 	req := &kmsg.ConsumerGroupHeartbeatRequest{
-		Version: 1, Group: "g", MemberID: who, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, InstanceID: s.text("instance"),
+		Version: 1, Group: "g", MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, InstanceID: s.text("instance"),
 		SubscribedTopicNames: s.list("topics"), SubscribedTopicRegex: s.text("regex"), ServerAssignor: s.text("assignor"),
 	}
 	if s.d.HasArg("owns") {
@@ -125,18 +129,18 @@ func (s *consumerScript) heartbeatRequest(who string, epoch int32) *kmsg.Consume
 	return req
 }
 
-func (s *consumerScript) answered(who string, resp kmsg.Response) {
+func (s *consumerScript) printResponse(member string, resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.ConsumerGroupHeartbeatResponse:
-		said := fmt.Sprintf("epoch %d, again in %d ms", resp.MemberEpoch, resp.HeartbeatIntervalMillis)
+		text := fmt.Sprintf("epoch %d, again in %d ms", resp.MemberEpoch, resp.HeartbeatIntervalMillis)
 		if resp.Assignment != nil {
-			said += ", assigned " + showPartitions(assignedIn(resp))
+			text += ", assigned " + showPartitions(assignedIn(resp))
 		}
-		if s.print(resp.ErrorCode, said); resp.ErrorCode == 0 {
-			s.epochs[who] = resp.MemberEpoch
+		if s.print(resp.ErrorCode, text); resp.ErrorCode == 0 {
+			s.epochs[member] = resp.MemberEpoch
 		}
 	case *kmsg.JoinGroupResponse:
-		s.classicIDs[who], s.epochs[who] = resp.MemberID, resp.Generation
+		s.classicIDs[member], s.epochs[member] = resp.MemberID, resp.Generation
 		s.print(resp.ErrorCode, fmt.Sprintf("%s has joined generation %d, leader %q", resp.MemberID, resp.Generation, resp.LeaderID))
 	case *kmsg.SyncGroupResponse:
 		s.print(resp.ErrorCode, "assigned "+showPartitions(syncedIn(resp)))
@@ -147,11 +151,11 @@ func (s *consumerScript) answered(who string, resp kmsg.Response) {
 	}
 }
 
-func (s *consumerScript) print(code int16, otherwise string) {
+func (s *consumerScript) print(code int16, fallback string) {
 	if code != 0 {
-		otherwise = kerr.TypedErrorForCode(code).Message
+		fallback = kerr.TypedErrorForCode(code).Message
 	}
-	fmt.Fprintln(&s.out, otherwise)
+	fmt.Fprintln(&s.out, fallback)
 }
 
 func (s *consumerScript) show(record Record) string {
@@ -183,7 +187,7 @@ func (s *consumerScript) show(record Record) string {
 	}
 }
 
-// word returns one of the arguments without a value.
+// word returns the positional argument with the given index.
 func (s *consumerScript) word(index int) string {
 	for _, arg := range s.d.CmdArgs {
 		if len(arg.Vals) == 0 {
@@ -211,12 +215,12 @@ func (s *consumerScript) text(key string) *string {
 	return nil
 }
 
-func (s *consumerScript) number(key string, otherwise int32) int32 {
+func (s *consumerScript) number(key string, fallback int32) int32 {
 	if text := s.text(key); text != nil {
 		n, _ := strconv.Atoi(*text)
 		return int32(n)
 	}
-	return otherwise
+	return fallback
 }
 
 func (s *consumerScript) partitions(names []string) (a common.Assignment) {
@@ -237,12 +241,11 @@ func showPartitions(a common.Assignment) string {
 	return fmt.Sprint(names)
 }
 
-// An idle member costs its coordinator next to nothing.
 func TestIdleConsumerHeartbeatAllocatesNothing(t *testing.T) {
-	r := newConsumerRig(nil)
+	r := newConsumerHarness(nil)
 	r.topic("t", idOfName("t"), 100)
 	req := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "a", SubscribedTopicNames: []string{"t"}, Topics: reportOf(nil)}
-	r.ask("", req, nil)
+	r.request("", req, nil)
 	r.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: new("50000")})
 	r.storeAll()
 	req = &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "a", MemberEpoch: 2, RebalanceTimeoutMillis: -1}
@@ -257,12 +260,13 @@ func TestIdleConsumerHeartbeatAllocatesNothing(t *testing.T) {
 			t.Fatal(err, len(res.Records))
 		}
 	}); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want 0", n)
 	}
 }
 
-// All names are sorted whenever one comes or goes, while other groups wait.
-func TestMembersCannotPileUpNamesOfTopics(t *testing.T) {
+// A group sorts its topic names on every subscription change, which blocks other groups, so their number must be
+// limited.
+func TestSubscribedTopicsPerGroupAreLimited(t *testing.T) {
 	names := func(prefix string) (topics []string) {
 		for i := range 26_000 {
 			topics = append(topics, fmt.Sprint(prefix, i))
@@ -278,13 +282,13 @@ func TestMembersCannotPileUpNamesOfTopics(t *testing.T) {
 		"JoinGroup": {join("a", t1), classicJoin(3, "", t2, nil)},
 		"upgrade":   {classicJoin(3, "", t1, nil), classicJoin(3, "", t2, nil), join("a", []string{})},
 	} {
-		r := newConsumerRig(nil)
+		r := newConsumerHarness(nil)
 		for _, req := range requests {
-			r.ask("", req, nil)
+			r.request("", req, nil)
 			r.storeAll()
 		}
 		if n := r.groups["g"].size(); n != len(requests)-1 {
-			t.Errorf("%s: %d members; all but the last should be", name, n)
+			t.Errorf("%s: got %d members, want every request but the last to be admitted", name, n)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -16,47 +17,49 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-var consumerSeeds = flag.Uint64("consumer-seeds", 100, "the number of histories of TestConsumerSimulation")
+var consumerSeeds = flag.Uint64("consumer-seeds", 0, "number of seeds for TestConsumerSimulation; 0 selects the default of the test tier")
 
-// consumerWorld is one group whose clients, of both protocols, come, go, die and lose answers, while
-// topics change, writes fail, and coordinators hand over a compacted log.
-type consumerWorld struct {
-	*consumerRig
+// consumerSim simulates one group with clients of both protocols. Clients join, leave, crash and lose responses, while
+// topics change, writes fail, and the coordinator fails over with a compacted log.
+type consumerSim struct {
+	*consumerHarness
 	*rand.Rand
 	t         *testing.T
 	consumers []*modelConsumer
-	// classics is how many of ten new consumers speak that protocol.
+	// classics is the number of new consumers, out of ten, that use the classic protocol.
 	classics int
-	// most is how many consumers there may be.
-	most     int
-	settings map[string]string
-	healed   bool
-	deleted  map[string]byte
-	// leaderBehind says that the leader of a classic group has reason to assign again.
+	// maxConsumers limits the number of live consumers.
+	maxConsumers  int
+	settings      map[string]string
+	faultsStopped bool
+	deleted       map[string]byte
+	// leaderBehind indicates that the leader of a classic group needs to compute a new assignment.
 	leaderBehind bool
 }
 
-// No partition is ever consumed by two members; the log says what the coordinator knows; and after
-// the trouble the group gets stable, with an owner for every partition, and can be deleted without a trace.
+// The test checks that no partition ever has two owners and that the log matches the coordinator's state. After faults
+// stop, the group must become stable with an owner for every partition, and must leave no records behind when it
+// expires.
 func TestConsumerSimulation(t *testing.T) {
-	for seed := range *consumerSeeds {
+	for seed := range cmp.Or(*consumerSeeds, testtier.Pick[uint64](20, 100)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := &consumerWorld{t: t, Rand: rand.New(rand.NewPCG(seed, 0)), deleted: map[string]byte{}}
+			w := &consumerSim{t: t, Rand: rand.New(rand.NewPCG(seed, 0)), deleted: map[string]byte{}}
 			w.settings = map[string]string{
 				"group.consumer.migration.policy": w.oneOf("bidirectional", "bidirectional", "upgrade"),
 				"group.consumer.assignors":        w.oneOf("uniform,range", "range,uniform"), "group.initial.rebalance.delay.ms": w.oneOf("0", "3000"),
 				"group.consumer.session.timeout.ms": w.oneOf("6000", "45000"), "group.consumer.min.session.timeout.ms": "6000",
 			}
-			w.consumerRig = newConsumerRig(w.settings)
-			w.classics, w.most = 4*w.IntN(3), 2+w.IntN(8)
+			w.consumerHarness = newConsumerHarness(w.settings)
+			w.classics, w.maxConsumers = 4*w.IntN(3), 2+w.IntN(8)
 			w.topic("t0", idOfName("t0"), 6)
 			for range 100 + w.IntN(900) {
-				w.trouble()
+				w.randomStep()
 				w.checkOwners()
 			}
-			w.heal()
+			w.stopFaults()
 			w.checkLog()
 			w.checkNothingIsLeft()
 			if w.errors.Len() > 0 {
@@ -66,21 +69,22 @@ func TestConsumerSimulation(t *testing.T) {
 	}
 }
 
-// A storm of members is through in the time in which Kafka's first one learns of the second.
-func TestConsumerStorm(t *testing.T) {
-	w := &consumerWorld{t: t, consumerRig: newConsumerRig(nil), healed: true}
+// A group that 500 members join at once must become stable within two seconds, which is less than one default heartbeat
+// interval.
+func TestConsumerGroupStabilizesQuicklyAfterMassJoin(t *testing.T) {
+	w := &consumerSim{t: t, consumerHarness: newConsumerHarness(nil), faultsStopped: true}
 	w.topic("t0", idOfName("t0"), 1000)
-	for began := w.now; len(w.consumers) < 500 || w.unsettled() != ""; w.advance(50 * time.Millisecond) {
+	for start := w.now; len(w.consumers) < 500 || w.unsettled() != ""; w.advance(50 * time.Millisecond) {
 		for range min(50, 500-len(w.consumers)) {
-			w.consumers = append(w.consumers, &modelConsumer{w: w, id: w.nextID(), topics: []string{"t0"}, timeoutMs: 60_000, unsure: true})
+			w.consumers = append(w.consumers, &modelConsumer{w: w, id: w.nextID(), topics: []string{"t0"}, timeoutMs: 60_000, needsResync: true})
 		}
 		for _, c := range w.consumers {
-			if c.follow(); c.moved || !c.due.After(w.now) {
+			if c.applyAssignment(); c.ownedChanged || !c.due.After(w.now) {
 				c.step()
 			}
 		}
 		w.storeAll()
-		if w.checkOwners(); w.now.Sub(began) > 2*time.Second {
+		if w.checkOwners(); w.now.Sub(start) > 2*time.Second {
 			w.fail("%s", w.unsettled())
 		}
 	}
@@ -91,7 +95,7 @@ func TestConsumerStorm(t *testing.T) {
 	}
 }
 
-func (w *consumerWorld) fail(format string, args ...any) {
+func (w *consumerSim) fail(format string, args ...any) {
 	var b strings.Builder
 	for _, r := range w.stored[max(len(w.stored)-40, 0):] {
 		fmt.Fprintln(&b, new(consumerScript).show(r))
@@ -102,11 +106,11 @@ func (w *consumerWorld) fail(format string, args ...any) {
 	w.t.Fatalf("violation: %s, after\n%s", fmt.Sprintf(format, args...), &b)
 }
 
-func (w *consumerWorld) oneOf(words ...string) string { return words[w.IntN(len(words))] }
+func (w *consumerSim) oneOf(words ...string) string { return words[w.IntN(len(words))] }
 
-func (w *consumerWorld) loses() bool { return !w.healed && w.IntN(20) == 0 }
+func (w *consumerSim) dropsMessage() bool { return !w.faultsStopped && w.IntN(20) == 0 }
 
-func (w *consumerWorld) trouble() {
+func (w *consumerSim) randomStep() {
 	if len(w.consumers) == 0 {
 		w.start()
 	}
@@ -114,29 +118,29 @@ func (w *consumerWorld) trouble() {
 	switch c, n := w.consumers[i], w.IntN(200); {
 	case n < 87:
 		c.step()
-	case n < 88: // An operator puts it out.
+	case n < 88: // An operator removes the member.
 		out := kmsg.LeaveGroupRequestMember{MemberID: c.id}
 		if c.instance != nil {
 			out = kmsg.LeaveGroupRequestMember{InstanceID: c.instance}
 		}
-		w.ask("operator", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{out}}, nil)
+		w.request("operator", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{out}}, nil)
 	case n < 89:
-		w.ask("operator", &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, nil)
+		w.request("operator", &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, nil)
 	case n < 90:
 		w.advance(time.Duration(w.IntN(40)) * time.Second)
 	case n < 110:
-		c.follow()
+		c.applyAssignment()
 	case n < 150:
 		w.storeAll()
 	case n < 155:
 		w.store(some)
 	case n < 159:
-		w.takeBack(some)
+		w.rollBack(some)
 	case n < 174:
 		w.advance(time.Duration(w.IntN(3000)) * time.Millisecond)
 	case n < 180:
 		w.resolve()
-	case n < 186 && len(w.consumers) < w.most:
+	case n < 186 && len(w.consumers) < w.maxConsumers:
 		w.start()
 	case n < 192:
 		if w.consumers = slices.Delete(w.consumers, i, i+1); n < 191 {
@@ -154,18 +158,18 @@ func (w *consumerWorld) trouble() {
 		w.setPolicy(w.oneOf("bidirectional", "bidirectional", "upgrade", "downgrade"))
 		w.stored = w.compacted(func() bool { return w.IntN(3) == 0 })
 		w.failover(some)
-		for _, c := range w.consumers { // Its sync finds no coordinator.
-			c.joined, c.unsure = nil, c.unsure || c.joined != nil
+		for _, c := range w.consumers { // The failover makes the consumer's next SyncGroup fail.
+			c.joined, c.needsResync = nil, c.needsResync || c.joined != nil
 		}
 	}
 }
 
-func (w *consumerWorld) setPolicy(policy string) {
+func (w *consumerSim) setPolicy(policy string) {
 	w.settings["group.consumer.migration.policy"] = policy
 	w.configure(w.settings)
 }
 
-func (w *consumerWorld) start() {
+func (w *consumerSim) start() {
 	c := &modelConsumer{w: w, classic: w.IntN(10) < w.classics, eager: w.IntN(2) == 0, version: int16(w.IntN(10)), timeoutMs: 5000 + w.Int32N(60_000), sessionMs: 6000 + w.Int32N(50_000)}
 	c.protocols = strings.Fields(w.oneOf("turns other", "turns other", "other turns"))
 	if !c.classic {
@@ -177,22 +181,22 @@ func (w *consumerWorld) start() {
 	instance := w.oneOf("i", "j", "", "")
 	if instance != "" && !slices.ContainsFunc(w.consumers, func(c *modelConsumer) bool { return c.instance != nil && *c.instance == instance }) {
 		c.instance, c.version = &instance, max(c.version, 5)
-		w.leaderBehind = w.leaderBehind || c.classic // A classic group does not look at what it subscribes to.
+		w.leaderBehind = w.leaderBehind || c.classic // A classic group ignores the subscription of a returning static member.
 	}
 	w.subscribe(c)
 	w.consumers = append(w.consumers, c)
 }
 
-func (w *consumerWorld) subscribe(c *modelConsumer) {
-	if c.topics, c.unsure = strings.Fields(w.oneOf("t0", "t0", "t0 t1", "t1 t2 u0", "")), true; !c.classic {
+func (w *consumerSim) subscribe(c *modelConsumer) {
+	if c.topics, c.needsResync = strings.Fields(w.oneOf("t0", "t0", "t0 t1", "t1 t2 u0", "")), true; !c.classic {
 		c.regex = w.oneOf("", "", "", "t.", ".0", "none")
 	}
 }
 
-func (w *consumerWorld) changeTopic() {
+func (w *consumerSim) changeTopic() {
 	name := w.oneOf("t0", "t1", "t2", "u0")
 	switch t := w.image.Topic(name); {
-	case w.deleted[name] > 0 && w.classics > 0: // The model's classic members take a name for an id.
+	case w.deleted[name] > 0 && w.classics > 0: // Do not re-create the topic, because the simulated classic members derive topic IDs from names.
 	case t == nil:
 		id := idOfName(name)
 		id[len(id)-1] = w.deleted[name]
@@ -206,12 +210,13 @@ func (w *consumerWorld) changeTopic() {
 	w.leaderBehind = true
 }
 
-// checkOwners looks at what clients believe. One that was put out can commit nothing, and does not count.
-func (w *consumerWorld) checkOwners() {
+// checkOwners verifies that no two clients believe they own the same partition. It ignores removed members, which
+// cannot commit offsets.
+func (w *consumerSim) checkOwners() {
 	owners := map[common.Partition]string{}
 	for _, c := range w.consumers {
 		if !w.isMember(c) {
-			c.unsure = c.unsure || len(c.owned) > 0
+			c.needsResync = c.needsResync || len(c.owned) > 0
 			c.abandon()
 		}
 		for _, p := range c.owned {
@@ -224,28 +229,28 @@ func (w *consumerWorld) checkOwners() {
 	}
 }
 
-// checkCommit sees that a member may commit what it owns, in the epoch it knows (KIP-1251).
-func (w *consumerWorld) checkCommit(c *modelConsumer, p common.Partition) {
+// checkCommit verifies that a member can commit an owned partition with the last epoch that it received (KIP-1251).
+func (w *consumerSim) checkCommit(c *modelConsumer, p common.Partition) {
 	record := OffsetCommit{Key: offset.Key{Partition: p.Index}, Value: &offset.Committed{TopicID: p.TopicID}}
 	if err := w.validateCommit("g", common.Commit{MemberID: c.id, MemberEpoch: c.epoch, Version: 9}, []Record{record}); err != nil && !c.classic {
 		w.fail("%s may not commit %s: %v", c.id, showPartitions(common.Assignment{p}), err)
 	}
 }
 
-func (w *consumerWorld) isMember(c *modelConsumer) bool {
+func (w *consumerSim) isMember(c *modelConsumer) bool {
 	if g, ok := w.groups["g"].(classicGroup); ok {
 		roster := g.Roster()
-		missed := c.instance != nil && c.epoch < roster.Generation && g.State() != classic.PreparingRebalance // It stays, and the others go on.
+		missed := c.instance != nil && c.epoch < roster.Generation && g.State() != classic.PreparingRebalance // A static member that missed a rebalance stays in the group but has lost its partitions.
 		return !missed && slices.ContainsFunc(roster.Members, func(m classic.RosterMember) bool { return m.ID == c.id })
 	}
-	g := w.Shard.consumers("g")
+	g := w.Shard.consumerGroup("g")
 	return g != nil && g.Members[c.id] != nil
 }
 
-// checkLog compares what readers see with what the log says, whole and compacted.
-func (w *consumerWorld) checkLog() {
+// checkLog compares the committed state with the state replayed from both the full and the compacted log.
+func (w *consumerSim) checkLog() {
 	view := func(s *Shard) string {
-		g := s.consumers("g")
+		g := s.consumerGroup("g")
 		if g == nil {
 			return ""
 		}
@@ -264,17 +269,17 @@ func (w *consumerWorld) checkLog() {
 	}
 }
 
-// heal lets all go well for longer than the dead are waited for.
-func (w *consumerWorld) heal() {
-	w.healed = true
+// stopFaults runs the group without faults for longer than any session timeout, and checks that it becomes stable.
+func (w *consumerSim) stopFaults() {
+	w.faultsStopped = true
 	w.setPolicy(w.oneOf("bidirectional", "upgrade"))
 	for second := range 300 {
 		_, isClassic := w.groups["g"].(classicGroup)
 		again := isClassic && w.leaderBehind && second >= 200 && second%20 == 0
 		w.leaderBehind = w.leaderBehind && !again
 		for _, c := range w.consumers {
-			c.unsure = c.unsure || again
-			c.follow()
+			c.needsResync = c.needsResync || again
+			c.applyAssignment()
 			c.step()
 		}
 		w.resolve()
@@ -287,8 +292,8 @@ func (w *consumerWorld) heal() {
 	}
 }
 
-// unsettled says what keeps the group from being at rest, if anything.
-func (w *consumerWorld) unsettled() string {
+// unsettled returns the reason why the group is not yet stable, or "" if it is.
+func (w *consumerSim) unsettled() string {
 	if g := w.groups["g"]; g.state() != "Stable" || g.size() != len(w.consumers) {
 		return fmt.Sprintf("the %s group is %s with %d members", g.groupType(), g.state(), g.size())
 	}
@@ -306,15 +311,15 @@ func (w *consumerWorld) unsettled() string {
 	return ""
 }
 
-func (w *consumerWorld) checkNothingIsLeft() {
+func (w *consumerSim) checkNothingIsLeft() {
 	w.advance(time.Hour)
 	w.storeAll()
 	for _, r := range w.compacted(func() bool { return true }) {
 		if _, value := (codec{}).Encode(r); value != nil {
-			w.fail("%s is left", new(consumerScript).show(r))
+			w.fail("record %s remains in the compacted log", new(consumerScript).show(r))
 		}
 	}
 	if w.timers.Len() != 1 {
-		w.fail("%d timers are left beside the one that cleans up", w.timers.Len()-1)
+		w.fail("%d timers remain besides the cleanup timer", w.timers.Len()-1)
 	}
 }

@@ -1,22 +1,21 @@
-// Package group is the group coordinator: who is in a group, what each member
-// consumes, and how far the group has got.
+// Package group implements the group coordinator. It manages group membership, partition assignments and committed
+// offsets.
 //
-// A group lives in the partition of __consumer_offsets that its id hashes to,
-// on the broker that leads it. There a Shard holds all groups of the partition,
-// of whatever type, and their offsets; it is a pure state machine that a
-// coordinator.Runtime loads, runs and unloads. Service is the door: one method
-// per API, which takes and returns the wire's messages and blocks its caller
-// until the outcome is committed (JoinGroup: until the rebalance is through).
+// Each group ID hashes to a partition of __consumer_offsets, and the leader of that partition coordinates the group. A
+// Shard holds the groups of one partition, of all types, and their offsets. It is a deterministic state machine that a
+// coordinator.Runtime loads, runs and unloads. Service is the entry point. It has one method per API, which takes and
+// returns wire messages and blocks until the outcome is committed. JoinGroup blocks until the join phase of the
+// rebalance ends.
 //
-// What always holds: the state is that of the log; what a client was told
-// survives a failover of the coordinator; what is committed can be read at once;
-// of a group deleted or expired nothing is left in the compacted topic; whatever
-// a client does, or finds broken, costs at most its group.
+// Invariants:
 //
-// Sub-packages: classic (the classic protocol), modern (what the groups that the
-// coordinator assigns for have in common), consumer, share and streams (these
-// groups), offset (committed offsets).
+//   - The state matches the log, and any state reported to a client survives a coordinator failover.
+//   - Committed state can be read without waiting.
+//   - A deleted or expired group leaves no records in the compacted topic.
+//   - A misbehaving client, or a bug that it triggers, affects only that client's group.
 //
-// In Apache Kafka: GroupCoordinatorService, GroupCoordinatorShard,
-// GroupMetadataManager, GroupCoordinatorRecordSerde.
+// The sub-packages are classic (the classic protocol), consumer, share and streams (the "modern" group types, for which
+// the coordinator computes assignments), common (code that the modern types share) and offset (committed offsets).
+//
+// In Apache Kafka: GroupCoordinatorService, GroupCoordinatorShard, GroupMetadataManager, GroupCoordinatorRecordSerde.
 package group

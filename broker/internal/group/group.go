@@ -16,32 +16,32 @@ import (
 // Type is the protocol of a group.
 type Type string
 
-// Classic is the type of groups whose members assign the work themselves.
+// Classic is the type of groups whose members compute their own assignment.
 const Classic Type = "classic"
 
-// group is what a shard needs of a group of any type.
+// group is the shard's interface to a group of any type.
 type group interface {
 	groupType() Type
-	// state is the state's name as clients see it.
+	// state returns the name of the group's state as reported to clients.
 	state() string
 	protocolType() string
-	// size is the number of members.
+	// size returns the number of members.
 	size() int
 	// isEmpty reports whether the group has no members and may be deleted.
 	isEmpty() bool
-	// subscribed reports whether a member consumes the topic; true when in doubt.
+	// subscribed reports whether any member subscribes to the topic. It returns true if the subscriptions are unknown.
 	subscribed(topic string) bool
-	// expiry says when the group's offsets expire.
+	// expiry returns the expiration policy for the group's offsets.
 	expiry() offset.Expiry
 	validateCommit(c common.Commit) error
 	validateDelete() *kerr.Error
 	validateOffsetDelete() *kerr.Error
-	// tombstones are the records that delete the group from the log.
+	// tombstones returns the records that delete the group from the log.
 	tombstones() []Record
 	Observe(now time.Time) observed.Group
 }
 
-// classicGroup makes a classic.Group a group.
+// classicGroup adapts a classic.Group to the group interface.
 type classicGroup struct{ *classic.Group }
 
 func (g classicGroup) groupType() Type { return Classic }
@@ -67,8 +67,9 @@ func (g classicGroup) validateDelete() *kerr.Error { return g.ValidateDelete() }
 
 func (g classicGroup) validateOffsetDelete() *kerr.Error { return g.ValidateOffsetDelete() }
 
-// expiry counts from when the group became empty (KIP-211). A stable consumer
-// group loses what it no longer consumes, a simple one what it no longer commits.
+// expiry returns the offset expiration policy of KIP-211. The offsets of an empty group expire relative to when it
+// became empty. In a stable consumer group, only offsets of unsubscribed topics expire. In a simple group, offsets
+// expire relative to their commit time.
 func (g classicGroup) expiry() offset.Expiry {
 	e := offset.Expiry{InUse: g.Subscribed}
 	switch {
@@ -85,15 +86,18 @@ func (g classicGroup) expiry() offset.Expiry {
 
 func (g classicGroup) tombstones() []Record { return []Record{Metadata{Group: g.ID()}} }
 
-// filter is what ListGroups is asked for; empty sets match everything.
+// filter holds the filters of a ListGroups request. An empty set matches every group.
 type filter struct {
 	states, types map[string]bool
 }
 
-func newFilter(states, types []string) filter { return filter{folded(states), folded(types)} }
+func newFilter(states, types []string) filter {
+	return filter{lowerCaseSet(states), lowerCaseSet(types)}
+}
 
-// folded makes a set, which costs the groups the same however many names a client sends.
-func folded(names []string) map[string]bool {
+// lowerCaseSet builds a set of normalized names, so that matching a group takes constant time however many names a
+// client sends.
+func lowerCaseSet(names []string) map[string]bool {
 	set := make(map[string]bool)
 	for _, name := range names {
 		set[strings.ToLower(strings.TrimSpace(name))] = true
@@ -106,7 +110,7 @@ func (f filter) matches(g group) bool {
 		(len(f.types) == 0 || f.types[strings.ToLower(string(g.groupType()))])
 }
 
-func listed(id string, g group) kmsg.ListGroupsResponseGroup {
+func listEntry(id string, g group) kmsg.ListGroupsResponseGroup {
 	l := kmsg.NewListGroupsResponseGroup()
 	l.Group = id
 	l.ProtocolType = g.protocolType()

@@ -14,20 +14,20 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The types of records in __consumer_offsets: the first two bytes of the key.
+// These are record types in __consumer_offsets. The type is the first two bytes of the key.
 const (
 	legacyOffsetCommitType int16 = 0
 	offsetCommitType       int16 = 1
 	groupMetadataType      int16 = 2
 )
 
-// Versions of the values.
+// These are the versions of record values.
 const (
-	// maxValueVersion is the newest we can read, of both types.
+	// maxValueVersion is the newest supported version of offset commit and group metadata values.
 	maxValueVersion = 4
-	// offsetValueVersion has the topic id.
+	// offsetValueVersion is the offset commit version that includes the topic ID.
 	offsetValueVersion = 4
-	// expiringOffsetValueVersion is the only one with an expire timestamp.
+	// expiringOffsetValueVersion is the only offset commit version that includes an expiration timestamp.
 	expiringOffsetValueVersion = 1
 )
 
@@ -37,12 +37,12 @@ const (
 //	value: version int16 | fields (none for a tombstone)
 type Record interface{ isRecord() }
 
-// OffsetCommit says what a group has committed; a nil Value is a tombstone.
+// OffsetCommit is the record of a group's committed offset for one partition. A nil Value is a tombstone.
 type OffsetCommit struct {
 	offset.Key
 	Value *offset.Committed
 
-	// encoded is what Encode gives, if that was worked out before.
+	// encoded optionally caches the result of Encode.
 	encoded struct{ key, value []byte }
 }
 
@@ -52,7 +52,7 @@ type Metadata struct {
 	Group string
 	Value *kmsg.GroupMetadataValue
 
-	// live is the group that wants to be stored; nil in what was read.
+	// live is the in-memory group that produced the record. It is nil in records read from the log.
 	live *classic.Group
 }
 
@@ -60,7 +60,8 @@ type Metadata struct {
 type Modern struct {
 	common.Record
 
-	// live is the group that has decided it, and may not exist without it; nil in what was read.
+	// live is the in-memory group that produced the record, which may be the group's first. It is nil in records read
+	// from the log.
 	live common.Group
 }
 
@@ -90,7 +91,7 @@ func (codec) Encode(r Record) (key, value []byte) {
 	case Modern:
 		return kindOf(r.Type).Formats[r.Type].Encode(r.Record)
 	default:
-		panic(fmt.Sprintf("record of type %T", r)) // the interface is closed.
+		panic(fmt.Sprintf("unexpected record type %T", r)) // Record has no other implementations.
 	}
 }
 
@@ -114,7 +115,7 @@ func encodeOffset(c *offset.Committed) []byte {
 
 func (codec) Decode(key, value []byte) (Record, error) {
 	if len(key) < 2 {
-		return nil, fmt.Errorf("key of %d bytes", len(key))
+		return nil, fmt.Errorf("record key is too short (%d bytes)", len(key))
 	}
 	switch t := int16(binary.BigEndian.Uint16(key)); t {
 	case legacyOffsetCommitType, offsetCommitType:
@@ -134,7 +135,7 @@ func (codec) Decode(key, value []byte) (Record, error) {
 func decodeOffset(key, value []byte) (Record, error) {
 	var k kmsg.OffsetCommitKey
 	if err := k.ReadFrom(key); err != nil {
-		return nil, fmt.Errorf("key of an offset commit: %w", err)
+		return nil, fmt.Errorf("decode offset commit key: %w", err)
 	}
 	r := OffsetCommit{Key: offset.Key{Group: k.Group, Topic: k.Topic, Partition: k.Partition}}
 	if value == nil {
@@ -145,7 +146,7 @@ func decodeOffset(key, value []byte) (Record, error) {
 	}
 	v := kmsg.NewOffsetCommitValue()
 	if err := v.ReadFrom(value); err != nil {
-		return nil, fmt.Errorf("value of an offset commit: %w", err)
+		return nil, fmt.Errorf("decode offset commit value: %w", err)
 	}
 	r.Value = &offset.Committed{
 		Offset:          kafka.Offset(v.Offset),
@@ -167,7 +168,7 @@ func decodeOffset(key, value []byte) (Record, error) {
 func decodeGroup(key, value []byte) (Record, error) {
 	var k kmsg.GroupMetadataKey
 	if err := k.ReadFrom(key); err != nil {
-		return nil, fmt.Errorf("key of a group's metadata: %w", err)
+		return nil, fmt.Errorf("decode group metadata key: %w", err)
 	}
 	r := Metadata{Group: k.Group}
 	if value == nil {
@@ -178,20 +179,19 @@ func decodeGroup(key, value []byte) (Record, error) {
 	}
 	v := kmsg.NewGroupMetadataValue()
 	if err := v.ReadFrom(value); err != nil {
-		return nil, fmt.Errorf("value of a group's metadata: %w", err)
+		return nil, fmt.Errorf("decode group metadata value: %w", err)
 	}
 	r.Value = &v
 	return r, nil
 }
 
-// checkVersion refuses what a version we do not know has written: nobody can
-// tell what it says.
+// checkVersion rejects a value with an unknown version, which cannot be interpreted safely.
 func checkVersion(value []byte) error {
 	if len(value) < 2 {
-		return errors.New("value without version")
+		return errors.New("record value has no version")
 	}
 	if v := int16(binary.BigEndian.Uint16(value)); v < 0 || v > maxValueVersion {
-		return fmt.Errorf("value of version %d, this broker knows 0 to %d", v, maxValueVersion)
+		return fmt.Errorf("unsupported value version %d; this broker supports 0 to %d", v, maxValueVersion)
 	}
 	return nil
 }

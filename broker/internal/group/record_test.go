@@ -76,7 +76,7 @@ func goldenGroup(adjust func(*kmsg.GroupMetadataValue)) Metadata {
 	return Metadata{Group: "group", Value: &v}
 }
 
-func TestRecordsAreThoseOfKafka(t *testing.T) {
+func TestRecordEncodingMatchesKafka(t *testing.T) {
 	records := map[string]Record{
 		"offset-with-topic-id": goldenOffset(func(*offset.Committed) {}),
 		"offset-without-topic-id": goldenOffset(func(c *offset.Committed) {
@@ -106,12 +106,12 @@ func TestRecordsAreThoseOfKafka(t *testing.T) {
 			t.Errorf("%s:\n got %x %x\nwant %x %x", name, key, value, want.key, want.value)
 		}
 		if (value == nil) != (golden[name].value == nil) {
-			t.Errorf("%s: a tombstone and an empty value are mixed up", name)
+			t.Errorf("%s: got a tombstone instead of an empty value, or the reverse", name)
 		}
 	}
 }
 
-func TestRecordsOfAllVersionsAreRead(t *testing.T) {
+func TestAllRecordVersionsAreDecoded(t *testing.T) {
 	old := func(c *offset.Committed) { c.LeaderEpoch, c.TopicID = kafka.NoLeaderEpoch, kafka.UUID{} }
 	version := func(version int16, adjust func(v *kmsg.GroupMetadataValue, m *kmsg.GroupMetadataValueMember)) Record {
 		return goldenGroup(func(v *kmsg.GroupMetadataValue) {
@@ -154,7 +154,7 @@ func TestRecordsOfAllVersionsAreRead(t *testing.T) {
 }
 
 func TestRecordsOfUnknownTypesAreSkipped(t *testing.T) {
-	for _, recordType := range []byte{9, 18, 100} { // Two are retired.
+	for _, recordType := range []byte{9, 18, 100} { // Kafka has retired types 9 and 18.
 		if _, err := (codec{}).Decode([]byte{0, recordType, 0, 1, 'g'}, nil); !errors.Is(err, coordinator.ErrUnknownRecord) {
 			t.Errorf("type %d: %v, want ErrUnknownRecord", recordType, err)
 		}
@@ -173,7 +173,7 @@ func FuzzDecodeRecord(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// Whatever can be read can be replayed, and survives being written again.
+		// Any record that decodes must be replayable and must survive a round trip.
 		s := testShard(t)
 		s.Replay(0, coordinator.NoProducer, r)
 		s.Loaded(time.Unix(0, 0))

@@ -8,54 +8,55 @@ import (
 	"moldau.dev/moldau/broker/internal/group/consumer"
 )
 
-// resolver finds the topics of regular expressions, which with many topics takes too long for an
-// event loop. Each group has one at a time, and groups take turns: an expensive one delays only its own.
+// resolver matches subscription regular expressions against topic names in the background, because with many topics
+// that is too slow for an event loop. Each group has at most one query in progress. Queries run in round-robin time
+// slices, so an expensive expression delays only its own group.
 type resolver struct {
-	// turns has room for all of groups, so that nobody waits to put one in.
-	turns chan resolution
+	// queue has capacity for every entry of groups, so a send never blocks.
+	queue chan resolution
 
-	// mu guards groups: those whose expression waits, has its turn, or is being stored.
+	// mu guards groups, the set of groups whose query is queued, running or being stored.
 	mu     sync.Mutex
 	groups map[string]bool
 }
 
-// resolution is a query, with the rights of the member that has caused it.
+// resolution is a query together with the topic permissions of the member that triggered it.
 type resolution struct {
 	*consumer.Query
 	visible func(topic string) bool
 }
 
 const (
-	maxResolutions = 1024
-	resolverTurn   = 10 * time.Millisecond
+	maxResolutions    = 1024
+	resolverTimeSlice = 10 * time.Millisecond
 )
 
 func newResolver() *resolver {
-	return &resolver{turns: make(chan resolution, maxResolutions), groups: make(map[string]bool)}
+	return &resolver{queue: make(chan resolution, maxResolutions), groups: make(map[string]bool)}
 }
 
-// add drops what finds no room: the next heartbeat brings it again.
-func (r *resolver) add(one resolution) {
+// add queues a query. It drops the query if the queue is full, and the next heartbeat submits it again.
+func (r *resolver) add(job resolution) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.groups[one.Group] && len(r.groups) < maxResolutions {
-		r.groups[one.Group] = true
-		r.turns <- one
+	if !r.groups[job.Group] && len(r.groups) < maxResolutions {
+		r.groups[job.Group] = true
+		r.queue <- job
 	}
 }
 
-// run is one background thread, until ctx ends. store must not block.
+// run processes queries until ctx is done. store must not block.
 func (r *resolver) run(ctx context.Context, store func(q *consumer.Query, done func())) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case one := <-r.turns:
-			began := time.Now()
-			if one.Resolve(one.visible, func() bool { return time.Since(began) >= resolverTurn }) {
-				store(one.Query, func() { r.forget(one.Group) })
+		case job := <-r.queue:
+			start := time.Now()
+			if job.Resolve(job.visible, func() bool { return time.Since(start) >= resolverTimeSlice }) {
+				store(job.Query, func() { r.forget(job.Group) })
 			} else {
-				r.turns <- one
+				r.queue <- job
 			}
 		}
 	}

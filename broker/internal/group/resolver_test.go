@@ -12,10 +12,10 @@ import (
 	"moldau.dev/moldau/broker/internal/group/grouptest"
 )
 
-func TestSlowRegularExpressionsCostOnlyTheirGroups(t *testing.T) {
+func TestSlowRegexDelaysOnlyItsOwnGroup(t *testing.T) {
 	const topics, slow = 100, 20 * time.Millisecond
 	options := grouptest.Options{Settings: []string{"group.coordinator.background.threads=1", "group.consumer.assignment.interval.ms=0"}}
-	grouptest.Run(t, options, func(s *grouptest.Stage) {
+	grouptest.Run(t, options, func(s *grouptest.Harness) {
 		for i := range topics {
 			s.Topic(fmt.Sprint("t", i), 1)
 		}

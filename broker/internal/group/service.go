@@ -21,26 +21,25 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Client is who sends a request: its client id and its host as "/127.0.0.1".
+// Client identifies the sender of a request by client ID and host. The host has the form "/127.0.0.1".
 type Client = classic.Client
 
 // Options configures a Service. Log, Config and Logger are required.
 type Options struct {
 	NodeID kafka.NodeID
 	Log    coordinator.Log
-	// Config returns the configuration, of which parts may change while it runs.
+	// Config returns the current configuration, parts of which are dynamic.
 	Config func() Config
 	Logger *slog.Logger
 	// SharePersister is required for share groups.
 	SharePersister SharePersister
-	// MemberIDSuffix makes member ids unique; nil is a random UUID.
+	// MemberIDSuffix returns a suffix that makes a member ID unique. If it is nil, a random UUID is used.
 	MemberIDSuffix func() string
 }
 
-// Service is the group coordinator of this broker. Its methods block until the
-// outcome is committed, and answer with the error codes of Kafka: they give no
-// other error. Requests are not authorised here, and topics of requests must
-// exist. Safe for concurrent use; Run must be running.
+// Service is this broker's group coordinator. Its methods block until the outcome is committed, and report all failures
+// as Kafka error codes. The caller must authorize requests and check that their topics exist. Service is safe for
+// concurrent use, and Run must be running.
 type Service struct {
 	opts       Options
 	runtime    *coordinator.Runtime[*Shard, Record]
@@ -49,7 +48,7 @@ type Service struct {
 	rebalances map[*common.Kind]*atomic.Int64
 }
 
-// NewService returns a coordinator of no partition.
+// NewService returns a Service that coordinates no partitions yet.
 func NewService(opts Options) *Service {
 	if opts.MemberIDSuffix == nil {
 		opts.MemberIDSuffix = randomSuffix
@@ -88,115 +87,116 @@ func (s *Service) Run(ctx context.Context) error {
 	return s.runtime.Run(ctx)
 }
 
-// Offers reports whether group.coordinator.rebalance.protocols has that type of groups.
+// Offers reports whether group.coordinator.rebalance.protocols enables the group type.
 func (s *Service) Offers(t Type) bool {
 	return slices.Contains(s.opts.Config().Broker.RebalanceProtocols, string(t))
 }
 
-// Follow takes over new metadata, after the replicas: this broker coordinates the
-// groups of those partitions of __consumer_offsets that it leads.
+// Follow applies a metadata update, which the replica manager must have applied first. This broker coordinates the
+// groups of the __consumer_offsets partitions that it leads.
 func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	s.runtime.Follow(delta, image)
 }
 
-// EndTransaction applies a transaction marker to the offsets committed in the
-// transaction (WriteTxnMarkers on a partition of __consumer_offsets). The errors
-// are those of coordinator.Runtime and of the log. It does not block, and done must not.
+// EndTransaction applies a transaction marker to the offsets committed in that transaction (WriteTxnMarkers for a
+// partition of __consumer_offsets). It does not block. done receives the error from coordinator.Runtime or the log, and
+// must not block.
 func (s *Service) EndTransaction(partition int32, m coordinator.Marker, done func(error)) {
 	s.runtime.EndTransaction(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: partition}, m, done)
 }
 
-// PartitionOf returns the partition of __consumer_offsets that a group lives in.
+// PartitionOf returns the partition of __consumer_offsets that stores a group.
 func (s *Service) PartitionOf(id string) kafka.TopicPartition { return s.runtime.PartitionOf(id) }
 
-// maxProtocols bounds the protocols of a member; clients have one for each of their
-// assignors. A group compares them with those of all others.
+// maxProtocols limits the protocols of one member. Clients send one protocol per assignor, and the group compares them
+// with those of all other members.
 //
-// Differs from Kafka: a million of them keep its coordinator busy for long.
+// Differs from Kafka: Kafka does not limit the protocols in a JoinGroup request, so a million of them stall its
+// coordinator.
 const maxProtocols = 100
 
-// JoinGroup serves the API. It returns when the rebalance is through.
+// JoinGroup handles a JoinGroup request. It returns when the join phase of the rebalance has ended.
 func (s *Service) JoinGroup(ctx context.Context, c Client, req *kmsg.JoinGroupRequest) *kmsg.JoinGroupResponse {
-	refused := func(memberID string, err error) *kmsg.JoinGroupResponse {
-		resp := refuse[*kmsg.JoinGroupResponse](s, req, err)
+	rejected := func(memberID string, err error) *kmsg.JoinGroupResponse {
+		resp := errorResponse[*kmsg.JoinGroupResponse](s, req, err)
 		resp.MemberID = memberID
 		return resp
 	}
 	if req.Group == "" {
-		return refused(req.MemberID, kerr.InvalidGroupID)
+		return rejected(req.MemberID, kerr.InvalidGroupID)
 	}
 	session := millis(req.SessionTimeoutMillis)
 	if c := s.opts.Config(); session < c.MinSessionTimeout || session > c.MaxSessionTimeout {
-		return refused(req.MemberID, kerr.InvalidSessionTimeout)
+		return rejected(req.MemberID, kerr.InvalidSessionTimeout)
 	}
 	if len(req.Protocols) > maxProtocols {
-		return refused(req.MemberID, kerr.InvalidRequest)
+		return rejected(req.MemberID, kerr.InvalidRequest)
 	}
-	// The bytes of a request are the network's, which uses them again when we
-	// return: if ctx ends, that is before the shard has looked at them.
+	// Copy the metadata, because the network layer reuses the request's buffer after this method returns. If ctx is
+	// canceled, that can happen before the shard has read it.
 	for i := range req.Protocols {
 		req.Protocols[i].Metadata = bytes.Clone(req.Protocols[i].Metadata)
 	}
-	answers := make(chan *kmsg.JoinGroupResponse, 1)
-	reply := func(resp *kmsg.JoinGroupResponse) { offer(answers, resp) }
+	responses := make(chan *kmsg.JoinGroupResponse, 1)
+	reply := func(resp *kmsg.JoinGroupResponse) { trySend(responses, resp) }
 	s.runtime.Submit(s.runtime.PartitionOf(req.Group), func(shard *Shard, now now) (result, error) {
 		return shard.joinGroup(now, c, req, reply)
 	}, func(err error) {
 		if err != nil {
-			reply(refused("", err))
+			reply(rejected("", err))
 		}
 	})
 	select {
-	case resp := <-answers:
+	case resp := <-responses:
 		resp.Version = req.Version
 		return resp
 	case <-ctx.Done():
-		return refused(req.MemberID, kerr.CoordinatorNotAvailable)
+		return rejected(req.MemberID, kerr.CoordinatorNotAvailable)
 	}
 }
 
-// SyncGroup serves the API. It returns when the leader's assignment is stored.
+// SyncGroup handles a SyncGroup request. It returns when the leader's assignment has been stored.
 func (s *Service) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
-	refused := func(err error) *kmsg.SyncGroupResponse { return refuse[*kmsg.SyncGroupResponse](s, req, err) }
+	rejected := func(err error) *kmsg.SyncGroupResponse { return errorResponse[*kmsg.SyncGroupResponse](s, req, err) }
 	if req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
-		return refused(kerr.InconsistentGroupProtocol) // mandatory since KIP-559.
+		return rejected(kerr.InconsistentGroupProtocol) // Both fields are required since KIP-559.
 	}
 	if req.Group == "" {
-		return refused(kerr.InvalidGroupID)
+		return rejected(kerr.InvalidGroupID)
 	}
-	for i := range req.GroupAssignment { // See JoinGroup.
+	for i := range req.GroupAssignment { // Copy the assignments, because the network layer reuses the request's buffer.
 		req.GroupAssignment[i].MemberAssignment = bytes.Clone(req.GroupAssignment[i].MemberAssignment)
 	}
-	answers := make(chan *kmsg.SyncGroupResponse, 1)
-	reply := func(resp *kmsg.SyncGroupResponse) { offer(answers, resp) }
+	responses := make(chan *kmsg.SyncGroupResponse, 1)
+	reply := func(resp *kmsg.SyncGroupResponse) { trySend(responses, resp) }
 	s.runtime.Submit(s.runtime.PartitionOf(req.Group), func(shard *Shard, now now) (result, error) {
 		return shard.syncGroup(now, req, reply)
 	}, func(err error) {
 		if err != nil {
-			reply(refused(err))
+			reply(rejected(err))
 		}
 	})
 	select {
-	case resp := <-answers:
+	case resp := <-responses:
 		resp.Version = req.Version
 		return resp
 	case <-ctx.Done():
-		return refused(kerr.CoordinatorNotAvailable)
+		return rejected(kerr.CoordinatorNotAvailable)
 	}
 }
 
-// offer returns the first answer; later ones, of an operation that has timed out
-// meanwhile, have no taker.
-func offer[T any](answers chan<- T, answer T) (taken bool) {
+// trySend sends value without blocking and reports whether the channel accepted it. With a channel of capacity 1, it
+// drops the extra responses of an operation that has timed out.
+func trySend[T any](responses chan<- T, value T) (taken bool) {
 	select {
-	case answers <- answer:
+	case responses <- value:
 		return true
 	default:
 		return false
 	}
 }
 
-// Heartbeat serves the API.
+// Heartbeat handles a Heartbeat request.
 func (s *Service) Heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) *kmsg.HeartbeatResponse {
 	err := error(kerr.InvalidGroupID)
 	if req.Group != "" {
@@ -204,18 +204,18 @@ func (s *Service) Heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) *km
 			return shard.heartbeat(now, req)
 		})
 	}
-	// While the group is loaded its members need not know.
+	// Report success while the coordinator is loading, so that members are not disturbed.
 	if err != nil && !errors.Is(err, kerr.CoordinatorLoadInProgress) {
-		return refuse[*kmsg.HeartbeatResponse](s, req, err)
+		return errorResponse[*kmsg.HeartbeatResponse](s, req, err)
 	}
 	return req.ResponseKind().(*kmsg.HeartbeatResponse)
 }
 
-// LeaveGroup serves the API.
+// LeaveGroup handles a LeaveGroup request.
 func (s *Service) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
 	if req.Group == "" {
-		return refuse[*kmsg.LeaveGroupResponse](s, req, kerr.InvalidGroupID)
+		return errorResponse[*kmsg.LeaveGroupResponse](s, req, kerr.InvalidGroupID)
 	}
 	leaving := req.Members
 	if req.Version < 3 {
@@ -223,36 +223,36 @@ func (s *Service) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) *
 		m.MemberID = req.MemberID
 		leaving = []kmsg.LeaveGroupRequestMember{m}
 	}
-	var answers []kmsg.LeaveGroupResponseMember
+	var responses []kmsg.LeaveGroupResponseMember
 	err := s.runtime.Write(ctx, s.runtime.PartitionOf(req.Group), func(shard *Shard, now now) (r result, err error) {
-		answers, r, err = shard.leaveGroup(now, req.Group, leaving)
+		responses, r, err = shard.leaveGroup(now, req.Group, leaving)
 		return r, err
 	})
 	switch {
 	case errors.Is(err, kerr.UnknownMemberID):
-		answers = nil // the group is not known.
+		responses = nil // The group does not exist.
 		for _, l := range leaving {
 			m := kmsg.NewLeaveGroupResponseMember()
 			m.MemberID, m.InstanceID, m.ErrorCode = l.MemberID, l.InstanceID, kerr.UnknownMemberID.Code
-			answers = append(answers, m)
+			responses = append(responses, m)
 		}
 	case err != nil:
-		return refuse[*kmsg.LeaveGroupResponse](s, req, err)
+		return errorResponse[*kmsg.LeaveGroupResponse](s, req, err)
 	}
 	if req.Version < 3 {
-		resp.ErrorCode = answers[0].ErrorCode
+		resp.ErrorCode = responses[0].ErrorCode
 		return resp
 	}
-	resp.Members = answers
+	resp.Members = responses
 	return resp
 }
 
-// refuse returns the response to a request that has failed as a whole.
-func refuse[Resp kmsg.Response](s *Service, req kmsg.Request, err error) Resp {
+// errorResponse returns the response to a request that has failed as a whole.
+func errorResponse[Resp kmsg.Response](s *Service, req kmsg.Request, err error) Resp {
 	return protocol.ErrorResponse(req, s.code(kmsg.Key(req.Key()), err)).(Resp)
 }
 
-// code is what a client is told of an error.
+// code maps an error to the error code that the client receives.
 func (s *Service) code(api kmsg.Key, err error) *kerr.Error {
 	var code *kerr.Error
 	switch {
@@ -261,7 +261,7 @@ func (s *Service) code(api kmsg.Key, err error) *kerr.Error {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return kerr.CoordinatorNotAvailable
 	default:
-		s.opts.Logger.Error("Unexpected error", "api", protocol.KeyName(api.Int16()), "error", err)
+		s.opts.Logger.Error("Unexpected error in the group coordinator", "api", protocol.KeyName(api.Int16()), "error", err)
 		return kerr.UnknownServerError
 	}
 }

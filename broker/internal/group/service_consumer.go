@@ -12,14 +12,14 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ConsumerGroupHeartbeat serves the API, and takes the request over. If a regular expression is to
-// be resolved it calls rights, whose result tells later, on another goroutine, which topics the
-// client may describe.
+// ConsumerGroupHeartbeat handles a ConsumerGroupHeartbeat request and takes ownership of req. If a regular expression
+// must be resolved, it calls topicFilter. The returned function reports whether the client may describe a topic, and is
+// called later on another goroutine.
 func (s *Service) ConsumerGroupHeartbeat(
-	ctx context.Context, c Client, req *kmsg.ConsumerGroupHeartbeatRequest, rights func() func(topic string) bool,
+	ctx context.Context, c Client, req *kmsg.ConsumerGroupHeartbeatRequest, topicFilter func() func(topic string) bool,
 ) *kmsg.ConsumerGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
-	if req.Version == 0 && req.MemberID == "" && (req.MemberEpoch == common.JoinEpoch || req.MemberEpoch == common.AwayEpoch) { // Before KIP-1082.
+	if req.Version == 0 && req.MemberID == "" && (req.MemberEpoch == common.JoinEpoch || req.MemberEpoch == common.AwayEpoch) { // Before KIP-1082, the coordinator generated the member ID.
 		req.MemberID = newMemberID()
 	}
 	var query *consumer.Query
@@ -31,17 +31,17 @@ func (s *Service) ConsumerGroupHeartbeat(
 		})
 	}
 	if err != nil {
-		return refuseInWords[*kmsg.ConsumerGroupHeartbeatResponse](s, req, err)
+		return errorResponseWithMessage[*kmsg.ConsumerGroupHeartbeatResponse](s, req, err)
 	}
 	if query != nil {
-		s.resolver.add(resolution{query, rights()})
+		s.resolver.add(resolution{query, topicFilter()})
 	}
 	return resp
 }
 
 func newMemberID() string { return kafka.NewUUID().String() }
 
-// storeResolved hands a query back to its group. If that fails, the next heartbeat asks again.
+// storeResolved passes a completed query to its group. If the write fails, the next heartbeat starts a new query.
 func (s *Service) storeResolved(q *consumer.Query, done func()) {
 	s.runtime.Submit(s.runtime.PartitionOf(q.Group), func(shard *Shard, now now) (result, error) { return shard.resolved(now, q) }, func(err error) {
 		if done(); errors.Is(err, kerr.MessageTooLarge) {
@@ -50,12 +50,12 @@ func (s *Service) storeResolved(q *consumer.Query, done func()) {
 	})
 }
 
-// ConsumerGroupDescribe serves the API for distinct ids.
+// ConsumerGroupDescribe describes consumer groups. The IDs must be distinct.
 func (s *Service) ConsumerGroupDescribe(ctx context.Context, ids []string) []kmsg.ConsumerGroupDescribeResponseGroup {
 	return describe(ctx, s, consumer.Kind, ids, (*consumer.Group).Describe, func(id string, err error) kmsg.ConsumerGroupDescribeResponseGroup {
 		d := kmsg.NewConsumerGroupDescribeResponseGroup()
 		d.Group = id
-		d.ErrorCode, d.ErrorMessage = s.explain(kmsg.ConsumerGroupDescribe, err)
+		d.ErrorCode, d.ErrorMessage = s.codeAndMessage(kmsg.ConsumerGroupDescribe, err)
 		return d
 	})
 }

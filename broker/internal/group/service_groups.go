@@ -23,15 +23,15 @@ type now = time.Time
 
 func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// read runs op on what is committed of several partitions, and waits for all. What
-// op sets for i must only be looked at if errs[i] is nil.
+// read runs op on the committed state of several partitions and waits for all of them. The caller may use the results
+// for index i only if errs[i] is nil.
 func (s *Service) read(ctx context.Context, tps []kafka.TopicPartition, op func(i int, shard *Shard)) (errs []error) {
 	return coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
 		s.runtime.Read(tps[i], func(shard *Shard) { op(i, shard) }, done)
 	})
 }
 
-// byPartition sorts group ids by the partition they live in.
+// byPartition groups the group IDs by their partition of __consumer_offsets.
 func (s *Service) byPartition(ids []string) (tps []kafka.TopicPartition, idsOf [][]string) {
 	for _, id := range ids {
 		tp := s.runtime.PartitionOf(id)
@@ -45,15 +45,15 @@ func (s *Service) byPartition(ids []string) (tps []kafka.TopicPartition, idsOf [
 	return tps, idsOf
 }
 
-// atOnce is how many groups of one request are looked at in a row. Then it is the turn of
-// others that wait for the same coordinator: this many take it a few milliseconds.
-const atOnce = 10_000
+// groupsPerChunk is the number of groups that one request processes before other requests can use the event loop. A
+// chunk takes a few milliseconds.
+const groupsPerChunk = 10_000
 
-// DescribeGroups serves the API; the empty group id is allowed, as ever.
+// DescribeGroups describes classic groups. The empty group ID is allowed for backward compatibility.
 func (s *Service) DescribeGroups(ctx context.Context, ids []string, version int16) []kmsg.DescribeGroupsResponseGroup {
 	described := make([]kmsg.DescribeGroupsResponseGroup, 0, len(ids))
-	for some := range slices.Chunk(ids, atOnce) {
-		described = append(described, s.describeGroups(ctx, some, version)...)
+	for chunk := range slices.Chunk(ids, groupsPerChunk) {
+		described = append(described, s.describeGroups(ctx, chunk, version)...)
 	}
 	return described
 }
@@ -77,7 +77,8 @@ func (s *Service) describeGroups(ctx context.Context, ids []string, version int1
 	return described
 }
 
-// Observe tells what the coordinator has seen of a group; nothing of one that does not exist.
+// Observe returns a group's recent events and commits, for diagnostics. The result is empty if the group does not
+// exist.
 func (s *Service) Observe(ctx context.Context, id string) (observed.Group, error) {
 	var seen observed.Group
 	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
@@ -93,8 +94,8 @@ func (s *Service) Observe(ctx context.Context, id string) (observed.Group, error
 	return seen, nil
 }
 
-// ListGroups lists the groups this broker coordinates, or gives the error when
-// some of them are not loaded yet. Empty filters match everything.
+// ListGroups lists the groups that this broker coordinates. It returns an error if any partition is still loading. An
+// empty filter matches every group.
 func (s *Service) ListGroups(ctx context.Context, states, types []string) ([]kmsg.ListGroupsResponseGroup, *kerr.Error) {
 	tps := s.runtime.Partitions()
 	slices.SortFunc(tps, kafka.TopicPartition.Compare)
@@ -107,7 +108,7 @@ func (s *Service) ListGroups(ctx context.Context, states, types []string) ([]kms
 		case err == nil:
 			list = append(list, found[i]...)
 		case errors.Is(err, kerr.NotCoordinator):
-			// It has moved, and is listed by another broker.
+			// The partition has moved, and another broker lists its groups.
 		default:
 			return nil, s.code(kmsg.ListGroups, err)
 		}
@@ -118,16 +119,16 @@ func (s *Service) ListGroups(ctx context.Context, states, types []string) ([]kms
 // DeleteGroups deletes groups without members, with their offsets. ids must be
 // distinct; the empty group id is allowed.
 func (s *Service) DeleteGroups(ctx context.Context, ids []string) []kmsg.DeleteGroupsResponseGroup {
-	answers := make([]kmsg.DeleteGroupsResponseGroup, 0, len(ids))
-	for some := range slices.Chunk(ids, atOnce) {
-		answers = append(answers, s.deleteGroups(ctx, some)...)
+	responses := make([]kmsg.DeleteGroupsResponseGroup, 0, len(ids))
+	for chunk := range slices.Chunk(ids, groupsPerChunk) {
+		responses = append(responses, s.deleteGroups(ctx, chunk)...)
 	}
-	for i := range answers {
-		if answers[i].ErrorCode == kerr.NonEmptyGroup.Code {
-			s.deleteShareGroup(ctx, &answers[i])
+	for i := range responses {
+		if responses[i].ErrorCode == kerr.NonEmptyGroup.Code {
+			s.deleteShareGroup(ctx, &responses[i])
 		}
 	}
-	return answers
+	return responses
 }
 
 func (s *Service) deleteGroups(ctx context.Context, ids []string) []kmsg.DeleteGroupsResponseGroup {
@@ -139,22 +140,22 @@ func (s *Service) deleteGroups(ctx context.Context, ids []string) []kmsg.DeleteG
 			return r, nil
 		}, done)
 	})
-	answers := make([]kmsg.DeleteGroupsResponseGroup, 0, len(ids))
+	responses := make([]kmsg.DeleteGroupsResponseGroup, 0, len(ids))
 	for i, err := range errs {
 		if err == nil {
-			answers = append(answers, found[i]...)
+			responses = append(responses, found[i]...)
 			continue
 		}
 		for _, id := range idsOf[i] {
 			d := kmsg.NewDeleteGroupsResponseGroup()
 			d.Group, d.ErrorCode = id, s.code(kmsg.DeleteGroups, err).Code
-			answers = append(answers, d)
+			responses = append(responses, d)
 		}
 	}
-	return answers
+	return responses
 }
 
-// newCommit begins a commit to a group.
+// newCommit returns an empty offset commit for a group.
 func (s *Service) newCommit(group string) *commit {
 	return &commit{
 		group: group, maxMetadata: s.opts.Config().OffsetMetadataMaxSize, at: time.Now(), expire: offset.NoExpiry,
@@ -162,24 +163,23 @@ func (s *Service) newCommit(group string) *commit {
 	}
 }
 
-// store has a commit written, if it fits into one batch of __consumer_offsets.
+// store writes a commit, or returns INVALID_COMMIT_OFFSET_SIZE if it does not fit in one batch of __consumer_offsets.
 //
-// Differs from Kafka: it answers UNKNOWN_SERVER_ERROR to one that does not.
+// Differs from Kafka: Kafka returns UNKNOWN_SERVER_ERROR for an offset commit that does not fit in one batch.
 func (s *Service) store(ctx context.Context, c *commit, op func(*Shard, now) (result, error)) error {
 	if c.tooLarge() {
-		s.opts.Logger.Warn("Refused an offset commit that is larger than a batch may be", "group", c.group, "max.message.bytes", c.limit,
+		s.opts.Logger.Warn("Rejected an offset commit that exceeds the maximum batch size", "group", c.group, "max.message.bytes", c.limit,
 			"hint", "commit fewer partitions at once, or raise max.message.bytes of "+kafka.ConsumerOffsetsTopic)
 		return kerr.InvalidCommitOffsetSize
 	}
 	return s.runtime.Write(ctx, s.runtime.PartitionOf(c.group), op)
 }
 
-// OffsetCommit serves the API. Every topic must have its name and, if it is
-// known, its id.
+// OffsetCommit handles an OffsetCommit request. The caller must set each topic's name and, if known, its ID.
 func (s *Service) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
 	c := s.newCommit(req.Group)
 	if req.RetentionTimeMillis != -1 {
-		// As long as anybody may mean: the sum must not overflow.
+		// Cap the retention time so that the sum cannot overflow.
 		c.expire = c.at.UnixMilli() + min(req.RetentionTimeMillis, math.MaxInt64/2)
 	}
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
@@ -195,12 +195,12 @@ func (s *Service) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 	}
 	err := s.store(ctx, c, func(shard *Shard, now now) (result, error) { return shard.commitOffsets(now, req, c.records) })
 	if err != nil {
-		return refuse[*kmsg.OffsetCommitResponse](s, req, err)
+		return errorResponse[*kmsg.OffsetCommitResponse](s, req, err)
 	}
 	return resp
 }
 
-// TxnOffsetCommit serves the API; the transaction has been verified.
+// TxnOffsetCommit handles a TxnOffsetCommit request. The caller must have verified the transaction.
 func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommitRequest, proof producerstate.Proof) *kmsg.TxnOffsetCommitResponse {
 	c := s.newCommit(req.Group)
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
@@ -216,29 +216,28 @@ func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommit
 	}
 	err := s.store(ctx, c, func(shard *Shard, _ now) (result, error) { return shard.commitTxnOffsets(req, proof, c.records) })
 	if errors.Is(err, producerstate.ErrMayBeLate) {
-		// It is to be sent again, to this coordinator. Of the clients that send version 0 or 1, kafkajs does on one error only.
+		// The client must retry with this coordinator. KafkaJS, which sends version 0 or 1, retries only on
+		// UNKNOWN_TOPIC_OR_PARTITION.
 		if err = kerr.CoordinatorLoadInProgress; req.Version < 2 {
 			err = kerr.UnknownTopicOrPartition
 		}
 		return protocol.ErrorResponse(req, err).(*kmsg.TxnOffsetCommitResponse)
 	}
 	if err != nil {
-		return refuse[*kmsg.TxnOffsetCommitResponse](s, req, err)
+		return errorResponse[*kmsg.TxnOffsetCommitResponse](s, req, err)
 	}
 	return resp
 }
 
-// OffsetFetch serves the groups of an OffsetFetch request, as of version 8: a
-// group without topics (nil) is asked for all it has. An error stands at the
-// group. With requireStable nothing may be about to change: the answer waits for
-// what is being committed, and the offsets of open transactions are
-// UNSTABLE_OFFSET_COMMIT (KIP-447).
+// OffsetFetch returns the committed offsets of groups, in the layout of version 8. A nil topic list requests all of a
+// group's offsets. Errors are reported per group. With requireStable, the response waits for commits in progress, and
+// partitions with offsets in an open transaction return UNSTABLE_OFFSET_COMMIT (KIP-447).
 func (s *Service) OffsetFetch(ctx context.Context, groups []kmsg.OffsetFetchRequestGroup, requireStable bool) []kmsg.OffsetFetchResponseGroup {
-	answers := make([]kmsg.OffsetFetchResponseGroup, 0, len(groups))
-	for some := range slices.Chunk(groups, atOnce) {
-		answers = append(answers, s.fetchOffsets(ctx, some, requireStable)...)
+	responses := make([]kmsg.OffsetFetchResponseGroup, 0, len(groups))
+	for chunk := range slices.Chunk(groups, groupsPerChunk) {
+		responses = append(responses, s.fetchOffsets(ctx, chunk, requireStable)...)
 	}
-	return answers
+	return responses
 }
 
 func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchRequestGroup, requireStable bool) []kmsg.OffsetFetchResponseGroup {
@@ -248,39 +247,39 @@ func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchReq
 	}
 	found := make([][]topicOffsets, len(groups))
 	errs := coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
-		var refused error
+		var rejected error
 		fetch := func(shard *Shard) {
-			if refused = shard.validateFetch(&groups[i]); refused == nil {
+			if rejected = shard.validateFetch(&groups[i]); rejected == nil {
 				found[i] = shard.lookUp(groups[i].Group, groups[i].Topics, requireStable)
 			}
 		}
 		if !requireStable {
-			s.runtime.Read(tps[i], fetch, func(err error) { done(cmp.Or(err, refused)) })
+			s.runtime.Read(tps[i], fetch, func(err error) { done(cmp.Or(err, rejected)) })
 			return
 		}
 		s.runtime.Submit(tps[i], func(shard *Shard, _ now) (result, error) {
 			fetch(shard)
-			return result{}, refused
+			return result{}, rejected
 		}, done)
 	})
-	answers := make([]kmsg.OffsetFetchResponseGroup, len(groups))
+	responses := make([]kmsg.OffsetFetchResponseGroup, len(groups))
 	for i, err := range errs {
 		switch {
 		case err == nil:
-			answers[i] = fetched(groups[i].Group, found[i])
+			responses[i] = offsetFetchResponse(groups[i].Group, found[i])
 			continue
 		case errors.Is(err, kerr.RequestTimedOut), errors.Is(err, kerr.NotEnoughReplicas), errors.Is(err, kerr.UnknownTopicOrPartition):
-			// Consumers before 3.9 do not retry what the other APIs answer here.
+			// Consumers older than 3.9 do not retry COORDINATOR_NOT_AVAILABLE for this API.
 			err = kerr.NotCoordinator
 		}
-		answers[i] = kmsg.NewOffsetFetchResponseGroup()
-		answers[i].Group = groups[i].Group
-		answers[i].ErrorCode = s.code(kmsg.OffsetFetch, err).Code
+		responses[i] = kmsg.NewOffsetFetchResponseGroup()
+		responses[i].Group = groups[i].Group
+		responses[i].ErrorCode = s.code(kmsg.OffsetFetch, err).Code
 	}
-	return answers
+	return responses
 }
 
-// OffsetDelete serves the API.
+// OffsetDelete handles an OffsetDelete request.
 func (s *Service) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResponse {
 	var resp *kmsg.OffsetDeleteResponse
 	err := error(kerr.InvalidGroupID)
@@ -291,7 +290,7 @@ func (s *Service) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteReques
 		})
 	}
 	if err != nil {
-		return refuse[*kmsg.OffsetDeleteResponse](s, req, err)
+		return errorResponse[*kmsg.OffsetDeleteResponse](s, req, err)
 	}
 	return resp
 }

@@ -12,43 +12,43 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// decide runs op within Shard.decide of the group's shard, and waits until what it has written
-// and seen is committed. What op sets must not be looked at after an error.
+// decide runs op inside Shard.decide on the group's shard, and waits until all state that op wrote or read is
+// committed. After an error, the caller must not read variables that op sets.
 func (s *Service) decide(ctx context.Context, id string, op func(*Shard, now) error) error {
 	return s.runtime.Write(ctx, s.runtime.PartitionOf(id), func(shard *Shard, now now) (result, error) {
 		return shard.decide(func() error { return op(shard, now) })
 	})
 }
 
-// explain returns the error code and the message, if there is one, that a client is told.
-func (s *Service) explain(api kmsg.Key, err error) (code int16, message *string) {
-	if said, ok := errors.AsType[*kafka.Error](err); ok {
-		message = &said.Message
+// codeAndMessage returns the error code and the optional error message for a client.
+func (s *Service) codeAndMessage(api kmsg.Key, err error) (code int16, message *string) {
+	if kafkaErr, ok := errors.AsType[*kafka.Error](err); ok {
+		message = &kafkaErr.Message
 	}
 	return s.code(api, err).Code, message
 }
 
-// refuseInWords is refuse with the error's message, if it has one.
-func refuseInWords[Resp kmsg.Response](s *Service, req kmsg.Request, err error) Resp {
-	if _, said := errors.AsType[*kafka.Error](err); said {
-		return protocol.ErrorResponse(req, errorOf(s.explain(kmsg.Key(req.Key()), err))).(Resp)
+// errorResponseWithMessage is like errorResponse but includes the error's message, if it has one.
+func errorResponseWithMessage[Resp kmsg.Response](s *Service, req kmsg.Request, err error) Resp {
+	if _, ok := errors.AsType[*kafka.Error](err); ok {
+		return protocol.ErrorResponse(req, errorOf(s.codeAndMessage(kmsg.Key(req.Key()), err))).(Resp)
 	}
-	return refuse[Resp](s, req, err)
+	return errorResponse[Resp](s, req, err)
 }
 
-// describe gives for each id what one says of the committed group of that kind, or what failed
-// says of the error.
-func describe[G common.Group, D any](ctx context.Context, s *Service, kind *common.Kind, ids []string, one func(G) D, failed func(id string, err error) D) []D {
+// describe returns a description for each ID. It calls describeOne on the committed state of each group of the given
+// kind, and failed for each ID that has an error.
+func describe[G common.Group, D any](ctx context.Context, s *Service, kind *common.Kind, ids []string, describeOne func(G) D, failed func(id string, err error) D) []D {
 	described := make([]D, 0, len(ids))
-	for some := range slices.Chunk(ids, atOnce) {
-		tps, idsOf := s.byPartition(some)
+	for chunk := range slices.Chunk(ids, groupsPerChunk) {
+		tps, idsOf := s.byPartition(chunk)
 		found := make([][]D, len(tps))
 		errs := s.read(ctx, tps, func(i int, shard *Shard) {
 			for _, id := range idsOf[i] {
 				if g, err := find[G](shard, kind, id); err != nil {
 					found[i] = append(found[i], failed(id, err))
 				} else {
-					found[i] = append(found[i], one(g))
+					found[i] = append(found[i], describeOne(g))
 				}
 			}
 		})

@@ -14,13 +14,14 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Bounds of the initializations that heartbeats begin. One that finds no room is begun again by the next.
+// These constants limit the share state initializations that heartbeats start. If the queue is full, the next heartbeat
+// starts the initialization again.
 const (
 	maxWaitingShareJobs = 1024
 	maxRunningShareJobs = 32
 )
 
-// ShareGroupHeartbeat serves the API. State for new partitions is made in the background.
+// ShareGroupHeartbeat handles a ShareGroupHeartbeat request. State for new partitions is initialized in the background.
 func (s *Service) ShareGroupHeartbeat(ctx context.Context, c Client, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
 	resp, err := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse), share.Validate(req)
 	if err == nil {
@@ -31,8 +32,8 @@ func (s *Service) ShareGroupHeartbeat(ctx context.Context, c Client, req *kmsg.S
 			}
 			job, err := g.Heartbeat(at, c.ID, c.Host, req, resp)
 			if job != nil {
-				shard.afterwards(func(_ now, err error) {
-					if err != nil || !offer(s.shareJobs, job) {
+				shard.onComplete(func(_ now, err error) {
+					if err != nil || !trySend(s.shareJobs, job) {
 						g.Abandon(job)
 					}
 				})
@@ -41,7 +42,7 @@ func (s *Service) ShareGroupHeartbeat(ctx context.Context, c Client, req *kmsg.S
 		})
 	}
 	if err != nil {
-		return refuseInWords[*kmsg.ShareGroupHeartbeatResponse](s, req, err)
+		return errorResponseWithMessage[*kmsg.ShareGroupHeartbeatResponse](s, req, err)
 	}
 	return resp
 }
@@ -52,13 +53,13 @@ func (s *Service) runShareJobs(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			_ = running.Wait() // They log their errors.
+			_ = running.Wait() // The jobs log their own errors.
 			return
 		case job := <-s.shareJobs:
 			running.Go(func() error {
 				if outcome, err := s.doShareJob(ctx, job); err == nil && outcome.Err() != nil {
-					s.opts.Logger.Warn("A share group waits for its state", "group", job.Group, "error", outcome.Err(),
-						"hint", "it is tried again; see that "+kafka.ShareGroupStateTopic+" can be created and has enough replicas in sync")
+					s.opts.Logger.Warn("Could not initialize the state of a share group", "group", job.Group, "error", outcome.Err(),
+						"hint", "the broker will retry; make sure that "+kafka.ShareGroupStateTopic+" can be created and has enough in-sync replicas")
 				}
 				return nil
 			})
@@ -77,17 +78,18 @@ func (s *Service) doShareJob(ctx context.Context, job *share.Job) (share.Outcome
 	})
 }
 
-// ShareGroupDescribe serves the API.
+// ShareGroupDescribe describes share groups.
 func (s *Service) ShareGroupDescribe(ctx context.Context, ids []string) []kmsg.ShareGroupDescribeResponseGroup {
 	return describe(ctx, s, share.Kind, ids, (*share.Group).Describe, func(id string, err error) kmsg.ShareGroupDescribeResponseGroup {
 		d := kmsg.NewShareGroupDescribeResponseGroup()
 		d.GroupID = id
-		d.ErrorCode, d.ErrorMessage = s.explain(kmsg.ShareGroupDescribe, err)
+		d.ErrorCode, d.ErrorMessage = s.codeAndMessage(kmsg.ShareGroupDescribe, err)
 		return d
 	})
 }
 
-// SharePartitions returns those for which a group has state; none if it is no share group.
+// SharePartitions returns the partitions for which a share group has state. The result is empty if the ID is not that
+// of a share group.
 func (s *Service) SharePartitions(ctx context.Context, id string) (common.Assignment, error) {
 	var partitions common.Assignment
 	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
@@ -101,15 +103,15 @@ func (s *Service) SharePartitions(ctx context.Context, id string) (common.Assign
 	return partitions, nil
 }
 
-// AlterShareOffsets lets a share group without members, which it makes if there is none, begin anew at these offsets.
+// AlterShareOffsets resets an empty share group to the given start offsets. It creates the group if it does not exist.
 func (s *Service) AlterShareOffsets(ctx context.Context, id string, offsets map[common.Partition]int64) (share.Outcome, error) {
 	return s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
 		return g.AlterOffsets(now, offsets)
 	})
 }
 
-// DeleteShareOffsets deletes what a share group without members has of the chosen topics. Those
-// of which it has nothing are not in the outcome.
+// DeleteShareOffsets deletes an empty share group's state for the chosen topics. The outcome omits topics for which the
+// group has no state.
 func (s *Service) DeleteShareOffsets(ctx context.Context, id string, chosen func(topicID kafka.UUID) bool) (share.Outcome, error) {
 	return s.changeShareState(ctx, kmsg.DeleteShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
 		return g.DeleteOffsets(now, chosen)
@@ -130,7 +132,7 @@ func (s *Service) changeShareState(ctx context.Context, api kmsg.Key, id string,
 			return err
 		}
 		job, err = begin(g, at)
-		shard.afterwards(func(_ now, err error) {
+		shard.onComplete(func(_ now, err error) {
 			if err != nil && job != nil {
 				g.Abandon(job)
 			}
@@ -141,18 +143,19 @@ func (s *Service) changeShareState(ctx context.Context, api kmsg.Key, id string,
 		outcome, err = s.doShareJob(ctx, job)
 	}
 	if err != nil {
-		return nil, errorOf(s.explain(api, err))
+		return nil, errorOf(s.codeAndMessage(api, err))
 	}
 	return outcome, nil
 }
 
-// deleteShareGroup takes over where a group was found not empty: it may be a share group that has only state.
-func (s *Service) deleteShareGroup(ctx context.Context, answer *kmsg.DeleteGroupsResponseGroup) {
-	outcome, err := s.DeleteShareOffsets(ctx, answer.Group, func(kafka.UUID) bool { return true })
+// deleteShareGroup retries a deletion that failed with NON_EMPTY_GROUP. If the group is a share group without members,
+// it deletes the share state and then the group.
+func (s *Service) deleteShareGroup(ctx context.Context, resp *kmsg.DeleteGroupsResponseGroup) {
+	outcome, err := s.DeleteShareOffsets(ctx, resp.Group, func(kafka.UUID) bool { return true })
 	switch err = cmp.Or(err, outcome.Err()); {
 	case err == nil:
-		*answer = s.deleteGroups(ctx, []string{answer.Group})[0]
+		*resp = s.deleteGroups(ctx, []string{resp.Group})[0]
 	case !errors.Is(err, kerr.GroupIDNotFound):
-		answer.ErrorCode = s.code(kmsg.DeleteGroups, err).Code
+		resp.ErrorCode = s.code(kmsg.DeleteGroups, err).Code
 	}
 }

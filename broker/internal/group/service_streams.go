@@ -8,8 +8,8 @@ import (
 	"moldau.dev/moldau/broker/internal/group/streams"
 )
 
-// StreamsGroupHeartbeat serves the API. missing are the internal topics that the group waits
-// for: the caller has them created, and does not change the slice.
+// StreamsGroupHeartbeat handles a StreamsGroupHeartbeat request. missing lists the internal topics that the group
+// needs. The caller must create them and must not modify the slice.
 func (s *Service) StreamsGroupHeartbeat(ctx context.Context, c Client, req *kmsg.StreamsGroupHeartbeatRequest) (_ *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.CreateTopicsRequestTopic) {
 	var topics []kmsg.CreateTopicsRequestTopic
 	resp, err := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse), streams.Validate(req)
@@ -23,17 +23,17 @@ func (s *Service) StreamsGroupHeartbeat(ctx context.Context, c Client, req *kmsg
 		})
 	}
 	if err != nil {
-		return refuseInWords[*kmsg.StreamsGroupHeartbeatResponse](s, req, err), nil
+		return errorResponseWithMessage[*kmsg.StreamsGroupHeartbeatResponse](s, req, err), nil
 	}
 	return resp, topics
 }
 
-// StreamsGroupDescribe serves the API.
+// StreamsGroupDescribe describes streams groups.
 func (s *Service) StreamsGroupDescribe(ctx context.Context, ids []string) []kmsg.StreamsGroupDescribeResponseGroup {
 	return describe(ctx, s, streams.Kind, ids, (*streams.Group).Describe, func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {
 		d := kmsg.NewStreamsGroupDescribeResponseGroup()
 		d.Group = id
-		d.ErrorCode, d.ErrorMessage = s.explain(kmsg.StreamsGroupDescribe, err)
+		d.ErrorCode, d.ErrorMessage = s.codeAndMessage(kmsg.StreamsGroupDescribe, err)
 		return d
 	})
 }

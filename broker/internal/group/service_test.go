@@ -28,28 +28,28 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const partitions = 3
 
-// world is a group coordinator on a log in memory.
-type world struct {
+// fixture is a group coordinator with an in-memory log.
+type fixture struct {
 	t   *testing.T
 	ctx context.Context
 	log *coordinatortest.Log
 	*group.Service
-	// clientID is what the members call themselves.
+	// clientID is the client ID that members send.
 	clientID string
-	// broken makes the groups panic that somebody joins.
+	// While broken is set, generating a member ID for a join panics.
 	broken atomic.Bool
 }
 
-func run(t *testing.T, f func(w *world)) {
+func run(t *testing.T, f func(w *fixture)) {
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log { return log }, f)
 }
 
-// runOn is run with something put before the log.
-func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, f func(w *world)) {
+// runOn is like run, but wraps the log.
+func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, f func(w *fixture)) {
 	bubble.Test(t, func(t *testing.T) {
 		n := 0
 		var mu sync.Mutex
-		w := &world{t: t, ctx: t.Context(), log: coordinatortest.NewLog(), clientID: "c"}
+		w := &fixture{t: t, ctx: t.Context(), log: coordinatortest.NewLog(), clientID: "c"}
 		w.Service = group.NewService(group.Options{
 			NodeID: self, Log: wrap(w.log), Logger: slog.New(slog.DiscardHandler),
 			MemberIDSuffix: func() string {
@@ -80,22 +80,22 @@ func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, f func
 	})
 }
 
-// The node of the coordinator, and another one.
+// self is the coordinator's node, and other is a second node.
 const self, other kafka.NodeID = 1, 2
 
 // lead makes a node the coordinator of all groups.
-func (w *world) lead(node kafka.NodeID, epoch kafka.LeaderEpoch) {
+func (w *fixture) lead(node kafka.NodeID, epoch kafka.LeaderEpoch) {
 	w.Follow(coordinatortest.Led(kafka.ConsumerOffsetsTopic, partitions, node, epoch))
 	synctest.Wait()
 }
 
 // failover moves the coordinator away and back.
-func (w *world) failover(epoch kafka.LeaderEpoch) {
+func (w *fixture) failover(epoch kafka.LeaderEpoch) {
 	w.lead(other, epoch)
 	w.lead(self, epoch+1)
 }
 
-func (w *world) join(groupID, member string) *kmsg.JoinGroupResponse {
+func (w *fixture) join(groupID, member string) *kmsg.JoinGroupResponse {
 	return w.JoinGroup(w.ctx, group.Client{ID: w.clientID, Host: "/10.0.0.1"}, joinRequest(groupID, member))
 }
 
@@ -106,13 +106,13 @@ func joinRequest(groupID, member string) *kmsg.JoinGroupRequest {
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10000, 60000
 	p := kmsg.NewJoinGroupRequestProtocol()
 	p.Name = "range"
-	p.Metadata = []byte{0, 1, 0, 0, 0, 1, 0, 1, 't', 0, 0, 0, 0, 0, 0, 0, 0} // subscribed to t.
+	p.Metadata = []byte{0, 1, 0, 0, 0, 1, 0, 1, 't', 0, 0, 0, 0, 0, 0, 0, 0} // The metadata subscribes to topic t.
 	req.Protocols = append(req.Protocols, p)
 	return req
 }
 
-// enter joins, with the id it is told.
-func (w *world) enter(groupID string) *kmsg.JoinGroupResponse {
+// joinWithID joins a group in two steps, first obtaining a member ID and then joining with it.
+func (w *fixture) joinWithID(groupID string) *kmsg.JoinGroupResponse {
 	w.t.Helper()
 	first := w.join(groupID, "")
 	wantCode(w.t, "first join", first.ErrorCode, kerr.MemberIDRequired)
@@ -121,7 +121,7 @@ func (w *world) enter(groupID string) *kmsg.JoinGroupResponse {
 	return resp
 }
 
-func (w *world) sync(groupID string, joined *kmsg.JoinGroupResponse, assignments map[string]string) *kmsg.SyncGroupResponse {
+func (w *fixture) sync(groupID string, joined *kmsg.JoinGroupResponse, assignments map[string]string) *kmsg.SyncGroupResponse {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Version = 5
 	req.Group, req.MemberID, req.Generation = groupID, joined.MemberID, joined.Generation
@@ -134,7 +134,7 @@ func (w *world) sync(groupID string, joined *kmsg.JoinGroupResponse, assignments
 	return w.SyncGroup(w.ctx, req)
 }
 
-func (w *world) heartbeat(groupID string, joined *kmsg.JoinGroupResponse) int16 {
+func (w *fixture) heartbeat(groupID string, joined *kmsg.JoinGroupResponse) int16 {
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Group, req.MemberID, req.Generation = groupID, joined.MemberID, joined.Generation
 	return w.Heartbeat(w.ctx, req).ErrorCode
@@ -153,7 +153,7 @@ func commitRequest(groupID, topic string, partition int32, o int64) *kmsg.Offset
 	return req
 }
 
-func (w *world) commit(groupID string, joined *kmsg.JoinGroupResponse, o int64) int16 {
+func (w *fixture) commit(groupID string, joined *kmsg.JoinGroupResponse, o int64) int16 {
 	req := commitRequest(groupID, "t", 0, o)
 	if joined != nil {
 		req.MemberID, req.Generation = joined.MemberID, joined.Generation
@@ -161,10 +161,10 @@ func (w *world) commit(groupID string, joined *kmsg.JoinGroupResponse, o int64) 
 	return w.OffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode
 }
 
-// fetch asks for what is stable, as a consumer that reads committed records does.
-func (w *world) fetch(groupID string) (o int64, code int16) { return w.fetchOffset(groupID, true) }
+// fetch fetches a stable offset, as a read_committed consumer does.
+func (w *fixture) fetch(groupID string) (o int64, code int16) { return w.fetchOffset(groupID, true) }
 
-func (w *world) fetchOffset(groupID string, requireStable bool) (o int64, code int16) {
+func (w *fixture) fetchOffset(groupID string, requireStable bool) (o int64, code int16) {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = groupID
 	t := kmsg.NewOffsetFetchRequestGroupTopic()
@@ -177,34 +177,34 @@ func (w *world) fetchOffset(groupID string, requireStable bool) (o int64, code i
 	return resp.Topics[0].Partitions[0].Offset, resp.Topics[0].Partitions[0].ErrorCode
 }
 
-func (w *world) wantFetch(groupID string, want int64) {
+func (w *fixture) wantFetch(groupID string, want int64) {
 	w.t.Helper()
 	if o, code := w.fetch(groupID); o != want || code != 0 {
 		w.t.Errorf("offset of %s is %d (error %d), want %d", groupID, o, code, want)
 	}
 }
 
-func (w *world) state(groupID string) string {
+func (w *fixture) state(groupID string) string {
 	return w.DescribeGroups(w.ctx, []string{groupID}, 6)[0].State
 }
 
-func wantCode(t *testing.T, what string, got int16, want *kerr.Error) {
+func wantCode(t *testing.T, label string, got int16, want *kerr.Error) {
 	t.Helper()
 	code := int16(0)
 	if want != nil {
 		code = want.Code
 	}
 	if got != code {
-		t.Errorf("%s: error %v, want %v", what, kerr.ErrorForCode(got), want)
+		t.Errorf("%s: error %v, want %v", label, kerr.ErrorForCode(got), want)
 	}
 }
 
-func TestAGroupFromJoinToCommit(t *testing.T) {
-	run(t, func(w *world) {
+func TestClassicGroupLifecycle(t *testing.T) {
+	run(t, func(w *fixture) {
 		var joined [2]*kmsg.JoinGroupResponse
 		var group sync.WaitGroup
 		for i := range joined {
-			group.Go(func() { joined[i] = w.enter("g") })
+			group.Go(func() { joined[i] = w.joinWithID("g") })
 		}
 		group.Wait()
 		leader, follower := joined[0], joined[1]
@@ -235,7 +235,7 @@ func TestAGroupFromJoinToCommit(t *testing.T) {
 			t.Errorf("consumer groups: %+v", list)
 		}
 
-		// The next coordinator knows it all.
+		// The group and its offsets survive a failover.
 		w.failover(2)
 		if got := w.state("g"); got != "Stable" {
 			t.Errorf("after the failover the group is %s", got)
@@ -255,8 +255,8 @@ func TestAGroupFromJoinToCommit(t *testing.T) {
 	})
 }
 
-func TestRequestsAreChecked(t *testing.T) {
-	run(t, func(w *world) {
+func TestInvalidRequestsAreRejected(t *testing.T) {
+	run(t, func(w *fixture) {
 		join := kmsg.NewPtrJoinGroupRequest()
 		join.Version, join.Group, join.SessionTimeoutMillis = 5, "g", 5999
 		wantCode(t, "short session", w.JoinGroup(w.ctx, group.Client{}, join).ErrorCode, kerr.InvalidSessionTimeout)
@@ -269,7 +269,7 @@ func TestRequestsAreChecked(t *testing.T) {
 		join.Protocols = make([]kmsg.JoinGroupRequestProtocol, 101)
 		join.SessionTimeoutMillis = 6000
 		wantCode(t, "join with very many protocols", w.JoinGroup(w.ctx, group.Client{}, join).ErrorCode, kerr.InvalidRequest)
-		wantCode(t, "join with unknown id", w.join("nobody", "ghost").ErrorCode, kerr.UnknownMemberID)
+		wantCode(t, "join with unknown id", w.join("unknown", "ghost").ErrorCode, kerr.UnknownMemberID)
 		sync := kmsg.NewPtrSyncGroupRequest()
 		sync.Version, sync.Group = 5, "g"
 		wantCode(t, "sync without protocol", w.SyncGroup(w.ctx, sync).ErrorCode, kerr.InconsistentGroupProtocol)
@@ -277,24 +277,24 @@ func TestRequestsAreChecked(t *testing.T) {
 		wantCode(t, "sync without protocol and group", w.SyncGroup(w.ctx, sync).ErrorCode, kerr.InconsistentGroupProtocol)
 		sync.Version, sync.Group = 4, "g"
 		wantCode(t, "sync of an empty group", w.SyncGroup(w.ctx, sync).ErrorCode, kerr.UnknownMemberID)
-		wantCode(t, "heartbeat", w.heartbeat("nobody", &kmsg.JoinGroupResponse{}), kerr.UnknownMemberID)
+		wantCode(t, "heartbeat", w.heartbeat("unknown", &kmsg.JoinGroupResponse{}), kerr.UnknownMemberID)
 		leave := kmsg.NewPtrLeaveGroupRequest()
-		leave.Version, leave.Group = 3, "nobody"
+		leave.Version, leave.Group = 3, "unknown"
 		leave.Members = append(leave.Members, kmsg.NewLeaveGroupRequestMember())
 		wantCode(t, "leave", w.LeaveGroup(w.ctx, leave).Members[0].ErrorCode, kerr.UnknownMemberID)
-		wantCode(t, "describe", w.DescribeGroups(w.ctx, []string{"nobody"}, 6)[0].ErrorCode, kerr.GroupIDNotFound)
-		if d := w.DescribeGroups(w.ctx, []string{"nobody"}, 5)[0]; d.ErrorCode != 0 || d.State != "Dead" {
+		wantCode(t, "describe", w.DescribeGroups(w.ctx, []string{"unknown"}, 6)[0].ErrorCode, kerr.GroupIDNotFound)
+		if d := w.DescribeGroups(w.ctx, []string{"unknown"}, 5)[0]; d.ErrorCode != 0 || d.State != "Dead" {
 			t.Errorf("describe v5: %+v", d)
 		}
-		wantCode(t, "delete", w.DeleteGroups(w.ctx, []string{"nobody"})[0].ErrorCode, kerr.GroupIDNotFound)
+		wantCode(t, "delete", w.DeleteGroups(w.ctx, []string{"unknown"})[0].ErrorCode, kerr.GroupIDNotFound)
 		del := kmsg.NewPtrOffsetDeleteRequest()
-		del.Group = "nobody"
+		del.Group = "unknown"
 		wantCode(t, "offset delete", w.OffsetDelete(w.ctx, del).ErrorCode, kerr.GroupIDNotFound)
 	})
 }
 
 func TestSimpleGroupsOnlyStoreOffsets(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *fixture) {
 		req := commitRequest("simple", "t", 0, 7)
 		req.Generation = 3
 		wantCode(t, "commit with generation", w.OffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.GroupIDNotFound)
@@ -304,7 +304,7 @@ func TestSimpleGroupsOnlyStoreOffsets(t *testing.T) {
 		w.wantFetch("simple", 7)
 		w.wantFetch("other", -1)
 		req = commitRequest("simple", "t", 1, 8)
-		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("äöüäöüäöüä") // 10 characters.
+		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("äöüäöüäöüä") // The metadata has 10 characters but 20 bytes.
 		wantCode(t, "metadata at the limit", w.OffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode, nil)
 		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("01234567890")
 		wantCode(t, "large metadata", w.OffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.OffsetMetadataTooLarge)
@@ -321,8 +321,8 @@ func TestSimpleGroupsOnlyStoreOffsets(t *testing.T) {
 	})
 }
 
-func TestAPartitionIsStoredOnceThatIsNamedManyTimes(t *testing.T) {
-	run(t, func(w *world) {
+func TestDuplicatePartitionsInRequestAreStoredOnce(t *testing.T) {
+	run(t, func(w *fixture) {
 		req := commitRequest("g", "t", 0, 1)
 		deletion := kmsg.NewPtrOffsetDeleteRequest()
 		deletion.Group = "g"
@@ -333,7 +333,7 @@ func TestAPartitionIsStoredOnceThatIsNamedManyTimes(t *testing.T) {
 			deletion.Topics = append(deletion.Topics, topic)
 		}
 		if resp := w.OffsetCommit(w.ctx, req); len(resp.Topics) != 6 {
-			t.Errorf("%d topics are answered", len(resp.Topics))
+			t.Errorf("got %d topics in the response, want 6", len(resp.Topics))
 		}
 		w.wantFetch("g", 6)
 		wantCode(t, "delete", w.OffsetDelete(w.ctx, deletion).ErrorCode, nil)
@@ -343,15 +343,14 @@ func TestAPartitionIsStoredOnceThatIsNamedManyTimes(t *testing.T) {
 			stored += int(b.Count())
 		}
 		if stored != 2 {
-			t.Errorf("%d records are stored", stored)
+			t.Errorf("got %d stored records, want 2", stored)
 		}
 	})
 }
 
-// What one request commits fits into one batch, as in Kafka: whoever commits more would keep
-// all groups of the coordinator waiting.
-func TestACommitFitsIntoABatch(t *testing.T) {
-	run(t, func(w *world) {
+// As in Kafka, one commit must fit in one batch. A larger commit would delay all groups of the coordinator.
+func TestCommitLargerThanBatchIsRejected(t *testing.T) {
+	run(t, func(w *fixture) {
 		w.log.SetMaxBatchSize(4000)
 		many := commitRequest("g", "t", 0, 1)
 		for p := range int32(100) {
@@ -369,9 +368,9 @@ func TestACommitFitsIntoABatch(t *testing.T) {
 	})
 }
 
-func TestDeletedGroupsLeaveNothing(t *testing.T) {
-	run(t, func(w *world) {
-		joined := w.enter("g")
+func TestDeletingGroupRemovesItsOffsets(t *testing.T) {
+	run(t, func(w *fixture) {
+		joined := w.joinWithID("g")
 		w.sync("g", joined, map[string]string{joined.MemberID: "x"})
 		wantCode(t, "commit", w.commit("g", joined, 1), nil)
 		wantCode(t, "delete with members", w.DeleteGroups(w.ctx, []string{"g"})[0].ErrorCode, kerr.NonEmptyGroup)
@@ -384,7 +383,7 @@ func TestDeletedGroupsLeaveNothing(t *testing.T) {
 		del.Topics = append(del.Topics, topic)
 		wantCode(t, "delete the offset of a subscribed topic", w.OffsetDelete(w.ctx, del).Topics[0].Partitions[0].ErrorCode, kerr.GroupSubscribedToTopic)
 
-		time.Sleep(time.Minute) // its session ends.
+		time.Sleep(time.Minute) // Let the member's session expire.
 		wantCode(t, "delete the offset", w.OffsetDelete(w.ctx, del).Topics[0].Partitions[0].ErrorCode, nil)
 		w.wantFetch("g", -1)
 		wantCode(t, "commit", w.commit("g", nil, 2), nil)
@@ -401,8 +400,8 @@ func TestDeletedGroupsLeaveNothing(t *testing.T) {
 }
 
 func TestOffsetsOfAnEmptyGroupExpire(t *testing.T) {
-	run(t, func(w *world) {
-		joined := w.enter("g")
+	run(t, func(w *fixture) {
+		joined := w.joinWithID("g")
 		w.sync("g", joined, map[string]string{joined.MemberID: "x"})
 		wantCode(t, "commit", w.commit("g", joined, 1), nil)
 		time.Sleep(6 * 24 * time.Hour)
@@ -418,8 +417,8 @@ func TestOffsetsOfAnEmptyGroupExpire(t *testing.T) {
 	})
 }
 
-func TestOffsetsOfDeletedTopicsGo(t *testing.T) {
-	run(t, func(w *world) {
+func TestOffsetsOfDeletedTopicsAreRemoved(t *testing.T) {
+	run(t, func(w *fixture) {
 		wantCode(t, "commit", w.commit("g", nil, 1), nil)
 		_, image := coordinatortest.Changed(metadata.EmptyImage(), &metadata.TopicRecord{Name: "t", TopicID: kafka.UUID{1}})
 		w.Follow(coordinatortest.Changed(image, &metadata.RemoveTopicRecord{TopicID: kafka.UUID{1}}))
@@ -429,7 +428,7 @@ func TestOffsetsOfDeletedTopicsGo(t *testing.T) {
 }
 
 func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *fixture) {
 		wantCode(t, "commit", w.commit("g", nil, 1), nil)
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
 		req.Version, req.Group, req.ProducerID, req.Generation = 3, "g", 77, -1
@@ -453,11 +452,11 @@ func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
 	})
 }
 
-func TestErrorsAreThoseOfACoordinator(t *testing.T) {
-	run(t, func(w *world) {
+func TestLogErrorsMapToCoordinatorErrors(t *testing.T) {
+	run(t, func(w *fixture) {
 		w.log.FailCheck(kerr.NotEnoughReplicas)
 		wantCode(t, "commit", w.commit("g", nil, 1), kerr.CoordinatorNotAvailable)
-		wantCode(t, "a new group", w.join("g", "").ErrorCode, kerr.MemberIDRequired) // it was answered before.
+		wantCode(t, "a new group", w.join("g", "").ErrorCode, kerr.MemberIDRequired) // The response is sent before the write fails.
 		if got := w.state("g"); got != "Dead" {
 			t.Errorf("a group that could not be written is %s", got)
 		}
@@ -466,7 +465,7 @@ func TestErrorsAreThoseOfACoordinator(t *testing.T) {
 		w.log.HoldCommits()
 		wantCode(t, "commit that is not replicated", w.commit("g", nil, 1), kerr.CoordinatorNotAvailable)
 		_, code := w.fetch("g")
-		wantCode(t, "fetch of what is not replicated", code, kerr.NotCoordinator)
+		wantCode(t, "fetch of an unreplicated offset", code, kerr.NotCoordinator)
 		for p := range int32(partitions) {
 			w.log.Commit(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: p})
 		}
@@ -489,15 +488,15 @@ func TestErrorsAreThoseOfACoordinator(t *testing.T) {
 	})
 }
 
-// While the high watermark stands still a consumer that starts finds where to go on.
-func TestWhatIsCommittedIsAnsweredAtOnce(t *testing.T) {
-	run(t, func(w *world) {
+// A starting consumer must be able to fetch its committed offsets while the high watermark is stalled.
+func TestReadsDoNotWaitForStalledHighWatermark(t *testing.T) {
+	run(t, func(w *fixture) {
 		other := sibling("g")
-		joined := w.enter(other)
+		joined := w.joinWithID(other)
 		wantCode(t, "commit", w.commit("g", nil, 1), nil)
 		w.log.HoldCommits()
 		wantCode(t, "commit that is not replicated", w.commit("g", nil, 2), kerr.CoordinatorNotAvailable)
-		begun := time.Now()
+		start := time.Now()
 		wantCode(t, "heartbeat", w.heartbeat(other, joined), nil)
 		if o, code := w.fetchOffset("g", false); o != 1 || code != 0 {
 			t.Errorf("offset %d, error %d", o, code)
@@ -508,36 +507,35 @@ func TestWhatIsCommittedIsAnsweredAtOnce(t *testing.T) {
 		if got := w.state("g"); got != "Empty" {
 			t.Errorf("the group is %s", got)
 		}
-		if took := time.Since(begun); took != 0 {
+		if took := time.Since(start); took != 0 {
 			t.Errorf("took %v", took)
 		}
 	})
 }
 
-// A bug that a group meets is that group's alone: its members join again and go on
-// from what they have committed.
-func TestABrokenGroupBeginsAnew(t *testing.T) {
-	run(t, func(w *world) {
+// A panic affects only its own group, whose members rejoin and resume from their committed offsets.
+func TestPanicResetsOnlyTheAffectedGroup(t *testing.T) {
+	run(t, func(w *fixture) {
 		other := sibling("g")
-		first, second := w.enter("g"), w.enter(other)
+		first, second := w.joinWithID("g"), w.joinWithID(other)
 		for id, joined := range map[string]*kmsg.JoinGroupResponse{"g": first, other: second} {
 			wantCode(t, "sync", w.sync(id, joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
 			wantCode(t, "commit", w.commit(id, joined, 7), nil)
 		}
 		newcomer, waits := w.join("g", ""), make(chan int16, 1)
-		go func() { waits <- w.join("g", newcomer.MemberID).ErrorCode }() // Until the first has joined again.
+		go func() { waits <- w.join("g", newcomer.MemberID).ErrorCode }() // This join waits for the first member to rejoin.
 		synctest.Wait()
 		w.broken.Store(true)
-		wantCode(t, "the join that meets the bug", w.join("g", "").ErrorCode, kerr.UnknownMemberID)
+		wantCode(t, "the join that panics", w.join("g", "").ErrorCode, kerr.UnknownMemberID)
 		w.broken.Store(false)
 		wantCode(t, "the join that waited", <-waits, kerr.UnknownMemberID)
 		if d := w.DescribeGroups(w.ctx, []string{"g"}, 6)[0]; d.State != "Empty" || d.ProtocolType != "consumer" {
-			t.Errorf("the group is %s, its type %q: its offsets would expire as those of a simple one", d.State, d.ProtocolType)
+			t.Errorf("got state %s and protocol type %q, want Empty and consumer, so that offsets do not expire as in a simple group", d.State, d.ProtocolType)
 		}
 		wantCode(t, "heartbeat", w.heartbeat("g", first), kerr.UnknownMemberID)
 		wantCode(t, "heartbeat of the other group", w.heartbeat(other, second), nil)
 		w.wantFetch("g", 7)
-		again := w.enter("g")
+		again := w.joinWithID("g")
 		if again.Generation <= first.Generation {
 			t.Errorf("generation %d after %d", again.Generation, first.Generation)
 		}
@@ -546,19 +544,19 @@ func TestABrokenGroupBeginsAnew(t *testing.T) {
 	})
 }
 
-// What a client calls itself becomes part of records with short strings.
+// The client ID is stored in records whose strings have a 16-bit length.
 func TestALongClientIDCanBeStored(t *testing.T) {
-	run(t, func(w *world) {
+	run(t, func(w *fixture) {
 		w.clientID = strings.Repeat("ä", 16383)
-		joined := w.enter("g")
+		joined := w.joinWithID("g")
 		wantCode(t, "sync", w.sync("g", joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
 		w.failover(2)
 		wantCode(t, "heartbeat", w.heartbeat("g", joined), nil)
 	})
 }
 
-func TestAWaitingJoinIsAnsweredWhenTheCoordinatorMoves(t *testing.T) {
-	run(t, func(w *world) {
+func TestPendingJoinFailsWhenCoordinatorMoves(t *testing.T) {
+	run(t, func(w *fixture) {
 		first := w.join("g", "")
 		outcome := make(chan int16, 1)
 		go func() { outcome <- w.join("g", first.MemberID).ErrorCode }()
@@ -568,9 +566,9 @@ func TestAWaitingJoinIsAnsweredWhenTheCoordinatorMoves(t *testing.T) {
 	})
 }
 
-func TestAWaitingJoinIsAnsweredAtShutdown(t *testing.T) {
+func TestPendingJoinFailsAtShutdown(t *testing.T) {
 	var code int16
-	run(t, func(w *world) {
+	run(t, func(w *fixture) {
 		first := w.join("g", "")
 		go func() { code = w.join("g", first.MemberID).ErrorCode }()
 		synctest.Wait()
@@ -578,9 +576,9 @@ func TestAWaitingJoinIsAnsweredAtShutdown(t *testing.T) {
 	wantCode(t, "join", code, kerr.CoordinatorNotAvailable)
 }
 
-func TestAnAppendFailureSendsMembersBackAndKeepsWhatWasStored(t *testing.T) {
-	run(t, func(w *world) {
-		joined := w.enter("g")
+func TestAppendFailureKeepsMembersAndCommittedOffsets(t *testing.T) {
+	run(t, func(w *fixture) {
+		joined := w.joinWithID("g")
 		w.sync("g", joined, map[string]string{joined.MemberID: "x"})
 		wantCode(t, "commit", w.commit("g", joined, 1), nil)
 		w.log.FailAppends(kerr.KafkaStorageError)
@@ -591,7 +589,7 @@ func TestAnAppendFailureSendsMembersBackAndKeepsWhatWasStored(t *testing.T) {
 	})
 }
 
-// stallingLog keeps whoever is about to append from going on.
+// stallingLog is a log that can block callers just before they append.
 type stallingLog struct {
 	*coordinatortest.Log
 	stall atomic.Pointer[chan struct{}]
@@ -604,15 +602,15 @@ func (l *stallingLog) CheckAppend(tp kafka.TopicPartition, epoch kafka.LeaderEpo
 	return l.Log.CheckAppend(tp, epoch)
 }
 
-// When its client has gone, a request's memory is used for another one. What the
-// request asks for may still be done, and must be what it has asked for.
-func TestARequestThatIsGivenUpKeepsItsMeaning(t *testing.T) {
+// The network layer reuses a request's buffer after the client disconnects. The request may still be executed, and must
+// then use its original contents.
+func TestCanceledRequestIsUnaffectedByBufferReuse(t *testing.T) {
 	var stalling stallingLog
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log {
 		stalling.Log = log
 		return &stalling
-	}, func(w *world) {
-		joined := w.enter("g")
+	}, func(w *fixture) {
+		joined := w.joinWithID("g")
 		stall := make(chan struct{})
 		stalling.stall.Store(&stall)
 		held := make(chan struct{})
@@ -637,7 +635,7 @@ func TestARequestThatIsGivenUpKeepsItsMeaning(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		<-gone
-		copy(a.MemberAssignment, "XXXX") // As the network does.
+		copy(a.MemberAssignment, "XXXX") // Overwrite the buffer, as the network layer does.
 		stalling.stall.Store(nil)
 		close(stall)
 		<-held
@@ -647,16 +645,15 @@ func TestARequestThatIsGivenUpKeepsItsMeaning(t *testing.T) {
 	})
 }
 
-// What has come in time counts, however late its coordinator gets to it: the disk may have
-// kept it, or another group.
-func TestAStallEndsNothing(t *testing.T) {
+// A request that arrived in time must succeed, even if a slow disk or another group delays its processing.
+func TestEventLoopStallDoesNotExpireSessionsOrCommits(t *testing.T) {
 	var stalling stallingLog
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log {
 		stalling.Log = log
 		return &stalling
-	}, func(w *world) {
-		g, slow := groupIn(0), groupIn(2) // Two threads share three partitions.
-		joined := w.enter(g)
+	}, func(w *fixture) {
+		g, slow := groupIn(0), groupIn(2) // Partitions 0 and 2 share one of the two event loops.
+		joined := w.joinWithID(g)
 		wantCode(t, "sync", w.sync(g, joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
 		var running sync.WaitGroup
 		w.log.HoldCommits()
@@ -668,7 +665,7 @@ func TestAStallEndsNothing(t *testing.T) {
 		synctest.Wait()
 		w.log.Commit(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: 0})
 		running.Go(func() { wantCode(t, "heartbeat", w.heartbeat(g, joined), nil) })
-		time.Sleep(11 * time.Second) // A session has 10, a commit 5.
+		time.Sleep(11 * time.Second) // Exceed both the session timeout (10 s) and the commit timeout (5 s).
 		stalling.stall.Store(nil)
 		close(stall)
 		running.Wait()
@@ -677,34 +674,33 @@ func TestAStallEndsNothing(t *testing.T) {
 	})
 }
 
-// A group that somebody joins may be another one when what was decided just before cannot
-// be written.
-func TestAJoinIsAnsweredWhenItsGroupIsTakenBack(t *testing.T) {
-	t.Run("it came with a commit", func(t *testing.T) {
-		joinWhatIsTakenBack(t, func(*world) {}, func(w *world) { w.commit("g", nil, 1) })
+// A group can be rolled back while members are joining it, if the preceding write fails.
+func TestPendingJoinFailsWhenGroupIsRolledBack(t *testing.T) {
+	t.Run("group created by an offset commit", func(t *testing.T) {
+		joinRolledBackGroup(t, func(*fixture) {}, func(w *fixture) { w.commit("g", nil, 1) })
 	})
-	t.Run("it took the place of one that was deleted", func(t *testing.T) {
-		joinWhatIsTakenBack(t, func(w *world) { w.commit("g", nil, 1) }, func(w *world) { w.DeleteGroups(w.ctx, []string{"g"}) })
+	t.Run("group replaces a deleted group", func(t *testing.T) {
+		joinRolledBackGroup(t, func(w *fixture) { w.commit("g", nil, 1) }, func(w *fixture) { w.DeleteGroups(w.ctx, []string{"g"}) })
 	})
 }
 
-// joinWhatIsTakenBack has two members join a group after a change, and none of it written.
-func joinWhatIsTakenBack(t *testing.T, before, change func(w *world)) {
+// joinRolledBackGroup makes two members join a group after a change, and fails the write of all three operations.
+func joinRolledBackGroup(t *testing.T, before, change func(w *fixture)) {
 	var stalling stallingLog
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log {
 		stalling.Log = log
 		return &stalling
-	}, func(w *world) {
+	}, func(w *fixture) {
 		before(w)
 		stall := make(chan struct{})
 		stalling.stall.Store(&stall)
 		w.log.FailAppends(nil, kerr.KafkaStorageError)
 		var running sync.WaitGroup
 		for _, f := range []func(){
-			func() { w.commit(sibling("g"), nil, 1) }, // The others come while this one is held.
+			func() { w.commit(sibling("g"), nil, 1) }, // The other requests queue up while this commit is stalled.
 			func() { change(w) },
-			func() { w.joinAtOnce("g") },
-			func() { w.joinAtOnce("g") },
+			func() { w.joinExpectingFailure("g") },
+			func() { w.joinExpectingFailure("g") },
 		} {
 			running.Go(f)
 			synctest.Wait()
@@ -715,9 +711,9 @@ func joinWhatIsTakenBack(t *testing.T, before, change func(w *world)) {
 	})
 }
 
-// joinAtOnce joins as old clients do, whose first request waits for the others, and wants to
-// hear at once that it cannot be.
-func (w *world) joinAtOnce(groupID string) {
+// joinExpectingFailure joins with an old request version, whose first request waits for the rebalance. It expects a
+// prompt NOT_COORDINATOR.
+func (w *fixture) joinExpectingFailure(groupID string) {
 	req := joinRequest(groupID, "")
 	req.Version = 3
 	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
@@ -726,10 +722,10 @@ func (w *world) joinAtOnce(groupID string) {
 	wantCode(w.t, "join", resp.ErrorCode, kerr.NotCoordinator)
 }
 
-// sibling is another group of the same partition.
+// sibling returns the ID of another group in the same partition.
 func sibling(groupID string) string { return groupIn(kafka.CoordinatorPartition(groupID, partitions)) }
 
-// groupIn is a group of a partition.
+// groupIn returns a group ID that maps to the partition.
 func groupIn(partition int32) string {
 	for i := 0; ; i++ {
 		if s := fmt.Sprint("sibling", i); kafka.CoordinatorPartition(s, partitions) == partition {

@@ -24,12 +24,12 @@ import (
 
 type result = coordinator.Result[Record]
 
-// soft is the outcome of what a classic group has to store nothing for: its members
-// need not notice that the high watermark stands still.
+// soft is the result of a classic group operation that writes no record. It completes immediately, so members are
+// unaffected if the high watermark stalls.
 var soft = result{Soft: true}
 
-// Shard is the state machine of one partition of __consumer_offsets: the groups
-// that hash to it and their offsets. See coordinator.Shard for who calls it.
+// Shard is the state machine of one partition of __consumer_offsets. It holds the groups that hash to the partition and
+// their offsets, and implements coordinator.Shard.
 type Shard struct {
 	config  func() Config
 	log     *slog.Logger
@@ -37,42 +37,42 @@ type Shard struct {
 	timers  *coordinator.Timers
 	env     *classic.Env
 	modern  *common.Env
-	// newMemberID names classic members of consumer groups.
+	// newMemberID generates IDs for classic-protocol members of consumer groups.
 	newMemberID func() string
-	// rebalances counts the group epochs that were decided, by kind, with all other shards; it may be nil.
+	// rebalances counts group epoch bumps by group kind. It is shared by all shards and may be nil.
 	rebalances map[*common.Kind]*atomic.Int64
-	// draft is what decide has so far.
+	// draft accumulates the result of the decide call in progress.
 	draft result
-	// following says that Follow has been called.
+	// following is set after the first call to Follow.
 	following bool
 
-	// What the log says. Of classic groups that is only that they exist: they
-	// change at once and are stored afterwards.
+	// groups and offsets are the persistent state. For a classic group, the journal tracks only its existence, because
+	// such a group changes immediately and is stored afterwards.
 	groups  map[string]group
 	offsets *offset.Store
 }
 
-// newShard returns an empty shard. suffix makes member ids unique.
-func newShard(config func() Config, log *slog.Logger, lent coordinator.Env, suffix func() string) *Shard {
+// newShard returns an empty shard. suffix generates the unique part of member IDs.
+func newShard(config func() Config, log *slog.Logger, env coordinator.Env, suffix func() string) *Shard {
 	c := config()
 	s := &Shard{
 		config:      config,
 		log:         log,
-		journal:     lent.Journal,
-		timers:      lent.Timers,
+		journal:     env.Journal,
+		timers:      env.Timers,
 		groups:      make(map[string]group),
-		offsets:     offset.NewStore(lent.Journal),
+		offsets:     offset.NewStore(env.Journal),
 		newMemberID: newMemberID,
 		env: &classic.Env{
 			InitialRebalanceDelay: c.InitialRebalanceDelay,
 			MaxSize:               c.MaxSize,
-			Timers:                lent.Timers,
+			Timers:                env.Timers,
 			UniqueSuffix:          suffix,
 			Logger:                log,
 		},
 	}
 	s.modern = &common.Env{
-		Journal: lent.Journal, Timers: lent.Timers, Logger: log, Broker: s.broker, Write: s.writeModern, Downgrade: s.downgrade,
+		Journal: env.Journal, Timers: env.Timers, Logger: log, Broker: s.broker, Write: s.writeModern, Downgrade: s.downgrade,
 		Image: metadata.EmptyImage(),
 	}
 	return s
@@ -83,18 +83,18 @@ func (s *Shard) broker() *config.Broker { return s.config().Broker }
 // randomSuffix is a random UUID in the text form of RFC 9562.
 func randomSuffix() string {
 	var u [16]byte
-	_, _ = rand.Read(u[:]) // never fails.
+	_, _ = rand.Read(u[:]) // crypto/rand.Read never fails.
 	u[6] = u[6]&0x0f | 0x40
 	u[8] = u[8]&0x3f | 0x80
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
-// Replay is coordinator.Shard's.
+// Replay implements coordinator.Shard.
 func (s *Shard) Replay(at kafka.Offset, producer coordinator.Producer, r Record) {
 	switch r := r.(type) {
 	case OffsetCommit:
 		if r.Value != nil && s.groups[r.Group] == nil {
-			// Nobody is in the group; it only stores offsets.
+			// Create a simple group, which has no members and only stores offsets.
 			s.setClassic(classic.NewGroup(time.UnixMilli(r.Value.CommitTimestamp), r.Group, s.env))
 		}
 		s.offsets.Replay(at, producer, r.Key, r.Value)
@@ -116,25 +116,25 @@ func (s *Shard) setClassic(g *classic.Group) {
 	coordinator.Set(s.journal, s.groups, g.ID(), group(classicGroup{g}))
 }
 
-// has reports whether it is this group that goes by its id.
+// has reports whether g is the group currently registered under its ID.
 func (s *Shard) has(g *classic.Group) bool { return s.groups[g.ID()] == group(classicGroup{g}) }
 
-// ReplayEndTransaction is coordinator.Shard's.
+// ReplayEndTransaction implements coordinator.Shard.
 func (s *Shard) ReplayEndTransaction(producer coordinator.Producer, committed bool) {
 	s.offsets.EndTransaction(producer.ID, committed)
 }
 
-// cleanUpTimer is when expired offsets and empty groups are looked for. It belongs
-// to no group.
+// cleanUpTimer fires periodically to delete expired offsets and empty groups. It belongs to the shard rather than to a
+// group.
 const cleanUpTimer coordinator.TimerKind = -1
 
-// Loaded is coordinator.Shard's.
+// Loaded implements coordinator.Shard.
 func (s *Shard) Loaded(now time.Time) {
 	s.setCleanUp(now)
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		if g, ok := s.groups[id].(classicGroup); ok {
 			g.StartSessions(now)
-			// With members there is nothing to store before the join phase ends.
+			// A group with members returns no record until the join phase ends.
 			g.RebalanceIfOverCapacity(now)
 		}
 	}
@@ -144,7 +144,7 @@ func (s *Shard) setCleanUp(now time.Time) {
 	s.timers.Set(coordinator.TimerKey{Kind: cleanUpTimer}, now, s.config().OffsetsRetentionCheckInterval)
 }
 
-// Unloaded is coordinator.Shard's.
+// Unloaded implements coordinator.Shard.
 func (s *Shard) Unloaded(now time.Time, err error) {
 	for _, g := range s.groups {
 		if g, ok := g.(classicGroup); ok {
@@ -153,18 +153,17 @@ func (s *Shard) Unloaded(now time.Time, err error) {
 	}
 }
 
-// Follow is coordinator.Shard's: it forgets what was committed for topics that
-// are no more.
+// Follow implements coordinator.Shard. It deletes the committed offsets of deleted topics.
 func (s *Shard) Follow(now time.Time, topics []metadata.TopicChange, image *metadata.Image) result {
 	s.modern.Follow(topics, image)
-	if !s.following { // How long their sessions last is in the metadata.
+	if !s.following { // Sessions start here rather than in Loaded, because their timeouts come from the metadata.
 		s.following = true
 		s.eachModern(func(g common.Group) { g.Loaded(now) })
 	}
 	deleted := make(map[string]kafka.UUID)
-	for _, change := range topics {
-		if change.New == nil {
-			deleted[change.Old.Name] = change.Old.ID
+	for _, updateClassic := range topics {
+		if updateClassic.New == nil {
+			deleted[updateClassic.Old.Name] = updateClassic.Old.ID
 		}
 	}
 	if len(deleted) == 0 {
@@ -177,7 +176,7 @@ func (s *Shard) Follow(now time.Time, topics []metadata.TopicChange, image *meta
 	return result{Records: append(offsetTombstones(s.offsets.OfTopics(deleted)), r.Records...)}
 }
 
-// Expire is coordinator.Shard's.
+// Expire implements coordinator.Shard.
 func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) result {
 	if key.Kind == cleanUpTimer {
 		s.setCleanUp(now)
@@ -190,18 +189,17 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) result {
 	if !ok {
 		return result{}
 	}
-	r, _ := s.change(now, g.Group, func() *classic.Store { return g.Expire(now, key) })
+	r, _ := s.updateClassic(now, g.Group, func() *classic.Store { return g.Expire(now, key) })
 	return r
 }
 
-// change lets a classic group change and gives what it wants stored. Unlike
-// everything else, what the group holds cannot be had from the log again. So if an
-// invariant of ours breaks it begins anew: its members are told to join again,
-// what it has committed stays, and no other group notices.
-func (s *Shard) change(now time.Time, g *classic.Group, f func() *classic.Store) (r result, err error) {
+// updateClassic runs f, which modifies a classic group, and returns the record to store. A classic group's in-memory
+// state cannot be rolled back, so the group is reset if f panics. Its members must then rejoin, but its committed
+// offsets and all other groups are unaffected.
+func (s *Shard) updateClassic(now time.Time, g *classic.Group, f func() *classic.Store) (r result, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			s.log.Error("A group has failed by a bug in Moldau; its members must join again", "group", g.ID(),
+			s.log.Error("A group was reset because of a bug in Moldau; its members must rejoin", "group", g.ID(),
 				"panic", cause, "stack", string(debug.Stack()))
 			g.Reset(now)
 			r, err = result{}, kerr.UnknownMemberID
@@ -216,9 +214,9 @@ func (s *Shard) change(now time.Time, g *classic.Group, f func() *classic.Store)
 		Done: func(now time.Time, err error) {
 			switch {
 			case err != nil && !s.has(g):
-				s.takenBack(g, err)
+				s.releaseIfRolledBack(g, err)
 			case store.Done != nil && s.has(g):
-				_, _ = s.change(now, g, func() *classic.Store {
+				_, _ = s.updateClassic(now, g, func() *classic.Store {
 					store.Done(now, err)
 					return nil
 				})
@@ -227,16 +225,15 @@ func (s *Shard) change(now time.Time, g *classic.Group, f func() *classic.Store)
 	}, nil
 }
 
-// takenBack ends a group that there is no more since the record it came with was not
-// written. It may have members by then, who would wait for ever.
-func (s *Shard) takenBack(g *classic.Group, err error) {
+// releaseIfRolledBack fails the pending requests of a group that no longer exists because the record that created it
+// was rolled back. Its members would otherwise wait forever.
+func (s *Shard) releaseIfRolledBack(g *classic.Group, err error) {
 	if err != nil && !s.has(g) {
 		g.Release(err)
 	}
 }
 
-// cleanUp decides which offsets have expired, and deletes empty groups that
-// have none left (KIP-211).
+// cleanUp deletes expired offsets, and deletes empty groups that have no offsets left (KIP-211).
 func (s *Shard) cleanUp(now time.Time) result {
 	var r result
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
@@ -264,21 +261,21 @@ func offsetTombstones(keys []offset.Key) []Record {
 	return records
 }
 
-// joinGroup handles JoinGroup. A group comes into being when somebody without a
-// member id asks for it; an empty one of another type gives way, and leaves it its offsets.
+// joinGroup handles JoinGroup. A request without a member ID creates the group if necessary. The new group replaces an
+// empty group of another type and inherits its offsets.
 func (s *Shard) joinGroup(now time.Time, c classic.Client, req *kmsg.JoinGroupRequest, reply classic.JoinReply) (result, error) {
 	var replaced []Record
 	switch g := s.groups[req.Group].(type) {
 	case classicGroup:
 		simple := g.IsSimple()
-		r, err := s.change(now, g.Group, func() *classic.Store { return g.Join(now, c, req, reply) })
-		if simple && r.Soft { // The commit that it came with may not be written yet.
-			r = result{Done: func(_ time.Time, err error) { s.takenBack(g.Group, err) }}
+		r, err := s.updateClassic(now, g.Group, func() *classic.Store { return g.Join(now, c, req, reply) })
+		if simple && r.Soft { // The offset commit that created the group may still be rolled back.
+			r = result{Done: func(_ time.Time, err error) { s.releaseIfRolledBack(g.Group, err) }}
 		}
 		return r, err
 	case modernGroup:
-		if consumers := s.consumers(req.Group); consumers != nil && !g.isEmpty() {
-			return replying(s, reply, func() (*kmsg.JoinGroupResponse, error) { return consumers.ClassicJoin(now, c, req, s.newMemberID()) })
+		if consumers := s.consumerGroup(req.Group); consumers != nil && !g.isEmpty() {
+			return decideAndReply(s, reply, func() (*kmsg.JoinGroupResponse, error) { return consumers.ClassicJoin(now, c, req, s.newMemberID()) })
 		}
 		if !g.isEmpty() || !g.Kind().Offsets {
 			return result{}, kerr.InconsistentGroupProtocol
@@ -292,7 +289,7 @@ func (s *Shard) joinGroup(now time.Time, c classic.Client, req *kmsg.JoinGroupRe
 		return result{}, nil
 	}
 	created := classic.NewGroup(now, req.Group, s.env)
-	r, err := s.change(now, created, func() *classic.Store {
+	r, err := s.updateClassic(now, created, func() *classic.Store {
 		if store := created.Join(now, c, req, reply); store != nil {
 			return store
 		}
@@ -306,19 +303,19 @@ func (s *Shard) joinGroup(now time.Time, c classic.Client, req *kmsg.JoinGroupRe
 
 // syncGroup handles SyncGroup.
 func (s *Shard) syncGroup(now time.Time, req *kmsg.SyncGroupRequest, reply classic.SyncReply) (result, error) {
-	if g := s.consumers(req.Group); g != nil {
-		return replying(s, reply, func() (*kmsg.SyncGroupResponse, error) { return g.ClassicSync(now, req) })
+	if g := s.consumerGroup(req.Group); g != nil {
+		return decideAndReply(s, reply, func() (*kmsg.SyncGroupResponse, error) { return g.ClassicSync(now, req) })
 	}
 	g, ok := s.groups[req.Group].(classicGroup)
 	if !ok || g.isEmpty() {
 		return result{}, kerr.UnknownMemberID
 	}
-	return s.change(now, g.Group, func() *classic.Store { return g.Sync(now, req, reply) })
+	return s.updateClassic(now, g.Group, func() *classic.Store { return g.Sync(now, req, reply) })
 }
 
 // heartbeat handles Heartbeat.
 func (s *Shard) heartbeat(now time.Time, req *kmsg.HeartbeatRequest) (result, error) {
-	if g := s.consumers(req.Group); g != nil {
+	if g := s.consumerGroup(req.Group); g != nil {
 		return s.decide(func() error { return g.ClassicHeartbeat(now, req) })
 	}
 	g, ok := s.groups[req.Group].(classicGroup)
@@ -333,23 +330,23 @@ func (s *Shard) heartbeat(now time.Time, req *kmsg.HeartbeatRequest) (result, er
 
 // leaveGroup handles LeaveGroup.
 func (s *Shard) leaveGroup(now time.Time, id string, leaving []kmsg.LeaveGroupRequestMember) ([]kmsg.LeaveGroupResponseMember, result, error) {
-	var answers []kmsg.LeaveGroupResponseMember
-	if g := s.consumers(id); g != nil {
+	var responses []kmsg.LeaveGroupResponseMember
+	if g := s.consumerGroup(id); g != nil {
 		r, err := s.decide(func() error {
-			answers = g.ClassicLeave(now, leaving)
+			responses = g.ClassicLeave(now, leaving)
 			return nil
 		})
-		return answers, r, err
+		return responses, r, err
 	}
 	g, ok := s.groups[id].(classicGroup)
 	if !ok {
 		return nil, result{}, kerr.UnknownMemberID
 	}
-	r, err := s.change(now, g.Group, func() (store *classic.Store) {
-		answers, store = g.Leave(now, leaving)
+	r, err := s.updateClassic(now, g.Group, func() (store *classic.Store) {
+		responses, store = g.Leave(now, leaving)
 		return store
 	})
-	return answers, r, err
+	return responses, r, err
 }
 
 // describeGroups handles DescribeGroups.
@@ -382,31 +379,31 @@ func (s *Shard) listGroups(f filter) []kmsg.ListGroupsResponseGroup {
 	var list []kmsg.ListGroupsResponseGroup
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		if g := s.groups[id]; f.matches(g) {
-			list = append(list, listed(id, g))
+			list = append(list, listEntry(id, g))
 		}
 	}
 	return list
 }
 
-// deleteGroups handles DeleteGroups: groups without members go, with their offsets.
+// deleteGroups handles DeleteGroups. It deletes empty groups and their offsets.
 func (s *Shard) deleteGroups(ids []string) ([]kmsg.DeleteGroupsResponseGroup, result) {
 	var r result
-	answers := make([]kmsg.DeleteGroupsResponseGroup, len(ids))
+	responses := make([]kmsg.DeleteGroupsResponseGroup, len(ids))
 	for i, id := range ids {
-		answers[i] = kmsg.NewDeleteGroupsResponseGroup()
-		answers[i].Group = id
+		responses[i] = kmsg.NewDeleteGroupsResponseGroup()
+		responses[i].Group = id
 		g := s.groups[id]
 		if g == nil {
-			answers[i].ErrorCode = kerr.GroupIDNotFound.Code
+			responses[i].ErrorCode = kerr.GroupIDNotFound.Code
 			continue
 		}
 		if err := g.validateDelete(); err != nil {
-			answers[i].ErrorCode = err.Code
+			responses[i].ErrorCode = err.Code
 			continue
 		}
 		r.Records = append(r.Records, offsetTombstones(s.offsets.Keys(id))...)
 		r.Records = append(r.Records, g.tombstones()...)
 		s.log.Info("Deleted a group", "group", id)
 	}
-	return answers, r
+	return responses, r
 }

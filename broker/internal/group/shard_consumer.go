@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/broker/internal/group/consumer"
 )
 
-// consumerHeartbeat handles ConsumerGroupHeartbeat, within decide. It may give a regular expression
-// that is to be resolved.
+// consumerHeartbeat handles ConsumerGroupHeartbeat and must be called inside decide. It returns a query if a regular
+// expression must be resolved.
 func (s *Shard) consumerHeartbeat(now time.Time, h consumer.Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse) (*consumer.Query, error) {
 	old, upgrade := s.groups[h.Group].(classicGroup)
 	if upgrade = upgrade && h.MemberEpoch == common.JoinEpoch && !old.isEmpty(); upgrade {
@@ -31,7 +31,7 @@ func (s *Shard) consumerHeartbeat(now time.Time, h consumer.Heartbeat, resp *kms
 	if upgrade {
 		s.log.Info("Upgrading a classic group to a consumer group", "group", h.Group, "members", old.Size())
 		old.Release(kerr.RebalanceInProgress)
-		s.afterwards(func(now time.Time, _ error) {
+		s.onComplete(func(now time.Time, _ error) {
 			if s.has(old.Group) {
 				old.Resume(now)
 			}
@@ -40,37 +40,38 @@ func (s *Shard) consumerHeartbeat(now time.Time, h consumer.Heartbeat, resp *kms
 	return g.Query(now, h.MemberID), nil
 }
 
-// resolved takes the topics that a regular expression stands for.
+// resolved stores the topics that a regular expression matched.
 func (s *Shard) resolved(now time.Time, q *consumer.Query) (result, error) {
 	return s.decide(func() error {
-		if g := s.consumers(q.Group); g != nil {
-			g.Answer(now, q)
+		if g := s.consumerGroup(q.Group); g != nil {
+			g.StoreResolved(now, q)
 		}
 		return nil
 	})
 }
 
-// downgrade is common.Env's.
+// downgrade implements common.Env.Downgrade.
 func (s *Shard) downgrade(now time.Time, id string, roster classic.Roster) (protocol string) {
 	s.log.Info("Downgrading a consumer group to a classic group", "group", id, "members", len(roster.Members))
 	g, value := classic.FromRoster(now, id, roster, s.env)
 	s.write(append(s.groups[id].tombstones(), Metadata{Group: id, Value: value, live: g})...)
-	s.afterwards(func(_ time.Time, err error) { s.takenBack(g, err) })
+	s.onComplete(func(_ time.Time, err error) { s.releaseIfRolledBack(g, err) })
 	return g.Roster().Protocol
 }
 
-// consumers returns the consumer group of that id, or nil.
-func (s *Shard) consumers(id string) *consumer.Group {
+// consumerGroup returns the consumer group with the given ID, or nil.
+func (s *Shard) consumerGroup(id string) *consumer.Group {
 	g, _ := s.groups[id].(modernGroup)
 	c, _ := g.Group.(*consumer.Group)
 	return c
 }
 
-// replying is decide for a request of the classic protocol: reply gets what f gives, once it is committed.
-func replying[Resp any](s *Shard, reply func(Resp), f func() (Resp, error)) (result, error) {
+// decideAndReply runs f inside decide for a classic-protocol request, and passes f's response to reply once the result
+// is committed.
+func decideAndReply[Resp any](s *Shard, reply func(Resp), f func() (Resp, error)) (result, error) {
 	return s.decide(func() error {
 		resp, err := f()
-		s.afterwards(func(_ time.Time, err error) {
+		s.onComplete(func(_ time.Time, err error) {
 			if err == nil {
 				reply(resp)
 			}

@@ -17,10 +17,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// kinds are the types of groups beside the classic one.
+// kinds lists all group types except classic.
 var kinds = []*common.Kind{consumer.Kind, share.Kind, streams.Kind}
 
-// kindOf returns the kind that has such records, or nil.
+// kindOf returns the group kind that uses the record type, or nil.
 func kindOf(t common.RecordType) *common.Kind {
 	for _, kind := range kinds {
 		if _, ok := kind.Formats[t]; ok {
@@ -30,8 +30,8 @@ func kindOf(t common.RecordType) *common.Kind {
 	return nil
 }
 
-// replayModern applies a record to its group. Whatever else goes by that id gives way: compaction
-// may have left a group's offsets before its first record, or taken the tombstone between two groups.
+// replayModern applies a record to its group, replacing any group of another type with the same ID. This is needed
+// because compaction can leave a group's offsets before its first record, or remove the tombstone between two groups.
 func (s *Shard) replayModern(r Modern) {
 	kind := kindOf(r.Type)
 	g, ok := s.groups[r.Group].(modernGroup)
@@ -50,8 +50,8 @@ func (s *Shard) replayModern(r Modern) {
 	g.Replay(r.Record)
 }
 
-// decide runs f, which sees at once what it writes, and gives that as one batch. The shard is
-// left as it was: it is the runtime that applies the batch, if it can be appended.
+// decide runs f and returns the records that f wrote as one atomic batch. f sees its own writes immediately. decide
+// then rolls them back, because the runtime replays the records when it appends the batch.
 func (s *Shard) decide(f func() error) (result, error) {
 	position := s.journal.End()
 	defer func() {
@@ -65,7 +65,7 @@ func (s *Shard) decide(f func() error) (result, error) {
 	return s.draft, nil
 }
 
-// write adds records to the decision that is being made.
+// write replays records and adds them to the result of the current decide call.
 func (s *Shard) write(records ...Record) {
 	for _, r := range records {
 		s.Replay(0, coordinator.NoProducer, r)
@@ -73,8 +73,9 @@ func (s *Shard) write(records ...Record) {
 	s.draft.Records = append(s.draft.Records, records...)
 }
 
-// afterwards has f told what becomes of the decision that is being made, unless it ends in an error.
-func (s *Shard) afterwards(f func(now time.Time, err error)) {
+// onComplete registers f to be called when the result of the current decide call is committed or fails to be written. f
+// is not called if decide returns an error.
+func (s *Shard) onComplete(f func(now time.Time, err error)) {
 	before := s.draft.Done
 	s.draft.Done = func(now time.Time, err error) {
 		if before != nil {
@@ -92,7 +93,7 @@ func (s *Shard) writeModern(r common.Record) {
 	s.write(Modern{Record: r, live: g.Group})
 }
 
-// find returns the group of that kind, whose Go type is G, or GROUP_ID_NOT_FOUND.
+// find returns the group with the given ID and kind, or GROUP_ID_NOT_FOUND. G must be the kind's Go type.
 func find[G common.Group](s *Shard, kind *common.Kind, id string) (G, error) {
 	var none G
 	switch g, ok := s.groups[id].(modernGroup); {
@@ -105,8 +106,8 @@ func find[G common.Group](s *Shard, kind *common.Kind, id string) (G, error) {
 	}
 }
 
-// open is find for a heartbeat with that member epoch, within decide: who joins makes the group.
-// It lasts if a record of it is written.
+// open is like find, but creates the group if memberEpoch indicates a join. It must be called inside decide. The new
+// group persists only if a record is written for it.
 func open[G common.Group](s *Shard, kind *common.Kind, id string, memberEpoch int32) (G, error) {
 	if g, ok := s.groups[id].(classicGroup); ok && memberEpoch == common.JoinEpoch && kind.Offsets && g.isEmpty() {
 		s.write(g.tombstones()...)
@@ -130,14 +131,15 @@ func (s *Shard) eachModern(f func(common.Group)) {
 	}
 }
 
-// expireModern handles a timer that a modern group has set.
+// expireModern handles a timer of a consumer, share or streams group.
 func (s *Shard) expireModern(now time.Time, key coordinator.TimerKey) result {
 	r, _ := s.decide(func() error {
 		if g, ok := s.groups[key.ID].(modernGroup); ok {
 			g.Expire(now, key)
 		}
-		// With its session a member is gone, unless that is taken back. Its other timer may have weeks to run.
-		s.afterwards(func(_ time.Time, err error) {
+		// Once the removal of an expired member is committed, cancel its rebalance timer, which could otherwise stay
+		// armed for weeks.
+		s.onComplete(func(_ time.Time, err error) {
 			if key.Kind == common.SessionTimer && err == nil && !s.timers.Armed(key) {
 				s.timers.Cancel(coordinator.TimerKey{ID: key.ID, Kind: common.RebalanceTimer, Member: key.Member})
 			}
@@ -147,7 +149,7 @@ func (s *Shard) expireModern(now time.Time, key coordinator.TimerKey) result {
 	return r
 }
 
-// modernGroup makes a common.Group a group.
+// modernGroup adapts a common.Group to the group interface.
 type modernGroup struct{ common.Group }
 
 func (g modernGroup) groupType() Type { return Type(g.Kind().Type) }
@@ -168,16 +170,16 @@ func (g modernGroup) validateCommit(c common.Commit) error {
 	switch {
 	case !g.Kind().Offsets:
 		return kerr.GroupIDNotFound
-	case c.MemberEpoch < 0 && g.isEmpty(): // A tool, or a consumer that assigns for itself.
+	case c.MemberEpoch < 0 && g.isEmpty(): // The commit comes from an admin tool or from a consumer with manually assigned partitions.
 		return nil
-	case c.Transactional && c.MemberEpoch == -1 && c.MemberID == "" && c.InstanceID == nil: // Before KIP-447.
+	case c.Transactional && c.MemberEpoch == -1 && c.MemberID == "" && c.InstanceID == nil: // Before KIP-447, transactional commits did not identify the member.
 		return nil
 	}
 	return g.ValidateCommit(c)
 }
 
 func (g modernGroup) validateDelete() *kerr.Error {
-	if shared, ok := g.Group.(*share.Group); !g.isEmpty() || ok && shared.HasState() { // See Service.deleteShareGroup.
+	if shared, ok := g.Group.(*share.Group); !g.isEmpty() || ok && shared.HasState() { // Service.deleteShareGroup deletes the share state and then retries.
 		return kerr.NonEmptyGroup
 	}
 	return nil

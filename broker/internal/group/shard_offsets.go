@@ -16,9 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// validateCommit reports whether a member may commit. A group that does not exist
-// may be committed to by anybody who does not claim to be a member: it is a
-// simple group, and comes into being with its first offset.
+// validateCommit returns an error if the client may not commit offsets for the group. A client that does not claim
+// membership may commit to a group that does not exist. The first offset then creates a simple group.
 func (s *Shard) validateCommit(id string, c common.Commit, records []Record) error {
 	c.Partitions = func(yield func(string, common.Partition) bool) {
 		for _, r := range records {
@@ -27,7 +26,7 @@ func (s *Shard) validateCommit(id string, c common.Commit, records []Record) err
 			}
 		}
 	}
-	// Older versions know the errors of classic groups only.
+	// Older request versions support only the error codes of classic groups.
 	recent := c.Version >= 9 || c.Transactional && c.Version >= 6
 	switch g := s.groups[id]; {
 	case g != nil:
@@ -57,7 +56,7 @@ func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, reco
 	return result{Records: records}, nil
 }
 
-// commitTxnOffsets handles TxnOffsetCommit: the offsets wait for the marker.
+// commitTxnOffsets handles TxnOffsetCommit. The offsets stay pending until the transaction marker arrives.
 func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof producerstate.Proof, records []Record) (result, error) {
 	c := common.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version, Transactional: true}
 	if err := s.validateCommit(req.Group, c, records); err != nil {
@@ -68,7 +67,7 @@ func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof produce
 	}}, nil
 }
 
-// validateFetch reports whether who asks for offsets is what it claims to be.
+// validateFetch checks the member ID and epoch of an OffsetFetch request, if it has them.
 func (s *Shard) validateFetch(req *kmsg.OffsetFetchRequestGroup) error {
 	g, ok := s.groups[req.Group].(modernGroup)
 	if !ok || !g.Kind().Offsets || req.MemberID == nil && req.MemberEpoch < 0 {
@@ -77,16 +76,16 @@ func (s *Shard) validateFetch(req *kmsg.OffsetFetchRequestGroup) error {
 	return g.ValidateFetch(*cmp.Or(req.MemberID, new(string)), req.MemberEpoch)
 }
 
-// topicOffsets is what a group has for one topic, as far as it is asked for.
+// topicOffsets holds a group's committed offsets for the requested partitions of one topic.
 type topicOffsets struct {
 	kmsg.OffsetFetchRequestGroupTopic
 	committed map[int32]offset.Committed
-	// unstable are the partitions whose offset is about to change.
+	// unstable is the set of partitions with a pending transactional commit.
 	unstable map[int32]bool
 }
 
-// lookUp returns the offsets that OffsetFetch asks a group for; without topics (nil), all that it
-// has committed. It takes no longer than there are offsets, however many partitions are named.
+// lookUp returns the offsets that an OffsetFetch request wants from a group, or all of the group's offsets if topics is
+// nil. Its cost is bounded by the number of stored offsets, however many partitions the request lists.
 func (s *Shard) lookUp(group string, topics []kmsg.OffsetFetchRequestGroupTopic, requireStable bool) []topicOffsets {
 	if topics == nil {
 		for _, topic := range s.offsets.Topics(group) {
@@ -123,8 +122,8 @@ func (s *Shard) lookUp(group string, topics []kmsg.OffsetFetchRequestGroupTopic,
 	return found
 }
 
-// fetched is the answer to OffsetFetch for one group.
-func fetched(group string, topics []topicOffsets) kmsg.OffsetFetchResponseGroup {
+// offsetFetchResponse builds the OffsetFetch response for one group.
+func offsetFetchResponse(group string, topics []topicOffsets) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = group
 	none := new(string)
@@ -142,9 +141,9 @@ func fetched(group string, topics []topicOffsets) kmsg.OffsetFetchResponseGroup 
 			case t.unstable[partition]:
 				rp.ErrorCode = kerr.UnstableOffsetCommit.Code
 			case !ok || !c.TopicID.IsZero() && !kafka.UUID(t.TopicID).IsZero() && c.TopicID != t.TopicID:
-				// Nothing, or of an older topic of that name.
+				// There is no offset, or it belongs to a deleted topic with the same name.
 			default:
-				metadata := c.Metadata // Not c's own, or each c were on the heap.
+				metadata := c.Metadata // Copy the string, so that c does not escape to the heap.
 				rp.Offset, rp.LeaderEpoch, rp.Metadata = int64(c.Offset), int32(c.LeaderEpoch), &metadata
 			}
 		}
@@ -174,11 +173,11 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDelete
 			rp.Partition = p.Partition
 			k := offset.Key{Group: req.Group, Topic: t.Topic, Partition: p.Partition}
 			_, committed := s.offsets.Get(k)
-			_, again := seen[k]
+			_, duplicate := seen[k]
 			switch {
 			case subscribed:
 				rp.ErrorCode = kerr.GroupSubscribedToTopic.Code
-			case !again && (committed || s.offsets.Pending(k)):
+			case !duplicate && (committed || s.offsets.Pending(k)):
 				seen[k] = struct{}{}
 				r.Records = append(r.Records, OffsetCommit{Key: k})
 			}

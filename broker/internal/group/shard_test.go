@@ -26,21 +26,21 @@ func testShard(t testing.TB) *Shard {
 
 func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// While groups are listed all others wait, too: what a client sends must not matter to them.
-func TestManyFiltersCostTheGroupsNothing(t *testing.T) {
+// ListGroups blocks the event loop, so its cost per group must not depend on the size of the client's filter.
+func TestListGroupsFilterMatchesInConstantTime(t *testing.T) {
 	names := make([]string, 1_000_000)
 	for i := range names {
 		names[i] = "state"
 	}
 	f := newFilter(append(names, " empty "), nil)
 	g := classicGroup{classic.NewGroup(time.Now(), "g", &classic.Env{})}
-	began := time.Now()
-	for range 1000 { // Looking at each name would take seconds.
+	start := time.Now()
+	for range 1000 { // A linear scan of the filter would take seconds.
 		if !f.matches(g) {
-			t.Fatal("the group is left out")
+			t.Fatal("the filter does not match the group")
 		}
 	}
-	if took := time.Since(began); took > time.Second {
-		t.Errorf("1000 groups take %v", took)
+	if took := time.Since(start); took > time.Second {
+		t.Errorf("matching 1000 groups took %v, want at most 1s", took)
 	}
 }

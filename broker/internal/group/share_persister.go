@@ -12,18 +12,18 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// SharePersister is the way to the share coordinators. Its methods block, try again for a while or
-// until ctx ends, and answer for each partition of the request.
+// SharePersister is a client for the share coordinators. Its methods block, retry for a limited time or until ctx is
+// done, and return a result for each requested partition.
 type SharePersister interface {
 	Initialize(context.Context, *kmsg.InitializeShareGroupStateRequest) *kmsg.InitializeShareGroupStateResponse
 	Delete(context.Context, *kmsg.DeleteShareGroupStateRequest) *kmsg.DeleteShareGroupStateResponse
 	ReadSummary(context.Context, *kmsg.ReadShareGroupStateSummaryRequest) *kmsg.ReadShareGroupStateSummaryResponse
 }
 
-// ShareSummary is how far a share group has got in a partition, or why that is not known.
+// ShareSummary is a share group's progress in a partition, or the error that prevented reading it.
 type ShareSummary = kmsg.ReadShareGroupStateSummaryResponseTopicPartition
 
-// ShareSummaries asks the share coordinators.
+// ShareSummaries fetches a group's progress in the given partitions from the share coordinators.
 func (s *Service) ShareSummaries(ctx context.Context, id string, partitions common.Assignment) map[common.Partition]ShareSummary {
 	if len(partitions) == 0 {
 		return nil

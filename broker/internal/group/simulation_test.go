@@ -21,39 +21,39 @@ import (
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// simulation is a coordinator of one partition whose log is slow, refuses writes,
-// and moves away and back, and a model that reads the log anew each time.
+// simulation runs a single-partition coordinator whose log stalls, rejects writes and fails over. It compares the
+// coordinator with a model that rereads the log after each step.
 type simulation struct {
 	t       *rapid.T
 	log     *coordinatortest.Log
 	service *Service
 	epoch   kafka.LeaderEpoch
-	// loaded is what was in the log when it was loaded: it counts as committed.
+	// loaded is the log end offset at the last load. All records below it count as committed.
 	loaded kafka.Offset
 	offset int64
-	// bugs is how many of the next joins meet one.
+	// bugs is the number of upcoming joins that will panic.
 	bugs atomic.Int32
 
-	mu   sync.Mutex // Guards open: answers come from the loop and from callers.
+	mu   sync.Mutex // mu guards open, which both the event loop and callers update.
 	open map[string]int
 }
 
 var simulated = kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
 
-// instances are those of static members; nil is a dynamic one.
+// instances lists the instance IDs of static members. The nil entry stands for a dynamic member.
 var instances = []*string{kmsg.StringPtr("i"), kmsg.StringPtr("j"), nil}
 
-// TestSimulation checks, whatever becomes of writes: what is committed is read at
-// once, no more and no less than the log says; every request is answered; the
-// coordinator never stops answering.
-func TestSimulation(t *testing.T) {
-	for range 20 { // Each ends after a day of its own time.
-		busy := time.AfterFunc(time.Minute, func() { panic("the coordinator's loop is busy for ever") })
+// TestCoordinatorSimulation checks three properties under write failures. Reads return exactly the committed state without
+// waiting, every request receives a response, and the coordinator never hangs.
+func TestCoordinatorSimulation(t *testing.T) {
+	for range testtier.Pick(3, 20) { // Use a new bubble for each round, because a bubble is limited to one day of virtual time.
+		busy := time.AfterFunc(time.Minute, func() { panic("the coordinator's event loop is stuck") })
 		bubble.Test(t, func(t *testing.T) {
-			rapid.Check(struct{ testing.TB }{t}, simulate) // A bubble has no deadline.
+			rapid.Check(struct{ testing.TB }{t}, simulate) // Hide t.Deadline, which is not available in a bubble.
 		})
 		busy.Stop()
 	}
@@ -102,12 +102,12 @@ func simulate(t *rapid.T) {
 				return r, err
 			})
 		},
-		"meet a bug":     func(*rapid.T) { s.bugs.Add(1) },
+		"inject a panic": func(*rapid.T) { s.bugs.Add(1) },
 		"hold commits":   func(*rapid.T) { s.log.HoldCommits() },
 		"commit the log": func(*rapid.T) { s.log.Commit(simulated) },
-		"refuse writes":  func(*rapid.T) { s.log.FailCheck(kerr.NotEnoughReplicas) },
+		"reject writes":  func(*rapid.T) { s.log.FailCheck(kerr.NotEnoughReplicas) },
 		"fail writes":    func(t *rapid.T) { s.log.FailAppends(nil, kerr.KafkaStorageError) },
-		"mend":           func(*rapid.T) { s.log.FailCheck(nil); s.log.EndFailures() },
+		"clear failures": func(*rapid.T) { s.log.FailCheck(nil); s.log.EndFailures() },
 		"move": func(*rapid.T) {
 			s.service.Follow(coordinatortest.Led(kafka.ConsumerOffsetsTopic, 1, 2, s.epoch+1))
 			s.epoch++
@@ -118,13 +118,13 @@ func simulate(t *rapid.T) {
 		},
 		"": func(*rapid.T) { s.check() },
 	})
-	time.Sleep(15 * time.Minute) // Longer than anything may take.
+	time.Sleep(15 * time.Minute) // Wait longer than any timeout.
 	synctest.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for what, n := range s.open {
+	for label, n := range s.open {
 		if n != 0 {
-			t.Fatalf("%d times %s is not answered", n, what)
+			t.Fatalf("%d requests of kind %q received no response", n, label)
 		}
 	}
 }
@@ -147,19 +147,19 @@ func (s *simulation) lead() {
 	}
 }
 
-// begin notes a request that must be answered.
-func (s *simulation) begin(what string) (done func(error)) {
+// begin registers a request that must receive a response.
+func (s *simulation) begin(label string) (done func(error)) {
 	count := func(by int) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.open[what] += by
+		s.open[label] += by
 	}
 	count(1)
 	return func(error) { count(-1) }
 }
 
-func (s *simulation) submit(what string, op func(shard *Shard, now now) (result, error)) {
-	s.service.runtime.Submit(simulated, op, s.begin(what))
+func (s *simulation) submit(label string, op func(shard *Shard, now now) (result, error)) {
+	s.service.runtime.Submit(simulated, op, s.begin(label))
 }
 
 func (s *simulation) commit(group string, producer *coordinator.Producer) {
@@ -173,7 +173,7 @@ func (s *simulation) commit(group string, producer *coordinator.Producer) {
 	s.submit("a commit", func(*Shard, now) (result, error) { return r, nil })
 }
 
-// join has somebody join who never comes back.
+// join sends a JoinGroup request from a member that never sends another request.
 func (s *simulation) join(t *rapid.T, group string) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version = rapid.SampledFrom([]int16{3, 9}).Draw(t, "version")
@@ -190,11 +190,11 @@ func (s *simulation) join(t *rapid.T, group string) {
 	}()
 }
 
-// check reads all offsets, which must take no time.
+// check compares all offsets with the model. The read must complete without the clock advancing.
 func (s *simulation) check() {
 	synctest.Wait()
 	got := make(map[offset.Key]kafka.Offset)
-	err := errors.New("nothing has come")
+	err := errors.New("the read did not complete")
 	s.service.runtime.Read(simulated, func(shard *Shard) {
 		for _, group := range []string{"g", "h"} {
 			for _, k := range shard.offsets.Keys(group) {
@@ -213,7 +213,7 @@ func (s *simulation) check() {
 	}
 }
 
-// committed reads the log as far as it is committed.
+// committed computes the expected offsets from the committed part of the log.
 func (s *simulation) committed() map[offset.Key]kafka.Offset {
 	committed, pending := make(map[offset.Key]kafka.Offset), make(map[kafka.ProducerID]map[offset.Key]kafka.Offset)
 	at, end := make(map[offset.Key]kafka.Offset), max(s.loaded, s.log.HighWatermark(simulated))

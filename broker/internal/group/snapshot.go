@@ -11,12 +11,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Snapshot is what this broker coordinates, for metrics.
+// Snapshot describes the groups that this broker coordinates, for metrics.
 type Snapshot struct {
 	// Groups are sorted by id.
 	Groups []Info
-	// Active, Loading and Failed count the partitions of __consumer_offsets: those
-	// whose groups are in Groups, and those that are being loaded or could not be.
+	// Active, Loading and Failed count the partitions of __consumer_offsets by state. Groups includes only the groups
+	// of active partitions.
 	Active, Loading, Failed int
 }
 
@@ -38,7 +38,7 @@ type Commit struct {
 	Offset         kafka.Offset
 }
 
-// Snapshot looks at every group. The error is that of ctx.
+// Snapshot returns the state of every group. It fails only if ctx is done.
 func (s *Service) Snapshot(ctx context.Context) (Snapshot, error) {
 	tps := s.runtime.Partitions()
 	found := make([][]Info, len(tps))
@@ -55,7 +55,7 @@ func (s *Service) Snapshot(ctx context.Context) (Snapshot, error) {
 		case errors.Is(err, kerr.CoordinatorLoadInProgress):
 			snapshot.Loading++
 		case errors.Is(err, kerr.NotCoordinator):
-			// It has moved to another broker.
+			// The partition has moved to another broker.
 		default:
 			snapshot.Failed++
 		}
@@ -64,7 +64,7 @@ func (s *Service) Snapshot(ctx context.Context) (Snapshot, error) {
 	return snapshot, nil
 }
 
-// Rebalances counts the epochs that this broker has begun for groups of a type other than Classic.
+// Rebalances returns the number of group epoch bumps on this broker for groups of type t. It returns 0 for Classic.
 func (s *Service) Rebalances(t Type) int64 {
 	for kind, n := range s.rebalances {
 		if Type(kind.Type) == t {
@@ -74,8 +74,8 @@ func (s *Service) Rebalances(t Type) int64 {
 	return 0
 }
 
-// Commits gives what the groups have committed, sorted by group, topic and
-// partition. Groups that are not here any more have none. The error is that of ctx.
+// Commits returns the committed offsets of the groups, sorted by group, topic and partition. It skips groups that this
+// broker no longer coordinates, and fails only if ctx is done.
 func (s *Service) Commits(ctx context.Context, ids []string) ([]Commit, error) {
 	tps, idsOf := s.byPartition(ids)
 	found := make([][]Commit, len(tps))

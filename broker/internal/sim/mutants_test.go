@@ -214,7 +214,7 @@ var bugs = []bug{
 		right:      " || req.MemberEpoch != before.MemberEpoch",
 		wrong:      "",
 		simulation: groups("share"),
-		violation:  "subscribes to|not all is assigned",
+		violation:  "subscribes to|partitions are unassigned",
 	},
 	{
 		name:       "expand the ISR too soon",

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/classic"
 )
 
-// script plays one group: requests come in, time passes, records are written.
+// script drives one group with scripted requests, clock changes and write results.
 type script struct {
 	now     time.Time
 	env     *classic.Env
@@ -41,23 +41,24 @@ func newScript() *script {
 	return s
 }
 
-// TestScripts runs testdata/scripts. The commands, with the name of a request first:
+// TestClassicGroupScripts runs the scripts in testdata/scripts. The first argument of join and sync is a label for the
+// request. The commands are:
 //
 //	join a [member=] [instance=] [version=9] [protocols=range:x,rr:y] [session=10s] [rebalance=60s] [type=consumer]
 //	sync a member= generation= [assign=m1:x,m2:y]
 //	heartbeat member= generation= [instance=]
 //	leave [member=] [instance=]
 //	commit [member=] [generation=-1] [instance=] [txn]
-//	advance 3s                  time passes, timers fire
-//	hold                        records are not written until
-//	stored [err=NOT_COORDINATOR]  all held records are written, or none
-//	max-size 2
-//	failover                    the group is restored from its last record
-//	kill                        the coordinator moves
+//	advance 3s                      advance the clock and fire timers
+//	hold                            delay writes until the next "stored"
+//	stored [err=NOT_COORDINATOR]    complete or fail all delayed writes
+//	max-size 2                      set group.max.size
+//	failover                        restore the group from its last record
+//	kill                            move the coordinator away
 //	describe
 //
-// Every command prints the answers given meanwhile, then the group's state.
-func TestScripts(t *testing.T) {
+// Every command prints the responses that it caused, and then the group's state.
+func TestClassicGroupScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		s := newScript()
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -82,8 +83,8 @@ func (s *script) command(t *testing.T, d *datadriven.TestData) {
 	case "leave":
 		m := kmsg.NewLeaveGroupRequestMember()
 		m.MemberID, m.InstanceID = arg(d, "member", ""), instance(d)
-		answers, store := s.group.Leave(s.now, []kmsg.LeaveGroupRequestMember{m})
-		s.printf("%s\n", name(errorOf(answers[0].ErrorCode)))
+		responses, store := s.group.Leave(s.now, []kmsg.LeaveGroupRequestMember{m})
+		s.printf("%s\n", name(errorOf(responses[0].ErrorCode)))
 		s.store(store)
 	case "commit":
 		generation := int32(number(t, d, "generation", -1))
@@ -135,12 +136,12 @@ func (s *script) join(t *testing.T, d *datadriven.TestData) {
 		protocol.Metadata = []byte(metadata)
 		req.Protocols = append(req.Protocols, protocol)
 	}
-	answered := false
+	responded := false
 	s.store(s.group.Join(s.now, classic.Client{ID: label, Host: "/host"}, req, func(resp *kmsg.JoinGroupResponse) {
-		if answered {
-			t.Errorf("join %s is answered twice", label)
+		if responded {
+			t.Errorf("join %s received two responses", label)
 		}
-		answered = true
+		responded = true
 		s.printf("%s: join %s member=%s", label, name(errorOf(resp.ErrorCode)), resp.MemberID)
 		if resp.ErrorCode == 0 {
 			s.printf(" generation=%d protocol=%s leader=%s", resp.Generation, orNil(resp.Protocol), resp.LeaderID)
@@ -172,12 +173,12 @@ func (s *script) sync(t *testing.T, d *datadriven.TestData) {
 			req.GroupAssignment = append(req.GroupAssignment, assignment)
 		}
 	}
-	answered := false
+	responded := false
 	s.store(s.group.Sync(s.now, req, func(resp *kmsg.SyncGroupResponse) {
-		if answered {
-			t.Errorf("sync %s is answered twice", label)
+		if responded {
+			t.Errorf("sync %s received two responses", label)
 		}
-		answered = true
+		responded = true
 		s.printf("%s: sync %s assignment=%q\n", label, name(errorOf(resp.ErrorCode)), resp.MemberAssignment)
 	}))
 }
@@ -198,7 +199,7 @@ func (s *script) advance(by time.Duration) {
 	s.now = end
 }
 
-// store has a record written at once, unless held.
+// store completes a write immediately, unless writes are being held.
 func (s *script) store(store *classic.Store) {
 	if store == nil {
 		return
@@ -231,13 +232,13 @@ func (s *script) stored(d *datadriven.TestData) {
 
 func (s *script) printf(format string, args ...any) { fmt.Fprintf(&s.out, format, args...) }
 
-func arg(d *datadriven.TestData, key, otherwise string) string {
+func arg(d *datadriven.TestData, key, fallback string) string {
 	for _, a := range d.CmdArgs {
 		if a.Key == key && len(a.Vals) > 0 {
 			return a.Vals[0]
 		}
 	}
-	return otherwise
+	return fallback
 }
 
 func instance(d *datadriven.TestData) *string {
@@ -247,16 +248,16 @@ func instance(d *datadriven.TestData) *string {
 	return nil
 }
 
-func number(t *testing.T, d *datadriven.TestData, key string, otherwise int) int {
-	n, err := strconv.Atoi(arg(d, key, strconv.Itoa(otherwise)))
+func number(t *testing.T, d *datadriven.TestData, key string, fallback int) int {
+	n, err := strconv.Atoi(arg(d, key, strconv.Itoa(fallback)))
 	if err != nil {
 		d.Fatalf(t, "%v", err)
 	}
 	return n
 }
 
-func duration(t *testing.T, d *datadriven.TestData, key, otherwise string) time.Duration {
-	v, err := time.ParseDuration(arg(d, key, otherwise))
+func duration(t *testing.T, d *datadriven.TestData, key, fallback string) time.Duration {
+	v, err := time.ParseDuration(arg(d, key, fallback))
 	if err != nil {
 		d.Fatalf(t, "%v", err)
 	}

@@ -13,31 +13,30 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// ConsumerProtocolType is the protocol type of consumers: the broker may look
-// into their subscriptions.
+// ConsumerProtocolType is the protocol type of consumers, whose subscriptions the broker can parse.
 const ConsumerProtocolType = "consumer"
 
-// newMemberJoinTimeout is how long a new member waits in JoinGroup before it is
-// taken for gone: it cannot send heartbeats, as it does not know its id yet.
+// newMemberJoinTimeout is how long a new member may wait in JoinGroup before it is removed. Such a member cannot send
+// heartbeats, because it does not know its ID yet.
 const newMemberJoinTimeout = 5 * time.Minute
 
-// Env is what the groups of one shard share.
+// Env holds the settings and facilities that all classic groups of a shard share.
 type Env struct {
 	// InitialRebalanceDelay is how long the first rebalance of an empty group
 	// waits for more members (group.initial.rebalance.delay.ms).
 	InitialRebalanceDelay time.Duration
-	// MaxSize bounds the members of a group (group.max.size).
+	// MaxSize is the maximum number of members in a group (group.max.size).
 	MaxSize int
-	// Timers are those of all the groups.
+	// Timers holds the timers of all groups in the shard.
 	Timers *coordinator.Timers
-	// UniqueSuffix makes member ids unique: a random UUID.
+	// UniqueSuffix returns a string, normally a random UUID, that makes a member ID unique.
 	UniqueSuffix func() string
 	Logger       *slog.Logger
 }
 
 // The timers of a group.
 const (
-	// HeartbeatTimer is a member's session.
+	// HeartbeatTimer fires when a member's session times out.
 	HeartbeatTimer coordinator.TimerKind = iota
 	// JoinTimer ends the join phase.
 	JoinTimer
@@ -45,53 +44,53 @@ const (
 	SyncTimer
 )
 
-// Store asks for the group's metadata record to be written.
+// Store is a request to write the group's metadata record.
 type Store struct {
 	Value *kmsg.GroupMetadataValue
-	// Done, if not nil, must be called when the record is committed, or with the
-	// reason why it is not.
+	// Done, if not nil, must be called with nil when the record is committed, or with the error if the write fails.
 	Done func(now time.Time, err error)
 }
 
-// Group is one group of the classic protocol, as its coordinator sees it. Not
-// safe for concurrent use.
+// Group is the coordinator's state for one classic group. It is not safe for concurrent use.
 type Group struct {
 	id  string
 	env *Env
 
 	state, previousState State
-	// stateTime is when the state was entered; zero in records of old versions.
+	// stateTime is when the state was entered. It is zero if the group was loaded from an old record version.
 	stateTime time.Time
 	// generation counts the rebalances.
 	generation int32
-	// downgradedIn is the generation in which it was made of a consumer group, or 0.
+	// downgradedIn is the generation in which the group was converted from a consumer group, or 0.
 	downgradedIn int32
 	// protocolType is empty before the first member and for simple groups, which
 	// only store offsets. protocol is set from CompletingRebalance on.
 	protocolType, protocol string
-	// leader is empty without members.
+	// leader is the leader's member ID, or empty if the group has no members.
 	leader string
 
 	members map[string]*member
-	// order holds the members by their arrival.
+	// order lists the members in the order in which they joined.
 	order []*member
 	// static maps instance id to member id.
 	static map[string]string
-	// pendingJoin are the ids handed out with MEMBER_ID_REQUIRED and not yet seen again.
+	// pendingJoin holds the IDs that were returned with MEMBER_ID_REQUIRED and have not rejoined yet.
 	pendingJoin map[string]struct{}
-	// awaitingJoin counts the members with a parked join.
+	// awaitingJoin counts the members that are waiting for a JoinGroup response.
 	awaitingJoin int
 	// supported counts the members that support each protocol.
 	supported map[string]int
 	// pendingSync are the members of this generation that have not synced.
 	pendingSync map[string]struct{}
-	// subscribed are the topics of a consumer group; nil when not known.
+	// subscribed is the set of topics that the members subscribe to, or nil if it is unknown.
 	subscribed map[string]struct{}
 
-	// gathersUntil is when an initial rebalance ends although members keep coming; zero after it.
-	gathersUntil time.Time
+	// initialDelayDeadline is when an initial rebalance ends even if members keep joining. It is zero outside an
+	// initial rebalance.
+	initialDelayDeadline time.Time
 
-	// history, and what the last generation with members subscribed to, are only for Observe.
+	// history and lastSubscribed are used only by Observe. lastSubscribed holds the topics of the last non-empty
+	// generation.
 	history        observed.History
 	lastSubscribed map[string]struct{}
 }
@@ -108,40 +107,41 @@ func NewGroup(now time.Time, id string, env *Env) *Group {
 	}
 }
 
-// ID is the group's id.
+// ID returns the group ID.
 func (g *Group) ID() string { return g.id }
 
-// State is the group's state.
+// State returns the group's state.
 func (g *Group) State() State { return g.state }
 
-// Generation is the number of the last generation.
+// Generation returns the current generation ID.
 func (g *Group) Generation() int32 { return g.generation }
 
-// ProtocolType is empty for a group that never had members.
+// ProtocolType returns the members' protocol type. It is empty if the group never had members.
 func (g *Group) ProtocolType() string { return g.protocolType }
 
-// Size is the number of members.
+// Size returns the number of members.
 func (g *Group) Size() int { return len(g.order) }
 
 // IsEmpty reports whether the group has no members and may be deleted.
 func (g *Group) IsEmpty() bool { return g.state == Empty }
 
-// IsSimple reports whether the group only exists because offsets were committed
-// for it: there is no record of it.
+// IsSimple reports whether the group exists only because offsets were committed for it. Such a group has no metadata
+// record.
 func (g *Group) IsSimple() bool {
 	return g.protocolType == "" && g.state == Empty && len(g.pendingJoin) == 0
 }
 
-// EmptySince is when the group became empty; false if unknown.
+// EmptySince returns the time at which an empty group became empty, and false if that time is unknown.
 func (g *Group) EmptySince() (time.Time, bool) { return g.stateTime, !g.stateTime.IsZero() }
 
 // IsConsumer reports whether the members are consumers.
 func (g *Group) IsConsumer() bool { return g.protocolType == ConsumerProtocolType }
 
-// SubscriptionsKnown reports whether Subscribed is more than a guess.
+// SubscriptionsKnown reports whether the members' subscriptions could be parsed, so that Subscribed is exact.
 func (g *Group) SubscriptionsKnown() bool { return g.subscribed != nil }
 
-// Subscribed reports whether a member consumes the topic; true when in doubt.
+// Subscribed reports whether any member subscribes to the topic. It returns true for a consumer group whose
+// subscriptions are unknown.
 func (g *Group) Subscribed(topic string) bool {
 	if g.subscribed == nil {
 		return g.IsConsumer()
@@ -150,24 +150,22 @@ func (g *Group) Subscribed(topic string) bool {
 	return ok
 }
 
-// Kill ends the group: its coordinator has moved, or it was deleted. All that
-// waits is answered with err.
+// Kill marks the group as dead after it was deleted or its coordinator moved. Pending requests fail with err.
 func (g *Group) Kill(now time.Time, err error) {
-	g.enter(now, Dead)
-	g.dismiss(responseCode(err))
+	g.transitionTo(now, Dead)
+	g.shutDown(responseCode(err))
 }
 
-// Reset makes the group forget its members, whatever state they are in: they
-// hear UNKNOWN_MEMBER_ID and join again. It is as empty as if they had left.
+// Reset removes all members regardless of the group's state. They receive UNKNOWN_MEMBER_ID and rejoin.
 func (g *Group) Reset(now time.Time) {
-	g.dismiss(kerr.UnknownMemberID)
+	g.shutDown(kerr.UnknownMemberID)
 	empty := NewGroup(now, g.id, g.env)
 	empty.generation, empty.protocolType = g.generation, g.protocolType
 	*g = *empty
 }
 
-// dismiss answers all that waits with err, and ends the timers.
-func (g *Group) dismiss(err *kerr.Error) {
+// shutDown cancels the group's timers and fails its pending requests with err.
+func (g *Group) shutDown(err *kerr.Error) {
 	g.cancelTimer(JoinTimer)
 	g.cancelTimer(SyncTimer)
 	for id := range g.pendingJoin {
@@ -179,13 +177,13 @@ func (g *Group) dismiss(err *kerr.Error) {
 	g.Release(err)
 }
 
-func (g *Group) enter(now time.Time, s State) {
+func (g *Group) transitionTo(now time.Time, s State) {
 	invariant.Assert(s.follows(g.state), "group %q goes from %v to %v", g.id, g.state, s)
 	g.previousState, g.state = g.state, s
 	g.stateTime = now
 }
 
-// add makes m a member; its join may be parked already.
+// add adds m to the group. m may already have a pending join request.
 func (g *Group) add(m *member, protocolType string) {
 	invariant.Assert(g.members[m.id] == nil, "member %q is added twice to group %q", m.id, g.id)
 	if m.instanceID != nil {
@@ -199,15 +197,15 @@ func (g *Group) add(m *member, protocolType string) {
 	}
 	g.members[m.id] = m
 	g.order = append(g.order, m)
-	g.count(m, 1)
+	g.countProtocols(m, 1)
 	if m.join != nil {
 		g.awaitingJoin++
 	}
 	delete(g.pendingJoin, m.id)
 }
 
-// remove drops a member, or a pending one. If it waits for something it hears
-// that it is not known any more: if it is alive it will join again.
+// remove removes a member or a pending member. Its pending requests fail with UNKNOWN_MEMBER_ID, which makes a live
+// client rejoin.
 func (g *Group) remove(id string) {
 	g.cancelHeartbeat(id)
 	if m, ok := g.members[id]; ok {
@@ -215,7 +213,7 @@ func (g *Group) remove(id string) {
 		completeSync(m, syncError(kerr.UnknownMemberID))
 		delete(g.members, id)
 		g.order = slices.DeleteFunc(g.order, func(other *member) bool { return other == m })
-		g.count(m, -1)
+		g.countProtocols(m, -1)
 		if m.instanceID != nil {
 			delete(g.static, *m.instanceID)
 		}
@@ -230,23 +228,25 @@ func (g *Group) remove(id string) {
 	delete(g.pendingSync, id)
 }
 
-// update takes over what a member says when it joins again.
+// update stores the protocols and timeouts of a rejoining member, and parks its join request.
 func (g *Group) update(m *member, protocols []Protocol, rebalanceTimeout, sessionTimeout time.Duration, reply JoinReply) {
-	g.count(m, -1)
+	g.countProtocols(m, -1)
 	m.protocols = protocols
-	g.count(m, 1)
+	g.countProtocols(m, 1)
 	m.rebalanceTimeout, m.sessionTimeout = rebalanceTimeout, sessionTimeout
 	if m.join == nil {
 		g.awaitingJoin++
 	} else {
-		// The member asks again, most likely because it has lost its connection.
-		// Differs from Kafka: the first request is answered, not left for ever.
+		// The member repeated its request, most likely after losing its connection.
+		//
+		// Differs from Kafka: when a member repeats a JoinGroup request, the first request receives an error. Kafka
+		// never responds to it.
 		m.join(joinError(m.id, kerr.RebalanceInProgress))
 	}
 	m.join = reply
 }
 
-// replaceStatic returns a static member a new member id; the old one is fenced.
+// replaceStatic assigns a new member ID to a static member and fences the old ID.
 func (g *Group) replaceStatic(instanceID, newID string) *member {
 	old := g.members[g.static[instanceID]]
 	g.completeJoin(old, joinError(old.id, kerr.FencedInstanceID))
@@ -271,9 +271,9 @@ func (g *Group) replaceStatic(instanceID, newID string) *member {
 	return m
 }
 
-// count counts what a member supports, or does not any more. Whoever comes has a
-// protocol in common with all others: see supports.
-func (g *Group) count(m *member, by int) {
+// countProtocols adds by to the counter of each protocol that m supports. A joining member must have a protocol in
+// common with all other members, which supports checks.
+func (g *Group) countProtocols(m *member, by int) {
 	for _, p := range m.protocols {
 		if g.supported[p.Name] += by; g.supported[p.Name] == 0 {
 			delete(g.supported, p.Name)
@@ -293,12 +293,12 @@ func (g *Group) assertCommonProtocol() {
 	invariant.Assert(false, "group %q has no protocol in common: %v", g.id, g.supported)
 }
 
-// allJoined reports whether nobody is missing in the join phase.
+// allJoined reports whether every member has joined in the current join phase.
 func (g *Group) allJoined() bool {
 	return len(g.order) == g.awaitingJoin && len(g.pendingJoin) == 0
 }
 
-// rebalanceTimeout is the longest of the members'.
+// rebalanceTimeout returns the longest rebalance timeout of any member.
 func (g *Group) rebalanceTimeout() time.Duration {
 	var longest time.Duration
 	for _, m := range g.order {
@@ -317,8 +317,8 @@ func (g *Group) supports(protocolType string, protocols []Protocol) bool {
 	})
 }
 
-// selectProtocol lets the members vote among the protocols that all support.
-// Of several with most votes, the first in the first member's order wins.
+// selectProtocol returns the protocol with the most votes among those that all members support. The first member's
+// preference order breaks ties.
 func (g *Group) selectProtocol() string {
 	candidates := make(map[string]bool)
 	for name, n := range g.supported {
@@ -332,10 +332,10 @@ func (g *Group) selectProtocol() string {
 			votes[p]++
 		}
 	}
-	winner, most := "", 0
+	winner, maxVotes := "", 0
 	for _, p := range g.order[0].protocols {
-		if votes[p.Name] > most {
-			winner, most = p.Name, votes[p.Name]
+		if votes[p.Name] > maxVotes {
+			winner, maxVotes = p.Name, votes[p.Name]
 		}
 	}
 	return winner
@@ -374,7 +374,7 @@ func (g *Group) cancelTimer(kind coordinator.TimerKind) {
 	g.env.Timers.Cancel(coordinator.TimerKey{ID: g.id, Kind: kind})
 }
 
-// completeJoin answers the member's parked join, if any.
+// completeJoin responds to the member's pending join request, if any.
 func (g *Group) completeJoin(m *member, resp *kmsg.JoinGroupResponse) {
 	if m.join != nil {
 		reply := m.join
@@ -384,8 +384,7 @@ func (g *Group) completeJoin(m *member, resp *kmsg.JoinGroupResponse) {
 	}
 }
 
-// completeSync answers the member's parked sync, if any, and reports whether
-// there was one.
+// completeSync responds to the member's pending sync request, and reports whether there was one.
 func completeSync(m *member, resp *kmsg.SyncGroupResponse) bool {
 	if m.sync == nil {
 		return false

@@ -9,16 +9,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// note adds to the history; m is nil for what happens to the group as a whole.
-func (g *Group) note(now time.Time, kind observed.Kind, m *member, reason *string) {
-	var who observed.Client
+// recordEvent adds an event to the group's history. m is nil for events that concern the whole group.
+func (g *Group) recordEvent(now time.Time, kind observed.Kind, m *member, reason *string) {
+	var client observed.Client
 	if m != nil {
-		who = observed.NewClient(m.clientID, m.clientHost)
+		client = observed.NewClient(m.clientID, m.clientHost)
 	}
-	g.history.Note(now, kind, who, *cmp.Or(reason, new(string)))
+	g.history.Note(now, kind, client, *cmp.Or(reason, new(string)))
 }
 
-// Observe tells what has happened to the group; its commits are not the group's to know.
+// Observe returns the group's recent events, for diagnostics. The caller must add the offset commits.
 func (g *Group) Observe(now time.Time) observed.Group {
 	o := observed.Group{Topics: slices.Sorted(maps.Keys(g.lastSubscribed)), Events: g.history.Events(now)}
 	if !g.stateTime.IsZero() {

@@ -11,20 +11,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Client is who sends a request.
+// Client identifies the sender of a request.
 type Client struct {
 	ID, Host string
 }
 
-// Join handles a JoinGroup request and calls reply once, maybe much later.
-// Session timeout and group id have been checked. The request becomes the group's.
+// Join handles a JoinGroup request and calls reply exactly once, possibly much later. The caller must have validated
+// the session timeout and group ID. The group takes ownership of req.
 func (g *Group) Join(now time.Time, c Client, req *kmsg.JoinGroupRequest, reply JoinReply) *Store {
 	protocols := ProtocolsOf(req)
 	switch {
 	case !g.accepts(req.MemberID):
 		g.remove(req.MemberID)
 		reply(joinError("", kerr.GroupMaxSizeReached))
-		return g.maybeCompleteJoin(now) // It may be the last who was waited for.
+		return g.maybeCompleteJoin(now) // The removed member may be the last one that the join phase was waiting for.
 	case g.state == Dead:
 		reply(joinError(req.MemberID, kerr.CoordinatorNotAvailable))
 	case !g.supports(req.ProtocolType, protocols):
@@ -37,16 +37,15 @@ func (g *Group) Join(now time.Time, c Client, req *kmsg.JoinGroupRequest, reply 
 	return nil
 }
 
-// StoreNew makes the record of a group that a join has just created.
+// StoreNew returns the record for a group that a join has just created.
 func (g *Group) StoreNew() *Store {
 	value := newValue()
 	value.CurrentStateTimestamp = g.stateTime.UnixMilli()
 	return &Store{Value: value}
 }
 
-// accepts reports whether the group has room. While it prepares a rebalance the
-// members that wait are counted: if group.max.size was lowered, the last to
-// rejoin are left out.
+// accepts reports whether the group has room for the member. During the join phase it counts only members that have
+// rejoined, so if group.max.size was lowered, the last members to rejoin are rejected.
 func (g *Group) accepts(memberID string) bool {
 	m := g.members[memberID]
 	switch g.state {
@@ -75,8 +74,7 @@ func (g *Group) joinNew(now time.Time, c Client, req *kmsg.JoinGroupRequest, pro
 		log.Info("A member joins", "member", id)
 		return g.addMember(now, c, req, protocols, id, reply)
 	}
-	// KIP-394: the client must come back with the id, so that one that lost the
-	// answer does not leave a member behind.
+	// The client must rejoin with the new ID (KIP-394). This prevents a lost response from leaving an orphaned member.
 	log.Info("A member must join again with its new id", "member", id)
 	g.pendingJoin[id] = struct{}{}
 	g.env.Timers.Set(g.heartbeatKey(id), now, millis(req.SessionTimeoutMillis))
@@ -84,8 +82,8 @@ func (g *Group) joinNew(now time.Time, c Client, req *kmsg.JoinGroupRequest, pro
 	return nil
 }
 
-// newMemberID makes an id that begins with what the client calls itself, as far as
-// records and responses have room for it.
+// newMemberID returns a member ID that starts with name. It truncates name so that the ID fits in records and
+// responses.
 func (g *Group) newMemberID(name string) string {
 	suffix := "-" + g.env.UniqueSuffix()
 	if room := math.MaxInt16 - len(suffix); len(name) > room {
@@ -97,7 +95,7 @@ func (g *Group) newMemberID(name string) string {
 func (g *Group) joinExisting(now time.Time, c Client, req *kmsg.JoinGroupRequest, protocols []Protocol, reply JoinReply) *Store {
 	if _, pending := g.pendingJoin[req.MemberID]; pending {
 		if req.InstanceID != nil {
-			reply(joinError(req.MemberID, kerr.UnknownServerError)) // never a pending member's.
+			reply(joinError(req.MemberID, kerr.UnknownServerError)) // A pending member is never static.
 			return nil
 		}
 		g.env.Logger.Info("A pending member joins", "group", g.id, "member", req.MemberID, "state", g.state)
@@ -112,14 +110,14 @@ func (g *Group) joinExisting(now time.Time, c Client, req *kmsg.JoinGroupRequest
 	case g.state == PreparingRebalance:
 		return g.updateMember(now, m, req, protocols, "a member rejoins", reply)
 	case g.state == CompletingRebalance && m.matches(protocols):
-		// The answer to the first join may have been lost.
-		reply(g.joined(m))
+		// The response to the member's previous join may have been lost.
+		reply(g.joinResponse(m))
 	case g.state == Stable && g.leader == m.id:
-		// The leader may know of a change that its metadata does not show, such as
-		// new partitions.
+		// Rebalance, because the leader may have seen a change that is not in its protocol metadata, such as new
+		// partitions.
 		return g.updateMember(now, m, req, protocols, "the leader rejoins", reply)
 	case g.state == Stable && m.matches(protocols):
-		resp := g.joined(m)
+		resp := g.joinResponse(m)
 		resp.Members = nil
 		reply(resp)
 	case g.state == CompletingRebalance, g.state == Stable:
@@ -130,8 +128,8 @@ func (g *Group) joinExisting(now time.Time, c Client, req *kmsg.JoinGroupRequest
 	return nil
 }
 
-// joined is the answer to a member of the current generation.
-func (g *Group) joined(m *member) *kmsg.JoinGroupResponse {
+// joinResponse returns the JoinGroup response for a member of the current generation.
+func (g *Group) joinResponse(m *member) *kmsg.JoinGroupResponse {
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.MemberID = m.id
 	resp.Generation = g.generation
@@ -144,7 +142,7 @@ func (g *Group) joined(m *member) *kmsg.JoinGroupResponse {
 	return resp
 }
 
-// joinedMembers is what the leader needs to assign.
+// joinedMembers returns the member metadata that the leader needs to compute an assignment.
 func (g *Group) joinedMembers() []kmsg.JoinGroupResponseMember {
 	members := make([]kmsg.JoinGroupResponseMember, 0, len(g.order))
 	for _, m := range g.order {
@@ -164,28 +162,28 @@ func (g *Group) addMember(now time.Time, c Client, req *kmsg.JoinGroupRequest, p
 		protocols: protocols, assignment: []byte{}, join: reply, isNew: true,
 	}
 	if g.state == PreparingRebalance && g.previousState == Empty {
-		g.gather(now)
+		g.extendInitialDelay(now)
 	}
 	g.add(m, req.ProtocolType)
-	g.note(now, observed.Joined, m, nil)
+	g.recordEvent(now, observed.Joined, m, nil)
 	g.resetHeartbeat(now, m, newMemberJoinTimeout)
 	return g.rebalance(now, "a member joins", "member", id, "instance", m.instance(), "client_reason", reasonOf(req.Reason))
 }
 
-func (g *Group) updateMember(now time.Time, m *member, req *kmsg.JoinGroupRequest, protocols []Protocol, why string, reply JoinReply) *Store {
+func (g *Group) updateMember(now time.Time, m *member, req *kmsg.JoinGroupRequest, protocols []Protocol, reason string, reply JoinReply) *Store {
 	g.update(m, protocols, rebalanceTimeoutOf(req), millis(req.SessionTimeoutMillis), reply)
 	if g.state != PreparingRebalance {
-		g.note(now, observed.Rejoined, m, req.Reason)
+		g.recordEvent(now, observed.Rejoined, m, req.Reason)
 	}
-	return g.rebalance(now, why, "member", m.id, "instance", m.instance(), "client_reason", reasonOf(req.Reason))
+	return g.rebalance(now, reason, "member", m.id, "instance", m.instance(), "client_reason", reasonOf(req.Reason))
 }
 
-// rejoinStatic handles a static member that comes back without its member id:
-// it was restarted. If nothing changes for the others they are left alone.
+// rejoinStatic handles a restarted static member, which joins without a member ID. It avoids a rebalance if the group
+// is stable and the selected protocol is unchanged.
 func (g *Group) rejoinStatic(now time.Time, req *kmsg.JoinGroupRequest, protocols []Protocol, newID string, reply JoinReply) *Store {
 	instanceID, oldLeader := *req.InstanceID, g.leader
 	m := g.replaceStatic(instanceID, newID)
-	g.note(now, observed.Restarted, m, nil)
+	g.recordEvent(now, observed.Restarted, m, nil)
 	g.resetHeartbeat(now, m, m.sessionTimeout)
 	g.update(m, protocols, rebalanceTimeoutOf(req), millis(req.SessionTimeoutMillis), reply)
 
@@ -196,39 +194,40 @@ func (g *Group) rejoinStatic(now time.Time, req *kmsg.JoinGroupRequest, protocol
 		}
 		return g.rebalance(now, "a static member changes the protocol", "member", newID, "instance", instanceID, "client_reason", reasonOf(req.Reason))
 	case CompletingRebalance:
-		// The leader may already be assigning to the old id.
+		// The leader may already be computing an assignment for the old member ID.
 		return g.prepareRebalance(now, "a static member rejoins", "member", newID, "instance", instanceID, "client_reason", reasonOf(req.Reason))
 	default:
 		return g.maybeCompleteJoin(now)
 	}
 }
 
-// storeRejoined writes the new member id before it is told to anybody.
+// storeRejoined stores a static member's new ID before responding to its join.
 //
-// Differs from Kafka: if it cannot be written the old id does not come back. The
-// member tries again, and is given another one.
+// Differs from Kafka: if the new ID of a static member cannot be written, the old ID is not restored. The member
+// retries and receives another ID.
 func (g *Group) storeRejoined(m *member, oldLeader string, version int16) *Store {
 	return &Store{Value: g.record(nil), Done: func(now time.Time, err error) {
 		if g.members[m.id] != m || g.state != Stable {
-			return // It has been answered, or a rebalance that began meanwhile answers it.
+			return // The join already has a response, or a rebalance that started meanwhile will respond to it.
 		}
-		resp := g.joined(m)
+		resp := g.joinResponse(m)
 		switch {
 		case err != nil:
 			resp = joinError("", responseCode(err))
 		case version >= 9:
 			resp.SkipAssignment = g.leader == m.id
 		default:
-			// Old clients would assign if they were told that they lead (KIP-814).
+			// Report the old leader ID, because an old client would compute an assignment if it saw itself as the
+			// leader (KIP-814).
 			resp.LeaderID, resp.Members = oldLeader, nil
 		}
 		g.completeJoin(m, resp)
-		// While it waited its session could not end, and nothing else would begin it again.
+		// Restart the session timer, which may have fired without effect while the member was waiting.
 		g.resetHeartbeat(now, m, m.sessionTimeout)
 	}}
 }
 
-// rebalanceTimeoutOf is the session timeout for clients that know no other.
+// rebalanceTimeoutOf returns the request's rebalance timeout. Version 0 has none and uses the session timeout.
 func rebalanceTimeoutOf(req *kmsg.JoinGroupRequest) time.Duration {
 	if req.Version == 0 {
 		return millis(req.SessionTimeoutMillis)

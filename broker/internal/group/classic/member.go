@@ -8,10 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// JoinReply takes the answer to a JoinGroup request. It must not block.
+// JoinReply receives the response to a JoinGroup request. It must not block.
 type JoinReply func(*kmsg.JoinGroupResponse)
 
-// SyncReply takes the answer to a SyncGroup request. It must not block.
+// SyncReply receives the response to a SyncGroup request. It must not block.
 type SyncReply func(*kmsg.SyncGroupResponse)
 
 // Protocol is one of the protocols (partition assignors) a member supports,
@@ -21,7 +21,7 @@ type Protocol struct {
 	Metadata []byte
 }
 
-// Equal reports whether the two say the same.
+// Equal reports whether p and q have the same name and metadata.
 func (p Protocol) Equal(q Protocol) bool {
 	return p.Name == q.Name && bytes.Equal(p.Metadata, q.Metadata)
 }
@@ -29,7 +29,7 @@ func (p Protocol) Equal(q Protocol) bool {
 // member is one member of a group. Its group owns it.
 type member struct {
 	id string
-	// instanceID makes the member static (KIP-345); nil for a dynamic one.
+	// instanceID is set for a static member (KIP-345) and is nil for a dynamic member.
 	instanceID       *string
 	clientID         string
 	clientHost       string
@@ -39,15 +39,14 @@ type member struct {
 	protocols  []Protocol
 	assignment []byte
 
-	// join and sync are the parked requests, if any.
+	// join and sync are the callbacks of the member's pending requests, or nil.
 	join JoinReply
 	sync SyncReply
-	// isNew says that the member has never got an answer to its join: it can be
-	// expired although it is waiting.
+	// isNew is set until the member's first join completes. A new member can expire even while it is waiting.
 	isNew bool
 }
 
-// metadata is what the member says for a protocol; false when it does not support it.
+// metadata returns the member's metadata for a protocol, and false if the member does not support it.
 func (m *member) metadata(protocol string) ([]byte, bool) {
 	for _, p := range m.protocols {
 		if p.Name == protocol {
@@ -57,17 +56,17 @@ func (m *member) metadata(protocol string) ([]byte, bool) {
 	return nil, false
 }
 
-// heartbeatSatisfied reports whether the member needs no heartbeat: it waits for us.
+// heartbeatSatisfied reports whether the member is exempt from heartbeats because it is waiting for a response.
 func (m *member) heartbeatSatisfied() bool {
 	return !m.isNew && (m.join != nil || m.sync != nil)
 }
 
-// matches reports whether the member joins with what it joined with before.
+// matches reports whether protocols equals the protocols that the member last joined with.
 func (m *member) matches(protocols []Protocol) bool {
 	return slices.EqualFunc(m.protocols, protocols, Protocol.Equal)
 }
 
-// vote is the member's first choice among the candidates.
+// vote returns the member's preferred protocol among the candidates.
 func (m *member) vote(candidates map[string]bool) (protocol string, ok bool) {
 	for _, p := range m.protocols {
 		if candidates[p.Name] {
@@ -77,7 +76,7 @@ func (m *member) vote(candidates map[string]bool) (protocol string, ok bool) {
 	return "", false
 }
 
-// instance is for log lines.
+// instance returns the instance ID for logging, or "" for a dynamic member.
 func (m *member) instance() string {
 	if m.instanceID == nil {
 		return ""
@@ -85,8 +84,7 @@ func (m *member) instance() string {
 	return *m.instanceID
 }
 
-// ProtocolsOf returns the protocols of a request. Of a name that is given twice
-// only the first counts.
+// ProtocolsOf returns the protocols of a request. If a name appears more than once, the first entry wins.
 func ProtocolsOf(req *kmsg.JoinGroupRequest) []Protocol {
 	protocols := make([]Protocol, 0, len(req.Protocols))
 	for _, p := range req.Protocols {

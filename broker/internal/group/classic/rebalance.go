@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Expire handles one of the group's timers, which is due.
+// Expire handles an expired timer of the group.
 func (g *Group) Expire(now time.Time, t coordinator.TimerKey) *Store {
 	switch t.Kind {
 	case HeartbeatTimer:
@@ -23,35 +23,34 @@ func (g *Group) Expire(now time.Time, t coordinator.TimerKey) *Store {
 	}
 }
 
-// rebalance begins a rebalance, or, if one is going on, ends its join phase
-// when nobody is missing any more. why and args go into the log.
-func (g *Group) rebalance(now time.Time, why string, args ...any) *Store {
+// rebalance starts a rebalance. If the group is already in the join phase, it ends that phase once all members have
+// joined. reason and args are logged.
+func (g *Group) rebalance(now time.Time, reason string, args ...any) *Store {
 	if PreparingRebalance.follows(g.state) {
-		return g.prepareRebalance(now, why, args...)
+		return g.prepareRebalance(now, reason, args...)
 	}
 	return g.maybeCompleteJoin(now)
 }
 
-// prepareRebalance begins the join phase: all members must join again.
-func (g *Group) prepareRebalance(now time.Time, why string, args ...any) *Store {
+// prepareRebalance starts the join phase, in which all members must rejoin.
+func (g *Group) prepareRebalance(now time.Time, reason string, args ...any) *Store {
 	if g.state == CompletingRebalance {
 		g.resetAssignments(now, kerr.RebalanceInProgress)
 	}
 	clear(g.pendingSync)
 	g.cancelTimer(SyncTimer)
 	g.env.Logger.With(args...).Info("Preparing to rebalance", "group", g.id, "state", g.state,
-		"generation", g.generation, "reason", why)
-	g.note(now, observed.Rebalance, nil, &why)
+		"generation", g.generation, "reason", reason)
+	g.recordEvent(now, observed.Rebalance, nil, &reason)
 
 	if g.state == Empty {
-		// A new group is likely to see more members at once, and a rebalance for
-		// each of them would be a waste (KIP-134).
-		g.gathersUntil = now.Add(max(g.rebalanceTimeout(), g.env.InitialRebalanceDelay))
-		g.gather(now)
-		g.enter(now, PreparingRebalance)
+		// More members are likely to join a new group soon, so wait instead of rebalancing for each of them (KIP-134).
+		g.initialDelayDeadline = now.Add(max(g.rebalanceTimeout(), g.env.InitialRebalanceDelay))
+		g.extendInitialDelay(now)
+		g.transitionTo(now, PreparingRebalance)
 		return nil
 	}
-	g.enter(now, PreparingRebalance)
+	g.transitionTo(now, PreparingRebalance)
 	if g.allJoined() {
 		return g.completeJoinPhase(now)
 	}
@@ -59,13 +58,13 @@ func (g *Group) prepareRebalance(now time.Time, why string, args ...any) *Store 
 	return nil
 }
 
-// gather has an initial rebalance wait for another member.
+// extendInitialDelay makes an initial rebalance wait for another member.
 //
-// Differs from Kafka: a new group begins group.initial.rebalance.delay.ms after its last member has come. Kafka counts
-// in whole periods of that length, so that members which start together wait twice as long.
-func (g *Group) gather(now time.Time) {
-	if !g.gathersUntil.IsZero() {
-		g.setJoinTimer(now, min(g.env.InitialRebalanceDelay, g.gathersUntil.Sub(now)))
+// Differs from Kafka: the first rebalance of a group ends group.initial.rebalance.delay.ms after the last member
+// joined. Kafka waits in whole periods of that length, so members that start together wait twice as long.
+func (g *Group) extendInitialDelay(now time.Time) {
+	if !g.initialDelayDeadline.IsZero() {
+		g.setJoinTimer(now, min(g.env.InitialRebalanceDelay, g.initialDelayDeadline.Sub(now)))
 	}
 }
 
@@ -73,15 +72,15 @@ func (g *Group) setJoinTimer(now time.Time, after time.Duration) {
 	g.env.Timers.Set(coordinator.TimerKey{ID: g.id, Kind: JoinTimer}, now, after)
 }
 
-// maybeCompleteJoin ends the join phase if nobody is missing, except that of an
-// initial rebalance, which ends with its timer.
+// maybeCompleteJoin ends the join phase if all members have joined. It does not end an initial rebalance, which waits
+// for its timer.
 func (g *Group) maybeCompleteJoin(now time.Time) *Store {
 	switch {
 	case g.state != PreparingRebalance || g.previousState == Empty:
 	case g.allJoined():
 		return g.completeJoinPhase(now)
 	case g.awaitingJoin > 0 && !g.env.Timers.Armed(coordinator.TimerKey{ID: g.id, Kind: JoinTimer}):
-		g.setJoinTimer(now, g.rebalanceTimeout()) // See completeJoinPhase.
+		g.setJoinTimer(now, g.rebalanceTimeout()) // The join timer expired earlier while no member had joined, so restart it.
 	}
 	return nil
 }
@@ -97,18 +96,18 @@ func (g *Group) expireJoin(now time.Time) *Store {
 // completeJoinPhase begins the next generation with the members that have
 // joined, and the static ones.
 func (g *Group) completeJoinPhase(now time.Time) *Store {
-	g.gathersUntil = time.Time{}
+	g.initialDelayDeadline = time.Time{}
 	g.cancelTimer(JoinTimer)
 	for _, m := range append([]*member(nil), g.order...) {
 		if m.join == nil && m.instanceID == nil {
-			g.env.Logger.Info("Removed a member that has not joined again", "group", g.id, "member", m.id)
-			g.note(now, observed.TooLate, m, nil)
+			g.env.Logger.Info("Removed a member that did not rejoin in time", "group", g.id, "member", m.id)
+			g.recordEvent(now, observed.TooLate, m, nil)
 			g.remove(m.id)
 		}
 	}
 	if !g.electLeader() && len(g.order) > 0 {
-		// Only static members are left and none is here. The phase goes on when one
-		// comes, or ends with their sessions.
+		// Only static members remain, and none has rejoined. The join phase continues until one rejoins or their
+		// sessions expire.
 		g.env.Logger.Info("A rebalance waits for its first member", "group", g.id)
 		return nil
 	}
@@ -120,13 +119,13 @@ func (g *Group) completeJoinPhase(now time.Time) *Store {
 	g.protocol = g.selectProtocol()
 	g.subscribed = g.subscriptions()
 	g.lastSubscribed = g.subscribed
-	g.enter(now, CompletingRebalance)
+	g.transitionTo(now, CompletingRebalance)
 	g.env.Logger.Info("Stabilized group", "group", g.id, "generation", g.generation, "members", len(g.order))
 	for _, m := range g.order {
 		g.pendingSync[m.id] = struct{}{}
 		m.isNew = false
 		g.resetHeartbeat(now, m, m.sessionTimeout)
-		g.completeJoin(m, g.joined(m))
+		g.completeJoin(m, g.joinResponse(m))
 	}
 	g.env.Timers.Set(coordinator.TimerKey{ID: g.id, Kind: SyncTimer}, now, g.rebalanceTimeout())
 	return nil
@@ -135,19 +134,18 @@ func (g *Group) completeJoinPhase(now time.Time) *Store {
 func (g *Group) becomeEmpty(now time.Time) *Store {
 	g.protocol = ""
 	g.subscribed = g.subscriptions()
-	g.enter(now, Empty)
+	g.transitionTo(now, Empty)
 	g.env.Logger.Info("Group is now empty", "group", g.id, "generation", g.generation)
 	return &Store{Value: g.record(nil), Done: func(_ time.Time, err error) {
 		if err != nil {
-			// After a failover the last stored generation comes back, and its members
-			// will not: their sessions end.
+			// After a failover the last stored generation is restored, and its members are removed when their sessions
+			// expire.
 			g.env.Logger.Warn("Could not write an empty group", "group", g.id, "error", err)
 		}
 	}}
 }
 
-// electLeader makes sure that the leader is among those that have joined; false
-// if nobody has.
+// electLeader ensures that the leader is a member that has rejoined. It returns false if no member has rejoined.
 func (g *Group) electLeader() bool {
 	if g.leader == "" {
 		return false
@@ -177,7 +175,7 @@ func (g *Group) expireHeartbeat(now time.Time, memberID string) *Store {
 		return nil
 	}
 	g.env.Logger.Info("A member has failed", "group", g.id, "member", memberID, "instance", m.instance())
-	g.note(now, observed.SessionEnded, m, nil)
+	g.recordEvent(now, observed.SessionEnded, m, nil)
 	g.remove(memberID)
 	switch g.state {
 	case Stable, CompletingRebalance:
@@ -187,8 +185,8 @@ func (g *Group) expireHeartbeat(now time.Time, memberID string) *Store {
 	}
 }
 
-// completeIfAllJoined is maybeCompleteJoin for initial rebalances too: when a
-// member goes, nobody is waited for any longer.
+// completeIfAllJoined is like maybeCompleteJoin, but also ends an initial rebalance. It is used after a member was
+// removed.
 func (g *Group) completeIfAllJoined(now time.Time) *Store {
 	if g.state == PreparingRebalance && g.allJoined() {
 		return g.completeJoinPhase(now)
@@ -196,8 +194,7 @@ func (g *Group) completeIfAllJoined(now time.Time) *Store {
 	return nil
 }
 
-// expireSync removes the members that have joined this generation and never
-// asked for their assignment.
+// expireSync removes the members that joined this generation but did not send SyncGroup in time.
 func (g *Group) expireSync(now time.Time) *Store {
 	if g.state != CompletingRebalance && g.state != Stable || len(g.pendingSync) == 0 {
 		return nil
@@ -205,14 +202,14 @@ func (g *Group) expireSync(now time.Time) *Store {
 	for _, m := range append([]*member(nil), g.order...) {
 		if _, pending := g.pendingSync[m.id]; pending {
 			g.env.Logger.Info("Removed a member that has not synced", "group", g.id, "member", m.id)
-			g.note(now, observed.TooLate, m, nil)
+			g.recordEvent(now, observed.TooLate, m, nil)
 			g.remove(m.id)
 		}
 	}
 	return g.prepareRebalance(now, "members have not synced in time")
 }
 
-// resetAssignments takes the assignments back and answers the parked syncs with err.
+// resetAssignments clears the assignments and fails the pending sync requests with err.
 func (g *Group) resetAssignments(now time.Time, err *kerr.Error) {
 	invariant.Assert(g.state == CompletingRebalance, "group %q resets its assignments in %v", g.id, g.state)
 	for _, m := range g.order {
@@ -223,8 +220,8 @@ func (g *Group) resetAssignments(now time.Time, err *kerr.Error) {
 	}
 }
 
-// synced is the answer to a sync of a current member.
-func (g *Group) synced(m *member) *kmsg.SyncGroupResponse {
+// syncResponse returns the SyncGroup response for a current member.
+func (g *Group) syncResponse(m *member) *kmsg.SyncGroupResponse {
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.ProtocolType = nonEmpty(g.protocolType)
 	resp.Protocol = nonEmpty(g.protocol)

@@ -22,8 +22,8 @@ func newValue() *kmsg.GroupMetadataValue {
 	return &value
 }
 
-// record makes the group's record with these assignments by member id, or with
-// the current ones.
+// record returns the group's metadata record with the given assignments, keyed by member ID. If assignments is nil, it
+// uses the current ones.
 func (g *Group) record(assignments map[string][]byte) *kmsg.GroupMetadataValue {
 	value := newValue()
 	value.ProtocolType = g.protocolType
@@ -48,8 +48,8 @@ func (g *Group) record(assignments map[string][]byte) *kmsg.GroupMetadataValue {
 	return value
 }
 
-// FromRecord restores a group: Stable with its members, or Empty. Their
-// sessions begin with StartSessions.
+// FromRecord restores a group from its record. The group is Stable if it has members and Empty otherwise. Call
+// StartSessions to start the members' sessions.
 func FromRecord(id string, value *kmsg.GroupMetadataValue, env *Env) *Group {
 	var stateTime time.Time
 	if value.CurrentStateTimestamp != -1 {
@@ -66,7 +66,7 @@ func FromRecord(id string, value *kmsg.GroupMetadataValue, env *Env) *Group {
 	}
 	for _, vm := range value.Members {
 		if g.members[vm.MemberID] != nil {
-			continue // not written by any broker, and no reason to fail.
+			continue // No broker writes duplicate members, but a duplicate should not fail the load.
 		}
 		m := &member{
 			id: vm.MemberID, instanceID: vm.InstanceID, clientID: vm.ClientID, clientHost: vm.ClientHost,
@@ -75,7 +75,7 @@ func FromRecord(id string, value *kmsg.GroupMetadataValue, env *Env) *Group {
 			assignment: append([]byte{}, vm.Assignment...),
 		}
 		if vm.RebalanceTimeoutMillis == -1 {
-			m.rebalanceTimeout = m.sessionTimeout // before version 1.
+			m.rebalanceTimeout = m.sessionTimeout // Records before version 1 have no rebalance timeout.
 		}
 		g.add(m, value.ProtocolType)
 	}
@@ -93,8 +93,8 @@ func (g *Group) StartSessions(now time.Time) {
 	}
 }
 
-// subscriptions are the topics the members consume, nil when they cannot be
-// known: not consumers, or metadata that cannot be read.
+// subscriptions returns the topics that the members subscribe to. It returns nil if the members are not consumers or
+// their metadata cannot be parsed.
 func (g *Group) subscriptions() map[string]struct{} {
 	if !g.IsConsumer() {
 		return nil
@@ -114,8 +114,8 @@ func (g *Group) subscriptions() map[string]struct{} {
 	return topics
 }
 
-// readSubscription adds the topics of a ConsumerProtocolSubscription. All its
-// versions begin as version 0 does:
+// readSubscription adds the topics of a ConsumerProtocolSubscription to the set. Every version starts with the fields
+// of version 0:
 //
 //	version int16 | topics: int32 count, strings | ...
 func readSubscription(metadata []byte, topics map[string]struct{}) error {
@@ -134,7 +134,7 @@ func readSubscription(metadata []byte, topics map[string]struct{}) error {
 	return nil
 }
 
-// responseCode is the code that tells a client why a record was not written.
+// responseCode maps a write error to the error code that the client receives.
 func responseCode(err error) *kerr.Error {
 	var code *kerr.Error
 	if errors.As(coordinator.ResponseError(err), &code) {

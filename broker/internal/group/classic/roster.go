@@ -6,17 +6,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Roster is what is handed over when a group with members changes its protocol (KIP-848).
+// Roster is the state that is transferred when a non-empty group migrates between the classic and consumer protocols
+// (KIP-848).
 type Roster struct {
 	Generation int32
-	// Protocol is empty if none is chosen.
+	// Protocol is empty if no protocol has been selected.
 	ProtocolType, Protocol string
-	// Rebalancing says that the assignments are not the last word.
+	// Rebalancing indicates that the assignments are not final.
 	Rebalancing bool
 	Members     []RosterMember
 }
 
-// RosterMember is one member in a Roster. Nobody changes its slices.
+// RosterMember is one member in a Roster. Its slices must not be modified.
 type RosterMember struct {
 	ID                                   string
 	InstanceID                           *string
@@ -26,7 +27,7 @@ type RosterMember struct {
 	Assignment                           []byte
 }
 
-// Roster returns the group as it is.
+// Roster returns the group's current members and assignments.
 func (g *Group) Roster() Roster {
 	r := Roster{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Rebalancing: g.state != Stable}
 	for _, m := range g.order {
@@ -38,8 +39,8 @@ func (g *Group) Roster() Roster {
 	return r
 }
 
-// Release answers all that waits with err, since the group does not go by its id any more. The
-// timers are left alone: they may be those of the group that does.
+// Release fails all pending requests with err, after the group has been replaced or removed. It does not cancel timers,
+// because they may belong to the new group with the same ID.
 func (g *Group) Release(err error) {
 	code := responseCode(err)
 	for _, m := range g.order {
@@ -48,23 +49,23 @@ func (g *Group) Release(err error) {
 	}
 }
 
-// Resume lets a group go on after Release, since what was to take its place could not be written.
+// Resume reactivates a group after Release, when its replacement could not be written.
 func (g *Group) Resume(now time.Time) {
 	g.StartSessions(now)
 	switch g.state {
 	case CompletingRebalance:
-		g.prepareRebalance(now, "an upgrade has failed") // Nobody waits, so there is nothing to store.
+		g.prepareRebalance(now, "an upgrade has failed") // No member has rejoined yet, so this returns no record to store.
 	case PreparingRebalance:
 		g.setJoinTimer(now, g.rebalanceTimeout())
 	}
 }
 
-// FromRoster returns a running group of at least one member, and its record. The members have a
-// protocol in common.
+// FromRoster returns a running group and its record. The roster must have at least one member, and the members must
+// have a protocol in common.
 //
-// Differs from Kafka: the record of a consumer group that becomes classic and must rebalance has one
-// member more, which does not exist. If the coordinator changes before the rebalance is stored, the end
-// of its session starts another; there the partitions of the member that left stay without owner.
+// Differs from Kafka: when a consumer group is downgraded and must rebalance, its record includes an extra placeholder
+// member. If the coordinator fails over before the rebalance is stored, the placeholder's session expires and triggers
+// another rebalance. In Kafka the partitions of the departed member stay unassigned.
 func FromRoster(now time.Time, id string, r Roster, env *Env) (*Group, *kmsg.GroupMetadataValue) {
 	g := NewGroup(now, id, env)
 	for _, m := range r.Members {
@@ -83,7 +84,7 @@ func FromRoster(now time.Time, id string, r Roster, env *Env) (*Group, *kmsg.Gro
 		absent := value.Members[0]
 		absent.MemberID, absent.InstanceID, absent.Assignment = "downgrade-"+env.UniqueSuffix(), nil, []byte{}
 		value.Members = append(value.Members, absent)
-		g.prepareRebalance(now, "the last member of the consumer protocol has gone")
+		g.prepareRebalance(now, "the last member that used the consumer protocol has left")
 	}
 	return g, value
 }

@@ -9,8 +9,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Heartbeat keeps a member's session alive and tells it of a rebalance, with
-// REBALANCE_IN_PROGRESS.
+// Heartbeat keeps a member's session alive. It returns REBALANCE_IN_PROGRESS if the member must rejoin.
 func (g *Group) Heartbeat(now time.Time, req *kmsg.HeartbeatRequest) *kerr.Error {
 	if g.state == Dead {
 		return kerr.CoordinatorNotAvailable
@@ -29,28 +28,28 @@ func (g *Group) Heartbeat(now time.Time, req *kmsg.HeartbeatRequest) *kerr.Error
 	return nil
 }
 
-// Leave removes members, each by its id or, by an administrator, by its
-// instance id only. Every member gets an answer of its own.
+// Leave removes members and returns one result for each. A member is identified by its member ID or, in an
+// administrator's request, by its instance ID alone.
 func (g *Group) Leave(now time.Time, leaving []kmsg.LeaveGroupRequestMember) ([]kmsg.LeaveGroupResponseMember, *Store) {
-	answers := make([]kmsg.LeaveGroupResponseMember, len(leaving))
+	responses := make([]kmsg.LeaveGroupResponseMember, len(leaving))
 	left := 0
 	for i, l := range leaving {
-		answers[i] = kmsg.NewLeaveGroupResponseMember()
-		answers[i].MemberID, answers[i].InstanceID = l.MemberID, l.InstanceID
+		responses[i] = kmsg.NewLeaveGroupResponseMember()
+		responses[i].MemberID, responses[i].InstanceID = l.MemberID, l.InstanceID
 		if err := g.leave(now, l); err != nil {
-			answers[i].ErrorCode = err.Code
+			responses[i].ErrorCode = err.Code
 			continue
 		}
 		left++
 	}
 	if left == 0 {
-		return answers, nil
+		return responses, nil
 	}
 	switch g.state {
 	case Stable, CompletingRebalance:
-		return answers, g.rebalance(now, "members have left", "left", left)
+		return responses, g.rebalance(now, "members have left", "left", left)
 	default:
-		return answers, g.maybeCompleteJoin(now)
+		return responses, g.maybeCompleteJoin(now)
 	}
 }
 
@@ -79,14 +78,14 @@ func (g *Group) leave(now time.Time, l kmsg.LeaveGroupRequestMember) *kerr.Error
 	}
 	m := g.members[id]
 	g.env.Logger.Info("A member has left", "group", g.id, "member", id, "instance", m.instance(), "client_reason", reasonOf(l.Reason))
-	g.note(now, observed.Left, m, l.Reason)
+	g.recordEvent(now, observed.Left, m, l.Reason)
 	g.remove(id)
 	return nil
 }
 
-// ValidateCommit reports whether offsets may be committed with this generation.
-// Without one (-1) they may if nobody else is in the group; in transactions
-// always, since old clients do not say who they are.
+// ValidateCommit returns an error if the client may not commit offsets with this generation. A commit without a
+// generation (-1) is allowed if the group is empty. It is also allowed in a transaction, because old clients do not
+// identify the member there.
 func (g *Group) ValidateCommit(memberID string, instanceID *string, generation int32, transactional bool) *kerr.Error {
 	if g.state == Dead {
 		return kerr.CoordinatorNotAvailable
@@ -110,14 +109,14 @@ func (g *Group) ValidateCommit(memberID string, instanceID *string, generation i
 	return nil
 }
 
-// Committed keeps the session of a member that commits alive.
+// Committed extends the session of a member that has committed offsets.
 func (g *Group) Committed(now time.Time, memberID string) {
 	if m := g.members[memberID]; m != nil && (g.state == Stable || g.state == PreparingRebalance) {
 		g.resetHeartbeat(now, m, m.sessionTimeout)
 	}
 }
 
-// ValidateDelete reports whether the group may be deleted.
+// ValidateDelete returns an error if the group may not be deleted.
 func (g *Group) ValidateDelete() *kerr.Error {
 	switch g.state {
 	case Empty:
@@ -129,8 +128,8 @@ func (g *Group) ValidateDelete() *kerr.Error {
 	}
 }
 
-// ValidateOffsetDelete reports whether offsets may be deleted; of a consumer group
-// with members those of topics that are not subscribed may.
+// ValidateOffsetDelete returns an error if the group's offsets may not be deleted. A non-empty group of consumers
+// allows deletion, but the caller must exclude subscribed topics.
 func (g *Group) ValidateOffsetDelete() *kerr.Error {
 	if g.IsConsumer() && g.state != Dead {
 		return nil
@@ -138,7 +137,7 @@ func (g *Group) ValidateOffsetDelete() *kerr.Error {
 	return g.ValidateDelete()
 }
 
-// Describe gives what DescribeGroups tells of the group.
+// Describe returns the group's entry for a DescribeGroups response.
 func (g *Group) Describe() kmsg.DescribeGroupsResponseGroup {
 	d := kmsg.NewDescribeGroupsResponseGroup()
 	d.Group = g.id

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
 // simMember is a client of the simulated group.
@@ -20,33 +21,32 @@ type simMember struct {
 	instance   *string
 	id         string
 	generation int32
-	leads      []string // the members to assign to, while it leads.
-	asking     bool
-	synced     int32 // the last generation it has synced.
+	leads      []string // leads lists the members to assign partitions to, if this member is the leader.
+	waiting    bool
+	synced     int32 // synced is the last generation that the member has synced.
 	assignment string
-	says       request
-	// life counts its restarts: the answers of an earlier one reach nobody.
-	life int
+	params     request
+	// incarnation counts restarts. Responses to an earlier incarnation are dropped.
+	incarnation int
 }
 
 func (m *simMember) restart() {
-	m.life++
-	m.id, m.leads, m.asking = "", nil, false
+	m.incarnation++
+	m.id, m.leads, m.waiting = "", nil, false
 }
 
-// simulation plays random members against one group, with writes that take
-// their time or fail, and coordinators that move.
+// simulation runs random members against one group, with delayed writes, failed writes and coordinator failovers.
 type simulation struct {
 	*script
 	t       *rapid.T
 	members []*simMember
 	open    int
-	// assigned has, by generation, what was stored.
+	// assigned holds the stored assignments by generation.
 	assigned map[int32]map[string]string
 	highest  int32
 }
 
-// request is what a member says of itself when it joins.
+// request holds the parameters that a member sends in JoinGroup.
 type request struct {
 	version            int16
 	protocols          []string
@@ -54,11 +54,11 @@ type request struct {
 	session, rebalance int32
 }
 
-// sane is a request of a client that means well.
-var sane = request{version: 9, protocols: []string{"range"}, session: 10000, rebalance: 20000}
+// wellBehaved is the request of a correctly configured client.
+var wellBehaved = request{version: 9, protocols: []string{"range"}, session: 10000, rebalance: 20000}
 
-// requests draws whatever a client can say. Session timeouts are checked before a
-// group hears of them; nothing else is.
+// requests generates arbitrary client requests. Only the session timeout is kept valid, because it is the only field
+// that is checked before a request reaches the group.
 var requests = rapid.Custom(func(t *rapid.T) request {
 	r := request{
 		version:   rapid.SampledFrom([]int16{9, 5, 3, 0}).Draw(t, "version"),
@@ -74,12 +74,15 @@ var requests = rapid.Custom(func(t *rapid.T) request {
 	return r
 })
 
-// TestSimulation checks, whatever clients say: every request is answered exactly
-// once; generations only grow; an assignment is only given out as it was stored, to
-// members of that generation; timers do not keep the coordinator busy; at rest, a
-// group with members becomes stable.
-func TestSimulation(t *testing.T) {
-	for range 30 { // Of 100 histories; what goes wrong in one of a thousand is found soon.
+// TestClassicGroupSimulation checks these properties for arbitrary requests:
+//
+//   - Every request receives exactly one response.
+//   - The generation never decreases.
+//   - Members receive only the assignment that was stored for their generation.
+//   - Timers do not keep the coordinator busy.
+//   - Once faults stop, a group with members becomes stable.
+func TestClassicGroupSimulation(t *testing.T) {
+	for range testtier.Pick(5, 30) { // Each round runs 100 cases, so the full tier is likely to find a one-in-a-thousand failure.
 		rapid.Check(t, simulate)
 	}
 }
@@ -90,44 +93,44 @@ func simulate(t *rapid.T) {
 	s.env.InitialRebalanceDelay = rapid.SampledFrom([]time.Duration{0, 3 * time.Second}).Draw(t, "initial delay")
 	s.holding = true
 	for i := range rapid.IntRange(1, 5).Draw(t, "members") {
-		m := &simMember{name: fmt.Sprint("m", i), says: requests.Draw(t, "request")}
+		m := &simMember{name: fmt.Sprint("m", i), params: requests.Draw(t, "request")}
 		if rapid.Bool().Draw(t, "static") {
 			m.instance = kmsg.StringPtr(fmt.Sprint("i", i))
 		}
 		s.members = append(s.members, m)
 	}
-	s.behave(10, true)
+	s.runWellBehaved(10, true)
 	t.Repeat(map[string]func(*rapid.T){
-		"join anew": func(t *rapid.T) {
+		"rejoin": func(t *rapid.T) {
 			m := s.pick(t)
 			if rapid.IntRange(0, 3).Draw(t, "goes on") < 3 {
 				m.restart()
 			}
-			m.says = requests.Draw(t, "request")
+			m.params = requests.Draw(t, "request")
 			s.join(m)
 		},
 		"restart together": func(t *rapid.T) {
-			// Each with something else to say, before anything of it is written.
+			// Each member sends new parameters before any of the writes completes.
 			for range rapid.IntRange(2, 3).Draw(t, "restarts") {
 				m := s.pick(t)
 				m.restart()
-				m.says = requests.Draw(t, "request")
+				m.params = requests.Draw(t, "request")
 				s.join(m)
 			}
 			s.write(rapid.Bool().Draw(t, "written"))
 		},
 		"ask": func(t *rapid.T) {
-			ask := rapid.SampledFrom([]func(*simMember){s.join, s.sync, s.leave}).Draw(t, "ask")
-			ask(s.pick(t))
+			send := rapid.SampledFrom([]func(*simMember){s.join, s.sync, s.leave}).Draw(t, "ask")
+			send(s.pick(t))
 		},
 		"write":       func(*rapid.T) { s.write(true) },
 		"fail writes": func(*rapid.T) { s.write(false) },
 		"time": func(t *rapid.T) {
 			seconds := rapid.IntRange(1, 30).Draw(t, "seconds")
 			if rapid.Bool().Draw(t, "clients behave") {
-				s.behave(seconds, rapid.Bool().Draw(t, "writes succeed"))
+				s.runWellBehaved(seconds, rapid.Bool().Draw(t, "writes succeed"))
 			} else {
-				s.pass(time.Duration(seconds) * time.Second)
+				s.advanceClock(time.Duration(seconds) * time.Second)
 			}
 		},
 		"failover": func(*rapid.T) { s.failover() },
@@ -147,7 +150,7 @@ func (s *simulation) check() {
 	s.highest = s.group.Generation()
 }
 
-// failover returns the group another coordinator, which knows what was written.
+// failover restores the group from its last stored record, as a new coordinator would.
 func (s *simulation) failover() {
 	if s.last == nil {
 		return
@@ -163,24 +166,24 @@ func (s *simulation) failover() {
 	s.keep(s.group.RebalanceIfOverCapacity(s.now))
 }
 
-// once wraps a reply to see that it is called exactly once.
-func (s *simulation) once(what string) func() {
-	answered := false
+// once returns a function that must be called exactly once, when the request receives its response.
+func (s *simulation) once(label string) func() {
+	responded := false
 	s.open++
 	return func() {
-		if answered {
-			s.t.Fatalf("%s is answered twice", what)
+		if responded {
+			s.t.Fatalf("%s received two responses", label)
 		}
-		answered = true
+		responded = true
 		s.open--
 	}
 }
 
 func (s *simulation) join(m *simMember) {
-	if m.asking {
+	if m.waiting {
 		return
 	}
-	r := m.says
+	r := m.params
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version = r.version
 	req.Group, req.MemberID, req.ProtocolType = "g", m.id, "consumer"
@@ -193,14 +196,14 @@ func (s *simulation) join(m *simMember) {
 		p.Name, p.Metadata = name, []byte(r.metadata)
 		req.Protocols = append(req.Protocols, p)
 	}
-	m.asking = true
-	life, done := m.life, s.once("a join of "+m.name)
+	m.waiting = true
+	incarnation, done := m.incarnation, s.once("a join of "+m.name)
 	s.keep(s.group.Join(s.now, classic.Client{ID: m.name}, req, func(resp *kmsg.JoinGroupResponse) {
 		done()
-		if m.life != life {
+		if m.incarnation != incarnation {
 			return
 		}
-		m.asking = false
+		m.waiting = false
 		switch err := kerr.ErrorForCode(resp.ErrorCode); {
 		case err == nil:
 			m.id, m.generation, m.leads = resp.MemberID, resp.Generation, nil
@@ -219,7 +222,7 @@ func (s *simulation) join(m *simMember) {
 }
 
 func (s *simulation) sync(m *simMember) {
-	if m.asking || m.id == "" {
+	if m.waiting || m.id == "" {
 		return
 	}
 	req := kmsg.NewPtrSyncGroupRequest()
@@ -229,14 +232,14 @@ func (s *simulation) sync(m *simMember) {
 		a.MemberID, a.MemberAssignment = id, fmt.Appendf(nil, "%s@%d", id, m.generation)
 		req.GroupAssignment = append(req.GroupAssignment, a)
 	}
-	m.asking = true
-	life, done := m.life, s.once("a sync of "+m.name)
+	m.waiting = true
+	incarnation, done := m.incarnation, s.once("a sync of "+m.name)
 	s.keep(s.group.Sync(s.now, req, func(resp *kmsg.SyncGroupResponse) {
 		done()
-		if m.life != life {
+		if m.incarnation != incarnation {
 			return
 		}
-		m.asking = false
+		m.waiting = false
 		if resp.ErrorCode != 0 {
 			if !errors.Is(kerr.ErrorForCode(resp.ErrorCode), kerr.RebalanceInProgress) {
 				m.id = ""
@@ -246,7 +249,7 @@ func (s *simulation) sync(m *simMember) {
 		m.assignment, m.synced = string(resp.MemberAssignment), req.Generation
 		stored, ok := s.assigned[req.Generation]
 		if !ok {
-			s.t.Fatalf("generation %d is given out and was not stored", req.Generation)
+			s.t.Fatalf("the assignment of generation %d was sent before it was stored", req.Generation)
 		}
 		// A static member may have been given a new id in a stored generation.
 		if want, ok := stored[m.id]; ok && want != m.assignment {
@@ -256,7 +259,7 @@ func (s *simulation) sync(m *simMember) {
 }
 
 func (s *simulation) heartbeat(m *simMember) {
-	if m.id == "" || m.asking {
+	if m.id == "" || m.waiting {
 		return
 	}
 	req := kmsg.NewPtrHeartbeatRequest()
@@ -267,7 +270,7 @@ func (s *simulation) heartbeat(m *simMember) {
 }
 
 func (s *simulation) leave(m *simMember) {
-	if m.id == "" || m.asking {
+	if m.id == "" || m.waiting {
 		return
 	}
 	l := kmsg.NewLeaveGroupRequestMember()
@@ -306,8 +309,8 @@ func (s *simulation) write(ok bool) {
 	}
 }
 
-// pass lets time go by; timers' records are written like others.
-func (s *simulation) pass(by time.Duration) {
+// advanceClock advances the clock, fires timers and queues their writes.
+func (s *simulation) advanceClock(by time.Duration) {
 	end := s.now.Add(by)
 	for fired := 0; ; fired++ {
 		at, ok := s.env.Timers.Next()
@@ -327,15 +330,15 @@ func (s *simulation) pass(by time.Duration) {
 	s.now = end
 }
 
-// behave lets all members do for some seconds what good clients do.
-func (s *simulation) behave(seconds int, writesSucceed bool) {
+// runWellBehaved makes all members follow the protocol for the given number of seconds.
+func (s *simulation) runWellBehaved(seconds int, writesSucceed bool) {
 	for range seconds {
 		for writesSucceed && len(s.stores) > 0 {
 			s.write(true)
 		}
 		for _, m := range s.members {
 			switch {
-			case m.asking:
+			case m.waiting:
 			case m.id == "" || m.generation != s.group.Generation() || s.group.State() == classic.PreparingRebalance:
 				s.join(m)
 			case m.synced != m.generation:
@@ -344,28 +347,28 @@ func (s *simulation) behave(seconds int, writesSucceed bool) {
 				s.heartbeat(m)
 			}
 		}
-		s.pass(time.Second)
+		s.advanceClock(time.Second)
 	}
 }
 
-// settle ends the chaos: members begin again, and mean well. The group must
-// become stable with all who fit, and every request be answered.
+// settle stops the faults and restarts all members as well-behaved clients. The group must become stable with all
+// members, and every request must receive a response.
 func (s *simulation) settle() {
-	s.env.MaxSize = 100 // There is room for those that went without a word, too.
+	s.env.MaxSize = 100 // Leave room for members that crashed without leaving.
 	for _, m := range s.members {
 		m.restart()
-		m.says = sane
+		m.params = wellBehaved
 	}
 	settled := func() bool {
 		return s.group.State() == classic.Stable && s.group.Size() == len(s.members) && s.open == 0
 	}
-	for range 700 { // Longer than any session.
-		if s.behave(1, true); settled() {
+	for range 700 { // Run for longer than any session timeout.
+		if s.runWellBehaved(1, true); settled() {
 			break
 		}
 	}
 	if !settled() {
-		s.t.Fatalf("the group does not settle: %v with %d of %d members, %d requests are not answered",
+		s.t.Fatalf("the group did not stabilize: state %v with %d of %d members and %d pending requests",
 			s.group.State(), s.group.Size(), len(s.members), s.open)
 	}
 	s.group.Kill(s.now, kerr.NotCoordinator)

@@ -1,25 +1,25 @@
 package classic
 
-// State is where a group is in its life.
+// State is the lifecycle state of a classic group.
 //
 //	Empty -> PreparingRebalance -> CompletingRebalance -> Stable
-//	  ^            |   ^                   |                |
-//	  +------------+   +-------------------+----------------+
+//	  ^            |  ^                   |                |
+//	  +------------+  +-------------------+----------------+
 //
-// and Dead from everywhere.
+// Any state can transition to Dead.
 type State int8
 
 // The states of a group.
 const (
-	// Empty has no members, but maybe offsets.
+	// An Empty group has no members but may have offsets.
 	Empty State = iota
 	// PreparingRebalance waits for the members to join.
 	PreparingRebalance
 	// CompletingRebalance waits for the leader's assignment.
 	CompletingRebalance
-	// Stable has an assignment.
+	// A Stable group has a stored assignment.
 	Stable
-	// Dead is no longer known to its coordinator.
+	// A Dead group has been removed from its coordinator.
 	Dead
 )
 
@@ -39,7 +39,7 @@ func (s State) String() string {
 	}
 }
 
-// follows reports whether a group may go from one state to the next.
+// follows reports whether a group may transition from the given state to s.
 func (s State) follows(from State) bool {
 	switch s {
 	case Empty, CompletingRebalance:

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Sync handles a SyncGroup request and calls reply once, when the leader's
-// assignment is stored. The request becomes the group's.
+// Sync handles a SyncGroup request and calls reply exactly once, normally when the leader's assignment is stored. The
+// group takes ownership of req.
 func (g *Group) Sync(now time.Time, req *kmsg.SyncGroupRequest, reply SyncReply) *Store {
 	if err := g.validateSync(req); err != nil {
 		reply(syncError(err))
@@ -19,18 +19,19 @@ func (g *Group) Sync(now time.Time, req *kmsg.SyncGroupRequest, reply SyncReply)
 	case PreparingRebalance:
 		reply(syncError(kerr.RebalanceInProgress))
 	case Stable:
-		g.hasSynced(m)
-		reply(g.synced(m))
+		g.markSynced(m)
+		reply(g.syncResponse(m))
 	case CompletingRebalance:
-		// Differs from Kafka: a request that is repeated is answered, not left for ever.
+		// Differs from Kafka: when a member repeats a SyncGroup request, the first request receives an error. Kafka
+		// never responds to it.
 		completeSync(m, syncError(kerr.RebalanceInProgress))
 		m.sync = reply
-		g.hasSynced(m)
+		g.markSynced(m)
 		if g.leader == m.id {
 			return g.storeAssignment(req)
 		}
 	default:
-		reply(syncError(kerr.UnknownMemberID)) // an empty group has no members.
+		reply(syncError(kerr.UnknownMemberID)) // The group is Empty, so it has no members.
 	}
 	return nil
 }
@@ -51,29 +52,30 @@ func (g *Group) validateSync(req *kmsg.SyncGroupRequest) *kerr.Error {
 	if !inconsistent(req.Protocol, g.protocol) {
 		return nil
 	}
-	// Differs from Kafka: a member whose join a consumer group has answered, with another protocol than the classic
-	// group has chosen since, is told to join again. There that is INCONSISTENT_GROUP_PROTOCOL, which ends a consumer.
+	// Differs from Kafka: if a member joined a consumer group that was then downgraded to a classic group with a
+	// different protocol, the member is told to rejoin. Kafka returns INCONSISTENT_GROUP_PROTOCOL, which is fatal for a
+	// consumer.
 	if g.generation == g.downgradedIn {
 		return kerr.RebalanceInProgress
 	}
 	return kerr.InconsistentGroupProtocol
 }
 
-// inconsistent reports whether both sides name a protocol, and not the same.
+// inconsistent reports whether both values are set and differ.
 func inconsistent(theirs *string, ours string) bool {
 	return theirs != nil && ours != "" && *theirs != ours
 }
 
-// hasSynced notes that the member has asked for its assignment.
-func (g *Group) hasSynced(m *member) {
+// markSynced records that the member has sent SyncGroup.
+func (g *Group) markSynced(m *member) {
 	delete(g.pendingSync, m.id)
 	if len(g.pendingSync) == 0 {
 		g.cancelTimer(SyncTimer)
 	}
 }
 
-// storeAssignment has the leader's assignment written, then hands it out. Until
-// then another member may join and end the generation.
+// storeAssignment stores the leader's assignment and then sends it to the members. If a new rebalance starts before the
+// write completes, the assignment is not sent.
 func (g *Group) storeAssignment(req *kmsg.SyncGroupRequest) *Store {
 	generation := g.generation
 	assignments := make(map[string][]byte, len(g.order))
@@ -99,14 +101,14 @@ func (g *Group) storeAssignment(req *kmsg.SyncGroupRequest) *Store {
 		if err != nil {
 			g.env.Logger.Warn("Could not write an assignment", "group", g.id, "generation", generation, "error", err)
 			g.resetAssignments(now, responseCode(err))
-			// The members are still there, so this never ends in a record.
+			// The group still has members, so this returns no record to store.
 			g.prepareRebalance(now, "the assignment could not be stored", "error", err)
 			return
 		}
-		g.enter(now, Stable)
+		g.transitionTo(now, Stable)
 		for _, m := range g.order {
 			m.assignment = assignments[m.id]
-			if completeSync(m, g.synced(m)) {
+			if completeSync(m, g.syncResponse(m)) {
 				g.resetHeartbeat(now, m, m.sessionTimeout)
 			}
 		}

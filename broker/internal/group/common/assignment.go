@@ -24,7 +24,7 @@ func (p Partition) Compare(q Partition) int {
 // Assignment is a set of partitions, in the order of Partition.Compare.
 type Assignment []Partition
 
-// NewAssignment makes a set of the partitions, in their memory.
+// NewAssignment sorts and deduplicates the partitions in place, and returns them as an Assignment.
 func NewAssignment(partitions []Partition) Assignment {
 	slices.SortFunc(partitions, Partition.Compare)
 	return slices.Compact(partitions)
@@ -36,7 +36,7 @@ func (a Assignment) Has(p Partition) bool {
 	return found
 }
 
-// Topics yields the partitions of each topic, in slices that are the caller's.
+// Topics yields each topic ID with its partition indexes. The caller may keep the slices.
 func (a Assignment) Topics() iter.Seq2[kafka.UUID, []int32] {
 	return func(yield func(kafka.UUID, []int32) bool) {
 		indexes, from := make([]int32, len(a)), 0
@@ -52,7 +52,7 @@ func (a Assignment) Topics() iter.Seq2[kafka.UUID, []int32] {
 	}
 }
 
-// CodeField walks the set as the field []{TopicId, Partitions} of a record.
+// CodeField encodes or decodes the set as the record field []{TopicId, Partitions}.
 func (a *Assignment) CodeField(c *flex.Codec) {
 	type topic struct {
 		id      kafka.UUID
@@ -78,10 +78,10 @@ func (a *Assignment) CodeField(c *flex.Codec) {
 	*a = NewAssignment(*a)
 }
 
-// Target is what one member of a consumer or share group is to have.
+// Target is the target assignment of one member of a consumer or share group.
 type Target struct{ Partitions Assignment }
 
-// Code is Value's.
+// Code implements Value.
 func (v *Target) Code(c *flex.Codec) {
 	v.Partitions.CodeField(c)
 	c.Tags()

@@ -1,19 +1,17 @@
-// Package common is what consumer (KIP-848), share (KIP-932) and streams groups
-// (KIP-1071) have in common: members only heartbeat, and the coordinator assigns.
+// Package common holds the code shared by consumer groups (KIP-848), share groups (KIP-932) and streams groups
+// (KIP-1071). In these groups, members only send heartbeats and the coordinator computes the assignment.
 //
-// Three epochs follow each other. The group epoch rises when anything changes that
-// an assignment depends on; the assignment epoch is the group epoch that the target
-// assignment was computed for; a member epoch is the assignment epoch that the member
-// has reached, each at its own pace.
+// A group has three kinds of epoch. The group epoch increases whenever an input of the assignment changes. The
+// assignment epoch is the group epoch for which the target assignment was computed. A member epoch is the assignment
+// epoch that the member has reached.
 //
-// A Kind tells the shard how to make and read groups of its type; they embed Base, and
-// live in an Env. All that the log says changes in Replay only, through the journal.
-// A decision calls Base.Write, which replays the record at once, so that the next step
-// sees it. When the decision ends the shard takes all that back, and hands the records
-// to the runtime as one batch, or drops them if it ended in an error.
+// A Kind describes how the shard creates groups of one type and decodes their records. Groups embed Base and share an
+// Env. Persistent state changes only in Replay, through the journal. An operation calls Base.Write, which replays the
+// record immediately so that later steps see it. When the operation ends, the shard rolls these changes back and passes
+// the records to the runtime as one batch, or drops them if the operation failed.
 //
-// Timers are no part of the log, and what was decided may be taken back. So a decision
-// sets timers and cancels none: one that fires looks whether it still has a point.
+// Timers are not journaled, and an operation may be rolled back. Operations therefore set timers but do not cancel
+// them, and a timer's handler checks whether the timer still applies.
 //
 // In Apache Kafka: ModernGroup, GroupCoordinatorRecordHelpers, Utils.computeTopicHash.
 package common

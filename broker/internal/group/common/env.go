@@ -17,32 +17,32 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Env is what the groups of one shard share. All exported fields are required.
+// Env holds the settings and facilities that all groups of a shard share. All exported fields are required.
 type Env struct {
 	Journal *coordinator.Journal
 	Timers  *coordinator.Timers
 	Logger  *slog.Logger
-	// Broker returns the configuration, which may change.
+	// Broker returns the current broker configuration.
 	Broker func() *config.Broker
-	// Write adds a record to the decision that is being made, and replays it.
+	// Write adds a record to the current operation and replays it.
 	Write func(Record)
-	// Downgrade ends the decision with a classic group in the place of a consumer group, and gives its protocol.
+	// Downgrade replaces a consumer group with a classic group and returns the selected protocol. It must be the last
+	// step of an operation.
 	Downgrade func(now time.Time, id string, roster classic.Roster) (protocol string)
-	// Image is the newest metadata; Follow sets it.
+	// Image is the latest metadata, which Follow updates.
 	Image *metadata.Image
 
 	racks map[kafka.NodeID]string
-	// hashes are those of the topics that were asked for since they last changed; changes counts
-	// how often some were dropped.
+	// hashes caches topic hashes by topic name. changes counts the invalidations of that cache.
 	hashes  map[string]uint64
 	changes int
-	// lastNewTopic is the offset of an image since which no topic has come or gone.
+	// lastNewTopic is a metadata offset after which no topic has been created or deleted.
 	lastNewTopic kafka.Offset
 }
 
-// Follow takes over new metadata. Groups notice it with their next heartbeat.
+// Follow applies a metadata update. Groups react to it on their next heartbeat.
 func (e *Env) Follow(topics []metadata.TopicChange, image *metadata.Image) {
-	if image.Offset() >= e.Image.Offset() { // A shard begins with the newest, and may hear of older ones then.
+	if image.Offset() >= e.Image.Offset() { // A shard starts with the latest image and may then receive older updates that were still queued.
 		e.Image = image
 	}
 	if e.racks == nil {
@@ -69,10 +69,10 @@ func (e *Env) Follow(topics []metadata.TopicChange, image *metadata.Image) {
 	}
 }
 
-// SameTopicsSince reports whether the names of the topics are known to be those of the image at that offset.
+// SameTopicsSince reports whether no topic has been created or deleted since the given metadata offset.
 func (e *Env) SameTopicsSince(offset kafka.Offset) bool { return offset >= e.lastNewTopic }
 
-// Racks returns those of a partition's replicas, sorted.
+// Racks returns the sorted racks of a partition's replicas.
 func (e *Env) Racks(p *metadata.Partition) []string {
 	var racks []string
 	for _, id := range p.Replicas {
@@ -84,8 +84,8 @@ func (e *Env) Racks(p *metadata.Partition) []string {
 	return racks
 }
 
-// Hash is the metadata hash (KIP-1101) of those of the topics that exist; names must be sorted.
-// It is Kafka's to the bit, or groups would rebalance when they move between the two.
+// Hash returns the metadata hash (KIP-1101) of the named topics, ignoring those that do not exist. names must be
+// sorted. The hash must equal Kafka's, or groups would rebalance when they move between Kafka and Moldau.
 func (e *Env) Hash(names []string) int64 {
 	var all []byte
 	for _, name := range names {

@@ -9,75 +9,78 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Kind describes a type of groups. It is a constant.
+// Kind describes a group type. It is immutable.
 type Kind struct {
-	// Type is the group type and the protocol type, as ListGroups has them: consumer, share, streams.
+	// Type is the group type and protocol type that ListGroups reports: "consumer", "share" or "streams".
 	Type string
-	// Formats has all its records.
+	// Formats holds the format of every record type of this kind.
 	Formats map[RecordType]Format
-	// The records that every kind has. The tombstone of Metadata ends the group.
+	// Every kind has these record types. A Metadata tombstone deletes the group.
 	Metadata, Member, TargetMetadata, Target, Current RecordType
-	// Offsets says that its groups commit offsets. They take the place of an empty classic group and
-	// give theirs to one, and go when they are empty and their last offset has expired.
+	// Offsets indicates that groups of this kind commit offsets. Such a group can replace an empty classic group, and
+	// can be replaced by one when it is empty. It is deleted when it is empty and its last offset has expired.
 	Offsets bool
-	// New returns a group of which the log says nothing yet; k is this Kind.
+	// New returns a group that has no records yet. k is this Kind.
 	New func(k *Kind, id string, env *Env) Group
 }
 
-// Group is what a shard needs of a group. Base has the methods down to TopicsDeleted.
+// Group is the shard's interface to a consumer, share or streams group. Base implements the methods from Kind to
+// TopicsDeleted.
 type Group interface {
 	Kind() *Kind
-	// Size is the number of members.
+	// Size returns the number of members.
 	Size() int
 	// Subscribed reports whether a member consumes the topic.
 	Subscribed(topic string) bool
 	Observe(now time.Time) observed.Group
-	// TopicsDeleted decides what follows from that; it gets their ids by name.
+	// TopicsDeleted handles the deletion of topics, given as a map from name to ID.
 	TopicsDeleted(now time.Time, topics map[string]kafka.UUID)
 
-	// State is the state's name as clients see it.
+	// State returns the name of the group's state as reported to clients.
 	State() string
-	// Replay applies a record. In a compacted log they come in any order, and tombstones of what is not there.
+	// Replay applies a record. In a compacted log, records may come in any order, and a tombstone may refer to an entry
+	// that does not exist.
 	Replay(r Record)
-	// Loaded sets the timers, when the whole log is replayed. It writes nothing.
+	// Loaded sets the group's timers after the whole log has been replayed. It must not write records.
 	Loaded(now time.Time)
-	// Expire decides what follows from a timer, which may be of an earlier group with that id.
+	// Expire handles an expired timer, which an earlier group with the same ID may have set.
 	Expire(now time.Time, key coordinator.TimerKey)
-	// ValidateCommit returns the error of OffsetCommit and TxnOffsetCommit, if the kind has offsets.
+	// ValidateCommit checks an OffsetCommit or TxnOffsetCommit request. It is called only if Kind.Offsets is set.
 	ValidateCommit(c Commit) error
-	// ValidateFetch returns the error of OffsetFetch, if the kind has offsets and the request names a member or an epoch.
+	// ValidateFetch checks an OffsetFetch request. It is called only if Kind.Offsets is set and the request has a
+	// member ID or epoch.
 	ValidateFetch(memberID string, memberEpoch int32) error
-	// Tombstones are the records that delete the group from the log.
+	// Tombstones returns the records that delete the group from the log.
 	Tombstones() []Record
 }
 
-// Commit is who commits offsets, and for what.
+// Commit describes the sender and the partitions of an offset commit.
 type Commit struct {
 	MemberID   string
 	InstanceID *string
-	// MemberEpoch is the generation in the classic protocol; negative from who is no member.
+	// MemberEpoch is the generation in the classic protocol. It is negative if the client is not a member.
 	MemberEpoch   int32
 	Transactional bool
-	// Version is the request's.
+	// Version is the API version of the request.
 	Version int16
-	// Partitions yields each with the name of its topic.
+	// Partitions yields each committed partition with its topic name.
 	Partitions iter.Seq2[string, Partition]
 }
 
-// The member epochs of a heartbeat that are none.
+// These member epochs have a special meaning in a heartbeat.
 const (
 	JoinEpoch  int32 = 0
 	LeaveEpoch int32 = -1
-	// AwayEpoch is that of a static member that has left and means to come back.
+	// AwayEpoch is the epoch of a static member that has left temporarily.
 	AwayEpoch int32 = -2
 )
 
-// The timers of members. Those of classic groups are below SessionTimer.
+// These are the timer kinds of members. Classic groups use kinds below SessionTimer.
 const (
-	// SessionTimer removes a member that is silent.
+	// SessionTimer removes a member that has stopped sending heartbeats.
 	SessionTimer coordinator.TimerKind = 16 + iota
-	// RebalanceTimer removes a member that does not give up what it must.
+	// RebalanceTimer removes a member that does not revoke its partitions or tasks in time.
 	RebalanceTimer
-	// OwnTimers is the first that a kind may give a meaning of its own.
+	// OwnTimers is the first timer kind that a group type may define for its own use.
 	OwnTimers
 )

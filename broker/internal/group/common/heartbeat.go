@@ -10,12 +10,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Invalid is the error for a heartbeat that breaks a rule of the protocol.
+// Invalid returns an INVALID_REQUEST error for a heartbeat that violates the protocol.
 func Invalid(format string, args ...any) error {
 	return kafka.Errorf(kerr.InvalidRequest, format, args...)
 }
 
-// ValidateIDs refuses blank ones; nil is none.
+// ValidateIDs rejects blank IDs. A nil instance ID or rack ID is allowed.
 func ValidateIDs(groupID, memberID string, instanceID, rackID *string) error {
 	for i, id := range [...]*string{&memberID, &groupID, instanceID, rackID} {
 		if id != nil && strings.TrimSpace(*id) == "" {
@@ -25,13 +25,13 @@ func ValidateIDs(groupID, memberID string, instanceID, rackID *string) error {
 	return nil
 }
 
-// Fenced is the error for a member that comes with another epoch than it has.
+// Fenced returns the FENCED_MEMBER_EPOCH error for a member that sent the wrong epoch.
 func (b *Base[M, T, C]) Fenced(received, memberEpoch int32) error {
-	return kafka.Errorf(kerr.FencedMemberEpoch, "The member has epoch %d in %s group %s, not %d. It must give up all that it has, and join again.",
+	return kafka.Errorf(kerr.FencedMemberEpoch, "The member has epoch %d in %s group %s, not %d. It must abandon its assignment and rejoin.",
 		memberEpoch, b.kind.Type, b.ID, received)
 }
 
-// Admit gives GROUP_MAX_SIZE_REACHED if there is no room for one more member.
+// Admit returns GROUP_MAX_SIZE_REACHED if the group has no room for another member.
 func (b *Base[M, T, C]) Admit(maxSize int) error {
 	if b.Size() >= maxSize {
 		return kafka.Errorf(kerr.GroupMaxSizeReached, "Group %s has %d members, as many as group.%s.max.size allows.", b.ID, b.Size(), b.kind.Type)
@@ -39,13 +39,13 @@ func (b *Base[M, T, C]) Admit(maxSize int) error {
 	return nil
 }
 
-// maxTopics bounds the names that a group subscribes to. They need not be those of topics, and
-// are all sorted when one comes or goes, while other groups wait.
+// maxTopics limits the topic names that a group subscribes to. The topics need not exist, and all names are sorted on
+// every subscription change, which blocks other groups.
 const maxTopics = 50_000
 
-// AdmitTopics gives INVALID_REQUEST if there is no room for those of the names that are new.
+// AdmitTopics returns INVALID_REQUEST if adding the names would exceed maxTopics.
 //
-// Differs from Kafka: the members of a consumer or share group name at most 50,000 topics together.
+// Differs from Kafka: the members of a consumer or share group may subscribe to at most 50,000 topic names in total.
 func (b *Base[M, T, C]) AdmitTopics(names []string) error {
 	n := len(b.subscribers)
 	for _, name := range names {
@@ -59,14 +59,15 @@ func (b *Base[M, T, C]) AdmitTopics(names []string) error {
 	return nil
 }
 
-// RestIfEmpty lets the target of a group without members catch up, so that the next one need not wait.
-func (b *Base[M, T, C]) RestIfEmpty() {
+// SyncEpochIfEmpty advances the assignment epoch of an empty group to the group epoch, so that the next member need not
+// wait for the assignment interval.
+func (b *Base[M, T, C]) SyncEpochIfEmpty() {
 	if b.Size() == 0 {
 		b.Write(b.kind.TargetMetadata, "", &TargetMetadata{AssignmentEpoch: b.Epoch})
 	}
 }
 
-// Same reports whether two values, neither nil, are written alike.
+// Same reports whether two non-nil values have the same encoding.
 func Same[V Value](v, w V) bool {
 	c := flex.Encoder(make([]byte, 0, 256))
 	v.Code(&c)

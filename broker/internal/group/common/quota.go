@@ -1,15 +1,15 @@
 package common
 
-// Quota deals things out to members so that none has two more than another.
+// Quota distributes items among members so that their counts differ by at most one.
 type Quota struct{ each, spare int }
 
-// NewQuota is for so many things, and at least one member.
-func NewQuota(things, members int) Quota { return Quota{things / members, things % members} }
+// NewQuota returns a Quota for the given numbers of items and members. members must be positive.
+func NewQuota(items, members int) Quota { return Quota{items / members, items % members} }
 
-// Allows reports whether a member that has so many may have one more.
+// Allows reports whether a member that has the given number of items may receive another.
 func (q *Quota) Allows(has int) bool { return has < q.each || has == q.each && q.spare > 0 }
 
-// Give notes that a member that has so many gets one more.
+// Give records that a member with the given number of items receives another.
 func (q *Quota) Give(has int) {
 	if has >= q.each {
 		q.spare--

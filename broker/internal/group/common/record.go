@@ -20,29 +20,29 @@ type RecordType int16
 type Record struct {
 	Type  RecordType
 	Group string
-	// Name is the member id, or the regular expression.
+	// Name is the member ID or the regular expression, depending on the record type.
 	Name string
-	// Value is nil in a tombstone. Nobody changes it once it is written.
+	// Value is nil in a tombstone. It must not be modified after it is written.
 	Value Value
 }
 
 // Value is a pointer to the fields of a record.
 type Value interface {
-	// Code walks the fields, with the tagged ones at the end.
+	// Code encodes or decodes the fields, with the tagged fields last.
 	Code(c *flex.Codec)
 }
 
-// Format is how the records of one type look.
+// Format describes the encoding of one record type.
 type Format struct {
-	// Name is Kafka's, without Key or Value at the end.
+	// Name is Kafka's name for the record type, without the Key or Value suffix.
 	Name string
-	// Named says that the key has a Record.Name.
+	// Named indicates that the key includes Record.Name.
 	Named bool
 	// New returns a value with the defaults of its tagged fields.
 	New func() Value
 }
 
-// Encode gives key and value of a record in this format.
+// Encode returns the key and value of a record in this format.
 func (f Format) Encode(r Record) (key, value []byte) {
 	key = kbin.AppendString(kbin.AppendInt16(make([]byte, 0, 6+len(r.Group)+len(r.Name)), int16(r.Type)), r.Group)
 	if f.Named {
@@ -56,7 +56,7 @@ func (f Format) Encode(r Record) (key, value []byte) {
 	return key, c.Buffer()
 }
 
-// Decode reads what Encode gives, and keeps none of the bytes.
+// Decode parses the output of Encode. It does not retain key or value.
 func (f Format) Decode(key, value []byte) (Record, error) {
 	k := kbin.Reader{Src: key}
 	r := Record{Type: RecordType(k.Int16()), Group: k.String()}
@@ -70,7 +70,7 @@ func (f Format) Decode(key, value []byte) (Record, error) {
 		return r, nil
 	}
 	if len(value) < 2 || binary.BigEndian.Uint16(value) != 0 {
-		return Record{}, errors.New("value of " + f.Name + " is not of version 0, the only one that this broker knows")
+		return Record{}, errors.New("value of " + f.Name + " has an unsupported version; this broker supports only version 0")
 	}
 	c := flex.Decoder(value[2:])
 	r.Value = f.New()
@@ -80,14 +80,15 @@ func (f Format) Decode(key, value []byte) (Record, error) {
 	return r, nil
 }
 
-// TargetMetadata says which group epoch the target assignment is for.
+// TargetMetadata records the group epoch for which the target assignment was computed.
 type TargetMetadata struct {
 	AssignmentEpoch int32
-	// AssignmentTimestamp is when it was computed, in milliseconds; after 0 the next need not wait.
+	// AssignmentTimestamp is the Unix time in milliseconds at which the assignment was computed. If it is 0, the next
+	// assignment need not wait for the assignment interval.
 	AssignmentTimestamp int64
 }
 
-// Code is Value's.
+// Code implements Value.
 func (v *TargetMetadata) Code(c *flex.Codec) {
 	c.Int32(&v.AssignmentEpoch)
 	c.Tags(flex.Tagged(0, v.AssignmentTimestamp != 0, func() { c.Int64(&v.AssignmentTimestamp) }))

@@ -22,50 +22,51 @@ type Base[M, T, C Value] struct {
 	ID  string
 	Env *Env
 
-	// What the log says; the maps are by member id.
+	// These fields are the persistent state. The maps are keyed by member ID.
 	Epoch        int32
 	MetadataHash int64
 	TargetMetadata
 	Members map[string]M
 	Targets map[string]T
 	Current map[string]C
-	// subscribers counts them by topic; topics is replaced whenever its keys change.
+	// subscribers counts the subscriptions to each topic. topics is replaced whenever the set of subscribed topics
+	// changes.
 	subscribers map[string]int
-	topics      *topics
+	topics      *topicCache
 
-	// Only for Observe.
+	// These fields are used only by Observe.
 	History observed.History
 	phase   string
 	since   time.Time
 
 	kind   *Kind
-	config resolved
+	config configCache
 }
 
-// topics is what was worked out of one set of subscribed topics.
-type topics struct {
+// topicCache caches the sorted names and the metadata hash of one set of subscribed topics.
+type topicCache struct {
 	names []string
 	hash  int64
-	// hashed is 1 more than what Env.changes was then.
+	// hashed is Env.changes+1 at the time the hash was computed. Zero means that it was never computed.
 	hashed int
 }
 
-// resolved is a group's configuration, and what it was made of.
-type resolved struct {
+// configCache caches a group's effective configuration, together with the inputs from which it was resolved.
+type configCache struct {
 	*config.Group
-	broker *config.Broker
-	own    map[string]string
+	broker    *config.Broker
+	overrides map[string]string
 }
 
-// NewBase gives that of a group of which the log says nothing yet.
+// NewBase returns the Base for a group that has no records yet.
 func NewBase[M, T, C Value](kind *Kind, id string, env *Env) Base[M, T, C] {
 	return Base[M, T, C]{
 		ID: id, Env: env, kind: kind, Epoch: FirstEpoch, TargetMetadata: TargetMetadata{AssignmentEpoch: FirstEpoch},
-		Members: map[string]M{}, Targets: map[string]T{}, Current: map[string]C{}, subscribers: map[string]int{}, topics: &topics{},
+		Members: map[string]M{}, Targets: map[string]T{}, Current: map[string]C{}, subscribers: map[string]int{}, topics: &topicCache{},
 	}
 }
 
-// Replay applies the records of members and of the target, and passes over the others.
+// Replay applies member and target assignment records, and ignores other records.
 func (b *Base[M, T, C]) Replay(r Record) {
 	switch j := b.Env.Journal; r.Type {
 	case b.kind.Member:
@@ -83,7 +84,7 @@ func (b *Base[M, T, C]) Replay(r Record) {
 	}
 }
 
-// Put replays a record into a map by its name.
+// Put stores a record's value in m under the record's name, or deletes that entry for a tombstone.
 func Put[V Value](j *coordinator.Journal, m map[string]V, r Record) {
 	if v, ok := r.Value.(V); ok {
 		coordinator.Set(j, m, r.Name, v)
@@ -92,7 +93,7 @@ func Put[V Value](j *coordinator.Journal, m map[string]V, r Record) {
 	}
 }
 
-// Count adds to a counter in a map, in Replay. Counters of 0 are not kept.
+// Count adds n to a counter in a journaled map, and deletes the counter if it reaches zero. Call it only from Replay.
 func Count[K comparable](j *coordinator.Journal, m map[K]int, key K, n int) {
 	if n += m[key]; n == 0 {
 		coordinator.Delete(j, m, key)
@@ -101,14 +102,13 @@ func Count[K comparable](j *coordinator.Journal, m map[K]int, key K, n int) {
 	}
 }
 
-// ReplayEpoch applies what the metadata records of all kinds have.
+// ReplayEpoch applies the fields that the group metadata records of all kinds share.
 func (b *Base[M, T, C]) ReplayEpoch(groupEpoch int32, metadataHash int64) {
 	coordinator.Assign(b.Env.Journal, &b.Epoch, groupEpoch)
 	coordinator.Assign(b.Env.Journal, &b.MetadataHash, metadataHash)
 }
 
-// ReplaySubscription notes that somebody (a member, a regular expression, a topology) stands for
-// other topics than before.
+// ReplaySubscription records that the topics of a member, regular expression or topology have changed.
 func (b *Base[M, T, C]) ReplaySubscription(before, after []string) {
 	if slices.Equal(before, after) {
 		return
@@ -117,29 +117,29 @@ func (b *Base[M, T, C]) ReplaySubscription(before, after []string) {
 	for _, topic := range after {
 		Count(j, b.subscribers, topic, 1)
 	}
-	most := len(b.subscribers)
+	peak := len(b.subscribers)
 	for _, topic := range before {
 		Count(j, b.subscribers, topic, -1)
 	}
-	if most != had || most != len(b.subscribers) {
-		coordinator.Assign(j, &b.topics, &topics{})
+	if peak != had || peak != len(b.subscribers) {
+		coordinator.Assign(j, &b.topics, &topicCache{})
 	}
 }
 
-// Kind is Group's.
+// Kind implements Group.
 func (b *Base[M, T, C]) Kind() *Kind { return b.kind }
 
-// Size is Group's.
+// Size implements Group.
 func (b *Base[M, T, C]) Size() int { return len(b.Members) }
 
-// Subscribed is Group's.
+// Subscribed implements Group.
 func (b *Base[M, T, C]) Subscribed(topic string) bool { return b.subscribers[topic] > 0 }
 
-// TopicsDeleted is Group's: nothing follows before the next heartbeat.
+// TopicsDeleted implements Group. It does nothing, because the next heartbeat detects the change.
 func (b *Base[M, T, C]) TopicsDeleted(time.Time, map[string]kafka.UUID) {}
 
-// NoteState is for the end of a decision that has written: it keeps the time at which the group came
-// to rest or ceased to, and the reason for the latter.
+// NoteState records when the group started or finished rebalancing, and why it started. Call it at the end of an
+// operation that wrote records.
 func (b *Base[M, T, C]) NoteState(now time.Time, state, reason string) {
 	if state != "Stable" && state != "Empty" {
 		state = "Rebalancing"
@@ -152,7 +152,7 @@ func (b *Base[M, T, C]) NoteState(now time.Time, state, reason string) {
 	}
 }
 
-// Observe is Group's.
+// Observe implements Group.
 func (b *Base[M, T, C]) Observe(now time.Time) observed.Group {
 	o := observed.Group{Topics: slices.Clone(b.Topics()), Events: b.History.Events(now)}
 	if !b.since.IsZero() {
@@ -161,7 +161,7 @@ func (b *Base[M, T, C]) Observe(now time.Time) observed.Group {
 	return o
 }
 
-// MemberIDs gives them sorted.
+// MemberIDs returns the sorted member IDs.
 func (b *Base[M, T, C]) MemberIDs() []string { return slices.Sorted(maps.Keys(b.Members)) }
 
 // Member returns a member's metadata, or UNKNOWN_MEMBER_ID.
@@ -173,7 +173,7 @@ func (b *Base[M, T, C]) Member(id string) (M, error) {
 	return m, nil
 }
 
-// Topics returns the subscribed ones, sorted, in a slice that nobody may change.
+// Topics returns the sorted names of the subscribed topics. The caller must not modify the slice.
 func (b *Base[M, T, C]) Topics() []string {
 	if b.topics.names == nil && len(b.subscribers) > 0 {
 		b.topics.names = slices.Sorted(maps.Keys(b.subscribers))
@@ -181,7 +181,8 @@ func (b *Base[M, T, C]) Topics() []string {
 	return b.topics.names
 }
 
-// Hash is what MetadataHash should be now. It costs nothing while nothing changes.
+// Hash returns the current metadata hash of the subscribed topics. It is cached until the metadata or the subscriptions
+// change.
 func (b *Base[M, T, C]) Hash() int64 {
 	if t := b.topics; t.hashed != b.Env.changes+1 {
 		t.hash, t.hashed = b.Env.Hash(b.Topics()), b.Env.changes+1
@@ -189,28 +190,29 @@ func (b *Base[M, T, C]) Hash() int64 {
 	return b.topics.hash
 }
 
-// Config returns the group's configuration as it is now.
+// Config returns the group's current effective configuration.
 func (b *Base[M, T, C]) Config() *config.Group {
-	broker, own := b.Env.Broker(), b.Env.Image.GroupConfig(b.ID)
-	if broker != b.config.broker || !maps.Equal(own, b.config.own) {
-		b.config = resolved{broker.ResolveGroup(own), broker, own}
+	broker, overrides := b.Env.Broker(), b.Env.Image.GroupConfig(b.ID)
+	if broker != b.config.broker || !maps.Equal(overrides, b.config.overrides) {
+		b.config = configCache{broker.ResolveGroup(overrides), broker, overrides}
 	}
 	return b.config.Group
 }
 
-// AssignmentDue reports whether the target is behind the group, and old enough to be replaced
-// (KIP-1263). One from the future, by the clock of another coordinator, is.
+// AssignmentDue reports whether the target assignment is outdated and the assignment interval has passed (KIP-1263). A
+// timestamp in the future, from another coordinator's clock, counts as passed.
 func (b *Base[M, T, C]) AssignmentDue(now time.Time, interval time.Duration) bool {
 	age := now.UnixMilli() - b.AssignmentTimestamp
 	return b.Epoch > b.AssignmentEpoch && (b.AssignmentTimestamp == 0 || age < 0 || age >= interval.Milliseconds())
 }
 
-// Write adds a record to the decision, and replays it; a nil value is a tombstone.
+// Write adds a record to the current operation and replays it. A nil value writes a tombstone.
 func (b *Base[M, T, C]) Write(t RecordType, name string, v Value) {
 	b.Env.Write(Record{Type: t, Group: b.ID, Name: name, Value: v})
 }
 
-// WriteTarget stores the target for the group epoch: of each member whose part is new or not equal.
+// WriteTarget stores the target assignment for the group epoch. It writes a record only for members whose target is new
+// or has changed.
 func (b *Base[M, T, C]) WriteTarget(now time.Time, of func(memberID string) T, equal func(T, T) bool) {
 	for _, id := range b.MemberIDs() {
 		target := of(id)
@@ -228,8 +230,8 @@ func (b *Base[M, T, C]) WriteRemoval(memberID string) {
 	b.Write(b.kind.Member, memberID, nil)
 }
 
-// TombstonesWith returns those of members and target, in the order that Kafka insists on, and
-// then one of each of the types.
+// TombstonesWith returns the tombstones of the members and the target assignment, in the order that Kafka requires,
+// followed by one tombstone for each of the given types.
 func (b *Base[M, T, C]) TombstonesWith(types ...RecordType) []Record {
 	var records []Record
 	add := func(t RecordType, names ...string) {
@@ -248,12 +250,12 @@ func (b *Base[M, T, C]) TombstonesWith(types ...RecordType) []Record {
 	return records
 }
 
-// Timer names a timer of a member, or with "" of the group.
+// Timer returns the key of a member's timer, or of a group timer if memberID is empty.
 func (b *Base[M, T, C]) Timer(kind coordinator.TimerKind, memberID string) coordinator.TimerKey {
 	return coordinator.TimerKey{ID: b.ID, Kind: kind, Member: memberID}
 }
 
-// SetTimer arms a timer, in place of an earlier setting.
+// SetTimer arms a timer, replacing any earlier deadline.
 func (b *Base[M, T, C]) SetTimer(kind coordinator.TimerKind, memberID string, now time.Time, after time.Duration) {
 	b.Env.Timers.Set(b.Timer(kind, memberID), now, after)
 }

@@ -9,40 +9,41 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// problem is what an assignor gets. It gives the partitions of each member, in their order.
-type problem struct {
+// assignorInput is the input of an assignor. The assignor returns the partitions of each member, in the order of
+// members.
+type assignorInput struct {
 	members []candidate
-	topics  []subscribed
-	// racks returns those of a partition's replicas.
+	topics  []subscribedTopic
+	// racks returns the racks of a partition's replicas.
 	racks func(common.Partition) []string
 }
 
 type candidate struct {
 	instanceID, rack string
-	// had is its last target, which may have what there is no more.
-	had common.Assignment
+	// previous is the member's previous target assignment, which may include partitions that no longer exist.
+	previous common.Assignment
 }
 
-// subscribed is a topic that exists.
-type subscribed struct {
+// subscribedTopic is an existing topic that at least one member subscribes to.
+type subscribedTopic struct {
 	id         kafka.UUID
 	partitions int
-	// by has indexes of members, ascending; at least one.
-	by []int
+	// subscribers lists the indexes of the subscribing members in ascending order. It is never empty.
+	subscribers []int
 }
 
-// assignor is the one that most members ask for; of equals, the first of group.consumer.assignors.
+// assignor returns the assignor that the most members prefer. The order of group.consumer.assignors breaks ties.
 func (g *Group) assignor() string {
 	return slices.MaxFunc(g.Env.Broker().GroupConsumerAssignors, func(a, b string) int { return cmp.Compare(g.assignors[a], g.assignors[b]) })
 }
 
-// assign computes the target for the group epoch.
+// assign computes and stores the target assignment for the group epoch.
 func (g *Group) assign(now time.Time) {
 	ids, name, solve := g.MemberIDs(), g.assignor(), uniform
 	if name == "range" {
-		solve = ranges
+		solve = assignRanges
 	}
-	parts := solve(g.problem(ids))
+	parts := solve(g.assignorInput(ids))
 	g.WriteTarget(now, func(id string) *common.Target {
 		i, _ := slices.BinarySearch(ids, id)
 		return &common.Target{Partitions: common.NewAssignment(parts[i])}
@@ -50,18 +51,18 @@ func (g *Group) assign(now time.Time) {
 	g.Env.Logger.Info("Computed a new target assignment", "group", g.ID, "epoch", g.Epoch, "assignor", name, "members", len(ids))
 }
 
-func (g *Group) problem(ids []string) *problem {
+func (g *Group) assignorInput(ids []string) *assignorInput {
 	image := g.Env.Image
-	p := &problem{racks: func(p common.Partition) []string { return g.Env.Racks(image.TopicByID(p.TopicID).Partition(p.Index)) }}
+	p := &assignorInput{racks: func(p common.Partition) []string { return g.Env.Racks(image.TopicByID(p.TopicID).Partition(p.Index)) }}
 	at := make(map[string]int)
 	for _, name := range g.Topics() {
 		if t := image.Topic(name); t != nil {
 			at[name] = len(p.topics)
-			p.topics = append(p.topics, subscribed{id: t.ID, partitions: t.NumPartitions()})
+			p.topics = append(p.topics, subscribedTopic{id: t.ID, partitions: t.NumPartitions()})
 		}
 	}
 	var last *Member
-	var topics []int // Of last: mostly all members have the same.
+	var topics []int // Reuse the previous member's topic indexes, because members usually have the same subscription.
 	for i, id := range ids {
 		m := g.Members[id]
 		p.members = append(p.members, candidate{text(m.InstanceID), text(m.RackID), g.target(id)})
@@ -74,20 +75,20 @@ func (g *Group) problem(ids []string) *problem {
 			}
 		}
 		for _, t := range topics {
-			p.topics[t].by = append(p.topics[t].by, i)
+			p.topics[t].subscribers = append(p.topics[t].subscribers, i)
 		}
 	}
-	p.topics = slices.DeleteFunc(p.topics, func(t subscribed) bool { return len(t.by) == 0 })
+	p.topics = slices.DeleteFunc(p.topics, func(t subscribedTopic) bool { return len(t.subscribers) == 0 })
 	return p
 }
 
-// ranges is the assignor "range": each topic is cut into one range for each subscriber, so that topics
-// with as many partitions and the same subscribers can be joined. Static members come first, by
-// their instance ids, which outlast restarts.
-func ranges(p *problem) [][]common.Partition {
+// assignRanges implements the "range" assignor. It splits each topic into one contiguous range per subscriber, so that
+// topics with equal partition counts and subscribers are co-partitioned. Static members come first, ordered by instance
+// ID, which is stable across restarts.
+func assignRanges(p *assignorInput) [][]common.Partition {
 	parts := make([][]common.Partition, len(p.members))
 	for _, t := range p.topics {
-		order := slices.SortedStableFunc(slices.Values(t.by), func(i, j int) int {
+		order := slices.SortedStableFunc(slices.Values(t.subscribers), func(i, j int) int {
 			a, b := p.members[i].instanceID, p.members[j].instanceID
 			if a == "" || b == "" {
 				return cmp.Compare(b, a)

@@ -11,61 +11,62 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// alike is a problem of members that all subscribe to all topics. A partition is in rack 0, 1 or 2.
-func alike(members int, partitions ...int) *problem {
-	p := &problem{members: make([]candidate, members), racks: func(p common.Partition) []string { return []string{fmt.Sprint(p.Index % 3)} }}
+// homogeneous returns an input in which every member subscribes to every topic. Each partition is in rack 0, 1 or 2.
+func homogeneous(members int, partitions ...int) *assignorInput {
+	p := &assignorInput{members: make([]candidate, members), racks: func(p common.Partition) []string { return []string{fmt.Sprint(p.Index % 3)} }}
 	for i, n := range partitions {
-		t := subscribed{id: kafka.UUID{byte(i)}, partitions: n}
+		t := subscribedTopic{id: kafka.UUID{byte(i)}, partitions: n}
 		for m := range members {
-			t.by = append(t.by, m)
+			t.subscribers = append(t.subscribers, m)
 		}
 		p.topics = append(p.topics, t)
 	}
 	return p
 }
 
-// settle solves a problem, makes that what the members had, and counts the partitions that have come to them.
-func settle(p *problem, solve func(*problem) [][]common.Partition) (moved int) {
+// reassign runs an assignor, stores the result as the previous assignment, and returns the number of partitions that
+// moved.
+func reassign(p *assignorInput, solve func(*assignorInput) [][]common.Partition) (moved int) {
 	for i, part := range solve(p) {
 		for _, partition := range part {
-			if !p.members[i].had.Has(partition) {
+			if !p.members[i].previous.Has(partition) {
 				moved++
 			}
 		}
-		p.members[i].had = common.NewAssignment(part)
+		p.members[i].previous = common.NewAssignment(part)
 	}
 	return moved
 }
 
 func TestAssignorsGiveEachPartitionToOneSubscriber(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		p, n := alike(6), 6
+		p, n := homogeneous(6), 6
 		for range 4 {
-			p.topics = alike(n, rapid.SliceOfN(rapid.IntRange(1, 20), 1, 5).Draw(t, "partitions")...).topics
+			p.topics = homogeneous(n, rapid.SliceOfN(rapid.IntRange(1, 20), 1, 5).Draw(t, "partitions")...).topics
 			for i := range p.topics {
-				p.topics[i].by = slices.Sorted(slices.Values(rapid.SliceOfNDistinct(rapid.IntRange(0, n-1), 1, n, rapid.ID).Draw(t, "by")))
+				p.topics[i].subscribers = slices.Sorted(slices.Values(rapid.SliceOfNDistinct(rapid.IntRange(0, n-1), 1, n, rapid.ID).Draw(t, "by")))
 				p.members[i].rack = rapid.SampledFrom([]string{"", "0", "1"}).Draw(t, "rack")
 			}
-			even, solve := rapid.Bool().Draw(t, "uniform"), ranges
+			even, solve := rapid.Bool().Draw(t, "uniform"), assignRanges
 			if even {
 				solve = uniform
 			}
-			if settle(p, solve); settle(p, solve) > 0 {
+			if reassign(p, solve); reassign(p, solve) > 0 {
 				t.Fatal("partitions move although nothing has changed")
 			}
 			surplus := 0
 			for _, m := range p.members {
-				surplus += len(m.had)
+				surplus += len(m.previous)
 			}
 			for _, topic := range p.topics {
 				surplus -= topic.partitions
 				for index := range int32(topic.partitions) {
-					owner := slices.IndexFunc(p.members, func(m candidate) bool { return m.had.Has(common.Partition{TopicID: topic.id, Index: index}) })
-					if !slices.Contains(topic.by, owner) {
-						t.Fatalf("a partition of %v goes to %d", topic.by, owner)
+					owner := slices.IndexFunc(p.members, func(m candidate) bool { return m.previous.Has(common.Partition{TopicID: topic.id, Index: index}) })
+					if !slices.Contains(topic.subscribers, owner) {
+						t.Fatalf("a partition with subscribers %v was assigned to member %d", topic.subscribers, owner)
 					}
-					if even && slices.ContainsFunc(topic.by, func(m int) bool { return len(p.members[m].had)+1 < len(p.members[owner].had) }) {
-						t.Fatalf("%d has too many", owner)
+					if even && slices.ContainsFunc(topic.subscribers, func(m int) bool { return len(p.members[m].previous)+1 < len(p.members[owner].previous) }) {
+						t.Fatalf("member %d has too many partitions", owner)
 					}
 				}
 			}
@@ -76,12 +77,12 @@ func TestAssignorsGiveEachPartitionToOneSubscriber(t *testing.T) {
 	})
 }
 
-func TestUniformMovesOnlyWhatANewMemberGets(t *testing.T) {
+func TestUniformMovesOnlyTheNewMembersPartitions(t *testing.T) {
 	var members []candidate
 	for n := 1; n < 40; n++ {
-		p := alike(n, 7, 11, 13)
+		p := homogeneous(n, 7, 11, 13)
 		copy(p.members[1:], members)
-		if moved := settle(p, uniform); moved != 31/n {
+		if moved := reassign(p, uniform); moved != 31/n {
 			t.Errorf("%d partitions move for member %d", moved, n)
 		}
 		members = p.members
@@ -89,23 +90,23 @@ func TestUniformMovesOnlyWhatANewMemberGets(t *testing.T) {
 }
 
 func TestUniformPrefersTheRacksOfReplicas(t *testing.T) {
-	p := alike(3, 6, 9)
+	p := homogeneous(3, 6, 9)
 	p.members[0].rack, p.members[1].rack, p.members[2].rack = "2", "0", "1"
-	p.members[0].had = uniform(alike(1, 6, 9))[0]
-	settle(p, uniform)
+	p.members[0].previous = uniform(homogeneous(1, 6, 9))[0]
+	reassign(p, uniform)
 	for _, m := range p.members {
-		if len(m.had) != 5 || slices.ContainsFunc(m.had, func(q common.Partition) bool { return p.racks(q)[0] != m.rack }) {
-			t.Errorf("rack %s has %v", m.rack, m.had)
+		if len(m.previous) != 5 || slices.ContainsFunc(m.previous, func(q common.Partition) bool { return p.racks(q)[0] != m.rack }) {
+			t.Errorf("rack %s has %v", m.rack, m.previous)
 		}
 	}
 }
 
-func TestRangesAreAlikeInAllTopicsAndBeginWithStaticMembers(t *testing.T) {
-	p := alike(3, 5, 5)
+func TestRangeAssignorCopartitionsTopicsAndOrdersStaticMembersFirst(t *testing.T) {
+	p := homogeneous(3, 5, 5)
 	p.members[1].instanceID, p.members[2].instanceID = "b", "a"
-	settle(p, ranges)
+	reassign(p, assignRanges)
 	for i, want := range [][]int32{{4}, {2, 3}, {0, 1}} {
-		for _, got := range p.members[i].had.Topics() {
+		for _, got := range p.members[i].previous.Topics() {
 			if !slices.Equal(got, want) {
 				t.Errorf("member %d has %v, want %v", i, got, want)
 			}
@@ -114,9 +115,9 @@ func TestRangesAreAlikeInAllTopicsAndBeginWithStaticMembers(t *testing.T) {
 }
 
 func BenchmarkUniform(b *testing.B) {
-	p := alike(500, slices.Repeat([]int{100}, 100)...)
+	p := homogeneous(500, slices.Repeat([]int{100}, 100)...)
 	for b.Loop() {
-		p.members[0].had = nil
-		settle(p, uniform)
+		p.members[0].previous = nil
+		reassign(p, uniform)
 	}
 }

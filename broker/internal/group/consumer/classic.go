@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// ClassicJoin decides a JoinGroup, which waits for nobody: its generation is the member epoch, and
-// there is no leader. newID is for a member that has none.
+// ClassicJoin handles JoinGroup from a classic-protocol member without waiting for other members. The response has the
+// member epoch as its generation, and has no leader. newID is used if the request has no member ID.
 func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.JoinGroupRequest, newID string) (*kmsg.JoinGroupResponse, error) {
 	id, protocols := cmp.Or(req.MemberID, newID), classic.ProtocolsOf(req)
 	if err := g.checkRoom(id, req.InstanceID); err != nil {
@@ -45,27 +45,28 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 	if err := g.AdmitTopics(s.topics); err != nil {
 		return nil, err
 	}
-	m := g.said(id, client, req.InstanceID, s.rack)
+	m := g.mergedMember(id, client, req.InstanceID, s.rack)
 	m.Topics, m.Regex, m.RebalanceTimeoutMs, m.Classic = s.topics, "", req.RebalanceTimeoutMillis, &Classic{req.SessionTimeoutMillis, protocols}
 	if req.Version == 0 || m.RebalanceTimeoutMs == -1 {
 		m.RebalanceTimeoutMs = req.SessionTimeoutMillis
 	}
 	if g.current(id).MemberEpoch == common.JoinEpoch {
-		s.owned = nil // Whatever it believes: it cannot revoke in an epoch that it never had.
+		s.owned = nil // Ignore the partitions that a new member claims, because it has no epoch in which to revoke them.
 	}
-	g.step(now, id, m, report{true, s.owned})
-	g.await(now, id)
+	g.step(now, id, m, ownedReport{true, s.owned})
+	g.startRebalanceTimer(now, id)
 	resp.Generation, resp.ProtocolType, resp.Protocol = g.current(id).MemberEpoch, &req.ProtocolType, &protocols[0].Name
-	if g.mayDowngrade(nil) { // It has replaced the last member of the other protocol.
+	if g.mayDowngrade(nil) { // This member may have replaced the last KIP-848 member.
 		resp.Protocol = new(g.downgrade(now, nil))
 	}
 	return resp, nil
 }
 
-// ClassicSync decides a SyncGroup.
+// ClassicSync handles SyncGroup from a classic-protocol member.
 //
-// Differs from Kafka: a classic member of a consumer group may sync in any of its protocols, since the classic group
-// that has answered its join may have chosen another than its first. There that is INCONSISTENT_GROUP_PROTOCOL, which ends a consumer.
+// Differs from Kafka: a classic member of a consumer group may sync with any of its protocols, because the classic
+// group that responded to its join may not have selected its first protocol. Kafka returns INCONSISTENT_GROUP_PROTOCOL,
+// which is fatal for a consumer.
 func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 	id := req.MemberID
 	if err := g.identifyClassic(id, req.InstanceID, req.Generation); err != nil {
@@ -77,49 +78,50 @@ func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.Sy
 	case req.ProtocolType != nil && *req.ProtocolType != classic.ConsumerProtocolType, named < 0:
 		return nil, kerr.InconsistentGroupProtocol
 	case c.MemberEpoch < g.AssignmentEpoch && c.State != Unrevoked:
-		return nil, g.callToJoin(now, id)
+		return nil, g.requestRejoin(now, id)
 	}
-	g.Env.Timers.Cancel(g.Timer(common.RebalanceTimer, id)) // If it is needed, the next heartbeat sets it.
-	g.heard(now, id)
+	g.Env.Timers.Cancel(g.Timer(common.RebalanceTimer, id)) // The next heartbeat sets the timer again if it is needed.
+	g.resetSession(now, id)
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.ProtocolType, resp.Protocol, resp.MemberAssignment = req.ProtocolType, req.Protocol, g.writeAssignment(c.Assigned.Partitions(), protocols[named])
 	return resp, nil
 }
 
-// ClassicHeartbeat decides a Heartbeat: the member is to join when that would take it a step further.
+// ClassicHeartbeat handles Heartbeat from a classic-protocol member. It returns REBALANCE_IN_PROGRESS if rejoining
+// would move the member closer to its target assignment.
 //
-// Differs from Kafka: the heartbeat of a classic member of a consumer group computes a target that is
-// due. There partitions stay without owner as long as no member of the new protocol is heard of.
+// Differs from Kafka: the heartbeat of a classic member of a consumer group also computes a target assignment that is
+// due. In Kafka partitions stay unassigned until a KIP-848 member sends a heartbeat.
 func (g *Group) ClassicHeartbeat(now time.Time, req *kmsg.HeartbeatRequest) error {
 	id := req.MemberID
 	if err := g.identifyClassic(id, req.InstanceID, req.Generation); err != nil {
 		return err
 	}
-	g.heard(now, id)
+	g.resetSession(now, id)
 	c := g.current(id)
 	awaited := func(p common.Partition) bool { return g.ownedByAnother(c, p) }
 	if c.MemberEpoch < g.AssignmentEpoch || c.State == Unrevoked || c.State == Unreleased && !slices.ContainsFunc(g.target(id), awaited) {
-		return g.callToJoin(now, id)
+		return g.requestRejoin(now, id)
 	}
 	g.advance(now)
 	return nil
 }
 
-// ClassicLeave decides a LeaveGroup, by which an operator also removes members of the new protocol.
+// ClassicLeave handles LeaveGroup, which operators also use to remove KIP-848 members.
 func (g *Group) ClassicLeave(now time.Time, leaving []kmsg.LeaveGroupRequestMember) []kmsg.LeaveGroupResponseMember {
-	answers := make([]kmsg.LeaveGroupResponseMember, len(leaving))
+	responses := make([]kmsg.LeaveGroupResponseMember, len(leaving))
 	var ids []string
 	for i, l := range leaving {
-		answers[i] = kmsg.LeaveGroupResponseMember{MemberID: l.MemberID, InstanceID: l.InstanceID}
+		responses[i] = kmsg.LeaveGroupResponseMember{MemberID: l.MemberID, InstanceID: l.InstanceID}
 		id := l.MemberID
 		if l.InstanceID != nil {
 			id = g.instances[*l.InstanceID]
 		}
 		switch {
 		case g.Members[id] == nil:
-			answers[i].ErrorCode = kerr.UnknownMemberID.Code
+			responses[i].ErrorCode = kerr.UnknownMemberID.Code
 		case l.MemberID != "" && l.MemberID != id:
-			answers[i].ErrorCode = kerr.FencedInstanceID.Code
+			responses[i].ErrorCode = kerr.FencedInstanceID.Code
 		default:
 			ids = append(ids, id)
 		}
@@ -127,7 +129,7 @@ func (g *Group) ClassicLeave(now time.Time, leaving []kmsg.LeaveGroupRequestMemb
 	if len(ids) > 0 {
 		g.remove(now, observed.Left, sorted(ids)...)
 	}
-	return answers
+	return responses
 }
 
 func (g *Group) identifyClassic(id string, instanceID *string, generation int32) error {
@@ -142,14 +144,14 @@ func (g *Group) identifyClassic(id string, instanceID *string, generation int32)
 	return nil
 }
 
-func (g *Group) callToJoin(now time.Time, id string) error {
+func (g *Group) requestRejoin(now time.Time, id string) error {
 	if !g.Env.Timers.Armed(g.Timer(common.RebalanceTimer, id)) {
-		g.await(now, id)
+		g.startRebalanceTimer(now, id)
 	}
 	return kerr.RebalanceInProgress
 }
 
-// subscription is what counts of a ConsumerProtocolSubscription.
+// subscription holds the fields of a ConsumerProtocolSubscription that the coordinator uses.
 type subscription struct {
 	topics []string
 	rack   *string
@@ -157,9 +159,10 @@ type subscription struct {
 }
 
 const (
-	// newestConsumerProtocol is the version that later ones begin as.
+	// newestConsumerProtocol is the newest known version of the consumer protocol. Later versions start with the same
+	// fields.
 	newestConsumerProtocol = 3
-	// maxEmbedded bounds the bytes of a subscription or an assignment that are read: see maxNamed.
+	// maxEmbedded is the maximum size in bytes of an embedded subscription or assignment that the group parses.
 	maxEmbedded = 4 * maxNamed
 )
 
@@ -190,7 +193,7 @@ func (g *Group) writeAssignment(a common.Assignment, p classic.Protocol) []byte 
 	if len(p.Metadata) >= 2 {
 		v.Version = int16(min(binary.BigEndian.Uint16(p.Metadata), newestConsumerProtocol))
 	}
-	for _, t := range g.named(a).TopicPartitions {
+	for _, t := range g.withTopicNames(a).TopicPartitions {
 		v.Topics = append(v.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
 	return v.AppendTo(nil)

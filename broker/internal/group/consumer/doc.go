@@ -1,24 +1,27 @@
-// Package consumer is the consumer group of KIP-848: the coordinator assigns, and each
-// member moves to its part by heartbeats, without a barrier. See package modern for the
-// epochs, and for how a decision is made.
+// Package consumer implements the consumer groups of KIP-848. The coordinator computes a target assignment, and each
+// member converges to its target through heartbeats, without a group-wide barrier. See package common for the epochs
+// and for how operations write records.
 //
-// A heartbeat stores what the member says of itself, raises the group epoch if an
-// assignment depends on that, computes the target if one is due, and takes the member
-// one step towards it:
+// A heartbeat stores the member's metadata, bumps the group epoch if the assignment depends on the change, computes a
+// new target assignment if one is due, and moves the member one step towards its target:
 //
-//	          must give some up              has given them up
-//	Stable ----------------------> Unrevoked -----------------> Unreleased, or Stable
-//	   ^        (in its old epoch)             (in the new epoch)    |
-//	   +------------------- others have given up what it is to get --+
+//	        must revoke partitions              has revoked them
+//	Stable -----------------------> Unrevoked -------------------> Unreleased or Stable
+//	   ^                        (in its old epoch)                 (in the new epoch)
+//	   |                                                                |
+//	   +------- other members have released its new partitions ---------+
 //
-// What always holds: a partition is given to a member only when nobody else may believe
-// to own it; in a stable group each partition of a subscribed topic has an owner; a new
-// coordinator moves nothing; a heartbeat that changes nothing writes and allocates nothing.
+// Invariants:
 //
-// Members of the classic protocol can be in the group: their JoinGroup is a heartbeat,
-// their SyncGroup fetches its outcome. A classic group becomes a consumer group with the
-// first member of the new protocol, and a classic group again when the last one goes.
+//   - A partition is assigned to a member only when no other member can believe that it owns the partition.
+//   - In a stable group, every partition of a subscribed topic has an owner.
+//   - A coordinator failover does not move partitions.
+//   - A heartbeat that changes nothing writes no records and does not allocate.
 //
-// In Apache Kafka: ConsumerGroup, CurrentAssignmentBuilder, TargetAssignmentBuilder,
-// UniformAssignor, RangeAssignor, and that part of GroupMetadataManager.
+// The group may also contain classic-protocol members. Their JoinGroup acts as a heartbeat, and their SyncGroup fetches
+// the resulting assignment. A classic group is upgraded when the first KIP-848 member joins, and is downgraded when the
+// last one leaves.
+//
+// In Apache Kafka: ConsumerGroup, CurrentAssignmentBuilder, TargetAssignmentBuilder, UniformAssignor, RangeAssignor,
+// and the related part of GroupMetadataManager.
 package consumer

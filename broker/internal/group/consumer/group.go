@@ -13,20 +13,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Group is one consumer group, as its coordinator sees it. Not safe for concurrent use.
+// Group is the coordinator's state for one consumer group. It is not safe for concurrent use.
 type Group struct {
 	common.Base[*Member, *common.Target, *Current]
 	resolved map[string]*Resolved
 
-	// The rest follows from the records. Counting makes it the same in whatever order
-	// compaction has left them: for a while a partition may have two owners (KAFKA-19857).
+	// The remaining fields are derived from the records. They use counters so that the result does not depend on the
+	// order of a compacted log, in which a partition may temporarily have two owners (KAFKA-19857).
 
-	// instances has the member ids of static members.
+	// instances maps the instance IDs of static members to member IDs.
 	instances map[string]string
 	owners    map[common.Partition]int
-	// stable counts the members in that state, by their epoch.
+	// stable counts the members in the Stable state, by member epoch.
 	stable map[int32]int
-	// regexes, assignors and protocols count the members that name each.
+	// regexes, assignors and protocols count the members that use each regular expression, assignor and classic
+	// protocol.
 	regexes, assignors, protocols map[string]int
 	classicMembers                int
 }
@@ -39,7 +40,7 @@ func newGroup(kind *common.Kind, id string, env *common.Env) common.Group {
 	}
 }
 
-// Replay is common.Group's.
+// Replay implements common.Group.
 func (g *Group) Replay(r common.Record) {
 	switch r.Type {
 	case metadataType:
@@ -60,7 +61,8 @@ func (g *Group) Replay(r common.Record) {
 	g.Base.Replay(r)
 }
 
-// countMember counts a member in or out, but for its topics, which it gives.
+// countMember adds a member to the derived counters (by = 1) or removes it (by = -1). It returns the member's topics,
+// which the caller must count.
 func (g *Group) countMember(id string, m *Member, by int) (topics []string) {
 	if m == nil {
 		return nil
@@ -88,7 +90,8 @@ func (g *Group) countMember(id string, m *Member, by int) (topics []string) {
 	return m.Topics
 }
 
-// countCurrent counts c in or out, but for the partitions that the other has too.
+// countCurrent adds an assignment to the derived counters (by = 1) or removes it (by = -1). It skips partitions that
+// other also holds.
 func (g *Group) countCurrent(c, other *Current, by int) {
 	if c == nil {
 		return
@@ -106,7 +109,7 @@ func (g *Group) countCurrent(c, other *Current, by int) {
 	}
 }
 
-// current returns how far a member has got: a new one, nowhere.
+// current returns a member's current assignment, which is empty for a new member.
 func (g *Group) current(id string) Current {
 	if c := g.Current[id]; c != nil {
 		return *c
@@ -121,7 +124,7 @@ func (g *Group) target(id string) common.Assignment {
 	return nil
 }
 
-// State is common.Group's.
+// State implements common.Group.
 func (g *Group) State() string {
 	switch {
 	case g.Size() == 0:
@@ -137,18 +140,18 @@ func (g *Group) State() string {
 
 func (g *Group) isStable() bool { return g.stable[g.Epoch] == g.Size() }
 
-// Loaded is common.Group's.
+// Loaded implements common.Group.
 func (g *Group) Loaded(now time.Time) {
 	for _, id := range g.MemberIDs() {
-		g.heard(now, id)
+		g.resetSession(now, id)
 		if g.current(id).State == Unrevoked {
-			g.await(now, id)
+			g.startRebalanceTimer(now, id)
 		}
 	}
 }
 
-// heard begins a member's session anew.
-func (g *Group) heard(now time.Time, id string) {
+// resetSession restarts a member's session timer.
+func (g *Group) resetSession(now time.Time, id string) {
 	timeout := g.Config().ConsumerSessionTimeout
 	if c := g.Members[id].Classic; c != nil {
 		timeout = millis(c.SessionTimeoutMs)
@@ -156,12 +159,13 @@ func (g *Group) heard(now time.Time, id string) {
 	g.SetTimer(common.SessionTimer, id, now, timeout)
 }
 
-// await returns a member its rebalance timeout: to revoke, or in the classic protocol to join or sync.
-func (g *Group) await(now time.Time, id string) {
+// startRebalanceTimer starts the time within which a member must revoke partitions or, in the classic protocol, join or
+// sync.
+func (g *Group) startRebalanceTimer(now time.Time, id string) {
 	g.SetTimer(common.RebalanceTimer, id, now, millis(g.Members[id].RebalanceTimeoutMs))
 }
 
-// Expire is common.Group's.
+// Expire implements common.Group.
 func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	switch m, c := g.Members[key.Member], g.current(key.Member); {
 	case m == nil:
@@ -172,10 +176,11 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	}
 }
 
-// remove takes distinct members out. Their partitions are assigned with the next heartbeat of another.
-func (g *Group) remove(now time.Time, why observed.Kind, ids ...string) {
+// remove removes the members, whose IDs must be distinct. Their partitions are reassigned on another member's next
+// heartbeat.
+func (g *Group) remove(now time.Time, event observed.Kind, ids ...string) {
 	for _, id := range ids {
-		g.note(now, why, id)
+		g.recordEvent(now, event, id)
 	}
 	if g.mayDowngrade(ids) {
 		g.downgrade(now, ids)
@@ -187,18 +192,18 @@ func (g *Group) remove(now time.Time, why observed.Kind, ids ...string) {
 		g.dropUnused(regex)
 	}
 	g.Write(metadataType, "", &Metadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
-	g.RestIfEmpty()
-	g.NoteState(now, g.State(), "a member "+string(why))
+	g.SyncEpochIfEmpty()
+	g.NoteState(now, g.State(), "a member "+string(event))
 }
 
-func (g *Group) note(now time.Time, what observed.Kind, id string) {
+func (g *Group) recordEvent(now time.Time, event observed.Kind, id string) {
 	m := g.Members[id]
-	g.History.Note(now, what, observed.NewClient(m.ClientID, m.ClientHost), "")
-	g.Env.Logger.Info("The members of a consumer group change", "group", g.ID, "member", id, "client", m.ClientID, "event", string(what))
+	g.History.Note(now, event, observed.NewClient(m.ClientID, m.ClientHost), "")
+	g.Env.Logger.Info("Consumer group membership changed", "group", g.ID, "member", id, "client", m.ClientID, "event", string(event))
 }
 
-// ValidateCommit is common.Group's. A member whose epoch has risen while its commit was on the way
-// may commit what it had then and still has (KIP-1251).
+// ValidateCommit implements common.Group. If the member's epoch increased while the commit was in flight, the member
+// may still commit partitions that it has owned since the epoch in the request (KIP-1251).
 func (g *Group) ValidateCommit(commit common.Commit) error {
 	m, err := g.Member(commit.MemberID)
 	c := g.current(commit.MemberID)
@@ -210,34 +215,35 @@ func (g *Group) ValidateCommit(commit common.Commit) error {
 	case commit.MemberEpoch == c.MemberEpoch:
 		return nil
 	case commit.MemberEpoch > c.MemberEpoch:
-		return m.stale()
+		return m.staleEpochError()
 	}
 	for _, p := range commit.Partitions {
 		if since, ok := c.holds(p); !ok || commit.MemberEpoch < since {
-			return m.stale()
+			return m.staleEpochError()
 		}
 	}
 	return nil
 }
 
-// ValidateFetch is common.Group's.
+// ValidateFetch implements common.Group.
 func (g *Group) ValidateFetch(memberID string, memberEpoch int32) error {
 	m, err := g.Member(memberID)
 	if err == nil && memberEpoch != g.current(memberID).MemberEpoch {
-		return m.stale()
+		return m.staleEpochError()
 	}
 	return err
 }
 
-// stale is the error for a wrong epoch, in the member's protocol.
-func (v *Member) stale() error {
+// staleEpochError returns the error for a wrong epoch in the member's protocol.
+func (v *Member) staleEpochError() error {
 	if v.Classic != nil {
 		return kerr.IllegalGeneration
 	}
 	return kerr.StaleMemberEpoch
 }
 
-// Describe returns the group as ConsumerGroupDescribe has it. What a member must give up is still its own.
+// Describe returns the group's entry for a ConsumerGroupDescribe response. A member's assignment includes the
+// partitions that it has yet to revoke.
 func (g *Group) Describe() kmsg.ConsumerGroupDescribeResponseGroup {
 	d := kmsg.NewConsumerGroupDescribeResponseGroup()
 	d.Group, d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.ID, g.State(), g.Epoch, g.AssignmentEpoch, g.assignor()
@@ -245,7 +251,7 @@ func (g *Group) Describe() kmsg.ConsumerGroupDescribeResponseGroup {
 		m, c := g.Members[id], g.current(id)
 		dm := kmsg.ConsumerGroupDescribeResponseGroupMember{
 			MemberID: id, InstanceID: m.InstanceID, RackID: m.RackID, MemberEpoch: c.MemberEpoch, ClientID: m.ClientID, ClientHost: m.ClientHost,
-			SubscribedTopics: m.Topics, SubscribedTopicRegex: &m.Regex, Assignment: g.named(c.all()), TargetAssignment: g.named(g.target(id)),
+			SubscribedTopics: m.Topics, SubscribedTopicRegex: &m.Regex, Assignment: g.withTopicNames(c.all()), TargetAssignment: g.withTopicNames(g.target(id)),
 		}
 		if m.Classic == nil {
 			dm.MemberType = 1
@@ -255,8 +261,8 @@ func (g *Group) Describe() kmsg.ConsumerGroupDescribeResponseGroup {
 	return d
 }
 
-// named returns the partitions of the topics that still exist.
-func (g *Group) named(a common.Assignment) (named kmsg.Assignment) {
+// withTopicNames adds topic names to an assignment and drops the partitions of deleted topics.
+func (g *Group) withTopicNames(a common.Assignment) (named kmsg.Assignment) {
 	for id, indexes := range a.Topics() {
 		if topic := g.Env.Image.TopicByID(id); topic != nil {
 			named.TopicPartitions = append(named.TopicPartitions, kmsg.AssignmentTopicPartition{TopicID: id, Topic: topic.Name, Partitions: indexes})
@@ -265,7 +271,7 @@ func (g *Group) named(a common.Assignment) (named kmsg.Assignment) {
 	return named
 }
 
-// Tombstones is common.Group's.
+// Tombstones implements common.Group.
 func (g *Group) Tombstones() []common.Record {
 	records := g.TombstonesWith()
 	for _, regex := range slices.Sorted(maps.Keys(g.resolved)) {

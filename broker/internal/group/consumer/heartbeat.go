@@ -15,26 +15,26 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Heartbeat is a request that is well-formed. What is null in it has not changed.
+// Heartbeat is a validated ConsumerGroupHeartbeat request. A null field means that the value has not changed.
 type Heartbeat struct {
 	*kmsg.ConsumerGroupHeartbeatRequest
 	client classic.Client
-	owned  report
+	owned  ownedReport
 }
 
-// maxNamed bounds the topics and the partitions that one request of a member names: more do not fit
-// into a record of the usual size, and would keep other groups waiting.
+// maxNamed limits the topics and partitions in one request. More would not fit in a record of the default maximum size,
+// and would block other groups.
 const maxNamed = 1 << 18
 
-// NewHeartbeat does all that needs no group, and takes the request over. assignors are those of
-// group.consumer.assignors. The errors are INVALID_REQUEST, UNSUPPORTED_ASSIGNOR and
+// NewHeartbeat performs the validation that needs no group state, and takes ownership of req. assignors is the value of
+// group.consumer.assignors. The possible errors are INVALID_REQUEST, UNSUPPORTED_ASSIGNOR and
 // INVALID_REGULAR_EXPRESSION.
 func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest, assignors []string) (Heartbeat, error) {
 	if err := common.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
 		return Heartbeat{}, err
 	}
-	if fault := malformed(req); fault != "" {
-		return Heartbeat{}, common.Invalid("%s", fault)
+	if problem := malformed(req); problem != "" {
+		return Heartbeat{}, common.Invalid("%s", problem)
 	}
 	if a := req.ServerAssignor; a != nil && !slices.Contains(assignors, *a) {
 		return Heartbeat{}, kafka.Errorf(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", observed.Clip(*a), strings.Join(assignors, ", "))
@@ -47,7 +47,7 @@ func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest
 	for _, t := range req.Topics {
 		owned = appendPartitions(owned, t.TopicID, t.Partitions)
 	}
-	return Heartbeat{req, client, report{req.Topics != nil, common.NewAssignment(owned)}}, nil
+	return Heartbeat{req, client, ownedReport{req.Topics != nil, common.NewAssignment(owned)}}, nil
 }
 
 func malformed(req *kmsg.ConsumerGroupHeartbeatRequest) string {
@@ -79,7 +79,7 @@ func appendPartitions(to []common.Partition, topicID kafka.UUID, indexes []int32
 	return to
 }
 
-// Heartbeat decides a heartbeat, and fills in the answer.
+// Heartbeat handles a heartbeat and fills in resp.
 func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse) error {
 	id, joins := h.MemberID, h.MemberEpoch == common.JoinEpoch
 	resp.MemberID, resp.MemberEpoch = &h.MemberID, h.MemberEpoch
@@ -89,7 +89,7 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 	if err := g.accept(now, h); err != nil {
 		return err
 	}
-	m := g.said(id, h.client, h.InstanceID, h.RackID)
+	m := g.mergedMember(id, h.client, h.InstanceID, h.RackID)
 	m.Assignor, m.Classic = cmp.Or(h.ServerAssignor, m.Assignor), nil
 	if h.RebalanceTimeoutMillis != -1 {
 		m.RebalanceTimeoutMs = h.RebalanceTimeoutMillis
@@ -105,7 +105,7 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 
 	c := g.Current[id]
 	resp.MemberEpoch, resp.HeartbeatIntervalMillis = c.MemberEpoch, int32(g.interval(now, c).Milliseconds())
-	// A member says everything after an error, by which it may have missed an answer.
+	// A member sends a full heartbeat after an error. It may have missed a response, so resend its assignment.
 	full := h.RebalanceTimeoutMillis != -1 && (h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) && h.owned.given
 	if joins || full || before == nil || c != before && !slices.Equal(c.Assigned, before.Assigned) {
 		resp.Assignment = new(kmsg.ConsumerGroupHeartbeatResponseAssignment)
@@ -116,10 +116,10 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 	return nil
 }
 
-// accept lets a member in, or sees that it is what it claims to be.
+// accept admits a joining member, or validates the ID and epoch of an existing member.
 //
-// Differs from Kafka: a static member may join again under its member id, as it does when it was
-// fenced or the answer was lost. There it gets UNRELEASED_INSTANCE_ID, which ends a consumer.
+// Differs from Kafka: a static member may rejoin with its current member ID, as it does after being fenced or losing a
+// response. Kafka returns UNRELEASED_INSTANCE_ID, which is fatal for a consumer.
 func (g *Group) accept(now time.Time, h Heartbeat) error {
 	if err := cmp.Or(g.checkRoom(h.MemberID, h.InstanceID), g.AdmitTopics(h.SubscribedTopicNames)); err != nil {
 		return err
@@ -141,7 +141,7 @@ func (g *Group) accept(now time.Time, h Heartbeat) error {
 	return nil
 }
 
-// holder returns the member that has an instance id.
+// holder returns the ID of the member that has the instance ID.
 func (g *Group) holder(instanceID *string) (id string, ok bool) {
 	if instanceID != nil {
 		id, ok = g.instances[*instanceID]
@@ -156,7 +156,7 @@ func (g *Group) checkRoom(id string, instanceID *string) error {
 	return g.Admit(g.Env.Broker().GroupConsumerMaxSize)
 }
 
-// identify sees that there is such a member.
+// identify checks that the member exists and, if an instance ID is given, that the member holds it.
 func (g *Group) identify(id string, instanceID *string) error {
 	switch holder, taken := g.holder(instanceID); {
 	case instanceID == nil:
@@ -170,7 +170,8 @@ func (g *Group) identify(id string, instanceID *string) error {
 	return nil
 }
 
-// checkEpoch lets a member pass that has its epoch, or has only missed the answer with it.
+// checkEpoch accepts the member's current epoch. It also accepts the previous epoch if the member has only missed the
+// last response.
 func (g *Group) checkEpoch(h Heartbeat) error {
 	c := g.current(h.MemberID)
 	if h.MemberEpoch == c.MemberEpoch || h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.within(c.Assigned) {
@@ -179,9 +180,9 @@ func (g *Group) checkEpoch(h Heartbeat) error {
 	return g.Fenced(h.MemberEpoch, c.MemberEpoch)
 }
 
-// replace returns all that a static member has to its next instance.
+// replace transfers a static member's metadata and assignment to its new member ID.
 func (g *Group) replace(now time.Time, old, id string) {
-	g.note(now, observed.Restarted, old)
+	g.recordEvent(now, observed.Restarted, old)
 	m, target, c := g.Members[old], g.target(old), g.current(old)
 	c.MemberEpoch, c.PreviousMemberEpoch = 0, 0
 	g.WriteRemoval(old)
@@ -198,15 +199,15 @@ func (g *Group) leave(now time.Time, h Heartbeat) error {
 		g.remove(now, observed.Left, h.MemberID)
 		return nil
 	}
-	c := g.current(h.MemberID) // It keeps its partitions for the rest of its session.
+	c := g.current(h.MemberID) // A static member keeps its partitions until its session expires.
 	c.MemberEpoch, c.Assigned, c.Revoking = common.AwayEpoch, holdings(c.Assigned.Partitions(), 0), nil
 	g.Write(currentType, h.MemberID, &c)
 	g.NoteState(now, g.State(), "a static member is away")
 	return nil
 }
 
-// said gives what is known of a member, with what the requests of both protocols have.
-func (g *Group) said(id string, client classic.Client, instanceID, rackID *string) (m Member) {
+// mergedMember returns a copy of the member's metadata, updated with the request fields that both protocols share.
+func (g *Group) mergedMember(id string, client classic.Client, instanceID, rackID *string) (m Member) {
 	if known := g.Members[id]; known != nil {
 		m = *known
 	}
@@ -214,18 +215,19 @@ func (g *Group) said(id string, client classic.Client, instanceID, rackID *strin
 	return m
 }
 
-// step is what a heartbeat does once it is accepted.
-func (g *Group) step(now time.Time, id string, m Member, owned report) {
+// step applies an accepted heartbeat. It updates the member and the group's epochs, reconciles the member, and restarts
+// its session.
+func (g *Group) step(now time.Time, id string, m Member, owned ownedReport) {
 	resubscribed := false
 	if old := g.Members[id]; old == nil || !old.equal(&m) {
 		resubscribed = g.update(now, id, new(m))
 	}
 	g.advance(now)
 	g.reconcile(now, id, owned, resubscribed)
-	g.heard(now, id)
+	g.resetSession(now, id)
 }
 
-// update stores a member, and reports whether it subscribes to something else than before.
+// update stores a member's metadata and reports whether its subscription changed.
 func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) {
 	old, assignor, event := g.Members[id], g.assignor(), observed.Rejoined
 	if old == nil {
@@ -235,22 +237,22 @@ func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) 
 	g.dropUnused(old.Regex)
 	topics, regex := !slices.Equal(old.Topics, m.Topics), old.Regex != m.Regex
 	if topics || regex || event == observed.Joined {
-		g.note(now, event, id)
+		g.recordEvent(now, event, id)
 	}
-	// A new regular expression counts when it is resolved.
+	// A new regular expression bumps the group epoch only once it is resolved.
 	if topics || regex && (m.Regex == "" || g.resolved[m.Regex] != nil) || assignor != g.assignor() {
 		g.bump(now, "a member "+string(event))
 	}
 	return topics || regex
 }
 
-// bump begins the next group epoch.
-func (g *Group) bump(now time.Time, why string) {
+// bump increments the group epoch.
+func (g *Group) bump(now time.Time, reason string) {
 	g.Write(metadataType, "", &Metadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
-	g.NoteState(now, g.State(), why)
+	g.NoteState(now, g.State(), reason)
 }
 
-// advance lets the group epoch follow the metadata, and the target the group epoch.
+// advance bumps the group epoch if the topic metadata has changed, and computes a new target assignment if one is due.
 func (g *Group) advance(now time.Time) {
 	if g.Hash() != g.MetadataHash {
 		g.bump(now, "its topics have changed")
@@ -260,22 +262,22 @@ func (g *Group) advance(now time.Time) {
 	}
 }
 
-// interval is when a member is to send its next heartbeat. A partition moves in two heartbeats of
-// its old owner and one of its new, and changes come in bursts. A group is not hurried beyond a
-// thousand heartbeats a second.
+// interval returns the time until a member's next heartbeat. It is shorter after a change, because moving a partition
+// takes two heartbeats from the old owner and one from the new owner, and changes come in bursts. The shortened
+// interval never makes a group send more than 1,000 heartbeats per second.
 //
-// Differs from Kafka: after a new assignment the members of a consumer group are asked for heartbeats
-// at a tenth of group.consumer.heartbeat.interval.ms, then ever less often, until it is the whole again.
-// A group that sets consumer.heartbeat.interval.ms always gets just that.
+// Differs from Kafka: after a new assignment, the heartbeat interval of a consumer group drops to a tenth of
+// group.consumer.heartbeat.interval.ms and then grows back to the full value. A group that sets
+// consumer.heartbeat.interval.ms always uses exactly that value.
 func (g *Group) interval(now time.Time, c *Current) time.Duration {
-	whole, quiet := g.Config().ConsumerHeartbeatInterval, now.Sub(time.UnixMilli(g.AssignmentTimestamp))
+	configured, sinceChange := g.Config().ConsumerHeartbeatInterval, now.Sub(time.UnixMilli(g.AssignmentTimestamp))
 	switch {
 	case g.Env.Image.GroupConfig(g.ID)["consumer.heartbeat.interval.ms"] != "":
-		return whole
+		return configured
 	case g.Epoch > g.AssignmentEpoch || len(g.resolved) < len(g.regexes):
-		quiet = 0
+		sinceChange = 0
 	case c.State == Unreleased:
-		quiet /= 10
+		sinceChange /= 10
 	}
-	return min(whole, max(quiet, whole/10, time.Duration(g.Size())*time.Millisecond))
+	return min(configured, max(sinceChange, configured/10, time.Duration(g.Size())*time.Millisecond))
 }

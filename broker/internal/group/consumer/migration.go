@@ -12,24 +12,25 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// allows reports whether group.consumer.migration.policy has that direction: upgrade or downgrade.
+// allows reports whether group.consumer.migration.policy permits the direction, which is "upgrade" or "downgrade".
 func (g *Group) allows(direction string) bool {
 	policy := g.Env.Broker().GroupConsumerMigrationPolicy
 	return policy == direction || policy == "bidirectional"
 }
 
-// Upgrade makes a new group of the members of a classic one, or says why not.
+// Upgrade populates a new consumer group with the members of a classic group. It returns an error if the group cannot
+// be upgraded.
 //
-// Differs from Kafka: when a classic group becomes a consumer group in the middle of a cooperative
-// rebalance, a member keeps what it has said that it owns. There that may be given to another at once.
+// Differs from Kafka: when a classic group is upgraded during a cooperative rebalance, each member keeps the partitions
+// that it reported as owned. Kafka may immediately assign them to another member.
 func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	switch {
 	case !g.allows("upgrade"):
-		return g.noUpgrade("online upgrade is disabled")
+		return g.upgradeError("online upgrade is disabled")
 	case from.ProtocolType != classic.ConsumerProtocolType:
-		return g.noUpgrade("the group does not use the consumer embedded protocol")
+		return g.upgradeError("the group does not use the consumer embedded protocol")
 	case len(from.Members) > g.Env.Broker().GroupConsumerMaxSize:
-		return g.noUpgrade("the group size exceeds the consumer group maximum size")
+		return g.upgradeError("the group size exceeds the consumer group maximum size")
 	}
 	parts, taken := make([]common.Assignment, len(from.Members)), make(map[common.Partition]bool)
 	claim := func(i int, partitions []common.Partition) {
@@ -50,7 +51,7 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 		chosen := slices.IndexFunc(m.Protocols, func(p classic.Protocol) bool { return p.Name == from.Protocol })
 		s, ok := g.readSubscription(m.Protocols[max(chosen, 0)].Metadata)
 		if !ok {
-			return g.noUpgrade(malformedProtocol)
+			return g.upgradeError(malformedProtocol)
 		}
 		if err := g.AdmitTopics(s.topics); err != nil {
 			return err
@@ -70,16 +71,16 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	g.Write(targetMetadataType, "", &common.TargetMetadata{AssignmentEpoch: epoch})
 	for i, m := range from.Members {
 		g.Write(currentType, m.ID, &Current{MemberEpoch: epoch, PreviousMemberEpoch: epoch, Assigned: holdings(parts[i], epoch)})
-		g.Env.Timers.Cancel(g.Timer(common.RebalanceTimer, m.ID)) // From before a downgrade.
-		g.heard(now, m.ID)
+		g.Env.Timers.Cancel(g.Timer(common.RebalanceTimer, m.ID)) // Cancel any timer that remains from before a downgrade.
+		g.resetSession(now, m.ID)
 	}
-	if from.Rebalancing || !g.covered() { // Who comes may replace a static member, which is no reason for a new target.
-		g.bump(now, "it was rebalancing in the classic protocol")
+	if from.Rebalancing || !g.covered() { // Bump the epoch here, because the joining member would not do so if it replaces a static member.
+		g.bump(now, "it was rebalancing when it was upgraded from the classic protocol")
 	}
 	return nil
 }
 
-// covered reports whether the targets, which do not overlap, are just what the members subscribe to.
+// covered reports whether the target assignments, which must not overlap, contain exactly the subscribed partitions.
 func (g *Group) covered() bool {
 	missing := 0
 	for _, name := range g.Topics() {
@@ -98,8 +99,8 @@ func (g *Group) covered() bool {
 
 const malformedProtocol = "the embedded consumer protocol is malformed"
 
-func (g *Group) noUpgrade(because string) error {
-	return kafka.Errorf(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.ID, because)
+func (g *Group) upgradeError(reason string) error {
+	return kafka.Errorf(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.ID, reason)
 }
 
 func (g *Group) readAssignment(assignment []byte) (partitions []common.Partition, err error) {
@@ -107,9 +108,9 @@ func (g *Group) readAssignment(assignment []byte) (partitions []common.Partition
 	switch {
 	case len(assignment) == 0:
 	case len(assignment) > maxEmbedded || v.ReadFrom(assignment) != nil || v.Version < 0:
-		return nil, g.noUpgrade(malformedProtocol)
+		return nil, g.upgradeError(malformedProtocol)
 	case len(v.UserData) > 0:
-		return nil, g.noUpgrade("an unsupported custom assignor is in use. Its assignments have user data: switch to a default assignor first")
+		return nil, g.upgradeError("an unsupported custom assignor is in use. Its assignments have user data: switch to a default assignor first")
 	}
 	for _, t := range v.Topics {
 		partitions = g.appendNamed(partitions, t.Topic, t.Partitions)
@@ -117,7 +118,7 @@ func (g *Group) readAssignment(assignment []byte) (partitions []common.Partition
 	return partitions, nil
 }
 
-// mayDowngrade reports whether those that stay are a classic group.
+// mayDowngrade reports whether the members that remain after leaving has been removed can form a classic group.
 func (g *Group) mayDowngrade(leaving []string) bool {
 	staying, classics := g.Size()-len(leaving), g.classicMembers
 	for _, id := range leaving {
@@ -128,7 +129,7 @@ func (g *Group) mayDowngrade(leaving []string) bool {
 	return staying > 0 && staying == classics && staying <= g.Env.Broker().GroupMaxSize && g.allows("downgrade")
 }
 
-// downgrade ends the group for a classic one, and gives the protocol of that. leaving is sorted.
+// downgrade replaces the group with a classic group and returns the selected protocol. leaving must be sorted.
 func (g *Group) downgrade(now time.Time, leaving []string) (protocol string) {
 	roster := classic.Roster{Generation: g.Epoch, ProtocolType: classic.ConsumerProtocolType, Rebalancing: len(leaving) > 0 || !g.isStable()}
 	for _, id := range g.MemberIDs() {

@@ -7,32 +7,32 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 )
 
-// report is what a member says that it owns, if it does say.
-type report struct {
+// ownedReport is the set of partitions that a member reports as owned. given is false if the heartbeat omits it.
+type ownedReport struct {
 	given      bool
 	partitions common.Assignment
 }
 
-// mayOwn reports whether the member may still have one of these.
-func (r report) mayOwn(some Holdings) bool {
-	return slices.ContainsFunc(some, func(h Holding) bool { return !r.given || r.partitions.Has(h.Partition) })
+// mayOwn reports whether the member may still own any of the partitions.
+func (r ownedReport) mayOwn(partitions Holdings) bool {
+	return slices.ContainsFunc(partitions, func(h Holding) bool { return !r.given || r.partitions.Has(h.Partition) })
 }
 
-// within reports whether the member is known to have nothing but these.
-func (r report) within(all Holdings) bool {
+// within reports whether the member is known to own only partitions in all.
+func (r ownedReport) within(all Holdings) bool {
 	return r.given && !slices.ContainsFunc(r.partitions, func(p common.Partition) bool {
 		_, ok := all.find(p)
 		return !ok
 	})
 }
 
-// reconcile takes a member as far towards its target as it can go now.
-func (g *Group) reconcile(now time.Time, id string, owned report, resubscribed bool) {
+// reconcile moves a member as close to its target assignment as is currently possible.
+func (g *Group) reconcile(now time.Time, id string, owned ownedReport, resubscribed bool) {
 	c := g.current(id)
-	arrived, revoking := c.State == Stable && c.MemberEpoch == g.AssignmentEpoch, owned.mayOwn(c.Revoking)
+	reconciled, revoking := c.State == Stable && c.MemberEpoch == g.AssignmentEpoch, owned.mayOwn(c.Revoking)
 	next := c
 	switch {
-	case !arrived && !revoking:
+	case !reconciled && !revoking:
 		next = g.towardsTarget(id, c, owned)
 	case resubscribed:
 		next = g.withoutUnsubscribed(id, c, owned)
@@ -45,13 +45,13 @@ func (g *Group) reconcile(now time.Time, id string, owned report, resubscribed b
 	}
 	g.Write(currentType, id, new(next))
 	if next.State == Unrevoked {
-		g.await(now, id)
+		g.startRebalanceTimer(now, id)
 	}
 	g.NoteState(now, g.State(), "a member is behind the assignment")
 }
 
-// towardsTarget is the next step of a member that has given up what it had to.
-func (g *Group) towardsTarget(id string, c Current, owned report) Current {
+// towardsTarget returns the next assignment of a member that has no revocation pending.
+func (g *Group) towardsTarget(id string, c Current, owned ownedReport) Current {
 	target := g.wanted(id)
 	next := Current{MemberEpoch: c.MemberEpoch, PreviousMemberEpoch: c.MemberEpoch, State: Unrevoked}
 	if next.Assigned, next.Revoking = c.Assigned.split(target.Has); owned.mayOwn(next.Revoking) {
@@ -71,8 +71,9 @@ func (g *Group) towardsTarget(id string, c Current, owned report) Current {
 	return next
 }
 
-// withoutUnsubscribed takes from a member what it does not want any more, before a new target does.
-func (g *Group) withoutUnsubscribed(id string, c Current, owned report) Current {
+// withoutUnsubscribed revokes the partitions of topics that the member no longer subscribes to, without waiting for a
+// new target assignment.
+func (g *Group) withoutUnsubscribed(id string, c Current, owned ownedReport) Current {
 	kept, unwanted := c.Assigned.split(func(p common.Partition) bool { return g.subscribes(id, p) })
 	if len(unwanted) == 0 {
 		return c
@@ -85,7 +86,7 @@ func (g *Group) withoutUnsubscribed(id string, c Current, owned report) Current 
 	return c
 }
 
-// wanted is a member's target, as far as it still subscribes to it.
+// wanted returns a member's target assignment, restricted to its current subscription.
 func (g *Group) wanted(id string) common.Assignment {
 	return slices.DeleteFunc(slices.Clone(g.target(id)), func(p common.Partition) bool { return !g.subscribes(id, p) })
 }

@@ -19,7 +19,7 @@ const (
 	regexType             common.RecordType = 16
 )
 
-// Kind is that of consumer groups.
+// Kind describes consumer groups.
 var Kind = &common.Kind{
 	Type: "consumer", Offsets: true, New: newGroup,
 	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
@@ -34,24 +34,25 @@ var Kind = &common.Kind{
 	},
 }
 
-// Metadata is a group epoch, with the hash of the topics that were subscribed to in it.
+// Metadata holds a group epoch and the hash of the subscribed topics in that epoch.
 type Metadata struct {
 	Epoch        int32
 	MetadataHash int64
 }
 
-// Code is common.Value's.
+// Code implements common.Value.
 func (v *Metadata) Code(c *flex.Codec) {
 	c.Int32(&v.Epoch)
 	c.Tags(flex.Tagged(0, v.MetadataHash != 0, func() { c.Int64(&v.MetadataHash) }))
 }
 
-// partitionMetadata is what Kafka 4.0 wrote in place of the hash. It is only ever deleted.
+// partitionMetadata is the record that Kafka 4.0 wrote instead of the metadata hash. Moldau writes only tombstones for
+// it.
 type partitionMetadata struct{}
 
 func (*partitionMetadata) Code(*flex.Codec) {}
 
-// Member is what a member has said of itself.
+// Member is the metadata that a member has sent in its heartbeats.
 type Member struct {
 	InstanceID, RackID   *string
 	ClientID, ClientHost string
@@ -60,18 +61,18 @@ type Member struct {
 	Regex              string
 	RebalanceTimeoutMs int32
 	Assignor           *string
-	// Classic is nil unless the member speaks that protocol.
+	// Classic is nil unless the member uses the classic protocol.
 	Classic *Classic
 }
 
-// Classic is what a member's JoinGroup has said.
+// Classic holds the JoinGroup fields of a classic-protocol member.
 type Classic struct {
 	SessionTimeoutMs int32
-	// Protocols has at least one.
+	// Protocols is never empty.
 	Protocols []classic.Protocol
 }
 
-// Code is common.Value's.
+// Code implements common.Value.
 func (v *Member) Code(c *flex.Codec) {
 	c.NullableString(&v.InstanceID)
 	c.NullableString(&v.RackID)
@@ -82,7 +83,7 @@ func (v *Member) Code(c *flex.Codec) {
 	c.NullableString(&regex)
 	c.Int32(&v.RebalanceTimeoutMs)
 	c.NullableString(&v.Assignor)
-	c.Tags(flex.Tagged(0, true, func() { // Null is not its default.
+	c.Tags(flex.Tagged(0, true, func() { // Always write the tagged field, because its default value is not null.
 		present := v.Classic != nil
 		if c.Bool(&present); !present {
 			return
@@ -119,28 +120,29 @@ func (v *Classic) equal(w *Classic) bool {
 	return v.SessionTimeoutMs == w.SessionTimeoutMs && slices.EqualFunc(v.Protocols, w.Protocols, classic.Protocol.Equal)
 }
 
-// MemberState says what keeps a member from its target.
+// MemberState is a member's progress towards its target assignment.
 type MemberState int8
 
 // The states of a member.
 const (
-	// Stable members have the target of their epoch.
+	// Stable members have the full target assignment of their epoch.
 	Stable MemberState = iota
-	// Unrevoked members must give up partitions before they get the next epoch.
+	// Unrevoked members must revoke partitions before they move to the next epoch.
 	Unrevoked
-	// Unreleased members wait for partitions that others still have.
+	// Unreleased members are waiting for partitions that other members still own.
 	Unreleased
 )
 
-// Current is how far a member has got.
+// Current is a member's current assignment and epoch.
 type Current struct {
 	MemberEpoch, PreviousMemberEpoch int32
 	State                            MemberState
-	// Assigned is what it is told to have, Revoking what it may still have beside that.
+	// Assigned holds the member's assigned partitions. Revoking holds the partitions that it must revoke and may still
+	// own.
 	Assigned, Revoking Holdings
 }
 
-// Code is common.Value's.
+// Code implements common.Value.
 func (v *Current) Code(c *flex.Codec) {
 	c.Int32(&v.MemberEpoch)
 	c.Int32(&v.PreviousMemberEpoch)
@@ -150,7 +152,7 @@ func (v *Current) Code(c *flex.Codec) {
 	c.Tags()
 }
 
-// holds returns the epoch in which the member got a partition that it may still have.
+// holds returns the epoch in which the member received a partition that is assigned or being revoked.
 func (v *Current) holds(p common.Partition) (since int32, ok bool) {
 	if since, ok = v.Assigned.find(p); ok {
 		return since, true
@@ -158,18 +160,18 @@ func (v *Current) holds(p common.Partition) (since int32, ok bool) {
 	return v.Revoking.find(p)
 }
 
-// all returns the partitions that the member may have.
+// all returns the member's assigned and revoking partitions.
 func (v *Current) all() common.Assignment {
 	return common.NewAssignment(append(v.Assigned.Partitions(), v.Revoking.Partitions()...))
 }
 
-// Holding is a partition, and the member epoch in which its owner got it (KIP-1251).
+// Holding is a partition together with the member epoch in which it was assigned (KIP-1251).
 type Holding struct {
 	common.Partition
 	Since int32
 }
 
-// Holdings are in the order of their partitions.
+// Holdings is a list of holdings sorted by partition.
 type Holdings []Holding
 
 func holdings(a common.Assignment, since int32) Holdings {
@@ -180,7 +182,7 @@ func holdings(a common.Assignment, since int32) Holdings {
 	return h
 }
 
-// Partitions gives them without their epochs.
+// Partitions returns the partitions without their epochs.
 func (h Holdings) Partitions() common.Assignment {
 	a := make(common.Assignment, len(h))
 	for i := range h {
@@ -198,11 +200,11 @@ func (h Holdings) find(p common.Partition) (since int32, ok bool) {
 }
 
 func (h Holdings) split(keep func(common.Partition) bool) (kept, others Holdings) {
-	for _, one := range h {
-		if keep(one.Partition) {
-			kept = append(kept, one)
+	for _, holding := range h {
+		if keep(holding.Partition) {
+			kept = append(kept, holding)
 		} else {
-			others = append(others, one)
+			others = append(others, holding)
 		}
 	}
 	return kept, others
@@ -212,19 +214,20 @@ func (h Holdings) sort() {
 	slices.SortFunc(h, func(a, b Holding) int { return a.Compare(b.Partition) })
 }
 
-// code walks []{TopicId, Partitions, <0> AssignmentEpochs}. Before KIP-1251 there were no epochs but the member's.
+// code encodes or decodes []{TopicId, Partitions, <0> AssignmentEpochs}. Records from before KIP-1251 have no
+// assignment epochs, so the member epoch is used instead.
 func (h *Holdings) code(c *flex.Codec, memberEpoch int32) {
 	type topic struct {
 		id              kafka.UUID
 		indexes, epochs []int32
 	}
 	var topics []topic
-	for i, one := range *h {
-		if i == 0 || one.TopicID != (*h)[i-1].TopicID {
-			topics = append(topics, topic{id: one.TopicID})
+	for i, holding := range *h {
+		if i == 0 || holding.TopicID != (*h)[i-1].TopicID {
+			topics = append(topics, topic{id: holding.TopicID})
 		}
 		t := &topics[len(topics)-1]
-		t.indexes, t.epochs = append(t.indexes, one.Index), append(t.epochs, one.Since)
+		t.indexes, t.epochs = append(t.indexes, holding.Index), append(t.epochs, holding.Since)
 	}
 	flex.Array(c, &topics, 18, func(t *topic) {
 		c.UUID(&t.id)
@@ -246,16 +249,17 @@ func (h *Holdings) code(c *flex.Codec, memberEpoch int32) {
 	h.sort()
 }
 
-// Resolved is what a regular expression stands for.
+// Resolved is the list of topics that a regular expression matched.
 type Resolved struct {
 	// Topics are sorted.
 	Topics []string
-	// Version is the offset of the metadata that they were found in, Timestamp when, in milliseconds.
+	// Version is the offset of the metadata image that was searched. Timestamp is the Unix time of the search in
+	// milliseconds.
 	Version   kafka.Offset
 	Timestamp int64
 }
 
-// Code is common.Value's.
+// Code implements common.Value.
 func (v *Resolved) Code(c *flex.Codec) {
 	c.Strings(&v.Topics)
 	c.Int64((*int64)(&v.Version))
@@ -273,7 +277,7 @@ func (v *Resolved) topics() []string {
 	return v.Topics
 }
 
-// sorted makes a set of the names, in their memory. Nil stays nil.
+// sorted sorts and deduplicates names in place. It returns nil for nil.
 func sorted(names []string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)

@@ -12,7 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// minResolvedAge is how long an outcome lasts although topics come and go.
+// minResolvedAge is the minimum time between two resolutions of a regular expression, even if topics are created or
+// deleted.
 const minResolvedAge = time.Second
 
 func checkRegex(regex string) error {
@@ -29,39 +30,39 @@ func checkRegex(regex string) error {
 type Query struct {
 	Group, Regex string
 	image        *metadata.Image
-	// topics are those that were found before the one named next.
+	// topics holds the matches so far, and next is the topic name at which the search resumes.
 	topics []string
 	next   string
 }
 
-// Query returns the member's regular expression if it is time to resolve it, or nil. It does so
-// again and again until an Answer comes.
+// Query returns a query for the member's regular expression if it is due to be resolved, and nil otherwise. It keeps
+// returning queries until StoreResolved stores a result.
 //
-// Differs from Kafka: a regular expression is resolved with the rights of a member that subscribes to
-// it, and a second after the last time if there are new topics. There it is any member, and ten seconds.
+// Differs from Kafka: a regular expression is resolved with the permissions of a member that subscribes to it, and is
+// refreshed after one second if there are new topics. Kafka uses the permissions of any member, and waits ten seconds.
 func (g *Group) Query(now time.Time, memberID string) *Query {
 	m := g.Members[memberID]
 	if m == nil || m.Regex == "" {
 		return nil
 	}
 	if r := g.resolved[m.Regex]; r != nil {
-		lasts := minResolvedAge
+		validFor := minResolvedAge
 		if g.Env.SameTopicsSince(r.Version) {
-			lasts = g.Env.Broker().GroupConsumerRegexRefreshInterval // Rights may have changed.
+			validFor = g.Env.Broker().GroupConsumerRegexRefreshInterval // Refresh periodically, because permissions may have changed.
 		}
-		if now.Sub(time.UnixMilli(r.Timestamp)).Abs() < lasts {
+		if now.Sub(time.UnixMilli(r.Timestamp)).Abs() < validFor {
 			return nil
 		}
 	}
 	return &Query{Group: g.ID, Regex: m.Regex, image: g.Env.Image}
 }
 
-// Resolve looks for the topics whose whole name matches, and that are visible. That may take long, and
-// touches no group. After each topic it asks whether to pause; it goes on there with the next call.
+// Resolve finds the visible topics whose entire name matches. It can be slow and does not access the group. It calls
+// pause after each topic, and returns false if it paused. The next call resumes the search.
 func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (done bool) {
-	matches, err := saferegexp.Whole(q.Regex) // Not kept: a program can take a megabyte.
+	matches, err := saferegexp.Whole(q.Regex) // The compiled expression is not cached, because it can take a megabyte.
 	if err != nil {
-		return true // Only Kafka's RE2 has understood it.
+		return true // The expression was accepted by Kafka's RE2 engine but is not supported here.
 	}
 	paused := false
 	for t := range q.image.TopicsFrom(q.next) {
@@ -77,17 +78,18 @@ func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (don
 	return true
 }
 
-// Answer stores what Resolve has found.
-func (g *Group) Answer(now time.Time, q *Query) {
+// StoreResolved stores the result of a completed query.
+func (g *Group) StoreResolved(now time.Time, q *Query) {
 	old := g.resolved[q.Regex]
 	if g.regexes[q.Regex] == 0 || old != nil && old.Version > q.image.Offset() && old.Version <= g.Env.Image.Offset() {
 		return
 	}
 	g.Write(regexType, q.Regex, &Resolved{Topics: q.topics, Version: q.image.Offset(), Timestamp: now.UnixMilli()})
-	// One that matches nothing may have replaced one that did: see update.
+	// A new expression that matches nothing may have replaced one that matched topics, and update did not bump the
+	// epoch for it.
 	leftOver := func(id string) bool { return g.Members[id].Regex == q.Regex && len(g.wanted(id)) < len(g.target(id)) }
 	if !slices.Equal(old.topics(), q.topics) || g.Hash() != g.MetadataHash || old == nil && slices.ContainsFunc(g.MemberIDs(), leftOver) {
-		g.bump(now, "a regular expression matches other topics")
+		g.bump(now, "the topics that match a regular expression have changed")
 	}
 }
 

@@ -9,32 +9,35 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 )
 
-// pool is the partitions of all topics with the same subscribers: any can go to any of them.
+// pool holds the partitions of all topics that have the same subscribers. Any of them can be assigned to any of these
+// subscribers.
 type pool struct {
-	seats []seat
-	size  int
-	free  []common.Partition
+	shares []memberShare
+	size   int
+	free   []common.Partition
 }
 
-// seat is one member's share of a pool.
-type seat struct {
+// memberShare is one member's share of a pool.
+type memberShare struct {
 	member int
 	has    []common.Partition
 	quota  int
 }
 
-// maxRounds bounds how often the pools are levelled. One pool needs one round.
+// maxRounds limits the balancing passes over the pools. A single pool needs only one pass.
 const maxRounds = 32
 
-// uniform is the assignor "uniform". What counts is, in this order: that no member has two partitions
-// more than another that could take one of them; that partitions stay where they are; and that
-// those that move go to the rack of one of their replicas.
+// uniform implements the "uniform" assignor. Its goals, in order of priority, are:
 //
-// Differs from Kafka: its uniform assignor does not look at racks.
-func uniform(p *problem) [][]common.Partition {
+//  1. No member has two partitions more than another member that could take one of them.
+//  2. Partitions stay with their current members.
+//  3. A partition that moves goes to a member in the rack of one of its replicas.
+//
+// Differs from Kafka: Kafka's uniform assignor ignores racks.
+func uniform(p *assignorInput) [][]common.Partition {
 	pools, loads := poolsOf(p), make([]int, len(p.members))
 	for _, pl := range pools {
-		for _, s := range pl.seats {
+		for _, s := range pl.shares {
 			loads[s.member] += s.quota
 		}
 	}
@@ -47,19 +50,19 @@ func uniform(p *problem) [][]common.Partition {
 	parts := make([][]common.Partition, len(p.members))
 	for _, pl := range pools {
 		pl.collect(p)
-		pl.deal(p)
-		for _, s := range pl.seats {
+		pl.distribute(p)
+		for _, s := range pl.shares {
 			parts[s.member] = append(parts[s.member], s.has...)
 		}
 	}
 	return parts
 }
 
-// poolsOf returns the pools as the last target left them, those with the least choice first.
-func poolsOf(p *problem) []*pool {
+// poolsOf builds the pools from the previous target assignment, ordered by ascending number of subscribers.
+func poolsOf(p *assignorInput) []*pool {
 	owners := make(map[common.Partition]int)
 	for i, m := range p.members {
-		for _, partition := range m.had {
+		for _, partition := range m.previous {
 			owners[partition] = i
 		}
 	}
@@ -68,14 +71,14 @@ func poolsOf(p *problem) []*pool {
 	bySubscribers := make(map[string]*pool)
 	for _, t := range p.topics {
 		key = key[:0]
-		for _, m := range t.by {
+		for _, m := range t.subscribers {
 			key = binary.AppendUvarint(key, uint64(m))
 		}
 		pl := bySubscribers[string(key)]
 		if pl == nil {
-			pl = &pool{seats: make([]seat, len(t.by))}
-			for i, m := range t.by {
-				pl.seats[i].member = m
+			pl = &pool{shares: make([]memberShare, len(t.subscribers))}
+			for i, m := range t.subscribers {
+				pl.shares[i].member = m
 			}
 			bySubscribers[string(key)], pools = pl, append(pools, pl)
 		}
@@ -83,57 +86,58 @@ func poolsOf(p *problem) []*pool {
 		for index := range int32(t.partitions) {
 			partition := common.Partition{TopicID: t.id, Index: index}
 			owner, owned := owners[partition]
-			if i, subscribes := slices.BinarySearch(t.by, owner); owned && subscribes {
-				pl.seats[i].has = append(pl.seats[i].has, partition)
-				pl.seats[i].quota++
+			if i, subscribes := slices.BinarySearch(t.subscribers, owner); owned && subscribes {
+				pl.shares[i].has = append(pl.shares[i].has, partition)
+				pl.shares[i].quota++
 			} else {
 				pl.free = append(pl.free, partition)
 			}
 		}
 	}
-	slices.SortStableFunc(pools, func(a, b *pool) int { return cmp.Compare(len(a.seats), len(b.seats)) })
+	slices.SortStableFunc(pools, func(a, b *pool) int { return cmp.Compare(len(a.shares), len(b.shares)) })
 	return pools
 }
 
-// level sets the quotas as water fills a basin whose ground is what the members have of other
-// pools. It reports whether any has changed.
+// level sets the members' quotas for the pool by water-filling. It starts from each member's load in other pools and
+// raises the lowest total loads to a common height. It reports whether any quota changed.
 func (pl *pool) level(loads []int) (moved bool) {
-	ground := func(s seat) int { return loads[s.member] - s.quota }
+	baseLoad := func(s memberShare) int { return loads[s.member] - s.quota }
 	volume := func(height int) (n int) {
-		for _, s := range pl.seats {
-			n += max(height-ground(s), 0)
+		for _, s := range pl.shares {
+			n += max(height-baseLoad(s), 0)
 		}
 		return n
 	}
-	height := sort.Search(ground(pl.seats[0])+pl.size, func(h int) bool { return volume(h+1) > pl.size })
-	// What is left over stays with those that are above the water now, as far as they go.
+	height := sort.Search(baseLoad(pl.shares[0])+pl.size, func(h int) bool { return volume(h+1) > pl.size })
+	// To minimize movement, the remainder goes first to members whose load is currently above the common height.
 	left, above := pl.size-volume(height), 0
-	isAbove := func(s seat) bool { return ground(s) <= height && loads[s.member] > height }
-	for _, s := range pl.seats {
+	isAbove := func(s memberShare) bool { return baseLoad(s) <= height && loads[s.member] > height }
+	for _, s := range pl.shares {
 		if isAbove(s) {
 			above++
 		}
 	}
 	toAbove, toOthers := min(left, above), max(left-above, 0)
-	for i, s := range pl.seats {
-		quota := max(height-ground(s), 0)
+	for i, s := range pl.shares {
+		quota := max(height-baseLoad(s), 0)
 		switch {
 		case isAbove(s) && toAbove > 0:
 			quota, toAbove = quota+1, toAbove-1
-		case ground(s) <= height && toOthers > 0:
+		case baseLoad(s) <= height && toOthers > 0:
 			quota, toOthers = quota+1, toOthers-1
 		}
 		moved = moved || quota != s.quota
 		loads[s.member] += quota - s.quota
-		pl.seats[i].quota = quota
+		pl.shares[i].quota = quota
 	}
 	return moved
 }
 
-// collect frees what members have beyond their quotas, first what is in other racks, and some of each topic.
-func (pl *pool) collect(p *problem) {
-	for i := range pl.seats {
-		s := &pl.seats[i]
+// collect frees the partitions that exceed each member's quota. It frees partitions in other racks first, and spreads
+// the removals across topics.
+func (pl *pool) collect(p *assignorInput) {
+	for i := range pl.shares {
+		s := &pl.shares[i]
 		if len(s.has) <= s.quota {
 			continue
 		}
@@ -151,31 +155,32 @@ func (pl *pool) collect(p *problem) {
 	}
 }
 
-// deal hands out what is free in turns, which spreads each topic: first within racks, then the rest.
-func (pl *pool) deal(p *problem) {
+// distribute assigns the free partitions round-robin, which spreads each topic across members. It first assigns within
+// racks, and then assigns the remainder to any member.
+func (pl *pool) distribute(p *assignorInput) {
 	const anywhere = ""
-	turns := make(map[string][]*seat)
-	for i := range pl.seats {
-		s := &pl.seats[i]
-		turns[anywhere] = append(turns[anywhere], s)
+	queues := make(map[string][]*memberShare)
+	for i := range pl.shares {
+		s := &pl.shares[i]
+		queues[anywhere] = append(queues[anywhere], s)
 		if rack := p.members[s.member].rack; rack != anywhere {
-			turns[rack] = append(turns[rack], s)
+			queues[rack] = append(queues[rack], s)
 		}
 	}
 	give := func(partition common.Partition, rack string) bool {
-		for len(turns[rack]) > 0 {
-			s := turns[rack][0]
-			if turns[rack] = turns[rack][1:]; len(s.has) < s.quota {
-				s.has, turns[rack] = append(s.has, partition), append(turns[rack], s)
+		for len(queues[rack]) > 0 {
+			s := queues[rack][0]
+			if queues[rack] = queues[rack][1:]; len(s.has) < s.quota {
+				s.has, queues[rack] = append(s.has, partition), append(queues[rack], s)
 				return true
 			}
 		}
 		return false
 	}
-	var rest []common.Partition
+	var remaining []common.Partition
 	for n, partition := range pl.free {
 		var racks []string
-		if len(turns) > 1 {
+		if len(queues) > 1 {
 			racks = p.racks(partition)
 		}
 		given := false
@@ -183,10 +188,10 @@ func (pl *pool) deal(p *problem) {
 			given = give(partition, racks[(n+i)%len(racks)])
 		}
 		if !given {
-			rest = append(rest, partition)
+			remaining = append(remaining, partition)
 		}
 	}
-	for _, partition := range rest {
+	for _, partition := range remaining {
 		give(partition, anywhere)
 	}
 }

@@ -20,15 +20,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Script plays a datadriven file about the group "g". After what a directive gives come the types of
-// the records that were written, with a - for a tombstone. These directives are known, the rest is own's:
+// Script runs a datadriven file against the group "g". Each directive's output is followed by the types of the records
+// written, with a minus sign for tombstones. Directives other than the following are passed to custom:
 //
-//	topics NAME=PARTITIONS ...   makes them, lets them grow, or with 0 deletes them
-//	configure KEY=VALUE ...
-//	wait DURATION
-//	failover                     with the log compacted
+//	topics NAME=PARTITIONS ...    create or grow topics, or delete them if PARTITIONS is 0
+//	configure KEY=VALUE ...       change the group's configuration
+//	wait DURATION                 advance the clock
+//	failover                      fail over with a compacted log
 //	delete-group
-func (s *Stage) Script(path string, own func(d *datadriven.TestData) string) {
+func (s *Harness) Script(path string, custom func(d *datadriven.TestData) string) {
 	datadriven.RunTest(s.T, path, func(t *testing.T, d *datadriven.TestData) (out string) {
 		switch d.Cmd {
 		case "topics":
@@ -45,15 +45,15 @@ func (s *Stage) Script(path string, own func(d *datadriven.TestData) string) {
 				s.Configure("g", arg.Key, arg.Vals[0])
 			}
 		case "wait":
-			long, err := time.ParseDuration(d.CmdArgs[0].Key)
+			duration, err := time.ParseDuration(d.CmdArgs[0].Key)
 			s.Must(err)
-			time.Sleep(long)
+			time.Sleep(duration)
 		case "failover":
 			s.Failover(1)
 		case "delete-group":
 			out = protocol.ErrorName(s.DeleteGroups(t.Context(), []string{"g"})[0].ErrorCode)
 		default:
-			out = own(d)
+			out = custom(d)
 		}
 		for i, r := range s.Written() {
 			if i == 0 {
@@ -68,7 +68,7 @@ func (s *Stage) Script(path string, own func(d *datadriven.TestData) string) {
 	})
 }
 
-// Values returns those of a directive's argument; nil if it is not there.
+// Values returns the values of a directive's argument, or nil if the argument is absent.
 func Values(d *datadriven.TestData, key string) []string {
 	for _, arg := range d.CmdArgs {
 		if arg.Key == key {
@@ -78,17 +78,17 @@ func Values(d *datadriven.TestData, key string) []string {
 	return nil
 }
 
-// Capture sends the requests that Apache Kafka was sent, each at its time, and compares the answers
-// and, key by key, the records; but for the numbers in the fields that ignored matches, and for the
-// answers for which serve gives nil. Each of Kafka's records must also be encoded as it was read.
-// The lines of the file, with bytes in hex:
+// Capture replays requests captured from Apache Kafka at their original times. It compares the responses, and the
+// sequence of records for each key, with Kafka's. It ignores numeric fields whose names match ignored, and responses
+// for which serve returns nil. It also checks that each of Kafka's records re-encodes to the same bytes. The file has
+// these lines, with bytes in hex:
 //
-//	request MILLISECONDS KEY VERSION CLIENT BODY ANSWER
+//	request MILLISECONDS KEY VERSION CLIENT BODY RESPONSE
 //	record KEY [VALUE]
-func (s *Stage) Capture(path, ignored string, serve func(group.Client, kmsg.Request) kmsg.Response) {
+func (s *Harness) Capture(path, ignored string, serve func(group.Client, kmsg.Request) kmsg.Response) {
 	text, err := os.ReadFile(path)
 	s.Must(err)
-	mask, began := regexp.MustCompile(`"(`+ignored+`)": -?\d+`), time.Now()
+	mask, start := regexp.MustCompile(`"(`+ignored+`)": -?\d+`), time.Now()
 	show := func(v any) string {
 		if resp, ok := v.(kmsg.Response); ok && s.options.Normalize != nil {
 			s.options.Normalize(resp)
@@ -110,23 +110,23 @@ func (s *Stage) Capture(path, ignored string, serve func(group.Client, kmsg.Requ
 			add(want, s.captured(fields[1:]))
 		case "request":
 			var (
-				at           time.Duration
-				key, version int16
-				body, answer []byte
-				client       = group.Client{Host: "/127.0.0.1"}
+				at             time.Duration
+				key, version   int16
+				body, response []byte
+				client         = group.Client{Host: "/127.0.0.1"}
 			)
-			_, err := fmt.Sscanf(line, "request %d %d %d %s %x %x", &at, &key, &version, &client.ID, &body, &answer)
+			_, err := fmt.Sscanf(line, "request %d %d %d %s %x %x", &at, &key, &version, &client.ID, &body, &response)
 			s.Must(err)
 			req := kmsg.RequestForKey(key)
 			req.SetVersion(version)
 			s.Must(req.ReadFrom(body))
-			time.Sleep(at*time.Millisecond - time.Since(began))
+			time.Sleep(at*time.Millisecond - time.Since(start))
 			synctest.Wait()
 			if resp, theirs, ours := serve(client, req), req.ResponseKind(), req.ResponseKind(); resp != nil {
-				s.Must(theirs.ReadFrom(answer))
+				s.Must(theirs.ReadFrom(response))
 				s.Must(ours.ReadFrom(resp.AppendTo(nil)))
 				if diff := cmp.Diff(show(theirs), show(ours)); diff != "" {
-					s.T.Errorf("the answer at %d ms (-Apache Kafka, +Moldau):\n%s", at, diff)
+					s.T.Errorf("response at %d ms (-Apache Kafka, +Moldau):\n%s", at, diff)
 				}
 			}
 		}
@@ -139,7 +139,7 @@ func (s *Stage) Capture(path, ignored string, serve func(group.Client, kmsg.Requ
 	}
 }
 
-func (s *Stage) captured(fields []string) common.Record {
+func (s *Harness) captured(fields []string) common.Record {
 	var raw [2][]byte
 	for i, field := range fields {
 		var err error

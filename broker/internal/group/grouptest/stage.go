@@ -1,6 +1,5 @@
-// Package grouptest runs a whole group coordinator on a log in memory and in the time of
-// testing/synctest, for the tests of the kinds of groups: with topics and configurations that
-// change, with failovers, and beside what Apache Kafka was seen to do.
+// Package grouptest runs a complete group coordinator with an in-memory log and virtual time, for testing group types.
+// It supports topic and configuration changes, failovers, and comparison with traffic captured from Apache Kafka.
 package grouptest
 
 import (
@@ -25,19 +24,19 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Options says what a Stage is for.
+// Options configures a Harness.
 type Options struct {
-	// Kind is that of the records which the test looks at.
+	// Kind is the group type whose records the test inspects.
 	Kind *common.Kind
-	// Settings are the broker's, as key=value.
+	// Settings lists broker settings as key=value.
 	Settings  []string
 	Persister group.SharePersister
-	// Normalize, if set, undoes in an answer what Capture is not to compare.
+	// Normalize, if set, removes the differences in a response that Capture should ignore.
 	Normalize func(kmsg.Response)
 }
 
-// Stage is a coordinator of one partition. Service and Log are others after a failover.
-type Stage struct {
+// Harness is a group coordinator with one partition. A failover replaces Service and Log.
+type Harness struct {
 	*group.Service
 	T     *testing.T
 	Log   *coordinatortest.Log
@@ -46,7 +45,7 @@ type Stage struct {
 	options Options
 	config  group.Config
 	stop    func()
-	// seen is how many records Written has given.
+	// seen is the number of log records that Written has already consumed.
 	seen int
 }
 
@@ -54,41 +53,41 @@ const self kafka.NodeID = 1
 
 var partition = kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
 
-// Run plays a test in a bubble. It fails if the coordinator has to contain a panic.
-func Run(t *testing.T, o Options, play func(*Stage)) {
+// Run runs a test in virtual time. The test fails if the coordinator recovers from a panic.
+func Run(t *testing.T, o Options, test func(*Harness)) {
 	bubble.Test(t, func(t *testing.T) {
-		s := &Stage{T: t, options: o}
+		s := &Harness{T: t, options: o}
 		static, _, err := config.Load(config.Sources{Overrides: append([]string{"offsets.topic.num.partitions=1", "group.coordinator.threads=1"}, o.Settings...)})
 		s.Must(err)
 		s.config, s.Image = group.ConfigOf(static.Broker), metadata.EmptyImage()
 		s.start(nil)
 		defer func() { s.stop() }()
-		play(s)
+		test(s)
 	})
 }
 
-// Must ends the test at an error.
-func (s *Stage) Must(err error) {
+// Must stops the test if err is not nil.
+func (s *Harness) Must(err error) {
 	s.T.Helper()
 	if err != nil {
 		s.T.Fatal(err)
 	}
 }
 
-type failing struct{ *testing.T }
+type panicDetector struct{ *testing.T }
 
-func (f failing) Write(line []byte) (int, error) {
+func (f panicDetector) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("panic")) {
 		f.Errorf("%s", line)
 	}
 	return len(line), nil
 }
 
-func (s *Stage) start(entries []entry) {
+func (s *Harness) start(entries []entry) {
 	s.Log, s.seen = coordinatortest.NewLog(), len(entries)
-	for some := range slices.Chunk(entries, 100) {
+	for chunk := range slices.Chunk(entries, 100) {
 		b := record.NewBuilder(record.NewOptions(0))
-		for _, e := range some {
+		for _, e := range chunk {
 			b.Append(0, e.key, e.value)
 		}
 		_, err := s.Log.Append(partition, 0, b.Build())
@@ -96,11 +95,11 @@ func (s *Stage) start(entries []entry) {
 	}
 	s.Service = group.NewService(group.Options{
 		NodeID: self, Log: s.Log, Config: func() group.Config { return s.config }, SharePersister: s.options.Persister,
-		Logger: slog.New(slog.NewTextHandler(failing{s.T}, &slog.HandlerOptions{Level: slog.LevelError})),
+		Logger: slog.New(slog.NewTextHandler(panicDetector{s.T}, &slog.HandlerOptions{Level: slog.LevelError})),
 	})
 	ctx, cancel := context.WithCancel(s.T.Context())
 	var running sync.WaitGroup
-	running.Go(func() { _ = s.Service.Run(ctx) }) // It ends with ctx.
+	running.Go(func() { _ = s.Service.Run(ctx) }) // Run returns when ctx is canceled.
 	s.stop = func() {
 		cancel()
 		running.Wait()
@@ -109,8 +108,9 @@ func (s *Stage) start(entries []entry) {
 	s.Topic(partition.Topic, 1)
 }
 
-// Failover hands the log to a new coordinator, compacted up to that part of it: from 0 to 1.
-func (s *Stage) Failover(compacted float64) {
+// Failover loads the log into a new coordinator. compacted is the fraction of the log, from 0 to 1, that is compacted
+// first.
+func (s *Harness) Failover(compacted float64) {
 	s.stop()
 	entries, last := s.entries(), map[string]int{}
 	clean := int(compacted * float64(len(entries)))
@@ -126,16 +126,16 @@ func (s *Stage) Failover(compacted float64) {
 	s.start(kept)
 }
 
-// Change lets the coordinator follow these records of the metadata.
-func (s *Stage) Change(records ...metadata.Record) {
+// Change applies metadata records to the coordinator.
+func (s *Harness) Change(records ...metadata.Record) {
 	delta, image := coordinatortest.Changed(s.Image, records...)
 	s.Image = image
 	s.Follow(delta, image)
 	synctest.Wait()
 }
 
-// Topic makes one, or lets it grow to so many partitions.
-func (s *Stage) Topic(name string, partitions int32) {
+// Topic creates a topic, or grows it to the given number of partitions.
+func (s *Harness) Topic(name string, partitions int32) {
 	var id kafka.UUID
 	binary.BigEndian.PutUint64(id[:], uint64(s.Image.Offset())+2)
 	records, has := []metadata.Record{&metadata.TopicRecord{Name: name, TopicID: id}}, int32(0)
@@ -148,21 +148,21 @@ func (s *Stage) Topic(name string, partitions int32) {
 	s.Change(records...)
 }
 
-// DeleteTopic deletes one, if it is there.
-func (s *Stage) DeleteTopic(name string) {
+// DeleteTopic deletes a topic if it exists.
+func (s *Harness) DeleteTopic(name string) {
 	if topic := s.Image.Topic(name); topic != nil {
 		s.Change(&metadata.RemoveTopicRecord{TopicID: topic.ID})
 	}
 }
 
-// Configure sets a key of a group.
-func (s *Stage) Configure(groupID, key, value string) {
+// Configure sets a configuration value of a group.
+func (s *Harness) Configure(groupID, key, value string) {
 	s.Change(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: groupID, Name: key, Value: &value})
 }
 
 type entry struct{ key, value []byte }
 
-func (s *Stage) entries() (entries []entry) {
+func (s *Harness) entries() (entries []entry) {
 	for _, b := range s.Log.Batches(partition) {
 		for r, err := range b.Records(b.Size()) {
 			s.Must(err)
@@ -172,8 +172,9 @@ func (s *Stage) entries() (entries []entry) {
 	return entries
 }
 
-// Written returns the kind's records since it was last called, or since the failover, when the coordinator is at rest.
-func (s *Stage) Written() (records []common.Record) {
+// Written waits until the coordinator is idle. It then returns the records of Options.Kind that were written since the
+// last call or the last failover.
+func (s *Harness) Written() (records []common.Record) {
 	synctest.Wait()
 	for _, e := range s.entries()[s.seen:] {
 		s.seen++
@@ -186,7 +187,7 @@ func (s *Stage) Written() (records []common.Record) {
 	return records
 }
 
-func (s *Stage) formatOf(key []byte) (common.Format, bool) {
+func (s *Harness) formatOf(key []byte) (common.Format, bool) {
 	format, ok := s.options.Kind.Formats[common.RecordType(binary.BigEndian.Uint16(key))]
 	return format, ok
 }

@@ -1,18 +1,18 @@
-// Package offset keeps the offsets that groups have committed, those of open
-// transactions apart.
+// Package offset stores the committed offsets of groups, and keeps the offsets of open transactions separate.
 //
-// A Store is a pure state machine: what is decided comes back as records, and
-// Replay changes the state. It belongs to one shard of the group coordinator.
+// A Store is a deterministic state machine that changes only when records and markers are replayed. Each shard of the
+// group coordinator has one Store.
 //
-// What always holds: a transaction's offsets are seen by nobody before its
-// marker says commit; of two commits for a partition, the one whose record
-// stands later in the log wins, also when it belongs to a transaction that ended
-// earlier; nothing is kept for a group without offsets.
+// Invariants:
 //
-// It does not know who may commit (package group and the group types do).
+//   - A transaction's offsets are invisible until its commit marker is replayed.
+//   - Of two commits for a partition, the one whose record is later in the log wins, regardless of the order in which
+//     their transactions ended.
+//   - No memory is retained for a group without offsets.
+//
+// Package group and the group types decide whether a client may commit.
 //
 // KIPs: 98 (transactions), 211 (expiry), 447 (require stable), 848, 1251.
 //
-// In Apache Kafka: OffsetMetadataManager, OffsetAndMetadata,
-// OffsetExpirationCondition.
+// In Apache Kafka: OffsetMetadataManager, OffsetAndMetadata, OffsetExpirationCondition.
 package offset

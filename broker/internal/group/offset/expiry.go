@@ -2,20 +2,20 @@ package offset
 
 import "time"
 
-// Expiry says when the offsets of a group expire. The zero value: never.
+// Expiry is the expiration policy for a group's offsets. With the zero value, offsets never expire.
 type Expiry struct {
-	// Applies is false for a group whose offsets are in use.
+	// Applies is false if none of the group's offsets may expire.
 	Applies bool
-	// Since, if not zero, is when the group came out of use; the retention is
-	// counted from then. Otherwise it is counted from each commit.
+	// Since, if not zero, is when the group became empty, and the retention period starts then. Otherwise the period
+	// starts at each offset's commit time.
 	Since time.Time
-	// InUse reports whether a topic is consumed, so that its offsets stay; nil is none.
+	// InUse reports whether the group subscribes to a topic, in which case its offsets are kept. Nil means no
+	// subscriptions.
 	InUse func(topic string) bool
 }
 
-// Expired lists the group's offsets that have expired at now. all reports whether
-// nothing of the group remains without them. Offsets that an open transaction is
-// about to change stay.
+// Expired returns the group's offsets that have expired at now. all reports whether the group has no other offsets.
+// Offsets with a pending transactional commit do not expire.
 func (s *Store) Expired(group string, e Expiry, now time.Time, retention time.Duration) (keys []Key, all bool) {
 	if len(s.committed[group]) == 0 {
 		return nil, !s.HasPending(group)

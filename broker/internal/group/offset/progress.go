@@ -8,11 +8,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// markEveryMs is how far apart the two older marks of a progress are at least.
+// markEveryMs is the minimum time in milliseconds between the two older samples of a progress.
 const markEveryMs = 60_000
 
-// progress holds three commits that moved an offset: two from a while ago, and the latest. It
-// follows from the log, as far as that is not compacted, and decides nothing.
+// progress samples three commits that advanced an offset, namely two older commits and the latest one. It is derived
+// from the uncompacted part of the log and is used only for diagnostics.
 type progress [3]mark
 
 type mark struct {
@@ -20,7 +20,7 @@ type mark struct {
 	offset kafka.Offset
 }
 
-// after returns the progress with one more commit. One that goes back begins anew.
+// after returns the progress updated with a commit. A commit that moves the offset backwards resets the samples.
 func (p progress) after(c Committed) progress {
 	m := mark{c.CommitTimestamp, c.Offset}
 	switch {
@@ -35,7 +35,7 @@ func (p progress) after(c Committed) progress {
 	}
 }
 
-// Observe tells how the offsets of a group have moved: see observed.Group.
+// Observe returns samples of how a group's offsets have advanced, for observed.Group.
 func (s *Store) Observe(now time.Time, group string) map[string]map[int32][]observed.Mark {
 	commits := make(map[string]map[int32][]observed.Mark)
 	for topic, partitions := range s.committed[group] {

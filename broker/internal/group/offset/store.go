@@ -9,27 +9,27 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Key names what an offset is committed for.
+// Key identifies the group and partition of a committed offset.
 type Key struct {
 	Group     string
 	Topic     string
 	Partition int32
 }
 
-// NoExpiry is the ExpireTimestamp of offsets without a retention of their own.
+// NoExpiry is the ExpireTimestamp of offsets that were committed without an explicit retention time.
 const NoExpiry int64 = -1
 
 // Committed is one committed offset.
 type Committed struct {
 	Offset kafka.Offset
-	// LeaderEpoch is that of the last consumed record, or NoLeaderEpoch.
+	// LeaderEpoch is the leader epoch of the last consumed record, or NoLeaderEpoch.
 	LeaderEpoch kafka.LeaderEpoch
-	// Metadata is the client's own.
+	// Metadata is an opaque string that the client supplies.
 	Metadata string
-	// CommitTimestamp is when it was committed, in milliseconds.
+	// CommitTimestamp is the Unix time of the commit in milliseconds.
 	CommitTimestamp int64
-	// ExpireTimestamp is when it expires, in milliseconds, if a client before
-	// KIP-211 has asked for a retention; otherwise NoExpiry.
+	// ExpireTimestamp is the Unix time in milliseconds at which the offset expires, if a client older than KIP-211
+	// requested a retention time. Otherwise it is NoExpiry.
 	ExpireTimestamp int64
 	// TopicID is zero in records of old brokers.
 	TopicID kafka.UUID
@@ -45,7 +45,7 @@ type Store struct {
 	committed groups
 	// pending are the offsets of open transactions, by producer.
 	pending map[kafka.ProducerID]groups
-	// open are the producers with a pending offset, by what it is for.
+	// open indexes the producers that have a pending offset, by group and partition.
 	open map[string]map[topicPartition]map[kafka.ProducerID]struct{}
 }
 
@@ -57,7 +57,7 @@ type topicPartition struct {
 // groups are offsets by group, topic and partition. No inner map is empty.
 type groups map[string]map[string]map[int32]Committed
 
-// NewStore returns an empty store that changes with the journal.
+// NewStore returns an empty store that records its changes in the journal.
 func NewStore(journal *coordinator.Journal) *Store {
 	return &Store{
 		journal:   journal,
@@ -67,8 +67,7 @@ func NewStore(journal *coordinator.Journal) *Store {
 	}
 }
 
-// Replay applies a commit at that position of the log; a nil value is a
-// tombstone, which drops pending offsets too.
+// Replay applies the commit record at log offset at. A nil value is a tombstone, which also drops pending offsets.
 func (s *Store) Replay(at kafka.Offset, producer coordinator.Producer, k Key, value *Committed) {
 	tp := topicPartition{k.Topic, k.Partition}
 	switch {
@@ -93,8 +92,7 @@ func (s *Store) Replay(at kafka.Offset, producer coordinator.Producer, k Key, va
 	}
 }
 
-// EndTransaction materialises or drops the offsets of the producer's open
-// transaction.
+// EndTransaction applies or discards the pending offsets of the producer's transaction.
 func (s *Store) EndTransaction(id kafka.ProducerID, committed bool) {
 	pending := s.pending[id]
 	coordinator.Delete(s.journal, s.pending, id)
@@ -103,8 +101,7 @@ func (s *Store) EndTransaction(id kafka.ProducerID, committed bool) {
 			for partition, v := range partitions {
 				s.close(group, topicPartition{topic, partition}, id)
 				k := Key{group, topic, partition}
-				// After compaction a record may come before the transaction that it
-				// has overtaken, so the position decides.
+				// A newer commit may have been replayed before this transaction's marker, so compare log positions.
 				if old, ok := s.Get(k); committed && (!ok || v.recordOffset > old.recordOffset) {
 					s.committed.put(s.journal, k, v)
 				}
@@ -119,8 +116,8 @@ func (s *Store) Get(k Key) (Committed, bool) {
 	return v, ok
 }
 
-// OfTopic gives what a group has committed for the partitions of a topic. It must not be
-// changed, nor be looked at after the next change of the store.
+// OfTopic returns a group's committed offsets for a topic, by partition. The map must not be modified, and is valid
+// only until the store changes.
 func (s *Store) OfTopic(group, topic string) map[int32]Committed { return s.committed[group][topic] }
 
 // Pending reports whether an open transaction has committed an offset for k, so
@@ -129,7 +126,7 @@ func (s *Store) Pending(k Key) bool {
 	return len(s.open[k.Group][topicPartition{k.Topic, k.Partition}]) > 0
 }
 
-// Empty reports whether there is nothing for the group, pending offsets included.
+// Empty reports whether the group has neither committed nor pending offsets.
 func (s *Store) Empty(group string) bool {
 	return len(s.committed[group]) == 0 && len(s.open[group]) == 0
 }
@@ -157,8 +154,8 @@ func (s *Store) Partitions(group, topic string) []int32 {
 	return slices.Sorted(maps.Keys(s.committed[group][topic]))
 }
 
-// Keys lists all that a tombstone is needed for to forget the group: committed
-// and pending offsets.
+// Keys returns the sorted keys of a group's committed and pending offsets. Deleting the group requires a tombstone for
+// each.
 func (s *Store) Keys(group string) []Key {
 	var keys []Key
 	for topic, partitions := range s.committed[group] {
@@ -176,8 +173,8 @@ func (s *Store) Keys(group string) []Key {
 	return keys
 }
 
-// OfTopics lists what is committed for a topic that was deleted, by any group.
-// Offsets with another topic id belong to a topic of the same name and stay.
+// OfTopics returns the keys of all groups' offsets for the deleted topics. It skips offsets with a different topic ID,
+// which belong to another topic with the same name.
 func (s *Store) OfTopics(deleted map[string]kafka.UUID) []Key {
 	seen := make(map[Key]struct{})
 	collect := func(gs groups) {

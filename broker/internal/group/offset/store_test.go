@@ -50,7 +50,7 @@ func TestTransactionalOffsetsAreSeenAfterTheCommitMarker(t *testing.T) {
 	}
 }
 
-func TestTheLaterRecordWinsNotTheLaterMarker(t *testing.T) {
+func TestLaterCommitRecordWinsOverLaterMarker(t *testing.T) {
 	s := offset.NewStore(&coordinator.Journal{})
 	s.Replay(0, producer(5), key, at(20))
 	s.Replay(1, coordinator.NoProducer, key, at(30))
@@ -58,7 +58,7 @@ func TestTheLaterRecordWinsNotTheLaterMarker(t *testing.T) {
 	wantOffset(t, s, 30)
 }
 
-func TestATombstoneDropsPendingOffsetsToo(t *testing.T) {
+func TestTombstoneDropsPendingOffsets(t *testing.T) {
 	s := offset.NewStore(&coordinator.Journal{})
 	s.Replay(0, producer(5), key, at(20))
 	s.Replay(1, producer(6), key, at(21))
@@ -70,7 +70,7 @@ func TestATombstoneDropsPendingOffsetsToo(t *testing.T) {
 	}
 }
 
-func TestDeletedTopicsTakeTheirOffsetsButNotThoseOfASuccessor(t *testing.T) {
+func TestTopicDeletionKeepsOffsetsOfRecreatedTopic(t *testing.T) {
 	s := offset.NewStore(&coordinator.Journal{})
 	old, successor := kafka.UUID{1}, kafka.UUID{2}
 	for i, id := range []kafka.UUID{old, successor, {}} {
@@ -88,27 +88,27 @@ func TestDeletedTopicsTakeTheirOffsetsButNotThoseOfASuccessor(t *testing.T) {
 	}
 }
 
-func TestExpiry(t *testing.T) {
+func TestOffsetExpiration(t *testing.T) {
 	const retention = time.Hour
 	committed := time.UnixMilli(1_000_000)
 	late := committed.Add(retention)
 	for name, c := range map[string]struct {
 		expiry   offset.Expiry
-		explicit time.Duration // a retention of the commit itself, if not 0.
+		explicit time.Duration // explicit, if not 0, is the retention time that the commit requests.
 		pending  bool
 		now      time.Time
 		expired  bool
 	}{
-		"in use for ever":                   {offset.Expiry{}, 0, false, late.Add(time.Hour), false},
-		"not yet":                           {offset.Expiry{Applies: true}, 0, false, late.Add(-time.Millisecond), false},
-		"since the commit":                  {offset.Expiry{Applies: true}, 0, false, late, true},
-		"since the group is empty, not yet": {offset.Expiry{Applies: true, Since: committed.Add(time.Minute)}, 0, false, late, false},
-		"since the group is empty":          {offset.Expiry{Applies: true, Since: committed.Add(time.Minute)}, 0, false, late.Add(time.Minute), true},
-		"subscribed":                        {offset.Expiry{Applies: true, InUse: func(topic string) bool { return topic == "t" }}, 0, false, late, false},
-		"other topics subscribed":           {offset.Expiry{Applies: true, InUse: func(topic string) bool { return topic != "t" }}, 0, false, late, true},
-		"own retention over":                {offset.Expiry{Applies: true, Since: late}, time.Minute, false, committed.Add(time.Minute), true},
-		"own retention not over":            {offset.Expiry{Applies: true}, 2 * time.Hour, false, late, false},
-		"transaction open":                  {offset.Expiry{Applies: true}, 0, true, late, false},
+		"expiry does not apply":                 {offset.Expiry{}, 0, false, late.Add(time.Hour), false},
+		"retention since commit has not passed": {offset.Expiry{Applies: true}, 0, false, late.Add(-time.Millisecond), false},
+		"retention since commit has passed":     {offset.Expiry{Applies: true}, 0, false, late, true},
+		"retention since empty has not passed":  {offset.Expiry{Applies: true, Since: committed.Add(time.Minute)}, 0, false, late, false},
+		"retention since empty has passed":      {offset.Expiry{Applies: true, Since: committed.Add(time.Minute)}, 0, false, late.Add(time.Minute), true},
+		"subscribed":                            {offset.Expiry{Applies: true, InUse: func(topic string) bool { return topic == "t" }}, 0, false, late, false},
+		"other topics subscribed":               {offset.Expiry{Applies: true, InUse: func(topic string) bool { return topic != "t" }}, 0, false, late, true},
+		"explicit retention has passed":         {offset.Expiry{Applies: true, Since: late}, time.Minute, false, committed.Add(time.Minute), true},
+		"explicit retention has not passed":     {offset.Expiry{Applies: true}, 2 * time.Hour, false, late, false},
+		"transaction open":                      {offset.Expiry{Applies: true}, 0, true, late, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := offset.NewStore(&coordinator.Journal{})
@@ -127,13 +127,13 @@ func TestExpiry(t *testing.T) {
 			}
 		})
 	}
-	if _, all := offset.NewStore(&coordinator.Journal{}).Expired("nobody", offset.Expiry{}, late, retention); !all {
-		t.Error("a group without offsets keeps something")
+	if _, all := offset.NewStore(&coordinator.Journal{}).Expired("unknown", offset.Expiry{}, late, retention); !all {
+		t.Error("got all = false for a group without offsets, want true")
 	}
 }
 
-// TestStoreAgainstAModel compares with a model that keeps the whole log.
-func TestStoreAgainstAModel(t *testing.T) {
+// TestStoreMatchesModel compares the store with a model that keeps the whole log.
+func TestStoreMatchesModel(t *testing.T) {
 	type entry struct {
 		producer coordinator.Producer
 		key      offset.Key
@@ -141,7 +141,7 @@ func TestStoreAgainstAModel(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		s := offset.NewStore(&coordinator.Journal{})
-		committed := make(map[offset.Key]kafka.Offset) // to the position of its record.
+		committed := make(map[offset.Key]kafka.Offset) // committed maps each key to the log position of its record.
 		open := make(map[kafka.ProducerID]map[offset.Key]kafka.Offset)
 		var log []entry
 		keys := rapid.Custom(func(t *rapid.T) offset.Key {

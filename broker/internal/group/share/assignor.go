@@ -8,15 +8,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// subscriber is a member as the assignor sees it.
+// subscriber is the assignor's view of a member.
 type subscriber struct {
-	topics    []kafka.UUID
-	had, gets common.Assignment
+	topics             []kafka.UUID
+	previous, assigned common.Assignment
 }
 
-// assign is the assignor "simple". Topics that have the same subscribers are a pool. Every
-// partition of a pool goes to as many of them as it takes to give each something; they get
-// equally many, and keep what they can.
+// assign implements the "simple" assignor. Topics with the same subscribers form a pool. Each partition of a pool is
+// shared by enough members that every member gets at least one partition. Members get equal numbers of partitions and
+// keep their previous ones where possible.
 func assign(members []*subscriber, partitions common.Assignment) {
 	subscribers, names := map[kafka.UUID][]*subscriber{}, map[kafka.UUID][]byte{}
 	for i, m := range members {
@@ -34,40 +34,40 @@ func assign(members []*subscriber, partitions common.Assignment) {
 		pools[name] = append(pools[name], p)
 	}
 	for _, name := range order {
-		deal(subscribers[pools[name][0].TopicID], pools[name])
+		assignPool(subscribers[pools[name][0].TopicID], pools[name])
 	}
 	for _, m := range members {
-		m.gets = common.NewAssignment(m.gets)
+		m.assigned = common.NewAssignment(m.assigned)
 	}
 }
 
-func deal(members []*subscriber, pool common.Assignment) {
+func assignPool(members []*subscriber, pool common.Assignment) {
 	sharing := (len(members) + len(pool) - 1) / len(pool)
 	quota, has, holders := common.NewQuota(sharing*len(pool), len(members)), make([]int, len(members)), make([][]int, len(pool))
 	give := func(p, m int) {
 		quota.Give(has[m])
 		has[m]++
-		holders[p], members[m].gets = append(holders[p], m), append(members[m].gets, pool[p])
+		holders[p], members[m].assigned = append(holders[p], m), append(members[m].assigned, pool[p])
 	}
 	for p := range pool {
 		for m := 0; m < len(members) && len(holders[p]) < sharing; m++ {
-			if quota.Allows(has[m]) && members[m].had.Has(pool[p]) {
+			if quota.Allows(has[m]) && members[m].previous.Has(pool[p]) {
 				give(p, m)
 			}
 		}
 	}
 	for p := range pool {
 		for len(holders[p]) < sharing {
-			idlest := -1
+			leastLoaded := -1
 			for m := range members {
-				if quota.Allows(has[m]) && (idlest < 0 || has[m] < has[idlest]) && !slices.Contains(holders[p], m) {
-					idlest = m
+				if quota.Allows(has[m]) && (leastLoaded < 0 || has[m] < has[leastLoaded]) && !slices.Contains(holders[p], m) {
+					leastLoaded = m
 				}
 			}
-			if idlest < 0 { // Those with room have it already.
+			if leastLoaded < 0 { // Every member with spare capacity already has this partition.
 				break
 			}
-			give(p, idlest)
+			give(p, leastLoaded)
 		}
 	}
 }

@@ -10,13 +10,13 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-func TestAssignmentsAreCompleteEvenAndStay(t *testing.T) {
+func TestAssignmentsAreCompleteBalancedAndSticky(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var members []*subscriber
 		var all common.Assignment
-		again := func() {
+		reassign := func() {
 			for _, m := range members {
-				m.had, m.gets = m.gets, nil
+				m.previous, m.assigned = m.assigned, nil
 			}
 			assign(members, all)
 		}
@@ -28,17 +28,17 @@ func TestAssignmentsAreCompleteEvenAndStay(t *testing.T) {
 			for range rapid.IntRange(1, 3).Draw(t, "grow") {
 				all = append(all, common.Partition{Index: int32(len(all))})
 			}
-			again()
-			again()
+			reassign()
+			reassign()
 			var loads []int
 			var assigned common.Assignment
 			for _, m := range members {
-				if loads, assigned = append(loads, len(m.gets)), union(assigned, m.gets); len(without(m.had, m.gets)) > 0 {
-					t.Fatalf("without a reason %v has become %v", m.had, m.gets)
+				if loads, assigned = append(loads, len(m.assigned)), union(assigned, m.assigned); len(without(m.previous, m.assigned)) > 0 {
+					t.Fatalf("the assignment changed from %v to %v although the input did not", m.previous, m.assigned)
 				}
 			}
 			if least := slices.Min(loads); least == 0 || slices.Max(loads) > least+1 || len(assigned) != len(all) {
-				t.Fatalf("%d of %d partitions are assigned, so many to each: %v", len(assigned), len(all), loads)
+				t.Fatalf("%d of %d partitions are assigned, with member loads %v", len(assigned), len(all), loads)
 			}
 		}
 	})

@@ -1,13 +1,17 @@
-// Package share is the group coordinator's side of share groups (KIP-932): who is a member, who
-// fetches from which partitions, and for which partitions the share coordinator has state.
-// What is delivered to whom is decided by the partitions' leaders, not here.
+// Package share implements the group coordinator's side of share groups (KIP-932). It tracks the members, their
+// assigned partitions, and the partitions for which the share coordinator has state. The partition leaders decide which
+// records each member receives.
 //
-// Members share partitions, so nothing is revoked: a member has its target with its next heartbeat.
+// Members share partitions, so there is no revocation. A member receives its target assignment on its next heartbeat.
 //
-// The share coordinator has another log. So state is made and deleted in three steps: the
-// intent is recorded, the shell does a Job, and Group.Finish records what came of it. What
-// always holds: only a partition with state is assigned; all state is named in the group's
-// records; a group has one Job at a time.
+// The share coordinator uses a different log, so its state is initialized and deleted in three steps. The group records
+// the intent, the caller executes a Job, and Group.Finish records the outcome.
+//
+// Invariants:
+//
+//   - Only partitions with initialized state are assigned.
+//   - The group's records list every partition that may have state.
+//   - A group has at most one Job in progress.
 //
 // In Apache Kafka: ShareGroup, SimpleAssignor, and the share parts of GroupMetadataManager.
 package share

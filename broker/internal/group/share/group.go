@@ -13,27 +13,28 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Group is a share group. It belongs to its shard.
+// Group is the coordinator's state for one share group. It is not safe for concurrent use.
 type Group struct {
 	common.Base[*member, *common.Target, *current]
 	state *state
 
-	// job is the latest; no other begins before busyUntil.
+	// job is the most recent job. No other job may start before busyUntil.
 	job       *Job
 	busyUntil time.Time
-	// stateEpoch is the latest in which state may have been made.
+	// stateEpoch is the latest group epoch in which share state may have been initialized.
 	stateEpoch int32
-	// settled is when all subscribed partitions were last found initialized and assigned.
-	settled moment
+	// settled identifies the inputs with which all subscribed partitions were last found to be initialized and
+	// assigned.
+	settled settledKey
 }
 
-type moment struct {
+type settledKey struct {
 	state           *state
 	hash            int64
 	assignmentEpoch int32
 }
 
-// Replay is common.Group's.
+// Replay implements common.Group.
 func (g *Group) Replay(r common.Record) {
 	switch r.Type {
 	case metadataType:
@@ -49,44 +50,46 @@ func (g *Group) Replay(r common.Record) {
 	g.Base.Replay(r)
 }
 
-// Loaded is common.Group's.
+// Loaded implements common.Group.
 func (g *Group) Loaded(now time.Time) {
 	for _, id := range g.MemberIDs() {
 		g.SetTimer(common.SessionTimer, id, now, g.Config().ShareSessionTimeout)
 	}
 	g.stateEpoch = g.Epoch
-	if len(g.state.Deleting) > 0 { // The coordinator before may still be at it, and no epoch fences a deletion.
+	if len(g.state.Deleting) > 0 { // The previous coordinator's deletion may still be in flight, and deletions are not fenced by an epoch.
 		g.busyUntil = now.Add(g.jobTimeout())
 	}
 	g.NoteState(now, g.State(), "")
 }
 
-// maxTopics bounds a subscription, which the coordinator walks while other groups wait. The state of more does not fit into a batch.
+// maxTopics limits the size of a subscription. Processing a subscription blocks other groups, and the state for more
+// topics would not fit in a batch.
 const maxTopics = 50_000
 
-// Validate refuses, with INVALID_REQUEST, a heartbeat that no group would take.
+// Validate returns INVALID_REQUEST if a heartbeat is invalid regardless of the group's state.
 func Validate(req *kmsg.ShareGroupHeartbeatRequest) error {
 	const uuidLength = 36
 	switch {
 	case len(req.MemberID) > uuidLength:
-		return common.Invalid("A member id has at most %d characters.", uuidLength)
+		return common.Invalid("The member ID must have at most %d characters.", uuidLength)
 	case req.MemberEpoch == common.JoinEpoch && len(req.SubscribedTopicNames) == 0:
 		return common.Invalid("A member that joins must subscribe to a topic.")
 	case len(req.SubscribedTopicNames) > maxTopics:
-		return common.Invalid("A member may subscribe to %d topics; spread them over several groups.", maxTopics)
+		return common.Invalid("A member may subscribe to at most %d topics; spread them over several groups.", maxTopics)
 	case req.MemberEpoch < common.LeaveEpoch:
-		return common.Invalid("The member epoch is %d; share groups have none below -1.", req.MemberEpoch)
+		return common.Invalid("The member epoch is %d, but must be at least -1.", req.MemberEpoch)
 	}
 	return common.ValidateIDs(req.GroupID, req.MemberID, nil, req.RackID)
 }
 
-// soon is the heartbeat interval of a member whose partitions are about to come.
+// shortHeartbeatInterval is the heartbeat interval for a member that is about to receive its first partitions.
 //
-// Differs from Kafka: there a member of a new share group waits a whole interval, 5 seconds, for its first partitions.
-const soon = 500 * time.Millisecond
+// Differs from Kafka: in Kafka, a member of a new share group waits a full heartbeat interval (5 seconds) for its first
+// partitions.
+const shortHeartbeatInterval = 500 * time.Millisecond
 
-// Heartbeat decides on a valid request and fills in resp. If it gives a Job, that is to be done
-// once the decision is committed.
+// Heartbeat handles a validated request and fills in resp. If it returns a Job, the caller must execute the job after
+// the records are committed.
 func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.ShareGroupHeartbeatRequest, resp *kmsg.ShareGroupHeartbeatResponse) (*Job, error) {
 	id := req.MemberID
 	if err := g.admit(req); err != nil {
@@ -117,11 +120,11 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 
 	after, interval := g.current(id), config.ShareHeartbeatInterval
 	if len(after.Partitions) == 0 && (len(uninitialized) > 0 || g.Epoch > g.AssignmentEpoch) {
-		interval = min(interval, soon)
+		interval = min(interval, shortHeartbeatInterval)
 	}
 	resp.MemberEpoch, resp.HeartbeatIntervalMillis = after.MemberEpoch, int32(interval.Milliseconds())
-	// Differs from Kafka: a member of a share group that comes with its previous epoch is told its partitions again.
-	// Kafka tells them once; if that answer is lost and the request repeated, nobody may read them until they move.
+	// Differs from Kafka: a share group member that sends its previous epoch receives its assignment again. Kafka sends
+	// the assignment only once, so if that response is lost, the partitions may go unread until they are reassigned.
 	if req.SubscribedTopicNames != nil || req.MemberEpoch != before.MemberEpoch || !slices.Equal(before.Partitions, after.Partitions) {
 		resp.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
 		for topicID, indexes := range after.Partitions.Topics() {
@@ -132,7 +135,8 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 	return job, nil
 }
 
-// admit lets the previous member epoch pass: the answer with the present one may be lost.
+// admit checks the member's ID and epoch. It accepts the previous epoch, because the response with the current epoch
+// may have been lost.
 func (g *Group) admit(req *kmsg.ShareGroupHeartbeatRequest) error {
 	_, unknown := g.Member(req.MemberID)
 	switch c := g.current(req.MemberID); {
@@ -144,7 +148,7 @@ func (g *Group) admit(req *kmsg.ShareGroupHeartbeatRequest) error {
 	return unknown
 }
 
-// update stores what a member says of itself, and reports whether its subscription is new.
+// update stores a member's metadata and reports whether its subscription changed.
 func (g *Group) update(now time.Time, clientID, clientHost string, req *kmsg.ShareGroupHeartbeatRequest) bool {
 	old, event := g.Members[req.MemberID], observed.Rejoined
 	if old == nil {
@@ -160,11 +164,11 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *kmsg.Sha
 	if slices.Equal(old.Topics, m.Topics) {
 		return false
 	}
-	g.note(now, event, m)
+	g.recordEvent(now, event, m)
 	return true
 }
 
-func (g *Group) note(now time.Time, event observed.Kind, m *member) {
+func (g *Group) recordEvent(now time.Time, event observed.Kind, m *member) {
 	g.History.Note(now, event, observed.NewClient(m.ClientID, m.ClientHost), "")
 	g.NoteState(now, g.State(), "")
 }
@@ -173,9 +177,10 @@ func (g *Group) bump() {
 	g.Write(metadataType, "", &groupMetadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
 }
 
-// pending returns the subscribed partitions without state, and reports whether one with state is in nobody's target.
+// pending returns the subscribed partitions that have no state. It also reports whether any subscribed partition with
+// state is missing from the target assignment.
 func (g *Group) pending() (uninitialized common.Assignment, unassigned bool) {
-	at := moment{g.state, g.Hash(), g.AssignmentEpoch}
+	at := settledKey{g.state, g.Hash(), g.AssignmentEpoch}
 	if at == g.settled {
 		return nil, false
 	}
@@ -198,7 +203,7 @@ func (g *Group) assign(now time.Time) {
 	var members []*subscriber
 	byID := map[string]*subscriber{}
 	for _, id := range g.MemberIDs() {
-		s := &subscriber{had: g.target(id)}
+		s := &subscriber{previous: g.target(id)}
 		for _, name := range g.Members[id].Topics {
 			if topic := g.Env.Image.Topic(name); topic != nil {
 				s.topics = append(s.topics, topic.ID)
@@ -207,10 +212,10 @@ func (g *Group) assign(now time.Time) {
 		members, byID[id] = append(members, s), s
 	}
 	assign(members, g.Initialized())
-	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].gets} }, common.Same)
+	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].assigned} }, common.Same)
 }
 
-// reconcile returns a member its target, which may be older than its subscription.
+// reconcile gives a member its target assignment, without the topics that it has unsubscribed from since.
 func (g *Group) reconcile(id string) {
 	before := g.current(id)
 	after := &current{MemberEpoch: g.AssignmentEpoch, PreviousMemberEpoch: before.MemberEpoch}
@@ -232,7 +237,7 @@ func (g *Group) target(id string) common.Assignment {
 
 func (g *Group) current(id string) current { return *cmp.Or(g.Current[id], &current{}) }
 
-// Expire is common.Group's.
+// Expire implements common.Group.
 func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	if key.Kind == common.SessionTimer && g.Members[key.Member] != nil {
 		g.Env.Logger.Info("Removed a member whose session has expired", "group", g.ID, "member", key.Member)
@@ -240,15 +245,15 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	}
 }
 
-func (g *Group) remove(now time.Time, id string, why observed.Kind) {
+func (g *Group) remove(now time.Time, id string, event observed.Kind) {
 	m := g.Members[id]
 	g.WriteRemoval(id)
 	g.bump()
-	g.RestIfEmpty()
-	g.note(now, why, m)
+	g.SyncEpochIfEmpty()
+	g.recordEvent(now, event, m)
 }
 
-// State is common.Group's.
+// State implements common.Group.
 func (g *Group) State() string {
 	if g.Size() == 0 {
 		return "Empty"
@@ -256,7 +261,7 @@ func (g *Group) State() string {
 	return "Stable"
 }
 
-// Describe is the answer to ShareGroupDescribe.
+// Describe returns the group's entry for a ShareGroupDescribe response.
 func (g *Group) Describe() kmsg.ShareGroupDescribeResponseGroup {
 	d := kmsg.NewShareGroupDescribeResponseGroup()
 	d.GroupID, d.GroupState, d.GroupEpoch, d.AssignmentEpoch, d.Assignor = g.ID, g.State(), g.Epoch, g.AssignmentEpoch, "simple"
@@ -265,7 +270,7 @@ func (g *Group) Describe() kmsg.ShareGroupDescribeResponseGroup {
 		described := kmsg.ShareGroupDescribeResponseGroupMember{
 			MemberID: id, RackID: m.RackID, MemberEpoch: c.MemberEpoch, ClientID: m.ClientID, ClientHost: m.ClientHost, SubscribedTopicNames: m.Topics,
 		}
-		for _, t := range g.named(c.Partitions) {
+		for _, t := range g.withTopicNames(c.Partitions) {
 			described.Assignment.TopicPartitions = append(described.Assignment.TopicPartitions,
 				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{TopicID: t.ID, Topic: t.Name, Partitions: t.Partitions})
 		}
@@ -274,11 +279,11 @@ func (g *Group) Describe() kmsg.ShareGroupDescribeResponseGroup {
 	return d
 }
 
-// ValidateCommit is common.Group's: a share group commits no offsets.
+// ValidateCommit implements common.Group. It always fails, because share groups do not commit offsets.
 func (g *Group) ValidateCommit(common.Commit) error { return kerr.GroupIDNotFound }
 
-// ValidateFetch is common.Group's.
+// ValidateFetch implements common.Group.
 func (g *Group) ValidateFetch(string, int32) error { return kerr.GroupIDNotFound }
 
-// Tombstones is common.Group's.
+// Tombstones implements common.Group.
 func (g *Group) Tombstones() []common.Record { return g.TombstonesWith(stateType, metadataType) }

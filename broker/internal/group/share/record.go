@@ -15,7 +15,7 @@ const (
 	stateType
 )
 
-// Kind is that of share groups.
+// Kind describes share groups.
 var Kind = &common.Kind{
 	Type: "share",
 	Formats: map[common.RecordType]common.Format{
@@ -46,7 +46,7 @@ func (v *groupMetadata) Code(c *flex.Codec) {
 type member struct {
 	RackID               *string
 	ClientID, ClientHost string
-	Topics               []string // Sorted.
+	Topics               []string // Topics is sorted.
 }
 
 func (v *member) Code(c *flex.Codec) {
@@ -65,18 +65,18 @@ type current struct {
 func (v *current) Code(c *flex.Codec) {
 	c.Int32(&v.MemberEpoch)
 	c.Int32(&v.PreviousMemberEpoch)
-	c.Int8(new(int8)) // The member's state: always stable.
+	c.Int8(new(int8)) // This is the member state, which is always stable.
 	v.Partitions.CodeField(c)
 	c.Tags()
 }
 
-// state says what the share coordinator has of the group, or may have.
+// state lists the partitions for which the share coordinator has, or may have, state for the group.
 type state struct{ Initializing, Initialized, Deleting []stateTopic }
 
 type stateTopic struct {
 	ID         kafka.UUID
 	Name       string
-	Partitions []int32 // Not stored of what is deleted: that is all of them.
+	Partitions []int32 // Partitions is not stored for a topic being deleted, because the deletion covers all its partitions.
 }
 
 func (v *state) Code(c *flex.Codec) {

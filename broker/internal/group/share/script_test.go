@@ -29,23 +29,23 @@ import (
 type persister struct {
 	group.SharePersister
 
-	mu     sync.Mutex // Guards all.
+	mu     sync.Mutex // mu guards the fields below.
 	states map[common.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition
-	// delay is how long it takes to answer. With mute it does what it is asked, and answers with an error for odd partitions.
-	// With deaf it does not even delete these.
-	delay      time.Duration
-	mute, deaf bool
+	// delay is the response latency. With failResponses, requests are applied but odd partitions report an error. With
+	// failDeletes, the state of odd partitions is also not deleted.
+	delay                      time.Duration
+	failResponses, failDeletes bool
 }
 
-func run(t *testing.T, play func(*grouptest.Stage, *persister), settings ...string) {
+func run(t *testing.T, test func(*grouptest.Harness, *persister), settings ...string) {
 	p := &persister{states: map[common.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition{}}
-	grouptest.Run(t, grouptest.Options{Kind: share.Kind, Persister: p, Settings: settings}, func(s *grouptest.Stage) { play(s, p) })
+	grouptest.Run(t, grouptest.Options{Kind: share.Kind, Persister: p, Settings: settings}, func(s *grouptest.Harness) { test(s, p) })
 }
 
-func (p *persister) behave(delay time.Duration, mute, deaf bool) {
+func (p *persister) setFaults(delay time.Duration, failResponses, failDeletes bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.delay, p.mute, p.deaf = delay, mute || deaf, deaf
+	p.delay, p.failResponses, p.failDeletes = delay, failResponses || failDeletes, failDeletes
 }
 
 func (p *persister) stored() map[common.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition {
@@ -56,7 +56,7 @@ func (p *persister) stored() map[common.Partition]kmsg.InitializeShareGroupState
 }
 
 func (p *persister) codeLocked(partition int32) int16 {
-	if p.mute && partition%2 == 1 {
+	if p.failResponses && partition%2 == 1 {
 		return kerr.CoordinatorNotAvailable.Code
 	}
 	return 0
@@ -93,26 +93,26 @@ func (p *persister) Delete(ctx context.Context, req *kmsg.DeleteShareGroupStateR
 	resp := &kmsg.DeleteShareGroupStateResponse{}
 	for _, t := range req.Topics {
 		rt := kmsg.DeleteShareGroupStateResponseTopic{TopicID: t.TopicID}
-		for _, doomed := range t.Partitions {
-			if !p.deaf || p.codeLocked(doomed.Partition) == 0 {
-				delete(p.states, common.Partition{TopicID: t.TopicID, Index: doomed.Partition})
+		for _, partition := range t.Partitions {
+			if !p.failDeletes || p.codeLocked(partition.Partition) == 0 {
+				delete(p.states, common.Partition{TopicID: t.TopicID, Index: partition.Partition})
 			}
-			rt.Partitions = append(rt.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: doomed.Partition, ErrorCode: p.codeLocked(doomed.Partition)})
+			rt.Partitions = append(rt.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: partition.Partition, ErrorCode: p.codeLocked(partition.Partition)})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return resp
 }
 
-func everything(kafka.UUID) bool { return true }
+func allTopics(kafka.UUID) bool { return true }
 
-func TestAGroupLivesAsOnApacheKafka(t *testing.T) {
-	run(t, func(s *grouptest.Stage, p *persister) {
+func TestShareGroupLifecycleMatchesKafkaCapture(t *testing.T) {
+	run(t, func(s *grouptest.Harness, p *persister) {
 		id, err := kafka.ParseUUID("sa_d1WZ7Ts2HyLCThwcC2w")
 		s.Must(err)
 		s.Change(&metadata.TopicRecord{Name: "sa", TopicID: id})
 		s.Topic("sa", 1)
-		p.behave(2*time.Second, false, false) // Kafka had the state topic to create.
+		p.setFaults(2*time.Second, false, false) // In the capture, Kafka first had to create the state topic.
 		s.Capture("testdata/kafka.capture", "AssignmentTimestamp|HeartbeatIntervalMillis", func(c group.Client, req kmsg.Request) kmsg.Response {
 			switch ctx := s.T.Context(); req := req.(type) {
 			case *kmsg.ShareGroupHeartbeatRequest:
@@ -122,7 +122,7 @@ func TestAGroupLivesAsOnApacheKafka(t *testing.T) {
 			case *kmsg.AlterShareGroupOffsetsRequest:
 				_, err = s.AlterShareOffsets(ctx, req.GroupID, map[common.Partition]int64{{TopicID: id}: req.Topics[0].Partitions[0].StartOffset})
 			case *kmsg.DeleteShareGroupOffsetsRequest:
-				_, err = s.DeleteShareOffsets(ctx, req.GroupID, everything)
+				_, err = s.DeleteShareOffsets(ctx, req.GroupID, allTopics)
 			}
 			s.Must(err)
 			return nil
@@ -130,7 +130,7 @@ func TestAGroupLivesAsOnApacheKafka(t *testing.T) {
 	})
 }
 
-func TestAHugeSubscriptionDoesNotReachTheCoordinator(t *testing.T) {
+func TestValidateRejectsOversizedSubscription(t *testing.T) {
 	for n, want := range map[int]int16{50_000: 0, 50_001: kerr.InvalidRequest.Code} {
 		if err := share.Validate(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "a", SubscribedTopicNames: make([]string, n)}); protocol.Code(err) != want {
 			t.Errorf("%d topics: %v", n, err)
@@ -138,17 +138,17 @@ func TestAHugeSubscriptionDoesNotReachTheCoordinator(t *testing.T) {
 	}
 }
 
-// TestScripts knows, beside the directives of grouptest:
+// TestShareGroupScripts supports these directives in addition to those of package grouptest:
 //
-//	beat MEMBER epoch= [topics=()]
-//	persister [slow] [mute|deaf]   how it behaves from now on
-//	states                         what it has
-//	alter topic= offset=           of partition 0
+//	beat MEMBER epoch= [topics=()]                    send a heartbeat
+//	persister [slow] [fail-responses|fail-deletes]    set the persister's behavior
+//	states                                            print the persister's state
+//	alter topic= offset=                              reset the offset of partition 0
 //	delete-offsets
-func TestScripts(t *testing.T) {
+func TestShareGroupScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
-		run(t, func(s *grouptest.Stage, p *persister) {
-			told := func(o share.Outcome, err error) string {
+		run(t, func(s *grouptest.Harness, p *persister) {
+			errorName := func(o share.Outcome, err error) string {
 				return protocol.ErrorName(protocol.Code(cmp.Or(err, o.Err())))
 			}
 			s.Script(path, func(d *datadriven.TestData) (out string) {
@@ -156,7 +156,7 @@ func TestScripts(t *testing.T) {
 				case "beat":
 					return beat(s, d)
 				case "persister":
-					p.behave(map[bool]time.Duration{true: 10 * time.Second}[d.HasArg("slow")], d.HasArg("mute"), d.HasArg("deaf"))
+					p.setFaults(map[bool]time.Duration{true: 10 * time.Second}[d.HasArg("slow")], d.HasArg("fail-responses"), d.HasArg("fail-deletes"))
 				case "states":
 					states := p.stored()
 					for _, key := range slices.SortedFunc(maps.Keys(states), common.Partition.Compare) {
@@ -167,9 +167,9 @@ func TestScripts(t *testing.T) {
 					var offset int64
 					d.ScanArgs(s.T, "topic", &topic)
 					d.ScanArgs(s.T, "offset", &offset)
-					return told(s.AlterShareOffsets(s.T.Context(), "g", map[common.Partition]int64{{TopicID: cmp.Or(s.Image.Topic(topic), &metadata.Topic{}).ID}: offset}))
+					return errorName(s.AlterShareOffsets(s.T.Context(), "g", map[common.Partition]int64{{TopicID: cmp.Or(s.Image.Topic(topic), &metadata.Topic{}).ID}: offset}))
 				case "delete-offsets":
-					return told(s.DeleteShareOffsets(s.T.Context(), "g", everything))
+					return errorName(s.DeleteShareOffsets(s.T.Context(), "g", allTopics))
 				default:
 					d.Fatalf(s.T, "no such directive")
 				}
@@ -179,7 +179,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-func beat(s *grouptest.Stage, d *datadriven.TestData) string {
+func beat(s *grouptest.Harness, d *datadriven.TestData) string {
 	var epoch int
 	d.ScanArgs(s.T, "epoch", &epoch)
 	resp := s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, &kmsg.ShareGroupHeartbeatRequest{

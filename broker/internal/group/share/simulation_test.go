@@ -1,6 +1,7 @@
 package share_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -16,9 +17,10 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/grouptest"
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-var seeds = flag.Uint64("seeds", 40, "how many histories to simulate")
+var seeds = flag.Uint64("seeds", 0, "number of seeds to simulate; 0 selects the default of the test tier")
 
 var topics = []string{"a", "b", "c"}
 
@@ -26,30 +28,33 @@ type consumer struct {
 	id     string
 	epoch  int32
 	topics []string
-	// sure says that the coordinator has its subscription, and it the answer.
-	sure bool
-	has  []common.Partition
+	// inSync indicates that the coordinator has the consumer's subscription and that the consumer received the last
+	// response.
+	inSync bool
+	has    []common.Partition
 }
 
 type simulation struct {
-	*grouptest.Stage
+	*grouptest.Harness
 	*rand.Rand
 	persister *persister
 	consumers []*consumer
 	operators sync.WaitGroup
-	// epochs are those of the states that consumers were sent to, since the group was last empty.
+	// epochs holds the state epoch of each partition that was assigned since the group was last empty.
 	epochs map[common.Partition]int32
 }
 
-// TestSeeds lets consumers, operators and topics come and go while answers and writes are lost, the
-// share coordinator is slow or mute, and the group coordinator moves. Whatever is assigned has state, and
-// that is never made anew under a member; after healing every partition has a consumer and every
-// consumer a partition; a deleted group leaves no state.
+// TestSeeds simulates membership changes, operator requests and topic changes, with lost responses, failed writes, a
+// slow or failing share coordinator, and group coordinator failovers. It checks these properties:
+//
+//   - Every assigned partition has state, and that state is not re-initialized while the group has members.
+//   - After faults stop, every partition has a consumer and every consumer has a partition.
+//   - A deleted group leaves no state behind.
 func TestSeeds(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range cmp.Or(*seeds, testtier.Pick[uint64](10, 40)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			run(t, func(stage *grouptest.Stage, p *persister) {
-				s := &simulation{Stage: stage, Rand: rand.New(rand.NewPCG(seed, 0)), persister: p, epochs: map[common.Partition]int32{}}
+			run(t, func(h *grouptest.Harness, p *persister) {
+				s := &simulation{Harness: h, Rand: rand.New(rand.NewPCG(seed, 0)), persister: p, epochs: map[common.Partition]int32{}}
 				for i := range 1 + s.IntN(6) {
 					s.consumers = append(s.consumers, &consumer{id: fmt.Sprint(i), topics: topics[:1]})
 				}
@@ -58,7 +63,7 @@ func TestSeeds(t *testing.T) {
 					s.step()
 					s.checkStates()
 				}
-				s.heal()
+				s.stopFaults()
 				s.stopAll()
 				s.Must(kerr.ErrorForCode(s.DeleteGroups(s.T.Context(), []string{"g"})[0].ErrorCode))
 				for left := range p.stored() {
@@ -82,13 +87,13 @@ func (s *simulation) step() {
 	case n < 70:
 		time.Sleep(time.Duration(s.IntN(8000)) * time.Millisecond)
 	case n < 76:
-		c.topics, c.sure = topics[s.IntN(topic+1):topic+1], false
+		c.topics, c.inSync = topics[s.IntN(topic+1):topic+1], false
 	case n < 82:
 		s.Topic(topics[topic], 1+s.Int32N(6))
 	case n < 84:
 		s.DeleteTopic(topics[topic])
 	case n < 89:
-		s.persister.behave(time.Duration(s.IntN(3)*s.IntN(20))*time.Second, s.IntN(6) == 0, s.IntN(6) == 0)
+		s.persister.setFaults(time.Duration(s.IntN(3)*s.IntN(20))*time.Second, s.IntN(6) == 0, s.IntN(6) == 0)
 	case n < 92:
 		s.Log.FailAppends(kerr.NotEnoughReplicas)
 	case n < 96:
@@ -104,7 +109,7 @@ func (s *simulation) step() {
 			case n == 96:
 				service.DeleteGroups(ctx, []string{"g"})
 			case n == 97 || t == nil:
-				service.DeleteShareOffsets(ctx, "g", everything)
+				service.DeleteShareOffsets(ctx, "g", allTopics)
 			default:
 				service.AlterShareOffsets(ctx, "g", map[common.Partition]int64{{TopicID: t.ID}: 7})
 			}
@@ -122,20 +127,20 @@ func (s *simulation) stopAll() {
 
 func (s *simulation) beat(c *consumer, lost bool) {
 	req := &kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: c.id, MemberEpoch: c.epoch}
-	if !c.sure {
+	if !c.inSync {
 		req.SubscribedTopicNames = c.topics
 	}
-	if s.IntN(8) == 0 { // The connection breaks, and the client's lower layer sends the same again.
+	if s.IntN(8) == 0 { // Simulate a broken connection, after which the client resends the request.
 		s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, req)
 	}
 	resp := s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, req)
-	switch c.sure = false; {
+	switch c.inSync = false; {
 	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code:
 	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code, resp.ErrorCode == kerr.GroupIDNotFound.Code:
 		c.epoch, c.has = common.JoinEpoch, nil
 	default:
 		s.Must(kerr.ErrorForCode(resp.ErrorCode))
-		if c.epoch, c.sure = resp.MemberEpoch, true; resp.Assignment == nil {
+		if c.epoch, c.inSync = resp.MemberEpoch, true; resp.Assignment == nil {
 			return
 		}
 		c.has = nil
@@ -165,9 +170,9 @@ func (s *simulation) checkStates() {
 	}
 }
 
-func (s *simulation) heal() {
+func (s *simulation) stopFaults() {
 	s.Log.EndFailures()
-	s.persister.behave(0, false, false)
+	s.persister.setFaults(0, false, false)
 	s.operators.Wait()
 	for _, topic := range topics {
 		s.Topic(topic, 1)
@@ -192,6 +197,6 @@ func (s *simulation) heal() {
 		}
 	}
 	if !slices.Equal(common.NewAssignment(got), common.NewAssignment(want)) {
-		s.T.Fatalf("violation: not all is assigned: %+v", s.describe())
+		s.T.Fatalf("violation: some partitions are unassigned: %+v", s.describe())
 	}
 }

@@ -13,25 +13,26 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Job is what the share coordinator is to do for a group. Nobody changes it.
+// Job is a request to the share coordinator to initialize or delete a group's state. It is immutable.
 type Job struct {
 	Group      string
 	Partitions common.Assignment
-	// StartOffsets are where the partitions begin anew, in StateEpoch; -1 leaves that to
-	// share.auto.offset.reset. If it is nil their state is deleted.
+	// StartOffsets holds the start offset with which each partition is initialized in StateEpoch. With -1,
+	// share.auto.offset.reset determines the offset. If StartOffsets is nil, the job deletes the state.
 	StartOffsets map[common.Partition]int64
 	StateEpoch   int32
-	// Deadline is when it must be given up, since the next may begin.
+	// Deadline is the time by which the job must stop, because the next job may start then.
 	Deadline time.Time
 }
 
-// Outcome has an entry for each partition of a Job: nil, or why it may not have been done.
+// Outcome maps each partition of a Job to nil or to an error. After an error, the change may or may not have been
+// applied.
 type Outcome map[common.Partition]error
 
 // Err returns one of the errors, or nil.
 func (o Outcome) Err() error { return cmp.Or(slices.Collect(maps.Values(o))...) }
 
-// retryBackoff is the pause after an initialization that has failed.
+// retryBackoff is the delay after a failed initialization.
 const retryBackoff = time.Second
 
 func (g *Group) jobTimeout() time.Duration {
@@ -41,27 +42,28 @@ func (g *Group) jobTimeout() time.Duration {
 // Initialized returns the partitions that have state.
 func (g *Group) Initialized() common.Assignment { return flatten(g.state.Initialized) }
 
-// HasState reports whether the share coordinator may have anything of the group.
+// HasState reports whether the share coordinator may have any state for the group.
 func (g *Group) HasState() bool {
 	return len(g.state.Initializing)+len(g.state.Initialized)+len(g.state.Deleting) > 0
 }
 
-// initialize begins to make state for partitions that members wait for, unless another job runs.
+// initialize returns a job that initializes the state of newly subscribed partitions, or nil if another job is in
+// progress.
 func (g *Group) initialize(now time.Time, partitions common.Assignment) *Job {
 	if len(partitions) == 0 || now.Before(g.busyUntil) {
 		return nil
 	}
 	known, offsets := topicsOf(g.Initialized()), map[common.Partition]int64{}
 	for _, p := range partitions {
-		if offsets[p] = -1; known[p.TopicID] { // The topic has grown, and all of this is new to the group.
+		if offsets[p] = -1; known[p.TopicID] { // The partition was added to a topic that the group already reads, so start at offset 0.
 			offsets[p] = 0
 		}
 	}
 	return g.beginAt(now, offsets)
 }
 
-// AlterOffsets begins to put partitions at these offsets. The errors are NON_EMPTY_GROUP, and
-// COORDINATOR_LOAD_IN_PROGRESS while another job runs or if the shard does not know a topic.
+// AlterOffsets returns a job that resets partitions to the given offsets. It returns NON_EMPTY_GROUP if the group has
+// members, and COORDINATOR_LOAD_IN_PROGRESS if another job is in progress or the shard does not know a topic.
 func (g *Group) AlterOffsets(now time.Time, offsets map[common.Partition]int64) (*Job, error) {
 	if err := g.validateIdle(now); err != nil || len(offsets) == 0 {
 		return nil, err
@@ -74,37 +76,37 @@ func (g *Group) AlterOffsets(now time.Time, offsets map[common.Partition]int64) 
 	return g.beginAt(now, offsets), nil
 }
 
-// beginAt returns each job a state epoch of its own. An earlier one that arrives late is then fenced, and
-// this one is not taken for its repetition.
+// beginAt starts an initialization job with a new state epoch. The new epoch fences delayed earlier jobs, and prevents
+// this job from being treated as a duplicate of them.
 func (g *Group) beginAt(now time.Time, offsets map[common.Partition]int64) *Job {
 	if g.stateEpoch >= g.Epoch {
 		g.bump()
-		g.RestIfEmpty()
+		g.SyncEpochIfEmpty()
 	}
 	g.stateEpoch = g.Epoch
 	partitions := common.NewAssignment(slices.Collect(maps.Keys(offsets)))
-	revived := topicsOf(partitions)
-	deleting := slices.DeleteFunc(g.deleting(), func(p common.Partition) bool { return revived[p.TopicID] })
-	remains := without(g.deleting(), deleting) // Of a deletion that has failed: they stay named, for the next.
+	reinitialized := topicsOf(partitions)
+	deleting := slices.DeleteFunc(g.deleting(), func(p common.Partition) bool { return reinitialized[p.TopicID] })
+	remains := without(g.deleting(), deleting) // Keep the other partitions of a failed deletion in the record, so that the next deletion covers them.
 	g.writeState(union(flatten(g.state.Initializing), partitions, remains), g.Initialized(), deleting)
 	return g.begin(now, &Job{Partitions: partitions, StartOffsets: offsets, StateEpoch: g.Epoch})
 }
 
-// DeleteOffsets begins to delete the state of the chosen topics; there is no Job if they have none.
-// The errors are those of AlterOffsets.
+// DeleteOffsets returns a job that deletes the state of the chosen topics, or nil if they have no state. It returns the
+// same errors as AlterOffsets.
 func (g *Group) DeleteOffsets(now time.Time, chosen func(topicID kafka.UUID) bool) (*Job, error) {
 	if err := g.validateIdle(now); err != nil {
 		return nil, err
 	}
 	initializing, initialized, deleting := flatten(g.state.Initializing), g.Initialized(), g.deleting()
-	doomed := slices.DeleteFunc(union(initializing, initialized, deleting), func(p common.Partition) bool {
+	toDelete := slices.DeleteFunc(union(initializing, initialized, deleting), func(p common.Partition) bool {
 		return !chosen(p.TopicID) || g.Env.Image.TopicByID(p.TopicID) == nil
 	})
-	g.writeState(without(initializing, doomed), without(initialized, doomed), union(deleting, doomed))
-	if len(doomed) == 0 {
+	g.writeState(without(initializing, toDelete), without(initialized, toDelete), union(deleting, toDelete))
+	if len(toDelete) == 0 {
 		return nil, nil
 	}
-	return g.begin(now, &Job{Partitions: doomed}), nil
+	return g.begin(now, &Job{Partitions: toDelete}), nil
 }
 
 func (g *Group) validateIdle(now time.Time) error {
@@ -123,15 +125,16 @@ func (g *Group) begin(now time.Time, job *Job) *Job {
 	return job
 }
 
-// Abandon makes way for the next job, if nothing of this one was sent. It writes nothing.
+// Abandon allows the next job to start immediately. Call it only if no request of job is in flight. It writes no
+// records.
 func (g *Group) Abandon(job *Job) {
 	if g.job == job {
 		g.job, g.busyUntil = nil, time.Time{}
 	}
 }
 
-// Finish records what came of a job. If another job or another coordinator has taken over
-// the error is COORDINATOR_NOT_AVAILABLE.
+// Finish records the outcome of a job. It returns COORDINATOR_NOT_AVAILABLE if another job or another coordinator has
+// taken over.
 func (g *Group) Finish(now time.Time, job *Job, outcome Outcome) error {
 	if g.job != job {
 		return kerr.CoordinatorNotAvailable
@@ -139,7 +142,8 @@ func (g *Group) Finish(now time.Time, job *Job, outcome Outcome) error {
 	done := slices.DeleteFunc(slices.Clone(job.Partitions), func(p common.Partition) bool { return outcome[p] != nil })
 	failed, initializing := topicsOf(without(job.Partitions, done)), flatten(g.state.Initializing)
 	if job.StartOffsets != nil {
-		// A topic is done as a whole, or the rest of it would be taken for partitions that were added.
+		// Mark a topic as initialized only if all its partitions succeeded. Otherwise the failed partitions would later
+		// be treated as newly added and start at offset 0.
 		done = slices.DeleteFunc(done, func(p common.Partition) bool { return failed[p.TopicID] && job.StartOffsets[p] < 0 })
 		g.writeState(without(initializing, done), union(g.Initialized(), done), g.deleting())
 		g.busyUntil = now.Add(retryBackoff)
@@ -153,19 +157,20 @@ func (g *Group) Finish(now time.Time, job *Job, outcome Outcome) error {
 	return nil
 }
 
-// TopicsDeleted is common.Group's. The share coordinator drops their state by itself.
+// TopicsDeleted implements common.Group. It removes the topics from the group's records. The share coordinator deletes
+// their state on its own.
 func (g *Group) TopicsDeleted(time.Time, map[string]kafka.UUID) {
 	g.writeState(flatten(g.state.Initializing), g.Initialized(), g.deleting())
 }
 
 func (g *Group) writeState(initializing, initialized, deleting common.Assignment) {
-	if next := (&state{g.named(initializing), g.named(initialized), g.named(deleting)}); !common.Same(next, g.state) {
+	if next := (&state{g.withTopicNames(initializing), g.withTopicNames(initialized), g.withTopicNames(deleting)}); !common.Same(next, g.state) {
 		g.Write(stateType, "", next)
 	}
 }
 
-// named leaves out the topics that are no more.
-func (g *Group) named(partitions common.Assignment) (topics []stateTopic) {
+// withTopicNames groups partitions by topic, adds the topic names, and drops deleted topics.
+func (g *Group) withTopicNames(partitions common.Assignment) (topics []stateTopic) {
 	for id, indexes := range partitions.Topics() {
 		if topic := g.Env.Image.TopicByID(id); topic != nil {
 			topics = append(topics, stateTopic{id, topic.Name, indexes})

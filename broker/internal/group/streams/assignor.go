@@ -7,45 +7,46 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 )
 
-// worker is a member as the assignor sees it.
+// worker is the assignor's view of a member.
 type worker struct {
 	process *process
-	// zones are its values of the tags over which the copies of a task are spread.
+	// zones holds the member's values for the rack-aware assignment tags.
 	zones []string
-	// had is its last target, runs what it has now.
-	had, runs, gets tasks
-	// report is nil if it was not heard of since the group was loaded.
+	// previous is the member's previous target, running is its current assignment, and assigned is the new target.
+	previous, running, assigned tasks
+	// report is nil if the member has sent no heartbeat since the group was loaded.
 	report *report
 }
 
-// process is an instance of the application; its members are its threads.
+// process is an instance of the application. Each of its threads is a member.
 type process struct{ members, tasks int }
 
-// byLoad puts first whose process has the fewest tasks for each member, and in it who has.
+// byLoad orders workers by their process's tasks per member, and then by their own task count.
 func byLoad(a, b *worker) int {
-	return cmp.Or(cmp.Compare(a.process.tasks*b.process.members, b.process.tasks*a.process.members), cmp.Compare(len(a.gets), len(b.gets)))
+	return cmp.Or(cmp.Compare(a.process.tasks*b.process.members, b.process.tasks*a.process.members), cmp.Compare(len(a.assigned), len(b.assigned)))
 }
 
-// assignor is the one called "sticky". Members get equally many active tasks, and within that
-// a task goes where its state is.
+// assignor implements the "sticky" assignor. It balances active tasks evenly and, within that limit, places each task
+// where its state already is.
 type assignor struct {
 	workers []*worker
 	quota   common.Quota
-	// holders are who gets a task, the active one first; familiar who has had it, or has its state on disk.
-	holders, familiar map[task][]*worker
+	// holders lists the workers that are assigned each task, with the active one first. withState lists the workers
+	// that previously had the task or have its state on disk.
+	holders, withState map[task][]*worker
 }
 
-// assign sets what each of the workers, at least one, gets.
+// assign computes the assigned tasks of each worker. workers must not be empty.
 func assign(workers []*worker, l *layout, standbys int) *assignor {
-	a := &assignor{workers: workers, holders: map[task][]*worker{}, familiar: map[task][]*worker{}}
+	a := &assignor{workers: workers, holders: map[task][]*worker{}, withState: map[task][]*worker{}}
 	processes := map[*process]bool{}
 	for _, w := range workers {
 		processes[w.process] = true
-		for t := range w.had {
-			a.familiar[t] = append(a.familiar[t], w)
+		for t := range w.previous {
+			a.withState[t] = append(a.withState[t], w)
 		}
 		for t := range cmp.Or(w.report, &report{}).offsets {
-			a.familiar[t] = append(a.familiar[t], w)
+			a.withState[t] = append(a.withState[t], w)
 		}
 	}
 	all := l.all()
@@ -58,11 +59,11 @@ func assign(workers []*worker, l *layout, standbys int) *assignor {
 
 func (a *assignor) assignActive(all []task) {
 	a.quota = common.NewQuota(len(all), len(a.workers))
-	// Who has too many keeps some of each subtopology.
+	// Interleave the subtopologies, so that a member over its quota keeps some tasks of each.
 	mixed := slices.SortedStableFunc(slices.Values(all), func(t, u task) int { return cmp.Compare(t.partition, u.partition) })
 	for _, was := range []role{warmup, active, standby, ""} {
 		for _, t := range mixed {
-			a.offer(t, a.familiar[t], func(w *worker) bool { return w.had[t] == was })
+			a.offer(t, a.withState[t], func(w *worker) bool { return w.previous[t] == was })
 		}
 	}
 	for _, t := range all {
@@ -70,23 +71,24 @@ func (a *assignor) assignActive(all []task) {
 	}
 }
 
-// offer makes a task active, unless it is, on the least loaded of those who fit and have room.
+// offer makes an unassigned task active on the least loaded eligible worker that is within its quota.
 func (a *assignor) offer(t task, to []*worker, fits func(*worker) bool) {
 	if len(a.holders[t]) > 0 {
 		return
 	}
-	if w := first(to, func(w *worker) bool { return a.quota.Allows(len(w.gets)) && fits(w) }, byLoad); w != nil {
-		a.quota.Give(len(w.gets))
+	if w := first(to, func(w *worker) bool { return a.quota.Allows(len(w.assigned)) && fits(w) }, byLoad); w != nil {
+		a.quota.Give(len(w.assigned))
 		a.give(t, w, active)
 	}
 }
 
-// assignStandby prefers who has kept up with the state, then who has an old one on disk and fewer tasks than is fair.
+// assignStandby places the standby tasks. It prefers workers that previously had the task, and then workers that have
+// old state on disk and fewer than their fair share of tasks.
 //
-// Differs from Kafka: the copies of a task are spread over the values of streams.rack.aware.assignment.tags.
-// Kafka 4.4 asks members for these tags, but its assignor does not look at them.
+// Differs from Kafka: the copies of a task are spread over the values of streams.rack.aware.assignment.tags. Kafka 4.4
+// requires members to send these tags, but its assignor ignores them.
 func (a *assignor) assignStandby(stateful []task, standbys, fair int) {
-	familiar, anybody := func(t task) []*worker { return a.familiar[t] }, func(task) []*worker { return a.workers }
+	withState, allWorkers := func(t task) []*worker { return a.withState[t] }, func(task) []*worker { return a.workers }
 	fill := func(among func(task) []*worker, fits func(*worker, task) bool) {
 		for _, t := range stateful {
 			for len(a.holders[t]) <= standbys {
@@ -98,21 +100,21 @@ func (a *assignor) assignStandby(stateful []task, standbys, fair int) {
 			}
 		}
 	}
-	fill(familiar, func(w *worker, t task) bool { return w.had[t] != "" })
-	fill(familiar, func(w *worker, _ task) bool { return len(w.gets) < fair })
-	fill(anybody, func(*worker, task) bool { return true })
-	a.level(stateful, familiar)
-	a.level(stateful, anybody)
+	fill(withState, func(w *worker, t task) bool { return w.previous[t] != "" })
+	fill(withState, func(w *worker, _ task) bool { return len(w.assigned) < fair })
+	fill(allWorkers, func(*worker, task) bool { return true })
+	a.level(stateful, withState)
+	a.level(stateful, allWorkers)
 }
 
-// level moves standbys as long as one is better off elsewhere. Each move lessens the crowding, or else
-// the sum of the squares of the members' loads: so it ends, and the next assignment finds nothing to move.
+// level moves standby tasks until no move improves the placement. Each move reduces either the zone overlap or the sum
+// of the squared member loads. The loop therefore terminates, and the next assignment moves nothing.
 func (a *assignor) level(stateful []task, among func(task) []*worker) {
 	for moved := true; moved; {
 		moved = false
 		for _, t := range stateful {
 			for _, from := range slices.Clone(a.holders[t][1:]) {
-				a.takeBack(t, from)
+				a.unassign(t, from)
 				to := a.standbyFor(t, among(t), func(w *worker) bool { return a.byCost(t, w, from) < 0 })
 				a.give(t, cmp.Or(to, from), standby)
 				moved = moved || to != nil
@@ -121,18 +123,18 @@ func (a *assignor) level(stateful []task, among func(task) []*worker) {
 	}
 }
 
-// standbyFor returns the best of those who fit and whose process does not get the task, or nil.
+// standbyFor returns the best eligible worker whose process is not yet assigned the task, or nil.
 func (a *assignor) standbyFor(t task, among []*worker, fits func(*worker) bool) *worker {
 	return first(among, func(w *worker) bool { return fits(w) && a.holderIn(w.process, t) == nil },
 		func(v, w *worker) int { return cmp.Or(a.byCost(t, v, w), byLoad(v, w)) })
 }
 
 func (a *assignor) byCost(t task, v, w *worker) int {
-	return cmp.Or(cmp.Compare(a.crowding(t, v), a.crowding(t, w)), cmp.Compare(len(v.gets), len(w.gets)))
+	return cmp.Or(cmp.Compare(a.zoneOverlap(t, v), a.zoneOverlap(t, w)), cmp.Compare(len(v.assigned), len(w.assigned)))
 }
 
-// crowding counts how often a worker is in a zone with one who gets the task.
-func (a *assignor) crowding(t task, w *worker) (n int) {
+// zoneOverlap counts the tag values that a worker shares with the task's current holders.
+func (a *assignor) zoneOverlap(t task, w *worker) (n int) {
 	for i, zone := range w.zones {
 		for _, holder := range a.holders[t] {
 			if holder.zones[i] == zone {
@@ -148,17 +150,17 @@ func (a *assignor) holderIn(p *process, t task) *worker {
 }
 
 func (a *assignor) give(t task, w *worker, r role) {
-	w.gets[t], a.holders[t] = r, append(a.holders[t], w)
+	w.assigned[t], a.holders[t] = r, append(a.holders[t], w)
 	w.process.tasks++
 }
 
-func (a *assignor) takeBack(t task, w *worker) {
-	delete(w.gets, t)
+func (a *assignor) unassign(t task, w *worker) {
+	delete(w.assigned, t)
 	a.holders[t] = slices.DeleteFunc(a.holders[t], func(holder *worker) bool { return holder == w })
 	w.process.tasks--
 }
 
-// first returns the first in that order of those who fit, or nil.
+// first returns the eligible worker that sorts first in the given order, or nil.
 func first(workers []*worker, fits func(*worker) bool, order func(a, b *worker) int) (best *worker) {
 	for _, w := range workers {
 		if (best == nil || order(w, best) < 0) && fits(w) {

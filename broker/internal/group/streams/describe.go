@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Describe is the answer to StreamsGroupDescribe.
+// Describe returns the group's entry for a StreamsGroupDescribe response.
 func (g *Group) Describe() kmsg.StreamsGroupDescribeResponseGroup {
 	d := kmsg.NewStreamsGroupDescribeResponseGroup()
 	d.Group, d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.ID, g.State(), g.Epoch, g.AssignmentEpoch, new("sticky")
@@ -28,7 +28,7 @@ func (g *Group) Describe() kmsg.StreamsGroupDescribeResponseGroup {
 
 func (l *layout) describe(topics []kmsg.TopicInfo) []kmsg.TopicInfo {
 	topics = slices.SortedFunc(slices.Values(topics), func(a, b kmsg.TopicInfo) int { return strings.Compare(a.Topic, b.Topic) })
-	for i := 0; l.obstacle == nil && i < len(topics); i++ {
+	for i := 0; l.notReady == nil && i < len(topics); i++ {
 		topics[i].NumPartitions = l.wanted[topics[i].Topic]
 	}
 	return topics

@@ -1,16 +1,19 @@
-// Package streams is the protocol of streams groups (KIP-1071): the members of a Kafka Streams
-// application send their Topology, and the coordinator deals out its tasks.
+// Package streams implements streams groups (KIP-1071). The members of a Kafka Streams application send their Topology,
+// and the coordinator assigns its tasks.
 //
-// A task is one partition of all inputs of a subtopology. A layout says how many there are, which
-// internal topics they need, or why they cannot run. The assignor gives each task to one member
-// as active, and those with state to members of other processes as standby; a task that is to move may
-// first be a warm-up where it goes. Each member then reaches its target in steps: it gives up what it
-// must, and gets what others have given up.
+// A task processes one partition of every input topic of a subtopology. A layout holds the task counts and the required
+// internal topics, or the reason why the topology cannot run. The assignor makes each task active on one member, and
+// places standbys of stateful tasks on members of other processes. A task that must move may first run as a warm-up
+// task on its new member. Each member converges to its target assignment in steps. It first revokes tasks, and then
+// receives the tasks that other members have revoked.
 //
-// What always holds: no task is active on two members, and no two members of one process, who
-// share its directory, have the same task in whatever role. In a stable group every task is active.
+// Invariants:
 //
-// As in Kafka 4.4, a group's topology cannot change, and sources are no patterns.
+//   - No task is active on two members.
+//   - Two members of one process never have the same task in any role, because they share a state directory.
+//   - In a stable group, every task is active.
+//
+// As in Kafka 4.4, a group's topology cannot change, and source topics cannot be regular expressions.
 //
 // In Apache Kafka: StreamsGroup, InternalTopicManager, StickyTaskAssignor, CurrentAssignmentBuilder.
 package streams

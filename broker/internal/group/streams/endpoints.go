@@ -12,18 +12,20 @@ type (
 	servedStandby = kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition
 )
 
-// listing is what one member serves, and what that was worked out from. In a rebalance every
-// heartbeat asks for those of all members, of which few have changed. Answers share its slices.
+// listing caches the partitions that one member serves, together with the inputs they were computed from. During a
+// rebalance every heartbeat needs the listings of all members, and few of them change. Responses share the cached
+// slices.
 type listing struct {
 	served
 	current *current
 	layout  *layout
 }
 
-// endpoints tells a member, for interactive queries, where each partition is read. Its own come last, as in Kafka.
-func (g *Group) endpoints(asking string) []served {
+// endpoints returns the partitions that each member's endpoint serves, for interactive queries. As in Kafka, the
+// requesting member comes last.
+func (g *Group) endpoints(requester string) []served {
 	list := []served{}
-	for _, id := range append(slices.DeleteFunc(g.MemberIDs(), func(id string) bool { return id == asking }), asking) {
+	for _, id := range append(slices.DeleteFunc(g.MemberIDs(), func(id string) bool { return id == requester }), requester) {
 		e := g.Members[id].UserEndpoint
 		if e == nil {
 			continue

@@ -15,38 +15,39 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// delayTimer ends the time in which the first members of a group wait for the others.
+// delayTimer ends the initial rebalance delay.
 const delayTimer = common.OwnTimers + 8
 
-// Group is a streams group. It belongs to its shard.
+// Group is the coordinator's state for one streams group. It is not safe for concurrent use.
 type Group struct {
 	common.Base[*member, tasks, *current]
 	metadata *groupMetadata
 	topology *topology
-	// claims counts who has each. It is more than one only while a compacted log is replayed.
+	// claims counts the members that hold each claim. A count exceeds one only while a compacted log is being replayed.
 	claims map[claim]int
 
-	// The rest is not in the log.
+	// The remaining fields are soft state and are not stored in the log.
 	reports  map[string]*report
 	listings map[string]listing
-	// gathering says that the delayTimer has yet to fire.
-	gathering bool
-	// shutdownBy is the member that has asked all to stop.
+	// inInitialDelay is set until the delayTimer fires.
+	inInitialDelay bool
+	// shutdownBy is the member that requested a shutdown of the application.
 	shutdownBy string
-	// endpointEpoch rises with the next heartbeat after endpointsMoved.
+	// endpointEpoch is incremented by the first heartbeat after endpointsMoved is set.
 	endpointEpoch  int32
 	endpointsMoved bool
 }
 
-// topology is the group's, with what follows from it.
+// topology is the group's Topology with the data derived from it.
 type topology struct {
 	Topology
 	stored bool
-	// required are the topics that must exist; inputs are by subtopology, and readers is the reverse.
+	// required lists the topics that must exist. inputs maps a subtopology to its input topics, and readers maps an
+	// input topic to its subtopology.
 	required []string
 	inputs   map[string][]string
 	readers  map[string]string
-	// layout is for the topics with that hash.
+	// layout is the cached layout for the topic metadata identified by hash.
 	layout *layout
 	hash   int64
 }
@@ -58,7 +59,7 @@ func newGroup(k *common.Kind, id string, env *common.Env) common.Group {
 	}
 }
 
-// Replay is common.Group's.
+// Replay implements common.Group.
 func (g *Group) Replay(r common.Record) {
 	switch j := g.Env.Journal; r.Type {
 	case metadataType:
@@ -91,7 +92,7 @@ func (g *Group) Replay(r common.Record) {
 	}
 }
 
-// Loaded is common.Group's.
+// Loaded implements common.Group.
 func (g *Group) Loaded(now time.Time) {
 	for _, id := range g.MemberIDs() {
 		g.SetTimer(common.SessionTimer, id, now, g.Config().StreamsSessionTimeout)
@@ -99,7 +100,8 @@ func (g *Group) Loaded(now time.Time) {
 			g.awaitRevocation(now, id)
 		}
 	}
-	// Counting from 0 again would meet numbers that members have from the coordinator before.
+	// Derive the epoch from the clock. Restarting at 0 could repeat an epoch that members received from the previous
+	// coordinator.
 	g.endpointEpoch = int32(now.UnixMilli() % (1 << 30))
 	g.NoteState(now, g.State(), "its coordinator has moved")
 }
@@ -124,11 +126,11 @@ func (g *Group) layout() *layout {
 	return g.topology.layout
 }
 
-// refresh begins a group epoch if there is a reason, or if it finds one.
+// refresh bumps the group epoch if reason is not empty, or if the topics or the configuration have changed.
 func (g *Group) refresh(now time.Time, reason string) {
 	config, next := g.Config(), *g.metadata
 	next.MetadataHash, next.ValidatedTopologyEpoch = g.Hash(), noTopologyEpoch
-	if g.layout().obstacle == nil {
+	if g.layout().notReady == nil {
 		next.ValidatedTopologyEpoch = g.topology.Epoch
 	}
 	next.AssignmentConfigs = map[string]string{"num.standby.replicas": strconv.Itoa(config.StreamsNumStandbyReplicas)}
@@ -153,11 +155,12 @@ func (g *Group) bump(now time.Time, next groupMetadata, reason string) {
 	g.NoteState(now, g.State(), reason)
 }
 
-// assign computes the target if it is behind, or says why not yet.
+// assign computes a new target assignment if the current one is outdated. If the computation is delayed, it returns a
+// status with the reason.
 func (g *Group) assign(now time.Time) (delayed *Status) {
 	config := g.Config()
 	switch {
-	case g.gathering:
+	case g.inInitialDelay:
 		return status(AssignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
 	case g.Epoch <= g.AssignmentEpoch:
 		return nil
@@ -171,12 +174,12 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 		if processes[m.ProcessID] == nil {
 			processes[m.ProcessID] = &process{}
 		}
-		w := &worker{process: processes[m.ProcessID], had: g.Targets[id], runs: g.current(id).Assigned, gets: tasks{}, report: g.reports[id]}
+		w := &worker{process: processes[m.ProcessID], previous: g.Targets[id], running: g.current(id).Assigned, assigned: tasks{}, report: g.reports[id]}
 		w.process.members++
 		for _, tag := range config.StreamsRackAwareAssignmentTags {
 			w.zones = append(w.zones, m.ClientTags[tag])
 		}
-		workers, gets[id] = append(workers, w), w.gets
+		workers, gets[id] = append(workers, w), w.assigned
 	}
 	a := assign(workers, g.layout(), config.StreamsNumStandbyReplicas)
 	if budget := g.warmups(); budget > 0 {
@@ -186,12 +189,13 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 	return nil
 }
 
-// Expire is common.Group's.
+// Expire implements common.Group.
 func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	switch id := key.Member; {
-	case key.Kind == delayTimer && g.gathering:
-		// Once only: if this cannot be stored the next heartbeat tries again, and its member hears why not.
-		if g.gathering = false; g.Size() > 0 {
+	case key.Kind == delayTimer && g.inInitialDelay:
+		// The timer is not retried. If the assignment cannot be stored, the next heartbeat tries again and reports the
+		// error to its member.
+		if g.inInitialDelay = false; g.Size() > 0 {
 			g.refresh(now, "")
 			g.assign(now)
 		}
@@ -200,31 +204,31 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 		g.Env.Logger.Info("Removed a member whose session has expired", "group", g.ID, "member", id)
 		g.remove(now, id, observed.SessionEnded)
 	case key.Kind == common.RebalanceTimer && len(g.current(id).PendingRevocation) > 0:
-		g.Env.Logger.Info("Removed a member that has not given up its tasks within max.poll.interval.ms", "group", g.ID, "member", id)
+		g.Env.Logger.Info("Removed a member that did not revoke its tasks within max.poll.interval.ms", "group", g.ID, "member", id)
 		g.remove(now, id, observed.TooLate)
 	}
 }
 
-func (g *Group) remove(now time.Time, id string, why observed.Kind) {
-	g.note(now, why, id)
+func (g *Group) remove(now time.Time, id string, event observed.Kind) {
+	g.recordEvent(now, event, id)
 	g.endpointsMoved = g.endpointsMoved || g.Members[id].UserEndpoint != nil
 	g.WriteRemoval(id)
-	g.forgetStrangers()
-	g.bump(now, *g.metadata, "a member "+string(why))
-	g.RestIfEmpty()
+	g.pruneSoftState()
+	g.bump(now, *g.metadata, "a member "+string(event))
+	g.SyncEpochIfEmpty()
 }
 
-// forgetStrangers drops what is known of those who have left, were replaced, or could not be stored.
-func (g *Group) forgetStrangers() {
+// pruneSoftState drops the soft state of members that have left, were replaced, or could not be stored.
+func (g *Group) pruneSoftState() {
 	maps.DeleteFunc(g.reports, func(id string, _ *report) bool { return g.Members[id] == nil })
 	maps.DeleteFunc(g.listings, func(id string, _ listing) bool { return g.Members[id] == nil })
 }
 
-func (g *Group) note(now time.Time, event observed.Kind, id string) {
+func (g *Group) recordEvent(now time.Time, event observed.Kind, id string) {
 	g.History.Note(now, event, observed.NewClient(g.Members[id].ClientID, g.Members[id].ClientHost), "")
 }
 
-// State is common.Group's.
+// State implements common.Group.
 func (g *Group) State() string {
 	switch {
 	case g.Size() == 0:
@@ -242,21 +246,22 @@ func (g *Group) State() string {
 	return "Stable"
 }
 
-// Subscribed is common.Group's: the topology outlasts its members, and has changelogs too.
+// Subscribed implements common.Group. It considers only input topics, not changelogs. It returns false for an empty
+// group, although the topology is still stored.
 func (g *Group) Subscribed(topic string) bool {
 	_, read := g.topology.readers[topic]
 	return read && g.Size() > 0
 }
 
-// Observe is common.Group's.
+// Observe implements common.Group.
 func (g *Group) Observe(now time.Time) observed.Group {
 	o := g.Base.Observe(now)
 	o.Topics = slices.DeleteFunc(slices.Clone(o.Topics), func(topic string) bool { return !g.Subscribed(topic) })
 	return o
 }
 
-// ValidateCommit is common.Group's. An older member epoch will do for tasks that the member has had
-// ever since: a transaction must not fail only because a heartbeat has overtaken it.
+// ValidateCommit implements common.Group. It accepts an older member epoch for tasks that the member has owned since
+// that epoch, so that a transaction does not fail just because a heartbeat overtook its commit.
 func (g *Group) ValidateCommit(commit common.Commit) error {
 	_, err := g.Member(commit.MemberID)
 	c := g.current(commit.MemberID)
@@ -279,7 +284,7 @@ func (g *Group) ValidateCommit(commit common.Commit) error {
 	return nil
 }
 
-// ValidateFetch is common.Group's.
+// ValidateFetch implements common.Group.
 func (g *Group) ValidateFetch(memberID string, memberEpoch int32) error {
 	_, err := g.Member(memberID)
 	if err == nil && memberEpoch != g.current(memberID).MemberEpoch {
@@ -288,5 +293,5 @@ func (g *Group) ValidateFetch(memberID string, memberEpoch int32) error {
 	return err
 }
 
-// Tombstones is common.Group's.
+// Tombstones implements common.Group.
 func (g *Group) Tombstones() []common.Record { return g.TombstonesWith(metadataType, topologyType) }

@@ -20,17 +20,19 @@ type (
 	response = kmsg.StreamsGroupHeartbeatResponse
 )
 
-// Bounds of what the coordinator walks while other groups wait.
+// These limits bound the work for one heartbeat, which blocks other groups.
 const (
-	// maxListed is for the tasks and offsets of one heartbeat.
+	// maxListed limits the tasks and offsets in one heartbeat.
 	maxListed = 200_000
-	// maxTags is for a member's, which are compared at each heartbeat. Kafka Streams allows 5.
+	// maxTags limits a member's client tags, which are compared on every heartbeat. Kafka Streams allows 5.
 	maxTags = 100
-	// maxIDSize is for those of subtopologies and processes, which are hashed for each task. Kafka Streams has numbers and UUIDs.
+	// maxIDSize limits the bytes of subtopology and process IDs, which are hashed for each task. Kafka Streams uses
+	// numbers and UUIDs.
 	maxIDSize = 255
 )
 
-// Validate refuses, with INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY, a heartbeat that no group would take.
+// Validate returns INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY if a heartbeat is invalid regardless of the group's
+// state.
 func Validate(req *request) error {
 	if err := common.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
 		return err
@@ -40,29 +42,29 @@ func Validate(req *request) error {
 	for _, ids := range lists {
 		listed, idSize = listed+1+len(ids.Partitions), max(idSize, len(ids.SubtopologyID))
 	}
-	switch joins, silent := req.MemberEpoch == common.JoinEpoch, req.ActiveTasks == nil; {
+	switch joins, tasksOmitted := req.MemberEpoch == common.JoinEpoch, req.ActiveTasks == nil; {
 	case req.MemberEpoch < common.AwayEpoch:
-		return common.Invalid("The member epoch is %d; there is none below -2.", req.MemberEpoch)
+		return common.Invalid("The member epoch is %d, but must be at least -2.", req.MemberEpoch)
 	case req.MemberEpoch == common.AwayEpoch && req.InstanceID == nil:
-		return common.Invalid("Only a member with an instance id can leave for a while.")
-	case silent != (req.StandbyTasks == nil) || silent != (req.WarmupTasks == nil):
-		return common.Invalid("Active, standby and warm-up tasks are told together or not at all.")
+		return common.Invalid("Only a member with an instance id can leave temporarily.")
+	case tasksOmitted != (req.StandbyTasks == nil) || tasksOmitted != (req.WarmupTasks == nil):
+		return common.Invalid("Active, standby and warm-up tasks must be either all null or all non-null.")
 	case listed > maxListed:
-		return common.Invalid("A heartbeat may list %d tasks and offsets; start more instances.", maxListed)
+		return common.Invalid("A heartbeat may list at most %d tasks and offsets; start more instances.", maxListed)
 	case len(req.ClientTags) > maxTags || idSize > maxIDSize:
-		return common.Invalid("A member may have %d tags, and the ids of its process and its subtopologies %d bytes each.", maxTags, maxIDSize)
+		return common.Invalid("A member may have at most %d tags, and its process and subtopology ids may have at most %d bytes each.", maxTags, maxIDSize)
 	case joins != (req.Topology != nil):
-		return common.Invalid("A member sends its topology when it joins, and only then.")
+		return common.Invalid("A member must send its topology when it joins, and must not send it at any other time.")
 	case !joins:
 		return nil
-	case req.RebalanceTimeoutMillis == -1 || silent || len(lists) > 0:
+	case req.RebalanceTimeoutMillis == -1 || tasksOmitted || len(lists) > 0:
 		return common.Invalid("A member that joins must send its rebalance timeout, and empty lists of tasks.")
 	}
 	return validateTopology(req.Topology)
 }
 
-// Heartbeat decides on a valid request and fills in resp. It gives the internal topics that the
-// group waits for, in a slice that nobody may change.
+// Heartbeat handles a validated request and fills in resp. It returns the internal topics that must be created. The
+// caller must not modify the slice.
 func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *request, resp *response) (missing []kmsg.CreateTopicsRequestTopic, err error) {
 	id, has, wasEmpty, isNew := req.MemberID, owned(req), g.Size() == 0, !g.topology.stored
 	if err := g.admit(now, req, has); err != nil {
@@ -73,7 +75,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	}
 	if req.ShutdownApplication && g.shutdownBy == "" {
 		g.shutdownBy = id
-		g.Env.Logger.Warn("A member has asked its whole application to shut down", "group", g.ID, "member", id, "hint", "see the log of that member")
+		g.Env.Logger.Warn("A member requested a shutdown of its streams application", "group", g.ID, "member", id, "hint", "see the log of that member")
 	}
 	resp.MemberID, resp.MemberEpoch, resp.Status = id, req.MemberEpoch, []Status{}
 	if req.MemberEpoch < 0 {
@@ -87,16 +89,16 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	}
 	config, before := g.Config(), g.current(id)
 	if g.reports[id] == nil {
-		g.forgetStrangers()
+		g.pruneSoftState()
 		g.reports[id] = &report{warming: map[task]time.Time{}}
 	}
-	g.reports[id].hear(now, req, g.layout(), before.Assigned)
+	g.reports[id].update(now, req, g.layout(), before.Assigned)
 	if g.Epoch == g.AssignmentEpoch && g.warmedUp(now, id) {
 		reason = "a warm-up task has caught up"
 	}
 	g.refresh(now, reason)
 	if delay := config.StreamsInitialRebalanceDelay; wasEmpty && delay > 0 {
-		g.gathering = true
+		g.inInitialDelay = true
 		g.SetTimer(delayTimer, "", now, delay)
 	}
 	resp.Status = g.statuses(req, g.assign(now))
@@ -107,8 +109,9 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	changed := before != after && !maps.Equal(before.Assigned, after.Assigned)
 	resp.MemberEpoch, resp.HeartbeatIntervalMillis = after.MemberEpoch, int32(config.StreamsHeartbeatInterval.Milliseconds())
 	resp.TaskOffsetIntervalMillis, resp.AcceptableRecoveryLag = int32(config.StreamsTaskOffsetInterval.Milliseconds()), config.StreamsAcceptableRecoveryLag
-	// Differs from Kafka: a member of a streams group that reports other tasks than it is to have is told them again.
-	// Kafka tells them once; if that answer is lost, nobody runs them until the next rebalance.
+	// Differs from Kafka: a streams group member whose reported tasks differ from its assignment receives the
+	// assignment again. Kafka sends it only once, so if that response is lost, the tasks do not run until the next
+	// rebalance.
 	if changed || req.MemberEpoch == common.JoinEpoch || has != nil && !maps.Equal(has, after.Assigned) {
 		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = after.Assigned.ids(active), after.Assigned.ids(standby), after.Assigned.ids(warmup)
 	}
@@ -121,7 +124,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	return g.layout().missing, nil
 }
 
-// admit has all the reasons to refuse a heartbeat. It puts a static member that is back in its old place.
+// admit performs all checks that can reject a heartbeat. It also restores the assignment of a returning static member.
 func (g *Group) admit(now time.Time, req *request, has tasks) error {
 	holder := g.holderOf(req)
 	if req.MemberEpoch == common.JoinEpoch {
@@ -136,14 +139,14 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 	case unknown != nil || req.MemberEpoch < 0:
 		return unknown
 	case req.MemberEpoch == c.MemberEpoch:
-	case req.MemberEpoch == c.PreviousMemberEpoch && req.MemberEpoch < c.MemberEpoch && has != nil && has.within(c.Assigned): // An answer was lost.
+	case req.MemberEpoch == c.PreviousMemberEpoch && req.MemberEpoch < c.MemberEpoch && has != nil && has.within(c.Assigned): // The member missed the last response.
 	default:
 		return g.Fenced(req.MemberEpoch, c.MemberEpoch)
 	}
 	c, l := g.current(req.MemberID), g.layout()
 	for t := range has {
-		// It may have been given a task of a topic that was made anew, and smaller, since.
-		if l.obstacle == nil && !l.has(t) && c.Assigned[t] == "" && c.PendingRevocation[t] == "" {
+		// Allow a task that was assigned before its topic was re-created with fewer partitions.
+		if l.notReady == nil && !l.has(t) && c.Assigned[t] == "" && c.PendingRevocation[t] == "" {
 			return common.Invalid("The topology has no task %s.", t)
 		}
 	}
@@ -163,9 +166,10 @@ func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 		return kafka.Errorf(kerr.UnreleasedInstanceID, "Member %s still has instance id %s; it must leave, or its session expire.", holder, *req.InstanceID)
 	}
 	m, target, c := g.Members[holder], g.Targets[holder], *g.current(holder)
-	g.note(now, observed.Restarted, holder)
+	g.recordEvent(now, observed.Restarted, holder)
 	g.WriteRemoval(holder)
-	// If it is in another process now, a thread that has come before it may have the directory of one of its tasks.
+	// If the member has moved to another process, drop the tasks whose state directories another thread of that process
+	// already uses.
 	c.MemberEpoch, c.PreviousMemberEpoch, c.Assigned = common.JoinEpoch, common.JoinEpoch, maps.Clone(c.Assigned)
 	maps.DeleteFunc(c.Assigned, func(t task, _ role) bool {
 		return g.claims[claim{task: t, processID: *cmp.Or(req.ProcessID, &m.ProcessID)}] > 0
@@ -209,7 +213,7 @@ func (g *Group) leave(now time.Time, req *request) {
 	g.Write(currentType, req.MemberID, &c)
 }
 
-// update stores what a member says of itself, and gives the reason for a new group epoch if that is one.
+// update stores a member's metadata. It returns the reason for bumping the group epoch, or "" if no bump is needed.
 func (g *Group) update(now time.Time, clientID, clientHost string, req *request) (reason string) {
 	known := g.Members[req.MemberID]
 	old := cmp.Or(known, &member{})
@@ -241,13 +245,14 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *request)
 	case known == nil:
 		event = observed.Joined
 	case req.InstanceID != nil && m.ProcessID == old.ProcessID && m.TopologyEpoch == old.TopologyEpoch && equal(m.RackID, old.RackID) && maps.Equal(m.ClientTags, old.ClientTags):
-		return "" // A static member may come back from another address.
+		return "" // A static member may return from a different address without causing a rebalance.
 	}
-	g.note(now, event, req.MemberID)
+	g.recordEvent(now, event, req.MemberID)
 	return "a member " + string(event)
 }
 
-// statuses is never nil, which would mean that they are as before.
+// statuses returns the statuses for a response. The result is never nil, because nil would mean that they are
+// unchanged.
 func (g *Group) statuses(req *request, delayed *Status) []Status {
 	list, m := []Status{}, g.Members[req.MemberID]
 	add := func(s *Status) {
@@ -259,16 +264,16 @@ func (g *Group) statuses(req *request, delayed *Status) []Status {
 		add(status(StaleTopology, "This instance has topology epoch %d and the group %d; upgrade it.", m.TopologyEpoch, g.topology.Epoch))
 	}
 	add(delayed)
-	add(g.layout().obstacle)
+	add(g.layout().notReady)
 	if g.shutdownBy != "" {
-		add(status(ShutdownApplication, "Member %s has asked the whole application to shut down; its log says why.", g.shutdownBy))
+		add(status(ShutdownApplication, "Member %s requested a shutdown of the application; see its log for the reason.", g.shutdownBy))
 	}
-	lacking := slices.DeleteFunc(slices.Clone(g.Config().StreamsRackAwareAssignmentTags), func(tag string) bool {
+	missingTags := slices.DeleteFunc(slices.Clone(g.Config().StreamsRackAwareAssignmentTags), func(tag string) bool {
 		_, has := m.ClientTags[tag]
 		return has
 	})
-	if len(lacking) > 0 && req.Version >= 1 {
-		add(status(MissingClientTags, "The group spreads standby tasks by tags that this instance lacks; set client.tag.%s.", strings.Join(lacking, ", client.tag.")))
+	if len(missingTags) > 0 && req.Version >= 1 {
+		add(status(MissingClientTags, "The group spreads standby tasks by tags that this instance does not have; set client.tag.%s.", strings.Join(missingTags, ", client.tag.")))
 	}
 	return list
 }

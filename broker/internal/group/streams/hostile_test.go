@@ -22,13 +22,13 @@ func join(id string, subtopologies ...subtopology) *kmsg.StreamsGroupHeartbeatRe
 	return req
 }
 
-func TestWhatWouldKeepOtherGroupsWaitingIsRefused(t *testing.T) {
+func TestValidateRejectsOversizedHeartbeats(t *testing.T) {
 	type request = kmsg.StreamsGroupHeartbeatRequest
 	long := strings.Repeat("x", math.MaxInt16)
 	for name, change := range map[string]func(*request, *subtopology){
-		"a long id of a subtopology": func(_ *request, s *subtopology) { s.SubtopologyID = long },
-		"a long id of a process":     func(r *request, _ *subtopology) { r.ProcessID = &long },
-		"a long id of a task": func(r *request, _ *subtopology) {
+		"long subtopology ID": func(_ *request, s *subtopology) { s.SubtopologyID = long },
+		"long process ID":     func(r *request, _ *subtopology) { r.ProcessID = &long },
+		"long task ID": func(r *request, _ *subtopology) {
 			r.MemberEpoch, r.Topology, r.ActiveTasks = 1, nil, []kmsg.TaskIDs{{SubtopologyID: long}}
 		},
 		"many tags": func(r *request, _ *subtopology) {
@@ -46,37 +46,38 @@ func TestWhatWouldKeepOtherGroupsWaitingIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if change(req, &req.Topology.Subtopologies[0]); streams.Validate(req) == nil {
-			t.Errorf("%s: it is taken", name)
+			t.Errorf("%s: the request was accepted, want an error", name)
 		}
 	}
 }
 
-func TestMembersLearnThatTheirAssignmentCannotBeStored(t *testing.T) {
-	grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(s *grouptest.Stage) {
+func TestHeartbeatReportsAssignmentTooLargeToStore(t *testing.T) {
+	grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(s *grouptest.Harness) {
 		s.Topic("x", 300)
 		s.Log.SetMaxBatchSize(1000)
 		resp, _ := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, join("a", subtopology{SourceTopics: []string{"x"}}))
 		time.Sleep(5 * time.Second)
-		told := showAnswer(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, heartbeat("a", resp.MemberEpoch, "", nil)))
-		if !strings.Contains(told, "max.message.bytes") {
-			s.T.Errorf("the member is told %s", told)
+		got := showResponse(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, heartbeat("a", resp.MemberEpoch, "", nil)))
+		if !strings.Contains(got, "max.message.bytes") {
+			s.T.Errorf("got response %s, want an error that mentions max.message.bytes", got)
 		}
 	})
 }
 
-// FuzzTopology wires a few topics in any way: in circles, as source and changelog at once, joined with what is not
-// there. Such a topology is refused, or its group says why it waits, or it runs; and a new coordinator agrees.
+// FuzzTopology connects a few topics arbitrarily, including cycles, a topic that is both source and changelog, and
+// joins with missing topics. Each topology must be rejected, report why it is not ready, or run. The state must be the
+// same after a failover.
 func FuzzTopology(f *testing.F) {
 	for _, seed := range []string{"<0>4;~4=5", "<0~4>4=4", "<0=0=1", "<0=4;<1=4", "~4#3>5;~5>4", "<0<1j0j1", "<0j7", "<0~4>4j0k0k0", "~4#0=5", "~4#1=5", "<0>1;~1=0", ";", ""} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, wiring string) {
 		options := grouptest.Options{Kind: streams.Kind, Settings: []string{"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"}}
-		grouptest.Run(t, options, func(s *grouptest.Stage) {
+		grouptest.Run(t, options, func(s *grouptest.Harness) {
 			for i := range int32(4) {
 				s.Topic(fmt.Sprint("t", i), 1+i%3)
 			}
-			req := join("a", wire(wiring)...)
+			req := join("a", parseWiring(wiring)...)
 			resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, req)
 			if resp.ErrorCode == kerr.StreamsInvalidTopology.Code {
 				return
@@ -90,14 +91,15 @@ func FuzzTopology(f *testing.F) {
 			s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, req)
 			runs := before.State == "Stable" && len(resp.ActiveTasks) == len(req.Topology.Subtopologies)
 			if after := describe(s); resp.ErrorCode != 0 || missing != nil || runs == (len(resp.Status) > 0) || showGroup(after) != showGroup(before) {
-				s.T.Errorf("%s\n%s\nand after a failover %s", showAnswer(resp, missing), showGroup(before), showGroup(after))
+				s.T.Errorf("%s\n%s\nand after a failover %s", showResponse(resp, missing), showGroup(before), showGroup(after))
 			}
 		})
 	})
 }
 
-// wire reads subtopologies between semicolons: signs, each with the digit of a topic, an index or a size.
-func wire(wiring string) (all []subtopology) {
+// parseWiring parses subtopologies separated by semicolons. Each is a sequence of operators, each followed by a digit
+// that selects a topic, an index or a partition count.
+func parseWiring(wiring string) (all []subtopology) {
 	for text := range strings.SplitSeq(wiring, ";") {
 		s, joined := subtopology{SubtopologyID: fmt.Sprint(len(all))}, copartition{}
 		for i := 1; i < len(text); i++ {

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Status tells a member why it has no tasks, or what else it must know.
+// Status reports a condition to a member, such as the reason why it has no tasks.
 type Status = kmsg.StreamsGroupHeartbeatResponseStatus
 
 // The codes of a Status.
@@ -28,47 +28,48 @@ func status(code int8, format string, args ...any) *Status {
 	return &Status{StatusCode: code, StatusDetail: fmt.Sprintf(format, args...)}
 }
 
-// layout is a topology laid over the topics that there are (Kafka's ConfiguredTopology). It does not change.
+// layout is a topology resolved against the existing topics (ConfiguredTopology in Kafka). It is immutable.
 type layout struct {
-	// partitions has the topics that exist, wanted the internal ones as they must be.
+	// partitions holds the partition counts of the existing topics, and wanted holds the required counts of the
+	// internal topics.
 	partitions, wanted map[string]int32
-	// tasks counts those of each subtopology, unless there is an obstacle.
+	// tasks holds the task count of each subtopology. It is nil if notReady is set.
 	tasks    map[string]int32
 	stateful map[string]bool
-	// obstacle is why the topology cannot run, or nil.
-	obstacle *Status
+	// notReady is the reason why the topology cannot run, or nil.
+	notReady *Status
 	// missing are the internal topics to be created.
 	missing []kmsg.CreateTopicsRequestTopic
 }
 
-// layOut takes a valid topology, and the number of partitions of those of its topics that exist.
+// layOut computes the layout of a valid topology from the partition counts of its existing topics.
 func layOut(t *Topology, partitions map[string]int32) *layout {
 	l := &layout{partitions: partitions, tasks: map[string]int32{}, stateful: map[string]bool{}}
-	if l.obstacle = l.fit(inKafkasOrder(t.Subtopologies)); l.obstacle != nil {
+	if l.notReady = l.fit(inKafkaOrder(t.Subtopologies)); l.notReady != nil {
 		l.tasks = nil
 	}
 	return l
 }
 
-func (l *layout) fit(subtopologies []subtopology) (obstacle *Status) {
+func (l *layout) fit(subtopologies []subtopology) (notReady *Status) {
 	var absent []string
 	for _, s := range subtopologies {
 		absent = append(absent, s.SourceTopics...)
 	}
 	if absent = slices.DeleteFunc(absent, func(topic string) bool { return l.partitions[topic] > 0 }); len(absent) > 0 {
-		return status(MissingSourceTopics, "Source topics %s are missing.", some(absent))
+		return status(MissingSourceTopics, "Source topics %s are missing.", abbreviate(absent))
 	}
-	l.wanted = repartitionCounts(subtopologies, l.width)
+	l.wanted = repartitionCounts(subtopologies, l.partitionCount)
 	internal := map[string]kmsg.TopicInfo{}
 	for _, s := range subtopologies {
 		for _, c := range s.CopartitionGroups {
-			if obstacle := l.copartition(&s, c); obstacle != nil {
-				return obstacle
+			if notReady := l.copartition(&s, c); notReady != nil {
+				return notReady
 			}
 		}
 		id := s.SubtopologyID
 		for _, topic := range inputs(&s) {
-			l.tasks[id] = max(l.tasks[id], l.width(topic))
+			l.tasks[id] = max(l.tasks[id], l.partitionCount(topic))
 		}
 		for _, t := range s.RepartitionSourceTopics {
 			internal[t.Topic] = t
@@ -92,18 +93,20 @@ func (l *layout) fit(subtopologies []subtopology) (obstacle *Status) {
 	for _, topic := range absent {
 		l.missing = append(l.missing, creatable(internal[topic], l.wanted[topic]))
 	}
-	return status(MissingInternalTopics, "Internal topics are missing: %s", some(absent))
+	return status(MissingInternalTopics, "Internal topics are missing: %s", abbreviate(absent))
 }
 
-// width is the number of partitions that a topic has, or will have.
-func (l *layout) width(topic string) int32 { return cmp.Or(l.partitions[topic], l.wanted[topic]) }
+// partitionCount returns the number of partitions that a topic has, or will have once it is created.
+func (l *layout) partitionCount(topic string) int32 {
+	return cmp.Or(l.partitions[topic], l.wanted[topic])
+}
 
-// copartition gives topics that are joined one number of partitions: that of those whose number
-// is not ours to choose, or else the largest.
+// copartition gives joined topics the same partition count. It uses the count of the topics whose count is fixed, or
+// else the largest count.
 //
-// Differs from Kafka: where a streams group joins only repartition topics, Kafka gives them the size of any
-// other repartition topic of the topology that has one set, and stops the application if two of those differ.
-func (l *layout) copartition(s *subtopology, c copartition) (obstacle *Status) {
+// Differs from Kafka: if a streams group joins only repartition topics, Kafka uses the fixed partition count of any
+// other repartition topic in the topology, and stops the application if two such counts differ.
+func (l *layout) copartition(s *subtopology, c copartition) (notReady *Status) {
 	var given, free []string
 	for _, i := range c.SourceTopics {
 		given = append(given, s.SourceTopics[i])
@@ -113,12 +116,12 @@ func (l *layout) copartition(s *subtopology, c copartition) (obstacle *Status) {
 		if t := s.RepartitionSourceTopics[i]; t.NumPartitions > 0 {
 			given = append(given, t.Topic)
 		} else {
-			free, n = append(free, t.Topic), max(n, l.width(t.Topic))
+			free, n = append(free, t.Topic), max(n, l.partitionCount(t.Topic))
 		}
 	}
 	for _, topic := range given {
-		if n = l.width(given[0]); l.width(topic) != n {
-			return status(IncorrectlyPartitionedTopics, "Topics %s and %s are joined, but have %d and %d partitions. Repartition one of them before the join.", given[0], topic, n, l.width(topic))
+		if n = l.partitionCount(given[0]); l.partitionCount(topic) != n {
+			return status(IncorrectlyPartitionedTopics, "Topics %s and %s are joined, but have %d and %d partitions. Repartition one of them before the join.", given[0], topic, n, l.partitionCount(topic))
 		}
 	}
 	for _, topic := range free {
@@ -135,19 +138,19 @@ func creatable(t kmsg.TopicInfo, partitions int32) kmsg.CreateTopicsRequestTopic
 	return c
 }
 
-// some names the first few topics.
-func some(topics []string) string {
-	const few = 3
-	if topics = distinct(topics); len(topics) > few {
-		return fmt.Sprintf("%s and %d additional topics", strings.Join(topics[:few], ", "), len(topics)-few)
+// abbreviate lists the first few topics for an error message.
+func abbreviate(topics []string) string {
+	const maxShown = 3
+	if topics = distinct(topics); len(topics) > maxShown {
+		return fmt.Sprintf("%s and %d additional topics", strings.Join(topics[:maxShown], ", "), len(topics)-maxShown)
 	}
 	return strings.Join(topics, ", ")
 }
 
-// has reports whether there is such a task.
+// has reports whether the task exists in the layout.
 func (l *layout) has(t task) bool { return t.partition >= 0 && t.partition < l.tasks[t.subtopology] }
 
-// all returns the tasks in their order.
+// all returns all tasks, sorted by subtopology and partition.
 func (l *layout) all() (tasks []task) {
 	for _, id := range slices.Sorted(maps.Keys(l.tasks)) {
 		for partition := range l.tasks[id] {

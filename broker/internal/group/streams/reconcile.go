@@ -7,14 +7,15 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 )
 
-// claim is what only one member may have at a time: to run a task, or its directory in one process.
+// claim is a resource that only one member may hold at a time. It is either the right to run a task as active, or a
+// task's state directory in one process.
 type claim struct {
 	task
 	running   bool
 	processID string
 }
 
-// claimsOf returns those of a member, also for what it has yet to give up.
+// claimsOf returns a member's claims, including those for tasks that it has yet to revoke.
 func (g *Group) claimsOf(id string) map[claim]int {
 	m, c := g.Members[id], g.Current[id]
 	if m == nil || c == nil {
@@ -31,10 +32,11 @@ func (g *Group) claimsOf(id string) map[claim]int {
 	return claims
 }
 
-// reconcile takes a member one step towards its target, if it can. has is what it says it has, or nil.
+// reconcile moves a member one step towards its target assignment, if possible. has holds the tasks that the member
+// reported, or nil.
 func (g *Group) reconcile(now time.Time, id string, has tasks) {
 	before := g.current(id)
-	if before.reached(g.AssignmentEpoch) || before.clings(has) {
+	if before.reached(g.AssignmentEpoch) || before.hasUnrevoked(has) {
 		return
 	}
 	after := g.step(id, before, has)
@@ -55,7 +57,7 @@ func (g *Group) step(id string, before *current, has tasks) *current {
 	target, after := g.Targets[id], newCurrent()
 	after.PreviousMemberEpoch = before.MemberEpoch
 	for t, was := range before.Assigned {
-		// A task that changes its role stays with the member, so that its stores stay open.
+		// A task that only changes its role stays with the member, so that its state stores stay open.
 		switch will := target[t]; will {
 		case active:
 			after.Assigned[t] = was
@@ -69,9 +71,9 @@ func (g *Group) step(id string, before *current, has tasks) *current {
 			after.AssignmentEpochs[t] = before.AssignmentEpochs[t]
 		}
 	}
-	if after.clings(has) {
+	if after.hasUnrevoked(has) {
 		if after.State, after.MemberEpoch = unrevoked, before.MemberEpoch; before.State == unrevoked {
-			after.MemberEpoch++ // One round is done, and the target has moved on meanwhile.
+			after.MemberEpoch++ // The member finished one round of revocation, but the target has changed again.
 		}
 		return after
 	}
@@ -98,8 +100,8 @@ func (v *current) reached(assignmentEpoch int32) bool {
 	return v.State == stable && v.MemberEpoch == assignmentEpoch
 }
 
-// clings reports whether the member may still have something that it must give up.
-func (v *current) clings(has tasks) bool {
+// hasUnrevoked reports whether the member may still own a task that it must revoke.
+func (v *current) hasUnrevoked(has tasks) bool {
 	for t := range v.PendingRevocation {
 		if has == nil || has[t] == active || has[t] != "" && v.Assigned[t] == "" {
 			return true

@@ -12,7 +12,7 @@ import (
 
 const (
 	metadataType common.RecordType = 17 + iota
-	_                              // Retired.
+	_                              // Kafka has retired record type 18.
 	memberType
 	targetMetadataType
 	targetType
@@ -20,7 +20,7 @@ const (
 	topologyType
 )
 
-// Kind is that of streams groups.
+// Kind describes streams groups.
 var Kind = &common.Kind{
 	Type: "streams",
 	Formats: map[common.RecordType]common.Format{
@@ -40,10 +40,10 @@ const noTopologyEpoch = -1
 type groupMetadata struct {
 	Epoch        int32
 	MetadataHash int64
-	// ValidatedTopologyEpoch is the topology's if it can run.
+	// ValidatedTopologyEpoch is the topology's epoch if the topology can run, and noTopologyEpoch otherwise.
 	ValidatedTopologyEpoch int32
 	AssignmentConfigs      map[string]string
-	// These are of a plugin of Kafka's (KIP-1331), and only carried along.
+	// These fields belong to a Kafka plugin (KIP-1331). Moldau only preserves them.
 	StoredDescriptionTopologyEpoch, FailedDescriptionTopologyEpoch int32
 }
 
@@ -87,7 +87,7 @@ type member struct {
 	ClientTags           map[string]string
 }
 
-// endpoint is where a member answers interactive queries.
+// endpoint is the address at which a member serves interactive queries.
 type endpoint struct {
 	Host string
 	Port uint16
@@ -117,32 +117,33 @@ func (v *member) Code(c *flex.Codec) {
 	c.Tags()
 }
 
-// Code makes them the value of a member's target.
+// Code implements common.Value for a member's target assignment.
 func (ts tasks) Code(c *flex.Codec) {
 	ts.codeLists(c, nil)
 	c.Tags()
 }
 
-// codeLists walks a list for each role. In a current assignment the active ones have epochs.
+// codeLists encodes or decodes one task list per role. In a current assignment, active tasks also have assignment
+// epochs.
 func (ts tasks) codeLists(c *flex.Codec, of *current) {
 	for _, r := range roles {
-		list, dated := ts.ids(r), of != nil && r == active
+		list, hasEpochs := ts.ids(r), of != nil && r == active
 		flex.Array(c, &list, 3, func(ids *kmsg.TaskIDs) {
 			var epochs []int32
-			for i := 0; dated && i < len(ids.Partitions); i++ {
+			for i := 0; hasEpochs && i < len(ids.Partitions); i++ {
 				epochs = append(epochs, of.AssignmentEpochs[task{ids.SubtopologyID, ids.Partitions[i]}])
 			}
 			c.String(&ids.SubtopologyID)
 			c.Int32s(&ids.Partitions)
-			if c.Tags(flex.Tagged(0, dated, func() { flex.NullableArray(c, &epochs, 4, c.Int32) })); !c.Decoding() {
+			if c.Tags(flex.Tagged(0, hasEpochs, func() { flex.NullableArray(c, &epochs, 4, c.Int32) })); !c.Decoding() {
 				return
 			}
 			for i, partition := range ids.Partitions {
 				t := task{ids.SubtopologyID, partition}
 				switch ts[t] = r; {
-				case dated && i < len(epochs):
+				case hasEpochs && i < len(epochs):
 					of.AssignmentEpochs[t] = epochs[i]
-				case dated: // Written before there were any.
+				case hasEpochs: // The record predates assignment epochs.
 					of.AssignmentEpochs[t] = max(of.MemberEpoch, 0)
 				}
 			}
@@ -153,9 +154,9 @@ func (ts tasks) codeLists(c *flex.Codec, of *current) {
 // The states of a member.
 const (
 	stable int8 = 1 + iota
-	// unrevoked has yet to give tasks up.
+	// An unrevoked member still has to revoke tasks.
 	unrevoked
-	// unreleased waits for others to do so.
+	// An unreleased member is waiting for other members to revoke tasks.
 	unreleased
 )
 
@@ -163,7 +164,7 @@ type current struct {
 	MemberEpoch, PreviousMemberEpoch int32
 	State                            int8
 	Assigned, PendingRevocation      tasks
-	// AssignmentEpochs says since when the member has each of the active ones.
+	// AssignmentEpochs holds the member epoch in which each active task was assigned.
 	AssignmentEpochs map[task]int32
 }
 
@@ -220,7 +221,7 @@ func encode(t *Topology) []byte {
 	return encoder.Buffer()
 }
 
-// copyOf returns a topology that shares nothing with a request.
+// copyOf returns a deep copy of a topology, so that it shares no memory with the request.
 func copyOf(t *Topology) *storedTopology {
 	decoder, stored := flex.Decoder(encode(t)), &storedTopology{}
 	stored.Code(&decoder)

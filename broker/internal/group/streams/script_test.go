@@ -23,12 +23,13 @@ type (
 	copartition = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
 )
 
-func TestWordCountGoesAsOnApacheKafka(t *testing.T) {
-	// The capture lacks heartbeats that say nothing new: the session bridges them, and ends in time for the killed one.
+func TestWordCountMatchesKafkaCapture(t *testing.T) {
+	// The capture omits redundant heartbeats. The session timeout is long enough to span the gaps, and short enough to
+	// expire the killed instance on time.
 	grouptest.Run(t, grouptest.Options{Kind: streams.Kind, Normalize: sortTopics, Settings: []string{
 		"group.streams.min.session.timeout.ms=27500", "group.streams.session.timeout.ms=27500", "group.streams.num.standby.replicas=1",
 		"group.streams.min.heartbeat.interval.ms=3000", "group.streams.heartbeat.interval.ms=3000",
-	}}, func(s *grouptest.Stage) {
+	}}, func(s *grouptest.Harness) {
 		s.Topic("lines", 2)
 		s.Capture("testdata/kafka.capture", "MetadataHash|AssignmentTimestamp", func(c group.Client, req kmsg.Request) kmsg.Response {
 			resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), c, req.(*kmsg.StreamsGroupHeartbeatRequest))
@@ -40,7 +41,7 @@ func TestWordCountGoesAsOnApacheKafka(t *testing.T) {
 	})
 }
 
-// sortTopics undoes the order of Kafka's hash maps.
+// sortTopics removes the dependence on Kafka's hash map order from a response.
 func sortTopics(resp kmsg.Response) {
 	r := resp.(*kmsg.StreamsGroupHeartbeatResponse)
 	for i := range r.Status {
@@ -53,26 +54,26 @@ func sortTopics(resp kmsg.Response) {
 	}
 }
 
-// TestScripts knows, beside the directives of grouptest:
+// TestStreamsGroupScripts supports these directives in addition to those of package grouptest:
 //
-//	topology [epoch=]   a subtopology a line: ID, then <source <~repartition[:partitions] >sink =changelog, and "joined"
+//	topology [epoch=]    one subtopology per line: ID <source <~repartition[:partitions] >sink =changelog [joined]
 //	beat MEMBER epoch= [active=() standby=() warmup=() | none] [process= instance= zone= port= endpoints=EPOCH]
 //	     [offsets=(TASK:READ/END)] [shutdown]
 //	commit MEMBER epoch= topic= partition= [transaction]
 //	describe
-func TestScripts(t *testing.T) {
+func TestStreamsGroupScripts(t *testing.T) {
 	options := grouptest.Options{Kind: streams.Kind, Settings: []string{
 		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0", "group.streams.max.size=4",
 	}}
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
-		grouptest.Run(t, options, func(s *grouptest.Stage) {
+		grouptest.Run(t, options, func(s *grouptest.Harness) {
 			var topology *streams.Topology
 			s.Script(path, func(d *datadriven.TestData) string {
 				switch d.Cmd {
 				case "topology":
 					topology = parseTopology(d)
 				case "beat":
-					return showAnswer(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, parseHeartbeat(d, topology)))
+					return showResponse(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, parseHeartbeat(d, topology)))
 				case "commit":
 					return protocol.ErrorName(commit(s, d))
 				case "describe":
@@ -86,7 +87,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-func describe(s *grouptest.Stage) kmsg.StreamsGroupDescribeResponseGroup {
+func describe(s *grouptest.Harness) kmsg.StreamsGroupDescribeResponseGroup {
 	return s.StreamsGroupDescribe(s.T.Context(), []string{"g"})[0]
 }
 
@@ -173,7 +174,7 @@ func parseHeartbeat(d *datadriven.TestData, topology *streams.Topology) *kmsg.St
 	return req
 }
 
-// report adds offsets that are written as TASK:READ/END.
+// report adds task offsets in the form TASK:READ/END to a request.
 func report(req *kmsg.StreamsGroupHeartbeatRequest, offsets []string) {
 	req.TaskOffsets, req.TaskEndOffsets = []kmsg.TaskOffset{}, []kmsg.TaskOffset{}
 	for _, text := range offsets {
@@ -184,7 +185,7 @@ func report(req *kmsg.StreamsGroupHeartbeatRequest, offsets []string) {
 	}
 }
 
-func commit(s *grouptest.Stage, d *datadriven.TestData) int16 {
+func commit(s *grouptest.Harness, d *datadriven.TestData) int16 {
 	id, epoch, topic, partition := d.CmdArgs[0].Key, number(value(d, "epoch")), value(d, "topic"), number(value(d, "partition"))
 	if d.HasArg("transaction") {
 		return s.TxnOffsetCommit(s.T.Context(), &kmsg.TxnOffsetCommitRequest{
@@ -207,7 +208,7 @@ func assignmentOf(resp *kmsg.StreamsGroupHeartbeatResponse) kmsg.StreamsAssignme
 	return kmsg.StreamsAssignment{ActiveTasks: resp.ActiveTasks, StandbyTasks: resp.StandbyTasks, WarmupTasks: resp.WarmupTasks}
 }
 
-func showAnswer(resp *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.CreateTopicsRequestTopic) string {
+func showResponse(resp *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.CreateTopicsRequestTopic) string {
 	if resp.ErrorCode != 0 {
 		return protocol.ErrorName(resp.ErrorCode) + ": " + *resp.ErrorMessage
 	}

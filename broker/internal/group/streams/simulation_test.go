@@ -1,6 +1,7 @@
 package streams_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -18,66 +19,71 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/group/grouptest"
 	"moldau.dev/moldau/broker/internal/group/streams"
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-var seeds = flag.Uint64("seeds", 16, "how many histories to simulate")
+var seeds = flag.Uint64("seeds", 0, "number of seeds to simulate; 0 selects the default of the test tier")
 
-// The roles, the stronger the higher.
+// These are the task roles, ordered from weakest to strongest.
 const (
 	warmup = 1 + iota
 	standby
 	active
 )
 
-// thread is a member as Kafka Streams has it. It takes tasks at once, and gives them up late.
+// thread is a simulated Kafka Streams member. It acquires tasks immediately and revokes them late.
 type thread struct {
 	id, process string
 	instanceID  *string
 	version     int16
 	epoch       int32
-	// sent is what it last said it has; nil after an error.
-	has, told, sent map[string]int
-	// directories are the tasks that it has ever had.
-	folders map[string]int
-	// endpoints are as it was last told.
+	// has holds the tasks that the thread runs, assigned its latest assignment, and sent the tasks that it last
+	// reported. sent is nil after an error.
+	has, assigned, sent map[string]int
+	// stateDirs holds every task that the thread has ever had, and so has a state directory for.
+	stateDirs map[string]int
+	// endpoints is the last endpoint list that the thread received.
 	endpoints     []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint
 	endpointEpoch int32
 }
 
 type simulation struct {
-	*grouptest.Stage
+	*grouptest.Harness
 	*rand.Rand
 	topology *streams.Topology
 	sources  map[string]int32
 	threads  []*thread
 	standbys int
-	born     int
+	nextID   int
 }
 
-// TestSeeds runs random topologies while threads come and go, answers and writes are lost, topics
-// and configurations change and the coordinator moves. No task ever runs twice, or is twice in a process;
-// a new coordinator knows what the old one knew; after healing all tasks run, evenly spread, with their standbys,
-// everybody knows where, and one more assignment moves none.
+// TestSeeds runs random topologies with membership changes, lost responses, failed writes, topic and configuration
+// changes, and coordinator failovers. It checks these properties:
+//
+//   - No task is active twice, or is assigned twice within one process.
+//   - A failover preserves the group's state.
+//   - After faults stop, all tasks and their standbys run and are balanced, every member knows all endpoints, and
+//     another assignment moves no task.
 func TestSeeds(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range cmp.Or(*seeds, testtier.Pick[uint64](4, 16)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(stage *grouptest.Stage) {
-				s := &simulation{Stage: stage, Rand: rand.New(rand.NewPCG(seed, 0)), sources: map[string]int32{}}
-				s.drawTopology()
+			grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(h *grouptest.Harness) {
+				s := &simulation{Harness: h, Rand: rand.New(rand.NewPCG(seed, 0)), sources: map[string]int32{}}
+				s.randomTopology()
 				for range 3 {
 					s.configure()
 					for range 100 {
 						s.step()
 						s.checkExclusive()
 					}
-					s.heal()
+					s.stopFaults()
 				}
 			})
 		})
 	}
 }
 
-func (s *simulation) drawTopology() {
+func (s *simulation) randomTopology() {
 	all := make([]subtopology, 1+s.IntN(5))
 	for i := range all {
 		sub, fixed := &all[i], s.Int32N(4)*s.Int32N(2)
@@ -124,13 +130,13 @@ func (s *simulation) configure() {
 }
 
 func (s *simulation) newID() string {
-	s.born++
-	return fmt.Sprint("m", s.born)
+	s.nextID++
+	return fmt.Sprint("m", s.nextID)
 }
 
 func (s *simulation) step() {
 	if len(s.threads) < 2 || len(s.threads) < 7 && s.IntN(15) == 0 {
-		th := &thread{id: s.newID(), process: fmt.Sprint(s.IntN(4)), version: int16(min(s.IntN(4), 1)), folders: map[string]int{}}
+		th := &thread{id: s.newID(), process: fmt.Sprint(s.IntN(4)), version: int16(min(s.IntN(4), 1)), stateDirs: map[string]int{}}
 		if s.IntN(3) == 0 {
 			th.instanceID = new(th.id)
 		}
@@ -141,25 +147,25 @@ func (s *simulation) step() {
 	case n < 50:
 		s.beat(th, s.IntN(8) == 0, s.IntN(3) == 0)
 	case n < 70:
-		th.has = maps.Clone(th.told)
+		th.has = maps.Clone(th.assigned)
 	case n < 85:
 		time.Sleep(time.Duration(s.IntN(5000)) * time.Millisecond)
-	case n < 89: // It is restarted.
-		if th.epoch, th.has, th.told = -1, nil, nil; th.instanceID != nil {
+	case n < 89: // Restart the thread.
+		if th.epoch, th.has, th.assigned = -1, nil, nil; th.instanceID != nil {
 			th.epoch = -2
 		}
 		s.beat(th, true, false)
-		if th.id, th.epoch = s.newID(), 0; n < 87 { // Its directory is gone, and with it the id of its process.
-			th.process, th.folders = fmt.Sprint(s.IntN(4)), map[string]int{}
+		if th.id, th.epoch = s.newID(), 0; n < 87 { // The thread loses its state directory, and therefore its process ID.
+			th.process, th.stateDirs = fmt.Sprint(s.IntN(4)), map[string]int{}
 		}
 	case n < 92:
 		s.threads = slices.Delete(s.threads, i, i+1)
 	case n < 95:
 		s.Log.FailAppends(kerr.NotEnoughReplicas)
 	case n < 98:
-		before := describe(s.Stage)
+		before := describe(s.Harness)
 		s.Failover(s.Float64())
-		if after := describe(s.Stage); showGroup(after) != showGroup(before) {
+		if after := describe(s.Harness); showGroup(after) != showGroup(before) {
 			s.T.Fatalf("violation: the group was\n%s\nand after a failover is\n%s", showGroup(before), showGroup(after))
 		}
 	case n < 99:
@@ -187,8 +193,8 @@ func (s *simulation) beat(th *thread, lost, caughtUp bool) {
 	req.UserEndpoint, req.EndpointInformationEpoch = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: th.id}, th.endpointEpoch
 	var names [active + 1][]string
 	var offsets []string
-	maps.Copy(th.folders, th.has)
-	for name := range th.folders {
+	maps.Copy(th.stateDirs, th.has)
+	for name := range th.stateDirs {
 		role := th.has[name]
 		if names[role] = append(names[role], name); role != active {
 			offsets = append(offsets, name+map[bool]string{true: ":50000/50000", false: ":0/50000"}[caughtUp && role > 0])
@@ -207,35 +213,36 @@ func (s *simulation) beat(th *thread, lost, caughtUp bool) {
 	switch th.sent = nil; {
 	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code, resp.ErrorCode == kerr.UnreleasedInstanceID.Code:
 	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code:
-		th.epoch, th.has, th.told = 0, nil, nil
+		th.epoch, th.has, th.assigned = 0, nil, nil
 	case resp.ErrorCode != 0 || resp.MemberEpoch < th.epoch:
-		s.T.Fatalf("violation: %s in epoch %d: %s", th.id, th.epoch, showAnswer(resp, nil))
+		s.T.Fatalf("violation: %s in epoch %d: %s", th.id, th.epoch, showResponse(resp, nil))
 	default:
 		th.epoch, th.sent = resp.MemberEpoch, maps.Collect(maps.All(th.has))
 		if th.endpointEpoch = resp.EndpointInformationEpoch; resp.PartitionsByUserEndpoint != nil {
 			th.endpoints = resp.PartitionsByUserEndpoint
 		}
 		if resp.ActiveTasks != nil {
-			th.told, th.has = rolesOf(assignmentOf(resp)), maps.Clone(th.sent)
+			th.assigned, th.has = rolesOf(assignmentOf(resp)), maps.Clone(th.sent)
 		}
-		for name, role := range th.told {
+		for name, role := range th.assigned {
 			th.has[name] = max(th.has[name], role)
 		}
 	}
 }
 
-// checkExclusive goes by what the threads do, not by what the coordinator thinks. Those it has removed are fenced.
+// checkExclusive checks task ownership from the threads' point of view. It ignores threads that the coordinator has
+// removed, because they are fenced.
 func (s *simulation) checkExclusive() {
-	g, holders := describe(s.Stage), map[string]string{}
+	g, holders := describe(s.Harness), map[string]string{}
 	for _, th := range s.threads {
 		if !slices.ContainsFunc(g.Members, func(m kmsg.StreamsGroupDescribeResponseGroupMember) bool { return m.MemberID == th.id }) {
 			continue
 		}
-		hold := func(what string) {
-			if holders[what] != "" {
-				s.T.Fatalf("violation: %s and %s have %s:\n%s", holders[what], th.id, what, showGroup(g))
+		hold := func(resource string) {
+			if holders[resource] != "" {
+				s.T.Fatalf("violation: %s and %s have %s:\n%s", holders[resource], th.id, resource, showGroup(g))
 			}
-			holders[what] = th.id
+			holders[resource] = th.id
 		}
 		for name, role := range th.has {
 			if hold(name + " in process " + th.process); role == active {
@@ -245,22 +252,22 @@ func (s *simulation) checkExclusive() {
 	}
 }
 
-func (s *simulation) heal() {
+func (s *simulation) stopFaults() {
 	s.Log.EndFailures()
-	for round, calm, last := 0, 0, ""; calm < 3; round++ {
+	for round, stableRounds, last := 0, 0, ""; stableRounds < 3; round++ {
 		for _, th := range s.threads {
 			s.beat(th, false, true)
-			th.has = maps.Clone(th.told)
+			th.has = maps.Clone(th.assigned)
 		}
 		s.checkExclusive()
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		g := describe(s.Stage)
-		if calm++; g.State != "Stable" || showGroup(g) != last || round < 13 { // Until then sessions end.
-			calm, last = 0, showGroup(g)
+		g := describe(s.Harness)
+		if stableRounds++; g.State != "Stable" || showGroup(g) != last || round < 13 { // The sessions of dead threads expire during the first 13 rounds.
+			stableRounds, last = 0, showGroup(g)
 		}
 		if round > 200 {
-			s.T.Fatalf("violation: it does not come to rest:\n%s", last)
+			s.T.Fatalf("violation: the group does not stabilize:\n%s", last)
 		}
 	}
 	s.checkComplete()
@@ -288,7 +295,7 @@ func (s *simulation) checkComplete() {
 		}
 	}
 	if !maps.Equal(got, want) || slices.Max(loads) > slices.Min(loads)+1 {
-		s.T.Fatalf("violation: copies by role are %v, want %v; loads %v:\n%s", got, want, loads, showGroup(describe(s.Stage)))
+		s.T.Fatalf("violation: copies by role are %v, want %v; loads %v:\n%s", got, want, loads, showGroup(describe(s.Harness)))
 	}
 }
 
@@ -319,9 +326,9 @@ func (s *simulation) checkEndpoints() {
 func (s *simulation) checkSticky() {
 	th := s.threads[0]
 	req := heartbeat(th.id, th.epoch, th.process, nil)
-	req.RackID = new(s.newID()) // It begins a group epoch.
+	req.RackID = new(s.newID()) // Changing the rack bumps the group epoch.
 	resp, _ := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{ID: th.id}, req)
-	g := describe(s.Stage)
+	g := describe(s.Harness)
 	if resp.MemberEpoch <= th.epoch || slices.ContainsFunc(g.Members, func(m kmsg.StreamsGroupDescribeResponseGroupMember) bool {
 		return showTasks(m.Assignment) != showTasks(m.TargetAssignment)
 	}) {

@@ -19,13 +19,13 @@ func (t task) compare(u task) int {
 	return cmp.Or(strings.Compare(t.subtopology, u.subtopology), cmp.Compare(t.partition, u.partition))
 }
 
-// String is the name that Kafka Streams has for it.
+// String returns the task ID in the format of Kafka Streams.
 func (t task) String() string { return fmt.Sprintf("%s_%d", t.subtopology, t.partition) }
 
 // MarshalText lets records be printed as JSON.
 func (t task) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
 
-// role is what a member does with a task; "" is nothing.
+// role is the role in which a member runs a task. The empty string means that the task is not assigned.
 type role string
 
 const (
@@ -37,10 +37,10 @@ const (
 // roles are in the order of their lists in messages and records.
 var roles = [...]role{active, standby, warmup}
 
-// tasks are those of one member.
+// tasks maps the tasks of one member to their roles.
 type tasks map[task]role
 
-// owned gives what a member says it has; nil if it does not say.
+// owned returns the tasks that a member reports in a heartbeat, or nil if the heartbeat omits them.
 func owned(req *kmsg.StreamsGroupHeartbeatRequest) tasks {
 	if req.ActiveTasks == nil {
 		return nil
@@ -56,7 +56,7 @@ func owned(req *kmsg.StreamsGroupHeartbeatRequest) tasks {
 	return has
 }
 
-// ids lists those in one of the roles, sorted; never nil.
+// ids returns the sorted tasks that have any of the given roles. The result is never nil.
 func (ts tasks) ids(of ...role) []kmsg.TaskIDs {
 	list := []kmsg.TaskIDs{}
 	for _, t := range slices.SortedFunc(maps.Keys(ts), task.compare) {
@@ -72,7 +72,7 @@ func (ts tasks) ids(of ...role) []kmsg.TaskIDs {
 	return list
 }
 
-// within reports whether all are among the others, in the same role.
+// within reports whether every task in ts has the same role in others.
 func (ts tasks) within(others tasks) bool {
 	for t, r := range ts {
 		if others[t] != r {

@@ -13,21 +13,22 @@ import (
 )
 
 type (
-	// Topology is what an application reads, writes and stores, as its members send it.
+	// Topology describes the topics that an application reads, writes and uses for state, as sent by its members.
 	Topology    = kmsg.StreamsGroupHeartbeatRequestTopology
 	subtopology = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
 	copartition = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
 )
 
-// Bounds of a topology. Working out its partitions may take the product of the first two in steps.
+// These limits bound the size of a topology. Computing its partition counts can take maxSubtopologies * maxTopics
+// steps.
 const (
 	maxSubtopologies = 1000
 	maxTopics        = 10_000
 	maxTopologySize  = 4 << 20
 )
 
-// Topics returns all topics that a topology names, sorted, each once; none for nil. It refuses, with
-// STREAMS_INVALID_TOPOLOGY, too many, and names that no topology may have.
+// Topics returns the sorted, distinct topics of a topology, or nil for a nil topology. It returns
+// STREAMS_INVALID_TOPOLOGY if there are too many topics or a name is not allowed.
 func Topics(t *Topology) (topics []string, err error) {
 	if t == nil {
 		return nil, nil
@@ -41,19 +42,19 @@ func Topics(t *Topology) (topics []string, err error) {
 	return distinct(topics), validateNames(topics)
 }
 
-// validateCounts allocates nothing, and comes before all that does.
+// validateCounts checks the topology's size limits without allocating. Call it before any step that allocates.
 func validateCounts(t *Topology) error {
 	n := 0
 	for _, s := range t.Subtopologies {
 		n += len(s.SourceTopics) + len(s.RepartitionSourceTopics) + len(s.RepartitionSinkTopics) + len(s.StateChangelogTopics)
 	}
 	if len(t.Subtopologies) > maxSubtopologies || n > maxTopics {
-		return invalidTopology("A topology may have %d subtopologies and name %d topics; split the application.", maxSubtopologies, maxTopics)
+		return invalidTopology("A topology may have at most %d subtopologies and %d topics; split the application.", maxSubtopologies, maxTopics)
 	}
 	return nil
 }
 
-// inputs are the topics of which task n of a subtopology reads partition n.
+// inputs returns the input topics of a subtopology. Task n reads partition n of each.
 func inputs(s *subtopology) []string {
 	return slices.Concat(s.SourceTopics, names(s.RepartitionSourceTopics))
 }
@@ -75,28 +76,28 @@ func invalidTopology(format string, args ...any) error {
 func validateNames(topics []string) error {
 	for _, topic := range topics {
 		if kafka.IsInternalTopic(topic) {
-			return invalidTopology("Topic %s is the cluster's own; take it out of the topology.", topic)
+			return invalidTopology("Topic %s is internal to the cluster; remove it from the topology.", topic)
 		}
 		if err := kafka.ValidateTopicName(topic); err != nil {
-			return invalidTopology("The topology names a topic that cannot exist; rename it, its store or the application.id: %v", err)
+			return invalidTopology("The topology has an invalid topic name; rename the topic, its store or the application.id: %v", err)
 		}
 	}
 	return nil
 }
 
-// validateTopology refuses what could not run whichever topics there are.
+// validateTopology rejects a topology that cannot run regardless of which topics exist.
 //
-// Differs from Kafka: a topology that Kafka Streams cannot have built (a subtopology or an input twice, an index
-// or a number out of range), or that has more than 1,000 subtopologies, 10,000 topics or 4 MiB, is refused at once
-// with STREAMS_INVALID_TOPOLOGY. Kafka takes it, or answers UNKNOWN_SERVER_ERROR.
+// Differs from Kafka: a topology is rejected with STREAMS_INVALID_TOPOLOGY if Kafka Streams cannot have built it (a
+// duplicate subtopology or input, or an index or count out of range), or if it exceeds 1,000 subtopologies, 10,000
+// topics or 4 MiB. Kafka accepts it or returns UNKNOWN_SERVER_ERROR.
 func validateTopology(t *Topology) error {
 	switch err := validateCounts(t); {
 	case err != nil:
 		return err
 	case t.Epoch < 0:
-		return invalidTopology("The topology epoch is %d; it begins at 0.", t.Epoch)
+		return invalidTopology("The topology epoch is %d, but must not be negative.", t.Epoch)
 	case len(encode(t)) > maxTopologySize:
-		return invalidTopology("A topology may take %d bytes; split the application.", maxTopologySize)
+		return invalidTopology("A topology may take at most %d bytes; split the application.", maxTopologySize)
 	}
 	ids, read := map[string]bool{}, map[string]bool{}
 	for _, s := range t.Subtopologies {
@@ -127,22 +128,22 @@ func validateTopology(t *Topology) error {
 
 func validateSubtopology(s *subtopology) error {
 	if len(s.SourceTopicRegex) > 0 {
-		return kafka.Errorf(kerr.InvalidRequest, "Streams groups take no patterns for source topics; name the topics, or use group.protocol=classic.")
+		return kafka.Errorf(kerr.InvalidRequest, "Streams groups do not support regular expressions for source topics; list the topics, or use group.protocol=classic.")
 	}
 	if len(s.SubtopologyID) > maxIDSize || len(s.CopartitionGroups) > maxTopics {
-		return invalidTopology("A subtopology may have an id of %d bytes, and %d copartition groups.", maxIDSize, maxTopics)
+		return invalidTopology("A subtopology may have an id of at most %d bytes and at most %d copartition groups.", maxIDSize, maxTopics)
 	}
 	if len(inputs(s)) == 0 {
 		return invalidTopology("Subtopology %s reads no topic.", s.SubtopologyID)
 	}
 	for _, t := range s.StateChangelogTopics {
 		if t.NumPartitions != 0 {
-			return invalidTopology("Changelog topic %s has a partition for each task; give 0 for their number, not %d.", t.Topic, t.NumPartitions)
+			return invalidTopology("Changelog topic %s has one partition per task, so its partition count must be 0, not %d.", t.Topic, t.NumPartitions)
 		}
 	}
 	for _, t := range s.RepartitionSourceTopics {
 		if t.NumPartitions < 0 {
-			return invalidTopology("Repartition topic %s cannot have %d partitions; 0 leaves their number to the broker.", t.Topic, t.NumPartitions)
+			return invalidTopology("Repartition topic %s cannot have %d partitions; use 0 to let the broker choose the count.", t.Topic, t.NumPartitions)
 		}
 	}
 	beyond := func(indexes []int16, n int) bool {
@@ -160,9 +161,9 @@ func byID(subtopologies []subtopology) []subtopology {
 	return slices.SortedFunc(slices.Values(subtopologies), func(a, b subtopology) int { return strings.Compare(a.SubtopologyID, b.SubtopologyID) })
 }
 
-// inKafkasOrder sorts subtopologies as a HashMap of Java's has them. Where several write to one
-// repartition topic the first decides its size, and topics that Kafka has created must fit here.
-func inKafkasOrder(subtopologies []subtopology) []subtopology {
+// inKafkaOrder sorts subtopologies in the iteration order of a Java HashMap. If several subtopologies write to one
+// repartition topic, the first determines its partition count, which must match the topics that Kafka created.
+func inKafkaOrder(subtopologies []subtopology) []subtopology {
 	buckets := uint32(16)
 	for int(buckets/4*3) < len(subtopologies) {
 		buckets *= 2
@@ -174,8 +175,9 @@ func inKafkasOrder(subtopologies []subtopology) []subtopology {
 	return slices.SortedStableFunc(slices.Values(subtopologies), func(a, b subtopology) int { return cmp.Compare(bucket(a), bucket(b)) })
 }
 
-// repartitionCounts returns each repartition topic as many partitions as the topology says, or else as
-// the widest input of its writer has. It leaves out those to which no source topic leads.
+// repartitionCounts returns the partition count of each repartition topic. This is the count that the topology
+// specifies, or else the largest count among the inputs of the subtopology that writes the topic. Topics that no source
+// topic leads to are omitted.
 func repartitionCounts(subtopologies []subtopology, partitions func(topic string) int32) map[string]int32 {
 	counts := map[string]int32{}
 	for _, s := range subtopologies {
@@ -183,7 +185,7 @@ func repartitionCounts(subtopologies []subtopology, partitions func(topic string
 			counts[t.Topic] = t.NumPartitions
 		}
 	}
-	passOn := func(s subtopology) (done bool) {
+	propagate := func(s subtopology) (done bool) {
 		var widest int32
 		for _, topic := range s.SourceTopics {
 			widest = max(widest, partitions(topic))
@@ -198,7 +200,7 @@ func repartitionCounts(subtopologies []subtopology, partitions func(topic string
 	}
 	for left, before := slices.Clone(subtopologies), -1; len(left) != before; {
 		before = len(left)
-		left = slices.DeleteFunc(left, passOn)
+		left = slices.DeleteFunc(left, propagate)
 	}
 	maps.DeleteFunc(counts, func(_ string, n int32) bool { return n == 0 })
 	return counts

@@ -7,17 +7,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// report is what a member has said of its state. It is not stored: members repeat it to a new coordinator.
+// report holds the task offsets that a member has reported. It is not stored, because members resend the offsets to a
+// new coordinator.
 type report struct {
-	// offsets and ends are, for each task, the sums over its changelogs of how far the member
-	// has read and of where they end; nil from a client that does not tell.
+	// offsets and ends hold, for each task, the sums of the member's positions and of the end offsets over the task's
+	// changelogs. They are nil if the client does not report them.
 	offsets, ends map[task]int64
-	// warming is since when it has each of its warm-ups.
+	// warming holds the time at which each of the member's warm-up tasks started.
 	warming map[task]time.Time
 }
 
-// hear takes over what a heartbeat tells of tasks that there are.
-func (r *report) hear(now time.Time, req *kmsg.StreamsGroupHeartbeatRequest, l *layout, assigned tasks) {
+// update stores the offsets from a heartbeat, ignoring tasks that do not exist.
+func (r *report) update(now time.Time, req *kmsg.StreamsGroupHeartbeatRequest, l *layout, assigned tasks) {
 	take := func(list []kmsg.TaskOffset, into *map[task]int64) {
 		if list != nil {
 			*into = map[task]int64{}
@@ -42,10 +43,11 @@ func (r *report) hear(now time.Time, req *kmsg.StreamsGroupHeartbeatRequest, l *
 	}
 }
 
-// warmups is how many the group may have at a time.
+// warmups returns the maximum number of concurrent warm-up tasks in the group.
 //
-// Differs from Kafka: a group that sets streams.num.warmup.replicas itself gets warm-up tasks: a task with state
-// moves when its new member has caught up. Kafka 4.4 has the key and never gives any; nor does Moldau without it.
+// Differs from Kafka: a group that explicitly sets streams.num.warmup.replicas gets warm-up tasks, so a stateful task
+// moves only after its new member has caught up. Kafka 4.4 has the setting but never assigns warm-up tasks. Moldau
+// assigns none unless the group sets it.
 func (g *Group) warmups() int {
 	if _, set := g.Env.Image.GroupConfig(g.ID)["streams.num.warmup.replicas"]; !set {
 		return 0
@@ -53,7 +55,7 @@ func (g *Group) warmups() int {
 	return g.Config().StreamsNumWarmupReplicas
 }
 
-// warm reports whether there is no point in waiting for the member that has reported so.
+// warm reports whether the member that sent report r needs no further warm-up for the task.
 func (g *Group) warm(now time.Time, r *report, t task) bool {
 	if r == nil || r.offsets == nil {
 		return r != nil
@@ -62,12 +64,13 @@ func (g *Group) warm(now time.Time, r *report, t task) bool {
 	if end, known := r.ends[t]; read && known && offset != math.MaxInt64 && end != math.MaxInt64 {
 		return end-offset <= g.Config().StreamsAcceptableRecoveryLag
 	}
-	// Kafka Streams learns where a changelog ends from the records it reads. If there are none it never does.
+	// Kafka Streams learns a changelog's end offset only from the records that it reads. For an empty changelog it
+	// never reports one, so fall back to a timeout.
 	since, warming := r.warming[t]
 	return warming && now.Sub(since) >= 2*g.Config().StreamsTaskOffsetInterval
 }
 
-// warmedUp reports whether a warm-up in a member's target is over.
+// warmedUp reports whether any warm-up task in a member's target assignment has finished.
 func (g *Group) warmedUp(now time.Time, id string) bool {
 	for t := range g.reports[id].warming {
 		if g.Targets[id][t] == warmup && (g.warmups() == 0 || g.warm(now, g.reports[id], t)) {
@@ -77,24 +80,24 @@ func (g *Group) warmedUp(now time.Time, id string) bool {
 	return false
 }
 
-// holdBack leaves tasks where they run if they would go to a process that has yet to restore
-// their state. Up to budget of them, which must be positive, are warmed up there. So while any is held back
-// there is a warm-up, whose end brings the next assignment.
+// holdBack keeps a stateful task on its current member if its new process has not restored the state yet. It assigns up
+// to budget of these tasks as warm-ups on their new members. budget must be positive, so that a warm-up is running
+// whenever a task is held back, and its completion triggers the next assignment.
 func (a *assignor) holdBack(l *layout, budget int, warm func(*worker, task) bool) {
-	for _, begun := range []bool{true, false} {
+	for _, started := range []bool{true, false} {
 		for _, t := range l.all() {
 			to := a.holders[t][0]
-			from := first(a.familiar[t], func(w *worker) bool { return w.had[t] == active && w.runs[t] == active }, byLoad)
-			if (to.had[t] == warmup) != begun || !l.stateful[t.subtopology] || from == nil || from.process == to.process || warm(to, t) {
+			from := first(a.withState[t], func(w *worker) bool { return w.previous[t] == active && w.running[t] == active }, byLoad)
+			if (to.previous[t] == warmup) != started || !l.stateful[t.subtopology] || from == nil || from.process == to.process || warm(to, t) {
 				continue
 			}
-			delete(to.gets, t)
-			if beside := a.holderIn(from.process, t); beside != nil {
-				delete(beside.gets, t)
-				to.gets[t] = standby
+			delete(to.assigned, t)
+			if sibling := a.holderIn(from.process, t); sibling != nil {
+				delete(sibling.assigned, t)
+				to.assigned[t] = standby
 			}
-			if from.gets[t] = active; budget > 0 {
-				to.gets[t] = warmup
+			if from.assigned[t] = active; budget > 0 {
+				to.assigned[t] = warmup
 				budget--
 			}
 		}
