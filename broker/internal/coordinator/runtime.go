@@ -20,7 +20,7 @@ import (
 type Options[S Shard[R], R any] struct {
 	// Name identifies the coordinator in log lines, for example "GroupCoordinator".
 	Name string
-	// Topic is the internal topic, whose partitions are the shards' logs.
+	// Topic is the internal topic. Each of its partitions is the log of one shard.
 	Topic string
 	// DefaultPartitions is the partition count to assume until the topic exists.
 	DefaultPartitions int32

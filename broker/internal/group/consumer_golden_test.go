@@ -30,7 +30,7 @@ func TestConsumerGroupsMatchKafkaCapture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, scenario := range strings.Split(string(file), "\nscene ")[1:] {
+	for _, scenario := range strings.Split(string(file), "\nscenario ")[1:] {
 		name, lines, _ := strings.Cut(scenario, "\n")
 		t.Run(name, func(t *testing.T) { (&consumerScenario{t: t, consumerHarness: newConsumerHarness(nil)}).play(lines) })
 	}
@@ -67,7 +67,7 @@ func (s *consumerScenario) play(lines string) {
 			s.topic("ga", ga, 5)
 		case "expire":
 			s.submit(s.Expire(s.now, coordinator.TimerKey{ID: f[1], Kind: common.SessionTimer, Member: f[2]}), nil, func(error) {})
-		case "ask":
+		case "request":
 			at, _ := time.ParseDuration(f[1] + "ms")
 			s.now = start.Add(at)
 			putTargets()

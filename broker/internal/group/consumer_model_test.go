@@ -12,7 +12,7 @@ import (
 
 // modelConsumer is a simulated consumer that follows either the classic protocol or KIP-848.
 type modelConsumer struct {
-	w *consumerSim
+	sim *consumerSim
 
 	classic, eager     bool
 	version            int16
@@ -38,11 +38,11 @@ type modelConsumer struct {
 
 func (c *modelConsumer) send(req kmsg.Request, onResponse func(kmsg.Response)) {
 	c.waiting = true
-	if c.classic && c.w.dropsMessage() { // Simulate a broken connection, after which the client resends the request.
-		c.w.request("c", req, nil)
+	if c.classic && c.sim.dropsMessage() { // Simulate a broken connection, after which the client resends the request.
+		c.sim.request("c", req, nil)
 	}
-	c.w.request("c", req, func(resp kmsg.Response) {
-		if c.waiting = false; c.w.dropsMessage() {
+	c.sim.request("c", req, func(resp kmsg.Response) {
+		if c.waiting = false; c.sim.dropsMessage() {
 			c.needsResync = true
 		} else {
 			onResponse(resp)
@@ -77,7 +77,7 @@ func (c *modelConsumer) failed(code int16) bool {
 		c.abandon()
 	case kerr.NotCoordinator, kerr.CoordinatorNotAvailable, kerr.RebalanceInProgress, kerr.MemberIDRequired, kerr.UnreleasedInstanceID:
 	default:
-		c.w.fail("%s gets %v", c.id, err)
+		c.sim.fail("%s gets %v", c.id, err)
 	}
 	c.needsResync = true
 	return true
@@ -115,9 +115,9 @@ func (c *modelConsumer) heartbeat() {
 			return
 		}
 		if resp.MemberEpoch < max(c.epoch, 1) {
-			c.w.fail("%s goes from epoch %d to %d", c.id, c.epoch, resp.MemberEpoch)
+			c.sim.fail("%s goes from epoch %d to %d", c.id, c.epoch, resp.MemberEpoch)
 		}
-		if c.epoch, c.due = resp.MemberEpoch, c.w.now.Add(millis(resp.HeartbeatIntervalMillis)); resp.Assignment != nil {
+		if c.epoch, c.due = resp.MemberEpoch, c.sim.now.Add(millis(resp.HeartbeatIntervalMillis)); resp.Assignment != nil {
 			c.receiveAssignment(assignedIn(resp))
 		}
 	})
@@ -162,12 +162,12 @@ func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignment
 			subscribers[topic] = append(subscribers[topic], m.MemberID)
 		}
 	}
-	for t := range c.w.image.Topics() {
+	for t := range c.sim.image.Topics() {
 		for index := range t.Partitions() {
 			if ids := subscribers[t.Name]; len(ids) > 0 {
 				p, id := common.Partition{TopicID: t.ID, Index: index}, ids[int(index)%len(ids)]
-				if slices.ContainsFunc(c.w.consumers, func(other *modelConsumer) bool { return other.id != id && other.owned.Has(p) }) {
-					c.w.leaderBehind = true
+				if slices.ContainsFunc(c.sim.consumers, func(other *modelConsumer) bool { return other.id != id && other.owned.Has(p) }) {
+					c.sim.leaderBehind = true
 				} else {
 					parts[id] = append(parts[id], p)
 				}
@@ -183,11 +183,11 @@ func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignment
 func (c *modelConsumer) leave() {
 	switch {
 	case c.classic:
-		c.w.request("c", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}}, nil)
+		c.sim.request("c", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}}, nil)
 	case c.instance != nil:
-		c.w.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, MemberEpoch: common.AwayEpoch}, nil)
+		c.sim.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, MemberEpoch: common.AwayEpoch}, nil)
 	default:
-		c.w.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, MemberEpoch: common.LeaveEpoch}, nil)
+		c.sim.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, MemberEpoch: common.LeaveEpoch}, nil)
 	}
 }
 

@@ -46,24 +46,24 @@ type consumerSim struct {
 func TestConsumerSimulation(t *testing.T) {
 	for seed := range cmp.Or(*consumerSeeds, testtier.Pick[uint64](20, 100)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := &consumerSim{t: t, Rand: rand.New(rand.NewPCG(seed, 0)), deleted: map[string]byte{}}
-			w.settings = map[string]string{
-				"group.consumer.migration.policy": w.oneOf("bidirectional", "bidirectional", "upgrade"),
-				"group.consumer.assignors":        w.oneOf("uniform,range", "range,uniform"), "group.initial.rebalance.delay.ms": w.oneOf("0", "3000"),
-				"group.consumer.session.timeout.ms": w.oneOf("6000", "45000"), "group.consumer.min.session.timeout.ms": "6000",
+			sim := &consumerSim{t: t, Rand: rand.New(rand.NewPCG(seed, 0)), deleted: map[string]byte{}}
+			sim.settings = map[string]string{
+				"group.consumer.migration.policy": sim.oneOf("bidirectional", "bidirectional", "upgrade"),
+				"group.consumer.assignors":        sim.oneOf("uniform,range", "range,uniform"), "group.initial.rebalance.delay.ms": sim.oneOf("0", "3000"),
+				"group.consumer.session.timeout.ms": sim.oneOf("6000", "45000"), "group.consumer.min.session.timeout.ms": "6000",
 			}
-			w.consumerHarness = newConsumerHarness(w.settings)
-			w.classics, w.maxConsumers = 4*w.IntN(3), 2+w.IntN(8)
-			w.topic("t0", idOfName("t0"), 6)
-			for range 100 + w.IntN(900) {
-				w.randomStep()
-				w.checkOwners()
+			sim.consumerHarness = newConsumerHarness(sim.settings)
+			sim.classics, sim.maxConsumers = 4*sim.IntN(3), 2+sim.IntN(8)
+			sim.topic("t0", idOfName("t0"), 6)
+			for range 100 + sim.IntN(900) {
+				sim.randomStep()
+				sim.checkOwners()
 			}
-			w.stopFaults()
-			w.checkLog()
-			w.checkNothingIsLeft()
-			if w.errors.Len() > 0 {
-				w.fail("the coordinator has logged %s", &w.errors)
+			sim.stopFaults()
+			sim.checkLog()
+			sim.checkNothingIsLeft()
+			if sim.errors.Len() > 0 {
+				sim.fail("the coordinator has logged %s", &sim.errors)
 			}
 		})
 	}
@@ -72,50 +72,50 @@ func TestConsumerSimulation(t *testing.T) {
 // A group that 500 members join at once must become stable within two seconds, which is less than one default heartbeat
 // interval.
 func TestConsumerGroupStabilizesQuicklyAfterMassJoin(t *testing.T) {
-	w := &consumerSim{t: t, consumerHarness: newConsumerHarness(nil), faultsStopped: true}
-	w.topic("t0", idOfName("t0"), 1000)
-	for start := w.now; len(w.consumers) < 500 || w.unsettled() != ""; w.advance(50 * time.Millisecond) {
-		for range min(50, 500-len(w.consumers)) {
-			w.consumers = append(w.consumers, &modelConsumer{w: w, id: w.nextID(), topics: []string{"t0"}, timeoutMs: 60_000, needsResync: true})
+	sim := &consumerSim{t: t, consumerHarness: newConsumerHarness(nil), faultsStopped: true}
+	sim.topic("t0", idOfName("t0"), 1000)
+	for start := sim.now; len(sim.consumers) < 500 || sim.unsettled() != ""; sim.advance(50 * time.Millisecond) {
+		for range min(50, 500-len(sim.consumers)) {
+			sim.consumers = append(sim.consumers, &modelConsumer{sim: sim, id: sim.nextID(), topics: []string{"t0"}, timeoutMs: 60_000, needsResync: true})
 		}
-		for _, c := range w.consumers {
-			if c.applyAssignment(); c.ownedChanged || !c.due.After(w.now) {
+		for _, c := range sim.consumers {
+			if c.applyAssignment(); c.ownedChanged || !c.due.After(sim.now) {
 				c.step()
 			}
 		}
-		w.storeAll()
-		if w.checkOwners(); w.now.Sub(start) > 2*time.Second {
-			w.fail("%s", w.unsettled())
+		sim.storeAll()
+		if sim.checkOwners(); sim.now.Sub(start) > 2*time.Second {
+			sim.fail("%s", sim.unsettled())
 		}
 	}
-	for _, c := range w.consumers {
+	for _, c := range sim.consumers {
 		if len(c.owned) != 2 {
 			t.Fatalf("%s has %s", c.id, showPartitions(c.owned))
 		}
 	}
 }
 
-func (w *consumerSim) fail(format string, args ...any) {
+func (sim *consumerSim) fail(format string, args ...any) {
 	var b strings.Builder
-	for _, r := range w.stored[max(len(w.stored)-40, 0):] {
+	for _, r := range sim.stored[max(len(sim.stored)-40, 0):] {
 		fmt.Fprintln(&b, new(consumerScript).show(r))
 	}
-	for _, c := range w.consumers {
+	for _, c := range sim.consumers {
 		fmt.Fprintf(&b, "%q, classic %t, static %t, of %v %q has %s in epoch %d\n", c.id, c.classic, c.instance != nil, c.topics, c.regex, showPartitions(c.owned), c.epoch)
 	}
-	w.t.Fatalf("violation: %s, after\n%s", fmt.Sprintf(format, args...), &b)
+	sim.t.Fatalf("violation: %s, after\n%s", fmt.Sprintf(format, args...), &b)
 }
 
-func (w *consumerSim) oneOf(words ...string) string { return words[w.IntN(len(words))] }
+func (sim *consumerSim) oneOf(words ...string) string { return words[sim.IntN(len(words))] }
 
-func (w *consumerSim) dropsMessage() bool { return !w.faultsStopped && w.IntN(20) == 0 }
+func (sim *consumerSim) dropsMessage() bool { return !sim.faultsStopped && sim.IntN(20) == 0 }
 
-func (w *consumerSim) randomStep() {
-	if len(w.consumers) == 0 {
-		w.start()
+func (sim *consumerSim) randomStep() {
+	if len(sim.consumers) == 0 {
+		sim.start()
 	}
-	i, some := w.IntN(len(w.consumers)), w.IntN(len(w.pending)+1)
-	switch c, n := w.consumers[i], w.IntN(200); {
+	i, some := sim.IntN(len(sim.consumers)), sim.IntN(len(sim.pending)+1)
+	switch c, n := sim.consumers[i], sim.IntN(200); {
 	case n < 87:
 		c.step()
 	case n < 88: // An operator removes the member.
@@ -123,132 +123,132 @@ func (w *consumerSim) randomStep() {
 		if c.instance != nil {
 			out = kmsg.LeaveGroupRequestMember{InstanceID: c.instance}
 		}
-		w.request("operator", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{out}}, nil)
+		sim.request("operator", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{out}}, nil)
 	case n < 89:
-		w.request("operator", &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, nil)
+		sim.request("operator", &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, nil)
 	case n < 90:
-		w.advance(time.Duration(w.IntN(40)) * time.Second)
+		sim.advance(time.Duration(sim.IntN(40)) * time.Second)
 	case n < 110:
 		c.applyAssignment()
 	case n < 150:
-		w.storeAll()
+		sim.storeAll()
 	case n < 155:
-		w.store(some)
+		sim.store(some)
 	case n < 159:
-		w.rollBack(some)
+		sim.rollBack(some)
 	case n < 174:
-		w.advance(time.Duration(w.IntN(3000)) * time.Millisecond)
+		sim.advance(time.Duration(sim.IntN(3000)) * time.Millisecond)
 	case n < 180:
-		w.resolve()
-	case n < 186 && len(w.consumers) < w.maxConsumers:
-		w.start()
+		sim.resolve()
+	case n < 186 && len(sim.consumers) < sim.maxConsumers:
+		sim.start()
 	case n < 192:
-		if w.consumers = slices.Delete(w.consumers, i, i+1); n < 191 {
+		if sim.consumers = slices.Delete(sim.consumers, i, i+1); n < 191 {
 			c.leave()
 		}
 	case n < 195:
-		w.subscribe(c)
+		sim.subscribe(c)
 	case n < 197:
-		w.changeTopic()
+		sim.changeTopic()
 	case n < 198:
-		w.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: new(w.oneOf("6000", "20000", "60000"))})
-		w.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.assignment.interval.ms", Value: new(w.oneOf("0", "1000", "9000"))})
+		sim.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: new(sim.oneOf("6000", "20000", "60000"))})
+		sim.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.assignment.interval.ms", Value: new(sim.oneOf("0", "1000", "9000"))})
 	default:
-		w.checkLog()
-		w.setPolicy(w.oneOf("bidirectional", "bidirectional", "upgrade", "downgrade"))
-		w.stored = w.compacted(func() bool { return w.IntN(3) == 0 })
-		w.failover(some)
-		for _, c := range w.consumers { // The failover makes the consumer's next SyncGroup fail.
+		sim.checkLog()
+		sim.setPolicy(sim.oneOf("bidirectional", "bidirectional", "upgrade", "downgrade"))
+		sim.stored = sim.compacted(func() bool { return sim.IntN(3) == 0 })
+		sim.failover(some)
+		for _, c := range sim.consumers { // The failover makes the consumer's next SyncGroup fail.
 			c.joined, c.needsResync = nil, c.needsResync || c.joined != nil
 		}
 	}
 }
 
-func (w *consumerSim) setPolicy(policy string) {
-	w.settings["group.consumer.migration.policy"] = policy
-	w.configure(w.settings)
+func (sim *consumerSim) setPolicy(policy string) {
+	sim.settings["group.consumer.migration.policy"] = policy
+	sim.configure(sim.settings)
 }
 
-func (w *consumerSim) start() {
-	c := &modelConsumer{w: w, classic: w.IntN(10) < w.classics, eager: w.IntN(2) == 0, version: int16(w.IntN(10)), timeoutMs: 5000 + w.Int32N(60_000), sessionMs: 6000 + w.Int32N(50_000)}
-	c.protocols = strings.Fields(w.oneOf("turns other", "turns other", "other turns"))
+func (sim *consumerSim) start() {
+	c := &modelConsumer{sim: sim, classic: sim.IntN(10) < sim.classics, eager: sim.IntN(2) == 0, version: int16(sim.IntN(10)), timeoutMs: 5000 + sim.Int32N(60_000), sessionMs: 6000 + sim.Int32N(50_000)}
+	c.protocols = strings.Fields(sim.oneOf("turns other", "turns other", "other turns"))
 	if !c.classic {
-		c.id = "m" + w.nextID()
+		c.id = "m" + sim.nextID()
 	}
-	if w.IntN(3) == 0 {
-		c.assignor = new(w.oneOf("range", "uniform"))
+	if sim.IntN(3) == 0 {
+		c.assignor = new(sim.oneOf("range", "uniform"))
 	}
-	instance := w.oneOf("i", "j", "", "")
-	if instance != "" && !slices.ContainsFunc(w.consumers, func(c *modelConsumer) bool { return c.instance != nil && *c.instance == instance }) {
+	instance := sim.oneOf("i", "j", "", "")
+	if instance != "" && !slices.ContainsFunc(sim.consumers, func(c *modelConsumer) bool { return c.instance != nil && *c.instance == instance }) {
 		c.instance, c.version = &instance, max(c.version, 5)
-		w.leaderBehind = w.leaderBehind || c.classic // A classic group ignores the subscription of a returning static member.
+		sim.leaderBehind = sim.leaderBehind || c.classic // A classic group ignores the subscription of a returning static member.
 	}
-	w.subscribe(c)
-	w.consumers = append(w.consumers, c)
+	sim.subscribe(c)
+	sim.consumers = append(sim.consumers, c)
 }
 
-func (w *consumerSim) subscribe(c *modelConsumer) {
-	if c.topics, c.needsResync = strings.Fields(w.oneOf("t0", "t0", "t0 t1", "t1 t2 u0", "")), true; !c.classic {
-		c.regex = w.oneOf("", "", "", "t.", ".0", "none")
+func (sim *consumerSim) subscribe(c *modelConsumer) {
+	if c.topics, c.needsResync = strings.Fields(sim.oneOf("t0", "t0", "t0 t1", "t1 t2 u0", "")), true; !c.classic {
+		c.regex = sim.oneOf("", "", "", "t.", ".0", "none")
 	}
 }
 
-func (w *consumerSim) changeTopic() {
-	name := w.oneOf("t0", "t1", "t2", "u0")
-	switch t := w.image.Topic(name); {
-	case w.deleted[name] > 0 && w.classics > 0: // Do not re-create the topic, because the simulated classic members derive topic IDs from names.
+func (sim *consumerSim) changeTopic() {
+	name := sim.oneOf("t0", "t1", "t2", "u0")
+	switch t := sim.image.Topic(name); {
+	case sim.deleted[name] > 0 && sim.classics > 0: // Do not re-create the topic, because the simulated classic members derive topic IDs from names.
 	case t == nil:
 		id := idOfName(name)
-		id[len(id)-1] = w.deleted[name]
-		w.topic(name, id, 1+w.IntN(5))
-	case w.IntN(5) == 0:
-		w.topic(name, t.ID, 0)
-		w.deleted[name]++
+		id[len(id)-1] = sim.deleted[name]
+		sim.topic(name, id, 1+sim.IntN(5))
+	case sim.IntN(5) == 0:
+		sim.topic(name, t.ID, 0)
+		sim.deleted[name]++
 	default:
-		w.topic(name, t.ID, t.NumPartitions()+1)
+		sim.topic(name, t.ID, t.NumPartitions()+1)
 	}
-	w.leaderBehind = true
+	sim.leaderBehind = true
 }
 
 // checkOwners verifies that no two clients believe they own the same partition. It ignores removed members, which
 // cannot commit offsets.
-func (w *consumerSim) checkOwners() {
+func (sim *consumerSim) checkOwners() {
 	owners := map[common.Partition]string{}
-	for _, c := range w.consumers {
-		if !w.isMember(c) {
+	for _, c := range sim.consumers {
+		if !sim.isMember(c) {
 			c.needsResync = c.needsResync || len(c.owned) > 0
 			c.abandon()
 		}
 		for _, p := range c.owned {
-			if other, twice := owners[p]; twice && w.image.TopicByID(p.TopicID) != nil {
-				w.fail("%s and %s both own %s", other, c.id, showPartitions(common.Assignment{p}))
+			if other, twice := owners[p]; twice && sim.image.TopicByID(p.TopicID) != nil {
+				sim.fail("%s and %s both own %s", other, c.id, showPartitions(common.Assignment{p}))
 			}
 			owners[p] = c.id
-			w.checkCommit(c, p)
+			sim.checkCommit(c, p)
 		}
 	}
 }
 
 // checkCommit verifies that a member can commit an owned partition with the last epoch that it received (KIP-1251).
-func (w *consumerSim) checkCommit(c *modelConsumer, p common.Partition) {
+func (sim *consumerSim) checkCommit(c *modelConsumer, p common.Partition) {
 	record := OffsetCommit{Key: offset.Key{Partition: p.Index}, Value: &offset.Committed{TopicID: p.TopicID}}
-	if err := w.validateCommit("g", common.Commit{MemberID: c.id, MemberEpoch: c.epoch, Version: 9}, []Record{record}); err != nil && !c.classic {
-		w.fail("%s may not commit %s: %v", c.id, showPartitions(common.Assignment{p}), err)
+	if err := sim.validateCommit("g", common.Commit{MemberID: c.id, MemberEpoch: c.epoch, Version: 9}, []Record{record}); err != nil && !c.classic {
+		sim.fail("%s may not commit %s: %v", c.id, showPartitions(common.Assignment{p}), err)
 	}
 }
 
-func (w *consumerSim) isMember(c *modelConsumer) bool {
-	if g, ok := w.groups["g"].(classicGroup); ok {
+func (sim *consumerSim) isMember(c *modelConsumer) bool {
+	if g, ok := sim.groups["g"].(classicGroup); ok {
 		roster := g.Roster()
 		missed := c.instance != nil && c.epoch < roster.Generation && g.State() != classic.PreparingRebalance // A static member that missed a rebalance stays in the group but has lost its partitions.
 		return !missed && slices.ContainsFunc(roster.Members, func(m classic.RosterMember) bool { return m.ID == c.id })
 	}
-	g := w.Shard.consumerGroup("g")
+	g := sim.Shard.consumerGroup("g")
 	return g != nil && g.Members[c.id] != nil
 }
 
 // checkLog compares the committed state with the state replayed from both the full and the compacted log.
-func (w *consumerSim) checkLog() {
+func (sim *consumerSim) checkLog() {
 	view := func(s *Shard) string {
 		g := s.consumerGroup("g")
 		if g == nil {
@@ -261,44 +261,44 @@ func (w *consumerSim) checkLog() {
 		return text
 	}
 	var live string
-	w.journal.Read(func() { live = view(w.Shard) })
-	for _, log := range [][]Record{w.stored, w.compacted(func() bool { return true })} {
-		if read := view(w.replayed(log)); read != live {
-			w.fail("the coordinator has\n%sand its log\n%s", live, read)
+	sim.journal.Read(func() { live = view(sim.Shard) })
+	for _, log := range [][]Record{sim.stored, sim.compacted(func() bool { return true })} {
+		if read := view(sim.replayed(log)); read != live {
+			sim.fail("the coordinator has\n%sand its log\n%s", live, read)
 		}
 	}
 }
 
 // stopFaults runs the group without faults for longer than any session timeout, and checks that it becomes stable.
-func (w *consumerSim) stopFaults() {
-	w.faultsStopped = true
-	w.setPolicy(w.oneOf("bidirectional", "upgrade"))
+func (sim *consumerSim) stopFaults() {
+	sim.faultsStopped = true
+	sim.setPolicy(sim.oneOf("bidirectional", "upgrade"))
 	for second := range 300 {
-		_, isClassic := w.groups["g"].(classicGroup)
-		again := isClassic && w.leaderBehind && second >= 200 && second%20 == 0
-		w.leaderBehind = w.leaderBehind && !again
-		for _, c := range w.consumers {
+		_, isClassic := sim.groups["g"].(classicGroup)
+		again := isClassic && sim.leaderBehind && second >= 200 && second%20 == 0
+		sim.leaderBehind = sim.leaderBehind && !again
+		for _, c := range sim.consumers {
 			c.needsResync = c.needsResync || again
 			c.applyAssignment()
 			c.step()
 		}
-		w.resolve()
-		w.storeAll()
-		w.checkOwners()
-		w.advance(time.Second)
+		sim.resolve()
+		sim.storeAll()
+		sim.checkOwners()
+		sim.advance(time.Second)
 	}
-	if w.storeAll(); len(w.consumers) > 0 && w.unsettled() != "" {
-		w.fail("no progress: %s", w.unsettled())
+	if sim.storeAll(); len(sim.consumers) > 0 && sim.unsettled() != "" {
+		sim.fail("no progress: %s", sim.unsettled())
 	}
 }
 
 // unsettled returns the reason why the group is not yet stable, or "" if it is.
-func (w *consumerSim) unsettled() string {
-	if g := w.groups["g"]; g.state() != "Stable" || g.size() != len(w.consumers) {
+func (sim *consumerSim) unsettled() string {
+	if g := sim.groups["g"]; g.state() != "Stable" || g.size() != len(sim.consumers) {
 		return fmt.Sprintf("the %s group is %s with %d members", g.groupType(), g.state(), g.size())
 	}
-	for t := range w.image.Topics() {
-		subscribers := slices.DeleteFunc(slices.Clone(w.consumers), func(c *modelConsumer) bool {
+	for t := range sim.image.Topics() {
+		subscribers := slices.DeleteFunc(slices.Clone(sim.consumers), func(c *modelConsumer) bool {
 			return !slices.Contains(c.topics, t.Name) && !regexp.MustCompile("^"+c.regex+"$").MatchString(t.Name)
 		})
 		for index := range t.Partitions() {
@@ -311,15 +311,15 @@ func (w *consumerSim) unsettled() string {
 	return ""
 }
 
-func (w *consumerSim) checkNothingIsLeft() {
-	w.advance(time.Hour)
-	w.storeAll()
-	for _, r := range w.compacted(func() bool { return true }) {
+func (sim *consumerSim) checkNothingIsLeft() {
+	sim.advance(time.Hour)
+	sim.storeAll()
+	for _, r := range sim.compacted(func() bool { return true }) {
 		if _, value := (codec{}).Encode(r); value != nil {
-			w.fail("record %s remains in the compacted log", new(consumerScript).show(r))
+			sim.fail("record %s remains in the compacted log", new(consumerScript).show(r))
 		}
 	}
-	if w.timers.Len() != 1 {
-		w.fail("%d timers remain besides the cleanup timer", w.timers.Len()-1)
+	if sim.timers.Len() != 1 {
+		sim.fail("%d timers remain besides the cleanup timer", sim.timers.Len()-1)
 	}
 }

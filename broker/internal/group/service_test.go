@@ -40,20 +40,20 @@ type fixture struct {
 	broken atomic.Bool
 }
 
-func run(t *testing.T, f func(w *fixture)) {
-	runOn(t, func(log *coordinatortest.Log) coordinator.Log { return log }, f)
+func run(t *testing.T, test func(f *fixture)) {
+	runOn(t, func(log *coordinatortest.Log) coordinator.Log { return log }, test)
 }
 
 // runOn is like run, but wraps the log.
-func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, f func(w *fixture)) {
+func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, test func(f *fixture)) {
 	bubble.Test(t, func(t *testing.T) {
 		n := 0
 		var mu sync.Mutex
-		w := &fixture{t: t, ctx: t.Context(), log: coordinatortest.NewLog(), clientID: "c"}
-		w.Service = group.NewService(group.Options{
-			NodeID: self, Log: wrap(w.log), Logger: slog.New(slog.DiscardHandler),
+		f := &fixture{t: t, ctx: t.Context(), log: coordinatortest.NewLog(), clientID: "c"}
+		f.Service = group.NewService(group.Options{
+			NodeID: self, Log: wrap(f.log), Logger: slog.New(slog.DiscardHandler),
 			MemberIDSuffix: func() string {
-				if w.broken.Load() {
+				if f.broken.Load() {
 					panic("a bug")
 				}
 				mu.Lock()
@@ -72,9 +72,9 @@ func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, f func
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { _ = w.Run(ctx) })
-		w.lead(self, 1)
-		f(w)
+		running.Go(func() { _ = f.Run(ctx) })
+		f.lead(self, 1)
+		test(f)
 		cancel()
 		running.Wait()
 	})
@@ -84,19 +84,19 @@ func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, f func
 const self, other kafka.NodeID = 1, 2
 
 // lead makes a node the coordinator of all groups.
-func (w *fixture) lead(node kafka.NodeID, epoch kafka.LeaderEpoch) {
-	w.Follow(coordinatortest.Led(kafka.ConsumerOffsetsTopic, partitions, node, epoch))
+func (f *fixture) lead(node kafka.NodeID, epoch kafka.LeaderEpoch) {
+	f.Follow(coordinatortest.Led(kafka.ConsumerOffsetsTopic, partitions, node, epoch))
 	synctest.Wait()
 }
 
-// failover moves the coordinator away and back.
-func (w *fixture) failover(epoch kafka.LeaderEpoch) {
-	w.lead(other, epoch)
-	w.lead(self, epoch+1)
+// failover moves the coordinator to the other node and back, which reloads it.
+func (f *fixture) failover(epoch kafka.LeaderEpoch) {
+	f.lead(other, epoch)
+	f.lead(self, epoch+1)
 }
 
-func (w *fixture) join(groupID, member string) *kmsg.JoinGroupResponse {
-	return w.JoinGroup(w.ctx, group.Client{ID: w.clientID, Host: "/10.0.0.1"}, joinRequest(groupID, member))
+func (f *fixture) join(groupID, member string) *kmsg.JoinGroupResponse {
+	return f.JoinGroup(f.ctx, group.Client{ID: f.clientID, Host: "/10.0.0.1"}, joinRequest(groupID, member))
 }
 
 func joinRequest(groupID, member string) *kmsg.JoinGroupRequest {
@@ -112,16 +112,16 @@ func joinRequest(groupID, member string) *kmsg.JoinGroupRequest {
 }
 
 // joinWithID joins a group in two steps, first obtaining a member ID and then joining with it.
-func (w *fixture) joinWithID(groupID string) *kmsg.JoinGroupResponse {
-	w.t.Helper()
-	first := w.join(groupID, "")
-	wantCode(w.t, "first join", first.ErrorCode, kerr.MemberIDRequired)
-	resp := w.join(groupID, first.MemberID)
-	wantCode(w.t, "second join", resp.ErrorCode, nil)
+func (f *fixture) joinWithID(groupID string) *kmsg.JoinGroupResponse {
+	f.t.Helper()
+	first := f.join(groupID, "")
+	wantCode(f.t, "first join", first.ErrorCode, kerr.MemberIDRequired)
+	resp := f.join(groupID, first.MemberID)
+	wantCode(f.t, "second join", resp.ErrorCode, nil)
 	return resp
 }
 
-func (w *fixture) sync(groupID string, joined *kmsg.JoinGroupResponse, assignments map[string]string) *kmsg.SyncGroupResponse {
+func (f *fixture) sync(groupID string, joined *kmsg.JoinGroupResponse, assignments map[string]string) *kmsg.SyncGroupResponse {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Version = 5
 	req.Group, req.MemberID, req.Generation = groupID, joined.MemberID, joined.Generation
@@ -131,13 +131,13 @@ func (w *fixture) sync(groupID string, joined *kmsg.JoinGroupResponse, assignmen
 		a.MemberID, a.MemberAssignment = member, []byte(work)
 		req.GroupAssignment = append(req.GroupAssignment, a)
 	}
-	return w.SyncGroup(w.ctx, req)
+	return f.SyncGroup(f.ctx, req)
 }
 
-func (w *fixture) heartbeat(groupID string, joined *kmsg.JoinGroupResponse) int16 {
+func (f *fixture) heartbeat(groupID string, joined *kmsg.JoinGroupResponse) int16 {
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Group, req.MemberID, req.Generation = groupID, joined.MemberID, joined.Generation
-	return w.Heartbeat(w.ctx, req).ErrorCode
+	return f.Heartbeat(f.ctx, req).ErrorCode
 }
 
 func commitRequest(groupID, topic string, partition int32, o int64) *kmsg.OffsetCommitRequest {
@@ -153,39 +153,39 @@ func commitRequest(groupID, topic string, partition int32, o int64) *kmsg.Offset
 	return req
 }
 
-func (w *fixture) commit(groupID string, joined *kmsg.JoinGroupResponse, o int64) int16 {
+func (f *fixture) commit(groupID string, joined *kmsg.JoinGroupResponse, o int64) int16 {
 	req := commitRequest(groupID, "t", 0, o)
 	if joined != nil {
 		req.MemberID, req.Generation = joined.MemberID, joined.Generation
 	}
-	return w.OffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode
+	return f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode
 }
 
 // fetch fetches a stable offset, as a read_committed consumer does.
-func (w *fixture) fetch(groupID string) (o int64, code int16) { return w.fetchOffset(groupID, true) }
+func (f *fixture) fetch(groupID string) (o int64, code int16) { return f.fetchOffset(groupID, true) }
 
-func (w *fixture) fetchOffset(groupID string, requireStable bool) (o int64, code int16) {
+func (f *fixture) fetchOffset(groupID string, requireStable bool) (o int64, code int16) {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = groupID
 	t := kmsg.NewOffsetFetchRequestGroupTopic()
 	t.Topic, t.Partitions = "t", []int32{0}
 	g.Topics = append(g.Topics, t)
-	resp := w.OffsetFetch(w.ctx, []kmsg.OffsetFetchRequestGroup{g}, requireStable)[0]
+	resp := f.OffsetFetch(f.ctx, []kmsg.OffsetFetchRequestGroup{g}, requireStable)[0]
 	if resp.ErrorCode != 0 {
 		return -1, resp.ErrorCode
 	}
 	return resp.Topics[0].Partitions[0].Offset, resp.Topics[0].Partitions[0].ErrorCode
 }
 
-func (w *fixture) wantFetch(groupID string, want int64) {
-	w.t.Helper()
-	if o, code := w.fetch(groupID); o != want || code != 0 {
-		w.t.Errorf("offset of %s is %d (error %d), want %d", groupID, o, code, want)
+func (f *fixture) wantFetch(groupID string, want int64) {
+	f.t.Helper()
+	if o, code := f.fetch(groupID); o != want || code != 0 {
+		f.t.Errorf("offset of %s is %d (error %d), want %d", groupID, o, code, want)
 	}
 }
 
-func (w *fixture) state(groupID string) string {
-	return w.DescribeGroups(w.ctx, []string{groupID}, 6)[0].State
+func (f *fixture) state(groupID string) string {
+	return f.DescribeGroups(f.ctx, []string{groupID}, 6)[0].State
 }
 
 func wantCode(t *testing.T, label string, got int16, want *kerr.Error) {
@@ -200,11 +200,11 @@ func wantCode(t *testing.T, label string, got int16, want *kerr.Error) {
 }
 
 func TestClassicGroupLifecycle(t *testing.T) {
-	run(t, func(w *fixture) {
+	run(t, func(f *fixture) {
 		var joined [2]*kmsg.JoinGroupResponse
 		var group sync.WaitGroup
 		for i := range joined {
-			group.Go(func() { joined[i] = w.joinWithID("g") })
+			group.Go(func() { joined[i] = f.joinWithID("g") })
 		}
 		group.Wait()
 		leader, follower := joined[0], joined[1]
@@ -215,114 +215,114 @@ func TestClassicGroupLifecycle(t *testing.T) {
 			t.Fatalf("leader %+v, follower %+v", leader, follower)
 		}
 		synced := make(chan *kmsg.SyncGroupResponse, 1)
-		go func() { synced <- w.sync("g", follower, nil) }()
-		resp := w.sync("g", leader, map[string]string{leader.MemberID: "x", follower.MemberID: "y"})
+		go func() { synced <- f.sync("g", follower, nil) }()
+		resp := f.sync("g", leader, map[string]string{leader.MemberID: "x", follower.MemberID: "y"})
 		if string(resp.MemberAssignment) != "x" || resp.Version != 5 || *resp.Protocol != "range" {
 			t.Errorf("the leader's sync: %+v", resp)
 		}
 		if resp = <-synced; string(resp.MemberAssignment) != "y" {
 			t.Errorf("the follower's sync: %+v", resp)
 		}
-		wantCode(t, "heartbeat", w.heartbeat("g", leader), nil)
-		wantCode(t, "commit", w.commit("g", leader, 42), nil)
-		w.wantFetch("g", 42)
+		wantCode(t, "heartbeat", f.heartbeat("g", leader), nil)
+		wantCode(t, "commit", f.commit("g", leader, 42), nil)
+		f.wantFetch("g", 42)
 
-		list, err := w.ListGroups(w.ctx, []string{"stable"}, []string{"Classic"})
+		list, err := f.ListGroups(f.ctx, []string{"stable"}, []string{"Classic"})
 		if err != nil || len(list) != 1 || list[0].Group != "g" || list[0].GroupState != "Stable" || list[0].GroupType != "classic" {
 			t.Errorf("list: %+v, %v", list, err)
 		}
-		if list, _ = w.ListGroups(w.ctx, nil, []string{"consumer"}); len(list) != 0 {
+		if list, _ = f.ListGroups(f.ctx, nil, []string{"consumer"}); len(list) != 0 {
 			t.Errorf("consumer groups: %+v", list)
 		}
 
 		// The group and its offsets survive a failover.
-		w.failover(2)
-		if got := w.state("g"); got != "Stable" {
+		f.failover(2)
+		if got := f.state("g"); got != "Stable" {
 			t.Errorf("after the failover the group is %s", got)
 		}
-		wantCode(t, "heartbeat after failover", w.heartbeat("g", follower), nil)
-		w.wantFetch("g", 42)
+		wantCode(t, "heartbeat after failover", f.heartbeat("g", follower), nil)
+		f.wantFetch("g", 42)
 
 		leave := kmsg.NewPtrLeaveGroupRequest()
 		leave.Version, leave.Group, leave.MemberID = 2, "g", leader.MemberID
-		wantCode(t, "leave", w.LeaveGroup(w.ctx, leave).ErrorCode, nil)
-		wantCode(t, "leave again", w.LeaveGroup(w.ctx, leave).ErrorCode, kerr.UnknownMemberID)
-		wantCode(t, "heartbeat", w.heartbeat("g", follower), kerr.RebalanceInProgress)
+		wantCode(t, "leave", f.LeaveGroup(f.ctx, leave).ErrorCode, nil)
+		wantCode(t, "leave again", f.LeaveGroup(f.ctx, leave).ErrorCode, kerr.UnknownMemberID)
+		wantCode(t, "heartbeat", f.heartbeat("g", follower), kerr.RebalanceInProgress)
 		time.Sleep(time.Minute)
-		if got := w.state("g"); got != "Empty" {
+		if got := f.state("g"); got != "Empty" {
 			t.Errorf("after all members have failed the group is %s", got)
 		}
 	})
 }
 
 func TestInvalidRequestsAreRejected(t *testing.T) {
-	run(t, func(w *fixture) {
+	run(t, func(f *fixture) {
 		join := kmsg.NewPtrJoinGroupRequest()
 		join.Version, join.Group, join.SessionTimeoutMillis = 5, "g", 5999
-		wantCode(t, "short session", w.JoinGroup(w.ctx, group.Client{}, join).ErrorCode, kerr.InvalidSessionTimeout)
+		wantCode(t, "short session", f.JoinGroup(f.ctx, group.Client{}, join).ErrorCode, kerr.InvalidSessionTimeout)
 		join.SessionTimeoutMillis = 1800001
-		wantCode(t, "long session", w.JoinGroup(w.ctx, group.Client{}, join).ErrorCode, kerr.InvalidSessionTimeout)
-		wantCode(t, "join without group", w.join("", "").ErrorCode, kerr.InvalidGroupID)
-		wantCode(t, "join without protocol", w.JoinGroup(w.ctx, group.Client{}, &kmsg.JoinGroupRequest{
+		wantCode(t, "long session", f.JoinGroup(f.ctx, group.Client{}, join).ErrorCode, kerr.InvalidSessionTimeout)
+		wantCode(t, "join without group", f.join("", "").ErrorCode, kerr.InvalidGroupID)
+		wantCode(t, "join without protocol", f.JoinGroup(f.ctx, group.Client{}, &kmsg.JoinGroupRequest{
 			Version: 5, Group: "g", SessionTimeoutMillis: 6000,
 		}).ErrorCode, kerr.InconsistentGroupProtocol)
 		join.Protocols = make([]kmsg.JoinGroupRequestProtocol, 101)
 		join.SessionTimeoutMillis = 6000
-		wantCode(t, "join with very many protocols", w.JoinGroup(w.ctx, group.Client{}, join).ErrorCode, kerr.InvalidRequest)
-		wantCode(t, "join with unknown id", w.join("unknown", "ghost").ErrorCode, kerr.UnknownMemberID)
+		wantCode(t, "join with very many protocols", f.JoinGroup(f.ctx, group.Client{}, join).ErrorCode, kerr.InvalidRequest)
+		wantCode(t, "join with unknown id", f.join("unknown", "ghost").ErrorCode, kerr.UnknownMemberID)
 		sync := kmsg.NewPtrSyncGroupRequest()
 		sync.Version, sync.Group = 5, "g"
-		wantCode(t, "sync without protocol", w.SyncGroup(w.ctx, sync).ErrorCode, kerr.InconsistentGroupProtocol)
+		wantCode(t, "sync without protocol", f.SyncGroup(f.ctx, sync).ErrorCode, kerr.InconsistentGroupProtocol)
 		sync.Group = ""
-		wantCode(t, "sync without protocol and group", w.SyncGroup(w.ctx, sync).ErrorCode, kerr.InconsistentGroupProtocol)
+		wantCode(t, "sync without protocol and group", f.SyncGroup(f.ctx, sync).ErrorCode, kerr.InconsistentGroupProtocol)
 		sync.Version, sync.Group = 4, "g"
-		wantCode(t, "sync of an empty group", w.SyncGroup(w.ctx, sync).ErrorCode, kerr.UnknownMemberID)
-		wantCode(t, "heartbeat", w.heartbeat("unknown", &kmsg.JoinGroupResponse{}), kerr.UnknownMemberID)
+		wantCode(t, "sync of an empty group", f.SyncGroup(f.ctx, sync).ErrorCode, kerr.UnknownMemberID)
+		wantCode(t, "heartbeat", f.heartbeat("unknown", &kmsg.JoinGroupResponse{}), kerr.UnknownMemberID)
 		leave := kmsg.NewPtrLeaveGroupRequest()
 		leave.Version, leave.Group = 3, "unknown"
 		leave.Members = append(leave.Members, kmsg.NewLeaveGroupRequestMember())
-		wantCode(t, "leave", w.LeaveGroup(w.ctx, leave).Members[0].ErrorCode, kerr.UnknownMemberID)
-		wantCode(t, "describe", w.DescribeGroups(w.ctx, []string{"unknown"}, 6)[0].ErrorCode, kerr.GroupIDNotFound)
-		if d := w.DescribeGroups(w.ctx, []string{"unknown"}, 5)[0]; d.ErrorCode != 0 || d.State != "Dead" {
+		wantCode(t, "leave", f.LeaveGroup(f.ctx, leave).Members[0].ErrorCode, kerr.UnknownMemberID)
+		wantCode(t, "describe", f.DescribeGroups(f.ctx, []string{"unknown"}, 6)[0].ErrorCode, kerr.GroupIDNotFound)
+		if d := f.DescribeGroups(f.ctx, []string{"unknown"}, 5)[0]; d.ErrorCode != 0 || d.State != "Dead" {
 			t.Errorf("describe v5: %+v", d)
 		}
-		wantCode(t, "delete", w.DeleteGroups(w.ctx, []string{"unknown"})[0].ErrorCode, kerr.GroupIDNotFound)
+		wantCode(t, "delete", f.DeleteGroups(f.ctx, []string{"unknown"})[0].ErrorCode, kerr.GroupIDNotFound)
 		del := kmsg.NewPtrOffsetDeleteRequest()
 		del.Group = "unknown"
-		wantCode(t, "offset delete", w.OffsetDelete(w.ctx, del).ErrorCode, kerr.GroupIDNotFound)
+		wantCode(t, "offset delete", f.OffsetDelete(f.ctx, del).ErrorCode, kerr.GroupIDNotFound)
 	})
 }
 
 func TestSimpleGroupsOnlyStoreOffsets(t *testing.T) {
-	run(t, func(w *fixture) {
+	run(t, func(f *fixture) {
 		req := commitRequest("simple", "t", 0, 7)
 		req.Generation = 3
-		wantCode(t, "commit with generation", w.OffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.GroupIDNotFound)
+		wantCode(t, "commit with generation", f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.GroupIDNotFound)
 		req.Version = 8
-		wantCode(t, "commit with generation, v8", w.OffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.IllegalGeneration)
-		wantCode(t, "commit", w.commit("simple", nil, 7), nil)
-		w.wantFetch("simple", 7)
-		w.wantFetch("other", -1)
+		wantCode(t, "commit with generation, v8", f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.IllegalGeneration)
+		wantCode(t, "commit", f.commit("simple", nil, 7), nil)
+		f.wantFetch("simple", 7)
+		f.wantFetch("other", -1)
 		req = commitRequest("simple", "t", 1, 8)
 		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("äöüäöüäöüä") // The metadata has 10 characters but 20 bytes.
-		wantCode(t, "metadata at the limit", w.OffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode, nil)
+		wantCode(t, "metadata at the limit", f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, nil)
 		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("01234567890")
-		wantCode(t, "large metadata", w.OffsetCommit(w.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.OffsetMetadataTooLarge)
+		wantCode(t, "large metadata", f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.OffsetMetadataTooLarge)
 
 		all := kmsg.NewOffsetFetchRequestGroup()
 		all.Group = "simple"
-		resp := w.OffsetFetch(w.ctx, []kmsg.OffsetFetchRequestGroup{all}, false)[0]
+		resp := f.OffsetFetch(f.ctx, []kmsg.OffsetFetchRequestGroup{all}, false)[0]
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 || *resp.Topics[0].Partitions[1].Metadata != "äöüäöüäöüä" {
 			t.Errorf("all offsets: %+v", resp)
 		}
-		if list, _ := w.ListGroups(w.ctx, nil, nil); len(list) != 1 || list[0].ProtocolType != "" || list[0].GroupState != "Empty" {
+		if list, _ := f.ListGroups(f.ctx, nil, nil); len(list) != 1 || list[0].ProtocolType != "" || list[0].GroupState != "Empty" {
 			t.Errorf("list: %+v", list)
 		}
 	})
 }
 
 func TestDuplicatePartitionsInRequestAreStoredOnce(t *testing.T) {
-	run(t, func(w *fixture) {
+	run(t, func(f *fixture) {
 		req := commitRequest("g", "t", 0, 1)
 		deletion := kmsg.NewPtrOffsetDeleteRequest()
 		deletion.Group = "g"
@@ -332,14 +332,14 @@ func TestDuplicatePartitionsInRequestAreStoredOnce(t *testing.T) {
 			topic.Topic, topic.Partitions = "t", make([]kmsg.OffsetDeleteRequestTopicPartition, 2)
 			deletion.Topics = append(deletion.Topics, topic)
 		}
-		if resp := w.OffsetCommit(w.ctx, req); len(resp.Topics) != 6 {
+		if resp := f.OffsetCommit(f.ctx, req); len(resp.Topics) != 6 {
 			t.Errorf("got %d topics in the response, want 6", len(resp.Topics))
 		}
-		w.wantFetch("g", 6)
-		wantCode(t, "delete", w.OffsetDelete(w.ctx, deletion).ErrorCode, nil)
-		w.wantFetch("g", -1)
+		f.wantFetch("g", 6)
+		wantCode(t, "delete", f.OffsetDelete(f.ctx, deletion).ErrorCode, nil)
+		f.wantFetch("g", -1)
 		stored := 0
-		for _, b := range w.log.Batches(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: kafka.CoordinatorPartition("g", partitions)}) {
+		for _, b := range f.log.Batches(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: kafka.CoordinatorPartition("g", partitions)}) {
 			stored += int(b.Count())
 		}
 		if stored != 2 {
@@ -350,30 +350,30 @@ func TestDuplicatePartitionsInRequestAreStoredOnce(t *testing.T) {
 
 // As in Kafka, one commit must fit in one batch. A larger commit would delay all groups of the coordinator.
 func TestCommitLargerThanBatchIsRejected(t *testing.T) {
-	run(t, func(w *fixture) {
-		w.log.SetMaxBatchSize(4000)
+	run(t, func(f *fixture) {
+		f.log.SetMaxBatchSize(4000)
 		many := commitRequest("g", "t", 0, 1)
 		for p := range int32(100) {
 			many.Topics = append(many.Topics, commitRequest("g", "u", p, 1).Topics...)
 		}
-		for _, topic := range w.OffsetCommit(w.ctx, many).Topics {
+		for _, topic := range f.OffsetCommit(f.ctx, many).Topics {
 			wantCode(t, "too many partitions", topic.Partitions[0].ErrorCode, kerr.InvalidCommitOffsetSize)
 		}
-		w.wantFetch("g", -1)
+		f.wantFetch("g", -1)
 		many.Topics = many.Topics[:50]
-		for _, topic := range w.OffsetCommit(w.ctx, many).Topics {
+		for _, topic := range f.OffsetCommit(f.ctx, many).Topics {
 			wantCode(t, "fifty partitions", topic.Partitions[0].ErrorCode, nil)
 		}
-		w.wantFetch("g", 1)
+		f.wantFetch("g", 1)
 	})
 }
 
 func TestDeletingGroupRemovesItsOffsets(t *testing.T) {
-	run(t, func(w *fixture) {
-		joined := w.joinWithID("g")
-		w.sync("g", joined, map[string]string{joined.MemberID: "x"})
-		wantCode(t, "commit", w.commit("g", joined, 1), nil)
-		wantCode(t, "delete with members", w.DeleteGroups(w.ctx, []string{"g"})[0].ErrorCode, kerr.NonEmptyGroup)
+	run(t, func(f *fixture) {
+		joined := f.joinWithID("g")
+		f.sync("g", joined, map[string]string{joined.MemberID: "x"})
+		wantCode(t, "commit", f.commit("g", joined, 1), nil)
+		wantCode(t, "delete with members", f.DeleteGroups(f.ctx, []string{"g"})[0].ErrorCode, kerr.NonEmptyGroup)
 
 		del := kmsg.NewPtrOffsetDeleteRequest()
 		del.Group = "g"
@@ -381,55 +381,55 @@ func TestDeletingGroupRemovesItsOffsets(t *testing.T) {
 		topic.Topic = "t"
 		topic.Partitions = append(topic.Partitions, kmsg.NewOffsetDeleteRequestTopicPartition())
 		del.Topics = append(del.Topics, topic)
-		wantCode(t, "delete the offset of a subscribed topic", w.OffsetDelete(w.ctx, del).Topics[0].Partitions[0].ErrorCode, kerr.GroupSubscribedToTopic)
+		wantCode(t, "delete the offset of a subscribed topic", f.OffsetDelete(f.ctx, del).Topics[0].Partitions[0].ErrorCode, kerr.GroupSubscribedToTopic)
 
 		time.Sleep(time.Minute) // Let the member's session expire.
-		wantCode(t, "delete the offset", w.OffsetDelete(w.ctx, del).Topics[0].Partitions[0].ErrorCode, nil)
-		w.wantFetch("g", -1)
-		wantCode(t, "commit", w.commit("g", nil, 2), nil)
-		wantCode(t, "delete", w.DeleteGroups(w.ctx, []string{"g"})[0].ErrorCode, nil)
-		if got := w.state("g"); got != "Dead" {
+		wantCode(t, "delete the offset", f.OffsetDelete(f.ctx, del).Topics[0].Partitions[0].ErrorCode, nil)
+		f.wantFetch("g", -1)
+		wantCode(t, "commit", f.commit("g", nil, 2), nil)
+		wantCode(t, "delete", f.DeleteGroups(f.ctx, []string{"g"})[0].ErrorCode, nil)
+		if got := f.state("g"); got != "Dead" {
 			t.Errorf("a deleted group is %s", got)
 		}
-		w.failover(2)
-		w.wantFetch("g", -1)
-		if got := w.state("g"); got != "Dead" {
+		f.failover(2)
+		f.wantFetch("g", -1)
+		if got := f.state("g"); got != "Dead" {
 			t.Errorf("a deleted group is %s after a failover", got)
 		}
 	})
 }
 
 func TestOffsetsOfAnEmptyGroupExpire(t *testing.T) {
-	run(t, func(w *fixture) {
-		joined := w.joinWithID("g")
-		w.sync("g", joined, map[string]string{joined.MemberID: "x"})
-		wantCode(t, "commit", w.commit("g", joined, 1), nil)
+	run(t, func(f *fixture) {
+		joined := f.joinWithID("g")
+		f.sync("g", joined, map[string]string{joined.MemberID: "x"})
+		wantCode(t, "commit", f.commit("g", joined, 1), nil)
 		time.Sleep(6 * 24 * time.Hour)
-		w.wantFetch("g", 1)
+		f.wantFetch("g", 1)
 		time.Sleep(2 * 24 * time.Hour)
 		synctest.Wait()
-		w.wantFetch("g", -1)
-		if list, _ := w.ListGroups(w.ctx, nil, nil); len(list) != 0 {
+		f.wantFetch("g", -1)
+		if list, _ := f.ListGroups(f.ctx, nil, nil); len(list) != 0 {
 			t.Errorf("the group is still there: %+v", list)
 		}
-		w.failover(2)
-		w.wantFetch("g", -1)
+		f.failover(2)
+		f.wantFetch("g", -1)
 	})
 }
 
 func TestOffsetsOfDeletedTopicsAreRemoved(t *testing.T) {
-	run(t, func(w *fixture) {
-		wantCode(t, "commit", w.commit("g", nil, 1), nil)
+	run(t, func(f *fixture) {
+		wantCode(t, "commit", f.commit("g", nil, 1), nil)
 		_, image := coordinatortest.Changed(metadata.EmptyImage(), &metadata.TopicRecord{Name: "t", TopicID: kafka.UUID{1}})
-		w.Follow(coordinatortest.Changed(image, &metadata.RemoveTopicRecord{TopicID: kafka.UUID{1}}))
+		f.Follow(coordinatortest.Changed(image, &metadata.RemoveTopicRecord{TopicID: kafka.UUID{1}}))
 		synctest.Wait()
-		w.wantFetch("g", -1)
+		f.wantFetch("g", -1)
 	})
 }
 
 func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
-	run(t, func(w *fixture) {
-		wantCode(t, "commit", w.commit("g", nil, 1), nil)
+	run(t, func(f *fixture) {
+		wantCode(t, "commit", f.commit("g", nil, 1), nil)
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
 		req.Version, req.Group, req.ProducerID, req.Generation = 3, "g", 77, -1
 		topic := kmsg.NewTxnOffsetCommitRequestTopic()
@@ -438,51 +438,51 @@ func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
 		p.Offset = 2
 		topic.Partitions = append(topic.Partitions, p)
 		req.Topics = append(req.Topics, topic)
-		wantCode(t, "commit in a transaction", w.TxnOffsetCommit(w.ctx, req, producerstate.Proof{}).Topics[0].Partitions[0].ErrorCode, nil)
-		_, code := w.fetch("g")
+		wantCode(t, "commit in a transaction", f.TxnOffsetCommit(f.ctx, req, producerstate.Proof{}).Topics[0].Partitions[0].ErrorCode, nil)
+		_, code := f.fetch("g")
 		wantCode(t, "fetch", code, kerr.UnstableOffsetCommit)
-		w.failover(2)
-		_, code = w.fetch("g")
+		f.failover(2)
+		_, code = f.fetch("g")
 		wantCode(t, "fetch after failover", code, kerr.UnstableOffsetCommit)
 		marker := coordinator.Marker{Producer: coordinator.Producer{ID: 77}, Committed: true}
-		if err := coordinator.Wait(w.ctx, func(done func(error)) { w.EndTransaction(kafka.CoordinatorPartition("g", partitions), marker, done) }); err != nil {
+		if err := coordinator.Wait(f.ctx, func(done func(error)) { f.EndTransaction(kafka.CoordinatorPartition("g", partitions), marker, done) }); err != nil {
 			t.Error(err)
 		}
-		w.wantFetch("g", 2)
+		f.wantFetch("g", 2)
 	})
 }
 
 func TestLogErrorsMapToCoordinatorErrors(t *testing.T) {
-	run(t, func(w *fixture) {
-		w.log.FailCheck(kerr.NotEnoughReplicas)
-		wantCode(t, "commit", w.commit("g", nil, 1), kerr.CoordinatorNotAvailable)
-		wantCode(t, "a new group", w.join("g", "").ErrorCode, kerr.MemberIDRequired) // The response is sent before the write fails.
-		if got := w.state("g"); got != "Dead" {
+	run(t, func(f *fixture) {
+		f.log.FailCheck(kerr.NotEnoughReplicas)
+		wantCode(t, "commit", f.commit("g", nil, 1), kerr.CoordinatorNotAvailable)
+		wantCode(t, "a new group", f.join("g", "").ErrorCode, kerr.MemberIDRequired) // The response is sent before the write fails.
+		if got := f.state("g"); got != "Dead" {
 			t.Errorf("a group that could not be written is %s", got)
 		}
-		w.log.FailCheck(nil)
+		f.log.FailCheck(nil)
 
-		w.log.HoldCommits()
-		wantCode(t, "commit that is not replicated", w.commit("g", nil, 1), kerr.CoordinatorNotAvailable)
-		_, code := w.fetch("g")
+		f.log.HoldCommits()
+		wantCode(t, "commit that is not replicated", f.commit("g", nil, 1), kerr.CoordinatorNotAvailable)
+		_, code := f.fetch("g")
 		wantCode(t, "fetch of an unreplicated offset", code, kerr.NotCoordinator)
 		for p := range int32(partitions) {
-			w.log.Commit(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: p})
+			f.log.Commit(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: p})
 		}
-		w.wantFetch("g", 1)
+		f.wantFetch("g", 1)
 
 		gate := make(chan struct{})
-		w.log.GateReads(gate)
-		w.failover(2)
-		wantCode(t, "commit while loading", w.commit("g", nil, 1), kerr.CoordinatorLoadInProgress)
-		wantCode(t, "heartbeat while loading", w.heartbeat("g", &kmsg.JoinGroupResponse{}), nil)
-		if _, err := w.ListGroups(w.ctx, nil, nil); err != kerr.CoordinatorLoadInProgress {
+		f.log.GateReads(gate)
+		f.failover(2)
+		wantCode(t, "commit while loading", f.commit("g", nil, 1), kerr.CoordinatorLoadInProgress)
+		wantCode(t, "heartbeat while loading", f.heartbeat("g", &kmsg.JoinGroupResponse{}), nil)
+		if _, err := f.ListGroups(f.ctx, nil, nil); err != kerr.CoordinatorLoadInProgress {
 			t.Errorf("list while loading: %v", err)
 		}
-		w.lead(other, 9)
-		wantCode(t, "commit elsewhere", w.commit("g", nil, 1), kerr.NotCoordinator)
-		wantCode(t, "join elsewhere", w.join("g", "").ErrorCode, kerr.NotCoordinator)
-		if list, err := w.ListGroups(w.ctx, nil, nil); err != nil || len(list) != 0 {
+		f.lead(other, 9)
+		wantCode(t, "commit elsewhere", f.commit("g", nil, 1), kerr.NotCoordinator)
+		wantCode(t, "join elsewhere", f.join("g", "").ErrorCode, kerr.NotCoordinator)
+		if list, err := f.ListGroups(f.ctx, nil, nil); err != nil || len(list) != 0 {
 			t.Errorf("list elsewhere: %v, %v", list, err)
 		}
 	})
@@ -490,21 +490,21 @@ func TestLogErrorsMapToCoordinatorErrors(t *testing.T) {
 
 // A starting consumer must be able to fetch its committed offsets while the high watermark is stalled.
 func TestReadsDoNotWaitForStalledHighWatermark(t *testing.T) {
-	run(t, func(w *fixture) {
+	run(t, func(f *fixture) {
 		other := sibling("g")
-		joined := w.joinWithID(other)
-		wantCode(t, "commit", w.commit("g", nil, 1), nil)
-		w.log.HoldCommits()
-		wantCode(t, "commit that is not replicated", w.commit("g", nil, 2), kerr.CoordinatorNotAvailable)
+		joined := f.joinWithID(other)
+		wantCode(t, "commit", f.commit("g", nil, 1), nil)
+		f.log.HoldCommits()
+		wantCode(t, "commit that is not replicated", f.commit("g", nil, 2), kerr.CoordinatorNotAvailable)
 		start := time.Now()
-		wantCode(t, "heartbeat", w.heartbeat(other, joined), nil)
-		if o, code := w.fetchOffset("g", false); o != 1 || code != 0 {
+		wantCode(t, "heartbeat", f.heartbeat(other, joined), nil)
+		if o, code := f.fetchOffset("g", false); o != 1 || code != 0 {
 			t.Errorf("offset %d, error %d", o, code)
 		}
-		if list, err := w.ListGroups(w.ctx, nil, nil); err != nil || len(list) != 2 {
+		if list, err := f.ListGroups(f.ctx, nil, nil); err != nil || len(list) != 2 {
 			t.Errorf("list: %v, %v", list, err)
 		}
-		if got := w.state("g"); got != "Empty" {
+		if got := f.state("g"); got != "Empty" {
 			t.Errorf("the group is %s", got)
 		}
 		if took := time.Since(start); took != 0 {
@@ -515,77 +515,77 @@ func TestReadsDoNotWaitForStalledHighWatermark(t *testing.T) {
 
 // A panic affects only its own group, whose members rejoin and resume from their committed offsets.
 func TestPanicResetsOnlyTheAffectedGroup(t *testing.T) {
-	run(t, func(w *fixture) {
+	run(t, func(f *fixture) {
 		other := sibling("g")
-		first, second := w.joinWithID("g"), w.joinWithID(other)
+		first, second := f.joinWithID("g"), f.joinWithID(other)
 		for id, joined := range map[string]*kmsg.JoinGroupResponse{"g": first, other: second} {
-			wantCode(t, "sync", w.sync(id, joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
-			wantCode(t, "commit", w.commit(id, joined, 7), nil)
+			wantCode(t, "sync", f.sync(id, joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
+			wantCode(t, "commit", f.commit(id, joined, 7), nil)
 		}
-		newcomer, waits := w.join("g", ""), make(chan int16, 1)
-		go func() { waits <- w.join("g", newcomer.MemberID).ErrorCode }() // This join waits for the first member to rejoin.
+		newcomer, waits := f.join("g", ""), make(chan int16, 1)
+		go func() { waits <- f.join("g", newcomer.MemberID).ErrorCode }() // This join waits for the first member to rejoin.
 		synctest.Wait()
-		w.broken.Store(true)
-		wantCode(t, "the join that panics", w.join("g", "").ErrorCode, kerr.UnknownMemberID)
-		w.broken.Store(false)
+		f.broken.Store(true)
+		wantCode(t, "the join that panics", f.join("g", "").ErrorCode, kerr.UnknownMemberID)
+		f.broken.Store(false)
 		wantCode(t, "the join that waited", <-waits, kerr.UnknownMemberID)
-		if d := w.DescribeGroups(w.ctx, []string{"g"}, 6)[0]; d.State != "Empty" || d.ProtocolType != "consumer" {
+		if d := f.DescribeGroups(f.ctx, []string{"g"}, 6)[0]; d.State != "Empty" || d.ProtocolType != "consumer" {
 			t.Errorf("got state %s and protocol type %q, want Empty and consumer, so that offsets do not expire as in a simple group", d.State, d.ProtocolType)
 		}
-		wantCode(t, "heartbeat", w.heartbeat("g", first), kerr.UnknownMemberID)
-		wantCode(t, "heartbeat of the other group", w.heartbeat(other, second), nil)
-		w.wantFetch("g", 7)
-		again := w.joinWithID("g")
+		wantCode(t, "heartbeat", f.heartbeat("g", first), kerr.UnknownMemberID)
+		wantCode(t, "heartbeat of the other group", f.heartbeat(other, second), nil)
+		f.wantFetch("g", 7)
+		again := f.joinWithID("g")
 		if again.Generation <= first.Generation {
 			t.Errorf("generation %d after %d", again.Generation, first.Generation)
 		}
-		wantCode(t, "sync", w.sync("g", again, map[string]string{again.MemberID: "x"}).ErrorCode, nil)
-		wantCode(t, "commit", w.commit("g", again, 8), nil)
+		wantCode(t, "sync", f.sync("g", again, map[string]string{again.MemberID: "x"}).ErrorCode, nil)
+		wantCode(t, "commit", f.commit("g", again, 8), nil)
 	})
 }
 
 // The client ID is stored in records whose strings have a 16-bit length.
 func TestALongClientIDCanBeStored(t *testing.T) {
-	run(t, func(w *fixture) {
-		w.clientID = strings.Repeat("ä", 16383)
-		joined := w.joinWithID("g")
-		wantCode(t, "sync", w.sync("g", joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
-		w.failover(2)
-		wantCode(t, "heartbeat", w.heartbeat("g", joined), nil)
+	run(t, func(f *fixture) {
+		f.clientID = strings.Repeat("ä", 16383)
+		joined := f.joinWithID("g")
+		wantCode(t, "sync", f.sync("g", joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
+		f.failover(2)
+		wantCode(t, "heartbeat", f.heartbeat("g", joined), nil)
 	})
 }
 
 func TestPendingJoinFailsWhenCoordinatorMoves(t *testing.T) {
-	run(t, func(w *fixture) {
-		first := w.join("g", "")
+	run(t, func(f *fixture) {
+		first := f.join("g", "")
 		outcome := make(chan int16, 1)
-		go func() { outcome <- w.join("g", first.MemberID).ErrorCode }()
+		go func() { outcome <- f.join("g", first.MemberID).ErrorCode }()
 		synctest.Wait()
-		w.lead(other, 5)
+		f.lead(other, 5)
 		wantCode(t, "join", <-outcome, kerr.NotCoordinator)
 	})
 }
 
 func TestPendingJoinFailsAtShutdown(t *testing.T) {
 	var code int16
-	run(t, func(w *fixture) {
-		first := w.join("g", "")
-		go func() { code = w.join("g", first.MemberID).ErrorCode }()
+	run(t, func(f *fixture) {
+		first := f.join("g", "")
+		go func() { code = f.join("g", first.MemberID).ErrorCode }()
 		synctest.Wait()
 	})
 	wantCode(t, "join", code, kerr.CoordinatorNotAvailable)
 }
 
 func TestAppendFailureKeepsMembersAndCommittedOffsets(t *testing.T) {
-	run(t, func(w *fixture) {
-		joined := w.joinWithID("g")
-		w.sync("g", joined, map[string]string{joined.MemberID: "x"})
-		wantCode(t, "commit", w.commit("g", joined, 1), nil)
-		w.log.FailAppends(kerr.KafkaStorageError)
-		wantCode(t, "commit", w.commit("g", joined, 2), kerr.NotCoordinator)
+	run(t, func(f *fixture) {
+		joined := f.joinWithID("g")
+		f.sync("g", joined, map[string]string{joined.MemberID: "x"})
+		wantCode(t, "commit", f.commit("g", joined, 1), nil)
+		f.log.FailAppends(kerr.KafkaStorageError)
+		wantCode(t, "commit", f.commit("g", joined, 2), kerr.NotCoordinator)
 		synctest.Wait()
-		wantCode(t, "heartbeat", w.heartbeat("g", joined), nil)
-		w.wantFetch("g", 1)
+		wantCode(t, "heartbeat", f.heartbeat("g", joined), nil)
+		f.wantFetch("g", 1)
 	})
 }
 
@@ -609,18 +609,18 @@ func TestCanceledRequestIsUnaffectedByBufferReuse(t *testing.T) {
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log {
 		stalling.Log = log
 		return &stalling
-	}, func(w *fixture) {
-		joined := w.joinWithID("g")
+	}, func(f *fixture) {
+		joined := f.joinWithID("g")
 		stall := make(chan struct{})
 		stalling.stall.Store(&stall)
 		held := make(chan struct{})
 		go func() {
 			defer close(held)
-			w.commit(sibling("g"), nil, 1)
+			f.commit(sibling("g"), nil, 1)
 		}()
 		synctest.Wait()
 
-		ctx, cancel := context.WithCancel(w.ctx)
+		ctx, cancel := context.WithCancel(f.ctx)
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version = 4
 		req.Group, req.MemberID, req.Generation = "g", joined.MemberID, joined.Generation
@@ -630,7 +630,7 @@ func TestCanceledRequestIsUnaffectedByBufferReuse(t *testing.T) {
 		gone := make(chan struct{})
 		go func() {
 			defer close(gone)
-			w.SyncGroup(ctx, req)
+			f.SyncGroup(ctx, req)
 		}()
 		synctest.Wait()
 		cancel()
@@ -639,7 +639,7 @@ func TestCanceledRequestIsUnaffectedByBufferReuse(t *testing.T) {
 		stalling.stall.Store(nil)
 		close(stall)
 		<-held
-		if resp := w.sync("g", joined, nil); string(resp.MemberAssignment) != "work" {
+		if resp := f.sync("g", joined, nil); string(resp.MemberAssignment) != "work" {
 			t.Errorf("assignment %q, error %v", resp.MemberAssignment, kerr.ErrorForCode(resp.ErrorCode))
 		}
 	})
@@ -651,58 +651,58 @@ func TestEventLoopStallDoesNotExpireSessionsOrCommits(t *testing.T) {
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log {
 		stalling.Log = log
 		return &stalling
-	}, func(w *fixture) {
+	}, func(f *fixture) {
 		g, slow := groupIn(0), groupIn(2) // Partitions 0 and 2 share one of the two event loops.
-		joined := w.joinWithID(g)
-		wantCode(t, "sync", w.sync(g, joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
+		joined := f.joinWithID(g)
+		wantCode(t, "sync", f.sync(g, joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
 		var running sync.WaitGroup
-		w.log.HoldCommits()
-		running.Go(func() { wantCode(t, "commit", w.commit(g, joined, 1), nil) })
+		f.log.HoldCommits()
+		running.Go(func() { wantCode(t, "commit", f.commit(g, joined, 1), nil) })
 		synctest.Wait()
 		stall := make(chan struct{})
 		stalling.stall.Store(&stall)
-		running.Go(func() { w.commit(slow, nil, 1) })
+		running.Go(func() { f.commit(slow, nil, 1) })
 		synctest.Wait()
-		w.log.Commit(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: 0})
-		running.Go(func() { wantCode(t, "heartbeat", w.heartbeat(g, joined), nil) })
+		f.log.Commit(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: 0})
+		running.Go(func() { wantCode(t, "heartbeat", f.heartbeat(g, joined), nil) })
 		time.Sleep(11 * time.Second) // Exceed both the session timeout (10 s) and the commit timeout (5 s).
 		stalling.stall.Store(nil)
 		close(stall)
 		running.Wait()
 		time.Sleep(11 * time.Second)
-		wantCode(t, "late heartbeat", w.heartbeat(g, joined), kerr.UnknownMemberID)
+		wantCode(t, "late heartbeat", f.heartbeat(g, joined), kerr.UnknownMemberID)
 	})
 }
 
 // A group can be rolled back while members are joining it, if the preceding write fails.
 func TestPendingJoinFailsWhenGroupIsRolledBack(t *testing.T) {
 	t.Run("group created by an offset commit", func(t *testing.T) {
-		joinRolledBackGroup(t, func(*fixture) {}, func(w *fixture) { w.commit("g", nil, 1) })
+		joinRolledBackGroup(t, func(*fixture) {}, func(f *fixture) { f.commit("g", nil, 1) })
 	})
 	t.Run("group replaces a deleted group", func(t *testing.T) {
-		joinRolledBackGroup(t, func(w *fixture) { w.commit("g", nil, 1) }, func(w *fixture) { w.DeleteGroups(w.ctx, []string{"g"}) })
+		joinRolledBackGroup(t, func(f *fixture) { f.commit("g", nil, 1) }, func(f *fixture) { f.DeleteGroups(f.ctx, []string{"g"}) })
 	})
 }
 
 // joinRolledBackGroup makes two members join a group after a change, and fails the write of all three operations.
-func joinRolledBackGroup(t *testing.T, before, change func(w *fixture)) {
+func joinRolledBackGroup(t *testing.T, before, change func(f *fixture)) {
 	var stalling stallingLog
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log {
 		stalling.Log = log
 		return &stalling
-	}, func(w *fixture) {
-		before(w)
+	}, func(f *fixture) {
+		before(f)
 		stall := make(chan struct{})
 		stalling.stall.Store(&stall)
-		w.log.FailAppends(nil, kerr.KafkaStorageError)
+		f.log.FailAppends(nil, kerr.KafkaStorageError)
 		var running sync.WaitGroup
-		for _, f := range []func(){
-			func() { w.commit(sibling("g"), nil, 1) }, // The other requests queue up while this commit is stalled.
-			func() { change(w) },
-			func() { w.joinExpectingFailure("g") },
-			func() { w.joinExpectingFailure("g") },
+		for _, step := range []func(){
+			func() { f.commit(sibling("g"), nil, 1) }, // The other requests queue up while this commit is stalled.
+			func() { change(f) },
+			func() { f.joinExpectingFailure("g") },
+			func() { f.joinExpectingFailure("g") },
 		} {
-			running.Go(f)
+			running.Go(step)
 			synctest.Wait()
 		}
 		stalling.stall.Store(nil)
@@ -713,13 +713,13 @@ func joinRolledBackGroup(t *testing.T, before, change func(w *fixture)) {
 
 // joinExpectingFailure joins with an old request version, whose first request waits for the rebalance. It expects a
 // prompt NOT_COORDINATOR.
-func (w *fixture) joinExpectingFailure(groupID string) {
+func (f *fixture) joinExpectingFailure(groupID string) {
 	req := joinRequest(groupID, "")
 	req.Version = 3
-	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
+	ctx, cancel := context.WithTimeout(f.ctx, time.Second)
 	defer cancel()
-	resp := w.JoinGroup(ctx, group.Client{ID: w.clientID, Host: "/10.0.0.1"}, req)
-	wantCode(w.t, "join", resp.ErrorCode, kerr.NotCoordinator)
+	resp := f.JoinGroup(ctx, group.Client{ID: f.clientID, Host: "/10.0.0.1"}, req)
+	wantCode(f.t, "join", resp.ErrorCode, kerr.NotCoordinator)
 }
 
 // sibling returns the ID of another group in the same partition.

@@ -269,7 +269,7 @@ func (f *fixture) adminStep(step string, words []string) string {
 				Partition: intArg(words, "partition", 0), StateEpoch: intArg(words, "epoch", 2), StartOffset: int64(intArg(words, "start", 0)),
 			}},
 		}}}).(*kmsg.InitializeShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
-	case "lead": // As Apache Kafka does it: in the leader epoch of its first fetch, whatever has come since.
+	case "lead": // Imitate an Apache Kafka leader, which keeps writing the epoch of its first fetch.
 		epoch := intArg(words, "epoch", 0)
 		f.request(&kmsg.ReadShareGroupStateRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateRequestTopic{{
 			TopicID: f.topicID, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: epoch}},

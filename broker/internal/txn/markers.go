@@ -17,7 +17,7 @@ import (
 // MarkerSender is the format of the client id with which a broker sends markers, as in Apache Kafka.
 const MarkerSender = "broker-%d-txn-marker-sender"
 
-// Markers end one transaction in some of its partitions, which are sorted.
+// Markers is a transaction marker and the sorted partitions to write it to.
 type Markers struct {
 	coordinator.Marker
 	Partitions []kafka.TopicPartition

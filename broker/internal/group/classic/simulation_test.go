@@ -119,8 +119,8 @@ func simulate(t *rapid.T) {
 			}
 			s.write(rapid.Bool().Draw(t, "written"))
 		},
-		"ask": func(t *rapid.T) {
-			send := rapid.SampledFrom([]func(*simMember){s.join, s.sync, s.leave}).Draw(t, "ask")
+		"request": func(t *rapid.T) {
+			send := rapid.SampledFrom([]func(*simMember){s.join, s.sync, s.leave}).Draw(t, "request")
 			send(s.pick(t))
 		},
 		"write":       func(*rapid.T) { s.write(true) },

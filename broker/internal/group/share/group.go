@@ -215,7 +215,7 @@ func (g *Group) assign(now time.Time) {
 	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].assigned} }, common.Same)
 }
 
-// reconcile gives a member its target assignment, without the topics that it has unsubscribed from since.
+// reconcile moves a member to its target assignment, without the topics that it has unsubscribed from since.
 func (g *Group) reconcile(id string) {
 	before := g.current(id)
 	after := &current{MemberEpoch: g.AssignmentEpoch, PreviousMemberEpoch: before.MemberEpoch}

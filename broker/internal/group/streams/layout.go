@@ -101,7 +101,7 @@ func (l *layout) partitionCount(topic string) int32 {
 	return cmp.Or(l.partitions[topic], l.wanted[topic])
 }
 
-// copartition gives joined topics the same partition count. It uses the count of the topics whose count is fixed, or
+// copartition assigns one partition count to joined topics. It uses the count of the topics whose count is fixed, or
 // else the largest count.
 //
 // Differs from Kafka: if a streams group joins only repartition topics, Kafka uses the fixed partition count of any

@@ -22,7 +22,7 @@ func (s *Shard) Positions() (all []Position) {
 		for _, b := range state.StateBatches {
 			switch {
 			case !b.DeliveryState.Complete():
-			case b.FirstOffset == p.First: // Apache Kafka writes the start offset one update late.
+			case b.FirstOffset == p.First: // The start offset that Apache Kafka stores can lag by one update.
 				p.First = b.LastOffset + 1
 			default:
 				p.Complete += b.Len()
