@@ -10,19 +10,18 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// apply takes in committed batches: they are in the Image before anybody hears that
-// they are committed.
+// apply applies committed batches to the image, and only then completes the operations that wait for them.
 func (q *Quorum) apply(entries []*raftpb.Entry) error {
 	if len(entries) == 0 {
 		return nil
 	}
 	for end := kafka.Offset(entries[len(entries)-1].GetIndex()); q.applied.offset < end; {
-		// Raft may hold its own form of an entry; the log has the batch.
+		// Read the batches from the log, because raft may hold an entry in another form.
 		batches, err := q.log.read(q.applied.offset, end, maxApplyBytes)
 		if err != nil {
 			return err
 		}
-		if last := batches[len(batches)-1]; last.NextOffset() > end { // It waits for its last entry.
+		if last := batches[len(batches)-1]; last.NextOffset() > end { // Apply a batch only when its last entry is committed.
 			end = last.BaseOffset()
 			continue
 		}
@@ -36,7 +35,7 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 		q.applied = logPosition{offset: b.NextOffset(), epoch: b.LeaderEpoch()}
 		q.log.records.SetHighWatermark(q.applied.offset)
 		q.gauges.highWatermark.Store(int64(q.applied.offset))
-		q.noteApplied(b.MaxTimestamp())
+		q.recordApplied(b.MaxTimestamp())
 		q.Snapshots.Committed(q.snapshotHeader(b.MaxTimestamp()), q.Metadata.Image(), size)
 	}
 	q.endEmptyStart()
@@ -44,7 +43,7 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 	return q.activate()
 }
 
-// snapshotHeader describes a snapshot of what is applied.
+// snapshotHeader returns the header for a snapshot of the applied records.
 func (q *Quorum) snapshotHeader(timestamp int64) snapshot.Header {
 	voters := q.log.voters.before(q.applied.offset)
 	h := snapshot.Header{ID: q.applied.id(), Timestamp: timestamp, KRaftVersion: voters.kraftVersion}
@@ -54,22 +53,22 @@ func (q *Quorum) snapshotHeader(timestamp int64) snapshot.Header {
 	return h
 }
 
-// complete answers the operations whose records are committed.
+// complete completes the operations whose records are committed.
 func (q *Quorum) complete() {
 	n := 0
-	for n < len(q.parked) && q.parked[n].until <= q.applied.offset {
-		q.parked[n].finish(q.parked[n].response, nil)
+	for n < len(q.uncommitted) && q.uncommitted[n].until <= q.applied.offset {
+		q.uncommitted[n].finish(q.uncommitted[n].response, nil)
 		n++
 	}
-	clear(q.parked[:n])
-	q.parked = q.parked[n:]
+	clear(q.uncommitted[:n])
+	q.uncommitted = q.uncommitted[n:]
 }
 
-// activate makes an elected node the active controller as soon as the beginning of
-// its own epoch is committed: then everything before is, too, and is in the Image.
+// activate makes an elected leader the active controller once the first entry of its epoch is committed. All earlier
+// records are then committed too, and are in the image.
 func (q *Quorum) activate() error {
 	if !q.elected || q.active || q.applied.index() < q.activateAt || q.node.BasicStatus().RaftState != raft.StateLeader {
-		return nil // It may have lost the election while its disk was full.
+		return nil // The node may have lost its leadership while its disk was full.
 	}
 	q.core().Load(q.Metadata.Image())
 	q.tail = q.log.end.offset

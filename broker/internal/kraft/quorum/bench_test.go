@@ -8,7 +8,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// BenchmarkDo measures operations against a real disk, alone and many at once.
+// BenchmarkDo measures operations on a real disk, with one caller and with many concurrent callers.
 func BenchmarkDo(b *testing.B) {
 	for name, parallel := range map[string]int{"callers=1": 0, "callers=64": 32} {
 		b.Run(name, func(b *testing.B) {

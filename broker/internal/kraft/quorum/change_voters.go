@@ -14,13 +14,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// AddVoter makes a controller a voter and returns when that is committed. It gets
-// the log first, and counts for the majority only when it has all but the last
-// moments of it: one that cannot be reached changes nothing. As in Apache Kafka
-// there is one change at a time, and only with kraft.version 1. The errors are
-// NOT_CONTROLLER, UNSUPPORTED_VERSION, DUPLICATE_VOTER, and REQUEST_TIMED_OUT when
-// ctx ends or another change is under way. A voter that the others could not reach is refused
-// with INVALID_REQUEST.
+// AddVoter adds a controller to the voter set, and returns when the change is committed. The controller first receives
+// the log, and counts toward the majority only when it has nearly caught up. Adding an unreachable controller therefore
+// changes nothing. As in Apache Kafka, changes require kraft.version 1, and only one may be in progress.
+//
+// The errors are NOT_CONTROLLER, UNSUPPORTED_VERSION, DUPLICATE_VOTER, REQUEST_TIMED_OUT if ctx expires or another
+// change is in progress, and INVALID_REQUEST if the voter has no endpoint for the controller listener.
 func (q *Quorum) AddVoter(ctx context.Context, voter Voter) error {
 	if err := q.checkEndpoints(voter); err != nil {
 		return err
@@ -28,19 +27,17 @@ func (q *Quorum) AddVoter(ctx context.Context, voter Voter) error {
 	return q.changeVoters(ctx, func(op *operation) { q.addVoter(op, voter) })
 }
 
-// RemoveVoter takes a controller out of the voters and returns when that is
-// committed. The errors are those of AddVoter, and VOTER_NOT_FOUND. The last
-// voter cannot be removed.
+// RemoveVoter removes a controller from the voter set, and returns when the change is committed. It returns the errors
+// of AddVoter, and VOTER_NOT_FOUND. The last voter cannot be removed.
 //
-// Differs from Kafka: a leader that is to go hands over first and answers
-// NOT_CONTROLLER, so that its successor removes it. It never has to lead voters it
-// is not one of.
+// Differs from Kafka: a leader that is to be removed first transfers its leadership and returns NOT_CONTROLLER, so that
+// the next leader removes it. A leader is therefore always a voter.
 func (q *Quorum) RemoveVoter(ctx context.Context, id kafka.NodeID, directory kafka.UUID) error {
 	return q.changeVoters(ctx, func(op *operation) { q.removeVoter(op, id, directory) })
 }
 
-// UpdateVoter notes where a voter listens now, and what it supports, and returns when that is
-// committed. The errors are those of AddVoter and RemoveVoter.
+// UpdateVoter updates the endpoints and the supported kraft.version range of a voter, and returns when the change is
+// committed. It returns the errors of AddVoter and RemoveVoter.
 func (q *Quorum) UpdateVoter(ctx context.Context, voter Voter) error {
 	if err := q.checkEndpoints(voter); err != nil {
 		return err
@@ -48,8 +45,8 @@ func (q *Quorum) UpdateVoter(ctx context.Context, voter Voter) error {
 	return q.changeVoters(ctx, func(op *operation) { q.updateVoter(op, voter) })
 }
 
-// checkEndpoints wants an endpoint for the listener by which the controllers reach each other,
-// the first of each.
+// checkEndpoints checks that the voter has an endpoint for this node's first controller listener, which the controllers
+// use to reach each other.
 func (q *Quorum) checkEndpoints(voter Voter) error {
 	if len(q.o.Listeners) == 0 {
 		return nil
@@ -61,11 +58,11 @@ func (q *Quorum) checkEndpoints(voter Voter) error {
 	return nil
 }
 
-// changeVoters runs the beginning of a change on the loop and waits for its end.
+// changeVoters runs begin on the quorum loop, and waits until the operation that it starts has completed.
 func (q *Quorum) changeVoters(ctx context.Context, begin func(op *operation)) error {
 	op := &operation{done: make(chan struct{})}
 	run := func() {
-		q.followJoin() // The caller of the last change may just have given up.
+		q.advanceJoin() // Clean up the previous join if its caller has just timed out.
 		begin(op)
 	}
 	select {
@@ -79,17 +76,17 @@ func (q *Quorum) changeVoters(ctx context.Context, begin func(op *operation)) er
 	return err
 }
 
-// join is a controller on its way into the quorum: raft sends it the log, as a
-// learner that has no vote. Only the leader knows of it.
+// join is a controller that is being added to the voter set. Raft replicates the log to it as a learner, which only the
+// leader knows about.
 type join struct {
 	voter Voter
 	op    *operation
-	// target is where the log ended at the last tick: who has that keeps up.
+	// target is the leader's last index at the previous tick. A learner that reaches it has caught up.
 	target uint64
 }
 
 func (q *Quorum) addVoter(op *operation, voter Voter) {
-	err := q.mayChangeVoters()
+	err := q.checkVoterChange()
 	if _, ok := q.conf.byNode(voter.ID); ok && err == nil {
 		err = kafka.Errorf(kerr.DuplicateVoter, "The voter id %d is already part of the set of voters.", voter.ID)
 	}
@@ -102,18 +99,18 @@ func (q *Quorum) addVoter(op *operation, voter Voter) {
 }
 
 func (q *Quorum) removeVoter(op *operation, id kafka.NodeID, directory kafka.UUID) {
-	err := q.mayChangeVoters()
+	err := q.checkVoterChange()
 	v, ok := q.conf.byNode(id)
 	switch {
 	case err != nil:
 	case !ok || v.DirectoryID != directory:
 		err = kafka.Errorf(kerr.VoterNotFound, "Cannot remove voter %d with directory id %v: it is not a voter.", id, directory)
 	case len(q.conf.voters) == 1:
-		err = kafka.Errorf(kerr.InvalidRequest, "Cannot remove voter %d: it is the only one.", id)
+		err = kafka.Errorf(kerr.InvalidRequest, "Cannot remove voter %d: it is the only voter.", id)
 	case raftIDOf(v) == q.id:
-		q.handOver(func() {
+		q.transferLeadership(func() {
 			if q.elected {
-				op.finish(nil, kafka.Errorf(kerr.RequestTimedOut, "Cannot remove voter %d: it leads, and no other voter takes over.", id))
+				op.finish(nil, kafka.Errorf(kerr.RequestTimedOut, "Cannot remove voter %d: it is the leader, and no other voter took over the leadership.", id))
 			} else {
 				op.finish(nil, errNotController(q.leadership.leader))
 			}
@@ -128,7 +125,7 @@ func (q *Quorum) removeVoter(op *operation, id kafka.NodeID, directory kafka.UUI
 }
 
 func (q *Quorum) updateVoter(op *operation, voter Voter) {
-	err := q.mayChangeVoters()
+	err := q.checkVoterChange()
 	known, ok := q.conf.byNode(voter.ID)
 	switch {
 	case err != nil:
@@ -144,23 +141,22 @@ func (q *Quorum) updateVoter(op *operation, voter Voter) {
 	op.finish(nil, err)
 }
 
-// mayChangeVoters refuses a change that would not be the only one. A leader that is
-// active has committed something in its epoch, without which a change of the voters
-// is not safe.
-func (q *Quorum) mayChangeVoters() error {
+// checkVoterChange returns an error if the voter set cannot be changed now. Only one change may be in progress. The
+// leader must also be active, because a change is safe only after the leader has committed an entry in its own epoch.
+func (q *Quorum) checkVoterChange() error {
 	switch {
-	case !q.deciding():
+	case !q.canExecute():
 		return errNotController(q.leadership.leader)
 	case q.conf.kraftVersion < 1:
 		return kafka.Errorf(kerr.UnsupportedVersion, "Changing the voters requires kraft.version 1, but it is %d.", q.conf.kraftVersion)
 	case q.joining != nil || q.conf.offset >= q.applied.offset:
-		return kafka.Errorf(kerr.RequestTimedOut, "Another change of the voters is under way.")
+		return kafka.Errorf(kerr.RequestTimedOut, "Another change of the voters is in progress.")
 	}
 	return nil
 }
 
-// proposeVoters writes a new set of voters, which counts from the moment it is in
-// the log, and parks op until it is committed.
+// proposeVoters appends a new voter set, which takes effect as soon as it is in the log. op completes when the record
+// is committed.
 func (q *Quorum) proposeVoters(op *operation, voters []Voter) error {
 	set := newVoterSet(q.conf.kraftVersion, voters, q.tail)
 	b := record.NewControlBatch(q.tail, q.leadership.epoch, q.o.Now().UnixMilli(),
@@ -172,14 +168,14 @@ func (q *Quorum) proposeVoters(op *operation, voters []Voter) error {
 		return err
 	}
 	op.until = q.tail
-	q.parked = append(q.parked, op)
+	q.uncommitted = append(q.uncommitted, op)
 	return nil
 }
 
-// announceVoters has a new leader bring the voters into the log if only the bootstrap snapshot
-// named them, or if its own listeners have changed.
+// announceVoters makes a new leader append the voter set if it is stored only in the bootstrap snapshot, or if the
+// leader's own listeners have changed.
 //
-// Differs from Kafka: there these records are in the batch of the LeaderChange.
+// Differs from Kafka: Kafka writes these records in the same batch as the LeaderChange record.
 func (q *Quorum) announceVoters() error {
 	updated := slices.Clone(q.conf.voters)
 	for i := range updated {
@@ -196,9 +192,9 @@ func (q *Quorum) announceVoters() error {
 	return q.proposeBatch(b)
 }
 
-// followJoin returns the vote to a learner that keeps up with the log, and forgets
-// one that nobody waits for any more.
-func (q *Quorum) followJoin() {
+// advanceJoin promotes the joining learner to a voter if it has caught up. It abandons the join if the caller has
+// stopped waiting.
+func (q *Quorum) advanceJoin() {
 	j := q.joining
 	if j == nil {
 		return
@@ -207,11 +203,11 @@ func (q *Quorum) followJoin() {
 		q.endJoin()
 		return
 	}
-	keepsUp := false
+	caughtUp := false
 	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		keepsUp = keepsUp || id == raftIDOf(j.voter) && p.State == tracker.StateReplicate && p.Match >= j.target
+		caughtUp = caughtUp || id == raftIDOf(j.voter) && p.State == tracker.StateReplicate && p.Match >= j.target
 	})
-	if !keepsUp || !q.deciding() || !j.op.taken.CompareAndSwap(false, true) {
+	if !caughtUp || !q.canExecute() || !j.op.taken.CompareAndSwap(false, true) {
 		return
 	}
 	q.joining = nil
@@ -220,7 +216,7 @@ func (q *Quorum) followJoin() {
 	}
 }
 
-// endJoin gives up on a controller that has not become a voter.
+// endJoin abandons the join that is in progress, if any.
 func (q *Quorum) endJoin() {
 	if q.joining != nil {
 		q.joining.op.finish(nil, errNotController(q.leadership.leader))
@@ -228,15 +224,14 @@ func (q *Quorum) endJoin() {
 	}
 }
 
-// applyChange tells raft of one node that it is to count or to send to.
+// applyChange adds or removes one node in raft's configuration.
 func (q *Quorum) applyChange(kind raftpb.ConfChangeType, id uint64) {
 	q.node.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: kind.Enum(), NodeId: new(id)}}})
 }
 
-// reconfigure makes raft count votes by what the log says last about the voters,
-// committed or not, as in Apache Kafka. A leader changes one voter at a time; who
-// follows may learn of several at once, and takes them one after the other, those
-// that come first, since raft does not know a quorum without voters.
+// reconfigure updates raft's configuration to the latest voter set in the log, whether or not it is committed, as in
+// Apache Kafka. A leader changes one voter at a time, but a follower may receive several changes at once. Additions are
+// applied before removals, because raft does not allow an empty voter set.
 func (q *Quorum) reconfigure() {
 	next := q.log.voters.latest()
 	if next.offset == q.conf.offset {

@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// network connects the quorums of one process.
+// network is an in-process Transport that connects several Quorum instances.
 type network struct {
 	mu    sync.Mutex // Guards nodes.
 	nodes map[kafka.NodeID]*running
@@ -70,7 +70,7 @@ func (n *network) start(t *testing.T, voter Voter, fsys *memfs.FS) *running {
 	return q
 }
 
-// leader waits until one of the nodes that are up is active.
+// leader waits until a running node is the active controller, and returns it.
 func (n *network) leader(t *testing.T) *running {
 	t.Helper()
 	for range 1000 {
@@ -81,7 +81,7 @@ func (n *network) leader(t *testing.T) *running {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	t.Fatal("nobody leads")
+	t.Fatal("no leader was elected")
 	return nil
 }
 
@@ -91,8 +91,8 @@ func (n *network) stop(t *testing.T, q *running) {
 	q.stop(t)
 }
 
-// TestClusterOfThree elects, hands over, loses its leader, and brings a node up to
-// date that missed more than the log still has.
+// Three voters elect a leader, transfer leadership, and lose their leader. The lost node then catches up from a
+// snapshot, because the log that it missed has been deleted.
 func TestClusterOfThree(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
@@ -115,16 +115,16 @@ func TestClusterOfThree(t *testing.T) {
 			}
 		}
 
-		// A clean hand-over takes less than an election timeout.
+		// A leadership transfer takes less than an election timeout.
 		leader.Shutdown(t.Context())
 		time.Sleep(300 * time.Millisecond)
 		second := n.leader(t)
 		if second == leader {
-			t.Fatal("the leadership was not handed over")
+			t.Fatal("the leadership was not transferred")
 		}
 		mustDo(t, second, setConfig("b", "2"))
 
-		// The leader goes without a word; the other two go on without it.
+		// The leader stops without a transfer, and the other two voters continue.
 		n.stop(t, second)
 		third := n.leader(t)
 		for i := range 100 {
@@ -132,10 +132,10 @@ func TestClusterOfThree(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if third.log.records.LogStartOffset() == 0 {
-			t.Fatal("the log still has its beginning")
+			t.Fatal("the start of the log was not deleted")
 		}
 
-		// It comes back and needs a snapshot.
+		// The old leader restarts and needs a snapshot.
 		voter, _ := newVoterSet(1, simVoters(), -1).byNode(second.o.NodeID)
 		back := n.start(t, voter, disks[voter.ID])
 		if err := back.Metadata.WaitOffset(t.Context(), third.HighWatermark()-1); err != nil {
@@ -143,7 +143,7 @@ func TestClusterOfThree(t *testing.T) {
 		}
 		for _, name := range []string{"a", "b", "k0", "k99"} {
 			if configOf(back.Metadata.Image(), name) == "" {
-				t.Errorf("the returned node misses %s", name)
+				t.Errorf("the restarted node is missing %s", name)
 			}
 		}
 		status, err := third.Status(t.Context())
@@ -154,7 +154,7 @@ func TestClusterOfThree(t *testing.T) {
 			t.Fatalf("status %+v", status)
 		}
 
-		// A single remaining node is no majority.
+		// A single remaining voter is not a majority.
 		for _, v := range simVoters() {
 			if q := n.node(v.ID); q != nil && q != third {
 				n.stop(t, q)
@@ -167,9 +167,8 @@ func TestClusterOfThree(t *testing.T) {
 	})
 }
 
-// TestLostLeadershipFailsWhatIsParked shows that operations that were proposed and
-// not committed are refused when leadership is lost.
-func TestLostLeadershipFailsWhatIsParked(t *testing.T) {
+// Operations that were proposed but not committed fail with NOT_CONTROLLER when the node loses its leadership.
+func TestLostLeadershipFailsUncommittedOperations(t *testing.T) {
 	s := newSimulation(t, 3, 3, 3)
 	s.converge()
 	n := s.leader()
@@ -178,7 +177,7 @@ func TestLostLeadershipFailsWhatIsParked(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.settle(n)
-	s.flight = nil // Nobody hears of it.
+	s.inFlight = nil // Drop the messages, so that no follower receives the record.
 	other := s.nodes[1]
 	if other == n {
 		other = s.nodes[2]
@@ -191,18 +190,18 @@ func TestLostLeadershipFailsWhatIsParked(t *testing.T) {
 			t.Fatalf("err %v", op.err)
 		}
 	default:
-		t.Fatal("still parked")
+		t.Fatal("the operation is still pending")
 	}
-	// The core is rebuilt when the node leads again: the uncommitted view is gone.
+	// The core is reloaded when the node leads again, which discards the uncommitted records.
 	n.q.core().Load(n.q.Metadata.Image())
 	if got := configOf(n.q.core().Image(), "a"); got != "" {
 		t.Fatalf("the core still has a=%q", got)
 	}
 }
 
-// TestQuorumOutlivesEveryChange grows a quorum of one, asks for what cannot be, and
-// has the leader go while another voter is dead.
-func TestQuorumOutlivesEveryChange(t *testing.T) {
+// The test grows a single-voter quorum, attempts invalid changes, and shuts the leader down while another voter is
+// dead.
+func TestQuorumSurvivesVoterChanges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		newcomer := func(v Voter, o FormatOptions) *running {
@@ -219,7 +218,7 @@ func TestQuorumOutlivesEveryChange(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if err := first.AddVoter(ctx, voters[1]); !errors.Is(err, kerr.RequestTimedOut) {
-			t.Fatalf("a controller that is not there: %v", err)
+			t.Fatalf("adding an unreachable controller: %v", err)
 		}
 		mustDo(t, first, setConfig("b", "2"))
 		for _, v := range voters[1:] {
@@ -229,10 +228,10 @@ func TestQuorumOutlivesEveryChange(t *testing.T) {
 			}
 		}
 		if err := first.AddVoter(t.Context(), voters[1]); !errors.Is(err, kerr.DuplicateVoter) {
-			t.Fatalf("a voter once more: %v", err)
+			t.Fatalf("adding an existing voter: %v", err)
 		}
 
-		// The leader removes itself by handing over.
+		// A leader that is to remove itself transfers its leadership instead.
 		if err := first.RemoveVoter(t.Context(), 1, voters[0].DirectoryID); !errors.Is(err, kerr.NotController) {
 			t.Fatalf("the leader removes itself: %v", err)
 		}
@@ -244,7 +243,7 @@ func TestQuorumOutlivesEveryChange(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		// Whoever died last looks alive: another one takes over.
+		// A voter that has just died still appears alive, so the transfer must move on to another voter.
 		time.Sleep(time.Second)
 		for _, v := range voters {
 			if q := n.node(v.ID); q != second {
@@ -255,7 +254,7 @@ func TestQuorumOutlivesEveryChange(t *testing.T) {
 		second.Shutdown(t.Context())
 		third := n.leader(t)
 		if third == second {
-			t.Error("the leadership was not handed over")
+			t.Error("the leadership was not transferred")
 		}
 		mustDo(t, third, setConfig("c", "3"))
 		for _, v := range voters {
@@ -267,7 +266,7 @@ func TestQuorumOutlivesEveryChange(t *testing.T) {
 }
 
 // A voter of controller.quorum.voters whose disk was replaced gets the log again.
-func TestVoterWithANewDiskIsSentTheLog(t *testing.T) {
+func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		begin := func(id kafka.NodeID) *running {
@@ -297,14 +296,14 @@ func TestVoterWithANewDiskIsSentTheLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		if configOf(again.Metadata.Image(), "k9") == "" {
-			t.Error("it misses something")
+			t.Error("the voter is missing records")
 		}
 		for {
 			_, err := n.leader(t).Do(t.Context(), time.Second, setConfig("after", "v"))
 			if err == nil {
 				break
 			}
-			if !errors.Is(err, kerr.NotController) { // That is one who has just handed over.
+			if !errors.Is(err, kerr.NotController) { // NOT_CONTROLLER is expected from a leader that has just transferred its leadership.
 				t.Fatal(err)
 			}
 			time.Sleep(time.Millisecond)
@@ -315,9 +314,9 @@ func TestVoterWithANewDiskIsSentTheLog(t *testing.T) {
 	})
 }
 
-// When the process of the leader is known to be gone, the others elect another one before their
-// election timeouts, which here are longer than the test waits. While it lives, nobody does.
-func TestOthersElectAtOnceWhenTheLeaderIsGone(t *testing.T) {
+// When the leader's process is reported as down, the other voters elect a new leader before their election timeouts
+// expire. Reporting a follower as down causes no election.
+func TestFastFailoverWhenLeaderIsDown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		for _, v := range simVoters() {
@@ -330,7 +329,7 @@ func TestOthersElectAtOnceWhenTheLeaderIsGone(t *testing.T) {
 		}
 		for range 2 {
 			leader := n.leader(t)
-			time.Sleep(150 * time.Millisecond) // The others have just heard of it.
+			time.Sleep(150 * time.Millisecond) // Let the followers receive a heartbeat from the leader.
 			n.set(leader.o.NodeID, nil)
 			before := time.Now()
 			for next := (*running)(nil); next == nil; time.Sleep(10 * time.Millisecond) {
@@ -345,7 +344,7 @@ func TestOthersElectAtOnceWhenTheLeaderIsGone(t *testing.T) {
 					}
 				}
 			}
-			if took := time.Since(before); took > 2*turn {
+			if took := time.Since(before); took > 2*campaignStagger {
 				t.Errorf("the next leader is active after %v", took)
 			}
 			n.set(leader.o.NodeID, leader)
@@ -355,7 +354,7 @@ func TestOthersElectAtOnceWhenTheLeaderIsGone(t *testing.T) {
 		_, epoch := leader.Leader()
 		for _, v := range simVoters() {
 			if v.ID != leader.o.NodeID {
-				leader.NoteGone(t.Context(), v.ID) // That changes nothing.
+				leader.NoteGone(t.Context(), v.ID) // Reporting a follower must have no effect.
 			}
 		}
 		time.Sleep(5 * time.Second)

@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// stepped is a quorum of one that the test drives itself, one operation at a time.
+// stepped is a Quorum without a running loop, which the test drives one operation at a time.
 type stepped struct {
 	t *testing.T
 	*Quorum
@@ -35,7 +35,7 @@ func open(t *testing.T, o Options) *stepped {
 	return &stepped{t, q}
 }
 
-// lead makes it the active controller.
+// lead makes the only voter the active controller.
 func (q *stepped) lead() error {
 	if err := q.start(); err != nil {
 		return err
@@ -43,7 +43,7 @@ func (q *stepped) lead() error {
 	return q.settle(context.Background())
 }
 
-// do runs one operation until it is answered or the quorum fails.
+// do runs one operation until it completes or the quorum fails.
 func (q *stepped) do(op Operation) error {
 	o := &operation{decide: op, done: make(chan struct{})}
 	if err := q.admit(o); err != nil {
@@ -56,7 +56,7 @@ func (q *stepped) do(op Operation) error {
 	case <-o.done:
 		return o.err
 	default:
-		return fmt.Errorf("the operation is still parked: active %v tail %d applied %+v log %+v until %d waiting %d", q.active, q.tail, q.applied, q.log.end, o.until, len(q.waiting))
+		return fmt.Errorf("the operation is still pending: active %v tail %d applied %+v log %+v until %d waiting %d", q.active, q.tail, q.applied, q.log.end, o.until, len(q.waiting))
 	}
 }
 
@@ -65,7 +65,7 @@ func smallSegments(o Options) Options {
 	return o
 }
 
-// background runs the background work that has come up.
+// background runs the pending snapshot downloads, snapshot writes and retention once.
 func (q *stepped) background() {
 	done := make(chan struct{})
 	go func() {
@@ -87,9 +87,8 @@ func (q *stepped) background() {
 	}
 }
 
-// TestAcknowledgedOperationsSurviveCrashes crashes a single voter after random
-// numbers of operations, with all the ways in which a disk may have kept or torn
-// what was not synced.
+// A single voter crashes after random numbers of operations, and the disk keeps, loses or tears the unsynced data at
+// random. No acknowledged operation may be lost.
 func TestAcknowledgedOperationsSurviveCrashes(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	fsys := formatted(t)
@@ -114,7 +113,7 @@ func TestAcknowledgedOperationsSurviveCrashes(t *testing.T) {
 				q.background()
 			}
 		}
-		// An append that is cut off by the crash.
+		// Sometimes the crash interrupts an append.
 		if random.IntN(2) == 0 {
 			writeUnsynced(t, q)
 		}
@@ -125,7 +124,7 @@ func TestAcknowledgedOperationsSurviveCrashes(t *testing.T) {
 	}
 }
 
-// writeUnsynced appends a batch without the sync that would make it count.
+// writeUnsynced appends a batch without syncing it.
 func writeUnsynced(t *testing.T, q *stepped) {
 	t.Helper()
 	result := setConfig("unsynced", "x")(nil, time.Time{})
@@ -141,14 +140,13 @@ func writeUnsynced(t *testing.T, q *stepped) {
 	}
 }
 
-// TestEveryFailingOperationOfTheDisk fails the n-th operation on the disk for
-// n = 1, 2, 3 ... until a run needs none. Whatever happens, nothing acknowledged
-// may be missing afterwards, and the node must open again.
-func TestEveryFailingOperationOfTheDisk(t *testing.T) {
+// The test fails the n-th disk operation for n = 1, 2, 3 and so on, until a run has fewer operations. After each
+// failure, the node must open again and have all acknowledged operations.
+func TestEachDiskFaultKeepsAcknowledgedOperations(t *testing.T) {
 	failure := errors.New("the disk failed")
 	for n := 1; ; n++ {
 		if n > 1000 {
-			t.Fatal("the run never comes to its end")
+			t.Fatal("the run never completes without a fault")
 		}
 		inner := formatted(t)
 		fsys := faultfs.New(inner)
@@ -173,15 +171,14 @@ func TestEveryFailingOperationOfTheDisk(t *testing.T) {
 	}
 }
 
-// runUntilFailure opens a node and has it do six operations; it gives the names
-// of those that were acknowledged.
+// runUntilFailure opens a node and runs up to six operations. It returns the names of the acknowledged ones.
 func runUntilFailure(t *testing.T, fsys vfs.FS) (acked []string) {
 	q, err := Open(smallSegments(testOptions(t, fsys)))
 	if err != nil {
 		return nil
 	}
 	s := &stepped{t, q}
-	defer func() { _ = q.Close() }() // It may fail as well.
+	defer func() { _ = q.Close() }() // The injected fault may hit Close too.
 	if err := s.lead(); err != nil {
 		return nil
 	}
@@ -196,8 +193,7 @@ func runUntilFailure(t *testing.T, fsys vfs.FS) (acked []string) {
 	return acked
 }
 
-// TestFailedSyncIsFinal shows that after a failed fsync nothing is acknowledged
-// any more, though the disk works again.
+// After a failed fsync, no operation is acknowledged even if the disk works again.
 func TestFailedSyncIsFinal(t *testing.T) {
 	fsys := faultfs.New(formatted(t))
 	q := open(t, testOptions(t, fsys))
@@ -219,7 +215,7 @@ func TestFailedSyncIsFinal(t *testing.T) {
 	}
 }
 
-// TestVoteSurvivesCrash shows that a voter does not vote twice in an epoch.
+// A voter does not vote for two candidates in one epoch, even across a crash.
 func TestVoteSurvivesCrash(t *testing.T) {
 	fsys := memfs.New()
 	if err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/")); err != nil {
@@ -260,7 +256,7 @@ func TestVoteSurvivesCrash(t *testing.T) {
 	}
 }
 
-// recordingTransport keeps what is sent.
+// recordingTransport records the messages that are sent.
 type recordingTransport struct {
 	Transport
 	sent *[]*raftpb.Message
@@ -268,9 +264,8 @@ type recordingTransport struct {
 
 func (r recordingTransport) Send(_ Voter, m *raftpb.Message) { *r.sent = append(*r.sent, m) }
 
-// TestLargeAtomicResultIsATransaction shows that what counts together becomes
-// visible together although it takes several batches, and that a crash between
-// them leaves nothing of it.
+// An atomic result that needs several batches is written as a transaction. A crash between the batches leaves none of
+// its records visible.
 func TestLargeAtomicResultIsATransaction(t *testing.T) {
 	fsys := formatted(t)
 	q := open(t, testOptions(t, fsys))
@@ -294,7 +289,7 @@ func TestLargeAtomicResultIsATransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := configOf(q.Metadata.Image(), "big"); got != "" {
-		t.Fatalf("half a transaction shows: big=%q", got)
+		t.Fatalf("a partial transaction is visible: big=%q", got)
 	}
 	if q.Metadata.Image().InTransaction() {
 		t.Fatal("the transaction is still open")
@@ -304,9 +299,8 @@ func TestLargeAtomicResultIsATransaction(t *testing.T) {
 	}
 }
 
-// TestOpenRefusesALogWithoutItsBeginning shows that missing history is an error
-// and not an empty cluster.
-func TestOpenRefusesALogWithoutItsBeginning(t *testing.T) {
+// A log whose first segment is missing causes an error, and is not treated as an empty cluster.
+func TestOpenRejectsLogWithMissingFirstSegment(t *testing.T) {
 	fsys := formatted(t)
 	o := smallSegments(testOptions(t, fsys))
 	o.RetentionBytes = -1
@@ -336,9 +330,9 @@ func TestOpenRefusesALogWithoutItsBeginning(t *testing.T) {
 	}
 }
 
-// TestVotersAreThoseOfTheNewLeader has a new leader put other voters at the very offset
-// where the last one, which committed nothing, had put some.
-func TestVotersAreThoseOfTheNewLeader(t *testing.T) {
+// A new leader overwrites an uncommitted Voters record with a different one at the same offset. Raft must use the new
+// voter set.
+func TestOverwrittenVotersRecordTakesEffect(t *testing.T) {
 	fsys := memfs.New()
 	if err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/")); err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
@@ -33,9 +34,9 @@ func contents(t *testing.T, fsys vfs.FS) map[string][]byte {
 	return files
 }
 
-// TestDamagedFilesLoseNothing starts with every file of the directory damaged in turn, in
-// many places. Either the node has all of its metadata, from what is whole, or it refuses
-// to start, says which file is wrong, and leaves all as it is.
+// The test corrupts each file of the metadata directory in turn, at many positions. The node must either recover all
+// metadata from the intact files, or fail to start with an error that names the location and without modifying the
+// files.
 func TestDamagedFilesLoseNothing(t *testing.T) {
 	fsys := formatted(t)
 	o := smallSegments(testOptions(t, fsys))
@@ -49,19 +50,19 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 		if err := q.do(setConfig(fmt.Sprint(i), "v")); err != nil {
 			t.Fatal(err)
 		}
-		if i < keys-8 { // The newest records are in no snapshot.
+		if i < keys-8 { // Leave the newest records out of all snapshots.
 			q.background()
 		}
 	}
 	if err := q.Close(); err != nil {
 		t.Fatal(err)
 	}
-	whole := contents(t, fsys)
+	intact := contents(t, fsys)
 	if len(q.log.records.Segments()) < 3 || q.Snapshots.Newest().Offset == q.log.end.offset {
-		t.Fatalf("too little to damage: %v", slices.Sorted(maps.Keys(whole)))
+		t.Fatalf("too little to damage: %v", slices.Sorted(maps.Keys(intact)))
 	}
 
-	starts, refused := 0, 0
+	starts, rejected := 0, 0
 	start := func(name, what string, damaged []byte) {
 		t.Helper()
 		starts++
@@ -85,15 +86,15 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 		o.FS, o.Core = copied, testCore(t, 1)
 		q, err := Open(o)
 		if err != nil {
-			refused++
+			rejected++
 			if !strings.Contains(err.Error(), filepath.Join(testDir, metadatalog.Folder)) {
-				t.Errorf("%s %s: the error does not say where: %v", name, what, err)
+				t.Errorf("%s %s: the error does not name the directory: %v", name, what, err)
 			}
 			after := contents(t, copied)
 			for n, data := range before {
-				// The rest can be made anew.
+				// All other files can be rebuilt.
 				if ext := filepath.Ext(n); (ext == ".log" || ext == snapshot.Suffix || n == StateFile) && !bytes.Equal(data, after[n]) {
-					t.Errorf("%s %s: refused, and changed %s from %d to %d bytes", name, what, n, len(data), len(after[n]))
+					t.Errorf("%s %s: the failed start changed %s from %d to %d bytes", name, what, n, len(data), len(after[n]))
 				}
 			}
 			return
@@ -103,7 +104,7 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 			t.Errorf("%s %s: %v", name, what, err)
 			return
 		}
-		for i := range 30 { // It goes on, and so do snapshots and retention.
+		for i := range 30 { // Appends, snapshots and retention must keep working.
 			if err := s.do(setConfig(fmt.Sprint("more", i), "v")); err != nil {
 				t.Errorf("%s %s: %v", name, what, err)
 				return
@@ -112,21 +113,21 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 		}
 		for i := range keys {
 			if configOf(q.Metadata.Image(), fmt.Sprint(i)) != "v" {
-				t.Errorf("%s %s: lost key %d without a word", name, what, i)
+				t.Errorf("%s %s: silently lost key %d", name, what, i)
 				return
 			}
 		}
 	}
-	for name, data := range whole {
-		start(name, "is gone", nil)
+	for name, data := range intact {
+		start(name, "is missing", nil)
 		start(name, "is empty", []byte{})
 		for at := range data {
-			if at%31 == 0 || at == len(data)-1 {
+			if at%testtier.Pick(127, 31) == 0 || at == len(data)-1 {
 				flipped := bytes.Clone(data)
 				flipped[at] ^= 1 << (at % 8)
 				start(name, fmt.Sprintf("with a flipped bit at %d of %d", at, len(data)), flipped)
 			}
 		}
 	}
-	t.Logf("%d starts with a damaged file, %d refused", starts, refused)
+	t.Logf("%d starts with a damaged file, %d rejected", starts, rejected)
 }

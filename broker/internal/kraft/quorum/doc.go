@@ -1,40 +1,37 @@
-// Package quorum keeps the cluster's metadata agreed on: it is the shell around
-// etcd raft's RawNode, the pure controller.Core and the __cluster_metadata log.
+// Package quorum replicates the cluster metadata among the controllers. It connects etcd raft's RawNode, the
+// deterministic controller.Core, and the __cluster_metadata log.
 //
-// One goroutine, the quorum loop (Run), owns raft, the controller core and the
-// log. Do hands it an operation; on the active controller the loop lets the core
-// decide, replays the records on the core at once (the uncommitted view), writes
-// them as one record batch, and answers when the batch is committed. Operations
-// that wait at the same moment share one fsync. Committed batches go to the Loader
-// (package loader), from which the rest of the node has its metadata, and from time to
-// time into a snapshot (package snapshot). A node that is only a broker feeds those two
-// from Fetch and has no Quorum.
+// A single goroutine, the quorum loop (Run), owns raft, the controller core and the log. Do submits an operation to it.
+// On the active controller, the loop runs the operation on the core, immediately replays the resulting records on the
+// core (the uncommitted view), writes them as one record batch, and responds when the batch is committed. Concurrent
+// operations share one fsync. Committed batches go to the Loader (package loader), which supplies the metadata to the
+// rest of the node, and periodically into a snapshot (package snapshot). A node that is only a broker has no Quorum,
+// and uses package observer instead.
 //
-// The log is a storage.Log, Kafka's files: a raft index is an offset, the raft term
-// is the leader epoch. What raft appends by itself becomes a control batch (LeaderChange).
-// So the files say all that raft has to know, also if Apache Kafka wrote them.
+// The log is a storage.Log in Kafka's file format. A raft index is an offset plus one, and the raft term is the leader
+// epoch. The empty entry that raft appends after an election is stored as a LeaderChange control batch. The files
+// therefore hold all the state that raft needs, even if Apache Kafka wrote them.
 //
-// The voters are what the last Voters record in the log says, committed or not. A
-// leader changes one at a time. A controller that joins is sent the log as a learner
-// of raft, of which only the leader knows, and gets its vote when it keeps up; one that
-// has lost its vote goes on as such a learner. A
-// leader that is to go hands over first. When the process of a leader is known to be gone
-// (NoteGone), the others elect at once instead of after their election timeouts.
+// The voter set is defined by the last Voters record in the log, whether or not it is committed. The leader changes one
+// voter at a time. A joining controller first receives the log as a raft learner, which only the leader knows about,
+// and becomes a voter when it has caught up. A removed voter continues as such a learner. A leader transfers its
+// leadership before it stops or is removed. When the leader's process is known to have exited (ReportVoterDown), the
+// other voters hold an election immediately instead of waiting for their election timeouts.
 //
-// What always holds:
-//   - Nothing rests on unsynced bytes: a vote, a message to another voter, an
-//     answer to a caller and a published Image all follow the fsync they need.
+// Invariants:
+//   - Nothing depends on unsynced data. Votes, messages to other voters, responses to callers and published images all
+//     follow the fsync that they need.
 //   - A batch has the same bytes at the same offset on every voter.
-//   - The Image never runs ahead of the commit index, and never goes back.
-//   - A result marked atomic is one batch.
-//   - No sequence of joins, leaves, stops and crashes leaves a quorum that cannot
-//     elect a leader when its voters are up again.
-//   - A failed read, write or fsync of the metadata log ends the loop: the node stops
-//     being a controller instead of guessing what the disk has.
+//   - The Image is never ahead of the commit index, and its offset never decreases.
+//   - A result that is marked atomic is written as one batch, or as one metadata transaction if it is too large.
+//   - No sequence of joins, removals, shutdowns and crashes produces a quorum that cannot elect a leader once its
+//     voters are running again.
+//   - A failed read, write or fsync of the metadata log stops the loop, because the contents of the disk are then
+//     unknown. The exceptions are transient errors such as a full disk, after which the write is retried.
 //
-// It decides nothing about topics, brokers or configs (package controller), knows
-// no wire format between nodes (Transport does) and serves no client.
+// The package makes no decisions about topics, brokers or configs (see package controller). It leaves the wire format
+// between nodes to the Transport, and serves no client requests.
 //
-// In Apache Kafka: KafkaRaftClient, KafkaRaftLog, FileQuorumStateStore,
-// QuorumController. KIP-500, KIP-595, KIP-631, KIP-853, KIP-996.
+// In Apache Kafka: KafkaRaftClient, KafkaRaftLog, FileQuorumStateStore, QuorumController. KIP-500, KIP-595, KIP-631,
+// KIP-853, KIP-996.
 package quorum

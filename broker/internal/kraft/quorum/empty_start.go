@@ -13,19 +13,19 @@ import (
 // emptyStartFile exists beside the metadata log while the voter is in the state emptyStart.
 const emptyStartFile = "empty-start"
 
-// emptyStart is the state of a voter of controller.quorum.voters that began with an empty disk. Such a voter
-// cannot tell whether the cluster is new or its disk was replaced. If it voted at once, two such voters could
-// found a second cluster, and one could elect a voter that lacks committed records. So it waits until every
-// other voter has asked for a vote or a pre-vote, which shows where that voter's log ends. Then it supports only
-// the most complete log.
+// emptyStart is the state of a voter in controller.quorum.voters that started with an empty disk. Such a voter cannot
+// know whether the cluster is new or its disk was replaced. If it voted immediately, two such voters could create a
+// second cluster, and one such voter could elect a leader that is missing committed records. So it waits until every
+// other voter has requested a vote or a pre-vote, which shows where that voter's log ends. Then it votes only for the
+// most complete log.
 //
-// The state outlasts restarts, and ends when the voter has caught up with a leader. It does not begin if the
-// bootstrap snapshot has records: with such a format, the operator declares the cluster to be new.
+// The state survives restarts, and ends when the voter has caught up with a leader. A voter does not enter it if the
+// bootstrap snapshot has records, because the operator then declared the cluster to be new by formatting it.
 //
-// Differs from Kafka: a new cluster with controller.quorum.voters that was not formatted needs all voters for
-// its first election.
+// Differs from Kafka: a new cluster with controller.quorum.voters that was not formatted needs all voters for its first
+// election.
 type emptyStart struct {
-	logEnds map[uint64]logEnd // Of the other voters, by raft ID.
+	logEnds map[uint64]logEnd // The log ends of the other voters, by raft ID.
 	commit  uint64            // The highest commit index that a leader has sent.
 }
 
@@ -55,8 +55,8 @@ func (q *Quorum) beginEmptyStart() error {
 	return vfs.WriteFileAtomic(q.o.FS, path, nil)
 }
 
-// abstains notes what m shows of other logs, and reports whether m belongs to an election in which this node
-// must not take part.
+// abstains records the sender's log end or commit index from m. It reports whether m belongs to an election in which
+// this node must not take part.
 func (q *Quorum) abstains(m *raftpb.Message) bool {
 	s := q.emptyStart
 	if s == nil {

@@ -9,22 +9,22 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Raft has an entry for each record, whose index is the record's offset + 1 (ADR 1). The first
-// entry of a batch carries all of it, the others only count:
+// Raft has one entry for each record, and its index is the record's offset + 1 (ADR 1). The first entry of a batch
+// carries the whole batch. The other entries are fillers that only occupy their indexes:
 //
-//	offset     0       1       2       3       4
-//	index      1       2       3       4       5
-//	data     batch   batch  filler  filler   batch
+//	offset  0      1      2       3       4
+//	index   1      2      3       4       5
+//	data    batch  batch  filler  filler  batch
 //
-// Fillers are neither stored nor sent. Raft may cut a run of entries anywhere, but a log takes
-// whole batches only: who has one entry of a batch has them all.
+// Fillers are neither stored nor sent. Raft may split a sequence of entries anywhere, but the log stores only whole
+// batches, so a node that has one entry of a batch has all of them.
 
-// fillerSize is that of a filler's data. An entry without any is one that raft has made itself.
+// fillerSize is the length of a filler's data. An entry with no data is one that raft created itself.
 const fillerSize = 1
 
 func isFiller(e *raftpb.Entry) bool { return len(e.GetData()) == fillerSize }
 
-// appendEntries appends the entries of a batch.
+// appendEntries appends the raft entries for a batch to entries.
 func appendEntries(entries []*raftpb.Entry, b record.Batch) []*raftpb.Entry {
 	data := []byte(b)
 	for offset := b.BaseOffset(); offset < b.NextOffset(); offset++ {
@@ -34,8 +34,8 @@ func appendEntries(entries []*raftpb.Entry, b record.Batch) []*raftpb.Entry {
 	return entries
 }
 
-// pack leaves of a message's entries one for each batch that begins among them. What raft made
-// itself is replaced by the batch it became, so that every voter stores the same bytes.
+// pack removes the fillers from an outgoing message. It replaces each entry that raft created itself with the batch
+// that was stored for it, so that every voter stores the same bytes.
 func (q *Quorum) pack(m *raftpb.Message) {
 	entries := m.GetEntries()
 	m.Entries = nil
@@ -43,7 +43,7 @@ func (q *Quorum) pack(m *raftpb.Message) {
 		if len(e.GetData()) == 0 {
 			stored, err := q.storage.Entries(e.GetIndex(), e.GetIndex()+1, math.MaxUint64)
 			if err != nil || stored[0].GetTerm() != e.GetTerm() {
-				return // Another leader has overwritten it meanwhile.
+				return // Another leader has overwritten the entry.
 			}
 			e = stored[0]
 		}
@@ -53,14 +53,16 @@ func (q *Quorum) pack(m *raftpb.Message) {
 	}
 }
 
-// unpack returns a message the entries of its batches, as far as they follow each other.
+// unpack restores the fillers of an incoming message. It drops the first batch that is not contiguous or has an
+// impossible record count, and all batches after it.
 func (q *Quorum) unpack(m *raftpb.Message) {
 	packed := m.GetEntries()
 	if len(packed) == 0 {
 		return
 	}
 	m.Entries = nil
-	// The message may begin within a batch. If that is here it goes on from its end, else raft refuses it.
+	// The message may start in the middle of a batch. If the local log has that batch, continue from its end. Otherwise
+	// raft rejects the message.
 	if base := uint64(record.Batch(packed[0].GetData()).BaseOffset()); base > m.GetIndex() {
 		if epoch, ok := q.log.epochOf(base); ok && uint64(epoch) == m.GetLogTerm() {
 			m.Index = &base
@@ -76,5 +78,5 @@ func (q *Quorum) unpack(m *raftpb.Message) {
 	}
 }
 
-// minRecordSize bounds how many records a batch may claim to have.
+// minRecordSize is the smallest size of a record in bytes. It limits how many records a batch may claim to have.
 const minRecordSize = 7

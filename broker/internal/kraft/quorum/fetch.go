@@ -13,51 +13,50 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// notLeaderPause is how long a node is held that already knows all that this one knows of the
-// leader: while there is none, Apache Kafka's brokers ask again as fast as they are answered.
+// notLeaderPause delays a NOT_LEADER_OR_FOLLOWER response to a node that already knows the current epoch. Without it,
+// Apache Kafka's brokers would retry in a tight loop while there is no leader.
 const notLeaderPause = 100 * time.Millisecond
 
-// FetchOptions say how far a node is that follows the metadata log, a broker mostly.
+// FetchOptions describes a fetch of the metadata log by another node, usually a broker.
 type FetchOptions struct {
 	Node             kafka.NodeID
 	DirectoryID      kafka.UUID
-	Epoch            kafka.LeaderEpoch // The newest that it knows of.
+	Epoch            kafka.LeaderEpoch // The newest leader epoch that the node knows.
 	Offset           kafka.Offset
-	LastFetchedEpoch kafka.LeaderEpoch // Of the record before Offset, 0 if there is none.
-	HighWatermark    kafka.Offset      // As the node knows it, -1 if it does not.
+	LastFetchedEpoch kafka.LeaderEpoch // The epoch of the record before Offset, or 0 if there is none.
+	HighWatermark    kafka.Offset      // The high watermark that the node knows, or -1.
 	MaxBytes         int
 	MaxWait          time.Duration
 	// MinPriority is the lowest priority of records for which the node's disk has room.
 	MinPriority metadatalog.Priority
 }
 
-// Fetched is what a node is told that follows the log. Leader and Epoch are always set.
+// Fetched is the result of a fetch of the metadata log. Leader and Epoch are always set.
 type Fetched struct {
-	Leader kafka.NodeID // kafka.NoNode if there is none.
+	Leader kafka.NodeID // kafka.NoNode if there is no leader.
 	Epoch  kafka.LeaderEpoch
-	Err    error // FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, or a failed read.
-	// HighWatermark is -1 until the leader has committed something itself: before that it may
-	// know less than its predecessor has told, and nobody may see the high watermark go back.
+	Err    error // FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, or a read error.
+	// HighWatermark is -1 until the leader has committed a record in its own epoch. Before that, its value may be lower
+	// than the previous leader's, and the high watermark must never appear to decrease.
 	HighWatermark  kafka.Offset
 	LogStartOffset kafka.Offset
-	Records        []byte // Whole batches, but the last may be cut. All are committed.
-	// Snapshot is set if the node has to go on from there.
+	Records        []byte // Committed record batches. The last batch may be incomplete.
+	// Snapshot is set if the node must fetch this snapshot instead of records.
 	Snapshot *snapshot.ID
-	// Diverging is set if the node has records that are not in the log: an epoch that both may
-	// have, and where that ends.
+	// Diverging is set if the node has records that are not in the leader's log. It holds the latest epoch that both
+	// logs may share, and that epoch's end offset.
 	Diverging *snapshot.ID
 }
 
-// Fetch gives what follows in the log as soon as there is something, or MaxWait has passed.
+// Fetch returns the committed records from o.Offset. If there are none, it waits up to o.MaxWait.
 //
-// Differs from Kafka: there observers are sent records that are not committed yet, and then
-// have to be told separately when they are.
+// Differs from Kafka: Kafka also sends uncommitted records to observers, and reports their commit in a later response.
 func (q *Quorum) Fetch(ctx context.Context, o FetchOptions) Fetched {
 	began := time.Now()
 	for {
 		changed := q.changes.next()
 		f := q.fetch(o)
-		left := f.patience(o) - time.Since(began)
+		left := f.maxDelay(o) - time.Since(began)
 		if left <= 0 {
 			return f
 		}
@@ -75,8 +74,8 @@ func (q *Quorum) Fetch(ctx context.Context, o FetchOptions) Fetched {
 	}
 }
 
-// patience is how long the answer may wait for a better one.
-func (f *Fetched) patience(o FetchOptions) time.Duration {
+// maxDelay returns how long this result may be held back while waiting for new data.
+func (f *Fetched) maxDelay(o FetchOptions) time.Duration {
 	switch {
 	case errors.Is(f.Err, kerr.NotLeaderForPartition):
 		return min(o.MaxWait, notLeaderPause)
@@ -102,13 +101,14 @@ func (q *Quorum) fetch(o FetchOptions) Fetched {
 		}
 		if leader, epoch := q.Leader(); leader == f.Leader && epoch == f.Epoch {
 			return f
-		} // Else nobody knows under which leader it was read.
+		} // The leader changed during the read, so read again.
 	}
 }
 
-// CheckFollower returns INCONSISTENT_CLUSTER_ID if a node has followed another quorum with the same cluster ID:
-// it has never registered here, and its log has records that this log lacks. Such a node must learn neither this
-// quorum's epoch nor where the logs diverge. It would truncate its log and leave the cluster that it belongs to.
+// CheckFollower returns INCONSISTENT_CLUSTER_ID if a node has followed another quorum with the same cluster ID. That is
+// the case if the node has never registered here and has records that are not in this log. Such a node must learn
+// neither this quorum's epoch nor where the logs diverge, because it would truncate its log and leave the cluster that
+// it belongs to.
 func (q *Quorum) CheckFollower(o FetchOptions) error {
 	image := q.Metadata.Image()
 	if !q.IsActive() || o.Node < 0 || image.Broker(o.Node) != nil || image.Controller(o.Node) != nil ||
@@ -122,11 +122,11 @@ func (q *Quorum) CheckFollower(o FetchOptions) error {
 	return kafka.Errorf(kerr.InconsistentClusterID, "Node %d has followed another cluster with this ID.", o.Node)
 }
 
-// read reads for a node that is known to follow this leader.
+// read fills in f for a node whose epoch matches this leader's.
 func (q *Quorum) read(f *Fetched, o FetchOptions) {
 	f.HighWatermark = q.HighWatermark()
-	q.fullDisks.note(o.Node, o.MinPriority)
-	q.observers.note(o.Node, o.DirectoryID, o.Offset, f.HighWatermark, q.o.Now())
+	q.fullDisks.record(o.Node, o.MinPriority)
+	q.observers.recordFetch(o.Node, o.DirectoryID, o.Offset, f.HighWatermark, q.o.Now())
 	oldest, newest := q.Snapshots.Oldest(), q.Snapshots.Newest().ID
 	if newest != snapshot.Bootstrap && (o.Offset == 0 || o.Offset < f.LogStartOffset || o.LastFetchedEpoch < oldest.Epoch) {
 		f.Snapshot = &newest
@@ -145,27 +145,27 @@ func (q *Quorum) read(f *Fetched, o FetchOptions) {
 	f.Err = err
 }
 
-// bell wakes all who wait for something to change. The zero value is ready to use.
-type bell struct {
-	mu   sync.Mutex    // Guards the field below.
-	rung chan struct{} // nil while nobody waits.
+// notifier wakes all goroutines that wait for a change. The zero value is ready to use.
+type notifier struct {
+	mu sync.Mutex    // Guards the field below.
+	ch chan struct{} // The channel that the next notify closes, or nil if there are no waiters.
 }
 
-// next returns a channel that is closed at the next ring.
-func (b *bell) next() <-chan struct{} {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.rung == nil {
-		b.rung = make(chan struct{})
+// next returns a channel that is closed by the next call of notify.
+func (n *notifier) next() <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.ch == nil {
+		n.ch = make(chan struct{})
 	}
-	return b.rung
+	return n.ch
 }
 
-func (b *bell) ring() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.rung != nil {
-		close(b.rung)
-		b.rung = nil
+func (n *notifier) notify() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.ch != nil {
+		close(n.ch)
+		n.ch = nil
 	}
 }

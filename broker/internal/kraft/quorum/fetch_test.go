@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestFetchTellsWhereTheLogsPart(t *testing.T) {
+func TestFetchValidatesEpochAndDetectsDivergence(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		q := start(t, testOptions(t, formatted(t)))
 		mustDo(t, q, setConfig("a", "1"))
@@ -26,13 +26,13 @@ func TestFetchTellsWhereTheLogsPart(t *testing.T) {
 			records   bool
 			diverging *snapshot.ID
 		}{
-			"who knows nothing":     {o: FetchOptions{}, err: kerr.FencedLeaderEpoch},
-			"who knows the future":  {o: FetchOptions{Epoch: 2}, err: kerr.UnknownLeaderEpoch},
-			"from the start":        {o: FetchOptions{Epoch: 1}, records: true},
-			"from the middle":       {o: FetchOptions{Epoch: 1, Offset: 3, LastFetchedEpoch: 1}, records: true},
-			"up to date":            {o: FetchOptions{Epoch: 1, Offset: end, LastFetchedEpoch: 1, HighWatermark: end}},
-			"beyond the end":        {o: FetchOptions{Epoch: 1, Offset: end + 5, LastFetchedEpoch: 1}, diverging: &snapshot.ID{Offset: end, Epoch: 1}},
-			"of an epoch before it": {o: FetchOptions{Epoch: 1, Offset: 5}, diverging: &snapshot.ID{}},
+			"stale epoch":              {o: FetchOptions{}, err: kerr.FencedLeaderEpoch},
+			"future epoch":             {o: FetchOptions{Epoch: 2}, err: kerr.UnknownLeaderEpoch},
+			"from the start":           {o: FetchOptions{Epoch: 1}, records: true},
+			"from the middle":          {o: FetchOptions{Epoch: 1, Offset: 3, LastFetchedEpoch: 1}, records: true},
+			"up to date":               {o: FetchOptions{Epoch: 1, Offset: end, LastFetchedEpoch: 1, HighWatermark: end}},
+			"beyond the end":           {o: FetchOptions{Epoch: 1, Offset: end + 5, LastFetchedEpoch: 1}, diverging: &snapshot.ID{Offset: end, Epoch: 1}},
+			"older last fetched epoch": {o: FetchOptions{Epoch: 1, Offset: 5}, diverging: &snapshot.ID{}},
 		} {
 			test.o.MaxBytes, test.o.MaxWait = 1<<20, 500*time.Millisecond
 			began := time.Now()
@@ -47,25 +47,25 @@ func TestFetchTellsWhereTheLogsPart(t *testing.T) {
 				t.Errorf("%s: high watermark %d, want %d", name, f.HighWatermark, want)
 			}
 			if waited := time.Since(began); (waited == 0) == (name == "up to date") {
-				t.Errorf("%s: answered after %v", name, waited)
+				t.Errorf("%s: responded after %v", name, waited)
 			}
 		}
 		q.stop(t)
 	})
 }
 
-// A broker that waits is told when something has been committed, not later.
-func TestFetchWaitsForNews(t *testing.T) {
+// A waiting fetch returns as soon as a record is committed.
+func TestFetchWaitsForCommit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		q := start(t, testOptions(t, formatted(t)))
 		mustDo(t, q, setConfig("a", "1"))
 		o := FetchOptions{Epoch: 1, Offset: q.HighWatermark(), LastFetchedEpoch: 1, HighWatermark: q.HighWatermark(), MaxBytes: 1 << 20, MaxWait: time.Minute}
-		answered := make(chan Fetched, 1)
-		go func() { answered <- q.Fetch(t.Context(), o) }()
+		results := make(chan Fetched, 1)
+		go func() { results <- q.Fetch(t.Context(), o) }()
 		synctest.Wait()
 		began := time.Now()
 		mustDo(t, q, setConfig("b", "2"))
-		f := <-answered
+		f := <-results
 		if b, _, err := record.Read(f.Records); err != nil || b.BaseOffset() != o.Offset || f.HighWatermark != o.Offset+1 || time.Since(began) > time.Second {
 			t.Errorf("%+v after %v: %v", f, time.Since(began), err)
 		}
@@ -73,8 +73,8 @@ func TestFetchWaitsForNews(t *testing.T) {
 	})
 }
 
-// Who is new, or was away for too long, goes on from a snapshot.
-func TestFetchSendsToTheSnapshot(t *testing.T) {
+// A node that is new, or whose offset is before the start of the log, is directed to a snapshot.
+func TestFetchRedirectsToSnapshot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		o := testOptions(t, formatted(t))
 		o.SegmentBytes, o.SnapshotBytes, o.RetentionBytes = 2_000, 3_000, 4_000
@@ -85,7 +85,7 @@ func TestFetchSendsToTheSnapshot(t *testing.T) {
 		synctest.Wait()
 		newest := q.Snapshots.Newest().ID
 		if q.log.records.LogStartOffset() == 0 || newest.Offset == 0 {
-			t.Fatal("the log still has its beginning")
+			t.Fatal("the start of the log was not deleted")
 		}
 		for _, offset := range []kafka.Offset{0, 1} {
 			f := q.Fetch(t.Context(), FetchOptions{Epoch: 1, Offset: offset, LastFetchedEpoch: min(kafka.LeaderEpoch(offset), 1), MaxBytes: 1 << 20})
@@ -95,7 +95,7 @@ func TestFetchSendsToTheSnapshot(t *testing.T) {
 		}
 		f := q.Fetch(t.Context(), FetchOptions{Epoch: 1, Offset: newest.Offset, LastFetchedEpoch: newest.Epoch, MaxBytes: 1 << 20})
 		if f.Snapshot != nil || f.Diverging != nil || f.Err != nil {
-			t.Errorf("behind the snapshot: %+v", f)
+			t.Errorf("at the end of the snapshot: %+v", f)
 		}
 		q.stop(t)
 	})

@@ -13,36 +13,36 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// kraftVersions is the range of kraft.version that this node supports.
+// minKRaftVersion and maxKRaftVersion are the range of kraft.version that this node supports.
 const minKRaftVersion, maxKRaftVersion = 0, 1
 
-// FormatOptions says what a new metadata log directory begins with.
+// FormatOptions describes the initial content of a metadata log directory.
 type FormatOptions struct {
-	// Records are what the first leader appends: feature levels, first of all
-	// metadata.version, and SCRAM credentials; see metadata.BootstrapRecords.
+	// Records are appended by the first leader. They hold the feature levels, starting with metadata.version, and SCRAM
+	// credentials. See metadata.BootstrapRecords.
 	Records []metadata.Record
-	// Voters are the first voters with their directory ids (kraft.version 1);
-	// none leaves the quorum to controller.quorum.voters (kraft.version 0).
+	// Voters lists the initial voters with their directory IDs (kraft.version 1). If it is empty,
+	// controller.quorum.voters defines the quorum (kraft.version 0).
 	Voters []Voter
-	// NoInitialVoters is for a controller that joins a quorum of kraft.version 1:
-	// it learns from the leader who the voters are.
+	// NoInitialVoters formats a controller that joins an existing quorum with kraft.version 1, and learns the voter set
+	// from the leader.
 	NoInitialVoters bool
 }
 
-// StandaloneVoter is the only voter of a quorum of one with kraft.version 1.
+// StandaloneVoter returns a voter that supports all kraft.version levels of this node, such as the only voter of a
+// standalone quorum.
 func StandaloneVoter(id kafka.NodeID, directory kafka.UUID, endpoints ...Endpoint) Voter {
 	return Voter{ID: id, DirectoryID: directory, Endpoints: endpoints, MinKRaftVersion: minKRaftVersion, MaxKRaftVersion: maxKRaftVersion}
 }
 
-// IsFormatted reports whether a metadata log directory has a metadata log, or the
-// snapshot that one begins with.
+// IsFormatted reports whether a metadata log directory contains a log segment or a snapshot.
 func IsFormatted(fsys vfs.FS, dir string) (bool, error) {
-	folder := filepath.Join(dir, metadatalog.Folder)
-	exists, err := vfs.Exists(fsys, folder)
+	partitionDir := filepath.Join(dir, metadatalog.Folder)
+	exists, err := vfs.Exists(fsys, partitionDir)
 	if err != nil || !exists {
 		return false, err
 	}
-	entries, err := fsys.ReadDir(folder)
+	entries, err := fsys.ReadDir(partitionDir)
 	if err != nil {
 		return false, err
 	}
@@ -54,12 +54,11 @@ func IsFormatted(fsys vfs.FS, dir string) (bool, error) {
 	return false, nil
 }
 
-// Format writes the bootstrap snapshot into a metadata log directory, as Apache
-// Kafka's storage tool does; meta.properties is the caller's. It replaces the
-// snapshot of an earlier attempt, and does not touch a log.
+// Format writes the bootstrap snapshot into a metadata log directory, as Apache Kafka's storage tool does. The caller
+// must write meta.properties. Format replaces the snapshot of an earlier attempt, and does not modify an existing log.
 func Format(fsys vfs.FS, dir string, o FormatOptions, now time.Time) error {
-	folder := filepath.Join(dir, metadatalog.Folder)
-	if err := fsys.MkdirAll(folder, 0o755); err != nil {
+	partitionDir := filepath.Join(dir, metadatalog.Folder)
+	if err := fsys.MkdirAll(partitionDir, 0o755); err != nil {
 		return fmt.Errorf("format %s: %w", dir, err)
 	}
 	if err := fsys.SyncDir(dir); err != nil {
@@ -69,7 +68,7 @@ func Format(fsys vfs.FS, dir string, o FormatOptions, now time.Time) error {
 	if len(o.Voters) > 0 || o.NoInitialVoters {
 		h.KRaftVersion, h.Voters = maxKRaftVersion, newVoterSet(maxKRaftVersion, o.Voters, kafka.UnknownOffset).voters
 	}
-	if err := snapshot.Write(fsys, folder, h, slices.Values(o.Records), now); err != nil {
+	if err := snapshot.Write(fsys, partitionDir, h, slices.Values(o.Records), now); err != nil {
 		return fmt.Errorf("format %s: %w", dir, err)
 	}
 	return nil

@@ -10,11 +10,12 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestFullDisk fills the disk: what makes the metadata grow is refused, deletions
-// go on, the node starts again without a free byte, and recovers by itself.
+// On a full disk, operations that grow the metadata are rejected and deletions still succeed. The node can restart
+// without any free space, and recovers when space is freed.
 func TestFullDisk(t *testing.T) {
 	for name, segmentBytes := range map[string]int64{"within a segment": 0, "when a segment is full": 12_000} {
 		t.Run(name, func(t *testing.T) { testFullDisk(t, segmentBytes) })
@@ -36,7 +37,7 @@ func testFullDisk(t *testing.T, segmentBytes int64) {
 		t.Fatal(err)
 	}
 	fill(t, fsys)
-	refusedEventually(t, q)
+	writeUntilRejected(t, q)
 	for range 300 {
 		if err := q.do(removeConfig); err != nil {
 			t.Fatalf("a deletion on the full disk: %v", err)
@@ -49,29 +50,30 @@ func testFullDisk(t *testing.T, segmentBytes int64) {
 	if configOf(q.Metadata.Image(), "a") != "" || q.Metadata.Image().MetadataVersion() == 0 {
 		t.Fatal("the metadata is wrong after the start")
 	}
-	refusedEventually(t, q)
+	writeUntilRejected(t, q)
 	fsys.SetCapacity(1 << 40)
 	if err := q.do(setConfig("b", "2")); err != nil {
 		t.Fatalf("with space again: %v", err)
 	}
 }
 
-// TestStartWithoutAnyReserve starts when even deletions are refused. The node waits for space.
+// The node starts when the reserve is used up and even deletions are rejected. It waits until space is freed.
 func TestStartWithoutAnyReserve(t *testing.T) {
+	testtier.RequireFull(t)
 	fsys := formatted(t)
 	q := open(t, testOptions(t, fsys))
 	if err := q.lead(); err != nil {
 		t.Fatal(err)
 	}
 	fill(t, fsys)
-	refused := false
+	rejected := false
 	for range 20_000 {
-		if refused = q.do(removeConfig) != nil; refused {
+		if rejected = q.do(removeConfig) != nil; rejected {
 			break
 		}
 	}
-	if !refused {
-		t.Fatal("a full disk took everything")
+	if !rejected {
+		t.Fatal("no operation was rejected on a full disk")
 	}
 	for waits := false; !waits; waits = q.unwritable != nil {
 		q = open(t, testOptions(t, fsys))
@@ -89,7 +91,7 @@ func removeConfig(*controller.Core, time.Time) controller.Result {
 	return controller.Result{Records: []metadata.Record{&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "a"}}}
 }
 
-// fill leaves no free space.
+// fill reduces the capacity of the file system so that no space is free.
 func fill(t *testing.T, fsys *memfs.FS) {
 	t.Helper()
 	fsys.SetCapacity(1 << 40)
@@ -100,8 +102,8 @@ func fill(t *testing.T, fsys *memfs.FS) {
 	fsys.SetCapacity(total - usable)
 }
 
-// refusedEventually writes until the reserve for emergencies is reached.
-func refusedEventually(t *testing.T, q *stepped) {
+// writeUntilRejected writes large records until they are rejected to protect the reserve.
+func writeUntilRejected(t *testing.T, q *stepped) {
 	t.Helper()
 	value := string(make([]byte, 10_000))
 	for range 200 {
@@ -113,11 +115,11 @@ func refusedEventually(t *testing.T, q *stepped) {
 			t.Fatal(err)
 		}
 	}
-	t.Fatal("a full disk took everything")
+	t.Fatal("no operation was rejected on a full disk")
 }
 
-// A leader that cannot write would keep the whole cluster from changing, and from fencing the dead.
-func TestLeaderWithAFullDiskHandsOver(t *testing.T) {
+// A leader that cannot write would block all metadata changes, including the fencing of dead brokers.
+func TestLeaderWithFullDiskTransfersLeadership(t *testing.T) {
 	s := newSimulation(t, 1, 3, 3)
 	s.converge()
 	full := s.leader()
@@ -130,6 +132,6 @@ func TestLeaderWithAFullDiskHandsOver(t *testing.T) {
 	}
 	s.converge()
 	if s.leader() == full {
-		t.Error("it still leads")
+		t.Error("the node with the full disk is still the leader")
 	}
 }

@@ -29,7 +29,7 @@ func SetMinPriority(req *kmsg.FetchRequest, p metadatalog.Priority) {
 	}
 }
 
-// MinPriorityOf returns what SetMinPriority has added to req, or PriorityIdle.
+// MinPriorityOf returns the priority that SetMinPriority has added to req, or PriorityIdle.
 func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
 		if tag == extension.FetchMinPriorityTag && len(value) == 1 {
@@ -45,14 +45,14 @@ func carriesMinPriority(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgHeartbeatResp || m.GetType() == raftpb.MsgAppResp && !m.GetReject()
 }
 
-// fullDisks holds the last report of each other node whose disk is full. A report outlives its node until
-// the next election, because a node that restarts must store everything that it has missed.
+// fullDisks holds the last report of each other node whose disk is full. A report stays until the next election even if
+// its node is down, because a node that restarts must store all records that it has missed.
 type fullDisks struct {
 	mu     sync.Mutex // Guards the field below.
 	byNode map[kafka.NodeID]metadatalog.Priority
 }
 
-func (d *fullDisks) note(node kafka.NodeID, lowest metadatalog.Priority) {
+func (d *fullDisks) record(node kafka.NodeID, lowest metadatalog.Priority) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.byNode == nil {
@@ -82,9 +82,9 @@ func (d *fullDisks) reset() {
 	clear(d.byNode)
 }
 
-// checkRoom returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If a
-// majority of the voters has more room than the leader, and room for p, the leader hands over. Every election
-// uses some of the reserve, so leadership must not circle among voters whose disks are equally full.
+// checkRoom returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If a majority of the
+// voters has more room than the leader, and room for p, the leader transfers its leadership. Every election uses some
+// of the reserve, so leadership must not rotate among voters whose disks are equally full.
 //
 // Differs from Kafka: no NoOp records are written while the disk of any node's metadata log is full.
 func (q *Quorum) checkRoom(size int64, p metadatalog.Priority) error {
@@ -121,7 +121,7 @@ func (q *Quorum) followersByRoom(p metadatalog.Priority) (withRoom int, full []k
 		case id == q.id:
 		case q.fullDisks.minPriority(v.ID) > p:
 			full = append(full, v.ID)
-		case q.o.Now().Sub(q.heard[id]) < q.o.ElectionTimeout:
+		case q.o.Now().Sub(q.lastHeard[id]) < q.o.ElectionTimeout:
 			withRoom++
 		}
 	}
@@ -153,14 +153,14 @@ func recordPriority(r metadata.Record) metadatalog.Priority {
 			return metadatalog.PriorityGrowth
 		}
 	case *metadata.ConfigRecord:
-		if r.Name == "min.insync.replicas" { // It is part of the result that lets a new broker join.
+		if r.Name == "min.insync.replicas" { // This record may be part of the result that lets a new broker join.
 			return metadatalog.PriorityUpkeep
 		}
 		if r.Value != nil && r.Name != "retention.ms" && r.Name != "retention.bytes" {
 			return metadatalog.PriorityGrowth
 		}
 		return metadatalog.PriorityCritical
-	case *metadata.RemoveTopicRecord, *metadata.AbortTransactionRecord: // A new leader may have to abort first.
+	case *metadata.RemoveTopicRecord, *metadata.AbortTransactionRecord: // A new leader may have to abort a transaction first.
 		return metadatalog.PriorityCritical
 	}
 	return metadatalog.PriorityUpkeep

@@ -21,8 +21,8 @@ func upkeep(*controller.Core, time.Time) controller.Result {
 
 var growth = setConfig("large", string(make([]byte, 30_000)))
 
-// live moves the clock on by d, lets each node do its periodic work, and delivers all messages.
-func (s *simulation) live(d time.Duration) {
+// advance advances the clock by d, runs each node's periodic work, and delivers all messages.
+func (s *simulation) advance(d time.Duration) {
 	s.t.Helper()
 	s.now = s.now.Add(d)
 	for range raftTicksPerHeartbeat {
@@ -35,7 +35,7 @@ func (s *simulation) live(d time.Duration) {
 		s.deliverAll()
 	}
 	for _, id := range s.ids {
-		if err := s.nodes[id].q.due(); err != nil {
+		if err := s.nodes[id].q.runTimers(); err != nil {
 			s.t.Fatal(err)
 		}
 		s.background(s.nodes[id])
@@ -45,10 +45,10 @@ func (s *simulation) live(d time.Duration) {
 }
 
 func (s *simulation) deliverAll() {
-	for len(s.flight) > 0 {
-		m := s.flight[0]
-		s.flight = s.flight[1:]
-		s.hand(m)
+	for len(s.inFlight) > 0 {
+		m := s.inFlight[0]
+		s.inFlight = s.inFlight[1:]
+		s.deliverTo(m)
 	}
 }
 
@@ -65,7 +65,7 @@ func (s *simulation) try(decide Operation) error {
 	s.settle(leader)
 	s.deliverAll()
 	if !finished(op) {
-		s.t.Fatal("the operation was neither committed nor refused")
+		s.t.Fatal("the operation was neither committed nor rejected")
 	}
 	return op.err
 }
@@ -77,23 +77,23 @@ func TestDisksAreFullForDays(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newSimulation(t, 1, 3, 3)
 			s.converge()
-			s.live(time.Second)
+			s.advance(time.Second)
 			leader := s.leader()
 			for _, n := range s.nodes {
 				if n != leader || fillsLeader {
-					n.fs.SetCapacity(0) // Space that is released does not come back: partitions take it.
+					n.fs.SetCapacity(0) // Released space is never available again, as if partitions took it.
 				}
 			}
 			for _, op := range []Operation{growth, upkeep} {
 				for tries := 0; s.try(op) == nil; tries++ {
-					if s.live(time.Second); tries > 1000 {
-						t.Fatal("a full disk took everything")
+					if s.advance(time.Second); tries > 1000 {
+						t.Fatal("no operation was rejected on a full disk")
 					}
 				}
 			}
 			end, elections := leader.q.LogEndOffset(), len(s.leaders)
 			for range 10 * 24 {
-				s.live(time.Hour)
+				s.advance(time.Hour)
 				if err := s.try(growth); !errors.Is(err, kerr.KafkaStorageError) {
 					t.Fatalf("growth on full disks: %v", err)
 				}
@@ -107,7 +107,7 @@ func TestDisksAreFullForDays(t *testing.T) {
 				s.open(s.nodes[id])
 			}
 			for tries := 0; s.leader() == nil && tries < 100; tries++ {
-				s.live(time.Second)
+				s.advance(time.Second)
 			}
 			for range 20 {
 				if err := errors.Join(s.try(removeConfig), s.try(setConfig("retention.ms", "1"))); err != nil {
@@ -115,9 +115,9 @@ func TestDisksAreFullForDays(t *testing.T) {
 				}
 			}
 
-			s.converge() // It makes space.
+			s.converge() // converge also frees disk space.
 			end = s.leader().q.LogEndOffset()
-			if s.live(time.Second); s.leader().q.LogEndOffset() == end {
+			if s.advance(time.Second); s.leader().q.LogEndOffset() == end {
 				t.Error("no NoOp record is written with space again")
 			}
 			if err := s.try(growth); err != nil {
@@ -140,7 +140,7 @@ func TestNoOpsPauseForABrokerWithAFullDisk(t *testing.T) {
 	}
 	writesNoOps := func() bool {
 		end := q.LogEndOffset()
-		s.live(time.Second)
+		s.advance(time.Second)
 		return q.LogEndOffset() > end
 	}
 	commit(&metadata.RegisterBrokerRecord{BrokerID: 9, BrokerEpoch: 1, Fenced: true})

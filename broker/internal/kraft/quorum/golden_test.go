@@ -17,12 +17,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// The directories below testdata/kafka were written by Apache Kafka 4.4.0: formatted,
-// started, a topic or two created, stopped; once with kraft.version 1 ("dynamic")
-// and once with controller.quorum.voters ("static").
+// The directories in testdata/kafka were written by Apache Kafka 4.4.0, which was formatted, started, given one or two
+// topics, and stopped. "dynamic" uses kraft.version 1, and "static" uses controller.quorum.voters.
 
-// kafkaFolder copies such a directory into a file system in memory.
-func kafkaFolder(t testing.TB, kind string) *memfs.FS {
+// loadKafkaDir copies a directory from testdata/kafka into an in-memory file system.
+func loadKafkaDir(t testing.TB, kind string) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
 	dir := filepath.Join(testDir, metadatalog.Folder)
@@ -50,7 +49,7 @@ func golden(t testing.TB, kind, name string) []byte {
 	return b
 }
 
-// kafkaVoter is the voter that the dynamic directory names.
+// kafkaVoter returns the only voter in testdata/kafka/dynamic.
 func kafkaVoter(t testing.TB) Voter {
 	directory, err := kafka.ParseUUID("qrJwD7OMSpCnBBS5X3C5PA")
 	if err != nil {
@@ -69,8 +68,8 @@ func kafkaOptions(t testing.TB, kind string, fsys vfs.FS) Options {
 	return o
 }
 
-// TestFormatWritesWhatKafkaWrites compares the bytes, except for the times.
-func TestFormatWritesWhatKafkaWrites(t *testing.T) {
+// Format writes the same bytes as Apache Kafka, except for timestamps.
+func TestFormatMatchesKafka(t *testing.T) {
 	for kind, voters := range map[string][]Voter{"dynamic": {kafkaVoter(t)}, "static": nil} {
 		t.Run(kind, func(t *testing.T) {
 			fsys := memfs.New()
@@ -107,14 +106,14 @@ func withoutTimes(t *testing.T, b []byte) []byte {
 				binary.BigEndian.PutUint64(r.Value[2:], 0)
 			}
 		}
-		clear(batch[17:21]) // CRC.
-		clear(batch[27:43]) // Base and max timestamp.
+		clear(batch[17:21]) // Clear the CRC.
+		clear(batch[27:43]) // Clear the base and max timestamps.
 		rest = next
 	}
 	return b
 }
 
-func TestQuorumStateIsKafkas(t *testing.T) {
+func TestQuorumStateFileMatchesKafka(t *testing.T) {
 	dynamic := newVoterSet(1, []Voter{kafkaVoter(t)}, 2)
 	static := newVoterSet(0, []Voter{{ID: 1}}, -1)
 	for kind, set := range map[string]voterSet{"dynamic": dynamic, "static": static} {
@@ -132,12 +131,11 @@ func TestQuorumStateIsKafkas(t *testing.T) {
 	}
 }
 
-// TestOpensKafkasFolder opens what Apache Kafka wrote, goes on in it, and checks
-// that the control batches are Kafka's byte for byte.
-func TestOpensKafkasFolder(t *testing.T) {
+// The quorum opens a directory written by Apache Kafka, and appends to it without changing the existing bytes.
+func TestOpensDirectoryWrittenByKafka(t *testing.T) {
 	for kind, topics := range map[string][]string{"dynamic": {"alpha", "beta"}, "static": {"alpha"}} {
 		t.Run(kind, func(t *testing.T) {
-			fsys := kafkaFolder(t, kind)
+			fsys := loadKafkaDir(t, kind)
 			q := open(t, kafkaOptions(t, kind, fsys))
 			before := q.log.end
 			if err := q.lead(); err != nil {
@@ -157,7 +155,7 @@ func TestOpensKafkasFolder(t *testing.T) {
 			if err := q.Close(); err != nil {
 				t.Fatal(err)
 			}
-			// What Kafka wrote is still there, unchanged.
+			// The bytes that Kafka wrote must be unchanged.
 			log := golden(t, kind, "00000000000000000000.log")
 			now, err := vfs.ReadFile(fsys, q.log.records.Segments()[0].Path)
 			if size := q.log.records.Size(); err != nil || !bytes.HasPrefix(now, log) || size <= int64(len(log)) {
@@ -167,8 +165,8 @@ func TestOpensKafkasFolder(t *testing.T) {
 	}
 }
 
-// TestLogBeginsAsKafkas compares the control records of a fresh log.
-func TestLogBeginsAsKafkas(t *testing.T) {
+// A new log starts with the same control records as Apache Kafka's.
+func TestInitialControlRecordsMatchKafka(t *testing.T) {
 	for kind, voters := range map[string][]Voter{"dynamic": {kafkaVoter(t)}, "static": nil} {
 		control := func(q *stepped) (records []record.ControlRecord) {
 			err := q.log.records.Scan(0, q.log.end.offset, func(b record.Batch) {
@@ -181,7 +179,7 @@ func TestLogBeginsAsKafkas(t *testing.T) {
 			}
 			return records
 		}
-		want := control(open(t, kafkaOptions(t, kind, kafkaFolder(t, kind))))
+		want := control(open(t, kafkaOptions(t, kind, loadKafkaDir(t, kind))))
 		fsys := formatted(t)
 		format(t, fsys, voters...)
 		ours := open(t, kafkaOptions(t, kind, fsys))

@@ -14,15 +14,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// offer is a snapshot of the leader that has been read, and is raft's to accept.
+// offer is a snapshot that was fetched from the leader and is waiting for raft to accept it.
 type offer struct {
 	at     logPosition
 	header snapshot.Header
 	image  *metadata.Image
 }
 
-// receive gets the snapshots that leaders' messages name, and hands each message to
-// raft when the snapshot is here. A leader repeats what is dropped meanwhile.
+// receive fetches the snapshot that each MsgSnap names, and then passes the message to raft. Further snapshot messages
+// may be dropped meanwhile, because the leader resends them.
 func (q *Quorum) receive(ctx context.Context) error {
 	for {
 		select {
@@ -39,8 +39,8 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 	if err != nil || uint64(id.Offset) != m.GetSnapshot().GetMetadata().GetIndex() || q.o.Transport == nil {
 		return
 	}
-	if id.Offset <= q.HighWatermark() { // Meanwhile it has been installed, or the log has caught up.
-		q.call(ctx, func() { q.step(m) }) // Raft tells the leader.
+	if id.Offset <= q.HighWatermark() { // The snapshot was installed meanwhile, or the log has caught up.
+		q.call(ctx, func() { q.step(m) }) // Raft reports the current position to the leader.
 		return
 	}
 	o, err := q.readOffer(ctx, id, m)
@@ -50,10 +50,10 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 	}
 	q.call(ctx, func() {
 		if q.unwritable != nil {
-			return // It may be another snapshot.
+			return // The blocked write may still need the previous offer.
 		}
-		// Raft takes only a snapshot that names this node; one that is joining is no
-		// voter in it yet.
+		// Raft accepts a snapshot only if it lists this node. A joining node is not a voter in it yet, so list the node
+		// as a learner.
 		voters := q.votersOf(o.header)
 		state := voters.confState()
 		if _, member := voters.byRaftID(q.id); !member {
@@ -80,7 +80,7 @@ func (q *Quorum) readOffer(ctx context.Context, id snapshot.ID, m *raftpb.Messag
 	return &offer{at: endOf(s.Header), header: s.Header, image: image}, err
 }
 
-// install replaces log and metadata by a snapshot that raft has accepted.
+// install replaces the log and the metadata with a snapshot that raft has accepted.
 func (q *Quorum) install(accepted *raftpb.Snapshot) error {
 	o := q.offer
 	invariant.Assert(o != nil && o.at.index() == accepted.GetMetadata().GetIndex(), "raft accepted a snapshot that it was not offered")
@@ -96,7 +96,7 @@ func (q *Quorum) install(accepted *raftpb.Snapshot) error {
 	return nil
 }
 
-// encodeSnapshotID gives what a message of raft says of a snapshot: its name.
+// encodeSnapshotID encodes the payload of a MsgSnap, which is only the ID of the snapshot.
 func encodeSnapshotID(id snapshot.ID) []byte {
 	b := binary.BigEndian.AppendUint64(nil, uint64(id.Offset))
 	return binary.BigEndian.AppendUint32(b, uint32(id.Epoch))
@@ -116,7 +116,7 @@ func decodeSnapshotID(b []byte) (snapshot.ID, error) {
 	return id, nil
 }
 
-// retention is the log as the snapshots see it.
+// retention adapts the quorum's log to snapshot.Log.
 type retention struct{ *Quorum }
 
 var _ snapshot.Log = retention{}
@@ -124,8 +124,8 @@ var _ snapshot.Log = retention{}
 // Size implements snapshot.Log.
 func (r retention) Size() int64 { return r.log.records.Size() }
 
-// DeleteBefore implements snapshot.Log. Raft reads between two looks at the floor, so
-// only the loop may raise it.
+// DeleteBefore implements snapshot.Log. It raises the floor on the quorum loop, because raft checks the floor and then
+// reads without a lock.
 func (r retention) DeleteBefore(ctx context.Context, s snapshot.Header) error {
 	if !r.call(ctx, func() { r.log.raiseFloor(endOf(s)) }) {
 		return context.Canceled

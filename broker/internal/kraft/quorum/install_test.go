@@ -16,9 +16,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestInterruptedInstallation has every operation on the disk fail in turn while a
-// snapshot of the leader replaces the log, and the power fail then. The next start finds
-// the log as it was, or as the snapshot wants it.
+// Each disk operation fails in turn while a snapshot from the leader replaces the log, and then the node loses power.
+// After the restart, the log must be either unchanged or fully replaced.
 func TestInterruptedInstallation(t *testing.T) {
 	failure := errors.New("the disk failed")
 	found := map[string]int{}
@@ -72,7 +71,7 @@ func TestInterruptedInstallation(t *testing.T) {
 			t.Fatalf("fault %d: the log ends at %+v, neither at %+v nor at %+v", n, again.log.end, before, at)
 		}
 		if configOf(again.Metadata.Image(), "0") != "v" && again.log.end == at {
-			t.Fatalf("fault %d: the snapshot's metadata are not there", n)
+			t.Fatalf("fault %d: the snapshot's metadata is missing", n)
 		}
 		if injected.Hits() > 0 {
 			continue
@@ -81,7 +80,7 @@ func TestInterruptedInstallation(t *testing.T) {
 			t.Fatalf("without a fault: the log ends at %+v, %v", again.log.end, err)
 		}
 		if found["log"] == 0 || found["snapshot"] < 3 {
-			t.Errorf("the crashes do not reach what they are to check: %v", found)
+			t.Errorf("the crashes did not cover both outcomes: %v", found)
 		}
 		return
 	}

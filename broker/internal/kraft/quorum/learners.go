@@ -10,47 +10,48 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A controller that is no voter, not yet or not any more, needs the log: its broker has the metadata
-// from nowhere else, and would go on to lead, and be elected, by what it knew last. So it asks the
-// voters for a pre-vote, which changes nothing for them, and is what one does that has not heard
-// of its removal. The leader among them sends it the log, as a learner of which only it knows.
-// A pre-vote has its sender's directory id as its context: by that it can be made a voter.
+// A controller that is not a voter, because it is joining or was removed, still needs the log. The broker on the same
+// node has no other source of metadata, and would otherwise act on stale metadata. Such a controller therefore sends
+// pre-vote requests to the voters. These do not affect the voters, and a removed voter that has not learned of its
+// removal sends them anyway. The leader reacts by replicating the log to the sender as a learner, which only the leader
+// knows about. The context of a pre-vote holds the sender's directory ID, which is needed to make it a voter.
 
 const (
 	maxLearners = 100
-	// learnerPatience is after how many election timeouts a silent learner is forgotten.
-	learnerPatience = 10
+	// learnerExpiry is the number of election timeouts after which a silent learner is removed.
+	learnerExpiry = 10
 )
 
-// askForLog looks for the leader if this node has no vote and hears of none.
-func (q *Quorum) askForLog() {
+// requestLog sends pre-votes to find the leader if this node is not a voter and has not heard from a leader recently.
+func (q *Quorum) requestLog() {
 	now := q.o.Now()
-	if _, votes := q.conf.byRaftID(q.id); votes || q.o.Transport == nil || now.Before(q.askAgain) {
+	if _, votes := q.conf.byRaftID(q.id); votes || q.o.Transport == nil || now.Before(q.nextLogRequest) {
 		return
 	}
-	q.askAgain = now.Add(q.o.ElectionTimeout)
-	_ = q.node.ForgetLeader() // It is a local message: no error.
+	q.nextLogRequest = now.Add(q.o.ElectionTimeout)
+	_ = q.node.ForgetLeader() // A local message cannot fail.
 	for _, v := range q.conf.voters {
 		if v.ID != q.o.NodeID {
-			q.askVoterForLog(v)
+			q.requestLogFrom(v)
 		}
 	}
 }
 
-// Follow asks a leader for the log that this node's own log does not name: a new one names nobody.
+// Follow requests the log from a leader that is not in this node's voter set. A new node needs this, because its log
+// lists no voters.
 func (q *Quorum) Follow(ctx context.Context, leader Voter) {
-	q.call(ctx, func() { q.askVoterForLog(leader) })
+	q.call(ctx, func() { q.requestLogFrom(leader) })
 }
 
-func (q *Quorum) askVoterForLog(v Voter) {
+func (q *Quorum) requestLogFrom(v Voter) {
 	term := q.node.BasicStatus().HardState.GetTerm() + 1
 	q.o.Transport.Send(v, &raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(q.id), To: new(raftIDOf(v)), Term: &term, Context: q.o.DirectoryID[:]})
 }
 
-// teach has the leader send the log to who asks for a pre-vote, if that has no vote.
-func (q *Quorum) teach(m *raftpb.Message) {
+// acceptLearner makes the leader replicate the log to the sender of a pre-vote, if the sender is not a voter.
+func (q *Quorum) acceptLearner(m *raftpb.Message) {
 	id := m.GetFrom()
-	if _, votes := q.conf.byRaftID(id); !votes && q.deciding() && len(q.learners()) < maxLearners {
+	if _, votes := q.conf.byRaftID(id); !votes && q.canExecute() && len(q.learners()) < maxLearners {
 		q.addLearner(id)
 		var directory kafka.UUID
 		copy(directory[:], m.GetContext())
@@ -58,13 +59,13 @@ func (q *Quorum) teach(m *raftpb.Message) {
 	}
 }
 
-// addLearner begins anew with one that is a learner already: it has to show that it is there, and what it has.
+// addLearner adds a learner to raft. It resets the progress of an existing learner, so that raft probes its log again.
 func (q *Quorum) addLearner(id uint64) {
 	q.applyChange(raftpb.ConfChangeRemoveNode, id)
 	q.applyChange(raftpb.ConfChangeAddLearnerNode, id)
 }
 
-// learners returns the others that are sent the log and have no vote.
+// learners returns the raft IDs of the other nodes that receive the log but are not voters.
 func (q *Quorum) learners() (ids []uint64) {
 	q.node.WithProgress(func(id uint64, kind raft.ProgressType, _ tracker.Progress) {
 		if kind == raft.ProgressTypeLearner && id != q.id {
@@ -74,13 +75,13 @@ func (q *Quorum) learners() (ids []uint64) {
 	return ids
 }
 
-// forgetLearners stops sending the log to those who do not answer, and to all if this node does not lead.
-func (q *Quorum) forgetLearners() {
+// expireLearners removes the learners that have stopped responding, or all learners if this node is not the leader.
+func (q *Quorum) expireLearners() {
 	for _, id := range q.learners() {
 		joins := q.joining != nil && raftIDOf(q.joining.voter) == id
-		if !q.elected || !joins && q.o.Now().Sub(q.heard[id]) > learnerPatience*q.o.ElectionTimeout {
+		if !q.elected || !joins && q.o.Now().Sub(q.lastHeard[id]) > learnerExpiry*q.o.ElectionTimeout {
 			q.applyChange(raftpb.ConfChangeRemoveNode, id)
-			delete(q.heard, id)
+			delete(q.lastHeard, id)
 			delete(q.caughtUp, id)
 			delete(q.directories, id)
 		}

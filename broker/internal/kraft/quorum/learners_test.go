@@ -8,8 +8,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// The broker of such a node has its metadata from nowhere else.
-func TestRemovedVoterGoesOnFollowingTheLog(t *testing.T) {
+// A removed voter must keep receiving the log, because the broker on the same node has no other source of metadata.
+func TestRemovedVoterKeepsReplicating(t *testing.T) {
 	s := newSimulation(t, 1, 3, 3)
 	s.converge()
 	removed := s.nodes[s.leader().id%3+1]
@@ -17,7 +17,7 @@ func TestRemovedVoterGoesOnFollowingTheLog(t *testing.T) {
 		func() {
 			s.leader().q.removeVoter(&operation{done: make(chan struct{})}, removed.id, removed.voter.DirectoryID)
 		},
-		func() { s.leader().q.handOver(func() {}) },
+		func() { s.leader().q.transferLeadership(func() {}) },
 		func() { s.crash(removed) },
 	} {
 		then()
@@ -25,12 +25,12 @@ func TestRemovedVoterGoesOnFollowingTheLog(t *testing.T) {
 		s.checkEnd()
 		leader := s.leader()
 		if got, _ := removed.q.Leader(); got != leader.id || removed.q.applied != leader.q.applied || len(leader.q.conf.voters) != 2 {
-			t.Fatalf("it follows %d up to %+v, and %d is at %+v", got, removed.q.applied, leader.id, leader.q.applied)
+			t.Fatalf("the removed voter follows %d up to %+v, but leader %d is at %+v", got, removed.q.applied, leader.id, leader.q.applied)
 		}
 	}
 }
 
-func TestDeposedLeaderCountsTheVoterThatItsSuccessorHasAdded(t *testing.T) {
+func TestDeposedLeaderAdoptsVoterAddedByNewLeader(t *testing.T) {
 	s := newSimulation(t, 1, 4, 3)
 	s.converge()
 	old := s.leader()
@@ -44,7 +44,7 @@ func TestDeposedLeaderCountsTheVoterThatItsSuccessorHasAdded(t *testing.T) {
 		Type: raftpb.MsgApp.Enum(), From: new(s.nodes[old.id%3+1].q.id), To: new(old.q.id), Term: term, Index: new(end.index()), LogTerm: new(uint64(end.epoch)),
 		Entries: []*raftpb.Entry{{Index: new(end.index() + 1), Term: term, Data: b}},
 	})
-	s.settle(old) // It compares raft's voters with the log's.
+	s.settle(old) // settle also checks that raft's voters match the log's.
 	if len(old.q.conf.voters) != 4 {
 		t.Errorf("the voters are %v", old.q.conf.voters)
 	}

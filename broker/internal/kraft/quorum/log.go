@@ -16,41 +16,40 @@ import (
 
 const maxBatchBytes = metadatalog.MaxBatchBytes
 
-// logPosition is a point behind a record: that has this leader epoch, and offset is the next one.
+// logPosition is the position just after a record. It holds the record's leader epoch and the next offset.
 type logPosition struct {
 	offset kafka.Offset
 	epoch  kafka.LeaderEpoch
 }
 
-// index is raft's of that record.
+// index returns the raft index of the record before the position.
 func (p logPosition) index() uint64 { return uint64(p.offset) }
 
-// id names a snapshot that ends there.
+// id returns the ID of a snapshot that ends at the position.
 func (p logPosition) id() snapshot.ID { return snapshot.ID{Offset: p.offset, Epoch: p.epoch} }
 
-// endOf gives where a snapshot ends.
+// endOf returns the position at which a snapshot ends.
 func endOf(h snapshot.Header) logPosition {
 	return logPosition{offset: h.Offset, epoch: h.Epoch}
 }
 
-// metadataLog is the log of __cluster_metadata-0 as raft sees it.
-// The quorum loop owns it; others may read records.
+// metadataLog adapts the log of __cluster_metadata-0 for raft. The quorum loop owns it, but other goroutines may read
+// from the records field.
 type metadataLog struct {
 	records *metadatalog.Log
 	options metadatalog.Options
-	// floor is where the raft log begins: at first the end of the newest snapshot. What
-	// is below is kept for its retention time.
+	// floor is the start of the raft log, initially the end of the newest snapshot. Records below it stay on disk until
+	// retention deletes them.
 	floor logPosition
 	end   logPosition // Invariant: floor.offset <= end.offset.
-	// epochs has the first record of each epoch.
+	// epochs holds the position after the first record of each epoch.
 	epochs []logPosition
 	recent recentBatches
-	// voters is what the control batches say, up to end.
+	// voters holds the voter sets from the control batches up to end.
 	voters voterHistory
 }
 
-// openLog opens the log, which goes on from the end of a snapshot, and of which the
-// records before start may be gone.
+// openLog opens the log and loads it from at, the end of a snapshot. Records before start may have been deleted.
 func openLog(o metadatalog.Options, start kafka.Offset, at logPosition, voters voterSet) (*metadataLog, error) {
 	records, err := metadatalog.Open(o, at.offset, start)
 	if err != nil {
@@ -66,15 +65,15 @@ func openLog(o metadatalog.Options, start kafka.Offset, at logPosition, voters v
 func (l *metadataLog) load(at logPosition, voters voterSet) error {
 	start := l.records.LogStartOffset()
 	if start > at.offset {
-		return l.records.Corrupt(start, fmt.Errorf("the log starts at offset %d, but the newest whole snapshot ends at %d: records in between are missing", start, at.offset))
+		return l.records.Corrupt(start, fmt.Errorf("the log starts at offset %d, but the newest valid snapshot ends at %d: records in between are missing", start, at.offset))
 	}
-	l.begin(at, voters)
-	wrong := kafka.UnknownOffset // Epochs only rise. They are outside of the checksums.
+	l.reset(at, voters)
+	wrong := kafka.UnknownOffset // Check that epochs never decrease, because the batch checksum does not cover them.
 	err := l.records.Scan(at.offset, l.records.LogEndOffset(), func(b record.Batch) {
 		if wrong < 0 && b.LeaderEpoch() < l.end.epoch {
 			wrong = b.BaseOffset()
 		}
-		l.take(b)
+		l.advance(b)
 	})
 	if err != nil {
 		return err
@@ -89,27 +88,27 @@ func (l *metadataLog) load(at logPosition, voters voterSet) error {
 	return nil
 }
 
-// begin lets the raft log begin, and end, at a point.
-func (l *metadataLog) begin(at logPosition, voters voterSet) {
+// reset makes the in-memory state describe an empty raft log at a position.
+func (l *metadataLog) reset(at logPosition, voters voterSet) {
 	l.floor, l.end, l.voters = at, at, voterHistory{voters}
 	l.epochs, l.recent = nil, recentBatches{}
 }
 
-// take accounts for the batch that follows.
-func (l *metadataLog) take(b record.Batch) {
+// advance updates the in-memory state for the next batch of the log.
+func (l *metadataLog) advance(b record.Batch) {
 	l.end = logPosition{offset: b.NextOffset(), epoch: b.LeaderEpoch()}
 	if n := len(l.epochs); n == 0 || l.epochs[n-1].epoch != b.LeaderEpoch() {
 		l.epochs = append(l.epochs, logPosition{offset: b.BaseOffset() + 1, epoch: b.LeaderEpoch()})
 	}
 	if b.IsControl() {
-		if err := l.voters.note(b); err != nil {
+		if err := l.voters.apply(b); err != nil {
 			l.options.Logger.Error("Skipping an unreadable control batch of the metadata log", "offset", int64(b.BaseOffset()), "err", err)
 		}
 	}
 }
 
-// append writes batches that follow the end of the log and makes them durable.
-// The log keeps the batches; the caller must not change them afterwards.
+// append writes batches at the end of the log and syncs them. The log retains the batches, so the caller must not
+// modify them afterwards.
 func (l *metadataLog) append(ctx context.Context, batches []record.Batch) error {
 	data := []byte(batches[0])
 	if len(batches) > 1 {
@@ -117,7 +116,7 @@ func (l *metadataLog) append(ctx context.Context, batches []record.Batch) error 
 	}
 	info, err := l.records.AppendAsFollower(data, kafka.NoLeaderEpoch)
 	if last := batches[len(batches)-1].LastOffset(); err == nil && info.LastOffset != last {
-		err = fmt.Errorf("the log took the records up to offset %d, not %d", info.LastOffset, last)
+		err = fmt.Errorf("the log appended the records up to offset %d instead of %d", info.LastOffset, last)
 	}
 	if err == nil {
 		err = l.records.Flush(ctx, l.records.LogEndOffset())
@@ -127,12 +126,13 @@ func (l *metadataLog) append(ctx context.Context, batches []record.Batch) error 
 	}
 	for _, b := range batches {
 		l.recent.push(b)
-		l.take(b)
+		l.advance(b)
 	}
 	return nil
 }
 
-// epochOf returns the leader epoch of the record with that index, for floor and what follows.
+// epochOf returns the leader epoch of the record at a raft index. It returns false if the index is below the floor or
+// beyond the end.
 func (l *metadataLog) epochOf(index uint64) (kafka.LeaderEpoch, bool) {
 	if index == l.floor.index() {
 		return l.floor.epoch, true
@@ -143,16 +143,15 @@ func (l *metadataLog) epochOf(index uint64) (kafka.LeaderEpoch, bool) {
 	return l.epochs[before(l.epochs, index)].epoch, true
 }
 
-// before returns the last of the positions that is not behind index; there is one.
+// before returns the slice index of the last position whose raft index is at most index. Such a position must exist.
 func before(positions []logPosition, index uint64) int {
 	i := sort.Search(len(positions), func(i int) bool { return positions[i].index() > index }) - 1
 	invariant.Assert(i >= 0, "index %d lies before the log", index)
 	return i
 }
 
-// read returns the batches that have the offsets [from, to), which must lie in
-// [floor, end); fewer than asked for if they exceed maxBytes, but at least one.
-// The batches are shared: nobody may change them.
+// read returns the batches that contain the offsets [from, to), which must lie in [floor, end). It returns fewer
+// batches if they exceed maxBytes, but at least one. The batches are shared and must not be modified.
 func (l *metadataLog) read(from, to kafka.Offset, maxBytes uint64) (found []record.Batch, err error) {
 	invariant.Assert(from >= l.floor.offset && to <= l.end.offset && from < to, "read of [%d, %d) from a log of [%d, %d)", from, to, l.floor.offset, l.end.offset)
 	for size := uint64(0); from < to; {
@@ -172,8 +171,8 @@ func (l *metadataLog) read(from, to kafka.Offset, maxBytes uint64) (found []reco
 	return found, nil
 }
 
-// truncate drops the batches from end on: a new leader wrote others there, so they were never
-// committed.
+// truncate removes the batches at and after end. They were never committed, because a new leader has other records at
+// those offsets.
 func (l *metadataLog) truncate(end kafka.Offset) error {
 	epoch, ok := l.epochOf(uint64(end))
 	invariant.Assert(ok, "truncation to offset %d of a log of [%d, %d)", end, l.floor.offset, l.end.offset)
@@ -187,17 +186,16 @@ func (l *metadataLog) truncate(end kafka.Offset) error {
 	return nil
 }
 
-// restart empties the log and lets it begin at the end of a snapshot that is
-// ahead of it.
+// restart empties the log and makes it start at the end of a snapshot that is ahead of it.
 func (l *metadataLog) restart(at logPosition, voters voterSet) error {
 	if err := l.records.TruncateFullyAndStartAt(at.offset); err != nil {
 		return err
 	}
-	l.begin(at, voters)
+	l.reset(at, voters)
 	return nil
 }
 
-// raiseFloor makes the end of a snapshot the beginning of the raft log.
+// raiseFloor moves the start of the raft log to the end of a snapshot.
 func (l *metadataLog) raiseFloor(at logPosition) {
 	if at.index() <= l.floor.index() {
 		return

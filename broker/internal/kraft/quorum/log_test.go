@@ -11,15 +11,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// TestLogFindsBatchesByIndex appends, truncates, moves the floor and opens the log again
-// at random, and compares what raft reads with a slice in memory.
+// The test randomly appends, truncates, raises the floor and reopens the log, and compares the entries that raft reads
+// with an in-memory model.
 func TestLogFindsBatchesByIndex(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	fsys := formatted(t)
 	q := open(t, smallSegments(testOptions(t, fsys)))
 	voters := q.conf
 	l := q.log
-	model := []record.Batch{nil} // By index.
+	model := []record.Batch{nil} // The batch for each raft index.
 	floor := logPosition{}
 	epoch := kafka.LeaderEpoch(1)
 	for step := range 2000 {
@@ -49,7 +49,7 @@ func TestLogFindsBatchesByIndex(t *testing.T) {
 				if err := l.records.Checkpoint(); err != nil {
 					t.Fatal(err)
 				}
-				fill(t, fsys) // It needs no space.
+				fill(t, fsys) // Truncation must work on a full disk.
 				if err := l.truncate(from); err != nil {
 					t.Fatal(err)
 				}

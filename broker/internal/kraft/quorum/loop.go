@@ -18,54 +18,54 @@ import (
 )
 
 const (
-	// maxGroupBytes is how much the operations of one round may write before
-	// they are synced.
+	// maxGroupBytes limits how much the operations of one loop iteration may write before a sync.
 	maxGroupBytes = maxBatchBytes
-	// maxCoreTick is the longest the core goes without a look at the clock after an
-	// operation, which may have made something due earlier than it has said.
+	// maxCoreTick is the longest delay of the core's next tick after an operation. The operation may have created a
+	// deadline earlier than the tick that the core requested.
 	maxCoreTick = time.Second
 )
 
-// leadership is what the loop knows about who leads. It belongs to the loop.
+// leadership is the quorum loop's state about the leader. Only the loop uses it.
 type leadership struct {
 	leader kafka.NodeID
-	epoch  kafka.LeaderEpoch // Of this node's own leadership, while it leads.
-	// elected is set from winning the election on, active from the moment on
-	// that all of the log is committed and loaded into the core.
+	epoch  kafka.LeaderEpoch // The epoch in which this node leads, while it does.
+	// elected is set when this node wins an election. active is set once the whole log is committed and loaded into the
+	// core.
 	elected, active bool
 	// activateAt is the index of the first entry of this node's own epoch.
 	activateAt uint64
-	// granted are the voters that voted for this node in the current epoch.
+	// granted lists the voters that voted for this node in the current epoch.
 	granted []kafka.NodeID
-	// tail is the end of what was proposed; it runs ahead of the log's end.
+	// tail is the end offset of the proposed records. It may be ahead of the log end offset.
 	tail kafka.Offset
-	// unwritten is the bytes between the log's end and tail.
+	// unwritten is the number of bytes between the log end offset and tail.
 	unwritten int64
-	// parked are decided and wait to be committed, by rising until; waiting have
-	// not been decided yet, because there is no active controller so far.
-	parked, waiting []*operation
-	nextTick        time.Time // Of the core.
-	idleSince       time.Time
-	handing         *handOver // nil unless this node wants another one to lead.
-	resignAgain     time.Time // Not before will it hand over of its own accord.
-	askAgain        time.Time // Not before will it ask for the log, if it has no vote.
-	joining         *join     // nil unless a controller is to become a voter.
-	succession      succession
-	// heard is when the others were last heard of, caughtUp when they last had all that was
-	// committed, snapshotsSent when they were sent a snapshot, by raft id.
-	heard, caughtUp, snapshotsSent map[uint64]time.Time
-	directories                    map[uint64]kafka.UUID // Of the learners.
+	// uncommitted holds the operations that have run and wait for their commit, ordered by their until field. waiting
+	// holds the operations that have not run yet, because there is no active controller.
+	uncommitted, waiting []*operation
+	nextTick             time.Time // The time of the core's next tick.
+	idleSince            time.Time
+	transfer             *leadershipTransfer // The leadership transfer in progress, or nil.
+	nextResign           time.Time           // The earliest time at which this node may resign again.
+	nextLogRequest       time.Time           // The earliest time at which this node requests the log again, if it is not a voter.
+	joining              *join               // The addition of a voter that is in progress, or nil.
+	failover             fastFailover
+	// These maps are keyed by raft ID. lastHeard is when each node last sent a message, caughtUp is when it last had
+	// all committed records, and snapshotsSent is when it was sent a snapshot.
+	lastHeard, caughtUp, snapshotsSent map[uint64]time.Time
+	directories                        map[uint64]kafka.UUID // The directory IDs of the learners, by raft ID.
 }
 
-// deciding reports whether this node is the active controller, means to stay it, and can write.
-func (q *Quorum) deciding() bool { return q.active && q.handing == nil && q.unwritable == nil }
+// canExecute reports whether this node is the active controller, is not transferring leadership, and can write to its
+// log.
+func (q *Quorum) canExecute() bool { return q.active && q.transfer == nil && q.unwritable == nil }
 
 func (q *Quorum) core() *controller.Core { return q.o.Core }
 
-// loop is the one goroutine that owns raft, the core and the log's end.
+// loop runs the goroutine that owns raft, the controller core and all appends to the log.
 func (q *Quorum) loop(ctx context.Context) (err error) {
 	defer q.failAll()
-	defer endIfUnreadable(&err)
+	defer recoverReadError(&err)
 	if err := q.start(); err != nil {
 		return err
 	}
@@ -87,28 +87,27 @@ func (q *Quorum) loop(ctx context.Context) (err error) {
 	}
 }
 
-// start makes a node that is its own majority the leader without waiting for an
-// election timeout.
+// start makes the only voter of a quorum the leader without waiting for an election timeout.
 func (q *Quorum) start() error {
-	if q.alone() {
+	if q.isOnlyVoter() {
 		return q.node.Campaign()
 	}
 	return nil
 }
 
-// alone reports whether this node is the only voter: then nothing ticks.
-func (q *Quorum) alone() bool {
+// isOnlyVoter reports whether this node is the only voter.
+func (q *Quorum) isOnlyVoter() bool {
 	return len(q.conf.voters) == 1 && raftIDOf(q.conf.voters[0]) == q.id
 }
 
-// next waits for one thing to happen and handles it.
+// next waits for one event and handles it.
 func (q *Quorum) next(ctx context.Context, ticker *raftTicker, timer *alarm) error {
 	if len(q.waiting) >= maxQueuedOperations {
 		q.waiting = slices.DeleteFunc(q.waiting, func(op *operation) bool { return op.taken.Load() })
 	}
 	ops := q.ops
 	if len(q.waiting) >= maxQueuedOperations {
-		ops = nil // Back-pressure: Do blocks.
+		ops = nil // Apply back-pressure, which makes Do block.
 	}
 	select {
 	case <-ctx.Done():
@@ -117,7 +116,7 @@ func (q *Quorum) next(ctx context.Context, ticker *raftTicker, timer *alarm) err
 		if err := q.takeOperations(op); err != nil || q.o.Now().Before(q.nextTick) {
 			return err
 		}
-		return q.due() // A steady stream of operations must not postpone the expiry of sessions.
+		return q.runTimers() // A steady stream of operations must not postpone the expiry of sessions.
 	case m := <-q.inbound:
 		q.inboundBytes.Add(-entryBytes(m))
 		q.step(m)
@@ -125,7 +124,7 @@ func (q *Quorum) next(ctx context.Context, ticker *raftTicker, timer *alarm) err
 	case f := <-q.calls:
 		f()
 		return nil
-	case <-ticker.ticks(!q.alone() || !q.elected || q.unwritable != nil || len(q.learners()) > 0):
+	case <-ticker.ticks(!q.isOnlyVoter() || !q.elected || q.unwritable != nil || len(q.learners()) > 0):
 		return q.tick()
 	case <-timer.C:
 		timer.at = time.Time{}
@@ -136,12 +135,12 @@ func (q *Quorum) next(ctx context.Context, ticker *raftTicker, timer *alarm) err
 			}
 		default:
 		}
-		return q.due()
+		return q.runTimers()
 	}
 }
 
-// raftTicker ticks for raft, unless a single voter leads: then nobody waits for
-// anybody, and an idle node need not wake up.
+// raftTicker drives raft's clock. It stops while a single voter leads without learners, because there are no timeouts
+// then and an idle node need not wake up.
 type raftTicker struct {
 	interval time.Duration
 	ticker   *time.Ticker
@@ -165,13 +164,13 @@ func (t *raftTicker) stop() {
 	}
 }
 
-// tick moves raft's clock on. A voter that was sent a snapshot and has not been
-// heard of for an election timeout is sent one again: raft waits for a report,
-// and the voter may have lost the message or may still be fetching the file.
+// tick advances raft's clock. It also reports a snapshot as failed one election timeout after it was sent, so that raft
+// sends it again if needed. Raft would otherwise wait indefinitely if the voter lost the message or is still fetching
+// the file.
 func (q *Quorum) tick() error {
 	q.node.Tick()
-	q.askForLog()
-	q.forgetLearners()
+	q.requestLog()
+	q.expireLearners()
 	for id, sent := range q.snapshotsSent {
 		if q.o.Now().Sub(sent) >= q.o.ElectionTimeout {
 			delete(q.snapshotsSent, id)
@@ -179,28 +178,27 @@ func (q *Quorum) tick() error {
 		}
 	}
 	if q.joining != nil {
-		q.followJoin()
+		q.advanceJoin()
 		if q.joining != nil {
 			q.joining.target = q.log.end.index()
 		}
 	}
-	if status := q.node.BasicStatus(); q.handing != nil && status.RaftState == raft.StateLeader && status.LeadTransferee == raft.None {
-		q.askNext()
+	if status := q.node.BasicStatus(); q.transfer != nil && status.RaftState == raft.StateLeader && status.LeadTransferee == raft.None {
+		q.tryNextCandidate()
 	}
 	return nil
 }
 
-// alarm is a timer that is set again only if something else is due: each time may wake a
-// thread.
+// alarm is a timer that is reset only when its deadline changes, because each reset may wake a thread.
 type alarm struct {
 	*time.Timer
-	at time.Time // Zero if it is not set.
+	at time.Time // The deadline, or zero if the timer is stopped.
 }
 
-// setTimer arms the timer for the next thing that is due by the clock.
+// setTimer arms the timer for the core's next tick or the next NoOp record, whichever is earlier.
 func (q *Quorum) setTimer(timer *alarm) {
 	var at time.Time
-	if q.deciding() {
+	if q.canExecute() {
 		at = q.nextTick
 		if noOp := q.idleSince.Add(q.o.MaxIdleInterval); q.writesNoOps() && noOp.Before(at) {
 			at = noOp
@@ -216,13 +214,12 @@ func (q *Quorum) setTimer(timer *alarm) {
 	}
 }
 
-// writesNoOps reports whether the log must go on without operations: followers
-// tell by it that they are up to date.
-func (q *Quorum) writesNoOps() bool { return q.o.MaxIdleInterval > 0 && !q.alone() }
+// writesNoOps reports whether an idle leader appends NoOp records, which show followers that they are up to date.
+func (q *Quorum) writesNoOps() bool { return q.o.MaxIdleInterval > 0 && !q.isOnlyVoter() }
 
-// due does what the clock asks for.
-func (q *Quorum) due() error {
-	if !q.deciding() {
+// runTimers runs the core's periodic work, and appends a NoOp record if one is due.
+func (q *Quorum) runTimers() error {
+	if !q.canExecute() {
 		return nil
 	}
 	now := q.o.Now()
@@ -234,7 +231,7 @@ func (q *Quorum) due() error {
 		q.stats.errors.Add(1)
 		q.logger.Error("The controller's periodic work failed", "err", result.Err)
 	} else if err := q.propose(result); errors.Is(err, kerr.KafkaStorageError) {
-		q.nextTick, q.idleSince = now.Add(maxCoreTick), now // The same is due again at once.
+		q.nextTick, q.idleSince = now.Add(maxCoreTick), now // Back off, because the same work would be due again immediately.
 		return nil
 	} else if err != nil {
 		return err
@@ -249,8 +246,7 @@ func (q *Quorum) due() error {
 	return nil
 }
 
-// takeOperations takes the operations that wait at this moment, so that one
-// fsync serves them all.
+// takeOperations runs first and all other queued operations, so that they share one fsync.
 func (q *Quorum) takeOperations(first *operation) error {
 	start := q.tail
 	if soon := q.o.Now().Add(maxCoreTick); soon.Before(q.nextTick) {
@@ -260,7 +256,7 @@ func (q *Quorum) takeOperations(first *operation) error {
 		if err := q.admit(op); err != nil {
 			return err
 		}
-		// A rough bound: records have a few dozen bytes at least.
+		// Estimate the size from the record count, at 64 bytes per record.
 		if int64(q.tail-start)*64 > maxGroupBytes {
 			return nil
 		}
@@ -272,10 +268,10 @@ func (q *Quorum) takeOperations(first *operation) error {
 	}
 }
 
-// admit runs an operation, refuses it, or keeps it until an election is over.
+// admit runs an operation, rejects it, or queues it until an election has finished.
 func (q *Quorum) admit(op *operation) error {
 	switch {
-	case q.deciding():
+	case q.canExecute():
 		return q.execute(op)
 	case q.leadership.leader != kafka.NoNode && q.leadership.leader != q.o.NodeID:
 		op.finish(nil, errNotController(q.leadership.leader))
@@ -285,17 +281,17 @@ func (q *Quorum) admit(op *operation) error {
 	return nil
 }
 
-// step hands a message of another voter to raft.
+// step passes a message from another voter to raft.
 func (q *Quorum) step(m *raftpb.Message) {
 	from := m.GetFrom()
 	if err := q.checkMessage(m); err != nil {
-		q.logger.Warn("Dropping a message of raft that cannot be true", "type", m.GetType().String(), "from", int32(nodeOf(from)), "error", err,
-			"hint", "let only the nodes of this cluster reach the controllers' listener")
+		q.logger.Warn("Dropping an invalid Raft message", "type", m.GetType().String(), "from", int32(nodeOf(from)), "error", err,
+			"hint", "allow only the nodes of this cluster to reach the controller listener")
 		return
 	}
 	switch {
-	case m.GetTo() != q.id: // It is for the voter that this node was before its disk was replaced.
-		q.noteMisaddressed(from)
+	case m.GetTo() != q.id: // The message is for this node's identity before its disk was replaced.
+		q.reportMisaddressed(from)
 		return
 	case q.abstains(m):
 		return
@@ -303,41 +299,41 @@ func (q *Quorum) step(m *raftpb.Message) {
 		q.node.ReportUnreachable(from)
 		return
 	case m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > q.log.end.index() && m.GetTerm() >= q.node.BasicStatus().HardState.GetTerm():
-		q.confessLoss(m)
+		q.reportLostLog(m)
 		return
 	case m.GetType() == raftpb.MsgTransferLeader:
-		q.hearLoss(from)
+		q.handleLostLog(from)
 		return
 	case m.GetType() == raftpb.MsgSnap && m.GetSnapshot().GetMetadata().GetIndex() > q.applied.index():
 		select {
 		case q.offered <- m:
-		default: // The leader sends it again.
+		default: // Drop the message. The leader sends it again.
 		}
 		return
 	case m.GetType() == raftpb.MsgPreVote:
-		q.teach(m)
+		q.acceptLearner(m)
 	case m.GetType() == raftpb.MsgHeartbeat, m.GetType() == raftpb.MsgApp:
-		q.askAgain = q.o.Now().Add(q.o.ElectionTimeout)
-		q.noteStall()
+		q.nextLogRequest = q.o.Now().Add(q.o.ElectionTimeout)
+		q.checkStalled()
 	case carriesMinPriority(m):
-		q.fullDisks.note(nodeOf(from), metadatalog.Priority(m.GetRejectHint()))
+		q.fullDisks.record(nodeOf(from), metadatalog.Priority(m.GetRejectHint()))
 	case m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && m.GetTerm() == q.node.BasicStatus().HardState.GetTerm():
 		q.granted = append(q.granted, nodeOf(from))
 	}
 	if _, votes := q.conf.byRaftID(from); q.elected && (votes || slices.Contains(q.learners(), from)) {
-		q.heard[from] = q.o.Now()
+		q.lastHeard[from] = q.o.Now()
 	}
 	q.unpack(m)
 	if err := q.node.Step(m); err != nil {
 		q.logger.Debug("Raft ignored a message", "type", m.GetType().String(), "from", nodeOf(from), "err", err)
 	}
-	q.noteCaughtUp(from)
-	q.followJoin()
+	q.updateCaughtUp(from)
+	q.advanceJoin()
 }
 
-// settle handles what raft has to do until it has nothing left, and then takes up the operations
-// that waited for a controller that decides. On a full disk it goes on the next time; until then
-// the others hear nothing of this node.
+// settle processes raft's Ready values until there are none left, and then runs the operations that waited for an
+// active controller. If the disk is full, it returns and retries the write in the next call. This node sends no raft
+// messages until the write succeeds.
 func (q *Quorum) settle(ctx context.Context) error {
 	for ctx.Err() == nil {
 		switch {
@@ -350,7 +346,7 @@ func (q *Quorum) settle(ctx context.Context) error {
 			if err := q.handle(ctx, q.unwritable.ready); err != nil || q.unwritable != nil {
 				return err
 			}
-		case len(q.waiting) > 0 && q.deciding():
+		case len(q.waiting) > 0 && q.canExecute():
 			waiting := q.waiting
 			q.waiting = nil
 			for _, op := range waiting {
@@ -365,12 +361,12 @@ func (q *Quorum) settle(ctx context.Context) error {
 	return nil
 }
 
-// heals reports whether an error of the metadata log is one that passes, as that of a full disk.
-func (q *Quorum) heals(err error) bool {
+// isTransient reports whether an error of the metadata log is temporary, such as a full disk.
+func (q *Quorum) isTransient(err error) bool {
 	return vfs.Heals(err) || errors.Is(err, kerr.KafkaStorageError) && q.log.records.Failure() == nil
 }
 
-// failAll answers everybody who still waits when the loop ends.
+// failAll fails all outstanding operations when the loop ends.
 func (q *Quorum) failAll() {
 	q.deactivate(kafka.NoNode)
 	for {

@@ -7,25 +7,25 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Beyond farEpoch, where no quorum comes by elections, epochs are believed maxEpochLeap at a time:
-// after the last one nobody could ever be elected again.
-const farEpoch, maxEpochLeap = 1 << 30, 100
+// No quorum reaches farEpoch through elections. Beyond it, a message may raise the epoch by at most maxEpochJump.
+// Otherwise a forged message could use up the last epoch and make all further elections impossible.
+const farEpoch, maxEpochJump = 1 << 30, 100
 
-// checkMessage refuses what cannot be true. Raft trusts what it is told, and would end the process
-// over it. That is no defence against who poses as the leader and sends well-formed records.
+// checkMessage rejects messages that no correct voter sends. Raft trusts its input and would panic on them. The check
+// does not protect against an attacker who impersonates the leader and sends well-formed records.
 func (q *Quorum) checkMessage(m *raftpb.Message) error {
 	term := q.node.BasicStatus().HardState.GetTerm()
-	if m.GetTerm() > max(term, farEpoch)+maxEpochLeap {
-		return fmt.Errorf("epoch %d after %d", m.GetTerm(), term)
+	if m.GetTerm() > max(term, farEpoch)+maxEpochJump {
+		return fmt.Errorf("its epoch %d is too far ahead of the current epoch %d", m.GetTerm(), term)
 	}
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp:
 		if len(m.GetContext()) > 0 {
-			return errors.New("it confirms a read, and nobody reads through raft")
+			return errors.New("it confirms a ReadIndex request, which the quorum does not use")
 		}
 	case raftpb.MsgAppResp:
 		if m.GetTerm() == term && q.elected && !m.GetReject() && m.GetIndex() > q.log.end.index() {
-			return fmt.Errorf("it acknowledges index %d of %d", m.GetIndex(), q.log.end.index())
+			return fmt.Errorf("it acknowledges index %d, but the log ends at %d", m.GetIndex(), q.log.end.index())
 		}
 	}
 	return nil

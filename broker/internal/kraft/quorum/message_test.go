@@ -10,21 +10,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestQuorumOutlivesMessagesThatCannotBeTrue(t *testing.T) {
+func TestQuorumSurvivesInvalidMessages(t *testing.T) {
 	for name, test := range map[string]struct {
 		toLeader bool
 		forge    func(m *raftpb.Message, end logPosition)
 	}{
-		"more is acknowledged than there is": {true, func(m *raftpb.Message, end logPosition) {
+		"acknowledgement beyond the log end": {true, func(m *raftpb.Message, end logPosition) {
 			m.Type, m.Index = raftpb.MsgAppResp.Enum(), new(end.index()+1000)
 		}},
-		"a read that nobody has asked for": {true, func(m *raftpb.Message, _ logPosition) {
+		"unsolicited read confirmation": {true, func(m *raftpb.Message, _ logPosition) {
 			m.Type, m.Context = raftpb.MsgHeartbeatResp.Enum(), []byte{1}
 		}},
-		"the last epoch": {true, func(m *raftpb.Message, _ logPosition) {
+		"maximum epoch": {true, func(m *raftpb.Message, _ logPosition) {
 			m.Type, m.Term = raftpb.MsgHeartbeat.Enum(), new(uint64(math.MaxInt32))
 		}},
-		"a batch at another offset": {false, func(m *raftpb.Message, end logPosition) {
+		"batch at the wrong offset": {false, func(m *raftpb.Message, end logPosition) {
 			b := record.NewControlBatch(end.offset+7, end.epoch, 1, record.ControlRecord{Type: record.ControlLeaderChange})
 			m.Type, m.Index, m.LogTerm = raftpb.MsgApp.Enum(), new(end.index()), m.Term
 			m.Entries = []*raftpb.Entry{{Index: new(end.index() + 1), Term: m.Term, Data: b}}
@@ -40,7 +40,7 @@ func TestQuorumOutlivesMessagesThatCannotBeTrue(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			defer func() {
 				if r := recover(); r != nil {
-					t.Errorf("the process ends: %v", r)
+					t.Errorf("panic: %v", r)
 				}
 			}()
 			s := newSimulation(t, 1, 3, 3)
@@ -55,7 +55,7 @@ func TestQuorumOutlivesMessagesThatCannotBeTrue(t *testing.T) {
 			s.settle(to)
 			s.background(to)
 			if len(to.q.offered) > 0 {
-				t.Fatal("the snapshot is offered, again and again")
+				t.Fatal("the snapshot is offered repeatedly")
 			}
 			s.converge()
 			s.checkEnd()

@@ -10,21 +10,20 @@ import (
 )
 
 const (
-	// observerSession is how long a node counts as an observer after its last Fetch, as in
-	// Apache Kafka.
+	// observerSession is how long a node counts as an observer after its last Fetch, as in Apache Kafka.
 	observerSession = 5 * time.Minute
-	// maxObservers bounds those that are remembered.
+	// maxObservers is the maximum number of observers that the leader tracks.
 	maxObservers = 10_000
 )
 
-// observers are the nodes without a vote that follow the log, as the leader sees them.
+// observers is the leader's view of the non-voting nodes that fetch the log.
 type observers struct {
 	mu     sync.Mutex // Guards the field below.
 	byNode map[kafka.NodeID]VoterStatus
 }
 
-// note takes note of a Fetch of a node that has all before offset.
-func (o *observers) note(node kafka.NodeID, directory kafka.UUID, offset, highWatermark kafka.Offset, now time.Time) {
+// recordFetch records a Fetch by a node that has all records before offset.
+func (o *observers) recordFetch(node kafka.NodeID, directory kafka.UUID, offset, highWatermark kafka.Offset, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	status, known := o.byNode[node]
@@ -41,7 +40,7 @@ func (o *observers) note(node kafka.NodeID, directory kafka.UUID, offset, highWa
 	o.byNode[node] = status
 }
 
-// list returns those who have fetched lately, and forgets the others.
+// list returns the observers that have fetched recently, and removes the others.
 func (o *observers) list(now time.Time) []VoterStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -16,19 +16,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// maxBatchRecords bounds the records of one batch, as in Apache Kafka.
+// maxBatchRecords is the maximum number of records in one batch, as in Apache Kafka.
 const maxBatchRecords = 10_000
 
-// operation is one call of Do on its way through the loop.
+// operation is the state of one call of Do.
 type operation struct {
 	decide Operation
-	// taken is set by whoever comes first: the loop that begins to decide, or
-	// the caller that gives up.
+	// taken is set by the loop when it starts the operation, or by the caller when it stops waiting, whichever happens
+	// first.
 	taken    atomic.Bool
 	response any
 	err      error
 	done     chan struct{}
-	// until is the end offset of all it has written and seen.
+	// until is the end offset of all records that the operation has written or read. It completes when they are
+	// committed.
 	until kafka.Offset
 }
 
@@ -44,17 +45,15 @@ func errNotController(leader kafka.NodeID) error {
 	return kafka.Errorf(kerr.NotController, "The active controller appears to be node %d.", leader)
 }
 
-// ErrTimedOut is REQUEST_TIMED_OUT: an operation may have been too late to begin,
-// or not committed yet.
+// ErrTimedOut is the REQUEST_TIMED_OUT error for an operation that did not start or was not committed in time.
 var ErrTimedOut = kafka.Errorf(kerr.RequestTimedOut, "The controller did not commit the operation in time.")
 
-// Do lets the active controller decide on an operation, and returns its response
-// once its records are committed, together with all that the operation saw. On
-// another node, and when leadership is lost before that, it is NOT_CONTROLLER; in
-// the latter case nobody knows whether the records will be committed. While an
-// election is under way it waits. A timeout of 0 or less leaves the time to ctx;
-// when it runs out the error is REQUEST_TIMED_OUT, and records already written
-// may still be committed.
+// Do runs an operation on the active controller. It returns the operation's response once the operation's records, and
+// all records that it has read, are committed. During an election, Do waits.
+//
+// Do returns NOT_CONTROLLER if another node is active or if this node loses its leadership before the commit. It
+// returns REQUEST_TIMED_OUT if the timeout or ctx expires. In both cases, records that were already written may still
+// be committed. If timeout is 0 or less, only ctx limits the wait.
 func (q *Quorum) Do(ctx context.Context, timeout time.Duration, decide func(c *controller.Core, now time.Time) controller.Result) (any, error) {
 	if timeout > 0 {
 		var cancel context.CancelFunc
@@ -72,13 +71,13 @@ func (q *Quorum) Do(ctx context.Context, timeout time.Duration, decide func(c *c
 	return q.wait(ctx, op)
 }
 
-// wait returns when the loop has finished op, or will not any more.
+// wait blocks until op has completed, the loop has stopped, or ctx is done.
 func (q *Quorum) wait(ctx context.Context, op *operation) (any, error) {
 	select {
 	case <-op.done:
 		return op.response, op.err
 	case <-q.stopped:
-		// The loop may have finished it just before it stopped.
+		// The loop may have completed the operation just before it stopped.
 		select {
 		case <-op.done:
 			return op.response, op.err
@@ -86,7 +85,7 @@ func (q *Quorum) wait(ctx context.Context, op *operation) (any, error) {
 			return nil, errNotController(kafka.NoNode)
 		}
 	case <-ctx.Done():
-		op.taken.CompareAndSwap(false, true) // If it has not begun, it never will.
+		op.taken.CompareAndSwap(false, true) // Prevent the operation from starting if it has not started yet.
 		return nil, timeoutError(ctx)
 	}
 }
@@ -101,7 +100,7 @@ func timeoutError(ctx context.Context) error {
 // execute runs an operation that has reached the active controller.
 func (q *Quorum) execute(op *operation) error {
 	if !op.taken.CompareAndSwap(false, true) {
-		return nil // The caller gave up before.
+		return nil // The caller has already stopped waiting.
 	}
 	now := q.o.Now()
 	q.discountStall(now)
@@ -125,14 +124,14 @@ func (q *Quorum) execute(op *operation) error {
 		op.finish(op.response, nil)
 		return nil
 	}
-	q.parked = append(q.parked, op)
+	q.uncommitted = append(q.uncommitted, op)
 	return nil
 }
 
-var errTooLarge = kafka.Errorf(kerr.InvalidRequest, "One metadata record of the operation exceeds the largest batch of %d bytes.", maxBatchBytes)
+var errTooLarge = kafka.Errorf(kerr.InvalidRequest, "A metadata record of the operation exceeds the maximum batch size of %d bytes.", maxBatchBytes)
 
-// propose replays a result's records on the core and hands them to raft. The errors
-// errTooLarge and KAFKA_STORAGE_ERROR leave everything as it was.
+// propose replays a result's records on the core and passes them to raft. After errTooLarge or KAFKA_STORAGE_ERROR,
+// nothing has changed.
 func (q *Quorum) propose(result controller.Result) error {
 	if len(result.Records) == 0 {
 		return nil
@@ -149,7 +148,7 @@ func (q *Quorum) propose(result controller.Result) error {
 		return err
 	}
 	if err := q.core().Replay(result.Records...); err != nil {
-		return fmt.Errorf("the controller cannot replay the records it decided on: %w", err)
+		return fmt.Errorf("the controller cannot replay its own records: %w", err)
 	}
 	for _, b := range batches {
 		if err := q.proposeBatch(b); err != nil {
@@ -159,7 +158,7 @@ func (q *Quorum) propose(result controller.Result) error {
 	return nil
 }
 
-// proposeBatch hands a batch to raft, which takes it from a leader that stays one.
+// proposeBatch passes a batch to raft. Raft accepts it only on a leader that is not transferring leadership.
 func (q *Quorum) proposeBatch(b record.Batch) error {
 	if err := q.node.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(q.id), Entries: appendEntries(nil, b)}); err != nil {
 		return fmt.Errorf("propose the batch at offset %d: %w", b.BaseOffset(), err)
@@ -170,9 +169,8 @@ func (q *Quorum) proposeBatch(b record.Batch) error {
 	return nil
 }
 
-// encodeResult makes the batches of a result. What does not fit into one batch
-// is spread over several; if it counts together or not at all, within a metadata
-// transaction (KIP-868).
+// encodeResult encodes the records of a result as batches. Records that do not fit into one batch are split over
+// several. If the result is atomic, they are then wrapped in a metadata transaction (KIP-868).
 func encodeResult(result controller.Result, base kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64) ([]record.Batch, error) {
 	values := make([][]byte, len(result.Records))
 	size := 0
@@ -205,6 +203,6 @@ func encodeResult(result controller.Result, base kafka.Offset, epoch kafka.Leade
 	return batches, nil
 }
 
-// recordOverhead bounds what a record takes in a batch beside its value: length,
-// attributes, timestamp and offset deltas, key and value lengths, header count.
+// recordOverhead is the maximum size of a record in a batch, excluding its value. It covers the length, the attributes,
+// the timestamp and offset deltas, the key and value lengths, and the header count.
 const recordOverhead = 5 + 1 + 10 + 5 + 1 + 5 + 1

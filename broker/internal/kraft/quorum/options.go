@@ -12,59 +12,59 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Options says how to open the quorum's local part.
+// Options configures this node's member of the quorum.
 type Options struct {
 	FS vfs.FS
-	// Dir is the metadata log directory (metadata.log.dir); the log lies in its
-	// directory __cluster_metadata-0, which is created if it is missing.
+	// Dir is metadata.log.dir. The log is stored in its subdirectory __cluster_metadata-0, which is created if it is
+	// missing.
 	Dir string
-	// NodeID and DirectoryID identify this controller. DirectoryID is that of
-	// Dir's meta.properties.
+	// NodeID and DirectoryID identify this controller. DirectoryID comes from the meta.properties file in Dir.
 	NodeID      kafka.NodeID
 	DirectoryID kafka.UUID
-	// Voters is controller.quorum.voters. It counts as long as snapshot and log
-	// do not name voters themselves (kraft.version 0). Directory ids are ignored.
+	// Voters is controller.quorum.voters. It applies only while the snapshot and the log do not store the voter set
+	// (kraft.version 0). Directory IDs are ignored.
 	Voters []Voter
-	// Listeners are this node's own controller endpoints. A leader that finds
-	// others in the voters' record corrects it. Empty leaves the record alone.
+	// Listeners lists this node's controller endpoints. When the node becomes the leader, it updates its entry in the
+	// voter set if the endpoints differ. If Listeners is empty, the entry is not updated.
 	Listeners []Endpoint
-	// Core decides; it belongs to the quorum from Open on.
+	// Core is the controller state machine. The Quorum owns it after Open.
 	Core *controller.Core
-	// Bootstrap is appended by the first leader of an empty log, unless the
-	// bootstrap snapshot of Format has records of its own.
+	// Bootstrap holds the records that the first leader appends to an empty log, unless the bootstrap snapshot written
+	// by Format has its own records.
 	Bootstrap []metadata.Record
-	// Transport reaches the other voters; nil for a quorum of one.
+	// Transport sends messages to the other voters. It may be nil for a single-voter quorum.
 	Transport Transport
 	Logger    *slog.Logger
-	// Now is the clock; nil means time.Now.
+	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 
-	// SegmentBytes is metadata.log.segment.bytes, SegmentAge metadata.log.segment.ms.
+	// SegmentBytes is metadata.log.segment.bytes, and SegmentAge is metadata.log.segment.ms.
 	SegmentBytes int64
 	SegmentAge   time.Duration
-	// RetentionBytes is metadata.max.retention.bytes, Retention
-	// metadata.max.retention.ms; negative is without bound.
+	// RetentionBytes is metadata.max.retention.bytes, and Retention is metadata.max.retention.ms. A negative value
+	// means no limit.
 	RetentionBytes int64
 	Retention      time.Duration
-	// SnapshotBytes is metadata.log.max.record.bytes.between.snapshots,
-	// SnapshotInterval metadata.log.max.snapshot.interval.ms (0 is never by time).
+	// SnapshotBytes is metadata.log.max.record.bytes.between.snapshots. SnapshotInterval is
+	// metadata.log.max.snapshot.interval.ms, where 0 disables time-based snapshots.
 	SnapshotBytes    int64
 	SnapshotInterval time.Duration
 	// CheckpointInterval is log.flush.offset.checkpoint.interval.ms.
 	CheckpointInterval time.Duration
-	// MaxIdleInterval is metadata.max.idle.interval.ms: how often a leader with
-	// followers appends a NoOpRecord when there is nothing else (0 is never).
-	// Differs from Kafka: a single voter does not, since nobody reads it.
+	// MaxIdleInterval is metadata.max.idle.interval.ms, the interval at which an idle leader appends a NoOpRecord. The
+	// value 0 disables these records.
+	//
+	// Differs from Kafka: the only voter of a quorum writes no NoOp records, because no other voter reads them.
 	MaxIdleInterval time.Duration
-	// ElectionTimeout is controller.quorum.election.timeout.ms. Raft waits one
-	// to two of them for a sign of the leader.
+	// ElectionTimeout is controller.quorum.election.timeout.ms. A follower starts an election after one to two timeouts
+	// without a message from the leader.
 	ElectionTimeout time.Duration
 
-	// entryBytes lets tests have raft cut its runs of entries short, within batches.
+	// entryBytes overrides raft's size limits, so that tests can make raft split entries in the middle of a batch.
 	entryBytes uint64
 }
 
-// Defaults of Kafka's configs.
+// These are the defaults of the corresponding Kafka configs.
 const (
 	defaultSegmentBytes    = 1 << 30
 	defaultSegmentAge      = 7 * 24 * time.Hour
@@ -75,9 +75,8 @@ const (
 	defaultCheckpoint      = time.Minute
 )
 
-// withDefaults fills in Kafka's defaults for sizes and times that are 0. (0 has
-// no meaning of its own for these; SnapshotInterval and MaxIdleInterval are left
-// alone.)
+// withDefaults replaces sizes and durations that are 0 with Kafka's defaults. It leaves SnapshotInterval and
+// MaxIdleInterval unchanged, because 0 disables them.
 func (o Options) withDefaults() Options {
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, defaultSegmentBytes)
 	o.SegmentAge = cmp.Or(o.SegmentAge, defaultSegmentAge)

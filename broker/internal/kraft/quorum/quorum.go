@@ -26,35 +26,33 @@ import (
 )
 
 const (
-	// maxQueuedOperations bounds the operations that wait for the loop; Do
-	// blocks at the bound.
+	// maxQueuedOperations is the maximum number of operations that wait for the loop. Do blocks when it is reached.
 	maxQueuedOperations = 1024
-	// maxInboundMessages bounds the messages of other voters that wait for the
-	// loop; raft repeats what is dropped at the bound.
+	// maxInboundMessages is the maximum number of received messages that wait for the loop. Further messages are
+	// dropped, and raft resends them.
 	maxInboundMessages = 1024
-	// maxInboundBytes bounds the entries in them, and maxInflightBytes those that a leader
-	// sends a voter ahead of its answers.
+	// maxInboundBytes limits the size of the entries in the waiting messages. maxInflightBytes limits the
+	// unacknowledged entries that a leader sends to one voter.
 	maxInboundBytes  = 4 * maxInflightBytes
 	maxInflightBytes = 16 << 20
-	// raftTicksPerElection is how finely the election timeout is counted.
+	// raftTicksPerElection is the number of raft ticks in one election timeout.
 	raftTicksPerElection = 10
-	// raftTicksPerHeartbeat lets a follower miss one heartbeat of its leader. They are what an idle
-	// cluster pays for, and who has died is known without them.
+	// raftTicksPerHeartbeat lets a follower miss one heartbeat from its leader. Heartbeats are kept rare because they
+	// are the main cost of an idle cluster, and a crashed leader is detected by other means.
 	raftTicksPerHeartbeat = 4
 	maxRaftMessageBytes   = 1 << 20
 	maxApplyBytes         = 16 << 20
 )
 
-// Quorum is this node's part in the quorum of controllers. Its methods may be
-// called from any goroutine; the fields marked so belong to the loop.
+// Quorum is this node's member of the controller quorum. Its exported methods are safe for concurrent use.
 type Quorum struct {
 	o      Options
 	dir    string // The directory of __cluster_metadata-0.
 	logger *slog.Logger
 	log    *metadataLog
-	id     uint64 // This node in raft.
+	id     uint64 // This node's raft ID.
 
-	// Metadata is what is committed, and Snapshots what this node has of them on disk.
+	// Metadata holds the committed metadata, and Snapshots manages its snapshots on disk.
 	Metadata  *loader.Loader
 	Snapshots *snapshot.Store
 
@@ -63,32 +61,33 @@ type Quorum struct {
 	inboundBytes atomic.Int64
 	calls        chan func()
 	stopped      chan struct{}        // Closed when the loop has ended.
-	offered      chan *raftpb.Message // Snapshots of the leader; capacity 1.
-	misaddressed chan kafka.NodeID    // Capacity 1.
+	offered      chan *raftpb.Message // Snapshot messages from the leader. Its capacity is 1.
+	misaddressed chan kafka.NodeID    // See Misaddressed. Its capacity is 1.
 
 	gauges    gauges
 	stats     stats
-	changes   bell // Rings when leader, epoch or high watermark have changed.
-	leaders   bell // Rings when leader or epoch have.
+	changes   notifier // Notified when the leader, the epoch or the high watermark may have changed.
+	leaders   notifier // Notified when the leader or the epoch has changed.
 	observers observers
 	fullDisks fullDisks
 
-	// The fields below belong to the loop.
+	// Only the quorum loop uses the fields below.
 	storage    *raftStorage
 	node       *raft.RawNode
-	state      quorumState // As on disk.
-	conf       voterSet    // What raft counts votes by.
+	state      quorumState // The content of the quorum-state file.
+	conf       voterSet    // The voter set that raft currently uses.
 	bootstrap  []metadata.Record
 	applied    logPosition
-	unwritable *unwritable // nil unless the disk is full.
-	offer      *offer      // The snapshot that raft was offered last.
-	emptyStart *emptyStart // nil unless this voter began with an empty disk and has not caught up.
+	unwritable *unwritable // The write that is blocked by a full disk, or nil.
+	offer      *offer      // The last snapshot that was offered to raft.
+	emptyStart *emptyStart // Set while this voter has not caught up after starting with an empty disk.
 	leadership
 }
 
-// gauges is the node's state for metrics and for cheap questions.
+// gauges holds the state that metrics and getters read without going through the loop.
 type gauges struct {
-	// leader is the leader's id and, in the lower half, the epoch: they belong together.
+	// leader holds the leader's ID in the upper 32 bits and the epoch in the lower 32 bits, so that both are read
+	// atomically.
 	leader        atomic.Int64
 	voters        atomic.Pointer[voterSet]
 	highWatermark atomic.Int64
@@ -98,8 +97,8 @@ type gauges struct {
 	stalled       atomic.Pointer[error]
 }
 
-// Open loads the newest snapshot, checks the log after it and prepares raft. The
-// metadata is that of the snapshot until Run has learned what is committed.
+// Open loads the newest snapshot, validates the log after it, and initializes raft. The metadata stays at the snapshot
+// until Run has learned the commit index.
 func Open(o Options) (*Quorum, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
@@ -151,7 +150,7 @@ func (q *Quorum) open() error {
 		return err
 	}
 	if end := q.log.end; q.state.epoch > 0 && end.epoch > q.state.epoch {
-		return q.log.records.Corrupt(end.offset, fmt.Errorf("the last record is of leader epoch %d, and %s has seen none after %d", end.epoch, quorumStateFile, q.state.epoch))
+		return q.log.records.Corrupt(end.offset, fmt.Errorf("the last record has leader epoch %d, but the latest epoch in %s is %d", end.epoch, quorumStateFile, q.state.epoch))
 	}
 	q.Snapshots = snapshots
 	if image.Offset() >= 0 {
@@ -166,8 +165,7 @@ func (q *Quorum) open() error {
 	return q.openRaft()
 }
 
-// votersOf returns the voters that hold at the end of a snapshot: its own, or the
-// configured ones if it names none (kraft.version 0).
+// votersOf returns the voter set at the end of a snapshot. With kraft.version 0, that is the configured set.
 func (q *Quorum) votersOf(h snapshot.Header) voterSet {
 	if h.KRaftVersion > 0 {
 		return newVoterSet(h.KRaftVersion, h.Voters, max(h.Offset-1, kafka.UnknownOffset))
@@ -193,30 +191,28 @@ func (q *Quorum) openRaft() error {
 		Storage: q.storage, Applied: floor.index(),
 		MaxSizePerMsg: cmp.Or(q.o.entryBytes, maxRaftMessageBytes), MaxCommittedSizePerReady: cmp.Or(q.o.entryBytes, maxApplyBytes),
 		MaxInflightMsgs: 256, MaxInflightBytes: maxInflightBytes, CheckQuorum: true, PreVote: true, StepDownOnRemoval: true,
-		DisableProposalForwarding: true, // The core decides on the leader, so a follower has nothing to propose.
+		DisableProposalForwarding: true, // Only the leader runs operations, so followers never propose.
 		Logger:                    raftLogger{q.logger},
 	})
 	q.leadership.leader = kafka.NoNode
-	q.noteRole(raft.SoftState{})
+	q.recordRole(raft.SoftState{})
 	if q.log.records.MinPriority() > metadatalog.PriorityIdle {
 		q.logger.Warn("Starting on a full disk", "dir", q.dir)
 	}
-	q.noteGauges()
+	q.updateGauges()
 	return err
 }
 
-// ownRaftID gives this node's id in raft: with its directory if the quorum knows
-// voters by theirs.
+// ownRaftID returns this node's raft ID. It includes the directory ID unless the quorum has static voters.
 func (q *Quorum) ownRaftID() uint64 {
-	if q.conf.kraftVersion == 0 && len(q.conf.voters) > 0 { // Apache Kafka formats one that joins with neither.
+	if q.conf.kraftVersion == 0 && len(q.conf.voters) > 0 { // A joining node formatted by Apache Kafka also has version 0, but no voters.
 		return raftID(q.o.NodeID, kafka.UUID{})
 	}
 	return raftID(q.o.NodeID, q.o.DirectoryID)
 }
 
-// votedRaftID returns the vote of the current epoch. A leader that Kafka recorded
-// without its vote got this node's vote at least in effect: no other candidate of
-// that epoch may have it.
+// votedRaftID returns the raft ID for which this node voted in the current epoch. If Kafka recorded a leader but no
+// vote, the leader counts as having the vote, so that no other candidate of that epoch can get it.
 func (q *Quorum) votedRaftID(logEpoch kafka.LeaderEpoch) uint64 {
 	s := q.state
 	if s.epoch < logEpoch {
@@ -245,8 +241,8 @@ func withoutDirectories(voters []Voter) []Voter {
 	return plain
 }
 
-// Run lives until ctx ends (it then returns nil) or the metadata log fails. It
-// must be called once; Close may be called after it has returned.
+// Run runs the quorum until ctx is done, and then returns nil. It returns an error if the metadata log fails. Run must
+// be called at most once.
 func (q *Quorum) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return q.Metadata.Run(ctx) })
@@ -260,9 +256,8 @@ func (q *Quorum) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// checkpoint notes from time to time how far the log is on disk. It always is, before
-// anything rests on it, but a start could not tell a power failure from a file that was
-// damaged.
+// checkpoint periodically saves the recovery point. The log is always synced before it is used, but without the
+// recovery point a restart could not distinguish a write torn by a power failure from a corrupted file.
 func (q *Quorum) checkpoint(ctx context.Context) error {
 	ticker := time.NewTicker(q.o.CheckpointInterval)
 	defer ticker.Stop()
@@ -278,25 +273,25 @@ func (q *Quorum) checkpoint(ctx context.Context) error {
 	}
 }
 
-// Close closes the files. Run must have returned, or never been called.
+// Close closes the log. It must not be called while Run is running.
 func (q *Quorum) Close() error { return q.log.records.Close() }
 
-// Leader returns the active controller and its epoch; kafka.NoNode if none is known.
+// Leader returns the active controller and its epoch. The ID is kafka.NoNode if no leader is known.
 func (q *Quorum) Leader() (kafka.NodeID, kafka.LeaderEpoch) {
 	both := q.gauges.leader.Load()
 	return kafka.NodeID(both >> 32), kafka.LeaderEpoch(int32(both))
 }
 
-// AwaitLeader returns when an active controller is known, or ctx has ended.
-func (q *Quorum) AwaitLeader(ctx context.Context) error { return q.awaitLed(ctx, true) }
+// AwaitLeader blocks until a leader is known or ctx is done.
+func (q *Quorum) AwaitLeader(ctx context.Context) error { return q.awaitLeaderState(ctx, true) }
 
-// AwaitNoLeader returns when none is known, or ctx has ended.
-func (q *Quorum) AwaitNoLeader(ctx context.Context) error { return q.awaitLed(ctx, false) }
+// AwaitNoLeader blocks until no leader is known or ctx is done.
+func (q *Quorum) AwaitNoLeader(ctx context.Context) error { return q.awaitLeaderState(ctx, false) }
 
-func (q *Quorum) awaitLed(ctx context.Context, led bool) error {
+func (q *Quorum) awaitLeaderState(ctx context.Context, wantLeader bool) error {
 	for ctx.Err() == nil {
 		changed := q.leaders.next()
-		if leader, _ := q.Leader(); (leader != kafka.NoNode) == led {
+		if leader, _ := q.Leader(); (leader != kafka.NoNode) == wantLeader {
 			return nil
 		}
 		select {
@@ -307,8 +302,7 @@ func (q *Quorum) awaitLed(ctx context.Context, led bool) error {
 	return ctx.Err()
 }
 
-// Voters returns the voters as this node knows them: by the log, or by
-// controller.quorum.voters. They must not be changed.
+// Voters returns the voter set from the log or from controller.quorum.voters. The caller must not modify it.
 func (q *Quorum) Voters() []Voter { return q.gauges.voters.Load().voters }
 
 func (q *Quorum) setConf(voters voterSet) {
@@ -317,7 +311,7 @@ func (q *Quorum) setConf(voters voterSet) {
 	q.gauges.voters.Store(&voters)
 }
 
-// Trouble says why there is no leader; nil while there is one.
+// LeaderError returns an error that explains why no leader is known, or nil if there is a leader.
 func (q *Quorum) Trouble() error {
 	if leader, _ := q.Leader(); leader != kafka.NoNode {
 		return nil
@@ -340,7 +334,7 @@ func (q *Quorum) Trouble() error {
 // dropped while the previous one has not been received.
 func (q *Quorum) Misaddressed() <-chan kafka.NodeID { return q.misaddressed }
 
-func (q *Quorum) noteMisaddressed(from uint64) {
+func (q *Quorum) reportMisaddressed(from uint64) {
 	if _, votes := q.conf.byRaftID(q.id); votes && q.conf.kraftVersion > 0 {
 		select {
 		case q.misaddressed <- nodeOf(from):
@@ -352,7 +346,7 @@ func (q *Quorum) noteMisaddressed(from uint64) {
 // IsActive reports whether this node is the active controller.
 func (q *Quorum) IsActive() bool { return q.gauges.active.Load() }
 
-// CheckCluster refuses who means another cluster; nil is who does not say.
+// CheckCluster returns INCONSISTENT_CLUSTER_ID if id names another cluster. A nil id is accepted.
 func (q *Quorum) CheckCluster(id *string) error {
 	if own := q.core().ClusterID(); id != nil && *id != own {
 		return kafka.Errorf(kerr.InconsistentClusterID, "This controller belongs to cluster %s, not to cluster %s.", own, *id)
@@ -360,8 +354,8 @@ func (q *Quorum) CheckCluster(id *string) error {
 	return nil
 }
 
-// CheckActive gives NOT_CONTROLLER on every other node, for those who ask a controller
-// from outside: they look for another one then.
+// CheckActive returns NOT_CONTROLLER unless this node is the active controller. The error makes clients look for
+// another controller.
 func (q *Quorum) CheckActive() error {
 	if q.IsActive() {
 		return nil
@@ -370,32 +364,33 @@ func (q *Quorum) CheckActive() error {
 	return errNotController(leader)
 }
 
-// KRaftVersion returns the level of the feature kraft.version: 1 if the log names
-// the voters, 0 if controller.quorum.voters does.
+// KRaftVersion returns the level of the kraft.version feature. It is 1 if the log stores the voter set, and 0 if
+// controller.quorum.voters defines it.
 func (q *Quorum) KRaftVersion() int16 { return q.gauges.voters.Load().kraftVersion }
 
-// HighWatermark returns the end of what is committed, exclusive.
+// HighWatermark returns the exclusive end offset of the committed records.
 func (q *Quorum) HighWatermark() kafka.Offset {
 	return kafka.Offset(q.gauges.highWatermark.Load())
 }
 
-// LogEndOffset returns the end of the log, exclusive.
+// LogEndOffset returns the exclusive end offset of the log.
 func (q *Quorum) LogEndOffset() kafka.Offset { return kafka.Offset(q.gauges.logEndOffset.Load()) }
 
-func (q *Quorum) noteGauges() {
+func (q *Quorum) updateGauges() {
 	epoch := min(q.node.BasicStatus().HardState.GetTerm(), math.MaxInt32)
 	if both := int64(q.leadership.leader)<<32 | int64(epoch); q.gauges.leader.Swap(both) != both {
-		defer q.leaders.ring()
+		defer q.leaders.notify()
 	}
 	q.gauges.highWatermark.Store(int64(q.applied.offset))
 	q.gauges.logEndOffset.Store(int64(q.log.end.offset))
 	q.gauges.active.Store(q.active)
 	q.gauges.emptyStart.Store(q.emptyStart != nil)
 	q.stats.vote.Store(int32(q.state.voted))
-	q.changes.ring()
+	q.changes.notify()
 }
 
-// Step hands over a message of another voter. It never blocks; raft repeats what matters.
+// Step queues a message from another voter. It never blocks. If the queue is full, it drops the message, and raft
+// resends it if necessary.
 func (q *Quorum) Step(m *raftpb.Message) {
 	size := entryBytes(m)
 	if q.inboundBytes.Add(size) <= maxInboundBytes || size == 0 {
@@ -415,13 +410,13 @@ func entryBytes(m *raftpb.Message) (size int64) {
 	return size
 }
 
-// ReportUnreachable tells raft that a message to the voter was lost. It never
-// blocks, so that Send may call it.
+// ReportUnreachable informs raft that a message to the voter was lost. It never blocks, so Transport.Send may call it.
 func (q *Quorum) ReportUnreachable(v Voter) {
 	q.Step(&raftpb.Message{Type: raftpb.MsgUnreachable.Enum(), From: new(raftIDOf(v)), To: new(q.id)})
 }
 
-// call runs f on the loop and waits for it; or not at all once the loop or ctx has ended.
+// call runs f on the quorum loop and waits for it. It returns false without running f if the loop has stopped or ctx is
+// done.
 func (q *Quorum) call(ctx context.Context, f func()) bool {
 	done := make(chan struct{})
 	select {
@@ -435,6 +430,6 @@ func (q *Quorum) call(ctx context.Context, f func()) bool {
 	}
 }
 
-// Operation decides on the active controller's core; see controller.Core for
-// the operations there are. It runs on the quorum loop and must only decide.
+// Operation computes a result from the state of the active controller. See controller.Core for the available
+// operations. An Operation runs on the quorum loop, so it must not block or perform I/O.
 type Operation func(c *controller.Core, now time.Time) controller.Result

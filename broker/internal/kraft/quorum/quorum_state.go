@@ -12,12 +12,11 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// quorumStateFile lies in the metadata partition's directory.
+// quorumStateFile is stored in the metadata partition's directory.
 const quorumStateFile = "quorum-state"
 
-// quorumState is raft's hard state as Kafka keeps it: who leads in which epoch,
-// and whom this node voted for in it. The commit index is not part of it; a
-// restarted node learns it again from the leader.
+// quorumState is raft's hard state in Kafka's form: the epoch, its leader, and this node's vote in it. It does not
+// include the commit index, which a restarted node learns from the leader.
 type quorumState struct {
 	leader         kafka.NodeID
 	epoch          kafka.LeaderEpoch
@@ -29,7 +28,7 @@ func noQuorumState() quorumState {
 	return quorumState{leader: kafka.NoNode, voted: kafka.NoNode}
 }
 
-// Versions of the file: 0 goes with kraft.version 0, 1 with kraft.version 1.
+// quorumStateV0 is the file format for kraft.version 0, and quorumStateV1 the format for kraft.version 1.
 type quorumStateV0 struct {
 	ClusterID     string         `json:"clusterId"`
 	LeaderID      int32          `json:"leaderId"`
@@ -71,8 +70,7 @@ func (s quorumState) encode(v voterSet) []byte {
 	return b
 }
 
-// decodeQuorumState reads either version; fields it does not know are skipped,
-// as Apache Kafka does.
+// decodeQuorumState parses either version of the file. It ignores unknown fields, as Apache Kafka does.
 func decodeQuorumState(b []byte) (quorumState, error) {
 	var data struct {
 		LeaderID         *int32  `json:"leaderId"`
@@ -101,13 +99,12 @@ func decodeQuorumState(b []byte) (quorumState, error) {
 		s.votedDirectory = id
 	}
 	if s.epoch < 0 {
-		s.epoch = 0 // Kafka's -1 for "none yet".
+		s.epoch = 0 // Kafka writes -1 before the first epoch.
 	}
 	return s, nil
 }
 
-// readQuorumState reads the file, or gives the state of a node that never voted
-// if there is none.
+// readQuorumState reads the quorum-state file. If there is none, it returns the state of a node that has never voted.
 func readQuorumState(fsys vfs.FS, dir string) (quorumState, error) {
 	path := filepath.Join(dir, quorumStateFile)
 	b, err := vfs.ReadFile(fsys, path)
@@ -124,16 +121,15 @@ func readQuorumState(fsys vfs.FS, dir string) (quorumState, error) {
 	return s, nil
 }
 
-// writeQuorumState replaces the file; the new state is durable when it returns
-// nil. On a full disk, where there is no room for a second file, it overwrites the
-// one there is: it fits into one sector, which a disk writes as a whole.
+// writeQuorumState durably replaces the quorum-state file. If the disk has no room for a temporary file, it overwrites
+// the file in place. That is safe because the content fits into one sector, which disks write atomically.
 func writeQuorumState(fsys vfs.FS, dir string, s quorumState, v voterSet) error {
 	path := filepath.Join(dir, quorumStateFile)
 	err := vfs.WriteFileAtomic(fsys, path, s.encode(v))
-	if err == nil || vfs.Classify(err) != vfs.Full { // A failed sync is final, whatever its cause.
+	if err == nil || vfs.Classify(err) != vfs.Full { // Never retry after a failed sync, whatever its cause.
 		return err
 	}
-	if there, _ := vfs.Exists(fsys, path); !there {
+	if exists, _ := vfs.Exists(fsys, path); !exists {
 		return err
 	}
 	return errors.Join(vfs.RemoveIfExists(fsys, path+".tmp"), overwriteQuorumState(fsys, path, s.encode(v)))

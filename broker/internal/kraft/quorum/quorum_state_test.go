@@ -9,8 +9,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// A vote whose sync failed is not taken for one that is on disk, though the cause was a
-// full disk.
+// A vote whose sync failed must not be reported as durable, even if the cause was a full disk.
 func TestVoteIsDurable(t *testing.T) {
 	mem := memfs.New()
 	fsys := faultfs.New(mem)

@@ -61,7 +61,7 @@ func format(t testing.TB, fsys vfs.FS, voters ...Voter) {
 	}
 }
 
-// running is a quorum with its loop.
+// running is a Quorum whose loop is running.
 type running struct {
 	*Quorum
 	cancel context.CancelFunc
@@ -99,7 +99,7 @@ func (r *running) stop(t testing.TB) {
 	})
 }
 
-// setConfig is an operation that sets a config of the default broker resource.
+// setConfig returns an operation that sets a config of the topic "t".
 func setConfig(name, value string) Operation {
 	return func(*controller.Core, time.Time) controller.Result {
 		return controller.Result{
@@ -146,7 +146,7 @@ func TestSingleVoterCommitsAndSurvivesRestart(t *testing.T) {
 	if a, b := configOf(q.Metadata.Image(), "a"), configOf(q.Metadata.Image(), "b"); a != "1" || b != "2" {
 		t.Fatalf("after restart a=%q b=%q", a, b)
 	}
-	// One LeaderChange record and one config record.
+	// The restart added one LeaderChange record and one config record.
 	if got := q.Metadata.Image().Offset(); got != offset+2 {
 		t.Fatalf("offset %d after restart, want %d", got, offset+2)
 	}
@@ -155,7 +155,7 @@ func TestSingleVoterCommitsAndSurvivesRestart(t *testing.T) {
 	}
 }
 
-// An adopted cluster begins with all its topics: more records than a batch takes.
+// An adopted cluster is bootstrapped with all its topics, which may be more records than fit into one batch.
 func TestBootstrapMayNeedSeveralBatches(t *testing.T) {
 	fsys, records := formatted(t), metadata.BootstrapRecords(metadata.NewestMetadataVersion)
 	for i := range maxBatchRecords {
@@ -200,7 +200,7 @@ func TestSubscribersSeeEveryChangeInOrder(t *testing.T) {
 	}
 }
 
-func TestRefusedOperationWritesNothing(t *testing.T) {
+func TestRejectedOperationWritesNothing(t *testing.T) {
 	q := start(t, testOptions(t, formatted(t)))
 	mustDo(t, q, setConfig("a", "1"))
 	before := q.LogEndOffset()

@@ -14,12 +14,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// raftStorage is raft's view of the metadata log. It belongs to the quorum loop.
+// raftStorage implements raft.Storage on the metadata log. Only the quorum loop uses it.
 type raftStorage struct {
 	log       *metadataLog
 	snapshots *snapshot.Store
-	// hard is what quorum-state says, plus the commit index; conf the voters. Both
-	// are as of the time of opening.
+	// hard is the content of quorum-state plus the commit index, and conf is the voter set. Both hold the values at the
+	// time of Open.
 	hard *raftpb.HardState
 	conf *raftpb.ConfState
 }
@@ -44,7 +44,7 @@ func (s *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	}
 	batches, err := s.log.read(kafka.Offset(lo-1), kafka.Offset(hi-1), maxSize)
 	if err != nil {
-		panic(unreadable{err})
+		panic(readPanic{err})
 	}
 	var entries []*raftpb.Entry
 	for _, b := range batches {
@@ -54,14 +54,16 @@ func (s *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return slices.Clip(entries[lo-first : min(hi-first, uint64(len(entries)))]), nil
 }
 
-// unreadable carries the error of a disk through raft, which has no way to return one: it would panic itself.
-type unreadable struct{ err error }
+// readPanic is the panic value that carries a disk read error through raft. Raft cannot return such an error, and would
+// panic itself.
+type readPanic struct{ err error }
 
-// endIfUnreadable is deferred by whoever calls raft, which is of no use afterwards.
-func endIfUnreadable(err *error) {
+// recoverReadError converts a readPanic into an error. Callers of raft defer it, and must not use the raft node after
+// such an error.
+func recoverReadError(err *error) {
 	switch cause := recover().(type) {
 	case nil:
-	case unreadable:
+	case readPanic:
 		*err = fmt.Errorf("read the metadata log: %w", cause.err)
 	default:
 		panic(cause)
@@ -92,8 +94,8 @@ func (s *raftStorage) LastIndex() (uint64, error) {
 	return end.index(), nil
 }
 
-// Snapshot implements raft.Storage. Its data names the file; the receiver fetches
-// that before raft sees the message, and finds the voters in it.
+// Snapshot implements raft.Storage. The data holds only the snapshot's ID. The receiver fetches the file, and reads the
+// voter set from it, before it passes the message to raft.
 func (s *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	newest := s.snapshots.Newest()
 	if newest.ID == snapshot.Bootstrap {
@@ -107,8 +109,8 @@ func (s *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	}, nil
 }
 
-// raftLogger hands raft's messages to slog. Raft is talkative about things that
-// concern nobody but its developers, so its infos are our debugs.
+// raftLogger forwards raft's log messages to slog. Raft's info messages are of interest only to developers, so they are
+// logged at debug level.
 type raftLogger struct{ logger *slog.Logger }
 
 var _ raft.Logger = raftLogger{}
@@ -136,7 +138,7 @@ func (l raftLogger) Warningf(format string, v ...any) { l.printf(slog.LevelWarn,
 func (l raftLogger) Error(v ...any)                   { l.print(slog.LevelError, v) }
 func (l raftLogger) Errorf(format string, v ...any)   { l.printf(slog.LevelError, format, v) }
 
-// Fatal and Panic end the process: raft calls them when its invariants are broken.
+// Fatal and Panic end the process, because raft calls them when its invariants are broken.
 func (l raftLogger) Fatal(v ...any) { invariant.Assert(false, "raft: %s", fmt.Sprint(v...)) }
 
 func (l raftLogger) Fatalf(format string, v ...any) {

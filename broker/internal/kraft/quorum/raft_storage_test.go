@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 )
 
-func TestReadErrorEndsTheLoopAndNotTheProcess(t *testing.T) {
+func TestReadErrorStopsLoopWithoutPanic(t *testing.T) {
 	fsys := faultfs.New(formatted(t))
 	before := open(t, testOptions(t, fsys))
 	if err := errors.Join(before.lead(), before.Close()); err != nil {

@@ -15,15 +15,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// handle does what raft asks for, in the order that keeps it true: state and
-// entries are durable before any message leaves or anything is applied. If the disk is full it
-// is unwritable then, and can be done again.
+// handle processes a raft.Ready. It makes the state and the entries durable before it sends messages or applies
+// records. If the disk is full, it saves rd in q.unwritable, and may be called with it again.
 //
-// Differs from Kafka: its controller ends when its disk is full.
+// Differs from Kafka: a Kafka controller exits when its disk is full.
 func (q *Quorum) handle(ctx context.Context, rd raft.Ready) error {
 	err := q.persist(ctx, rd)
 	switch {
-	case q.heals(err):
+	case q.isTransient(err):
 		if q.unwritable == nil {
 			q.logger.Error("The metadata log cannot be written, and this controller takes no part in the quorum until it can", "dir", q.dir, "error", err)
 			q.unwritable = &unwritable{ready: rd, since: q.o.Now(), err: err}
@@ -38,32 +37,33 @@ func (q *Quorum) handle(ctx context.Context, rd raft.Ready) error {
 	}
 	q.send(rd.Messages)
 	if rd.SoftState != nil {
-		q.noteLeader(*rd.SoftState)
+		q.onLeaderChange(*rd.SoftState)
 	}
 	if err := q.apply(rd.CommittedEntries); err != nil {
 		return err
 	}
 	q.node.Advance(rd)
-	q.noteGauges()
+	q.updateGauges()
 	return nil
 }
 
-// unwritable is what raft has asked for, and a full disk does not take.
+// unwritable holds a raft.Ready that could not be persisted because the disk is full.
 type unwritable struct {
 	ready raft.Ready
 	since time.Time
 	err   error
 }
 
-// noteStall is for when a leader is heard of. One that has no majority without this node resigns within two
-// election timeouts: then the metadata stand still everywhere, and nobody is behind.
-func (q *Quorum) noteStall() {
+// checkStalled is called for messages from the leader, and marks this node as stalled if its disk has been full for a
+// while. A leader that has no majority without this node steps down within two election timeouts. The metadata then
+// stops changing everywhere, so this node is not behind.
+func (q *Quorum) checkStalled() {
 	if u := q.unwritable; u != nil && q.o.Now().Sub(u.since) > 3*q.o.ElectionTimeout {
 		q.gauges.stalled.Store(&u.err)
 	}
 }
 
-// Stalled says why the cluster's metadata go on without this node; nil if they do not.
+// Stalled returns the error that keeps this node from applying new metadata while the cluster makes progress, or nil.
 func (q *Quorum) Stalled() error {
 	if err := q.gauges.stalled.Load(); err != nil {
 		return *err
@@ -72,7 +72,7 @@ func (q *Quorum) Stalled() error {
 }
 
 func (q *Quorum) persist(ctx context.Context, rd raft.Ready) error {
-	if err := q.saveState(rd); err != nil { // First: a start takes records of an epoch that it does not know for damage.
+	if err := q.saveState(rd); err != nil { // Save the epoch first, because Open treats records of an unknown epoch as corruption.
 		return err
 	}
 	if !raft.IsEmptySnap(rd.Snapshot) {
@@ -83,14 +83,14 @@ func (q *Quorum) persist(ctx context.Context, rd raft.Ready) error {
 	return q.saveEntries(ctx, rd.Entries)
 }
 
-// saveState writes quorum-state when epoch, vote or leader have changed. A single
-// voter is the leader as soon as it has voted for itself, so the one file says both.
+// saveState writes quorum-state if the epoch, the vote or the leader has changed. A single voter is the leader as soon
+// as it has voted for itself, so one write records both.
 func (q *Quorum) saveState(rd raft.Ready) error {
 	next := q.state
 	if !raft.IsEmptyHardState(rd.HardState) {
 		term, vote := rd.HardState.GetTerm(), rd.HardState.GetVote()
 		if term > math.MaxInt32 {
-			return fmt.Errorf("the leader epoch %d is beyond what Kafka's files can hold", term)
+			return fmt.Errorf("the leader epoch %d exceeds the range of Kafka's file formats", term)
 		}
 		if epoch := kafka.LeaderEpoch(term); epoch != next.epoch {
 			next = noQuorumState()
@@ -103,7 +103,7 @@ func (q *Quorum) saveState(rd raft.Ready) error {
 				next.votedDirectory = v.DirectoryID
 			}
 		}
-		if vote == q.id && q.alone() {
+		if vote == q.id && q.isOnlyVoter() {
 			next.leader = q.o.NodeID
 		}
 	}
@@ -120,9 +120,8 @@ func (q *Quorum) saveState(rd raft.Ready) error {
 	return nil
 }
 
-// saveEntries appends the entries' batches and syncs them. Entries that raft made
-// itself become control batches here; they exist only on the leader that made
-// them, since messages carry the batch.
+// saveEntries appends the batches of the entries and syncs them. It converts the entries that raft created itself into
+// control batches. Only the leader sees such entries, because its messages carry the converted batch.
 func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error {
 	if len(entries) == 0 {
 		return nil
@@ -150,7 +149,7 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 		batches = append(batches, b)
 		offset, size = b.NextOffset(), size+int64(len(b))
 	}
-	if !q.active { // An active controller has asked before it decided.
+	if !q.active { // The active controller checked for space before it proposed the records.
 		if err := q.log.records.Room(size, metadatalog.PriorityCritical); err != nil {
 			return err
 		}
@@ -159,27 +158,27 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 	if err := q.log.append(ctx, batches); err != nil {
 		return err
 	}
-	q.log.records.MinPriority() // A new segment gets its reserve.
-	q.noteAppended(int64(offset-end.offset), began)
+	q.log.records.MinPriority() // Allocate the reserve if the append rolled a new segment.
+	q.recordAppend(int64(offset-end.offset), began)
 	q.tail, q.unwritten = max(q.tail, offset), 0
 	q.reconfigure()
 	return nil
 }
 
-// truncate drops a tail that a new leader overwrites.
+// truncate removes the entries from index first, which a new leader overwrites.
 func (q *Quorum) truncate(first uint64) error {
 	if err := q.log.truncate(kafka.Offset(first - 1)); err != nil {
 		return err
 	}
 	q.tail = q.log.end.offset
-	q.reconfigure() // Or others at the same offset would be taken for these.
+	q.reconfigure() // Reconfigure now, or a new voter set at the same offset would be mistaken for the removed one.
 	return nil
 }
 
 // batchOf returns the batch of an entry that is to be stored at offset.
 func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, error) {
 	epoch := kafka.LeaderEpoch(e.GetTerm())
-	if len(e.GetData()) == 0 { // The only entry that raft makes itself begins an epoch.
+	if len(e.GetData()) == 0 { // Raft creates an entry itself only at the start of an epoch.
 		q.activateAt = e.GetIndex()
 		return q.leaderChangeBatch(offset, epoch, q.o.Now().UnixMilli()), nil
 	}
@@ -191,19 +190,19 @@ func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, er
 		return nil, fmt.Errorf("its data is not one record batch: %w", err)
 	}
 	if b.BaseOffset() != offset || b.LeaderEpoch() != epoch {
-		return nil, fmt.Errorf("a batch for offset %d and epoch %d where offset %d and epoch %d belong", b.BaseOffset(), b.LeaderEpoch(), offset, epoch)
+		return nil, fmt.Errorf("got a batch with offset %d and epoch %d, expected offset %d and epoch %d", b.BaseOffset(), b.LeaderEpoch(), offset, epoch)
 	}
 	return b, nil
 }
 
-// leaderChangeBatch is the first batch of a leader.
+// leaderChangeBatch returns the control batch with which a leader starts its epoch.
 func (q *Quorum) leaderChangeBatch(offset kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64) record.Batch {
 	granted := slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(q.granted), q.o.NodeID))))
 	change := record.LeaderChange{LeaderID: q.o.NodeID, Voters: q.conf.nodes(), GrantingVoters: granted}
 	return record.NewControlBatch(offset, epoch, nowMs, record.ControlRecord{Type: record.ControlLeaderChange, Value: change.Value()})
 }
 
-// send hands raft's messages to the transport.
+// send passes raft's outgoing messages to the transport.
 func (q *Quorum) send(messages []*raftpb.Message) {
 	for _, m := range messages {
 		if q.o.Transport == nil {
@@ -212,20 +211,19 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 		to := q.voterOf(m.GetTo())
 		q.pack(m)
 		if m.GetType() == raftpb.MsgPreVote {
-			m.Context = q.o.DirectoryID[:] // It may have lost its vote unawares.
+			m.Context = q.o.DirectoryID[:] // This node may have been removed from the voter set without knowing it.
 		}
 		if carriesMinPriority(m) {
 			m.RejectHint = new(uint64(q.log.records.MinPriority()))
 		}
 		if m.GetType() == raftpb.MsgSnap {
-			q.snapshotsSent[m.GetTo()] = q.o.Now() // Only a leader sends them.
+			q.snapshotsSent[m.GetTo()] = q.o.Now() // Only a leader sends snapshots, so the map is initialized.
 		}
 		q.o.Transport.Send(to, m)
 	}
 }
 
-// voterOf returns the voter of a raft id. A node that is joining does not know the
-// voters yet; then only the node's id is known.
+// voterOf returns the voter with a raft ID. If the voter is unknown, as on a joining node, only the node ID is set.
 func (q *Quorum) voterOf(raftID uint64) Voter {
 	if v, ok := q.conf.byRaftID(raftID); ok {
 		return v
@@ -236,9 +234,9 @@ func (q *Quorum) voterOf(raftID uint64) Voter {
 	return Voter{ID: nodeOf(raftID)}
 }
 
-// noteLeader follows raft's idea of who leads.
-func (q *Quorum) noteLeader(s raft.SoftState) {
-	q.noteRole(s)
+// onLeaderChange updates the loop's state after raft has reported a new leader or role.
+func (q *Quorum) onLeaderChange(s raft.SoftState) {
+	q.recordRole(s)
 	q.leadership.leader = nodeOf(s.Lead)
 	elected := s.RaftState == raft.StateLeader
 	switch {
@@ -246,15 +244,15 @@ func (q *Quorum) noteLeader(s raft.SoftState) {
 		q.elected = true
 		q.fullDisks.reset()
 		q.caughtUp, q.directories = map[uint64]time.Time{}, map[uint64]kafka.UUID{}
-		q.snapshotsSent, q.heard = map[uint64]time.Time{}, map[uint64]time.Time{}
+		q.snapshotsSent, q.lastHeard = map[uint64]time.Time{}, map[uint64]time.Time{}
 		q.leadership.epoch = kafka.LeaderEpoch(q.node.BasicStatus().HardState.GetTerm())
 		q.logger.Info("Elected leader of the metadata quorum", "leaderEpoch", int32(q.leadership.epoch))
 	case !elected:
 		q.deactivate(q.leadership.leader)
 		q.elected, q.activateAt = false, 0
 		q.endJoin()
-		q.forgetLearners()
-		q.endHandOver()
+		q.expireLearners()
+		q.endTransfer()
 	}
 	if leader := q.leadership.leader; leader != kafka.NoNode && !elected {
 		for _, op := range q.waiting {
@@ -264,16 +262,16 @@ func (q *Quorum) noteLeader(s raft.SoftState) {
 	}
 }
 
-// deactivate ends this node's time as the active controller: nobody knows whether
-// what is parked will be committed.
+// deactivate ends this node's term as the active controller and fails the uncommitted operations. Their records may
+// still be committed by the next leader.
 func (q *Quorum) deactivate(leader kafka.NodeID) {
 	if !q.active {
 		return
 	}
 	q.active = false
 	q.core().Deactivate()
-	for _, op := range q.parked {
+	for _, op := range q.uncommitted {
 		op.finish(nil, errNotController(leader))
 	}
-	q.parked = nil
+	q.uncommitted = nil
 }

@@ -8,7 +8,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// recentBytes bounds the tail of the log that is kept in memory for raft.
+// recentBytes limits the tail of the log that is cached in memory for raft.
 const recentBytes = 4 << 20
 
 // recentBatches is the tail of the log in memory, bounded by recentBytes.
@@ -28,8 +28,8 @@ func (r *recentBatches) push(b record.Batch) {
 	r.batches = slices.Delete(r.batches, 0, drop)
 }
 
-// from returns the batch that has the offset and those after it, until the next change; none if it
-// is not here.
+// from returns the cached batch that contains offset and all later batches, or nil if offset is not cached. The slice
+// is valid until the cache is next modified.
 func (r *recentBatches) from(offset kafka.Offset) []record.Batch {
 	if len(r.batches) == 0 || offset < r.batches[0].BaseOffset() {
 		return nil

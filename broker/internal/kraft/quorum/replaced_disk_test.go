@@ -2,19 +2,16 @@ package quorum
 
 import (
 	"fmt"
-	"os"
-	"strconv"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
 // TestStaticVotersSurviveDiskReplacement adds the replacement of a voter's disk to the random schedules of
 // TestControllersAgree. One disk is replaced at a time, so every acknowledged operation is still on some disk,
 // and must survive whichever voters are down or behind at that moment.
 func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
-	seeds := uint64(4)
-	if n, err := strconv.ParseUint(os.Getenv("SIM_SEEDS"), 10, 64); err == nil {
-		seeds = n
-	}
+	seeds := testtier.Pick[uint64](1, 4)
 	acked, replaced := 0, 0
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -25,8 +22,8 @@ func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
 			for range 4000 {
 				s.step()
 				switch {
-				case empty == nil && s.random.IntN(200) == 0:
-					empty = s.nodes[s.ids[s.random.IntN(len(s.ids))]]
+				case empty == nil && s.rng.IntN(200) == 0:
+					empty = s.nodes[s.ids[s.rng.IntN(len(s.ids))]]
 					s.restartEmpty(empty)
 					replaced++
 				case empty == nil, empty.q == nil:
@@ -45,7 +42,7 @@ func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
 	}
 }
 
-// A voter that has only a part of the log must not elect a voter that lacks a committed record.
+// A voter that has only a part of the log must not elect a voter that is missing a committed record.
 func TestEmptyVoterStaysRestrictedAcrossARestart(t *testing.T) {
 	s := newStaticSimulation(t, 1)
 	s.converge()
@@ -69,7 +66,7 @@ func TestEmptyVoterStaysRestrictedAcrossARestart(t *testing.T) {
 	s.open(replaced)
 	s.open(behind)
 	if s.elects(behind, replaced) {
-		t.Fatal("a voter that lacks a committed record was elected")
+		t.Fatal("a voter that is missing a committed record was elected")
 	}
 	s.converge()
 	s.checkEnd()
@@ -110,13 +107,14 @@ func newStaticSimulation(t *testing.T, seed uint64) *simulation {
 	return s
 }
 
-// restartEmpty replaces the disk of a node and starts it. No message is on its way for that long.
+// restartEmpty replaces the disk of a node and starts it. It drops all messages in flight, because none would survive a
+// disk replacement.
 func (s *simulation) restartEmpty(n *simNode) {
 	s.t.Helper()
 	if n.q != nil {
 		s.down(n)
 	}
-	s.flight = nil
+	s.inFlight = nil
 	s.replaceDisk(n)
 	s.open(n)
 }

@@ -11,7 +11,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"testing/cryptotest"
 	"time"
@@ -22,30 +21,30 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// simulation runs controllers in one goroutine: every step is one tick, one message,
-// one operation, one background job, one change of the voters, one stop or one
-// crash, chosen by a seed.
+// simulation runs several controllers in one goroutine. Each step, chosen by a seeded RNG, is one tick, message,
+// operation, background job, voter change, shutdown or crash.
 type simulation struct {
-	t      *testing.T
-	random *rand.Rand
-	ids    []kafka.NodeID // The nodes there are, in order.
-	nodes  map[kafka.NodeID]*simNode
-	now    time.Time
-	flight []simMessage
+	t        *testing.T
+	rng      *rand.Rand
+	ids      []kafka.NodeID // The IDs of all nodes, in order.
+	nodes    map[kafka.NodeID]*simNode
+	now      time.Time
+	inFlight []simMessage
 	// static is controller.quorum.voters. It is empty if the log names the voters.
 	static []Voter
-	// unreliable has the transport lose messages and say so.
+	// unreliable makes the transport drop some messages and report them as lost.
 	unreliable bool
 	pending    map[*operation]simOperation
 	acked      []string
 	next       int
-	change     *simChange // The change of the voters that somebody waits for.
+	change     *simChange // The voter change whose caller is still waiting, if any.
 	changed    int
-	history    map[kafka.Offset][]byte // Committed batches by base offset.
+	committed  map[kafka.Offset][]byte // Committed batches by base offset.
 	leaders    map[kafka.LeaderEpoch]kafka.NodeID
 }
 
@@ -55,13 +54,13 @@ type simNode struct {
 	q       *Quorum
 	applied kafka.Offset
 	voter   Voter
-	disks   byte // How many it has had.
-	// end is where the log ended when the node went down: all of it had been synced.
+	disks   byte // The number of disks that the node has had.
+	// end is the log end at the time the node went down. The whole log was synced at that point.
 	end logPosition
-	// leaving is closed when the node may stop; at the latest it does at leaveBy.
+	// leaving is closed when the node's leadership transfer has ended. leaveBy is the deadline for that.
 	leaving chan struct{}
 	leaveBy time.Time
-	full    bool // Its disk.
+	full    bool // Whether the node's disk is full.
 }
 
 func (n *simNode) makeSpace() {
@@ -69,13 +68,13 @@ func (n *simNode) makeSpace() {
 	n.fs.SetCapacity(-1)
 }
 
-// simOperation is an operation that a node was given, and the name of the config it sets.
+// simOperation holds the node to which an operation was submitted, and the name of the config that it sets.
 type simOperation struct {
 	node *simNode
 	name string
 }
 
-// simChange is a call of AddVoter or RemoveVoter whose caller has patience until a time.
+// simChange is a call of AddVoter or RemoveVoter with its deadline.
 type simChange struct {
 	op    *operation
 	until time.Time
@@ -93,7 +92,7 @@ type simTransport struct {
 }
 
 func (t simTransport) Send(to Voter, m *raftpb.Message) {
-	if t.s.nodes[to.ID] == nil || t.s.unreliable && t.s.random.IntN(20) == 0 {
+	if t.s.nodes[to.ID] == nil || t.s.unreliable && t.s.rng.IntN(20) == 0 {
 		t.s.nodes[t.from].q.ReportUnreachable(to)
 		return
 	}
@@ -101,7 +100,7 @@ func (t simTransport) Send(to Voter, m *raftpb.Message) {
 	if err != nil {
 		t.s.t.Fatal(err)
 	}
-	t.s.flight = append(t.s.flight, simMessage{to: to.ID, data: data})
+	t.s.inFlight = append(t.s.inFlight, simMessage{to: to.ID, data: data})
 }
 
 func (t simTransport) FetchSnapshot(_ context.Context, from Voter, id snapshot.ID, w io.Writer) error {
@@ -123,7 +122,7 @@ func simVoter(id kafka.NodeID, disk byte) Voter {
 
 func simVoters() []Voter { return []Voter{simVoter(1, 0), simVoter(2, 0), simVoter(3, 0)} }
 
-// newSimulation starts so many nodes, of which the first are the voters.
+// newSimulation starts the given number of nodes. The nodes with the lowest IDs are the initial voters.
 func newSimulation(t *testing.T, seed uint64, nodes, voters int) *simulation {
 	s := emptySimulation(t, seed)
 	var first []Voter
@@ -145,15 +144,15 @@ func newSimulation(t *testing.T, seed uint64, nodes, voters int) *simulation {
 
 // emptySimulation returns a simulation without nodes.
 func emptySimulation(t *testing.T, seed uint64) *simulation {
-	cryptotest.SetGlobalRandom(t, seed) // Raft's election jitter.
+	cryptotest.SetGlobalRandom(t, seed) // Seed raft's election jitter.
 	return &simulation{
-		t: t, random: rand.New(rand.NewPCG(seed, 1)), nodes: map[kafka.NodeID]*simNode{},
-		now: time.UnixMilli(1_000_000), pending: map[*operation]simOperation{}, history: map[kafka.Offset][]byte{},
+		t: t, rng: rand.New(rand.NewPCG(seed, 1)), nodes: map[kafka.NodeID]*simNode{},
+		now: time.UnixMilli(1_000_000), pending: map[*operation]simOperation{}, committed: map[kafka.Offset][]byte{},
 		leaders: map[kafka.LeaderEpoch]kafka.NodeID{},
 	}
 }
 
-// replaceDisk returns a node an empty disk, with which it can join.
+// replaceDisk equips a node with an empty disk that is formatted for joining the quorum.
 func (s *simulation) replaceDisk(n *simNode) {
 	s.t.Helper()
 	*n = simNode{id: n.id, fs: memfs.New(), voter: simVoter(n.id, n.disks), disks: n.disks + 1}
@@ -176,7 +175,7 @@ func (s *simulation) open(n *simNode) {
 		Core: testCore(s.t, n.id), Bootstrap: metadata.BootstrapRecords(metadata.NewestMetadataVersion),
 		Transport: simTransport{s, n.id}, Logger: logger, Now: func() time.Time { return s.now },
 		SegmentBytes: 2_000, SnapshotBytes: 4_000, RetentionBytes: 6_000, MaxIdleInterval: 500 * time.Millisecond,
-		entryBytes: []uint64{0, 1, 300}[s.random.IntN(3)],
+		entryBytes: []uint64{0, 1, 300}[s.rng.IntN(3)],
 	})
 	if err != nil {
 		s.t.Fatalf("open node %d: %v", n.id, err)
@@ -191,17 +190,17 @@ func (s *simulation) open(n *simNode) {
 	s.settle(n)
 }
 
-// settle lets a node finish its work and looks at what it has applied.
+// settle lets a node finish its pending work, and then checks the invariants.
 func (s *simulation) settle(n *simNode) {
 	s.t.Helper()
 	if err := n.q.settle(context.Background()); err != nil {
 		s.t.Fatalf("node %d: %v", n.id, err)
 	}
-	for op, what := range s.pending {
+	for op, pendingOp := range s.pending {
 		if finished(op) {
 			delete(s.pending, op)
 			if op.err == nil {
-				s.acked = append(s.acked, what.name)
+				s.acked = append(s.acked, pendingOp.name)
 			}
 		}
 	}
@@ -219,7 +218,7 @@ func (s *simulation) settle(n *simNode) {
 	n.applied = n.q.applied.offset
 }
 
-// checkVoters compares whom raft counts with whom the log names.
+// checkVoters checks that raft's voter set matches the latest one in the log.
 func (s *simulation) checkVoters(n *simNode) {
 	s.t.Helper()
 	counted := n.q.node.Status().Config.Voters.IDs()
@@ -253,17 +252,17 @@ func (s *simulation) checkCommitted(n *simNode) {
 		s.t.Fatalf("node %d: %v", n.id, err)
 	}
 	for _, b := range batches {
-		if known, ok := s.history[b.BaseOffset()]; ok && !bytes.Equal(known, b) {
+		if known, ok := s.committed[b.BaseOffset()]; ok && !bytes.Equal(known, b) {
 			s.t.Fatalf("node %d committed another batch at offset %d", n.id, b.BaseOffset())
 		}
-		s.history[b.BaseOffset()] = b.Clone()
+		s.committed[b.BaseOffset()] = b.Clone()
 	}
 }
 
 func (s *simulation) step() {
-	s.now = s.now.Add(time.Duration(s.random.IntN(10)) * time.Millisecond)
-	n := s.nodes[s.ids[s.random.IntN(len(s.ids))]]
-	switch p := s.random.IntN(1000); {
+	s.now = s.now.Add(time.Duration(s.rng.IntN(10)) * time.Millisecond)
+	n := s.nodes[s.ids[s.rng.IntN(len(s.ids))]]
+	switch p := s.rng.IntN(1000); {
 	case p < 500:
 		s.deliver()
 		return
@@ -279,7 +278,7 @@ func (s *simulation) step() {
 	case p < 890:
 		s.propose(n)
 	case p < 910:
-		if err := n.q.due(); err != nil {
+		if err := n.q.runTimers(); err != nil {
 			s.t.Fatal(err)
 		}
 	case p < 970:
@@ -301,27 +300,26 @@ func (s *simulation) step() {
 	s.endStop(n)
 }
 
-// deliver takes one message off the network: mostly the oldest, sometimes any,
-// sometimes twice, sometimes never.
+// deliver delivers one message, usually the oldest. It sometimes reorders, duplicates or drops messages.
 func (s *simulation) deliver() {
-	if len(s.flight) == 0 {
+	if len(s.inFlight) == 0 {
 		return
 	}
 	i := 0
-	if s.random.IntN(5) == 0 {
-		i = s.random.IntN(len(s.flight))
+	if s.rng.IntN(5) == 0 {
+		i = s.rng.IntN(len(s.inFlight))
 	}
-	m := s.flight[i]
-	if s.random.IntN(20) != 0 {
-		s.flight = slices.Delete(s.flight, i, i+1)
+	m := s.inFlight[i]
+	if s.rng.IntN(20) != 0 {
+		s.inFlight = slices.Delete(s.inFlight, i, i+1)
 	}
-	if s.random.IntN(20) != 0 {
-		s.hand(m)
+	if s.rng.IntN(20) != 0 {
+		s.deliverTo(m)
 	}
 }
 
-// hand returns a message to its receiver, if that is up.
-func (s *simulation) hand(m simMessage) {
+// deliverTo passes a message to its receiver, if that node is running.
+func (s *simulation) deliverTo(m simMessage) {
 	n := s.nodes[m.to]
 	if n.q == nil {
 		return
@@ -335,10 +333,10 @@ func (s *simulation) hand(m simMessage) {
 }
 
 func (s *simulation) propose(n *simNode) {
-	for range 1 + s.random.IntN(3) {
+	for range 1 + s.rng.IntN(3) {
 		name := fmt.Sprintf("k%d", s.next)
 		s.next++
-		op := &operation{decide: repeated(setConfig(name, "v"), 1+s.random.IntN(4)), done: make(chan struct{})}
+		op := &operation{decide: repeated(setConfig(name, "v"), 1+s.rng.IntN(4)), done: make(chan struct{})}
 		s.pending[op] = simOperation{n, name}
 		if err := n.q.admit(op); err != nil {
 			s.t.Fatal(err)
@@ -346,7 +344,7 @@ func (s *simulation) propose(n *simNode) {
 	}
 }
 
-// repeated has an operation write its records so many times, in one batch.
+// repeated returns an operation that writes the records of op several times in one batch.
 func repeated(op Operation, times int) Operation {
 	return func(c *controller.Core, now time.Time) controller.Result {
 		result := op(c, now)
@@ -355,33 +353,32 @@ func repeated(op Operation, times int) Operation {
 	}
 }
 
-// background does what a node has to do beside the loop.
+// background runs a node's pending snapshot and retention work.
 func (s *simulation) background(n *simNode) {
 	s.t.Helper()
 	(&stepped{s.t, n.q}).background()
 }
 
 func (s *simulation) crash(n *simNode) {
-	n.fs = n.fs.CrashClone(memfs.CrashOptions{Seed: s.random.Uint64(), KeepPercent: s.random.IntN(101), TearPercent: s.random.IntN(50)})
+	n.fs = n.fs.CrashClone(memfs.CrashOptions{Seed: s.rng.Uint64(), KeepPercent: s.rng.IntN(101), TearPercent: s.rng.IntN(50)})
 	s.down(n)
 }
 
-// down forgets a node that has stopped, and what it was asked.
+// down marks a node as stopped and discards its pending operations.
 func (s *simulation) down(n *simNode) {
 	n.end = n.q.log.end
 	n.q, n.leaving = nil, nil
-	maps.DeleteFunc(s.pending, func(_ *operation, what simOperation) bool { return what.node == n })
+	maps.DeleteFunc(s.pending, func(_ *operation, pendingOp simOperation) bool { return pendingOp.node == n })
 }
 
-// beginStop asks a node to hand over what it leads. Somebody may think better of
-// it before the node has stopped.
+// beginStop starts a graceful shutdown with a leadership transfer. endStop may still cancel the shutdown.
 func (s *simulation) beginStop(n *simNode) {
 	if n.leaving != nil {
 		return
 	}
-	n.leaving, n.leaveBy = make(chan struct{}), s.now.Add(time.Duration(s.random.IntN(10_000))*time.Millisecond)
+	n.leaving, n.leaveBy = make(chan struct{}), s.now.Add(time.Duration(s.rng.IntN(10_000))*time.Millisecond)
 	leaving := n.leaving
-	n.q.handOver(func() { close(leaving) })
+	n.q.transferLeadership(func() { close(leaving) })
 }
 
 func (s *simulation) endStop(n *simNode) {
@@ -397,7 +394,7 @@ func (s *simulation) endStop(n *simNode) {
 		}
 	}
 	n.leaving = nil
-	if s.random.IntN(2) == 0 {
+	if s.rng.IntN(2) == 0 {
 		return
 	}
 	n.q.failAll()
@@ -407,8 +404,7 @@ func (s *simulation) endStop(n *simNode) {
 	s.down(n)
 }
 
-// changeVoters asks the leader for a change of the voters, sensible or not: the
-// newcomer may be down, or not exist.
+// changeVoters requests a random voter change from the leader. The node to add may be down or may not exist.
 func (s *simulation) changeVoters() {
 	s.t.Helper()
 	if s.change != nil {
@@ -427,18 +423,18 @@ func (s *simulation) changeVoters() {
 	if leader == nil {
 		return
 	}
-	id := kafka.NodeID(1 + s.random.IntN(len(s.ids)+1))
+	id := kafka.NodeID(1 + s.rng.IntN(len(s.ids)+1))
 	n := s.nodes[id]
 	voter, member := leader.q.conf.byNode(id)
 	op := &operation{done: make(chan struct{})}
-	s.change = &simChange{op: op, until: s.now.Add(time.Duration(s.random.IntN(20_000)) * time.Millisecond)}
+	s.change = &simChange{op: op, until: s.now.Add(time.Duration(s.rng.IntN(20_000)) * time.Millisecond)}
 	switch {
 	case member:
 		leader.q.removeVoter(op, id, voter.DirectoryID)
 	case n == nil:
 		leader.q.addVoter(op, simVoter(id, 0))
 	default:
-		if s.random.IntN(3) == 0 && leader.q.conf.offset < leader.q.applied.offset {
+		if s.rng.IntN(3) == 0 && leader.q.conf.offset < leader.q.applied.offset {
 			if n.q != nil {
 				s.down(n)
 			}
@@ -461,7 +457,7 @@ func (s *simulation) leader() (leader *simNode) {
 	return leader
 }
 
-// converge heals everything and lets the cluster come to rest.
+// converge removes all faults and runs the cluster until it is idle.
 func (s *simulation) converge() {
 	s.t.Helper()
 	s.unreliable = false
@@ -473,7 +469,7 @@ func (s *simulation) converge() {
 		}
 	}
 	const step = 10 * time.Millisecond
-	for round := range int(2 * resignInterval / step) { // A hand-over that failed is repeated after resignInterval.
+	for round := range int(2 * resignInterval / step) { // A failed leadership transfer is retried only after resignInterval.
 		s.now = s.now.Add(step)
 		for _, id := range s.ids {
 			n := s.nodes[id]
@@ -485,23 +481,23 @@ func (s *simulation) converge() {
 			s.background(n)
 			s.settle(n)
 		}
-		for len(s.flight) > 0 {
-			m := s.flight[0]
-			s.flight = s.flight[1:]
-			s.hand(m)
+		for len(s.inFlight) > 0 {
+			m := s.inFlight[0]
+			s.inFlight = s.inFlight[1:]
+			s.deliverTo(m)
 		}
-		if round > 500 && s.atRest() {
+		if round > 500 && s.isConverged() {
 			return
 		}
 	}
 	for _, n := range s.nodes {
 		s.t.Logf("node %d: leader %d elected %v active %v applied %+v log %+v voters %+v", n.id, n.q.leadership.leader, n.q.elected, n.q.active, n.q.applied, n.q.log.end, n.q.conf)
 	}
-	s.t.Fatal("the cluster did not come to rest")
+	s.t.Fatal("the cluster did not converge")
 }
 
-// atRest reports whether there is a leader and all its voters have all it has.
-func (s *simulation) atRest() bool {
+// isConverged reports whether there is a leader and all voters have applied its whole log.
+func (s *simulation) isConverged() bool {
 	leader := s.leader()
 	if leader == nil || leader.q.log.end != leader.q.applied {
 		return false
@@ -514,7 +510,7 @@ func (s *simulation) atRest() bool {
 	return true
 }
 
-// members returns the nodes that the leader has as voters; nil for one that is not there.
+// members returns the nodes in the leader's voter set, with nil for a voter that does not exist.
 func (s *simulation) members(leader *simNode) (members []*simNode) {
 	for _, v := range leader.q.conf.voters {
 		n := s.nodes[v.ID]
@@ -526,16 +522,16 @@ func (s *simulation) members(leader *simNode) (members []*simNode) {
 	return members
 }
 
-// checkEnd has the cluster do one more operation, and looks for all that was acknowledged.
+// checkEnd runs more operations, and then checks that every voter has all acknowledged operations.
 func (s *simulation) checkEnd() {
 	s.t.Helper()
 	leader := s.leader()
 	s.propose(leader)
 	s.settle(leader)
 	s.converge()
-	for _, what := range s.pending {
-		if what.node == leader {
-			s.t.Fatalf("the leader never answered %s", what.name)
+	for _, pendingOp := range s.pending {
+		if pendingOp.node == leader {
+			s.t.Fatalf("the leader never completed %s", pendingOp.name)
 		}
 	}
 	for _, n := range s.members(s.leader()) {
@@ -548,18 +544,12 @@ func (s *simulation) checkEnd() {
 	}
 }
 
-// TestControllersAgree runs random schedules of ticks, lost, repeated and
-// reordered messages, joins, leaves, stops, disks that are full for a while, crashes that lose and
-// tear what was not synced, snapshots and retention. No acknowledged operation may be lost, no node
-// may go back, all must have the same bytes at the same offsets, and when all nodes
-// are up again there must be a quorum that works.
+// TestControllersAgree runs random schedules with lost, duplicated and reordered messages, voter changes, shutdowns,
+// temporarily full disks, crashes that lose or tear unsynced data, snapshots and retention. No acknowledged operation
+// may be lost, no node's applied offset may decrease, and all nodes must have the same bytes at the same offsets. When
+// all nodes are running again, the quorum must work.
 func TestControllersAgree(t *testing.T) {
-	seeds := uint64(30)
-	if n, err := strconv.ParseUint(os.Getenv("SIM_SEEDS"), 10, 64); err == nil {
-		seeds = n
-	} else if testing.Short() {
-		seeds = 6
-	}
+	seeds := testtier.Pick[uint64](4, 30)
 	acked, snapshots, epochs, changed := 0, 0, 0, 0
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -582,6 +572,6 @@ func TestControllersAgree(t *testing.T) {
 	}
 	t.Logf("%d operations acknowledged, %d nodes with a snapshot, %d leader epochs, %d changes of the voters", acked, snapshots, epochs, changed)
 	if !t.Failed() && (acked == 0 || snapshots == 0 || changed == 0) {
-		t.Error("the simulation does not reach what it is to check")
+		t.Error("the simulation acknowledged no operation, wrote no snapshot or changed no voter")
 	}
 }

@@ -9,33 +9,33 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Stats is what this node has done in the quorum since its start; what Apache Kafka's
-// KafkaRaftMetrics and part of its QuorumControllerMetrics tell.
+// Stats holds this node's quorum statistics since startup. They correspond to Apache Kafka's KafkaRaftMetrics and parts
+// of QuorumControllerMetrics.
 type Stats struct {
-	// State is Kafka's word for the node's role in the quorum: leader, follower, ...
+	// State is Kafka's name for the node's role in the quorum, such as "leader" or "follower".
 	State string
-	// Vote is whom the node has voted for in the current epoch; kafka.NoNode for nobody.
+	// Vote is the node for which this node voted in the current epoch, or kafka.NoNode.
 	Vote kafka.NodeID
-	// AppendedRecords were written as the leader, FetchedRecords came from one.
+	// AppendedRecords counts the records written as the leader, and FetchedRecords the records received from a leader.
 	AppendedRecords, FetchedRecords int64
-	// Commits are those of the batches that this node has appended as the leader, from before
-	// they were written. Elections are those that it has won.
+	// Commits measures the time from write to commit for the batches that this node appended as the leader. Elections
+	// measures the elections that this node won.
 	Commits, Elections Latency
-	// MetadataErrors is how often the controller has failed to work on the metadata.
+	// MetadataErrors counts the errors of the controller while it processed metadata.
 	MetadataErrors int64
-	// LastApplied is the time of the newest record that is applied, by its timestamp.
+	// LastApplied is the timestamp of the newest applied record.
 	LastApplied time.Time
 }
 
-// Latency sums up how long something took.
+// Latency summarizes a series of durations.
 type Latency struct {
 	Count int64
 	Total time.Duration
-	// Max is the longest since Stats was asked for before.
+	// Max is the longest duration since the previous call of Stats.
 	Max time.Duration
 }
 
-// Stats returns the numbers as of now. It is for one reader: see Latency.Max.
+// Stats returns the current statistics. Each call resets Latency.Max, so there should be only one caller.
 func (q *Quorum) Stats() Stats {
 	s := &q.stats
 	return Stats{
@@ -44,10 +44,10 @@ func (q *Quorum) Stats() Stats {
 	}
 }
 
-// maxPending bounds the batches whose commit is timed at the same moment.
+// maxPending is the maximum number of appends whose commit latency is measured at the same time.
 const maxPending = 1024
 
-// stats counts for Stats. The loop writes, anybody reads.
+// stats holds the counters behind Stats. Only the quorum loop updates them, and any goroutine may read them.
 type stats struct {
 	state                     atomic.Pointer[string]
 	vote                      atomic.Int32
@@ -55,12 +55,12 @@ type stats struct {
 	lastApplied               atomic.Int64
 	commits, elections        latency
 
-	// The fields below belong to the loop.
+	// Only the quorum loop uses the fields below.
 	pending   []pendingCommit
-	candidate time.Time // Since when this node has been a candidate; zero if it is none.
+	candidate time.Time // When this node became a candidate, or zero if it is not one.
 }
 
-// pendingCommit is what was appended and waits to be committed, up to an index.
+// pendingCommit is an append whose commit latency is being measured. index is its last raft index.
 type pendingCommit struct {
 	index uint64
 	began time.Time
@@ -68,18 +68,18 @@ type pendingCommit struct {
 
 type latency struct{ count, total, longest atomic.Int64 }
 
-func (l *latency) note(d time.Duration) {
+func (l *latency) observe(d time.Duration) {
 	l.count.Add(1)
 	l.total.Add(int64(d))
-	l.longest.Store(max(l.longest.Load(), int64(d))) // Only the loop notes. A read in between costs a maximum at most.
+	l.longest.Store(max(l.longest.Load(), int64(d))) // There is only one writer. A concurrent read can at worst report a maximum twice.
 }
 
 func (l *latency) read() Latency {
 	return Latency{Count: l.count.Load(), Total: time.Duration(l.total.Load()), Max: time.Duration(l.longest.Swap(0))}
 }
 
-// noteAppended counts records that were written to the log, and notes since when.
-func (q *Quorum) noteAppended(records int64, began time.Time) {
+// recordAppend counts appended records. On the leader, it also starts measuring their commit latency.
+func (q *Quorum) recordAppend(records int64, began time.Time) {
 	s := &q.stats
 	if q.node.BasicStatus().RaftState != raft.StateLeader {
 		s.fetched.Add(records)
@@ -92,20 +92,20 @@ func (q *Quorum) noteAppended(records int64, began time.Time) {
 	}
 }
 
-// noteApplied times the commits that the newest applied batch has brought.
-func (q *Quorum) noteApplied(timestampMs int64) {
+// recordApplied records the timestamp of the last applied batch, and the latency of the appends that are now committed.
+func (q *Quorum) recordApplied(timestampMs int64) {
 	s := &q.stats
 	s.lastApplied.Store(timestampMs)
 	n := 0
 	for n < len(s.pending) && s.pending[n].index <= q.applied.index() {
-		s.commits.note(q.o.Now().Sub(s.pending[n].began))
+		s.commits.observe(q.o.Now().Sub(s.pending[n].began))
 		n++
 	}
 	s.pending = append(s.pending[:0], s.pending[n:]...)
 }
 
-// noteRole follows raft's idea of what this node is.
-func (q *Quorum) noteRole(role raft.SoftState) {
+// recordRole updates the state and election statistics for raft's current role.
+func (q *Quorum) recordRole(role raft.SoftState) {
 	s := &q.stats
 	_, voter := q.conf.byRaftID(q.id)
 	state := "follower"
@@ -130,9 +130,9 @@ func (q *Quorum) noteRole(role raft.SoftState) {
 		}
 	case "leader":
 		if s.candidate.IsZero() {
-			s.candidate = now // It needed nobody else's vote.
+			s.candidate = now // The only voter wins without being observed as a candidate.
 		}
-		s.elections.note(now.Sub(s.candidate))
+		s.elections.observe(now.Sub(s.candidate))
 		fallthrough
 	default:
 		s.candidate = time.Time{}

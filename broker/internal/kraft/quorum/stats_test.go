@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// TestStatsOfLeaderAndFollowers has three voters elect a leader and write.
+// Three voters elect a leader and commit records. The statistics of each node must match its role.
 func TestStatsOfLeaderAndFollowers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
@@ -35,7 +35,7 @@ func TestStatsOfLeaderAndFollowers(t *testing.T) {
 				t.Errorf("node %d: %+v", v.ID, s)
 			}
 			if q == leader {
-				// The records of its epoch are its own, and each is committed within the time of a heartbeat.
+				// The leader counts its records as appended, and commits each within a heartbeat interval.
 				if s.State != "leader" || s.AppendedRecords < 100 || s.Commits.Count < 100 || s.Commits.Max > time.Second || s.Elections.Count != 1 {
 					t.Errorf("leader %d: %+v", v.ID, s)
 				}
@@ -47,7 +47,7 @@ func TestStatsOfLeaderAndFollowers(t *testing.T) {
 			}
 			n.stop(t, q)
 		}
-		if votes < 2 { // The third may have been a candidate in the same epoch.
+		if votes < 2 { // The third voter may have been a candidate in the same epoch.
 			t.Errorf("the leader has %d votes", votes)
 		}
 	})

@@ -12,35 +12,35 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Status is the quorum as this node sees it; what DescribeQuorum tells.
+// Status is this node's view of the quorum, as reported by DescribeQuorum.
 type Status struct {
-	Leader        kafka.NodeID // kafka.NoNode while there is none.
+	Leader        kafka.NodeID // kafka.NoNode while there is no leader.
 	Epoch         kafka.LeaderEpoch
-	HighWatermark kafka.Offset // Exclusive end of what is committed.
-	LogEndOffset  kafka.Offset // Of this node, exclusive.
+	HighWatermark kafka.Offset // The exclusive end offset of the committed records.
+	LogEndOffset  kafka.Offset // The exclusive end offset of this node's log.
 	KRaftVersion  int16
 	Voters        []VoterStatus
-	// Observers are the nodes without a vote that follow this one, if it leads.
+	// Observers lists the non-voting nodes that fetch from this node. It is set only on the leader.
 	Observers []VoterStatus
 }
 
-// VoterStatus is one voter as the leader sees it.
+// VoterStatus is the leader's view of one voter or observer.
 type VoterStatus struct {
 	Voter
-	// LogEndOffset is what the voter is known to have; -1 on a node that does
-	// not lead, for voters other than itself.
+	// LogEndOffset is the end of the log that the voter is known to have. On a node that is not the leader, it is -1
+	// for the other voters.
 	LogEndOffset kafka.Offset
-	// LastFetch is when the leader last heard of the voter. It and LastCaughtUp are
-	// zero if they are not known. The leader itself is always caught up.
+	// LastFetch is when the leader last received a message from the voter. LastFetch and LastCaughtUp are zero if they
+	// are unknown. The leader itself is always caught up.
 	LastFetch, LastCaughtUp time.Time
 }
 
-// Status asks the loop.
+// Status returns the current status. It waits for the quorum loop, and returns NOT_CONTROLLER if the loop has stopped.
 func (q *Quorum) Status(ctx context.Context) (Status, error) {
-	answer := make(chan Status, 1)
+	result := make(chan Status, 1)
 	select {
-	case q.calls <- func() { answer <- q.status() }:
-		return <-answer, nil
+	case q.calls <- func() { result <- q.status() }:
+		return <-result, nil
 	case <-q.stopped:
 		return Status{}, errNotController(kafka.NoNode)
 	case <-ctx.Done():
@@ -60,9 +60,9 @@ func (q *Quorum) status() Status {
 		s.Observers = q.observers.list(q.o.Now())
 		q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) { match[id] = p.Match })
 		for _, id := range q.learners() {
-			if directory, asked := q.directories[id]; asked {
+			if directory, ok := q.directories[id]; ok {
 				s.Observers = append(s.Observers, VoterStatus{
-					Voter: Voter{ID: nodeOf(id), DirectoryID: directory}, LogEndOffset: kafka.Offset(match[id]), LastFetch: q.heard[id], LastCaughtUp: q.caughtUp[id],
+					Voter: Voter{ID: nodeOf(id), DirectoryID: directory}, LogEndOffset: kafka.Offset(match[id]), LastFetch: q.lastHeard[id], LastCaughtUp: q.caughtUp[id],
 				})
 			}
 		}
@@ -70,7 +70,7 @@ func (q *Quorum) status() Status {
 	}
 	for _, v := range q.conf.voters {
 		id := raftIDOf(v)
-		voter := VoterStatus{Voter: v, LogEndOffset: kafka.UnknownOffset, LastFetch: q.heard[id], LastCaughtUp: q.caughtUp[id]}
+		voter := VoterStatus{Voter: v, LogEndOffset: kafka.UnknownOffset, LastFetch: q.lastHeard[id], LastCaughtUp: q.caughtUp[id]}
 		switch index, known := match[id]; {
 		case id == q.id:
 			voter.LogEndOffset = end.offset
@@ -86,8 +86,8 @@ func (q *Quorum) status() Status {
 	return s
 }
 
-// noteCaughtUp is for when another controller is heard of.
-func (q *Quorum) noteCaughtUp(from uint64) {
+// updateCaughtUp records the current time for the sender of a message if it has all committed records.
+func (q *Quorum) updateCaughtUp(from uint64) {
 	if !q.elected {
 		return
 	}

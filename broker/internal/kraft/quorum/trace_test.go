@@ -13,9 +13,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 )
 
-// TestDiskTrace shows every change on the disk, in order: nothing may be answered
-// before the sync it rests on. Change the expectation only if you know why the
-// order is still right.
+// TestDiskTrace records every disk modification in order. No operation may complete before the sync on which it
+// depends. Change the expected output only if you know why the new order is still correct.
 func TestDiskTrace(t *testing.T) {
 	datadriven.RunTest(t, filepath.Join("testdata", "disk_trace.txt"), (&tracer{}).run)
 }
@@ -67,7 +66,7 @@ func (tr *tracer) run(t *testing.T, d *datadriven.TestData) string {
 	return tr.out.String()
 }
 
-// do has several operations wait at the same moment, one per argument.
+// do queues one operation per argument, and runs them as one group.
 func (tr *tracer) do(t *testing.T, d *datadriven.TestData) {
 	var ops []*operation
 	for _, arg := range d.CmdArgs {
@@ -81,7 +80,7 @@ func (tr *tracer) do(t *testing.T, d *datadriven.TestData) {
 	for _, op := range ops {
 		select {
 		case <-op.done:
-			t.Fatal("answered before anything was written")
+			t.Fatal("an operation completed before anything was written")
 		default:
 		}
 	}
@@ -91,9 +90,9 @@ func (tr *tracer) do(t *testing.T, d *datadriven.TestData) {
 	for i, op := range ops {
 		select {
 		case <-op.done:
-			fmt.Fprintf(&tr.out, "answered: %s %v\n", d.CmdArgs[i].String(), op.err)
+			fmt.Fprintf(&tr.out, "completed: %s %v\n", d.CmdArgs[i].String(), op.err)
 		default:
-			fmt.Fprintf(&tr.out, "parked: %s\n", d.CmdArgs[i].String())
+			fmt.Fprintf(&tr.out, "pending: %s\n", d.CmdArgs[i].String())
 		}
 	}
 }

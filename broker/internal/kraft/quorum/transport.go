@@ -10,17 +10,16 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Transport carries raft's messages to the other voters. What another voter
-// sends arrives by Quorum.Step. A quorum of one has none.
+// Transport sends raft messages to the other voters. Incoming messages are passed to Quorum.Step. A single-voter quorum
+// needs no Transport.
 type Transport interface {
-	// Send hands over a message that everything it rests on is durable for. It
-	// must not block; a message it cannot deliver it may drop, and must then
-	// report with Quorum.ReportUnreachable. Of an entry only the data counts, a whole record batch.
+	// Send queues a message without blocking. All state on which the message depends is already durable. Send may drop
+	// a message, and must then call Quorum.ReportUnreachable. Only the data of each entry, which is a whole record
+	// batch, needs to be transmitted.
 	Send(to Voter, m *raftpb.Message)
-	// FetchSnapshot copies a snapshot's file of another voter, which serves it with
-	// Quorum.Snapshots.
+	// FetchSnapshot copies a snapshot file from another voter, which serves it from Quorum.Snapshots.
 	FetchSnapshot(ctx context.Context, from Voter, id snapshot.ID, w io.Writer) error
 }
 
-// Sender returns the node that a message is from.
+// Sender returns the ID of the node that sent m.
 func Sender(m *raftpb.Message) kafka.NodeID { return nodeOf(m.GetFrom()) }

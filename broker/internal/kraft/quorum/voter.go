@@ -11,11 +11,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Voter is one controller that takes part in elections. Its DirectoryID is zero
-// with kraft.version 0, where a voter is known by its id alone.
+// Voter is a controller that takes part in elections. With kraft.version 0, a voter is identified by its ID alone and
+// DirectoryID is zero.
 type Voter = record.Voter
 
-// Endpoint is where a voter listens for other controllers.
+// Endpoint is an address at which a voter listens for other controllers.
 type Endpoint = record.VoterEndpoint
 
 func equalVoters(a, b Voter) bool {
@@ -23,9 +23,8 @@ func equalVoters(a, b Voter) bool {
 		a.MinKRaftVersion == b.MinKRaftVersion && a.MaxKRaftVersion == b.MaxKRaftVersion
 }
 
-// raftIDOf returns the voter's id in raft, which must not be 0 and must never be
-// used again: a controller that comes back with a new disk is a new voter
-// (KIP-853), so the directory id takes part.
+// raftIDOf returns the voter's raft ID, which must be nonzero and must never be reused. It includes the directory ID,
+// because a controller that returns with a new disk is a new voter (KIP-853).
 func raftIDOf(v Voter) uint64 { return raftID(v.ID, v.DirectoryID) }
 
 func raftID(node kafka.NodeID, directory kafka.UUID) uint64 {
@@ -33,11 +32,11 @@ func raftID(node kafka.NodeID, directory kafka.UUID) uint64 {
 	if directory.IsZero() {
 		return id
 	}
-	// 31 bits keep clear of the ids at the top of the range, which raft reserves.
+	// Use only 31 bits of the checksum, because raft reserves the highest IDs.
 	return id | uint64(crc32.ChecksumIEEE(directory[:])&0x7fffffff)<<32
 }
 
-// nodeOf returns the node of a raft id, or kafka.NoNode.
+// nodeOf returns the node ID for a raft ID, or kafka.NoNode for raft.None.
 func nodeOf(raftID uint64) kafka.NodeID {
 	if raftID == 0 {
 		return kafka.NoNode
@@ -45,16 +44,14 @@ func nodeOf(raftID uint64) kafka.NodeID {
 	return kafka.NodeID(uint32(raftID) - 1)
 }
 
-// voterSet is the quorum as of some offset: the voters, sorted by id, and the
-// kraft.version that says where they come from. A voterSet is not changed once
-// it is shared.
+// voterSet is the set of voters at some offset, sorted by ID, together with the kraft.version. A voterSet is immutable
+// once it is shared.
 type voterSet struct {
-	// kraftVersion 0 takes the voters from controller.quorum.voters, 1 from
-	// the log.
+	// kraftVersion is 0 if the voters come from controller.quorum.voters, and 1 if they come from the log.
 	kraftVersion int16
 	voters       []Voter
-	// offset is where the log says so; -1 for the voters of the bootstrap
-	// snapshot and of controller.quorum.voters.
+	// offset is the offset of the Voters record. It is -1 for the voters of the bootstrap snapshot and of
+	// controller.quorum.voters.
 	offset kafka.Offset
 }
 
@@ -96,7 +93,7 @@ func (s voterSet) byNode(id kafka.NodeID) (Voter, bool) {
 	return s.voters[i], true
 }
 
-// without returns the raft ids of the voters that o does not have.
+// without returns the raft IDs of the voters in s that are not in o.
 func (s voterSet) without(o voterSet) []uint64 {
 	var ids []uint64
 	for _, v := range s.voters {
@@ -107,13 +104,13 @@ func (s voterSet) without(o voterSet) []uint64 {
 	return ids
 }
 
-// voterHistory is what the log says about the voters, newest last. The first
-// entry is what held before the log: a snapshot's voters or the configured ones.
+// voterHistory lists the voter sets in the log, newest last. The first entry is the set before the start of the log,
+// from a snapshot or from the configuration.
 type voterHistory []voterSet
 
 func (h voterHistory) latest() voterSet { return h[len(h)-1] }
 
-// before returns the set that holds for a snapshot that ends at offset.
+// before returns the voter set for a snapshot that ends at offset.
 func (h voterHistory) before(offset kafka.Offset) voterSet {
 	for i := len(h) - 1; i > 0; i-- {
 		if h[i].offset < offset {
@@ -123,8 +120,8 @@ func (h voterHistory) before(offset kafka.Offset) voterSet {
 	return h[0]
 }
 
-// note takes in a control batch.
-func (h *voterHistory) note(b record.Batch) error {
+// apply adds the voter set that results from a control batch, if the batch changes it.
+func (h *voterHistory) apply(b record.Batch) error {
 	records, err := b.ControlRecords()
 	if err != nil {
 		return err
@@ -152,7 +149,7 @@ func (h *voterHistory) note(b record.Batch) error {
 	return nil
 }
 
-// truncate forgets what was said at end or later.
+// truncate removes the voter sets at and after offset end.
 func (h *voterHistory) truncate(end kafka.Offset) {
 	for len(*h) > 1 && h.latest().offset >= end {
 		*h = (*h)[:len(*h)-1]

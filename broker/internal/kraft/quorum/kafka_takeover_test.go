@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// leftByKafka returns a voter's directory as Apache Kafka leaves it: a snapshot of the first changes,
-// and a log of those up to end. Each is a batch of ten records.
+// leftByKafka returns a voter's directory as Apache Kafka leaves it. A snapshot covers the first inSnapshot changes,
+// and the log holds the remaining changes up to end. Each change is a batch of ten records.
 func leftByKafka(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 	t.Helper()
 	const size, epoch = 10, 3
@@ -51,9 +51,9 @@ func leftByKafka(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 	return fsys
 }
 
-// Voters 2 and 3 have committed 40 changes. Voter 1 lacks some and has the newest snapshot; voter 3
-// has more that were never committed, and comes late.
-func TestVotersTakeOverFoldersWithDifferentSnapshotsAndEnds(t *testing.T) {
+// Voters 2 and 3 have committed 40 changes. Voter 1 is missing some of them and has the newest snapshot. Voter 3 has
+// additional uncommitted changes and starts late.
+func TestVotersConvergeFromDifferentKafkaDirectories(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &network{nodes: map[kafka.NodeID]*running{}}
 		voters := simVoters()

@@ -5,15 +5,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ReadState reads quorum-state in the directory of the metadata log; without one there is no
+// ReadState reads the quorum-state file in the metadata partition's directory. If there is no file, it returns no
 // leader and epoch 0.
 func ReadState(fsys vfs.FS, dir string) (State, error) {
 	s, err := readQuorumState(fsys, dir)
 	return State{Leader: s.leader, Epoch: s.epoch, Voted: s.voted, VotedDirectory: s.votedDirectory}, err
 }
 
-// NoteLeader notes in quorum-state, for a node without a vote, who leads in which epoch. If
-// the node has a vote later, or had one before, it knows by that which epochs are over.
+// SaveLeader records the leader and its epoch in the quorum-state file of an observer. If the node was or becomes a
+// voter, the file keeps it from taking part in epochs that have ended.
 func NoteLeader(fsys vfs.FS, dir string, leader kafka.NodeID, epoch kafka.LeaderEpoch, kraftVersion int16, voters []Voter) error {
 	state, err := readQuorumState(fsys, dir)
 	if err != nil {

@@ -1,0 +1,58 @@
+package quorum
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// campaignStagger is the delay between the campaigns of consecutive voters in a fast failover. Two simultaneous
+// candidates could split the votes, and would then have to wait for an election timeout.
+const campaignStagger = 200 * time.Millisecond
+
+// fastFailover is the state of an election that was started because the leader's process is known to have exited.
+type fastFailover struct {
+	gone  kafka.NodeID // The leader whose process has exited.
+	epoch kafka.LeaderEpoch
+	began time.Time
+}
+
+// ReportVoterDown reports that the process of a voter has exited. If it was the leader, the other voters campaign
+// immediately, staggered in the order of their IDs. Call it repeatedly while the voter is down, because a voter that
+// does not know of the failure yet rejects votes.
+func (q *Quorum) NoteGone(ctx context.Context, voter kafka.NodeID) {
+	q.call(ctx, func() { q.failOver(voter) })
+}
+
+func (q *Quorum) failOver(gone kafka.NodeID) {
+	status := q.node.BasicStatus()
+	epoch := kafka.LeaderEpoch(status.HardState.GetTerm())
+	if nodeOf(status.Lead) == gone {
+		q.logger.Info("The leader of the metadata quorum is down, electing a new leader", "leader", int32(gone), "leaderEpoch", int32(epoch))
+		_ = q.node.ForgetLeader() // Otherwise raft rejects votes until the election timeout. A local message cannot fail.
+		q.failover = fastFailover{gone: gone, epoch: epoch, began: q.o.Now()}
+		status = q.node.BasicStatus()
+	}
+	// A higher epoch means that a voter has already requested votes. If that election fails, raft's own timeout takes
+	// over.
+	s := q.failover
+	electing := status.Lead == raft.None && s.gone == gone && s.epoch == epoch && status.RaftState != raft.StateCandidate
+	rank := q.campaignRank(gone)
+	if !electing || rank < 0 || q.o.Now().Sub(s.began) < time.Duration(rank)*campaignStagger {
+		return
+	}
+	if err := q.node.Campaign(); err != nil {
+		q.logger.Debug("Raft rejected the campaign", "err", err)
+	}
+}
+
+// campaignRank returns the number of voters that campaign before this node when the given voter is down, or -1 if this
+// node is not a voter.
+func (q *Quorum) campaignRank(gone kafka.NodeID) int {
+	others := slices.DeleteFunc(slices.Clone(q.conf.voters), func(v Voter) bool { return v.ID == gone })
+	return slices.IndexFunc(others, func(v Voter) bool { return raftIDOf(v) == q.id })
+}
