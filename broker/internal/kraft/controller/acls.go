@@ -15,7 +15,7 @@ import (
 
 var errNoAuthorizer = kafka.Errorf(kerr.SecurityDisabled, "No Authorizer is configured.")
 
-// CreateACLs adds ACLs, all that are valid at one stroke. One that exists is no error.
+// CreateACLs atomically adds all valid ACLs of the request. Creating an existing ACL is not an error.
 func (c *Core) CreateACLs(_ time.Time, req *kmsg.CreateACLsRequest) Result {
 	if !c.options.Config.Broker.HasAuthorizer {
 		return Result{Err: errNoAuthorizer}
@@ -48,11 +48,11 @@ func (c *Core) validateACL(b acl.Binding) error {
 	return b.Validate()
 }
 
-// maxACLComparisons bounds for how long one DeleteAcls keeps the quorum's loop from its heartbeats.
+// maxACLComparisons limits how long one DeleteAcls request can block the quorum loop and delay heartbeats.
 const maxACLComparisons = 10_000_000
 
-// DeleteACLs removes what the filters select, at one stroke. Each is answered with all that it
-// selects, even if another does too.
+// DeleteACLs atomically removes the ACLs that match the filters. The result of each filter lists all its matches, even
+// those that another filter matches too.
 func (c *Core) DeleteACLs(_ time.Time, req *kmsg.DeleteACLsRequest) Result {
 	if !c.options.Config.Broker.HasAuthorizer {
 		return Result{Err: errNoAuthorizer}
@@ -86,10 +86,10 @@ func (c *Core) DeleteACLs(_ time.Time, req *kmsg.DeleteACLsRequest) Result {
 			}
 		}
 		if selected += len(result.MatchingACLs); selected > maxRecordsPerOperation {
-			return refuse(kerr.InvalidRequest, "Cannot remove more than %d acls in a single delete operation.", maxRecordsPerOperation)
+			return reject(kerr.InvalidRequest, "Cannot remove more than %d acls in a single delete operation.", maxRecordsPerOperation)
 		}
 		if compared += len(candidates); compared > maxACLComparisons {
-			return refuse(kerr.InvalidRequest, "So many filters take too long with %d ACLs: send fewer at a time.", len(all))
+			return reject(kerr.InvalidRequest, "The request has too many filters for a cluster with %d ACLs. Send fewer filters per request.", len(all))
 		}
 		resp.Results = append(resp.Results, result)
 	}

@@ -15,8 +15,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// What is valid, and what filters select, is compared with Apache Kafka in test/interop/acls.
-func TestBoundsOfACLs(t *testing.T) {
+// ACL validation and filter matching are compared with Apache Kafka in test/interop/acls.
+func TestACLLimits(t *testing.T) {
 	static, _, err := config.Load(config.Sources{Overrides: []string{"authorizer.class.name=" + config.StandardAuthorizer}})
 	if err != nil {
 		t.Fatal(err)
@@ -36,14 +36,14 @@ func TestBoundsOfACLs(t *testing.T) {
 		return result
 	}
 	if r := create(1, "10.0.0.0/8"); r.Records != nil || r.Response.(*kmsg.CreateACLsResponse).Results[0].ErrorCode != kerr.UnsupportedVersion.Code {
-		t.Errorf("a range that older brokers would not deny: %+v", r.Response)
+		t.Errorf("a CIDR range that older brokers would not enforce was not rejected: %+v", r.Response)
 	}
 	if r := create(maxRecordsPerOperation+1, "*"); !errors.Is(r.Err, kerr.PolicyViolation) {
-		t.Errorf("too many: %v", r.Err)
+		t.Errorf("too many ACLs: got %v, want POLICY_VIOLATION", r.Err)
 	}
 	create(1, "*")
 	if r := create(maxRecordsPerOperation+1, "*"); len(r.Records) != maxRecordsPerOperation || !r.Atomic {
-		t.Errorf("as many, of which one exists: %d records, %v", len(r.Records), r.Err)
+		t.Errorf("the maximum number of new ACLs: got %d records, %v", len(r.Records), r.Err)
 	}
 	all, none := kmsg.DeleteACLsRequestFilter(acl.Everything()), kmsg.DeleteACLsRequestFilter{}
 	for _, filters := range [][]kmsg.DeleteACLsRequestFilter{{all}, slices.Repeat([]kmsg.DeleteACLsRequestFilter{none}, 1000)} {

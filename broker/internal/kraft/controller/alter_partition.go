@@ -13,14 +13,13 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// AlterPartition lets the leaders of partitions change their ISRs (KIP-497).
-// STALE_BROKER_EPOCH refuses the request; each partition has its own error
-// otherwise. NEW_LEADER_ELECTED says that the change is made, but completed a
-// reassignment that took the leadership from the broker.
+// AlterPartition applies the ISR changes that partition leaders request (KIP-497). STALE_BROKER_EPOCH rejects the whole
+// request, and all other errors are per partition. NEW_LEADER_ELECTED means that the change was made, but completed a
+// reassignment that moved the leadership away from the broker.
 func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Result {
 	resp := kmsg.NewPtrAlterPartitionResponse()
 	resp.Version = req.Version
-	if len(req.Topics) == 0 { // Whoever asks.
+	if len(req.Topics) == 0 { // An empty request succeeds regardless of the broker epoch.
 		return Result{Response: resp}
 	}
 	broker, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
@@ -53,8 +52,8 @@ func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Resu
 	return Result{Records: append(records, c.restoreMinISR(records)...), Response: resp}
 }
 
-// alterPartition returns the record of one partition's change, if anything
-// changes, and fills its part of the response.
+// alterPartition returns the record for the change of one partition, or nil if nothing changes. It also fills in the
+// partition's response.
 func (c *Core) alterPartition(
 	broker kafka.NodeID, topic *metadata.Topic,
 	req *kmsg.AlterPartitionRequestTopicPartition, resp *kmsg.AlterPartitionResponseTopicPartition,
@@ -63,11 +62,11 @@ func (c *Core) alterPartition(
 		return nil, kerr.UnknownTopicID
 	}
 	partition := topic.Partition(req.Partition)
-	isr := wantedISR(req)
+	isr := requestedISR(req)
 	if err := c.checkAlterPartition(broker, partition, req, isr); err != nil {
-		c.log.Debug("Refusing AlterPartition", "broker", broker, "partition", describe(topic.Name, req.Partition), "isr", isr, "error", err)
+		c.log.Debug("Rejecting AlterPartition", "broker", broker, "partition", partitionName(topic.Name, req.Partition), "isr", isr, "error", err)
 		if errors.Is(err, kerr.IneligibleReplica) {
-			return c.refuseForGood(topic, req.Partition, isr), err
+			return c.bumpPartitionEpoch(topic, req.Partition, isr), err
 		}
 		return nil, err
 	}
@@ -98,13 +97,13 @@ func (c *Core) alterPartition(
 	return record, nil
 }
 
-// refuseForGood returns the record that ends a partition epoch in which an ISR was refused, unless that
-// names a broker epoch which is over. The leader will commit without the replica, while a copy of its request
-// that it has given up may still be on its way.
+// bumpPartitionEpoch returns a record that ends the partition epoch in which an ISR was rejected. It returns nil if the
+// ISR has a stale broker epoch, because that ISR can never become valid. After the rejection, the leader commits
+// without the replica, while an earlier copy of its request may still be in flight.
 //
-// Differs from Kafka: INELIGIBLE_REPLICA may raise the partition epoch. There such a copy is accepted once the
-// broker is unfenced, which is then in the ISR without all committed records.
-func (c *Core) refuseForGood(topic *metadata.Topic, id int32, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) metadata.Record {
+// Differs from Kafka: INELIGIBLE_REPLICA may raise the partition epoch. Kafka accepts such a delayed copy once the
+// broker is unfenced, which puts a replica that is missing committed records into the ISR.
+func (c *Core) bumpPartitionEpoch(topic *metadata.Topic, id int32, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) metadata.Record {
 	for _, member := range isr {
 		if b := c.image.Broker(kafka.NodeID(member.BrokerID)); member.BrokerEpoch != -1 && (b == nil || member.BrokerEpoch != int64(b.Epoch)) {
 			return nil
@@ -123,9 +122,9 @@ func fillAlterPartition(resp *kmsg.AlterPartitionResponseTopicPartition, p *meta
 	resp.PartitionEpoch = int32(p.PartitionEpoch)
 }
 
-// wantedISR returns the ISR with broker epochs; requests of before version 3 have
-// none, which skips their check.
-func wantedISR(req *kmsg.AlterPartitionRequestTopicPartition) []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR {
+// requestedISR returns the ISR of a request with broker epochs. Requests before version 3 have no epochs, so it uses
+// -1, which skips the epoch check.
+func requestedISR(req *kmsg.AlterPartitionRequestTopicPartition) []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR {
 	if len(req.NewISR) == 0 {
 		return req.NewEpochISR
 	}
@@ -145,8 +144,7 @@ func (c *Core) checkAlterPartition(
 	case p == nil:
 		return kerr.UnknownTopicOrPartition
 	case req.LeaderEpoch > int32(p.LeaderEpoch) || req.PartitionEpoch > int32(p.PartitionEpoch):
-		// The leader knows more than this controller, which then is not the
-		// active one any more.
+		// The leader has newer metadata than this controller, so this controller is no longer the active one.
 		return kerr.NotController
 	case req.LeaderEpoch < int32(p.LeaderEpoch):
 		return kerr.FencedLeaderEpoch
@@ -170,7 +168,7 @@ func (c *Core) checkAlterPartition(
 	return nil
 }
 
-// validISR reports whether the ISR has the leader and only replicas, each once.
+// validISR reports whether the ISR contains the leader, only replicas, and no duplicates.
 func validISR(p *metadata.Partition, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
 	seen := map[int32]bool{}
 	for _, member := range isr {
@@ -182,11 +180,11 @@ func validISR(p *metadata.Partition, isr []kmsg.AlterPartitionRequestTopicPartit
 	return seen[int32(p.Leader)]
 }
 
-// AssignReplicasToDirs lets a broker say in which log directories its replicas
-// are (KIP-858). Replicas in an offline directory leave the ISRs.
+// AssignReplicasToDirs records the log directories of a broker's replicas (KIP-858). Replicas in an offline directory
+// leave the ISRs.
 func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsRequest) Result {
 	if !c.version().DirectoriesSupported() {
-		return refuse(kerr.UnsupportedVersion, "Directory assignment is not supported yet.")
+		return reject(kerr.UnsupportedVersion, "Directory assignment is not supported yet.")
 	}
 	broker, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
 	if err != nil {

@@ -9,15 +9,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A log directory whose meta.properties was lost comes back with a new id: its partitions are
-// offline until the broker says where they are, and no longer.
-func TestPartitionsOfARenamedDirectoryGetTheirLeader(t *testing.T) {
-	b := newBench(t)
+// A log directory whose meta.properties was lost gets a new ID. Its partitions are offline only until the broker
+// assigns them to the new ID.
+func TestLeaderIsElectedAfterDirectoryIDChange(t *testing.T) {
+	b := newHarness(t)
 	b.start(1)
 	b.operations()["create-topics"](`{"Topics": [{"Topic": "t", "NumPartitions": 1, "ReplicationFactor": 1}]}`)
 	leader := func() kafka.NodeID { return b.core.Image().Topic("t").Partition(0).Leader }
 	renamed := kafka.UUID{0: 9, 1: 'D', 15: 255}
-	b.now = b.now.Add(time.Minute) // The session of the last incarnation is over.
+	b.now = b.now.Add(time.Minute) // Let the session of the previous incarnation expire.
 	b.register(1, 2, func(req *kmsg.BrokerRegistrationRequest) { req.LogDirs = [][16]byte{renamed} })
 	b.heartbeat(1, nil)
 	if leader() != kafka.NoNode {
@@ -30,6 +30,6 @@ func TestPartitionsOfARenamedDirectoryGetTheirLeader(t *testing.T) {
 	}}}}
 	b.do(func() Result { return b.core.AssignReplicasToDirs(b.now, req) })
 	if leader() != 1 {
-		t.Errorf("the leader is %d", leader())
+		t.Errorf("got leader %d, want 1", leader())
 	}
 }

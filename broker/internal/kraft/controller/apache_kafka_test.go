@@ -14,11 +14,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// testdata/apache_kafka.jsonl is a session with an Apache Kafka 4.4.0 of one
-// node: each line has an operation, the request and the answer, without what
-// differs from run to run. The Core gives the same answers, in code and message.
-func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
-	b := newBench(t)
+// testdata/apache_kafka.jsonl is a recorded session with a single-node Apache Kafka 4.4.0. Each line has an operation,
+// its request and its response, without the fields that vary between runs. The Core must return the same responses,
+// including error codes and messages.
+func TestResponsesMatchApacheKafka(t *testing.T) {
+	b := newHarness(t)
 	b.start(1)
 	operations := b.operations()
 	file, err := os.Open("testdata/apache_kafka.jsonl")
@@ -39,7 +39,7 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 		}
 		result := operations[line.Op](string(line.Req))
 		if result.Err != nil {
-			compareRefusal(t, n, string(line.Req), line.Resp, result)
+			compareRejection(t, n, string(line.Req), line.Resp, result)
 			continue
 		}
 		encoded, err := json.Marshal(result.Response)
@@ -50,7 +50,7 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 		if err := json.Unmarshal(encoded, &got); err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(normal(line.Resp), normal(got)); diff != "" {
+		if diff := cmp.Diff(normalize(line.Resp), normalize(got)); diff != "" {
 			t.Errorf("line %d: %s %s (-Apache Kafka +Moldau):\n%s", n, line.Op, line.Req, diff)
 		}
 	}
@@ -59,34 +59,33 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 	}
 }
 
-// compareRefusal looks for the code and message of a refusal of the whole
-// request: the API spreads them over its response.
-func compareRefusal(t *testing.T, n int, req string, resp any, result Result) {
+// compareRejection checks that the recorded response contains the code and the message of an error for the whole
+// request. The API layer copies such an error into each entry of the response.
+func compareRejection(t *testing.T, n int, req string, resp any, result Result) {
 	encoded, err := json.Marshal(resp)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if want := fmt.Sprintf(`"ErrorCode":%d`, protocol.Code(result.Err)); !strings.Contains(string(encoded), want) {
-		t.Errorf("line %d: %s: refused with %v, want %s", n, req, result.Err, encoded)
+		t.Errorf("line %d: %s: rejected with %v, want %s", n, req, result.Err, encoded)
 	}
 	if message := protocol.Message(result.Err); message != nil && strings.Contains(string(encoded), `"ErrorMessage":"`) && !strings.Contains(string(encoded), *message) {
-		t.Errorf("line %d: %s: refused with %v, want %s", n, req, result.Err, encoded)
+		t.Errorf("line %d: %s: rejected with %v, want %s", n, req, result.Err, encoded)
 	}
 }
 
-// normal leaves out what differs from run to run, and sorts lists whose order
-// means nothing.
-func normal(v any) any {
+// normalize removes the fields that vary between runs, and sorts lists because their order is not significant.
+func normalize(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
-		return normalObject(v)
+		return normalizeObject(v)
 	case []any:
 		if len(v) == 0 {
 			return nil
 		}
 		list := make([]any, len(v))
 		for i := range v {
-			list[i] = normal(v[i])
+			list[i] = normalize(v[i])
 		}
 		slices.SortFunc(list, func(a, b any) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 		return list
@@ -95,25 +94,24 @@ func normal(v any) any {
 	}
 }
 
-func normalObject(object map[string]any) any {
+func normalizeObject(object map[string]any) any {
 	normalized := map[string]any{}
 	for key, value := range object {
 		switch key {
 		case "UnknownTags", "ThrottleMillis", "Version", "TopicID":
 			continue
 		case "Configs":
-			value = normalConfigs(object["Topic"], value)
+			value = normalizeConfigs(object["Topic"], value)
 		default:
-			value = normal(value)
+			value = normalize(value)
 		}
 		normalized[key] = value
 	}
 	return normalized
 }
 
-// normalConfigs compares the configs of one topic in full, and of the others
-// how many they are.
-func normalConfigs(topic, value any) any {
+// normalizeConfigs keeps the full configs of the topic "bar", and only the number of configs of other topics.
+func normalizeConfigs(topic, value any) any {
 	list, _ := value.([]any)
 	if len(list) == 0 {
 		if _, ok := value.(float64); ok {

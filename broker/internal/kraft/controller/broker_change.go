@@ -7,28 +7,28 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// leadershipChange says what happens to a broker, for all partitions that it is
-// a replica of. Fields are kafka.NoNode when they do not apply.
+// leadershipChange describes a change of a broker's state that affects the partitions with a replica on it. Fields that
+// do not apply are kafka.NoNode.
 type leadershipChange struct {
-	// remove leaves the ISRs and leads nothing any more.
+	// remove is a broker that leaves all ISRs and loses all leaderships.
 	remove kafka.NodeID
-	// add may lead although its registration does not say so yet.
+	// add is a broker that may lead although its unfencing is not in the image yet.
 	add kafka.NodeID
-	// unclean has stopped without a clean shutdown: it may have lost records
-	// that it had acknowledged, and leaves the ISRs and ELRs.
+	// unclean is a broker that stopped without a clean shutdown. It may have lost acknowledged records, so it leaves
+	// the ISRs and ELRs.
 	unclean kafka.NodeID
 }
 
-// partitionChanges returns the records that follow from the change for the
-// partitions that concern picks, in the order of topics and partitions.
-func (c *Core) partitionChanges(change leadershipChange, concern func(*metadata.Partition) bool) []metadata.Record {
+// partitionChanges returns the records that apply the change to each partition for which affected returns true, ordered
+// by topic and partition.
+func (c *Core) partitionChanges(change leadershipChange, affected func(*metadata.Partition) bool) []metadata.Record {
 	live := func(id kafka.NodeID) bool {
 		return id != change.remove && id != change.unclean && (id == change.add || c.isActive(id))
 	}
 	var records []metadata.Record
 	for topic := range c.image.Topics() {
 		for id, partition := range topic.Partitions() {
-			if !concern(partition) {
+			if !affected(partition) {
 				continue
 			}
 			p := c.newPartitionChange(topic, id, partition)
@@ -47,7 +47,7 @@ func inISR(id kafka.NodeID) func(*metadata.Partition) bool {
 	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) }
 }
 
-// inISROrLeaderless also picks partitions without a leader, whose recovery may be waiting for the broker's report.
+// inISROrLeaderless also selects partitions without a leader, whose recovery may be waiting for the broker's report.
 func inISROrLeaderless(id kafka.NodeID) func(*metadata.Partition) bool {
 	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) || p.Leader == kafka.NoNode }
 }
@@ -56,15 +56,15 @@ func inISROrELR(id kafka.NodeID) func(*metadata.Partition) bool {
 	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) }
 }
 
-// fenceBroker takes the broker out of all ISRs, and then fences it.
+// fenceBroker returns the records that remove the broker from all ISRs and then fence it.
 func (c *Core) fenceBroker(b *metadata.Broker) []metadata.Record {
 	records := c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode},
 		inISROrLeaderless(b.ID))
 	return append(records, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Fence})
 }
 
-// unfenceBroker lets the broker take part, first of all in partitions that have
-// no leader, and in internal topics that lack replicas.
+// unfenceBroker returns the records that unfence the broker and elect leaders for leaderless partitions. For a new
+// broker, they may also add replicas to internal topics that have too few.
 func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 	records := []metadata.Record{
 		&metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Unfence},
@@ -79,8 +79,7 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 	return records
 }
 
-// beginControlledShutdown moves the leadership of the broker elsewhere while it
-// still serves.
+// beginControlledShutdown returns the records that move leadership away from a broker that is still running.
 func (c *Core) beginControlledShutdown(b *metadata.Broker) []metadata.Record {
 	var records []metadata.Record
 	if !b.InControlledShutdown {
@@ -90,26 +89,26 @@ func (c *Core) beginControlledShutdown(b *metadata.Broker) []metadata.Record {
 		inISROrLeaderless(b.ID))...)
 }
 
-// removeIncarnation takes the previous incarnation of a broker that registers
-// again, with those log directories, out of the partitions.
+// removeIncarnation returns the records that remove the previous incarnation of a re-registering broker from its
+// partitions. directories holds the log directories of the new incarnation.
 //
-// Differs from Kafka: a clean shutdown does not keep replicas eligible to lead whose log directory
-// the broker has come back without. They begin empty.
+// Differs from Kafka: even after a clean shutdown, a replica does not stay eligible to lead if the broker returns
+// without its log directory, because the replica then starts empty.
 func (c *Core) removeIncarnation(id kafka.NodeID, clean bool, directories []kafka.UUID) []metadata.Record {
-	back := metadata.Broker{Directories: directories}
-	doubted := func(p *metadata.Partition) bool {
+	restarted := metadata.Broker{Directories: directories}
+	mayHaveLostData := func(p *metadata.Partition) bool {
 		dir, _ := p.Directory(id)
-		return c.tracksELR(p) && (!clean || !back.HasOnlineDirectory(dir))
+		return c.tracksELR(p) && (!clean || !restarted.HasOnlineDirectory(dir))
 	}
 	return slices.Concat(
 		c.partitionChanges(leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: id},
-			func(p *metadata.Partition) bool { return inISROrELR(id)(p) && doubted(p) }),
+			func(p *metadata.Partition) bool { return inISROrELR(id)(p) && mayHaveLostData(p) }),
 		c.partitionChanges(leadershipChange{remove: id, add: kafka.NoNode, unclean: kafka.NoNode},
-			func(p *metadata.Partition) bool { return inISR(id)(p) && !doubted(p) }))
+			func(p *metadata.Partition) bool { return inISR(id)(p) && !mayHaveLostData(p) }))
 }
 
-// offlineDirectories handles log directories that the broker has lost: their
-// replicas leave the ISRs.
+// offlineDirectories returns the records for log directories that have failed on a broker. Their replicas leave the
+// ISRs.
 func (c *Core) offlineDirectories(b *metadata.Broker, offline [][16]byte) []metadata.Record {
 	if !c.version().DirectoriesSupported() {
 		return nil
@@ -136,7 +135,7 @@ func (c *Core) offlineDirectories(b *metadata.Broker, offline [][16]byte) []meta
 	return append(records, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})
 }
 
-// cordonDirectories notes which log directories take no new replicas. Nil means
+// cordonDirectories returns the record that updates which log directories accept no new replicas. A nil cordoned means
 // that the broker does not know yet.
 func (c *Core) cordonDirectories(b *metadata.Broker, cordoned [][16]byte) []metadata.Record {
 	if !c.version().CordonedSupported() || cordoned == nil {
@@ -174,8 +173,8 @@ func (c *Core) defaultDirectory(id kafka.NodeID) kafka.UUID {
 	}
 }
 
-// newReplicaDirectory returns the directory of a new replica on a broker with these: with only
-// one there is no choice, with several the broker chooses and says so later.
+// newReplicaDirectory returns the directory ID for a new replica on a broker with the given directories. If there are
+// several, the replica stays unassigned until the broker chooses one and reports it.
 func newReplicaDirectory(directories []kafka.UUID) kafka.UUID {
 	switch len(directories) {
 	case 0:

@@ -11,23 +11,23 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// withPartition gives three brokers and one partition on those replicas.
-func withPartition(t *testing.T, replicas, configs string) (*bench, func() *metadata.Partition) {
+// withPartition returns a harness with three brokers and one partition on the given replicas.
+func withPartition(t *testing.T, replicas, configs string) (*harness, func() *metadata.Partition) {
 	t.Helper()
-	b := newBench(t, "min.insync.replicas=2")
+	b := newHarness(t, "min.insync.replicas=2")
 	b.start(3)
 	b.operations()["create-topics"](`{"Topics": [{"Topic": "t", "NumPartitions": -1, "ReplicationFactor": -1,
 		"ReplicaAssignment": [{"Replicas": ` + replicas + `}], "Configs": [` + configs + `]}]}`)
 	return b, func() *metadata.Partition { return b.image.Topic("t").Partition(0) }
 }
 
-func (b *bench) kill(id kafka.NodeID) {
+func (b *harness) kill(id kafka.NodeID) {
 	b.do(func() Result { return b.core.EndSession(id, b.image.Broker(id).Epoch) })
 }
 
 var otherDirectory = [16]byte{0: 9, 1: 'D', 15: 255}
 
-func TestBrokerIsNotElectedInADirectoryThatItsHeartbeatReports(t *testing.T) {
+func TestReplicaInOfflineDirectoryIsNotElected(t *testing.T) {
 	b, partition := withPartition(t, "[1]", "")
 	b.kill(1)
 	b.register(1, 2, func(req *kmsg.BrokerRegistrationRequest) { req.LogDirs = append(req.LogDirs, otherDirectory) })
@@ -37,7 +37,7 @@ func TestBrokerIsNotElectedInADirectoryThatItsHeartbeatReports(t *testing.T) {
 	}
 }
 
-func TestCleanShutdownDoesNotVouchForADirectoryThatIsGone(t *testing.T) {
+func TestMissingDirectoryLeavesELRDespiteCleanShutdown(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
 	b.kill(2)
 	b.register(2, 2, func(req *kmsg.BrokerRegistrationRequest) {
@@ -48,7 +48,7 @@ func TestCleanShutdownDoesNotVouchForADirectoryThatIsGone(t *testing.T) {
 	}
 }
 
-func TestNobodyWaitsForAnUnregisteredBroker(t *testing.T) {
+func TestRecoveryDoesNotWaitForUnregisteredBroker(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
 	b.kill(2)
 	b.kill(1)
@@ -60,18 +60,19 @@ func TestNobodyWaitsForAnUnregisteredBroker(t *testing.T) {
 	}
 }
 
-func TestFencingThatWasNotWrittenIsDecidedAgain(t *testing.T) {
-	b := newBench(t)
+func TestUnwrittenFencingIsRetried(t *testing.T) {
+	b := newHarness(t)
 	b.start(1)
 	for i := range 2 {
 		if result, _ := b.core.Tick(b.now.Add(time.Minute)); len(result.Records) == 0 {
-			t.Errorf("tick %d fences nobody", i)
+			t.Errorf("tick %d fences no broker", i)
 		}
 	}
 }
 
-// A leader that commits alone must not leave others eligible.
-func TestConfigsAreReadAsBrokersReadThem(t *testing.T) {
+// The controller must parse config values as brokers do. Otherwise a leader could commit alone while other replicas
+// stay eligible.
+func TestConfigValuesAreTrimmedAndCaseInsensitive(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", `{"Name": "min.insync.replicas", "Value": " 1"}, {"Name": "unclean.leader.election.enable", "Value": "TRUE "}`)
 	b.kill(2)
 	if p, unclean := partition(), b.core.uncleanElectionEnabled("t"); len(p.ELR) > 0 || !unclean {
@@ -79,7 +80,7 @@ func TestConfigsAreReadAsBrokersReadThem(t *testing.T) {
 	}
 }
 
-func TestPartitionThatIsReassignedTwiceInOneRequest(t *testing.T) {
+func TestPartitionReassignedTwiceInOneRequest(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
 	b.operations()["reassign"](`{"Topics": [{"Topic": "t", "Partitions": [{"Replicas": [2]}, {"Replicas": [1, 2, 3]}]}]}`)
 	if p := partition(); !slices.Equal(p.AddingReplicas, []kafka.NodeID{1, 3}) {

@@ -17,21 +17,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// configChange is what a request makes of the configs of one resource.
+// configChange is the change that a request makes to the configs of one resource.
 type configChange struct {
 	resource metadata.ConfigResource
-	// isNew says that the resource is only now created.
+	// isNew indicates that the resource is being created by the same request.
 	isNew bool
-	// existing are the configs of now, read-only.
+	// existing holds the current configs. It is read-only.
 	existing map[string]string
-	// altered are the records that the client asked for, implied the deletions
-	// of what a legacy request leaves out.
+	// altered holds the records that the client requested. implied holds the deletions of the configs that a legacy
+	// AlterConfigs request omits.
 	altered, implied []*metadata.ConfigRecord
 }
 
-// set returns a config a value, or deletes it. Nothing is recorded if that
-// changes nothing, except for brokers: they take it as a sign to read the files
-// again that a config names (KAFKA-14136).
+// set sets a config, or deletes it if value is nil. It adds no record if the value is unchanged, except for broker
+// configs. Brokers take such a record as a signal to reload the files that the config names (KAFKA-14136).
 func (change *configChange) set(name string, value *string) {
 	current, ok := change.existing[name]
 	same := value == nil && !ok || value != nil && ok && *value == current
@@ -45,7 +44,7 @@ func (change *configChange) record(name string, value *string) *metadata.ConfigR
 	return &metadata.ConfigRecord{ResourceType: change.resource.Type, ResourceName: change.resource.Name, Name: name, Value: value}
 }
 
-// next returns all configs as they will be.
+// next returns all configs of the resource after the change.
 func (change *configChange) next() map[string]string {
 	next := maps.Clone(change.existing)
 	if next == nil {
@@ -80,11 +79,12 @@ func (c *Core) configResult(records []metadata.Record, response any, validateOnl
 	return result
 }
 
-// withMinISRChanges puts in front of config records the partition changes that a new min.insync.replicas requires.
-// Where the ISR now reaches the minimum, the leader starts to commit, so the ELR is no longer complete.
+// withMinISRChanges prepends to config records the partition changes that a new min.insync.replicas requires. If the
+// ISR now reaches the minimum, the leader starts to commit, so the ELR no longer has all committed records.
 //
-// Differs from Kafka: any change of min.insync.replicas clears the ELR of all affected partitions there. A partition
-// without a leader then has no replica left that may be elected, although nothing can have been committed to it.
+// Differs from Kafka: in Kafka, any change of min.insync.replicas clears the ELR of all affected partitions. A
+// partition without a leader then has no replica left that may be elected, although nothing can have been committed to
+// it.
 func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
 	if !slices.ContainsFunc(configs, func(r metadata.Record) bool {
 		config, ok := r.(*metadata.ConfigRecord)
@@ -99,10 +99,10 @@ func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
 	}), configs...)
 }
 
-// maxConfigValueSize bounds values, which the log stores with 16-bit lengths.
+// maxConfigValueSize is the maximum size of a config value, because the log stores it with a 16-bit length.
 const maxConfigValueSize = math.MaxInt16
 
-// checkConfigChange refuses a change with Kafka's code and message.
+// checkConfigChange validates a change. Its errors have Kafka's codes and messages.
 func (c *Core) checkConfigChange(change *configChange) error {
 	for _, r := range change.altered {
 		if err := c.checkConfigRecord(r); err != nil {
@@ -127,8 +127,7 @@ func (c *Core) checkConfigChange(change *configChange) error {
 	return c.checkResourceExists(change.resource)
 }
 
-// checkConfigRecord guards configs of brokers on which the safety of the
-// cluster rests.
+// checkConfigRecord rejects changes of broker configs that would be unsafe with the current feature levels.
 func (c *Core) checkConfigRecord(r *metadata.ConfigRecord) error {
 	switch {
 	case r.ResourceType != metadata.ResourceBroker:
@@ -143,8 +142,8 @@ func (c *Core) checkConfigRecord(r *metadata.ConfigRecord) error {
 	return nil
 }
 
-// validateConfigs judges what the configs of a resource shall become. Configs
-// of brokers are judged by the broker that they are for, before they come here.
+// validateConfigs validates the new configs of a resource. For a broker it checks only the resource name, because the
+// broker validates its configs before it forwards the request.
 func (c *Core) validateConfigs(resource metadata.ConfigResource, existing, next map[string]string) error {
 	switch resource.Type {
 	case metadata.ResourceTopic:
@@ -208,15 +207,15 @@ func (c *Core) checkResourceExists(resource metadata.ConfigResource) error {
 	return nil
 }
 
-// knownResource reports whether the protocol has the type at all.
+// knownResource reports whether the protocol defines the resource type.
 func knownResource(t metadata.ResourceType) bool { return t.String() != "UNKNOWN" }
 
-// resourceCount counts how often each resource is in a request.
+// resourceCount counts how often each resource occurs in a request.
 type resourceCount map[metadata.ConfigResource]int
 
-// duplicate reports whether the resource is in the request more than once, and
-// whether that was answered already.
-func (n resourceCount) duplicate(r metadata.ConfigResource) (duplicate, answered bool) {
+// duplicate reports whether the resource occurs in the request more than once, and whether an earlier call has already
+// reported that.
+func (n resourceCount) duplicate(r metadata.ConfigResource) (duplicate, reported bool) {
 	count := n[r]
 	if count > 1 {
 		n[r] = 0
@@ -224,10 +223,9 @@ func (n resourceCount) duplicate(r metadata.ConfigResource) (duplicate, answered
 	return count != 1, count == 0
 }
 
-// IncrementalAlterConfigs sets, deletes, appends to and subtracts from configs
-// (KIP-339). Either all changes of a resource are made or none; each resource
-// has its own error in the response. Log levels (BROKER_LOGGER) are the
-// broker's own business and refused here.
+// IncrementalAlterConfigs sets, deletes, appends to and subtracts from configs (KIP-339). The changes of each resource
+// are atomic, and each resource has its own error in the response. Log levels (BROKER_LOGGER) are rejected, because
+// brokers handle them locally.
 func (c *Core) IncrementalAlterConfigs(_ time.Time, req *kmsg.IncrementalAlterConfigsRequest) Result {
 	count := resourceCount{}
 	for i := range req.Resources {
@@ -239,8 +237,8 @@ func (c *Core) IncrementalAlterConfigs(_ time.Time, req *kmsg.IncrementalAlterCo
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		resource := resourceOf(r.ResourceType, r.ResourceName)
-		duplicate, answered := count.duplicate(resource)
-		if answered {
+		duplicate, reported := count.duplicate(resource)
+		if reported {
 			continue
 		}
 		var err error
@@ -271,7 +269,7 @@ func resourceOf(t kmsg.ConfigResourceType, name string) metadata.ConfigResource 
 	return metadata.ConfigResource{Type: metadata.ResourceType(t), Name: name}
 }
 
-// alter applies the operations; of several on one config the last counts.
+// alter applies the operations. If several operations name the same config, the last one wins.
 func (change *configChange) alter(ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
 	last := map[string]int{}
 	for i := range ops {
@@ -300,8 +298,7 @@ func (change *configChange) alter(ops []kmsg.IncrementalAlterConfigsRequestResou
 	return nil
 }
 
-// alterList appends to or subtracts from a list, starting from its default if
-// it is not set.
+// alterList appends to or subtracts from a list config. If the config is not set, it starts from the default.
 func (change *configChange) alterList(op *kmsg.IncrementalAlterConfigsRequestResourceConfig) (string, error) {
 	def := definitions(change.resource.Type)
 	if def == nil || !def.Splittable(op.Name) {
@@ -320,9 +317,8 @@ func (change *configChange) alterList(op *kmsg.IncrementalAlterConfigsRequestRes
 	return def.AppendToList(op.Name, current, *op.Value), nil
 }
 
-// definitions returns the table of configs of a type of resource that has lists
-// one may append to, or nil: as in Kafka those of groups and client metrics are
-// set as a whole.
+// definitions returns the config definitions for a resource type that supports APPEND and SUBTRACT, or nil. As in
+// Kafka, the lists of groups and client metrics can only be set as a whole.
 func definitions(t metadata.ResourceType) *config.Def {
 	switch t {
 	case metadata.ResourceTopic:
@@ -334,8 +330,8 @@ func definitions(t metadata.ResourceType) *config.Def {
 	}
 }
 
-// AlterConfigs replaces all configs of resources, the older way. Each resource
-// has its own error in the response.
+// AlterConfigs handles the legacy API that replaces all configs of a resource. Each resource has its own error in the
+// response.
 func (c *Core) AlterConfigs(_ time.Time, req *kmsg.AlterConfigsRequest) Result {
 	count := resourceCount{}
 	for i := range req.Resources {
@@ -347,8 +343,8 @@ func (c *Core) AlterConfigs(_ time.Time, req *kmsg.AlterConfigsRequest) Result {
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		resource := resourceOf(r.ResourceType, r.ResourceName)
-		duplicate, answered := count.duplicate(resource)
-		if answered {
+		duplicate, reported := count.duplicate(resource)
+		if reported {
 			continue
 		}
 		var err error
@@ -373,7 +369,7 @@ func (c *Core) AlterConfigs(_ time.Time, req *kmsg.AlterConfigsRequest) Result {
 	return c.configResult(records, resp, req.ValidateOnly)
 }
 
-// replace makes the given configs all there are.
+// replace sets the given configs and deletes all others.
 func (change *configChange) replace(configs []kmsg.AlterConfigsRequestResourceConfig) {
 	given := map[string]int{}
 	for i := range configs {

@@ -15,91 +15,93 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Options says what a Core needs to know that is not in the metadata.
+// Options holds the inputs of a Core that are not part of the metadata.
 type Options struct {
 	ClusterID string
-	// NodeID is the id of the controller the Core runs in.
+	// NodeID is the ID of the controller that runs the Core.
 	NodeID kafka.NodeID
-	// Config is the node's static configuration: defaults of new topics, the
-	// session timeout of brokers, and the static layer below dynamic configs.
+	// Config is the node's static configuration. It supplies the defaults for new topics, the broker session timeout,
+	// and the values that dynamic configs override.
 	Config *config.Static
-	// NewUUID makes topic ids; nil means kafka.NewUUID.
+	// NewUUID generates the IDs of topics, ACLs and delegation tokens. The default is kafka.NewUUID.
 	NewUUID func() kafka.UUID
-	// Rand places replicas; nil means a random seed.
+	// Rand randomizes replica placement. The default has a random seed.
 	Rand *rand.Rand
-	// Logger tells of decisions that an operator looks for; nil means none.
+	// Logger receives the decisions that are of interest to operators. If it is nil, nothing is logged.
 	Logger *slog.Logger
 }
 
-// Result is what an operation decided.
+// Result is the outcome of an operation.
 type Result struct {
-	// Records do what was asked. They are to be appended in this order, and
-	// replayed onto the Core before the next operation. There may be none.
+	// Records implement the request, and may be empty. The caller must append them in this order, and replay them on
+	// the Core before the next operation.
 	Records []metadata.Record
-	// Response is the operation's kmsg response. It is given to the client once
-	// the records are committed; with Err set it is nil.
+	// Response is the operation's kmsg response, which is sent to the client once the records are committed. It is nil
+	// if Err is set.
 	Response any
-	// Err refuses the whole request, with a kerr code.
+	// Err rejects the whole request. It has a kerr code.
 	Err error
-	// Atomic says that the records count together or not at all: they must be
-	// in one batch, or within a metadata transaction.
+	// Atomic indicates that all records or none must take effect. They must be written in one batch or in a metadata
+	// transaction.
 	Atomic bool
 }
 
-// maxRecordsPerOperation bounds what one request of a client may do.
+// maxRecordsPerOperation is the maximum number of records that one client request may produce.
 const maxRecordsPerOperation = 10_000
 
-// bounded refuses a Result that is too large to be appended as one batch.
+// bounded returns r, or POLICY_VIOLATION if r has more than maxRecordsPerOperation records.
 func (r Result) bounded() Result {
 	if len(r.Records) > maxRecordsPerOperation {
-		return refuse(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
+		return reject(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 	}
 	return r
 }
 
-func refuse(code *kerr.Error, format string, args ...any) Result {
+func reject(code *kerr.Error, format string, args ...any) Result {
 	return Result{Err: kafka.Errorf(code, format, args...)}
 }
 
-// Core is the controller's state machine. It belongs to one goroutine.
+// Core is the controller's state machine. It is not safe for concurrent use.
 type Core struct {
 	options    Options
 	log        *slog.Logger
 	image      *metadata.Image
 	nextOffset kafka.Offset
-	// kraftVersion and voters are as SetQuorum has said.
+	// kraftVersion and voters are set by SetQuorum.
 	kraftVersion int16
 	voters       []kafka.NodeID
 
-	// admit is that of Metered, while it runs.
+	// admit is the quota check while Metered is running, and nil otherwise.
 	admit func(partitions int) bool
 
-	// collisions holds the names of topics by the form that some metrics give
-	// them, in which '.' and '_' are the same; only names that have one of them.
+	// collisions groups topic names by their form in metrics, where '.' and '_' are the same. It holds only names that
+	// contain one of these characters.
 	collisions map[string]map[string]struct{}
-	// tokenIDs finds delegation tokens by a digest of their HMAC, so that no secret is compared.
+	// tokenIDs maps the digest of each delegation token's HMAC to its ID, so that lookups never compare secrets.
 	tokenIDs map[[sha256.Size]byte]string
-	// deletedUsers holds when this controller deleted a principal's last SCRAM credential. It is not replicated.
+	// deletedUsers holds the time at which this controller deleted each principal's last SCRAM credential. It is not
+	// replicated.
 	deletedUsers map[string]time.Time
 
-	// active says that this is the active controller's Core. What follows is
-	// soft state that only it has.
+	// active indicates that this Core belongs to the active controller. The fields below are soft state that only the
+	// active controller has.
 	active  bool
 	brokers map[kafka.NodeID]*brokerState
-	// nextRebalance and nextUncleanElection are when Tick next looks for
-	// partitions that are not led by their preferred replica, or by none.
+	// nextRebalance is when Tick next checks for partitions that are not led by their preferred replica.
+	// nextUncleanElection is when it next checks for leaderless partitions.
 	nextRebalance       time.Time
 	nextUncleanElection time.Time
 	nextTokenSweep      time.Time
-	// nextRecoveryLog is when Tick next logs what partitions without a leader wait for; zero if none is waiting.
+	// nextRecoveryLog is when Tick next logs the brokers that leaderless partitions are waiting for. It is zero if no
+	// partition is waiting.
 	nextRecoveryLog time.Time
-	// internalTopicsMayGrow is what reliesOnSeveralBrokers returned when Tick last acted on it.
+	// internalTopicsMayGrow is the result of reliesOnSeveralBrokers on which Tick last acted.
 	internalTopicsMayGrow bool
 	// minISROffset is an offset of the metadata log after which min.insync.replicas has not been changed.
 	minISROffset kafka.Offset
 }
 
-// New returns a Core that knows of nothing yet.
+// New returns a Core with empty metadata.
 func New(options Options) *Core {
 	if options.NewUUID == nil {
 		options.NewUUID = kafka.NewUUID
@@ -118,8 +120,8 @@ func New(options Options) *Core {
 // ClusterID returns the id of the cluster.
 func (c *Core) ClusterID() string { return c.options.ClusterID }
 
-// Load replaces all metadata by that of the Image and forgets all soft state:
-// at start, after a snapshot, and on losing the leadership.
+// Load replaces the metadata with the image and discards all soft state. Call it at startup, after installing a
+// snapshot, and after losing the leadership.
 func (c *Core) Load(image *metadata.Image) {
 	c.image = image
 	c.active = false
@@ -135,8 +137,8 @@ func (c *Core) Load(image *metadata.Image) {
 	}
 }
 
-// Replay applies records, committed or just proposed, in the order of the log. The error says
-// that one does not fit what was before.
+// Replay applies committed or newly proposed records in log order. It returns an error if a record is inconsistent with
+// the preceding metadata.
 func (c *Core) Replay(records ...metadata.Record) error {
 	d := metadata.NewDelta(c.image)
 	for _, record := range records {
@@ -167,42 +169,38 @@ func (c *Core) Replay(records ...metadata.Record) error {
 	return nil
 }
 
-// after returns a Core that decides as if the records were replayed. An operation that may change
-// a partition twice goes on with it: a change names only what differs from the state before, and
-// two that were made from the same one do not fit together.
+// after returns a copy of the Core with the records applied to its image. An operation that may change a partition
+// twice must compute the second change on this copy. A change record holds only the fields that differ from the
+// previous state, so two records computed from the same state would conflict.
 func (c *Core) after(records ...metadata.Record) *Core {
 	if len(records) == 0 {
 		return c
 	}
 	d := metadata.NewDelta(c.image)
 	for _, record := range records {
-		_ = d.Replay(record) // Core.Replay will tell.
+		_ = d.Replay(record) // Core.Replay reports the error later.
 	}
 	next := *c
 	next.image = d.Apply(c.image.Offset(), c.image.Epoch())
 	return &next
 }
 
-// Image returns the metadata as the Core sees it, with records that are not
-// committed yet. The Image itself never changes.
+// Image returns the Core's view of the metadata, including uncommitted records. The returned Image is immutable.
 func (c *Core) Image() *metadata.Image { return c.image }
 
-// SetNextOffset says which offset the first record of the next Result will
-// get. The caller calls it before each operation: a broker's epoch is an
-// offset of the metadata log.
+// SetNextOffset sets the offset at which the records of the next Result will be appended. Call it before each
+// operation, because broker epochs are offsets in the metadata log.
 func (c *Core) SetNextOffset(offset kafka.Offset) { c.nextOffset = offset }
 
-// SetQuorum says what is in the control records of the log, not in the metadata: kraft.version, and
-// the voters, who all have to support a feature level before it is finalized. Until then this node is alone.
+// SetQuorum sets the kraft.version and the voters, which are stored in control records and not in the metadata. All
+// voters must support a feature level before it is finalized. Until the first call, this node is the only voter.
 func (c *Core) SetQuorum(kraftVersion int16, voters []kafka.NodeID) {
 	c.kraftVersion, c.voters = kraftVersion, voters
 }
 
-// Activate makes the Core the active controller's. It must have replayed all
-// of the log. The records are what a new leader has to write first: the end of
-// a metadata transaction that its predecessor left open, and the bootstrap
-// records if there is no metadata yet. Brokers that are not fenced get a whole
-// session timeout from now.
+// Activate makes the Core the active controller. The Core must have replayed the whole log. The result holds the
+// records that a new leader must write first: the abort of a metadata transaction that the previous leader left open,
+// and the bootstrap records if the metadata is empty. Each unfenced broker gets a full session timeout from now.
 func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	c.active = true
 	c.brokers = map[kafka.NodeID]*brokerState{}
@@ -217,7 +215,7 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	c.nextRebalance = now.Add(c.rebalanceInterval())
 	c.nextUncleanElection = now.Add(c.uncleanElectionInterval())
 
-	var result Result // Not Atomic: the bootstrap records are a transaction of their own, however many there are.
+	var result Result // The result is not Atomic, because the bootstrap records bring their own transaction.
 	if c.image.InTransaction() {
 		reason := "Controller failover"
 		result.Records = append(result.Records, &metadata.AbortTransactionRecord{Reason: &reason})
@@ -228,9 +226,9 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	return result
 }
 
-// bootstrapRecords completes the bootstrap records of a new cluster: with
-// eligible leader replicas, min.insync.replicas must be set for the whole
-// cluster, since brokers that disagree on it would lose data.
+// bootstrapRecords completes the bootstrap records of a new cluster, and wraps them in a transaction if the metadata
+// version allows it. If eligible leader replicas are enabled, it sets a cluster-wide min.insync.replicas, because
+// brokers that disagree on that value could lose data.
 func (c *Core) bootstrapRecords(bootstrap []metadata.Record) []metadata.Record {
 	records := append([]metadata.Record(nil), bootstrap...)
 	for _, record := range bootstrap {
@@ -253,19 +251,18 @@ func (c *Core) bootstrapRecords(bootstrap []metadata.Record) []metadata.Record {
 	return append(records, &metadata.EndTransactionRecord{})
 }
 
-// Deactivate ends the time as the active controller. The caller loads the
-// committed Image afterwards, since the Core has seen records that may never
-// be committed.
+// Deactivate ends the Core's role as the active controller. The caller must reload the committed Image afterwards,
+// because the Core has replayed records that may never be committed.
 func (c *Core) Deactivate() {
 	c.active = false
 	c.brokers = map[kafka.NodeID]*brokerState{}
 }
 
-// version returns the finalized metadata.version, which says what may be written.
+// version returns the finalized metadata.version, which determines the records that may be written.
 func (c *Core) version() metadata.MetadataVersion { return c.image.MetadataVersion() }
 
-// unifyCollisionChars returns the form of a topic's name in metrics that do not
-// know '.'; ok is false if the name has no character that could collide.
+// unifyCollisionChars returns a topic name with each '.' replaced by '_', as in metric names. ok is false if the name
+// contains neither character and so cannot collide.
 func unifyCollisionChars(topic string) (unified string, ok bool) {
 	return strings.ReplaceAll(topic, ".", "_"), strings.ContainsAny(topic, "._")
 }

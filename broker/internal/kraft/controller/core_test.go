@@ -22,9 +22,9 @@ import (
 
 const testCluster = "test-cluster"
 
-// bench drives a Core as its shell does: it appends the records of a Result to
-// a log of its own and replays them onto the Core and onto an Image.
-type bench struct {
+// harness drives a Core as package quorum does. It assigns offsets to the records of each Result, and replays them on
+// the Core and on a separate Image.
+type harness struct {
 	t     testing.TB
 	core  *Core
 	now   time.Time
@@ -33,13 +33,13 @@ type bench struct {
 	uuids byte
 }
 
-func newBench(t testing.TB, overrides ...string) *bench {
+func newHarness(t testing.TB, overrides ...string) *harness {
 	t.Helper()
 	static, _, err := config.Load(config.Sources{Overrides: overrides, Defaults: config.Defaults()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &bench{t: t, now: time.UnixMilli(1_000_000), image: metadata.EmptyImage()}
+	b := &harness{t: t, now: time.UnixMilli(1_000_000), image: metadata.EmptyImage()}
 	b.core = New(Options{
 		ClusterID: testCluster, NodeID: 1, Config: static,
 		Rand: rand.New(rand.NewPCG(1, 2)),
@@ -51,13 +51,13 @@ func newBench(t testing.TB, overrides ...string) *bench {
 	return b
 }
 
-// do runs one operation and replays what it decided.
-func (b *bench) do(op func() Result) Result {
+// do runs one operation and replays its records.
+func (b *harness) do(op func() Result) Result {
 	b.t.Helper()
 	b.core.SetNextOffset(b.next)
 	result := op()
 	if result.Err != nil && (result.Records != nil || result.Response != nil) {
-		b.t.Fatalf("refused with %v, and more: %+v", result.Err, result)
+		b.t.Fatalf("rejected with %v, but the result is not empty: %+v", result.Err, result)
 	}
 	d := metadata.NewDelta(b.image)
 	for _, r := range result.Records {
@@ -80,8 +80,8 @@ func (b *bench) do(op func() Result) Result {
 	return result
 }
 
-// operations maps a script's command to the request it takes and the operation.
-func (b *bench) operations() map[string]func(input string) Result {
+// operations maps each script command to a function that decodes a JSON request and runs the operation.
+func (b *harness) operations() map[string]func(input string) Result {
 	return map[string]func(string) Result{
 		"create-topics":         operation(b, kmsg.NewPtrCreateTopicsRequest, b.core.CreateTopics),
 		"delete-topics":         operation(b, kmsg.NewPtrDeleteTopicsRequest, b.core.DeleteTopics),
@@ -101,7 +101,7 @@ func (b *bench) operations() map[string]func(input string) Result {
 	}
 }
 
-func operation[R kmsg.Request](b *bench, newRequest func() R, op func(time.Time, R) Result) func(string) Result {
+func operation[R kmsg.Request](b *harness, newRequest func() R, op func(time.Time, R) Result) func(string) Result {
 	return func(input string) Result {
 		req := newRequest()
 		req.SetVersion(req.MaxVersion())
@@ -112,7 +112,7 @@ func operation[R kmsg.Request](b *bench, newRequest func() R, op func(time.Time,
 	}
 }
 
-// registration returns a request as a broker of this software sends it.
+// registration returns a registration request as a Moldau broker sends it.
 func registration(id int32, incarnation byte) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
@@ -130,7 +130,7 @@ func registration(id int32, incarnation byte) *kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-func (b *bench) register(id int32, incarnation byte, change func(*kmsg.BrokerRegistrationRequest)) Result {
+func (b *harness) register(id int32, incarnation byte, change func(*kmsg.BrokerRegistrationRequest)) Result {
 	req := registration(id, incarnation)
 	if change != nil {
 		change(req)
@@ -138,8 +138,8 @@ func (b *bench) register(id int32, incarnation byte, change func(*kmsg.BrokerReg
 	return b.do(func() Result { return b.core.RegisterBroker(b.now, req) })
 }
 
-// heartbeat sends one of a broker that has seen all of the log.
-func (b *bench) heartbeat(id int32, change func(*kmsg.BrokerHeartbeatRequest)) Result {
+// heartbeat sends a heartbeat for a broker that has caught up with the whole log.
+func (b *harness) heartbeat(id int32, change func(*kmsg.BrokerHeartbeatRequest)) Result {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = 2
 	req.BrokerID, req.CurrentMetadataOffset = id, int64(b.next-1)
@@ -152,14 +152,14 @@ func (b *bench) heartbeat(id int32, change func(*kmsg.BrokerHeartbeatRequest)) R
 	return b.do(func() Result { return b.core.BrokerHeartbeat(b.now, req) })
 }
 
-func (b *bench) activate() Result {
+func (b *harness) activate() Result {
 	return b.do(func() Result {
 		return b.core.Activate(b.now, metadata.BootstrapRecords(metadata.NewestMetadataVersion))
 	})
 }
 
-// start activates the Core and brings up that many brokers.
-func (b *bench) start(brokers int32) {
+// start activates the Core, and registers and unfences the given number of brokers.
+func (b *harness) start(brokers int32) {
 	b.activate()
 	for id := int32(1); id <= brokers; id++ {
 		b.register(id, 1, nil)
@@ -169,10 +169,10 @@ func (b *bench) start(brokers int32) {
 
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
-		var b *bench
+		var b *harness
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			if d.Cmd == "new" {
-				b = newBench(t, strings.Fields(d.Input)...)
+				b = newHarness(t, strings.Fields(d.Input)...)
 				return ""
 			}
 			b.t = t
@@ -181,7 +181,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-func runCommand(t *testing.T, b *bench, d *datadriven.TestData) string {
+func runCommand(t *testing.T, b *harness, d *datadriven.TestData) string {
 	number := 0
 	if d.HasArg("id") {
 		d.ScanArgs(t, "id", &number)
@@ -238,9 +238,8 @@ func runCommand(t *testing.T, b *bench, d *datadriven.TestData) string {
 	return describeResult(op(d.Input))
 }
 
-// alterISR sends AlterPartition as the leader of a partition does, with the
-// epochs of now unless the input says otherwise.
-func (b *bench) alterISR(t *testing.T, d *datadriven.TestData) Result {
+// alterISR sends AlterPartition as a partition leader does. It uses the current epochs unless the input overrides them.
+func (b *harness) alterISR(t *testing.T, d *datadriven.TestData) Result {
 	var topicName string
 	var broker, id int
 	d.ScanArgs(t, "broker", &broker)
@@ -281,7 +280,7 @@ func (b *bench) alterISR(t *testing.T, d *datadriven.TestData) Result {
 	return b.do(func() Result { return b.core.AlterPartition(b.now, req) })
 }
 
-// merge lays the input, a JSON object, over the request.
+// merge overwrites fields of req with those of the JSON object in input.
 func merge(t *testing.T, input string, req any) {
 	if input == "" {
 		return
@@ -304,7 +303,7 @@ func describePartitions(image *metadata.Image) string {
 func describeResult(r Result) string {
 	var s strings.Builder
 	if r.Err != nil {
-		fmt.Fprintf(&s, "refused: %s\n", showError(protocol.Code(r.Err), protocol.Message(r.Err)))
+		fmt.Fprintf(&s, "rejected: %s\n", showError(protocol.Code(r.Err), protocol.Message(r.Err)))
 	}
 	for _, record := range r.Records {
 		name := strings.TrimSuffix(reflect.TypeOf(record).Elem().Name(), "Record")
@@ -330,7 +329,7 @@ func showError(code int16, message *string) string {
 	return name + ": " + *message
 }
 
-// show prints what is not zero, with pointers followed and ids as text.
+// show formats the nonzero fields of v. It follows pointers and abbreviates UUIDs.
 func show(v any) string { return showValue(reflect.ValueOf(v)) }
 
 func showValue(v reflect.Value) string {
@@ -356,7 +355,7 @@ func showValue(v reflect.Value) string {
 	}
 }
 
-// showID shortens the ids that the bench makes.
+// showID abbreviates a UUID, with a readable form for the IDs that the harness generates.
 func showID(id kafka.UUID) string {
 	if id[15] == 255 {
 		return fmt.Sprintf("%c%d", id[1], id[0])

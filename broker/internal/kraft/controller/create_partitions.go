@@ -74,7 +74,7 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 	if err != nil {
 		return nil, err
 	}
-	if err := c.mutate(t.Topic, additional); err != nil {
+	if err := c.checkMutationQuota(t.Topic, additional); err != nil {
 		return nil, err
 	}
 	records := make([]metadata.Record, len(assignments))
@@ -94,7 +94,7 @@ func (c *Core) assignNewPartitions(t *kmsg.CreatePartitionsRequestTopic, have, a
 	}
 	assignments := make([]newAssignment, len(t.Assignment))
 	for i, a := range t.Assignment {
-		assignment, err := c.handAssignment(a.Replicas, replicationFactor, int32(have+i))
+		assignment, err := c.manualAssignment(a.Replicas, replicationFactor, int32(have+i))
 		if err != nil {
 			return nil, err
 		}

@@ -15,11 +15,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// maxPartitionsPerRequest bounds how many partitions one request may create.
+// maxPartitionsPerRequest is the maximum number of partitions that one request may create.
 const maxPartitionsPerRequest = 10_000
 
-// CreateTopics creates topics, each of them or not at all. Topics that are
-// wrong or exist have an error and a message of their own in the response.
+// CreateTopics creates topics, each one atomically. A topic that is invalid or already exists gets its own error and
+// message in the response.
 func (c *Core) CreateTopics(_ time.Time, req *kmsg.CreateTopicsRequest) Result {
 	count := map[string]int{}
 	for i := range req.Topics {
@@ -34,14 +34,14 @@ func (c *Core) CreateTopics(_ time.Time, req *kmsg.CreateTopicsRequest) Result {
 	for i := range req.Topics {
 		name := req.Topics[i].Topic
 		if count[name] == 0 {
-			continue // A duplicate that has its answer.
+			continue // This duplicate already has an entry in the response.
 		}
 		t := kmsg.NewCreateTopicsResponseTopic()
 		t.Topic = name
 		created, err := c.createTopic(&req.Topics[i], count[name] > 1, &t)
 		if err != nil {
 			t.ErrorCode, t.ErrorMessage = protocol.Code(err), protocol.Message(err)
-			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{} // Null would mean that the client may not see them.
+			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{} // Null would mean that the client is not authorized to see the configs.
 		}
 		if count[name] > 1 {
 			count[name] = 0
@@ -56,15 +56,14 @@ func (c *Core) CreateTopics(_ time.Time, req *kmsg.CreateTopicsRequest) Result {
 	return result
 }
 
-// checkTotalPartitions refuses the request as a whole when it is so large that
-// serving it would hurt.
+// checkTotalPartitions rejects the whole request if it would create more than maxPartitionsPerRequest partitions.
 func (c *Core) checkTotalPartitions(topics []kmsg.CreateTopicsRequestTopic, count map[string]int) error {
 	total := int64(0)
 	for i := range topics {
 		t := &topics[i]
 		switch {
 		case count[t.Topic] > 1:
-			// Duplicates are refused, whatever their size.
+			// Duplicates are rejected later, so they do not count.
 		case len(t.ReplicaAssignment) > 0:
 			total += int64(len(t.ReplicaAssignment))
 		case t.NumPartitions == -1:
@@ -79,8 +78,7 @@ func (c *Core) checkTotalPartitions(topics []kmsg.CreateTopicsRequestTopic, coun
 	return nil
 }
 
-// createTopic returns the records that create one topic, and fills its part of
-// the response.
+// createTopic returns the records that create one topic, and fills in the topic's response.
 func (c *Core) createTopic(t *kmsg.CreateTopicsRequestTopic, duplicate bool, resp *kmsg.CreateTopicsResponseTopic) ([]metadata.Record, error) {
 	if err := c.checkNewTopicName(t.Topic, duplicate); err != nil {
 		return nil, err
@@ -93,7 +91,7 @@ func (c *Core) createTopic(t *kmsg.CreateTopicsRequestTopic, duplicate bool, res
 	if err != nil {
 		return nil, err
 	}
-	if err := c.mutate(t.Topic, len(assignments)); err != nil {
+	if err := c.checkMutationQuota(t.Topic, len(assignments)); err != nil {
 		return nil, err
 	}
 	id := c.options.NewUUID()
@@ -130,7 +128,7 @@ func (c *Core) checkNewTopicName(name string, duplicate bool) error {
 	return kafka.ValidateTopicName(name)
 }
 
-// newTopicConfigs checks the configs of a topic and gives their records.
+// newTopicConfigs validates the configs of a new topic and returns their records.
 func (c *Core) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, error) {
 	var nulls []string
 	var ops []kmsg.IncrementalAlterConfigsRequestResourceConfig
@@ -155,7 +153,7 @@ func (c *Core) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) ([]metadata.Rec
 	return change.records(), c.checkConfigChange(&change)
 }
 
-// newAssignment is where a new partition goes.
+// newAssignment holds the replicas and the initial ISR of a new partition.
 type newAssignment struct {
 	replicas, isr []kafka.NodeID
 }
@@ -168,12 +166,12 @@ func (c *Core) newPartitionRecord(topicID kafka.UUID, id int32, a newAssignment)
 	return p.Record(topicID, id, c.version())
 }
 
-// assignNewTopic returns the assignments of the topic's partitions, chosen by the
-// client or placed here. There is at least one.
+// assignNewTopic returns the assignments of a new topic's partitions, either from the request or from the placer. On
+// success there is at least one.
 func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment, error) {
 	switch {
 	case len(t.ReplicaAssignment) > 0:
-		return c.assignByHand(t)
+		return c.assignManually(t)
 	case t.ReplicationFactor < -1 || t.ReplicationFactor == 0:
 		return nil, kafka.Errorf(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	case t.NumPartitions < -1 || t.NumPartitions == 0:
@@ -196,7 +194,7 @@ func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment
 	return c.withISRs(placed, replicationFactor)
 }
 
-// withISRs makes every live replica a member of the new partition's ISR.
+// withISRs returns assignments whose initial ISRs consist of the replicas on active brokers.
 func (c *Core) withISRs(placed [][]kafka.NodeID, replicationFactor int) ([]newAssignment, error) {
 	assignments := make([]newAssignment, len(placed))
 	for i, replicas := range placed {
@@ -220,7 +218,7 @@ func (c *Core) activeOf(replicas []kafka.NodeID) []kafka.NodeID {
 	return active
 }
 
-func (c *Core) assignByHand(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment, error) {
+func (c *Core) assignManually(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment, error) {
 	switch {
 	case t.ReplicationFactor != -1:
 		return nil, kafka.Errorf(kerr.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
@@ -233,7 +231,7 @@ func (c *Core) assignByHand(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment, 
 		if _, ok := byID[a.Partition]; ok {
 			return nil, kafka.Errorf(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
 		}
-		assignment, err := c.handAssignment(a.Replicas, replicationFactor, a.Partition)
+		assignment, err := c.manualAssignment(a.Replicas, replicationFactor, a.Partition)
 		if err != nil {
 			return nil, err
 		}
@@ -251,9 +249,9 @@ func (c *Core) assignByHand(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment, 
 	return assignments, nil
 }
 
-// handAssignment checks an assignment that the client chose. A replication
-// factor of 0 allows any.
-func (c *Core) handAssignment(brokers []int32, replicationFactor int, partition int32) (newAssignment, error) {
+// manualAssignment validates the replicas that the client chose for one partition. A replicationFactor of 0 allows any
+// number of replicas.
+func (c *Core) manualAssignment(brokers []int32, replicationFactor int, partition int32) (newAssignment, error) {
 	replicas := nodeIDs(brokers)
 	if err := c.checkAssignment(replicas, replicationFactor); err != nil {
 		return newAssignment{}, err
@@ -282,8 +280,8 @@ func int32s(ids []kafka.NodeID) []int32 {
 	return list
 }
 
-// checkAssignment refuses replica lists that are empty, name unknown brokers or
-// one twice, or have not the replication factor; 0 allows any.
+// checkAssignment rejects a replica list that is empty, contains an unknown, cordoned or duplicate broker, or does not
+// match replicationFactor. A replicationFactor of 0 allows any length.
 func (c *Core) checkAssignment(replicas []kafka.NodeID, replicationFactor int) error {
 	if len(replicas) == 0 {
 		return kafka.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
@@ -307,7 +305,8 @@ func (c *Core) checkAssignment(replicas []kafka.NodeID, replicationFactor int) e
 	return nil
 }
 
-// effectiveTopicConfigs describes what a topic with these configs will have.
+// effectiveTopicConfigs returns all configs, including defaults, of a topic that is created with the given config
+// records.
 func (c *Core) effectiveTopicConfigs(records []metadata.Record) []kmsg.CreateTopicsResponseTopicConfig {
 	explicit := map[string]string{}
 	for _, record := range records {

@@ -13,29 +13,29 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-func activeBench(t *testing.T, version metadata.MetadataVersion, overrides ...string) *bench {
-	b := newBench(t, overrides...)
+func activeHarness(t *testing.T, version metadata.MetadataVersion, overrides ...string) *harness {
+	b := newHarness(t, overrides...)
 	b.do(func() Result { return b.core.Activate(b.now, metadata.BootstrapRecords(version)) })
 	return b
 }
 
-func (b *bench) createToken(requester string, renewer string) *kmsg.CreateDelegationTokenResponse {
+func (b *harness) createToken(requester string, renewer string) *kmsg.CreateDelegationTokenResponse {
 	req := &kmsg.CreateDelegationTokenRequest{Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "User", PrincipalName: renewer}}}
 	return b.do(func() Result { return b.core.CreateDelegationToken(b.now, requester, req) }).Response.(*kmsg.CreateDelegationTokenResponse)
 }
 
-func TestLifeOfAToken(t *testing.T) {
-	b := activeBench(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k")
-	born, token := b.now, b.createToken("User:owner", "renewer")
-	b.core.Load(b.image) // Another controller takes over.
+func TestDelegationTokenLifecycle(t *testing.T) {
+	b := activeHarness(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k")
+	created, token := b.now, b.createToken("User:owner", "renewer")
+	b.core.Load(b.image) // Simulate a controller failover.
 	b.do(func() Result { return b.core.Activate(b.now, nil) })
 	const hour, gone = int64(time.Hour / time.Millisecond), -1
 	for _, step := range []struct {
-		atHour     time.Duration
-		what, who  string
-		periodMs   int64
-		code       string
-		expiryHour int64
+		atHour        time.Duration
+		op, principal string
+		periodMs      int64
+		code          string
+		expiryHour    int64
 	}{
 		{1, "tick", "", 0, "NONE", 24},
 		{1, "renew", "other", -1, "DELEGATION_TOKEN_OWNER_MISMATCH", 24},
@@ -49,14 +49,14 @@ func TestLifeOfAToken(t *testing.T) {
 		{169, "tick", "", 0, "NONE", gone},
 		{169, "expire", "owner", -1, "DELEGATION_TOKEN_NOT_FOUND", gone},
 	} {
-		now, code, expiry := born.Add(step.atHour*time.Hour), int16(0), int64(gone)
+		now, code, expiry := created.Add(step.atHour*time.Hour), int16(0), int64(gone)
 		b.do(func() (r Result) {
-			switch step.what {
+			switch step.op {
 			case "renew":
-				r = b.core.RenewDelegationToken(now, "User:"+step.who, &kmsg.RenewDelegationTokenRequest{HMAC: token.HMAC, RenewTimeMillis: step.periodMs})
+				r = b.core.RenewDelegationToken(now, "User:"+step.principal, &kmsg.RenewDelegationTokenRequest{HMAC: token.HMAC, RenewTimeMillis: step.periodMs})
 				code = r.Response.(*kmsg.RenewDelegationTokenResponse).ErrorCode
 			case "expire":
-				r = b.core.ExpireDelegationToken(now, "User:"+step.who, &kmsg.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryPeriodMillis: step.periodMs})
+				r = b.core.ExpireDelegationToken(now, "User:"+step.principal, &kmsg.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryPeriodMillis: step.periodMs})
 				code = r.Response.(*kmsg.ExpireDelegationTokenResponse).ErrorCode
 			default:
 				r, _ = b.core.Tick(now)
@@ -64,7 +64,7 @@ func TestLifeOfAToken(t *testing.T) {
 			return r
 		})
 		if stored := b.image.DelegationToken(token.TokenID); stored != nil {
-			expiry = (stored.ExpirationTimestamp - born.UnixMilli()) / hour
+			expiry = (stored.ExpirationTimestamp - created.UnixMilli()) / hour
 		}
 		if protocol.ErrorName(code) != step.code || expiry != step.expiryHour {
 			t.Errorf("%+v: %s, expiry %d", step, protocol.ErrorName(code), expiry)
@@ -75,9 +75,9 @@ func TestLifeOfAToken(t *testing.T) {
 	}
 }
 
-func TestTokensThatAreNotMade(t *testing.T) {
+func TestCreateDelegationTokenErrors(t *testing.T) {
 	const key = "delegation.token.secret.key=k"
-	full := activeBench(t, metadata.NewestMetadataVersion, key)
+	full := activeHarness(t, metadata.NewestMetadataVersion, key)
 	full.do(func() (r Result) {
 		for i := range maxTokensPerRequester {
 			r.Records = append(r.Records, &metadata.DelegationTokenRecord{TokenID: strconv.Itoa(i), Requester: "User:greedy", Renewers: []string{}})
@@ -85,11 +85,11 @@ func TestTokensThatAreNotMade(t *testing.T) {
 		return r
 	})
 	for resp, want := range map[*kmsg.CreateDelegationTokenResponse]string{
-		activeBench(t, metadata.NewestMetadataVersion).createToken("User:a", "b"):     "DELEGATION_TOKEN_AUTH_DISABLED",
-		activeBench(t, metadata.MetadataVersion36IV1, key).createToken("User:a", "b"): "UNSUPPORTED_VERSION",
-		full.createToken("User:greedy", "b"):                                          "POLICY_VIOLATION",
-		full.createToken("User:a", strings.Repeat("b", maxTokenNameBytes)):            "POLICY_VIOLATION",
-		full.createToken("User:a", "b"):                                               "NONE",
+		activeHarness(t, metadata.NewestMetadataVersion).createToken("User:a", "b"):     "DELEGATION_TOKEN_AUTH_DISABLED",
+		activeHarness(t, metadata.MetadataVersion36IV1, key).createToken("User:a", "b"): "UNSUPPORTED_VERSION",
+		full.createToken("User:greedy", "b"):                                            "POLICY_VIOLATION",
+		full.createToken("User:a", strings.Repeat("b", maxTokenNameBytes)):              "POLICY_VIOLATION",
+		full.createToken("User:a", "b"):                                                 "NONE",
 	} {
 		if got := protocol.ErrorName(resp.ErrorCode); got != want {
 			t.Errorf("%s, want %s", got, want)
@@ -98,13 +98,13 @@ func TestTokensThatAreNotMade(t *testing.T) {
 }
 
 func TestEachScramUserHasAResult(t *testing.T) {
-	b, salt := activeBench(t, metadata.NewestMetadataVersion), []byte("salt")
+	b, salt := activeHarness(t, metadata.NewestMetadataVersion), []byte("salt")
 	req := &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "missing", Mechanism: 1}}}
 	for _, name := range []string{"twice", "good", "", "twice"} {
 		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: name, Mechanism: 2, Iterations: 4096, Salt: salt, SaltedPassword: salt})
 	}
 	result := b.do(func() Result { return b.core.AlterUserScramCredentials(b.now, req) })
-	clear(salt) // The frame is used again.
+	clear(salt) // Simulate the reuse of the request buffer.
 	got := ""
 	for _, r := range result.Response.(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
 		got += r.User + ":" + protocol.ErrorName(r.ErrorCode) + " "
@@ -116,7 +116,7 @@ func TestEachScramUserHasAResult(t *testing.T) {
 }
 
 func TestSuperUsersShortenButDoNotExtendTokens(t *testing.T) {
-	b := activeBench(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k", "super.users=User:root")
+	b := activeHarness(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k", "super.users=User:root")
 	token := b.createToken("User:owner", "renewer")
 	expire := func(periodMs int64) *metadata.DelegationTokenRecord {
 		req := &kmsg.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryPeriodMillis: periodMs}
@@ -135,7 +135,7 @@ func TestSuperUsersShortenButDoNotExtendTokens(t *testing.T) {
 }
 
 func TestDeletingAUserRevokesItsTokens(t *testing.T) {
-	b := activeBench(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k")
+	b := activeHarness(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k")
 	alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) {
 		b.do(func() Result { return b.core.AlterUserScramCredentials(b.now, &req) })
 	}
@@ -172,7 +172,7 @@ func TestDeletingAUserRevokesItsTokens(t *testing.T) {
 		t.Error("the user was created again and gets no token")
 	}
 	remove(1)
-	if b.now = b.now.Add(deletedUserMemory); create("alice", "alice") == "" {
+	if b.now = b.now.Add(deletedUserBlockTime); create("alice", "alice") == "" {
 		t.Error("the name stays blocked for other mechanisms")
 	}
 }

@@ -13,38 +13,37 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// DeleteTopics deletes topics, named by name or, from version 6 on, by id. Each
-// topic has its own error in the response. The request as a whole is refused if
-// delete.topic.enable is false.
+// DeleteTopics deletes topics by name or, from version 6, by ID. Each topic has its own error in the response. The
+// whole request is rejected if delete.topic.enable is false.
 func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 	if !c.options.Config.Broker.DeleteTopicEnable {
 		if req.Version < 3 {
-			return refuse(kerr.InvalidRequest, "This version does not support topic deletion.")
+			return reject(kerr.InvalidRequest, "This version does not support topic deletion.")
 		}
 		return Result{Err: kerr.TopicDeletionDisabled}
 	}
-	wanted := req.Topics
+	requested := req.Topics
 	for i := range req.TopicNames {
 		t := kmsg.NewDeleteTopicsRequestTopic()
 		t.Topic = &req.TopicNames[i]
-		wanted = append(wanted, t)
+		requested = append(requested, t)
 	}
 	d := deletion{image: c.image, names: map[string]int{}, ids: map[kafka.UUID]int{}}
-	for i := range wanted {
-		d.count(&wanted[i])
+	for i := range requested {
+		d.count(&requested[i])
 	}
 	resp := kmsg.NewPtrDeleteTopicsResponse()
 	resp.Version = req.Version
 	var configs, removals []metadata.Record
-	for i := range wanted {
+	for i := range requested {
 		t := kmsg.NewDeleteTopicsResponseTopic()
-		t.Topic, t.TopicID = wanted[i].Topic, wanted[i].TopicID
-		topic, err, answered := d.resolve(&wanted[i])
-		if answered {
+		t.Topic, t.TopicID = requested[i].Topic, requested[i].TopicID
+		topic, err, skip := d.resolve(&requested[i])
+		if skip {
 			continue
 		}
 		if topic != nil && err == nil {
-			err = c.mutate(topic.Name, topic.NumPartitions())
+			err = c.checkMutationQuota(topic.Name, topic.NumPartitions())
 		}
 		t.ErrorCode, t.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		if topic != nil {
@@ -63,12 +62,11 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 	return Result{Records: records, Response: resp, Atomic: true}.bounded()
 }
 
-// removedConfigs returns the records that take a topic's configuration away.
+// removedConfigs returns the records that delete a topic's configs.
 //
-// Differs from Kafka: RemoveTopicRecord does that by itself, but Apache Kafka
-// overlooks it when it replays a log in which the topic was also created: after
-// its next start, a later topic of the same name has the old one's configuration.
-// With these records it has not.
+// Differs from Kafka: Kafka relies on RemoveTopicRecord to delete the configs, but misses that when it replays a log in
+// which the topic was also created. After its next restart, a new topic of the same name then has the old topic's
+// configs. The explicit records prevent that.
 func removedConfigs(topic string, config map[string]string) []metadata.Record {
 	var records []metadata.Record
 	for _, key := range slices.Sorted(maps.Keys(config)) {
@@ -77,8 +75,8 @@ func removedConfigs(topic string, config map[string]string) []metadata.Record {
 	return records
 }
 
-// deletion finds the topics of one request. A topic that is wanted more than
-// once is refused once, and not deleted.
+// deletion resolves the topics of one DeleteTopics request. A topic that is requested more than once gets one error and
+// is not deleted.
 type deletion struct {
 	image *metadata.Image
 	names map[string]int
@@ -94,10 +92,9 @@ func (d *deletion) count(t *kmsg.DeleteTopicsRequestTopic) {
 	}
 }
 
-// resolve returns the topic to delete, or why not, then with the topic if naming it
-// tells the client nothing new. Answered says that it is a
-// duplicate and the client has its answer.
-func (d *deletion) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metadata.Topic, err error, answered bool) {
+// resolve returns the topic to delete, or an error. It returns the topic along with the error if the client already
+// knows both its name and its ID. skip indicates a duplicate that needs no entry of its own in the response.
+func (d *deletion) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metadata.Topic, err error, skip bool) {
 	id := kafka.UUID(t.TopicID)
 	switch {
 	case t.Topic == nil && id.IsZero():
@@ -118,28 +115,28 @@ func (d *deletion) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metadata.To
 	topic = d.image.Topic(name)
 	switch {
 	case topic == nil:
-		return nil, described(kerr.UnknownTopicOrPartition), false
+		return nil, withDefaultMessage(kerr.UnknownTopicOrPartition), false
 	case d.ids[topic.ID] != 0:
 		return topic, kafka.Errorf(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied."), false
 	}
 	return topic, nil, false
 }
 
-func (d *deletion) resolveID(id kafka.UUID) (topic *metadata.Topic, err error, answered bool) {
+func (d *deletion) resolveID(id kafka.UUID) (topic *metadata.Topic, err error, skip bool) {
 	switch n := d.ids[id]; {
 	case n < 0:
 		return nil, nil, true
 	case n > 1:
-		// Negative, so that a name of this topic still counts as a repetition.
+		// Use -1 instead of 0, so that a request for this topic by name still counts as a duplicate.
 		d.ids[id] = -1
 		return nil, kafka.Errorf(kerr.InvalidRequest, "Duplicate topic id."), false
 	}
 	topic = d.image.TopicByID(id)
 	switch {
 	case topic == nil:
-		return nil, described(kerr.UnknownTopicID), false
+		return nil, withDefaultMessage(kerr.UnknownTopicID), false
 	case d.names[topic.Name] == 1:
-		// Its name is in the request as well, and gets the error.
+		// The topic is also requested by name, and that entry gets the error.
 		return nil, nil, true
 	}
 	return topic, nil, false

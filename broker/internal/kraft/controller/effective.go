@@ -8,24 +8,24 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Configs that the controller itself looks at.
+// These are the configs that the controller itself reads.
 const (
 	minInSyncReplicas           = "min.insync.replicas"
 	uncleanLeaderElectionEnable = "unclean.leader.election.enable"
 	cordonedLogDirs             = "cordoned.log.dirs"
 )
 
-// brokerResource names the configs of a node.
+// brokerResource returns the config resource of one node.
 func brokerResource(id kafka.NodeID) metadata.ConfigResource {
 	return metadata.ConfigResource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(id))}
 }
 
-// clusterResource names the configs that hold for all brokers.
+// clusterResource is the config resource for the defaults of all brokers.
 var clusterResource = metadata.ConfigResource{Type: metadata.ResourceBroker}
 
-// dynamicTopicConfig returns a topic's config where it is set dynamically: for
-// the topic, for this node, or for the cluster, in this order. Both configs
-// that are asked for have the same name at all three levels.
+// dynamicTopicConfig returns the dynamic value of a topic config. The topic's value takes precedence over this node's
+// value, which takes precedence over the cluster default. It works only for configs that have the same name at all
+// three levels.
 func (c *Core) dynamicTopicConfig(topic, name string) (string, bool) {
 	for _, resource := range []metadata.ConfigResource{
 		{Type: metadata.ResourceTopic, Name: topic}, brokerResource(c.options.NodeID), clusterResource,
@@ -41,8 +41,8 @@ func (c *Core) staticMinInSyncReplicas() int {
 	return c.options.Config.Broker.TopicDefaults.MinInSyncReplicas
 }
 
-// effectiveMinISR returns how many replicas of the topic must be in sync for
-// records to be committed. It is never more than the topic has.
+// effectiveMinISR returns how many replicas of the topic must be in sync for records to be committed. It is at most the
+// topic's replication factor.
 func (c *Core) effectiveMinISR(topic *metadata.Topic) int {
 	minISR := c.staticMinInSyncReplicas()
 	if value, ok := c.dynamicTopicConfig(topic.Name, minInSyncReplicas); ok {
@@ -56,8 +56,7 @@ func (c *Core) effectiveMinISR(topic *metadata.Topic) int {
 	return minISR
 }
 
-// uncleanElectionEnabled reports whether the topic rather loses records than
-// having no leader.
+// uncleanElectionEnabled reports whether the topic allows unclean leader elections, which may lose records.
 func (c *Core) uncleanElectionEnabled(topic string) bool {
 	if value, ok := c.dynamicTopicConfig(topic, uncleanLeaderElectionEnable); ok {
 		return strings.EqualFold(value, "true")

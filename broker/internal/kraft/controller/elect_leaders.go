@@ -12,23 +12,22 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Election types of the protocol (KIP-460).
+// These are the election types of the ElectLeaders API (KIP-460).
 const (
 	electionPreferred int8 = 0
 	electionUnclean   int8 = 1
 )
 
-// ElectLeaders elects the preferred leader of partitions, or a leader by an
-// unclean election. With all topics asked for (nil), partitions that have the
-// wanted leader are not in the response.
+// ElectLeaders runs a preferred or an unclean election for partitions. If the request selects all topics (nil), the
+// response omits the partitions that need no election.
 func (c *Core) ElectLeaders(_ time.Time, req *kmsg.ElectLeadersRequest) Result {
 	resp := kmsg.NewPtrElectLeadersResponse()
 	resp.Version = req.Version
 	if req.Topics != nil && len(req.Topics) == 0 {
-		return Result{Response: resp} // Nothing to do, whatever the type.
+		return Result{Response: resp} // An empty request succeeds even with an invalid election type.
 	}
 	if req.ElectionType != electionPreferred && req.ElectionType != electionUnclean {
-		return refuse(kerr.InvalidRequest, "Unknown election type %d", req.ElectionType)
+		return reject(kerr.InvalidRequest, "Unknown election type %d", req.ElectionType)
 	}
 	topics := req.Topics
 	if topics == nil {
@@ -76,7 +75,7 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 	}
 	partition := topic.Partition(id)
 	if partition == nil {
-		return nil, kafka.Errorf(kerr.UnknownTopicOrPartition, "No such partition as %s", describe(name, id))
+		return nil, kafka.Errorf(kerr.UnknownTopicOrPartition, "No such partition as %s", partitionName(name, id))
 	}
 	p := c.newPartitionChange(topic, id, partition)
 	needed, failed := !partition.HasPreferredLeader(), kerr.PreferredLeaderNotAvailable
@@ -90,11 +89,11 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 	}
 	record := p.record()
 	if record == nil {
-		return nil, described(failed)
+		return nil, withDefaultMessage(failed)
 	}
 	return record, nil
 }
 
-// described returns the error with the code's own description as its message,
-// where Kafka tells it to clients.
-func described(code *kerr.Error) error { return kafka.Errorf(code, "%s", code.Description) }
+// withDefaultMessage returns an error whose message is the standard description of the code. Use it where Kafka sends
+// that description to clients.
+func withDefaultMessage(code *kerr.Error) error { return kafka.Errorf(code, "%s", code.Description) }

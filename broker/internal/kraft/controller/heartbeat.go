@@ -12,29 +12,27 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// brokerState is what the active controller knows of a broker beside its
-// registration. It is never replicated: a new active controller starts afresh.
+// brokerState is the active controller's soft state for a broker. It is never replicated, so a new active controller
+// starts without it.
 type brokerState struct {
 	epoch kafka.BrokerEpoch
-	// lastContact is when the broker's session was last renewed; zero when it
-	// has none.
+	// lastContact is when the broker's session was last renewed, or zero if it has no session.
 	lastContact time.Time
-	// metadataOffset is how far the broker has come in the metadata log; -1 if
-	// it has not said.
+	// metadataOffset is the metadata offset that the broker last reported, or -1.
 	metadataOffset kafka.Offset
-	// registrationOffset is the offset of its registration: the broker has to
-	// have seen it before it is unfenced.
+	// registrationOffset is the offset of the broker's registration record. The broker must reach it before it is
+	// unfenced.
 	registrationOffset kafka.Offset
-	// shutdownOffset is the offset that every active broker has to reach before
-	// this one may stop; -1 outside of a controlled shutdown.
+	// shutdownOffset is the offset that every active broker must reach before this broker may stop. It is -1 outside of
+	// a controlled shutdown.
 	shutdownOffset kafka.Offset
-	// reports are the log reports of the last heartbeat. lacksLogReports is set if that heartbeat had no such field.
-	reports         map[logreport.Key]*storedReport
-	lacksLogReports bool
+	// reports holds the log reports of the last heartbeat. noLogReports is set if that heartbeat had no field for them.
+	reports      map[logreport.Key]*storedReport
+	noLogReports bool
 }
 
-// brokerState returns the soft state of a registered broker, new if there is none
-// for this registration.
+// brokerState returns the soft state of a registered broker. It creates the state if there is none for this broker
+// epoch.
 func (c *Core) brokerState(b *metadata.Broker) *brokerState {
 	state := c.brokers[b.ID]
 	if state == nil || state.epoch != b.Epoch {
@@ -44,12 +42,12 @@ func (c *Core) brokerState(b *metadata.Broker) *brokerState {
 	return state
 }
 
-// sessionTimeout returns how long a broker may stay silent.
+// sessionTimeout returns broker.session.timeout.ms.
 func (c *Core) sessionTimeout() time.Duration { return c.options.Config.Broker.BrokerSessionTimeout }
 
 func (s *brokerState) expires(timeout time.Duration) time.Time { return s.lastContact.Add(timeout) }
 
-// hasSession reports whether the broker was heard of within the session timeout.
+// hasSession reports whether the broker has sent a heartbeat within the session timeout.
 func (c *Core) hasSession(b *metadata.Broker, now time.Time) bool {
 	state := c.brokerState(b)
 	return !state.lastContact.IsZero() && !now.After(state.expires(c.sessionTimeout()))
@@ -61,8 +59,8 @@ func (c *Core) isActive(id kafka.NodeID) bool {
 	return b != nil && b.Active()
 }
 
-// checkBrokerEpoch refuses a request of a broker that has been replaced by a
-// newer incarnation, or unregistered.
+// checkBrokerEpoch returns the broker's registration, or STALE_BROKER_EPOCH if the broker was unregistered or replaced
+// by a newer incarnation.
 func (c *Core) checkBrokerEpoch(id kafka.NodeID, epoch kafka.BrokerEpoch) (*metadata.Broker, error) {
 	b := c.image.Broker(id)
 	switch {
@@ -74,7 +72,7 @@ func (c *Core) checkBrokerEpoch(id kafka.NodeID, epoch kafka.BrokerEpoch) (*meta
 	return b, nil
 }
 
-// controlState is where a broker is in its life, as its heartbeats see it.
+// controlState is a broker's state in the heartbeat state machine.
 type controlState int8
 
 const (
@@ -84,10 +82,9 @@ const (
 	stateShutdownNow
 )
 
-// BrokerHeartbeat renews the session of a broker and moves it through its life:
-// fenced until it has caught up with its registration, unfenced, in controlled
-// shutdown until it leads nothing and the others know, and then free to stop.
-// STALE_BROKER_EPOCH refuses one that has been replaced.
+// BrokerHeartbeat renews a broker's session and advances its state. A broker stays fenced until it has caught up with
+// its registration, and is then unfenced. It stays in controlled shutdown until it leads no partition and all other
+// brokers have seen that, and may then stop. A broker that has been replaced gets STALE_BROKER_EPOCH.
 func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) Result {
 	b, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
 	if err != nil {
@@ -95,7 +92,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	}
 	reports, supported, err := logreport.Extract(req)
 	if err != nil {
-		return refuse(kerr.InvalidRequest, "%v", err)
+		return reject(kerr.InvalidRequest, "%v", err)
 	}
 	state := c.brokerState(b)
 	state.lastContact = now
@@ -129,8 +126,8 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	state.metadataOffset = kafka.Offset(req.CurrentMetadataOffset)
 	switch {
 	case next == stateShutdownNow:
-		// Differs from Kafka: a broker that may stop has no session any more,
-		// so that its next incarnation need not wait for the end of it.
+		// Differs from Kafka: the session ends as soon as the broker may stop, so that its next incarnation need not
+		// wait for the session to expire.
 		state.lastContact, state.shutdownOffset = time.Time{}, -1
 	case fenced:
 		state.shutdownOffset = -1
@@ -155,8 +152,7 @@ func (c *Core) nextControlState(b *metadata.Broker, state *brokerState, req *kms
 	case b.Fenced && req.WantShutdown:
 		return stateFenced, stateShutdownNow
 	case b.Fenced:
-		// One that has begun to shut down does not come back as the same
-		// incarnation.
+		// An incarnation that has started a controlled shutdown is never unfenced again.
 		if !req.WantFence && !b.InControlledShutdown && kafka.Offset(req.CurrentMetadataOffset) >= state.registrationOffset {
 			return stateFenced, stateUnfenced
 		}
@@ -183,8 +179,7 @@ func (c *Core) leadsAny(id kafka.NodeID) bool {
 	return false
 }
 
-// lowestActiveOffset returns the offset up to which every active broker knows the
-// metadata.
+// lowestActiveOffset returns the lowest metadata offset that any active broker has reported.
 func (c *Core) lowestActiveOffset() kafka.Offset {
 	lowest := kafka.Offset(math.MaxInt64)
 	for b := range c.image.Brokers() {
@@ -195,8 +190,8 @@ func (c *Core) lowestActiveOffset() kafka.Offset {
 	return lowest
 }
 
-// expireSession fences the first broker whose session has run out. One at a
-// time, so that the next decision sees the effect of this one.
+// expireSession fences the first broker whose session has expired. It fences only one broker per call, so that the next
+// call sees the resulting leader changes.
 func (c *Core) expireSession(now time.Time) []metadata.Record {
 	for b := range c.image.Brokers() {
 		if c.hasSession(b, now) {
@@ -209,31 +204,30 @@ func (c *Core) expireSession(now time.Time) []metadata.Record {
 	return nil
 }
 
-// EndSession fences a broker whose process is known to be gone. STALE_BROKER_EPOCH refuses
-// who means an earlier registration. If the broker lives after all, its next heartbeat
-// unfences it.
+// EndSession fences a broker whose process is known to have exited. It returns STALE_BROKER_EPOCH if epoch belongs to
+// an earlier registration. If the broker is in fact alive, its next heartbeat unfences it.
 //
-// Differs from Kafka: there the partitions of a broker that has died have no leader until
-// broker.session.timeout.ms has passed, although its port has refused connections since.
+// Differs from Kafka: in Kafka, the partitions of a crashed broker have no leader until broker.session.timeout.ms has
+// passed, even though its port refuses connections.
 func (c *Core) EndSession(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
 	b, err := c.checkBrokerEpoch(id, epoch)
 	if err != nil {
 		return Result{Err: err}
 	}
-	return Result{Records: c.endSession(b, "its process is gone")}
+	return Result{Records: c.endSession(b, "its process has exited")}
 }
 
-func (c *Core) endSession(b *metadata.Broker, why string) []metadata.Record {
+func (c *Core) endSession(b *metadata.Broker, reason string) []metadata.Record {
 	state := c.brokerState(b)
 	state.lastContact, state.shutdownOffset = time.Time{}, -1
 	if b.Fenced {
 		return nil
 	}
-	c.log.Info("Fencing broker", "broker", b.ID, "epoch", b.Epoch, "reason", why)
+	c.log.Info("Fencing broker", "broker", b.ID, "epoch", b.Epoch, "reason", reason)
 	return c.fenceBroker(b)
 }
 
-// nextExpiry returns the earliest end of a session, if there is one.
+// nextExpiry returns the earliest time at which a session expires, if any broker has a session.
 func (c *Core) nextExpiry() (at time.Time, ok bool) {
 	for b := range c.image.Brokers() {
 		state := c.brokerState(b)

@@ -9,11 +9,11 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// internalTopic is one of the topics that the cluster keeps for itself.
+// internalTopic describes a topic that the cluster creates for its own use.
 type internalTopic struct {
 	name              string
 	replicationFactor int
-	// minISR is the min.insync.replicas with which the topic is created; nil if it has the cluster's default.
+	// minISR is the min.insync.replicas with which the topic is created, or nil if it uses the cluster default.
 	minISR *string
 }
 
@@ -30,40 +30,40 @@ func (c *Core) internalTopics() []internalTopic {
 	}
 }
 
-// internalReplicas returns how many replicas a new internal topic gets: as many as there are
-// brokers that take any, up to its replication factor.
+// internalReplicas returns the replication factor for a new internal topic. It is the number of usable brokers, up to
+// the configured factor.
 //
-// Differs from Kafka: it refuses to create the topic, and no group of a cluster with fewer
-// than offsets.topic.replication.factor brokers ever works.
+// Differs from Kafka: Kafka does not create the topic, so consumer groups never work in a cluster with fewer than
+// offsets.topic.replication.factor brokers.
 func (c *Core) internalReplicas(topic string, replicationFactor int) int {
-	brokers := len(c.takingReplicas())
+	brokers := len(c.usableBrokers())
 	if brokers == 0 || brokers >= replicationFactor {
 		return replicationFactor
 	}
-	say := c.log.Warn
+	logFn := c.log.Warn
 	if brokers == 1 && c.options.Config.Origin("process.roles") == "" && c.options.Config.Origin("offsets.topic.replication.factor") == "" {
-		say = c.log.Info // A node without a configuration is meant to be alone.
+		logFn = c.log.Info // A node without a configuration is intended to run alone.
 	}
-	say("An internal topic gets fewer replicas than its replication factor, since there are too few brokers", "topic", topic,
+	logFn("An internal topic gets fewer replicas than its replication factor, since there are too few brokers", "topic", topic,
 		"replicas", brokers, "replicationFactor", replicationFactor,
 		"hint", "start more brokers: the topic grows when the cluster has replicated data")
 	return brokers
 }
 
-// takingReplicas returns the brokers that take replicas, but for those that have only registered so
-// far: nobody knows whether they will ever come.
-func (c *Core) takingReplicas() []kafka.NodeID {
-	var taking []kafka.NodeID
+// usableBrokers returns the brokers that accept new replicas. It excludes fenced brokers that have no replicas, because
+// they may never join.
+func (c *Core) usableBrokers() []kafka.NodeID {
+	var usable []kafka.NodeID
 	hosts := c.hosts()
 	for b := range c.image.Brokers() {
 		if b.HasUncordonedDirectory() && (!b.Fenced || hosts[b.ID]) {
-			taking = append(taking, b.ID)
+			usable = append(usable, b.ID)
 		}
 	}
-	return taking
+	return usable
 }
 
-// hosts returns the brokers that have any replica.
+// hosts returns the set of brokers that have at least one replica.
 func (c *Core) hosts() map[kafka.NodeID]bool {
 	hosts := map[kafka.NodeID]bool{}
 	for topic := range c.image.Topics() {
@@ -77,8 +77,8 @@ func (c *Core) hosts() map[kafka.NodeID]bool {
 }
 
 // reliesOnSeveralBrokers reports whether the cluster is configured for more than one node, or has replicated data.
-// Otherwise a broker that joins may only be a trial. The first broker must be able to go on without it, which it could
-// not if the trial broker were the last in an ISR.
+// Otherwise, a broker that joins may only be an experiment. The first broker must then be able to continue without it,
+// which is impossible if the temporary broker is the last member of an ISR.
 func (c *Core) reliesOnSeveralBrokers() bool {
 	if len(c.voters) > 1 || c.options.Config.Broker.DefaultReplicationFactor > 1 {
 		return true
@@ -95,22 +95,22 @@ func (c *Core) isInternal(topic string) bool {
 	return kafka.IsInternalTopic(topic) || topic == kafka.SchemasTopic || topic == c.options.Config.Broker.AuditTopic
 }
 
-// startGrowingInternalTopics makes up for the growth that was put off while brokers may have been a trial.
+// startGrowingInternalTopics adds the replicas that were deferred while reliesOnSeveralBrokers was false.
 func (c *Core) startGrowingInternalTopics() []metadata.Record {
 	if c.internalTopicsMayGrow || len(c.brokers) < 2 || !c.reliesOnSeveralBrokers() {
 		return nil
 	}
 	records := c.growInternalTopics()
-	c.internalTopicsMayGrow = len(records) == 0 // Otherwise the next Tick checks that the records were written.
+	c.internalTopicsMayGrow = len(records) == 0 // If there are records, the next Tick checks that they were written.
 	return records
 }
 
 // growInternalTopics adds replicas on active brokers to the internal topics that were created with too few brokers. A
-// partition grows if it is on every broker that has any partition of its topic. Otherwise an operator has made it
-// smaller or is moving it.
+// partition grows if it is on every broker that has any partition of its topic. Otherwise an operator has shrunk it or
+// is moving it.
 //
-// Growing must not make the topic less available. A topic with one replica accepts writes whatever its
-// min.insync.replicas is, but with a second replica a minimum of two would make it depend on both. So the minimum that
+// Growing must not make the topic less available. A topic with one replica accepts writes regardless of its
+// min.insync.replicas, but with a second replica, a minimum of two would make it depend on both. So the minimum that
 // was in effect is first written into the topic's configuration. restoreMinISR undoes that.
 func (c *Core) growInternalTopics() []metadata.Record {
 	var records []metadata.Record
@@ -131,9 +131,9 @@ func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int) [
 	for _, partition := range topic.Partitions() {
 		hosts = union(hosts, partition.Replicas)
 	}
-	taking := c.takingReplicas()
-	hosts = filter(hosts, func(id kafka.NodeID) bool { return slices.Contains(taking, id) })
-	added := without(filter(taking, c.isActive), hosts...)
+	usable := c.usableBrokers()
+	hosts = filter(hosts, func(id kafka.NodeID) bool { return slices.Contains(usable, id) })
+	added := without(filter(usable, c.isActive), hosts...)
 	var records []metadata.Record
 	for id, partition := range topic.Partitions() {
 		missing := min(replicationFactor-len(partition.Replicas), len(added))
@@ -173,8 +173,8 @@ func (c *Core) addReplicas(
 	return p.record()
 }
 
-// restoreMinISR returns the records that follow changes of ISRs and undo the temporary min.insync.replicas of
-// growInternalTopics. The configured minimum returns when every partition can lose any one broker and still meet it.
+// restoreMinISR returns the records that undo the temporary min.insync.replicas of growInternalTopics after the given
+// ISR changes. It restores the configured minimum when every partition can lose any one broker and still meet it.
 func (c *Core) restoreMinISR(changes []metadata.Record) []metadata.Record {
 	var records []metadata.Record
 	for _, internal := range c.internalTopics() {

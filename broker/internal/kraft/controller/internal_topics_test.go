@@ -10,10 +10,10 @@ import (
 )
 
 // grownTransactionLog creates the transaction log on one broker, and lets more brokers join and catch up.
-func grownTransactionLog(t *testing.T, brokers int32, overrides ...string) *bench {
+func grownTransactionLog(t *testing.T, brokers int32, overrides ...string) *harness {
 	t.Helper()
 	overrides = append(overrides, "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2")
-	b := newBench(t, overrides...)
+	b := newHarness(t, overrides...)
 	b.start(1)
 	b.operations()["create-topics"](`{"Topics": [{"Topic": "__transaction_state", "NumPartitions": 2,
 		"ReplicationFactor": 3, "Configs": [{"Name": "min.insync.replicas", "Value": "2"}]}]}`)
@@ -23,16 +23,16 @@ func grownTransactionLog(t *testing.T, brokers int32, overrides ...string) *benc
 	return b
 }
 
-func (b *bench) transactionLog() *metadata.Topic { return b.image.Topic(kafka.TransactionStateTopic) }
+func (b *harness) transactionLog() *metadata.Topic { return b.image.Topic(kafka.TransactionStateTopic) }
 
-func (b *bench) join(id int32) {
+func (b *harness) join(id int32) {
 	b.register(id, 1, nil)
 	b.heartbeat(id, nil)
 	b.catchUp()
 }
 
 // catchUp brings the live replicas of the transaction log into the ISR. The log must accept writes at every step.
-func (b *bench) catchUp() {
+func (b *harness) catchUp() {
 	b.do(func() Result { r, _ := b.core.Tick(b.now); return r })
 	b.expectWritableTransactionLog()
 	topic := b.transactionLog()
@@ -51,7 +51,7 @@ func (b *bench) catchUp() {
 	}
 }
 
-func (b *bench) expectWritableTransactionLog() {
+func (b *harness) expectWritableTransactionLog() {
 	b.t.Helper()
 	for id, p := range b.transactionLog().Partitions() {
 		if minISR := b.core.effectiveMinISR(b.transactionLog()); p.Leader == kafka.NoNode || len(p.ISR) < minISR {
@@ -60,7 +60,7 @@ func (b *bench) expectWritableTransactionLog() {
 	}
 }
 
-func (b *bench) expectTransactionLog(replicas, minISR int) {
+func (b *harness) expectTransactionLog(replicas, minISR int) {
 	b.t.Helper()
 	p, got := b.transactionLog().Partition(0), b.core.effectiveMinISR(b.transactionLog())
 	if len(p.Replicas) != replicas || got != minISR {
@@ -68,7 +68,7 @@ func (b *bench) expectTransactionLog(replicas, minISR int) {
 	}
 }
 
-func TestTransactionLogOutlivesTrialBrokers(t *testing.T) {
+func TestTransactionLogSurvivesTemporaryBrokers(t *testing.T) {
 	for _, stopping := range orders {
 		b := grownTransactionLog(t, 3)
 		for _, id := range stopping {
@@ -87,7 +87,7 @@ func TestTransactionLogGrowsWithTheFirstReplicatedTopic(t *testing.T) {
 	b.expectTransactionLog(3, 2)
 }
 
-func TestTransactionLogOfARealClusterSurvivesAnyBroker(t *testing.T) {
+func TestGrownTransactionLogSurvivesLossOfAnyBroker(t *testing.T) {
 	for brokers, minISR := range map[int32]int{2: 1, 3: 2} {
 		for victim := range kafka.NodeID(brokers) {
 			b := grownTransactionLog(t, brokers, "default.replication.factor=3")
@@ -98,7 +98,7 @@ func TestTransactionLogOfARealClusterSurvivesAnyBroker(t *testing.T) {
 	}
 }
 
-func TestMinISRReturnsOnlyWithASpareReplica(t *testing.T) {
+func TestMinISRIsRestoredOnlyWithSpareReplica(t *testing.T) {
 	b := grownTransactionLog(t, 2, "default.replication.factor=3")
 	b.kill(2)
 	b.join(3)

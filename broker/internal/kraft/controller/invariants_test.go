@@ -13,9 +13,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// cluster drives a bench with what brokers and clients may do at random.
+// cluster drives a harness with random broker and client requests.
 type cluster struct {
-	*bench
+	*harness
 	rt          *rapid.T
 	incarnation byte
 }
@@ -30,7 +30,7 @@ func (c *cluster) topic() string {
 	return rapid.SampledFrom([]string{"a", "b", "c.d", "c_d"}).Draw(c.rt, "topic")
 }
 
-// step does one thing.
+// step performs one random action.
 func (c *cluster) step() {
 	switch rapid.IntRange(0, 15).Draw(c.rt, "step") {
 	case 0:
@@ -69,7 +69,7 @@ func (c *cluster) step() {
 	}
 }
 
-// start registers a new incarnation, after a clean shutdown or not.
+// start registers a new incarnation of a random broker, after a clean or an unclean shutdown.
 func (c *cluster) start() {
 	c.incarnation++
 	id := c.broker()
@@ -92,7 +92,7 @@ func (c *cluster) createTopic() {
 	c.do(func() Result { return c.core.CreateTopics(c.now, req) })
 }
 
-// partition picks one that exists.
+// partition picks a random existing partition.
 func (c *cluster) partition() (*metadata.Topic, int32, *metadata.Partition) {
 	topics := slices.Collect(c.core.Image().Topics())
 	if len(topics) == 0 {
@@ -173,15 +173,15 @@ func (c *cluster) setConfig() {
 	c.do(func() Result { return c.core.IncrementalAlterConfigs(c.now, req) })
 }
 
-// Whatever happens, a partition is led by a live member of its ISR or by
-// nobody, its sets fit together, and its epochs tell every change.
+// After any sequence of operations, each partition is led by a live member of its ISR or has no leader, its replica
+// sets are consistent, and every change bumps its epochs.
 func TestPartitionsKeepTheirInvariants(t *testing.T) {
 	for _, version := range []metadata.MetadataVersion{metadata.NewestMetadataVersion, metadata.MetadataVersion37IV2} {
 		t.Run(version.String(), func(t *testing.T) {
 			rapid.Check(t, func(rt *rapid.T) {
-				b := newBench(t, "min.insync.replicas=2", "leader.imbalance.check.interval.seconds=30")
+				b := newHarness(t, "min.insync.replicas=2", "leader.imbalance.check.interval.seconds=30")
 				b.do(func() Result { return b.core.Activate(b.now, metadata.BootstrapRecords(version)) })
-				c := &cluster{bench: b, rt: rt, incarnation: 1}
+				c := &cluster{harness: b, rt: rt, incarnation: 1}
 				for id := int32(1); id <= 4; id++ {
 					b.register(id, 1, nil)
 					b.heartbeat(id, nil)
@@ -210,8 +210,8 @@ func checkImage(t *rapid.T, c *Core, before, image *metadata.Image) {
 				continue
 			}
 			checkEpochs(t, old.Partition(id), p, name)
-			// The minimum was that of before the step; a reassignment of
-			// partition 0 can lower it for all.
+			// Use the minimum from before the step, because a reassignment of partition 0 can lower it for all
+			// partitions.
 			if !p.Equal(old.Partition(id)) && len(p.ISR) >= c.effectiveMinISR(old) && len(p.ELR) > 0 {
 				t.Fatalf("%s: eligible leader replicas beside an ISR that is large enough", name)
 			}
@@ -227,17 +227,17 @@ func checkSets(t *rapid.T, image *metadata.Image, p *metadata.Partition, name st
 		t.Fatalf("%s: the ISR is empty without eligible leader replicas", name)
 	}
 	if len(p.Directories) != len(p.Replicas) || !containsAll(p.Replicas, p.ISR) || !containsAll(p.Replicas, p.ELR) {
-		t.Fatalf("%s: not all are replicas", name)
+		t.Fatalf("%s: the directories, the ISR or the ELR do not match the replicas", name)
 	}
 	if !containsAll(p.Replicas, p.AddingReplicas) || !containsAll(p.Replicas, p.RemovingReplicas) {
-		t.Fatalf("%s: the reassignment has strangers", name)
+		t.Fatalf("%s: an adding or removing replica is not in the replica list", name)
 	}
 	both := slices.Sorted(slices.Values(slices.Concat(p.ISR, p.ELR)))
 	if len(slices.Compact(both)) != len(p.ISR)+len(p.ELR) {
 		t.Fatalf("%s: ISR and ELR overlap", name)
 	}
 	if len(slices.Compact(slices.Sorted(slices.Values(p.Replicas)))) != len(p.Replicas) {
-		t.Fatalf("%s: a replica twice", name)
+		t.Fatalf("%s: duplicate replica", name)
 	}
 }
 
@@ -251,9 +251,9 @@ func checkEpochs(t *rapid.T, old, p *metadata.Partition, name string) {
 	}
 }
 
-// checkFailover checks that a Core that is loaded from the Image knows what the
-// one that replayed the records knows.
-func checkFailover(t *rapid.T, b *bench) {
+// checkFailover checks that a Core loaded from the Image has the same derived state as the Core that replayed the
+// records.
+func checkFailover(t *rapid.T, b *harness) {
 	next := New(b.core.options)
 	next.Load(b.image)
 	if fmt.Sprint(next.collisions) != fmt.Sprint(b.core.collisions) {
@@ -261,11 +261,11 @@ func checkFailover(t *rapid.T, b *bench) {
 	}
 }
 
-// Replicas are on different brokers, in as many racks as there are, led by live
-// brokers, and every broker leads its share.
+// The replicas of each partition are on distinct brokers and span as many racks as possible. Leaders are unfenced and
+// evenly distributed.
 func TestPlacementSpreadsReplicas(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		b := newBench(t)
+		b := newHarness(t)
 		b.activate()
 		n := rapid.Int32Range(1, 9).Draw(rt, "brokers")
 		racks := rapid.Int32Range(1, 4).Draw(rt, "racks")
@@ -314,8 +314,8 @@ func TestPlacementSpreadsReplicas(t *testing.T) {
 	})
 }
 
-func BenchmarkCreateTopicsOneAfterTheOther(b *testing.B) {
-	bench := newBench(b)
+func BenchmarkCreateTopicsSequentially(b *testing.B) {
+	bench := newHarness(b)
 	bench.start(1)
 	bench.core.options.NewUUID = kafka.NewUUID
 	n := 0

@@ -7,24 +7,22 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// election says which leader a partition change looks for.
+// election is the policy by which a partition change chooses the leader.
 type election int8
 
 const (
 	// electOnline keeps the leader while it may lead, and otherwise takes the first replica that is in sync. If there
 	// is none, it takes the most complete replica as soon as that loses no acknowledged record (see recovery).
 	electOnline election = iota
-	// electPreferred is like electOnline, but tries the first replica before the
-	// leader of now.
+	// electPreferred is like electOnline, but tries the first replica before the current leader.
 	electPreferred
 	// electUnclean is like electOnline, but takes the most complete live replica without waiting for the others.
 	electUnclean
 )
 
-// partitionChange works out the one record that moves a partition to a wanted
-// state: it completes a reassignment whose new replicas are in sync, maintains
-// the eligible leader replicas (KIP-966), and elects a leader where the one of
-// now may not lead.
+// partitionChange computes the single record that moves a partition to a target state. It completes a reassignment
+// whose new replicas are in sync, maintains the eligible leader replicas (KIP-966), and elects a leader if the current
+// one may not lead.
 type partitionChange struct {
 	core      *Core
 	partition *metadata.Partition
@@ -37,19 +35,18 @@ type partitionChange struct {
 	live       func(kafka.NodeID) bool
 	minISR     int
 	elrEnabled bool
-	// uncleanShutdown names a broker whose replicas may have lost data;
-	// kafka.NoNode for none.
+	// uncleanShutdown is a broker whose replicas may have lost data, or kafka.NoNode.
 	uncleanShutdown kafka.NodeID
 
-	// The wanted state; newPartitionChange sets all to the state of now.
+	// The fields below hold the target state. newPartitionChange initializes them to the current state.
 	isr, replicas, removing, adding []kafka.NodeID
 	elr, lastKnownELR, formerISR    []kafka.NodeID
 	recovery                        metadata.LeaderRecoveryState
 	directories                     map[kafka.NodeID]kafka.UUID
 }
 
-// newPartitionChange starts from the state of now, so that record gives nil
-// unless a leader has to be elected.
+// newPartitionChange returns a change whose target is the partition's current state. Its record method returns nil
+// unless the caller changes the target or a leader must be elected.
 func (c *Core) newPartitionChange(topic *metadata.Topic, id int32, partition *metadata.Partition) *partitionChange {
 	p := &partitionChange{
 		core:            c,
@@ -102,17 +99,17 @@ func (p *partitionChange) record() *metadata.PartitionChangeRecord {
 	p.updateELR()
 	p.elect(r)
 	if r.Leader == metadata.LeaderUnchanged && !containsAll(p.replicas, p.partition.Replicas) {
-		// A replica that leaves must not go on acting under this leader epoch.
+		// Bump the leader epoch, so that a removed replica cannot keep acting under it.
 		r.Leader = p.partition.Leader
 	}
 	p.setELR(r)
-	// Without eligible leader replicas the last member never leaves the ISR.
+	// Without eligible leader replicas, the last member never leaves the ISR.
 	if r.ISR == nil && (len(p.isr) > 0 || p.elrEnabled) && !slices.Equal(p.isr, p.partition.ISR) {
 		r.ISR = notNil(p.isr)
 	}
 	if p.version.BumpsLeaderEpochOnISRShrink() && r.Leader == metadata.LeaderUnchanged &&
 		r.ISR != nil && !containsAll(r.ISR, p.partition.ISR) {
-		// Brokers of before 3.6 rely on it (KAFKA-15021).
+		// Brokers before version 3.6 rely on this leader epoch bump (KAFKA-15021).
 		r.Leader = p.partition.Leader
 	}
 	p.setAssignment(r)
@@ -150,7 +147,7 @@ func (p *partitionChange) updateELR() {
 	}
 }
 
-// outsideISR returns the nodes of list that are replicas and are not in the wanted ISR.
+// outsideISR returns the nodes of list that are replicas and are not in the target ISR.
 func (p *partitionChange) outsideISR(list []kafka.NodeID) []kafka.NodeID {
 	return filter(without(list, p.isr...), func(id kafka.NodeID) bool { return slices.Contains(p.replicas, id) })
 }
@@ -169,10 +166,11 @@ func (p *partitionChange) elect(r *metadata.PartitionChangeRecord) {
 	r.Leader = leader
 	switch {
 	case leader == kafka.NoNode:
-		// Apache Kafka's controllers look for the last leader here, should they take this metadata over.
+		// Apache Kafka's controllers expect the last leader at the start of this list if they take over this metadata.
 		p.lastKnownELR = union([]kafka.NodeID{p.partition.Leader}, p.lastKnownELR)
 	case unclean:
-		// The new leader may lack committed records. The other replicas must follow it, so none of them is eligible.
+		// The new leader may be missing committed records. The other replicas must follow it, so none of them is
+		// eligible.
 		p.isr = []kafka.NodeID{leader}
 		r.ISR = p.isr
 		p.clearELR()
@@ -182,8 +180,8 @@ func (p *partitionChange) elect(r *metadata.PartitionChangeRecord) {
 	case slices.Contains(p.elr, leader):
 		p.isr = []kafka.NodeID{leader}
 		if len(p.isr) >= p.minISR {
-			// Differs from Kafka: where the minimum has become smaller meanwhile,
-			// the new leader may commit alone, and the others are not eligible.
+			// Differs from Kafka: if min.insync.replicas was lowered meanwhile, the new leader may commit alone, so the
+			// other replicas are no longer eligible.
 			p.clearELR()
 		}
 	}
@@ -207,7 +205,7 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 		leader, _ = recovery.safeLeader()
 	}
 	if leader != kafka.NoNode && len(p.replicas) > 1 {
-		p.core.log.Info("Electing the most complete replica", "partition", describe(p.topic, p.id), "leader", leader,
+		p.core.log.Info("Electing the most complete replica", "partition", partitionName(p.topic, p.id), "leader", leader,
 			"logs", recovery.String(), "unclean", p.election == electUnclean)
 	}
 	return leader, leader != kafka.NoNode
@@ -266,9 +264,9 @@ func (p *partitionChange) setAssignment(r *metadata.PartitionChangeRecord) {
 	}
 }
 
-// completeReassignment takes the removed replicas out once all added ones are
-// in sync. When the reassignment makes the partition smaller, all that stay
-// must be in sync, or completing it would shrink the ISR for nothing.
+// completeReassignment drops the removed replicas once all added replicas are in sync. If the reassignment reduces the
+// replication factor, all remaining replicas must be in sync, because completing it would otherwise shrink the ISR
+// needlessly.
 func (p *partitionChange) completeReassignment() {
 	if len(p.removing) == 0 && len(p.adding) == 0 {
 		return
@@ -311,7 +309,7 @@ func containsAll(list, nodes []kafka.NodeID) bool {
 	return !slices.ContainsFunc(nodes, func(n kafka.NodeID) bool { return !slices.Contains(list, n) })
 }
 
-// notNil makes "none" of what would mean "no change" in a record.
+// notNil converts nil, which means "unchanged" in a record, to an empty list.
 func notNil(list []kafka.NodeID) []kafka.NodeID {
 	if list == nil {
 		return []kafka.NodeID{}

@@ -11,10 +11,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// placer spreads the replicas of new partitions over racks, and within each
-// rack over its brokers, both round robin from a random start. A partition's
-// replicas are in as many racks as there are; fenced brokers are used only once
-// a rack has no other left, and never for the first replica, which will lead.
+// placer spreads the replicas of new partitions over racks, and over the brokers within each rack, both round robin
+// from a random start. Each partition spans as many racks as possible. Fenced brokers are used only when a rack has no
+// other broker left, and never for the first replica, which becomes the leader.
 type placer struct {
 	random   *rand.Rand
 	racks    []*rack
@@ -22,7 +21,7 @@ type placer struct {
 	unfenced int
 	// round counts the partitions placed since the last shuffle.
 	round int
-	// offset is the rack the next partition starts in.
+	// offset is the index of the rack in which the next partition starts.
 	offset int
 }
 
@@ -31,8 +30,7 @@ type rack struct {
 	unfenced, fenced brokerRing
 }
 
-// brokerRing hands out each of its brokers once per round, starting one further
-// in each round.
+// brokerRing returns each of its brokers once per round. Each round starts one broker later than the previous round.
 type brokerRing struct {
 	brokers              []kafka.NodeID
 	index, offset, round int
@@ -68,8 +66,7 @@ func (r *rack) next(round int) (kafka.NodeID, bool) {
 	return r.fenced.next(round)
 }
 
-// newPlacer considers every broker that is not in controlled shutdown and has a
-// log directory that takes new replicas.
+// newPlacer returns a placer for the brokers that are not in controlled shutdown and have an uncordoned log directory.
 func newPlacer(random *rand.Rand, image *metadata.Image) *placer {
 	p := &placer{random: random}
 	for b := range image.Brokers() {
@@ -120,8 +117,7 @@ func compareRacks(a, b *string) int {
 	}
 }
 
-// place returns the replicas of that many new partitions, or
-// INVALID_REPLICATION_FACTOR.
+// place returns the replica lists for the given number of new partitions, or INVALID_REPLICATION_FACTOR.
 func (p *placer) place(partitions, replicationFactor int) ([][]kafka.NodeID, error) {
 	switch {
 	case replicationFactor <= 0:
@@ -142,12 +138,12 @@ func (p *placer) place(partitions, replicationFactor int) ([][]kafka.NodeID, err
 	return assignments, nil
 }
 
-// placeOne places one partition. The replication factor is at most the number
-// of brokers, at least one of which is not fenced.
+// placeOne places one partition. The replication factor must not exceed the number of brokers, and at least one broker
+// must be unfenced.
 func (p *placer) placeOne(replicationFactor int) []kafka.NodeID {
 	if p.round == p.unfenced && p.unfenced > 1 {
-		// Every broker has led as often as it can without repeating; a shuffle
-		// keeps the next ones from being the same assignments again.
+		// Every unfenced broker has had its turn as the leader. Shuffle, so that the next partitions do not repeat the
+		// same assignments.
 		p.shuffle()
 		p.round = 0
 	}
@@ -165,7 +161,7 @@ func (p *placer) placeOne(replicationFactor int) []kafka.NodeID {
 	}
 	for at := p.offset; len(replicas) < replicationFactor; at = (at + 1) % len(p.racks) {
 		if at == leaderRack {
-			// The leader's rack has had its turn in the first pass.
+			// Skip the leader's rack in the first pass, because it already has a replica.
 			leaderRack = -1
 			continue
 		}

@@ -11,18 +11,18 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// producerIDBlockSize is how many producer ids a broker gets at a time.
+// producerIDBlockSize is the number of producer IDs that a broker gets per request.
 const producerIDBlockSize = 1000
 
-// AllocateProducerIDs returns a broker a block of producer ids that no other
-// broker ever gets (KIP-730). STALE_BROKER_EPOCH refuses it.
+// AllocateProducerIDs assigns a block of unused producer IDs to a broker (KIP-730). It returns STALE_BROKER_EPOCH if
+// the broker has been replaced.
 func (c *Core) AllocateProducerIDs(_ time.Time, req *kmsg.AllocateProducerIDsRequest) Result {
 	if _, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch)); err != nil {
 		return Result{Err: err}
 	}
 	first := c.image.NextProducerID()
 	if first > math.MaxInt64-producerIDBlockSize {
-		return refuse(kerr.UnknownServerError, "Exhausted all producerIds as the next block's end producerId has exceeded the int64 type limit")
+		return reject(kerr.UnknownServerError, "Exhausted all producerIds as the next block's end producerId has exceeded the int64 type limit")
 	}
 	resp := kmsg.NewPtrAllocateProducerIDsResponse()
 	resp.Version = req.Version

@@ -15,12 +15,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// quotaKind is what the value of a quota may be.
+// quotaKind describes the valid values of a quota.
 type quotaKind struct {
-	// name is Kafka's name of the kind with its article, and greatest the
-	// greatest value; an empty name allows any, also fractions.
+	// name is Kafka's name of the type, with its article, for error messages. maxValue is the largest valid value. An
+	// empty name allows any positive value, including fractions.
 	name     string
-	greatest float64
+	maxValue float64
 }
 
 var (
@@ -28,8 +28,7 @@ var (
 	quotaLong   = quotaKind{"a LONG", math.MaxInt64}
 	quotaInt    = quotaKind{"an INT", math.MaxInt32}
 
-	// clientQuotaKeys are the quotas of users and clients, ipQuotaKeys those of
-	// addresses.
+	// clientQuotaKeys lists the quotas of users and client IDs, and ipQuotaKeys the quotas of IP addresses.
 	clientQuotaKeys = map[string]quotaKind{
 		"producer_byte_rate":       quotaLong,
 		"consumer_byte_rate":       quotaLong,
@@ -54,9 +53,9 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 		altered, err := c.alterClientQuota(&entry)
 		switch name := describeEntity(entry.Entity); {
 		case count[name] == 0:
-			continue // A duplicate that has its answer.
+			continue // This duplicate already has an entry in the response.
 		case count[name] > 1:
-			// Differs from Kafka: there the first of them is stored, though the answer is this one.
+			// Differs from Kafka: Kafka returns the same error, but stores the first of the duplicate entries.
 			count[name], altered, err = 0, nil, kafka.Errorf(kerr.InvalidRequest, "Ignoring duplicate entity %s", name)
 		}
 		records = append(records, altered...)
@@ -76,23 +75,24 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 	return result
 }
 
-// Metered runs an operation that creates or deletes the partitions of a topic only if admit, which
-// is told their number, says so (KIP-599).
+// Metered runs an operation under the controller mutation quota (KIP-599). Before the operation creates or deletes the
+// partitions of a topic, it calls admit with their number, and skips the topic if admit returns false.
 func (c *Core) Metered(admit func(partitions int) bool, op func() Result) Result {
 	c.admit = admit
 	defer func() { c.admit = nil }()
 	return op()
 }
 
-// mutate is the last check of such a change. Internal topics are everybody's, and free.
-func (c *Core) mutate(topic string, partitions int) error {
+// checkMutationQuota charges partitions to the caller's quota, so it must be the last check of a change. Internal
+// topics are shared by all clients and are exempt.
+func (c *Core) checkMutationQuota(topic string, partitions int) error {
 	if c.admit == nil || kafka.IsInternalTopic(topic) || c.admit(partitions) {
 		return nil
 	}
 	return kerr.ThrottlingQuotaExceeded
 }
 
-// lastOfEachType reads an entity as the map that it is in Kafka.
+// lastOfEachType keeps the last component of each entity type, because Kafka reads an entity as a map.
 func lastOfEachType(parts []kmsg.AlterClientQuotasRequestEntryEntity) (entity []kmsg.AlterClientQuotasRequestEntryEntity) {
 	places := map[string]int{}
 	for _, part := range parts {
@@ -172,7 +172,7 @@ func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) ([]metadata.Q
 	return entity, nil
 }
 
-// quotaKeys returns the quotas that the kind of entity may have.
+// quotaKeys returns the quotas that are valid for the entity.
 func quotaKeys(entity []metadata.QuotaEntity) (map[string]quotaKind, error) {
 	at := slices.IndexFunc(entity, func(e metadata.QuotaEntity) bool { return e.Type == metadata.QuotaIP })
 	switch {
@@ -183,7 +183,7 @@ func quotaKeys(entity []metadata.QuotaEntity) (map[string]quotaKind, error) {
 			"Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId") //nolint:misspell // Kafka's message.
 	}
 	if ip := entity[at].Name; ip != nil {
-		// Differs from Kafka: host names are not looked up.
+		// Differs from Kafka: host names are not resolved.
 		if _, err := netip.ParseAddr(*ip); err != nil {
 			return nil, kafka.Errorf(kerr.InvalidRequest, "%s is not a valid IP or resolvable host.", *ip)
 		}
@@ -200,7 +200,7 @@ func checkQuota(keys map[string]quotaKind, key string, value float64) error {
 		return kafka.Errorf(kerr.InvalidRequest, "Quota %s must be greater than 0", key)
 	case kind.name == "":
 		return nil
-	case value > kind.greatest:
+	case value > kind.maxValue:
 		return kafka.Errorf(kerr.InvalidRequest, "Proposed value for %s is too large for %s.", key, kind.name)
 	case math.Mod(value, 1) > 1e-6:
 		return kafka.Errorf(kerr.InvalidRequest, "%s cannot be a fractional value.", key)

@@ -12,14 +12,13 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// AlterPartitionReassignments starts, changes and cancels the move of
-// partitions to other brokers (KIP-455): the new replicas are added first, and
-// the old ones removed once the new ones are in sync. Each partition has its
-// own error in the response.
+// AlterPartitionReassignments starts, changes and cancels reassignments of partitions to other brokers (KIP-455). The
+// new replicas are added first, and the old ones are removed once the new ones are in sync. Each partition has its own
+// error in the response.
 func (c *Core) AlterPartitionReassignments(_ time.Time, req *kmsg.AlterPartitionAssignmentsRequest) Result {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.Version = req.Version
-	if len(req.Topics) == 0 { // As in Apache Kafka: what was asked is not repeated where nothing is to be done.
+	if len(req.Topics) == 0 { // As in Apache Kafka, an empty request does not echo AllowReplicationFactorChange.
 		resp.ErrorMessage = kmsg.StringPtr("")
 		return Result{Response: resp}
 	}
@@ -69,12 +68,12 @@ func (c *Core) reassign(name string, req *kmsg.AlterPartitionAssignmentsRequestT
 	return nil, nil
 }
 
-// changeReassignment aims at the target. Replicas that are to go stay at the
-// end of the list until the new ones are in sync. Those that an earlier reassignment was about
-// to add, and that the target does not have, go at once unless nobody else is in sync.
+// changeReassignment sets the target replicas of a partition. Replicas to be removed stay at the end of the list until
+// the new ones are in sync. Replicas that an earlier reassignment was adding and that are not in the target are removed
+// immediately, unless they are the only ones in sync.
 //
-// Differs from Kafka: what was being added or removed before stays so where the new target adds or
-// removes nothing. Then a reassignment never ends, or takes away replicas that the target has.
+// Differs from Kafka: Kafka keeps the earlier adding or removing replicas if the new target adds or removes none. The
+// reassignment then never ends, or removes replicas that are in the target.
 func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, allowChange bool) error {
 	if err := c.checkAssignment(target, 0); err != nil {
 		return err
@@ -98,8 +97,8 @@ func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, all
 	return nil
 }
 
-// cancelReassignment goes back to the replicas of before. If only added ones
-// are in sync, that takes an unclean election.
+// cancelReassignment restores the original replicas. If only added replicas are in sync, that requires an unclean
+// election.
 func (c *Core) cancelReassignment(topic *metadata.Topic, p *partitionChange) error {
 	if !p.partition.Reassigning() {
 		return kerr.NoReassignmentInProgress
@@ -116,15 +115,15 @@ func (c *Core) cancelReassignment(topic *metadata.Topic, p *partitionChange) err
 			return kafka.Errorf(kerr.InvalidReplicaAssignment,
 				"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.", topic.Name, p.id)
 		}
-		if !p.elrEnabled { // Otherwise the ISR stays empty, and the most complete replica is elected.
+		if !p.elrEnabled { // With ELR, the ISR stays empty and the most complete replica is elected.
 			p.isr = p.replicas[:1]
 		}
 	}
 	return nil
 }
 
-// ListPartitionReassignments lists the reassignments under way, of all topics
-// or of those asked for. It only reads.
+// ListPartitionReassignments lists the reassignments in progress, for all topics or for the requested ones. It produces
+// no records.
 func (c *Core) ListPartitionReassignments(_ time.Time, req *kmsg.ListPartitionReassignmentsRequest) Result {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	resp.Version = req.Version
@@ -149,7 +148,7 @@ func notNilPartitions(ids []int32) []int32 {
 	return ids
 }
 
-// addReassignments adds those of one topic; nil asks for all partitions.
+// addReassignments adds the reassignments of one topic to resp. A nil ids selects all partitions.
 func addReassignments(resp *kmsg.ListPartitionReassignmentsResponse, topic *metadata.Topic, ids []int32) {
 	rt := kmsg.NewListPartitionReassignmentsResponseTopic()
 	rt.Topic = topic.Name

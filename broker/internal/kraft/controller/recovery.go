@@ -10,22 +10,22 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// recovery chooses a leader for a partition that has no live replica in its ISR or ELR. It compares the logs that
-// the live replicas have reported (the unclean recovery of KIP-966).
+// recovery chooses a leader for a partition that has no live replica in its ISR or ELR. It compares the logs that the
+// live replicas have reported (the unclean recovery of KIP-966).
 //
-// The metadata says which replicas may hold acknowledged records:
+// The metadata shows which replicas may hold acknowledged records:
 //
 //   - The ELR has every committed record.
 //   - The last known ELR had every committed record, but has crashed since and may have lost the end of its log.
-//   - The former ISR acknowledged records that no leader has synced since. It may lack later records.
+//   - The former ISR acknowledged records that no leader has synced since. It may be missing later records.
 //
 // This file calls the first two groups members. A replica is dropped from all three groups only after a leader has
 // synced the records that it acknowledged. That leader then holds them, and is tracked in the same way when it leaves
 // the ISR. So if the controller waits for all three groups and elects the most complete log, it keeps every
 // acknowledged record that survives on a disk. It need not wait if a member reports that it has lost nothing.
 //
-// Differs from Kafka: Kafka elects the last known leader without looking at any log, and an unclean election takes
-// the first live replica. The other replicas are then truncated to that log, even if they have more records.
+// Differs from Kafka: Kafka elects the last known leader without looking at any log, and an unclean election takes the
+// first live replica. The other replicas are then truncated to that log, even if they have more records.
 type recovery struct {
 	replicas, members, formerISR []kafka.NodeID
 	// live reports whether a broker is active, and acceptable whether its replica may also lead.
@@ -35,7 +35,7 @@ type recovery struct {
 	partitionEpoch   kafka.PartitionEpoch
 }
 
-// Reasons for which a recovery waits for a broker. They are written to the log.
+// These are the reasons for which a recovery waits for a broker. They appear in log messages.
 const (
 	waitForReport = "the broker has not reported its log yet"
 	waitForBroker = "the broker is down or fenced, and may have acknowledged records that the other replicas lack"
@@ -43,7 +43,7 @@ const (
 	waitForDisk   = "the broker has lost its log, and no other replica is known to have had all acknowledged records"
 )
 
-// wait names a broker that a recovery waits for, and one of the reasons above.
+// wait holds a broker that a recovery is waiting for, and the reason.
 type wait struct {
 	broker kafka.NodeID
 	reason string
@@ -74,18 +74,18 @@ func (r *recovery) isOpen(id kafka.NodeID) bool {
 	return report != nil && report.IsOpen()
 }
 
-// cannotReport reports whether the replica may lead although nothing will be known about its log.
+// cannotReport reports whether the replica may lead but will never send a report about its log.
 func (r *recovery) cannotReport(id kafka.NodeID) bool {
-	return r.acceptable(id) && (len(r.replicas) == 1 || r.core.lacksLogReports(id))
+	return r.acceptable(id) && (len(r.replicas) == 1 || r.core.omitsLogReports(id))
 }
 
-// isPending reports whether a report of the replica is about to arrive.
+// isPending reports whether the replica is expected to send a report and has not done so yet.
 func (r *recovery) isPending(id kafka.NodeID) bool {
 	return r.acceptable(id) && !r.cannotReport(id) && r.report(id) == nil
 }
 
-// safeLeader returns a leader whose election loses no acknowledged record that another replica may have. Otherwise
-// it returns kafka.NoNode and what it waits for.
+// safeLeader returns a leader whose election loses no acknowledged record that another replica may have. If there is
+// none yet, it returns kafka.NoNode and the brokers that it is waiting for.
 func (r *recovery) safeLeader() (kafka.NodeID, []wait) {
 	complete := slices.ContainsFunc(r.members, func(id kafka.NodeID) bool {
 		return r.isOpen(id) && r.report(id).State == logreport.Lossless
@@ -137,10 +137,10 @@ func (r *recovery) uncleanLeader() kafka.NodeID {
 
 // mostComplete returns the candidate with the most complete log, or kafka.NoNode if none has a log.
 //
-// The highest epoch alone is not enough. A leader also commits records of earlier epochs, so a replica that has led
-// in between may end in a higher epoch and still lack them (figure 8 of the Raft paper). A member of the ELR or the
+// The highest epoch alone is not enough. A leader also commits records of earlier epochs, so a replica that has led in
+// between may end in a higher epoch and still be missing them (figure 8 of the Raft paper). A member of the ELR or the
 // last known ELR never keeps records that conflict with committed ones. So the best member is the baseline, and another
-// replica is only preferred if its log contains that member's log.
+// replica is preferred only if its log contains that member's log.
 func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
 	isCandidate := func(id kafka.NodeID) bool { return slices.Contains(candidates, id) }
 	members := filter(r.members, isCandidate)
@@ -175,7 +175,7 @@ func (r *recovery) longest(candidates []kafka.NodeID) kafka.NodeID {
 	return best
 }
 
-// String lists the logs, for the log line of an election.
+// String lists the reported logs for the log message about an election.
 func (r *recovery) String() string {
 	var logs []string
 	for _, id := range filter(r.replicas, r.isOpen) {
@@ -185,17 +185,17 @@ func (r *recovery) String() string {
 	return fmt.Sprint(logs)
 }
 
-// lacksLogReports reports whether the broker's heartbeats show that it cannot describe its logs.
-func (c *Core) lacksLogReports(id kafka.NodeID) bool {
+// omitsLogReports reports whether the broker's heartbeats show that it does not support log reports.
+func (c *Core) omitsLogReports(id kafka.NodeID) bool {
 	state := c.brokers[id]
-	return state != nil && state.lacksLogReports
+	return state != nil && state.noLogReports
 }
 
 // storedReport is a report of a broker's last heartbeat.
 type storedReport struct {
 	logreport.Report
-	// settled says that the report has led to no change. It is not evaluated again when the broker repeats it, because
-	// every other event that can end a recovery looks at the partition itself.
+	// settled indicates that the report has caused no change. It is not evaluated again when the broker repeats it,
+	// because every other event that can end a recovery re-evaluates the partition itself.
 	settled bool
 }
 
@@ -204,7 +204,7 @@ type storedReport struct {
 func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logreport.Report) []metadata.Record {
 	state := c.brokers[id]
 	previous := state.reports
-	state.reports, state.lacksLogReports = make(map[logreport.Key]*storedReport, len(reports)), false
+	state.reports, state.noLogReports = make(map[logreport.Key]*storedReport, len(reports)), false
 	var records []metadata.Record
 	for _, report := range reports {
 		topic, partition := c.reportedPartition(&report)
@@ -235,11 +235,11 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logrepo
 	return records
 }
 
-// applyMissingLogReports is applyLogReports for a broker that cannot report its logs, such as one of Apache Kafka.
-// Recoveries stop waiting for its reports. It will never report a sync either, so for the partitions that it leads a
-// heartbeat is enough to clear the former ISR.
+// applyMissingLogReports is the counterpart of applyLogReports for a broker that cannot report its logs, such as an
+// Apache Kafka broker. Recoveries stop waiting for its reports. It will never report a sync either, so for the
+// partitions that it leads, a heartbeat is enough to clear the former ISR.
 func (c *Core) applyMissingLogReports(id kafka.NodeID) []metadata.Record {
-	c.brokers[id].reports, c.brokers[id].lacksLogReports = nil, true
+	c.brokers[id].reports, c.brokers[id].noLogReports = nil, true
 	if !c.isActive(id) {
 		return nil
 	}
@@ -293,7 +293,8 @@ func (c *Core) logWaitingRecoveries(now time.Time) {
 	}
 }
 
-// waitingRecoveries returns the names of the reported partitions that have no leader, by what they wait for.
+// waitingRecoveries returns the names of the reported partitions that have no leader, grouped by the broker and the
+// reason that they are waiting for.
 func (c *Core) waitingRecoveries() map[wait][]string {
 	waiting, seen := map[wait][]string{}, map[logreport.Key]bool{}
 	for _, state := range c.brokers {
@@ -305,7 +306,7 @@ func (c *Core) waitingRecoveries() map[wait][]string {
 			seen[key] = true
 			_, waits := c.newPartitionChange(topic, key.Partition, partition).newRecovery().safeLeader()
 			for _, w := range waits {
-				waiting[w] = append(waiting[w], describe(topic.Name, key.Partition))
+				waiting[w] = append(waiting[w], partitionName(topic.Name, key.Partition))
 			}
 		}
 	}

@@ -18,15 +18,15 @@ import (
 
 // outage drives the partition t-0 on brokers 1, 2 and 3, which all report their logs.
 type outage struct {
-	*bench
+	*harness
 	partition   func() *metadata.Partition
-	logs        map[int32]logreport.Report // Of the brokers that are running.
+	logs        map[int32]logreport.Report // The log reports of the running brokers.
 	incarnation byte
 }
 
 func newOutage(t *testing.T, minISR int) *outage {
 	b, partition := withPartition(t, "[1, 2, 3]", fmt.Sprintf(`{"Name": "min.insync.replicas", "Value": "%d"}`, minISR))
-	o := &outage{bench: b, partition: partition, logs: map[int32]logreport.Report{1: {}, 2: {}, 3: {}}, incarnation: 1}
+	o := &outage{harness: b, partition: partition, logs: map[int32]logreport.Report{1: {}, 2: {}, 3: {}}, incarnation: 1}
 	o.settle()
 	return o
 }
@@ -63,7 +63,7 @@ func (o *outage) settle() {
 	}
 }
 
-// crash ends the brokers at the same moment. The controller notices it in the given order.
+// crash stops the brokers simultaneously. The controller fences them in the given order.
 func (o *outage) crash(ids ...int32) {
 	for _, id := range ids {
 		delete(o.logs, id)
@@ -124,7 +124,7 @@ func TestLosslessReplicasDoNotWaitForAMissingOne(t *testing.T) {
 	})
 }
 
-func TestLosslessReplicaThatLeftTheISREarlyProvesNothing(t *testing.T) {
+func TestLosslessReplicaOutsideELRDoesNotEndRecovery(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1, 2, 3)
 	o.restart(1, logOf(logreport.Lossless, 100, 0, 0))
@@ -152,7 +152,7 @@ func TestRecoveryWaitsForAnOfflineLog(t *testing.T) {
 	o.expectLeader(3)
 }
 
-func TestStaleReplicasDoNotReplaceALostLogUnasked(t *testing.T) {
+func TestStaleReplicaNeedsUncleanElectionAfterLogLoss(t *testing.T) {
 	o := newOutage(t, 1)
 	o.crash(2, 3)
 	o.crash(1)
@@ -192,7 +192,7 @@ func TestHigherEpochDoesNotReplaceCommittedRecords(t *testing.T) {
 	o.expectLeader(3)
 }
 
-func TestRecoveryLogsWhatItWaitsFor(t *testing.T) {
+func TestRecoveryLogsAwaitedBroker(t *testing.T) {
 	o := newOutage(t, 2)
 	var lines bytes.Buffer
 	o.core.log = slog.New(slog.NewTextHandler(&lines, nil))
@@ -208,7 +208,7 @@ func TestRecoveryLogsWhatItWaitsFor(t *testing.T) {
 	}
 }
 
-func TestConfigChangesKeepWhatIsKnownWithoutALeader(t *testing.T) {
+func TestConfigChangesKeepELROfLeaderlessPartition(t *testing.T) {
 	set := func(resource, value string) string {
 		return fmt.Sprintf(`{"Resources": [{%s, "Configs": [{"Name": "min.insync.replicas", "Value": %q}]}]}`,
 			resource, value)
@@ -233,7 +233,7 @@ func TestConfigChangesKeepWhatIsKnownWithoutALeader(t *testing.T) {
 				t.Fatalf("%s became %s", show(before), show(o.partition()))
 			}
 			o.restart(1, readable(100))
-			o.logs[3] = readable(1000) // It was only cut off.
+			o.logs[3] = readable(1000) // Broker 3 was only partitioned from the network, and did not restart.
 			o.settle()
 			o.expectLeader(3)
 		})
@@ -258,7 +258,7 @@ func (o *outage) restartAsKafka(id int32) {
 	o.settle()
 }
 
-func TestKnownLogIsPreferredToAnUnknownOneOfTheSameOutage(t *testing.T) {
+func TestReportedLogIsPreferredToUnreportedLog(t *testing.T) {
 	o := newOutage(t, 1)
 	o.crash(1, 2, 3)
 	o.restart(1, readable(900))
@@ -297,7 +297,7 @@ func TestRecoveryStopsWaitingForTheReportOfAFencedBroker(t *testing.T) {
 	o.crash(3)
 	o.crash(1, 2)
 	o.restart(3, readable(10))
-	delete(o.logs, 3) // It hangs.
+	delete(o.logs, 3) // Broker 3 hangs and stops sending heartbeats.
 	o.restart(1, readable(900))
 	o.restart(2, readable(1000))
 	o.expectLeader(kafka.NoNode)

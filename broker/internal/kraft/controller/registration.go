@@ -13,13 +13,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// RegisterBroker registers a broker that starts, or a change to one that runs.
-// A new incarnation gets the next offset as its broker epoch; what its
-// predecessor led is led elsewhere, and if that did not shut down cleanly, its
-// replicas are no longer taken to be complete (KIP-966).
-// It is refused with DUPLICATE_BROKER_REGISTRATION while another incarnation
-// has a session, INCONSISTENT_CLUSTER_ID, INVALID_REGISTRATION or
-// UNSUPPORTED_VERSION.
+// RegisterBroker registers a starting broker, or updates the registration of a running one. A new incarnation gets the
+// next offset as its broker epoch, and the partitions that the previous incarnation led get new leaders. If the
+// previous incarnation did not shut down cleanly, its replicas are no longer considered complete (KIP-966).
+//
+// The errors are DUPLICATE_BROKER_REGISTRATION while another incarnation has a session, INCONSISTENT_CLUSTER_ID,
+// INVALID_REGISTRATION and UNSUPPORTED_VERSION.
 func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest) Result {
 	existing := c.image.Broker(kafka.NodeID(req.BrokerID))
 	if err := c.checkRegistration(now, req, existing); err != nil {
@@ -53,14 +52,13 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 		record.Fenced = existing.Fenced
 		record.InControlledShutdown = existing.InControlledShutdown
 	} else {
-		// From version 3 on the broker says which epoch it had when it last
-		// shut down cleanly.
+		// From version 3, the request contains the broker's epoch at its last clean shutdown.
 		clean := req.Version >= 3 && existing != nil && int64(existing.Epoch) == req.PreviousBrokerEpoch
 		records = c.removeIncarnation(kafka.NodeID(req.BrokerID), clean, record.LogDirs)
 		record.BrokerEpoch = kafka.BrokerEpoch(c.nextOffset)
 	}
-	// The registration comes last: if the log ends before it, the broker
-	// registers again and its predecessor is cleaned up again.
+	// Write the registration last. If the log ends before it, the broker registers again and the cleanup of its
+	// previous incarnation is repeated.
 	records = append(records, record)
 	c.brokers[record.BrokerID] = &brokerState{
 		epoch:              record.BrokerEpoch,
@@ -95,8 +93,8 @@ func (c *Core) checkRegistration(now time.Time, req *kmsg.BrokerRegistrationRequ
 	return c.checkFeatures(req)
 }
 
-// checkProtocols refuses listeners that nobody can use. An Apache Kafka controller that is told a
-// security protocol that it does not know fails and resigns.
+// checkProtocols rejects listeners with an unknown security protocol. An Apache Kafka controller that reads such a
+// protocol fails and resigns.
 func checkProtocols(endpoints []metadata.Endpoint) error {
 	for _, e := range endpoints {
 		if p := config.SecurityProtocol(e.SecurityProtocol); p < config.Plaintext || p > config.SASLSSL {
@@ -136,13 +134,12 @@ func (c *Core) checkDirectories(req *kmsg.BrokerRegistrationRequest) error {
 	return nil
 }
 
-// isReserved reports whether the directory id is one of the first hundred, which
-// have meanings of their own.
+// isReserved reports whether a directory ID is one of the first hundred, which have special meanings.
 func isReserved(dir kafka.UUID) bool {
 	return !slices.ContainsFunc(dir[:15], func(b byte) bool { return b != 0 }) && dir[15] < 100
 }
 
-// checkFeatures refuses a broker that does not support every finalized level.
+// checkFeatures rejects a broker that does not support every finalized feature level.
 func (c *Core) checkFeatures(req *kmsg.BrokerRegistrationRequest) error {
 	ranges := map[string]metadata.FeatureRange{}
 	for _, f := range req.Features {
@@ -172,19 +169,18 @@ func checkFeature(f metadata.FeatureRange, finalized int16) error {
 		return nil
 	}
 	if f.Name == metadata.FeatureKRaftVersion {
-		// Its level is in the control records of the log, not in the metadata.
+		// The level of kraft.version is in the control records of the log, not in the metadata.
 		return nil
 	}
 	return kafka.Errorf(kerr.UnsupportedVersion, "Unable to register because the broker does not support finalized version %d of %s. "+
 		"The broker wants a version between %d and %d, inclusive.", finalized, f.Name, f.Min, f.Max)
 }
 
-// UnregisterBroker removes a broker that will not come back. It is refused with
-// BROKER_ID_NOT_REGISTERED.
+// UnregisterBroker permanently removes a broker. It returns BROKER_ID_NOT_REGISTERED for an unknown broker.
 func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) Result {
 	b := c.image.Broker(kafka.NodeID(req.BrokerID))
 	if b == nil {
-		return refuse(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
+		return reject(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
 	}
 	unregister := &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}
 	// Partitions without a leader stop waiting for the broker.
@@ -193,15 +189,15 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 	records = append(records, unregister)
 	delete(c.brokers, b.ID)
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
-	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // As in Apache Kafka.
+	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // Apache Kafka sends an empty message instead of null.
 	return Result{Records: records, Response: resp}.bounded()
 }
 
-// RegisterController registers a controller of the quorum (KIP-919). It is
-// refused with UNSUPPORTED_VERSION before metadata.version 3.7-IV0, or INVALID_REGISTRATION.
+// RegisterController registers a controller of the quorum (KIP-919). It returns UNSUPPORTED_VERSION before
+// metadata.version 3.7-IV0, and INVALID_REGISTRATION for an unknown security protocol.
 func (c *Core) RegisterController(_ time.Time, req *kmsg.ControllerRegistrationRequest) Result {
 	if !c.version().ControllerRegistrationSupported() {
-		return refuse(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller registrations.")
+		return reject(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller registrations.")
 	}
 	record := &metadata.RegisterControllerRecord{
 		ControllerID:  kafka.NodeID(req.ControllerID),
@@ -217,27 +213,29 @@ func (c *Core) RegisterController(_ time.Time, req *kmsg.ControllerRegistrationR
 		record.Features = append(record.Features, metadata.FeatureRange{Name: f.Name, Min: f.MinSupportedVersion, Max: f.MaxSupportedVersion})
 	}
 	resp := kmsg.NewPtrControllerRegistrationResponse()
-	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // As in Apache Kafka.
+	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // Apache Kafka sends an empty message instead of null.
 	return Result{Records: []metadata.Record{record}, Response: resp, Atomic: true}
 }
 
-// UnregisterController removes a controller that will not come back (KIP-1312). It is refused with
-// CONTROLLER_ID_NOT_REGISTERED, for the active controller with INVALID_REQUEST, and before
-// metadata.version 4.4-IV2 with UNSUPPORTED_VERSION.
+// UnregisterController permanently removes a controller's registration (KIP-1312). It returns
+// CONTROLLER_ID_NOT_REGISTERED for an unknown controller, INVALID_REQUEST for the active controller, and
+// UNSUPPORTED_VERSION before metadata.version 4.4-IV2.
 func (c *Core) UnregisterController(_ time.Time, req *kmsg.UnregisterControllerRequest) Result {
 	id := kafka.NodeID(req.ControllerID)
 	switch {
 	case !c.version().ControllerUnregistrationSupported():
-		return refuse(kerr.UnsupportedVersion, "The current MetadataVersion is too old to unregister controllers.")
+		return reject(kerr.UnsupportedVersion, "The current MetadataVersion is too old to unregister controllers.")
 	case id == c.options.NodeID:
-		return refuse(kerr.InvalidRequest, "Controller cannot unregister itself while it is active.")
+		return reject(kerr.InvalidRequest, "Controller cannot unregister itself while it is active.")
 	case c.image.Controller(id) == nil:
-		return refuse(kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", id)
+		return reject(kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", id)
 	}
 	resp := kmsg.NewPtrUnregisterControllerResponse()
-	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // As in Apache Kafka.
+	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // Apache Kafka sends an empty message instead of null.
 	return Result{Records: []metadata.Record{&metadata.UnregisterControllerRecord{ControllerID: id}}, Response: resp}
 }
 
-// describe names a partition in messages.
-func describe(topic string, partition int32) string { return fmt.Sprintf("%s-%d", topic, partition) }
+// partitionName formats a topic partition for messages.
+func partitionName(topic string, partition int32) string {
+	return fmt.Sprintf("%s-%d", topic, partition)
+}

@@ -15,17 +15,17 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// maxCredentialBytes bounds a user's name and salt together.
+// maxCredentialBytes is the maximum combined size of a user's name and salt.
 const maxCredentialBytes = 4 << 10
 
-// AlterUserScramCredentials sets or deletes one credential of each user (KIP-554). Each has its own
-// error in the response. Deleting a user's last credential also removes that user's delegation tokens.
+// AlterUserScramCredentials sets or deletes one credential per user (KIP-554). Each user has its own error in the
+// response. Deleting a user's last credential also removes that user's delegation tokens.
 func (c *Core) AlterUserScramCredentials(now time.Time, req *kmsg.AlterUserSCRAMCredentialsRequest) Result {
 	if len(req.Deletions)+len(req.Upsertions) > maxRecordsPerOperation {
-		return refuse(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
+		return reject(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 	}
 	records, errs := map[string]metadata.Record{}, map[string]error{}
-	note := func(user string, record metadata.Record, err error) {
+	addResult := func(user string, record metadata.Record, err error) {
 		switch earlier, again := errs[user]; {
 		case earlier != nil:
 		case again:
@@ -41,11 +41,11 @@ func (c *Core) AlterUserScramCredentials(now time.Time, req *kmsg.AlterUserSCRAM
 		if err == nil && c.image.ScramCredential(d.Mechanism, d.Name) == nil {
 			err = kafka.Errorf(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
-		note(d.Name, &metadata.RemoveUserScramCredentialRecord{Name: d.Name, Mechanism: d.Mechanism}, err)
+		addResult(d.Name, &metadata.RemoveUserScramCredentialRecord{Name: d.Name, Mechanism: d.Mechanism}, err)
 	}
 	for _, u := range req.Upsertions {
 		record, err := ScramRecord(&u)
-		note(u.Name, record, err)
+		addResult(u.Name, record, err)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	result := Result{Response: resp, Atomic: true}
@@ -75,10 +75,11 @@ func (c *Core) countScram(user string) (n int) {
 	return n
 }
 
-// ScramRecord returns the record that sets a credential, in memory of its own, or why there can be none.
+// ScramRecord validates an upsertion and returns the record that stores its credential. The record does not alias the
+// request's byte slices.
 //
-// Differs from Kafka: an empty salted password is UNACCEPTABLE_CREDENTIAL instead of
-// UNKNOWN_SERVER_ERROR, and so are a name and a salt of more than 4 KiB.
+// Differs from Kafka: an empty salted password is UNACCEPTABLE_CREDENTIAL instead of UNKNOWN_SERVER_ERROR, and so are a
+// name and a salt of more than 4 KiB.
 func ScramRecord(u *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) (metadata.Record, error) {
 	switch err := checkScramUser(u.Name, u.Mechanism); {
 	case err != nil:

@@ -7,11 +7,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// maxElectionsPerTick bounds how many partitions one Tick moves, so that other
-// operations are not kept waiting.
+// maxElectionsPerTick limits the leader changes of one Tick, so that other operations are not delayed.
 const maxElectionsPerTick = 1000
 
-// standbyTick is how often Tick wants to be called when there is nothing to do.
+// standbyTick is the interval between calls of Tick while the Core is not active.
 const standbyTick = time.Minute
 
 func (c *Core) uncleanElectionInterval() time.Duration {
@@ -22,10 +21,9 @@ func (c *Core) rebalanceInterval() time.Duration {
 	return c.options.Config.Broker.LeaderImbalanceCheckInterval
 }
 
-// Tick does what is due by the clock: it fences a broker whose session has
-// expired, moves leadership back to preferred replicas, elects uncleanly where
-// that is allowed, removes delegation tokens that have expired. The Result has no response. Next is when to call it again at
-// the latest; calling it earlier does no harm.
+// Tick runs the controller's periodic work. It fences a broker whose session has expired, moves leadership back to
+// preferred replicas, runs unclean elections where they are enabled, and removes expired delegation tokens. The Result
+// has no response. next is the latest time for the next call, and calling Tick earlier is harmless.
 //
 // Differs from Kafka: no NoOpRecord is written every 500 ms to an idle log.
 func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
@@ -66,7 +64,7 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 	return Result{}, c.nextTick()
 }
 
-// nextTick gives when something is due by the clock.
+// nextTick returns the time at which the next periodic work is due.
 func (c *Core) nextTick() time.Time {
 	next := c.nextRebalance
 	if c.nextUncleanElection.Before(next) {
@@ -76,31 +74,30 @@ func (c *Core) nextTick() time.Time {
 		next = c.nextTokenSweep
 	}
 	if expiry, ok := c.nextExpiry(); ok && expiry.Before(next) {
-		// A session lasts up to and with its end.
+		// A session is still valid at its expiry time, so check just after it.
 		next = expiry.Add(time.Millisecond)
 	}
 	return next
 }
 
-// balanceLeaders moves leadership to the preferred replica of partitions that
-// are led by another, where it is in sync.
+// balanceLeaders moves the leadership of each partition to its preferred replica if that replica is in sync.
 func (c *Core) balanceLeaders() []metadata.Record {
 	return c.electEverywhere(func(_ *metadata.Topic, p *metadata.Partition) bool { return !p.HasPreferredLeader() }, electPreferred)
 }
 
-// electUncleanLeaders elects the most complete live replica for partitions without a leader
-// whose topic allows that records are lost.
+// electUncleanLeaders elects the most complete live replica for each leaderless partition whose topic allows unclean
+// elections.
 func (c *Core) electUncleanLeaders() []metadata.Record {
 	return c.electEverywhere(func(topic *metadata.Topic, p *metadata.Partition) bool {
 		return p.Leader == kafka.NoNode && c.uncleanElectionEnabled(topic.Name)
 	}, electUnclean)
 }
 
-func (c *Core) electEverywhere(concern func(*metadata.Topic, *metadata.Partition) bool, kind election) []metadata.Record {
+func (c *Core) electEverywhere(affected func(*metadata.Topic, *metadata.Partition) bool, kind election) []metadata.Record {
 	var records []metadata.Record
 	for topic := range c.image.Topics() {
 		for id, partition := range topic.Partitions() {
-			if !concern(topic, partition) {
+			if !affected(topic, partition) {
 				continue
 			}
 			p := c.newPartitionChange(topic, id, partition)

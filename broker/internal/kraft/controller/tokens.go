@@ -18,23 +18,24 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// Everybody who can log in may make delegation tokens, which all nodes keep in memory.
+// These limits exist because any authenticated user may create delegation tokens, and all nodes keep them in memory.
 //
-// Differs from Kafka: a user has asked for at most 10,000 of the delegation tokens that there are,
-// and the names in one have at most 4 KiB; more is POLICY_VIOLATION.
+// Differs from Kafka: a user may be the requester of at most 10,000 existing delegation tokens, and the principal names
+// in one token may have at most 4 KiB. Exceeding a limit returns POLICY_VIOLATION.
 const (
 	maxTokensPerRequester = 10_000
 	maxTokenNameBytes     = 4 << 10
-	// maxTokensPerSweep bounds how many one Tick removes.
+	// maxTokensPerSweep is the maximum number of expired tokens that one Tick removes.
 	maxTokensPerSweep = 1000
 )
 
-// deletedUserMemory is how long the active controller refuses new tokens for a deleted user. It covers requests that a
-// broker forwarded before it learned of the deletion. The refusal must end, because the same name may also log in
+// deletedUserBlockTime is how long the active controller rejects new tokens for a deleted user. It covers requests that
+// a broker forwarded before it learned of the deletion. The block must end, because the same name may also authenticate
 // with a mechanism that the controller knows nothing about.
-const deletedUserMemory = 5 * time.Minute
+const deletedUserBlockTime = 5 * time.Minute
 
-// TokenOwner gives whose token a request asks for, and a response that names both principals.
+// TokenOwner returns the owner of the requested token, and a response in which the owner and the requester are filled
+// in.
 func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) (string, *kmsg.CreateDelegationTokenResponse) {
 	owner := requester
 	if name := req.OwnerPrincipalName; name != nil && *name != "" {
@@ -46,7 +47,7 @@ func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) (strin
 	return owner, resp
 }
 
-// CheckRenewers gives INVALID_PRINCIPAL_TYPE unless all are users.
+// CheckRenewers returns INVALID_PRINCIPAL_TYPE unless all renewers are of the type User.
 func CheckRenewers(req *kmsg.CreateDelegationTokenRequest) error {
 	if slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != "User" }) {
 		return kerr.InvalidPrincipalType
@@ -54,15 +55,15 @@ func CheckRenewers(req *kmsg.CreateDelegationTokenRequest) error {
 	return nil
 }
 
-// CreateDelegationToken makes a token for a requester who has the right to (KIP-48).
+// CreateDelegationToken creates a delegation token (KIP-48). The caller must have authorized the requester.
 func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.CreateDelegationTokenRequest) Result {
 	settings := c.options.Config.Broker.DelegationTokens
 	owner, resp := TokenOwner(req, requester)
 	t := &metadata.DelegationTokenRecord{
 		Owner: owner, Requester: requester, Renewers: []string{}, TokenID: c.options.NewUUID().String(),
-		IssueTimestamp: now.UnixMilli(), MaxTimestamp: later(now, atMost(req.MaxLifetimeMillis, settings.MaxLifetimeMs)),
+		IssueTimestamp: now.UnixMilli(), MaxTimestamp: millisAfter(now, clampPeriod(req.MaxLifetimeMillis, settings.MaxLifetimeMs)),
 	}
-	t.ExpirationTimestamp = min(t.MaxTimestamp, later(now, settings.ExpiryTimeMs))
+	t.ExpirationTimestamp = min(t.MaxTimestamp, millisAfter(now, settings.ExpiryTimeMs))
 	for _, r := range req.Renewers {
 		t.Renewers = append(t.Renewers, r.PrincipalType+":"+r.PrincipalName)
 	}
@@ -76,7 +77,8 @@ func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.
 	return Result{Response: resp, Records: []metadata.Record{t}}
 }
 
-// RenewDelegationToken has a token hold from now on for at most delegation.token.expiry.time.ms.
+// RenewDelegationToken sets a token to expire after the requested period, which is limited by
+// delegation.token.expiry.time.ms.
 func (c *Core) RenewDelegationToken(now time.Time, principal string, req *kmsg.RenewDelegationTokenRequest) Result {
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
 	t, err := c.token(req.HMAC)
@@ -86,15 +88,14 @@ func (c *Core) RenewDelegationToken(now time.Time, principal string, req *kmsg.R
 	if resp.ErrorCode = protocol.Code(err); err != nil {
 		return Result{Response: resp}
 	}
-	t = expiring(*t, later(now, atMost(req.RenewTimeMillis, c.options.Config.Broker.DelegationTokens.ExpiryTimeMs)))
+	t = withExpiry(*t, millisAfter(now, clampPeriod(req.RenewTimeMillis, c.options.Config.Broker.DelegationTokens.ExpiryTimeMs)))
 	resp.ExpiryTimestamp = t.ExpirationTimestamp
 	return Result{Response: resp, Records: []metadata.Record{t}}
 }
 
-// ExpireDelegationToken sets the end of a token, also to a later one, or with a negative period
-// removes it.
+// ExpireDelegationToken sets the expiry time of a token, which may also extend it. A negative period removes the token.
 //
-// Differs from Kafka: a super user can remove any token or shorten its life, so that a leaked token can be revoked
+// Differs from Kafka: a super user can remove any token or shorten its lifetime, so that a leaked token can be revoked
 // without its owner. Kafka returns DELEGATION_TOKEN_OWNER_MISMATCH.
 func (c *Core) ExpireDelegationToken(now time.Time, principal string, req *kmsg.ExpireDelegationTokenRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
@@ -112,22 +113,22 @@ func (c *Core) ExpireDelegationToken(now time.Time, principal string, req *kmsg.
 		resp.ExpiryTimestamp = now.UnixMilli()
 		return Result{Response: resp, Records: []metadata.Record{&metadata.RemoveDelegationTokenRecord{TokenID: t.TokenID}}}
 	}
-	expiryMs := later(now, req.ExpiryPeriodMillis)
+	expiryMs := millisAfter(now, req.ExpiryPeriodMillis)
 	if checkRenewer(t, principal) != nil { // Only the owner and the renewers may extend a token.
 		expiryMs = min(expiryMs, t.ExpirationTimestamp)
 	}
-	t = expiring(*t, expiryMs)
+	t = withExpiry(*t, expiryMs)
 	resp.ExpiryTimestamp = t.ExpirationTimestamp
 	return Result{Response: resp, Records: []metadata.Record{t}}
 }
 
 // revokeTokens returns the records that remove the tokens of principals that are being deleted, and blocks new tokens
-// for them for deletedUserMemory.
+// for them for deletedUserBlockTime.
 //
 // Differs from Kafka: deleting a user's last SCRAM credential removes the delegation tokens that the user owns or has
 // requested. In Kafka they stay valid, and the deleted user can log in with them.
 func (c *Core) revokeTokens(now time.Time, deleted map[string]bool) (records []metadata.Record) {
-	maps.DeleteFunc(c.deletedUsers, func(_ string, at time.Time) bool { return now.Sub(at) >= deletedUserMemory })
+	maps.DeleteFunc(c.deletedUsers, func(_ string, at time.Time) bool { return now.Sub(at) >= deletedUserBlockTime })
 	for principal := range deleted {
 		c.deletedUsers[principal] = now
 	}
@@ -142,13 +143,13 @@ func (c *Core) revokeTokens(now time.Time, deleted map[string]bool) (records []m
 // checkNotDeleted returns an error for a principal that was deleted recently and has not been created again.
 func (c *Core) checkNotDeleted(now time.Time, principal string) error {
 	at, deleted := c.deletedUsers[principal]
-	if deleted && now.Sub(at) < deletedUserMemory && c.countScram(strings.TrimPrefix(principal, "User:")) == 0 {
+	if deleted && now.Sub(at) < deletedUserBlockTime && c.countScram(strings.TrimPrefix(principal, "User:")) == 0 {
 		return kerr.DelegationTokenRequestNotAllowed
 	}
 	return nil
 }
 
-// sweepTokens removes those that have expired, if it is time to.
+// sweepTokens returns the records that remove expired tokens, if the periodic check is due.
 func (c *Core) sweepTokens(now time.Time) (records []metadata.Record) {
 	if now.Before(c.nextTokenSweep) {
 		return nil
@@ -188,7 +189,7 @@ func (c *Core) checkTokenBounds(t *metadata.DelegationTokenRecord) error {
 	return nil
 }
 
-// token finds the one with that HMAC.
+// token returns the delegation token with the given HMAC.
 func (c *Core) token(hmac []byte) (*metadata.DelegationTokenRecord, error) {
 	if err := c.checkTokens(); err != nil {
 		return nil, err
@@ -199,7 +200,7 @@ func (c *Core) token(hmac []byte) (*metadata.DelegationTokenRecord, error) {
 	return nil, kerr.DelegationTokenNotFound
 }
 
-// indexToken keeps tokenIDs up with a record of any kind.
+// indexToken updates tokenIDs if the record adds or removes a delegation token.
 func (c *Core) indexToken(record metadata.Record) {
 	digest := func(id string) [sha256.Size]byte {
 		return sha256.Sum256(scram.TokenHMAC(c.options.Config.Broker.DelegationTokens.SecretKey, id))
@@ -219,7 +220,8 @@ func checkUnexpired(t *metadata.DelegationTokenRecord, now time.Time) error {
 	return nil
 }
 
-// checkRenewer makes no exception for super users, nor for the requester.
+// checkRenewer returns an error unless the principal is the token's owner or one of its renewers. Super users and the
+// requester are not exempt.
 func checkRenewer(t *metadata.DelegationTokenRecord, principal string) error {
 	if t.Owner != principal && !slices.Contains(t.Renewers, principal) {
 		return kerr.DelegationTokenOwnerMismatch
@@ -227,19 +229,19 @@ func checkRenewer(t *metadata.DelegationTokenRecord, principal string) error {
 	return nil
 }
 
-func expiring(t metadata.DelegationTokenRecord, atMs int64) *metadata.DelegationTokenRecord {
+func withExpiry(t metadata.DelegationTokenRecord, atMs int64) *metadata.DelegationTokenRecord {
 	t.ExpirationTimestamp = min(t.MaxTimestamp, atMs)
 	return &t
 }
 
-// atMost returns the limit also to who wishes nothing.
-func atMost(wishMs, limitMs int64) int64 {
-	if wishMs <= 0 {
+// clampPeriod returns the requested period, limited to limitMs. A request of 0 or less selects the limit.
+func clampPeriod(requestedMs, limitMs int64) int64 {
+	if requestedMs <= 0 {
 		return limitMs
 	}
-	return min(wishMs, limitMs)
+	return min(requestedMs, limitMs)
 }
 
-func later(now time.Time, byMs int64) int64 {
+func millisAfter(now time.Time, byMs int64) int64 {
 	return now.UnixMilli() + min(byMs, math.MaxInt64-now.UnixMilli())
 }

@@ -13,25 +13,24 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Upgrade types of the protocol (KIP-778).
+// These are the upgrade types of the UpdateFeatures API (KIP-778).
 const (
 	upgradeOnly     int8 = 1
 	safeDowngrade   int8 = 2
 	unsafeDowngrade int8 = 3
 )
 
-// UpdateFeatures finalizes levels of features, all of the request or none. The
-// response's error is INVALID_UPDATE_VERSION when a level is not supported by
-// every node, or is a downgrade that was not asked for or would lose metadata.
+// UpdateFeatures atomically finalizes the feature levels of a request. The response has INVALID_UPDATE_VERSION if a
+// node does not support a level, or if a downgrade was not requested explicitly or would lose metadata.
 func (c *Core) UpdateFeatures(_ time.Time, req *kmsg.UpdateFeaturesRequest) Result {
 	resp := kmsg.NewPtrUpdateFeaturesResponse()
 	resp.Version = req.Version
 	records, err := c.updateFeatures(req)
 	if err != nil {
-		var refusal *kafka.Error
+		var kafkaErr *kafka.Error
 		message := err.Error()
-		if errors.As(err, &refusal) {
-			message = refusal.Message
+		if errors.As(err, &kafkaErr) {
+			message = kafkaErr.Message
 		}
 		message = "The update failed for all features since the following feature had an error: " + message
 		resp.ErrorCode, resp.ErrorMessage = protocol.Code(err), &message
@@ -83,47 +82,47 @@ func (c *Core) updateFeatures(req *kmsg.UpdateFeaturesRequest) ([]metadata.Recor
 
 func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, proposedVersion metadata.MetadataVersion) (metadata.Record, error) {
 	level := update.MaxVersionLevel
-	refuse := func(reason string) error {
+	invalid := func(reason string) error {
 		return kafka.Errorf(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s", level, update.Feature, reason)
 	}
 	if update.UpgradeType < upgradeOnly || update.UpgradeType > unsafeDowngrade {
-		return nil, refuse("The controller does not support the given upgrade type.")
+		return nil, invalid("The controller does not support the given upgrade type.")
 	}
 	if level < 0 {
-		return nil, refuse("A feature version cannot be less than 0.")
+		return nil, invalid("A feature version cannot be less than 0.")
 	}
 	if reason := c.unsupported(update.Feature, level); reason != "" {
-		return nil, refuse(reason)
+		return nil, invalid(reason)
 	}
 	current := c.finalized(update.Feature)
 	switch {
 	case level < current && update.UpgradeType == upgradeOnly:
-		return nil, refuse("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.")
+		return nil, invalid("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.")
 	case level > current && update.UpgradeType != upgradeOnly:
-		return nil, refuse("Can't downgrade to a newer version.")
+		return nil, invalid("Can't downgrade to a newer version.")
 	case update.Feature == metadata.FeatureMetadataVersion:
 		return c.updateMetadataVersion(metadata.MetadataVersion(level), update.UpgradeType == unsafeDowngrade)
 	case update.Feature == metadata.FeatureKRaftVersion && level > current:
-		// Differs from Kafka: a quorum of controller.quorum.voters cannot be upgraded to kraft.version 1.
-		return nil, refuse("These controllers cannot make a static quorum dynamic yet. Those of Apache Kafka can, on the same directories: see docs/ops/migrate.md.")
+		// Differs from Kafka: a static quorum (controller.quorum.voters) cannot be upgraded to kraft.version 1.
+		return nil, invalid("These controllers cannot convert a static quorum to a dynamic one yet. Apache Kafka's controllers can do that on the same directories: see docs/ops/migrate.md.")
 	case update.Feature == metadata.FeatureKRaftVersion && level < current:
-		return nil, refuse("Can't downgrade the version of this feature.")
+		return nil, invalid("Can't downgrade the version of this feature.")
 	case update.Feature == metadata.FeatureKRaftVersion:
 		return nil, nil
 	}
 	feature, known := metadata.LookupFeature(update.Feature)
 	if !known {
-		return nil, refuse("Feature " + update.Feature + " not found.")
+		return nil, invalid("Feature " + update.Feature + " not found.")
 	}
 	if needs := feature.Needs(level); level >= 1 && proposedVersion < needs {
-		return nil, refuse(update.Feature + " could not be set to " + strconv.Itoa(int(level)) + " because it depends on " +
+		return nil, invalid(update.Feature + " could not be set to " + strconv.Itoa(int(level)) + " because it depends on " +
 			metadata.FeatureMetadataVersion + " level " + strconv.Itoa(int(needs)))
 	}
 	return &metadata.FeatureLevelRecord{Name: update.Feature, Level: level}, nil
 }
 
-// finalized returns the level of now. That of kraft.version is in the control
-// records of the log and cannot be changed.
+// finalized returns the current level of a feature. The level of kraft.version comes from the control records of the
+// log and cannot be changed.
 func (c *Core) finalized(feature string) int16 {
 	if feature == metadata.FeatureKRaftVersion {
 		return c.kraftVersion
@@ -131,15 +130,15 @@ func (c *Core) finalized(feature string) int16 {
 	return c.image.Feature(feature)
 }
 
-// unsupported says which node does not support the level, or nothing.
+// unsupported returns a message that names a node which does not support the level, or "" if all nodes support it.
 func (c *Core) unsupported(feature string, level int16) string {
 	local, _ := metadata.LookupFeature(feature)
 	own := metadata.FeatureRange{Name: feature, Min: local.Min, Max: local.Max}
-	if reason := notIn(own, level, "Local controller "+strconv.Itoa(int(c.options.NodeID))); reason != "" {
+	if reason := checkRange(own, level, "Local controller "+strconv.Itoa(int(c.options.NodeID))); reason != "" {
 		return reason
 	}
 	for b := range c.image.Brokers() {
-		if reason := notIn(rangeOf(b.Features, feature), level, "Broker "+strconv.Itoa(int(b.ID))); reason != "" {
+		if reason := checkRange(rangeOf(b.Features, feature), level, "Broker "+strconv.Itoa(int(b.ID))); reason != "" {
 			return reason
 		}
 	}
@@ -150,7 +149,7 @@ func (c *Core) unsupported(feature string, level int16) string {
 		if controller.ID == c.options.NodeID {
 			continue
 		}
-		if reason := notIn(rangeOf(controller.Features, feature), level, "Controller "+strconv.Itoa(int(controller.ID))); reason != "" {
+		if reason := checkRange(rangeOf(controller.Features, feature), level, "Controller "+strconv.Itoa(int(controller.ID))); reason != "" {
 			return reason
 		}
 	}
@@ -162,7 +161,8 @@ func (c *Core) unsupported(feature string, level int16) string {
 	return ""
 }
 
-// rangeOf returns the levels a node supports; none is 0 to 0.
+// rangeOf returns the range of levels that a node supports for a feature. It is 0 to 0 if the node does not list the
+// feature.
 func rangeOf(features []metadata.FeatureRange, name string) metadata.FeatureRange {
 	for _, f := range features {
 		if f.Name == name {
@@ -172,7 +172,7 @@ func rangeOf(features []metadata.FeatureRange, name string) metadata.FeatureRang
 	return metadata.FeatureRange{Name: name}
 }
 
-func notIn(f metadata.FeatureRange, level int16, node string) string {
+func checkRange(f metadata.FeatureRange, level int16, node string) string {
 	switch {
 	case level >= f.Min && level <= f.Max:
 		return ""
@@ -187,21 +187,21 @@ func notIn(f metadata.FeatureRange, level int16, node string) string {
 
 func (c *Core) updateMetadataVersion(next metadata.MetadataVersion, unsafe bool) (metadata.Record, error) {
 	current := c.version()
-	refuse := func(reason string) error {
+	invalid := func(reason string) error {
 		return kafka.Errorf(kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s", current, next, reason)
 	}
 	switch {
 	case next < current && current.MetadataChangedSince(next) && unsafe:
-		return nil, refuse("Unsafe metadata downgrade is not supported in this version.")
+		return nil, invalid("Unsafe metadata downgrade is not supported in this version.")
 	case next < current && current.MetadataChangedSince(next):
-		return nil, refuse("Refusing to perform the requested downgrade because it might delete metadata information.")
+		return nil, invalid("Refusing to perform the requested downgrade because it might delete metadata information.")
 	}
 	c.log.Warn("Changing metadata.version", "from", current, "to", next)
 	return &metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, Level: int16(next)}, nil
 }
 
-// elrSafetyRecords makes min.insync.replicas the same on all brokers before
-// eligible leader replicas are switched on.
+// elrSafetyRecords returns the records that make min.insync.replicas the same on all brokers before eligible leader
+// replicas are enabled.
 func (c *Core) elrSafetyRecords() []metadata.Record {
 	var records []metadata.Record
 	if _, ok := c.image.Config(clusterResource)[minInSyncReplicas]; !ok {
