@@ -13,20 +13,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Alone describes a log that no Manager looks after: nobody syncs it for flush.ms, deletes
-// its old segments or leaves the marker of a clean stop. Its recovery point is in a
-// checkpoint of its own, in the partition's directory.
+// StandaloneOptions describes a standalone log, which does not belong to a Manager. No background task syncs such a log
+// for flush.ms, applies retention to it or writes a clean-shutdown marker. Its recovery point is stored in a separate
+// checkpoint file in the partition directory.
 type Alone struct {
 	FS vfs.FS
-	// Dir is the partition's directory; a missing one is created.
+	// Dir is the partition directory. It is created if it does not exist.
 	Dir       string
 	Partition kafka.TopicPartition
 	Config    *config.Topic
 	Logger    *slog.Logger
-	// Now is the clock; time.Now if nil.
+	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
-	// RecoveryPoint and LogStartOffset are what the owner knows to be on disk, and to be
-	// deleted. Records from the recovery point on are checked when the log is opened.
+	// RecoveryPoint is the offset below which the owner knows that all records are on disk. Open verifies the records
+	// from that offset on. LogStartOffset is the offset below which the owner knows that all records are deleted.
 	RecoveryPoint, LogStartOffset kafka.Offset
 	// MayRoll is set by an owner that preallocates space for the active segment. The log then neither
 	// preallocates nor releases space itself, and postpones a roll while MayRoll returns false. MayRoll is
@@ -34,7 +34,7 @@ type Alone struct {
 	MayRoll func() bool
 }
 
-// Open opens the log, which its owner must Close.
+// Open opens the standalone log. The caller must close it.
 func (a Alone) Open() (*Log, error) {
 	o := Options{Logger: a.Logger, Now: a.Now}.withDefaults()
 	e := &env{fs: a.FS, handles: segment.NewHandles(0), logger: o.Logger, now: o.Now, producerConfig: new(producerstate.Config)}
@@ -51,31 +51,31 @@ func (a Alone) Open() (*Log, error) {
 	if err != nil {
 		return nil, errors.Join(err, d.disk.Close())
 	}
-	d.alone, err = loadLog(d, a.Partition, a.Dir, a.Config, known{
+	d.standalone, err = loadLog(d, a.Partition, a.Dir, a.Config, knownState{
 		recoveryPoint: max(a.RecoveryPoint, c.recoveryPoint[a.Partition]), logStart: a.LogStartOffset, highWatermark: a.LogStartOffset,
 	})
 	if err != nil {
 		return nil, errors.Join(err, d.disk.Close())
 	}
-	return d.alone, nil
+	return d.standalone, nil
 }
 
-// Checkpoint writes the recovery point of a log that is Alone, up to which a start then
-// misses its records. Without space the old one stays. It is called from time to time, and
-// also notices when there is space again.
+// Checkpoint writes the recovery point of a standalone log. At the next startup, missing records below that point count
+// as damage. If the disk is full, the old checkpoint is kept. The owner should call Checkpoint periodically, because it
+// also detects that a full disk has free space again.
 func (l *Log) Checkpoint() error {
 	l.dir.probe()
 	if !l.dir.recoveryPointsChanged.Load() {
 		return nil
 	}
-	return l.dir.postpone(l.dir.writeRecoveryPoints())
+	return l.dir.ignoreTransient(l.dir.writeRecoveryPoints())
 }
 
-// Close makes a log that is Alone durable and closes its files.
+// Close syncs a standalone log and closes its files.
 func (l *Log) Close() error {
 	_, err := l.seal()
-	if l.dir.postpone(err) == nil && l.dir.err() == nil { // On a full disk the records alone will do.
-		err = l.dir.postpone(l.syncSealed())
+	if l.dir.ignoreTransient(err) == nil && l.dir.err() == nil { // On a full disk it is enough to sync the records.
+		err = l.dir.ignoreTransient(l.syncSealed())
 	}
 	if err == nil {
 		err = l.Checkpoint()
@@ -86,9 +86,9 @@ func (l *Log) Close() error {
 	return errors.Join(err, l.dir.err(), l.dir.disk.Close())
 }
 
-// Failure tells why a log cannot be used any more; nil while it can.
+// Failure returns the error that made the log unusable, or nil if the log is usable.
 func (l *Log) Failure() error { return l.dir.err() }
 
-// RemoveDeleted unlinks the files of segments that a log which is Alone has deleted, when
-// file.delete.delay.ms is over, or the disk full.
-func (l *Log) RemoveDeleted() { l.dir.removeDoomed() }
+// RemoveDeleted removes the files of a standalone log's deleted segments once file.delete.delay.ms has passed, or
+// immediately if the disk is full.
+func (l *Log) RemoveDeleted() { l.dir.runPendingDeletions() }

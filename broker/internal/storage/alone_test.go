@@ -7,8 +7,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A log needs no Manager, and then leaves the checkpoints of the log directory alone.
-func TestLogAlone(t *testing.T) {
+// A standalone log works without a Manager and does not touch the checkpoints of the enclosing log directory.
+func TestStandaloneLogWorksWithoutManager(t *testing.T) {
 	mem := memfs.New()
 	m := mustOpen(t, testOptions(mem, topicConfig(1<<20), "/data"))
 	mustAppend(t, mustCreate(t, m, testPartition), newBatch(1, 10, 1))
@@ -43,13 +43,13 @@ func TestLogAlone(t *testing.T) {
 	}
 	a.RecoveryPoint, a.LogStartOffset = 7, 4
 	if l = open(); l.LogStartOffset() != 4 || l.LogEndOffset() != 7 || len(readAll(t, l, 4)) != 3 {
-		t.Errorf("%v, want 4 to 7", l)
+		t.Errorf("got %v, want offsets 4 to 7", l)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, m)
 	if _, l := reopen(t, mem, testOptions(mem, topicConfig(1<<20), "/data")); l.LogEndOffset() != 1 {
-		t.Errorf("the Manager's log: %v", l)
+		t.Errorf("got %v for the Manager's log, want end offset 1", l)
 	}
 }

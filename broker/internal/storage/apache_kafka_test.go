@@ -9,10 +9,9 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// TestPreallocatedIndexesAreCut opens what Apache Kafka leaves when it is killed:
-// index files with zeros up to segment.index.bytes. They must not stay, even if
-// nothing is written: its tools take them for entries.
-func TestPreallocatedIndexesAreCut(t *testing.T) {
+// When Apache Kafka is killed, it leaves index files that are padded with zeros up to segment.index.bytes. Opening the
+// log must trim them even if nothing is appended, because Kafka's tools would read the zeros as entries.
+func TestPreallocatedIndexesAreTrimmed(t *testing.T) {
 	for _, batches := range []int{0, 40} {
 		dir := t.TempDir()
 		o := testOptions(vfs.Default, topicConfig(1<<30), dir)
@@ -21,13 +20,13 @@ func TestPreallocatedIndexesAreCut(t *testing.T) {
 		for i := range batches {
 			mustAppend(t, l, newBatch(3, 300, int64(1000+i*10)))
 		}
-		folder := l.Dir()
+		partitionDir := l.Dir()
 		mustClose(t, m)
 		if err := os.Remove(filepath.Join(dir, checkpoint.CleanShutdownFile)); err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range []string{"00000000000000000000.index", "00000000000000000000.timeindex"} {
-			f, err := os.OpenFile(filepath.Join(folder, name), os.O_RDWR|os.O_CREATE, 0o644)
+			f, err := os.OpenFile(filepath.Join(partitionDir, name), os.O_RDWR|os.O_CREATE, 0o644)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -38,21 +37,21 @@ func TestPreallocatedIndexesAreCut(t *testing.T) {
 		}
 		m = mustOpen(t, o)
 		for _, name := range []string{"00000000000000000000.index", "00000000000000000000.timeindex"} {
-			info, err := os.Stat(filepath.Join(folder, name))
+			info, err := os.Stat(filepath.Join(partitionDir, name))
 			if err != nil || info.Size() > 1000 || (info.Size() > 0) != (batches > 0) {
-				t.Errorf("%d batches, %s: %d bytes, %v", batches, name, info.Size(), err)
+				t.Errorf("with %d batches, %s has %d bytes (error %v), want a trimmed index", batches, name, info.Size(), err)
 			}
 		}
 		l, _ = m.Log(testPartition)
 		if got := readAll(t, l, 0); len(got) != batches {
-			t.Errorf("%d batches, want %d", len(got), batches)
+			t.Errorf("got %d batches, want %d", len(got), batches)
 		}
 		mustClose(t, m)
 	}
 }
 
-// TestRolledSegmentHasIndexFiles: without them, Apache Kafka would recover that
-// segment before those in front of it.
+// A new segment must have index files immediately. Otherwise Apache Kafka would recover that segment before the
+// preceding ones.
 func TestRolledSegmentHasIndexFiles(t *testing.T) {
 	m := mustOpen(t, testOptions(vfs.Default, topicConfig(1<<30), t.TempDir()))
 	defer mustClose(t, m)

@@ -14,47 +14,46 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// AppendInfo tells what became of an append.
+// AppendInfo is the result of an append.
 type AppendInfo struct {
-	// FirstOffset and LastOffset are the offsets that the records got, inclusive;
-	// -1 when nothing was appended.
+	// FirstOffset and LastOffset are the inclusive range of offsets assigned to the records. Both are -1 if nothing was
+	// appended.
 	FirstOffset, LastOffset kafka.Offset
-	// LogAppendTime is the time of the append in ms with message.timestamp.type
-	// LogAppendTime, else -1.
+	// LogAppendTime is the append time in Unix milliseconds if message.timestamp.type is LogAppendTime, and -1
+	// otherwise.
 	LogAppendTime int64
 	// LogStartOffset is the log start offset after the append.
 	LogStartOffset kafka.Offset
-	// Duplicate says that the batch had been appended before: the other fields
-	// are those of then, and nothing was written.
+	// Duplicate indicates that the batch had already been appended, so nothing was written. The other fields describe
+	// the original append.
 	Duplicate bool
-	// RecordErrors names the records for which a batch was refused; filled
-	// together with an error only.
+	// RecordErrors lists the records that caused the batch to be rejected. It is set only when the append returns an
+	// error.
 	RecordErrors []record.RecordError
 }
 
-func nothingAppended() AppendInfo {
+func emptyAppendInfo() AppendInfo {
 	return AppendInfo{FirstOffset: kafka.UnknownOffset, LastOffset: kafka.UnknownOffset, LogAppendTime: record.NoTimestamp}
 }
 
-// validations spares an allocation per append.
+// validations pools record.Validation values to avoid an allocation per append.
 var validations = sync.Pool{New: func() any { return new(record.Validation) }}
 
-// AppendAsLeader validates a batch, gives it the next offsets and writes it, as
-// the leader of that epoch: NOT_LEADER_OR_FOLLOWER if the log has seen a newer one.
-// The batch's memory is changed in place and not kept. Errors are protocol errors;
-// KAFKA_STORAGE_ERROR when the disk is full or has failed.
+// AppendAsLeader validates a batch, assigns the next offsets to it and writes it on behalf of the leader of the given
+// epoch. It modifies b in place and does not retain it. All errors are Kafka protocol errors, including
+// NOT_LEADER_OR_FOLLOWER if the log has seen a newer epoch and KAFKA_STORAGE_ERROR if the disk is full or has failed.
 //
-// A batch is validated by the configuration in force when the call begins, beside
-// others: they may overtake it. Those of one producer come one after the other, or the
-// sequences tell.
+// The batch is validated against the configuration in force when the call begins. Concurrent calls validate in parallel
+// and may be appended in any order. The caller must submit the batches of one producer sequentially, or the sequence
+// check may reject them.
 func (l *Log) AppendAsLeader(b record.Batch, epoch kafka.LeaderEpoch, a producerstate.Append) (AppendInfo, error) {
 	if err := l.ready(); err != nil {
-		return nothingAppended(), err
+		return emptyAppendInfo(), err
 	}
 	nowMs := l.dir.env.nowMs()
 	b, recordErrors, err := l.validate(b, a.Origin, nowMs)
 	if err != nil {
-		info := nothingAppended()
+		info := emptyAppendInfo()
 		info.RecordErrors = recordErrors
 		return info, err
 	}
@@ -63,29 +62,29 @@ func (l *Log) AppendAsLeader(b record.Batch, epoch kafka.LeaderEpoch, a producer
 	return l.appendValidLocked(b, epoch, a, nowMs)
 }
 
-// validate gives what is to be stored of a batch. It may decompress the records, which
-// takes much longer than to write them, and so needs no lock.
+// validate validates a batch and returns the form in which it is stored. It runs without the log's lock because it may
+// decompress the records, which takes much longer than writing them.
 func (l *Log) validate(b record.Batch, origin record.Origin, nowMs int64) (record.Batch, []record.RecordError, error) {
 	s := l.settings.Load()
 	v := validations.Get().(*record.Validation)
 	defer validations.Put(v)
 	*v = s.validation
 	v.Topic, v.NowMs, v.Origin = l.name, nowMs, origin
-	verdict, err := v.Validate(b)
+	result, err := v.Validate(b)
 	if err != nil {
-		return nil, verdict.RecordErrors, err
+		return nil, result.RecordErrors, err
 	}
-	if int64(len(verdict.Batch)) > s.limits.SegmentBytes {
+	if int64(len(result.Batch)) > s.limits.SegmentBytes {
 		return nil, nil, kafka.Errorf(kerr.RecordListTooLarge,
-			"the batch of %d bytes is larger than segment.bytes of %v, %d", len(verdict.Batch), l.tp, s.limits.SegmentBytes)
+			"the batch of %d bytes is larger than segment.bytes of partition %v (%d)", len(result.Batch), l.tp, s.limits.SegmentBytes)
 	}
-	return verdict.Batch, nil, nil
+	return result.Batch, nil, nil
 }
 
-// appendValidLocked decides what only the order of the appends can tell: the leader
-// epoch, the offsets, the producer's sequence, and the time of the append.
+// appendValidLocked appends a validated batch. It performs the steps that depend on the order of appends: checking the
+// leader epoch and the producer's sequence number, and assigning the offsets and the append time.
 func (l *Log) appendValidLocked(b record.Batch, epoch kafka.LeaderEpoch, a producerstate.Append, nowMs int64) (AppendInfo, error) {
-	info := nothingAppended()
+	info := emptyAppendInfo()
 	if err := l.writableLocked(epoch); err != nil {
 		return info, err
 	}
@@ -98,12 +97,12 @@ func (l *Log) appendValidLocked(b record.Batch, epoch kafka.LeaderEpoch, a produ
 	}
 	stamped := b.TimestampType() == record.LogAppendTime
 	if duplicate != nil {
-		return l.duplicateLocked(duplicate, stamped), nil
+		return l.duplicateInfoLocked(duplicate, stamped), nil
 	}
 	if err := l.producers.Admit(b, a, nowMs); err != nil {
 		return info, err
 	}
-	if stamped { // Again: the batches that have overtaken this one may have later times.
+	if stamped { // Read the clock again, because batches appended during validation may have later timestamps.
 		nowMs = l.dir.env.nowMs()
 		b.SetMaxTimestamp(record.LogAppendTime, nowMs)
 	}
@@ -114,19 +113,18 @@ func (l *Log) appendValidLocked(b record.Batch, epoch kafka.LeaderEpoch, a produ
 		info.LogAppendTime = nowMs
 	}
 	info.FirstOffset, info.LastOffset = base, b.LastOffset()
-	l.appendedLocked(&info)
+	l.finishAppendLocked(&info)
 	return info, nil
 }
 
-// AppendAsFollower copies whole batches that the leader has appended. A partial
-// batch at the end is left out, and so is everything from the first batch on
-// whose epoch is newer than that of the leader they were fetched from, since
-// that leader no longer vouches for them (KAFKA-18723). Batches that do not
-// continue the log give OFFSET_OUT_OF_RANGE, broken ones CORRUPT_MESSAGE, those of a
-// leader that has been followed by another one NOT_LEADER_OR_FOLLOWER; then nothing
-// is appended.
+// AppendAsFollower appends complete batches that were fetched from the leader. It ignores a partial batch at the end.
+// It also stops at the first batch whose epoch is newer than currentLeaderEpoch, because such a batch was not written
+// under the leadership that the fetch was for (KAFKA-18723).
+//
+// It returns OFFSET_OUT_OF_RANGE if the batches overlap the log or each other, CORRUPT_MESSAGE if a batch is corrupt,
+// and NOT_LEADER_OR_FOLLOWER if the log has seen a newer leader epoch. Nothing is appended in these cases.
 func (l *Log) AppendAsFollower(batches []byte, currentLeaderEpoch kafka.LeaderEpoch) (AppendInfo, error) {
-	info := nothingAppended()
+	info := emptyAppendInfo()
 	if err := l.ready(); err != nil {
 		return info, err
 	}
@@ -141,17 +139,17 @@ func (l *Log) AppendAsFollower(batches []byte, currentLeaderEpoch kafka.LeaderEp
 	}
 	first := record.Batch(batches).BaseOffset()
 	if end := l.LogEndOffset(); first < end {
-		return info, l.notContinued(first, end)
+		return info, l.overlapError(first, end)
 	}
 	if err := l.appendLocked(batches, l.dir.env.nowMs()); err != nil {
 		return info, l.ioError("append to", err)
 	}
 	info.FirstOffset, info.LastOffset = first, l.LogEndOffset()-1
-	l.appendedLocked(&info)
+	l.finishAppendLocked(&info)
 	return info, nil
 }
 
-// checkFetched checks batches of a leader, and gives those to append.
+// checkFetched validates batches that were fetched from the leader and returns the prefix to append.
 func (l *Log) checkFetched(batches []byte, currentLeaderEpoch kafka.LeaderEpoch) ([]byte, error) {
 	var size int
 	var first, next kafka.Offset
@@ -164,10 +162,10 @@ func (l *Log) checkFetched(batches []byte, currentLeaderEpoch kafka.LeaderEpoch)
 			err = b.Check()
 		}
 		if err == nil {
-			_, err = l.producers.CheckAppend(b, producerstate.Append{Origin: record.Replication}) // Reads no state.
+			_, err = l.producers.CheckAppend(b, producerstate.Append{Origin: record.Replication}) // For replicated batches, CheckAppend reads no state and needs no lock.
 		}
 		if err != nil {
-			return nil, kafka.Errorf(kerr.CorruptMessage, "a batch fetched for %v after offset %d: %v", l.tp, next, err)
+			return nil, kafka.Errorf(kerr.CorruptMessage, "invalid batch fetched for %v after offset %d: %v", l.tp, next, err)
 		}
 		if currentLeaderEpoch != kafka.NoLeaderEpoch && b.LeaderEpoch() > currentLeaderEpoch {
 			break
@@ -175,10 +173,10 @@ func (l *Log) checkFetched(batches []byte, currentLeaderEpoch kafka.LeaderEpoch)
 		if size == 0 {
 			first = b.BaseOffset()
 		} else if b.BaseOffset() < next {
-			return nil, l.notContinued(b.BaseOffset(), next)
+			return nil, l.overlapError(b.BaseOffset(), next)
 		}
 		if b.LastOffset()-first > math.MaxInt32 {
-			break // One segment cannot hold both: the next fetch brings the rest.
+			break // The offsets would not fit in one segment. The next fetch returns the remaining batches.
 		}
 		rest, next = after, b.NextOffset()
 		size += len(b)
@@ -186,12 +184,12 @@ func (l *Log) checkFetched(batches []byte, currentLeaderEpoch kafka.LeaderEpoch)
 	return batches[:size], nil
 }
 
-func (l *Log) notContinued(offset, end kafka.Offset) error {
-	return kafka.Errorf(kerr.OffsetOutOfRange, "the batch at offset %d does not continue %v, which ends at %d", offset, l.tp, end)
+func (l *Log) overlapError(offset, end kafka.Offset) error {
+	return kafka.Errorf(kerr.OffsetOutOfRange, "the batch at offset %d overlaps the log of %v, which ends at offset %d", offset, l.tp, end)
 }
 
-// appendLocked writes batches that have been checked, rolling the segment
-// before if need be, and takes them into the state of producers and epochs.
+// appendLocked writes validated batches, after rolling the active segment if necessary, and applies them to the
+// producer state and the leader epoch cache.
 func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 	first := record.Batch(batches)
 	last, maxTimestamp := first.LastOffset(), record.NoTimestamp
@@ -204,14 +202,14 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 		return err
 	}
 	if roll && !l.postponesRollLocked(len(batches), last) {
-		// A segment begins where the one before ends, though on a follower its first record may
-		// be a later one: what the leader's compaction has left out would look like lost writes.
+		// The new segment starts where the previous one ends, even if a follower's first record has a later offset.
+		// Otherwise recovery would mistake a gap left by the leader's compaction for lost writes.
 		base := l.LogEndOffset()
 		if last-base > math.MaxInt32 {
 			base = first.BaseOffset()
 		}
-		// Without space for a new segment there may still be some in this one.
-		if err := l.rollLocked(base, nowMs); err != nil && (!l.dir.heals(err) || !l.active().Fits(last)) {
+		// If there is no space for a new segment, try to append to the current segment.
+		if err := l.rollLocked(base, nowMs); err != nil && (!l.dir.noteTransient(err) || !l.active().Fits(last)) {
 			return err
 		}
 	}
@@ -222,7 +220,7 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 	for rest := batches; len(rest) > 0; {
 		b := record.Batch(rest)
 		b, rest = b[:b.Size()], rest[b.Size():]
-		if err := l.takeLocked(b, active); err != nil {
+		if err := l.applyBatchLocked(b, active); err != nil {
 			return err
 		}
 	}
@@ -230,10 +228,10 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 	return nil
 }
 
-// takeLocked updates epochs, producers and the transaction index for a batch
-// that is in the file.
-func (l *Log) takeLocked(b record.Batch, s *segment.Segment) error {
-	l.takeEpoch(b)
+// applyBatchLocked updates the leader epoch cache, the producer state and the transaction index for a batch that has
+// been written.
+func (l *Log) applyBatchLocked(b record.Batch, s *segment.Segment) error {
+	l.recordEpoch(b)
 	if !b.HasProducerID() {
 		return nil
 	}
@@ -252,23 +250,23 @@ func (l *Log) takeLocked(b record.Batch, s *segment.Segment) error {
 	return nil
 }
 
-// appendAborted adds an aborted transaction to a segment's index, whose name may be
-// new.
+// appendAborted adds an aborted transaction to a segment's transaction index. It marks the directory as changed because
+// this may create the index file.
 func (l *Log) appendAborted(s *segment.Segment, t producerstate.AbortedTxn) error {
 	err := s.AppendAborted(t)
-	l.names.Changed(l.dir.disk)
+	l.dirEntries.Changed(l.dir.disk)
 	return err
 }
 
-// appendedLocked fills the info of a successful append.
-func (l *Log) appendedLocked(info *AppendInfo) {
+// finishAppendLocked completes info after a successful append and requests a sync if flush.messages requires one.
+func (l *Log) finishAppendLocked(info *AppendInfo) {
 	l.dir.recoveryPointsChanged.Store(true)
 	info.LogStartOffset = l.LogStartOffset()
 	l.syncIfDue()
 }
 
-// duplicateLocked returns the answer that the batch got the first time.
-func (l *Log) duplicateLocked(d *producerstate.BatchMeta, stamped bool) AppendInfo {
+// duplicateInfoLocked returns the result of the original append of a duplicate batch.
+func (l *Log) duplicateInfoLocked(d *producerstate.BatchMeta, stamped bool) AppendInfo {
 	info := AppendInfo{
 		FirstOffset: d.FirstOffset(), LastOffset: d.LastOffset, LogAppendTime: record.NoTimestamp,
 		LogStartOffset: l.LogStartOffset(), Duplicate: true,

@@ -16,16 +16,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// flush.messages bounds how many acknowledged records are not on disk, however it is
-// changed, and the sync that it asks for comes without anybody's doing.
-func TestFlushMessagesBoundsWhatIsAcknowledged(t *testing.T) {
+// flush.messages limits the number of acknowledged records that are not on disk, also when the setting changes. The log
+// starts the required sync by itself.
+func TestFlushMessagesLimitsUnsyncedAcknowledgedRecords(t *testing.T) {
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	c := topicConfig(1 << 20)
 	c.FlushMessages = 3
 	m := mustOpen(t, testOptions(fs, c, "/data"))
 	l := mustCreate(t, m, testPartition)
-	held, told := make(chan struct{}), make(chan struct{}, 10)
+	held, notified := make(chan struct{}), make(chan struct{}, 10)
 	hold := func() {
 		fs.SetHook(func(op faultfs.Op) {
 			if op.Kind == faultfs.Sync {
@@ -33,39 +33,39 @@ func TestFlushMessagesBoundsWhatIsAcknowledged(t *testing.T) {
 			}
 		})
 	}
-	l.OnDurableEnd(func() { told <- struct{}{} })
-	check := func(what string, want kafka.Offset) {
+	l.OnDurableEnd(func() { notified <- struct{}{} })
+	check := func(step string, want kafka.Offset) {
 		t.Helper()
 		if got := l.DurableEnd(); got != want {
-			t.Fatalf("%s: records below %d may be acknowledged, want %d", what, got, want)
+			t.Fatalf("%s: got durable end %d, want %d", step, got, want)
 		}
 	}
-	release := func(what string, want kafka.Offset) {
+	release := func(step string, want kafka.Offset) {
 		t.Helper()
 		close(held)
-		<-told
-		check(what, want)
+		<-notified
+		check(step, want)
 		held = make(chan struct{})
 		hold()
 	}
 	hold()
 	mustAppend(t, l, newBatch(2, 10, 1))
-	check("two of three", 2)
+	check("two unsynced records with flush.messages=3", 2)
 	mustAppend(t, l, newBatch(1, 10, 1))
-	check("three of three", 0)
+	check("three unsynced records with flush.messages=3", 0)
 	release("synced", 3)
 	mustAppend(t, l, newBatch(2, 10, 1))
 	changed := *c
 	changed.FlushMessages = 1
 	l.UpdateConfig(&changed)
-	check("the setting became smaller", 3)
+	check("after lowering flush.messages", 3)
 	release("synced", 5)
 	mustAppend(t, l, newBatch(1, 10, 1))
-	check("one of one", 5)
+	check("one unsynced record with flush.messages=1", 5)
 	l.UpdateConfig(c)
-	check("the setting became larger", 6)
+	check("after raising flush.messages", 6)
 
-	// What a kill leaves in the system's memory only is not on disk either.
+	// Records that survive a process kill only in the page cache do not count as durable.
 	changed.FlushMessages = 1
 	close(held)
 	fs.SetHook(nil)
@@ -75,7 +75,7 @@ func TestFlushMessagesBoundsWhatIsAcknowledged(t *testing.T) {
 	m = mustOpen(t, testOptions(mem.CrashClone(memfs.CrashOptions{KeepPercent: 100}), &changed, "/data"))
 	l, _ = m.Log(testPartition)
 	if l.LogEndOffset() != 7 || l.DurableEnd() == 7 {
-		t.Fatalf("records below %d of %d may be acknowledged after a kill", l.DurableEnd(), l.LogEndOffset())
+		t.Fatalf("after a kill, got durable end %d and log end %d, want a durable end below log end 7", l.DurableEnd(), l.LogEndOffset())
 	}
 	synced := make(chan struct{}, 1)
 	l.OnDurableEnd(func() { synced <- struct{}{} })
@@ -87,9 +87,8 @@ func TestFlushMessagesBoundsWhatIsAcknowledged(t *testing.T) {
 	mustClose(t, m)
 }
 
-// Nobody appends for a leader that was followed by another one, on its own or on a
-// follower's behalf.
-func TestAppendsForAnOlderLeaderComeTooLate(t *testing.T) {
+// Appends for a stale leader epoch are rejected, both as leader and as follower.
+func TestAppendsForStaleLeaderEpochAreRejected(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/data"))
 	defer mustClose(t, m)
 	l := mustCreate(t, m, testPartition)
@@ -97,7 +96,7 @@ func TestAppendsForAnOlderLeaderComeTooLate(t *testing.T) {
 		t.Helper()
 		start, err := l.Lead(epoch)
 		if !errors.Is(err, want) || err == nil && start != l.LogEndOffset() {
-			t.Fatalf("epoch %d begins at %d, the log ends at %d: %v", epoch, start, l.LogEndOffset(), err)
+			t.Fatalf("Lead(%d) = %d with log end offset %d, error %v", epoch, start, l.LogEndOffset(), err)
 		}
 	}
 	appendFor := func(epoch kafka.LeaderEpoch, want error) {
@@ -120,24 +119,23 @@ func TestAppendsForAnOlderLeaderComeTooLate(t *testing.T) {
 	appendFor(6, nil)
 	lead(5, kerr.NotLeaderForPartition)
 	lead(7, nil)
-	lead(7, nil) // Again, after what came next has failed.
+	lead(7, nil) // Lead may be repeated for the same epoch, as when the caller retries after a failure.
 	appendFor(6, kerr.NotLeaderForPartition)
 	if epoch, end := l.EndOffsetForEpoch(6); epoch != 6 || end != 4 {
-		t.Errorf("epoch %d ends at %d", epoch, end)
+		t.Errorf("got epoch %d with end offset %d, want epoch 6 with end offset 4", epoch, end)
 	}
 }
 
-// The append times of a log do not go back, though batches overtake one another while
-// they are validated.
-func TestLogAppendTimesRise(t *testing.T) {
+// Append times never decrease, even if a batch overtakes another one during validation.
+func TestLogAppendTimeIsMonotonic(t *testing.T) {
 	c := topicConfig(1 << 20)
 	c.TimestampType = config.LogAppendTime
 	o := testOptions(memfs.New(), c, "/data")
 	clock := time.UnixMilli(1_700_000_000_000)
-	asked, answered := make(chan struct{}), make(chan struct{})
+	blocked, resume := make(chan struct{}), make(chan struct{})
 	first := sync.OnceFunc(func() {
-		close(asked)
-		<-answered
+		close(blocked)
+		<-resume
 	})
 	o.Now = func() time.Time { return clock }
 	m := mustOpen(t, o)
@@ -145,28 +143,28 @@ func TestLogAppendTimesRise(t *testing.T) {
 	l := mustCreate(t, m, testPartition)
 	m.env.now = func() time.Time {
 		now := clock
-		first() // Before the lock: this batch is overtaken.
+		first() // Block before the log is locked, so that the second batch overtakes this one.
 		return now
 	}
 	var overtaken sync.WaitGroup
 	overtaken.Go(func() { mustAppend(t, l, newBatch(1, 10, 1)) })
-	<-asked
+	<-blocked
 	clock = clock.Add(time.Second)
 	m.env.now = func() time.Time { return clock }
 	mustAppend(t, l, newBatch(1, 10, 1))
-	close(answered)
+	close(resume)
 	overtaken.Wait()
 	last := int64(math.MinInt64)
 	for _, b := range readAll(t, l, 0) {
 		if b.MaxTimestamp() < last || b.Check() != nil {
-			t.Errorf("%v: %v after %d", b, b.Check(), last)
+			t.Errorf("batch %v (check: %v) follows timestamp %d, want a valid batch with no earlier timestamp", b, b.Check(), last)
 		}
 		last = b.MaxTimestamp()
 	}
 }
 
-// A marker that cannot be read is refused before anything is written.
-func TestUnreadableMarkerLeavesTheFollowerAsItWas(t *testing.T) {
+// A malformed transaction marker is rejected before anything is written.
+func TestFollowerRejectsMalformedTransactionMarker(t *testing.T) {
 	mem := memfs.New()
 	m := mustOpen(t, testOptions(mem, topicConfig(1<<20), "/data"))
 	defer mustClose(t, m)
@@ -177,16 +175,16 @@ func TestUnreadableMarkerLeavesTheFollowerAsItWas(t *testing.T) {
 	b.Append(1, []byte{0, 0, 0, 0}, nil)
 	size := l.Size()
 	if _, err := l.AppendAsFollower(b.Build(), 1); !errors.Is(err, kerr.CorruptMessage) {
-		t.Errorf("a marker without value: %v", err)
+		t.Errorf("appending a marker without a value: got %v, want CORRUPT_MESSAGE", err)
 	}
 	if l.Size() != size || l.LogEndOffset() != 0 {
-		t.Errorf("%v of %d bytes", l, l.Size())
+		t.Errorf("got %v with %d bytes, want an unchanged log", l, l.Size())
 	}
 }
 
-// Offsets in a segment are relative to its first, in 31 bits: a follower's append
-// that spans more ends before.
-func TestFollowerAppendEndsWhereRelativeOffsetsDo(t *testing.T) {
+// Offsets in a segment are stored as 31-bit differences from its base offset. A follower append stops before the first
+// batch that exceeds this range.
+func TestFollowerAppendStopsAtRelativeOffsetOverflow(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/data"))
 	defer mustClose(t, m)
 	l := mustCreate(t, m, testPartition)
@@ -198,11 +196,11 @@ func TestFollowerAppendEndsWhereRelativeOffsetsDo(t *testing.T) {
 	for _, want := range []kafka.Offset{0, 1 << 32} {
 		info, err := l.AppendAsFollower(both, 1)
 		if err != nil || info.LastOffset != want {
-			t.Fatalf("%+v, %v, want last offset %d", info, err, want)
+			t.Fatalf("got %+v, %v, want last offset %d", info, err, want)
 		}
 		both = both[len(first):]
 	}
 	if n := len(l.Segments()); n != 2 {
-		t.Errorf("%d segments", n)
+		t.Errorf("got %d segments, want 2", n)
 	}
 }

@@ -7,46 +7,45 @@ import (
 	"time"
 )
 
-// idleCheckInterval is how often files that nobody used since the last time are
-// closed, and deletions that are due are done.
+// idleCheckInterval is how often the Manager closes files that were unused since the last check and performs pending
+// deletions.
 const idleCheckInterval = 30 * time.Second
 
-// flushCheckInterval is how often flush.ms is looked after.
+// flushCheckInterval is how often the Manager checks whether flush.ms requires a sync.
 const flushCheckInterval = 100 * time.Millisecond
 
-// task is something that is done again and again.
+// task is a periodic background job.
 type task struct {
 	every time.Duration
 	do    func()
-	// idle reports whether it can wait until something else is done; nil if it never can. So
-	// nodes without work sleep.
+	// idle reports whether the task has no work and so needs no timer of its own. This lets a node without work sleep.
+	// A nil function means that the task is never idle.
 	idle func() bool
-	// urgent says that it is also done when somebody calls wakeUp.
-	urgent bool
-	next   time.Time
+	// runOnWake indicates that the task also runs whenever wakeUp is called.
+	runOnWake bool
+	next      time.Time
 }
 
-// Run does the background work until ctx ends: it deletes old segments, syncs
-// for flush.ms, writes the checkpoints, forgets silent producers, and removes
-// files that were deleted. Each log directory has its own goroutine, so that a slow
-// disk holds up nobody else. A node without traffic does next to nothing here.
+// Run performs background work until ctx is done. It applies retention, syncs logs for flush.ms, writes the
+// checkpoints, expires idle producers and removes deleted files. Each log directory has its own goroutine, so a slow
+// disk does not delay the others. Run does almost no work on a node without traffic.
 func (m *Manager) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for _, d := range m.dirs {
 		wg.Go(func() {
-			m.repeat(ctx, []task{
+			m.runTasks(ctx, []task{
 				{every: m.opts.RetentionCheckInterval, do: func() { d.deleteOldSegments(d.logs()) }},
 				{every: m.opts.RecoveryPointInterval, do: d.checkpointRecoveryPoints},
 				{every: m.opts.LogStartInterval, do: d.checkpointLogStarts},
 				{every: m.opts.HighWatermarkInterval, do: d.checkpointHighWatermarks},
-				{every: idleCheckInterval, do: d.makeRoom, urgent: true},
-				{every: idleCheckInterval, do: d.checkpointCleaned, urgent: true},
+				{every: idleCheckInterval, do: d.reclaimSpace, runOnWake: true},
+				{every: idleCheckInterval, do: d.checkpointCleaned, runOnWake: true},
 				{every: flushCheckInterval, do: d.flushTimed, idle: func() bool { return m.env.timedFlushes.Load() == 0 }},
-				{every: probeInterval, do: d.probe, idle: func() bool { return d.shortage.Load() == nil }},
+				{every: probeInterval, do: d.probe, idle: func() bool { return d.exhaustion.Load() == nil }},
 			}, d.wake)
 		})
 	}
-	m.repeat(ctx, []task{
+	m.runTasks(ctx, []task{
 		{every: m.opts.ProducerExpiryInterval, do: m.expireProducers},
 		{every: idleCheckInterval, do: m.env.handles.CloseIdle},
 	}, nil)
@@ -54,16 +53,16 @@ func (m *Manager) Run(ctx context.Context) error {
 	return nil
 }
 
-// wakeUp has the background look now whether there is something to do.
+// wakeUp makes the directory's background goroutine check for work immediately.
 func (d *logDir) wakeUp() {
 	select {
 	case d.wake <- struct{}{}:
-	default: // It is about to.
+	default: // A wake-up is already pending.
 	}
 }
 
-// repeat does the tasks, one at a time, until ctx ends.
-func (m *Manager) repeat(ctx context.Context, tasks []task, wake <-chan struct{}) {
+// runTasks runs each task when it is due, one at a time, until ctx is done.
+func (m *Manager) runTasks(ctx context.Context, tasks []task, wake <-chan struct{}) {
 	now := m.opts.Now()
 	for i := range tasks {
 		tasks[i].next = now.Add(tasks[i].every)
@@ -83,7 +82,7 @@ func (m *Manager) repeat(ctx context.Context, tasks []task, wake <-chan struct{}
 		next := now.Add(time.Hour)
 		for i := range tasks {
 			t := &tasks[i]
-			if !now.Before(t.next) || woken && t.urgent {
+			if !now.Before(t.next) || woken && t.runOnWake {
 				t.do()
 				t.next = now.Add(t.every)
 			}
@@ -95,8 +94,7 @@ func (m *Manager) repeat(ctx context.Context, tasks []task, wake <-chan struct{}
 	}
 }
 
-// deleteOldSegments applies retention to some of the directory's logs, with few syncs for
-// many of them.
+// deleteOldSegments applies retention to the given logs of the directory. It batches the syncs that the logs need.
 func (d *logDir) deleteOldSegments(logs []*Log) {
 	now := d.env.now()
 	rolled := 0
@@ -105,14 +103,14 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 		if began {
 			rolled++
 		}
-		return !d.retained(l, err)
+		return !d.checkRetentionError(l, err)
 	})
-	if d.disk.PreferWhole(rolled) { // Else each log syncs its own new segment's name.
-		_ = d.disk.Sync() // The disk remembers the error.
+	if d.disk.PreferWhole(rolled) { // Otherwise each log syncs the directory entry of its own new segment.
+		_ = d.disk.Sync() // The Disk keeps the error and reports it on later syncs.
 	}
 	old := make(map[*Log]expired)
 	for _, l := range logs {
-		if found, err := l.expire(now); d.retained(l, err) && found.segments > 0 {
+		if found, err := l.expire(now); d.checkRetentionError(l, err) && found.segments > 0 {
 			old[l] = found
 		}
 	}
@@ -120,67 +118,67 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 		d.checkpoint(d.writeLogStarts)
 	}
 	for l, found := range old {
-		d.retained(l, l.deleteExpired(found))
+		d.checkRetentionError(l, l.deleteExpired(found))
 	}
 }
 
-// askRetention has the background look for old segments of this log now.
-func (l *Log) askRetention() {
-	l.retentionAsked.Store(true)
-	l.dir.retentionAsked.Store(true)
+// requestRetention makes the background goroutine apply retention to this log immediately.
+func (l *Log) requestRetention() {
+	l.retentionRequested.Store(true)
+	l.dir.retentionRequested.Store(true)
 	l.dir.wakeUp()
 }
 
-// makeRoom deletes what somebody has asked to be deleted, and what is due. On a full disk
-// that is all that may go.
-func (d *logDir) makeRoom() {
-	if asked := d.retentionAsked.Swap(false); asked || d.full() {
-		d.deleteOldSegments(slices.DeleteFunc(d.logs(), func(l *Log) bool { return !l.retentionAsked.Swap(false) && !d.full() }))
+// reclaimSpace applies retention to the logs that requested it and performs the pending deletions that are due. On a
+// full disk it does so for all logs and all pending deletions.
+func (d *logDir) reclaimSpace() {
+	if requested := d.retentionRequested.Swap(false); requested || d.full() {
+		d.deleteOldSegments(slices.DeleteFunc(d.logs(), func(l *Log) bool { return !l.retentionRequested.Swap(false) && !d.full() }))
 	}
-	d.removeDoomed()
+	d.runPendingDeletions()
 }
 
-// retained tells of an error of retention, and whether there was none.
-func (d *logDir) retained(l *Log, err error) bool {
-	if err != nil && l.usable() == nil && d.shortage.Load() == nil {
+// checkRetentionError logs an unexpected retention error and reports whether err is nil.
+func (d *logDir) checkRetentionError(l *Log, err error) bool {
+	if err != nil && l.usable() == nil && d.exhaustion.Load() == nil {
 		d.env.logger.Warn("Could not delete old segments", "partition", l.name, "error", err)
 	}
 	return err == nil
 }
 
-// checkpointRecoveryPoints writes the recovery points that have moved. Logs that
-// nobody appended to since the last time are synced, and written the next time: the kernel
-// has written most of them by now, and after a crash they need no recovery.
+// checkpointRecoveryPoints writes the recovery point checkpoint if any recovery point has moved. It also syncs the logs
+// that have been idle since the previous call, so that the next checkpoint covers them and they need no recovery after
+// a crash. These syncs are cheap because the kernel has usually written the data already.
 //
-// Differs from Kafka: it syncs at a roll and a shutdown only, so that a restart
-// after a crash reads every active segment from its start.
+// Differs from Kafka: Kafka syncs only at a segment roll and at shutdown, so after a crash it reads every active
+// segment from the start.
 func (d *logDir) checkpointRecoveryPoints() {
 	if d.err() != nil || !d.recoveryPointsChanged.Load() {
 		return
 	}
 	d.checkpoint(d.writeRecoveryPoints)
-	if d.settle() {
+	if d.syncIdleLogs() {
 		d.recoveryPointsChanged.Store(true)
 	}
 }
 
-// settle asks for the syncs of logs that have become idle. more says that some others are
-// still being appended to.
-func (d *logDir) settle() (more bool) {
+// syncIdleLogs requests a sync for each log that has had no append since the previous call. It reports whether other
+// unsynced logs are still being appended to.
+func (d *logDir) syncIdleLogs() (more bool) {
 	for _, l := range d.logs() {
 		end := l.LogEndOffset()
 		if end == l.RecoveryPoint() {
 			continue
 		}
-		if l.settledEnd.Swap(int64(end)) != int64(end) {
+		if l.lastSeenEnd.Swap(int64(end)) != int64(end) {
 			more = true
 			continue
 		}
-		if err := l.snapshotSettled(end); err != nil {
+		if err := l.snapshotIdle(end); err != nil {
 			d.env.logger.Warn("Could not write a producer snapshot", "partition", l.name, "error", err)
 			continue
 		}
-		l.syncLater(end)
+		l.requestBackgroundSync(end)
 	}
 	return more
 }
@@ -203,12 +201,13 @@ func (d *logDir) checkpointCleaned() {
 	}
 }
 
-// checkpoint writes one of the files, again the next time if the error heals.
+// checkpoint calls write to write one checkpoint file. After a transient error the file is written again in the next
+// round. Any other error takes the directory offline.
 func (d *logDir) checkpoint(write func() error) {
 	if d.err() != nil {
 		return
 	}
-	if err := d.postpone(write()); err != nil {
+	if err := d.ignoreTransient(write()); err != nil {
 		d.fail(err)
 	}
 }
@@ -220,7 +219,7 @@ func (m *Manager) expireProducers() {
 	}
 }
 
-// flushTimed asks for the syncs that flush.ms is due for.
+// flushTimed requests a sync for each log whose flush.ms interval has elapsed.
 func (d *logDir) flushTimed() {
 	if d.env.timedFlushes.Load() == 0 {
 		return
@@ -229,7 +228,7 @@ func (d *logDir) flushTimed() {
 	for _, l := range d.logs() {
 		c := l.Config()
 		if end := l.LogEndOffset(); end > l.RecoveryPoint() && nowMs-l.lastFlush.Load() >= c.FlushMs && l.usable() == nil {
-			l.syncLater(end)
+			l.requestBackgroundSync(end)
 		}
 	}
 }

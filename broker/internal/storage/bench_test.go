@@ -33,7 +33,7 @@ func BenchmarkAppend(b *testing.B) {
 					if _, err := l.DeleteOldSegments(m.opts.Now()); err != nil {
 						b.Fatal(err)
 					}
-					m.removeDoomed()
+					m.removeAllDeleted()
 					b.StartTimer()
 				}
 			}
@@ -65,8 +65,8 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// BenchmarkManyPartitions is the life of a node with 10,000 partitions of one
-// record each.
+// BenchmarkManyPartitions measures creating, appending to, closing and reopening 10,000 partitions with one record
+// each.
 func BenchmarkManyPartitions(b *testing.B) {
 	const partitions = 10_000
 	for b.Loop() {
@@ -90,7 +90,7 @@ func BenchmarkManyPartitions(b *testing.B) {
 		m = mustOpen(b, o)
 		lap("open-clean", t)
 		appendToAll(b, m)
-		// A crash: only the locks are given up.
+		// Simulate a crash by releasing the directory locks without closing the logs.
 		for _, d := range m.dirs {
 			d.flusher.wait()
 		}

@@ -10,13 +10,13 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// checkpoints is what the files say, by partition.
+// checkpoints holds the offsets read from the checkpoint files of a log directory, by partition.
 type checkpoints struct {
-	recoveryPoint, logStart, highWatermark, cleaned map[kafka.TopicPartition]kafka.Offset // nil without file.
+	recoveryPoint, logStart, highWatermark, cleaned map[kafka.TopicPartition]kafka.Offset // A map is nil if its file is missing or corrupt.
 }
 
-// readCheckpoints reads the files. One that is corrupt counts as empty: then more is
-// recovered than need be, and where a log starts is found elsewhere.
+// readCheckpoints reads the directory's checkpoint files. A corrupt file is treated as empty. In that case recovery
+// reads more than necessary, and the log start offset comes from the leader epoch cache.
 func (d *logDir) readCheckpoints() (checkpoints, error) {
 	var c checkpoints
 	for _, f := range []struct {
@@ -25,7 +25,7 @@ func (d *logDir) readCheckpoints() (checkpoints, error) {
 	}{{checkpoint.RecoveryPointFile, &c.recoveryPoint}, {checkpoint.LogStartOffsetFile, &c.logStart}, {checkpoint.HighWatermarkFile, &c.highWatermark}, {checkpoint.CleanerOffsetFile, &c.cleaned}} {
 		offsets, err := checkpoint.ReadOffsets(d.env.fs, filepath.Join(d.path, f.name))
 		if corrupt := (*checkpoint.CorruptError)(nil); errors.As(err, &corrupt) {
-			d.env.logger.Warn("A checkpoint file is corrupt and ignored", "dir", d.path, "file", f.name, "error", err)
+			d.env.logger.Warn("Ignoring a corrupt checkpoint file", "dir", d.path, "file", f.name, "error", err)
 			err = nil
 		}
 		if err != nil {
@@ -38,16 +38,15 @@ func (d *logDir) readCheckpoints() (checkpoints, error) {
 	return c, nil
 }
 
-func (c *checkpoints) of(tp kafka.TopicPartition) known {
-	k := known{recoveryPoint: c.recoveryPoint[tp], logStart: c.logStart[tp], highWatermark: c.highWatermark[tp], cleaned: c.cleaned[tp]}
+func (c *checkpoints) forPartition(tp kafka.TopicPartition) knownState {
+	k := knownState{recoveryPoint: c.recoveryPoint[tp], logStart: c.logStart[tp], highWatermark: c.highWatermark[tp], cleaned: c.cleaned[tp]}
 	if c.logStart == nil {
 		k.logStart = kafka.UnknownOffset
 	}
 	return k
 }
 
-// writeRecoveryPoints checkpoints the recovery points of the directory's logs. After an
-// error the old file stays.
+// writeRecoveryPoints checkpoints the recovery points of the directory's logs. If it fails, the old file is kept.
 func (d *logDir) writeRecoveryPoints() error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -61,16 +60,16 @@ func (d *logDir) writeRecoveryPointsLocked() error {
 	for _, l := range logs {
 		offsets[l.tp] = l.RecoveryPoint()
 	}
-	if err := d.completeLocked(logs); err != nil {
+	if err := d.syncDerivedStateLocked(logs); err != nil {
 		d.recoveryPointsChanged.Store(true)
 		return err
 	}
-	for _, l := range logs { // What syncs have passed meanwhile is perhaps not complete.
+	for _, l := range logs { // A truncation may have lowered a recovery point in the meantime. A higher one is not used, because its epochs and aborted transactions may not be durable yet.
 		offsets[l.tp] = min(offsets[l.tp], l.RecoveryPoint())
 	}
 	if err := d.write(checkpoint.RecoveryPointFile, offsets); err != nil {
 		for _, l := range logs {
-			l.checkpointed = max(l.checkpointed, offsets[l.tp]) // Either may be on disk.
+			l.checkpointed = max(l.checkpointed, offsets[l.tp]) // After a failed write, either the old or the new value may be on disk.
 		}
 		d.recoveryPointsChanged.Store(true)
 		return err
@@ -81,10 +80,10 @@ func (d *logDir) writeRecoveryPointsLocked() error {
 	return nil
 }
 
-// completeLocked writes what a start would find again in the records above a recovery point,
-// and misses below: leader epochs and aborted transactions. Syncs write them, too, but for
-// those that a full disk has kept out, and epochs that only the log start offset has changed.
-func (d *logDir) completeLocked(logs []*Log) error {
+// syncDerivedStateLocked makes the leader epochs and aborted transactions of the logs durable. Recovery rebuilds both
+// from the records above the recovery point, but needs them on disk below it. A normal sync writes them too, except
+// when the disk is full or when only a new log start offset has changed the epochs.
+func (d *logDir) syncDerivedStateLocked(logs []*Log) error {
 	behind := map[*leaderepoch.Cache]kafka.Offset{}
 	var incomplete []*Log
 	for _, l := range logs {
@@ -107,7 +106,7 @@ func (d *logDir) completeLocked(logs []*Log) error {
 		if err := d.flushEpochs(behind); !notExist(err) {
 			return err
 		}
-		// One of the logs was deleted meanwhile.
+		// One of the logs was deleted concurrently, so write the epochs log by log.
 	}
 	for _, l := range incomplete {
 		if err := l.epochs.FlushUpTo(behind[l.epochs]); err != nil && (!notExist(err) || !l.deleted.Load()) {
@@ -117,14 +116,14 @@ func (d *logDir) completeLocked(logs []*Log) error {
 	return nil
 }
 
-// flushEpochs writes the leader epochs of many logs, each up to its end, with one sync.
+// flushEpochs writes the leader epoch caches of many logs, each up to the given offset, with a single sync.
 func (d *logDir) flushEpochs(ends map[*leaderepoch.Cache]kafka.Offset) error {
 	d.flushingEpochs.Lock()
 	defer d.flushingEpochs.Unlock()
 	return leaderepoch.FlushTogether(d.disk, ends)
 }
 
-// raiseRecoveryPoint rewrites the checkpoint if a start would recover the log below offset.
+// raiseRecoveryPoint rewrites the recovery point checkpoint if the log's entry is below offset.
 func (d *logDir) raiseRecoveryPoint(l *Log, offset kafka.Offset) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -134,10 +133,9 @@ func (d *logDir) raiseRecoveryPoint(l *Log, offset kafka.Offset) error {
 	return d.writeRecoveryPointsLocked()
 }
 
-// lowerRecoveryPoint rewrites the checkpoint if it lies above the log's recovery point, which
-// only a truncation makes possible. Of callers that come together the first writes for all.
-// Without space for a new file the old one is changed: it must not go, or a start would take
-// what is damaged in other logs for lost writes.
+// lowerRecoveryPoint rewrites the checkpoint if it is above the log's recovery point, which happens only after a
+// truncation. One write serves all concurrent callers. If there is no space for a new file, the old file is modified in
+// place. It must not be removed, because recovery would then mistake damage in other logs for lost writes.
 func (d *logDir) lowerRecoveryPoint(l *Log) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -145,7 +143,7 @@ func (d *logDir) lowerRecoveryPoint(l *Log) error {
 		return nil
 	}
 	err := d.writeRecoveryPointsLocked()
-	if !d.heals(err) {
+	if !d.noteTransient(err) {
 		return err
 	}
 	logs := d.logs()
@@ -162,7 +160,8 @@ func (d *logDir) lowerRecoveryPoint(l *Log) error {
 	return err
 }
 
-// lowerLogStart does the same for the log start offset, at the end of a truncation.
+// lowerLogStart is like lowerRecoveryPoint, but for the log start offset checkpoint. It is called at the end of a
+// truncation.
 func (d *logDir) lowerLogStart(l *Log) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -171,7 +170,7 @@ func (d *logDir) lowerLogStart(l *Log) error {
 		return nil
 	}
 	err := d.writeLogStartsLocked(l)
-	if !d.heals(err) || d.manager == nil {
+	if !d.noteTransient(err) || d.manager == nil {
 		return err
 	}
 	err = checkpoint.LowerOffsets(d.disk, filepath.Join(d.path, checkpoint.LogStartOffsetFile), map[kafka.TopicPartition]kafka.Offset{l.tp: start})
@@ -181,8 +180,8 @@ func (d *logDir) lowerLogStart(l *Log) error {
 	return err
 }
 
-// forgetDeleted rewrites the checkpoints if they name the partition although it has
-// no log: what they say must not be taken for that of a new one.
+// forgetDeleted rewrites the checkpoints if they still have an entry for a partition whose log was deleted, so that a
+// new log of that partition does not inherit the old offsets.
 func (d *logDir) forgetDeleted(tp kafka.TopicPartition) error {
 	if !d.outdated[tp] {
 		return nil
@@ -196,8 +195,8 @@ func (d *logDir) forgetDeleted(tp kafka.TopicPartition) error {
 	return nil
 }
 
-// noteOutdated takes note of the partitions that the checkpoints name and that
-// have no log in the directory, which has these entries.
+// noteOutdated records the partitions that appear in the checkpoints but have no log in the directory. entries is the
+// directory listing.
 func (m *Manager) noteOutdated(d *logDir, c checkpoints, entries []fs.DirEntry) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -216,25 +215,25 @@ func (m *Manager) noteOutdated(d *logDir, c checkpoints, entries []fs.DirEntry) 
 	if d.clean {
 		return
 	}
-	// After a crash the checkpoints may be about a directory that has another name.
+	// After a crash, the checkpoints may still list a partition whose directory was renamed for a deletion or a move.
 	for _, entry := range entries {
-		if tp, state, ok := ParseFolderName(entry.Name()); ok && (state == FolderDeleted || state == FolderFuture) {
+		if tp, state, ok := ParseFolderName(entry.Name()); ok && (state == FolderDeleted || state == DirFuture) {
 			delete(d.gone, tp)
 		}
 	}
 }
 
-// writeLogStarts checkpoints the log start offsets, also those that the first
-// segment's name tells: those before may come back after a power failure. On a
-// full disk the error is that of the disk and the old file stays.
+// writeLogStarts checkpoints the log start offsets. It includes offsets that equal the base offset of the first
+// segment, because deleted segments may reappear after a power failure. On a full disk it returns the I/O error and
+// keeps the old file.
 func (d *logDir) writeLogStarts() error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
 	return d.writeLogStartsLocked(nil)
 }
 
-// writeLogStartsLocked keeps the old offset of a log while it is being truncated, but for
-// the one whose files are cut.
+// writeLogStartsLocked implements writeLogStarts. For a log that is being truncated it keeps the previous offset,
+// except for the log cut, whose files have already been truncated.
 func (d *logDir) writeLogStartsLocked(cut *Log) error {
 	d.startOffsetsChanged.Store(false)
 	logs := d.logs()
@@ -260,13 +259,12 @@ func (d *logDir) writeLogStartsLocked(cut *Log) error {
 	return nil
 }
 
-// SyncLogStart returns when the log start offset is on disk, or one above it: what
-// a crash leaves does not begin below it. Of callers that come together the first
-// writes for all logs of the directory. A disk that is full does not keep records
-// from being deleted: the checkpoint follows when there is space.
+// SyncLogStart blocks until the log start offset, or a higher one, is on disk, so that deleted records do not reappear
+// after a crash. One write serves all concurrent callers in the log directory. A full disk does not prevent deleting
+// records, so in that case SyncLogStart returns nil and the checkpoint is written once there is space.
 //
-// Differs from Kafka: it checkpoints the offset a minute later, and deleted records
-// come back if it is killed before.
+// Differs from Kafka: Kafka checkpoints the offset up to a minute later, so deleted records reappear if it is killed
+// before then.
 func (l *Log) SyncLogStart() error {
 	d := l.dir
 	d.checkpointing.Lock()
@@ -277,14 +275,13 @@ func (l *Log) SyncLogStart() error {
 	if l.checkpointedStart >= l.LogStartOffset() {
 		return nil
 	}
-	if err := d.postpone(d.writeLogStartsLocked(nil)); err != nil {
-		return d.trouble(err)
+	if err := d.ignoreTransient(d.writeLogStartsLocked(nil)); err != nil {
+		return d.handleError(err)
 	}
 	return nil
 }
 
-// writeHighWatermarks checkpoints the high watermarks. On a full disk the error is
-// that of the disk and the old file stays.
+// writeHighWatermarks checkpoints the high watermarks. On a full disk it returns the I/O error and keeps the old file.
 func (d *logDir) writeHighWatermarks() error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -301,8 +298,8 @@ func (d *logDir) writeHighWatermarks() error {
 	return err
 }
 
-// writeCleaned checkpoints up to where the logs are compacted. An offset that is too low costs
-// time; one that is too high would have tombstones removed before the values that they delete.
+// writeCleaned checkpoints the offset up to which each log is compacted. An offset that is too low only costs time. An
+// offset that is too high would let the cleaner remove tombstones before the values that they delete.
 func (d *logDir) writeCleaned() error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -316,7 +313,7 @@ func (d *logDir) writeCleanedLocked() error {
 	for _, l := range logs {
 		if cleaned := kafka.Offset(l.cleaned.Load()); cleaned > 0 {
 			offsets[l.tp], d.anyCleaned = cleaned, true
-			l.checkpointedCleaned = max(l.checkpointedCleaned, cleaned) // After an error either may be on disk.
+			l.checkpointedCleaned = max(l.checkpointedCleaned, cleaned) // After a failed write, either the old or the new value may be on disk.
 		}
 	}
 	if d.anyCleaned {
@@ -332,7 +329,7 @@ func (d *logDir) writeCleanedLocked() error {
 	return nil
 }
 
-// lowerCleaned is lowerRecoveryPoint for the cleaner's checkpoint.
+// lowerCleaned is like lowerRecoveryPoint, but for the cleaner offset checkpoint.
 func (d *logDir) lowerCleaned(l *Log) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -341,7 +338,7 @@ func (d *logDir) lowerCleaned(l *Log) error {
 		return nil
 	}
 	err := d.writeCleanedLocked()
-	if !d.heals(err) {
+	if !d.noteTransient(err) {
 		return err
 	}
 	err = checkpoint.LowerOffsets(d.disk, filepath.Join(d.path, checkpoint.CleanerOffsetFile), map[kafka.TopicPartition]kafka.Offset{l.tp: cleaned})
@@ -354,7 +351,7 @@ func (d *logDir) lowerCleaned(l *Log) error {
 // write replaces a checkpoint file.
 func (d *logDir) write(name string, offsets map[kafka.TopicPartition]kafka.Offset) error {
 	if d.manager == nil && name != checkpoint.RecoveryPointFile {
-		return nil // The owner of a log that is Alone knows the rest.
+		return nil // The owner of a standalone log stores the other offsets itself.
 	}
 	return checkpoint.WriteOffsets(d.env.fs, filepath.Join(d.path, name), offsets)
 }

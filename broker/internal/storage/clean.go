@@ -16,17 +16,18 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// ErrCleaningAborted says that a log was truncated, shortened, closed or given other rules while
-// it was cleaned. None of these waits for the cleaner. The segments that were done stay so.
-var ErrCleaningAborted = errors.New("the log has changed while it was cleaned")
+// ErrCleaningAborted indicates that a log was truncated, closed or reconfigured, or lost segments to retention, while
+// it was being cleaned. These operations do not wait for the cleaner. Segments that were already cleaned remain
+// cleaned.
+var ErrCleaningAborted = errors.New("the log changed while it was being cleaned")
 
-// FirstDirtyOffset is the offset up to which the log is compacted.
+// FirstDirtyOffset returns the offset up to which the log is compacted.
 func (l *Log) FirstDirtyOffset() kafka.Offset {
 	return max(kafka.Offset(l.cleaned.Load()), l.LogStartOffset())
 }
 
-// Backlog gives what compaction has to do. With a compaction lag it reads the timestamps of each
-// dirty segment, once; errors are those of Read.
+// Backlog returns the compaction work that is pending for the log. If a compaction lag is configured, it reads the
+// timestamps of each dirty segment once. It returns the same errors as Read.
 func (l *Log) Backlog() (compaction.Backlog, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -36,7 +37,7 @@ func (l *Log) Backlog() (compaction.Backlog, error) {
 func (l *Log) backlogLocked() (compaction.Backlog, error) {
 	err := l.readyLocked()
 	list, c, firstDirty := l.list(), l.Config(), l.FirstDirtyOffset()
-	segments := outline(list)
+	segments := describeSegments(list)
 	for i := floor(list, firstDirty); i < len(list); i++ {
 		if err == nil && c.MaxCompactionLagMs < math.MaxInt64 {
 			segments[i].FirstTimestampMs, err = list[i].FirstTimestamp()
@@ -51,7 +52,7 @@ func (l *Log) backlogLocked() (compaction.Backlog, error) {
 	return compaction.Assess(segments, firstDirty, l.LastStableOffset(), c, l.dir.env.nowMs()), nil
 }
 
-func outline(list []*segment.Segment) []compaction.Segment {
+func describeSegments(list []*segment.Segment) []compaction.Segment {
 	segments := make([]compaction.Segment, len(list))
 	for i, s := range list {
 		segments[i] = compaction.Segment{BaseOffset: s.BaseOffset(), End: s.NextOffset(), Size: s.Size(), FirstTimestampMs: record.NoTimestamp}
@@ -62,54 +63,55 @@ func outline(list []*segment.Segment) []compaction.Segment {
 	return segments
 }
 
-// CleanOptions are the means of one cleaning.
+// CleanOptions configures one call of Log.Clean.
 type CleanOptions struct {
-	// Memory and LoadFactor are those of compaction.Options.
+	// Memory and LoadFactor configure the offset map. See compaction.Options.
 	Memory     []byte
 	LoadFactor float64
-	// BufferSize is how many bytes are written at once.
+	// BufferSize is the size of the write buffer in bytes.
 	BufferSize int
-	// Throttle is told of the bytes that were read and written, about every BufferSize, and may
-	// block: no lock is held. It may be nil.
+	// Throttle, if not nil, is called about every BufferSize bytes with the number of bytes read and written. No lock
+	// is held during the call, so it may block.
 	Throttle func(size int)
-	// KeepsDeletes keeps tombstones and markers beyond their delete horizon.
+	// KeepsDeletes retains tombstones and transaction markers even after their delete horizon.
 	KeepsDeletes bool
 }
 
-// CleanStats tells what a cleaning has done.
+// CleanStats describes the result of Log.Clean.
 type CleanStats struct {
-	// From and End are the first dirty offset before and after.
+	// From and End are the first dirty offset before and after the cleaning.
 	From, End kafka.Offset
-	// The sizes and records of the segments that were cleaned, before and after.
+	// These fields count the bytes and records of the cleaned segments before (Read) and after (Kept) the cleaning.
 	BytesRead, BytesKept, RecordsRead, RecordsKept int64
-	// Keyless is how many records were dropped since they have no key.
+	// Keyless is the number of records that were dropped because they have no key.
 	Keyless int64
-	// BufferUsed is how many bytes of the memory held keys.
+	// BufferUsed is the number of bytes of the offset map that held keys.
 	BufferUsed int
 }
 
-// cleaning is one compaction.Pass over the files of a log.
+// cleaning is the state of one compaction.Pass over the segments of a log.
 type cleaning struct {
 	*Log
 	ctx     context.Context
 	options CleanOptions
 	pass    *compaction.Pass
-	// began is Log.truncations, and minLagMs min.compaction.lag.ms, when it began.
+	// began and minLagMs are the values of Log.truncations and min.compaction.lag.ms at the start of the cleaning.
 	began    uint32
 	minLagMs int64
-	// sources are the segments that are yet to be cleaned.
-	sources []*segment.Segment
-	buffer  []byte
-	unpaid  int // Bytes that Throttle was not told of.
-	stats   CleanStats
+	// sources holds the segments that remain to be cleaned.
+	sources     []*segment.Segment
+	buffer      []byte
+	unthrottled int // unthrottled counts the bytes not yet reported to Throttle.
+	stats       CleanStats
 }
 
-// Clean compacts the log as far as the memory allows, beside its readers and writers, and blocks
-// until it has. There must be one call at a time for a partition, and none when the Manager is
-// closed. It needs disk space for one segment.
+// Clean compacts as much of the log as the offset map can cover, and blocks until it is done. Reads and appends
+// continue concurrently. Clean needs disk space for one segment. It must not be called concurrently for one partition,
+// or while the Manager is closing.
 //
-// Whatever the error, each segment is the old or the new one: that of ctx, ErrCleaningAborted, a
-// *segment.CorruptError, one that vfs.Heals, or KAFKA_STORAGE_ERROR if the directory has failed.
+// The error is ctx.Err(), ErrCleaningAborted, a *segment.CorruptError, a transient I/O error (see vfs.IsTransient), or
+// KAFKA_STORAGE_ERROR if the log directory has failed. After any error, each segment is either unchanged or completely
+// replaced.
 func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 	c := &cleaning{Log: l, ctx: ctx, options: o}
 	if err := c.beginPass(); err != nil || c.pass == nil {
@@ -119,17 +121,18 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 	corrupt := (*segment.CorruptError)(nil)
 	switch ended := c.check(c.sources...); {
 	case err == nil:
-	case ended != nil: // Files may have been pulled away.
+	case ended != nil: // The change that aborted the cleaning may also have removed files and so caused err.
 		err = ended
 	case errors.Is(err, ErrCleaningAborted), errors.As(err, &corrupt), notExist(err):
-	case vfs.Heals(err): // No shortage of the directory: the space that was taken is back.
+	case vfs.Heals(err): // Do not report the disk as full, because the space used for the cleaning has been released.
 	default:
 		err = l.ioError("clean", err)
 	}
 	return c.stats, err
 }
 
-// beginPass takes what the pass knows of the log at one moment. There is none if nothing is dirty.
+// beginPass creates the compaction pass from a consistent snapshot of the log's state. It leaves c.pass nil if the log
+// has no dirty bytes.
 func (c *cleaning) beginPass() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,7 +150,7 @@ func (c *cleaning) beginPass() error {
 		Producers: c.producers.LastRecords(c.HighWatermark()), NowMs: c.dir.env.nowMs(), DeleteRetentionMs: c.Config().DeleteRetentionMs,
 		KeepsDeletes: c.options.KeepsDeletes, Memory: c.options.Memory, LoadFactor: c.options.LoadFactor,
 	}
-	_, _ = rand.Read(o.Secret[:]) // It never fails.
+	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
 	list := c.list()
 	list = list[floor(list, c.LogStartOffset()):]
 	for _, s := range list {
@@ -160,7 +163,7 @@ func (c *cleaning) beginPass() error {
 	return nil
 }
 
-// check returns an error if the cleaning must end, or the first of the segments has left the log.
+// check returns an error if the cleaning must stop, or if the first of the given segments is no longer part of the log.
 func (c *cleaning) check(segments ...*segment.Segment) error {
 	if err := c.Offline(); err != nil {
 		return err
@@ -187,11 +190,12 @@ func (c *cleaning) run() error {
 		}
 	}
 	c.sources = c.sources[:floor(c.sources, c.pass.End()-1)+1]
-	if err := c.secure(); err != nil {
+	if err := c.prepareRecovery(); err != nil {
 		return err
 	}
-	// From the oldest on: whenever it ends, no value has outlived its tombstone.
-	for segments := outline(c.sources); len(segments) > 0; {
+	// Clean the oldest segments first, so that an interrupted cleaning never leaves a value whose tombstone was
+	// removed.
+	for segments := describeSegments(c.sources); len(segments) > 0; {
 		n := compaction.Group(segments, c.Config())
 		if err := c.cleanGroup(c.sources[:n]); err != nil {
 			return err
@@ -210,15 +214,15 @@ func (c *cleaning) run() error {
 	return nil
 }
 
-// secure makes sure that no start needs what is about to go. The records and markers for whose sake
-// others are dropped become durable. Snapshots of the producers go that may know a transaction as
-// open whose marker will not be found any more.
-func (c *cleaning) secure() error {
+// prepareRecovery ensures that crash recovery does not need the records that are about to be removed. It syncs the
+// records and markers that supersede them. It also deletes the producer snapshots that may list a transaction as open
+// whose marker will be removed.
+func (c *cleaning) prepareRecovery() error {
 	end := c.sources[len(c.sources)-1].NextOffset()
 	if err := c.Flush(c.ctx, c.HighWatermark()); err != nil {
 		return err
 	}
-	if err := c.dir.postpone(c.dir.raiseRecoveryPoint(c.Log, end)); err != nil {
+	if err := c.dir.ignoreTransient(c.dir.raiseRecoveryPoint(c.Log, end)); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -226,26 +230,27 @@ func (c *cleaning) secure() error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	return c.producers.DeleteSnapshotsBefore(unsynced{c.dir.disk}, c.Dir(), end) // A swap syncs the directory first.
+	return c.producers.DeleteSnapshotsBefore(unsynced{c.dir.disk}, c.Dir(), end) // The segment swap syncs the directory first, so no sync is needed here.
 }
 
-// walk is Segment.Batches at the pace of Throttle. What is damaged must not get a new checksum.
+// walk is like Segment.Batches, but throttled. It verifies each batch, so that corrupt data is never rewritten with a
+// valid checksum.
 func (c *cleaning) walk(s *segment.Segment, from kafka.Offset, each func(record.Batch) (bool, error)) error {
 	next := s.BaseOffset()
 	return s.Batches(max(from, next), func(b record.Batch) (bool, error) {
 		err := b.Check()
 		if err == nil && (b.BaseOffset() < next || b.NextOffset() > s.NextOffset()) {
-			err = fmt.Errorf("only offsets %d to %d are possible", next, s.NextOffset()-1)
+			err = fmt.Errorf("its offsets are outside the expected range %d to %d", next, s.NextOffset()-1)
 		}
 		if err != nil {
 			return false, corruptBatch(s, b, err)
 		}
 		next = b.NextOffset()
-		if c.unpaid += len(b); c.unpaid >= c.options.BufferSize || next == s.NextOffset() {
+		if c.unthrottled += len(b); c.unthrottled >= c.options.BufferSize || next == s.NextOffset() {
 			if c.options.Throttle != nil {
-				c.options.Throttle(c.unpaid)
+				c.options.Throttle(c.unthrottled)
 			}
-			c.unpaid = 0
+			c.unthrottled = 0
 			if err := c.check(); err != nil {
 				return false, err
 			}
@@ -261,20 +266,20 @@ func corruptBatch(s *segment.Segment, b record.Batch, err error) error {
 	return &segment.CorruptError{File: s.Path(), Err: fmt.Errorf("the batch at offset %d: %w", b.BaseOffset(), err)}
 }
 
-// merge makes one segment of some that follow each other.
+// merge is the state of rewriting a group of consecutive segments as one cleaned segment.
 type merge struct {
 	*cleaning
 	old []*segment.Segment
-	// unread is how many of their bytes are yet to come.
+	// unread is the number of bytes of the old segments that remain to be read.
 	unread int64
-	// out is nil as long as it would be a copy of the only old one.
+	// out is the cleaned segment. It stays nil as long as it would be identical to a single old segment.
 	out     *segment.Cleaned
 	aborted []segment.AbortedTxn
 }
 
-// cleanGroup replaces the first of the sources by one with what stays of them.
+// cleanGroup replaces old, a prefix of c.sources, with one segment that holds the retained records.
 //
-// Differs from Kafka: a segment in which compaction changes nothing is not written again.
+// Differs from Kafka: a segment that compaction does not change is not rewritten.
 func (c *cleaning) cleanGroup(old []*segment.Segment) error {
 	m := &merge{cleaning: c, old: old}
 	for _, s := range old {
@@ -287,7 +292,7 @@ func (c *cleaning) cleanGroup(old []*segment.Segment) error {
 		c.abandon(m.out)
 	}
 	if unfinished := c.finishSwap(); unfinished != nil {
-		c.dir.doom(0, c.finishSwap)
+		c.dir.scheduleDeletion(0, c.finishSwap)
 		return cmp.Or(err, unfinished)
 	}
 	return err
@@ -296,11 +301,11 @@ func (c *cleaning) cleanGroup(old []*segment.Segment) error {
 func (m *merge) replace() error {
 	for _, s := range m.old {
 		after := m.unread - s.Size()
-		if err := m.walk(s, 0, func(b record.Batch) (bool, error) { return true, m.take(s, b) }); err != nil {
+		if err := m.walk(s, 0, func(b record.Batch) (bool, error) { return true, m.filterBatch(s, b) }); err != nil {
 			return err
 		}
 		if m.unread != after {
-			return &segment.CorruptError{File: s.Path(), Err: errors.New("it has messages in a format from before Kafka 0.11, or of offsets that are not its own")}
+			return &segment.CorruptError{File: s.Path(), Err: errors.New("the segment has messages in a format older than Kafka 0.11, or offsets outside its range")}
 		}
 	}
 	if m.out == nil {
@@ -315,9 +320,10 @@ func (m *merge) replace() error {
 	return m.swap(m.out, m.aborted, m.old)
 }
 
-// take writes what stays of the next batch. Of the last one that is at least a placeholder: by it a
-// start knows which segments the new one replaces, and that nothing is missing before the next.
-func (m *merge) take(s *segment.Segment, b record.Batch) error {
+// filterBatch writes the retained records of the next batch. The last batch of the group is kept at least as an empty
+// placeholder. Recovery uses its offset to determine which segments the cleaned segment replaces, and that no records
+// are missing before the next segment.
+func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 	kept, err := m.pass.Filter(b)
 	if err != nil {
 		return corruptBatch(s, b, err)
@@ -330,7 +336,8 @@ func (m *merge) take(s *segment.Segment, b record.Batch) error {
 	if kept != nil {
 		m.stats.BytesKept += int64(len(kept))
 		m.stats.RecordsKept += int64(kept.Count())
-		// The entry stays as long as the marker: a fetch may have read the old segment just now.
+		// Keep the transaction index entry as long as the marker, because a concurrent fetch may just have read the old
+		// segment.
 		if t, ok := m.pass.AbortedTxn(kept); ok && t.LastOffset == kept.BaseOffset() {
 			m.aborted = append(m.aborted, t)
 		}
@@ -346,7 +353,7 @@ func (m *merge) take(s *segment.Segment, b record.Batch) error {
 	return m.write(kept)
 }
 
-// beginOutput creates the new segment, with the batches below end as they are.
+// beginOutput creates the cleaned segment and copies the unchanged batches below end into it.
 func (m *merge) beginOutput(end kafka.Offset) error {
 	m.finishing.Lock()
 	err := cmp.Or(m.finishSwapLocked(), m.check())
@@ -367,7 +374,7 @@ func (m *merge) beginOutput(end kafka.Offset) error {
 }
 
 func (m *merge) write(b record.Batch) error {
-	m.unpaid += len(b)
+	m.unthrottled += len(b)
 	if m.buffer = append(m.buffer, b...); len(m.buffer) < m.options.BufferSize {
 		return nil
 	}
@@ -379,8 +386,8 @@ func (m *merge) writeBuffer() error {
 	if m.buffer = m.buffer[:0]; len(batches) == 0 {
 		return nil
 	}
-	if m.out.Size()+int64(len(batches)) > math.MaxInt32 { // Delete horizons make records longer.
-		return &segment.CorruptError{File: m.old[0].Path(), Err: errors.New("it would grow beyond 2 GiB")}
+	if m.out.Size()+int64(len(batches)) > math.MaxInt32 { // Setting a delete horizon can make records larger.
+		return &segment.CorruptError{File: m.old[0].Path(), Err: errors.New("the cleaned segment would exceed 2 GiB")}
 	}
 	return m.out.Append(batches, segment.Limits{IndexInterval: m.Config().IndexIntervalBytes})
 }

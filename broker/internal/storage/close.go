@@ -16,10 +16,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Close makes everything durable, writes the checkpoints, and leaves the marker
-// of a clean shutdown with the broker's epoch in every directory where all of
-// that succeeded; checkpoint.NoBrokerEpoch if the broker has none. Run must have
-// returned. When ctx ends first, no marker is left and the next start recovers.
+// Close syncs all logs and writes the checkpoints. In every log directory where this succeeds, it writes a
+// clean-shutdown marker with the given broker epoch, which is checkpoint.NoBrokerEpoch if the broker has none. Run must
+// have returned before Close is called. If ctx is done first, no marker is written and the next startup recovers the
+// logs.
 func (m *Manager) Close(ctx context.Context, epoch kafka.BrokerEpoch) error {
 	m.creating.Lock()
 	defer m.creating.Unlock()
@@ -40,7 +40,7 @@ func (m *Manager) Close(ctx context.Context, epoch kafka.BrokerEpoch) error {
 		if l.dir.err() == nil {
 			l.closed.Store(true)
 		}
-		_ = l.finishSwap() // It only lets go of files now.
+		_ = l.finishSwap() // On a closed log, finishSwap only releases file handles.
 	}
 	m.env.handles.CloseAll()
 	return errors.Join(append(errs, m.unlock())...)
@@ -57,24 +57,22 @@ func (m *Manager) closeDir(ctx context.Context, d *logDir, epoch kafka.BrokerEpo
 		err = errors.Join(err, d.writeRecoveryPoints(), d.writeLogStarts(), d.writeHighWatermarks(), d.writeCleaned(), d.err())
 	}
 	if slices.ContainsFunc(m.logsIn(d), func(l *Log) bool { return l.damage != nil }) {
-		return err // The marker would vouch for that log, too.
+		return err // Write no clean-shutdown marker, because it would also declare the damaged log intact.
 	}
 	if err == nil {
 		err = checkpoint.WriteCleanShutdown(m.env.fs, d.path, epoch)
 	}
 	if vfs.Heals(err) {
-		m.env.logger.Warn("Not all could be written for a clean shutdown: the next start recovers the logs", "dir", d.path, "error", err)
+		m.env.logger.Warn("Could not complete a clean shutdown. The logs will be recovered at the next startup.", "dir", d.path, "error", err)
 		return nil
 	}
 	return err
 }
 
-// closersPerDir is how many logs of a directory are synced at the same time when
-// they are closed.
+// closersPerDir is the number of logs per log directory that are synced concurrently at shutdown.
 const closersPerDir = 8
 
-// closeLogs stops appends and makes all records of a directory durable. An error that heals
-// concerns some of the logs only.
+// closeLogs stops appends and syncs all logs of a directory. A transient error means that only some of the logs failed.
 func (m *Manager) closeLogs(ctx context.Context, d *logDir) error {
 	dirty, incomplete := m.sealLogs(ctx, d)
 	if incomplete != nil && !vfs.Heals(incomplete) {
@@ -85,21 +83,22 @@ func (m *Manager) closeLogs(ctx context.Context, d *logDir) error {
 		for _, l := range dirty {
 			epochs[l.epochs] = l.LogEndOffset()
 		}
-		// What is left to do for each log below is little then, or all of it after an error.
-		if err := d.postpone(errors.Join(d.flushEpochs(epochs), d.disk.Sync())); err != nil {
+		// After this disk-wide sync, the per-log syncs below have little to do. If it fails with a transient error,
+		// they do all the work.
+		if err := d.ignoreTransient(errors.Join(d.flushEpochs(epochs), d.disk.Sync())); err != nil {
 			d.fail(err)
 			return err
 		}
 	}
-	err := each(ctx, dirty, closersPerDir, (*Log).syncSealed)
+	err := forEachLog(ctx, dirty, closersPerDir, (*Log).syncSealed)
 	return errors.Join(incomplete, err)
 }
 
-// sealLogs seals all logs of a directory and gives those that are to be synced.
+// sealLogs seals all logs of a directory and returns the logs that need a sync.
 func (m *Manager) sealLogs(ctx context.Context, d *logDir) (dirty []*Log, err error) {
 	logs := m.logsIn(d)
-	var mu sync.Mutex // Guards dirty.
-	err = each(ctx, logs, m.opts.RecoveryThreads, func(l *Log) error {
+	var mu sync.Mutex // mu guards dirty.
+	err = forEachLog(ctx, logs, m.opts.RecoveryThreads, func(l *Log) error {
 		changed, err := l.seal()
 		if changed {
 			mu.Lock()
@@ -111,11 +110,11 @@ func (m *Manager) sealLogs(ctx context.Context, d *logDir) (dirty []*Log, err er
 	return dirty, err
 }
 
-// each calls do for all logs, for some at a time, until ctx ends or there is an error that
-// does not heal.
-func each(ctx context.Context, logs []*Log, threads int, do func(*Log) error) error {
+// forEachLog calls do for each log, on up to threads goroutines. It stops early if ctx is done or do returns a
+// permanent error. A transient error is returned after all logs have been visited.
+func forEachLog(ctx context.Context, logs []*Log, threads int, do func(*Log) error) error {
 	var next atomic.Int64
-	var healing atomic.Pointer[error]
+	var transient atomic.Pointer[error]
 	g, ctx := errgroup.WithContext(ctx)
 	for range min(threads, len(logs)) {
 		g.Go(func() error {
@@ -125,7 +124,7 @@ func each(ctx context.Context, logs []*Log, threads int, do func(*Log) error) er
 				}
 				err := do(logs[i])
 				if vfs.Heals(err) {
-					healing.Store(&err)
+					transient.Store(&err)
 				} else if err != nil {
 					return err
 				}
@@ -136,14 +135,13 @@ func each(ctx context.Context, logs []*Log, threads int, do func(*Log) error) er
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	if err := healing.Load(); err != nil {
+	if err := transient.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
-// seal ends appends and completes the log's files. dirty says that there is
-// something to sync.
+// seal stops appends and finalizes the log's files. It reports whether the log needs a sync.
 func (l *Log) seal() (dirty bool, err error) {
 	if l.damage != nil {
 		return false, nil
@@ -161,43 +159,41 @@ func (l *Log) seal() (dirty bool, err error) {
 	}
 	changed, err := l.active().SealTail(l.limitsLocked())
 	if taken || changed {
-		l.names.Changed(l.dir.disk)
+		l.dirEntries.Changed(l.dir.disk)
 	}
-	return taken || changed || end > l.RecoveryPoint() || end == l.settledSnapshot, err
+	return taken || changed || end > l.RecoveryPoint() || end == l.idleSnapshot, err
 }
 
-// syncSealed makes a sealed log durable, with all that a clean shutdown vouches
-// for.
+// syncSealed syncs a sealed log, including all files that the clean-shutdown marker declares intact.
 func (l *Log) syncSealed() error {
 	p := l.syncPoint(math.MaxInt64)
 	err := l.syncFiles(l.RecoveryPoint(), p.end)
 	if err == nil {
-		l.synced(p)
+		l.advanceRecoveryPoint(p)
 	} else if !vfs.Heals(err) {
 		l.dir.fail(err)
 	}
 	return err
 }
 
-// snapshotSettled takes a snapshot of the producers at offset, if the log still
-// ends there, in place of the one that was taken when it was idle before: with
-// it, a start after a crash need not read the segment.
-func (l *Log) snapshotSettled(offset kafka.Offset) error {
+// snapshotIdle takes a producer snapshot at offset if the log still ends there, and removes the snapshot from the
+// previous idle period. With this snapshot, recovery after a crash does not need to read the active segment.
+func (l *Log) snapshotIdle(offset kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.readyLocked(); err != nil || l.LogEndOffset() != offset {
 		return err
 	}
 	fsys := l.dir.env.fs
-	before := l.settledSnapshot
+	before := l.idleSnapshot
 	if taken, err := l.producers.TakeSnapshot(fsys, l.Dir(), offset); err != nil || !taken {
-		return l.dir.postpone(err)
+		return l.dir.ignoreTransient(err)
 	}
-	l.names.Changed(l.dir.disk)
-	l.settledSnapshot = offset
+	l.dirEntries.Changed(l.dir.disk)
+	l.idleSnapshot = offset
 	for _, s := range l.list() {
 		if before == s.BaseOffset() {
-			return nil // Also the snapshot of a roll, which stays.
+			return nil // Keep the previous snapshot, because it is also the snapshot of a segment roll.
 		}
 	}
 	if before == kafka.UnknownOffset {
@@ -206,16 +202,15 @@ func (l *Log) snapshotSettled(offset kafka.Offset) error {
 	return l.producers.RemoveSnapshot(unsynced{fsys}, l.Dir(), before)
 }
 
-// snapshotWorthBytes is the size of a log from which on writing a file at a stop
-// costs less than reading the log at a start.
-const snapshotWorthBytes = 1 << 20
+// snapshotThresholdBytes is the log size above which writing a producer snapshot at shutdown is cheaper than reading
+// the log at startup.
+const snapshotThresholdBytes = 1 << 20
 
-// snapshotLocked writes the producers' state at the log's end for a clean
-// shutdown, after which a log without any snapshot is one without producers. A
-// large one gets a snapshot even so: without it the next start after a crash
-// would look for producers in all of it.
+// snapshotLocked writes a producer snapshot at the log end offset for a clean shutdown. It skips a small log without
+// producers, because after a clean shutdown a missing snapshot means that there are no producers. A large log always
+// gets a snapshot, because recovery after a later crash would otherwise scan the whole log for producers.
 func (l *Log) snapshotLocked(end kafka.Offset) (taken bool, err error) {
-	if _, ok := l.producers.LatestSnapshotOffset(); !ok && l.producers.IsEmpty() && l.Size() < snapshotWorthBytes {
+	if _, ok := l.producers.LatestSnapshotOffset(); !ok && l.producers.IsEmpty() && l.Size() < snapshotThresholdBytes {
 		l.producers.SetMapEndOffset(end)
 		return false, nil
 	}

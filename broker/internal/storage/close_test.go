@@ -9,11 +9,10 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// TestCrashAfterACleanStopReadsNothingAgain writes more than a megabyte without
-// any idempotent producer, stops cleanly, crashes right after the next start, and
-// then breaks the oldest bytes of the file: only a start that reads below the
-// recovery point would notice.
-func TestCrashAfterACleanStopReadsNothingAgain(t *testing.T) {
+// The test writes more than a megabyte without an idempotent producer, shuts down cleanly, simulates a crash right
+// after the next startup, and corrupts the oldest bytes of the segment. Only a recovery that reads below the recovery
+// point would notice the corruption.
+func TestRecoverySkipsRecordsBelowRecoveryPoint(t *testing.T) {
 	dir := t.TempDir()
 	o := testOptions(vfs.Default, topicConfig(1<<30), dir)
 	m := mustOpen(t, o)
@@ -41,6 +40,6 @@ func TestCrashAfterACleanStopReadsNothingAgain(t *testing.T) {
 	defer mustClose(t, m)
 	l, ok := m.Log(testPartition)
 	if !ok || l.LogEndOffset() != end {
-		t.Fatalf("log %v, ends at %d, want %d", ok, l.LogEndOffset(), end)
+		t.Fatalf("log found: %v, got end offset %d, want %d", ok, l.LogEndOffset(), end)
 	}
 }

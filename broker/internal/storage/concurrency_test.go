@@ -23,8 +23,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Appends to one partition from many goroutines get dense offsets, readers
-// beside them see whole batches only, and few syncs serve all of them.
+// Concurrent appends to one partition get consecutive offsets, concurrent readers see only complete batches, and group
+// commit needs fewer syncs than appends.
 func TestConcurrentAppendsReadsAndGroupCommit(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	c := topicConfig(50_000)
@@ -55,10 +55,10 @@ func TestConcurrentAppendsReadsAndGroupCommit(t *testing.T) {
 					t.Error(err)
 				}
 				if l.RecoveryPoint() <= info.LastOffset {
-					t.Errorf("offset %d is acknowledged, on disk is what lies below %d", info.LastOffset, l.RecoveryPoint())
+					t.Errorf("offset %d is acknowledged, but the recovery point is %d", info.LastOffset, l.RecoveryPoint())
 				}
 				if _, twice := seen.LoadOrStore(info.FirstOffset, true); twice {
-					t.Errorf("offset %d was given twice", info.FirstOffset)
+					t.Errorf("offset %d was assigned twice", info.FirstOffset)
 				}
 				l.SetHighWatermark(info.LastOffset + 1)
 			}
@@ -71,12 +71,12 @@ func TestConcurrentAppendsReadsAndGroupCommit(t *testing.T) {
 		t.Fatalf("%v, want %d records", l, writers*each)
 	}
 	if hits := slow.Hits(); hits >= writers*each {
-		t.Errorf("%d syncs for %d appends", hits, writers*each)
+		t.Errorf("got %d syncs for %d appends, want fewer", hits, writers*each)
 	}
 	mustClose(t, m)
 }
 
-// readWhole reads everything below the high watermark.
+// readWhole reads and verifies all batches below the high watermark.
 func readWhole(t *testing.T, l *Log) {
 	high := l.HighWatermark()
 	for from := kafka.Offset(0); from < high; {
@@ -102,7 +102,7 @@ func readWhole(t *testing.T, l *Log) {
 	}
 }
 
-// Deleting a log lets who reads it go on, and fails who waits for its sync.
+// A read in progress can finish after its log is deleted, but appends fail.
 func TestDeletedLogLetsReadersFinish(t *testing.T) {
 	fs := memfs.New()
 	c := crashConfig()
@@ -120,7 +120,7 @@ func TestDeletedLogLetsReadersFinish(t *testing.T) {
 	if _, ok := m.Log(testPartition); ok {
 		t.Fatal("the deleted log is still there")
 	}
-	m.removeDoomed()
+	m.removeAllDeleted()
 	if b, err := s.ReadAll(nil); err != nil || len(b) != s.Size {
 		t.Fatalf("read of a deleted log: %v", err)
 	}
@@ -134,12 +134,12 @@ func TestDeletedLogLetsReadersFinish(t *testing.T) {
 	}
 	for _, e := range entries {
 		if e.IsDir() {
-			t.Errorf("%s is left", e.Name())
+			t.Errorf("directory %s was not removed", e.Name())
 		}
 	}
 	again := mustCreate(t, m, testPartition)
 	if again.LogEndOffset() != 0 || again == l {
-		t.Fatal("the new log is not a new one")
+		t.Fatal("Create returned the deleted log or its records")
 	}
 }
 
@@ -151,18 +151,18 @@ func TestRetention(t *testing.T) {
 		high   kafka.Offset
 		want   kafka.Offset
 	}{
-		"nothing without limits":          {func(*config.Topic) {}, 0, 40, 0},
-		"below the log start offset":      {func(c *config.Topic) { c.Cleanup = config.Cleanup{} }, 25, 40, 25},
-		"by size":                         {func(c *config.Topic) { c.RetentionBytes = 10_000 }, 0, 40, 30},
-		"by time":                         {func(c *config.Topic) { c.RetentionMs = day }, 0, 40, 40},
-		"by time, of some":                {func(c *config.Topic) { c.RetentionMs = 10 * day }, 0, 40, 20},
-		"not above the high watermark":    {func(c *config.Topic) { c.RetentionMs = day }, 0, 15, 10},
-		"not without cleanup.policy":      {func(c *config.Topic) { c.RetentionMs, c.Cleanup = day, config.Cleanup{Compact: true} }, 0, 40, 0},
-		"by size, negative is no limit":   {func(c *config.Topic) { c.RetentionBytes = -1 }, 0, 40, 0},
-		"everything, the active included": {func(c *config.Topic) { c.RetentionBytes = 0 }, 0, 40, 40},
+		"no limits":                               {func(*config.Topic) {}, 0, 40, 0},
+		"below the log start offset":              {func(c *config.Topic) { c.Cleanup = config.Cleanup{} }, 25, 40, 25},
+		"by size":                                 {func(c *config.Topic) { c.RetentionBytes = 10_000 }, 0, 40, 30},
+		"by time":                                 {func(c *config.Topic) { c.RetentionMs = day }, 0, 40, 40},
+		"by time, some segments":                  {func(c *config.Topic) { c.RetentionMs = 10 * day }, 0, 40, 20},
+		"not above the high watermark":            {func(c *config.Topic) { c.RetentionMs = day }, 0, 15, 10},
+		"not without cleanup.policy=delete":       {func(c *config.Topic) { c.RetentionMs, c.Cleanup = day, config.Cleanup{Compact: true} }, 0, 40, 0},
+		"negative retention.bytes means no limit": {func(c *config.Topic) { c.RetentionBytes = -1 }, 0, 40, 0},
+		"all segments including the active one":   {func(c *config.Topic) { c.RetentionBytes = 0 }, 0, 40, 40},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := topicConfig(11_500) // Ten records of a kilobyte a segment.
+			c := topicConfig(11_500) // A segment holds ten records of one kilobyte.
 			o := testOptions(memfs.New(), c, "/data")
 			m := mustOpen(t, o)
 			defer mustClose(t, m)
@@ -207,7 +207,7 @@ func TestLogAppendTimeIsStampedByTheBroker(t *testing.T) {
 	}
 }
 
-func TestLockedDirectoryIsRefused(t *testing.T) {
+func TestOpenRejectsLockedDirectory(t *testing.T) {
 	o := testOptions(vfs.Default, topicConfig(1<<20), t.TempDir())
 	m := mustOpen(t, o)
 	var locked *LockedError
@@ -239,7 +239,7 @@ func TestOpenFilesAreBounded(t *testing.T) {
 			}
 		}
 	}
-	// Those with bytes that were not synced stay open until they are.
+	// A file with unsynced data stays open until it is synced.
 	for _, l := range logs {
 		if err := l.Flush(t.Context(), l.LogEndOffset()); err != nil {
 			t.Fatal(err)
@@ -247,12 +247,12 @@ func TestOpenFilesAreBounded(t *testing.T) {
 	}
 	m.env.handles.CloseIdle()
 	if n := m.OpenFiles(); n > 10 {
-		t.Errorf("%d files are open", n)
+		t.Errorf("got %d open files, want at most 10", n)
 	}
 	m.env.handles.CloseIdle()
 	m.env.handles.CloseIdle()
 	if n := m.OpenFiles(); n != 0 {
-		t.Errorf("%d files are open though nobody uses them", n)
+		t.Errorf("got %d open files while idle, want 0", n)
 	}
 }
 
@@ -284,7 +284,7 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func TestFoldersInTransit(t *testing.T) {
+func TestOpenHandlesDeletedAndStrayDirectories(t *testing.T) {
 	fs := memfs.New()
 	for _, name := range []string{"orders-1.0123456789abcdef0123456789abcdef-delete", "orders-2.0123456789abcdef0123456789abcdef-stray", "orders-3", "__cluster_metadata-0", "not a partition"} {
 		if err := fs.MkdirAll("/data/"+name, 0o755); err != nil {
@@ -317,22 +317,22 @@ func TestFoldersInTransit(t *testing.T) {
 	o.FS = fs.CrashClone(memfs.CrashOptions{KeepPercent: 100})
 	m = mustOpen(t, o)
 	if m.PreviousBrokerEpoch() != checkpoint.NoBrokerEpoch {
-		t.Error("an unclean shutdown vouches for its broker epoch")
+		t.Error("got a previous broker epoch after an unclean shutdown, want none")
 	}
-	name := transitName(kafka.TopicPartition{Topic: fmt.Sprintf("%0249d", 1), Partition: 7}, deleteSuffix)
+	name := suffixedDirName(kafka.TopicPartition{Topic: fmt.Sprintf("%0249d", 1), Partition: 7}, deleteSuffix)
 	if len(name) != 255 {
-		t.Errorf("name of %d bytes", len(name))
+		t.Errorf("got a directory name of %d bytes, want 255", len(name))
 	}
 }
 
-// Who waits for records that are truncated learns it, and who waits for others
-// is served.
-func TestTruncationFailsThoseWhoWait(t *testing.T) {
+// A truncation fails the callers that wait for a sync of truncated records. Callers that wait for retained records
+// succeed.
+func TestTruncationFailsSyncWaitersOfTruncatedRecords(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
 	l := mustCreate(t, m, testPartition)
 	kept, gone := mustAppend(t, l, newBatch(1, 10, 1)), mustAppend(t, l, newBatch(1, 10, 1))
-	// The sync is held until both wait and the truncation is done with the log.
+	// Block the sync until both waiters are registered and the log is truncated in memory.
 	held := make(chan struct{})
 	fs.SetHook(func(op faultfs.Op) {
 		if op.Kind == faultfs.Sync {
@@ -358,20 +358,20 @@ func TestTruncationFailsThoseWhoWait(t *testing.T) {
 		first, second = second, first
 	}
 	if !errors.Is(first, kerr.NotLeaderForPartition) || second != nil {
-		t.Errorf("results: %v and %v", first, second)
+		t.Errorf("got %v and %v, want NOT_LEADER_OR_FOLLOWER and nil", first, second)
 	}
 	fs.SetHook(nil)
 	mustClose(t, m)
 }
 
-// A sync that would serve fewer clients than the last one waits for those of the
-// other logs in the queue, once.
-func TestSyncWaitsForAsManyClientsAsBefore(t *testing.T) {
+// If a log has fewer sync requests than its previous sync served, its sync is deferred once behind the other queued
+// logs.
+func TestSyncWithFewerRequestsIsDeferredOnce(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(50_000), "/data"))
 	defer mustClose(t, m)
 	a, b := mustCreate(t, m, kafka.TopicPartition{Topic: "a"}), mustCreate(t, m, kafka.TopicPartition{Topic: "b"})
 	f := &a.dir.flusher
-	f.running = flushersPerDir // Nobody works on the queue but this test.
+	f.running = flushersPerDir // Pretend that all workers are busy, so that only the test takes logs from the queue.
 	wait := func(l *Log, clients int) {
 		mustAppend(t, l, newBatch(1, 10, 1))
 		for range clients {
@@ -388,30 +388,30 @@ func TestSyncWaitsForAsManyClientsAsBefore(t *testing.T) {
 			l = f.pop()
 		}
 		if l.syncQueued() {
-			t.Fatal("nothing is left to sync")
+			t.Fatal("the log was queued again although it has nothing left to sync")
 		}
 		return l
 	}
 	wait(a, 3)
 	wait(b, 1)
 	if next() != a || next() != b {
-		t.Fatal("the first syncs are in the order of the requests")
+		t.Fatal("the first syncs did not run in request order")
 	}
 	wait(a, 1)
 	wait(b, 1)
 	if next() != b || next() != a {
-		t.Fatal("a was not put off for b")
+		t.Fatal("the sync of log a was not deferred behind log b")
 	}
 	wait(a, 3)
 	next()
 	wait(a, 1)
 	if next() != a {
-		t.Fatal("a waits for nobody")
+		t.Fatal("log a was not synced although no other log is queued")
 	}
 	f.running = 0
 }
 
-// A directory whose syncs are slow has several under way, a fast one a single one.
+// A log directory with slow syncs runs several syncs concurrently. A fast directory runs one at a time.
 func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
 	for _, test := range []struct {
 		took time.Duration
@@ -439,7 +439,7 @@ func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
 		}
 		f.mu.Lock()
 		if f.running != test.want {
-			t.Errorf("with syncs of %v %d are under way, want %d", test.took, f.running, test.want)
+			t.Errorf("with a sync time of %v, got %d workers, want %d", test.took, f.running, test.want)
 		}
 		f.mu.Unlock()
 		close(held)
@@ -448,19 +448,19 @@ func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		// How long they took counts for the next ones.
+		// The duration of a sync affects the number of workers for later syncs.
 		f.took = 0
 		f.observe(16 * slowSync)
 		if f.took <= slowSync {
-			t.Errorf("after a slow sync %v", f.took)
+			t.Errorf("got an average sync time of %v after a slow sync, want more than slowSync", f.took)
 		}
 		fs.SetHook(nil)
 		mustClose(t, m)
 	}
 }
 
-// A checkpoint and the flusher both write the leader epochs of many logs at once.
-func TestManySyncsBesideCheckpoints(t *testing.T) {
+// A checkpoint and the flusher may both write the leader epochs of many logs at the same time. They must not deadlock.
+func TestWholeDiskSyncAndCheckpointDoNotDeadlock(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/data"))
 	d := m.dirs[0]
 	var logs []*Log
@@ -475,14 +475,14 @@ func TestManySyncsBesideCheckpoints(t *testing.T) {
 				mustAppend(t, l, newBatch(1, 10, 1))
 				commitAll(l)
 			}
-			syncTogether(logs)
-			for _, l := range logs { // Now all epochs begin where the file does not know.
+			syncWholeDisk(logs)
+			for _, l := range logs { // Raising the log start offset makes every leader epoch checkpoint out of date.
 				if err := l.IncrementLogStartOffset(round + 1); err != nil {
 					t.Error(err)
 				}
 			}
 			var both sync.WaitGroup
-			both.Go(func() { syncTogether(logs) })
+			both.Go(func() { syncWholeDisk(logs) })
 			both.Go(func() {
 				if err := d.writeRecoveryPoints(); err != nil {
 					t.Error(err)
@@ -494,12 +494,13 @@ func TestManySyncsBesideCheckpoints(t *testing.T) {
 	select {
 	case <-done:
 	case <-time.After(20 * time.Second):
-		t.Fatal("they wait for each other")
+		t.Fatal("the sync and the checkpoint are deadlocked")
 	}
 	mustClose(t, m)
 }
 
-// The directory has another name then.
+// Deleting a log renames its directory while the checkpoint writes a file in it. This must not take the log directory
+// offline.
 func TestDeletionDuringACheckpointOfRecoveryPoints(t *testing.T) {
 	for _, partitions := range []int32{1, 100} {
 		fs := faultfs.New(memfs.New())
@@ -533,7 +534,7 @@ func TestDeletionDuringACheckpointOfRecoveryPoints(t *testing.T) {
 	}
 }
 
-// A partition is deleted while its log is being truncated.
+// Deleting a partition at any step of a truncation must not take the log directory offline.
 func TestDeletionDuringATruncation(t *testing.T) {
 	for n := 0; ; n++ {
 		fs := faultfs.New(memfs.New())
@@ -551,7 +552,7 @@ func TestDeletionDuringATruncation(t *testing.T) {
 		}
 		seen, where := 0, ""
 		fs.SetHook(func(op faultfs.Op) {
-			if seen++; seen == n+1 && l.mu.TryLock() { // Else the deletion waits.
+			if seen++; seen == n+1 && l.mu.TryLock() { // Delete would block if the truncation held the lock.
 				l.mu.Unlock()
 				where = fmt.Sprint(op)
 				if err := m.Delete(testPartition); err != nil {
@@ -559,7 +560,7 @@ func TestDeletionDuringATruncation(t *testing.T) {
 				}
 			}
 		})
-		_ = l.TruncateTo(kafka.Offset(2)) // Perhaps the log is closed.
+		_ = l.TruncateTo(kafka.Offset(2)) // The truncation may fail because the log was deleted.
 		fs.SetHook(nil)
 		l.dir.flusher.wait()
 		if err := m.Dirs()[0].Err; err != nil {
@@ -571,8 +572,8 @@ func TestDeletionDuringATruncation(t *testing.T) {
 	}
 }
 
-// Nothing can be synced up to an offset that was truncated before anybody asked.
-func TestSyncOfTruncatedRecords(t *testing.T) {
+// A sync request for an offset that has already been truncated fails instead of waiting forever.
+func TestFlushOfTruncatedRecordsFails(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/data"))
 	l := mustCreate(t, m, testPartition)
 	info := mustAppend(t, l, newBatch(3, 10, 1))
@@ -582,24 +583,24 @@ func TestSyncOfTruncatedRecords(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	if err := l.Flush(ctx, info.LastOffset+1); !errors.Is(err, kerr.NotLeaderForPartition) {
-		t.Errorf("waiting for them: %v", err)
+		t.Errorf("Flush of truncated records: got %v, want NOT_LEADER_OR_FOLLOWER", err)
 	}
-	l.syncLater(info.LastOffset + 1) // As the background does, which has seen the end from before.
+	l.requestBackgroundSync(info.LastOffset + 1) // A background task may request a sync with an end offset that it read before the truncation.
 	l.dir.flusher.wait()
 	mustClose(t, m)
 }
 
-// A topic deleted while a sync of its log is under way does not harm the directory.
+// Deleting a topic while its log is being synced must not take the log directory offline.
 func TestDeletionDuringASync(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	o := testOptions(fs, topicConfig(1<<20), "/data")
 	m := mustOpen(t, o)
 	l := mustCreate(t, m, testPartition)
 	mustAppend(t, l, newBatch(1, 10, 1))
-	folder := l.Dir()
+	partitionDir := l.Dir()
 	var once atomic.Bool
 	fs.SetHook(func(op faultfs.Op) {
-		if op.Kind == faultfs.SyncDir && op.Path == folder && once.CompareAndSwap(false, true) {
+		if op.Kind == faultfs.SyncDir && op.Path == partitionDir && once.CompareAndSwap(false, true) {
 			_ = m.Delete(testPartition)
 		}
 	})

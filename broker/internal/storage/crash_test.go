@@ -18,16 +18,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// crashConfig makes segments roll and indexes fill after a few batches, and
-// asks for a sync before every acknowledgement.
+// crashConfig returns a topic configuration that rolls segments and adds index entries after a few batches, and
+// requires a sync before every acknowledgment.
 func crashConfig() *config.Topic {
 	c := topicConfig(700)
 	c.FlushMessages, c.IndexIntervalBytes, c.FileDeleteDelayMs = 1, 100, 0
 	return c
 }
 
-// workload appends, rolls, truncates and deletes; acked is told of what must
-// survive, which is what was synced. It stops at the first error.
+// workload appends, rolls, truncates and deletes, and stops at the first error. It calls acked with the offset below
+// which all records must survive a crash.
 func workload(m *Manager, acked func(end kafka.Offset)) error {
 	l, err := m.Create(testPartition, kafka.UUID{1}, kafka.UUID{})
 	if err != nil {
@@ -56,7 +56,7 @@ func workload(m *Manager, acked func(end kafka.Offset)) error {
 	if err := appendSome(8); err != nil {
 		return err
 	}
-	acked(min(synced, 4)) // What is truncated need not survive from here on; 5 lies within a batch.
+	acked(min(synced, 4)) // The truncation to offset 5 removes the whole batch that starts at 4, so only records below 4 must survive.
 	if err := l.TruncateTo(5); err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func workload(m *Manager, acked func(end kafka.Offset)) error {
 	}
 	m.dirs[0].deleteOldSegments(m.Logs())
 	m.env.handles.CloseIdle()
-	m.dirs[0].removeDoomed()
+	m.dirs[0].runPendingDeletions()
 	if err := deleteAnother(m); err != nil {
 		return err
 	}
@@ -102,12 +102,12 @@ func deleteAnother(m *Manager) error {
 	if err := m.Delete(other); err != nil {
 		return err
 	}
-	m.removeDoomed()
+	m.removeAllDeleted()
 	return nil
 }
 
-// verify checks that the log holds everything below acked and nothing that was
-// not appended, and can be appended to.
+// verify opens the log and checks that it has valid, contiguous batches up to at least acked, and that it accepts
+// appends.
 func verify(fs *memfs.FS, acked kafka.Offset) error {
 	m, err := Open(context.Background(), testOptions(fs, crashConfig(), "/data"))
 	if err != nil {
@@ -160,9 +160,8 @@ func verify(fs *memfs.FS, acked kafka.Offset) error {
 	return m.Close(context.Background(), checkpoint.NoBrokerEpoch)
 }
 
-// A power failure may come before any operation on the disk: whatever it
-// loses and tears, synced records are there, and what is there of the others
-// follows them without a gap.
+// The test simulates a power failure before every write operation. Synced records must always survive, and any unsynced
+// records that survive must follow them without a gap.
 func TestSyncedRecordsSurviveAPowerFailureAtAnyMoment(t *testing.T) {
 	for _, flushMessages := range []int64{1, 7, math.MaxInt64} {
 		t.Run(fmt.Sprintf("flush.messages=%d", flushMessages), func(t *testing.T) {
@@ -216,9 +215,9 @@ func failPowerAtAnyMoment(t *testing.T, config *config.Topic) {
 	}
 }
 
-// Every operation on the disk may fail: then nothing is acknowledged that is not
-// there after a restart, and no operation panics or hangs.
-func TestAnyFailedOperationLosesNothingAcknowledged(t *testing.T) {
+// The test fails each file operation in turn. Every acknowledged record must exist after a restart, and no operation
+// may panic or hang.
+func TestAcknowledgedRecordsSurviveAnyIOError(t *testing.T) {
 	for _, cause := range []error{errors.New("input/output error"), errNoSpace} {
 		t.Run(cause.Error(), func(t *testing.T) {
 			for n := 1; ; n++ {
@@ -229,7 +228,7 @@ func TestAnyFailedOperationLosesNothingAcknowledged(t *testing.T) {
 				m, err := Open(context.Background(), testOptions(fs, crashConfig(), "/data"))
 				if err == nil {
 					err = workload(m, func(end kafka.Offset) { acked = end })
-					_ = m.Close(context.Background(), checkpoint.NoBrokerEpoch) // May fail as well.
+					_ = m.Close(context.Background(), checkpoint.NoBrokerEpoch) // The injected fault may also make Close fail.
 					for _, d := range m.dirs {
 						d.flusher.wait()
 					}
@@ -250,7 +249,7 @@ func TestAnyFailedOperationLosesNothingAcknowledged(t *testing.T) {
 	}
 }
 
-// A failed sync is final for its directory and leaves the other one alone.
+// A failed sync takes its log directory offline permanently and does not affect the other directory.
 func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	o := testOptions(fs, crashConfig(), "/a", "/b")
@@ -264,7 +263,7 @@ func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
 	fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Path: first.LogDir() + "/orders-*/*.log", Err: errors.New("input/output error")})
 	info := mustAppend(t, first, newBatch(1, 10, 1))
 	if end := first.DurableEnd(); end != 0 {
-		t.Fatalf("with flush.messages=1 records below %d may be acknowledged, none is on disk", end)
+		t.Fatalf("got durable end %d with flush.messages=1 and a failed sync, want 0", end)
 	}
 	if err := first.Flush(context.Background(), info.LastOffset+1); !errors.Is(err, kerr.KafkaStorageError) {
 		t.Fatalf("failed sync: %v", err)
@@ -285,13 +284,13 @@ func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
 		t.Fatal("a log was created in the offline directory")
 	}
 	if infos := m.Dirs(); infos[0].Err == nil && infos[1].Err == nil {
-		t.Fatal("no directory is told to be offline")
+		t.Fatal("Dirs reports no directory as offline")
 	}
 	mustClose(t, m)
 }
 
-// A roll that fails leaves an empty file, whose offsets the segment before goes on with. That is no
-// sign of lost writes, and the segments after it stay.
+// A failed roll leaves an empty segment file while appends continue in the previous segment. Recovery must not treat
+// that file as lost writes and must keep the later segments.
 func TestRecordsAfterAFailedRollSurviveACrash(t *testing.T) {
 	mem := memfs.New()
 	fs := faultfs.New(mem)

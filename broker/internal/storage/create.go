@@ -14,14 +14,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// dirPerm is the mode of the directories we create, as Kafka's before the umask.
+// dirPerm is the permission mode of new directories before the umask is applied, as in Kafka.
 const dirPerm fs.FileMode = 0o755
 
-// Create makes the log of a partition that is new on this node, or gives the one that
-// is there already: INCONSISTENT_TOPIC_ID if that belongs to another topic of the same
-// name. The directory is the one with the id dirID, or for the zero id and the other
-// reserved ones that with the fewest logs; KAFKA_STORAGE_ERROR if it is offline,
-// unknown or full, or if the log is damaged.
+// Create creates the log of a partition that is new on this node, or returns the existing log. The log is placed in the
+// log directory with the ID dirID. If dirID is zero or another reserved ID, Create picks the directory with the fewest
+// logs.
+//
+// It returns INCONSISTENT_TOPIC_ID if the existing log belongs to another topic with the same name, and
+// KAFKA_STORAGE_ERROR if the log is damaged or the directory is offline, unknown or full.
 func (m *Manager) Create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*Log, error) {
 	m.creating.Lock()
 	defer m.creating.Unlock()
@@ -31,8 +32,8 @@ func (m *Manager) Create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	return m.create(tp, topicID, dirID)
 }
 
-// Resume is Create for a partition that this node may have had before. While its records may
-// be in a log directory that is offline, it gives KAFKA_STORAGE_ERROR and no other log.
+// Resume is like Create, for a partition that this node may have hosted before. If the partition's records may be in an
+// offline log directory, it returns KAFKA_STORAGE_ERROR instead of creating an empty log.
 func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*Log, error) {
 	if err := m.resumeMove(tp, topicID, dirID); err != nil {
 		return nil, err
@@ -40,7 +41,7 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	m.creating.Lock()
 	defer m.creating.Unlock()
 	if _, ok := m.Log(tp); !ok {
-		if d := m.hiding(dirID); d != nil {
+		if d := m.offlineCandidate(dirID); d != nil {
 			return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v may be in log directory %s, which is offline", tp, d.path)
 		}
 	}
@@ -50,20 +51,20 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	for _, d := range m.dirs {
 		if end := d.gone[tp]; end > 0 {
 			delete(d.gone, tp)
-			m.env.logger.Error("The directory of a partition that had records is gone: it begins empty",
+			m.env.logger.Error("The directory of a partition that had records is missing. The partition starts with an empty log.",
 				"partition", tp.String(), "dir", d.path, "offset", int64(end))
 		}
 	}
 	return m.create(tp, topicID, dirID)
 }
 
-// Lost reports whether a log that was in the directory with that id is known to be gone: that
-// directory is none of this node's any more, or a checkpoint tells of records whose directory is not there.
+// IsLost reports whether a log that was in the log directory dirID is known to be lost. That is the case if the node no
+// longer has that log directory, or if a checkpoint shows that the partition had records but its directory is missing.
 func (m *Manager) Lost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool {
 	m.creating.Lock()
 	defer m.creating.Unlock()
 	_, here := m.Log(tp)
-	if _, aside := m.strayOf(tp, topicID); here || aside || m.hiding(dirID) != nil {
+	if _, isStray := m.strayOf(tp, topicID); here || isStray || m.offlineCandidate(dirID) != nil {
 		return false
 	}
 	known := isReserved(dirID) && dirID != kafka.LostDirectory
@@ -76,8 +77,8 @@ func (m *Manager) Lost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool 
 	return !known
 }
 
-// hiding returns a directory that is offline and may have the logs of the one with that id.
-func (m *Manager) hiding(dirID kafka.UUID) (offline *logDir) {
+// offlineCandidate returns an offline log directory that may hold the logs assigned to dirID, or nil if there is none.
+func (m *Manager) offlineCandidate(dirID kafka.UUID) (offline *logDir) {
 	for _, d := range m.dirs {
 		if d.err() != nil {
 			offline = d
@@ -88,8 +89,8 @@ func (m *Manager) hiding(dirID kafka.UUID) (offline *logDir) {
 	return offline
 }
 
-// adopt returns the log if it can be used for the topic with that id, which it takes over
-// if its own is not known.
+// adopt returns l if it can serve as the log of the given topic ID. If the log's own topic ID is unknown, adopt stores
+// the given one.
 func (l *Log) adopt(topicID kafka.UUID) (*Log, error) {
 	have := l.TopicID()
 	switch {
@@ -98,17 +99,16 @@ func (l *Log) adopt(topicID kafka.UUID) (*Log, error) {
 	case topicID.IsZero() || have == topicID:
 		return l, nil
 	case !l.IsOf(topicID):
-		return nil, kafka.Errorf(kerr.InconsistentTopicID, "the log of %v is of topic id %v, not %v", l.tp, have, topicID)
+		return nil, kafka.Errorf(kerr.InconsistentTopicID, "the log of %v has topic ID %v, not %v", l.tp, have, topicID)
 	}
 	l.topicID.Store(&topicID)
 	err := checkpoint.WritePartitionMetadataUnsynced(l.dir.env.fs, l.Dir(), checkpoint.PartitionMetadata{TopicID: topicID})
-	l.folderChanged()
-	return l, l.ioError("write the topic id of", l.dir.postpone(err))
+	l.markDirChanged()
+	return l, l.ioError("write the topic ID of", l.dir.ignoreTransient(err))
 }
 
-// IsOf reports whether the log can be of the topic with that id: its own is the same or
-// not known, or differs in one character. Ids are random, so that this is a bit that the
-// disk has flipped.
+// MatchesTopicID reports whether the log may belong to the given topic: its own topic ID is equal, unknown, or differs
+// in a single character. Topic IDs are random, so a difference of one character indicates a bit flip on the disk.
 func (l *Log) IsOf(topicID kafka.UUID) bool {
 	have, want := l.TopicID(), topicID.String()
 	if have.IsZero() {
@@ -128,22 +128,22 @@ func (m *Manager) create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	if err != nil {
 		return nil, err
 	}
-	for _, other := range m.dirs { // No power failure may bring back a directory that was deleted elsewhere.
+	for _, other := range m.dirs { // Sync deletions in the other log directories, so that a power failure cannot restore a second copy of the partition.
 		if other != d && other.outdated[tp] && other.err() == nil {
-			if err := other.names.Sync(other.disk, func() error { return other.disk.SyncDir(other.path) }); err != nil {
-				return nil, other.trouble(fmt.Errorf("delete %v: %w", tp, err))
+			if err := other.dirEntries.Sync(other.disk, func() error { return other.disk.SyncDir(other.path) }); err != nil {
+				return nil, other.handleError(fmt.Errorf("delete %v: %w", tp, err))
 			}
 		}
 	}
 	l, err := m.createIn(d, tp.String(), tp, topicID)
 	if err != nil {
-		return nil, d.trouble(fmt.Errorf("create %v: %w", tp, err))
+		return nil, d.handleError(fmt.Errorf("create %v: %w", tp, err))
 	}
-	return m.enlist(l)
+	return m.register(l)
 }
 
-// enlist takes a log into service that was created, or taken back, after the start.
-func (m *Manager) enlist(l *Log) (*Log, error) {
+// register adds a log that was created or restored after startup to the Manager.
+func (m *Manager) register(l *Log) (*Log, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
@@ -157,7 +157,7 @@ func (m *Manager) enlist(l *Log) (*Log, error) {
 	return l, nil
 }
 
-// isReserved reports whether a directory id names no directory, so that any will do.
+// isReserved reports whether id is a reserved directory ID, which does not identify a specific log directory.
 func isReserved(id kafka.UUID) bool {
 	return id == kafka.UnassignedDirectory || id == kafka.LostDirectory || id == kafka.MigratingDirectory
 }
@@ -179,13 +179,13 @@ func (m *Manager) pickDir(id kafka.UUID) (*logDir, error) {
 		}
 	}
 	if best == nil {
-		return nil, m.noDir(id)
+		return nil, m.noDirError(id)
 	}
 	return best, nil
 }
 
-// noDir says why there is no directory for a log, and the hint.
-func (m *Manager) noDir(id kafka.UUID) error {
+// noDirError returns an error that explains why no log directory is available for a new log, with a hint.
+func (m *Manager) noDirError(id kafka.UUID) error {
 	if isReserved(id) {
 		return kafka.Errorf(kerr.KafkaStorageError, "all log directories are offline: repair or replace the disks, and restart the broker")
 	}
@@ -194,80 +194,78 @@ func (m *Manager) noDir(id kafka.UUID) error {
 			return kafka.Errorf(kerr.KafkaStorageError, "the partition's log directory %s is offline: repair or replace the disk, and restart the broker", d.path)
 		}
 	}
-	return kafka.Errorf(kerr.KafkaStorageError, "the partition's log directory, with directory.id=%v in its meta.properties, is not among log.dirs: add it again, and restart the broker", id)
+	return kafka.Errorf(kerr.KafkaStorageError, "the partition's log directory (directory.id=%v in its meta.properties) is not listed in log.dirs: add it again, and restart the broker", id)
 }
 
-// createIn makes the directory with partition.metadata and an empty first segment.
-// Neither is synced before the first sync of the log itself: until there are
-// records that must survive, the metadata log knows all of it.
-func (m *Manager) createIn(d *logDir, folder string, tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
+// createIn creates the partition directory with partition.metadata and an empty first segment. They are not synced
+// until the log's first sync, because an empty log can be created again from the metadata log.
+func (m *Manager) createIn(d *logDir, dirName string, tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
 	if err := d.forgetDeleted(tp); err != nil {
 		return nil, err
 	}
-	if err := m.makeWay(d, tp); err != nil {
+	if err := m.renameDeferredStray(d, tp); err != nil {
 		return nil, err
 	}
-	path := filepath.Join(d.path, folder)
+	path := filepath.Join(d.path, dirName)
 	if err := m.env.fs.MkdirAll(path, dirPerm); err != nil {
 		return nil, err
 	}
 	if !topicID.IsZero() {
 		if err := checkpoint.WritePartitionMetadataUnsynced(m.env.fs, path, checkpoint.PartitionMetadata{TopicID: topicID}); err != nil {
-			d.removeUnborn(path)
+			d.removeIncomplete(path)
 			return nil, err
 		}
 	}
 	l := newLog(d, tp, path, m.opts.ConfigFor(tp.Topic))
 	first, err := segment.Create(l.path, 0, l.limitsLocked(), m.env.nowMs())
 	if err != nil {
-		d.removeUnborn(path)
+		d.removeIncomplete(path)
 		return nil, err
 	}
 	l.begin(first, topicID)
 	return l, nil
 }
 
-// removeUnborn takes back the directory of a log that could not be created, as far as the disk lets it.
-// Nobody else would: the topic may be deleted before the next try, or that may choose another directory.
-func (d *logDir) removeUnborn(path string) {
+// removeIncomplete makes a best effort to remove the directory of a log whose creation failed. Nothing else would clean
+// it up, because the topic may be deleted before the next attempt, or that attempt may pick another log directory.
+func (d *logDir) removeIncomplete(path string) {
 	_ = d.disk.Remove(filepath.Join(path, checkpoint.PartitionMetadataFile))
 	_ = d.disk.Remove(path)
-	d.names.Changed(d.disk)
+	d.dirEntries.Changed(d.disk)
 }
 
-// Delete removes a partition's log: its directory is renamed at once, so that the
-// topic may be created again, and removed after file.delete.delay.ms. What is
-// being read or waited for ends with KAFKA_STORAGE_ERROR. A partition that is not
-// here is no error.
+// Delete deletes a partition's log. The partition directory is renamed immediately, so that the topic can be created
+// again, and is removed after file.delete.delay.ms. Pending reads and flushes fail with KAFKA_STORAGE_ERROR. Delete
+// returns nil if the node has no such partition.
 func (m *Manager) Delete(tp kafka.TopicPartition) error {
 	for _, f := range m.futuresOf(tp) {
 		f.cancel()
 	}
 	m.creating.Lock()
 	defer m.creating.Unlock()
-	return m.delete(m.delist(tp))
+	return m.delete(m.unregister(tp))
 }
 
-// delete is Delete for a log that is in no list any more; nil is none. The caller holds creating.
+// delete deletes a log that is already unregistered. It does nothing if l is nil. The caller must hold m.creating.
 func (m *Manager) delete(l *Log) error {
 	l, path, err := m.retire(l, deleteSuffix)
 	if err != nil || l == nil {
 		return err
 	}
-	l.dir.doom(l.Config().FileDeleteDelayMs, func() error {
+	l.dir.scheduleDeletion(l.Config().FileDeleteDelayMs, func() error {
 		l.discardFiles()
-		return l.dir.removeFolder(path)
+		return l.dir.removePartitionDir(path)
 	})
-	m.env.logger.Info("Deleted the log of a partition; its files follow after file.delete.delay.ms, or at once if the disk is full", "partition", l.name, "dir", path)
+	m.env.logger.Info("Deleted the log of a partition. Its files are removed after file.delete.delay.ms, or immediately if the disk is full.", "partition", l.name, "dir", path)
 	return nil
 }
 
-// SetAside takes a partition's log out of service and keeps its files in a directory ending in
-// -stray: the cluster does not know the partition here. ReportStrays tells of it. After
-// an error that heals the log is where it was.
+// MarkStray takes a partition's log out of service and renames its directory with the suffix -stray. It is used when
+// the cluster metadata does not assign the partition to this node. ReportStrays logs such directories. After a
+// transient error the log stays in place.
 func (m *Manager) SetAside(tp kafka.TopicPartition) error {
 	if l, ok := m.Log(tp); ok && l.damage == nil && l.dir.err() == nil {
-		// No checkpoint will tell up to where its records are on disk.
+		// Sync the log now, because a stray log has no recovery point checkpoint.
 		if err := l.ioError("sync", l.syncTo(l.LogEndOffset())); err != nil {
 			return err
 		}
@@ -278,16 +276,17 @@ func (m *Manager) SetAside(tp kafka.TopicPartition) error {
 		if copied {
 			f.cancel()
 		} else {
-			all = errors.Join(all, f.remove(m.setAside))
+			all = errors.Join(all, f.remove(m.markStray))
 		}
 	}
 	m.creating.Lock()
 	defer m.creating.Unlock()
-	return errors.Join(all, m.setAside(m.delist(tp)))
+	return errors.Join(all, m.markStray(m.unregister(tp)))
 }
 
-// setAside is SetAside for a log that is in no list any more; nil is none. The caller holds creating.
-func (m *Manager) setAside(l *Log) error {
+// markStray is like MarkStray for a log that is already unregistered. It does nothing if l is nil. The caller must hold
+// m.creating.
+func (m *Manager) markStray(l *Log) error {
 	l, path, err := m.retire(l, straySuffix)
 	if err != nil || l == nil {
 		return err
@@ -296,8 +295,8 @@ func (m *Manager) setAside(l *Log) error {
 	return nil
 }
 
-// delist takes a partition's log out of the list and gives it, nil if there is none.
-func (m *Manager) delist(tp kafka.TopicPartition) *Log {
+// unregister removes a partition's log from the Manager and returns it, or nil if there is none.
+func (m *Manager) unregister(tp kafka.TopicPartition) *Log {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l, ok := m.logs[tp]
@@ -308,7 +307,8 @@ func (m *Manager) delist(tp kafka.TopicPartition) *Log {
 	return l
 }
 
-// leaveDir has the checkpoints forget a log that is in no list any more. The caller holds creating.
+// leaveDir marks an unregistered log as deleted and schedules its removal from the checkpoints. The caller must hold
+// Manager.creating.
 func (l *Log) leaveDir() {
 	d := l.dir
 	d.outdated[l.tp] = true
@@ -318,8 +318,8 @@ func (l *Log) leaveDir() {
 	d.highWatermarksChanged.Store(true)
 }
 
-// retire takes a log out of service and renames its directory. It gives nil if there is nothing left
-// of it to take care of.
+// retire closes a log and renames its directory with the given suffix. It returns a nil log if no files remain for the
+// caller to handle.
 func (m *Manager) retire(l *Log, suffix string) (_ *Log, path string, err error) {
 	if l == nil {
 		return nil, "", nil
@@ -328,22 +328,22 @@ func (m *Manager) retire(l *Log, suffix string) (_ *Log, path string, err error)
 	l.leaveDir()
 	l.close()
 	if err := d.offline(); err != nil {
-		return nil, "", nil //nolint:nilerr // The files of an offline directory are out of reach: the log is gone with them.
+		return nil, "", nil // The files of an offline directory are inaccessible, so there is nothing to do.
 	}
-	path = filepath.Join(d.path, transitName(tp, suffix))
-	if l.swaps.Load() { // One that has begun finds its files by their paths.
+	path = filepath.Join(d.path, suffixedDirName(tp, suffix))
+	if l.swaps.Load() { // A segment swap in progress accesses its files by path, so wait for it.
 		l.finishing.Lock()
 		defer l.finishing.Unlock()
 	}
 	err = l.rename(path)
-	d.names.Changed(d.disk)
-	if suffix == deleteSuffix && d.heals(err) {
+	d.dirEntries.Changed(d.disk)
+	if suffix == deleteSuffix && d.noteTransient(err) {
 		if err = l.removeInPlace(); err == nil {
 			return nil, "", nil
 		}
 	}
-	if suffix == straySuffix && d.heals(err) {
-		return l, l.Dir(), nil // It makes way when somebody needs the name.
+	if suffix == straySuffix && d.noteTransient(err) {
+		return l, l.Dir(), nil // renameDeferredStray renames the directory later, when a new log needs the name.
 	}
 	if err != nil && !notExist(err) {
 		d.fail(fmt.Errorf("delete %v: %w", tp, err))
@@ -352,9 +352,9 @@ func (m *Manager) retire(l *Log, suffix string) (_ *Log, path string, err error)
 	return l, path, nil
 }
 
-// removeInPlace removes the directory of a deleted log under its own name, since a full disk has
-// no room for a longer one. The file that tells whose log it is goes last, or what a crash
-// leaves would be taken for that of the next topic with this name.
+// removeInPlace removes the directory of a deleted log without renaming it first, because a full disk may have no room
+// for a longer name. It removes partition.metadata last. Otherwise the files left by a crash could be mistaken for the
+// log of a new topic with the same name.
 func (l *Log) removeInPlace() error {
 	l.discardFiles()
 	disk := l.dir.disk
@@ -376,7 +376,7 @@ func (l *Log) removeInPlace() error {
 	return disk.SyncDir(l.dir.path)
 }
 
-// rename returns the log's directory another name.
+// rename renames the partition directory to path.
 func (l *Log) rename(path string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -391,7 +391,7 @@ func (l *Log) rename(path string) error {
 	return nil
 }
 
-// close ends the log's use. Who waits for a sync gets an error.
+// close takes the log out of service. Callers that are waiting for a sync receive an error.
 func (l *Log) close() {
 	l.mu.Lock()
 	l.closed.Store(true)
@@ -408,8 +408,7 @@ func (l *Log) close() {
 	}
 }
 
-// discardFiles closes the files of a log that is deleted, those in use when
-// they are released.
+// discardFiles closes the files of a deleted log. A file that is in use is closed when it is released.
 func (l *Log) discardFiles() {
 	for _, s := range l.list() {
 		s.Discard()

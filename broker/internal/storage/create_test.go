@@ -11,14 +11,14 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A partition whose directory cannot be used says which one that is, and what to do.
-func TestDirectoryThatIsMissedIsNamed(t *testing.T) {
+// If the log directory of a partition is offline or unknown, the error names the directory and includes a hint.
+func TestCreateErrorNamesUnavailableLogDirectory(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/a", "/b"))
 	a, b, gone := kafka.UUID{1}, kafka.UUID{2}, kafka.UUID{3}
 	m.dirs[0].id, m.dirs[1].id = a, b
 	m.dirs[0].fail(syscall.EIO)
 	for id, want := range map[kafka.UUID]string{
-		a: "the partition's log directory /a is offline: repair or replace the disk", gone: "directory.id=" + gone.String() + " in its meta.properties, is not among log.dirs",
+		a: "the partition's log directory /a is offline: repair or replace the disk", gone: "directory.id=" + gone.String() + " in its meta.properties) is not listed in log.dirs",
 	} {
 		if _, err := m.Create(testPartition, kafka.NewUUID(), id); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
@@ -29,8 +29,8 @@ func TestDirectoryThatIsMissedIsNamed(t *testing.T) {
 	}
 }
 
-// Creating the first must not forget the others.
-func TestEachPartitionWhoseFolderIsGoneIsNamed(t *testing.T) {
+// Recreating the first missing partition must not suppress the error log for the others.
+func TestEachMissingPartitionDirectoryIsLogged(t *testing.T) {
 	fs := memfs.New()
 	var log bytes.Buffer
 	o := testOptions(fs, topicConfig(1<<20), "/data")
@@ -53,7 +53,7 @@ func TestEachPartitionWhoseFolderIsGoneIsNamed(t *testing.T) {
 		}
 	}
 	mustClose(t, m)
-	if n := strings.Count(log.String(), "it begins empty"); n != len(partitions) {
-		t.Errorf("%d of %d partitions are named: %s", n, len(partitions), log.String())
+	if n := strings.Count(log.String(), "starts with an empty log"); n != len(partitions) {
+		t.Errorf("got %d log messages, want %d: %s", n, len(partitions), log.String())
 	}
 }

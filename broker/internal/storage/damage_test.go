@@ -16,18 +16,17 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// logFiles returns the content of the .log files of the test partition, wherever its
-// directory is.
-func logFiles(t *testing.T, fs *memfs.FS, folder string) map[string]string {
+// logFiles returns the contents of the .log files in a partition directory, by file name.
+func logFiles(t *testing.T, fs *memfs.FS, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
-	entries, err := fs.ReadDir(folder)
+	entries, err := fs.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
 		if filepath.Ext(e.Name()) == ".log" {
-			data, err := vfs.ReadFile(fs, filepath.Join(folder, e.Name()))
+			data, err := vfs.ReadFile(fs, filepath.Join(dir, e.Name()))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -37,9 +36,9 @@ func logFiles(t *testing.T, fs *memfs.FS, folder string) map[string]string {
 	return files
 }
 
-// A log that lacks what was on disk, or has bytes that nobody wrote, is not touched: its
-// partition is offline until the files are right again, and the others go on.
-func TestDamagedLogStaysAsItIs(t *testing.T) {
+// A log with missing or corrupt synced records is not modified. Its partition stays offline until the files are
+// restored, and other partitions stay online.
+func TestDamagedLogGoesOfflineAndIsNotModified(t *testing.T) {
 	const first, middle, last = "00000000000000000000.log", "00000000000000000004.log", "00000000000000000008.log"
 	change := func(edit func(b []byte) []byte) func(*testing.T, vfs.FS, string) {
 		return func(t *testing.T, fs vfs.FS, name string) {
@@ -57,9 +56,9 @@ func TestDamagedLogStaysAsItIs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	removeAll := func(t *testing.T, fs vfs.FS, folder string) {
+	removeAll := func(t *testing.T, fs vfs.FS, dir string) {
 		for _, name := range []string{first, middle, last} {
-			remove(t, fs, filepath.Join(folder, name))
+			remove(t, fs, filepath.Join(dir, name))
 		}
 	}
 	half := change(func(b []byte) []byte { return b[:len(b)/2] })
@@ -69,17 +68,17 @@ func TestDamagedLogStaysAsItIs(t *testing.T) {
 	for _, test := range []struct {
 		name, file string
 		damage     func(*testing.T, vfs.FS, string)
-		unread     bool // After a clean stop a start does not look at all bytes.
+		unread     bool // unread marks damage that startup does not detect after a clean shutdown, because it does not read all bytes.
 	}{
-		{"first segment gone", first, remove, false},
-		{"middle segment gone", middle, remove, false},
-		{"last segment gone", last, remove, false},
+		{"first segment missing", first, remove, false},
+		{"middle segment missing", middle, remove, false},
+		{"last segment missing", last, remove, false},
 		{"middle segment empty", middle, empty, false},
 		{"last segment empty", last, empty, false},
-		{"last segment cut", last, half, false},
+		{"last segment truncated", last, half, false},
 		{"last segment zeroed", last, zero, false},
-		{"a bit in the last segment", last, flip, true},
-		{"all segments gone", "", removeAll, false},
+		{"bit flip in the last segment", last, flip, true},
+		{"all segments missing", "", removeAll, false},
 	} {
 		for _, killed := range []bool{false, true} {
 			if !killed && test.unread {
@@ -104,15 +103,15 @@ func TestDamagedLogStaysAsItIs(t *testing.T) {
 				} else {
 					mustClose(t, m)
 				}
-				folder := filepath.Join("/data", testPartition.String())
-				sound := logFiles(t, mem, folder)
-				if len(sound) != 3 {
-					t.Fatalf("files %v", sound)
+				dir := filepath.Join("/data", testPartition.String())
+				intact := logFiles(t, mem, dir)
+				if len(intact) != 3 {
+					t.Fatalf("got files %v, want 3", intact)
 				}
-				test.damage(t, mem, filepath.Join(folder, test.file))
-				damaged := logFiles(t, mem, folder)
+				test.damage(t, mem, filepath.Join(dir, test.file))
+				damaged := logFiles(t, mem, dir)
 				o.FS = mem
-				for range 2 { // A start must not make the next one believe that all is well.
+				for range 2 { // Open twice, because the first startup must not hide the damage from the second.
 					m = mustOpen(t, o)
 					l, _ := m.Log(testPartition)
 					if l.Damage() == nil || !errors.Is(l.Offline(), kerr.KafkaStorageError) {
@@ -125,13 +124,13 @@ func TestDamagedLogStaysAsItIs(t *testing.T) {
 						t.Errorf("the other partition: %v", l)
 					}
 					mustClose(t, m)
-					if now := logFiles(t, mem, folder); !maps.Equal(now, damaged) {
-						t.Fatal("the start changed the files")
+					if now := logFiles(t, mem, dir); !maps.Equal(now, damaged) {
+						t.Fatal("opening the damaged log modified its files")
 					}
 				}
 				restored := mem.CrashClone(keepAll)
-				for name, data := range sound {
-					if err := vfs.WriteFile(restored, filepath.Join(folder, name), []byte(data)); err != nil {
+				for name, data := range intact {
+					if err := vfs.WriteFile(restored, filepath.Join(dir, name), []byte(data)); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -145,7 +144,7 @@ func TestDamagedLogStaysAsItIs(t *testing.T) {
 					t.Fatal(err)
 				}
 				if l := mustCreate(t, m, testPartition); l.LogEndOffset() != 0 {
-					t.Errorf("created anew: %v", l)
+					t.Errorf("got %v after deleting and creating the log, want an empty log", l)
 				}
 				mustClose(t, m)
 			})
@@ -153,8 +152,8 @@ func TestDamagedLogStaysAsItIs(t *testing.T) {
 	}
 }
 
-// The records of a partition may lie in a directory that is offline: then the partition
-// does not begin empty in another, unless it is new.
+// If a partition's records may be in an offline log directory, Resume must not create an empty log in another
+// directory. New partitions can still be created.
 func TestPartitionOfAnOfflineDirectoryIsNotCreatedElsewhere(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	o := testOptions(fs, topicConfig(1<<20), "/a", "/b")
@@ -166,7 +165,7 @@ func TestPartitionOfAnOfflineDirectoryIsNotCreatedElsewhere(t *testing.T) {
 	fs.Inject(faultfs.Fault{Path: where + "/*", Err: syscall.EIO})
 	m = mustOpen(t, o)
 	if l, err := m.Resume(testPartition, id, kafka.MigratingDirectory); !errors.Is(err, kerr.KafkaStorageError) {
-		t.Errorf("%v, %v", l, err)
+		t.Errorf("Resume = %v, %v, want KAFKA_STORAGE_ERROR", l, err)
 	}
 	if _, err := m.Create(kafka.TopicPartition{Topic: "new"}, kafka.NewUUID(), kafka.UnassignedDirectory); err != nil {
 		t.Error(err)
@@ -180,7 +179,7 @@ func TestPartitionOfAnOfflineDirectoryIsNotCreatedElsewhere(t *testing.T) {
 	}
 }
 
-// One bit in partition.metadata makes no other topic of it.
+// A single flipped bit in partition.metadata must not make the log appear to belong to another topic.
 func TestTopicIDWithAFlippedBitIsTakenFromTheMetadata(t *testing.T) {
 	mem := memfs.New()
 	o := testOptions(mem, topicConfig(1<<20), "/data")
@@ -190,15 +189,15 @@ func TestTopicIDWithAFlippedBitIsTakenFromTheMetadata(t *testing.T) {
 	id := l.TopicID()
 	mustClose(t, m)
 	name := filepath.Join("/data", testPartition.String(), "partition.metadata")
-	right, err := vfs.ReadFile(mem, name)
+	original, err := vfs.ReadFile(mem, name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range len(right) * 8 {
+	for i := range len(original) * 8 {
 		fs := mem.CrashClone(keepAll)
 		f, err := fs.OpenFile(name, os.O_RDWR, 0)
 		if err == nil {
-			_, err = f.WriteAt([]byte{right[i/8] ^ 1<<(i%8)}, int64(i/8))
+			_, err = f.WriteAt([]byte{original[i/8] ^ 1<<(i%8)}, int64(i/8))
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -215,8 +214,8 @@ func TestTopicIDWithAFlippedBitIsTakenFromTheMetadata(t *testing.T) {
 	}
 }
 
-// A roll that failed leaves an empty file in the middle of the segment that went on.
-func TestEmptyFileOfAFailedRollIsPassedOver(t *testing.T) {
+// A failed roll leaves an empty segment file whose base offset is within the range of the previous segment.
+func TestOpenIgnoresEmptyFileOfFailedRoll(t *testing.T) {
 	for _, killed := range []bool{false, true} {
 		mem := memfs.New()
 		o := testOptions(mem, topicConfig(1<<20), "/data")
@@ -243,9 +242,9 @@ func TestEmptyFileOfAFailedRollIsPassedOver(t *testing.T) {
 	}
 }
 
-// Retention may have taken all that was on disk, and a power failure the name of the segment
-// after it: then nothing is missing.
-func TestIndexOfDeletedRecordsIsNoDamage(t *testing.T) {
+// Retention may have deleted all synced records, and a power failure may have lost the file of the next segment. The
+// log is then empty, not damaged.
+func TestLeftoverIndexOfDeletedRecordsIsNotDamage(t *testing.T) {
 	mem := memfs.New()
 	o := testOptions(mem, crashConfig(), "/data")
 	m := mustOpen(t, o)

@@ -19,29 +19,29 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// env is what all logs of a node share.
+// env holds the state that all logs of a node share.
 type env struct {
 	fs      vfs.FS
 	handles *segment.Handles
 	logger  *slog.Logger
 	now     func() time.Time
-	// mayRoll is Alone.MayRoll. It is nil for the logs of a Manager.
+	// mayRoll is StandaloneOptions.MayRoll. It is nil for the logs of a Manager.
 	mayRoll func() bool
 	// producerConfig is shared by the producer states of all logs.
 	producerConfig *producerstate.Config
 	// timedFlushes counts the logs that have flush.ms set.
 	timedFlushes atomic.Int64
-	// flushes is how long syncs of segments take.
+	// flushes records the durations of segment syncs.
 	flushes histogram.Durations
 
-	settingsMu   sync.Mutex // Guards lastSettings; leaf lock.
+	settingsMu   sync.Mutex // settingsMu guards lastSettings. It is a leaf lock.
 	lastSettings *settings
 }
 
 func (e *env) nowMs() int64 { return e.now().UnixMilli() }
 
-// settingsFor derives the settings, sharing them with the log that asked last:
-// topics without configuration of their own have the same.
+// settingsFor returns the settings derived from c. It caches the last result, so that topics without configuration
+// overrides share one value.
 func (e *env) settingsFor(c *config.Topic) *settings {
 	e.settingsMu.Lock()
 	defer e.settingsMu.Unlock()
@@ -51,60 +51,60 @@ func (e *env) settingsFor(c *config.Topic) *settings {
 	return e.lastSettings
 }
 
-// logDir is one log directory. Once failed it stays offline until a restart.
+// logDir is one log directory. After a failure it stays offline until the node restarts.
 type logDir struct {
-	env     *env
-	manager *Manager // nil for the directory of a log that is Alone.
-	alone   *Log
-	path    string
-	disk    *vfs.Disk
-	id      kafka.UUID
-	lock    io.Closer
-	count   int // Number of logs, to pick a directory for new ones; guarded by Manager.mu.
-	// clean says that the directory was shut down cleanly, by brokerEpoch.
+	env        *env
+	manager    *Manager // manager is nil for the directory of a standalone log.
+	standalone *Log
+	path       string
+	disk       *vfs.Disk
+	id         kafka.UUID
+	lock       io.Closer
+	count      int // count is the number of logs, which is used to place new logs. It is guarded by Manager.mu.
+	// clean indicates that the directory was shut down cleanly, by the broker with brokerEpoch.
 	clean bool
-	// recovered says that it was not, and held logs.
+	// recovered indicates that the directory held logs and was not shut down cleanly.
 	recovered   bool
 	brokerEpoch kafka.BrokerEpoch
 
 	failure atomic.Pointer[dirFailure]
 	onFail  func(d *logDir, err error)
 
-	// Which checkpoints are behind the memory.
+	// These flags indicate which checkpoint files are out of date.
 	highWatermarksChanged atomic.Bool
 	startOffsetsChanged   atomic.Bool
 	recoveryPointsChanged atomic.Bool
 	cleanedChanged        atomic.Bool
-	// renaming is shared by syncs, which find files by their paths, and held alone while the directory of
-	// a log in use gets another name; above Log.finishing and checkpointing.
+	// renaming is read-locked by syncs, which access files by path, and write-locked while the directory of an open log
+	// is renamed. It is acquired before Log.finishing and checkpointing.
 	renaming       sync.RWMutex
-	checkpointing  sync.Mutex // Serialises checkpoint writes; below no other lock.
-	startsUnsure   bool       // The log start offsets on disk may be newer than what the logs know; guarded by checkpointing.
-	anyCleaned     bool       // The cleaner's checkpoint may name a partition; guarded by checkpointing.
-	flushingEpochs sync.Mutex // Serialises flushEpochs; below checkpointing.
+	checkpointing  sync.Mutex // checkpointing serializes checkpoint writes.
+	startsUnsure   bool       // startsUnsure indicates that the log start offset checkpoint may be newer than Log.checkpointedStart. It is guarded by checkpointing.
+	anyCleaned     bool       // anyCleaned indicates that the cleaner offset checkpoint may have entries. It is guarded by checkpointing.
+	flushingEpochs sync.Mutex // flushingEpochs serializes calls of flushEpochs. It is acquired after checkpointing.
 
-	// outdated are the partitions without a log here that the checkpoint files may still
-	// name, and gone up to where those had records that they named at the start; guarded by
-	// Manager.creating.
+	// outdated holds the partitions that have no log in this directory but may still appear in its checkpoint files.
+	// gone holds the highest checkpointed offset of each partition whose log was missing at startup. Both are guarded
+	// by Manager.creating.
 	outdated map[kafka.TopicPartition]bool
 	gone     map[kafka.TopicPartition]kafka.Offset
-	// shortage is nil as long as nothing is refused; refused says that something was since the
-	// last probe.
-	shortage atomic.Pointer[Shortage]
-	refused  atomic.Bool
-	// wake has the background look at the directory now.
+	// exhaustion is non-nil while the disk is full or too many files are open. rejected indicates that an operation has
+	// failed for that reason since the last probe.
+	exhaustion atomic.Pointer[Shortage]
+	rejected   atomic.Bool
+	// wake signals the background goroutine to check the directory immediately.
 	wake chan struct{}
 
-	// names says whether the names of the partitions' directories are durable.
-	names  vfs.Mark
-	doomed doomed
-	// retentionAsked says that some of the logs are to be looked at now; see Log.
-	retentionAsked atomic.Bool
+	// dirEntries tracks whether the names of the partition directories are durable.
+	dirEntries       vfs.Mark
+	pendingDeletions deletionQueue
+	// retentionRequested indicates that Log.retentionRequested is set for at least one log.
+	retentionRequested atomic.Bool
 
 	flusher flusher
 }
 
-// newLogDir returns the directory at path, of which nothing is read yet.
+// newLogDir returns a logDir for path. It does not read from the disk.
 func newLogDir(e *env, path string) *logDir {
 	return &logDir{
 		env: e, path: path, brokerEpoch: checkpoint.NoBrokerEpoch,
@@ -112,22 +112,22 @@ func newLogDir(e *env, path string) *logDir {
 	}
 }
 
-// logs returns the logs that the checkpoints of the directory are about.
+// logs returns the logs that the directory's checkpoints cover.
 func (d *logDir) logs() []*Log {
 	if d.manager == nil {
-		return []*Log{d.alone}
+		return []*Log{d.standalone}
 	}
 	return d.manager.logsIn(d)
 }
 
-// syncNames makes the names of the partitions' directories durable.
-func (d *logDir) syncNames() error {
-	return d.names.Sync(d.disk, func() error { return d.disk.SyncDir(d.path) })
+// syncDirEntries makes the names of the partition directories durable.
+func (d *logDir) syncDirEntries() error {
+	return d.dirEntries.Sync(d.disk, func() error { return d.disk.SyncDir(d.path) })
 }
 
 type dirFailure struct{ err error }
 
-// err gives why the directory is offline, nil while it is not.
+// err returns the error that took the directory offline, or nil if it is online.
 func (d *logDir) err() error {
 	if f := d.failure.Load(); f != nil {
 		return f.err
@@ -135,20 +135,20 @@ func (d *logDir) err() error {
 	return nil
 }
 
-// fail takes the directory offline: the first error counts.
+// fail takes the directory offline. Only the first error is recorded.
 func (d *logDir) fail(err error) {
 	if d.failure.CompareAndSwap(nil, &dirFailure{err}) && d.onFail != nil {
 		d.onFail(d, err)
 	}
 }
 
-// errTruncated answers those who wait for records that were truncated.
+// errTruncated is returned to callers that were waiting for a sync of records that have been truncated.
 var errTruncated = kafka.Errorf(kerr.NotLeaderForPartition, "the records were truncated")
 
-// errClosed answers operations on a log that was closed or deleted.
+// errClosed is returned by operations on a log that was closed or deleted.
 var errClosed = kafka.Errorf(kerr.KafkaStorageError, "the log is closed")
 
-// usable returns the error for a log that cannot be used any more.
+// usable returns an error if the log is offline or closed.
 func (l *Log) usable() error {
 	if err := l.Offline(); err != nil {
 		return err
@@ -159,7 +159,7 @@ func (l *Log) usable() error {
 	return nil
 }
 
-// offline gives KAFKA_STORAGE_ERROR if the directory has failed.
+// offline returns KAFKA_STORAGE_ERROR if the directory has failed.
 func (d *logDir) offline() error {
 	if err := d.err(); err != nil {
 		return kafka.Errorf(kerr.KafkaStorageError, "the log directory %s is offline", d.path)
@@ -167,15 +167,14 @@ func (d *logDir) offline() error {
 	return nil
 }
 
-// ioError turns the error of a file operation into what the client gets,
-// KAFKA_STORAGE_ERROR, and takes the directory offline unless it heals. Protocol errors
-// pass through.
+// ioError converts the error of a file operation to KAFKA_STORAGE_ERROR for the client, and takes the log directory
+// offline unless the error is transient. Kafka protocol errors are returned unchanged.
 func (l *Log) ioError(operation string, err error) error {
-	if err == nil || isProtocol(err) {
+	if err == nil || isProtocolError(err) {
 		return err
 	}
 	if notExist(err) && l.deleted.Load() {
-		return errClosed // The directory has another name by now.
+		return errClosed // The deletion has renamed the partition directory.
 	}
-	return l.dir.trouble(fmt.Errorf("%s %v: %w", operation, l.tp, err))
+	return l.dir.handleError(fmt.Errorf("%s %v: %w", operation, l.tp, err))
 }

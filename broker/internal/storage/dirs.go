@@ -11,22 +11,22 @@ import (
 // DirInfo describes one log directory.
 type DirInfo struct {
 	Path string
-	// ID is the directory's id, zero if it was not formatted.
+	// ID is the directory ID. It is zero if the directory was not formatted.
 	ID kafka.UUID
-	// Err says why the directory is offline, nil while it is not.
+	// Err is the error that took the directory offline, or nil if it is online.
 	Err error
-	// TotalBytes and UsableBytes are those of the file system, -1 if unknown. What is too
-	// little for a write is not usable.
+	// TotalBytes and UsableBytes are the size and the free space of the file system, or -1 if unknown. UsableBytes is 0
+	// while writes fail because the disk is full.
 	TotalBytes, UsableBytes int64
-	// Clean says that the shutdown before this start was clean, by the broker
-	// with BrokerEpoch, which is checkpoint.NoBrokerEpoch if that is not known.
+	// Clean indicates that the last shutdown was clean. BrokerEpoch is the broker's epoch at that shutdown, or
+	// checkpoint.NoBrokerEpoch if it is unknown.
 	Clean bool
-	// Recovered says that the directory held logs and was not shut down cleanly.
+	// Recovered indicates that the directory held logs and was not shut down cleanly.
 	Recovered   bool
 	BrokerEpoch kafka.BrokerEpoch
 }
 
-// Dirs describes the log directories in the order of the configuration.
+// Dirs describes the log directories in the order in which they are configured.
 func (m *Manager) Dirs() []DirInfo {
 	infos := make([]DirInfo, len(m.dirs))
 	for i, d := range m.dirs {
@@ -46,10 +46,9 @@ func (m *Manager) Dirs() []DirInfo {
 	return infos
 }
 
-// PreviousBrokerEpoch is the epoch under which the broker was last registered
-// if all directories were shut down cleanly by it, else
-// checkpoint.NoBrokerEpoch: the controller may count on the replicas being
-// complete only in the first case (KIP-966).
+// PreviousBrokerEpoch returns the epoch of the broker's last registration if all log directories were shut down cleanly
+// in that epoch, and checkpoint.NoBrokerEpoch otherwise. Only in the first case may the controller assume that the
+// replicas lost no records (KIP-966).
 func (m *Manager) PreviousBrokerEpoch() kafka.BrokerEpoch {
 	epoch := m.dirs[0].brokerEpoch
 	for _, d := range m.dirs {
@@ -60,29 +59,28 @@ func (m *Manager) PreviousBrokerEpoch() kafka.BrokerEpoch {
 	return epoch
 }
 
-// OpenFiles is the number of files of logs that are open now.
+// OpenFiles returns the number of log files that are currently open.
 func (m *Manager) OpenFiles() int { return m.env.handles.Open() }
 
-// ActiveProducers lists the producers that the log knows, by id.
+// ActiveProducers returns the producers in the log's producer state, sorted by ID.
 func (l *Log) ActiveProducers() []producerstate.Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.producers.Active()
 }
 
-// OpenTransactions lists the producers that have one in this log.
+// OpenTransactions returns the producers that have an open transaction in this log.
 func (l *Log) OpenTransactions() []producerstate.Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.producers.OpenTransactions()
 }
 
-// AbortedTxn is an aborted transaction whose records readers of committed data
-// skip.
+// AbortedTxn is an aborted transaction. Consumers with isolation.level=read_committed skip its records.
 type AbortedTxn = producerstate.AbortedTxn
 
-// AbortedIn returns the aborted transactions that a reader of a slice, which is not empty, has to know
-// from an offset on. It is OFFSET_OUT_OF_RANGE if retention has taken their index since it was read.
+// AbortedIn returns the aborted transactions that a consumer needs in order to filter a non-empty slice, starting at
+// offset from. It returns OFFSET_OUT_OF_RANGE if retention has deleted the segment since the slice was read.
 func (l *Log) AbortedIn(slice *Slice, from kafka.Offset) ([]AbortedTxn, error) {
 	end, err := slice.AbortedEnd()
 	if err != nil {
@@ -95,14 +93,14 @@ func (l *Log) AbortedIn(slice *Slice, from kafka.Offset) ([]AbortedTxn, error) {
 	return all, err
 }
 
-// CollectAborted returns the aborted transactions that overlap the offsets from
-// from to upTo, exclusive. It gives none for offsets that are gone.
+// CollectAborted returns the aborted transactions that overlap the offset range [from, upTo). It returns none for
+// offsets that have been deleted.
 func (l *Log) CollectAborted(from, upTo kafka.Offset) ([]AbortedTxn, error) {
 	all, err := l.abortedTxns(from, upTo)
 	if err == nil {
 		return all, nil
 	}
-	err = l.settle(func() error {
+	err = l.retryUnderLock(func() error {
 		all, err = l.abortedTxns(from, upTo)
 		return err
 	})
@@ -121,15 +119,15 @@ func (l *Log) abortedTxns(from, upTo kafka.Offset) ([]AbortedTxn, error) {
 	return all, nil
 }
 
-// StartVerification begins the question to the transaction coordinator whether
-// a producer's transaction includes this partition (KIP-890).
+// StartVerification prepares for checking with the transaction coordinator that a producer's transaction includes this
+// partition (KIP-890).
 func (l *Log) StartVerification(v producerstate.Verification) (producerstate.Guard, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.producers.StartVerification(v)
 }
 
-// HasOngoingTransaction reports whether the producer has a transaction open here.
+// HasOngoingTransaction reports whether the producer has an open transaction in this log.
 func (l *Log) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.ProducerEpoch) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

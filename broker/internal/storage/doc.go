@@ -1,65 +1,68 @@
-// Package storage is the logs of a node: one Log per partition, and the
-// Manager of all of them over the node's log directories.
+// Package storage stores the partition logs of a node. There is one Log per partition, and one Manager for all logs in
+// the node's log directories.
 //
-// A Log is an ordered list of segments (package segment), the state of its
-// producers (producerstate) and its leader epochs (leaderepoch). AppendAsLeader
-// validates a batch, gives it its offset and writes it; Read gives a range of a
-// file for sendfile. Whether this node may append or serve a partition is the
-// caller's business (package replica); what comes too late, for a leader that has
-// been followed by another one, the log turns away (Lead, Follow).
+// A Log consists of an ordered list of segments (package segment), the producer state (package producerstate) and the
+// leader epoch cache (package leaderepoch). AppendAsLeader validates a batch, assigns its offsets and writes it. Read
+// returns a file range for sendfile. The caller (package replica) decides whether this node may append to or serve a
+// partition. The log only rejects operations that carry a stale leader epoch (see Log.Lead and Log.Follow).
 //
-// The Manager opens and recovers the logs of each log directory, creates and
-// deletes them, deletes old segments (see retention.go), writes the checkpoints, and leaves the
-// marker of a clean shutdown. A log directory whose disk fails goes offline as
-// a whole, and the others live on (KIP-112). A log whose files are damaged goes
-// offline alone, and stays as it is: see ending.
+// The Manager opens and recovers the logs of each log directory, creates and deletes logs, applies retention (see
+// retention.go), and writes the checkpoints and the clean-shutdown marker. If a disk fails, its whole log directory
+// goes offline and the other directories stay in service (KIP-112). If the files of one log are damaged, only that log
+// goes offline, and its files are not modified (see tailState).
 //
-// A log that the metadata does not know here is set aside, and comes back when the metadata
-// knows the topic's id again: see stray.
+// Three other operations change the files of a log:
 //
-// A compacted log has its old segments replaced by cleaned ones: see Log.Clean and swap.go.
+//   - A log that the cluster metadata does not assign to this node is renamed to a stray directory. It is restored if
+//     the metadata contains its topic ID again (see stray).
+//   - Compaction replaces old segments with cleaned ones (see Log.Clean and swap.go).
+//   - A log moves to another log directory by building a copy that then replaces it (see Future).
 //
-// A log moves to another log directory as a copy that takes its place: see Future.
-//
-// What always holds of a Log:
+// Every Log maintains these invariants:
 //
 //	logStartOffset <= highWatermark <= logEndOffset
-//	recoveryPoint <= logEndOffset; every record below it is on disk
+//	recoveryPoint <= logEndOffset, and every record below recoveryPoint is on disk
 //
-// Durability: appends reach the page cache only. A sync is asked for by
-// flush.messages, flush.ms, a roll or Flush; it serves every append made before
-// it began (group commit), and appends go on while it runs. Many logs that ask at the same
-// time are served by one sync of the disk. Whatever a power failure may take has a vfs.Mark,
-// and there is nothing else that says what is on disk:
+// # Durability
 //
-//	what                                   its mark             if it is lost
-//	a segment's records                    Segment, per file    cut off, if above the recovery point
-//	aborted transactions, indexes          Segment, per file    found again in the records
-//	the producers' state before a segment  Segment.snapshot     an older one and more records are read
-//	names in the partition's directory        Log.names            the log ends where the next one is missing
-//	the directory and partition.metadata      Log.folder           the metadata log knows the partition
-//	the directory's name for deletion         logDir.names         its files are not removed before
+// An append writes only to the page cache. A sync is triggered by flush.messages, flush.ms, a segment roll or
+// Log.Flush. It covers every append that was made before it began (group commit), and appends continue while it runs.
+// If many logs need a sync at the same time, one sync of the whole disk serves them all. The file flush.go describes
+// the protocol.
 //
-// The recovery point moves up when the records and names are durable up to there: what it has
-// passed may be acknowledged (DurableEnd). A start trusts its checkpoint, which follows when
-// leader epochs and aborted transactions are there, too. It moves down only by a truncation,
-// which lowers its checkpoint first and is finished, whatever fails, before anything is
-// appended (see truncate.go).
+// All data that a power failure can lose is tracked by a vfs.Mark, which is the only record of whether that data is on
+// disk:
 //
-// Errors are what vfs.Classify says. One that heals, a full disk or a lack of descriptors,
-// refuses an append with KAFKA_STORAGE_ERROR and has a sync tried again; any other, and each
-// failed sync, is final: nothing that waits for it is acknowledged and the directory goes
-// offline. What heals is a Shortage of the directory, of which the log tells the beginning and
-// the end. Deletions and truncations need no space, and on a full disk the files of what was
-// deleted go at once.
+//	Data                                   Mark               Recovery if the data is lost
+//	records of a segment                   Segment, per file  truncate, if above the recovery point
+//	aborted transactions, indexes          Segment, per file  rebuild from the records
+//	producer snapshot before a segment     Segment.snapshot   replay from an older snapshot
+//	entries of the partition directory     Log.dirEntries     end the log at the first missing segment
+//	the directory and partition.metadata   Log.partitionDir   create again from the metadata log
+//	rename of a directory for deletion     logDir.dirEntries  none: no file is removed before the sync
 //
-// Locks: Manager.mu, then Log.mu, then what is below (producers, epochs, files).
-// Log.mu is held while a batch is written to its file, never while one is validated
-// or synced, and not at all by readers, nor when the high watermark moves.
+// The recovery point advances when the records and directory entries below it are durable. Records below it may be
+// acknowledged (see Log.DurableEnd). Recovery trusts the checkpoint of the recovery point, which is written only when
+// the leader epochs and aborted transactions are durable too. Only a truncation lowers the recovery point. The
+// truncation lowers the checkpoint first, and no append is accepted until the truncation has finished, even if it must
+// be retried (see truncate.go).
 //
-// An idle Log is a struct of about a kilobyte: no goroutine, no open file, no
-// mapped index.
+// # Errors
 //
-// Kafka's classes: UnifiedLog, LocalLog, LogLoader, LogManager; LogDirFailureChannel.
-// KIPs: 101, 107, 112, 113, 279, 516, 858, 966.
+// I/O errors are classified by vfs.Classify. After a transient error (a full disk or too many open files), an append
+// fails with KAFKA_STORAGE_ERROR and a sync is retried. The directory records the condition as an Exhaustion and logs
+// its beginning and its end. Any other error, including every failed fsync, is permanent: pending writes are not
+// acknowledged and the log directory goes offline. Deletions and truncations need no free space, and on a full disk
+// deleted files are removed without the usual delay.
+//
+// # Concurrency
+//
+// The lock order is Manager.mu, then Log.mu, then the locks of the producer state, the epoch cache and the files.
+// Log.mu is held while a batch is written to its file, but not while a batch is validated or synced. Reads and high
+// watermark updates normally do not take it.
+//
+// An idle Log uses about a kilobyte of memory. It has no goroutine, no open file and no mapped index.
+//
+// The corresponding Kafka classes are UnifiedLog, LocalLog, LogLoader, LogManager and LogDirFailureChannel. The
+// relevant KIPs are 101, 107, 112, 113, 279, 516, 858 and 966.
 package storage

@@ -18,10 +18,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// keepAll is a crash of the process alone: the kernel keeps what was written.
+// keepAll simulates a process crash without a power failure, in which all written data survives.
 var keepAll = memfs.CrashOptions{KeepPercent: 100}
 
-// reopen opens what a crash left and gives the log of the test partition.
+// reopen opens a Manager on fs and returns it with the log of the test partition.
 func reopen(t *testing.T, fs *memfs.FS, o Options) (*Manager, *Log) {
 	t.Helper()
 	o.FS = fs
@@ -40,10 +40,10 @@ func mustSync(t *testing.T, l *Log) {
 	}
 }
 
-// commitAll moves the high watermark to the end.
+// commitAll raises the high watermark to the log end offset.
 func commitAll(l *Log) { l.SetHighWatermark(l.LogEndOffset()) }
 
-// producerBatch is a batch of one record of an idempotent or transactional producer.
+// producerBatch returns a batch with one record from an idempotent or transactional producer.
 func producerBatch(id kafka.ProducerID, sequence int32, transactional bool) record.Batch {
 	o := record.NewOptions(0)
 	o.ProducerID, o.BaseSequence, o.Transactional = id, sequence, transactional
@@ -61,11 +61,11 @@ func mustAbort(t *testing.T, l *Log, id kafka.ProducerID) {
 	}
 }
 
-// survivor is something that must be there after a power failure, whatever else is lost.
-type survivor struct {
-	segmentBytes int // 1 MiB if 0.
+// durabilityCase is a test case for state that must survive a power failure.
+type durabilityCase struct {
+	segmentBytes int // The default segment size is 1 MiB.
 	do           func(t *testing.T, m *Manager, fs *faultfs.FS)
-	// check looks at the log of the test partition.
+	// check reports whether the recovered log of the test partition has the expected state.
 	check func(t *testing.T, l *Log) bool
 }
 
@@ -73,8 +73,8 @@ func spans(start, end kafka.Offset) func(*testing.T, *Log) bool {
 	return func(_ *testing.T, l *Log) bool { return l.LogStartOffset() == start && l.LogEndOffset() == end }
 }
 
-// knows reports whether a batch of producer 7 is taken for one that was sent before.
-func knows(sequence int32) func(*testing.T, *Log) bool {
+// isDuplicate returns a check that the log detects producer 7's batch with the given sequence number as a duplicate.
+func isDuplicate(sequence int32) func(*testing.T, *Log) bool {
 	return func(t *testing.T, l *Log) bool { return mustAppend(t, l, producerBatch(7, sequence, false)).Duplicate }
 }
 
@@ -83,7 +83,7 @@ func hasOneAborted(t *testing.T, l *Log) bool {
 	return err == nil && len(all) == 1
 }
 
-// filled creates the log of the test partition with some records that are on disk and committed.
+// filled creates the log of the test partition with the given number of synced and committed records.
 func filled(t *testing.T, m *Manager, records int) *Log {
 	t.Helper()
 	l := mustCreate(t, m, testPartition)
@@ -102,8 +102,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-var survivors = map[string]survivor{
-	"records that were flushed, of a log that is newer than a sync of the disk": {
+var durabilityCases = map[string]durabilityCase{
+	"flushed records of a log created after a whole-disk sync": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			must(t, m.dirs[0].disk.Sync())
 			filled(t, m, 3)
@@ -118,12 +118,12 @@ var survivors = map[string]survivor{
 			mustAppend(t, l, newBatch(1, 10, 1))
 			commitAll(l)
 			for range 3 {
-				m.checkpointRecoveryPoints() // The second takes a snapshot.
+				m.checkpointRecoveryPoints() // The second round takes a producer snapshot of the idle log.
 			}
 		},
 		check: hasOneAborted,
 	},
-	"offsets, when retention took all records": {
+	"offsets after retention deleted all records": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := filled(t, m, 5)
 			m.checkpointRecoveryPoints()
@@ -134,7 +134,7 @@ var survivors = map[string]survivor{
 		},
 		check: spans(5, 5),
 	},
-	"the deletion of records, when their segments go": {
+	"log start offset after its segments were deleted": {
 		segmentBytes: 150,
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := filled(t, m, 6)
@@ -143,12 +143,12 @@ var survivors = map[string]survivor{
 			if n, err := l.DeleteOldSegments(m.env.now()); n != 2 || err != nil {
 				t.Fatal(n, err)
 			}
-			l.dir.startOffsetsChanged.Store(true) // By any other log of the directory.
+			l.dir.startOffsetsChanged.Store(true) // Any other log in the directory could set this flag.
 			m.checkpointLogStarts()
 		},
 		check: spans(2, 6),
 	},
-	"the deletion of records that a client was told of": {
+	"log start offset after SyncLogStart": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := filled(t, m, 6)
 			must(t, l.IncrementLogStartOffset(4))
@@ -156,7 +156,7 @@ var survivors = map[string]survivor{
 		},
 		check: spans(4, 6),
 	},
-	"the deletion of records on a disk that was full": {
+	"log start offset raised while the disk was full": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			l := filled(t, m, 6)
 			must(t, l.IncrementLogStartOffset(4))
@@ -170,7 +170,7 @@ var survivors = map[string]survivor{
 		},
 		check: spans(4, 6),
 	},
-	"a new beginning below the log start offset": {
+	"full truncation to below the log start offset": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := filled(t, m, 10)
 			must(t, l.IncrementLogStartOffset(8))
@@ -181,7 +181,7 @@ var survivors = map[string]survivor{
 		},
 		check: spans(2, 5),
 	},
-	// A file whose write failed at its end may be there all the same.
+	// A checkpoint file may be on disk even though the last step of its write failed.
 	"a truncation after a failed checkpoint of the recovery point": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			l := filled(t, m, 8)
@@ -201,7 +201,7 @@ var survivors = map[string]survivor{
 		},
 		check: spans(2, 2),
 	},
-	"leader epochs without those of truncated records": {
+	"removal of the leader epochs of truncated records": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := mustCreate(t, m, testPartition)
 			appendWith := func(epoch kafka.LeaderEpoch) {
@@ -211,16 +211,16 @@ var survivors = map[string]survivor{
 			appendWith(3)
 			appendWith(5)
 			mustSync(t, l)
-			m.checkpointRecoveryPoints() // Writes the epochs as well.
+			m.checkpointRecoveryPoints() // The checkpoint also writes the leader epochs.
 			must(t, l.TruncateTo(1))
-			appendWith(3) // As a follower may: the new leader has more records of epoch 3.
+			appendWith(3) // A follower does this if the new leader has more records of epoch 3.
 		},
 		check: func(_ *testing.T, l *Log) bool {
 			epoch, _ := l.epochs.Latest()
 			return epoch == 3
 		},
 	},
-	"producers of an idle log after a clean stop": {
+	"producer state of an idle log after a clean shutdown": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := mustCreate(t, m, testPartition)
 			for sequence := range int32(2) {
@@ -232,20 +232,20 @@ var survivors = map[string]survivor{
 			}
 			mustClose(t, m)
 		},
-		check: knows(1),
+		check: isDuplicate(1),
 	},
-	"producers after a stop on a disk without space for their snapshot": {
+	"producer state after a shutdown without space for the snapshot": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			mustAppend(t, mustCreate(t, m, testPartition), producerBatch(7, 0, false))
 			fs.Inject(faultfs.Fault{Path: "*.snapshot", Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write}, Err: errNoSpace})
 			mustClose(t, m)
 		},
-		check: knows(0),
+		check: isDuplicate(0),
 	},
 }
 
-func TestWhatOutlivesAPowerFailure(t *testing.T) {
-	for name, test := range survivors {
+func TestLogStateSurvivesPowerFailure(t *testing.T) {
+	for name, test := range durabilityCases {
 		t.Run(name, func(t *testing.T) {
 			mem := memfs.New()
 			fs := faultfs.New(mem)
@@ -261,9 +261,9 @@ func TestWhatOutlivesAPowerFailure(t *testing.T) {
 	}
 }
 
-// A topic that is deleted and created again under its name must not inherit what
-// the checkpoints say of the old one: a start would cut or hide its records.
-func TestCheckpointsOfADeletedTopicDoNotConcernItsSuccessor(t *testing.T) {
+// A topic that is deleted and recreated with the same name must not inherit the old checkpoint entries. Otherwise
+// recovery would truncate or hide its records.
+func TestRecreatedTopicDoesNotInheritCheckpoints(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		mem := memfs.New()
 		o := testOptions(mem, topicConfig(1<<20), "/data")
@@ -301,17 +301,17 @@ func TestCheckpointsOfADeletedTopicDoNotConcernItsSuccessor(t *testing.T) {
 	}
 }
 
-// Readers of committed data must skip an aborted transaction for good, even if the
-// disk was full when its entry was to be written.
+// An aborted transaction must stay in the transaction index even if the disk was full when its entry should have been
+// written.
 func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		stop func(t *testing.T, m *Manager, l *Log)
 	}{
-		{"clean stop", func(t *testing.T, m *Manager, _ *Log) { mustClose(t, m) }},
+		{"clean shutdown", func(t *testing.T, m *Manager, _ *Log) { mustClose(t, m) }},
 		{"crash after a checkpoint", func(_ *testing.T, m *Manager, _ *Log) {
 			for range 3 {
-				m.dirs[0].checkpointRecoveryPoints() // Its sync may go on for as long as the disk is full.
+				m.dirs[0].checkpointRecoveryPoints() // Do not wait for the requested sync, because it may be retried for as long as the disk is full.
 			}
 		}},
 		{"roll", func(t *testing.T, m *Manager, l *Log) {
@@ -324,7 +324,7 @@ func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
 			}
 		}},
 	} {
-		for _, heals := range []bool{true, false} {
+		for _, spaceFreed := range []bool{true, false} {
 			mem := memfs.New()
 			fs := faultfs.New(mem)
 			o := testOptions(fs, topicConfig(1<<20), "/data")
@@ -333,7 +333,7 @@ func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
 			mustAppend(t, l, producerBatch(7, 0, true))
 			fs.Inject(faultfs.Fault{Path: "*.txnindex", Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write}, Err: errNoSpace})
 			mustAbort(t, l, 7)
-			if heals {
+			if spaceFreed {
 				fs.Clear()
 			}
 			mustAppend(t, l, newBatch(1, 10, 1))
@@ -344,13 +344,13 @@ func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
 			m.dirs[0].flusher.wait()
 			_, l = reopen(t, crashed, o)
 			if all, err := l.CollectAborted(0, l.LogEndOffset()); err != nil || len(all) != 1 {
-				t.Errorf("%s, heals=%v: aborted transactions %v, %v", test.name, heals, all, err)
+				t.Errorf("%s, spaceFreed=%v: got aborted transactions %v, %v, want one", test.name, spaceFreed, all, err)
 			}
 		}
 	}
 }
 
-// Indexes that a clean start builds anew are as durable as those it found.
+// An index that is rebuilt after a clean shutdown must be as durable as the original.
 func TestRebuiltIndexesOfASealedSegmentSurviveAPowerFailure(t *testing.T) {
 	mem := memfs.New()
 	c := topicConfig(3000)
@@ -374,7 +374,7 @@ func TestRebuiltIndexesOfASealedSegmentSurviveAPowerFailure(t *testing.T) {
 	for seed := range uint64(50) {
 		fs := mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 50, TearPercent: 50})
 		if exists, _ := vfs.Exists(fs, name); !exists {
-			continue // It is built once more.
+			continue // A missing index is rebuilt again at the next startup.
 		}
 		if got, err := vfs.ReadFile(fs, name); err != nil || string(got) != string(want) {
 			t.Fatalf("seed %d: the time index has %d bytes, want %d, %v", seed, len(got), len(want), err)
@@ -382,8 +382,9 @@ func TestRebuiltIndexesOfASealedSegmentSurviveAPowerFailure(t *testing.T) {
 	}
 }
 
-// A checkpoint vouches for no more than what was complete when it was begun.
-func TestAbortDuringACheckpoint(t *testing.T) {
+// A recovery point checkpoint must not cover records whose aborted transactions were not yet durable when the
+// checkpoint began.
+func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
@@ -395,7 +396,7 @@ func TestAbortDuringACheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := other.IncrementLogStartOffset(1); err != nil { // Its epochs are to be written.
+	if err := other.IncrementLogStartOffset(1); err != nil { // This makes the checkpoint write the leader epochs of the other log.
 		t.Fatal(err)
 	}
 	var once sync.Once
@@ -408,7 +409,7 @@ func TestAbortDuringACheckpoint(t *testing.T) {
 			defer full.Remove()
 			mustAppend(t, l, producerBatch(7, 0, true))
 			mustAbort(t, l, 7)
-			if err := l.Roll(); err != nil { // A start reads no further back than this.
+			if err := l.Roll(); err != nil { // Roll, so that recovery does not read the segment with the abort marker.
 				t.Error(err)
 			}
 			mustAppend(t, l, newBatch(1, 10, 1))
@@ -428,10 +429,10 @@ func TestAbortDuringACheckpoint(t *testing.T) {
 	}
 }
 
-// What the start after a power failure removes does not come back with a second one, beside
-// new records of the same offsets.
-func TestSecondPowerFailure(t *testing.T) {
-	c := topicConfig(15_000) // Two batches.
+// Segments that recovery removes after a power failure must not reappear after a second power failure and overlap new
+// records.
+func TestRecoverySurvivesSecondPowerFailure(t *testing.T) {
+	c := topicConfig(15_000) // A segment holds two large batches.
 	for seed := range uint64(300) {
 		mem := memfs.New()
 		l := mustCreate(t, mustOpen(t, testOptions(mem, c, "/data")), testPartition)
@@ -439,7 +440,7 @@ func TestSecondPowerFailure(t *testing.T) {
 		if err := l.Flush(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
-		for _, size := range []int{3000, 500} { // The second time more go into a segment.
+		for _, size := range []int{3000, 500} { // The second round uses smaller batches, so the segment boundaries differ.
 			for range 12 {
 				mustAppend(t, l, newBatch(2, size, 1))
 			}

@@ -12,126 +12,126 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// ending says what a stop has left of the end of a log.
+// tailState describes the state in which a shutdown or crash left the end of a log.
 //
-// A process that is killed leaves all that it wrote. A power failure may leave any part
-// of what was written since the last sync: later pages without earlier ones, names of
-// files without their content. But a disk that loses writes invents no bytes: what was
-// not written reads as zeros, or lies beyond the end of its file. So there are three
-// endings, and whoever finds records missing must know which it is.
-type ending int
+// A killed process loses none of its writes. A power failure may lose any part of the writes since the last sync: later
+// pages may survive without earlier ones, and a file may exist without its content. But lost writes never produce new
+// bytes. Unwritten data reads as zeros or lies beyond the end of the file. Recovery uses this to distinguish lost
+// writes from damage when it finds records missing.
+type tailState int
 
 const (
-	// whole is a log that has everything.
-	whole ending = iota
-	// torn is a log that has lost writes above its recovery point. Nobody was promised
-	// them: they are cut off, with all that follows them, as in Kafka.
-	torn
-	// damaged is a log that lacks what was on disk, or has bytes that nobody wrote.
-	// Nothing of it is cut, deleted or replaced, since it may be the only copy: the log
-	// stays offline until its files are restored or repaired (moldau log repair).
-	damaged
+	// tailIntact means that the log has all its records.
+	tailIntact tailState = iota
+	// tailTorn means that the log has lost writes above its recovery point. Those writes were never guaranteed to be
+	// durable, so the log is truncated at the first lost write, as in Kafka.
+	tailTorn
+	// tailDamaged means that records which were on disk are missing, or that the log contains bytes that were never
+	// written to it. The files are not truncated, deleted or replaced, because they may be the only copy. The log stays
+	// offline until its files are restored or repaired with "moldau log repair".
+	tailDamaged
 )
 
-// known is what others than a log's own files vouch for.
-type known struct {
+// knownState holds the facts about a log that come from outside its own files, such as the checkpoints and the
+// clean-shutdown marker.
+type knownState struct {
 	// recoveryPoint is the offset below which every record is on disk.
 	recoveryPoint kafka.Offset
-	// complete says that the log was closed in order: nothing can be torn.
-	complete bool
-	// logStart is UnknownOffset if its checkpoint is damaged.
+	// cleanShutdown indicates that the log was closed cleanly, so it cannot have torn writes.
+	cleanShutdown bool
+	// logStart is the log start offset, or kafka.UnknownOffset if its checkpoint is damaged.
 	logStart      kafka.Offset
 	highWatermark kafka.Offset
 	// cleaned is the offset below which compaction may have left gaps.
 	cleaned kafka.Offset
 }
 
-// vouched is the offset up to which there must be records. Those below the log start offset
-// are missed by nobody.
-func (k *known) vouched() kafka.Offset {
+// requiredEnd returns the offset up to which the log must have records. It returns 0 if the recovery point is not above
+// the log start offset, because deleted records are not required.
+func (k *knownState) requiredEnd() kafka.Offset {
 	if k.recoveryPoint <= k.logStart {
 		return 0
 	}
 	return k.recoveryPoint
 }
 
-// judge says what it means that records end at end, before rest, where they should go on
-// to due.
-func (k *known) judge(end, due kafka.Offset, rest segment.Rest) ending {
+// classifyTail classifies a segment whose valid records stop at offset end and are followed by the bytes described by
+// trailing. The records were expected to reach offset due.
+func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.Rest) tailState {
 	switch {
-	case end == due && rest.Bytes == 0:
-		return whole
-	case k.complete, end < k.vouched(), rest.Bytes > 0 && !rest.Unwritten:
-		return damaged
+	case end == due && trailing.Bytes == 0:
+		return tailIntact
+	case k.cleanShutdown, end < k.requiredEnd(), trailing.Bytes > 0 && !trailing.Unwritten:
+		return tailDamaged
 	default:
-		return torn
+		return tailTorn
 	}
 }
 
-// judgeSegment judges the end of the i-th segment. It must reach the next one, the last
-// segment the recovery point. damage is nil unless it is damaged.
-func (l *loader) judgeSegment(i int, rest segment.Rest) (found ending, damage error) {
+// checkSegmentEnd classifies the end of segment i. Its records must reach the base offset of the next segment or, for
+// the last segment, the recovery point. The error is non-nil only for tailDamaged.
+func (l *loader) checkSegmentEnd(i int, trailing segment.Rest) (found tailState, damage error) {
 	list := l.list()
 	s := list[i]
 	end := s.NextOffset()
-	due := max(end, l.known.vouched())
+	due := max(end, l.known.requiredEnd())
 	if i+1 < len(list) {
 		due = list[i+1].BaseOffset()
-		// Below the log start offset a power failure may bring back some of the segments that
-		// were deleted. And no segment can have lost more offsets than it can hold.
+		// A gap is expected in three cases: compaction has left it, a power failure has restored some deleted segments
+		// below the log start offset, or the gap spans more offsets than one segment can hold.
 		if due > end && (due <= max(l.known.cleaned, l.known.logStart) || due-s.BaseOffset() > math.MaxInt32) {
 			due = end
 		}
 	}
-	found = l.known.judge(end, due, rest)
+	found = l.known.classifyTail(end, due, trailing)
 	if end > due && list[i+1].Size() > 0 {
-		found = damaged // Both have records of the same offsets.
+		found = tailDamaged // The two segments have overlapping offsets.
 	}
-	if found != damaged {
+	if found != tailDamaged {
 		return found, nil
 	}
-	reason := rest.Err
+	reason := trailing.Err
 	if reason == nil {
-		reason = fmt.Errorf("the next record on disk would be that of offset %d", due)
+		reason = fmt.Errorf("the records should continue up to offset %d", due)
 	}
-	return damaged, &segment.CorruptError{File: s.Path(), Position: s.Size(), Err: fmt.Errorf("the record of offset %d is missing: %w", end, reason)}
+	return tailDamaged, &segment.CorruptError{File: s.Path(), Position: s.Size(), Err: fmt.Errorf("the record at offset %d is missing: %w", end, reason)}
 }
 
-// findMissing returns an error if the directory has lost a .log file, or its content, whose
-// indexes tell that it had records which must be there.
+// findMissing returns an error if a .log file is missing or empty although its indexes show that it held records that
+// the log must still have.
 func (l *loader) findMissing() error {
-	for _, base := range l.folder.missing {
-		end := l.known.recoveryPoint // Of the records that must be there.
-		if l.known.complete {
+	for _, base := range l.listing.missing {
+		end := l.known.recoveryPoint // Records are required up to this offset.
+		if l.known.cleanShutdown {
 			end = math.MaxInt64
 		}
-		for _, f := range l.folder.segments {
+		for _, f := range l.listing.segments {
 			if f.base > base {
 				end = min(end, f.base)
 			}
 		}
 		if end <= max(base, l.known.logStart) {
-			continue // They were deleted, or never reached the disk.
+			continue // The records were deleted or never reached the disk.
 		}
 		name := l.path.Join(segment.FileName(base, segment.LogSuffix))
-		return &segment.CorruptError{File: name, Err: errors.New("the file is gone or empty, but its indexes tell that it had records")}
+		return &segment.CorruptError{File: name, Err: errors.New("the file is missing or empty, but its indexes show that it had records")}
 	}
 	return nil
 }
 
-// keepDamaged returns a damaged log its place among the others. It cannot be used, but
-// its checkpoints are kept, and it can be deleted.
-func keepDamaged(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k known, damage error) *Log {
+// newDamagedLog returns an offline Log for a damaged partition directory. The log cannot be read or written, but it
+// keeps its checkpoint entries and can be deleted.
+func newDamagedLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k knownState, damage error) *Log {
 	l := newLog(d, tp, path, c)
 	l.damage = damage
 	l.closed.Store(true)
 	l.epochs = leaderepoch.New(d.disk, filepath.Join(path, leaderepoch.File))
 	ld := &loader{Log: l, env: d.env, known: k}
 	if err := ld.loadTopicID(); err != nil {
-		d.env.logger.Warn("Cannot read whose log this is", "partition", l.name, "error", err)
+		d.env.logger.Warn("Cannot read the topic ID of a damaged log", "partition", l.name, "error", err)
 	}
 	list := []*segment.Segment{segment.New(l.path, max(k.logStart, 0), d.env.nowMs())}
-	if f, _, err := listFolder(d.env, path); err == nil && len(f.segments) > 0 {
+	if f, _, err := listPartitionDir(d.env, path); err == nil && len(f.segments) > 0 {
 		list = list[:0]
 		for _, s := range f.segments {
 			list = append(list, segment.Open(l.path, s.base, s.size, s.base, d.env.nowMs()))
@@ -148,5 +148,5 @@ func keepDamaged(d *logDir, tp kafka.TopicPartition, path string, c *config.Topi
 	return l
 }
 
-// Damage tells why a log that is damaged cannot be used; nil for any other.
+// Damage returns the reason why the log is damaged, or nil if it is not.
 func (l *Log) Damage() error { return l.damage }

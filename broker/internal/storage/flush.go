@@ -53,8 +53,8 @@ const flushersPerDir = 4
 // slowSync is how long the syncs of a slow directory take.
 const slowSync = time.Millisecond
 
-// healInterval is how long a flusher waits when the system is short of something.
-const healInterval = 10 * time.Millisecond
+// transientRetryInterval is how long a flusher waits when the system is short of something.
+const transientRetryInterval = 10 * time.Millisecond
 
 // flusher syncs the logs of one directory that asked for it, on as many
 // goroutines as there is work for; without any it has none.
@@ -148,8 +148,8 @@ func (l *Log) OnDurableEnd(fn func()) {
 	l.commit.mu.Unlock()
 }
 
-// tellDurableEnd calls what OnDurableEnd was given.
-func (l *Log) tellDurableEnd() {
+// notifyDurableEnd calls what OnDurableEnd was given.
+func (l *Log) notifyDurableEnd() {
 	l.commit.mu.Lock()
 	fn := l.commit.onDurableEnd
 	l.commit.mu.Unlock()
@@ -161,8 +161,8 @@ func (l *Log) tellDurableEnd() {
 // requestSync queues the log for a sync up to offset, if it is not on its way.
 func (l *Log) requestSync(offset kafka.Offset) { l.queueSync(offset, &l.dir.flusher.urgent) }
 
-// syncLater is requestSync for the background, which can wait for others.
-func (l *Log) syncLater(offset kafka.Offset) { l.queueSync(offset, &l.dir.flusher.later) }
+// requestBackgroundSync is requestSync for the background, which can wait for others.
+func (l *Log) requestBackgroundSync(offset kafka.Offset) { l.queueSync(offset, &l.dir.flusher.later) }
 
 func (l *Log) queueSync(offset kafka.Offset, queue *logQueue) {
 	l.commit.mu.Lock()
@@ -234,7 +234,7 @@ func (f *flusher) popMany() (many []*Log) {
 func (f *flusher) run() {
 	for {
 		if many := f.popMany(); many != nil {
-			syncTogether(many)
+			syncWholeDisk(many)
 			f.mu.Lock()
 			f.together = false
 			f.running++
@@ -290,12 +290,12 @@ func (l *Log) syncQueued() (again bool) {
 // answer tells those who wait what became of a sync. An error that heals is not for them:
 // they wait on while the flusher tries again. again is as in syncQueued.
 func (l *Log) answer(err error) (again bool) {
-	if err != nil && !isProtocol(err) {
+	if err != nil && !isProtocolError(err) {
 		heals := vfs.Heals(err)
 		err = l.ioError("sync", err)
 		if heals {
 			l.dir.env.handles.Relieve()
-			time.Sleep(healInterval)
+			time.Sleep(transientRetryInterval)
 			err = nil
 		}
 	}
@@ -329,13 +329,13 @@ func (l *Log) answer(err error) (again bool) {
 	for _, w := range truncated {
 		w.done(errTruncated)
 	}
-	l.tellDurableEnd()
+	l.notifyDurableEnd()
 	return again
 }
 
-// failWaiters has those who wait for records at or above end told that these
+// failTruncatedWaiters has those who wait for records at or above end told that these
 // were truncated. A flusher tells them: the caller may hold locks that they take.
-func (l *Log) failWaiters(end kafka.Offset) {
+func (l *Log) failTruncatedWaiters(end kafka.Offset) {
 	l.commit.mu.Lock()
 	l.commit.target = min(l.commit.target, end)
 	var waiting []syncWaiter
@@ -371,9 +371,9 @@ func (l *Log) syncPoint(target kafka.Offset) syncPoint {
 	return p
 }
 
-// synced moves the recovery point up to a point from before a sync that succeeded. This is
+// advanceRecoveryPoint moves the recovery point up to a point from before a sync that succeeded. This is
 // the only place where it moves up over records: what it has passed may be acknowledged.
-func (l *Log) synced(p syncPoint) {
+func (l *Log) advanceRecoveryPoint(p syncPoint) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.truncations.Load() == p.truncations && !l.truncating() && p.end > l.RecoveryPoint() {
@@ -402,12 +402,12 @@ func (l *Log) syncTo(target kafka.Offset) error {
 	took := time.Since(began)
 	l.dir.env.flushes.Observe(took)
 	l.dir.flusher.observe(took)
-	l.synced(p)
+	l.advanceRecoveryPoint(p)
 	return nil
 }
 
-// syncTogether syncs many logs of a directory with one sync of its disk.
-func syncTogether(logs []*Log) {
+// syncWholeDisk syncs many logs of a directory with one sync of its disk.
+func syncWholeDisk(logs []*Log) {
 	d := logs[0].dir
 	points := make([]syncPoint, len(logs))
 	errs := make([]error, len(logs))
@@ -417,7 +417,7 @@ func syncTogether(logs []*Log) {
 		points[i] = l.syncPoint(math.MaxInt64)
 		if errs[i] = l.usable(); errs[i] == nil {
 			_, err := l.writeAborted(l.RecoveryPoint())
-			errs[i] = d.postpone(err)
+			errs[i] = d.ignoreTransient(err)
 			epochs[l.epochs] = points[i].end
 		}
 	}
@@ -434,7 +434,7 @@ func syncTogether(logs []*Log) {
 		case err != nil: // Perhaps only one is at fault, such as a log that was deleted meanwhile.
 			errs[i] = l.syncTo(points[i].end)
 		default:
-			l.synced(points[i])
+			l.advanceRecoveryPoint(points[i])
 		}
 		if l.answer(errs[i]) {
 			d.flusher.push(l)
@@ -446,7 +446,7 @@ func syncTogether(logs []*Log) {
 // names. What a start finds again in the records need not be there when the disk is full:
 // see completeLocked.
 func (l *Log) syncFiles(from, end kafka.Offset) error {
-	if _, err := l.writeAborted(from); l.dir.postpone(err) != nil {
+	if _, err := l.writeAborted(from); l.dir.ignoreTransient(err) != nil {
 		return err
 	}
 	list := l.list()
@@ -460,9 +460,9 @@ func (l *Log) syncFiles(from, end kafka.Offset) error {
 			return err
 		}
 	}
-	err := l.dir.postpone(l.epochs.FlushUpTo(end))
+	err := l.dir.ignoreTransient(l.epochs.FlushUpTo(end))
 	if err == nil {
-		err = l.syncNames()
+		err = l.syncDirEntries()
 	}
 	if l.deleted.Load() {
 		return nil // The directory has another name by now.
@@ -478,7 +478,7 @@ func (l *Log) writeAborted(from kafka.Offset) (wrote bool, err error) {
 		some, err := s.WriteAborted()
 		if some {
 			wrote = true
-			l.names.Changed(l.dir.disk)
+			l.dirEntries.Changed(l.dir.disk)
 		}
 		if err != nil {
 			return wrote, l.ignoreDeleted(s, err)
@@ -496,13 +496,13 @@ func (l *Log) ignoreDeleted(s *segment.Segment, err error) error {
 	return err
 }
 
-// syncNames makes the names of new files durable, and the directory's own.
-func (l *Log) syncNames() error {
+// syncDirEntries makes the names of new files durable, and the directory's own.
+func (l *Log) syncDirEntries() error {
 	disk := l.dir.disk
-	if err := l.names.Sync(disk, func() error { return disk.SyncDir(l.Dir()) }); err != nil {
+	if err := l.dirEntries.Sync(disk, func() error { return disk.SyncDir(l.Dir()) }); err != nil {
 		return err
 	}
-	return l.folder.Sync(disk, func() error {
+	return l.partitionDir.Sync(disk, func() error {
 		if err := vfs.SyncFile(disk, filepath.Join(l.Dir(), checkpoint.PartitionMetadataFile)); err != nil {
 			return err
 		}

@@ -11,18 +11,18 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Suffixes of a partition's directory in transit.
+// These suffixes mark a partition directory as pending deletion, stray, or the target of a move.
 const (
 	deleteSuffix = "-delete"
 	straySuffix  = "-stray"
 	futureSuffix = "-future"
 )
 
-// maxFileName is the longest file name that every usual file system allows.
+// maxFileName is the maximum length of a file name on all common file systems, in bytes.
 const maxFileName = 255
 
-// parseFolder reads the name of a partition's directory.
-func parseFolder(name string) (kafka.TopicPartition, bool) {
+// parsePartitionDir parses a directory name of the form topic-partition.
+func parsePartitionDir(name string) (kafka.TopicPartition, bool) {
 	dash := strings.LastIndexByte(name, '-')
 	if dash <= 0 {
 		return kafka.TopicPartition{}, false
@@ -34,16 +34,15 @@ func parseFolder(name string) (kafka.TopicPartition, bool) {
 	return kafka.TopicPartition{Topic: name[:dash], Partition: int32(n)}, true
 }
 
-// transitName returns the name that a directory takes before it is deleted or set
-// aside: topic-partition.<32 hex digits><suffix>, the topic cut if that is too
-// long for a file name.
-func transitName(tp kafka.TopicPartition, suffix string) string {
-	rest := fmt.Sprintf("-%d.%x%s", tp.Partition, [16]byte(kafka.NewUUID()), suffix)
-	return tp.Topic[:min(len(tp.Topic), maxFileName-len(rest))] + rest
+// suffixedDirName returns a unique directory name of the form topic-partition.<32 hex digits><suffix>. The topic name
+// is truncated if the result would exceed maxFileName.
+func suffixedDirName(tp kafka.TopicPartition, suffix string) string {
+	tail := fmt.Sprintf("-%d.%x%s", tp.Partition, [16]byte(kafka.NewUUID()), suffix)
+	return tp.Topic[:min(len(tp.Topic), maxFileName-len(tail))] + tail
 }
 
-// parseTransit returns the partition of a directory in transit.
-func parseTransit(name, suffix string) (kafka.TopicPartition, bool) {
+// parseSuffixedDir returns the partition of a directory name that suffixedDirName produced with the given suffix.
+func parseSuffixedDir(name, suffix string) (kafka.TopicPartition, bool) {
 	name, ok := strings.CutSuffix(name, suffix)
 	if !ok {
 		return kafka.TopicPartition{}, false
@@ -52,57 +51,55 @@ func parseTransit(name, suffix string) (kafka.TopicPartition, bool) {
 	if dot < 0 {
 		return kafka.TopicPartition{}, false
 	}
-	return parseFolder(name[:dot])
+	return parsePartitionDir(name[:dot])
 }
 
-// segmentFiles is what a directory has of one segment.
+// segmentFiles describes the files of one segment that exist in a partition directory.
 type segmentFiles struct {
 	base                       kafka.Offset
 	size                       int64
 	index, timeIndex, txnIndex bool
 }
 
-// lacksIndexes reports whether index files are missing that a segment of this size
-// must have.
-func (f *segmentFiles) lacksIndexes(limits segment.Limits) bool {
+// missingIndexes reports whether an index file is missing although the segment is large enough to need one.
+func (f *segmentFiles) missingIndexes(limits segment.Limits) bool {
 	return (!f.index || !f.timeIndex) && f.size > int64(limits.IndexInterval)
 }
 
-// directory is the files of a partition's directory.
-type folder struct {
-	segments          []segmentFiles // In order.
-	snapshots         []kafka.Offset // The producer snapshots.
+// dirListing describes the files in a partition directory.
+type dirListing struct {
+	segments          []segmentFiles // segments is sorted by base offset.
+	snapshots         []kafka.Offset // snapshots holds the offsets of the producer snapshots.
 	partitionMetadata bool
-	lossless          bool // LosslessFile is there.
-	// missing are the base offsets of segments whose indexes have entries, but whose .log
-	// file is gone or empty.
+	lossless          bool // lossless indicates that LosslessFile exists.
+	// missing holds the base offsets of segments whose indexes have entries but whose .log file is missing or empty.
 	missing []kafka.Offset
-	// orphans are the files that were to be deleted, and indexes without a .log file.
+	// orphans holds the names of files marked for deletion and of indexes without a .log file.
 	orphans []string
 }
 
-// scanFolder lists a directory, and finishes or undoes a compaction that a crash
-// interrupted: either the old or the new segments stay.
-func scanFolder(d *logDir, path string) (folder, error) {
-	f, unfinished, err := listFolder(d.env, path)
+// scanPartitionDir lists a partition directory. It first completes or rolls back a compaction that a crash interrupted,
+// so that either the old or the new segments remain.
+func scanPartitionDir(d *logDir, path string) (dirListing, error) {
+	f, unfinished, err := listPartitionDir(d.env, path)
 	if err != nil || !unfinished {
 		return f, err
 	}
-	d.env.logger.Info("Found files of a compaction that was interrupted, which is finished or undone", "dir", path)
+	d.env.logger.Info("Completing or rolling back an interrupted compaction", "dir", path)
 	if err := finishSwaps(d, path); err != nil {
 		return f, err
 	}
-	f, _, err = listFolder(d.env, path)
+	f, _, err = listPartitionDir(d.env, path)
 	return f, err
 }
 
-// listFolder returns the files, and says whether there is output of a compaction.
-func listFolder(e *env, path string) (f folder, unfinished bool, err error) {
+// listPartitionDir lists a partition directory. unfinished indicates that it contains .cleaned or .swap files.
+func listPartitionDir(e *env, path string) (f dirListing, unfinished bool, err error) {
 	entries, err := e.fs.ReadDir(path)
 	if err != nil {
 		return f, false, err
 	}
-	// The names sort by offset, then .index, .log, .timeindex, .txnindex.
+	// ReadDir sorts by name, so the files of a segment are adjacent: .index, .log, .timeindex, .txnindex.
 	current := segmentFiles{base: -1}
 	var indexes []fs.DirEntry
 	hasLog, deleted := false, false
@@ -119,7 +116,7 @@ func listFolder(e *env, path string) (f folder, unfinished bool, err error) {
 			if err != nil {
 				return err
 			}
-			// That of the transactions goes last; see segment.RemoveInOrder.
+			// Ignore the transaction index, because segment.RemoveInOrder removes it after the .log file.
 			hadRecords = hadRecords || info.Size() > 0 && !strings.HasSuffix(entry.Name(), segment.TxnIndexSuffix)
 			if !hasLog {
 				f.orphans = append(f.orphans, entry.Name())
@@ -176,9 +173,9 @@ func listFolder(e *env, path string) (f folder, unfinished bool, err error) {
 	return f, unfinished, flush()
 }
 
-// removeOrphans completes deletions that a stop interrupted.
+// removeOrphans completes the deletions that a shutdown or crash interrupted.
 func (l *loader) removeOrphans() error {
-	for _, name := range l.folder.orphans {
+	for _, name := range l.listing.orphans {
 		if err := l.env.fs.Remove(l.path.Join(name)); err != nil && !notExist(err) {
 			return err
 		}

@@ -18,9 +18,9 @@ func fetched(offset kafka.Offset, epoch kafka.LeaderEpoch) record.Batch {
 	return b
 }
 
-// A node that was elected and followed before it got a record may get records of an older
-// epoch from its next leader: those must not count as its own.
-func TestAnEpochWithoutRecordsIsForgottenByFollowers(t *testing.T) {
+// A node that leads an epoch without appending and then becomes a follower may receive records of an older epoch. Those
+// records must not be attributed to its own epoch.
+func TestFollowDropsLeaderEpochWithoutRecords(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/data"))
 	defer mustClose(t, m)
 	l := mustCreate(t, m, testPartition)
@@ -32,21 +32,21 @@ func TestAnEpochWithoutRecordsIsForgottenByFollowers(t *testing.T) {
 	}
 	l.Follow(6)
 	if epoch := l.LastEpoch(); epoch != 4 {
-		t.Errorf("the last record is of epoch %d", epoch)
+		t.Errorf("got last epoch %d, want 4", epoch)
 	}
 	if _, err := l.AppendAsFollower(fetched(2, 4), 6); err != nil {
 		t.Fatal(err)
 	}
 	if epoch, end := l.EndOffsetForEpoch(5); epoch != kafka.NoLeaderEpoch {
-		t.Errorf("epoch 5 is said to be %d, which ends at %d", epoch, end)
+		t.Errorf("EndOffsetForEpoch(5) = %d, %d, want no epoch", epoch, end)
 	}
 	if epoch := l.LastEpoch(); epoch != 4 {
-		t.Errorf("the last record is of epoch %d", epoch)
+		t.Errorf("got last epoch %d, want 4", epoch)
 	}
 }
 
-// An answer that comes late must not cut the log of a node that leads by now.
-func TestTruncationsForAnOldLeaderAreRefused(t *testing.T) {
+// A late response from the old leader must not truncate the log of a node that has become the leader.
+func TestTruncationForStaleLeaderEpochIsRejected(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/data"))
 	defer mustClose(t, m)
 	l := mustCreate(t, m, testPartition)

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// powerFailures gives what a power failure before any change to the disk may leave while do
-// runs, with space again.
+// powerFailures runs do and returns the disk states that a power failure before each write operation could leave. The
+// returned disks have unlimited capacity.
 func powerFailures(mem *memfs.FS, fs *faultfs.FS, do func()) (left []*memfs.FS) {
 	fs.SetHook(func(op faultfs.Op) {
 		for range 10 {
@@ -33,11 +33,11 @@ func powerFailures(mem *memfs.FS, fs *faultfs.FS, do func()) (left []*memfs.FS) 
 	return left
 }
 
-// A truncation needs no space. What a power failure leaves of it is one of the two logs, and
-// the recovery points of other logs stay, without which damage would look like lost writes.
+// A truncation needs no free space. After a power failure the log ends between its new and its old end offset. The
+// recovery points of other logs must survive, because recovery needs them to distinguish damage from lost writes.
 func TestTruncationOnAFullDisk(t *testing.T) {
 	for name, truncate := range map[string]func(*Log) error{
-		"the end":    func(l *Log) error { return l.TruncateTo(4) },
+		"partial":    func(l *Log) error { return l.TruncateTo(4) },
 		"everything": func(l *Log) error { return l.TruncateFullyAndStartAt(1) },
 	} {
 		mem := memfs.New()
@@ -85,12 +85,12 @@ func TestTruncationOnAFullDisk(t *testing.T) {
 	}
 }
 
-// Retention makes room on a full disk, which refuses the checkpoint that tells of it, and
-// perhaps longer names. What a power failure leaves is not taken for damage.
+// Retention frees space on a full disk even if the log start offset checkpoint cannot be written and files cannot be
+// renamed. A power failure during this must not leave a log that is reported as damaged.
 func TestRetentionOnAFullDisk(t *testing.T) {
-	for _, refused := range []faultfs.Kind{faultfs.Lock, faultfs.Rename} { // The first is of no concern.
-		for _, full := range []bool{false, true} { // Still, when the first segment is gone.
-			name := fmt.Sprintf("%v refused, full=%v", refused, full)
+	for _, rejected := range []faultfs.Kind{faultfs.Lock, faultfs.Rename} { // Retention never locks a file, so faultfs.Lock stands for no fault.
+		for _, full := range []bool{false, true} { // If full is set, the disk stays full after the first segment is removed.
+			name := fmt.Sprintf("%v rejected, full=%v", rejected, full)
 			mem := memfs.New()
 			fs := faultfs.New(mem)
 			c := crashConfig()
@@ -109,9 +109,9 @@ func TestRetentionOnAFullDisk(t *testing.T) {
 			if full {
 				mem.SetCapacity(0)
 			}
-			fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{refused}, Path: "/data/orders-3/*", Err: errNoSpace})
+			fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{rejected}, Path: "/data/orders-3/*", Err: errNoSpace})
 			changeConfig(l, func(c *config.Topic) { c.RetentionBytes = 0 })
-			left := powerFailures(mem, fs, m.dirs[0].makeRoom)
+			left := powerFailures(mem, fs, m.dirs[0].reclaimSpace)
 			if n := len(logFiles(t, mem, l.Dir())); n != 1 {
 				t.Errorf("%s: %d .log files are left", name, n)
 			}
@@ -130,9 +130,9 @@ func TestRetentionOnAFullDisk(t *testing.T) {
 	}
 }
 
-// A log may begin anew at the offset of a segment whose files could not be removed so far. What
-// is removed later must not be the new ones.
-func TestDeletionThatWaitsSparesNewSegments(t *testing.T) {
+// After a full truncation, a log may reuse the base offset of a segment whose removal is still pending. The pending
+// removal must not delete the new files.
+func TestPendingDeletionDoesNotRemoveNewSegments(t *testing.T) {
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	o := testOptions(fs, topicConfig(200), "/data")
@@ -151,7 +151,7 @@ func TestDeletionThatWaitsSparesNewSegments(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename, faultfs.Remove}, Path: "/data/orders-3/*", Err: syscall.EMFILE})
-	m.dirs[0].makeRoom()
+	m.dirs[0].reclaimSpace()
 	if l.Segments()[0].BaseOffset == 0 {
 		t.Fatal("nothing was deleted")
 	}
@@ -167,7 +167,8 @@ func TestDeletionThatWaitsSparesNewSegments(t *testing.T) {
 	mustClose(t, m)
 }
 
-// A failed append that cannot even be cut off again leaves nothing in the segment.
+// If an append fails and its partial write cannot be truncated immediately, the bytes must not remain in the sealed
+// segment.
 func TestTornAppendIsNotPartOfASealedSegment(t *testing.T) {
 	mem := memfs.New()
 	fs := faultfs.New(mem)
@@ -188,15 +189,15 @@ func TestTornAppendIsNotPartOfASealedSegment(t *testing.T) {
 	m, l = reopen(t, mem, o)
 	defer mustClose(t, m)
 	if got := readAll(t, l, 0); len(got) != 2 {
-		t.Errorf("%d batches", len(got))
+		t.Errorf("got %d batches, want 2", len(got))
 	}
 	if want := l.Segments()[0]; want.Size > 200 {
 		t.Errorf("the sealed segment has %d bytes", want.Size)
 	}
 }
 
-// The time index of a segment that is not appended to any more tells its largest
-// timestamp: while the disk is full there is none, so the log does not roll.
+// The time index of a sealed segment must end with its largest timestamp. If that entry cannot be written on a full
+// disk, the log must not roll.
 func TestRollOnAFullDiskLeavesNoIncompleteTimeIndex(t *testing.T) {
 	mem := memfs.New()
 	fs := faultfs.New(mem)
@@ -205,7 +206,7 @@ func TestRollOnAFullDiskLeavesNoIncompleteTimeIndex(t *testing.T) {
 	o := testOptions(fs, c, "/data")
 	m := mustOpen(t, o)
 	l := mustCreate(t, m, testPartition)
-	for i := range 500 { // Some entries are in the file, the others wait in memory.
+	for i := range 500 { // Append enough that some index entries are in the file and others are buffered.
 		mustAppend(t, l, newBatch(1, 300, int64(1000*(i+1))))
 	}
 	fs.Inject(faultfs.Fault{Path: "*0.timeindex", Kinds: []faultfs.Kind{faultfs.Write}, Err: errNoSpace})
@@ -213,20 +214,19 @@ func TestRollOnAFullDiskLeavesNoIncompleteTimeIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs.Clear()
-	mustAppend(t, l, newBatch(1, 300, 500)) // Into the old segment, if the roll was refused.
+	mustAppend(t, l, newBatch(1, 300, 500)) // This batch goes into the old segment if the roll failed.
 	mustClose(t, m)
 	_, l = reopen(t, mem.CrashClone(keepAll), o)
 	if l.LogEndOffset() != 501 {
-		t.Fatalf("%v, which should end at 501", l)
+		t.Fatalf("got %v, want end offset 501", l)
 	}
 	if found, err := l.OffsetForTimestamp(500_000); err != nil || found.Offset != 499 {
 		t.Errorf("the record with the largest timestamp: %+v, %v", found, err)
 	}
 }
 
-// On a full disk produce is refused, reads and deletes go on, a restart works,
-// and all heals when there is space again.
-func TestFullDiskRefusesAppendsAndHeals(t *testing.T) {
+// On a full disk, appends are rejected while reads and restarts still work. Appends succeed again once there is space.
+func TestFullDiskRejectsAppendsUntilSpaceIsFreed(t *testing.T) {
 	mem := memfs.New()
 	c := topicConfig(5000)
 	c.FileDeleteDelayMs = 0
@@ -239,7 +239,7 @@ func TestFullDiskRefusesAppendsAndHeals(t *testing.T) {
 	mem.SetCapacity(0)
 	full := func(l *Log) {
 		t.Helper()
-		for range 6 { // Some may fit into the last block.
+		for range 6 { // Some batches may still fit into the last allocated block.
 			_, _ = l.AppendAsLeader(newBatch(1, 2000, 1), 1, client)
 		}
 		_, err := l.AppendAsLeader(newBatch(1, 2000, 1), 1, client)
@@ -267,7 +267,7 @@ func TestFullDiskRefusesAppendsAndHeals(t *testing.T) {
 	mustClose(t, m)
 }
 
-func TestLogThatCannotBeCreatedLeavesNoFolder(t *testing.T) {
+func TestFailedCreateLeavesNoDirectory(t *testing.T) {
 	mem := memfs.New()
 	m := mustOpen(t, testOptions(mem, topicConfig(5000), "/data"))
 	mem.SetCapacity(0)
@@ -275,7 +275,7 @@ func TestLogThatCannotBeCreatedLeavesNoFolder(t *testing.T) {
 		t.Fatalf("a new log on a full disk: %v", err)
 	}
 	if _, err := mem.Stat("/data/" + testPartition.String()); !notExist(err) {
-		t.Errorf("its directory stays: %v", err)
+		t.Errorf("the partition directory was not removed: %v", err)
 	}
 	mustClose(t, m)
 }

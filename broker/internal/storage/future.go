@@ -16,44 +16,43 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Future is the copy of a log in another log directory that is to take its place (KIP-113), in a
-// directory topic-partition.<32 hex digits>-future. It follows that log as a follower does its leader:
-// by their leader epochs it finds what was truncated, also before a start.
+// Future is a copy of a log in another log directory that will replace the log (KIP-113). The copy is stored in a
+// directory named topic-partition.<32 hex digits>-future. It replicates the log as a follower replicates its leader,
+// and uses leader epochs to detect truncations, including those from before a restart.
 //
-// The two change places in three steps, each durable before the next:
+// The copy replaces the log in three steps. Each step is durable before the next one begins:
 //
-//	step                                    a start after it
-//	the copy gets the last records          goes on with the move
-//	the log's directory is renamed to -delete  finds the copy alone, and takes the last step
-//	the copy's gets the partition's name    finds nothing to do
+//	Step                                         Recovery after a crash following this step
+//	1. Copy the last records.                    The move continues.
+//	2. Rename the log's directory to -delete.    Only the copy is found, and step 3 is performed.
+//	3. Rename the copy to the partition's name.  Nothing is left to do.
 //
-// So there are never two logs of a partition, and one of the two always has everything.
+// So a partition never has two current logs, and one of the two directories always has all records.
 //
-// One goroutine calls the methods; the Manager may cancel the move at any time.
+// The methods must be called from a single goroutine. The Manager may cancel the move at any time.
 //
-// Differs from Kafka: it renames the copy first, and does not start after a crash between the two
-// renames.
+// Differs from Kafka: Kafka renames the copy first, and fails to start after a crash between the two renames.
 type Future struct {
 	manager *Manager
 	log     *Log
-	// current is the log that is copied; nil from a start until the partition is resumed.
+	// current is the source log. After a restart it is nil until the partition is resumed.
 	current *Log
-	// ended says that the move was cancelled or is done; it is set under mu.
+	// ended indicates that the move was canceled or has completed. It is set while mu is held.
 	ended atomic.Bool
 
-	mu     sync.Mutex // Held while the copy is changed; above Manager.creating.
+	mu     sync.Mutex // mu is held while the copy is modified. It is acquired before Manager.creating.
 	buffer []byte
 }
 
 var errMoveEnded = errors.New("the move has ended")
 
-// Log returns the copy. Nobody else changes it before Promote.
+// Log returns the future log. The caller must not modify it before Promote.
 func (f *Future) Log() *Log { return f.log }
 
-// Lag is how many offsets the copy lacks.
+// Lag returns the number of offsets by which the future log is behind the source log.
 func (f *Future) Lag() int64 { return int64(max(f.current.LogEndOffset()-f.log.LogEndOffset(), 0)) }
 
-// Err gives why the move cannot go on, nil if it can.
+// Err returns the error that prevents the move from continuing, or nil.
 func (f *Future) Err() error {
 	if f.ended.Load() {
 		return errMoveEnded
@@ -64,11 +63,11 @@ func (f *Future) Err() error {
 	return cmp.Or(f.current.usable(), f.log.usable())
 }
 
-// copyBytes is how much is copied at once.
+// copyBytes is the number of bytes that one call of Copy reads.
 const copyBytes = 1 << 20
 
-// Copy brings the copy a step closer to the log, and gives the bytes that it took. caughtUp says that
-// it has all that the log had when the step began.
+// Copy copies the next chunk of records to the future log and returns its size in bytes. caughtUp indicates that the
+// future log has all records that the source log had when the call began.
 func (f *Future) Copy() (size int, caughtUp bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -82,10 +81,10 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 	if c := f.current.Config(); c != f.log.Config() {
 		f.log.UpdateConfig(c)
 	}
-	// What is read counts only if no truncation comes in between.
+	// Discard the data that is read here if the source log is truncated concurrently.
 	truncations := f.current.truncations.Load()
 	start, end := f.current.LogStartOffset(), f.current.LogEndOffset()
-	from := f.sameUpTo(start, end)
+	from := f.commonPrefixEnd(start, end)
 	slice, err := f.current.Read(from, copyBytes, end, true)
 	if err == nil {
 		f.buffer, err = slice.ReadAll(f.buffer[:0])
@@ -104,15 +103,15 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 		return 0, false, err
 	}
 	if from < end && f.log.LogEndOffset() <= from {
-		return 0, false, kafka.Errorf(kerr.CorruptMessage, "the log of %v has no records from offset %d up to its end, %d", f.log.tp, from, end)
+		return 0, false, kafka.Errorf(kerr.CorruptMessage, "the log of %v has no records between offset %d and its end offset %d", f.log.tp, from, end)
 	}
 	f.log.SetHighWatermark(max(f.current.HighWatermark(), start))
 	return slice.Size, f.log.LogEndOffset() == end, f.log.IncrementLogStartOffset(start)
 }
 
-// sameUpTo returns the end of what the copy has of the log's records from start to end. Two logs
-// whose records at an offset are of one leader epoch are the same up to there (KIP-101).
-func (f *Future) sameUpTo(start, end kafka.Offset) kafka.Offset {
+// commonPrefixEnd returns the offset in [start, end] up to which the future log matches the source log. If two logs
+// have the same leader epoch at an offset, they are identical up to that offset (KIP-101).
+func (f *Future) commonPrefixEnd(start, end kafka.Offset) kafka.Offset {
 	if f.log.LogStartOffset() > start {
 		return start
 	}
@@ -132,11 +131,11 @@ func (f *Future) sameUpTo(start, end kafka.Offset) kafka.Offset {
 	return start
 }
 
-// prepare has the copy end where the batches that were read at from begin.
+// prepare truncates or rolls the future log so that the batches read at offset from can be appended to it.
 func (f *Future) prepare(start, from kafka.Offset, read *Slice) error {
 	if from == start {
 		if read.Size > 0 {
-			start = min(start, read.BaseOffset) // The log may start within a batch.
+			start = min(start, read.BaseOffset) // The log start offset may be in the middle of a batch.
 		}
 		if f.log.Size() == 0 && f.log.LogStartOffset() == start && f.log.LogEndOffset() == start {
 			return nil
@@ -146,10 +145,11 @@ func (f *Future) prepare(start, from kafka.Offset, read *Slice) error {
 	if err := f.log.TruncateTo(from); err != nil || read.SegmentBase != from {
 		return err
 	}
-	return f.log.Roll() // The same segments, for retention to delete the same records.
+	return f.log.Roll() // Use the same segment boundaries as the source log, so that retention deletes the same records.
 }
 
-// Sync makes both logs durable as far as they are, with what the checkpoints say of the copy.
+// Sync syncs both logs up to their current end, and checkpoints the log start offset and the high watermark of the
+// future log.
 func (f *Future) Sync(ctx context.Context) error {
 	if err := f.flush(ctx); err != nil {
 		return err
@@ -158,7 +158,7 @@ func (f *Future) Sync(ctx context.Context) error {
 	return f.Err()
 }
 
-// flush leaves nothing for the flushers to do, so that nobody waits for the old log either.
+// flush syncs both logs, so that no caller is still waiting for a sync of the source log when it is replaced.
 func (f *Future) flush(ctx context.Context) error {
 	for _, l := range []*Log{f.current, f.log} {
 		if err := l.Flush(ctx, l.LogEndOffset()); err != nil {
@@ -168,38 +168,38 @@ func (f *Future) flush(ctx context.Context) error {
 	return f.log.SyncLogStart()
 }
 
-// promoteTimeout bounds how long Promote waits for syncs, and with it those who want to write.
+// promoteTimeout limits how long Promote waits for syncs, and therefore how long it blocks writers.
 const promoteTimeout = 5 * time.Second
 
-// Promote copies the rest and makes the copy the partition's log. Nobody may write to the old one
-// meanwhile, nor afterwards; it can be read for file.delete.delay.ms. After an error the old one is
-// still the partition's.
+// Promote copies the remaining records and makes the future log the partition's log. The caller must not write to the
+// old log during or after the call. The old log remains readable for file.delete.delay.ms. If Promote fails, the old
+// log remains the partition's log.
 func (f *Future) Promote(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.completeLocked(ctx); err != nil {
+	if err := f.catchUpLocked(ctx); err != nil {
 		return err
 	}
 	old, d := f.current, f.current.dir
-	path := filepath.Join(d.path, transitName(old.tp, deleteSuffix))
+	path := filepath.Join(d.path, suffixedDirName(old.tp, deleteSuffix))
 	if err := old.renameInUse(path); err != nil {
 		return old.ioError("move", err)
 	}
-	if d.insist(d.syncNames); d.err() != nil {
-		return d.offline() // Which name the directory has, only a start can tell.
+	if d.retryOrFail(d.syncDirEntries); d.err() != nil {
+		return d.offline() // It is unknown whether the rename is durable. The next startup resolves this.
 	}
-	f.takePlace()
+	f.replaceCurrent()
 	closeOld := sync.OnceFunc(old.close)
-	d.doom(old.Config().FileDeleteDelayMs, func() error {
+	d.scheduleDeletion(old.Config().FileDeleteDelayMs, func() error {
 		closeOld()
 		old.discardFiles()
-		return d.removeFolder(path)
+		return d.removePartitionDir(path)
 	})
 	return nil
 }
 
-// completeLocked makes the copy as good as the log, in memory and on disk.
-func (f *Future) completeLocked(ctx context.Context) error {
+// catchUpLocked brings the future log fully up to date with the source log, in memory and on disk.
+func (f *Future) catchUpLocked(ctx context.Context) error {
 	for caughtUp := false; !caughtUp; {
 		var err error
 		if _, caughtUp, err = f.copyLocked(); err != nil {
@@ -214,10 +214,10 @@ func (f *Future) completeLocked(ctx context.Context) error {
 	if err := f.flush(ctx); err != nil {
 		return err
 	}
-	return cmp.Or(f.log.ioError("move", f.log.syncNames()), f.Err())
+	return cmp.Or(f.log.ioError("move", f.log.syncDirEntries()), f.Err())
 }
 
-// inherit takes over what a log with the same records knows beside them.
+// inherit copies the leader epoch and the producer state from a log that has the same records.
 func (l *Log) inherit(from *Log) error {
 	from.mu.Lock()
 	defer from.mu.Unlock()
@@ -228,24 +228,24 @@ func (l *Log) inherit(from *Log) error {
 	l.updateUnstableLocked()
 	taken, err := l.snapshotLocked(l.LogEndOffset())
 	if taken {
-		l.names.Changed(l.dir.disk)
+		l.dirEntries.Changed(l.dir.disk)
 	}
 	return err
 }
 
-// takePlace is the last step, from which there is no way back: if it fails, the partition is in
-// a log directory that is offline. The caller holds mu.
-func (f *Future) takePlace() {
+// replaceCurrent is the last step of a move. It renames the future log and registers it as the partition's log. It
+// cannot be undone, so a failure takes the destination directory offline. The caller must hold f.mu.
+func (f *Future) replaceCurrent() {
 	m, l, d := f.manager, f.log, f.log.dir
-	d.insist(func() error { return l.renameInUse(filepath.Join(d.path, l.name)) })
-	d.insist(d.syncNames)
+	d.retryOrFail(func() error { return l.renameInUse(filepath.Join(d.path, l.name)) })
+	d.retryOrFail(d.syncDirEntries)
 	m.creating.Lock()
 	defer m.creating.Unlock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if old := f.current; old != nil {
 		if led, ok := old.epochs.LatestEntry(); ok {
-			l.epochs.Assign(led.Epoch, led.StartOffset) // It may have no record yet.
+			l.epochs.Assign(led.Epoch, led.StartOffset) // Copy the latest epoch explicitly, because it may have no records yet.
 		}
 		old.leaveDir()
 		old.dir.count--
@@ -257,8 +257,8 @@ func (f *Future) takePlace() {
 	m.env.logger.Info("Moved a partition to another log directory", "partition", l.name, "dir", l.Dir(), "logEndOffset", int64(l.LogEndOffset()))
 }
 
-// renameInUse is rename for a log that the background looks after, which must not miss its files.
-// Its records are on disk, but a sync of some that were truncated may still be under way.
+// renameInUse is like rename, but first blocks the background work that accesses the log's files by path. The log's
+// records are on disk, but a sync of truncated records may still be running.
 func (l *Log) renameInUse(path string) error {
 	l.dir.renaming.Lock()
 	defer l.dir.renaming.Unlock()
@@ -266,55 +266,56 @@ func (l *Log) renameInUse(path string) error {
 	defer l.finishing.Unlock()
 	l.dir.checkpointing.Lock()
 	defer l.dir.checkpointing.Unlock()
-	defer l.dir.names.Changed(l.dir.disk)
+	defer l.dir.dirEntries.Changed(l.dir.disk)
 	return l.rename(path)
 }
 
-// insist does what cannot be left undone. It gives a shortage a second to pass; then, as after any
-// other error, the directory goes offline.
-func (d *logDir) insist(do func() error) {
+// retryOrFail runs an operation that must not be skipped. It retries transient errors for up to one second. If the
+// operation still fails, the directory goes offline.
+func (d *logDir) retryOrFail(do func() error) {
 	err := do()
-	for waited := time.Duration(0); d.heals(err) && waited < time.Second; waited += healInterval {
+	for waited := time.Duration(0); d.noteTransient(err) && waited < time.Second; waited += transientRetryInterval {
 		d.env.handles.Relieve()
-		time.Sleep(healInterval)
+		time.Sleep(transientRetryInterval)
 		err = do()
 	}
 	if err != nil {
-		d.fail(fmt.Errorf("end the move of a partition: %w", err))
+		d.fail(fmt.Errorf("complete the move of a partition: %w", err))
 	}
 }
 
-// Survives takes note of an error of the other methods, and reports whether to try again. If not, the
-// copy is deleted, unless it is the log that has failed: then it may be all that is left.
+// HandleError logs an error from another method of f and reports whether the caller should retry. If the move cannot
+// continue, the future log is deleted. The exception is a failure of the source log, because the future log may then be
+// the only copy.
 //
-// Differs from Kafka: a move that fills its destination is given up, and the space is back at once.
-// There the log directory goes offline, with all its partitions.
+// Differs from Kafka: a move that fills the destination disk is canceled and its space is released immediately. Kafka
+// takes the log directory offline with all its partitions.
 func (f *Future) Survives(err error) bool {
 	logger := f.manager.env.logger.With("partition", f.log.name, "from", f.current.dir.path, "to", f.log.dir.path, "error", err)
 	switch {
 	case f.ended.Load():
 	case f.current.usable() != nil:
-		logger.Error("The move of a partition has stopped, since its log is offline", "hint", "repair the disk and restart: the move goes on")
+		logger.Error("Stopped moving a partition because its log is offline", "hint", "repair the disk and restart the broker to resume the move")
 	case f.Err() != nil, errors.Is(err, kerr.CorruptMessage), errors.Is(err, kerr.OffsetOutOfRange):
-		logger.Error("The move of a partition is given up: it stays where it is", "hint", "mend what the error names, or choose another log directory, and move it again")
+		logger.Error("Canceled the move of a partition. It stays in its current log directory.", "hint", "fix the reported error or choose another log directory, then start the move again")
 		f.cancel()
 	default:
-		logger.Warn("The move of a partition was interrupted, trying again")
+		logger.Warn("The move of a partition was interrupted and will be retried")
 		return true
 	}
 	return false
 }
 
-// cancel deletes the copy, unless it is the log by now. A start must not find it again: without the
-// log beside it, it would be taken for complete.
+// cancel durably deletes the future log unless it has been promoted. The deletion must be durable because recovery
+// treats a future log without a source log as complete.
 func (f *Future) cancel() {
-	if d := f.log.dir; f.remove(f.manager.delete) == nil && d.err() == nil { // Else the directory has told why.
-		d.insist(d.syncNames)
+	if d := f.log.dir; f.remove(f.manager.delete) == nil && d.err() == nil { // On failure, the log directory has already logged the error.
+		d.retryOrFail(d.syncDirEntries)
 	}
 }
 
-// remove ends the move and has the copy taken away.
-func (f *Future) remove(takeAway func(*Log) error) error {
+// remove ends the move and calls dispose to delete or rename the future log.
+func (f *Future) remove(dispose func(*Log) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.ended.Load() {
@@ -326,10 +327,10 @@ func (f *Future) remove(takeAway func(*Log) error) error {
 	m.mu.Lock()
 	f.endLocked()
 	m.mu.Unlock()
-	return takeAway(f.log)
+	return dispose(f.log)
 }
 
-// endLocked is called under mu and the Manager's.
+// endLocked marks the move as ended and unregisters it. The caller must hold f.mu and Manager.mu.
 func (f *Future) endLocked() {
 	f.ended.Store(true)
 	f.buffer = nil

@@ -26,7 +26,7 @@ import (
 
 var movedTopic = kafka.UUID{1}
 
-// openMoving opens three log directories, with the partition in /a unless it is somewhere.
+// openMoving opens three log directories and resumes the test partition, which is created in /a if it does not exist.
 func openMoving(t *testing.T, fs vfs.FS) (*Manager, *Log) {
 	t.Helper()
 	m := mustOpen(t, testOptions(fs, crashConfig(), "/a", "/b", "/c"))
@@ -42,8 +42,9 @@ func mustMove(t *testing.T, m *Manager, dir string) *Future {
 	return f
 }
 
-// directories lists those of the partition that are not deleted, without the random part.
-func folders(t *testing.T, fs vfs.FS) string {
+// partitionDirs lists the directories of the test partition that are not marked for deletion, as the log directory
+// followed by any suffix.
+func partitionDirs(t *testing.T, fs vfs.FS) string {
 	t.Helper()
 	var all []string
 	for _, dir := range []string{"/a", "/b", "/c"} {
@@ -58,7 +59,7 @@ func folders(t *testing.T, fs vfs.FS) string {
 	return strings.Join(all, " ")
 }
 
-// promote ends a move, and compares the logs.
+// promote completes a move and checks that the new log equals the old one.
 func promote(t *testing.T, f *Future) *Log {
 	t.Helper()
 	must(t, f.Promote(context.Background()))
@@ -67,28 +68,29 @@ func promote(t *testing.T, f *Future) *Log {
 	}
 	old, l := f.current, f.Log()
 	if describe(l) != describe(old) {
-		t.Fatalf("the log was %s, and is %s", describe(old), describe(l))
+		t.Fatalf("the log state was %s before the move and is %s after it", describe(old), describe(l))
 	}
 	if start := l.LogStartOffset(); !bytes.Equal(slices.Concat(readAll(t, old, start)...), slices.Concat(readAll(t, l, start)...)) {
-		t.Fatalf("%v has other records than %v", l, old)
+		t.Fatalf("%v and %v have different records", l, old)
 	}
 	return l
 }
 
-// Whatever happens to a log while it moves, the copy is the same in the end.
-func TestFutureFollowsItsLog(t *testing.T) {
+// The test applies random operations and crashes to a log while it is being moved. The promoted copy must equal the
+// source log.
+func TestFutureLogMatchesSourceAfterRandomOperations(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			rnd, fs, epoch := rand.New(rand.NewPCG(seed, 0)), memfs.New(), kafka.LeaderEpoch(0)
+			rng, fs, epoch := rand.New(rand.NewPCG(seed, 0)), memfs.New(), kafka.LeaderEpoch(0)
 			m, l := openMoving(t, fs)
 			for i := range int64(200) {
 				f := m.Future(testPartition)
-				within := l.LogStartOffset() + kafka.Offset(rnd.Int64N(int64(l.LogEndOffset()-l.LogStartOffset())+1))
-				switch n := rnd.IntN(100); {
+				within := l.LogStartOffset() + kafka.Offset(rng.Int64N(int64(l.LogEndOffset()-l.LogStartOffset())+1))
+				switch n := rng.IntN(100); {
 				case f == nil || n < 1:
-					mustMove(t, m, []string{"/a", "/b", "/c"}[rnd.IntN(3)])
+					mustMove(t, m, []string{"/a", "/b", "/c"}[rng.IntN(3)])
 				case n < 55:
-					_, err := l.AppendAsLeader(newBatch(1+rnd.IntN(3), 50, i), epoch, client)
+					_, err := l.AppendAsLeader(newBatch(1+rng.IntN(3), 50, i), epoch, client)
 					must(t, err)
 				case n < 75:
 					_, _, err := f.Copy()
@@ -104,7 +106,7 @@ func TestFutureFollowsItsLog(t *testing.T) {
 					}
 				case n < 92:
 					epoch++
-					must(t, l.TruncateFullyAndStartAt(kafka.Offset(rnd.IntN(50))))
+					must(t, l.TruncateFullyAndStartAt(kafka.Offset(rng.IntN(50))))
 				case n < 95:
 					epoch++
 					crashed := fs.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 50, TearPercent: 30})
@@ -112,11 +114,11 @@ func TestFutureFollowsItsLog(t *testing.T) {
 						fs = crashed
 					}
 					if m, l = openMoving(t, fs); m.Future(testPartition) == nil {
-						t.Fatal("the move does not go on")
+						t.Fatal("the move was not resumed after the restart")
 					}
 				default:
-					if l = promote(t, f); folders(t, fs) != l.LogDir() {
-						t.Fatalf("%v has the directories %s", l, folders(t, fs))
+					if l = promote(t, f); partitionDirs(t, fs) != l.LogDir() {
+						t.Fatalf("%v has the directories %s", l, partitionDirs(t, fs))
 					}
 				}
 			}
@@ -125,8 +127,8 @@ func TestFutureFollowsItsLog(t *testing.T) {
 	}
 }
 
-// moveWorkload moves a log that is written to, cancels a move, and moves it back. It stops at the
-// first error.
+// moveWorkload moves a log while appending to it, starts and cancels a second move, and moves the log back. It stops at
+// the first error.
 func moveWorkload(m *Manager, acked *atomic.Int64) error {
 	ctx := context.Background()
 	appendSome := func() error {
@@ -157,14 +159,15 @@ func moveWorkload(m *Manager, acked *atomic.Int64) error {
 		if err != nil && f.Survives(err) {
 			err = f.Promote(ctx)
 		}
-		if m.removeDoomed(); err != nil {
+		if m.removeAllDeleted(); err != nil {
 			return errors.Join(err, appendSome())
 		}
 	}
 	return appendSome()
 }
 
-// verifyMoved starts, ends the move if there is one, and looks for the records.
+// verifyMoved opens the log directories, completes any move in progress, and checks that all acknowledged records
+// exist.
 func verifyMoved(t *testing.T, fs *memfs.FS, acked int64, after any) {
 	t.Helper()
 	defer func() {
@@ -177,8 +180,8 @@ func verifyMoved(t *testing.T, fs *memfs.FS, acked int64, after any) {
 	if f := m.Future(testPartition); f != nil {
 		l = promote(t, f)
 	}
-	if int64(2*len(readAll(t, l, 0))) < acked || folders(t, fs) != l.LogDir() {
-		t.Fatalf("%v with %d acknowledged records, and the directories %s", l, acked, folders(t, fs))
+	if int64(2*len(readAll(t, l, 0))) < acked || partitionDirs(t, fs) != l.LogDir() {
+		t.Fatalf("%v with %d acknowledged records, and the directories %s", l, acked, partitionDirs(t, fs))
 	}
 }
 
@@ -208,7 +211,7 @@ func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 	t.Log(len(crashes), "power failures")
 }
 
-func TestMoveSurvivesAnyFailedOperation(t *testing.T) {
+func TestMoveSurvivesAnyIOError(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		for _, cause := range []error{syscall.EIO, syscall.ENOSPC, syscall.EMFILE} {
 			for n := 1; ; n++ {
@@ -220,7 +223,7 @@ func TestMoveSurvivesAnyFailedOperation(t *testing.T) {
 				err := moveWorkload(m, &acked)
 				injected.Remove()
 				crashed := mem.CrashClone(memfs.CrashOptions{})
-				_ = m.Close(context.Background(), checkpoint.NoBrokerEpoch) // A directory may have failed.
+				_ = m.Close(context.Background(), checkpoint.NoBrokerEpoch) // Close may fail because a log directory is offline.
 				verifyMoved(t, crashed, acked.Load(), fmt.Sprint(cause, " of operation ", n, " and a power failure"))
 				verifyMoved(t, mem, acked.Load(), fmt.Sprint(cause, " of operation ", n))
 				if injected.Hits() == 0 {
@@ -233,7 +236,7 @@ func TestMoveSurvivesAnyFailedOperation(t *testing.T) {
 	})
 }
 
-func TestMovedLogKnowsMoreThanItsRecordsTell(t *testing.T) {
+func TestMovePreservesLeaderEpochAndProducerState(t *testing.T) {
 	fs := memfs.New()
 	m, l := openMoving(t, fs)
 	idempotent := func() record.Batch {
@@ -251,17 +254,17 @@ func TestMovedLogKnowsMoreThanItsRecordsTell(t *testing.T) {
 		t.Errorf("an append for an old leader epoch: %v", err)
 	}
 	if epoch, end := l.EndOffsetForEpoch(5); epoch != 5 || end != 2 {
-		t.Errorf("leader epoch %d ends at %d", epoch, end)
+		t.Errorf("got leader epoch %d with end offset %d, want epoch 5 with end offset 2", epoch, end)
 	}
 	mustClose(t, m)
 	m, l = openMoving(t, fs)
 	defer mustClose(t, m)
 	if !mustAppend(t, l, idempotent()).Duplicate {
-		t.Error("the producer of records that were deleted is forgotten")
+		t.Error("the move lost the state of a producer whose records were deleted")
 	}
 }
 
-func TestFutureIsNotTakenForALogThatIsOutOfReach(t *testing.T) {
+func TestFutureLogIsNotPromotedWhileSourceDirectoryIsOffline(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	m, l := openMoving(t, fs)
 	mustAppend(t, l, newBatch(1, 10, 1))
@@ -271,30 +274,30 @@ func TestFutureIsNotTakenForALogThatIsOutOfReach(t *testing.T) {
 	m = mustOpen(t, m.opts)
 	defer mustClose(t, m)
 	if l, err := m.Resume(testPartition, movedTopic, kafka.UUID{}); !errors.Is(err, kerr.KafkaStorageError) {
-		t.Errorf("%v, %v", l, err)
+		t.Errorf("Resume = %v, %v, want KAFKA_STORAGE_ERROR", l, err)
 	}
 	fs.Clear()
 	must(t, m.SetAside(testPartition))
-	if got := folders(t, fs); got != "/a /b-stray" {
+	if got := partitionDirs(t, fs); got != "/a /b-stray" {
 		t.Errorf("the directories are %s", got)
 	}
 }
 
-func TestLogIsLostAfterACrashUnlessItWasDeleted(t *testing.T) {
+func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
 	for name, test := range map[string]struct {
 		remove func(*Manager, vfs.FS, *Log) error
 		lost   bool
 	}{
 		"deleted": {func(m *Manager, _ vfs.FS, _ *Log) error { return m.Delete(testPartition) }, false},
 		"removed": {func(_ *Manager, fs vfs.FS, l *Log) error { return fs.RemoveAll(l.Dir()) }, true},
-		"removed while it moved": {func(m *Manager, fs vfs.FS, l *Log) error {
+		"removed during a move": {func(m *Manager, fs vfs.FS, l *Log) error {
 			_, err := m.Move(testPartition, "/b")
 			return errors.Join(err, fs.RemoveAll(l.Dir()))
 		}, true},
 		"between the renames of a move": {func(m *Manager, fs vfs.FS, l *Log) error {
 			f := mustMove(t, m, "/b")
 			_, _, err := f.Copy()
-			return errors.Join(err, f.Sync(t.Context()), fs.Rename(l.Dir(), "/a/"+transitName(testPartition, deleteSuffix)))
+			return errors.Join(err, f.Sync(t.Context()), fs.Rename(l.Dir(), "/a/"+suffixedDirName(testPartition, deleteSuffix)))
 		}, false},
 	} {
 		fs := memfs.New()
@@ -305,21 +308,21 @@ func TestLogIsLostAfterACrashUnlessItWasDeleted(t *testing.T) {
 		must(t, test.remove(m, fs, l))
 		after := mustOpen(t, testOptions(fs.CrashClone(memfs.CrashOptions{KeepPercent: 100}), crashConfig(), "/a", "/b", "/c"))
 		if lost := after.Lost(testPartition, movedTopic, kafka.UUID{}); lost != test.lost {
-			t.Errorf("%s: lost is %t", name, lost)
+			t.Errorf("%s: IsLost = %t", name, lost)
 		}
 		mustClose(t, after)
-		_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch) // It may miss the directory.
+		_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch) // Close may fail because the partition directory was removed.
 	}
 }
 
-func TestFutureGoesWithItsLog(t *testing.T) {
+func TestRemovingLogCancelsItsMove(t *testing.T) {
 	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{"": (*Manager).Delete, "/a-stray": (*Manager).SetAside} {
 		fs := memfs.New()
 		m, _ := openMoving(t, fs)
 		f := mustMove(t, m, "/b")
 		must(t, remove(m, testPartition))
-		if err := f.Promote(t.Context()); err == nil || f.Survives(err) || folders(t, fs) != want {
-			t.Errorf("%v, with the directories %q, want %q", err, folders(t, fs), want)
+		if err := f.Promote(t.Context()); err == nil || f.Survives(err) || partitionDirs(t, fs) != want {
+			t.Errorf("%v, with the directories %q, want %q", err, partitionDirs(t, fs), want)
 		}
 		mustClose(t, m)
 	}

@@ -17,8 +17,8 @@ func compacted() *config.Topic {
 	return c
 }
 
-// What the leader's compaction has left out must not look like lost writes on a follower that
-// crashes, wherever its recovery point was.
+// Offset gaps from the leader's compaction must not be mistaken for lost writes when a follower recovers from a crash,
+// for any recovery point.
 func TestFollowerOfACompactedLogSurvivesACrash(t *testing.T) {
 	fs := memfs.New()
 	o := testOptions(fs, compacted(), "/data")
@@ -32,7 +32,7 @@ func TestFollowerOfACompactedLogSurvivesACrash(t *testing.T) {
 	mustSync(t, l)
 	segments := l.Segments()
 	if len(segments) != 4 {
-		t.Fatalf("%d segments", len(segments))
+		t.Fatalf("got %d segments, want 4", len(segments))
 	}
 	for _, s := range segments {
 		crashed := fs.CrashClone(memfs.CrashOptions{KeepPercent: 100})
@@ -40,7 +40,7 @@ func TestFollowerOfACompactedLogSurvivesACrash(t *testing.T) {
 	}
 }
 
-// checkRecovery wants the log whole after a crash with that recovery point.
+// checkRecovery checks that recovery from the given recovery point yields an undamaged log with the given end offset.
 func checkRecovery(t *testing.T, fs *memfs.FS, o Options, point, end kafka.Offset) {
 	t.Helper()
 	if err := checkpoint.WriteOffsets(fs, "/data/"+checkpoint.RecoveryPointFile, map[kafka.TopicPartition]kafka.Offset{testPartition: point}); err != nil {
@@ -53,8 +53,8 @@ func checkRecovery(t *testing.T, fs *memfs.FS, o Options, point, end kafka.Offse
 	mustClose(t, m)
 }
 
-// writeWithGaps writes what Apache Kafka has of a compacted partition: each segment but the last
-// ends before the next one begins.
+// writeWithGaps writes a compacted partition as Apache Kafka stores it, with an offset gap between consecutive
+// segments.
 func writeWithGaps(t *testing.T, fs vfs.FS, path string, id kafka.UUID) {
 	t.Helper()
 	if err := fs.MkdirAll(path, 0o755); err != nil {
@@ -70,8 +70,8 @@ func writeWithGaps(t *testing.T, fs vfs.FS, path string, id kafka.UUID) {
 	}
 }
 
-// Its own log cleaner has not come as far as that of its leader.
-func TestFolderOfAnApacheKafkaFollowerWithGaps(t *testing.T) {
+// An Apache Kafka follower may have gaps from the leader's compaction beyond its own cleaner checkpoint.
+func TestRecoveryAcceptsCompactionGapsOfApacheKafkaFollower(t *testing.T) {
 	for _, point := range []kafka.Offset{20, 22} {
 		fs := memfs.New()
 		writeWithGaps(t, fs, "/data/orders-3", kafka.NewUUID())
@@ -79,16 +79,16 @@ func TestFolderOfAnApacheKafkaFollowerWithGaps(t *testing.T) {
 	}
 }
 
-// Nobody remembers what the log cleaner has done in a directory that was set aside. An adopted topic
-// is not even a compacted one any more.
-func TestCompactedPartitionThatWasSetAsideComesBackWhole(t *testing.T) {
+// A stray directory has no cleaner checkpoint, so its compaction gaps must be accepted even if the topic is no longer
+// configured as compacted.
+func TestCompactedStrayLogIsRestoredCompletely(t *testing.T) {
 	for _, c := range []*config.Topic{compacted(), topicConfig(150)} {
 		fs, id := memfs.New(), kafka.NewUUID()
-		writeWithGaps(t, fs, "/data/"+transitName(testPartition, straySuffix), id)
+		writeWithGaps(t, fs, "/data/"+suffixedDirName(testPartition, straySuffix), id)
 		m := mustOpen(t, testOptions(fs, c, "/data"))
 		l, err := m.Resume(testPartition, id, kafka.UUID{})
 		if err != nil || l.Damage() != nil || l.LogEndOffset() != 22 || len(l.Segments()) != 3 {
-			t.Errorf("%v, %v", l, err)
+			t.Errorf("Resume = %v, %v, want an undamaged log with end offset 22 and 3 segments", l, err)
 		}
 		mustClose(t, m)
 	}

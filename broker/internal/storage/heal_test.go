@@ -20,23 +20,24 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// history is what a log may hold: the batches that are in it, or during a truncation also
-// those before.
+// history is the model of a log's content. It holds the current batches and, during a truncation, also the batches from
+// before the truncation.
 type history struct {
 	mu     sync.Mutex
 	now    []record.Batch
-	before []record.Batch // Set while a truncation goes on.
+	before []record.Batch // before is non-nil only during a truncation.
 	synced kafka.Offset
 }
 
-// allowed is what a power failure may leave of a log: a part without gaps of one of the
-// histories, with all that was synced.
+// allowed describes the valid log contents after a power failure. The log must be a contiguous range of one of the
+// histories and must reach the synced offset.
 type allowed struct {
 	histories [][]record.Batch
 	synced    kafka.Offset
 }
 
-// during runs crash, and gives what is allowed after it, whatever else goes on meanwhile.
+// during calls crash and returns the log contents that are valid afterwards, allowing for concurrent changes to the
+// history.
 func (h *history) during(crash func()) allowed {
 	var a allowed
 	look := func() {
@@ -54,15 +55,15 @@ func (h *history) during(crash func()) allowed {
 
 func (a *allowed) check(l *Log, got []record.Batch) error {
 	if l.LogEndOffset() < a.synced {
-		return fmt.Errorf("%v: what was acknowledged ends at %d", l, a.synced)
+		return fmt.Errorf("got %v, want an end offset of at least %d", l, a.synced)
 	}
 	if !slices.ContainsFunc(a.histories, func(h []record.Batch) bool { return matches(h, got) }) {
-		return fmt.Errorf("%v has records of several histories: %v, want a part of one of %v", l, got, a.histories)
+		return fmt.Errorf("%v has batches %v, want a contiguous range of one of %v", l, got, a.histories)
 	}
 	return nil
 }
 
-// matches reports whether got is a part of the history without gaps.
+// matches reports whether got is a contiguous range of history.
 func matches(history, got []record.Batch) bool {
 	if len(got) == 0 {
 		return true
@@ -74,15 +75,14 @@ func matches(history, got []record.Batch) bool {
 	return slices.EqualFunc(got, history[i:i+len(got)], func(a, b record.Batch) bool { return bytes.Equal(a, b) })
 }
 
-// persistent does what a client or follower does that tries again: everything that fails
-// is repeated until it succeeds.
-type persistent struct {
+// retryingClient operates on a log like a client or follower that retries every failed operation.
+type retryingClient struct {
 	m      *Manager
 	h      *history
-	failed error // An operation that does not heal.
+	failed error // failed is the error of the first operation that still failed after all retries.
 }
 
-func (p *persistent) do(what string, operation func() error) {
+func (p *retryingClient) do(name string, operation func() error) {
 	var err error
 	for range 20 {
 		if p.failed != nil {
@@ -92,13 +92,13 @@ func (p *persistent) do(what string, operation func() error) {
 			return
 		}
 	}
-	p.failed = fmt.Errorf("%s: %w", what, err)
+	p.failed = fmt.Errorf("%s: %w", name, err)
 }
 
-func (p *persistent) append(l *Log, b record.Batch, epoch kafka.LeaderEpoch) {
+func (p *retryingClient) append(l *Log, b record.Batch, epoch kafka.LeaderEpoch) {
 	p.do("append", func() error {
 		again := b.Clone()
-		// Before it is in the file, or a crash in between would find it without the history.
+		// Add the batch to the history before appending it, so that a crash during the append finds it there.
 		p.h.mu.Lock()
 		expected := again.Clone()
 		expected.SetBaseOffset(l.LogEndOffset())
@@ -117,13 +117,13 @@ func (p *persistent) append(l *Log, b record.Batch, epoch kafka.LeaderEpoch) {
 			return err
 		}
 		if info.Duplicate {
-			return errors.New("taken for a batch that was sent before")
+			return errors.New("the batch was wrongly detected as a duplicate")
 		}
 		return nil
 	})
 }
 
-func (p *persistent) flush(l *Log) {
+func (p *retryingClient) flush(l *Log) {
 	p.do("flush", func() error { return l.Flush(context.Background(), l.LogEndOffset()) })
 	p.h.mu.Lock()
 	defer p.h.mu.Unlock()
@@ -132,8 +132,8 @@ func (p *persistent) flush(l *Log) {
 	}
 }
 
-// truncate keeps that many batches.
-func (p *persistent) truncate(keep int, truncate func() error) {
+// truncate truncates the model to keep batches and retries the given truncation of the log.
+func (p *retryingClient) truncate(keep int, truncate func() error) {
 	p.h.mu.Lock()
 	p.h.before, p.h.now, p.h.synced = p.h.now, slices.Clone(p.h.now[:keep]), 0
 	if keep > 0 {
@@ -148,8 +148,8 @@ func (p *persistent) truncate(keep int, truncate func() error) {
 	}
 }
 
-// run goes through what can happen to a log.
-func (p *persistent) run() {
+// run exercises appends, syncs, rolls, truncations, retention and checkpoints on one log.
+func (p *retryingClient) run() {
 	var l *Log
 	p.do("create", func() (err error) {
 		l, err = p.m.Create(testPartition, kafka.UUID{1}, kafka.UUID{})
@@ -164,11 +164,11 @@ func (p *persistent) run() {
 	p.append(l, producerBatch(8, 0, true), 1)
 	p.append(l, record.NewEndTxnBatch(record.EndTxnMarker{}, 1_700_000_000_000, 8, 0), 1)
 	p.flush(l)
-	p.m.env.handles.CloseIdle() // What follows has to open files.
+	p.m.env.handles.CloseIdle() // Close the files, so that the following operations have to open them again.
 	p.m.env.handles.CloseIdle()
 	p.m.checkpointRecoveryPoints()
 	p.truncate(4, func() error { return l.TruncateTo(4) })
-	for i := 4; i < 7; i++ { // Sent again: these are no duplicates any more.
+	for i := 4; i < 7; i++ { // These sequence numbers were truncated, so the batches are no longer duplicates.
 		p.append(l, producerBatch(7, int32(i), false), 2)
 	}
 	p.flush(l)
@@ -194,18 +194,17 @@ func (p *persistent) run() {
 	p.m.checkpointRecoveryPoints()
 	p.m.checkpointLogStarts()
 	p.m.checkpointHighWatermarks()
-	p.m.removeDoomed()
+	p.m.removeAllDeleted()
 }
 
-// Whatever operation on the disk fails for a moment: who tries again succeeds, the
-// directory stays in service, and neither then nor after a power failure at any moment is
-// there a record that should not be.
-func TestWhatHealsIsTriedAgain(t *testing.T) {
+// The test injects a transient error into each file operation in turn. Retries must succeed, the log directory must
+// stay online, and the log must have only valid records, also after a power failure.
+func TestOperationsSucceedAfterTransientIOError(t *testing.T) {
 	for _, cause := range []error{syscall.EMFILE, syscall.ENOSPC} {
 		for _, times := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%v, %d times", cause, times), func(t *testing.T) {
 				for n := 0; ; n++ {
-					if !healsAt(t, n, times, cause) || t.Failed() {
+					if !runWithTransientFault(t, n, times, cause) || t.Failed() {
 						return
 					}
 				}
@@ -214,20 +213,21 @@ func TestWhatHealsIsTriedAgain(t *testing.T) {
 	}
 }
 
-// healConfig rolls when it is asked to.
-func healConfig() *config.Topic {
+// manualRollConfig returns a topic configuration whose segments are so large that only explicit rolls occur.
+func manualRollConfig() *config.Topic {
 	c := crashConfig()
 	c.SegmentBytes = 1 << 20
 	return c
 }
 
-// healsAt lets some operations fail from the n-th on, and reports whether there were as many.
-func healsAt(t *testing.T, n, times int, cause error) bool {
+// runWithTransientFault runs the workload while the given number of file operations fail, starting after the first n.
+// It reports whether all those failures were triggered.
+func runWithTransientFault(t *testing.T, n, times int, cause error) bool {
 	mem := memfs.New()
 	fs := faultfs.New(mem)
-	m := mustOpen(t, testOptions(fs, healConfig(), "/data"))
-	p := &persistent{m: m, h: new(history)}
-	injected := fs.Inject(faultfs.Fault{Kinds: healing(cause), Skip: n, Times: times, Err: cause})
+	m := mustOpen(t, testOptions(fs, manualRollConfig(), "/data"))
+	p := &retryingClient{m: m, h: new(history)}
+	injected := fs.Inject(faultfs.Fault{Kinds: failingKinds(cause), Skip: n, Times: times, Err: cause})
 	type crash struct {
 		at   faultfs.Op
 		fs   *memfs.FS
@@ -241,7 +241,7 @@ func healsAt(t *testing.T, n, times int, cause error) bool {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if len(crashes) < 12 { // What follows at once; later ones are as without the fault.
+		if len(crashes) < 12 { // Simulate crashes only shortly after the fault. Later crashes behave as they do without it.
 			c := crash{at: op}
 			c.want = p.h.during(func() {
 				c.fs = mem.CrashClone(memfs.CrashOptions{Seed: uint64(n*100 + len(crashes)), KeepPercent: 50, TearPercent: 20})
@@ -276,7 +276,7 @@ func healsAt(t *testing.T, n, times int, cause error) bool {
 }
 
 func survives(t *testing.T, fs *memfs.FS, want allowed) error {
-	m, err := Open(context.Background(), testOptions(fs, healConfig(), "/data"))
+	m, err := Open(context.Background(), testOptions(fs, manualRollConfig(), "/data"))
 	if err != nil {
 		return err
 	}
@@ -296,8 +296,8 @@ func survives(t *testing.T, fs *memfs.FS, want allowed) error {
 	return l.Flush(context.Background(), l.LogEndOffset())
 }
 
-// healing are the operations that can fail for that cause.
-func healing(cause error) []faultfs.Kind {
+// failingKinds returns the kinds of file operations that can fail with the given transient error.
+func failingKinds(cause error) []faultfs.Kind {
 	if errors.Is(cause, syscall.EMFILE) {
 		return []faultfs.Kind{faultfs.Open, faultfs.Create, faultfs.ReadDir, faultfs.SyncDir}
 	}

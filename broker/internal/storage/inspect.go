@@ -13,59 +13,59 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// FolderState says what the name of a partition's directory tells about it.
+// DirState is the state of a partition directory, as indicated by the suffix of its name.
 type FolderState string
 
-// The states of a directory.
+// These are the possible states of a partition directory.
 const (
 	FolderOK      FolderState = "ok"
 	FolderDeleted FolderState = "deleted"
 	FolderStray   FolderState = "stray"
-	FolderFuture  FolderState = "future"
+	DirFuture     FolderState = "future"
 )
 
-// ParseFolderName reads the name of a directory in a log directory; false if it is
-// not a partition's. The topic of a deleted or stray one may be cut.
+// ParseDirName parses the name of a subdirectory of a log directory. It returns false if the name is not that of a
+// partition directory. The topic name of a deleted or stray directory may be truncated.
 func ParseFolderName(name string) (kafka.TopicPartition, FolderState, bool) {
-	for suffix, state := range map[string]FolderState{deleteSuffix: FolderDeleted, straySuffix: FolderStray, futureSuffix: FolderFuture} {
-		if tp, ok := parseTransit(name, suffix); ok {
+	for suffix, state := range map[string]FolderState{deleteSuffix: FolderDeleted, straySuffix: FolderStray, futureSuffix: DirFuture} {
+		if tp, ok := parseSuffixedDir(name, suffix); ok {
 			return tp, state, true
 		}
 	}
-	tp, ok := parseFolder(name)
+	tp, ok := parsePartitionDir(name)
 	return tp, FolderOK, ok
 }
 
-// OfVolume reports whether a directory in a log directory is the volume's own, and nobody's data:
-// lost+found of ext4, .snapshot of NFS, ..data of Kubernetes, the .Trash-1000 of a desktop.
-// A topic's name may begin with a dot, too.
+// IsSystemDir reports whether a subdirectory of a log directory was created by the file system or platform rather than
+// by Kafka. Examples are lost+found (ext4), .snapshot (NFS), ..data (Kubernetes) and .Trash-1000 (desktops). A
+// partition directory whose topic name begins with a dot is not a system directory.
 func OfVolume(name string) bool {
-	const trash, firstUser = ".Trash", 1000 // It has the number of its user.
+	const trash, firstUser = ".Trash", 1000 // The name of a trash directory ends with a user ID.
 	tp, _, isPartition := ParseFolderName(name)
 	return name == "lost+found" || strings.HasPrefix(name, ".") && (!isPartition || tp.Topic == trash && tp.Partition >= firstUser)
 }
 
-// Content is what the directory of a partition holds.
+// Content summarizes the contents of a partition directory.
 type Content struct {
 	Path string
-	// Partition is that of the directory's name: the topic of a stray one may be cut.
+	// Partition is parsed from the directory name. The topic name of a stray directory may be truncated.
 	Partition kafka.TopicPartition
-	// TopicID is zero if it is not known.
+	// TopicID is zero if the topic ID is unknown.
 	TopicID kafka.UUID
-	// LogStartOffset is that of the first segment.
+	// LogStartOffset is the base offset of the first segment, and LogEndOffset is the offset after the last record.
 	LogStartOffset, LogEndOffset kafka.Offset
-	// LeaderEpoch is the newest that the directory knows of, NoLeaderEpoch if none.
+	// LeaderEpoch is the latest leader epoch found in the directory, or kafka.NoLeaderEpoch if there is none.
 	LeaderEpoch kafka.LeaderEpoch
-	Bytes       int64 // Of records.
-	// Written is when the last record was written; zero without any segment.
+	Bytes       int64 // Bytes is the total size of the .log files.
+	// Written is the latest modification time of a .log file, or zero if there is none.
 	Written time.Time
 }
 
-// NameIsCut reports whether the topic's name may be longer than that of Partition.
+// NameIsTruncated reports whether the topic name in c.Partition may have been truncated to fit the directory name.
 func (c *Content) NameIsCut() bool { return len(filepath.Base(c.Path)) == maxFileName }
 
-// ReadContent tells what a partition's directory holds. It changes nothing, and reads little: the
-// names, and the end of the last segment.
+// ReadContent summarizes a partition directory without modifying it. Of the records, it reads only the end of the last
+// segment.
 func ReadContent(fsys vfs.FS, path string) (Content, error) {
 	c := Content{Path: path, LeaderEpoch: kafka.NoLeaderEpoch}
 	c.Partition, _, _ = ParseFolderName(filepath.Base(path))

@@ -18,20 +18,19 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// loader opens the log in one directory.
+// loader opens and recovers the log in one partition directory.
 type loader struct {
 	*Log
-	env    *env
-	folder folder
-	known  known
-	logger *slog.Logger
-	limits segment.Limits
+	env     *env
+	listing dirListing
+	known   knownState
+	logger  *slog.Logger
+	limits  segment.Limits
 }
 
-// loadLog opens the log in a directory that exists. Nothing above the recovery point is
-// trusted unless the log was closed in order. A *segment.CorruptError says that the log
-// is damaged: its records are as they were then.
-func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k known) (*Log, error) {
+// loadLog opens the log in an existing partition directory. It verifies the records above the recovery point unless the
+// log was closed cleanly. If the log is damaged, it returns a *segment.CorruptError and leaves the records unchanged.
+func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k knownState) (*Log, error) {
 	l := newLog(d, tp, path, c)
 	ld := &loader{Log: l, env: d.env, known: k, logger: d.env.logger.With("partition", l.name), limits: l.limitsLocked()}
 	if err := ld.load(); err != nil {
@@ -40,9 +39,9 @@ func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k
 	if l.checkpointedCleaned = k.cleaned; k.cleaned <= l.LogEndOffset() {
 		l.cleaned.Store(int64(k.cleaned))
 	} else {
-		d.cleanedChanged.Store(true) // It is not about these records.
+		d.cleanedChanged.Store(true) // The cleaner checkpoint is beyond the log end offset, so it is stale.
 	}
-	l.folderChanged()
+	l.markDirChanged()
 	l.checkLocked()
 	return l, nil
 }
@@ -53,26 +52,26 @@ func newLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic) *L
 		tp: tp, name: tp.String(), dir: d, path: segment.NewDir(d.disk, path, d.env.handles),
 		producers: producerstate.New(tp, d.env.producerConfig),
 	}
-	l.settledSnapshot = kafka.UnknownOffset
+	l.idleSnapshot = kafka.UnknownOffset
 	l.lastFlush.Store(d.env.nowMs())
 	l.UpdateConfig(c)
 	return l
 }
 
-// folderChanged says that the directory, or what is in it, is new. Without that the next sync
-// would take it for one that an earlier sync of the whole disk had made durable.
-func (l *Log) folderChanged() {
-	l.names.Changed(l.dir.disk)
-	l.folder.Changed(l.dir.disk)
+// markDirChanged records that the partition directory and its entries are not yet durable. Otherwise the next sync
+// would assume that an earlier whole-disk sync had covered them.
+func (l *Log) markDirChanged() {
+	l.dirEntries.Changed(l.dir.disk)
+	l.partitionDir.Changed(l.dir.disk)
 }
 
-// slowLoad is how long it may take to open a log without a line about it.
+// slowLoad is the duration above which opening a log is logged as slow.
 const slowLoad = time.Second
 
-// begin returns a new log its first segment.
+// begin initializes a new log with its first segment.
 func (l *Log) begin(first *segment.Segment, topicID kafka.UUID) {
 	first.NoTxnIndex()
-	l.folderChanged()
+	l.markDirChanged()
 	l.epochs = leaderepoch.New(l.dir.disk, filepath.Join(l.Dir(), leaderepoch.File))
 	l.segments.Store(&[]*segment.Segment{first})
 	if !topicID.IsZero() {
@@ -82,12 +81,12 @@ func (l *Log) begin(first *segment.Segment, topicID kafka.UUID) {
 
 func (l *loader) load() error {
 	var err error
-	if l.folder, err = scanFolder(l.dir, l.Dir()); err != nil {
+	if l.listing, err = scanPartitionDir(l.dir, l.Dir()); err != nil {
 		return err
 	}
-	l.lossless.Store(l.folder.lossless)
+	l.lossless.Store(l.listing.lossless)
 	if l.known.cleaned > 0 || l.Config().Cleanup.Compact {
-		// Apache Kafka's followers have gaps between segments wherever their leaders had some.
+		// On an Apache Kafka follower, compaction on the leader may have left gaps between any segments.
 		l.known.cleaned = max(l.known.cleaned, l.known.recoveryPoint)
 	}
 	if err := l.loadTopicID(); err != nil {
@@ -110,12 +109,12 @@ func (l *loader) load() error {
 	if err != nil {
 		return err
 	}
-	if end < l.known.logStart && l.known.complete {
-		l.logger.Warn("The checkpoint of the log start offset is wrong, since the log has all its records and ends before", "logEndOffset", int64(end), "logStartOffset", int64(l.known.logStart))
+	if end < l.known.logStart && l.known.cleanShutdown {
+		l.logger.Warn("Ignoring the log start offset checkpoint because it is beyond the end of a cleanly closed log", "logEndOffset", int64(end), "logStartOffset", int64(l.known.logStart))
 		l.known.logStart = l.startOfEpochs()
 	}
 	if end < l.known.logStart {
-		l.logger.Warn("The log has lost writes that had been deleted already, and begins anew at its log start offset",
+		l.logger.Warn("The log lost writes that were already deleted. It restarts empty at its log start offset.",
 			"logEndOffset", int64(end), "logStartOffset", int64(l.known.logStart))
 		if err := l.restartLocked(l.known.logStart); err != nil {
 			return err
@@ -129,20 +128,20 @@ func (l *loader) load() error {
 		return err
 	}
 	if took := time.Since(started); took > slowLoad {
-		l.logger.Info("Opening the log took long", "logEndOffset", int64(end), "took", took)
+		l.logger.Info("Opening the log was slow", "logEndOffset", int64(end), "took", took)
 	}
 	return nil
 }
 
-// loadTopicID reads partition.metadata. Without it the cluster's metadata says whose the
-// log is.
+// loadTopicID reads the topic ID from partition.metadata. If the file is missing or corrupt, the ID is later taken from
+// the cluster metadata.
 func (l *loader) loadTopicID() error {
-	if !l.folder.partitionMetadata {
+	if !l.listing.partitionMetadata {
 		return nil
 	}
 	m, err := checkpoint.ReadPartitionMetadata(l.env.fs, l.Dir())
 	if corrupt := (*checkpoint.CorruptError)(nil); errors.As(err, &corrupt) {
-		l.logger.Warn("The file that names the topic's id is corrupt and written anew", "error", err)
+		l.logger.Warn("The partition.metadata file is corrupt and will be rewritten", "error", err)
 		return nil
 	}
 	if err != nil {
@@ -154,13 +153,13 @@ func (l *loader) loadTopicID() error {
 	return nil
 }
 
-// loadEpochs reads the epoch history, which checkEpochs compares with the records. It is
-// also the second place that tells where the log starts.
+// loadEpochs reads the leader epoch checkpoint, which checkEpochs later compares with the records. The first epoch
+// entry is also the fallback for an unknown log start offset.
 func (l *loader) loadEpochs() error {
 	path := filepath.Join(l.Dir(), leaderepoch.File)
 	epochs, err := leaderepoch.Open(l.dir.disk, path)
 	if corrupt := (*checkpoint.CorruptError)(nil); errors.As(err, &corrupt) {
-		l.logger.Warn("The leader epoch checkpoint is corrupt and built anew from the records", "error", err)
+		l.logger.Warn("Rebuilding a corrupt leader epoch checkpoint from the records", "error", err)
 		epochs, err = leaderepoch.New(l.dir.disk, path), nil
 	}
 	if err != nil {
@@ -173,8 +172,8 @@ func (l *loader) loadEpochs() error {
 	return nil
 }
 
-// startOfEpochs is where the epoch history begins: with the log, as of the last time
-// that it was written.
+// startOfEpochs returns the start offset of the first leader epoch entry, which was the log start offset when the epoch
+// checkpoint was last written.
 func (l *loader) startOfEpochs() kafka.Offset {
 	if entries := l.epochs.Entries(); len(entries) > 0 {
 		return entries[0].StartOffset
@@ -182,9 +181,9 @@ func (l *loader) startOfEpochs() kafka.Offset {
 	return 0
 }
 
-// checkEpochs compares the epoch history with the records where each epoch begins, and
-// with the last one, and builds it anew from all of them if it is wrong: the file has no
-// checksum, and a power failure may leave it empty.
+// checkEpochs compares the leader epoch cache with the records at each epoch boundary and with the last record. On a
+// mismatch it rebuilds the cache from all records. The check is needed because the checkpoint file has no checksum and
+// a power failure may leave it empty.
 func (l *loader) checkEpochs() error {
 	start, end := l.LogStartOffset(), l.LogEndOffset()
 	if start == end {
@@ -197,35 +196,35 @@ func (l *loader) checkEpochs() error {
 		}
 	}
 	for _, offset := range samples {
-		right, err := l.epochIsRight(min(max(offset, start), end-1))
+		matches, err := l.epochMatches(min(max(offset, start), end-1))
 		if err != nil {
 			return err
 		}
-		if !right {
-			l.logger.Warn("The leader epoch checkpoint does not agree with the records and is built anew from them", "offset", int64(offset))
+		if !matches {
+			l.logger.Warn("Rebuilding the leader epoch checkpoint because it does not match the records", "offset", int64(offset))
 			return l.replayEpochs()
 		}
 	}
 	return nil
 }
 
-// epochIsRight reports whether the history knows the epoch of the batch that holds offset.
-func (l *loader) epochIsRight(offset kafka.Offset) (right bool, err error) {
-	right = true
+// epochMatches reports whether the leader epoch cache agrees with the batch that contains offset.
+func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
+	matches = true
 	list := l.list()
 	err = list[floor(list, offset)].Batches(offset, func(b record.Batch) (bool, error) {
 		epoch, ok := l.epochs.EpochForOffset(max(b.BaseOffset(), l.LogStartOffset()))
-		right = b.LeaderEpoch() < 0 || ok && epoch == b.LeaderEpoch()
+		matches = b.LeaderEpoch() < 0 || ok && epoch == b.LeaderEpoch()
 		return false, nil
 	})
-	return right, err
+	return matches, err
 }
 
 func (l *loader) replayEpochs() error {
 	l.epochs.Clear()
 	for _, s := range l.list() {
 		err := s.Batches(s.BaseOffset(), func(b record.Batch) (bool, error) {
-			l.takeEpoch(b)
+			l.recordEpoch(b)
 			return true, nil
 		})
 		if err != nil {
@@ -236,23 +235,23 @@ func (l *loader) replayEpochs() error {
 	return nil
 }
 
-func (l *Log) takeEpoch(b record.Batch) {
+func (l *Log) recordEpoch(b record.Batch) {
 	if latest, ok := l.epochs.Latest(); !ok || b.LeaderEpoch() > latest {
 		l.epochs.Assign(b.LeaderEpoch(), b.BaseOffset())
 	}
 }
 
-// openSegments makes the list from the directory's files without reading them. An empty one
-// below the recovery point is what a roll has left that failed, while the segment before
-// went on, or what Apache Kafka's cleaner has: then the first one tells where the log starts.
+// openSegments builds the segment list from the directory listing without reading the files. It skips empty segments
+// below the recovery point, which are left by a failed roll or by Apache Kafka's cleaner. An empty first segment of a
+// compacted log is kept, because it determines the log start offset.
 func (l *loader) openSegments() error {
 	nowMs := l.env.nowMs()
-	files, start := l.folder.segments, kafka.UnknownOffset
+	files, start := l.listing.segments, kafka.UnknownOffset
 	if len(files) > 1 && files[1].base <= l.known.cleaned {
 		start = files[0].base
 	}
-	files = slices.DeleteFunc(files, func(f segmentFiles) bool { return f.size == 0 && f.base < l.known.vouched() && f.base != start })
-	l.folder.segments = files
+	files = slices.DeleteFunc(files, func(f segmentFiles) bool { return f.size == 0 && f.base < l.known.requiredEnd() && f.base != start })
+	l.listing.segments = files
 	list := make([]*segment.Segment, len(files), max(len(files), 1))
 	for i, f := range files {
 		next := f.base
@@ -267,12 +266,12 @@ func (l *loader) openSegments() error {
 			list[i].NoIndexFiles()
 		}
 	}
-	if len(list) == 0 && l.known.vouched() > 0 {
-		return &segment.CorruptError{File: l.Dir(), Err: fmt.Errorf("there is no .log file with records, but there were some up to offset %d", l.known.vouched())}
+	if len(list) == 0 && l.known.requiredEnd() > 0 {
+		return &segment.CorruptError{File: l.Dir(), Err: fmt.Errorf("no .log file has records, but the log had records up to offset %d", l.known.requiredEnd())}
 	}
 	if len(list) == 0 {
 		s, err := segment.Create(l.path, l.known.logStart, l.limits, nowMs)
-		if l.dir.heals(err) {
+		if l.dir.noteTransient(err) {
 			s, err = segment.New(l.path, l.known.logStart, nowMs), nil
 		}
 		if err != nil {
@@ -280,54 +279,54 @@ func (l *loader) openSegments() error {
 		}
 		s.NoTxnIndex()
 		list = append(list, s)
-		l.folder.segments = append(l.folder.segments, segmentFiles{base: l.known.logStart, index: true, timeIndex: true})
+		l.listing.segments = append(l.listing.segments, segmentFiles{base: l.known.logStart, index: true, timeIndex: true})
 	}
 	l.segments.Store(&list)
 	return l.rebuildSealedIndexes()
 }
 
-// rebuildSealedIndexes makes the index files of sealed segments that have lost
-// them, but for those that a recovery reads anyway.
+// rebuildSealedIndexes rebuilds the missing index files of sealed segments. It skips the segments that crash recovery
+// reads anyway.
 func (l *loader) rebuildSealedIndexes() error {
 	list := l.list()
 	end := len(list) - 1
-	if !l.known.complete {
-		end = l.firstUnsure()
+	if !l.known.cleanShutdown {
+		end = l.firstToRecover()
 	}
-	for i, f := range l.folder.segments[:end] {
-		if !f.lacksIndexes(l.limits) {
+	for i, f := range l.listing.segments[:end] {
+		if !f.missingIndexes(l.limits) {
 			continue
 		}
-		l.logger.Warn("An index file is missing and built anew", "segment", list[i].Path())
+		l.logger.Warn("Rebuilding a missing index file", "segment", list[i].Path())
 		next := list[i].NextOffset()
-		rest, err := list[i].Recover(l.limits, f.base, func(record.Batch) error { return nil })
-		if err == nil && rest.Bytes > 0 {
-			_, err = l.judgeSegment(i, rest)
+		trailing, err := list[i].Recover(l.limits, f.base, func(record.Batch) error { return nil })
+		if err == nil && trailing.Bytes > 0 {
+			_, err = l.checkSegmentEnd(i, trailing)
 		}
 		if err != nil {
 			return err
 		}
 		list[i].SetNextOffset(next)
-		if err := errors.Join(l.dir.postpone(list[i].Seal()), list[i].SyncIndexes()); err != nil {
+		if err := errors.Join(l.dir.ignoreTransient(list[i].Seal()), list[i].SyncIndexes()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// findEnd makes the last segment ready and gives the log end offset. After an
-// unclean shutdown it recovers what lies above the recovery point.
+// findEnd prepares the last segment for appends and returns the log end offset. After an unclean shutdown it recovers
+// the records above the recovery point.
 func (l *loader) findEnd() (kafka.Offset, error) {
 	active := l.active()
 	last := len(l.list()) - 1
-	if !l.known.complete {
-		end, err := l.recover(l.firstUnsure(), l.known.recoveryPoint)
+	if !l.known.cleanShutdown {
+		end, err := l.recover(l.firstToRecover(), l.known.recoveryPoint)
 		if err == nil {
 			err = l.active().TrimIndexes()
 		}
 		return end, err
 	}
-	consistent := !l.folder.segments[last].lacksIndexes(l.limits)
+	consistent := !l.listing.segments[last].missingIndexes(l.limits)
 	var err error
 	if consistent {
 		consistent, err = active.LoadTail(l.limits)
@@ -337,43 +336,43 @@ func (l *loader) findEnd() (kafka.Offset, error) {
 	}
 	end := active.NextOffset()
 	if consistent {
-		if _, err := l.judgeSegment(last, segment.Rest{}); err != nil {
+		if _, err := l.checkSegmentEnd(last, segment.Rest{}); err != nil {
 			return 0, err
 		}
 		l.known.recoveryPoint = end
 		err = l.loadProducers(end)
 	} else {
-		l.logger.Warn("The last segment or its indexes are damaged although the shutdown was clean: reading all of it", "segment", active.Path())
+		l.logger.Warn("The last segment or its indexes are damaged although the shutdown was clean. Scanning the whole segment.", "segment", active.Path())
 		end, err = l.recover(last, active.BaseOffset())
 	}
 	return end, err
 }
 
-// firstUnsure is the index of the first segment that a recovery looks at. One that ends at
-// the recovery point may have been sealed since: then its records are on disk, but
-// perhaps not its indexes. Segments below the log start offset may have gone already.
-func (l *loader) firstUnsure() int {
+// firstToRecover returns the index of the first segment that recovery must check. This includes a segment that ends at
+// the recovery point, because it may have been sealed after the last sync and its indexes may not be on disk. Segments
+// below the log start offset are skipped because some may already be deleted.
+func (l *loader) firstToRecover() int {
 	return floor(l.list(), max(l.known.recoveryPoint-1, l.known.logStart))
 }
 
-// loadProducers finds the producers' state of a log that was shut down cleanly:
-// in the snapshot that was left unless there are no producers.
+// loadProducers loads the producer state of a cleanly closed log from its snapshot. If there is no snapshot, the log
+// has no producers.
 func (l *loader) loadProducers(end kafka.Offset) error {
 	start := max(l.known.logStart, l.list()[0].BaseOffset())
-	if len(l.folder.snapshots) == 0 || end < start {
+	if len(l.listing.snapshots) == 0 || end < start {
 		l.producers.SetMapEndOffset(end)
 		return nil
 	}
-	from, err := l.producers.LoadListed(l.env.fs, l.Dir(), l.folder.snapshots, start, end, l.env.nowMs())
+	from, err := l.producers.LoadListed(l.env.fs, l.Dir(), l.listing.snapshots, start, end, l.env.nowMs())
 	if err != nil {
 		return err
 	}
 	return l.replayProducers(from, end)
 }
 
-// recover looks at every batch that is not below from, in the segments from the
-// first given one on, and cuts the log where it is torn.
-// Producers, epochs and aborted transactions are found again on the way.
+// recover verifies every batch at or above from, starting with the segment at index first, and truncates the log at the
+// first torn write. It also rebuilds the producer state, the leader epochs and the aborted transactions. It returns the
+// log end offset.
 func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 	list := l.list()
 	base := list[first].BaseOffset()
@@ -381,9 +380,9 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 	from = max(from, base)
 	l.producers.SetMapEndOffset(kafka.UnknownOffset)
 	replayed := min(start, from)
-	if len(l.folder.snapshots) > 0 {
+	if len(l.listing.snapshots) > 0 {
 		var err error
-		if replayed, err = l.producers.LoadListed(l.env.fs, l.Dir(), l.folder.snapshots, replayed, from, l.env.nowMs()); err != nil {
+		if replayed, err = l.producers.LoadListed(l.env.fs, l.Dir(), l.listing.snapshots, replayed, from, l.env.nowMs()); err != nil {
 			return 0, err
 		}
 	}
@@ -393,41 +392,41 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 		}
 		replayed = base
 	}
-	from = min(from, replayed) // What producers wrote since their snapshot is read anyway.
-	// The file may still name epochs of records that were truncated.
+	from = min(from, replayed) // The batches after the producer snapshot must be read in any case.
+	// The epoch checkpoint may still contain epochs of truncated records.
 	l.epochs.TruncateFromEnd(from)
 	for i := first; i < len(list); i++ {
 		s := list[i]
 		if i > first {
 			from = s.BaseOffset()
-			if _, err := l.producers.TakeSnapshot(l.env.fs, l.Dir(), from); err != nil && !l.dir.heals(err) {
+			if _, err := l.producers.TakeSnapshot(l.env.fs, l.Dir(), from); err != nil && !l.dir.noteTransient(err) {
 				return 0, err
 			}
 		}
-		rest, err := l.recoverSegment(s, from)
+		trailing, err := l.recoverSegment(s, from)
 		if err != nil {
 			return 0, err
 		}
 		if list, err = l.removeFailedRolls(i); err != nil {
 			return 0, err
 		}
-		found, err := l.judgeSegment(i, rest)
+		found, err := l.checkSegmentEnd(i, trailing)
 		if err != nil {
 			return 0, err
 		}
-		if i+1 == len(list) || found == torn {
-			return l.endAt(i, rest)
+		if i+1 == len(list) || found == tailTorn {
+			return l.endAt(i, trailing)
 		}
 		s.SetNextOffset(list[i+1].BaseOffset())
-		if err := errors.Join(l.dir.postpone(s.Seal()), s.CloseFiles()); err != nil {
+		if err := errors.Join(l.dir.ignoreTransient(s.Seal()), s.CloseFiles()); err != nil {
 			return 0, err
 		}
 	}
 	return l.active().NextOffset(), nil
 }
 
-// removeFailedRolls removes the empty segments whose offsets the i-th has gone on with, and gives
-// those that are left. They are no sign of lost writes.
+// removeFailedRolls removes the empty segments that failed rolls have left within the offset range of segment i, and
+// returns the remaining segments. Such files do not indicate lost writes.
 func (l *loader) removeFailedRolls(i int) ([]*segment.Segment, error) {
 	list := l.list()
 	for i+1 < len(list) && list[i+1].Size() == 0 && list[i+1].BaseOffset() < list[i].NextOffset() {
@@ -440,7 +439,7 @@ func (l *loader) removeFailedRolls(i int) ([]*segment.Segment, error) {
 	return list, nil
 }
 
-// recoverSegment recovers the records of one segment that are not below from.
+// recoverSegment recovers the records of one segment, starting at offset from.
 func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.Rest, error) {
 	if err := s.ForgetAborted(from); err != nil {
 		return segment.Rest{}, err
@@ -448,10 +447,10 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 	done := from
 	return s.Recover(l.limits, from, func(b record.Batch) error {
 		if b.NextOffset() <= done {
-			return nil // Trusted, or seen before the indexes proved wrong.
+			return nil // The batch is below the recovery point, or was already applied before a bad index forced a rescan.
 		}
 		done = b.NextOffset()
-		l.takeEpoch(b)
+		l.recordEpoch(b)
 		if !b.HasProducerID() {
 			return nil
 		}
@@ -466,13 +465,13 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 	})
 }
 
-// endAt makes the i-th segment the last one, without the rest of its file: later ones
-// follow records that are lost.
-func (l *loader) endAt(i int, rest segment.Rest) (kafka.Offset, error) {
+// endAt makes segment i the last segment. It truncates the segment's trailing bytes and removes all later segments,
+// because they follow lost records.
+func (l *loader) endAt(i int, trailing segment.Rest) (kafka.Offset, error) {
 	list := l.list()
-	if rest.Bytes > 0 {
-		l.logger.Warn("Cut off the end of the log, where writes were lost above the recovery point",
-			"segment", list[i].Path(), "position", list[i].Size(), "bytes", rest.Bytes, "reason", rest.Err)
+	if trailing.Bytes > 0 {
+		l.logger.Warn("Truncating the log because writes above the recovery point were lost",
+			"segment", list[i].Path(), "position", list[i].Size(), "bytes", trailing.Bytes, "reason", trailing.Err)
 		if err := list[i].Cut(); err != nil {
 			return 0, err
 		}
@@ -484,7 +483,7 @@ func (l *loader) endAt(i int, rest segment.Rest) (kafka.Offset, error) {
 		}
 	}
 	if i+1 < len(list) {
-		// A second power failure must not bring them back beside new records of their offsets.
+		// Sync the removal, so that a second power failure cannot restore segments that overlap new records.
 		if err := l.env.fs.SyncDir(l.Dir()); err != nil {
 			return 0, err
 		}
@@ -496,7 +495,7 @@ func (l *loader) endAt(i int, rest segment.Rest) (kafka.Offset, error) {
 	return end, nil
 }
 
-// setOffsets publishes the bounds of a loaded log.
+// setOffsets sets the log start offset, log end offset, high watermark and recovery point of a loaded log.
 func (l *loader) setOffsets(end kafka.Offset) {
 	start := max(l.known.logStart, l.list()[0].BaseOffset())
 	l.logStart.Store(int64(start))
@@ -506,5 +505,5 @@ func (l *loader) setOffsets(end kafka.Offset) {
 	l.recovery.Store(int64(min(l.known.recoveryPoint, end)))
 }
 
-// notExist reports whether an error says that a file is gone.
+// notExist reports whether err indicates that a file does not exist.
 func notExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

@@ -20,86 +20,84 @@ import (
 // Log is the log of one partition on this node. It is safe for concurrent use.
 type Log struct {
 	tp   kafka.TopicPartition
-	name string // tp as text.
+	name string // name is tp formatted as a string.
 	dir  *logDir
 	path *segment.Dir
-	// damage is set from the beginning if the files are not what was written.
+	// damage is set when the log is opened if its files are corrupt or incomplete. It never changes.
 	damage error
 
 	settings atomic.Pointer[settings]
-	jitterMs atomic.Int64 // Subtracted from segment.ms for the active segment.
+	jitterMs atomic.Int64 // jitterMs is subtracted from segment.ms for the active segment.
 	topicID  atomic.Pointer[kafka.UUID]
 
-	// Offsets that readers load without the lock; they change under it.
+	// Readers load these offsets without locking. They are changed while mu is held, except by SetHighWatermark.
 	logStart      atomic.Int64
 	logEnd        atomic.Int64
 	highWatermark atomic.Int64
-	// unstable are the transactions that are open, or complete but for their markers
-	// being replicated.
+	// unstable holds the transactions that are open, or whose markers are not yet replicated.
 	unstable atomic.Pointer[producerstate.Unstable]
-	// recovery is the recovery point: everything below is on disk.
+	// recovery is the recovery point. All records below it are on disk.
 	recovery atomic.Int64
-	// cleaned is the offset up to which the log is compacted, 0 if it never was.
+	// cleaned is the offset up to which the log is compacted, or 0 if it has never been compacted.
 	cleaned atomic.Int64
 
-	// segments is the list in order of offsets, never empty; replaced as a whole.
+	// segments is the list of segments in offset order. It is never empty and is updated by copy-on-write.
 	segments atomic.Pointer[[]*segment.Segment]
-	// truncations counts the beginnings and ends of truncations: odd while one is not
-	// finished, also after an error.
+	// truncations is incremented at the start and at the end of each truncation. It is odd while a truncation is
+	// unfinished, which includes a truncation that failed.
 	truncations atomic.Uint32
-	// finishing is held while a truncation is finished, while files leave that it could
-	// create again, while those of a cleaned segment get or change their names, and while the
-	// directory of a log in use is renamed; above mu.
+	// finishing serializes the operations that remove or rename the log's files: finishing a truncation, deleting
+	// segments, creating or swapping in a cleaned segment, and renaming the partition directory. It is acquired before
+	// mu.
 	finishing sync.Mutex
-	// truncated are segments that a truncation has taken out of the list, and whose files are
-	// still there; guarded by mu before truncations is odd, and by finishing then.
+	// truncated holds the segments that a truncation has removed from the list but whose files still exist. It is
+	// guarded by finishing while truncations is odd, and by mu otherwise.
 	truncated []*segment.Segment
-	// leaving are segments that retention has taken out of the list, and whose files a full disk
-	// has kept under their names; guarded by finishing.
-	leaving []*segment.Segment
-	// swaps says that a cleaning has begun since the log was opened; it is set under mu.
+	// pendingRemoval holds the segments that retention has removed from the list but that could not be renamed to
+	// .deleted because the disk is full. It is guarded by finishing.
+	pendingRemoval []*segment.Segment
+	// swaps indicates that a cleaning has started since the log was opened. It is set while mu is held.
 	swaps atomic.Bool
-	// inTransit is a cleaned segment whose files wait for finishSwap; guarded by finishing.
-	inTransit *segment.Cleaned
-	// closed is set when the log is closed or deleted, deleted with the latter.
+	// pendingSwap is a cleaned segment whose files finishSwap has yet to rename or remove. It is guarded by finishing.
+	pendingSwap *segment.Cleaned
+	// closed is set when the log is closed or deleted. deleted is set only when it is deleted.
 	closed, deleted atomic.Bool
-	// future says that the log is that of a Future: it starts where the one does that it copies.
+	// future indicates that the log belongs to a Future. Its log start offset then follows that of the source log
+	// instead of retention.
 	future atomic.Bool
 	// lossless is set while the directory may hold LosslessFile. See Log.IsLossless.
 	lossless atomic.Bool
 
-	mu        sync.Mutex // Guards what follows and all changes; below Manager.mu.
+	mu        sync.Mutex // mu guards the fields below and serializes changes to the log. It is acquired after Manager.mu.
 	producers *producerstate.Manager
-	epochs    *leaderepoch.Cache // Has its own lock.
-	// leaderEpoch is the newest one that the replica was told of: appends for older
-	// ones come too late.
+	epochs    *leaderepoch.Cache // The epoch cache has its own lock.
+	// leaderEpoch is the latest epoch passed to Lead or Follow. Appends for older epochs are rejected.
 	leaderEpoch kafka.LeaderEpoch
-	// settledSnapshot is the offset of the producer snapshot that was taken when
-	// the log became idle, -1 without one.
-	settledSnapshot kafka.Offset
+	// idleSnapshot is the offset of the producer snapshot that was taken when the log became idle, or -1 if there is
+	// none.
+	idleSnapshot kafka.Offset
 
-	// names says whether the names in the directory are durable, directory whether its own is,
-	// with partition.metadata.
-	names, folder vfs.Mark
-	lastFlush     atomic.Int64 // When the log was synced, or opened, ms.
-	// settledEnd is the log end offset that the checkpointing task saw last.
-	settledEnd atomic.Int64
+	// dirEntries tracks whether the entries of the partition directory are durable. partitionDir tracks whether the
+	// directory itself and its partition.metadata file are durable.
+	dirEntries, partitionDir vfs.Mark
+	lastFlush                atomic.Int64 // lastFlush is the time at which the log was last synced or opened, in Unix milliseconds.
+	// lastSeenEnd is the log end offset at the previous run of syncIdleLogs.
+	lastSeenEnd atomic.Int64
 
-	// retentionAsked says that there may be segments to delete that cannot wait for the next
-	// look at all logs.
-	retentionAsked atomic.Bool
+	// retentionRequested indicates that retention should run for this log without waiting for the next periodic check.
+	retentionRequested atomic.Bool
 
 	commit groupCommit
 
-	// checkpointed is the recovery point in the directory's checkpoint file, checkpointedStart
-	// the log start offset and checkpointedCleaned the cleaner's; guarded by logDir.checkpointing.
+	// checkpointed, checkpointedStart and checkpointedCleaned are the recovery point, log start offset and cleaner
+	// offset in the directory's checkpoint files. They are guarded by logDir.checkpointing.
 	checkpointed, checkpointedStart, checkpointedCleaned kafka.Offset
 }
 
-// TopicPartition names the partition.
+// TopicPartition returns the partition that the log stores.
 func (l *Log) TopicPartition() kafka.TopicPartition { return l.tp }
 
-// TopicID is the id of the topic, zero if it is not known.
+// TopicID returns the topic ID, or zero if it is unknown.
 func (l *Log) TopicID() kafka.UUID {
 	if id := l.topicID.Load(); id != nil {
 		return *id
@@ -107,17 +105,16 @@ func (l *Log) TopicID() kafka.UUID {
 	return kafka.UUID{}
 }
 
-// Dir is the path of the partition's directory.
+// Dir returns the path of the partition directory.
 func (l *Log) Dir() string { return l.path.Path() }
 
-// LogDir is the path of the log directory that holds the directory.
+// LogDir returns the path of the log directory that contains the log.
 func (l *Log) LogDir() string { return l.dir.path }
 
-// DirectoryID is the id of the log directory, zero if it has none.
+// DirectoryID returns the ID of the log directory, or zero if it has none.
 func (l *Log) DirectoryID() kafka.UUID { return l.dir.id }
 
-// Offline is KAFKA_STORAGE_ERROR if the log is damaged or its directory has failed, else
-// nil.
+// Offline returns KAFKA_STORAGE_ERROR if the log is damaged or its log directory has failed, and nil otherwise.
 func (l *Log) Offline() error {
 	if l.damage != nil {
 		return kafka.Errorf(kerr.KafkaStorageError, "the log of %v is damaged: %v", l.tp, l.damage)
@@ -125,11 +122,11 @@ func (l *Log) Offline() error {
 	return l.dir.offline()
 }
 
-// Config is the topic's configuration.
+// Config returns the topic configuration.
 func (l *Log) Config() *config.Topic { return l.settings.Load().config }
 
-// UpdateConfig replaces the topic's configuration. It holds for the appends that
-// begin from then on, and for what is on disk.
+// UpdateConfig replaces the topic configuration. The new configuration applies to subsequent appends and to the records
+// that are already stored.
 func (l *Log) UpdateConfig(c *config.Topic) {
 	s := l.dir.env.settingsFor(c)
 	old := l.settings.Swap(s)
@@ -149,7 +146,7 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 	if old != nil {
 		l.syncIfDue()
 		if was := old.config; was.RetentionMs != c.RetentionMs || was.RetentionBytes != c.RetentionBytes || was.Cleanup != c.Cleanup {
-			l.askRetention()
+			l.requestRetention()
 		}
 	}
 }
@@ -162,16 +159,16 @@ func (l *Log) limitsLocked() segment.Limits {
 	return limits
 }
 
-// list returns the segments; the caller must not change the slice.
+// list returns the log's segments. The caller must not modify the slice.
 func (l *Log) list() []*segment.Segment { return *l.segments.Load() }
 
-// active is the segment that is appended to.
+// active returns the active segment, which receives the appends.
 func (l *Log) active() *segment.Segment {
 	list := l.list()
 	return list[len(list)-1]
 }
 
-// Size is the size of all segments in bytes, without the indexes.
+// Size returns the total size of the segments in bytes, excluding indexes.
 func (l *Log) Size() int64 {
 	var n int64
 	for _, s := range l.list() {
@@ -188,7 +185,7 @@ type SegmentInfo struct {
 	Path       string
 }
 
-// Segments describes the segments in order.
+// Segments describes the log's segments in offset order.
 func (l *Log) Segments() []SegmentInfo {
 	list := l.list()
 	infos := make([]SegmentInfo, len(list))
@@ -202,7 +199,7 @@ func (l *Log) String() string {
 	return fmt.Sprintf("Log(%s, start=%d, high watermark=%d, end=%d)", l.Dir(), l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset())
 }
 
-// checkLocked asserts what always holds; called at the end of each change.
+// checkLocked asserts the invariants of the log's offsets. It is called at the end of each change.
 func (l *Log) checkLocked() {
 	start, high, end := l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset()
 	invariant.Assert(start <= high && high <= end, "%v: log start offset %d <= high watermark %d <= log end offset %d", l.tp, start, high, end)

@@ -20,10 +20,10 @@ func (l *Log) IsLossless() bool { return l.lossless.Load() }
 // MarkLossless syncs the log and sets the mark. The caller must know that the log has lost no acknowledged record so
 // far. It returns the errors of Flush. It must not run at the same time as UnmarkLossless.
 func (l *Log) MarkLossless(ctx context.Context) error {
-	l.lossless.Store(true) // First, so that nothing is acknowledged unsynced between the sync and the file.
+	l.lossless.Store(true) // Set the flag first, so that no unsynced record is acknowledged between the sync and the creation of the file.
 	if err := l.Flush(ctx, l.LogEndOffset()); err != nil {
 		l.lossless.Store(false)
-		l.tellDurableEnd()
+		l.notifyDurableEnd()
 		return err
 	}
 	l.dir.renaming.RLock()
@@ -40,7 +40,7 @@ func (l *Log) UnmarkLossless() error {
 		return l.ioError("remove the lossless mark of", err)
 	}
 	l.lossless.Store(false)
-	l.tellDurableEnd()
+	l.notifyDurableEnd()
 	return nil
 }
 

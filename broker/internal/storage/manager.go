@@ -20,21 +20,22 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Options is what a Manager needs. Zero durations take Kafka's defaults.
+// Options configures a Manager. A zero duration selects Kafka's default.
 type Options struct {
 	FS vfs.FS
-	// Dirs are the log directories (log.dirs); missing ones are created.
+	// Dirs lists the log directories (log.dirs). Missing directories are created.
 	Dirs []string
-	// Locked says that the caller holds the locks of the directories.
+	// Locked indicates that the caller already holds the file locks of the log directories.
 	Locked bool
 	// ConfigFor returns the configuration of a topic. It is called for each
 	// partition that is opened or created.
 	ConfigFor func(topic string) *config.Topic
-	// Assigned says of which topic, and in which directory, the metadata has this node's replica of a
-	// partition: zero ids if there is none. It decides between two directories; with nil nothing does.
+	// Assigned returns the topic ID and the directory ID of this node's replica of a partition according to the cluster
+	// metadata, or zero IDs if there is no replica. It is used to choose between two directories of the same partition,
+	// and may be nil.
 	Assigned func(kafka.TopicPartition) (topicID, dirID kafka.UUID)
 	Logger   *slog.Logger
-	// Now is the clock; time.Now if nil.
+	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 
 	// RecoveryThreads is num.recovery.threads.per.data.dir.
@@ -49,23 +50,22 @@ type Options struct {
 	HighWatermarkInterval time.Duration
 	// ProducerExpiryInterval is producer.id.expiration.check.interval.ms.
 	ProducerExpiryInterval time.Duration
-	// Producers holds producer.id.expiration.ms and its like; may be nil.
+	// Producers holds producer.id.expiration.ms and related settings. It may be nil.
 	Producers *producerstate.Config
-	// Loading is told how far Open is; may be nil.
+	// Loading, if not nil, receives the progress of Open.
 	Loading *Loading
-	// MaxOpenFiles bounds the open files of all logs; segment.DefaultMaxOpen if 0.
+	// MaxOpenFiles limits the number of open files of all logs. Zero selects segment.DefaultMaxOpen.
 	MaxOpenFiles int
-	// OnDirFailure is called once for each log directory that goes offline while
-	// the node runs, on the goroutine that noticed, with locks held: it must not
-	// block or call back. May be nil.
+	// OnDirFailure, if not nil, is called once for each log directory that goes offline. It runs on the goroutine that
+	// detected the failure, with locks held, so it must not block or call into this package.
 	OnDirFailure func(dir string, id kafka.UUID, err error)
 }
 
-// withDefaults fills what was left zero.
+// withDefaults returns o with defaults in place of zero values.
 func (o Options) withDefaults() Options {
 	defaults := []struct {
 		value    *time.Duration
-		standard time.Duration
+		fallback time.Duration
 	}{
 		{&o.RetentionCheckInterval, 5 * time.Minute},
 		{&o.RecoveryPointInterval, time.Minute},
@@ -75,7 +75,7 @@ func (o Options) withDefaults() Options {
 	}
 	for _, d := range defaults {
 		if *d.value <= 0 {
-			*d.value = d.standard
+			*d.value = d.fallback
 		}
 	}
 	if o.RecoveryThreads <= 0 {
@@ -96,24 +96,24 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Manager is all logs of a node.
+// Manager manages all logs of a node.
 type Manager struct {
 	opts Options
 	env  *env
-	dirs []*logDir // In the order of Options; never changes.
+	dirs []*logDir // dirs is in the order of Options.Dirs and never changes.
 
-	creating sync.Mutex // Serialises Create and Delete, held during their file operations; above mu.
+	creating sync.Mutex // creating serializes Create and Delete, including their file operations. It is acquired before mu.
 
-	mu     sync.RWMutex // Guards the fields below; above Log.mu.
+	mu     sync.RWMutex // mu guards the fields below. It is acquired before Log.mu.
 	logs   map[kafka.TopicPartition]*Log
 	strays []stray
-	// futures has one for each log that moves. After a start there may be more, and some without a
-	// log, until their partitions are resumed.
+	// futures holds one Future for each partition that is being moved. Between startup and Resume, a partition may have
+	// several futures, or a future but no current log.
 	futures map[kafka.TopicPartition][]*Future
 	closed  bool
 }
 
-// LockedError says that another process uses a log directory.
+// LockedError indicates that another process is using a log directory.
 type LockedError struct{ Dir string }
 
 func (e *LockedError) Error() string {
@@ -121,9 +121,9 @@ func (e *LockedError) Error() string {
 		"stop that process, or give this one another log.dirs", e.Dir)
 }
 
-// Open opens all logs in the log directories. A directory that fails is offline,
-// and an error is returned only if none is left, if another process uses one
-// (*LockedError), or if two hold the same partition.
+// Open opens all logs in the log directories. A directory that cannot be read goes offline. Open returns an error only
+// if all directories are offline, if another process uses a directory (*LockedError), or if two directories hold the
+// same partition and neither copy is known to be stale.
 func Open(ctx context.Context, opts Options) (*Manager, error) {
 	opts = opts.withDefaults()
 	m := &Manager{
@@ -179,8 +179,7 @@ func (m *Manager) lockDirs() error {
 	return nil
 }
 
-// makeDurableDir creates a directory, and those above it, so that they survive a
-// power failure.
+// makeDurableDir creates a directory and its missing parents, and syncs them so that they survive a power failure.
 func makeDurableDir(fsys vfs.FS, path string) error {
 	exists, err := vfs.Exists(fsys, path)
 	if err != nil || exists {
@@ -214,22 +213,22 @@ func (m *Manager) unlock() error {
 
 // dirFailed is called once for each directory that goes offline.
 func (m *Manager) dirFailed(d *logDir, err error) {
-	m.env.logger.Error("Log directory failed and goes offline. Replace the disk and restart; the other directories go on.", "dir", d.path, "error", err)
+	m.env.logger.Error("Log directory failed and is now offline. The other directories stay in service. Replace the disk and restart the broker.", "dir", d.path, "error", err)
 	if m.opts.OnDirFailure != nil {
 		m.opts.OnDirFailure(d.path, d.id, err)
 	}
-	d.flusher.wg.Go(func() { // Here locks are held.
+	d.flusher.wg.Go(func() { // Notify on another goroutine, because the caller may hold locks.
 		for _, l := range m.logsIn(d) {
-			l.tellDurableEnd()
+			l.notifyDurableEnd()
 		}
 	})
 }
 
-// loadDir opens the logs of one directory. Only errors that forbid the start are
-// returned; those of the disk take the directory offline.
+// loadDir opens the logs of one log directory. It returns only errors that must prevent startup. An I/O error takes the
+// directory offline instead.
 func (m *Manager) loadDir(ctx context.Context, d *logDir) error {
 	started := time.Now()
-	err := m.loadFolders(ctx, d)
+	err := m.loadPartitionDirs(ctx, d)
 	duplicate := (*duplicateError)(nil)
 	switch {
 	case err == nil:
@@ -244,17 +243,17 @@ func (m *Manager) loadDir(ctx context.Context, d *logDir) error {
 	}
 }
 
-// duplicateError says that two directories hold the same partition.
+// duplicateError indicates that two log directories hold the same partition.
 type duplicateError struct {
 	tp   kafka.TopicPartition
 	a, b string
 }
 
 func (e *duplicateError) Error() string {
-	return fmt.Sprintf("partition %v is in two log directories, %s and %s: move the directory that is stale out of the way", e.tp, e.a, e.b)
+	return fmt.Sprintf("partition %v is in two log directories, %s and %s: move the stale copy out of its log directory", e.tp, e.a, e.b)
 }
 
-func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
+func (m *Manager) loadPartitionDirs(ctx context.Context, d *logDir) error {
 	if meta, err := checkpoint.ReadMetaProperties(m.env.fs, d.path); err == nil {
 		d.id = meta.DirectoryID
 	} else if !notExist(err) {
@@ -264,7 +263,7 @@ func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
 	if d.brokerEpoch, d.clean, err = checkpoint.ReadCleanShutdown(m.env.fs, d.path); err != nil {
 		return err
 	}
-	// Before the first write, or it would vouch for what a crash tears.
+	// Remove the clean-shutdown marker before the first write. Otherwise recovery would be skipped after a crash.
 	if err := checkpoint.RemoveCleanShutdown(m.env.fs, d.path); err != nil {
 		return err
 	}
@@ -283,8 +282,8 @@ func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
 		if ctx.Err() != nil || !vfs.IsDir(m.env.fs, d.path, entry) {
 			continue
 		}
-		if tp, ok := parseTransit(entry.Name(), futureSuffix); ok {
-			g.Go(func() error { return m.loadFuture(d, tp, filepath.Join(d.path, entry.Name()), known.of(tp)) })
+		if tp, ok := parseSuffixedDir(entry.Name(), futureSuffix); ok {
+			g.Go(func() error { return m.loadFuture(d, tp, filepath.Join(d.path, entry.Name()), known.forPartition(tp)) })
 			continue
 		}
 		tp, ok := m.classify(d, entry.Name())
@@ -292,15 +291,15 @@ func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
 			continue
 		}
 		g.Go(func() error {
-			k := known.of(tp)
-			k.complete = d.clean
+			k := known.forPartition(tp)
+			k.cleanShutdown = d.clean
 			l, err := m.load(d, tp, filepath.Join(d.path, entry.Name()), k)
 			if err != nil {
 				return err
 			}
-			loser, err := m.add(l)
-			if loser != nil {
-				m.dismiss(loser)
+			stale, err := m.add(l)
+			if stale != nil {
+				m.discardStale(stale)
 			}
 			m.opts.Loading.opened.Add(1)
 			return err
@@ -314,14 +313,14 @@ func (m *Manager) loadFolders(ctx context.Context, d *logDir) error {
 	return nil
 }
 
-// load opens the log in a directory. One that is damaged gets its place among the others, offline.
-func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k known) (*Log, error) {
+// load opens the log in a partition directory. A damaged log is returned as an offline Log, not as an error.
+func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k knownState) (*Log, error) {
 	config := m.opts.ConfigFor(tp.Topic)
 	l, err := loadLog(d, tp, path, config, k)
 	if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
-		m.env.logger.Error("A partition is offline: its log is damaged, and stays as it is. Restore its files, or stop the node and run moldau log repair.",
+		m.env.logger.Error("A partition is offline because its log is damaged. Its files were not modified. Restore them, or stop the node and run moldau log repair.",
 			"partition", tp.String(), "dir", path, "error", err)
-		return keepDamaged(d, tp, path, config, k, err), nil
+		return newDamagedLog(d, tp, path, config, k, err), nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open %v: %w", tp, err)
@@ -329,36 +328,37 @@ func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k known)
 	return l, nil
 }
 
-// classify reports whether a directory holds a log to open, and takes care of those
-// that were on their way out.
+// classify reports whether a subdirectory holds a log that should be opened. It also schedules the removal of -delete
+// directories and registers -stray directories.
 func (m *Manager) classify(d *logDir, name string) (kafka.TopicPartition, bool) {
 	path := filepath.Join(d.path, name)
 	if OfVolume(name) {
 		return kafka.TopicPartition{}, false
 	}
-	if tp, ok := parseTransit(name, deleteSuffix); ok {
-		d.doom(m.opts.ConfigFor(tp.Topic).FileDeleteDelayMs, func() error { return d.removeFolder(path) })
+	if tp, ok := parseSuffixedDir(name, deleteSuffix); ok {
+		d.scheduleDeletion(m.opts.ConfigFor(tp.Topic).FileDeleteDelayMs, func() error { return d.removePartitionDir(path) })
 		return tp, false
 	}
-	if _, ok := parseTransit(name, straySuffix); ok {
+	if _, ok := parseSuffixedDir(name, straySuffix); ok {
 		m.addStray(d, path)
 		return kafka.TopicPartition{}, false
 	}
-	tp, ok := parseFolder(name)
+	tp, ok := parsePartitionDir(name)
 	if !ok {
 		m.env.logger.Warn("Ignoring a directory that is not named topic-partition", "dir", path)
 		return tp, false
 	}
-	// The metadata log belongs to the quorum.
+	// The KRaft quorum opens the metadata log itself.
 	return tp, tp.Topic != kafka.ClusterMetadataTopic
 }
 
-// add takes a loaded log into service. Of two of the same partition it gives the one that has to go.
-func (m *Manager) add(l *Log) (loser *Log, err error) {
+// add registers a loaded log. If the partition already has a log, add keeps the current one of the two and returns the
+// stale one.
+func (m *Manager) add(l *Log) (stale *Log, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if other, ok := m.logs[l.tp]; ok {
-		switch loser = m.staleOf(l, other); loser {
+		switch stale = m.staleOf(l, other); stale {
 		case nil:
 			return nil, &duplicateError{l.tp, other.dir.path, l.dir.path}
 		case l:
@@ -369,14 +369,14 @@ func (m *Manager) add(l *Log) (loser *Log, err error) {
 	}
 	m.logs[l.tp] = l
 	l.dir.count++
-	return loser, nil
+	return stale, nil
 }
 
-// staleOf chooses between two logs of a partition; nil if nobody can tell. One that never held a record is
-// what a failed creation has left. Others were deleted while their directory was offline, or just before a
-// power failure, and the partition has come back to another one.
+// staleOf returns the stale one of two logs of the same partition, or nil if it cannot be determined. A log that never
+// held a record is left over from a failed creation. Otherwise one log was deleted while its directory was offline or
+// just before a power failure, and the partition was later created in another directory.
 //
-// Differs from Kafka: it refuses to start with two directories of a partition, whatever the metadata says.
+// Differs from Kafka: Kafka fails to start if a partition has two directories, regardless of the metadata.
 func (m *Manager) staleOf(a, b *Log) *Log {
 	switch {
 	case a.neverUsed():
@@ -401,8 +401,9 @@ func (m *Manager) staleOf(a, b *Log) *Log {
 	return nil
 }
 
-// dismiss takes the stale one of a partition's two directories out of the way. Records are kept.
-func (m *Manager) dismiss(l *Log) {
+// discardStale disposes of the stale one of a partition's two logs. It removes a log that never held records, and
+// renames any other log to -stray.
+func (m *Manager) discardStale(l *Log) {
 	if l.neverUsed() {
 		m.removeUnused(l)
 		return
@@ -410,10 +411,10 @@ func (m *Manager) dismiss(l *Log) {
 	l.close()
 	l.discardFiles()
 	d := l.dir
-	err := l.rename(filepath.Join(d.path, transitName(l.tp, straySuffix)))
-	d.names.Changed(d.disk)
-	if err != nil && !d.heals(err) {
-		d.fail(fmt.Errorf("set the stale directory of %v aside: %w", l.tp, err))
+	err := l.rename(filepath.Join(d.path, suffixedDirName(l.tp, straySuffix)))
+	d.dirEntries.Changed(d.disk)
+	if err != nil && !d.noteTransient(err) {
+		d.fail(fmt.Errorf("rename the stale directory of %v to -stray: %w", l.tp, err))
 		return
 	}
 	m.addStray(d, l.Dir())
@@ -425,7 +426,7 @@ func (l *Log) neverUsed() bool {
 
 func (m *Manager) removeUnused(l *Log) {
 	path := l.Dir()
-	m.env.logger.Warn("A partition has two directories. The one that never held a record is removed.", "partition", l.name, "dir", path)
+	m.env.logger.Warn("A partition has two directories. Removing the one that never held a record.", "partition", l.name, "dir", path)
 	l.deleted.Store(true)
 	l.close()
 	l.discardFiles()
@@ -455,7 +456,7 @@ func (m *Manager) Log(tp kafka.TopicPartition) (*Log, bool) {
 	return l, ok
 }
 
-// Logs returns all logs, in no order.
+// Logs returns all logs in unspecified order.
 func (m *Manager) Logs() []*Log {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -466,14 +467,15 @@ func (m *Manager) Logs() []*Log {
 	return logs
 }
 
-// Damaged returns the logs that are offline because they are damaged, by partition.
+// Damaged returns the logs that are offline because they are damaged, sorted by partition.
 func (m *Manager) Damaged() []*Log {
 	damaged := slices.DeleteFunc(m.Logs(), func(l *Log) bool { return l.damage == nil })
 	slices.SortFunc(damaged, func(a, b *Log) int { return a.tp.Compare(b.tp) })
 	return damaged
 }
 
-// logsIn returns the logs of a directory, future ones first: in checkpoints the last one counts.
+// logsIn returns the logs of a directory. Future logs come first, so that a current log of the same partition overrides
+// their checkpoint entries.
 func (m *Manager) logsIn(d *logDir) []*Log {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -10,10 +10,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A partition costs the same among many as among few: no descriptor for each, and no sync.
-// That holds for one record into each of them, for a new leader of each, for flush.ms, for
-// retention and for the stop.
-func TestManyPartitionsCostFewSyncs(t *testing.T) {
+// The number of open files and syncs must not grow with the number of partitions. The test checks this for appends,
+// leader changes, flush.ms, checkpoints, retention and shutdown.
+func TestSyncCountDoesNotGrowWithPartitionCount(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const partitions, open, few = 1000, 20, 40
 		mem := memfs.New()
@@ -24,21 +23,21 @@ func TestManyPartitionsCostFewSyncs(t *testing.T) {
 		o := testOptions(fs, c, "/data")
 		o.Now, o.MaxOpenFiles = clock.now, open
 		m := mustOpen(t, o)
-		mem.SetMaxOpen(2 * open) // Others need some too.
+		mem.SetMaxOpen(2 * open) // Leave room for files other than segments, such as checkpoints.
 		var logs []*Log
 		for i := range int32(partitions) {
 			logs = append(logs, mustCreate(t, m, kafka.TopicPartition{Topic: "t", Partition: i}))
 		}
-		syncs := func(what string, do func()) {
+		syncs := func(step string, do func()) {
 			t.Helper()
 			before := fs.Count(faultfs.Sync, faultfs.SyncDir, faultfs.SyncVolume)
 			do()
 			m.dirs[0].flusher.wait()
 			if n := fs.Count(faultfs.Sync, faultfs.SyncDir, faultfs.SyncVolume) - before; n > few {
-				t.Errorf("%s: %d syncs for %d partitions", what, n, partitions)
+				t.Errorf("%s: %d syncs for %d partitions", step, n, partitions)
 			}
 		}
-		// Time passes when all have asked: a sync is held back until then, since the first is served at once.
+		// Delay each sync in virtual time, so that all logs have queued their requests before the first sync completes.
 		fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync, faultfs.SyncDir, faultfs.SyncVolume}, Delay: time.Millisecond})
 		for epoch := kafka.LeaderEpoch(1); epoch <= 2; epoch++ {
 			syncs("records of a new leader", func() {
@@ -78,7 +77,7 @@ func TestManyPartitionsCostFewSyncs(t *testing.T) {
 		o.FS = mem.CrashClone(memfs.CrashOptions{})
 		m = mustOpen(t, o)
 		if !m.Dirs()[0].Clean {
-			t.Error("the stop was not clean")
+			t.Error("the shutdown was not clean")
 		}
 		for _, l := range m.Logs() {
 			if l.LogStartOffset() != 2 || l.LogEndOffset() != 3 {

@@ -19,149 +19,148 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// world compares a log with a slice of batches in memory, across restarts,
-// crashes, and errors that heal.
-type world struct {
+// logModel compares a log with an in-memory slice of batches across restarts, crashes and transient I/O errors.
+type logModel struct {
 	fs     *memfs.FS
-	faults *faultfs.FS // What the log sees of fs.
+	faults *faultfs.FS // faults wraps fs and is the file system that the log uses.
 	config *config.Topic
 	m      *Manager
 	log    *Log
 
-	batches   []record.Batch // Of the log, those below start included as far as they are known.
-	undone    []record.Batch // What an unfinished truncation has begun with.
+	batches   []record.Batch // batches holds the expected batches, including known ones below the log start offset.
+	undone    []record.Batch // undone holds the batches from before an unfinished truncation.
 	start     kafka.Offset
-	flushed   kafka.Offset // Below, everything must survive a power failure.
+	flushed   kafka.Offset // All records below flushed must survive a power failure.
 	epoch     kafka.LeaderEpoch
 	clock     int64
 	sequences map[kafka.ProducerID]int32
 	seed      uint64
 }
 
-func (w *world) end() kafka.Offset {
-	if n := len(w.batches); n > 0 {
-		return w.batches[n-1].NextOffset()
+func (lm *logModel) end() kafka.Offset {
+	if n := len(lm.batches); n > 0 {
+		return lm.batches[n-1].NextOffset()
 	}
-	return w.start
+	return lm.start
 }
 
-func (w *world) open(t *rapid.T) {
-	w.faults, w.undone = faultfs.New(w.fs), nil
-	m, err := Open(context.Background(), testOptions(w.faults, w.config, "/data"))
+func (lm *logModel) open(t *rapid.T) {
+	lm.faults, lm.undone = faultfs.New(lm.fs), nil
+	m, err := Open(context.Background(), testOptions(lm.faults, lm.config, "/data"))
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}
-	w.m = m
-	if w.log, _ = m.Log(testPartition); w.log == nil {
-		if w.log, err = m.Create(testPartition, kafka.UUID{1}, kafka.UUID{}); err != nil {
+	lm.m = m
+	if lm.log, _ = m.Log(testPartition); lm.log == nil {
+		if lm.log, err = m.Create(testPartition, kafka.UUID{1}, kafka.UUID{}); err != nil {
 			t.Fatalf("create: %v", err)
 		}
 	}
 }
 
-// trouble lets some of the next operations on the disk fail, which will work again.
-func (w *world) trouble(t *rapid.T) {
+// injectFault makes some of the next file operations fail with a transient error.
+func (lm *logModel) injectFault(t *rapid.T) {
 	cause := rapid.SampledFrom([]error{syscall.EMFILE, syscall.ENOSPC}).Draw(t, "cause")
-	w.faults.Inject(faultfs.Fault{
-		Kinds: healing(cause), Skip: rapid.IntRange(0, 8).Draw(t, "skip"), Times: rapid.IntRange(1, 3).Draw(t, "times"), Err: cause,
+	lm.faults.Inject(faultfs.Fault{
+		Kinds: failingKinds(cause), Skip: rapid.IntRange(0, 8).Draw(t, "skip"), Times: rapid.IntRange(1, 3).Draw(t, "times"), Err: cause,
 	})
 }
 
-// closeIdle has the next operations open their files again.
-func (w *world) closeIdle(*rapid.T) { w.m.env.handles.CloseAll() }
+// closeIdle closes all files, so that the next operations must open them again.
+func (lm *logModel) closeIdle(*rapid.T) { lm.m.env.handles.CloseAll() }
 
-// insist tries an operation again as long as the disk is in trouble.
-func (w *world) insist(t *rapid.T, operation func() error) error {
+// retry repeats an operation while it fails with a transient storage error.
+func (lm *logModel) retry(t *rapid.T, operation func() error) error {
 	var err error
 	for range 30 {
-		if err = operation(); !errors.Is(err, kerr.KafkaStorageError) || w.m.Dirs()[0].Err != nil {
+		if err = operation(); !errors.Is(err, kerr.KafkaStorageError) || lm.m.Dirs()[0].Err != nil {
 			break
 		}
 	}
-	if offline := w.m.Dirs()[0].Err; offline != nil {
+	if offline := lm.m.Dirs()[0].Err; offline != nil {
 		t.Fatalf("the directory is offline: %v", offline)
 	}
 	return err
 }
 
-// build makes a batch of some records, at times of an idempotent producer.
-func (w *world) build(t *rapid.T) record.Batch {
+// build returns a random batch, which may come from an idempotent producer.
+func (lm *logModel) build(t *rapid.T) record.Batch {
 	o := record.NewOptions(0)
 	n := rapid.IntRange(1, 4).Draw(t, "records")
 	id := kafka.ProducerID(rapid.IntRange(-3, 2).Draw(t, "producer"))
 	if id >= 0 {
-		o.ProducerID, o.ProducerEpoch, o.BaseSequence = id, 0, w.sequences[id]
-		w.sequences[id] += int32(n)
+		o.ProducerID, o.ProducerEpoch, o.BaseSequence = id, 0, lm.sequences[id]
+		lm.sequences[id] += int32(n)
 	}
 	b := record.NewBuilder(o)
 	for range n {
-		w.clock += int64(rapid.IntRange(-3, 5).Draw(t, "time"))
-		b.Append(w.clock, nil, make([]byte, rapid.IntRange(0, 200).Draw(t, "size")))
+		lm.clock += int64(rapid.IntRange(-3, 5).Draw(t, "time"))
+		b.Append(lm.clock, nil, make([]byte, rapid.IntRange(0, 200).Draw(t, "size")))
 	}
 	return b.Build()
 }
 
-func (w *world) appendAsLeader(t *rapid.T) {
-	b := w.build(t)
+func (lm *logModel) appendAsLeader(t *rapid.T) {
+	b := lm.build(t)
 	var info AppendInfo
-	err := w.insist(t, func() (err error) {
+	err := lm.retry(t, func() (err error) {
 		b.SetBaseOffset(0)
-		info, err = w.log.AppendAsLeader(b, w.epoch, client)
+		info, err = lm.log.AppendAsLeader(b, lm.epoch, client)
 		return err
 	})
 	if err != nil || info.Duplicate {
 		t.Fatalf("append: %+v, %v", info, err)
 	}
-	if info.FirstOffset != w.end() {
-		t.Fatalf("appended at %d, want %d", info.FirstOffset, w.end())
+	if info.FirstOffset != lm.end() {
+		t.Fatalf("appended at %d, want %d", info.FirstOffset, lm.end())
 	}
-	w.batches = append(w.batches, b.Clone())
-	w.log.SetHighWatermark(w.end())
+	lm.batches = append(lm.batches, b.Clone())
+	lm.log.SetHighWatermark(lm.end())
 }
 
-func (w *world) appendAsFollower(t *rapid.T) {
+func (lm *logModel) appendAsFollower(t *rapid.T) {
 	var all []byte
 	for range rapid.IntRange(1, 3).Draw(t, "batches") {
-		b := w.build(t)
-		b.SetBaseOffset(w.end())
-		b.SetLeaderEpoch(w.epoch)
+		b := lm.build(t)
+		b.SetBaseOffset(lm.end())
+		b.SetLeaderEpoch(lm.epoch)
 		all = append(all, b...)
-		w.batches = append(w.batches, b)
+		lm.batches = append(lm.batches, b)
 	}
-	cut := append(all, all[:min(len(all), 20)]...) // With the start of another one.
-	if err := w.insist(t, func() error {
-		_, err := w.log.AppendAsFollower(cut, w.epoch)
+	cut := append(all, all[:min(len(all), 20)]...) // End with a partial batch, as a fetch response may.
+	if err := lm.retry(t, func() error {
+		_, err := lm.log.AppendAsFollower(cut, lm.epoch)
 		return err
 	}); err != nil {
 		t.Fatalf("append as follower: %v", err)
 	}
-	w.log.SetHighWatermark(w.end())
+	lm.log.SetHighWatermark(lm.end())
 }
 
-func (w *world) newLeader(t *rapid.T) {
-	w.epoch++
+func (lm *logModel) newLeader(t *rapid.T) {
+	lm.epoch++
 	var start kafka.Offset
-	err := w.insist(t, func() (err error) {
-		start, err = w.log.Lead(w.epoch)
+	err := lm.retry(t, func() (err error) {
+		start, err = lm.log.Lead(lm.epoch)
 		return err
 	})
-	if err != nil || start != w.end() {
-		t.Fatalf("epoch %d begins at %d, want %d: %v", w.epoch, start, w.end(), err)
+	if err != nil || start != lm.end() {
+		t.Fatalf("epoch %d begins at %d, want %d: %v", lm.epoch, start, lm.end(), err)
 	}
 }
 
-// sendAgain repeats the newest batch of a producer.
-func (w *world) sendAgain(t *rapid.T) {
-	for i := len(w.batches) - 1; i >= 0; i-- {
-		b := w.batches[i]
-		if !b.HasProducerID() || b.NextOffset() <= w.start {
-			continue // What a producer wrote below the start may be forgotten.
+// sendAgain resends the latest batch of an idempotent producer and checks that it is detected as a duplicate.
+func (lm *logModel) sendAgain(t *rapid.T) {
+	for i := len(lm.batches) - 1; i >= 0; i-- {
+		b := lm.batches[i]
+		if !b.HasProducerID() || b.NextOffset() <= lm.start {
+			continue // The log may have forgotten batches below the log start offset.
 		}
 		again := b.Clone()
 		var info AppendInfo
-		err := w.insist(t, func() (err error) {
+		err := lm.retry(t, func() (err error) {
 			again.SetBaseOffset(0)
-			info, err = w.log.AppendAsLeader(again, w.epoch, client)
+			info, err = lm.log.AppendAsLeader(again, lm.epoch, client)
 			return err
 		})
 		if err != nil || !info.Duplicate || info.FirstOffset != b.BaseOffset() {
@@ -171,186 +170,185 @@ func (w *world) sendAgain(t *rapid.T) {
 	}
 }
 
-func (w *world) flush(t *rapid.T) {
-	if err := w.log.Flush(context.Background(), w.end()); err != nil {
+func (lm *logModel) flush(t *rapid.T) {
+	if err := lm.log.Flush(context.Background(), lm.end()); err != nil {
 		t.Fatalf("flush: %v", err)
 	}
-	w.flushed = w.end()
+	lm.flushed = lm.end()
 }
 
-func (w *world) roll(t *rapid.T) {
-	if err := w.insist(t, w.log.Roll); err != nil {
+func (lm *logModel) roll(t *rapid.T) {
+	if err := lm.retry(t, lm.log.Roll); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (w *world) settle(*rapid.T) {
-	w.faults.Clear()
-	w.m.checkpointRecoveryPoints()
-	w.m.checkpointRecoveryPoints()
-	w.m.checkpointHighWatermarks()
-	w.flushed = w.end()
+func (lm *logModel) checkpointAll(*rapid.T) {
+	lm.faults.Clear()
+	lm.m.checkpointRecoveryPoints()
+	lm.m.checkpointRecoveryPoints()
+	lm.m.checkpointHighWatermarks()
+	lm.flushed = lm.end()
 }
 
-func (w *world) truncate(t *rapid.T) {
-	to := kafka.Offset(rapid.Int64Range(int64(w.start), int64(w.end())).Draw(t, "to"))
-	for _, b := range w.batches {
-		if b.BaseOffset() < w.start && to < b.NextOffset() {
+func (lm *logModel) truncate(t *rapid.T) {
+	to := kafka.Offset(rapid.Int64Range(int64(lm.start), int64(lm.end())).Draw(t, "to"))
+	for _, b := range lm.batches {
+		if b.BaseOffset() < lm.start && to < b.NextOffset() {
 			t.Skip("the log start offset lies within the batch")
 		}
 	}
-	if rapid.Bool().Draw(t, "in trouble") {
-		w.closeIdle(t)
-		w.trouble(t)
+	if rapid.Bool().Draw(t, "inject fault") {
+		lm.closeIdle(t)
+		lm.injectFault(t)
 	}
-	before, end := slices.Clone(w.batches), w.log.LogEndOffset()
-	attempt := func() error { return w.log.TruncateTo(to) }
+	before, end := slices.Clone(lm.batches), lm.log.LogEndOffset()
+	attempt := func() error { return lm.log.TruncateTo(to) }
 	err := attempt()
 	if err != nil && !rapid.Bool().Draw(t, "give up") {
-		err = w.insist(t, attempt)
+		err = lm.retry(t, attempt)
 	}
 	switch {
 	case err == nil:
-	case !errors.Is(err, kerr.KafkaStorageError) || w.m.Dirs()[0].Err != nil:
-		t.Fatalf("truncate to %d: %v, %v", to, err, w.m.Dirs()[0].Err)
-	case w.log.LogEndOffset() == end:
-		return // It has not begun.
+	case !errors.Is(err, kerr.KafkaStorageError) || lm.m.Dirs()[0].Err != nil:
+		t.Fatalf("truncate to %d: %v, %v", to, err, lm.m.Dirs()[0].Err)
+	case lm.log.LogEndOffset() == end:
+		return // The truncation failed before it changed anything.
 	default:
-		w.undone = before
+		lm.undone = before
 	}
-	for len(w.batches) > 0 && w.end() > to {
-		w.batches = w.batches[:len(w.batches)-1]
+	for len(lm.batches) > 0 && lm.end() > to {
+		lm.batches = lm.batches[:len(lm.batches)-1]
 	}
-	if len(w.batches) == 0 {
-		w.start = min(w.start, to)
-		w.start = w.log.LogStartOffset()
+	if len(lm.batches) == 0 {
+		lm.start = min(lm.start, to)
+		lm.start = lm.log.LogStartOffset()
 	}
-	if w.log.LogEndOffset() != max(w.end(), w.start) {
-		t.Fatalf("the log ends at %d after truncating to %d, want %d", w.log.LogEndOffset(), to, w.end())
+	if lm.log.LogEndOffset() != max(lm.end(), lm.start) {
+		t.Fatalf("the log ends at %d after truncating to %d, want %d", lm.log.LogEndOffset(), to, lm.end())
 	}
-	w.flushed = min(w.flushed, w.end())
-	w.resequence()
+	lm.flushed = min(lm.flushed, lm.end())
+	lm.resequence()
 }
 
-// resequence finds the sequences that the producers go on with.
-func (w *world) resequence() {
-	clear(w.sequences)
-	for _, b := range w.batches {
+// resequence recomputes each producer's next sequence number from the model.
+func (lm *logModel) resequence() {
+	clear(lm.sequences)
+	for _, b := range lm.batches {
 		if b.HasProducerID() {
-			w.sequences[b.ProducerID()] = b.LastSequence() + 1
+			lm.sequences[b.ProducerID()] = b.LastSequence() + 1
 		}
 	}
 }
 
-func (w *world) deleteRecords(t *rapid.T) {
-	to := kafka.Offset(rapid.Int64Range(int64(w.start), int64(w.end())).Draw(t, "to"))
-	if err := w.insist(t, func() error { return w.log.IncrementLogStartOffset(to) }); err != nil {
+func (lm *logModel) deleteRecords(t *rapid.T) {
+	to := kafka.Offset(rapid.Int64Range(int64(lm.start), int64(lm.end())).Draw(t, "to"))
+	if err := lm.retry(t, func() error { return lm.log.IncrementLogStartOffset(to) }); err != nil {
 		t.Fatal(err)
 	}
-	w.start = to
-	if err := w.insist(t, func() error {
-		_, err := w.log.DeleteOldSegments(w.m.opts.Now())
+	lm.start = to
+	if err := lm.retry(t, func() error {
+		_, err := lm.log.DeleteOldSegments(lm.m.opts.Now())
 		return err
 	}); err != nil {
 		t.Fatal(err)
 	}
-	w.faults.Clear()
-	// Real file systems make the names of one directory durable in order; this one
-	// would bring back any.
-	if err := w.fs.SyncDir(w.log.Dir()); err != nil {
+	lm.faults.Clear()
+	// Real file systems persist the changes to one directory in order, but memfs could restore any deleted file.
+	if err := lm.fs.SyncDir(lm.log.Dir()); err != nil {
 		t.Fatal(err)
 	}
-	w.m.checkpointLogStarts()
-	w.m.removeDoomed()
+	lm.m.checkpointLogStarts()
+	lm.m.removeAllDeleted()
 }
 
-func (w *world) restart(t *rapid.T) {
-	w.faults.Clear()
-	if err := w.m.Close(context.Background(), checkpoint.NoBrokerEpoch); err != nil {
+func (lm *logModel) restart(t *rapid.T) {
+	lm.faults.Clear()
+	if err := lm.m.Close(context.Background(), checkpoint.NoBrokerEpoch); err != nil {
 		t.Fatalf("close: %v", err)
 	}
-	w.flushed = w.end()
-	w.open(t)
-	if w.log.LogEndOffset() != w.end() {
-		t.Fatalf("the log ends at %d after a clean restart, want %d", w.log.LogEndOffset(), w.end())
+	lm.flushed = lm.end()
+	lm.open(t)
+	if lm.log.LogEndOffset() != lm.end() {
+		t.Fatalf("the log ends at %d after a clean restart, want %d", lm.log.LogEndOffset(), lm.end())
 	}
 }
 
-// crash opens what a crash leaves. If a truncation was not finished some of what it was to
-// drop may be there again.
-func (w *world) crash(t *rapid.T, o memfs.CrashOptions) {
-	w.m.dirs[0].flusher.wait()
-	undone := w.undone
-	if !w.log.truncating() {
+// crash simulates a crash and reopens the log. If a truncation was unfinished, some of the truncated batches may
+// reappear.
+func (lm *logModel) crash(t *rapid.T, o memfs.CrashOptions) {
+	lm.m.dirs[0].flusher.wait()
+	undone := lm.undone
+	if !lm.log.truncating() {
 		undone = nil
 	}
-	w.fs = w.fs.CrashClone(o)
-	w.open(t)
-	if end := w.log.LogEndOffset(); undone != nil && end > w.end() {
-		for w.batches = undone; w.end() > end; {
-			w.batches = w.batches[:len(w.batches)-1]
+	lm.fs = lm.fs.CrashClone(o)
+	lm.open(t)
+	if end := lm.log.LogEndOffset(); undone != nil && end > lm.end() {
+		for lm.batches = undone; lm.end() > end; {
+			lm.batches = lm.batches[:len(lm.batches)-1]
 		}
-		w.resequence()
+		lm.resequence()
 	}
 }
 
-// kill loses nothing: the process ends, the kernel goes on.
-func (w *world) kill(t *rapid.T) {
-	w.crash(t, memfs.CrashOptions{KeepPercent: 100})
-	if w.log.LogEndOffset() != w.end() {
-		t.Fatalf("the log ends at %d after a kill, want %d", w.log.LogEndOffset(), w.end())
+// kill simulates a process crash, which loses no written data.
+func (lm *logModel) kill(t *rapid.T) {
+	lm.crash(t, memfs.CrashOptions{KeepPercent: 100})
+	if lm.log.LogEndOffset() != lm.end() {
+		t.Fatalf("the log ends at %d after a kill, want %d", lm.log.LogEndOffset(), lm.end())
 	}
-	w.start = w.log.LogStartOffset() // Its checkpoint is written once a minute.
-	w.log.SetHighWatermark(w.end())
+	lm.start = lm.log.LogStartOffset() // The log start offset may be lower, because it is checkpointed only periodically.
+	lm.log.SetHighWatermark(lm.end())
 }
 
-// powerFailure may lose and tear what was not flushed.
-func (w *world) powerFailure(t *rapid.T) {
-	w.seed++
-	w.crash(t, memfs.CrashOptions{Seed: w.seed, KeepPercent: rapid.IntRange(0, 100).Draw(t, "keep"), TearPercent: 20})
-	end := w.log.LogEndOffset()
-	if end < w.flushed || end > w.end() {
-		t.Fatalf("the log ends at %d after a power failure, not within %d and %d", end, w.flushed, w.end())
+// powerFailure simulates a power failure, which may lose or tear unsynced data.
+func (lm *logModel) powerFailure(t *rapid.T) {
+	lm.seed++
+	lm.crash(t, memfs.CrashOptions{Seed: lm.seed, KeepPercent: rapid.IntRange(0, 100).Draw(t, "keep"), TearPercent: 20})
+	end := lm.log.LogEndOffset()
+	if end < lm.flushed || end > lm.end() {
+		t.Fatalf("the log ends at %d after a power failure, not within %d and %d", end, lm.flushed, lm.end())
 	}
-	for len(w.batches) > 0 && w.end() > end {
-		w.batches = w.batches[:len(w.batches)-1]
+	for len(lm.batches) > 0 && lm.end() > end {
+		lm.batches = lm.batches[:len(lm.batches)-1]
 	}
-	w.start = w.log.LogStartOffset()
-	if w.start == end && w.end() != end {
-		w.batches = nil // Everything is gone but the log start offset.
+	lm.start = lm.log.LogStartOffset()
+	if lm.start == end && lm.end() != end {
+		lm.batches = nil // All records were lost, and only the log start offset survived.
 	}
-	if w.end() != end {
+	if lm.end() != end {
 		t.Fatalf("the log ends at %d after a power failure, within a batch", end)
 	}
-	w.resequence()
-	// Of producers whose records are all below the start, the log may know less.
-	for _, p := range w.log.ActiveProducers() {
-		w.sequences[p.ProducerID] = p.LastSequence + 1
+	lm.resequence()
+	// Take the sequence numbers from the log, which may have forgotten batches below the log start offset.
+	for _, p := range lm.log.ActiveProducers() {
+		lm.sequences[p.ProducerID] = p.LastSequence + 1
 	}
-	w.log.SetHighWatermark(end)
+	lm.log.SetHighWatermark(end)
 }
 
-// check compares everything.
-func (w *world) check(t *rapid.T) {
-	if w.log.LogStartOffset() != w.start || w.log.LogEndOffset() != w.end() {
-		t.Fatalf("log from %d to %d, want %d to %d", w.log.LogStartOffset(), w.log.LogEndOffset(), w.start, w.end())
+// check compares the log's offsets, a random read and a random timestamp lookup with the model.
+func (lm *logModel) check(t *rapid.T) {
+	if lm.log.LogStartOffset() != lm.start || lm.log.LogEndOffset() != lm.end() {
+		t.Fatalf("log from %d to %d, want %d to %d", lm.log.LogStartOffset(), lm.log.LogEndOffset(), lm.start, lm.end())
 	}
-	if w.start == w.end() {
+	if lm.start == lm.end() {
 		return
 	}
-	from := kafka.Offset(rapid.Int64Range(int64(w.start), int64(w.end())-1).Draw(t, "from"))
-	upTo := kafka.Offset(rapid.Int64Range(int64(from), int64(w.end())).Draw(t, "up to"))
-	w.checkRead(t, from, upTo, rapid.IntRange(0, 2000).Draw(t, "max bytes"))
-	w.checkTimestamp(t, w.clock-int64(rapid.IntRange(-5, 200).Draw(t, "ago")))
-	if _, err := w.log.Read(w.end()+1, 1, w.end()+2, true); !errors.Is(err, kerr.OffsetOutOfRange) {
+	from := kafka.Offset(rapid.Int64Range(int64(lm.start), int64(lm.end())-1).Draw(t, "from"))
+	upTo := kafka.Offset(rapid.Int64Range(int64(from), int64(lm.end())).Draw(t, "up to"))
+	lm.checkRead(t, from, upTo, rapid.IntRange(0, 2000).Draw(t, "max bytes"))
+	lm.checkTimestamp(t, lm.clock-int64(rapid.IntRange(-5, 200).Draw(t, "ago")))
+	if _, err := lm.log.Read(lm.end()+1, 1, lm.end()+2, true); !errors.Is(err, kerr.OffsetOutOfRange) {
 		t.Fatalf("read beyond the end: %v", err)
 	}
 }
 
-func (w *world) checkRead(t *rapid.T, from, upTo kafka.Offset, maxBytes int) {
+func (lm *logModel) checkRead(t *rapid.T, from, upTo kafka.Offset, maxBytes int) {
 	var s Slice
-	err := w.insist(t, func() (err error) {
-		s, err = w.log.Read(from, maxBytes, upTo, true)
+	err := lm.retry(t, func() (err error) {
+		s, err = lm.log.Read(from, maxBytes, upTo, true)
 		return err
 	})
 	if err != nil {
@@ -362,7 +360,7 @@ func (w *world) checkRead(t *rapid.T, from, upTo kafka.Offset, maxBytes int) {
 	}
 	s.Release()
 	var want []byte
-	for _, b := range w.batches {
+	for _, b := range lm.batches {
 		if b.NextOffset() > from && b.NextOffset() <= upTo {
 			want = append(want, b...)
 		}
@@ -371,25 +369,25 @@ func (w *world) checkRead(t *rapid.T, from, upTo kafka.Offset, maxBytes int) {
 		t.Fatalf("read of %d to %d, %d bytes: got %d bytes, want %d", from, upTo, maxBytes, len(got), len(want))
 	}
 	if len(want) > 0 && len(got) < min(record.Batch(want).Size(), len(want)) {
-		t.Fatalf("read of %d to %d gives %d bytes, less than the first batch", from, upTo, len(got))
+		t.Fatalf("read of %d to %d returned %d bytes, less than the first batch", from, upTo, len(got))
 	}
 }
 
-func (w *world) checkTimestamp(t *rapid.T, timestamp int64) {
+func (lm *logModel) checkTimestamp(t *rapid.T, timestamp int64) {
 	want := notFound
-	for _, b := range w.batches {
+	for _, b := range lm.batches {
 		for r, err := range b.Records(1 << 20) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if o, ts := b.Offset(&r), b.Timestamp(&r); want == notFound && ts >= timestamp && o >= w.start {
+			if o, ts := b.Offset(&r), b.Timestamp(&r); want == notFound && ts >= timestamp && o >= lm.start {
 				want = Found{Offset: o, Timestamp: ts, LeaderEpoch: b.LeaderEpoch()}
 			}
 		}
 	}
 	var got Found
-	err := w.insist(t, func() (err error) {
-		got, err = w.log.OffsetForTimestamp(timestamp)
+	err := lm.retry(t, func() (err error) {
+		got, err = lm.log.OffsetForTimestamp(timestamp)
 		return err
 	})
 	if err != nil || got != want {
@@ -397,20 +395,20 @@ func (w *world) checkTimestamp(t *rapid.T, timestamp int64) {
 	}
 }
 
-func TestLogBehavesAsASliceInMemory(t *testing.T) {
+func TestLogMatchesInMemoryModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := topicConfig(rapid.SampledFrom([]int{900, 3000, 1 << 20}).Draw(t, "segment.bytes"))
 		c.IndexIntervalBytes = rapid.SampledFrom([]int{0, 100, 500, 4096}).Draw(t, "index.interval.bytes")
 		c.SegmentIndexBytes = rapid.SampledFrom([]int{48, 200, 1 << 20}).Draw(t, "segment.index.bytes")
 		c.FileDeleteDelayMs = 0
-		w := &world{fs: memfs.New(), config: c, clock: 1_700_000_000_000, sequences: map[kafka.ProducerID]int32{}}
-		w.open(t)
+		lm := &logModel{fs: memfs.New(), config: c, clock: 1_700_000_000_000, sequences: map[kafka.ProducerID]int32{}}
+		lm.open(t)
 		t.Repeat(map[string]func(*rapid.T){
-			"append": w.appendAsLeader, "append more": w.appendAsLeader, "replicate": w.appendAsFollower,
-			"flush": w.flush, "roll": w.roll, "settle": w.settle, "truncate": w.truncate, "delete records": w.deleteRecords,
-			"restart": w.restart, "kill": w.kill, "power failure": w.powerFailure, "new leader": w.newLeader,
-			"send again": w.sendAgain, "trouble": w.trouble, "close idle": w.closeIdle, "": w.check,
+			"append": lm.appendAsLeader, "append more": lm.appendAsLeader, "replicate": lm.appendAsFollower,
+			"flush": lm.flush, "roll": lm.roll, "checkpoint": lm.checkpointAll, "truncate": lm.truncate, "delete records": lm.deleteRecords,
+			"restart": lm.restart, "kill": lm.kill, "power failure": lm.powerFailure, "new leader": lm.newLeader,
+			"send again": lm.sendAgain, "inject fault": lm.injectFault, "close idle": lm.closeIdle, "": lm.check,
 		})
-		w.m.dirs[0].flusher.wait()
+		lm.m.dirs[0].flusher.wait()
 	})
 }

@@ -15,9 +15,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Destination returns the id of the log directory with that absolute path, if the partition could
-// move there. Errors are LOG_DIR_NOT_FOUND, KAFKA_STORAGE_ERROR if it is offline, and
-// INVALID_TOPIC_EXCEPTION if the topic's name is too long for the directory of a Future.
+// Destination returns the ID of the log directory with the given absolute path, if the partition can be moved there. It
+// returns LOG_DIR_NOT_FOUND if there is no such directory, KAFKA_STORAGE_ERROR if it is offline, and
+// INVALID_TOPIC_EXCEPTION if the topic name is too long for the directory name of a Future.
 func (m *Manager) Destination(tp kafka.TopicPartition, path string) (kafka.UUID, error) {
 	d, err := m.destination(tp, path)
 	if err != nil {
@@ -27,23 +27,23 @@ func (m *Manager) Destination(tp kafka.TopicPartition, path string) (kafka.UUID,
 }
 
 func (m *Manager) destination(tp kafka.TopicPartition, path string) (*logDir, error) {
-	if !strings.HasPrefix(transitName(tp, futureSuffix), tp.String()+".") {
-		return nil, kafka.Errorf(kerr.InvalidTopicException, "the name of the topic is too long for a move between log directories: move the replica by way of another broker")
+	if !strings.HasPrefix(suffixedDirName(tp, futureSuffix), tp.String()+".") {
+		return nil, kafka.Errorf(kerr.InvalidTopicException, "the topic name is too long for a move between log directories: reassign the replica to another broker and back instead")
 	}
 	for _, d := range m.dirs {
 		if absolute, err := filepath.Abs(d.path); err == nil && absolute == path {
 			return d, d.offline()
 		}
 	}
-	return nil, kafka.Errorf(kerr.LogDirNotFound, "%s is not among log.dirs: name one of them, by its absolute path", path)
+	return nil, kafka.Errorf(kerr.LogDirNotFound, "%s is not listed in log.dirs: specify the absolute path of a configured log directory", path)
 }
 
-// Move begins to move a partition's log to the log directory with that absolute path, and cancels
-// a move to another one. It gives nil if the log is there, or on its way there. Errors are those of
-// Destination, and KAFKA_STORAGE_ERROR if the disk is full. Nobody may delete or move the log, or
-// promote its Future, meanwhile.
+// Move starts moving a partition's log to the log directory with the given absolute path, and cancels any move to
+// another directory. It returns nil if the log is already in that directory or is being moved there. It returns the
+// errors of Destination, and KAFKA_STORAGE_ERROR if the disk is full. The caller must not concurrently delete or move
+// the log, or promote its Future.
 //
-// Differs from Kafka: logs also move while a third log directory is offline.
+// Differs from Kafka: a log can be moved while a third log directory is offline.
 func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 	d, err := m.destination(tp, path)
 	if err != nil {
@@ -62,14 +62,14 @@ func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 	if current.dir == d {
 		return nil, nil
 	}
-	if err := current.ioError("move", current.syncNames()); err != nil { // A start must not find the copy alone.
+	if err := current.ioError("move", current.syncDirEntries()); err != nil { // Make the source durable first, so that recovery never finds only the empty future log.
 		return nil, err
 	}
 	f, err := m.createFuture(d, current)
 	if err != nil {
 		return nil, err
 	}
-	if err := f.log.ioError("move", f.log.syncNames()); err != nil { // Nothing but the directory tells a start of the move.
+	if err := f.log.ioError("move", f.log.syncDirEntries()); err != nil { // The future directory is the only record of the move, so it must be durable.
 		f.cancel()
 		return nil, err
 	}
@@ -83,19 +83,19 @@ func (m *Manager) createFuture(d *logDir, current *Log) (*Future, error) {
 	if err := current.usable(); err != nil {
 		return nil, err
 	}
-	l, err := m.createIn(d, transitName(current.tp, futureSuffix), current.tp, current.TopicID())
+	l, err := m.createIn(d, suffixedDirName(current.tp, futureSuffix), current.tp, current.TopicID())
 	if err != nil {
-		return nil, d.trouble(fmt.Errorf("move %v: %w", current.tp, err))
+		return nil, d.handleError(fmt.Errorf("move %v: %w", current.tp, err))
 	}
 	return m.addFuture(l, current), nil
 }
 
-func (m *Manager) loadFuture(d *logDir, tp kafka.TopicPartition, path string, k known) error {
+func (m *Manager) loadFuture(d *logDir, tp kafka.TopicPartition, path string, k knownState) error {
 	config := m.opts.ConfigFor(tp.Topic)
-	k.complete = d.clean
+	k.cleanShutdown = d.clean
 	l, err := loadLog(d, tp, path, config, k)
 	if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
-		l, err = keepDamaged(d, tp, path, config, k, err), nil
+		l, err = newDamagedLog(d, tp, path, config, k, err), nil
 	}
 	if err != nil {
 		return fmt.Errorf("open the future log of %v: %w", tp, err)
@@ -113,11 +113,11 @@ func (m *Manager) addFuture(l, current *Log) *Future {
 	return f
 }
 
-// resumeMove makes sense of the future logs of a partition that a start has found. One is kept: its
-// move goes on if the partition has a log, else it becomes the log.
+// resumeMove handles the future logs of a partition that were found at startup. It keeps at most one. If the partition
+// has a current log, the move continues. Otherwise the future log becomes the current log.
 //
-// Differs from Kafka: there a future log that is in the directory which the metadata names replaces
-// the partition's log at a start, although it may lack the last records.
+// Differs from Kafka: at startup, Kafka replaces the current log with a future log in the directory that the metadata
+// assigns, even though the future log may be missing the last records.
 func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID) error {
 	futures := m.futuresOf(tp)
 	slices.SortFunc(futures, func(a, b *Future) int {
@@ -135,21 +135,21 @@ func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID)
 	if kept == nil || ok {
 		return nil
 	}
-	// Only if the log is nowhere has it made way for this one, which is complete then.
-	if d := m.hiding(kafka.UnassignedDirectory); d != nil {
+	// The future log is known to be complete only if no log directory, including offline ones, has the source log.
+	if d := m.offlineCandidate(kafka.UnassignedDirectory); d != nil {
 		return kafka.Errorf(kerr.KafkaStorageError, "%v was being moved, and its log may be in log directory %s, which is offline: "+
-			"repair the disk and restart, or take it out of log.dirs", tp, d.path)
+			"repair the disk and restart, or remove the directory from log.dirs", tp, d.path)
 	}
 	if _, err := m.pickDir(dirID); err != nil {
 		return err
 	}
 	kept.mu.Lock()
 	defer kept.mu.Unlock()
-	kept.takePlace()
+	kept.replaceCurrent()
 	return kept.log.Offline()
 }
 
-// Future returns the move of a partition that was created or resumed, nil if there is none.
+// Future returns the move in progress for a partition that was created or resumed, or nil if there is none.
 func (m *Manager) Future(tp kafka.TopicPartition) *Future {
 	for _, f := range m.futuresOf(tp) {
 		if f.current != nil {
@@ -162,7 +162,7 @@ func (m *Manager) Future(tp kafka.TopicPartition) *Future {
 // IsMoving reports whether a partition has a future log.
 func (m *Manager) IsMoving(tp kafka.TopicPartition) bool { return len(m.futuresOf(tp)) > 0 }
 
-// AllLogs returns the logs and the future logs as of one moment, in no order.
+// AllLogs returns a consistent snapshot of the current and future logs, in unspecified order.
 func (m *Manager) AllLogs() (current, future []*Log) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -174,8 +174,8 @@ func (m *Manager) AllLogs() (current, future []*Log) {
 	return slices.Collect(maps.Values(m.logs)), future
 }
 
-// AbandonedFutures returns the future logs that are all there is of their partitions. Resume, Delete and
-// SetAside take them for the logs.
+// AbandonedFutures returns the future logs that are the only copy of their partition on this node. Resume, Delete and
+// MarkStray treat them as the partition's log.
 func (m *Manager) AbandonedFutures() []*Log {
 	_, future := m.AllLogs()
 	return slices.DeleteFunc(future, func(l *Log) bool {

@@ -10,16 +10,16 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// LogStartOffset is the first offset that can be read.
+// LogStartOffset returns the first offset that can be read.
 func (l *Log) LogStartOffset() kafka.Offset { return kafka.Offset(l.logStart.Load()) }
 
-// LogEndOffset is the offset that the next record gets.
+// LogEndOffset returns the offset that the next appended record will have.
 func (l *Log) LogEndOffset() kafka.Offset { return kafka.Offset(l.logEnd.Load()) }
 
-// HighWatermark is the offset below which every record is committed.
+// HighWatermark returns the offset below which every record is committed.
 func (l *Log) HighWatermark() kafka.Offset { return kafka.Offset(l.highWatermark.Load()) }
 
-// LastStableOffset is the offset below which no transaction is undecided.
+// LastStableOffset returns the offset below which every transaction is committed or aborted.
 func (l *Log) LastStableOffset() kafka.Offset {
 	high := l.HighWatermark()
 	if first, ok := l.unstable.Load().FirstOffset(high); ok {
@@ -28,15 +28,14 @@ func (l *Log) LastStableOffset() kafka.Offset {
 	return high
 }
 
-// RecoveryPoint is the offset below which every record is on disk.
+// RecoveryPoint returns the offset below which every record is on disk.
 func (l *Log) RecoveryPoint() kafka.Offset { return kafka.Offset(l.recovery.Load()) }
 
-// DurableEnd is the end of the records that may be acknowledged as far as this disk is
-// concerned. flush.messages bounds how many of them a power failure can take: once
-// that many are not on disk, it stands at what is, until the sync that is under way
-// then is done. OnDurableEnd tells of that.
+// DurableEnd returns the offset below which records are durable enough to be acknowledged. It is the log end offset as
+// long as fewer than flush.messages records are unsynced. Otherwise it is the recovery point, until the pending sync
+// completes. Use OnDurableEnd to be notified when it advances.
 func (l *Log) DurableEnd() kafka.Offset {
-	// In this order: a sync meanwhile gives an end that is too low rather than too high.
+	// Load the recovery point first, so that a concurrent sync can only make the result too low, never too high.
 	synced, end := l.RecoveryPoint(), l.LogEndOffset()
 	if int64(end-synced) >= l.flushMessages() || l.Offline() != nil {
 		return synced
@@ -44,20 +43,20 @@ func (l *Log) DurableEnd() kafka.Offset {
 	return end
 }
 
-// syncIfDue asks for a sync if flush.messages does, which must be looked at whenever
-// the log grows or the setting changes: DurableEnd counts on it.
+// syncIfDue requests a sync if at least flush.messages records are unsynced. It must be called whenever the log grows
+// or the setting changes, or DurableEnd would stop advancing.
 func (l *Log) syncIfDue() {
 	if end := l.LogEndOffset(); int64(end-l.RecoveryPoint()) >= l.flushMessages() {
 		l.requestSync(end)
 	}
 }
 
-// SetHighWatermark raises the high watermark to offset, at most to the log end
-// offset, and gives what it is then. It never lowers it: only a truncation does.
+// SetHighWatermark raises the high watermark to offset, capped at the log end offset, and returns the resulting high
+// watermark. It never lowers the high watermark. Only a truncation does that.
 func (l *Log) SetHighWatermark(offset kafka.Offset) kafka.Offset {
 	for {
-		// The end is loaded first: it may only grow meanwhile, or a truncation
-		// lowers both under the lock and corrects what is stored here.
+		// A concurrent truncation may lower the log end offset after it is loaded. The truncation counter detects this,
+		// and the value is then corrected under the lock.
 		truncations := l.truncations.Load()
 		target := min(int64(offset), l.logEnd.Load())
 		old := l.highWatermark.Load()
@@ -78,7 +77,7 @@ func (l *Log) SetHighWatermark(offset kafka.Offset) kafka.Offset {
 	}
 }
 
-// setHighWatermarkLocking is the way beside a truncation.
+// setHighWatermarkLocking is the slow path of SetHighWatermark, used when a truncation runs concurrently.
 func (l *Log) setHighWatermarkLocking(offset kafka.Offset) kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,19 +86,20 @@ func (l *Log) setHighWatermarkLocking(offset kafka.Offset) kafka.Offset {
 	return l.HighWatermark()
 }
 
-// updateUnstableLocked publishes the transactions that LastStableOffset looks at, after
-// one has begun or ended.
+// updateUnstableLocked publishes the unstable transactions for LastStableOffset. It is called after a transaction has
+// begun or ended.
 func (l *Log) updateUnstableLocked() {
 	l.producers.OnHighWatermark(l.HighWatermark())
 	l.unstable.Store(l.producers.Unstable())
 }
 
-// restoreUnstableLocked is updateUnstableLocked for producers that were loaded. An abort counts only when
-// it is committed: it may be that of a deposed leader, which has taken a committed transaction for hanging.
+// restoreUnstableLocked is like updateUnstableLocked, for a producer state that was just loaded. An aborted transaction
+// stays unstable until its marker is below the high watermark, because a deposed leader may have aborted a committed
+// transaction that it considered hanging.
 func (l *Log) restoreUnstableLocked() error {
 	if high, end := l.HighWatermark(), l.LogEndOffset(); high < end {
 		aborted, err := l.abortedTxns(high, end)
-		if _, corrupt := errors.AsType[*segment.CorruptError](err); err != nil && !corrupt { // Readers and the cleaner meet that themselves.
+		if _, corrupt := errors.AsType[*segment.CorruptError](err); err != nil && !corrupt { // Readers and the cleaner report a corrupt index when they encounter it.
 			return err
 		}
 		l.producers.NoteUnreplicated(aborted)
@@ -108,9 +108,8 @@ func (l *Log) restoreUnstableLocked() error {
 	return nil
 }
 
-// IncrementLogStartOffset moves the log start offset up to offset, at most to
-// the high watermark (OFFSET_OUT_OF_RANGE beyond); a lower one changes nothing.
-// Segments that lie below it are deleted by the background.
+// IncrementLogStartOffset raises the log start offset to offset. A lower offset has no effect, and an offset above the
+// high watermark returns OFFSET_OUT_OF_RANGE. Segments below the new log start offset are deleted in the background.
 func (l *Log) IncrementLogStartOffset(offset kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -122,7 +121,7 @@ func (l *Log) IncrementLogStartOffset(offset kafka.Offset) error {
 		return err
 	}
 	if list := l.list(); len(list) > 1 && list[1].BaseOffset() <= offset || l.dir.full() {
-		l.askRetention()
+		l.requestRetention()
 	}
 	return nil
 }
@@ -137,25 +136,25 @@ func (l *Log) incrementLogStartLocked(offset kafka.Offset) error {
 	l.logStart.Store(int64(offset))
 	l.epochs.TruncateFromStart(offset)
 	l.dir.startOffsetsChanged.Store(true)
-	l.dir.recoveryPointsChanged.Store(true) // With them the epochs are written, the second place that tells the start.
+	l.dir.recoveryPointsChanged.Store(true) // That checkpoint also writes the leader epochs, which are the fallback for the log start offset.
 	l.checkLocked()
 	return nil
 }
 
-// EndOffsetForEpoch answers where the largest epoch that is not above the given
-// one ended, or NoLeaderEpoch and UnknownOffset (KIP-279).
+// EndOffsetForEpoch returns the largest known leader epoch that is not above epoch, and its end offset (KIP-279). If
+// there is none, it returns kafka.NoLeaderEpoch and kafka.UnknownOffset.
 func (l *Log) EndOffsetForEpoch(epoch kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset) {
 	return l.epochs.EndOffsetFor(epoch, l.LogEndOffset())
 }
 
-// EpochForOffset is the epoch of the leader that appended the record at offset.
+// EpochForOffset returns the leader epoch in which the record at offset was appended.
 func (l *Log) EpochForOffset(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 	return l.epochs.EpochForOffset(offset)
 }
 
-// Lead begins the leader epoch of this node at the log end offset, which it gives. From
-// then on nobody appends for an older epoch. The epoch's file follows with the first
-// sync; an epoch without records needs none.
+// Lead starts a leader epoch of this node at the log end offset, and returns that offset. From then on, appends for
+// older epochs are rejected. The epoch checkpoint is written by the next sync, because an epoch without records does
+// not need to be durable.
 func (l *Log) Lead(epoch kafka.LeaderEpoch) (start kafka.Offset, err error) {
 	if err := l.ready(); err != nil {
 		return kafka.UnknownOffset, err
@@ -168,13 +167,13 @@ func (l *Log) Lead(epoch kafka.LeaderEpoch) (start kafka.Offset, err error) {
 	l.leaderEpoch = epoch
 	start = l.LogEndOffset()
 	l.epochs.Assign(epoch, start)
-	l.syncIfDue() // A crash may have left records that are not on disk.
+	l.syncIfDue() // A crash may have left records that are not on disk yet.
 	return start, nil
 }
 
-// Follow says that another node leads in the epoch, or none: nobody appends for an
-// older one from then on. An epoch that this node has led without a record never was, as
-// far as the log is concerned: others may have records of older ones at these offsets.
+// Follow records that this node is not the leader in the given epoch. From then on, appends for older epochs are
+// rejected. It also forgets any epoch in which this node led without appending a record, because other replicas may
+// have records of older epochs at those offsets.
 func (l *Log) Follow(epoch kafka.LeaderEpoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -182,20 +181,20 @@ func (l *Log) Follow(epoch kafka.LeaderEpoch) {
 	l.epochs.TruncateFromEnd(l.LogEndOffset())
 }
 
-// Epochs returns the leader epochs that the log knows, in rising order. The last one may have no record yet.
+// Epochs returns the log's leader epochs in ascending order. The last epoch may have no records yet.
 func (l *Log) Epochs() []leaderepoch.Entry { return l.epochs.Entries() }
 
-// LastEpoch is the leader epoch of the last record, kafka.NoLeaderEpoch if there is none.
+// LastEpoch returns the leader epoch of the last record, or kafka.NoLeaderEpoch if the log is empty.
 func (l *Log) LastEpoch() kafka.LeaderEpoch {
 	epoch, _ := l.EpochForOffset(l.LogEndOffset() - 1)
 	return epoch
 }
 
-// writableLocked returns the error for appends in the name of that epoch's leader;
-// kafka.NoLeaderEpoch is any.
+// writableLocked returns an error if the log cannot be written to on behalf of the leader of the given epoch.
+// kafka.NoLeaderEpoch skips the epoch check.
 func (l *Log) writableLocked(epoch kafka.LeaderEpoch) error {
 	if epoch != kafka.NoLeaderEpoch && epoch < l.leaderEpoch {
-		return kafka.Errorf(kerr.NotLeaderForPartition, "leader epoch %d of %v is over: it is %d", epoch, l.tp, l.leaderEpoch)
+		return kafka.Errorf(kerr.NotLeaderForPartition, "leader epoch %d of %v is stale: the current epoch is %d", epoch, l.tp, l.leaderEpoch)
 	}
 	return l.readyLocked()
 }

@@ -13,38 +13,36 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Slice is a range of a segment's file; see segment.Slice.
+// Slice is a byte range of a segment file. See segment.Slice.
 type Slice = segment.Slice
 
-// Found is the answer to a lookup by timestamp: all fields are -1 when there is
-// no such record.
+// Found is the result of a lookup by timestamp. All fields are -1 if no record matches.
 type Found = segment.Found
 
 var notFound = Found{Offset: kafka.UnknownOffset, Timestamp: record.NoTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
 
-// Read gives up to maxBytes of whole batches that starts with the batch of
-// offset from, of one segment; the last batch may be cut, the first may begin
-// before from. Batches that reach upTo or beyond are left out. With minOne the
-// first batch comes whole whatever its size; without, and too large, nothing.
-// OFFSET_OUT_OF_RANGE when from is not within log start and end offset.
+// Read returns up to maxBytes from a single segment, starting with the batch that contains offset from. The first batch
+// may begin before from, and the last batch may be incomplete. Batches with offsets at or above upTo are excluded. If
+// the first batch is larger than maxBytes, Read returns it in full if minOne is set, and returns an empty slice
+// otherwise. It returns OFFSET_OUT_OF_RANGE if from is below the log start offset or above the log end offset.
 func (l *Log) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
 	if err := l.usable(); err != nil {
 		return Slice{}, err
 	}
 	slice, err := l.read(from, maxBytes, upTo, minOne)
-	if err == nil || isProtocol(err) {
+	if err == nil || isProtocolError(err) {
 		return slice, err
 	}
-	err = l.settle(func() error {
+	err = l.retryUnderLock(func() error {
 		slice, err = l.read(from, maxBytes, upTo, minOne)
 		return err
 	})
 	return slice, err
 }
 
-// ReadForConsumer is Read without the placeholders that compaction leaves for the sake of replicas,
-// unless nothing else takes the reader further. Apache Kafka has none within a log, and kafka-go
-// does not get past two of them, nor past an answer that is one.
+// ReadForConsumer is like Read, but skips the empty placeholder batches that compaction leaves for replicas, unless the
+// consumer could not advance without them. Apache Kafka has no such batches in the middle of a log, and kafka-go gets
+// stuck on two consecutive placeholders or on a response that contains only one.
 func (l *Log) ReadForConsumer(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
 	slice, err := l.Read(from, maxBytes, upTo, minOne)
 	for err == nil && (l.Config().Cleanup.Compact || l.cleaned.Load() > 0) {
@@ -61,9 +59,9 @@ func (l *Log) ReadForConsumer(from kafka.Offset, maxBytes int, upTo kafka.Offset
 	return slice, err
 }
 
-// settle tries a failed read again under the lock: a truncation or a deletion
-// may have pulled the file away under it.
-func (l *Log) settle(read func() error) error {
+// retryUnderLock repeats a failed read while holding the log's lock, because a concurrent truncation or deletion may
+// have removed the file during the first attempt.
+func (l *Log) retryUnderLock(read func() error) error {
 	if err := l.ready(); err != nil {
 		return err
 	}
@@ -72,13 +70,13 @@ func (l *Log) settle(read func() error) error {
 	return l.readError(read())
 }
 
-func isProtocol(err error) bool {
+func isProtocolError(err error) bool {
 	protocol := (*kerr.Error)(nil)
 	return errors.As(err, &protocol)
 }
 
-// readError gives CORRUPT_MESSAGE for bytes that make no sense, which concern
-// this partition alone, and what ioError gives for the rest.
+// readError converts a read error for the client. Corrupt data affects only this partition and becomes CORRUPT_MESSAGE.
+// Other errors are handled by ioError.
 func (l *Log) readError(err error) error {
 	if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
 		l.dir.env.logger.Error("Stored records are corrupt", "partition", l.name, "error", err)
@@ -92,7 +90,7 @@ func (l *Log) readError(err error) error {
 
 func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
 	if start, end := l.LogStartOffset(), l.LogEndOffset(); from < start || from > end {
-		return Slice{}, kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is not within %d and %d, the offsets of %v", from, start, end, l.tp)
+		return Slice{}, kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is outside the range %d to %d of %v", from, start, end, l.tp)
 	} else if from >= upTo || from == end {
 		return Slice{}, nil
 	}
@@ -106,17 +104,17 @@ func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 	return Slice{}, nil
 }
 
-// floor returns the index of the segment that holds offset, or would.
+// floor returns the index of the last segment whose base offset is at most offset, or 0 if there is none.
 func floor(list []*segment.Segment, offset kafka.Offset) int {
 	n := len(list)
 	if n == 0 || list[n-1].BaseOffset() <= offset {
-		return max(n-1, 0) // Most reads are at the end.
+		return max(n-1, 0) // Most reads are from the active segment.
 	}
 	return max(sort.Search(n, func(i int) bool { return list[i].BaseOffset() > offset })-1, 0)
 }
 
-// OffsetForTimestamp returns the first record whose timestamp is at least
-// timestamp (ms). It may lie above the high watermark.
+// OffsetForTimestamp returns the first record whose timestamp is at least timestamp, in Unix milliseconds. The record
+// may be above the high watermark.
 func (l *Log) OffsetForTimestamp(timestamp int64) (Found, error) {
 	return l.lookUp(func() (Found, error) { return l.findTimestamp(timestamp) })
 }
@@ -125,7 +123,8 @@ func (l *Log) OffsetForTimestamp(timestamp int64) (Found, error) {
 // the log.
 func (l *Log) MaxTimestampOffset() (Found, error) { return l.lookUp(l.findLargest) }
 
-// lookUp searches the indexes, again under the lock if a truncation came in between.
+// lookUp calls find without the lock, and repeats the call under the lock if it failed or if the log was truncated
+// concurrently.
 func (l *Log) lookUp(find func() (Found, error)) (found Found, err error) {
 	if err := l.ready(); err != nil {
 		return notFound, err
@@ -134,7 +133,7 @@ func (l *Log) lookUp(find func() (Found, error)) (found Found, err error) {
 	if found, err = find(); err == nil && l.truncations.Load() == before {
 		return found, nil
 	}
-	err = l.settle(func() error {
+	err = l.retryUnderLock(func() error {
 		found, err = find()
 		return err
 	})
@@ -158,7 +157,7 @@ func (l *Log) findTimestamp(timestamp int64) (Found, error) {
 
 func (l *Log) findLargest() (Found, error) {
 	best := notFound
-	for _, s := range slices.Backward(l.list()) { // Mostly the last one has it, and no other is read.
+	for _, s := range slices.Backward(l.list()) { // The last segment usually has the largest timestamp, so no other segment's records are read.
 		largest, err := s.LargestTimestamp()
 		if err != nil {
 			return notFound, err

@@ -14,16 +14,18 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// A segment is deleted in three steps, which many logs do together. Retention moves the log
-// start offset up to the first record that is kept; that is made durable; and only then the
-// segments below it leave the log, or a power failure that brings back some of their names
-// would leave a log with gaps.
+// Retention deletes segments in three steps, each of which can be batched across many logs:
+//
+//  1. Raise the log start offset to the first retained record.
+//  2. Checkpoint the log start offset.
+//  3. Remove the segments below it from the log.
+//
+// In any other order, a power failure could restore some of the deleted files and leave a log with gaps.
 
-// DeleteOldSegments deletes the oldest segments that retention allows to go:
-// those below the log start offset in any case, and with cleanup.policy=delete
-// those beyond retention.bytes and retention.ms. Only committed records are
-// deleted, and the log start offset moves up to the first that is kept. It gives
-// the number of segments; their files go after file.delete.delay.ms.
+// DeleteOldSegments applies retention and returns the number of deleted segments. It deletes the segments below the log
+// start offset and, with cleanup.policy=delete, those that exceed retention.bytes or retention.ms. Only committed
+// records are deleted. The log start offset advances to the first retained record. The files are removed after
+// file.delete.delay.ms.
 func (l *Log) DeleteOldSegments(now time.Time) (int, error) {
 	if _, err := l.rollExpired(now); err != nil {
 		return 0, err
@@ -38,20 +40,20 @@ func (l *Log) DeleteOldSegments(now time.Time) (int, error) {
 	return old.segments, l.deleteExpired(old)
 }
 
-// expired says which segments of a log may go, and why.
+// expired describes the leading segments of a log that retention may delete, and the reasons.
 type expired struct {
 	segments int
 	bytes    int64
-	// start is where the log begins without them.
+	// start is the log start offset after the deletion.
 	start kafka.Offset
-	// Of how many segments that is the reason, the first that holds.
+	// belowStart, bySize and byTime count the segments by the first deletion reason that applies.
 	belowStart, bySize, byTime int
-	// excess is by how many bytes the log was too large, and newest the largest timestamp of
-	// the segments that are too old.
+	// excess is the number of bytes by which the log exceeds retention.bytes. newest is the largest timestamp of the
+	// segments that exceed retention.ms.
 	excess, newest int64
 }
 
-// reason is for the log.
+// reason formats the reasons for the deletion for a log message.
 func (e *expired) reason(l *Log) string {
 	var all []string
 	add := func(segments int, format string, args ...any) {
@@ -66,7 +68,7 @@ func (e *expired) reason(l *Log) string {
 	return strings.Join(all, "; ")
 }
 
-// rollExpired begins a new segment if all there are may go, and reports whether it did.
+// rollExpired rolls a new segment if all segments have expired, and reports whether it did.
 func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 	if err := l.ready(); err != nil {
 		return false, err
@@ -81,15 +83,15 @@ func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 		return false, l.readError(err)
 	}
 	err = l.rollLocked(l.LogEndOffset(), now.UnixMilli())
-	if l.dir.heals(err) {
-		// The segment that goes need not be complete, which takes space.
+	if l.dir.noteTransient(err) {
+		// Skip sealing the expired segment, because that needs disk space.
 		err = l.addSegmentLocked(l.LogEndOffset(), now.UnixMilli())
 	}
 	return err == nil, l.readError(err)
 }
 
-// expire moves the log start offset up to where retention lets the log begin. What it gives
-// may be deleted as soon as that is on disk.
+// expire raises the log start offset as far as retention allows. The segments that it returns may be deleted once the
+// new offset is on disk.
 func (l *Log) expire(now time.Time) (expired, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,21 +100,21 @@ func (l *Log) expire(now time.Time) (expired, error) {
 	}
 	old, err := l.expiredLocked(now.UnixMilli())
 	if err == nil && old.segments == len(l.list())-1 && l.active().Size() == 0 {
-		// The name of the empty segment alone will tell where the offsets go on.
+		// Only the file name of the empty active segment will record the next offset, so that name must be durable.
 		l.mu.Unlock()
 		l.finishing.Lock()
-		err = l.syncNames()
+		err = l.syncDirEntries()
 		l.finishing.Unlock()
 		l.mu.Lock()
 		if err == nil {
 			err = l.readyLocked()
 		}
-		if err == nil { // The log may have been truncated meanwhile.
+		if err == nil { // The log may have been truncated while the lock was released.
 			old, err = l.expiredLocked(now.UnixMilli())
 		}
 	}
 	if err == nil && old.segments == len(l.list()) {
-		old = expired{} // Records have come meanwhile: the next time.
+		old = expired{} // The active segment has received records since rollExpired. Retry at the next retention check.
 	}
 	if err == nil && old.segments > 0 {
 		err = l.incrementLogStartLocked(old.start)
@@ -123,7 +125,7 @@ func (l *Log) expire(now time.Time) (expired, error) {
 	return old, nil
 }
 
-// expiredLocked returns the leading segments that may go.
+// expiredLocked returns the leading segments that retention may delete.
 func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 	list, c := l.list(), l.settings.Load().config
 	start, high := l.LogStartOffset(), l.HighWatermark()
@@ -143,8 +145,8 @@ func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 		}
 		excess -= s.Size()
 		switch {
-		// Differs from Kafka: on a full disk the last segment goes as well when all of its
-		// records were deleted, since that is what they were deleted for.
+		// Differs from Kafka: on a full disk the active segment is also deleted if all its records are below the log
+		// start offset, because the user deleted them to free space.
 		case end <= start && (!last || c.Cleanup.Delete && l.dir.full()):
 			old.belowStart++
 		case excess >= 0:
@@ -166,8 +168,8 @@ func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 	return old, nil
 }
 
-// newestOf returns the largest timestamp of a segment (ms). Records without timestamp, or
-// damaged ones, are as old as the file.
+// newestOf returns the largest timestamp in a segment, in Unix milliseconds. If the records have no timestamps or are
+// corrupt, it returns the file's modification time.
 func newestOf(s *segment.Segment) (int64, error) {
 	largest, err := s.LargestTimestamp()
 	if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
@@ -180,47 +182,47 @@ func newestOf(s *segment.Segment) (int64, error) {
 	return modified.UnixMilli(), err
 }
 
-// deleteExpired takes the segments out of the log that expire has given. Their files get the
-// suffix .deleted, and are removed after file.delete.delay.ms.
+// deleteExpired removes the segments that expire returned from the log. Their files get the suffix .deleted and are
+// removed after file.delete.delay.ms.
 func (l *Log) deleteExpired(old expired) error {
 	if old.segments == 0 {
 		return nil
 	}
-	l.finishing.Lock() // A truncation may create files with these names.
+	l.finishing.Lock() // A concurrent truncation could create files with the same names.
 	defer l.finishing.Unlock()
 	if err := l.finishSwapLocked(); err != nil {
 		return l.readError(err)
 	}
-	gone, err := l.takeOut(old)
+	gone, err := l.detachExpired(old)
 	if err != nil {
 		return err
 	}
 	for _, s := range gone {
 		if l.startIsOnDisk(old.start) {
 			if err = s.MarkDeleted(); err == nil {
-				l.dir.doom(l.Config().FileDeleteDelayMs, s.Remove)
+				l.dir.scheduleDeletion(l.Config().FileDeleteDelayMs, s.Remove)
 				continue
 			}
-			if !l.dir.heals(err) {
+			if !l.dir.noteTransient(err) {
 				return l.readError(err)
 			}
 		}
-		l.leaving = append(l.leaving, s)
+		l.pendingRemoval = append(l.pendingRemoval, s)
 	}
-	err = l.removeLeaving()
-	if l.dir.heals(err) {
-		l.dir.doom(0, func() error {
+	err = l.removePending()
+	if l.dir.noteTransient(err) {
+		l.dir.scheduleDeletion(0, func() error {
 			l.finishing.Lock()
 			defer l.finishing.Unlock()
-			return l.removeLeaving()
+			return l.removePending()
 		})
 		return nil
 	}
 	return l.readError(err)
 }
 
-// takeOut returns the segments that are out of the list then.
-func (l *Log) takeOut(old expired) ([]*segment.Segment, error) {
+// detachExpired removes the expired segments from the segment list and returns them.
+func (l *Log) detachExpired(old expired) ([]*segment.Segment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.readyLocked(); err != nil {
@@ -231,7 +233,7 @@ func (l *Log) takeOut(old expired) ([]*segment.Segment, error) {
 		n++
 	}
 	if n == 0 {
-		return nil, nil // The log has begun anew meanwhile.
+		return nil, nil // The log was fully truncated in the meantime.
 	}
 	gone, kept := list[:n:n], list[n:len(list):len(list)]
 	l.segments.Store(&kept)
@@ -240,20 +242,19 @@ func (l *Log) takeOut(old expired) ([]*segment.Segment, error) {
 	}
 	l.dir.env.logger.Info("Deleting old segments", "partition", l.name, "segments", n, "bytes", old.bytes,
 		"logStartOffset", int64(old.start), "reason", old.reason(l))
-	// The snapshot of the first segment that stays is what a replay starts at.
-	// Should an older one come back after a power failure, it is below the log
-	// start offset and ignored: there is nothing to sync.
-	return gone, l.readError(l.dir.postpone(l.producers.DeleteSnapshotsBefore(unsynced{l.dir.disk}, l.Dir(), kept[0].BaseOffset())))
+	// Keep the producer snapshot of the first retained segment, because replay starts there. The removal of older
+	// snapshots needs no sync. If a power failure restores one, it is below the log start offset and is ignored.
+	return gone, l.readError(l.dir.ignoreTransient(l.producers.DeleteSnapshotsBefore(unsynced{l.dir.disk}, l.Dir(), kept[0].BaseOffset())))
 }
 
-// removeLeaving removes the files of segments that a full disk has kept from being marked as
-// deleted: the log start offset is not in its checkpoint, or there is no room for longer names.
-// So they go one after the other, or what a power failure leaves of them would look like a log
-// that has lost some. With the space of the first the checkpoint can mostly be written.
-func (l *Log) removeLeaving() error {
-	for len(l.leaving) > 0 {
-		s := l.leaving[0]
-		_ = l.SyncLogStart() // It is looked at next.
+// removePending removes the files of segments that could not be marked as deleted on a full disk, because the log start
+// offset could not be checkpointed or there was no room for longer names. It removes them durably in offset order, so
+// that a power failure cannot leave a log with gaps. Removing the first segment usually frees enough space to write the
+// checkpoint.
+func (l *Log) removePending() error {
+	for len(l.pendingRemoval) > 0 {
+		s := l.pendingRemoval[0]
+		_ = l.SyncLogStart() // startIsOnDisk below checks the result.
 		remove := s.RemoveInOrder
 		if l.startIsOnDisk(s.NextOffset()) {
 			remove = s.Remove
@@ -261,42 +262,41 @@ func (l *Log) removeLeaving() error {
 		if err := remove(); err != nil {
 			return err
 		}
-		l.leaving = l.leaving[1:]
+		l.pendingRemoval = l.pendingRemoval[1:]
 	}
 	return nil
 }
 
-// startIsOnDisk reports whether a start would know that the log begins at offset or above.
+// startIsOnDisk reports whether the checkpointed log start offset is at least offset.
 func (l *Log) startIsOnDisk(offset kafka.Offset) bool {
 	l.dir.checkpointing.Lock()
 	defer l.dir.checkpointing.Unlock()
 	return offset <= l.checkpointedStart
 }
 
-// doomed is what waits to be removed until nobody can be reading it any more
-// (file.delete.delay.ms).
-type doomed struct {
-	mu    sync.Mutex // Guards items; leaf lock.
-	items []doomedItem
+// deletionQueue holds the file removals that are delayed by file.delete.delay.ms so that reads in progress can finish.
+type deletionQueue struct {
+	mu    sync.Mutex // mu guards items. It is a leaf lock.
+	items []pendingDeletion
 }
 
-type doomedItem struct {
+type pendingDeletion struct {
 	atMs   int64
 	remove func() error
 }
 
-func (d *doomed) add(items ...doomedItem) {
+func (d *deletionQueue) add(items ...pendingDeletion) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.items = append(d.items, items...)
 }
 
-// due takes out the items whose time has come.
-func (d *doomed) due(nowMs int64) []doomedItem {
+// due removes and returns the deletions that are due at nowMs.
+func (d *deletionQueue) due(nowMs int64) []pendingDeletion {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	var due []doomedItem
-	d.items = slices.DeleteFunc(d.items, func(item doomedItem) bool {
+	var due []pendingDeletion
+	d.items = slices.DeleteFunc(d.items, func(item pendingDeletion) bool {
 		if item.atMs <= nowMs {
 			due = append(due, item)
 		}
@@ -305,17 +305,17 @@ func (d *doomed) due(nowMs int64) []doomedItem {
 	return due
 }
 
-// doom has something removed after a delay. A full disk cannot wait: then it goes at once, and
-// the system keeps what somebody is reading until he is done.
-func (d *logDir) doom(delayMs int64, remove func() error) {
-	d.doomed.add(doomedItem{atMs: d.env.nowMs() + delayMs, remove: remove})
+// scheduleDeletion schedules remove to run after delayMs. On a full disk it runs immediately, and the operating system
+// keeps the data of open files until their readers close them.
+func (d *logDir) scheduleDeletion(delayMs int64, remove func() error) {
+	d.pendingDeletions.add(pendingDeletion{atMs: d.env.nowMs() + delayMs, remove: remove})
 	if d.full() {
 		d.wakeUp()
 	}
 }
 
-// removeDoomed removes what is due.
-func (d *logDir) removeDoomed() {
+// runPendingDeletions performs the deletions that are due, or all pending deletions if the disk is full.
+func (d *logDir) runPendingDeletions() {
 	if d.full() {
 		d.removeDue(math.MaxInt64)
 	} else {
@@ -324,32 +324,31 @@ func (d *logDir) removeDoomed() {
 }
 
 func (d *logDir) removeDue(nowMs int64) {
-	var again []doomedItem
-	for _, item := range d.doomed.due(nowMs) {
+	var again []pendingDeletion
+	for _, item := range d.pendingDeletions.due(nowMs) {
 		if d.err() != nil {
 			return
 		}
 		err := item.remove()
-		if d.heals(err) {
+		if d.noteTransient(err) {
 			again = append(again, item)
 		} else if err != nil && !notExist(err) {
 			d.fail(err)
 		}
 	}
-	d.doomed.add(again...)
+	d.pendingDeletions.add(again...)
 }
 
-// removeFolder removes the directory of a deleted partition. Its new name, and those of all that
-// were deleted with it, must be on disk before, or a power failure brings back the old one
-// with some of the files.
-func (d *logDir) removeFolder(path string) error {
-	if err := d.syncNames(); err != nil {
+// removePartitionDir removes the directory of a deleted partition. It first makes the rename to -delete durable.
+// Otherwise a power failure could restore the old name with only some of the files.
+func (d *logDir) removePartitionDir(path string) error {
+	if err := d.syncDirEntries(); err != nil {
 		return err
 	}
 	return d.disk.RemoveAll(path)
 }
 
-// expireProducers forgets producers that have been silent for too long.
+// expireProducers removes the state of producers that have been inactive for producer.id.expiration.ms.
 func (l *Log) expireProducers(nowMs int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,8 +8,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Roll begins a new segment at the log end offset, unless the active one is
-// still empty.
+// Roll starts a new segment at the log end offset, unless the active segment is empty.
 func (l *Log) Roll() error {
 	if err := l.ready(); err != nil {
 		return err
@@ -22,16 +21,15 @@ func (l *Log) Roll() error {
 	return l.ioError("roll", l.rollLocked(l.LogEndOffset(), l.dir.env.nowMs()))
 }
 
-// postponesRollLocked reports whether size bytes that end at offset last go into the active segment although
-// a roll is due. See Alone.MayRoll.
+// postponesRollLocked reports whether size bytes that end at offset last should be appended to the active segment
+// although a roll is due. See StandaloneOptions.MayRoll.
 func (l *Log) postponesRollLocked(size int, last kafka.Offset) bool {
 	mayRoll, active := l.dir.env.mayRoll, l.active()
 	return mayRoll != nil && active.Fits(last) && active.Size()+int64(size) <= math.MaxInt32 && !mayRoll()
 }
 
-// rollLocked seals the active segment and adds a new one whose first record is
-// base, which may lie above the log end offset on a follower. The sealed segment
-// is synced in the background.
+// rollLocked seals the active segment and adds a new segment with the given base offset, which may be above the log end
+// offset on a follower. The sealed segment is synced in the background.
 func (l *Log) rollLocked(base kafka.Offset, nowMs int64) error {
 	list := l.list()
 	active := list[len(list)-1]
@@ -41,21 +39,20 @@ func (l *Log) rollLocked(base kafka.Offset, nowMs int64) error {
 	if active.Size() == 0 {
 		return l.replaceEmptyLocked(base, nowMs)
 	}
-	// The snapshot is what a restart begins at instead of reading the segments
-	// before. Until the segment is synced it needs no sync: a torn one is recognised, and
-	// costs time only.
-	if _, err := l.producers.TakeSnapshot(l.dir.env.fs, l.Dir(), l.LogEndOffset()); err != nil && !l.dir.heals(err) {
+	// The producer snapshot lets recovery skip the earlier segments. It does not need to be synced yet, because
+	// recovery detects a torn snapshot and falls back to replaying more records.
+	if _, err := l.producers.TakeSnapshot(l.dir.env.fs, l.Dir(), l.LogEndOffset()); err != nil && !l.dir.noteTransient(err) {
 		return err
 	}
-	// On a full disk the active segment goes on. So it must not be followed by a file
-	// already, which would cut off at its name what is appended meanwhile.
+	// Seal before creating the next file. If sealing fails on a full disk, appends continue in the active segment, and
+	// an existing next segment would overlap their offsets.
 	if err := active.Seal(); err != nil {
 		return err
 	}
 	return l.addSegmentLocked(base, nowMs)
 }
 
-// addSegmentLocked begins a segment after the active one, which is sealed.
+// addSegmentLocked adds a new active segment after the current one, which must be sealed.
 func (l *Log) addSegmentLocked(base kafka.Offset, nowMs int64) error {
 	next, err := segment.Create(l.path, base, l.limitsLocked(), nowMs)
 	if err != nil {
@@ -65,15 +62,15 @@ func (l *Log) addSegmentLocked(base kafka.Offset, nowMs int64) error {
 	if err := next.MakeIndexFiles(); err != nil {
 		return err
 	}
-	l.names.Changed(l.dir.disk)
+	l.dirEntries.Changed(l.dir.disk)
 	grown := append(slices.Clip(l.list()), next)
 	l.segments.Store(&grown)
-	l.syncLater(l.LogEndOffset())
+	l.requestBackgroundSync(l.LogEndOffset())
 	return nil
 }
 
-// replaceEmptyLocked puts an empty active segment at another base offset. Its file comes
-// with the first append.
+// replaceEmptyLocked replaces an empty active segment with one at another base offset. The new file is created by the
+// first append.
 func (l *Log) replaceEmptyLocked(base kafka.Offset, nowMs int64) error {
 	list := l.list()
 	last := len(list) - 1
@@ -85,6 +82,6 @@ func (l *Log) replaceEmptyLocked(base kafka.Offset, nowMs int64) error {
 	replaced := slices.Clone(list)
 	replaced[last] = next
 	l.segments.Store(&replaced)
-	l.names.Changed(l.dir.disk)
+	l.dirEntries.Changed(l.dir.disk)
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 type settings struct {
 	config     *config.Topic
 	limits     segment.Limits
-	validation record.Validation // Without topic, time and origin.
+	validation record.Validation // validation is a template in which Topic, NowMs and Origin are not set.
 }
 
 func newSettings(c *config.Topic) *settings {
@@ -62,5 +62,5 @@ func (s *settings) setCodec() {
 	}
 }
 
-// timedFlush reports whether flush.ms asks for syncs.
+// timedFlush reports whether flush.ms is set.
 func (s *settings) timedFlush() bool { return s.config.FlushMs < math.MaxInt64 }

@@ -13,83 +13,82 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Shortage says that a log directory refuses what would work at another time: its disk is
-// full, or too many files are open. It lasts from the first write that was refused until one
-// succeeds again.
+// Exhaustion describes a transient condition in which a log directory rejects writes because its disk is full or too
+// many files are open. It lasts from the first rejected write until a probe write succeeds.
 type Shortage struct {
 	// Dir is the path of the log directory.
 	Dir string
-	// Since is when the first write was refused.
+	// Since is the time of the first rejected write.
 	Since time.Time
-	// Err is what the system said then.
+	// Err is the error that the operating system returned.
 	Err error
 }
 
-// Shortages returns the log directories that are short of something just now, in the order of
-// the configuration.
+// Exhaustions returns the log directories that are currently out of disk space or file descriptors, in the order in
+// which they are configured.
 func (m *Manager) Shortages() []Shortage {
 	var all []Shortage
 	for _, d := range m.dirs {
-		if s := d.shortage.Load(); s != nil && d.err() == nil {
+		if s := d.exhaustion.Load(); s != nil && d.err() == nil {
 			all = append(all, *s)
 		}
 	}
 	return all
 }
 
-// Full reports whether the disk of the log's directory has no space.
+// Full reports whether the disk of the log's directory is full.
 func (l *Log) Full() bool { return l.dir.full() }
 
-// full reports whether the disk of the directory has no space.
+// full reports whether the directory's disk is full.
 func (d *logDir) full() bool {
-	s := d.shortage.Load()
+	s := d.exhaustion.Load()
 	return s != nil && vfs.Classify(s.Err) == vfs.Full
 }
 
-// heals reports whether an error is one that passes, and takes note of the shortage that is
-// its cause. Of several the log tells the worst.
-func (d *logDir) heals(err error) bool {
+// noteTransient reports whether err is transient. If so, it records the resource exhaustion and logs it, unless an
+// equally or more severe one is already recorded.
+func (d *logDir) noteTransient(err error) bool {
 	if !vfs.Heals(err) {
 		return false
 	}
-	d.refused.Store(true)
+	d.rejected.Store(true)
 	now := &Shortage{Dir: d.path, Since: d.env.now(), Err: err}
 	for {
-		before := d.shortage.Load()
+		before := d.exhaustion.Load()
 		if before != nil && vfs.Classify(before.Err) <= vfs.Classify(err) {
 			return true
 		}
 		if before != nil {
 			now.Since = before.Since
 		}
-		if d.shortage.CompareAndSwap(before, now) {
+		if d.exhaustion.CompareAndSwap(before, now) {
 			break
 		}
 	}
-	message, hint := "The disk of a log directory is full: appends, new partitions and checkpoints are refused until there is space, reads go on",
+	message, hint := "The disk of a log directory is full. Appends, new partitions and checkpoints are rejected until there is space. Reads continue.",
 		"delete topics or records, lower retention.ms or retention.bytes, or enlarge the disk"
 	if vfs.Classify(err) != vfs.Full {
-		message, hint = "The system lets the broker open no more files: what needs another one in this log directory is refused until it can",
+		message, hint = "The broker has too many open files. Operations that need to open a file in this log directory are rejected.",
 			"raise the limit of open files (ulimit -n, LimitNOFILE) and restart"
 	}
-	d.env.logger.Error(message, "dir", d.path, "error", err, "hint", hint) //nolint:sloglint // It is one of two constants.
+	d.env.logger.Error(message, "dir", d.path, "error", err, "hint", hint) //nolint:sloglint // The message is one of two constants.
 	d.wakeUp()
 	return true
 }
 
-// postpone hides an error that heals, where what could not be written is written later, or
-// found again by the next start.
-func (d *logDir) postpone(err error) error {
-	if d.heals(err) {
+// ignoreTransient returns nil if err is transient, and err otherwise. It is for data that is written again later or
+// rebuilt at the next startup.
+func (d *logDir) ignoreTransient(err error) error {
+	if d.noteTransient(err) {
 		return nil
 	}
 	return err
 }
 
-// trouble takes note of an error of the directory in service: any but one that heals takes it
-// offline. It gives what clients get.
-func (d *logDir) trouble(err error) error {
-	if !d.heals(err) {
+// handleError handles an I/O error of the directory and returns the KAFKA_STORAGE_ERROR for the client. A permanent
+// error takes the directory offline.
+func (d *logDir) handleError(err error) error {
+	if !d.noteTransient(err) {
 		d.fail(err)
 		return d.offline()
 	}
@@ -99,25 +98,25 @@ func (d *logDir) trouble(err error) error {
 	return kafka.Errorf(kerr.KafkaStorageError, "too many files are open to use log directory %s", d.path)
 }
 
-// probeInterval is how often a directory that is short of something is tried.
+// probeInterval is how often a directory that is out of disk space or file descriptors is tested with a write.
 const probeInterval = time.Second
 
-// probeBytes is how much space there must be for a disk not to be full any more. With less the
-// next append would be refused again.
+// probeBytes is the free space that a disk needs to no longer count as full. With less, the next append would probably
+// fail again.
 const probeBytes = 1 << 20
 
-// probe ends the shortage when nothing was refused since the last time, and a write succeeds.
-// So a node learns of it that nobody writes to.
+// probe clears the resource exhaustion if no operation has been rejected since the last probe and a test write
+// succeeds. This lets a node without write traffic detect the recovery.
 func (d *logDir) probe() {
-	s := d.shortage.Load()
-	if s == nil || d.err() != nil || d.refused.Swap(false) || d.tryWrite() != nil || !d.shortage.CompareAndSwap(s, nil) {
+	s := d.exhaustion.Load()
+	if s == nil || d.err() != nil || d.rejected.Swap(false) || d.tryWrite() != nil || !d.exhaustion.CompareAndSwap(s, nil) {
 		return
 	}
-	d.env.logger.Info("The log directory can be written to again", "dir", d.path, "after", d.env.now().Sub(s.Since).Round(time.Second).String())
+	d.env.logger.Info("The log directory is writable again", "dir", d.path, "after", d.env.now().Sub(s.Since).Round(time.Second).String())
 }
 
-// tryWrite writes a file and removes it. It is that of a checkpoint that is being written:
-// should a crash leave it, the next one replaces it.
+// tryWrite writes and removes a test file. It uses the temporary name of the recovery point checkpoint, so that the
+// next checkpoint replaces a file left by a crash.
 func (d *logDir) tryWrite() error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()

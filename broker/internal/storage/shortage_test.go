@@ -20,8 +20,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// running is a Manager whose background runs in a bubble of synctest.
-type running struct {
+// runningManager is a Manager whose background tasks run in virtual time.
+type runningManager struct {
 	*Manager
 	mem  *memfs.FS
 	fs   *faultfs.FS
@@ -29,8 +29,8 @@ type running struct {
 	stop func()
 }
 
-func run(t *testing.T, c *config.Topic) *running {
-	r := &running{mem: memfs.New()}
+func startManager(t *testing.T, c *config.Topic) *runningManager {
+	r := &runningManager{mem: memfs.New()}
 	r.fs = faultfs.New(r.mem)
 	r.Manager = mustOpen(t, Options{
 		FS: r.fs, Dirs: []string{"/data"}, ConfigFor: func(string) *config.Topic { return c }, Logger: slog.New(slog.NewTextHandler(&r.logs, nil)),
@@ -48,8 +48,8 @@ func run(t *testing.T, c *config.Topic) *running {
 	return r
 }
 
-// fill takes all space there is.
-func (r *running) fill(t *testing.T) {
+// fill reduces the disk's capacity to the space that is in use.
+func (r *runningManager) fill(t *testing.T) {
 	total, usable, err := r.mem.DiskUsage("/data")
 	if err != nil {
 		t.Fatal(err)
@@ -57,8 +57,8 @@ func (r *running) fill(t *testing.T) {
 	r.mem.SetCapacity(total - usable)
 }
 
-// refused appends until the disk has no space for it.
-func (r *running) refused(t *testing.T, l *Log) {
+// appendUntilRejected appends to l until an append fails because the disk is full.
+func (r *runningManager) appendUntilRejected(t *testing.T, l *Log) {
 	t.Helper()
 	for range 100 {
 		if _, err := l.AppendAsLeader(newBatch(1, 1000, time.Now().UnixMilli()), 1, client); err != nil {
@@ -71,23 +71,23 @@ func (r *running) refused(t *testing.T, l *Log) {
 	t.Fatal("the disk is not full")
 }
 
-// A directory is short of something from the first write that is refused until one would
-// succeed, whether or not anybody writes. The log tells both once.
-func TestShortage(t *testing.T) {
+// A log directory reports resource exhaustion from the first rejected write until a probe succeeds, even without
+// further appends. The start and the end are each logged once.
+func TestFullDiskIsReportedUntilSpaceIsFreed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r := run(t, topicConfig(1<<20))
+		r := startManager(t, topicConfig(1<<20))
 		defer r.stop()
 		l := mustCreate(t, r.Manager, testPartition)
-		time.Sleep(time.Hour) // The checkpoints have been written.
+		time.Sleep(time.Hour) // Let the background tasks write the checkpoints.
 		r.fill(t)
 		time.Sleep(time.Hour)
 		if s := r.Shortages(); s != nil {
-			t.Errorf("nothing was refused: %v", s)
+			t.Errorf("got %v before any write was rejected, want no exhaustion", s)
 		}
-		r.refused(t, l)
+		r.appendUntilRejected(t, l)
 		since := time.Now()
 		time.Sleep(time.Minute)
-		r.refused(t, l)
+		r.appendUntilRejected(t, l)
 		time.Sleep(time.Minute)
 		if s := r.Shortages(); len(s) != 1 || s[0].Dir != "/data" || !s[0].Since.Equal(since) || !errors.Is(s[0].Err, errNoSpace) {
 			t.Errorf("on a full disk: %v", s)
@@ -98,7 +98,7 @@ func TestShortage(t *testing.T) {
 		if s := r.Shortages(); s != nil {
 			t.Errorf("with space again: %v", s)
 		}
-		if text := r.logs.String(); strings.Count(text, "is full") != 1 || strings.Count(text, "can be written to again") != 1 || !strings.Contains(text, "after=2m") {
+		if text := r.logs.String(); strings.Count(text, "is full") != 1 || strings.Count(text, "is writable again") != 1 || !strings.Contains(text, "after=2m") {
 			t.Error(text)
 		}
 		if err := l.Flush(t.Context(), l.LogEndOffset()); err != nil {
@@ -113,17 +113,16 @@ func TestShortage(t *testing.T) {
 	})
 }
 
-// What is deleted to make room on a full disk is gone at once, whatever is set for later, and
-// also if the disk refuses whatever could be refused.
-func TestDeletionsMakeRoomAtOnce(t *testing.T) {
-	for name, remove := range map[string]func(r *running, l *Log) error{
-		"topic":   func(r *running, _ *Log) error { return r.Delete(testPartition) },
-		"records": func(_ *running, l *Log) error { return l.IncrementLogStartOffset(l.LogEndOffset()) },
-		"retention.bytes": func(_ *running, l *Log) error {
+// On a full disk, deleted data is removed immediately, regardless of file.delete.delay.ms, and even if renames fail.
+func TestDeletionFreesSpaceImmediatelyOnFullDisk(t *testing.T) {
+	for name, remove := range map[string]func(r *runningManager, l *Log) error{
+		"topic":   func(r *runningManager, _ *Log) error { return r.Delete(testPartition) },
+		"records": func(_ *runningManager, l *Log) error { return l.IncrementLogStartOffset(l.LogEndOffset()) },
+		"retention.bytes": func(_ *runningManager, l *Log) error {
 			changeConfig(l, func(c *config.Topic) { c.RetentionBytes = 0 })
 			return nil
 		},
-		"retention.ms": func(_ *running, l *Log) error {
+		"retention.ms": func(_ *runningManager, l *Log) error {
 			changeConfig(l, func(c *config.Topic) { c.RetentionMs = 1000 })
 			return nil
 		},
@@ -131,17 +130,17 @@ func TestDeletionsMakeRoomAtOnce(t *testing.T) {
 		for _, segmentBytes := range []int{20_000, 1 << 30} {
 			for _, renames := range []bool{true, false} {
 				t.Run(fmt.Sprintf("%s, segment.bytes=%d, renames=%v", name, segmentBytes, renames), func(t *testing.T) {
-					bubble.Test(t, func(t *testing.T) { makeRoom(t, segmentBytes, renames, remove) })
+					bubble.Test(t, func(t *testing.T) { checkSpaceIsFreed(t, segmentBytes, renames, remove) })
 				})
 			}
 		}
 	}
 }
 
-func makeRoom(t *testing.T, segmentBytes int, renames bool, remove func(r *running, l *Log) error) {
+func checkSpaceIsFreed(t *testing.T, segmentBytes int, renames bool, remove func(r *runningManager, l *Log) error) {
 	c := topicConfig(segmentBytes)
 	c.FileDeleteDelayMs, c.IndexIntervalBytes = 24*time.Hour.Milliseconds(), 1000
-	r := run(t, c)
+	r := startManager(t, c)
 	defer r.stop()
 	l := mustCreate(t, r.Manager, testPartition)
 	for range 200 {
@@ -151,7 +150,7 @@ func makeRoom(t *testing.T, segmentBytes int, renames bool, remove func(r *runni
 	other := mustCreate(t, r.Manager, kafka.TopicPartition{Topic: "payments"})
 	time.Sleep(2 * time.Second)
 	r.fill(t)
-	r.refused(t, other)
+	r.appendUntilRejected(t, other)
 	synctest.Wait()
 	if !renames {
 		for _, path := range []string{"/data/orders-3", "/data/orders-3/*"} {
@@ -161,7 +160,7 @@ func makeRoom(t *testing.T, segmentBytes int, renames bool, remove func(r *runni
 	must(t, remove(r, l))
 	synctest.Wait()
 	if _, usable, _ := r.mem.DiskUsage("/data"); usable < 150_000 {
-		t.Errorf("%d bytes are free, and %v", usable, l.Segments())
+		t.Errorf("got %d free bytes with segments %v, want at least 150000", usable, l.Segments())
 	}
 }
 
@@ -171,8 +170,8 @@ func changeConfig(l *Log, change func(*config.Topic)) {
 	l.UpdateConfig(&c)
 }
 
-// Retention tells why it deletes, with one line for a log.
-func TestReasonsOfRetention(t *testing.T) {
+// Retention logs one line per log, with the reason for the deletion.
+func TestRetentionLogsDeletionReason(t *testing.T) {
 	for want, change := range map[string]func(l *Log){
 		`reason="their records were deleted"`:     func(l *Log) { _ = l.IncrementLogStartOffset(25) },
 		`retention.bytes=20000 breached by`:       func(l *Log) { changeConfig(l, func(c *config.Topic) { c.RetentionBytes = 20_000 }) },
@@ -184,7 +183,7 @@ func TestReasonsOfRetention(t *testing.T) {
 	} {
 		t.Run(want, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				r := run(t, topicConfig(11_500)) // Ten records of a kilobyte a segment.
+				r := startManager(t, topicConfig(11_500)) // A segment holds ten records of one kilobyte.
 				defer r.stop()
 				l := mustCreate(t, r.Manager, testPartition)
 				for range 40 {

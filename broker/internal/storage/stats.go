@@ -9,22 +9,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Loading tells how far Open is. The zero value is ready to use.
+// LoadProgress tracks the progress of Open. The zero value is ready to use.
 type Loading struct {
 	found, opened atomic.Int64
 }
 
-// Logs returns the number of logs that are open, and of those that were found in the
-// log directories so far. They are equal in the end, but for directories that
-// have failed.
+// Logs returns the number of logs that have been opened and the number found so far. When Open returns, the two are
+// equal unless a log directory has failed.
 func (l *Loading) Logs() (opened, found int) {
 	return int(l.opened.Load()), int(l.found.Load())
 }
 
-// begin counts the logs among the entries of a log directory.
+// begin counts the logs among the entries of a log directory, adds them to the total and returns the count.
 func (l *Loading) begin(entries []fs.DirEntry) (logs int) {
 	for _, e := range entries {
-		if tp, ok := parseFolder(e.Name()); ok && tp.Topic != kafka.ClusterMetadataTopic && !OfVolume(e.Name()) {
+		if tp, ok := parsePartitionDir(e.Name()); ok && tp.Topic != kafka.ClusterMetadataTopic && !OfVolume(e.Name()) {
 			logs++
 		}
 	}
@@ -32,23 +31,22 @@ func (l *Loading) begin(entries []fs.DirEntry) (logs int) {
 	return logs
 }
 
-// FlushTimes is how long the syncs of segments took.
+// FlushTimes returns a histogram of the durations of segment syncs.
 func (m *Manager) FlushTimes() histogram.Snapshot { return m.env.flushes.Snapshot() }
 
-// NumSegments is the number of segments.
+// NumSegments returns the number of segments.
 func (l *Log) NumSegments() int { return len(l.list()) }
 
-// NumProducers is the number of producers whose state the log keeps.
+// NumProducers returns the number of producers in the log's producer state.
 func (l *Log) NumProducers() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.producers.Len()
 }
 
-// TimestampAt returns the timestamp (ms) of the batch that holds the record at
-// offset, or of the next one if there is none: of its first record or, with
-// LogAppendTime, of its append. It is -1 if there is nothing at offset or the
-// batch has no timestamp. It reads the batch's header.
+// TimestampAt returns the timestamp, in Unix milliseconds, of the batch that contains offset, or of the next batch if
+// offset is in a gap. This is the timestamp of the batch's first record or, with LogAppendTime, its append time. It
+// returns -1 if there is no such batch or the batch has no timestamp. Only the batch header is read.
 func (l *Log) TimestampAt(offset kafka.Offset) (int64, error) {
 	slice, err := l.Read(offset, record.HeaderSize, l.LogEndOffset(), true)
 	if err != nil || slice.Size < record.HeaderSize {
@@ -65,7 +63,7 @@ func (l *Log) TimestampAt(offset kafka.Offset) (int64, error) {
 	switch {
 	case b.Magic() != record.Magic:
 		return record.NoTimestamp, nil
-	case b.TimestampType() == record.LogAppendTime, hasHorizon, b.Count() == 0: // Compaction has taken the first timestamp.
+	case b.TimestampType() == record.LogAppendTime, hasHorizon, b.Count() == 0: // The base timestamp does not apply, or compaction has overwritten it.
 		return b.MaxTimestamp(), nil
 	}
 	return b.BaseTimestamp(), nil

@@ -21,8 +21,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// topicConfig is the default configuration of a topic, with small segments if
-// segmentBytes says so.
+// topicConfig returns a default topic configuration with the given segment size.
 func topicConfig(segmentBytes int) *config.Topic {
 	return &config.Topic{
 		SegmentBytes: segmentBytes, SegmentMs: math.MaxInt64 / 2, SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 4096,
@@ -32,12 +31,12 @@ func topicConfig(segmentBytes int) *config.Topic {
 	}
 }
 
-// client is where most batches come from.
+// client holds the append options for a batch from an ordinary producer.
 var client = producerstate.Append{Origin: record.Client}
 
 var testPartition = kafka.TopicPartition{Topic: "orders", Partition: 3}
 
-// testClock is the clock of a test.
+// testClock is a clock that tests advance manually.
 type testClock struct{ t time.Time }
 
 func (c *testClock) now() time.Time { return c.t }
@@ -72,7 +71,7 @@ func mustClose(t testing.TB, m *Manager) {
 	}
 }
 
-// newBatch builds a batch of n records with values of that size.
+// newBatch returns a batch of n records whose values have size bytes.
 func newBatch(n, size int, timestampMs int64) record.Batch {
 	b := record.NewBuilder(record.NewOptions(0))
 	for i := range n {
@@ -92,7 +91,7 @@ func mustAppend(t testing.TB, l *Log, b record.Batch) AppendInfo {
 	return info
 }
 
-// readAll reads the batches from an offset to the end.
+// readAll returns all batches from the given offset to the log end offset.
 func readAll(t testing.TB, l *Log, from kafka.Offset) []record.Batch {
 	t.Helper()
 	var all []record.Batch
@@ -164,11 +163,11 @@ func TestAppendedRecordsAreReadBackAfterRestart(t *testing.T) {
 	}
 }
 
-// errNoSpace is what a full disk says.
+// errNoSpace is the error of a write to a full disk.
 var errNoSpace error = syscall.ENOSPC
 
-// checkpointRecoveryPoints does what the background does in two rounds: the syncs that the
-// first asks for are in the file after the second.
+// checkpointRecoveryPoints has the effect of two rounds of the background task. It syncs the idle logs and then
+// checkpoints the resulting recovery points.
 func (m *Manager) checkpointRecoveryPoints() {
 	for _, d := range m.dirs {
 		d.checkpointRecoveryPoints()
@@ -191,15 +190,15 @@ func (m *Manager) checkpointHighWatermarks() {
 	}
 }
 
-// removeDoomed removes what is deleted, whenever it is due.
-func (m *Manager) removeDoomed() {
+// removeAllDeleted performs all pending deletions without waiting for file.delete.delay.ms.
+func (m *Manager) removeAllDeleted() {
 	for _, d := range m.dirs {
 		d.removeDue(math.MaxInt64)
 	}
 }
 
-// A partition's directory may be a link to another disk.
-func TestLinkedFolderIsOpened(t *testing.T) {
+// A partition directory may be a symbolic link to another disk.
+func TestSymlinkedPartitionDirectoryIsOpened(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	o := testOptions(vfs.Default, topicConfig(1<<20), dir)
 	m := mustOpen(t, o)
@@ -216,6 +215,6 @@ func TestLinkedFolderIsOpened(t *testing.T) {
 	m = mustOpen(t, o)
 	defer mustClose(t, m)
 	if l, _ = m.Log(testPartition); l.LogEndOffset() != 1 {
-		t.Errorf("%v, which should end at 1", l)
+		t.Errorf("got %v, want end offset 1", l)
 	}
 }

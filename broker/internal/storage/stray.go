@@ -9,9 +9,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// stray is a directory that was set aside, because the metadata did not know its partition on
-// this node. It may be the only copy: when the metadata knows the partition again, the
-// directory comes back, and nothing but a person removes it.
+// stray is a partition directory that was renamed with the suffix -stray because the cluster metadata did not assign
+// its partition to this node. It may be the only copy of its records, so it is never removed automatically. It is
+// restored if the metadata assigns the partition to this node again.
 type stray struct {
 	dir *logDir
 	Content
@@ -20,16 +20,15 @@ type stray struct {
 func (m *Manager) addStray(d *logDir, path string) {
 	c, err := ReadContent(m.env.fs, path)
 	if err != nil {
-		m.env.logger.Warn("Cannot read all of a directory that was set aside", "dir", path, "error", err)
+		m.env.logger.Warn("Cannot fully read a stray partition directory", "dir", path, "error", err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.strays = append(m.strays, stray{d, c})
 }
 
-// existing returns the log of a partition that is here, or that was set aside and comes back;
-// nil if there is none. A log that never held a record gives way to one that did. The caller
-// holds creating.
+// existing returns the partition's current log, or restores and returns a matching stray log. It returns nil if there
+// is neither. A stray log with records replaces a current log that never held any. The caller must hold m.creating.
 func (m *Manager) existing(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
 	l, ok := m.Log(tp)
 	if ok && !l.neverUsed() {
@@ -42,20 +41,20 @@ func (m *Manager) existing(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, e
 	case !found:
 		return nil, nil
 	case ok:
-		m.removeUnused(m.delist(tp))
+		m.removeUnused(m.unregister(tp))
 	}
-	back, err := m.takeBack(s, tp)
+	restored, err := m.restoreStray(s, tp)
 	if err == nil {
-		back, err = m.enlist(back)
+		restored, err = m.register(restored)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return back.adopt(topicID)
+	return restored.adopt(topicID)
 }
 
-// strayOf returns the directory with records that was set aside for a partition of the topic with
-// that id. Of several it is the one that goes on longest.
+// strayOf returns the non-empty stray directory for the given partition and topic ID. If there are several, it returns
+// the one with the highest log end offset.
 func (m *Manager) strayOf(tp kafka.TopicPartition, topicID kafka.UUID) (best stray, found bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -67,12 +66,11 @@ func (m *Manager) strayOf(tp kafka.TopicPartition, topicID kafka.UUID) (best str
 	return best, found
 }
 
-// takeBack opens the log in a directory that was set aside, and gives the directory its name again.
-// Nobody vouches for any of its records any more, so that all are read, nor knows where
-// compaction has left gaps. After an error, or a
-// crash, the directory has either name, and the next attempt goes on from there.
-func (m *Manager) takeBack(s stray, tp kafka.TopicPartition) (*Log, error) {
-	l, err := m.load(s.dir, tp, s.Path, known{logStart: kafka.UnknownOffset, cleaned: math.MaxInt64})
+// restoreStray opens the log in a stray directory and renames the directory back to the partition's name. A stray log
+// has no checkpoint entries, so all its records are verified and any gap is attributed to compaction. After an error or
+// a crash the directory has one of the two names, and the operation can be repeated.
+func (m *Manager) restoreStray(s stray, tp kafka.TopicPartition) (*Log, error) {
+	l, err := m.load(s.dir, tp, s.Path, knownState{logStart: kafka.UnknownOffset, cleaned: math.MaxInt64})
 	if err == nil {
 		if err = s.dir.forgetDeleted(tp); err == nil {
 			err = l.rename(filepath.Join(s.dir.path, tp.String()))
@@ -83,21 +81,21 @@ func (m *Manager) takeBack(s stray, tp kafka.TopicPartition) (*Log, error) {
 		}
 	}
 	if err != nil {
-		return nil, s.dir.trouble(fmt.Errorf("take %s back: %w", s.Path, err))
+		return nil, s.dir.handleError(fmt.Errorf("restore stray directory %s: %w", s.Path, err))
 	}
-	l.folderChanged()
+	l.markDirChanged()
 	s.dir.startOffsetsChanged.Store(true)
 	m.mu.Lock()
 	m.strays = slices.DeleteFunc(m.strays, func(other stray) bool { return other.Path == s.Path })
 	m.mu.Unlock()
-	m.env.logger.Info("The cluster knows a partition again that was set aside, and its directory is back",
+	m.env.logger.Info("Restored a stray partition directory because the cluster metadata assigns the partition to this node again",
 		"partition", tp.String(), "dir", l.Dir(), "logStartOffset", int64(l.LogStartOffset()), "logEndOffset", int64(l.LogEndOffset()))
 	return l, nil
 }
 
-// makeWay returns a directory the name of one that was set aside, if a full disk had no room for that
-// then, before another log takes its place.
-func (m *Manager) makeWay(d *logDir, tp kafka.TopicPartition) error {
+// renameDeferredStray renames a stray directory that still has the partition's name because the disk was full. It is
+// called before a new log takes that name.
+func (m *Manager) renameDeferredStray(d *logDir, tp kafka.TopicPartition) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	path := filepath.Join(d.path, tp.String())
@@ -105,17 +103,17 @@ func (m *Manager) makeWay(d *logDir, tp kafka.TopicPartition) error {
 	if i < 0 {
 		return nil
 	}
-	aside := filepath.Join(d.path, transitName(tp, straySuffix))
-	if err := d.disk.Rename(path, aside); err != nil {
+	strayPath := filepath.Join(d.path, suffixedDirName(tp, straySuffix))
+	if err := d.disk.Rename(path, strayPath); err != nil {
 		return err
 	}
-	d.names.Changed(d.disk)
-	m.strays[i].Path = aside
+	d.dirEntries.Changed(d.disk)
+	m.strays[i].Path = strayPath
 	return nil
 }
 
-// ReportStrays tells of the directories that are set aside, with what they hold. It is for when
-// all partitions that the metadata knows have been resumed.
+// ReportStrays logs a warning for each stray directory, with a summary of its contents. Call it after all partitions in
+// the cluster metadata have been resumed.
 func (m *Manager) ReportStrays() {
 	type replica struct {
 		topicID   kafka.UUID
@@ -135,10 +133,10 @@ func (m *Manager) ReportStrays() {
 		logger := m.env.logger.With("dir", s.Path, "topic.id", s.TopicID.String(), "logStartOffset", int64(s.LogStartOffset),
 			"logEndOffset", int64(s.LogEndOffset), "bytes", s.Bytes, "lastWritten", s.Written)
 		if other, ok := here[replica{s.TopicID, s.Partition.Partition}]; ok && !s.TopicID.IsZero() && s.LogEndOffset > 0 {
-			logger.Warn("A partition has two directories with records, and the one that was set aside is not used",
-				"other", other, "hint", "to use it instead, stop the node, move the other one out of the log directory, and start again")
+			logger.Warn("A partition has two directories with records. The stray directory is not used.",
+				"other", other, "hint", "to use the stray directory instead, stop the node, move the other directory out of the log directory, and start the node again")
 			continue
 		}
-		logger.Warn("The directory of a partition is set aside, since by the cluster's metadata it does not belong here; it may be the only copy of its records")
+		logger.Warn("A partition directory is marked as stray because the cluster metadata does not assign it to this node. It may be the only copy of its records.")
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// setAside leaves a log of 20 records that was set aside, in segments of a few.
-func setAside(t *testing.T, o Options) (topicID kafka.UUID) {
+// createStray creates a stray log with 20 records in several segments.
+func createStray(t *testing.T, o Options) (topicID kafka.UUID) {
 	t.Helper()
 	m := mustOpen(t, o)
 	l := mustCreate(t, m, testPartition)
@@ -35,27 +35,27 @@ func setAside(t *testing.T, o Options) (topicID kafka.UUID) {
 func checkRecords(t *testing.T, l *Log, want kafka.Offset) {
 	t.Helper()
 	if end := l.LogEndOffset(); end != want {
-		t.Fatalf("the log ends at %d, not %d", end, want)
+		t.Fatalf("got log end offset %d, want %d", end, want)
 	}
 	next := kafka.Offset(0)
 	for _, b := range readAll(t, l, 0) {
 		if b.BaseOffset() != next || b.Check() != nil {
-			t.Fatalf("a batch of offset %d where %d is due: %v", b.BaseOffset(), next, b.Check())
+			t.Fatalf("got a batch at offset %d, want offset %d (check: %v)", b.BaseOffset(), next, b.Check())
 		}
 		next = b.NextOffset()
 	}
 	if next != want {
-		t.Fatalf("records up to %d, not %d", next, want)
+		t.Fatalf("got records up to offset %d, want %d", next, want)
 	}
 }
 
-// The metadata may have been lost for a while, and with it the knowledge whose log it is.
-func TestPartitionThatWasSetAsideComesBack(t *testing.T) {
+// A log becomes stray if the cluster metadata is temporarily lost. It is restored when its topic ID reappears.
+func TestStrayLogIsRestoredForItsTopicID(t *testing.T) {
 	o := testOptions(memfs.New(), topicConfig(400), "/a", "/b")
-	id := setAside(t, o)
+	id := createStray(t, o)
 	m := mustOpen(t, o)
 	if l, err := m.Create(testPartition, kafka.NewUUID(), kafka.UUID{}); err != nil || l.LogEndOffset() != 0 {
-		t.Fatalf("another topic of that name gets the records: %v", err)
+		t.Fatalf("a new topic with the same name did not get an empty log: %v", err)
 	}
 	if err := m.Delete(testPartition); err != nil {
 		t.Fatal(err)
@@ -74,11 +74,11 @@ func TestPartitionThatWasSetAsideComesBack(t *testing.T) {
 	checkRecords(t, l, 21)
 }
 
-// A start without the metadata's log directory made an empty partition.
-func TestEmptyPartitionGivesWayToTheOneSetAside(t *testing.T) {
+// A startup without the metadata log directory may have created an empty log for the partition.
+func TestStrayLogReplacesEmptyLog(t *testing.T) {
 	for _, empty := range []string{"/a/orders-3", "/b/orders-3"} {
 		fs := memfs.New()
-		id := setAside(t, testOptions(fs, topicConfig(400), "/a"))
+		id := createStray(t, testOptions(fs, topicConfig(400), "/a"))
 		if err := fs.MkdirAll(empty, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -95,10 +95,10 @@ func TestEmptyPartitionGivesWayToTheOneSetAside(t *testing.T) {
 	}
 }
 
-// Nobody but a person can tell which of two logs with records is the right one.
-func TestTwoFoldersWithRecordsStayAsTheyAre(t *testing.T) {
+// If both the current and the stray log have records, only an operator can decide which one to keep.
+func TestStrayLogDoesNotReplaceLogWithRecords(t *testing.T) {
 	fs := memfs.New()
-	id := setAside(t, testOptions(fs, topicConfig(400), "/a"))
+	id := createStray(t, testOptions(fs, topicConfig(400), "/a"))
 	o := testOptions(fs, topicConfig(400), "/b")
 	m := mustOpen(t, o)
 	l, err := m.Create(testPartition, id, kafka.UUID{})
@@ -119,19 +119,19 @@ func TestTwoFoldersWithRecordsStayAsTheyAre(t *testing.T) {
 	m.ReportStrays()
 	for _, want := range []string{"two directories with records", "dir=" + m.strays[0].Path, "other=/b/orders-3", "topic.id=" + id.String(), "logEndOffset=20", "bytes=", "lastWritten="} {
 		if !strings.Contains(log.String(), want) {
-			t.Errorf("the log lacks %q: %s", want, log.String())
+			t.Errorf("the log output does not contain %q: %s", want, log.String())
 		}
 	}
 }
 
-// Whatever fails while a directory comes back, and wherever the power goes, its records are there at
-// the next attempt, and once only.
-func TestComingBackCanBeRepeated(t *testing.T) {
+// After any I/O error or power failure during the restore of a stray log, the next attempt must find every record
+// exactly once.
+func TestStrayLogRestoreIsIdempotent(t *testing.T) {
 	base := memfs.New()
-	id := setAside(t, testOptions(base, topicConfig(400), "/a"))
+	id := createStray(t, testOptions(base, topicConfig(400), "/a"))
 	base = base.CrashClone(memfs.CrashOptions{KeepPercent: 100})
-	met := 0
-	for cause, kinds := range map[error][]faultfs.Kind{ // A failed sync is final, whatever its cause.
+	tested := 0
+	for cause, kinds := range map[error][]faultfs.Kind{ // The transient errors are not injected into syncs, because a failed sync is always permanent.
 		syscall.EIO: nil, syscall.ENOSPC: {faultfs.Create, faultfs.Write, faultfs.Rename}, syscall.EMFILE: {faultfs.Open, faultfs.Create},
 	} {
 		for n, hit := 1, true; hit; n++ {
@@ -147,7 +147,7 @@ func TestComingBackCanBeRepeated(t *testing.T) {
 					l, err = m.Resume(testPartition, id, kafka.UUID{})
 				}
 				if err != nil {
-					t.Fatalf("operation %d, %v: it does not heal: %v", n, cause, err)
+					t.Fatalf("operation %d, %v: the retry failed: %v", n, cause, err)
 				}
 			}
 			if err == nil {
@@ -165,17 +165,17 @@ func TestComingBackCanBeRepeated(t *testing.T) {
 					mustClose(t, m)
 				})
 			}
-			met++
+			tested++
 		}
 	}
-	if met < 30 {
-		t.Errorf("only %d operations", met)
+	if tested < 30 {
+		t.Errorf("got %d tested operations, want at least 30", tested)
 	}
 }
 
-// A log is set aside at a start, which a full disk must not end. Then the directory makes way when
-// another topic of that name needs it.
-func TestSettingAsideOnAFullDisk(t *testing.T) {
+// Logs are marked as stray during startup, which must succeed on a full disk. The directory is renamed later, when a
+// new topic with the same name needs it.
+func TestMarkStrayOnFullDisk(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EMFILE} {
 		mem := memfs.New()
 		fs := faultfs.New(mem)
@@ -188,7 +188,7 @@ func TestSettingAsideOnAFullDisk(t *testing.T) {
 			t.Fatalf("%v: %v, %v", cause, err, m.dirs[0].err())
 		}
 		if _, err := m.Create(testPartition, kafka.NewUUID(), kafka.UUID{}); !errors.Is(err, kerr.KafkaStorageError) {
-			t.Errorf("another topic begins in the same directory: %v", err)
+			t.Errorf("creating another topic in the same directory: got %v, want KAFKA_STORAGE_ERROR", err)
 		}
 		fs.Clear()
 		if l, err := m.Create(testPartition, kafka.NewUUID(), kafka.UUID{}); err != nil || l.LogEndOffset() != 0 {
@@ -206,13 +206,13 @@ func TestSettingAsideOnAFullDisk(t *testing.T) {
 	}
 }
 
-func TestFoldersOfTheVolume(t *testing.T) {
+func TestIsSystemDir(t *testing.T) {
 	for name, want := range map[string]bool{
 		"lost+found": true, ".snapshot": true, ".Trash": true, ".Trash-1000": true, "..data": true, "..2026_12_17_20_57_40.123": true,
 		"orders-0": false, ".orders-0": false, ".Trash-0": false, "photos": false, "__cluster_metadata-0": false, "orders-0.0123456789abcdef0123456789abcdef-stray": false,
 	} {
 		if got := OfVolume(name); got != want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("IsSystemDir(%q) = %v", name, got)
 		}
 	}
 }

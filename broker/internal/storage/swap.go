@@ -10,19 +10,19 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A cleaned segment takes the place of old ones by Apache Kafka's file names, so that each can
-// finish what the other has begun. Every step is durable before the next:
+// A cleaned segment replaces old segments using the same file names as Apache Kafka, so that either program can finish
+// a swap that the other began. Each step is durable before the next one begins:
 //
-//	step                                         a start after a part of it
-//	the files are written as .cleaned            removes them
-//	they are renamed to .swap                    removes them, as long as one is .cleaned
-//	the files of the offsets it covers go        goes on
-//	its .log file replaces the first old one     goes on
-//	its indexes get their names                  goes on
+//	Step                                            Recovery after a crash during this step
+//	1. Write the files with the suffix .cleaned.    Remove the new files.
+//	2. Rename them to .swap.                        Remove them if any is still .cleaned.
+//	3. Remove the old files that they cover.        Continue the swap.
+//	4. Rename the .log file over the first old one. Continue the swap.
+//	5. Rename the indexes to their final names.     Continue the swap.
 //
-// The last three are finishSwaps, whether the node has crashed or not.
+// finishSwaps performs steps 3 to 5, both in normal operation and during recovery.
 
-// swap puts a complete segment in the place of old ones. After an error nothing has changed.
+// swap replaces old segments with a completed cleaned segment. If it fails, the log is unchanged.
 func (c *cleaning) swap(cleaned *segment.Cleaned, aborted []segment.AbortedTxn, old []*segment.Segment) error {
 	c.finishing.Lock()
 	defer c.finishing.Unlock()
@@ -38,12 +38,12 @@ func (c *cleaning) swap(cleaned *segment.Cleaned, aborted []segment.AbortedTxn, 
 	for _, s := range old {
 		s.Retire()
 	}
-	c.inTransit = cleaned
+	c.pendingSwap = cleaned
 	return nil
 }
 
-// commitSwap is the point of no return. A truncation that begins after it finds the new segment,
-// and does not touch a file before the swap is finished.
+// commitSwap makes the swap irreversible and updates the segment list. A truncation that starts later sees the new
+// segment, and finishes the swap before it modifies any file.
 func (c *cleaning) commitSwap(cleaned *segment.Cleaned, old []*segment.Segment) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,49 +59,48 @@ func (c *cleaning) commitSwap(cleaned *segment.Cleaned, old []*segment.Segment) 
 	return nil
 }
 
-// abandon gives up a segment that will not be swapped in.
+// abandon discards a cleaned segment that will not be swapped in. finishSwap removes its files.
 func (l *Log) abandon(cleaned *segment.Cleaned) {
 	cleaned.Retire()
 	cleaned.Release()
 	l.finishing.Lock()
 	defer l.finishing.Unlock()
-	l.inTransit = cleaned
+	l.pendingSwap = cleaned
 }
 
-// finishSwap returns the files of a segment that was swapped in their names, or removes those of one
-// that was abandoned. After an error that heals the log is read and appended to all the same.
+// finishSwap renames the files of a swapped-in segment to their final names, or removes the files of an abandoned one.
+// After a transient error the log can still be read and appended to.
 func (l *Log) finishSwap() error {
 	l.finishing.Lock()
 	defer l.finishing.Unlock()
 	return l.finishSwapLocked()
 }
 
-// finishSwapLocked must have succeeded, under finishing, before files of old segments are changed
-// or another cleaned one is begun.
+// finishSwapLocked is like finishSwap, but the caller must hold l.finishing. It must succeed before the files of old
+// segments are modified or another cleaned segment is created.
 func (l *Log) finishSwapLocked() error {
-	if l.inTransit == nil {
+	if l.pendingSwap == nil {
 		return nil
 	}
 	if l.usable() != nil {
-		l.inTransit.Retire() // The rest is for whoever opens the directory next.
+		l.pendingSwap.Retire() // The swap is finished when the log is next opened.
 	} else if err := finishSwaps(l.dir, l.Dir()); err != nil {
 		return err
 	}
-	l.inTransit.Release()
-	l.inTransit = nil
+	l.pendingSwap.Release()
+	l.pendingSwap = nil
 	return nil
 }
 
-// swapSteps are the names of a directory's files that compaction has yet to deal with, in the order
-// of the steps.
+// swapSteps lists the files that finishSwaps must process, in the order of its steps.
 type swapSteps struct {
-	unfinished, cleaned, replaced []string // To be removed.
-	logs, indexes                 []string // To lose SwapSuffix.
+	unfinished, cleaned, replaced []string // These files are removed.
+	logs, indexes                 []string // These files are renamed to drop segment.SwapSuffix.
 }
 
-// finishSwaps completes or undoes a compaction: .cleaned files are unfinished and go; .swap files
-// replace the segments whose offsets they cover, but for those that belong to the unfinished
-// ones. After an error or a crash it can be called again.
+// finishSwaps completes or rolls back a compaction. It removes .cleaned files, which are incomplete, and the .swap
+// files that belong to them. The other .swap files replace the segments whose offsets they cover. It can safely be
+// repeated after an error or a crash.
 func finishSwaps(d *logDir, path string) error {
 	steps, err := planSwaps(d, path)
 	if err != nil {

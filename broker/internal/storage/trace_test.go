@@ -15,23 +15,20 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// TestTraces shows the order of what changes the disk: writes, syncs, renames
-// and removals. Commit a change of it only if you understand why the order is
-// still safe.
-func TestTraces(t *testing.T) {
+// TestFileOperationOrder compares the order of writes, syncs, renames and removals with a golden file. Change that file
+// only if you understand why the new order is still crash-safe.
+func TestFileOperationOrder(t *testing.T) {
 	datadriven.RunTest(t, "testdata/trace", newTracer(t).run)
 }
 
-// tracer runs the commands of a script against a manager and records what
-// happens on the disk meanwhile.
+// tracer runs the commands of a script against a Manager and records the resulting file operations.
 type tracer struct {
 	t  *testing.T
 	fs *faultfs.FS
 	m  *Manager
 	c  Options
 
-	// gate keeps background syncs back while a command appends, so that the order
-	// is always the same.
+	// gate blocks background syncs during an append, which makes the order of operations deterministic.
 	gate sync.RWMutex
 
 	mu    sync.Mutex
@@ -75,7 +72,7 @@ func (tr *tracer) run(t *testing.T, d *datadriven.TestData) string {
 	}
 	text := strings.Join(lines, "\n")
 	for tr.m != nil && strings.Contains(text, "-delete") {
-		at := strings.Index(text, "-delete") // The id in the name is random.
+		at := strings.Index(text, "-delete") // Replace the random ID in the directory name.
 		text = text[:at-32] + "<id>-DELETE" + text[at+len("-delete"):]
 	}
 	return text
@@ -117,7 +114,7 @@ func (tr *tracer) command(t *testing.T, d *datadriven.TestData) error {
 		tr.m.checkpointLogStarts()
 		tr.m.checkpointHighWatermarks()
 	case "remove-deleted":
-		tr.m.removeDoomed()
+		tr.m.removeAllDeleted()
 	case "delete":
 		err = tr.m.Delete(testPartition)
 	case "close":

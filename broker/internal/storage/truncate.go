@@ -12,40 +12,41 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// A truncation has two parts. It begins in memory, all at once or not at all: from then on
-// the log ends where it will, and nothing above is read, waited for or vouched for. Then it
-// is finished on disk, step by step, and any step may fail, or the node. Until the last one
-// is durable nothing is appended, and whoever uses the log next goes on with it: each step
-// can be repeated. After a crash the log ends somewhere between the old end and the new one,
-// without a gap, as if the truncation had not been asked for yet.
+// A truncation has two phases. The first phase atomically updates the in-memory state. After it, the log has its new
+// end offset, and records above that offset are no longer read, awaited or considered durable.
+//
+// The second phase changes the files in several idempotent steps, any of which may fail or be interrupted by a crash.
+// Appends are rejected until the last step is durable, and the next operation on the log resumes the truncation. After
+// a crash, the log has no gaps and ends somewhere between the new and the old end offset, so the truncation can simply
+// be requested again.
 
-// errTruncating answers those who would append meanwhile.
+// errTruncating is returned by appends while a truncation is unfinished.
 var errTruncating = kafka.Errorf(kerr.KafkaStorageError, "a truncation of the log is not finished")
 
-// TruncateTo drops all records at and above offset, and with them a batch that
-// offset lies in: a follower does so when its leader's epochs show that its own
-// tail was never committed. The high watermark goes no higher than the new end.
-// An offset at or above the end changes nothing; one below the log start offset
-// empties the log. It is durable when it returns nil.
+// TruncateTo removes all records at and above offset, including the whole batch that contains offset. A follower calls
+// it when the leader's epochs show that its log has diverged. The high watermark is capped at the new log end offset.
+// An offset at or above the log end offset has no effect, and an offset below the log start offset empties the log. The
+// truncation is durable when TruncateTo returns nil.
 func (l *Log) TruncateTo(offset kafka.Offset) error {
 	return l.TruncateAsFollower(offset, kafka.NoLeaderEpoch)
 }
 
-// TruncateAsFollower is TruncateTo in the name of that epoch's leader:
-// NOT_LEADER_OR_FOLLOWER if the log has seen a newer one, as this node may lead by now.
+// TruncateAsFollower is like TruncateTo, but returns NOT_LEADER_OR_FOLLOWER if the log has seen an epoch newer than
+// currentLeaderEpoch, because this node may have become the leader.
 func (l *Log) TruncateAsFollower(offset kafka.Offset, currentLeaderEpoch kafka.LeaderEpoch) error {
 	return l.truncate(currentLeaderEpoch, func() error { return l.beginTruncationLocked(offset) })
 }
 
-// TruncateFullyAndStartAt drops everything and begins anew at offset: a follower
-// does so when its leader has no record that follows its own.
+// TruncateFullyAndStartAt removes all records and restarts the log at offset. A follower calls it when its log ends
+// below the leader's log start offset.
 func (l *Log) TruncateFullyAndStartAt(offset kafka.Offset) error {
 	return l.RestartAsFollower(offset, kafka.NoLeaderEpoch)
 }
 
-// RestartAsFollower is TruncateFullyAndStartAt in the name of that epoch's leader.
+// RestartAsFollower is like TruncateFullyAndStartAt, but returns NOT_LEADER_OR_FOLLOWER if the log has seen an epoch
+// newer than currentLeaderEpoch.
 func (l *Log) RestartAsFollower(offset kafka.Offset, currentLeaderEpoch kafka.LeaderEpoch) error {
-	return l.truncate(currentLeaderEpoch, func() error { return l.beginAnewLocked(offset) })
+	return l.truncate(currentLeaderEpoch, func() error { return l.beginFullTruncationLocked(offset) })
 }
 
 func (l *Log) truncate(epoch kafka.LeaderEpoch, beginLocked func() error) error {
@@ -64,8 +65,8 @@ func (l *Log) truncate(epoch kafka.LeaderEpoch, beginLocked func() error) error 
 	return l.ready()
 }
 
-// ready returns the error for a log that cannot be written to. It finishes a truncation that
-// an error has interrupted, and then blocks for syncs.
+// ready returns an error if the log cannot be written to. It first finishes any interrupted truncation, which blocks on
+// syncs.
 func (l *Log) ready() error {
 	if !l.truncating() {
 		return l.usable()
@@ -73,7 +74,8 @@ func (l *Log) ready() error {
 	return l.ioError("truncate", l.finishTruncation())
 }
 
-// readyLocked is ready for those who hold the lock, and called ready before.
+// readyLocked is like ready, but does not finish a truncation. The caller must hold l.mu and should have called ready
+// before locking.
 func (l *Log) readyLocked() error {
 	if l.truncating() {
 		return errTruncating
@@ -81,7 +83,7 @@ func (l *Log) readyLocked() error {
 	return l.usable()
 }
 
-// truncating reports whether there is a truncation to be finished.
+// truncating reports whether a truncation is unfinished.
 func (l *Log) truncating() bool { return l.truncations.Load()&1 != 0 }
 
 func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
@@ -90,7 +92,7 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 		return nil
 	}
 	if offset <= list[0].BaseOffset() || offset < l.LogStartOffset() {
-		return l.beginAnewLocked(offset)
+		return l.beginFullTruncationLocked(offset)
 	}
 	keep := floor(list, offset) + 1
 	end, err := list[keep-1].Truncate(offset)
@@ -107,18 +109,18 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 	l.segments.Store(new(slices.Clone(list[:keep])))
 	l.epochs.TruncateFromEnd(end)
 	l.forgetProducersLocked()
-	l.failWaiters(end)
+	l.failTruncatedWaiters(end)
 	l.checkLocked()
 	return nil
 }
 
-func (l *Log) beginAnewLocked(offset kafka.Offset) error {
+func (l *Log) beginFullTruncationLocked(offset kafka.Offset) error {
 	next := segment.New(l.path, offset, l.dir.env.nowMs())
 	next.NoTxnIndex()
 	l.truncations.Add(1)
 	l.truncated = l.list()
 	l.segments.Store(&[]*segment.Segment{next})
-	l.recovery.Store(0) // Of the old records any may be gone.
+	l.recovery.Store(0) // Any of the old records may be missing after a crash.
 	l.cleaned.Store(0)
 	l.logStart.Store(int64(offset))
 	l.highWatermark.Store(int64(offset))
@@ -126,33 +128,33 @@ func (l *Log) beginAnewLocked(offset kafka.Offset) error {
 	l.unstable.Store(nil)
 	l.epochs.Clear()
 	l.forgetProducersLocked()
-	l.failWaiters(offset)
+	l.failTruncatedWaiters(offset)
 	return nil
 }
 
-// forgetProducersLocked says that the producers' state is of records that are gone, unless
-// it is that there are none.
+// forgetProducersLocked marks the producer state as stale after a truncation, so that it is reloaded. An empty state
+// remains valid.
 func (l *Log) forgetProducersLocked() {
 	if !l.producers.IsEmpty() {
 		l.producers.SetMapEndOffset(kafka.UnknownOffset)
 	}
 }
 
-// finishTruncation does on disk what is left to do of a truncation, if there is one. It also
-// gives the error of a log that cannot be used any more.
+// finishTruncation performs the remaining on-disk steps of a truncation, if one is unfinished. It also returns an error
+// if the log is offline or closed.
 func (l *Log) finishTruncation() error {
 	if err := l.usable(); err != nil || !l.truncating() {
 		return err
 	}
 	l.finishing.Lock()
 	defer l.finishing.Unlock()
-	l.mu.Lock() // Who holds it may be halfway through the beginning.
+	l.mu.Lock() // Wait for a concurrent caller to complete the in-memory phase of the truncation.
 	begun := l.truncating()
 	l.mu.Unlock()
 	if !begun {
 		return l.usable()
 	}
-	// First of all nothing must vouch for what is about to go, or a start would miss it.
+	// Lower the checkpoints first. Otherwise recovery would report the truncated records as missing.
 	if err := l.dir.lowerRecoveryPoint(l); err != nil {
 		return err
 	}
@@ -162,33 +164,33 @@ func (l *Log) finishTruncation() error {
 	if err := cmp.Or(l.finishSwapLocked(), l.usable()); err != nil {
 		return err
 	}
-	if err := l.removeLeaving(); err != nil { // The log may go on with segments of these names.
+	if err := l.removePending(); err != nil { // The log may later create segments with the same file names.
 		return err
 	}
 	if err := l.removeTruncated(); err != nil {
 		return err
 	}
-	// Before the last segment is cut, or a crash could leave a gap behind it.
-	if err := l.syncNames(); err != nil {
+	// Sync the removals before truncating the last segment. Otherwise a crash could leave a gap after it.
+	if err := l.syncDirEntries(); err != nil {
 		return err
 	}
 	l.mu.Lock()
-	err := l.cutFilesLocked()
+	err := l.truncateFilesLocked()
 	l.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	// A crash must not bring back records that would overlap with new ones.
+	// Sync the truncation, so that a crash cannot restore records that overlap new ones.
 	if err := l.active().Sync(); err != nil {
 		return err
 	}
 	if err := l.active().SyncIndexes(); err != nil {
 		return err
 	}
-	if err := l.syncNames(); err != nil {
+	if err := l.syncDirEntries(); err != nil {
 		return err
 	}
-	// Only now, or a crash would bring back records that were deleted below it.
+	// Lower the log start offset checkpoint last. Otherwise a crash could expose records that were already deleted.
 	if err := l.dir.lowerLogStart(l); err != nil {
 		return err
 	}
@@ -198,21 +200,21 @@ func (l *Log) finishTruncation() error {
 	return l.usable()
 }
 
-// removeTruncated removes the segments that are out of the list, the last ones first.
+// removeTruncated removes the files of the truncated segments, newest first.
 func (l *Log) removeTruncated() error {
 	for n := len(l.truncated); n > 0; n = len(l.truncated) {
 		if err := l.truncated[n-1].Remove(); err != nil {
 			return err
 		}
 		l.truncated = l.truncated[:n-1]
-		l.names.Changed(l.dir.disk)
+		l.dirEntries.Changed(l.dir.disk)
 	}
 	return nil
 }
 
-// cutFilesLocked makes the active segment's files, and the producers' state, end where the
-// log does.
-func (l *Log) cutFilesLocked() error {
+// truncateFilesLocked truncates the active segment's files to the log end offset and reloads the producer state up to
+// that offset.
+func (l *Log) truncateFilesLocked() error {
 	if err := l.usable(); err != nil {
 		return err
 	}
@@ -227,13 +229,13 @@ func (l *Log) cutFilesLocked() error {
 	if err := l.replayProducers(from, end); err != nil {
 		return err
 	}
-	l.names.Changed(l.dir.disk)
+	l.dirEntries.Changed(l.dir.disk)
 	return l.restoreUnstableLocked()
 }
 
 func (l *Log) endTruncationLocked() {
 	if l.Size() == 0 {
-		l.recovery.Store(l.logEnd.Load()) // Nothing is on disk, and there is nothing.
+		l.recovery.Store(l.logEnd.Load()) // An empty log has no unsynced records.
 	}
 	l.truncated = nil
 	l.truncations.Add(1)
@@ -243,22 +245,22 @@ func (l *Log) endTruncationLocked() {
 	l.checkLocked()
 }
 
-// restartLocked empties a log that is being opened, which then starts and ends at offset.
+// restartLocked empties a log that is being opened, so that it starts and ends at offset.
 func (l *Log) restartLocked(offset kafka.Offset) error {
-	if err := l.beginAnewLocked(offset); err != nil {
+	if err := l.beginFullTruncationLocked(offset); err != nil {
 		return err
 	}
 	if err := l.removeTruncated(); err != nil {
 		return err
 	}
-	if err := l.cutFilesLocked(); err != nil {
+	if err := l.truncateFilesLocked(); err != nil {
 		return err
 	}
 	l.endTruncationLocked()
 	return nil
 }
 
-// replayProducers reads the records from from to end into the producers' state.
+// replayProducers applies the batches in the offset range [from, end) to the producer state.
 func (l *Log) replayProducers(from, end kafka.Offset) error {
 	list := l.list()
 	for _, s := range list[floor(list, from):] {
@@ -284,8 +286,8 @@ func (l *Log) replayProducers(from, end kafka.Offset) error {
 	return nil
 }
 
-// unsynced is a file system whose directories are synced by somebody else, or need
-// not be.
+// unsynced wraps a file system and skips directory syncs. It is used when the caller syncs the directory later or needs
+// no sync.
 type unsynced struct{ vfs.FS }
 
 // SyncDir does nothing.

@@ -9,17 +9,17 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A flusher that meets a truncation finishes it, but not before it has begun as a whole: it would
-// leave the segments on disk that it does not know of yet. The race detector tells.
-func TestTruncationIsFinishedByOthersOnlyWhenItHasBegun(t *testing.T) {
+// A flusher that finds an unfinished truncation completes it, but must wait until the in-memory phase is done.
+// Otherwise it would miss segments that must be removed. The test relies on the race detector.
+func TestFinishTruncationDoesNotRaceWithItsStart(t *testing.T) {
 	m, l := openMoving(t, memfs.New())
 	defer mustClose(t, m)
-	var over atomic.Bool
+	var done atomic.Bool
 	var flusher sync.WaitGroup
 	defer flusher.Wait()
-	defer over.Store(true)
+	defer done.Store(true)
 	flusher.Go(func() {
-		for !over.Load() {
+		for !done.Load() {
 			if err := l.finishTruncation(); err != nil {
 				t.Error(err)
 				return

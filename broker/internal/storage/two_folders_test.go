@@ -10,7 +10,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// twoDirs formats /a and /b, and gives a function that writes a durable record to one of them.
+// twoDirs formats the log directories /a and /b. It also returns a function that writes a durable record to one of
+// them.
 func twoDirs(t *testing.T) (mem *memfs.FS, ids map[string]kafka.UUID, write func(m *Manager, topicID kafka.UUID, dir string)) {
 	t.Helper()
 	mem, ids = memfs.New(), map[string]kafka.UUID{"/a": kafka.NewUUID(), "/b": kafka.NewUUID()}
@@ -32,7 +33,7 @@ func twoDirs(t *testing.T) (mem *memfs.FS, ids map[string]kafka.UUID, write func
 	}
 }
 
-func TestDeletedFolderDoesNotComeBackBesideItsSuccessor(t *testing.T) {
+func TestDeletedLogDoesNotReappearAfterRecreationInAnotherDirectory(t *testing.T) {
 	mem, _, write := twoDirs(t)
 	m, topicID := mustOpen(t, testOptions(mem, topicConfig(5000), "/a", "/b")), kafka.NewUUID()
 	defer mustClose(t, m)
@@ -44,17 +45,17 @@ func TestDeletedFolderDoesNotComeBackBesideItsSuccessor(t *testing.T) {
 	mustClose(t, mustOpen(t, testOptions(mem.CrashClone(memfs.CrashOptions{}), topicConfig(5000), "/a", "/b")))
 }
 
-func TestMetadataDecidesBetweenTwoFolders(t *testing.T) {
+func TestMetadataResolvesDuplicatePartitionDirectories(t *testing.T) {
 	old, current := kafka.NewUUID(), kafka.NewUUID()
 	for name, test := range map[string]struct {
 		a, b           kafka.UUID
 		assigned, want string
 	}{
-		"the topic was created again":   {old, current, "", "/b"},
-		"the topic's id comes first":    {current, old, "/b", "/a"},
-		"the replica went and came":     {current, current, "/b", "/b"},
-		"and came to the first one":     {current, current, "/a", "/a"},
-		"nobody knows, and none starts": {current, current, "", ""},
+		"the topic was created again":                         {old, current, "", "/b"},
+		"the topic ID takes precedence over the directory ID": {current, old, "/b", "/a"},
+		"the replica was reassigned to the second directory":  {current, current, "/b", "/b"},
+		"the replica was reassigned to the first directory":   {current, current, "/a", "/a"},
+		"Open fails if the metadata does not decide":          {current, current, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem, ids, write := twoDirs(t)
@@ -66,14 +67,14 @@ func TestMetadataDecidesBetweenTwoFolders(t *testing.T) {
 			o := testOptions(mem, topicConfig(5000), "/a", "/b")
 			o.Assigned = func(kafka.TopicPartition) (kafka.UUID, kafka.UUID) { return current, ids[test.assigned] }
 			m, err := Open(t.Context(), o)
-			if _, refused := errors.AsType[*duplicateError](err); refused && test.want == "" {
+			if _, rejected := errors.AsType[*duplicateError](err); rejected && test.want == "" {
 				return
 			} else if err != nil {
 				t.Fatal(err)
 			}
 			defer mustClose(t, m)
 			if l, _ := m.Log(testPartition); l.LogDir() != test.want || len(m.strays) != 1 || m.strays[0].LogEndOffset != 1 {
-				t.Errorf("the log is in %s, and set aside are %+v", l.LogDir(), m.strays)
+				t.Errorf("got the log in %s and the strays %+v", l.LogDir(), m.strays)
 			}
 		})
 	}

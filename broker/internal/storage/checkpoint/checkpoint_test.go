@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The files in testdata were written by Apache Kafka 4.4.0.
+// golden returns the content of a file in testdata. Apache Kafka 4.4.0 wrote these files.
 
 func golden(t testing.TB, name string) []byte {
 	t.Helper()
@@ -57,13 +57,13 @@ var topicID = kafka.UUID{
 	0xc6, 0xdc, 0xd6, 0x58, 0xde, 0x1b, 0x4e, 0x38, 0xad, 0xa4, 0xbd, 0xe4, 0x7d, 0xdf, 0x6c, 0xe6,
 }
 
-func TestOffsetsAsApacheKafka(t *testing.T) {
+func TestOffsetCheckpointMatchesApacheKafka(t *testing.T) {
 	want := map[kafka.TopicPartition]kafka.Offset{
 		{Topic: "__consumer_offsets", Partition: 49}: 0,
 		{Topic: "a.b_c-9", Partition: 0}:             9000000000,
 	}
 	data := golden(t, HighWatermarkFile)
-	// But for the number of lines and the checksum.
+	// The output equals Apache Kafka's except for the entry count and the checksum line.
 	const head, sum = "0\n2\n", "#crc32c 0 1316943553\n"
 	if got := encodeOffsets(want); "0\n3\n"+strings.TrimPrefix(string(data), head)+sum != string(got) {
 		t.Errorf("wrote %q, Apache Kafka %q", got, data)
@@ -85,26 +85,26 @@ func TestReadOffsets(t *testing.T) {
 		corrupt string
 		want    map[kafka.TopicPartition]kafka.Offset
 	}{
-		"empty file":            {text: ""},
-		"only a version":        {text: "0\n"},
-		"no entries":            {text: "0\n0\n"},
-		"one entry":             {text: "0\n1\nt 1 5\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
-		"last line without end": {text: "0\n1\nt 1 5", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
-		"lines of Windows":      {text: "0\r\n1\r\nt 1 5\r\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
-		"much white space":      {text: "0\n1\nt \t1  5 \n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
-		"named twice":           {text: "0\n2\nt 1 5\nt 1 6\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 6}},
-		"other version":         {text: "1\n0\n", corrupt: "unrecognised version 1"},
-		"no version":            {text: "x\n0\n", corrupt: `malformed version "x"`},
-		"no count":              {text: "0\nx\n", corrupt: `malformed number of entries "x"`},
-		"negative count":        {text: "0\n-1\n", corrupt: "malformed number"},
-		"too few entries":       {text: "0\n2\nt 1 5\n", corrupt: "expected 2 entries, found 1"},
-		"too many entries":      {text: "0\n1\nt 1 5\nu 1 5\n", corrupt: "expected 1 entries, found 2"},
-		"right checksum":        {text: "0\n2\nt 1 5\n#crc32c 0 3243226360\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
-		"wrong checksum":        {text: "0\n2\nt 1 7\n#crc32c 0 3243226360\n", corrupt: "the checksum is 3243226360, the lines have"},
-		"cut in an entry":       {text: "0\n1\nt 1", corrupt: `malformed line "t 1"`},
-		"leading space":         {text: "0\n1\n t 1 5\n", corrupt: "malformed line"},
-		"partition too large":   {text: "0\n1\nt 2147483648 5\n", corrupt: "malformed line"},
-		"zeros":                 {text: "\x00\x00\x00", corrupt: "malformed version"},
+		"empty file":                   {text: ""},
+		"only a version":               {text: "0\n"},
+		"no entries":                   {text: "0\n0\n"},
+		"one entry":                    {text: "0\n1\nt 1 5\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
+		"last line without terminator": {text: "0\n1\nt 1 5", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
+		"Windows line endings":         {text: "0\r\n1\r\nt 1 5\r\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
+		"extra white space":            {text: "0\n1\nt \t1  5 \n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
+		"duplicate partition":          {text: "0\n2\nt 1 5\nt 1 6\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 6}},
+		"other version":                {text: "1\n0\n", corrupt: "unrecognised version 1"},
+		"no version":                   {text: "x\n0\n", corrupt: `malformed version "x"`},
+		"no count":                     {text: "0\nx\n", corrupt: `malformed number of entries "x"`},
+		"negative count":               {text: "0\n-1\n", corrupt: "malformed number"},
+		"too few entries":              {text: "0\n2\nt 1 5\n", corrupt: "expected 2 entries, found 1"},
+		"too many entries":             {text: "0\n1\nt 1 5\nu 1 5\n", corrupt: "expected 1 entries, found 2"},
+		"valid checksum":               {text: "0\n2\nt 1 5\n#crc32c 0 3243226360\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
+		"wrong checksum":               {text: "0\n2\nt 1 7\n#crc32c 0 3243226360\n", corrupt: "checksum mismatch: stored 3243226360, computed"},
+		"truncated entry":              {text: "0\n1\nt 1", corrupt: `malformed line "t 1"`},
+		"leading space":                {text: "0\n1\n t 1 5\n", corrupt: "malformed line"},
+		"partition too large":          {text: "0\n1\nt 2147483648 5\n", corrupt: "malformed line"},
+		"zeros":                        {text: "\x00\x00\x00", corrupt: "malformed version"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := ReadOffsets(put(t, "f", []byte(test.text)), "/f")
@@ -142,12 +142,12 @@ func TestOffsetsRoundTrip(t *testing.T) {
 	})
 }
 
-// Offsets are lowered without space, and whatever a power failure leaves of it can be read:
-// those that are not to change are there, the others are not above what they were.
+// LowerOffsets works on a full disk, and the file is readable after a power failure at any step. Unaffected offsets are
+// unchanged, and no offset is higher than before.
 func TestLowerOffsets(t *testing.T) {
 	const path = "/" + RecoveryPointFile
 	before := map[kafka.TopicPartition]kafka.Offset{}
-	for i := range int32(200) { // Longer than a sector, of which a crash may leave some.
+	for i := range int32(200) { // Make the file longer than one sector, so that a crash can tear it.
 		before[kafka.TopicPartition{Topic: "events", Partition: i}] = 9_999_999_999 + kafka.Offset(i%3)
 	}
 	lower := map[kafka.TopicPartition]kafka.Offset{{Topic: "events", Partition: 100}: 10_000_000_000, {Topic: "gone"}: 1}
@@ -164,7 +164,7 @@ func TestLowerOffsets(t *testing.T) {
 		}
 		for tp, offset := range got {
 			if want, ok := lower[tp]; !ok && offset != before[tp] || offset > before[tp] || ok && done && offset != min(want, before[tp]) {
-				t.Errorf("%v: %v has %d, which was %d and is to be %d", at, tp, offset, before[tp], want)
+				t.Errorf("%v: %v has offset %d, previous offset %d, target offset %d", at, tp, offset, before[tp], want)
 			}
 		}
 	}
@@ -183,7 +183,7 @@ func TestLowerOffsets(t *testing.T) {
 	must(t, LowerOffsets(fsys, "/missing", lower))
 }
 
-func TestMetaPropertiesAsApacheKafka(t *testing.T) {
+func TestMetaPropertiesMatchApacheKafka(t *testing.T) {
 	m := MetaProperties{Version: 1, ClusterID: "4L6g3nShT-eMCtK--X86sw", NodeID: 3, DirectoryID: topicID}
 	data := golden(t, MetaPropertiesFile)
 	now := time.Date(2026, 11, 23, 5, 16, 46, 0, time.UTC)
@@ -197,9 +197,9 @@ func TestMetaPropertiesAsApacheKafka(t *testing.T) {
 	}
 }
 
-func TestMetaPropertiesEscapesAsJava(t *testing.T) {
-	// Java writes the last letter as UTF-8 and reads it as Latin-1; an escape, which
-	// we write, is read by everybody.
+func TestMetaPropertiesEscapingMatchesJava(t *testing.T) {
+	// Java writes the last character as UTF-8 but reads it as Latin-1. Moldau writes an escape sequence, which every
+	// reader decodes correctly.
 	m := MetaProperties{Version: 1, ClusterID: `we:ird =#!\ü`, NodeID: 3, DirectoryID: topicID}
 	want := strings.Replace(string(golden(t, "utf8.meta.properties")), "ü", `\u00FC`, 1)
 	data := m.encode(time.Date(2026, 11, 23, 5, 16, 46, 0, time.UTC))
@@ -219,19 +219,19 @@ func TestReadMetaProperties(t *testing.T) {
 		text, corrupt string
 		want          MetaProperties
 	}{
-		"version 1":            {text: "version=1\ncluster.id=c\nnode.id=7\ndirectory.id=" + id, want: MetaProperties{1, "c", 7, topicID}},
-		"before KIP-858":       {text: "version=1\ncluster.id=c\nnode.id=7\n", want: MetaProperties{1, "c", 7, kafka.UUID{}}},
-		"white space":          {text: " version : 1\n\tcluster.id c\nnode.id =7\n", want: MetaProperties{1, "c", 7, kafka.UUID{}}},
-		"a reference stays":    {text: "version=1\ncluster.id=${HOME}\nnode.id=7\n", want: MetaProperties{1, "${HOME}", 7, kafka.UUID{}}},
-		"version 0":            {text: "version=0\nbroker.id=4\ncluster.id=c\n", want: MetaProperties{0, "c", 4, kafka.UUID{}}},
-		"version 0, empty":     {text: "", want: MetaProperties{0, "", kafka.NoNode, kafka.UUID{}}},
-		"no cluster id":        {text: "version=1\nnode.id=7\n", corrupt: "cluster.id was not found"},
-		"no node id":           {text: "version=1\ncluster.id=c\n", corrupt: "node.id was not found"},
-		"node id is no number": {text: "version=1\ncluster.id=c\nnode.id=x\n", corrupt: "unable to read node.id as a base-10 number"},
-		"bad directory id":     {text: "version=1\ncluster.id=c\nnode.id=7\ndirectory.id=x\n", corrupt: "unable to read directory.id"},
-		"unknown version":      {text: "version=2\n", corrupt: "unknown version 2"},
-		"version is no number": {text: "version=x\n", corrupt: `invalid version "x"`},
-		"bad unicode escape":   {text: "version=\\u12\n", corrupt: "corrupt file"},
+		"version 1":                          {text: "version=1\ncluster.id=c\nnode.id=7\ndirectory.id=" + id, want: MetaProperties{1, "c", 7, topicID}},
+		"before KIP-858":                     {text: "version=1\ncluster.id=c\nnode.id=7\n", want: MetaProperties{1, "c", 7, kafka.UUID{}}},
+		"white space":                        {text: " version : 1\n\tcluster.id c\nnode.id =7\n", want: MetaProperties{1, "c", 7, kafka.UUID{}}},
+		"variable reference is not expanded": {text: "version=1\ncluster.id=${HOME}\nnode.id=7\n", want: MetaProperties{1, "${HOME}", 7, kafka.UUID{}}},
+		"version 0":                          {text: "version=0\nbroker.id=4\ncluster.id=c\n", want: MetaProperties{0, "c", 4, kafka.UUID{}}},
+		"version 0, empty":                   {text: "", want: MetaProperties{0, "", kafka.NoNode, kafka.UUID{}}},
+		"no cluster id":                      {text: "version=1\nnode.id=7\n", corrupt: "cluster.id was not found"},
+		"no node id":                         {text: "version=1\ncluster.id=c\n", corrupt: "node.id was not found"},
+		"node ID is not a number":            {text: "version=1\ncluster.id=c\nnode.id=x\n", corrupt: "unable to read node.id as a base-10 number"},
+		"bad directory id":                   {text: "version=1\ncluster.id=c\nnode.id=7\ndirectory.id=x\n", corrupt: "unable to read directory.id"},
+		"unknown version":                    {text: "version=2\n", corrupt: "unknown version 2"},
+		"version is not a number":            {text: "version=x\n", corrupt: `invalid version "x"`},
+		"bad unicode escape":                 {text: "version=\\u12\n", corrupt: "corrupt file"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := ReadMetaProperties(put(t, MetaPropertiesFile, []byte(test.text)), "/")
@@ -272,7 +272,7 @@ func TestCleanShutdown(t *testing.T) {
 	check(42, true)
 	data, err := vfs.ReadFile(fsys, "/"+CleanShutdownFile)
 	must(t, err)
-	if string(data) != `{"version":0,"brokerEpoch":42}` { // What Apache Kafka writes.
+	if string(data) != `{"version":0,"brokerEpoch":42}` { // Apache Kafka writes exactly this content.
 		t.Errorf("wrote %q", data)
 	}
 	for _, text := range []string{"", "x", "{}", `{"version":0,"brokerEpoch":null}`, `{"brokerEpoch":"x"}`} {
@@ -285,7 +285,7 @@ func TestCleanShutdown(t *testing.T) {
 	check(NoBrokerEpoch, false)
 }
 
-func TestRemovedCleanShutdownStaysRemoved(t *testing.T) {
+func TestRemoveCleanShutdownIsDurable(t *testing.T) {
 	fsys := memfs.New()
 	must(t, WriteCleanShutdown(fsys, "/", 1))
 	must(t, RemoveCleanShutdown(fsys, "/"))
@@ -294,7 +294,7 @@ func TestRemovedCleanShutdownStaysRemoved(t *testing.T) {
 	}
 }
 
-func TestPartitionMetadataAsApacheKafka(t *testing.T) {
+func TestPartitionMetadataMatchesApacheKafka(t *testing.T) {
 	m := PartitionMetadata{TopicID: topicID}
 	data := golden(t, PartitionMetadataFile)
 	if got := m.encode(); string(got) != string(data) {
@@ -337,7 +337,7 @@ func TestReadPartitionMetadata(t *testing.T) {
 	}
 }
 
-func TestUnsyncedPartitionMetadataSurvivesCrashAsUnknownOrWhole(t *testing.T) {
+func TestUnsyncedPartitionMetadataIsCorrectOrUnknownAfterCrash(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(100) {
 		fsys := memfs.New()
@@ -353,7 +353,7 @@ func TestUnsyncedPartitionMetadataSurvivesCrashAsUnknownOrWhole(t *testing.T) {
 	}
 }
 
-// writers are all durable writes of the package with a check of the outcome.
+// writers lists all durable write functions of the package, each with a function that reads the value back.
 var writers = map[string]struct {
 	write func(fsys vfs.FS, generation int64) error
 	read  func(fsys vfs.FS) (int64, error)

@@ -11,23 +11,22 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// CleanShutdownFile is the name of the marker in each log directory.
+// CleanShutdownFile is the name of the clean-shutdown marker in each log directory.
 const CleanShutdownFile = ".kafka_cleanshutdown"
 
-// NoBrokerEpoch stands for a marker that does not tell its broker epoch.
+// NoBrokerEpoch indicates that the clean-shutdown marker is missing or has no broker epoch.
 const NoBrokerEpoch kafka.BrokerEpoch = -1
 
-// WriteCleanShutdown leaves the marker of a clean shutdown, atomically and
-// durably. Everything that the marker vouches for must be synced before.
+// WriteCleanShutdown writes the clean-shutdown marker atomically and durably. The caller must first sync all logs in
+// the directory.
 func WriteCleanShutdown(fsys vfs.FS, dir string, epoch kafka.BrokerEpoch) error {
 	text := fmt.Sprintf(`{"version":0,"brokerEpoch":%d}`, epoch)
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, CleanShutdownFile), []byte(text))
 }
 
-// ReadCleanShutdown reports whether the directory was shut down cleanly, and by
-// which registration of the broker. The file's presence decides, as in Apache
-// Kafka: one that cannot be parsed gives NoBrokerEpoch, since versions before
-// 3.8 left it empty.
+// ReadCleanShutdown reports whether the directory was shut down cleanly, and returns the broker epoch at that time. As
+// in Apache Kafka, the presence of the file is sufficient. A file that cannot be parsed yields NoBrokerEpoch, because
+// Kafka versions before 3.8 left it empty.
 func ReadCleanShutdown(fsys vfs.FS, dir string) (epoch kafka.BrokerEpoch, clean bool, err error) {
 	data, err := vfs.ReadFile(fsys, filepath.Join(dir, CleanShutdownFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -49,9 +48,8 @@ func parseCleanShutdown(data []byte) kafka.BrokerEpoch {
 	return kafka.BrokerEpoch(*content.BrokerEpoch)
 }
 
-// RemoveCleanShutdown removes the marker durably; a missing one is no error. It
-// must return before the first write to the directory's logs: a marker that
-// came back after a power failure would vouch for torn files.
+// RemoveCleanShutdown durably removes the clean-shutdown marker, if it exists. It must return before the first write to
+// the directory's logs. Otherwise a power failure could restore the marker, and torn files would not be recovered.
 func RemoveCleanShutdown(fsys vfs.FS, dir string) error {
 	if err := vfs.RemoveIfExists(fsys, filepath.Join(dir, CleanShutdownFile)); err != nil {
 		return err

@@ -1,23 +1,18 @@
-// Package checkpoint reads and writes the small files of a log directory as Apache
-// Kafka does: the offset checkpoints, to which we add a checksum, meta.properties, the
-// clean shutdown marker and partition.metadata.
+// Package checkpoint reads and writes the small files of a log directory in Apache Kafka's formats: the offset
+// checkpoints (to which Moldau adds a checksum), meta.properties, the clean-shutdown marker and partition.metadata.
 //
-// Offsets is the map of one offset checkpoint; MetaProperties, CleanShutdown's
-// functions and PartitionMetadata stand for the other three. Entries is the
-// line format underneath, which the leader epoch checkpoint shares: a version,
-// a count, then one entry a line.
+// The offset checkpoints and the leader epoch checkpoint share a line format that consists of a version, a count and
+// one entry per line. AppendEntries and ParseEntries implement it.
 //
-// Invariants: a write that returned nil is durable, and a crash during a write
-// leaves the old or the new content (write to name.tmp, sync, rename, sync the
-// directory). The one exception is WritePartitionMetadataUnsynced, and its reader
-// takes what a crash may leave of it for "unknown".
+// A write that returns nil is durable, and a crash during a write leaves either the old or the new content. To achieve
+// this, a file is written to name.tmp, synced and renamed, and then the directory is synced. The exceptions are
+// LowerOffsets, which modifies a file in place, and WritePartitionMetadataUnsynced, whose partially written file is
+// read as an unknown topic ID.
 //
-// A file that is there but not in the format is a *CorruptError. Whether that
-// costs a log directory is for the storage package to decide, and so is when to
-// write. Nothing here keeps state or is locked: callers do not write one file
-// from two places at a time.
+// Reading a file that exists but is malformed returns a *CorruptError. Package storage decides whether that takes a log
+// directory offline, and when to write the files. This package has no state and no locks, so callers must not write the
+// same file concurrently.
 //
-// Apache Kafka: OffsetCheckpointFile, CheckpointFile, MetaProperties,
-// CleanShutdownFileHandler (KIP-966 put the broker epoch into it),
-// PartitionMetadataFile (KIP-516), KIP-858 for directory.id.
+// The corresponding Kafka classes are OffsetCheckpointFile, CheckpointFile, MetaProperties (KIP-858 added
+// directory.id), CleanShutdownFileHandler (KIP-966 added the broker epoch) and PartitionMetadataFile (KIP-516).
 package checkpoint

@@ -14,11 +14,11 @@ import (
 // entriesVersion is the only version of the line format that exists.
 const entriesVersion = 0
 
-// CorruptError says that a file is there but not in its format.
+// CorruptError indicates that a file exists but is malformed.
 type CorruptError struct {
-	// File is the path.
+	// File is the path of the file.
 	File string
-	// Reason says what is wrong with it.
+	// Reason describes how the file is malformed.
 	Reason string
 }
 
@@ -28,8 +28,8 @@ func corruptf(file, format string, args ...any) error {
 	return &CorruptError{File: file, Reason: fmt.Sprintf(format, args...)}
 }
 
-// AppendEntries appends a whole file of the line format: the version, the
-// number of entries, and each entry as line gives it, without a line end.
+// AppendEntries appends a complete file in the line format to dst: the version, the number of entries, and one line per
+// entry. The function line appends one entry without a line terminator.
 func AppendEntries[E any](dst []byte, entries []E, line func(dst []byte, entry E) []byte) []byte {
 	dst = strconv.AppendInt(dst, entriesVersion, 10)
 	dst = append(dst, '\n')
@@ -42,10 +42,9 @@ func AppendEntries[E any](dst []byte, entries []E, line func(dst []byte, entry E
 	return dst
 }
 
-// ParseEntries reads the line format. parse gets the fields of one line and
-// says whether they make an entry. No bytes at all, or only a version, are no
-// entries: Apache Kafka creates its checkpoints empty. The name is for errors,
-// which are *CorruptError.
+// ParseEntries parses the line format. parse receives the fields of one line and reports whether they form a valid
+// entry. An empty file, or a file with only a version, has no entries, because Apache Kafka creates its checkpoints
+// empty. All errors are of type *CorruptError, with name as the file name.
 func ParseEntries[E any](name string, data []byte, parse func(fields []string) (E, bool)) ([]E, error) {
 	lines := textLines(data)
 	if len(lines) == 0 {
@@ -79,7 +78,7 @@ func ParseEntries[E any](name string, data []byte, parse func(fields []string) (
 	return entries, nil
 }
 
-// ReadEntries reads a file of the line format; a missing file has no entries.
+// ReadEntries reads a file in the line format. A missing file has no entries.
 func ReadEntries[E any](fsys vfs.FS, name string, parse func(fields []string) (E, bool)) ([]E, error) {
 	data, err := vfs.ReadFile(fsys, name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -91,8 +90,7 @@ func ReadEntries[E any](fsys vfs.FS, name string, parse func(fields []string) (E
 	return ParseEntries(name, data, parse)
 }
 
-// textLines cuts at \n, \r\n and \r as Java's readers do; the last line may
-// lack its end.
+// textLines splits data at \n, \r\n and \r, as Java's readers do. The last line does not need a terminator.
 func textLines(data []byte) []string {
 	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
 	data = bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
@@ -102,8 +100,8 @@ func textLines(data []byte) []string {
 	return strings.Split(string(bytes.TrimSuffix(data, []byte("\n"))), "\n")
 }
 
-// splitFields cuts at white space. A line that begins with white space has an
-// empty first field, and with it fails to parse, as in Java.
+// splitFields splits a line at white space. As in Java, leading white space produces an empty first field, which makes
+// the line invalid.
 func splitFields(line string) []string {
 	fields := strings.FieldsFunc(line, isSpace)
 	if line == "" || isSpace(rune(line[0])) {
@@ -114,7 +112,7 @@ func splitFields(line string) []string {
 
 func isSpace(r rune) bool { return r == ' ' || r >= '\t' && r <= '\r' }
 
-// clip keeps messages short when a file is garbage.
+// clip shortens s for use in an error message.
 func clip(s string) string {
 	const limit = 120
 	if len(s) > limit {

@@ -2,8 +2,8 @@ package checkpoint
 
 import "moldau.dev/moldau/internal/kafka"
 
-// The functions of this file read contents, for those who inspect files. The name
-// is for errors, which are *CorruptError.
+// The functions in this file parse file contents for inspection tools. All errors are of type *CorruptError, with the
+// name argument as the file name.
 
 // PartitionOffset is one line of an offset checkpoint.
 type PartitionOffset struct {
@@ -11,7 +11,7 @@ type PartitionOffset struct {
 	Offset    kafka.Offset
 }
 
-// ParseOffsets reads an offset checkpoint, in the order of its lines, without the checksum.
+// ParseOffsets parses an offset checkpoint and returns its entries in file order, without the checksum line.
 func ParseOffsets(name string, data []byte) ([]PartitionOffset, error) {
 	entries, err := parseOffsets(name, data)
 	if err != nil {
@@ -24,16 +24,15 @@ func ParseOffsets(name string, data []byte) ([]PartitionOffset, error) {
 	return offsets, nil
 }
 
-// ParsePartitionMetadata reads a partition.metadata; see ReadPartitionMetadata.
+// ParsePartitionMetadata parses a partition.metadata file. See ReadPartitionMetadata.
 func ParsePartitionMetadata(name string, data []byte) (PartitionMetadata, error) {
 	return parsePartitionMetadata(name, data)
 }
 
-// ParseMetaProperties reads a meta.properties.
+// ParseMetaProperties parses a meta.properties file.
 func ParseMetaProperties(name string, data []byte) (MetaProperties, error) {
 	return parseMetaProperties(name, data)
 }
 
-// ParseCleanShutdown reads a .kafka_cleanshutdown; NoBrokerEpoch if it does not
-// tell its broker epoch.
+// ParseCleanShutdown returns the broker epoch in a .kafka_cleanshutdown file, or NoBrokerEpoch if it has none.
 func ParseCleanShutdown(data []byte) kafka.BrokerEpoch { return parseCleanShutdown(data) }

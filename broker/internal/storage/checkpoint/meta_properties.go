@@ -15,14 +15,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// MetaPropertiesFile is the name of the file in each log directory.
+// MetaPropertiesFile is the name of the file that identifies a log directory.
 const MetaPropertiesFile = "meta.properties"
 
-// MetaPropertiesVersion is the version to write.
+// MetaPropertiesVersion is the version of newly written meta.properties files.
 const MetaPropertiesVersion = 1
 
-// The keys of meta.properties. Version 0, of the time of ZooKeeper, has
-// broker.id instead of node.id, and all its keys are optional.
+// These are the keys of meta.properties. Version 0, which ZooKeeper-based clusters use, has broker.id instead of
+// node.id, and all its keys are optional.
 const (
 	keyVersion     = "version"
 	keyClusterID   = "cluster.id"
@@ -31,21 +31,20 @@ const (
 	keyDirectoryID = "directory.id"
 )
 
-// MetaProperties says whose log directory this is.
+// MetaProperties identifies a log directory and the cluster and node that it belongs to.
 type MetaProperties struct {
 	// Version is 0 or 1.
 	Version int
-	// ClusterID is any non-empty text, in practice a UUID's; "" only in version 0.
+	// ClusterID is an arbitrary string, usually a UUID. It may be empty only in version 0.
 	ClusterID string
-	// NodeID is NoNode only in version 0.
+	// NodeID may be kafka.NoNode only in version 0.
 	NodeID kafka.NodeID
 	// DirectoryID is zero in a directory that was formatted before KIP-858.
 	DirectoryID kafka.UUID
 }
 
-// ReadMetaProperties reads the file of a log directory. An error that matches
-// fs.ErrNotExist says that the directory is not formatted; a *CorruptError that
-// the file is not what it should be.
+// ReadMetaProperties reads the meta.properties file of a log directory. It returns an error that matches fs.ErrNotExist
+// if the directory is not formatted, and a *CorruptError if the file is malformed.
 func ReadMetaProperties(fsys vfs.FS, dir string) (MetaProperties, error) {
 	name := filepath.Join(dir, MetaPropertiesFile)
 	data, err := vfs.ReadFile(fsys, name)
@@ -55,13 +54,13 @@ func ReadMetaProperties(fsys vfs.FS, dir string) (MetaProperties, error) {
 	return parseMetaProperties(name, data)
 }
 
-// WriteMetaProperties replaces the file atomically and durably. The comment in
-// it tells the time, as Java's does.
+// WriteMetaProperties replaces the meta.properties file atomically and durably. As in Java, the file starts with a
+// comment that contains the time.
 func WriteMetaProperties(fsys vfs.FS, dir string, m MetaProperties, now time.Time) error {
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, MetaPropertiesFile), m.encode(now))
 }
 
-// IsFormatted reports whether the directory has a meta.properties.
+// IsFormatted reports whether the directory has a meta.properties file.
 func IsFormatted(fsys vfs.FS, dir string) (bool, error) {
 	_, err := fsys.Stat(filepath.Join(dir, MetaPropertiesFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -74,7 +73,7 @@ func (m MetaProperties) encode(now time.Time) []byte {
 	var b strings.Builder
 	fmt.Fprintf(&b, "#\n#%s\n", now.Format("Mon Jan 02 15:04:05 MST 2006"))
 	property := func(key, value string) { fmt.Fprintf(&b, "%s=%s\n", key, escapeProperty(value)) }
-	// The order is that of Java's hash table, so that the bytes are the same.
+	// Write the keys in the iteration order of Java's hash table, so that the file is identical to Kafka's.
 	switch {
 	case m.Version > 0:
 		property(keyNodeID, strconv.Itoa(int(m.NodeID)))
@@ -91,8 +90,8 @@ func (m MetaProperties) encode(now time.Time) []byte {
 	return []byte(b.String())
 }
 
-// escapeProperty writes a value so that every reader of Java properties gets it
-// back, whichever character set it assumes.
+// escapeProperty escapes a value as ASCII, so that a Java properties reader decodes it correctly with any character
+// set.
 func escapeProperty(value string) string {
 	var b strings.Builder
 	for i, r := range value {

@@ -16,15 +16,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The offset checkpoints of a log directory.
+// These are the names of the offset checkpoint files in a log directory.
 const (
-	// RecoveryPointFile holds up to where each log is known to be synced.
+	// RecoveryPointFile holds the offset up to which each log is known to be synced.
 	RecoveryPointFile = "recovery-point-offset-checkpoint"
 	// HighWatermarkFile holds each log's high watermark.
 	HighWatermarkFile = "replication-offset-checkpoint"
-	// LogStartOffsetFile holds start offsets above that of the first segment.
+	// LogStartOffsetFile holds the log start offsets.
 	LogStartOffsetFile = "log-start-offset-checkpoint"
-	// CleanerOffsetFile holds up to where each log is compacted.
+	// CleanerOffsetFile holds the offset up to which each log is compacted.
 	CleanerOffsetFile = "cleaner-offset-checkpoint"
 )
 
@@ -33,23 +33,21 @@ type partitionOffset struct {
 	offset    kafka.Offset
 }
 
-// checksumTopic names the last line of the offset checkpoints that we write. Its offset is
-// the CRC-32C of the lines before: one flipped bit in an offset would hide records, or
-// bring deleted ones back. No topic can be called so.
+// checksumTopic is the topic name in the last line of the offset checkpoints that Moldau writes. It is not a valid
+// topic name. The offset field of that line is the CRC-32C of the preceding entries. The checksum matters because one
+// flipped bit in an offset could hide records or expose deleted ones.
 //
-// Differs from Kafka: it writes no such line, and passes over ours as over that of any
-// partition which it does not have.
+// Differs from Kafka: Kafka writes no checksum line. It ignores this line as an entry for an unknown partition.
 const checksumTopic = "#crc32c"
 
-// The partition of the checksum's line. It does not count once offsets were lowered in place.
+// The partition field of the checksum line indicates whether the checksum is valid. LowerOffsets disables it.
 const (
-	checksumCounts int32 = iota
-	checksumIsOver
+	checksumEnabled int32 = iota
+	checksumDisabled
 )
 
-// ReadOffsets reads an offset checkpoint. It gives nil for a missing or empty file, and
-// an empty map for one that says there are no offsets; a partition named twice has its
-// last one.
+// ReadOffsets reads an offset checkpoint. It returns nil for a missing or empty file, and an empty map for a file with
+// zero entries. If a partition is listed twice, the last entry wins.
 func ReadOffsets(fsys vfs.FS, path string) (map[kafka.TopicPartition]kafka.Offset, error) {
 	data, err := vfs.ReadFile(fsys, path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -66,17 +64,17 @@ func ReadOffsets(fsys vfs.FS, path string) (map[kafka.TopicPartition]kafka.Offse
 	return offsets, nil
 }
 
-// parseOffsets reads the lines in their order and verifies the checksum, if there is one.
+// parseOffsets returns the entries in file order. It verifies the checksum if the file has one.
 func parseOffsets(name string, data []byte) ([]partitionOffset, error) {
 	entries, err := ParseEntries(name, data, parsePartitionOffset)
 	last := len(entries) - 1
 	if err != nil || last < 0 || entries[last].partition.Topic != checksumTopic {
 		return entries, err
 	}
-	counts, sum := entries[last].partition.Partition == checksumCounts, entries[last].offset
+	enabled, sum := entries[last].partition.Partition == checksumEnabled, entries[last].offset
 	entries = entries[:last]
-	if computed := checksumOf(entries); counts && sum != computed {
-		return nil, corruptf(name, "the checksum is %d, the lines have %d", sum, computed)
+	if computed := checksumOf(entries); enabled && sum != computed {
+		return nil, corruptf(name, "checksum mismatch: stored %d, computed %d", sum, computed)
 	}
 	return entries, nil
 }
@@ -95,11 +93,11 @@ func WriteOffsets(fsys vfs.FS, path string, offsets map[kafka.TopicPartition]kaf
 	return vfs.WriteFileAtomic(fsys, path, encodeOffsets(offsets))
 }
 
-// LowerOffsets lowers those offsets of a checkpoint that are above the given ones. It takes no
-// space on the disk, since it writes over the digits in the file. Whatever it is interrupted
-// by, an offset is not above what it was, and those of other partitions stay as they are.
+// LowerOffsets lowers the entries of a checkpoint that are above the given offsets. It needs no free disk space because
+// it overwrites the digits in place. If it is interrupted, no offset is higher than before, and the entries of other
+// partitions are unchanged.
 func LowerOffsets(fsys vfs.FS, path string, offsets map[kafka.TopicPartition]kafka.Offset) error {
-	// A crash must not bring back the file that was there before the last write.
+	// Sync the directory first, so that a crash cannot restore an older version of the file.
 	if err := fsys.SyncDir(filepath.Dir(path)); err != nil {
 		return err
 	}
@@ -110,9 +108,9 @@ func LowerOffsets(fsys vfs.FS, path string, offsets map[kafka.TopicPartition]kaf
 	if err != nil {
 		return err
 	}
-	// A disk may write a part of what is written at once. So first the checksum goes, with one
-	// digit; then the offsets become 0, since old digits and zeros make no larger number; and
-	// only then they become what they are to be.
+	// A crash may tear any write, so the update has three synced steps. The first disables the checksum by changing a
+	// single digit. The second sets the offsets to 0, because a mix of old digits and zeros is never larger than the
+	// old value. The third writes the new offsets.
 	var steps [3][]digits
 	for at := 0; at < len(data); {
 		line, _, _ := bytes.Cut(data[at:], []byte("\n"))
@@ -123,7 +121,7 @@ func LowerOffsets(fsys vfs.FS, path string, offsets map[kafka.TopicPartition]kaf
 		switch offset, lower := offsets[entry.partition]; {
 		case !ok:
 		case entry.partition.Topic == checksumTopic:
-			steps[0] = []digits{{number - 2, 1, int64(checksumIsOver)}}
+			steps[0] = []digits{{number - 2, 1, int64(checksumDisabled)}}
 		case lower && offset < entry.offset:
 			steps[1] = append(steps[1], digits{number, end - number, 0})
 			steps[2] = append(steps[2], digits{number, end - number, int64(offset)})
@@ -149,7 +147,7 @@ func LowerOffsets(fsys vfs.FS, path string, offsets map[kafka.TopicPartition]kaf
 	return errors.Join(err, f.Close())
 }
 
-// digits is a number to be written over another one.
+// digits is a zero-padded number that overwrites part of a checkpoint file.
 type digits struct {
 	position, width int
 	value           int64
@@ -161,7 +159,7 @@ func encodeOffsets(offsets map[kafka.TopicPartition]kafka.Offset) []byte {
 		entries = append(entries, partitionOffset{tp, offsets[tp]})
 	}
 	if len(entries) > 0 {
-		entries = append(entries, partitionOffset{kafka.TopicPartition{Topic: checksumTopic, Partition: checksumCounts}, checksumOf(entries)})
+		entries = append(entries, partitionOffset{kafka.TopicPartition{Topic: checksumTopic, Partition: checksumEnabled}, checksumOf(entries)})
 	}
 	return AppendEntries(nil, entries, appendPartitionOffset)
 }

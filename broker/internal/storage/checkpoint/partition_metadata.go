@@ -13,22 +13,21 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// PartitionMetadataFile is the name of the file in each partition's directory.
+// PartitionMetadataFile is the name of the file that holds the topic ID in each partition directory.
 const PartitionMetadataFile = "partition.metadata"
 
-// PartitionMetadata says to which topic a partition's directory belongs, since a
-// topic may be deleted and created again under its old name.
+// PartitionMetadata identifies the topic of a partition directory. The name is not enough, because a topic may be
+// deleted and created again with the same name.
 type PartitionMetadata struct {
-	// Version is 0 in all files so far; higher ones are read as 0.
+	// Version is 0 in all existing files. Files with a higher version are parsed like version 0.
 	Version int
-	// TopicID is zero if it is not known.
+	// TopicID is zero if the topic ID is unknown.
 	TopicID kafka.UUID
 }
 
-// ReadPartitionMetadata reads the file of a partition's directory. A missing file,
-// or what a crash may leave of one that was written without a sync (nothing, a
-// prefix, zeros), gives a zero TopicID: unknown. Anything else that does not
-// parse is a *CorruptError.
+// ReadPartitionMetadata reads the partition.metadata file of a partition directory. It returns a zero TopicID if the
+// file is missing or was torn by a crash, that is, if it is empty, a prefix of a valid file, or padded with zeros. Any
+// other malformed file returns a *CorruptError.
 func ReadPartitionMetadata(fsys vfs.FS, dir string) (PartitionMetadata, error) {
 	name := filepath.Join(dir, PartitionMetadataFile)
 	data, err := vfs.ReadFile(fsys, name)
@@ -41,15 +40,14 @@ func ReadPartitionMetadata(fsys vfs.FS, dir string) (PartitionMetadata, error) {
 	return parsePartitionMetadata(name, data)
 }
 
-// WritePartitionMetadata replaces the file atomically and durably.
+// WritePartitionMetadata replaces the partition.metadata file atomically and durably.
 func WritePartitionMetadata(fsys vfs.FS, dir string, m PartitionMetadata) error {
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, PartitionMetadataFile), m.encode())
 }
 
-// WritePartitionMetadataUnsynced writes the file of a directory that has none yet
-// and leaves it to the system, or to a later sync of the caller's, when it
-// becomes durable: the creation of ten thousand partitions must not wait for as
-// many syncs. Until then the metadata log is what knows the topic's id.
+// WritePartitionMetadataUnsynced creates the partition.metadata file without syncing it, so that creating thousands of
+// partitions does not require a sync for each. Until the file is synced, the topic ID can be recovered from the
+// metadata log.
 func WritePartitionMetadataUnsynced(fsys vfs.FS, dir string, m PartitionMetadata) error {
 	return vfs.WriteFile(fsys, filepath.Join(dir, PartitionMetadataFile), m.encode())
 }
@@ -60,14 +58,14 @@ func (m PartitionMetadata) encode() []byte {
 
 func parsePartitionMetadata(name string, data []byte) (PartitionMetadata, error) {
 	data = bytes.TrimRight(data, "\x00")
-	if cutShort(data) {
+	if isTruncated(data) {
 		return PartitionMetadata{}, nil
 	}
 	lines := textLines(data)
 	if len(lines) < 2 {
 		return PartitionMetadata{}, corruptf(name, "malformed line %q", clip(lines[0]))
 	}
-	version, ok := labelled(lines[0])
+	version, ok := fieldValue(lines[0])
 	n, err := strconv.ParseInt(version, 10, 32)
 	if !ok || err != nil {
 		return PartitionMetadata{}, corruptf(name, "malformed line %q", clip(lines[0]))
@@ -75,7 +73,7 @@ func parsePartitionMetadata(name string, data []byte) (PartitionMetadata, error)
 	if n < 0 {
 		return PartitionMetadata{}, corruptf(name, "unrecognised version %d", n)
 	}
-	text, ok := labelled(lines[1])
+	text, ok := fieldValue(lines[1])
 	if !ok {
 		return PartitionMetadata{}, corruptf(name, "malformed line %q", clip(lines[1]))
 	}
@@ -89,19 +87,18 @@ func parsePartitionMetadata(name string, data []byte) (PartitionMetadata, error)
 	return PartitionMetadata{Version: int(n), TopicID: id}, nil
 }
 
-// cutShort reports whether data is the beginning of a file that we wrote, up to
-// but without its last character.
-func cutShort(data []byte) bool {
+// isTruncated reports whether data is a proper prefix of a valid partition.metadata file.
+func isTruncated(data []byte) bool {
 	const head = "version: 0\ntopic_id: "
-	const whole = len(head) + 22 // An id has 22 characters.
+	const fullLength = len(head) + 22 // An encoded topic ID has 22 characters.
 	if len(data) < len(head) {
 		return strings.HasPrefix(head, string(data))
 	}
-	return len(data) < whole && bytes.HasPrefix(data, []byte(head))
+	return len(data) < fullLength && bytes.HasPrefix(data, []byte(head))
 }
 
-// labelled gives what follows the colon and the space of a line.
-func labelled(line string) (string, bool) {
+// fieldValue returns the value of a line of the form "key: value".
+func fieldValue(line string) (string, bool) {
 	_, value, found := strings.Cut(line, ":")
 	trimmed := strings.TrimLeftFunc(value, isSpace)
 	return trimmed, found && trimmed != "" && len(trimmed) < len(value)

@@ -18,16 +18,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Options is what a Cleaner needs; all must be set.
+// Options configures a Cleaner. All fields are required.
 type Options struct {
 	Logs *storage.Manager
-	// Config returns the settings in force. See Reconfigure.
+	// Config returns the current settings. Call Cleaner.Reconfigure when they change.
 	Config func() *config.CleanerSettings
 	// InSync reports whether all replicas of a partition are in its ISR.
 	//
-	// Differs from Kafka: tombstones and transaction markers are not removed while a replica is out
-	// of sync. There one that is away for longer than delete.retention.ms misses them: it keeps
-	// deleted values for ever, and takes aborted records for committed ones or for undecided.
+	// Differs from Kafka: tombstones and transaction markers are not removed while a replica is out of sync. In Kafka,
+	// a replica that is offline for longer than delete.retention.ms misses them. It then keeps deleted values forever
+	// and treats aborted records as committed or undecided.
 	InSync func(kafka.TopicPartition) bool
 	Logger *slog.Logger
 }
@@ -36,38 +36,40 @@ type Options struct {
 type Cleaner struct {
 	o        Options
 	throttle throttle
-	// wake says that a cleaning has ended, or the settings have changed.
+	// wake signals Run that a cleaning has finished or that the settings have changed.
 	wake chan struct{}
-	// rolled is when roll last began a segment of a log; it belongs to Run.
+	// rolled holds the time at which the Cleaner last rolled each log. Only Run accesses it.
 	rolled map[*storage.Log]time.Time
 
-	mu          sync.Mutex // Guards the fields below; leaf lock.
+	mu          sync.Mutex // mu guards the fields below. It is a leaf lock.
 	cleaning    map[kafka.TopicPartition]bool
 	uncleanable map[*storage.Log]failure
-	// lagged is when a replica of the log was last seen out of sync, within writeBackTime.
+	// lagged holds the time at which a replica of each log was last seen out of sync. Entries expire after
+	// writeBackTime.
 	lagged map[*storage.Log]time.Time
 	stats  Stats
 }
 
-// failure is why a log was not cleaned, and when it is tried again.
+// failure records why a log could not be cleaned and when the next attempt is due.
 type failure struct {
 	err        error
 	dirtyBytes int64
 	retry      time.Time
 }
 
-// How long a log is left alone after an error that passes, such as a full disk, and after another.
+// These are the delays before a log is cleaned again after a transient error, such as a full disk, and after any other
+// error.
 //
-// Differs from Kafka: there an uncleanable partition stays so until the broker is restarted.
+// Differs from Kafka: in Kafka an uncleanable partition stays uncleanable until the broker is restarted.
 const (
-	shortageBackoff = time.Minute
-	damageBackoff   = time.Hour
+	transientBackoff = time.Minute
+	damageBackoff    = time.Hour
 )
 
-// minBackoff keeps log.cleaner.backoff.ms=0 from taking a processor.
+// minBackoff prevents a busy loop when log.cleaner.backoff.ms is 0.
 const minBackoff = 10 * time.Millisecond
 
-// New returns a Cleaner that does nothing before Run.
+// New returns a Cleaner. It does no work until Run is called.
 func New(o Options) *Cleaner {
 	return &Cleaner{
 		o: o, wake: make(chan struct{}, 1), rolled: map[*storage.Log]time.Time{}, stats: Stats{LastRun: time.Now()},
@@ -75,25 +77,26 @@ func New(o Options) *Cleaner {
 	}
 }
 
-// Reconfigure says that the settings may have changed. Cleanings under way keep their memory.
+// Reconfigure notifies the Cleaner that its settings may have changed. Running cleanings keep their offset map size.
 func (c *Cleaner) Reconfigure() { c.wakeUp() }
 
 func (c *Cleaner) wakeUp() {
 	select {
 	case c.wake <- struct{}{}:
-	default: // It is about to.
+	default: // A wake-up is already pending.
 	}
 }
 
-// Run cleans until ctx ends. It must have returned before the logs are closed.
+// Run cleans logs until ctx is done. It must return before the logs are closed.
 func (c *Cleaner) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	var queue []candidate
 	for ctx.Err() == nil {
-		// One survey serves all that are due: each gets its turn, and many small logs are cheap.
+		// Clean all logs from one scan before scanning again. This is fair to every log and avoids a scan per small
+		// log.
 		if len(queue) == 0 && c.hasIdleThread() {
-			queue = c.survey()
+			queue = c.scan()
 		}
 		for ; len(queue) > 0 && c.hasIdleThread(); queue = queue[1:] {
 			next := queue[0]
@@ -130,19 +133,19 @@ type candidate struct {
 	compaction.Backlog
 }
 
-// survey returns the logs that are due, the most urgent first.
+// scan returns the logs that need cleaning, most urgent first.
 //
-// Differs from Kafka: max.compaction.lag.ms also holds for a partition that nobody writes to any
-// more. Kafka rolls the active segment with the next record only.
-func (c *Cleaner) survey() (due []candidate) {
-	found := Survey{}
+// Differs from Kafka: max.compaction.lag.ms also applies to a partition that receives no more writes. Kafka rolls the
+// active segment only when the next record arrives.
+func (c *Cleaner) scan() (due []candidate) {
+	found := ScanStats{}
 	compacted := map[*storage.Log]bool{}
 	for _, l := range c.o.Logs.Logs() {
 		if !l.Config().Cleanup.Compact {
 			continue
 		}
 		c.checkInSync(l)
-		if compacted[l] = true; !c.isFree(l) {
+		if compacted[l] = true; !c.canStart(l) {
 			continue
 		}
 		backlog, err := l.Backlog()
@@ -150,7 +153,7 @@ func (c *Cleaner) survey() (due []candidate) {
 			backlog, err = l.Backlog()
 		}
 		if err != nil {
-			continue // The log or its directory has told why.
+			continue // The log or its directory has already logged the error.
 		}
 		found.MaxDirtyRatio = max(found.MaxDirtyRatio, backlog.DirtyRatio())
 		found.MaxCompactionDelay = max(found.MaxCompactionDelay, time.Duration(backlog.DelayMs)*time.Millisecond)
@@ -164,14 +167,15 @@ func (c *Cleaner) survey() (due []candidate) {
 	})
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stats.Survey, c.stats.LastRun = found, time.Now()
+	c.stats.ScanStats, c.stats.LastRun = found, time.Now()
 	maps.DeleteFunc(c.uncleanable, func(l *storage.Log, _ failure) bool { return !compacted[l] })
 	maps.DeleteFunc(c.lagged, func(_ *storage.Log, at time.Time) bool { return time.Since(at) >= writeBackTime })
 	return due
 }
 
-// roll begins a segment, at most once in max.compaction.lag.ms: nothing has waited longer then. Records
-// that are old when they come, from a mirror or a leader, would else have the log cleaned without a pause.
+// roll rolls the log's active segment and reports whether it did. It rolls at most once per max.compaction.lag.ms,
+// which is enough to meet that limit. Otherwise records that arrive with old timestamps, from a mirror or a leader,
+// would keep the cleaner permanently busy.
 func (c *Cleaner) roll(l *storage.Log) bool {
 	if time.Since(c.rolled[l]).Milliseconds() < l.Config().MaxCompactionLagMs || l.Roll() != nil {
 		return false
@@ -180,11 +184,11 @@ func (c *Cleaner) roll(l *storage.Log) bool {
 	return true
 }
 
-// writeBackTime is twice what Linux takes by default to write what nobody syncs.
+// writeBackTime is twice the default time after which Linux writes unsynced data to disk.
 const writeBackTime = time.Minute
 
-// checkInSync reports whether all replicas have been in sync for writeBackTime, whenever it was called. One that has
-// just caught up loses in a power failure the very tombstones that were kept for it.
+// checkInSync reports whether no call within the last writeBackTime has seen a replica out of sync. The delay is needed
+// because a replica that has just caught up could lose the retained tombstones in a power failure.
 func (c *Cleaner) checkInSync(l *storage.Log) bool {
 	inSync := c.o.InSync(l.TopicPartition())
 	c.mu.Lock()
@@ -195,8 +199,8 @@ func (c *Cleaner) checkInSync(l *storage.Log) bool {
 	return time.Since(c.lagged[l]) >= writeBackTime
 }
 
-// isFree reports whether a cleaning of the log may begin.
-func (c *Cleaner) isFree(l *storage.Log) bool {
+// canStart reports whether a cleaning of the log may start now.
+func (c *Cleaner) canStart(l *storage.Log) bool {
 	if c.o.Logs.IsMoving(l.TopicPartition()) {
 		return false
 	}
@@ -205,7 +209,7 @@ func (c *Cleaner) isFree(l *storage.Log) bool {
 	return !c.cleaning[l.TopicPartition()] && !time.Now().Before(c.uncleanable[l].retry)
 }
 
-// clean makes one pass over a log, if it still needs one.
+// clean performs one compaction pass over a log, if the log still needs it.
 func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	tp, settings, threads := l.TopicPartition(), c.o.Config(), max(c.threads(), 1)
 	backlog, err := l.Backlog()
@@ -215,7 +219,7 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	share, loadFactor := settings.LogCleanerDedupeBufferSize/int64(threads), settings.LogCleanerIOBufferLoadFactor
 	memory, free, err := allocate(compaction.MemoryFor(int64(backlog.FirstUncleanableOffset-backlog.FirstDirtyOffset), share, loadFactor))
 	if err != nil {
-		return fmt.Errorf("get the memory of log.cleaner.dedupe.buffer.size: %w", err)
+		return fmt.Errorf("allocate the offset map (log.cleaner.dedupe.buffer.size): %w", err)
 	}
 	defer free()
 	logger, began, inSync := c.o.Logger.With("partition", tp.String()), time.Now(), c.checkInSync(l)
@@ -233,7 +237,7 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 		"startBytes", done.BytesRead, "endBytes", done.BytesKept, "startRecords", done.RecordsRead, "endRecords", done.RecordsKept,
 		"bufferUtilization", fmt.Sprintf("%.1f%%", 100*last.BufferUtilization), "allReplicasInSync", inSync)
 	if done.Keyless > 0 {
-		logger.Warn("Found invalid messages during compaction: they have no key, and are removed", "records", done.Keyless)
+		logger.Warn("Found invalid messages during compaction and removed them because they have no key", "records", done.Keyless)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -242,21 +246,21 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	return nil
 }
 
-// finish takes note of how a cleaning has ended, and frees its thread.
+// finish records the result of a cleaning and frees its cleaner thread.
 func (c *Cleaner) finish(ctx context.Context, done candidate, err error) {
 	tp, backoff := done.log.TopicPartition(), time.Duration(0)
 	switch {
 	case err == nil, ctx.Err() != nil, done.log.Offline() != nil:
 	case errors.Is(err, storage.ErrCleaningAborted):
-		c.o.Logger.Info("The cleaning of a partition is aborted", "partition", tp.String(), "reason", err)
+		c.o.Logger.Info("The cleaning of a partition was aborted", "partition", tp.String(), "reason", err)
 	case vfs.Heals(err), len(c.o.Logs.Shortages()) > 0:
-		backoff = shortageBackoff
+		backoff = transientBackoff
 		c.o.Logger.Warn("Marking a partition as uncleanable for a minute", "partition", tp.String(), "error", err,
 			"hint", "compaction needs free space for one segment (segment.bytes), and six open files")
 	default:
 		backoff = damageBackoff
-		c.o.Logger.Error("Marking a partition as uncleanable: it grows until that is mended", "partition", tp.String(), "error", err,
-			"hint", "moldau log verify tells what is damaged; move the replica away and back, or stop the node and run moldau log repair")
+		c.o.Logger.Error("Marking a partition as uncleanable. It keeps growing until the error is fixed.", "partition", tp.String(), "error", err,
+			"hint", "run moldau log verify to find the damage, then move the replica to another broker and back, or stop the node and run moldau log repair")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -21,14 +21,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// node is a Cleaner that looks at its logs every second of a bubble.
+// node is a Cleaner that scans its logs once per second of virtual time.
 type node struct {
 	*Cleaner
 	t        *testing.T
 	fs       *faultfs.FS
 	settings atomic.Pointer[config.CleanerSettings]
 	lagging  atomic.Bool
-	// age is that of the records when they are written.
+	// age is how old the timestamps of new records are.
 	age time.Duration
 }
 
@@ -52,7 +52,7 @@ func withNode(t *testing.T, test func(*node)) {
 			n.must(<-ended)
 			n.must(logs.Close(context.Background(), 1))
 		})
-		n.pass(0)
+		n.advance(0)
 		test(n)
 	})
 }
@@ -64,7 +64,7 @@ func (n *node) must(err error) {
 	}
 }
 
-func (n *node) pass(d time.Duration) {
+func (n *node) advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
@@ -76,7 +76,7 @@ func (n *node) set(change func(*config.CleanerSettings)) {
 	n.Reconfigure()
 }
 
-// write appends that value twice for each of so many keys.
+// write appends two records with the given value for each of the given number of keys.
 func (n *node) write(partition int32, keys int, value []byte) *storage.Log {
 	tp := kafka.TopicPartition{Topic: "table", Partition: partition}
 	l, ok := n.o.Logs.Log(tp)
@@ -95,7 +95,7 @@ func (n *node) write(partition int32, keys int, value []byte) *storage.Log {
 	return l
 }
 
-// want counts the records of the first segment.
+// want checks the log's cleaner state and the number of records in its first segment.
 func (n *node) want(l *storage.Log, state string, records int32) {
 	n.t.Helper()
 	slice, err := l.Read(0, 1<<20, l.LogEndOffset(), true)
@@ -108,11 +108,11 @@ func (n *node) want(l *storage.Log, state string, records int32) {
 		count += b.Count()
 	}
 	if s, _ := n.Status(l); s.State != state || count != records {
-		n.t.Fatalf("%v: %d records, %+v; want %d, %s", l, count, s, records, state)
+		n.t.Fatalf("%v: got %d records and status %+v, want %d records and state %s", l, count, s, records, state)
 	}
 }
 
-func TestManySmallLogsAndALargeOneAreCleanedAtOneLook(t *testing.T) {
+func TestAllDueLogsAreCleanedInOneRound(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerDedupeBufferSize = 4096 })
 		large := n.write(0, 1000, []byte("v"))
@@ -121,7 +121,7 @@ func TestManySmallLogsAndALargeOneAreCleanedAtOneLook(t *testing.T) {
 			small = append(small, n.write(p+1, 3, []byte("v")))
 		}
 		n.want(large, "waiting", 2000)
-		n.pass(time.Second)
+		n.advance(time.Second)
 		n.want(large, "clean", 1000)
 		for _, l := range small {
 			n.want(l, "clean", 3)
@@ -129,82 +129,82 @@ func TestManySmallLogsAndALargeOneAreCleanedAtOneLook(t *testing.T) {
 	})
 }
 
-func TestThreadsShareTheRateAndFollowItsChanges(t *testing.T) {
+func TestThrottleIsSharedAndFollowsRateChanges(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 1000 })
 		a, b := n.write(0, 5, make([]byte, 1000)), n.write(1, 5, make([]byte, 1000))
-		n.pass(39 * time.Second) // Each has 10 kB read twice.
+		n.advance(39 * time.Second) // Each cleaning reads 10 kB twice, so the two need 40 seconds in total.
 		n.want(a, "cleaning", 10)
 		n.want(b, "cleaning", 10)
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 1e9 })
-		n.pass(throttleStep)
+		n.advance(throttleStep)
 		n.want(a, "clean", 5)
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 0 })
 		n.write(0, 5, nil)
-		n.pass(time.Second)
-		n.want(a, "cleaning", 5) // A stop does not wait for it.
+		n.advance(time.Second)
+		n.want(a, "cleaning", 5) // Shutdown must not wait for this throttled cleaning.
 	})
 }
 
-func TestTombstonesWaitForAReplicaThatIsAway(t *testing.T) {
+func TestTombstonesAreRetainedWhileReplicaIsOutOfSync(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.lagging.Store(true)
 		l := n.write(0, 10, nil)
 		for range 3 {
 			n.write(0, 1, []byte("v"))
-			n.pass(time.Second)
+			n.advance(time.Second)
 		}
 		n.want(l, "clean", 10)
 		n.lagging.Store(false)
 		n.write(0, 1, []byte("v"))
-		n.pass(time.Minute)
-		n.want(l, "clean", 10) // What it has fetched may not be on its disk yet.
+		n.advance(time.Minute)
+		n.want(l, "clean", 10) // The replica may not have written the fetched tombstones to disk yet.
 		n.write(0, 1, []byte("v"))
-		n.pass(time.Second)
+		n.advance(time.Second)
 		n.want(l, "clean", 1)
 	})
 }
 
-func TestALogThatCannotBeCleanedHoldsUpNoOther(t *testing.T) {
+func TestUncleanableLogDoesNotBlockOtherLogs(t *testing.T) {
 	withNode(t, func(n *node) {
 		full := n.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: "/data/table-0/*.cleaned", Err: syscall.ENOSPC})
 		a, b := n.write(0, 5, nil), n.write(1, 5, nil)
-		n.pass(10 * time.Second)
+		n.advance(10 * time.Second)
 		n.want(a, "uncleanable", 10)
 		n.want(b, "clean", 5)
 		if s := n.Stats(); s.UncleanableBytes["/data"] != a.Size() || full.Hits() != 1 || a.Full() {
 			n.t.Errorf("%+v after %d attempts", s, full.Hits())
 		}
 		full.Remove()
-		n.pass(shortageBackoff)
+		n.advance(transientBackoff)
 		n.want(a, "clean", 5)
 	})
 }
 
-func TestSwitchedOff(t *testing.T) {
+func TestDisabledCleanerReportsPaused(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerEnable = false })
 		l := n.write(0, 5, nil)
-		n.pass(time.Minute)
+		n.advance(time.Minute)
 		n.want(l, "paused", 10)
 	})
 }
 
-// A mirror, or a follower that catches up, appends records that are overdue from the start.
+// A mirror, or a follower that is catching up, appends records that already exceed max.compaction.lag.ms.
 func TestOldRecordsDoNotKeepTheCleanerBusy(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.age = time.Hour
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerBackoff = minBackoff })
-		n.pass(0)
+		n.advance(0)
 		l := n.write(0, 5, []byte("v"))
 		for range 10 {
-			n.pass(minBackoff)
+			n.advance(minBackoff)
 			n.write(0, 5, []byte("v"))
 		}
 		if l.FirstDirtyOffset() != 10 {
-			n.t.Errorf("cleaned up to offset %d within max.compaction.lag.ms", l.FirstDirtyOffset())
+			n.t.Errorf("got first dirty offset %d before max.compaction.lag.ms has passed, want 10", l.FirstDirtyOffset())
 		}
-		n.pass(500 * time.Millisecond)
+		n.advance(500 * time.Millisecond)
 		n.want(l, "clean", 5)
 	})
 }

@@ -1,11 +1,10 @@
-// Package cleaner runs compaction on a node: it finds the logs that are due, the dirtiest first,
-// and has up to log.cleaner.threads of them cleaned at a time (storage.Log.Clean), within
-// log.cleaner.dedupe.buffer.size and log.cleaner.io.max.bytes.per.second. What stays of a log is
-// decided in package compaction.
+// Package cleaner schedules log compaction on a node. It finds the logs that need cleaning, dirtiest first, and calls
+// storage.Log.Clean for up to log.cleaner.threads logs at a time, within the limits of log.cleaner.dedupe.buffer.size
+// and log.cleaner.io.max.bytes.per.second. Package compaction decides which records are retained.
 //
-// Each replica is cleaned by its own node, and none while it moves between log directories. A
-// cleaning takes memory by the size of its log's dirty part and gives it back to the system; an
-// idle Cleaner is one goroutine and a timer. A log that cannot be cleaned holds up no other.
+// Each node cleans its own replicas, except those that are being moved between log directories. A cleaning allocates
+// memory in proportion to the dirty part of its log and then returns it to the operating system. An idle Cleaner uses
+// one goroutine and one timer. A log that cannot be cleaned does not block other logs.
 //
-// Kafka's classes: LogCleaner, LogCleanerManager, Throttler.
+// The corresponding Kafka classes are LogCleaner, LogCleanerManager and Throttler.
 package cleaner

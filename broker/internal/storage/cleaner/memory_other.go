@@ -2,7 +2,7 @@
 
 package cleaner
 
-// allocate gives zeros, and how to give them back.
+// allocate returns size bytes of zeroed memory and a function that frees it.
 func allocate(size int) (memory []byte, free func(), err error) {
 	return make([]byte, size), func() {}, nil
 }

@@ -7,34 +7,35 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
 )
 
-// Stats is what metrics tell of a Cleaner.
+// Stats holds the metrics of a Cleaner.
 type Stats struct {
-	Survey
-	// LastRun is when it last looked for a log to clean.
+	ScanStats
+	// LastRun is the time at which the Cleaner last looked for a log to clean.
 	LastRun time.Time
-	// Last is the cleaning that has ended last.
+	// Last describes the most recently completed cleaning.
 	Last Cleaning
-	// UncleanablePartitions and their dirty UncleanableBytes are by the path of the log directory.
+	// UncleanablePartitions and UncleanableBytes count the uncleanable partitions and their dirty bytes, by log
+	// directory path.
 	UncleanablePartitions, UncleanableBytes map[string]int64
 }
 
-// Survey is the worst that the last look at all logs has found.
-type Survey struct {
-	// MaxDirtyRatio is from 0 to 1.
+// ScanStats holds the maximum values that the last scan of all logs found.
+type ScanStats struct {
+	// MaxDirtyRatio is the highest dirty ratio of any log, from 0 to 1.
 	MaxDirtyRatio float64
-	// MaxCompactionDelay is by how much max.compaction.lag.ms had passed.
+	// MaxCompactionDelay is the longest time by which a log exceeded max.compaction.lag.ms.
 	MaxCompactionDelay time.Duration
 }
 
-// Cleaning tells of one pass over a log.
+// Cleaning describes one compaction pass over a log.
 type Cleaning struct {
 	Took time.Duration
-	// BufferUtilization is the part of a thread's memory that held keys, RecopyRatio that of the
-	// bytes that stayed; from 0 to 1.
+	// BufferUtilization is the fraction of a cleaner thread's memory that held keys. RecopyRatio is the fraction of
+	// bytes that were retained. Both range from 0 to 1.
 	BufferUtilization, RecopyRatio float64
 }
 
-// Stats returns the numbers of this moment.
+// Stats returns the current metrics.
 func (c *Cleaner) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,7 +48,7 @@ func (c *Cleaner) Stats() Stats {
 	return s
 }
 
-// Status tells what there is to do in a log; false if it is not compacted, or cannot be read.
+// Status returns the compaction status of a log. It returns false if the log is not compacted or cannot be read.
 func (c *Cleaner) Status(l *storage.Log) (cleanertag.Status, bool) {
 	if !l.Config().Cleanup.Compact {
 		return cleanertag.Status{}, false
@@ -67,9 +68,9 @@ func (c *Cleaner) Status(l *storage.Log) (cleanertag.Status, bool) {
 	case failed != nil:
 		s.State, s.Reason = "uncleanable", failed.Error()
 	case c.threads() == 0:
-		s.State, s.Reason = "paused", "log.cleaner.enable is false, or log.cleaner.threads 0"
+		s.State, s.Reason = "paused", "log.cleaner.enable is false, or log.cleaner.threads is 0"
 	case c.o.Logs.IsMoving(tp):
-		s.State, s.Reason = "paused", "the replica moves to another log directory"
+		s.State, s.Reason = "paused", "the replica is being moved to another log directory"
 	case backlog.Due:
 		s.State = "due"
 	case backlog.DirtyBytes > 0:

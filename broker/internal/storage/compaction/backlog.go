@@ -8,39 +8,40 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Segment is what decisions need to know of a segment.
+// Segment describes the properties of a log segment that compaction decisions depend on.
 type Segment struct {
-	// BaseOffset and End bound its offsets: End is where the next one begins.
+	// BaseOffset and End are the segment's offset range. End is the base offset of the next segment.
 	BaseOffset, End kafka.Offset
-	// Size is in bytes.
+	// Size is the size of the segment in bytes.
 	Size int64
-	// FirstTimestampMs is that of the first batch, negative if it has none. Only
-	// max.compaction.lag.ms needs it, and only min.compaction.lag.ms LargestTimestampMs.
+	// FirstTimestampMs is the timestamp of the first batch, or negative if it has none. It is needed only for
+	// max.compaction.lag.ms. LargestTimestampMs is needed only for min.compaction.lag.ms.
 	FirstTimestampMs, LargestTimestampMs int64
 }
 
-// Backlog is what there is to do in a log.
+// Backlog describes the pending compaction work of a log.
 type Backlog struct {
-	// FirstDirtyOffset is the offset below which no key is there twice.
+	// FirstDirtyOffset is the offset below which every key occurs at most once.
 	FirstDirtyOffset kafka.Offset
-	// FirstUncleanableOffset is the base offset of the first segment that has to wait, for Obstacle.
+	// FirstUncleanableOffset is the base offset of the first segment that cannot be cleaned yet. Obstacle is the
+	// reason.
 	FirstUncleanableOffset kafka.Offset
 	Obstacle               Obstacle
-	// CleanBytes and DirtyBytes are the sizes of the segments below these offsets. One that is
-	// dirty in part counts as dirty.
+	// CleanBytes is the size of the segments below FirstDirtyOffset, and DirtyBytes is the size of those from there to
+	// FirstUncleanableOffset. A partly dirty segment counts as dirty.
 	CleanBytes, DirtyBytes int64
-	// DelayMs is by how much max.compaction.lag.ms has passed for a dirty segment, else 0.
+	// DelayMs is the longest time by which a dirty segment exceeds max.compaction.lag.ms, or 0 if none does.
 	DelayMs int64
-	// Due says that min.cleanable.dirty.ratio or max.compaction.lag.ms asks for a Pass.
+	// Due indicates that min.cleanable.dirty.ratio or max.compaction.lag.ms requires a Pass.
 	Due bool
-	// RollDue says that max.compaction.lag.ms has passed for the active segment.
+	// RollDue indicates that the active segment exceeds max.compaction.lag.ms.
 	RollDue bool
 }
 
-// Obstacle is what a segment waits for before it can be cleaned, in words.
+// Obstacle is the reason why a segment cannot be cleaned yet. Its text completes the phrase "waiting for".
 type Obstacle string
 
-// The obstacles.
+// These are the reasons why a segment cannot be cleaned yet.
 const (
 	ActiveSegment Obstacle = "the active segment to roll"
 	Unstable      Obstacle = "the last stable offset"
@@ -79,13 +80,13 @@ func Assess(segments []Segment, firstDirtyOffset, lastStableOffset kafka.Offset,
 	return b
 }
 
-// DirtyRatio is the part of the cleanable bytes that is dirty, from 0 to 1.
+// DirtyRatio returns the fraction of the cleanable bytes that is dirty, from 0 to 1.
 func (b Backlog) DirtyRatio() float64 {
 	return float64(b.DirtyBytes) / float64(max(b.CleanBytes+b.DirtyBytes, 1))
 }
 
-// Group returns how many of the leading segments become one, at least 1: as many as are sure to
-// fit segment.bytes, segment.index.bytes and the 31 bits of an index's offsets.
+// Group returns the number of leading segments to merge into one cleaned segment, which is at least 1. It takes as many
+// as are guaranteed to fit segment.bytes, segment.index.bytes and the 31-bit relative offsets of an index.
 func Group(segments []Segment, c *config.Topic) int {
 	const timeEntrySize = 12
 	indexable := int64(c.SegmentIndexBytes/timeEntrySize-1) * int64(max(c.IndexIntervalBytes, record.HeaderSize))

@@ -18,15 +18,22 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// trace is a log in memory. Its commands:
+// trace is an in-memory log that runs the commands of a data-driven test:
 //
 //	reset
-//	append [epoch=N]   a batch a line: [pN[/epoch]|tN[/epoch]] then key=value, key= (a tombstone), =value, commit or abort
-//	expire             forgets the producers
-//	copied             all is dirty, as on a replica that has fetched it
-//	clean [now=ms] [end=offset] [keys=N] [keep-deletes] [lost-index]   delete.retention.ms is 100
-//	assess dirty=offset stable=offset [now= ratio=percent min-lag= max-lag=]   a segment a line: base end size first largest
+//	append [epoch=N]
+//	    Appends one batch per input line. A line has an optional producer, pN[/epoch] or tN[/epoch],
+//	    followed by key=value, key= (a tombstone), =value (no key), commit or abort.
+//	expire
+//	    Expires all producers.
+//	copied
+//	    Marks the whole log as dirty, as on a replica that has just fetched it.
+//	clean [now=ms] [end=offset] [keys=N] [keep-deletes] [lost-index]
+//	    Runs a Pass with delete.retention.ms=100.
+//	assess dirty=offset stable=offset [now=ms] [ratio=percent] [min-lag=ms] [max-lag=ms]
+//	    Calls Assess. Each input line is a segment: base, end, size, first and largest timestamp.
 //	group bytes=N
+//	    Calls Group for the segments in the input.
 type trace struct {
 	batches    []record.Batch
 	end, dirty kafka.Offset
@@ -34,7 +41,7 @@ type trace struct {
 	aborted    []producerstate.AbortedTxn
 }
 
-func TestTraces(t *testing.T) {
+func TestCompactionScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var tr trace
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -160,8 +167,8 @@ func describe(b record.Batch) string {
 	return text
 }
 
-// Keys of zeros differ in nothing but their lengths, and leaps take offsets beyond the bits.
-func TestOffsetMapIsAMap(t *testing.T) {
+// The keys include all-zero keys that differ only in length, and the offset gaps exceed the range of the bitmap.
+func TestOffsetMapMatchesGoMap(t *testing.T) {
 	keys := rapid.SliceOfN(rapid.ByteRange(0, 1), 0, 40)
 	rapid.Check(t, func(t *rapid.T) {
 		const base = 1000
@@ -178,7 +185,7 @@ func TestOffsetMapIsAMap(t *testing.T) {
 			latest[string(key)], all[offset] = offset, key
 			offset += kafka.Offset(rapid.IntRange(1, 20).Draw(t, "leap"))
 		}
-		m.settle()
+		m.insertPending()
 		for offset := range kafka.Offset(50) {
 			all[offset] = keys.Draw(t, "clean key")
 		}
@@ -188,13 +195,13 @@ func TestOffsetMapIsAMap(t *testing.T) {
 			}
 		}
 		if m.put(nil, base+math.MaxUint32) {
-			t.Fatal("an offset fits that has more than 32 bits")
+			t.Fatal("put accepted a relative offset that does not fit in 32 bits")
 		}
 	})
 }
 
-// The two keys have the same MD5 (Stevens, 2012).
-func TestNobodyChoosesCollisions(t *testing.T) {
+// The two keys have the same MD5 hash (Stevens, 2012).
+func TestKeyDigestResistsMD5Collisions(t *testing.T) {
 	const block = "4dc968ff0ee35c209572d4777b721587d36fa7b21bdc56b74a3dc0783e7b9518afbfa2%sa8284bf36e8e4b55b35f427593d849676da0d1%s5d8360fb5f07fea2"
 	a, _ := hex.DecodeString(fmt.Sprintf(block, "00", "55"))
 	b, _ := hex.DecodeString(fmt.Sprintf(block, "02", "d5"))
@@ -227,8 +234,9 @@ func BenchmarkPass(b *testing.B) {
 	}
 }
 
-// Timestamps count from the delete horizon, which makes records longer than their producer could.
-func TestBatchThatHasGrownIsCleanedAgain(t *testing.T) {
+// Record timestamps are encoded relative to the delete horizon, so compaction can make a batch larger than a producer
+// is allowed to send.
+func TestBatchEnlargedByDeleteHorizonCanBeCleaned(t *testing.T) {
 	build := func(codec compress.Codec, horizonMs int64, value []byte) record.Batch {
 		o := record.NewOptions(0)
 		o.Codec, o.HasDeleteHorizon, o.DeleteHorizonMs = codec, horizonMs > 0, horizonMs

@@ -1,23 +1,23 @@
-// Package compaction decides what a log with cleanup.policy=compact keeps. It is a pure core:
-// package storage reads and replaces the segments, package cleaner says when.
+// Package compaction decides which records a log with cleanup.policy=compact retains. It performs no I/O. Package
+// storage reads and replaces the segments, and package cleaner schedules the work.
 //
-//	log start        first dirty offset     first uncleanable offset      log end
+//	log start       first dirty offset   first uncleanable offset      log end
 //	    |------ clean ------|------- dirty ---------|------ uncleanable -----|
 //
-// Assess finds these parts, the Backlog. A Pass then sees the dirty batches, and remembers the
-// latest offset of as many keys as its memory holds; after that it sees all batches from the
-// log's start on, and gives what stays of each.
+// Assess computes these ranges and returns them as a Backlog. A Pass then runs in two phases. It first indexes the
+// dirty batches and records the latest offset of as many keys as fit into its memory. It then filters all batches from
+// the start of the log and returns the retained part of each.
 //
-// What always holds:
+// Compaction maintains these invariants:
 //
-//   - Who reads the committed records from the start finds the same last value for every key.
-//   - A record that stays has its offset, timestamp, key, value and headers; a batch its first
-//     and last offset. Nothing changes from the end of the Pass on.
-//   - A tombstone outlives the values that it deletes, and a marker the batches of its
-//     transaction, by delete.retention.ms (KIP-534).
-//   - The batches that stay tell the last sequence and the epoch of each active producer, where
-//     each leader epoch begins, and where each segment ends.
+//   - A consumer that reads the committed records from the start sees the same last value for every key.
+//   - A retained record keeps its offset, timestamp, key, value and headers. A retained batch keeps its first and last
+//     offset. Nothing changes at or above the end offset of the Pass.
+//   - A tombstone outlives the values that it deletes by delete.retention.ms, and a transaction marker outlives the
+//     batches of its transaction by the same time (KIP-534).
+//   - The retained batches preserve the last sequence number and the epoch of each active producer, the start offset of
+//     each leader epoch, and the end offset of each segment.
 //
-// Kafka's classes: Cleaner, SkimpyOffsetMap, CleanedTransactionMetadata, LogToClean.
-// KIPs: 58, 71, 98, 354, 534.
+// The corresponding Kafka classes are Cleaner, SkimpyOffsetMap, CleanedTransactionMetadata and LogToClean. The relevant
+// KIPs are 58, 71, 98, 354 and 534.
 package compaction

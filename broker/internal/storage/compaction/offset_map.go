@@ -12,23 +12,22 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// offsetMap knows the latest offset of each key that was put, in memory of a fixed size.
+// offsetMap maps each key to its latest offset, using a fixed amount of memory.
 //
-// It is a table with linear probing whose runs are ordered, so that a key that is not there is
-// missed as soon as it would be found (Amble and Knuth, 1974). Beside it there is a bit for each
-// offset that a later one has replaced: most dirty records need not be looked up at all.
+// It is an ordered hash table with linear probing, in which an unsuccessful search is as fast as a successful one
+// (Amble and Knuth, 1974). In addition, a bitmap marks each offset that a later record has superseded, so most dirty
+// records need no table lookup.
 //
-// Differs from Kafka: the cleaner knows keys by 96 bits of a MAC with a secret of each pass, in
-// 16 bytes a key. Kafka takes MD5 and 24 bytes: who may write to a topic there can make two keys
-// of which one deletes the other.
+// Differs from Kafka: a key is identified by 96 bits of a MAC with a new secret for each pass, and takes 16 bytes.
+// Kafka uses MD5 and 24 bytes, so a producer can craft two colliding keys of which one deletes the other.
 type offsetMap struct {
 	base     kafka.Offset
 	table    []byte
 	replaced []byte
-	// n keys are in the table, which takes limit.
+	// n is the number of keys in the table, and limit is the maximum.
 	n, limit int
-	// pending are put together, so that their cache misses overlap; touched keeps the loads
-	// that cause them.
+	// pending holds entries that are inserted as a group, so that their cache misses overlap. touched keeps the
+	// compiler from removing the prefetching loads.
 	pending []entry
 	touched byte
 
@@ -36,30 +35,30 @@ type offsetMap struct {
 	block  [aes.BlockSize]byte
 }
 
-// entry is a slot of the table; an empty one is zero, and below every other.
+// entry is a slot of the table. An empty slot is zero and sorts below every other entry.
 type entry struct {
 	high uint64
 	low  uint32
-	// place is the offset less base, plus 1.
+	// place is the offset relative to base, plus 1.
 	place uint32
 }
 
 const (
 	entrySize = 16
-	// replacedShare is the part of the memory that is for the bits.
+	// The bitmap of superseded offsets takes 1/replacedShare of the memory.
 	replacedShare = 32
 	maxPending    = 64
-	// MinMemory is the least memory that a Pass works with, in bytes.
+	// MinMemory is the minimum memory of a Pass in bytes.
 	MinMemory = 4 * entrySize
 )
 
-// MemoryFor returns how many bytes, up to limit, a Pass over that many dirty offsets has use for.
+// MemoryFor returns the number of bytes, up to limit, that a Pass over the given number of dirty offsets can use.
 func MemoryFor(offsets, limit int64, loadFactor float64) int {
 	ample := float64(offsets+2) * entrySize * 1.5 / boundLoad(loadFactor)
 	return int(max(min(ample, float64(limit), math.MaxInt32), MinMemory))
 }
 
-// boundLoad makes sense of any log.cleaner.io.buffer.load.factor: a full table is searched for ever.
+// boundLoad clamps log.cleaner.io.buffer.load.factor to a safe range. A search in a full table would never end.
 func boundLoad(factor float64) float64 {
 	if factor > 0.01 {
 		return min(factor, 0.95)
@@ -77,10 +76,10 @@ func newOffsetMap(base kafka.Offset, memory []byte, loadFactor float64, secret [
 	}
 }
 
-// put notes a record, whose offset is above those before; false if there is no room.
+// put records the offset of a key. Offsets must be added in ascending order. It returns false if the map is full.
 func (m *offsetMap) put(key []byte, offset kafka.Offset) bool {
 	if len(m.pending) == maxPending || m.n+len(m.pending) == m.limit {
-		m.settle()
+		m.insertPending()
 	}
 	if m.n == m.limit || offset-m.base >= math.MaxUint32 {
 		return false
@@ -91,8 +90,8 @@ func (m *offsetMap) put(key []byte, offset kafka.Offset) bool {
 	return true
 }
 
-// settle moves what is pending into the table.
-func (m *offsetMap) settle() {
+// insertPending inserts the pending entries into the table.
+func (m *offsetMap) insertPending() {
 	for _, e := range m.pending {
 		m.touched |= m.table[m.home(e)]
 	}
@@ -122,8 +121,8 @@ func (m *offsetMap) insert(e entry) {
 	}
 }
 
-// isReplaced reports whether a later record has the key of one that was put, or lies below base.
-// Nothing may be pending.
+// isReplaced reports whether a later record has the same key. The record must have been added with put or be below
+// base, and no entries may be pending.
 func (m *offsetMap) isReplaced(key []byte, offset kafka.Offset) bool {
 	if index := uint64(offset - m.base); index/8 < uint64(len(m.replaced)) {
 		return m.replaced[index/8]&(1<<(index%8)) != 0
@@ -152,8 +151,8 @@ func (m *offsetMap) seek(position int, e entry) (int, entry) {
 	}
 }
 
-// digest is the CBC-MAC of the key's length and the key. With the length in front no message
-// begins with another, and then the MAC is a pseudorandom function (Petrank and Rackoff, 2000).
+// digest returns the CBC-MAC of the key's length followed by the key. The length prefix makes the inputs prefix-free,
+// which makes the MAC a pseudorandom function (Petrank and Rackoff, 2000).
 func (m *offsetMap) digest(key []byte) entry {
 	block := m.block[:]
 	clear(block)

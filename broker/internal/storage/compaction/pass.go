@@ -11,45 +11,44 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Options is what a Pass knows beside the batches.
+// Options holds the inputs of a Pass other than the batches.
 type Options struct {
-	// FirstDirtyOffset and FirstUncleanableOffset are those of the Backlog.
+	// FirstDirtyOffset and FirstUncleanableOffset are taken from the log's Backlog.
 	FirstDirtyOffset, FirstUncleanableOffset kafka.Offset
-	// Aborted are the aborted transactions that begin below FirstUncleanableOffset, in the order
-	// of their markers. All others there are committed.
+	// Aborted lists the aborted transactions that begin below FirstUncleanableOffset, in the order of their markers.
+	// All other transactions below that offset are committed.
 	Aborted []producerstate.AbortedTxn
-	// Producers are those whose state the log keeps.
+	// Producers holds the last record of each producer in the log's producer state.
 	Producers map[kafka.ProducerID]producerstate.LastRecord
-	// NowMs is the time, DeleteRetentionMs is delete.retention.ms.
+	// NowMs is the current time in Unix milliseconds, and DeleteRetentionMs is delete.retention.ms.
 	NowMs, DeleteRetentionMs int64
-	// KeepsDeletes keeps tombstones and markers beyond their delete horizon.
+	// KeepsDeletes retains tombstones and transaction markers even after their delete horizon.
 	KeepsDeletes bool
 
-	// Memory is for the keys: at least MinMemory bytes of zeros, which belong to the Pass.
+	// Memory backs the offset map. It must be zeroed and have at least MinMemory bytes. The Pass takes ownership of it.
 	Memory []byte
 	// LoadFactor is log.cleaner.io.buffer.load.factor.
 	LoadFactor float64
-	// Secret must be one that no client can guess.
+	// Secret is the key for hashing record keys. It must be unpredictable to clients.
 	Secret [16]byte
 }
 
-// Pass is one cleaning of a log: Index for the dirty batches, then Filter for all, each in the
-// order of their offsets. It belongs to one goroutine. Errors say that a batch makes no sense,
-// and end it.
+// Pass is one compaction pass over a log. Call Index for the dirty batches and then Filter for all batches, both in
+// offset order. An error indicates a malformed batch and ends the Pass. A Pass is not safe for concurrent use.
 type Pass struct {
 	o       Options
 	end     kafka.Offset
 	latest  *offsetMap
 	aborted map[kafka.ProducerID][]producerstate.AbortedTxn
-	// indexed are the producers of whose current transaction Index has taken records, kept those
-	// of whose Filter has left a batch.
+	// indexed holds the producers whose current transaction has records in the offset map. kept holds the producers
+	// whose current transaction has a batch that Filter retained.
 	indexed, kept map[kafka.ProducerID]bool
 	leaderEpoch   kafka.LeaderEpoch
 	builder       record.Builder
 	keyless       int64
 }
 
-// NewPass returns a Pass that has seen nothing.
+// NewPass returns a new Pass.
 func NewPass(o Options) *Pass {
 	p := &Pass{
 		o: o, end: o.FirstUncleanableOffset, latest: newOffsetMap(o.FirstDirtyOffset, o.Memory, o.LoadFactor, o.Secret),
@@ -62,8 +61,8 @@ func NewPass(o Options) *Pass {
 	return p
 }
 
-// Index takes note of the keys of a dirty batch. It gives false if it wants no more: the memory
-// is full, or the batch is uncleanable.
+// Index adds the keys of a dirty batch to the offset map. It returns false when indexing is complete because the map is
+// full or the batch is uncleanable.
 func (p *Pass) Index(b record.Batch) (more bool, err error) {
 	if b.BaseOffset() >= p.end {
 		return false, nil
@@ -89,21 +88,21 @@ func (p *Pass) Index(b record.Batch) (more bool, err error) {
 	return true, nil
 }
 
-// checkMarker keeps a transaction index that was lost from having aborted values replace
-// committed ones.
+// checkMarker returns an error if an abort marker ends a transaction that was indexed as committed. This prevents
+// aborted values from replacing committed ones when a transaction index is lost.
 func (p *Pass) checkMarker(b record.Batch) error {
 	marker, found, err := readMarker(b)
 	if !found {
 		return err
 	}
 	if marker == record.ControlAbort && p.indexed[b.ProducerID()] {
-		return fmt.Errorf("the transaction index lacks the transaction that is aborted at offset %d", b.BaseOffset())
+		return fmt.Errorf("the transaction index has no entry for the transaction that is aborted at offset %d", b.BaseOffset())
 	}
 	delete(p.indexed, b.ProducerID())
 	return nil
 }
 
-// readMarker returns how a control batch ends a transaction, if it does.
+// readMarker returns the type of a control batch. found is false unless it is a commit or abort marker.
 func readMarker(b record.Batch) (marker record.ControlType, found bool, err error) {
 	for r, err := range b.Records(record.MaxStoredDecompressed) {
 		if err == nil {
@@ -126,23 +125,25 @@ func (p *Pass) AbortedTxn(b record.Batch) (producerstate.AbortedTxn, bool) {
 	return producerstate.AbortedTxn{}, false
 }
 
-// End is the first dirty offset after the Pass, once Index is done. It may lie within a batch.
+// End returns the log's first dirty offset after the Pass. It is valid once indexing is complete, and may be in the
+// middle of a batch.
 func (p *Pass) End() kafka.Offset { return p.end }
 
-// BufferUsed is how many bytes of the memory hold keys.
+// BufferUsed returns the number of bytes of the offset map that hold keys.
 func (p *Pass) BufferUsed() int { return (p.latest.n + len(p.latest.pending)) * entrySize }
 
-// Keyless is how many records Filter has dropped for want of a key. They are from before the
-// topic was a compacted one.
+// Keyless returns the number of records that Filter has dropped because they have no key. Such records were written
+// before the topic was compacted.
 func (p *Pass) Keyless() int64 { return p.keyless }
 
-// Filter gives what stays of a batch: itself, nil, or another that is valid until the next call.
+// Filter returns the retained part of a batch. The result is b itself, nil, or a new batch that is valid until the next
+// call.
 //
-// Differs from Kafka: of the first batch of each leader epoch compaction leaves at least the header.
-// Else a replica that copies the log takes the epoch to begin later, and as a leader lets
-// followers keep records that were never committed.
+// Differs from Kafka: compaction retains at least the header of the first batch of each leader epoch. Otherwise a
+// replica that copies the log would record a later start offset for the epoch and, as leader, would let followers keep
+// records that were never committed.
 func (p *Pass) Filter(b record.Batch) (kept record.Batch, err error) {
-	p.latest.settle()
+	p.latest.insertPending()
 	beginsEpoch := b.LeaderEpoch() > p.leaderEpoch
 	p.leaderEpoch = max(p.leaderEpoch, b.LeaderEpoch())
 	switch {
@@ -159,8 +160,8 @@ func (p *Pass) Filter(b record.Batch) (kept record.Batch, err error) {
 	return kept, err
 }
 
-// Placeholder returns a batch without records and producer that has the offsets, the leader epoch
-// and the time of one of which nothing stays. It is valid until the next call.
+// Placeholder returns an empty batch without a producer ID that has the offsets, leader epoch and timestamp of b. The
+// result is valid until the next call.
 func (p *Pass) Placeholder(b record.Batch) record.Batch {
 	o := record.NewOptions(b.BaseOffset())
 	o.LeaderEpoch, o.TimestampType = b.LeaderEpoch(), b.TimestampType()
@@ -179,7 +180,7 @@ func (p *Pass) filterMarker(b record.Batch) (record.Batch, error) {
 		delete(p.kept, b.ProducerID())
 		return b, nil
 	case active && producer.LastDataOffset == kafka.UnknownOffset && producer.ProducerEpoch == b.ProducerEpoch():
-		return b, nil // Nothing else tells the epoch that fences older ones.
+		return b, nil // The marker is the only record of the producer epoch, which fences older epochs.
 	case !found, p.isExpired(b):
 		return nil, nil
 	case hasHorizon:
@@ -205,7 +206,7 @@ func (p *Pass) filterData(b record.Batch) (kept record.Batch, err error) {
 
 func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 	expired, hasTombstone := p.isExpired(b), false
-	stays := func(offset kafka.Offset, key, value []byte) bool {
+	retain := func(offset kafka.Offset, key, value []byte) bool {
 		switch {
 		case offset >= p.end:
 			return true
@@ -219,17 +220,18 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 		return true
 	}
 	keyless := p.keyless
-	kept, err := p.rewrite(b, optionsOf(b), stays)
-	// The horizon is the whole batch's: it waits until all its tombstones have done their work.
+	kept, err := p.rewrite(b, optionsOf(b), retain)
+	// The delete horizon applies to the whole batch, so set it only when all its tombstones have been indexed.
 	if _, hasHorizon := p.horizon(b); err != nil || !hasTombstone || hasHorizon || b.NextOffset() > p.end {
 		return kept, err
 	}
 	p.keyless = keyless
-	return p.rewrite(b, p.withHorizon(b), stays)
+	return p.rewrite(b, p.withHorizon(b), retain)
 }
 
-// rewrite returns a batch of the records that stay: b if that would be the same, nil without any.
-func (p *Pass) rewrite(b record.Batch, o record.Options, stays func(offset kafka.Offset, key, value []byte) bool) (record.Batch, error) {
+// rewrite returns a batch with the records of b that retain accepts. It returns b if nothing changes, and nil if no
+// record is retained.
+func (p *Pass) rewrite(b record.Batch, o record.Options, retain func(offset kafka.Offset, key, value []byte) bool) (record.Batch, error) {
 	p.builder.Reset(o)
 	next, last := b.BaseOffset(), b.LastOffset()
 	for r, err := range b.Records(record.MaxStoredDecompressed) {
@@ -238,9 +240,9 @@ func (p *Pass) rewrite(b record.Batch, o record.Options, stays func(offset kafka
 		}
 		offset := b.Offset(&r)
 		if offset < next || offset > last {
-			return nil, fmt.Errorf("a record of offset %d where only %d to %d are possible", offset, next, last)
+			return nil, fmt.Errorf("record offset %d is outside the expected range %d to %d", offset, next, last)
 		}
-		if next = offset + 1; stays(offset, r.Key, r.Value) {
+		if next = offset + 1; retain(offset, r.Key, r.Value) {
 			p.builder.AppendAt(offset, b.Timestamp(&r), r.Key, r.Value, r.Headers...)
 		}
 	}
@@ -262,14 +264,14 @@ func (p *Pass) empty(b record.Batch, o record.Options) record.Batch {
 	return p.builder.Build()
 }
 
-// horizon returns the delete horizon of a batch, if it counts. A dirty batch has its own from the
-// leader, or from a client: here what it deletes has been readable until now.
+// horizon returns the delete horizon of a batch. It ignores the horizon of a dirty batch, which the leader or a client
+// has set, because the deleted values have remained readable on this replica until now.
 func (p *Pass) horizon(b record.Batch) (horizonMs int64, ok bool) {
 	horizonMs, ok = b.DeleteHorizon()
 	return horizonMs, ok && b.NextOffset() <= p.o.FirstDirtyOffset
 }
 
-// isExpired reports whether the tombstones of a batch may go, or its marker.
+// isExpired reports whether the tombstones or the transaction marker in a batch may be removed.
 func (p *Pass) isExpired(b record.Batch) bool {
 	horizonMs, ok := p.horizon(b)
 	return ok && horizonMs <= p.o.NowMs && !p.o.KeepsDeletes

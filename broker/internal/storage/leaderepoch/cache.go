@@ -13,29 +13,28 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// File is the name of the checkpoint in a partition's directory.
+// File is the name of the leader epoch checkpoint in a partition directory.
 const File = "leader-epoch-checkpoint"
 
-// UndefinedOffset answers questions about an epoch that is not known.
+// UndefinedOffset is the offset that is returned for an unknown epoch.
 const UndefinedOffset kafka.Offset = -1
 
-// clean as dirtyFrom says that the file holds what the memory holds.
+// clean is the value of Cache.dirtyFrom when the file is up to date.
 const clean kafka.Offset = math.MaxInt64
 
-// Entry says that an epoch began at an offset.
+// Entry is a leader epoch and its start offset.
 type Entry struct {
 	Epoch kafka.LeaderEpoch
-	// StartOffset is the offset of the epoch's first record, or where it will be.
+	// StartOffset is the offset of the epoch's first record, which may not have been written yet.
 	StartOffset kafka.Offset
 }
 
-// Cache is the epoch history of one partition. It is owned by the partition's
-// log and safe for concurrent use. An idle partition's costs a few words and one
-// entry.
+// Cache is the leader epoch history of one partition. It is owned by the partition's log and is safe for concurrent
+// use. The Cache of an idle partition uses a few words of memory and one entry.
 type Cache struct {
 	fsys vfs.FS
 
-	// flushing serialises Flush. It is locked before mu, never after.
+	// flushing serializes Flush. It is acquired before mu.
 	flushing sync.Mutex
 
 	// mu guards the fields below and is never held over I/O.
@@ -43,19 +42,18 @@ type Cache struct {
 	path string
 	// entries is sorted by epoch and by start offset.
 	entries []Entry
-	// dirtyFrom: all changes that the file lacks concern offsets from here on.
+	// dirtyFrom is the lowest offset affected by a change that is not yet in the file.
 	dirtyFrom kafka.Offset
 }
 
-// New returns the empty history of a new partition without touching the disk:
-// path is where Flush will write it.
+// New returns an empty Cache for a new partition. It does not access the disk. Flush writes the file at path.
 func New(fsys vfs.FS, path string) *Cache {
 	return &Cache{fsys: fsys, path: path, dirtyFrom: clean}
 }
 
-// Open reads the history at path; a missing or empty file is an empty one. A
-// file that is not in the format is a *checkpoint.CorruptError. The caller must
-// then truncate it to the log's bounds with TruncateFromStart and TruncateFromEnd.
+// Open reads the checkpoint at path. A missing or empty file yields an empty Cache, and a malformed file yields a
+// *checkpoint.CorruptError. The caller must truncate the Cache to the log's offset range with TruncateFromStart and
+// TruncateFromEnd.
 func Open(fsys vfs.FS, path string) (*Cache, error) {
 	entries, err := checkpoint.ReadEntries(fsys, path, parseEntry)
 	if err != nil {
@@ -73,13 +71,13 @@ func Open(fsys vfs.FS, path string) (*Cache, error) {
 	return c, nil
 }
 
-// Assign notes that epoch begins at startOffset and reports whether this was
-// news. Entries that contradict it (a later or equal start, a higher epoch) go:
-// they stem from leaders whose records are no longer in the log. An epoch below
-// zero, which batches of unknown leaders carry, is not noted. It does no I/O.
+// Assign records that epoch begins at startOffset and reports whether the history changed. It removes conflicting
+// entries, which have a higher epoch or the same or a later start offset, because their records are no longer in the
+// log. It ignores a negative epoch, which marks a batch from an unknown leader. Assign performs no I/O.
 //
-// Differs from Kafka: an epoch that goes on where a later one had begun, without records, keeps its
-// start. There it begins anew, and its earlier records count for the epoch before, or for none.
+// Differs from Kafka: if an epoch continues at the offset where a later epoch without records began, it keeps its
+// original start offset. Kafka restarts the epoch there, so its earlier records are attributed to the previous epoch or
+// to none.
 func (c *Cache) Assign(epoch kafka.LeaderEpoch, startOffset kafka.Offset) bool {
 	if epoch < 0 || startOffset < 0 {
 		return false
@@ -111,13 +109,13 @@ func (c *Cache) assign(entry Entry) bool {
 
 func (c *Cache) markDirty(from kafka.Offset) { c.dirtyFrom = min(c.dirtyFrom, from) }
 
-// Latest returns the highest epoch, false if there is none.
+// Latest returns the highest epoch. It returns false if the history is empty.
 func (c *Cache) Latest() (kafka.LeaderEpoch, bool) {
 	entry, ok := c.LatestEntry()
 	return entry.Epoch, ok
 }
 
-// LatestEntry returns the entry of the highest epoch, false if there is none.
+// LatestEntry returns the entry of the highest epoch. It returns false if the history is empty.
 func (c *Cache) LatestEntry() (Entry, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -134,14 +132,14 @@ func (c *Cache) Entries() []Entry {
 	return slices.Clone(c.entries)
 }
 
-// EndOffsetFor answers where an epoch ended, with the largest epoch not above
-// the requested one that is known (KIP-279). The end is exclusive.
+// EndOffsetFor returns the largest known epoch that is not above the requested one, and its exclusive end offset
+// (KIP-279). There are three special cases:
 //
 //   - The latest epoch ends at logEndOffset.
-//   - An epoch below all known ones is answered with itself and the start of the
-//     first known one: its records are gone, and a follower begins there.
-//   - An epoch above all known ones, or none (-1), is answered with
-//     NoLeaderEpoch and UndefinedOffset.
+//   - For an epoch below all known ones, it returns the requested epoch and the start offset of the first known epoch.
+//     The older records are deleted, so a follower starts there.
+//   - For an epoch above all known ones, or for kafka.NoLeaderEpoch, it returns kafka.NoLeaderEpoch and
+//     UndefinedOffset.
 func (c *Cache) EndOffsetFor(requested kafka.LeaderEpoch, logEndOffset kafka.Offset) (kafka.LeaderEpoch, kafka.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -166,8 +164,7 @@ func (c *Cache) EndOffsetFor(requested kafka.LeaderEpoch, logEndOffset kafka.Off
 	}
 }
 
-// EpochForOffset returns the epoch of the leader that wrote, or would write,
-// the record at offset; false if the history begins later.
+// EpochForOffset returns the leader epoch that covers offset. It returns false if offset is below the first entry.
 func (c *Cache) EpochForOffset(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,8 +186,8 @@ func (c *Cache) startingBy(offset kafka.Offset) int {
 	return n
 }
 
-// TruncateFromEnd drops the epochs that start at or after endOffset, the log's
-// new end. A negative offset changes nothing. It does no I/O.
+// TruncateFromEnd removes the epochs that start at or after endOffset, the new log end offset. A negative offset has no
+// effect. It performs no I/O.
 func (c *Cache) TruncateFromEnd(endOffset kafka.Offset) {
 	if endOffset < 0 {
 		return
@@ -205,8 +202,8 @@ func (c *Cache) TruncateFromEnd(endOffset kafka.Offset) {
 	c.entries = c.entries[:n]
 }
 
-// TruncateFromStart drops the epochs that ended at or before startOffset, the
-// log's new start, and lets the one it falls into begin there. It does no I/O.
+// TruncateFromStart removes the epochs that end at or before startOffset, the new log start offset, and moves the start
+// of the first remaining epoch up to it. It performs no I/O.
 func (c *Cache) TruncateFromStart(startOffset kafka.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -219,7 +216,7 @@ func (c *Cache) TruncateFromStart(startOffset kafka.Offset) {
 	c.entries[0].StartOffset = startOffset
 }
 
-// Clear drops the whole history, for a log that starts anew. It does no I/O.
+// Clear removes all entries. It is used when a log is fully truncated, and performs no I/O.
 func (c *Cache) Clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -229,7 +226,7 @@ func (c *Cache) Clear() {
 	c.entries = nil
 }
 
-// SetPath says where the file is after the partition's directory was renamed.
+// SetPath updates the path of the file after the partition directory has been renamed.
 func (c *Cache) SetPath(path string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -239,11 +236,9 @@ func (c *Cache) SetPath(path string) {
 // Flush makes the history durable. It does nothing if the file is up to date.
 func (c *Cache) Flush() error { return c.FlushUpTo(clean) }
 
-// FlushUpTo makes durable what the history says of the records below
-// logEndOffset, and does nothing if the file knows that already. What concerns
-// only later offsets can wait: an epoch without records is dropped by the
-// truncation that follows Open in any case. So ten thousand idle partitions
-// that got a new leader cost a shutdown no write.
+// FlushUpTo makes the history durable for the records below logEndOffset. It writes nothing if only later offsets have
+// changed, because the truncation after Open removes an epoch without records anyway. As a result, idle partitions that
+// only changed their leader need no write at shutdown.
 func (c *Cache) FlushUpTo(logEndOffset kafka.Offset) error {
 	c.flushing.Lock()
 	defer c.flushing.Unlock()
@@ -254,16 +249,15 @@ func (c *Cache) FlushUpTo(logEndOffset kafka.Offset) error {
 	return f.end(vfs.WriteFileAtomic(c.fsys, f.path, f.data))
 }
 
-// FlushTogether does FlushUpTo for many histories, each up to its log's end, with one sync
-// of the disk. The files are in their places then, which is durable with the next sync. It
-// keeps others from flushing any of them meanwhile: two calls at a time would wait for each
-// other.
+// FlushTogether is like calling FlushUpTo on many caches, each with its log end offset, but uses a single sync of the
+// disk. The new files are renamed into place, and the renames become durable with the next sync. It holds the flush
+// locks of all caches, so concurrent calls can deadlock and the caller must serialize them.
 func FlushTogether(disk *vfs.Disk, all map[*Cache]kafka.Offset) error {
 	var flushes []flush
 	var err error
 	for c, logEndOffset := range all {
 		c.flushing.Lock()
-		defer c.flushing.Unlock() //nolint:gocritic // They are held until all are done.
+		defer c.flushing.Unlock() // All locks must be held until the function returns.
 		if f := c.beginFlush(logEndOffset); f.data != nil {
 			flushes = append(flushes, f)
 			err = errors.Join(err, vfs.WriteBeside(disk, f.path, f.data))
@@ -281,7 +275,7 @@ func FlushTogether(disk *vfs.Disk, all map[*Cache]kafka.Offset) error {
 	return err
 }
 
-// flush is what one Flush writes; nothing if the file is up to date.
+// flush is one write of a Cache's file. Its data is nil if the file is up to date.
 type flush struct {
 	cache     *Cache
 	dirtyFrom kafka.Offset
@@ -289,7 +283,7 @@ type flush struct {
 	data      []byte
 }
 
-// Behind reports whether FlushUpTo has something to write.
+// NeedsFlush reports whether FlushUpTo would write the file.
 func (c *Cache) Behind(logEndOffset kafka.Offset) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -307,7 +301,7 @@ func (c *Cache) beginFlush(logEndOffset kafka.Offset) flush {
 	return f
 }
 
-// end takes note of what became of it.
+// end records the result of the write and returns err. After a failure the Cache is dirty again.
 func (f *flush) end(err error) error {
 	if err != nil {
 		f.cache.mu.Lock()

@@ -25,7 +25,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// cacheOf returns a history from pairs of epoch and start offset.
+// cacheOf returns a Cache with the given pairs of epoch and start offset.
 func cacheOf(pairs ...[2]int64) *Cache {
 	c := New(memfs.New(), "/"+File)
 	for _, p := range pairs {
@@ -45,8 +45,8 @@ func wantEntries(t *testing.T, c *Cache, pairs ...[2]int64) {
 	}
 }
 
-func TestFileAsApacheKafka(t *testing.T) {
-	golden, err := os.ReadFile("testdata/" + File) // Written by Apache Kafka 4.4.0.
+func TestCheckpointFileMatchesApacheKafka(t *testing.T) {
+	golden, err := os.ReadFile("testdata/" + File) // Apache Kafka 4.4.0 wrote this file.
 	must(t, err)
 	c := cacheOf([2]int64{0, 0}, [2]int64{3, 100}, [2]int64{4, 9000000000})
 	must(t, c.Flush())
@@ -71,7 +71,7 @@ func TestOpen(t *testing.T) {
 		"contradiction":     {text: "0\n3\n1 0\n2 50\n3 20\n", want: [][2]int64{{1, 0}, {3, 20}}},
 		"negative epoch":    {text: "0\n1\n-1 0\n", corrupt: true},
 		"three fields":      {text: "0\n1\n1 0 0\n", corrupt: true},
-		"no number":         {text: "0\n1\n1 x\n", corrupt: true},
+		"not a number":      {text: "0\n1\n1 x\n", corrupt: true},
 		"wrong count":       {text: "0\n2\n1 0\n", corrupt: true},
 		"epoch of 64 bits":  {text: "0\n1\n4294967296 0\n", corrupt: true},
 		"offset of 64 bits": {text: "0\n1\n1 4294967296\n", want: [][2]int64{{1, 4294967296}}},
@@ -94,8 +94,8 @@ func TestOpen(t *testing.T) {
 	wantEntries(t, c)
 }
 
-// A leader that has appended nothing follows one that has more records of the epoch before.
-func TestEpochThatGoesOnKeepsItsStart(t *testing.T) {
+// A leader that appended nothing may become the follower of a leader that has more records of the previous epoch.
+func TestResumedEpochKeepsItsStartOffset(t *testing.T) {
 	c := cacheOf([2]int64{0, 0}, [2]int64{1, 5}, [2]int64{3, 23})
 	c.Assign(1, 23)
 	wantEntries(t, c, [2]int64{0, 0}, [2]int64{1, 5})
@@ -105,7 +105,7 @@ func TestAssign(t *testing.T) {
 	c := cacheOf()
 	for _, step := range []struct {
 		epoch, start int64
-		news         bool
+		changed      bool
 		want         [][2]int64
 	}{
 		{-1, 0, false, nil},
@@ -115,12 +115,12 @@ func TestAssign(t *testing.T) {
 		{2, 20, false, [][2]int64{{2, 10}}},
 		{2, 5, true, [][2]int64{{2, 5}}},
 		{3, 30, true, [][2]int64{{2, 5}, {3, 30}}},
-		{4, 30, true, [][2]int64{{2, 5}, {4, 30}}}, // Epoch 3 wrote nothing.
+		{4, 30, true, [][2]int64{{2, 5}, {4, 30}}}, // Epoch 3 has no records and is replaced.
 		{5, 40, true, [][2]int64{{2, 5}, {4, 30}, {5, 40}}},
-		{3, 50, true, [][2]int64{{2, 5}, {3, 50}}}, // Higher epochs contradict.
-		{7, 2, true, [][2]int64{{7, 2}}},           // So do later starts.
+		{3, 50, true, [][2]int64{{2, 5}, {3, 50}}}, // Entries with higher epochs are removed.
+		{7, 2, true, [][2]int64{{7, 2}}},           // Entries with later start offsets are removed.
 	} {
-		if got := c.Assign(kafka.LeaderEpoch(step.epoch), kafka.Offset(step.start)); got != step.news {
+		if got := c.Assign(kafka.LeaderEpoch(step.epoch), kafka.Offset(step.start)); got != step.changed {
 			t.Errorf("Assign(%d, %d) = %t", step.epoch, step.start, got)
 		}
 		wantEntries(t, c, step.want...)
@@ -131,13 +131,13 @@ func TestEndOffsetFor(t *testing.T) {
 	c := cacheOf([2]int64{2, 5}, [2]int64{4, 20}, [2]int64{7, 30})
 	for _, test := range []struct{ requested, epoch, offset int64 }{
 		{-1, -1, -1},
-		{0, 0, 5},  // Below all: itself, and where the first begins.
-		{2, 2, 20}, // Known: up to the next.
-		{3, 2, 20}, // Between: the one below (KIP-279).
+		{0, 0, 5},  // An epoch below all known ones ends where the first entry starts.
+		{2, 2, 20}, // A known epoch ends where the next one starts.
+		{3, 2, 20}, // An unknown epoch resolves to the next lower one (KIP-279).
 		{4, 4, 30},
 		{6, 4, 30},
-		{7, 7, 99},  // The latest: the log's end.
-		{8, -1, -1}, // Above all.
+		{7, 7, 99},  // The latest epoch ends at the log end offset.
+		{8, -1, -1}, // An epoch above all known ones is undefined.
 	} {
 		epoch, offset := c.EndOffsetFor(kafka.LeaderEpoch(test.requested), 99)
 		if int64(epoch) != test.epoch || int64(offset) != test.offset {
@@ -215,7 +215,7 @@ func TestFlushWritesOnlyChanges(t *testing.T) {
 	}
 	c.Assign(1, 0)
 	if fsys.Count(faultfs.Write) != 0 {
-		t.Error("Assign wrote")
+		t.Error("Assign wrote to the disk")
 	}
 	if writes(upTo(0)) != 0 {
 		t.Error("an epoch without records was written")
@@ -235,10 +235,10 @@ func TestFlushWritesOnlyChanges(t *testing.T) {
 	}
 	c.TruncateFromEnd(10)
 	if writes(upTo(10)) != 0 {
-		t.Error("what the next truncation repeats was written")
+		t.Error("a truncation that recovery would repeat was written")
 	}
 	if writes(upTo(20)) != 1 {
-		t.Error("records of the old epoch where the file has the dropped one: not written")
+		t.Error("the file was not rewritten although it lists a truncated epoch below the log end offset")
 	}
 	must(t, fsys.Rename("/d", "/e"))
 	c.SetPath("/e/" + File)
@@ -255,7 +255,7 @@ func TestFlushWritesOnlyChanges(t *testing.T) {
 	wantEntries(t, read)
 }
 
-func TestFailedFlushIsRepeated(t *testing.T) {
+func TestFailedFlushCanBeRetried(t *testing.T) {
 	boom := errors.New("boom")
 	for n := 1; ; n++ {
 		fsys := faultfs.New(memfs.New())
@@ -279,16 +279,15 @@ func TestFailedFlushIsRepeated(t *testing.T) {
 	}
 }
 
-// TestCrashNeverLosesHistory plays a log with epochs, truncations, a recovery
-// point and crashes. As the package demands, the cache is flushed before the
-// recovery point moves, and after a crash it is truncated to the log's bounds and
-// told of all batches after the recovery point. It must then answer as the one
-// that did not crash, up to epochs without records.
+// The test simulates a log with leader changes, truncations, a recovery point and crashes. It follows the rules of the
+// package: the cache is flushed before the recovery point advances, and after a crash it is truncated and the batches
+// above the recovery point are replayed. The recovered cache must equal the original, except for epochs without
+// records.
 func TestCrashNeverLosesHistory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		fsys := memfs.New()
 		c := New(fsys, "/"+File)
-		var log []kafka.LeaderEpoch // The epoch of each record.
+		var log []kafka.LeaderEpoch // log holds the leader epoch of each record.
 		recoveryPoint, epoch := 0, kafka.LeaderEpoch(0)
 		t.Repeat(map[string]func(*rapid.T){
 			"lead": func(t *rapid.T) {
@@ -341,7 +340,7 @@ func TestCrashNeverLosesHistory(t *testing.T) {
 	})
 }
 
-func TestIdlePartitionIsSmall(t *testing.T) {
+func TestCacheWithOneEpochAllocatesLittle(t *testing.T) {
 	fsys, path := vfs.FS(memfs.New()), "/"+File
 	got := testing.AllocsPerRun(100, func() {
 		c := New(fsys, path)

@@ -1,19 +1,15 @@
-// Package leaderepoch keeps, for one partition, where each leader's epoch began:
-// the history that tells a follower, or a consumer, which part of its log was
-// never committed (KIP-101, KIP-279, KIP-320).
+// Package leaderepoch records the start offset of each leader epoch of a partition. Followers and consumers use this
+// history to find the part of their log that was never committed (KIP-101, KIP-279, KIP-320).
 //
-// Cache is the partition's history, oldest epoch first, over its file
-// leader-epoch-checkpoint in Apache Kafka's format.
+// A Cache holds the history of one partition, oldest epoch first. It is backed by the file leader-epoch-checkpoint in
+// Apache Kafka's format. The package does not access the log. Package storage supplies the offsets and epochs.
 //
-// Invariants: epochs and start offsets both rise strictly from entry to entry.
-// The file never loses an entry to a crash: it is only ever replaced by a synced
-// one. It may lag behind the memory, because changes are written by Flush and
-// not by the append that causes them. That is safe as long as the owner of the
-// log (1) flushes the cache before it moves its recovery point, since recovery
-// replays the epochs of all batches after it, and (2) truncates the cache to the
-// log's bounds after opening it.
+// Epochs and start offsets both increase strictly from one entry to the next. A crash never removes entries from the
+// file, because the file is only ever replaced by a synced one. The file may lag behind the memory, because changes are
+// written by Flush and not by the append that causes them. This is safe if the owner of the log follows two rules:
 //
-// It does not know the log: offsets and epochs come from the storage package.
+//  1. Flush the cache before advancing the recovery point. Recovery replays only the epochs of later batches.
+//  2. Truncate the cache to the log's offset range after opening it.
 //
-// Apache Kafka: LeaderEpochFileCache, LeaderEpochCheckpointFile.
+// The corresponding Kafka classes are LeaderEpochFileCache and LeaderEpochCheckpointFile.
 package leaderepoch

@@ -16,8 +16,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// write describes a data batch; the zero values are those of an ordinary one of
-// one record.
+// write describes a data batch. By default it is a non-transactional batch with one record.
 type write struct {
 	id            kafka.ProducerID
 	epoch         kafka.ProducerEpoch

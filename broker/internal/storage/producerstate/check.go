@@ -9,50 +9,48 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Append describes the append that a batch belongs to.
+// Append holds the properties of the request that appends a batch.
 type Append struct {
 	Origin record.Origin
-	// Guard is what StartVerification gave for this request's producer, NoGuard if
-	// there was nothing to verify.
+	// Guard is the result of StartVerification for the request's producer, or NoGuard if no verification was needed.
 	Guard Guard
-	// TransactionVersion is that of a transaction marker's request
-	// (transaction.version); 2 demands a newer epoch than the producer's last.
+	// TransactionVersion is the transaction.version of a request that writes a transaction marker. Version 2 requires
+	// the marker to have a higher epoch than the producer's current one.
 	TransactionVersion int16
-	// Connection is that of a client of transaction version 1: see Sender.
+	// Connection identifies the connection of a client that uses transaction version 1. See Sender.
 	Connection Connection
-	// IfUnchanged, if set, refuses a marker with INVALID_TXN_STATE unless this is still its producer's state.
+	// IfUnchanged, if not nil, is the expected state of the producer. A marker is rejected with INVALID_TXN_STATE if
+	// the state differs.
 	IfUnchanged *Entry
 }
 
-// Proof is what the verification of a transactional batch gives to its append.
+// Proof is the result of verifying a transactional batch with the coordinator. It is passed on to the append.
 type Proof struct {
 	Guard      Guard
 	Connection Connection
 }
 
-// Append describes the append of the batch.
+// Append returns the append options for the verified batch.
 func (p Proof) Append(origin record.Origin) Append {
 	return Append{Origin: origin, Guard: p.Guard, Connection: p.Connection}
 }
 
-// Check decides whether the leader may append a batch, whose base offset is
-// already set. It changes nothing. Batches without producer id pass.
+// Check validates a batch that the leader is about to append. The batch's base offset must already be set. Check does
+// not change the state, and accepts every batch without a producer ID.
 //
-// If a client sends a batch again that is still remembered, Check returns what
-// was written then: the append succeeds with that offset and timestamp, and
-// nothing is written. The pointer is valid until the next change.
+// If the batch is a duplicate of a recent one, Check returns the metadata of the original. The append then succeeds
+// with the original offset and timestamp, and nothing is written. The pointer is valid until the state next changes.
 //
-// Errors are INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER,
-// INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED and, for a marker that cannot
-// be read, INVALID_RECORD.
+// The possible errors are INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE,
+// TRANSACTION_COORDINATOR_FENCED and, for a malformed marker, INVALID_RECORD.
 func (m *Manager) Check(b record.Batch, origin record.Origin) (duplicate *BatchMeta, err error) {
 	return m.CheckAppend(b, Append{Origin: origin})
 }
 
-// CheckAppend is Check with what belongs to transactions.
+// CheckAppend is like Check, with additional options for transactions.
 //
-// Differs from Kafka: batches of origin Replication are not refused for their
-// state. The leader has accepted them, so a follower could only get stuck.
+// Differs from Kafka: replicated batches are not validated against the producer state. The leader has already accepted
+// them, so rejecting one would only stall the follower.
 func (m *Manager) CheckAppend(b record.Batch, a Append) (duplicate *BatchMeta, err error) {
 	if !b.HasProducerID() {
 		return nil, nil
@@ -76,18 +74,19 @@ func (m *Manager) CheckAppend(b record.Batch, a Append) (duplicate *BatchMeta, e
 	}
 	if b.IsControl() {
 		if a.IfUnchanged != nil && *a.IfUnchanged != p.entry(b.ProducerID()) {
-			return nil, kafka.Errorf(kerr.InvalidTxnState, "the transaction of producer %d in %v has gone on", b.ProducerID(), m.partition)
+			return nil, kafka.Errorf(kerr.InvalidTxnState, "the transaction state of producer %d in %v has changed", b.ProducerID(), m.partition)
 		}
 		return nil, m.checkEndTxn(b, p, a.TransactionVersion)
 	}
-	if err = m.checkData(b, p, a.Origin); err != nil && m.awaitsRepetition(b, a.Connection) {
-		// It was in flight behind the one that was refused. At a gap librdkafka would abort the transaction.
+	if err = m.checkData(b, p, a.Origin); err != nil && m.awaitsRetry(b, a.Connection) {
+		// This batch was in flight behind a rejected one. Return a retriable error, because a sequence error would make
+		// librdkafka abort the transaction.
 		err = ErrMayBeLate
 	}
 	return nil, err
 }
 
-// unknownProducer stands for one without state. It is never written to.
+// unknownProducer is the state of a producer that has not written to the partition. It is never modified.
 var unknownProducer = *newProducer()
 
 func checkMarker(b record.Batch) error {
@@ -119,8 +118,8 @@ func (m *Manager) checkData(b record.Batch, p *producer, origin record.Origin) e
 
 func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 	sequence := b.BaseSequence()
-	// A batch in the log tells best which is next: the lowest sequence that was verified may be that of
-	// a late repetition, from a transaction that has ended.
+	// Use the lowest verified sequence number only if the producer has no batch in the log, because it may come from a
+	// delayed retry in a transaction that has already ended.
 	if v := m.verifications[b.ProducerID()]; v != nil && p.n == 0 {
 		if v.supportsEpochBump && sequence != 0 {
 			return kafka.Errorf(kerr.OutOfOrderSequenceNumber,
@@ -134,8 +133,8 @@ func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 				b.ProducerID(), b.BaseOffset(), m.partition, sequence, v.lowestSequence)
 		}
 	}
-	// Without state any sequence is accepted: retention or DeleteRecords may have
-	// taken the producer's records and its state with them.
+	// Accept any sequence number from an unknown producer, because retention or DeleteRecords may have removed its
+	// records and its state.
 	if p.epoch == kafka.NoProducerEpoch {
 		return nil
 	}
@@ -179,10 +178,9 @@ func (m *Manager) checkMarkerEpoch(b record.Batch, p *producer, transactionVersi
 			return nil
 		}
 	} else {
-		// Since version 2 a marker raises the epoch. The same epoch without an open
-		// transaction is a marker sent again, after the coordinator moved or a
-		// response was lost, and is written again (KAFKA-19999); the largest epoch
-		// cannot be raised.
+		// In transaction version 2 a marker bumps the producer epoch, with two exceptions. A marker with the same epoch
+		// and no open transaction is a retry after a coordinator change or a lost response, and is written again
+		// (KAFKA-19999). The maximum epoch cannot be bumped.
 		again := epoch == p.epoch && (!p.inTxn() || epoch == math.MaxInt16)
 		if epoch > p.epoch || again {
 			return nil

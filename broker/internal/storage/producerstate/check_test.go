@@ -19,7 +19,7 @@ func wantCode(t *testing.T, err error, code *kerr.Error, message string) {
 	}
 }
 
-// managerWith returns the state after these batches.
+// managerWith returns a Manager to which the given batches have been applied.
 func managerWith(batches ...record.Batch) *Manager {
 	m := New(partition, nil)
 	for _, b := range batches {
@@ -37,21 +37,21 @@ func TestCheckSequences(t *testing.T) {
 		code    *kerr.Error
 		message string
 	}{
-		"no state, any sequence":        {batch: write{id: 1, sequence: 77}},
-		"in order":                      {before: []record.Batch{first}, batch: write{id: 1, sequence: 3, offset: 3}},
-		"a gap":                         {before: []record.Batch{first}, batch: write{id: 1, sequence: 4, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Out of order sequence number for producer 1 at offset 3 in partition t-0: 4 (incoming seq. number), 2 (current end sequence number)"},
-		"an overlap is no duplicate":    {before: []record.Batch{first}, batch: write{id: 1, sequence: 1, count: 2, offset: 3}, code: kerr.OutOfOrderSequenceNumber},
-		"wrap-around":                   {before: []record.Batch{write{id: 1, sequence: math.MaxInt32}.batch()}, batch: write{id: 1, sequence: 0, offset: 1}},
-		"wrap-around within a batch":    {before: []record.Batch{write{id: 1, sequence: math.MaxInt32 - 1, count: 4}.batch()}, batch: write{id: 1, sequence: 2, offset: 4}},
-		"new epoch begins at 0":         {before: []record.Batch{first}, batch: write{id: 1, epoch: 1, sequence: 0, offset: 3}},
-		"new epoch does not go on":      {before: []record.Batch{first}, batch: write{id: 1, epoch: 1, sequence: 3, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Invalid sequence number for new epoch of producer 1 at offset 3 in partition t-0: 1 (request epoch), 3 (seq. number), 0 (current producer epoch)"},
-		"old epoch":                     {before: []record.Batch{write{id: 1, epoch: 5}.batch()}, batch: write{id: 1, epoch: 4, sequence: 1, offset: 1}, code: kerr.InvalidProducerEpoch, message: "Epoch of producer 1 at offset 1 in t-0 is 4, which is smaller than the last seen epoch 5"},
-		"after a marker, begins at 0":   {before: []record.Batch{end{id: 1, epoch: 2}.batch()}, batch: write{id: 1, epoch: 2, sequence: 0, offset: 1}},
-		"after a marker, a gap":         {before: []record.Batch{end{id: 1, epoch: 2}.batch()}, batch: write{id: 1, epoch: 2, sequence: 1, offset: 1}, code: kerr.OutOfOrderSequenceNumber},
-		"a coordinator has none":        {before: []record.Batch{first}, batch: write{id: 1, sequence: -1, offset: 3}, origin: record.Coordinator},
-		"a follower takes a gap":        {before: []record.Batch{first}, batch: write{id: 1, sequence: 9, offset: 3}, origin: record.Replication},
-		"a follower takes old epochs":   {before: []record.Batch{write{id: 1, epoch: 5}.batch()}, batch: write{id: 1, epoch: 4, offset: 1}, origin: record.Replication},
-		"other producers do not matter": {before: []record.Batch{first}, batch: write{id: 2, sequence: 9, offset: 3}},
+		"no state, any sequence":                   {batch: write{id: 1, sequence: 77}},
+		"in order":                                 {before: []record.Batch{first}, batch: write{id: 1, sequence: 3, offset: 3}},
+		"a gap":                                    {before: []record.Batch{first}, batch: write{id: 1, sequence: 4, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Out of order sequence number for producer 1 at offset 3 in partition t-0: 4 (incoming seq. number), 2 (current end sequence number)"},
+		"an overlap is not a duplicate":            {before: []record.Batch{first}, batch: write{id: 1, sequence: 1, count: 2, offset: 3}, code: kerr.OutOfOrderSequenceNumber},
+		"wrap-around":                              {before: []record.Batch{write{id: 1, sequence: math.MaxInt32}.batch()}, batch: write{id: 1, sequence: 0, offset: 1}},
+		"wrap-around within a batch":               {before: []record.Batch{write{id: 1, sequence: math.MaxInt32 - 1, count: 4}.batch()}, batch: write{id: 1, sequence: 2, offset: 4}},
+		"new epoch begins at 0":                    {before: []record.Batch{first}, batch: write{id: 1, epoch: 1, sequence: 0, offset: 3}},
+		"new epoch must not continue the sequence": {before: []record.Batch{first}, batch: write{id: 1, epoch: 1, sequence: 3, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Invalid sequence number for new epoch of producer 1 at offset 3 in partition t-0: 1 (request epoch), 3 (seq. number), 0 (current producer epoch)"},
+		"old epoch":                                {before: []record.Batch{write{id: 1, epoch: 5}.batch()}, batch: write{id: 1, epoch: 4, sequence: 1, offset: 1}, code: kerr.InvalidProducerEpoch, message: "Epoch of producer 1 at offset 1 in t-0 is 4, which is smaller than the last seen epoch 5"},
+		"after a marker, begins at 0":              {before: []record.Batch{end{id: 1, epoch: 2}.batch()}, batch: write{id: 1, epoch: 2, sequence: 0, offset: 1}},
+		"after a marker, a gap":                    {before: []record.Batch{end{id: 1, epoch: 2}.batch()}, batch: write{id: 1, epoch: 2, sequence: 1, offset: 1}, code: kerr.OutOfOrderSequenceNumber},
+		"a coordinator write has no sequence":      {before: []record.Batch{first}, batch: write{id: 1, sequence: -1, offset: 3}, origin: record.Coordinator},
+		"a follower accepts a gap":                 {before: []record.Batch{first}, batch: write{id: 1, sequence: 9, offset: 3}, origin: record.Replication},
+		"a follower accepts old epochs":            {before: []record.Batch{write{id: 1, epoch: 5}.batch()}, batch: write{id: 1, epoch: 4, offset: 1}, origin: record.Replication},
+		"other producers do not matter":            {before: []record.Batch{first}, batch: write{id: 2, sequence: 9, offset: 3}},
 		"plain write in a transaction": {
 			before: []record.Batch{write{id: 1, transactional: true}.batch()}, batch: write{id: 1, sequence: 1, offset: 1},
 			code: kerr.InvalidTxnState, message: "Expected transactional write from producer 1",
@@ -73,7 +73,7 @@ func TestCheckSequences(t *testing.T) {
 	}
 }
 
-func TestDuplicatesWithinTheWindow(t *testing.T) {
+func TestLastFiveBatchesAreDetectedAsDuplicates(t *testing.T) {
 	m := New(partition, nil)
 	var writes []write
 	for i := range int32(8) {
@@ -97,13 +97,13 @@ func TestDuplicatesWithinTheWindow(t *testing.T) {
 	if d, err := m.Check(writes[7].batch(), record.Coordinator); d != nil || err != nil {
 		t.Errorf("duplicate %+v, %v for a coordinator", d, err)
 	}
-	// A new epoch forgets the batches of the old one.
+	// A new producer epoch discards the batches of the old epoch.
 	m.Update(write{id: 1, epoch: 1, offset: 50}.batch())
 	_, err := m.Check(writes[7].batch(), record.Client)
 	wantCode(t, err, kerr.InvalidProducerEpoch, "")
 }
 
-func TestDuplicateAcrossTheWrapAround(t *testing.T) {
+func TestDuplicateIsDetectedAcrossSequenceWraparound(t *testing.T) {
 	w := write{id: 1, sequence: math.MaxInt32 - 1, count: 4}
 	m := managerWith(w.batch())
 	d, err := m.Check(w.batch(), record.Client)
@@ -150,7 +150,7 @@ func TestCheckMarkers(t *testing.T) {
 	}
 }
 
-// controlBatch returns a control batch of producer 1 with this one record.
+// controlBatch returns a control batch of producer 1 with a single record.
 func controlBatch(key, value []byte) record.Batch {
 	o := record.NewOptions(0)
 	o.ProducerID, o.ProducerEpoch, o.Control, o.Transactional = 1, 0, true, true
@@ -159,7 +159,7 @@ func controlBatch(key, value []byte) record.Batch {
 	return b.Build()
 }
 
-func TestMalformedMarkersAreRefused(t *testing.T) {
+func TestMalformedMarkersAreRejected(t *testing.T) {
 	good := record.EndTxnMarker{Commit: true}
 	for name, b := range map[string]record.Batch{
 		"null key":          controlBatch(nil, good.Value()),
@@ -179,7 +179,7 @@ func TestMalformedMarkersAreRefused(t *testing.T) {
 	}
 }
 
-func TestVerification(t *testing.T) {
+func TestTransactionalAppendRequiresValidGuard(t *testing.T) {
 	config := new(Config)
 	config.VerifyTransactions.Store(true)
 	start := func(m *Manager, epoch kafka.ProducerEpoch, sequence int32, v2 bool) Guard {
@@ -203,19 +203,19 @@ func TestVerification(t *testing.T) {
 	wantCode(t, check(m, w, g+1), kerr.InvalidTxnState, "")
 	must(t, check(m, w, g))
 	m.Update(w.batch())
-	// The open transaction needs no guard any more.
+	// An open transaction no longer needs a guard.
 	if g := start(m, 0, 1, false); g != NoGuard {
 		t.Errorf("guard %d for an open transaction", g)
 	}
 	must(t, check(m, write{id: 1, sequence: 1, offset: 1, transactional: true}, NoGuard))
-	// After the marker the old guard is void.
+	// A transaction marker invalidates the guard that opened the transaction.
 	m.Update(end{id: 1, offset: 1, commit: true}.batch())
 	wantCode(t, check(m, write{id: 1, sequence: 1, offset: 2, transactional: true}, g), kerr.InvalidTxnState, "")
-	// A marker voids a guard that was given before it.
+	// A transaction marker also invalidates an unused guard.
 	g = start(m, 0, 1, false)
 	m.Update(end{id: 1, offset: 2, commit: true}.batch())
 	wantCode(t, check(m, write{id: 1, sequence: 1, offset: 3, transactional: true}, g), kerr.InvalidTxnState, "")
-	// But under version 2 not one of the next epoch, which the marker begins.
+	// In transaction version 2, a guard for the next epoch survives the marker that begins that epoch.
 	g = start(m, 1, 0, true)
 	m.Update(end{id: 1, epoch: 1, offset: 3, commit: true}.batch())
 	must(t, check(m, write{id: 1, epoch: 1, offset: 4, transactional: true}, g))
@@ -226,9 +226,8 @@ func TestVerification(t *testing.T) {
 	wantCode(t, check(m, write{id: 1, offset: 4, transactional: true}, g), kerr.InvalidProducerEpoch, "")
 }
 
-func TestVerificationKeepsOrder(t *testing.T) {
-	// Batches 0 and 1 of a new transaction are verified at the same time: the second
-	// must not get in first.
+func TestVerificationPreservesBatchOrder(t *testing.T) {
+	// If batches 0 and 1 of a new transaction are verified concurrently, batch 1 must not be appended first.
 	config := new(Config)
 	config.VerifyTransactions.Store(true)
 	m := New(partition, config)
@@ -242,7 +241,7 @@ func TestVerificationKeepsOrder(t *testing.T) {
 	_, err = m.CheckAppend(write{id: 1, sequence: 0, transactional: true}.batch(), Append{Guard: g})
 	must(t, err)
 
-	// Version 2: without state the first sequence must be 0 (KAFKA-18202).
+	// In transaction version 2, the first sequence number of an unknown producer must be 0 (KAFKA-18202).
 	m = New(partition, config)
 	g, err = m.StartVerification(Verification{ProducerID: 1, BaseSequence: 5, SupportsEpochBump: true})
 	must(t, err)
@@ -250,7 +249,7 @@ func TestVerificationKeepsOrder(t *testing.T) {
 	wantCode(t, err, kerr.OutOfOrderSequenceNumber, "Expected sequence 0 for transactions v2 idempotent producer with no existing state.")
 }
 
-func TestKnownProducerCostsNoAllocation(t *testing.T) {
+func TestAppendByKnownProducerDoesNotAllocate(t *testing.T) {
 	m := managerWith(write{id: 1, transactional: true}.batch())
 	b := write{id: 1, sequence: 1, offset: 1, transactional: true}.batch()
 	plain := write{id: kafka.NoProducerID, offset: 1}.batch()
@@ -267,9 +266,9 @@ func TestKnownProducerCostsNoAllocation(t *testing.T) {
 		sequence++
 	})
 	if got != 0 {
-		t.Errorf("%v allocations", got)
+		t.Errorf("got %v allocations, want 0", got)
 	}
 	if m := managerWith(plain); m.producers != nil || m.verifications != nil {
-		t.Error("a map without producers")
+		t.Error("a Manager without producers has allocated a map")
 	}
 }

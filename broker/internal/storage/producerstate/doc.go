@@ -1,32 +1,28 @@
-// Package producerstate remembers, for one partition, what its idempotent and
-// transactional producers wrote last: enough to refuse gaps and zombies, to
-// recognise a batch that was sent again, and to know how far readers of
-// committed records may go (KIP-98, KIP-360, KIP-890).
+// Package producerstate tracks the latest writes of the idempotent and transactional producers of one partition. The
+// broker uses this state to reject sequence gaps and zombie producers, to detect duplicate batches, and to compute the
+// last stable offset (KIP-98, KIP-360, KIP-890).
 //
-// Manager is the partition's state. The log that owns it calls Check before a
-// leader writes a batch, Update after it, and Replay for batches that come from
-// a leader or from disk. Snapshots (<offset>.snapshot) spare a restart most of
-// the replay: Load finds the newest good one, TakeSnapshot writes one. AbortedTxn
-// is the entry of a segment's transaction index (.txnindex).
+// A Manager holds the state of one partition. The log that owns it calls Check before the leader writes a batch, Update
+// afterwards, and Replay for batches that come from the leader or from disk. Snapshot files (<offset>.snapshot) let a
+// restart skip most of the replay. TakeSnapshot writes one, and Load reads the newest valid one. AbortedTxn is an entry
+// of a segment's transaction index (.txnindex).
 //
-// Invariants:
+// The package maintains these invariants:
 //
-//   - A snapshot holds the state after exactly the records below its offset, but
-//     only the last batch of each producer: the others are forgotten by a restart
-//     that does not replay them.
-//   - A snapshot needs no sync to be safe. A torn or missing one costs an older
-//     snapshot and a longer replay, never a wrong state.
-//   - At most one transaction per producer is open. Unstable.FirstOffset is at or
-//     below the first record of every transaction that is open, or whose marker
-//     is not yet below the high watermark. A commit before the snapshot is left out: it
-//     is the coordinator's decision, and comes again if it is truncated.
-//   - A producer with an open transaction is never forgotten.
+//   - A snapshot holds the state after exactly the records below its offset, including the last five batches of each
+//     producer.
+//   - A snapshot does not need to be synced. If it is torn or missing, an older snapshot is used and more records are
+//     replayed, but the state is never wrong.
+//   - A producer has at most one open transaction.
+//   - Unstable.FirstOffset is at or below the first record of every transaction that is open or whose marker is not yet
+//     below the high watermark. The exception is a transaction that committed before the loaded snapshot. The
+//     coordinator has decided it, and writes the marker again if it is truncated.
+//   - A producer with an open transaction never expires.
 //
-// A partition without such producers costs a few words and no map. A Manager is
-// a plain value without lock, clock or goroutine: the log's lock guards it, and
-// the caller passes the time. It writes no transaction index and reads no log;
-// the segment and storage packages do.
+// A partition without such producers uses a few words of memory and no map. A Manager has no lock, clock or goroutine.
+// The log's lock guards it, and the caller passes in the time. Packages segment and storage read the log and write the
+// transaction index.
 //
-// Apache Kafka: ProducerStateManager, ProducerAppendInfo, ProducerStateEntry,
-// UnifiedLog.analyzeAndValidateProducerState, TransactionIndex.
+// The corresponding Kafka code is in ProducerStateManager, ProducerAppendInfo, ProducerStateEntry,
+// UnifiedLog.analyzeAndValidateProducerState and TransactionIndex.
 package producerstate

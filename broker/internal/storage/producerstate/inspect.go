@@ -7,12 +7,11 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// SnapshotEntry is the state of one producer as a snapshot holds it, after one of
-// the batches that are remembered.
+// SnapshotEntry is one entry of a producer snapshot. It holds the state of a producer after one of its recent batches.
 type SnapshotEntry struct {
 	Entry
-	// LastOffset is that of the last batch, UnknownOffset if there is none of the
-	// current epoch; OffsetDelta is the batch's last offset minus its first.
+	// LastOffset is the last offset of the batch, or kafka.UnknownOffset if the producer has no batch in its current
+	// epoch. OffsetDelta is the batch's last offset minus its first.
 	LastOffset  kafka.Offset
 	OffsetDelta int32
 }
@@ -32,9 +31,8 @@ func snapshotEntryOf(id kafka.ProducerID, p *producer) SnapshotEntry {
 	return e
 }
 
-// ParseSnapshot reads the content of a snapshot file, for those who inspect it:
-// of each producer an entry for every batch, of which the last is its state.
-// Errors are *CorruptSnapshotError.
+// ParseSnapshot parses a snapshot file for inspection tools. It returns one entry for each recent batch of each
+// producer. A producer's last entry is its current state. All errors are of type *CorruptSnapshotError.
 func ParseSnapshot(b []byte) ([]SnapshotEntry, error) {
 	decoded, err := decodeSnapshot(b)
 	if err != nil {
@@ -53,7 +51,7 @@ func ParseSnapshot(b []byte) ([]SnapshotEntry, error) {
 	return entries, nil
 }
 
-// SnapshotEntries returns the state of every producer now, by producer id.
+// SnapshotEntries returns the current state of every producer, sorted by producer ID.
 func (m *Manager) SnapshotEntries() []SnapshotEntry {
 	entries := make([]SnapshotEntry, 0, len(m.producers))
 	for id, p := range m.producers {

@@ -2,16 +2,16 @@ package producerstate
 
 import "moldau.dev/moldau/internal/kafka"
 
-// LastRecord says what a compacted log must keep of a producer for its state to be found again.
+// LastRecord identifies the batch that compaction must retain so that a producer's state can be rebuilt from the log.
 type LastRecord struct {
 	ProducerEpoch kafka.ProducerEpoch
-	// LastDataOffset is the last offset of its last batch; UnknownOffset if it has none in this
-	// epoch, which a marker tells then.
+	// LastDataOffset is the last offset of the producer's last data batch. It is kafka.UnknownOffset if there is none
+	// in the current epoch, in which case a transaction marker records the epoch.
 	LastDataOffset kafka.Offset
 }
 
-// LastRecords returns those of all known producers. Batches from the high watermark on do not
-// count: they may be truncated.
+// LastRecords returns the LastRecord of every known producer. It ignores batches at or above the high watermark,
+// because they may still be truncated.
 func (m *Manager) LastRecords(highWatermark kafka.Offset) map[kafka.ProducerID]LastRecord {
 	all := make(map[kafka.ProducerID]LastRecord, len(m.producers))
 	for id, p := range m.producers {

@@ -19,10 +19,10 @@ const DefaultExpiration = 24 * time.Hour
 // Config is shared by all partitions of a broker and may change at any time. The
 // zero value has Kafka's default expiration and does not verify transactions.
 type Config struct {
-	// ExpirationMs is producer.id.expiration.ms; 0 means DefaultExpiration.
+	// ExpirationMs is producer.id.expiration.ms. Zero selects DefaultExpiration.
 	ExpirationMs atomic.Int64
-	// VerifyTransactions is transaction.partition.verification.enable: the first
-	// record of a transaction needs a Guard (KIP-890).
+	// VerifyTransactions is transaction.partition.verification.enable. If it is set, the first batch of a transaction
+	// needs a Guard (KIP-890).
 	VerifyTransactions atomic.Bool
 }
 
@@ -42,24 +42,24 @@ type Manager struct {
 	producers     map[kafka.ProducerID]*producer
 	verifications map[kafka.ProducerID]*verification
 	lastGuard     Guard
-	// senders are not in snapshots: no connection outlives the process.
+	// senders is not stored in snapshots, because connections do not survive a restart.
 	senders map[kafka.ProducerID]*epochSender
-	// ongoing are the open transactions, unreplicated the ended ones whose marker
-	// may not be below the high watermark yet.
+	// ongoing holds the open transactions. unreplicated holds the completed transactions whose marker may not be below
+	// the high watermark yet.
 	ongoing, unreplicated txnList
-	// unstable has both, or is nil since one of them has changed.
+	// unstable caches the union of ongoing and unreplicated. It is reset to nil when either changes.
 	unstable *Unstable
 
 	// snapshots are the offsets of the snapshot files, sorted.
 	snapshots []kafka.Offset
-	// mapEnd: the state covers exactly the records below it.
+	// mapEnd is the offset below which all records are reflected in the state.
 	mapEnd kafka.Offset
 	// snapEnd is the mapEnd of the newest snapshot.
 	snapEnd kafka.Offset
 }
 
-// New returns the state of an empty partition that starts at offset 0. Load
-// gives it the state of one that exists.
+// New returns the state of an empty partition that starts at offset 0. Call Load to restore the state of an existing
+// partition.
 func New(partition kafka.TopicPartition, config *Config) *Manager {
 	if config == nil {
 		config = new(Config)
@@ -67,36 +67,31 @@ func New(partition kafka.TopicPartition, config *Config) *Manager {
 	return &Manager{partition: partition, config: config}
 }
 
-// Len is the number of known producers.
+// Len returns the number of known producers.
 func (m *Manager) Len() int { return len(m.producers) }
 
-// IsEmpty tells that no producer is known and no transaction holds back
-// committed reads: batches without producer id need not be replayed.
+// IsEmpty reports whether there are no known producers and no unstable transactions.
 func (m *Manager) IsEmpty() bool { return len(m.producers) == 0 && len(m.unreplicated) == 0 }
 
-// MapEndOffset is the offset of the next record to replay: the state covers
-// exactly the records below it.
+// MapEndOffset returns the offset of the next record to replay. The state reflects exactly the records below it.
 func (m *Manager) MapEndOffset() kafka.Offset { return m.mapEnd }
 
-// SetMapEndOffset says that the state covers the records below offset: on a roll,
-// or when the records between carry no producer id.
+// SetMapEndOffset declares that the state reflects all records below offset. It is used at a segment roll, and to skip
+// records without a producer ID.
 func (m *Manager) SetMapEndOffset(offset kafka.Offset) { m.mapEnd = offset }
 
-// Update takes note of a batch that the leader has written, with its final
-// offsets and timestamp, after Check accepted it. It returns the transaction
-// that the batch ended, else nil. For a known producer's records it does not
-// allocate.
+// Update applies a batch that Check has accepted and the leader has written, with its final offsets and timestamp. It
+// returns the transaction that the batch completes, or nil. It does not allocate for a data batch of a known producer.
 func (m *Manager) Update(b record.Batch) *CompletedTxn {
 	completed, err := m.Replay(b)
-	if err != nil { // The condition is outside: the arguments would allocate.
+	if err != nil { // Test the condition outside Assert, because evaluating its arguments would allocate.
 		invariant.Assert(false, "update of %v with a batch that was not checked: %v", m.partition, err)
 	}
 	return completed
 }
 
-// Replay takes note of a batch that was accepted before: one that a follower
-// copied, or one that is read back from disk. It refuses nothing but a transaction
-// marker that cannot be read, and then changes nothing.
+// Replay applies a batch that was accepted earlier, either by the leader or before a restart. It fails only for a
+// malformed transaction marker, and then leaves the state unchanged.
 func (m *Manager) Replay(b record.Batch) (*CompletedTxn, error) {
 	var completed *CompletedTxn
 	if b.HasProducerID() {
@@ -112,14 +107,14 @@ func (m *Manager) Replay(b record.Batch) (*CompletedTxn, error) {
 			m.addBatch(b)
 		}
 		if b.IsTransactional() {
-			m.settleVerification(b)
+			m.clearVerification(b)
 		}
 	}
 	m.mapEnd = b.NextOffset()
 	return completed, nil
 }
 
-// producer returns the state of a producer id, creating it.
+// producer returns the state of a producer, and creates it if necessary.
 func (m *Manager) producer(id kafka.ProducerID) *producer {
 	p := m.producers[id]
 	if p == nil {
@@ -147,8 +142,8 @@ func (m *Manager) addBatch(b record.Batch) {
 	}
 }
 
-// endTxn applies a marker. One without records of its transaction in this
-// partition ends nothing, but its epochs count.
+// endTxn applies a transaction marker and returns the completed transaction. If the producer has no open transaction in
+// this partition, it only updates the epochs and returns nil.
 func (m *Manager) endTxn(b record.Batch, mk marker) *CompletedTxn {
 	p := m.producer(b.ProducerID())
 	firstOffset := p.txnFirstOffset
@@ -179,8 +174,8 @@ func (m *Manager) endTxn(b record.Batch, mk marker) *CompletedTxn {
 	return completed
 }
 
-// Unstable returns the transactions that are open, or whose marker was not below the last
-// OnHighWatermark; nil if there is none. It allocates only after one has begun or ended.
+// Unstable returns the transactions that are open or whose marker was not below the high watermark at the last call of
+// OnHighWatermark. It returns nil if there are none. It allocates only after a transaction has begun or ended.
 func (m *Manager) Unstable() *Unstable {
 	if m.unstable == nil && len(m.ongoing)+len(m.unreplicated) > 0 {
 		all := slices.Concat(Unstable(m.ongoing), Unstable(m.unreplicated))
@@ -190,8 +185,9 @@ func (m *Manager) Unstable() *Unstable {
 	return m.unstable
 }
 
-// NoteUnreplicated tells of aborted transactions whose markers, in this order, may not be committed:
-// snapshots do not know them. They count as one, since there may be as many as the log has.
+// NoteUnreplicated registers aborted transactions whose markers may be above the high watermark, because snapshots do
+// not record them. They must be in marker order. They are tracked as a single transaction, because their number is
+// limited only by the size of the log.
 func (m *Manager) NoteUnreplicated(aborted []AbortedTxn) {
 	if len(aborted) == 0 {
 		return
@@ -201,8 +197,8 @@ func (m *Manager) NoteUnreplicated(aborted []AbortedTxn) {
 	m.unstable = nil
 }
 
-// FirstUndecidedOffset is the start of the oldest open transaction; false if
-// there is none.
+// FirstUndecidedOffset returns the first offset of the oldest open transaction. It returns false if no transaction is
+// open.
 func (m *Manager) FirstUndecidedOffset() (kafka.Offset, bool) {
 	if len(m.ongoing) == 0 {
 		return kafka.UnknownOffset, false
@@ -210,8 +206,7 @@ func (m *Manager) FirstUndecidedOffset() (kafka.Offset, bool) {
 	return m.ongoing[0].firstOffset, true
 }
 
-// OnHighWatermark releases the ended transactions whose marker is below the high
-// watermark.
+// OnHighWatermark stops tracking the completed transactions whose marker is below the high watermark.
 func (m *Manager) OnHighWatermark(highWatermark kafka.Offset) {
 	n := len(m.unreplicated)
 	m.unreplicated = slices.DeleteFunc(m.unreplicated, func(t txn) bool { return t.lastOffset < highWatermark })
@@ -223,8 +218,8 @@ func (m *Manager) OnHighWatermark(highWatermark kafka.Offset) {
 	}
 }
 
-// OnLogStartOffsetIncremented follows a move of the log's start. Producers stay
-// known though their records are gone.
+// OnLogStartOffsetIncremented updates the state after the log start offset has advanced. Producers remain known even if
+// their records are deleted.
 func (m *Manager) OnLogStartOffsetIncremented(logStartOffset kafka.Offset) {
 	m.OnHighWatermark(logStartOffset)
 	m.mapEnd = max(m.mapEnd, logStartOffset)
@@ -234,8 +229,8 @@ func (m *Manager) OnLogStartOffsetIncremented(logStartOffset kafka.Offset) {
 	}
 }
 
-// RemoveExpired forgets producers without open transaction that have not written
-// for producer.id.expiration.ms, and verifications as old.
+// RemoveExpired removes the producers that have no open transaction and have not written for producer.id.expiration.ms.
+// It also removes verifications of the same age.
 func (m *Manager) RemoveExpired(nowMs int64) {
 	expirationMs := m.config.expirationMs()
 	maps.DeleteFunc(m.producers, func(_ kafka.ProducerID, p *producer) bool {
@@ -257,7 +252,7 @@ func (p *producer) expired(nowMs, expirationMs int64) bool {
 	return !p.inTxn() && nowMs-p.lastTimestamp >= expirationMs
 }
 
-// Active lists the known producers by id, for DescribeProducers.
+// Active returns the known producers, sorted by ID, for DescribeProducers.
 func (m *Manager) Active() []Entry {
 	entries := make([]Entry, 0, len(m.producers))
 	for id, p := range m.producers {
@@ -267,7 +262,7 @@ func (m *Manager) Active() []Entry {
 	return entries
 }
 
-// OpenTransactions lists the producers that have one, the oldest first.
+// OpenTransactions returns the producers that have an open transaction, oldest transaction first.
 func (m *Manager) OpenTransactions() []Entry {
 	entries := make([]Entry, len(m.ongoing))
 	for i, t := range m.ongoing {
@@ -276,20 +271,19 @@ func (m *Manager) OpenTransactions() []Entry {
 	return entries
 }
 
-// HasOngoingTransaction reports whether the producer has a transaction open in this
-// epoch.
+// HasOngoingTransaction reports whether the producer has an open transaction in the given epoch.
 func (m *Manager) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.ProducerEpoch) bool {
 	p := m.producers[id]
 	return p != nil && p.inTxn() && p.epoch == epoch
 }
 
-// CopyFrom takes over the state of another log that ends with the same record. That one may know
-// more than the records tell: producers of records that were deleted, and verifications.
+// CopyFrom copies the state of another log that ends with the same record. That state may include more than a replay
+// would restore, such as verifications and producers whose records were deleted.
 func (m *Manager) CopyFrom(other *Manager) {
 	m.producers, m.verifications, m.lastGuard = cloneEach(other.producers), cloneEach(other.verifications), other.lastGuard
 	m.ongoing, m.unreplicated, m.unstable = slices.Clone(other.ongoing), slices.Clone(other.unreplicated), nil
 	m.senders = cloneEach(other.senders)
-	m.snapEnd = 0 // No snapshot has all of it.
+	m.snapEnd = 0 // No existing snapshot contains the copied state.
 }
 
 func cloneEach[T any](all map[kafka.ProducerID]*T) map[kafka.ProducerID]*T {

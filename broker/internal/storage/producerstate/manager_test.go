@@ -46,7 +46,7 @@ func TestFirstUnstableOffset(t *testing.T) {
 }
 
 func TestEmptyControlBatchIsSkipped(t *testing.T) {
-	// Compaction keeps the header of a marker's batch whose record it removed.
+	// Compaction may remove a transaction marker but keep the header of its batch.
 	m := managerWith(write{id: 1, transactional: true}.batch())
 	o := record.NewOptions(1)
 	o.ProducerID, o.ProducerEpoch, o.Control, o.Transactional = 1, 0, true, true
@@ -63,7 +63,7 @@ func TestEmptyControlBatchIsSkipped(t *testing.T) {
 	wantUnstable(t, m, 0)
 }
 
-func TestExpiration(t *testing.T) {
+func TestIdleProducersExpire(t *testing.T) {
 	config := new(Config)
 	m := New(partition, config)
 	m.Update(write{id: 1, timestamp: 1000}.batch())
@@ -88,7 +88,7 @@ func TestExpiration(t *testing.T) {
 	}
 }
 
-func TestActive(t *testing.T) {
+func TestActiveListsProducersByID(t *testing.T) {
 	m := managerWith(
 		write{id: 7, epoch: 2, sequence: 5, count: 2, timestamp: 9, transactional: true}.batch(),
 		end{id: 3, epoch: 1, offset: 2, timestamp: 10, coordinator: 4}.batch(),

@@ -7,18 +7,18 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// maxMarkerBytes bounds what a control batch may decompress to.
+// maxMarkerBytes limits the decompressed size of a control batch.
 const maxMarkerBytes = 64 << 10
 
-// marker is a transaction's end as it stands in a control batch.
+// marker is the commit or abort marker in a control batch.
 type marker struct {
 	record.EndTxnMarker
-	// timestamp is the marker's, in milliseconds.
+	// timestamp is the time of the marker in Unix milliseconds.
 	timestamp int64
 }
 
-// readMarker reads the first record of a control batch. A batch without records
-// is what compaction leaves of a transaction that is gone: not found, no error.
+// readMarker parses the first record of a control batch. It returns false and no error for an empty batch, which
+// compaction leaves after removing a marker.
 func readMarker(b record.Batch) (mk marker, found bool, err error) {
 	for r, err := range b.Records(maxMarkerBytes) {
 		if err == nil {

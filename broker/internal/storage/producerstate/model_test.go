@@ -15,13 +15,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// model is the naive idea of the state: the whole log, from which everything is
-// worked out anew each time.
+// model is a reference implementation that recomputes the producer state from the whole log each time.
 type model struct {
 	log           []record.Batch
 	highWatermark kafka.Offset
-	// snapshots, and loaded, the one that the state was last loaded from:
-	// transactions that ended below it are no longer seen as unreplicated.
+	// snapshots holds the snapshot offsets, and loaded is the offset of the snapshot that was loaded last. Transactions
+	// that completed below loaded no longer count as unreplicated.
 	snapshots []kafka.Offset
 	loaded    kafka.Offset
 }
@@ -33,14 +32,14 @@ func (m *model) end() kafka.Offset {
 	return m.log[len(m.log)-1].NextOffset()
 }
 
-// modelProducer is a producer as the log shows it.
+// modelProducer is the state of a producer as computed from the log.
 type modelProducer struct {
 	entry   Entry
-	batches []record.Batch // Those of the current epoch that are remembered.
+	batches []record.Batch // batches holds the recent batches of the current epoch.
 }
 
-// producers reads the log from its start. unstable is the start of the oldest
-// transaction that is open or not replicated.
+// producers computes the producer state from the whole log. unstable is the first offset of the oldest transaction that
+// is open or not replicated.
 func (m *model) producers() (producers map[kafka.ProducerID]*modelProducer, unstable kafka.Offset) {
 	producers = map[kafka.ProducerID]*modelProducer{}
 	unstable = math.MaxInt64
@@ -80,7 +79,7 @@ func (m *model) producers() (producers map[kafka.ProducerID]*modelProducer, unst
 	return producers, unstable
 }
 
-// check is what Kafka's documentation says of an append by a client.
+// check returns the result that Kafka's documentation specifies for an append by a client.
 func (m *model) check(b record.Batch) (duplicate kafka.Offset, code *kerr.Error) {
 	producers, _ := m.producers()
 	p := producers[b.ProducerID()]
@@ -107,7 +106,7 @@ func (m *model) check(b record.Batch) (duplicate kafka.Offset, code *kerr.Error)
 	return -1, nil
 }
 
-func TestAgainstModel(t *testing.T) {
+func TestProducerStateMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		fsys, m, state := memfs.New(), &model{}, New(partition, nil)
 		noError := func(err error) {

@@ -7,44 +7,42 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// window is how many batches of a producer are remembered to recognise one that
-// is sent again: a client has at most as many requests in flight.
+// window is the number of recent batches per producer that are kept to detect duplicates. An idempotent producer has at
+// most this many requests in flight.
 const window = 5
 
-// noCoordinatorEpoch is the coordinator epoch before any marker.
+// noCoordinatorEpoch is a producer's coordinator epoch before its first transaction marker.
 const noCoordinatorEpoch int32 = -1
 
-// BatchMeta is what is remembered of a batch that was written.
+// BatchMeta is the metadata of a written batch that is kept for duplicate detection.
 type BatchMeta struct {
 	LastSequence int32
 	// OffsetDelta is the last offset minus the first.
 	OffsetDelta int32
 	LastOffset  kafka.Offset
-	// Timestamp is the batch's largest, in milliseconds: the append time if the
-	// topic uses LogAppendTime.
+	// Timestamp is the largest timestamp of the batch in Unix milliseconds. With LogAppendTime it is the append time.
 	Timestamp int64
 }
 
-// FirstSequence is the sequence of the batch's first record.
+// FirstSequence returns the sequence number of the batch's first record.
 func (m *BatchMeta) FirstSequence() int32 {
-	if m.LastSequence < m.OffsetDelta { // Sequences wrap to 0 after the largest.
+	if m.LastSequence < m.OffsetDelta { // Sequence numbers wrap around to 0 after math.MaxInt32.
 		return math.MaxInt32 - (m.OffsetDelta - m.LastSequence) + 1
 	}
 	return m.LastSequence - m.OffsetDelta
 }
 
-// FirstOffset is the offset of the batch's first record.
+// FirstOffset returns the offset of the batch's first record.
 func (m *BatchMeta) FirstOffset() kafka.Offset { return m.LastOffset - kafka.Offset(m.OffsetDelta) }
 
-// producer is the state of one producer id. batches is a ring: the oldest of n
-// is at first.
+// producer is the state of one producer ID. batches is a ring buffer of n entries, with the oldest at index first.
 type producer struct {
 	epoch            kafka.ProducerEpoch
 	n, first         uint8
 	coordinatorEpoch int32
-	// lastTimestamp is that of the last batch or marker, in milliseconds.
+	// lastTimestamp is the timestamp of the last batch or marker in Unix milliseconds.
 	lastTimestamp int64
-	// txnFirstOffset is where the open transaction began, UnknownOffset if none is.
+	// txnFirstOffset is the first offset of the open transaction, or kafka.UnknownOffset if there is none.
 	txnFirstOffset kafka.Offset
 	batches        [window]BatchMeta
 }
@@ -60,7 +58,7 @@ func newProducer() *producer {
 
 func (p *producer) inTxn() bool { return p.txnFirstOffset != kafka.UnknownOffset }
 
-// last returns the newest batch, nil if there is none of the current epoch.
+// last returns the newest batch, or nil if the producer has no batch in its current epoch.
 func (p *producer) last() *BatchMeta {
 	if p.n == 0 {
 		return nil
@@ -68,7 +66,7 @@ func (p *producer) last() *BatchMeta {
 	return p.batch(int(p.n) - 1)
 }
 
-// batch returns a remembered batch; 0 is the oldest of n.
+// batch returns the recent batch with index i, where 0 is the oldest.
 func (p *producer) batch(i int) *BatchMeta { return &p.batches[(int(p.first)+i)%window] }
 
 func (p *producer) lastSequence() int32 {
@@ -78,7 +76,7 @@ func (p *producer) lastSequence() int32 {
 	return kafka.NoSequence
 }
 
-// duplicate returns the remembered batch with exactly these sequences.
+// duplicate returns the recent batch with the given epoch and sequence range, or nil.
 func (p *producer) duplicate(epoch kafka.ProducerEpoch, first, last int32) *BatchMeta {
 	if epoch != p.epoch {
 		return nil
@@ -92,7 +90,7 @@ func (p *producer) duplicate(epoch kafka.ProducerEpoch, first, last int32) *Batc
 	return nil
 }
 
-// setEpoch forgets the batches of another epoch.
+// setEpoch sets the producer epoch. If the epoch changes, the recent batches are discarded.
 func (p *producer) setEpoch(epoch kafka.ProducerEpoch) {
 	if p.epoch != epoch {
 		p.epoch = epoch
@@ -111,13 +109,13 @@ func (p *producer) addBatch(epoch kafka.ProducerEpoch, m BatchMeta) {
 	p.lastTimestamp = m.Timestamp
 }
 
-// Entry is the state of one producer as DescribeProducers shows it.
+// Entry is the state of one producer, as reported by DescribeProducers.
 type Entry struct {
 	ProducerID    kafka.ProducerID
 	ProducerEpoch kafka.ProducerEpoch
 	// LastSequence is NoSequence if nothing was written in this epoch.
 	LastSequence int32
-	// LastTimestamp is in milliseconds.
+	// LastTimestamp is the timestamp of the last batch or marker in Unix milliseconds.
 	LastTimestamp int64
 	// CoordinatorEpoch is -1 before the first transaction marker.
 	CoordinatorEpoch int32

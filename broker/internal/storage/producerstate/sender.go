@@ -9,65 +9,70 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Connection is the one that a request came by. The zero value is none.
+// Connection identifies the client connection on which a request arrived. The zero value means no connection.
 type Connection struct {
-	// Number is unique among the connections of this broker, and above 0.
+	// Number is positive and unique among the connections of this broker.
 	Number   int64
 	OpenedMs int64
 }
 
-// Sender tells the requests that a producer still means from those that were held up on a
-// connection which it has given up since. Before transaction version 2 nothing in a request says
-// which transaction it belongs to, and a late one tears the next (KAFKA-17754). The zero value
-// trusts no connection.
+// Sender distinguishes a producer's current requests from delayed requests on a connection that the producer has
+// abandoned. Before transaction version 2, a request does not identify its transaction, so a delayed request can
+// corrupt the next transaction (KAFKA-17754). The zero value trusts no connection.
 //
-// Differs from Kafka: a request of transaction version 1 that may be late is refused once, with
-// an error on which clients send it again; nobody does on a connection that was given up. That is an
-// EndTxn on a connection that is older than the transaction and not that of its last AddPartitionsToTxn,
-// the first Produce or TxnOffsetCommit to a partition after an abort, and a TxnOffsetCommit on another
-// connection than the one before. It costs one retry back-off.
-// Not caught: what a proxy repeats, or moves to a connection of
-// its own choice; and a late marker, or TxnOffsetCommit of a committed transaction, whose partition
-// has moved to another broker and back meanwhile.
+// Differs from Kafka: a transaction version 1 request that may be delayed is rejected once with a retriable error, at
+// the cost of one retry back-off. A client retries a current request, but never retries on an abandoned connection.
+// This applies to three kinds of request:
+//
+//   - an EndTxn on a connection that is older than the transaction and did not carry its last AddPartitionsToTxn
+//   - the first Produce or TxnOffsetCommit to a partition after an abort
+//   - a TxnOffsetCommit on a different connection than the previous one
+//
+// The check does not detect requests that a proxy repeats or moves to another connection. Nor does it detect a delayed
+// marker, or a delayed TxnOffsetCommit of a committed transaction, if the partition has moved to another broker and
+// back in the meantime.
 type Sender struct {
 	trusted int64
-	// refused are the connections that were refused since one was trusted, the first at refusedMs.
-	refused   []int64
-	refusedMs int64
+	// rejected holds the connections that were rejected since a connection was last trusted. rejectedMs is the time of
+	// the first of these rejections.
+	rejected   []int64
+	rejectedMs int64
 }
 
-// maxRefused bounds the connections that a Sender remembers. A client has one, or a small pool.
-const maxRefused = 16
+// maxRejected limits the number of rejected connections that a Sender tracks. A client has one connection or a small
+// pool.
+const maxRejected = 16
 
-// Trust notes that the producer is on this connection now.
+// Trust records that the producer is currently using connection c.
 func (s *Sender) Trust(c Connection) { *s = Sender{trusted: c.Number} }
 
-// Admit reports whether a request is certainly meant. If not, it must be refused so that it is sent
-// again: on the same connection, or on one that is opened from now on.
+// Admit reports whether a request on c is known to be current. If not, the caller must reject it with a retriable
+// error. The retry is admitted on the same connection or on a newly opened one.
 func (s *Sender) Admit(c Connection, nowMs int64) bool {
-	if c.Number == s.trusted || slices.Contains(s.refused, c.Number) || len(s.refused) > 0 && c.OpenedMs > s.refusedMs {
+	if c.Number == s.trusted || slices.Contains(s.rejected, c.Number) || len(s.rejected) > 0 && c.OpenedMs > s.rejectedMs {
 		s.Trust(c)
 		return true
 	}
-	if len(s.refused) == 0 {
-		s.refusedMs = nowMs
+	if len(s.rejected) == 0 {
+		s.rejectedMs = nowMs
 	}
-	s.refused = append(s.refused[max(0, len(s.refused)+1-maxRefused):], c.Number)
+	s.rejected = append(s.rejected[max(0, len(s.rejected)+1-maxRejected):], c.Number)
 	return false
 }
 
-// ErrMayBeLate refuses a batch that Sender does not admit. Its code is the one on which all
-// producers try again.
+// ErrMayBeLate is the error for a batch that a Sender does not admit. It uses NOT_ENOUGH_REPLICAS because all producers
+// retry on that code.
 var ErrMayBeLate = kafka.Errorf(kerr.NotEnoughReplicas,
-	"The batch may be a late one of a transaction that has ended (KAFKA-17754). It is accepted when it is sent again.")
+	"The batch may be a delayed write of a transaction that has already ended (KAFKA-17754). It will be accepted when it is retried.")
 
-// epochSender is the Sender of one producer epoch: another epoch fences late batches by itself.
+// epochSender is the Sender for one producer epoch. Delayed batches of older epochs are fenced by the epoch check.
 type epochSender struct {
 	Sender
 	epoch kafka.ProducerEpoch
 }
 
-// Admit is the last check of a batch that CheckAppend has accepted. The error is ErrMayBeLate.
+// Admit performs the final check of a batch that CheckAppend has accepted. It returns ErrMayBeLate if the batch may be
+// a delayed write.
 func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 	if a.Connection.Number == 0 {
 		return nil
@@ -78,19 +83,20 @@ func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 			return ErrMayBeLate
 		}
 	case a.Origin == record.Coordinator:
-		// Sequences give away the late batches of a committed transaction, but offsets have none.
+		// Sequence numbers expose delayed batches of a committed transaction, but offset commits have none, so their
+		// connection is always tracked.
 		m.distrust(b).Trust(a.Connection)
 	}
 	return nil
 }
 
-// awaitsRepetition reports whether a batch of the producer has been refused on the connection, and has not come again.
-func (m *Manager) awaitsRepetition(b record.Batch, c Connection) bool {
+// awaitsRetry reports whether a batch of the producer was rejected on the connection and has not been retried yet.
+func (m *Manager) awaitsRetry(b record.Batch, c Connection) bool {
 	s := m.senders[b.ProducerID()]
-	return s != nil && s.epoch == b.ProducerEpoch() && slices.Contains(s.refused, c.Number)
+	return s != nil && s.epoch == b.ProducerEpoch() && slices.Contains(s.rejected, c.Number)
 }
 
-// distrust has the batch's producer show anew which connection it is on.
+// distrust resets the Sender of the batch's producer, so that no connection is trusted.
 func (m *Manager) distrust(b record.Batch) *epochSender {
 	if m.senders == nil {
 		m.senders = make(map[kafka.ProducerID]*epochSender)

@@ -10,33 +10,33 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestWhatMayBeLateIsAdmittedWhenItComesAgain(t *testing.T) {
+func TestPossiblyDelayedBatchIsAdmittedOnRetry(t *testing.T) {
 	const nowMs = 100
 	a, b, fresh := Connection{Number: 1}, Connection{Number: 2}, Connection{Number: 3, OpenedMs: nowMs + 1}
 	m := New(partition, nil)
-	try := func(what string, origin record.Origin, epoch kafka.ProducerEpoch, c Connection, want error) {
+	try := func(name string, origin record.Origin, epoch kafka.ProducerEpoch, c Connection, want error) {
 		t.Helper()
 		if err := m.Admit(write{id: 1, epoch: epoch, transactional: true}.batch(), Append{Origin: origin, Connection: c}, nowMs); !errors.Is(err, want) {
-			t.Errorf("%s: %v, want %v", what, err, want)
+			t.Errorf("%s: %v, want %v", name, err, want)
 		}
 	}
 	try("the first batch", record.Client, 0, a, nil)
 	m.Update(end{id: 1, commit: true}.batch())
-	try("after a commit, sequences tell", record.Client, 0, b, nil)
+	try("after a commit, which sequence numbers protect", record.Client, 0, b, nil)
 	m.Update(end{id: 1, offset: 1}.batch())
 	try("after an abort", record.Client, 0, a, ErrMayBeLate)
 	behind := write{id: 1, sequence: 1, transactional: true}.batch()
 	if _, err := m.CheckAppend(behind, Append{Origin: record.Client, Connection: a}); !errors.Is(err, ErrMayBeLate) {
-		t.Errorf("the batch behind it: %v", err)
+		t.Errorf("got %v for the batch in flight behind a rejected one, want ErrMayBeLate", err)
 	}
 	try("on another connection", record.Client, 0, b, ErrMayBeLate)
 	try("again", record.Client, 0, b, nil)
-	try("the next on the connection that was given up", record.Client, 0, a, ErrMayBeLate)
+	try("the next batch on the abandoned connection", record.Client, 0, a, ErrMayBeLate)
 	m.Update(end{id: 1, offset: 2}.batch())
-	try("what was sent again before another abort", record.Client, 0, a, ErrMayBeLate)
-	try("of a client that connects anew after each error", record.Client, 0, fresh, nil)
-	try("of version 2", record.Client, 0, Connection{}, nil)
-	try("of a new epoch", record.Client, 1, a, nil)
+	try("on a connection that was rejected before another abort", record.Client, 0, a, ErrMayBeLate)
+	try("from a client that reconnects after each error", record.Client, 0, fresh, nil)
+	try("with transaction version 2", record.Client, 0, Connection{}, nil)
+	try("with a new epoch", record.Client, 1, a, nil)
 	try("the first offsets", record.Coordinator, 2, b, nil)
 	try("offsets on another connection", record.Coordinator, 2, a, ErrMayBeLate)
 	if m.RemoveExpired(DefaultExpiration.Milliseconds()); len(m.senders) > 0 {
@@ -44,7 +44,7 @@ func TestWhatMayBeLateIsAdmittedWhenItComesAgain(t *testing.T) {
 	}
 }
 
-func TestAMarkerMayDemandThatNothingHasChanged(t *testing.T) {
+func TestConditionalMarkerIsRejectedAfterProducerStateChanges(t *testing.T) {
 	m := New(partition, nil)
 	m.Update(write{id: 1, transactional: true}.batch())
 	marker, seen := end{id: 1, epoch: 1, offset: 2}.batch(), Append{Origin: record.Coordinator, IfUnchanged: &m.OpenTransactions()[0]}
@@ -56,11 +56,11 @@ func TestAMarkerMayDemandThatNothingHasChanged(t *testing.T) {
 	}
 }
 
-func TestALateBatchDoesNotHoldUpTheNextTransaction(t *testing.T) {
+func TestDelayedBatchDoesNotBlockNextTransaction(t *testing.T) {
 	m := New(partition, nil)
 	m.Update(write{id: 1, transactional: true}.batch())
 	m.Update(end{id: 1, offset: 1, commit: true}.batch())
-	for _, sequence := range []int32{0, 1} { // The first is of the transaction that has ended.
+	for _, sequence := range []int32{0, 1} { // Sequence number 0 is a delayed retry from the completed transaction.
 		_, err := m.StartVerification(Verification{ProducerID: 1, BaseSequence: sequence})
 		must(t, err)
 	}

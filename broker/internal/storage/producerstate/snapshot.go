@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A snapshot file (ProducerSnapshot, version 1, big endian):
+// A snapshot file has Kafka's ProducerSnapshot format, version 1, in big-endian byte order:
 //
 //	version int16 | crc uint32 | count int32 | count entries
 //
@@ -20,17 +20,14 @@ import (
 //	       offset delta int32 | timestamp int64 | coordinator epoch int32 |
 //	       first offset of the open transaction int64, -1 if none
 //
-// The CRC-32C covers everything after it.
+// The CRC-32C covers all bytes that follow it.
 //
-// A producer has an entry for each batch that is remembered of it, oldest first:
-// a client whose requests were written and not answered before the node went down
-// sends all of them again, and each must be recognised. Apache Kafka takes the
-// last entry of a producer, which says what its own snapshots say; only that one
-// has the open transaction.
+// A producer has one entry for each of its recent batches, oldest first. A client retries all requests that were
+// written but not acknowledged before a crash, and each of them must be detected as a duplicate. Only a producer's last
+// entry has the open transaction. Apache Kafka uses that entry, which equals the one in its own snapshots.
 //
-// Differs from Kafka: it writes the last batch alone, and after a restart refuses
-// those before it with OUT_OF_ORDER_SEQUENCE_NUMBER, upon which clients may write
-// them once more with a new epoch.
+// Differs from Kafka: Kafka stores only the last batch. After a restart it rejects retries of earlier batches with
+// OUT_OF_ORDER_SEQUENCE_NUMBER, and clients may then write them again with a new epoch.
 const (
 	snapshotVersion    = 1
 	snapshotHeaderSize = 2 + 4 + 4
@@ -40,7 +37,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// CorruptSnapshotError says why a snapshot file cannot be used.
+// CorruptSnapshotError indicates that a snapshot file is malformed.
 type CorruptSnapshotError struct{ Reason string }
 
 func (e *CorruptSnapshotError) Error() string { return "corrupt producer snapshot: " + e.Reason }
@@ -49,11 +46,11 @@ func corruptSnapshotf(format string, args ...any) error {
 	return &CorruptSnapshotError{Reason: fmt.Sprintf(format, args...)}
 }
 
-// encodeSnapshot writes the producers by id.
+// encodeSnapshot returns a snapshot of the producers, sorted by ID.
 func encodeSnapshot(producers map[kafka.ProducerID]*producer) []byte {
 	b := make([]byte, 0, snapshotHeaderSize+len(producers)*snapshotEntrySize)
 	b = binary.BigEndian.AppendUint16(b, snapshotVersion)
-	b = binary.BigEndian.AppendUint32(b, 0) // The CRC and the count follow below.
+	b = binary.BigEndian.AppendUint32(b, 0) // The CRC and the count are filled in below.
 	b = binary.BigEndian.AppendUint32(b, 0)
 	for _, id := range slices.SortedFunc(maps.Keys(producers), cmp.Compare[kafka.ProducerID]) {
 		b = appendSnapshotEntries(b, id, producers[id])
@@ -92,7 +89,7 @@ type snapshotEntry struct {
 	state producer
 }
 
-// decodeSnapshot reads a snapshot file; errors are *CorruptSnapshotError.
+// decodeSnapshot parses a snapshot file. All errors are of type *CorruptSnapshotError.
 func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 	if len(b) < snapshotHeaderSize {
 		return nil, corruptSnapshotf("only %d bytes", len(b))
@@ -116,13 +113,13 @@ func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 			return nil, err
 		}
 		if n := len(entries); n > 0 && entries[n-1].id == e.id {
-			if err := entries[n-1].follow(&e.state); err != nil {
+			if err := entries[n-1].merge(&e.state); err != nil {
 				return nil, err
 			}
 			continue
 		}
 		if seen[e.id] {
-			return nil, corruptSnapshotf("the entries of producer %d do not stand together", e.id)
+			return nil, corruptSnapshotf("the entries of producer %d are not adjacent", e.id)
 		}
 		seen[e.id] = true
 		entries = append(entries, e)
@@ -130,23 +127,23 @@ func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 	return entries, nil
 }
 
-// checkSnapshotEntry refuses what no log can lead to, so that the rest of the
-// package may rely on it.
+// checkSnapshotEntry rejects values that no valid log can produce, so that the rest of the package need not check for
+// them.
 func checkSnapshotEntry(e *snapshotEntry) error {
 	switch last := e.state.last(); {
 	case e.id < 0:
 		return corruptSnapshotf("producer id %d is negative", e.id)
 	case last != nil && (last.OffsetDelta < 0 || last.FirstOffset() < 0):
-		return corruptSnapshotf("impossible last batch of producer %d", e.id)
+		return corruptSnapshotf("the last batch of producer %d has invalid offsets", e.id)
 	}
 	return nil
 }
 
-// follow takes over the producer's next entry, which is that of a later batch.
-func (e *snapshotEntry) follow(next *producer) error {
+// merge adds the producer's next snapshot entry, which describes a later batch, to e.
+func (e *snapshotEntry) merge(next *producer) error {
 	older, newer := e.state.last(), next.last()
 	if older == nil || newer == nil || next.epoch != e.state.epoch {
-		return corruptSnapshotf("two entries of producer %d are not those of batches of one epoch", e.id)
+		return corruptSnapshotf("two entries of producer %d do not describe batches of the same epoch", e.id)
 	}
 	e.state.addBatch(next.epoch, *newer)
 	e.state.coordinatorEpoch, e.state.txnFirstOffset = next.coordinatorEpoch, next.txnFirstOffset

@@ -13,15 +13,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// SnapshotSuffix ends the names of snapshot files.
+// SnapshotSuffix is the file name suffix of producer snapshots.
 const SnapshotSuffix = ".snapshot"
 
-// SnapshotFileName is the name of the snapshot of the records below offset.
+// SnapshotFileName returns the file name of the snapshot that covers the records below offset.
 func SnapshotFileName(offset kafka.Offset) string {
 	return fmt.Sprintf("%020d%s", offset, SnapshotSuffix)
 }
 
-// ParseSnapshotFileName reads the offset out of a snapshot's name.
+// ParseSnapshotFileName returns the offset in the name of a snapshot file.
 func ParseSnapshotFileName(name string) (kafka.Offset, bool) {
 	digits, ok := strings.CutSuffix(name, SnapshotSuffix)
 	if !ok || len(digits) != 20 {
@@ -31,15 +31,13 @@ func ParseSnapshotFileName(name string) (kafka.Offset, bool) {
 	return kafka.Offset(offset), err == nil && offset >= 0
 }
 
-// Load brings the state to what the snapshots in dir tell of the records in
-// [logStartOffset, logEndOffset), after a start or a truncation of the log to
-// logEndOffset. Snapshots outside (logStartOffset, logEndOffset] are removed;
-// corrupt ones too, and an older one is taken.
+// Load restores the state from the newest valid snapshot in dir, at startup or after the log was truncated to
+// logEndOffset. It removes corrupt snapshots and those outside (logStartOffset, logEndOffset]. The current state is
+// kept if it already ends at logEndOffset, or if it ends later and has no producers.
 //
-// It returns MapEndOffset: the caller replays the batches from there to
-// logEndOffset and calls SetMapEndOffset(logEndOffset). The state is kept if it
-// ends at logEndOffset already, or later without any producer. Transactions that ended before the snapshot
-// are no longer seen as unreplicated: see NoteUnreplicated.
+// Load returns MapEndOffset. The caller must replay the batches from there to logEndOffset and then call
+// SetMapEndOffset(logEndOffset). Transactions that completed before the snapshot are no longer tracked as unreplicated
+// (see NoteUnreplicated).
 func (m *Manager) Load(fsys vfs.FS, dir string, logStartOffset, logEndOffset kafka.Offset, nowMs int64) (kafka.Offset, error) {
 	if err := m.listSnapshots(fsys, dir); err != nil {
 		return m.mapEnd, err
@@ -47,7 +45,7 @@ func (m *Manager) Load(fsys vfs.FS, dir string, logStartOffset, logEndOffset kaf
 	return m.loadListed(fsys, dir, logStartOffset, logEndOffset, nowMs)
 }
 
-// LoadListed is Load for a caller that has just listed the snapshots of dir.
+// LoadListed is like Load, but takes the snapshot offsets from the caller instead of listing dir.
 func (m *Manager) LoadListed(fsys vfs.FS, dir string, snapshots []kafka.Offset, logStartOffset, logEndOffset kafka.Offset, nowMs int64) (kafka.Offset, error) {
 	m.snapshots = m.snapshots[:0]
 	for _, offset := range snapshots {
@@ -63,7 +61,7 @@ func (m *Manager) loadListed(fsys vfs.FS, dir string, logStartOffset, logEndOffs
 	if err != nil {
 		return m.mapEnd, err
 	}
-	// Without producers a shorter log is known too: nothing of it need be read.
+	// A state without producers is also valid for a truncated log, so no replay is needed.
 	if m.mapEnd == logEndOffset || m.mapEnd > logEndOffset && m.IsEmpty() {
 		m.mapEnd = logEndOffset
 		m.OnLogStartOffsetIncremented(logStartOffset)
@@ -113,9 +111,8 @@ func (m *Manager) restore(entries []snapshotEntry, nowMs int64) {
 	}
 }
 
-// TakeSnapshot writes the state of the records below offset, which becomes
-// MapEndOffset, unless the newest snapshot is as new. It does not sync.
-// It reports whether a file was written.
+// TakeSnapshot sets MapEndOffset to offset and writes a snapshot there, unless one exists at the same or a later
+// offset. It reports whether it wrote a file. The file is not synced.
 func (m *Manager) TakeSnapshot(fsys vfs.FS, dir string, offset kafka.Offset) (bool, error) {
 	m.mapEnd = offset
 	if offset <= m.snapEnd {
@@ -135,8 +132,7 @@ func (m *Manager) noteSnapshot(offset kafka.Offset) {
 	}
 }
 
-// LatestSnapshotOffset is that of the newest snapshot file; false if there is
-// none.
+// LatestSnapshotOffset returns the offset of the newest snapshot. It returns false if there is none.
 func (m *Manager) LatestSnapshotOffset() (kafka.Offset, bool) {
 	if len(m.snapshots) == 0 {
 		return kafka.UnknownOffset, false
@@ -149,8 +145,7 @@ func (m *Manager) DeleteSnapshotsBefore(fsys vfs.FS, dir string, offset kafka.Of
 	return m.removeSnapshots(fsys, dir, func(o kafka.Offset) bool { return o < offset })
 }
 
-// RemoveSnapshot removes the snapshot of a segment that is deleted; a missing one
-// is no error.
+// RemoveSnapshot removes the snapshot at offset, if it exists.
 func (m *Manager) RemoveSnapshot(fsys vfs.FS, dir string, offset kafka.Offset) error {
 	return m.removeSnapshots(fsys, dir, func(o kafka.Offset) bool { return o == offset })
 }
@@ -170,8 +165,8 @@ func (m *Manager) listSnapshots(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// removeSnapshots removes the files durably: one that came back after a power
-// failure could be taken for the state of records written since.
+// removeSnapshots durably removes the selected snapshots. A snapshot that reappeared after a power failure could be
+// mistaken for the state of newer records at the same offsets.
 func (m *Manager) removeSnapshots(fsys vfs.FS, dir string, remove func(kafka.Offset) bool) error {
 	kept, removed := m.snapshots[:0:0], false
 	for i, offset := range m.snapshots {

@@ -25,7 +25,7 @@ func golden(t testing.TB, name string) []byte {
 	return data
 }
 
-func TestSnapshotAsApacheKafka(t *testing.T) {
+func TestSnapshotMatchesApacheKafka(t *testing.T) {
 	m := managerWith(
 		write{id: 1, count: 5, offset: 10, timestamp: 1700000000000}.batch(),
 		write{id: 1, sequence: 5, count: 5, offset: 15, timestamp: 1700000000005}.batch(),
@@ -33,7 +33,7 @@ func TestSnapshotAsApacheKafka(t *testing.T) {
 		write{id: 2, epoch: 7, sequence: -1, count: 3, offset: 20, timestamp: 1700000000100, transactional: true}.batch(),
 		end{id: 3, epoch: 9, coordinator: 12, timestamp: 1700000000200, offset: 23}.batch(),
 	)
-	m.producers[2].last().LastSequence = 1 // The file has a sequence that no client sends.
+	m.producers[2].last().LastSequence = 1 // Match the golden file, which has a sequence number that no client would send.
 	data := golden(t, "00000000000000000024.snapshot")
 	if got := asKafkaReads(encodeSnapshot(m.producers)); !bytes.Equal(got, data) {
 		t.Errorf("wrote\n%x, Apache Kafka\n%x", got, data)
@@ -55,8 +55,7 @@ func TestSnapshotAsApacheKafka(t *testing.T) {
 	}
 }
 
-// asKafkaReads keeps the last entry of each producer, which is the one that Apache
-// Kafka takes.
+// asKafkaReads reduces a snapshot to the last entry of each producer, which is the entry that Apache Kafka uses.
 func asKafkaReads(data []byte) []byte {
 	kept := data[:snapshotHeaderSize:snapshotHeaderSize]
 	for rest := data[snapshotHeaderSize:]; len(rest) > 0; rest = rest[snapshotEntrySize:] {
@@ -65,14 +64,14 @@ func asKafkaReads(data []byte) []byte {
 		}
 		kept = append(kept, rest[:snapshotEntrySize]...)
 	}
-	return resealed(kept, func(b []byte) []byte {
+	return modified(kept, func(b []byte) []byte {
 		binary.BigEndian.PutUint32(b[snapshotCRCEnd:], uint32((len(b)-snapshotHeaderSize)/snapshotEntrySize))
 		return b
 	})
 }
 
-// All that may still be sent again is recognised after a restart: a client whose
-// requests in flight were written and not answered would otherwise write them twice.
+// Every batch that a client may still retry must be detected as a duplicate after a restart. Otherwise batches that
+// were written but not acknowledged would be written twice.
 func TestSnapshotRemembersEveryBatchInFlight(t *testing.T) {
 	m := New(partition, nil)
 	var batches []record.Batch
@@ -103,25 +102,25 @@ func TestSnapshotRemembersEveryBatchInFlight(t *testing.T) {
 	}
 }
 
-// resealed returns a snapshot with its CRC made right after a change.
-func resealed(data []byte, change func(b []byte) []byte) []byte {
+// modified applies change to a copy of a snapshot and recomputes its CRC.
+func modified(data []byte, change func(b []byte) []byte) []byte {
 	b := change(bytes.Clone(data))
 	binary.BigEndian.PutUint32(b[2:], crc32.Checksum(b[snapshotCRCEnd:], castagnoli))
 	return b
 }
 
-func TestDecodeSnapshotRefusesCorruption(t *testing.T) {
+func TestDecodeSnapshotRejectsCorruption(t *testing.T) {
 	data := golden(t, "00000000000000000024.snapshot")
-	for i := range data { // Any flipped bit.
+	for i := range data { // A flipped bit in any byte must be detected.
 		b := bytes.Clone(data)
 		b[i] ^= 1 << (i % 8)
 		if _, err := decodeSnapshot(b); err == nil {
 			t.Errorf("a change of byte %d was not noticed", i)
 		}
 	}
-	for n := range data { // Any truncation.
+	for n := range data { // A truncation at any length must be detected.
 		if _, err := decodeSnapshot(data[:n]); err == nil {
-			t.Errorf("a cut to %d bytes was not noticed", n)
+			t.Errorf("a truncation to %d bytes was not detected", n)
 		}
 	}
 	const first, second, third = snapshotHeaderSize, snapshotHeaderSize + snapshotEntrySize, snapshotHeaderSize + 2*snapshotEntrySize
@@ -129,20 +128,20 @@ func TestDecodeSnapshotRefusesCorruption(t *testing.T) {
 		"other version":     func(b []byte) []byte { b[1] = 2; return b },
 		"too many entries":  func(b []byte) []byte { binary.BigEndian.PutUint32(b[6:], 1<<30); return b },
 		"negative entries":  func(b []byte) []byte { binary.BigEndian.PutUint32(b[6:], 1<<31); return b },
-		"cut entry":         func(b []byte) []byte { return b[:len(b)-1] },
+		"truncated entry":   func(b []byte) []byte { return b[:len(b)-1] },
 		"id twice":          func(b []byte) []byte { copy(b[second:second+8], b[first:]); return b },
 		"id again":          func(b []byte) []byte { copy(b[third:third+8], b[first:]); return b },
 		"negative id":       func(b []byte) []byte { b[first] = 0xff; return b },
 		"negative delta":    func(b []byte) []byte { b[first+22] = 0xff; return b },
 		"delta over offset": func(b []byte) []byte { b[first+23] = 1; return b },
 	} {
-		_, err := decodeSnapshot(resealed(data, change))
+		_, err := decodeSnapshot(modified(data, change))
 		if corrupt := (*CorruptSnapshotError)(nil); !errors.As(err, &corrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := decodeSnapshot(resealed(data, func(b []byte) []byte { return append(b, 0) })); err != nil {
-		t.Errorf("bytes after the last entry: %v", err) // Apache Kafka ignores them too.
+	if _, err := decodeSnapshot(modified(data, func(b []byte) []byte { return append(b, 0) })); err != nil {
+		t.Errorf("bytes after the last entry: %v", err) // Apache Kafka also ignores trailing bytes.
 	}
 }
 
@@ -168,7 +167,7 @@ func offsetsIn(t *testing.T, fsys vfs.FS) []kafka.Offset {
 	return m.snapshots
 }
 
-// chain writes snapshots at 10, 20 and 30 of a producer that writes every offset.
+// chain appends 35 single-record batches of one producer and takes snapshots at offsets 10, 20 and 30.
 func chain(t *testing.T, fsys vfs.FS) (*Manager, []record.Batch) {
 	t.Helper()
 	m := New(partition, nil)
@@ -188,7 +187,7 @@ func chain(t *testing.T, fsys vfs.FS) (*Manager, []record.Batch) {
 	return m, log
 }
 
-func TestTakeSnapshotOnlyOfSomethingNew(t *testing.T) {
+func TestTakeSnapshotSkipsExistingOffset(t *testing.T) {
 	fsys := memfs.New()
 	m, _ := chain(t, fsys)
 	for offset, want := range map[kafka.Offset]bool{30: false} {
@@ -204,7 +203,7 @@ func TestTakeSnapshotOnlyOfSomethingNew(t *testing.T) {
 	}
 }
 
-func TestLoadTakesTheNewestGoodSnapshot(t *testing.T) {
+func TestLoadUsesNewestValidSnapshot(t *testing.T) {
 	for name, test := range map[string]struct {
 		damage     func(fsys *memfs.FS) error
 		start, end kafka.Offset
@@ -268,7 +267,7 @@ func TestLoadAfterTruncation(t *testing.T) {
 	if from, err := m.Load(fsys, "/", 0, 25, 100); from != 20 || err != nil || m.producers[1].n != window {
 		t.Errorf("truncated to 25: replay from %d, %v", from, err)
 	}
-	// Without producers nothing needs to be read again.
+	// A state without producers needs no replay after a truncation.
 	m = New(partition, nil)
 	m.SetMapEndOffset(50)
 	if from, err := m.Load(memfs.New(), "/", 0, 25, 100); from != 25 || err != nil {
@@ -335,8 +334,8 @@ func TestRemoveSnapshots(t *testing.T) {
 	}
 }
 
-// TestLoadAfterCrash cuts the power while snapshots are written, which nobody
-// syncs: whatever is left, loading and replaying must give the state.
+// The test simulates a power failure after writing unsynced snapshots. Loading and replaying must restore the same
+// state, whichever snapshots survive.
 func TestLoadAfterCrash(t *testing.T) {
 	froms := map[kafka.Offset]int{}
 	for seed := range uint64(300) {
@@ -360,9 +359,9 @@ func TestLoadAfterCrash(t *testing.T) {
 	}
 }
 
-// TestEveryError lets the n-th operation of taking, loading and removing
-// snapshots fail: it is reported, and once the disk works again so does the state.
-func TestEveryError(t *testing.T) {
+// The test fails each file operation of taking, loading and removing snapshots in turn. The error must be returned, and
+// the steps must succeed when they are repeated.
+func TestSnapshotOperationsReturnIOErrors(t *testing.T) {
 	boom := errors.New("boom")
 	steps := func(fsys vfs.FS) error {
 		m := managerWith(write{id: 1, count: 10}.batch())
@@ -384,7 +383,7 @@ func TestEveryError(t *testing.T) {
 	}
 	for n := 1; ; n++ {
 		fsys := faultfs.New(memfs.New())
-		// Closing after a read may fail unnoticed.
+		// Close is excluded, because an error from closing a file that was only read is ignored.
 		fault := fsys.FailNth(n, boom, faultfs.Create, faultfs.Open, faultfs.Read, faultfs.Size, faultfs.Write,
 			faultfs.Sync, faultfs.Remove, faultfs.ReadDir, faultfs.SyncDir)
 		err := steps(fsys)
@@ -406,7 +405,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 	f.Add(golden(f, "00000000000000000024.snapshot")[snapshotCRCEnd:])
 	f.Add([]byte{0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, body []byte) {
-		data := resealed(append([]byte{0, snapshotVersion, 0, 0, 0, 0}, body...), func(b []byte) []byte { return b })
+		data := modified(append([]byte{0, snapshotVersion, 0, 0, 0, 0}, body...), func(b []byte) []byte { return b })
 		entries, err := decodeSnapshot(data)
 		if err != nil {
 			return

@@ -16,10 +16,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// TestTraceOfApacheKafka repeats what was done to Apache Kafka's
-// ProducerStateManager (4.4.0), step by step: each line has the operation, its
-// result and the state after it. The operations were drawn at random.
-func TestTraceOfApacheKafka(t *testing.T) {
+// The test replays random operations that were recorded against the ProducerStateManager of Apache Kafka 4.4.0. Each
+// line of the trace has an operation, its result and the resulting state.
+func TestProducerStateMatchesApacheKafkaTrace(t *testing.T) {
 	file, err := os.Open("testdata/trace.txt")
 	must(t, err)
 	defer func() { _ = file.Close() }()
@@ -73,7 +72,7 @@ func (r *replayer) step(line string) string {
 		r.m.OnHighWatermark(r.end)
 		_, err := r.m.TakeSnapshot(r.fsys, "/", r.end)
 		must(r.t, err)
-		r.forgetAsKafka()
+		r.reduceSnapshotToKafka()
 		r.m = New(partition, nil)
 		from, err := r.m.Load(r.fsys, "/", 0, r.end, r.timestamp)
 		must(r.t, err)
@@ -84,9 +83,9 @@ func (r *replayer) step(line string) string {
 	}
 }
 
-// forgetAsKafka leaves in the snapshot just taken what Apache Kafka's own holds: of
-// each producer the last batch.
-func (r *replayer) forgetAsKafka() {
+// reduceSnapshotToKafka rewrites the latest snapshot to hold only the last batch of each producer, as Apache Kafka's
+// snapshots do.
+func (r *replayer) reduceSnapshotToKafka() {
 	name := "/" + SnapshotFileName(r.end)
 	data, err := vfs.ReadFile(r.fsys, name)
 	must(r.t, err)

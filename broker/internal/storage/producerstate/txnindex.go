@@ -16,20 +16,19 @@ const AbortedTxnSize = 2 + 4*8
 // abortedTxnVersion is the only version that exists.
 const abortedTxnVersion = 0
 
-// AbortedTxn is an entry of a transaction index: a transaction whose records in
-// [FirstOffset, LastOffset] readers of committed records must skip. Entries are in
-// the order of their markers, so LastOffset rises strictly.
+// AbortedTxn is an entry of a transaction index. Consumers with isolation.level=read_committed must skip the producer's
+// records in [FirstOffset, LastOffset]. Entries are in marker order, so LastOffset is strictly increasing.
 type AbortedTxn struct {
 	ProducerID  kafka.ProducerID
 	FirstOffset kafka.Offset
-	// LastOffset is the marker's.
+	// LastOffset is the offset of the abort marker.
 	LastOffset kafka.Offset
-	// LastStableOffset is how far committed reads could go after the marker. A
-	// search up to an offset not above it need not look at later entries.
+	// LastStableOffset is the last stable offset just after the marker. A search that ends at or below it can ignore
+	// later entries.
 	LastStableOffset kafka.Offset
 }
 
-// AppendTo appends the entry's bytes.
+// AppendTo appends the encoded entry to dst.
 func (t AbortedTxn) AppendTo(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint16(dst, abortedTxnVersion)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(t.ProducerID))
@@ -38,7 +37,7 @@ func (t AbortedTxn) AppendTo(dst []byte) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(t.LastStableOffset))
 }
 
-// ParseAbortedTxn reads the entry that b begins with.
+// ParseAbortedTxn parses the entry at the start of b.
 func ParseAbortedTxn(b []byte) (AbortedTxn, error) {
 	if len(b) < AbortedTxnSize {
 		return AbortedTxn{}, fmt.Errorf("transaction index entry: %w", io.ErrUnexpectedEOF)

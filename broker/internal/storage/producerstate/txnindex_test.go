@@ -10,7 +10,7 @@ import (
 
 var goldenTxns = []AbortedTxn{{1, 0, 10, 11}, {2, 5, 20, 21}, {1, 12, 30, 25}}
 
-func TestTransactionIndexAsApacheKafka(t *testing.T) {
+func TestTransactionIndexMatchesApacheKafka(t *testing.T) {
 	data := golden(t, "00000000000000000000.txnindex")
 	var written []byte
 	for _, txn := range goldenTxns {
@@ -30,14 +30,14 @@ func TestTransactionIndexAsApacheKafka(t *testing.T) {
 	}
 }
 
-func TestTransactionIndexEntryThatCannotBe(t *testing.T) {
+func TestParseAbortedTxnRejectsMalformedEntry(t *testing.T) {
 	entry := goldenTxns[0].AppendTo(nil)
 	if _, err := ParseAbortedTxn(entry[:AbortedTxnSize-1]); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("a cut entry: %v", err)
+		t.Errorf("got %v for a truncated entry, want io.ErrUnexpectedEOF", err)
 	}
 	entry[1] = 1
 	if _, err := ParseAbortedTxn(entry); err == nil {
-		t.Error("version 1 was read")
+		t.Error("an entry with the unknown version 1 was accepted")
 	}
 }
 

@@ -7,16 +7,16 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// txn is a transaction's part in this partition.
+// txn is the offset range of a transaction in this partition.
 type txn struct {
 	producerID  kafka.ProducerID
 	firstOffset kafka.Offset
-	// lastOffset is that of the marker, UnknownOffset while the transaction is open.
+	// lastOffset is the offset of the marker, or kafka.UnknownOffset while the transaction is open.
 	lastOffset kafka.Offset
 }
 
-// txnList is a set of transactions sorted by first offset. New ones come last,
-// and there are few at a time.
+// txnList is a set of transactions sorted by first offset. A slice is efficient because the set is small and new
+// transactions are added at the end.
 type txnList []txn
 
 func (l txnList) find(firstOffset kafka.Offset) (int, bool) {
@@ -40,14 +40,14 @@ func (l *txnList) remove(firstOffset kafka.Offset) {
 	}
 }
 
-// Unstable are the transactions that hold back who reads committed records only: the
-// open ones, and those whose marker may not be committed yet, by their first offsets. It
-// never changes, so that it needs no lock. Its nil pointer is none.
+// Unstable lists the transactions that hold back the last stable offset, sorted by first offset. These are the open
+// transactions and those whose marker may not be replicated yet. The list is immutable, so it needs no lock. A nil
+// pointer is an empty list.
 type Unstable []txn
 
-// FirstOffset is the start of the oldest transaction that is open, or whose marker is
-// not below the high watermark; false if there is none. The last stable offset is the
-// smaller of it and the high watermark.
+// FirstOffset returns the first offset of the oldest transaction that is open or whose marker is not below the high
+// watermark. It returns false if there is none. The last stable offset is the minimum of this offset and the high
+// watermark.
 func (u *Unstable) FirstOffset(highWatermark kafka.Offset) (kafka.Offset, bool) {
 	if u == nil {
 		return kafka.UnknownOffset, false
@@ -63,14 +63,14 @@ func (u *Unstable) FirstOffset(highWatermark kafka.Offset) (kafka.Offset, bool) 
 // CompletedTxn is a transaction that a marker has just ended.
 type CompletedTxn struct {
 	ProducerID kafka.ProducerID
-	// FirstOffset is that of the transaction's first record in this partition.
+	// FirstOffset is the offset of the transaction's first record in this partition.
 	FirstOffset kafka.Offset
-	// LastOffset is the marker's.
+	// LastOffset is the offset of the marker.
 	LastOffset kafka.Offset
-	// LastStableOffset is the bound of committed reads after this transaction: the
-	// start of the oldest transaction still open, else LastOffset+1.
+	// LastStableOffset is the last stable offset after this transaction. It is the first offset of the oldest
+	// transaction that is still open, or LastOffset+1 if there is none.
 	LastStableOffset kafka.Offset
-	// Aborted transactions belong into the transaction index.
+	// Aborted indicates that the transaction was aborted and must be added to the transaction index.
 	Aborted bool
 }
 

@@ -7,16 +7,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Guard proves that the transaction coordinator was asked about a producer's
-// transaction, and that no marker arrived since: it is compared under the log's
-// lock when the first record is appended (KIP-890).
+// Guard is a token that ties an append to a verification of its transaction with the coordinator (KIP-890). A
+// transaction marker invalidates it. It is checked under the log's lock when the transaction's first batch is appended.
 type Guard uint64
 
 // NoGuard is the guard of appends that need no verification.
 const NoGuard Guard = 0
 
-// verification is a question to the transaction coordinator that is under way, or
-// answered and not yet used.
+// verification is a check with the transaction coordinator that is in progress, or complete but not yet used by an
+// append.
 type verification struct {
 	guard             Guard
 	startedMs         int64
@@ -30,14 +29,14 @@ type Verification struct {
 	ProducerID    kafka.ProducerID
 	ProducerEpoch kafka.ProducerEpoch
 	BaseSequence  int32
-	// SupportsEpochBump says that the client speaks transaction version 2.
+	// SupportsEpochBump indicates that the client uses transaction version 2.
 	SupportsEpochBump bool
 	NowMs             int64
 }
 
-// StartVerification returns the guard to carry to the append while the
-// coordinator is asked; NoGuard if the transaction is already open here, so that
-// there is nothing to ask. An epoch that is too old is INVALID_PRODUCER_EPOCH.
+// StartVerification returns the Guard that the caller must pass to the append after checking with the coordinator. It
+// returns NoGuard if the transaction is already open in this partition and needs no check, and INVALID_PRODUCER_EPOCH
+// if the epoch is stale.
 func (m *Manager) StartVerification(v Verification) (Guard, error) {
 	p := m.producers[v.ProducerID]
 	if p != nil && v.ProducerEpoch < p.epoch {
@@ -62,15 +61,15 @@ func (m *Manager) StartVerification(v Verification) (Guard, error) {
 		m.verifications[v.ProducerID] = entry
 	}
 	if v.ProducerEpoch > entry.epoch {
-		entry.supportsEpochBump = v.SupportsEpochBump // It may be another client.
+		entry.supportsEpochBump = v.SupportsEpochBump // A new epoch may belong to a client with another transaction version.
 	}
-	entry.note(v.ProducerEpoch, v.BaseSequence)
+	entry.observe(v.ProducerEpoch, v.BaseSequence)
 	return entry.guard, nil
 }
 
-// note keeps the lowest sequence of the newest epoch: batches that overtake it
-// on their way through verification must wait.
-func (v *verification) note(epoch kafka.ProducerEpoch, sequence int32) {
+// observe tracks the lowest sequence number of the newest epoch, so that a later batch that completes verification
+// first is rejected.
+func (v *verification) observe(epoch kafka.ProducerEpoch, sequence int32) {
 	switch {
 	case epoch > v.epoch:
 		v.epoch, v.lowestSequence = epoch, sequence
@@ -79,8 +78,8 @@ func (v *verification) note(epoch kafka.ProducerEpoch, sequence int32) {
 	}
 }
 
-// checkVerified refuses the first records of a transaction that the coordinator
-// was not asked about. p is nil for an unknown producer.
+// checkVerified rejects the first batch of a transaction that was not verified with the coordinator. p is nil for an
+// unknown producer.
 func (m *Manager) checkVerified(b record.Batch, p *producer, guard Guard) error {
 	if !b.IsTransactional() || m.HasOngoingTransaction(b.ProducerID(), b.ProducerEpoch()) {
 		return nil
@@ -97,10 +96,10 @@ func (m *Manager) checkVerified(b record.Batch, p *producer, guard Guard) error 
 	return nil
 }
 
-// settleVerification ends the verification that a written transactional batch has
-// used up. A marker of the epoch that is being verified stays out of it: under
-// transaction version 2 it ends the transaction before.
-func (m *Manager) settleVerification(b record.Batch) {
+// clearVerification removes the producer's verification after a transactional batch has been written. In transaction
+// version 2, a marker with the epoch being verified does not remove it, because that marker ends the previous
+// transaction.
+func (m *Manager) clearVerification(b record.Batch) {
 	v := m.verifications[b.ProducerID()]
 	if v == nil || v.supportsEpochBump && b.IsControl() && b.ProducerEpoch() == v.epoch {
 		return

@@ -10,9 +10,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Batches walks the whole batches from the one that holds offset from up to
-// the published end, or until each gives false. Batches older than magic 2 are
-// skipped. The memory is reused.
+// Batches calls each for every batch from the one that contains offset from to the end of the segment, until each
+// returns false. It skips batches older than magic 2. A batch is valid only during the call.
 func (s *Segment) Batches(from kafka.Offset, each func(record.Batch) (more bool, err error)) error {
 	size, next := s.tail.load()
 	if from >= next || size == 0 {
@@ -46,13 +45,13 @@ func (s *Segment) Batches(from kafka.Offset, each func(record.Batch) (more bool,
 	}
 }
 
-// batchReader reads whole batches in sequence through one buffer.
+// batchReader reads complete batches sequentially through one buffer.
 type batchReader struct {
 	file     vfs.File
-	position int64 // Of the next batch.
+	position int64 // position is the file position of the next batch.
 	limit    int64
 	buf      *bytes.Buffer
-	start    int64 // Position of the buffer's first byte.
+	start    int64 // start is the file position of the buffer's first byte.
 }
 
 func newBatchReader(f vfs.File, position, limit int64) batchReader {
@@ -61,8 +60,7 @@ func newBatchReader(f vfs.File, position, limit int64) batchReader {
 	return batchReader{file: f, position: position, limit: limit, buf: buf, start: position}
 }
 
-// next returns the next batch, valid until the following call; errors as those
-// of scanner.next.
+// next returns the next batch, which is valid until the following call. It returns the same errors as scanner.next.
 func (r *batchReader) next() (header, []byte, error) {
 	if r.position == r.limit {
 		return header{}, nil, io.EOF
@@ -88,10 +86,10 @@ func (r *batchReader) next() (header, []byte, error) {
 	return h, b[:h.size:h.size], nil
 }
 
-// recoverChunk is how much is read at once.
+// recoverChunk is the number of bytes that a batchReader reads at a time.
 const recoverChunk = 256 << 10
 
-// atLeast returns the bytes from position on: n, or fewer where the file ends.
+// atLeast returns at least n bytes from the current position, or fewer at the end of the file.
 func (r *batchReader) atLeast(n int) ([]byte, error) {
 	r.buf.Next(int(r.position - r.start))
 	r.start = r.position
@@ -109,7 +107,7 @@ func (r *batchReader) atLeast(n int) ([]byte, error) {
 	if got < want && err != nil && !errors.Is(err, io.EOF) {
 		return nil, readError(r.file, err)
 	}
-	_, _ = r.buf.Write(free[:got]) // Never fails; the bytes are in place.
+	_, _ = r.buf.Write(free[:got]) // Write never fails, and the bytes are already in the buffer's memory.
 	return r.buf.Bytes(), nil
 }
 

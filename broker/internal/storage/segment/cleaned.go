@@ -7,12 +7,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Cleaned is a segment that compaction writes to take the place of others, the first of which has
-// its names. Its files have CleanedSuffix and then SwapSuffix; they stay open until Release, so
-// that it can be read while they get their final names. It belongs to one goroutine.
+// Cleaned is a segment that compaction writes to replace a group of segments. It has the base offset of the first of
+// them. Its files have the suffix CleanedSuffix and later SwapSuffix. They stay open until Release, so the segment can
+// be read while they are renamed. Its methods must be called from one goroutine.
 type Cleaned struct {
 	*Segment
-	// pinned are the files that there are, the .log file first.
+	// pinned holds the files that have been created, with the .log file first.
 	pinned []segmentFile
 }
 
@@ -23,7 +23,7 @@ func NewCleaned(dir *Dir, base kafka.Offset, nowMs int64) *Cleaned {
 	return c
 }
 
-// Create makes the files that every segment has. After an error some may be there.
+// Create creates the .log, .index and .timeindex files. After an error, some of them may exist.
 func (c *Cleaned) Create() error {
 	c.noFile = false
 	for _, f := range c.files() {
@@ -46,7 +46,7 @@ func (c *Cleaned) create(f segmentFile) error {
 	return nil
 }
 
-// Complete writes the indexes and makes all that was appended durable.
+// Complete writes the indexes and syncs all files.
 func (c *Cleaned) Complete() error {
 	err := c.Seal()
 	for _, f := range c.pinned {
@@ -57,8 +57,8 @@ func (c *Cleaned) Complete() error {
 	return err
 }
 
-// Prepare writes the transaction index of a complete segment, and gives all files but the .log
-// file SwapSuffix. A start would still remove them.
+// Prepare writes the transaction index of a completed segment and renames all files except the .log file to SwapSuffix.
+// Recovery would still discard the segment at this point.
 func (c *Cleaned) Prepare(aborted []AbortedTxn) error {
 	if len(aborted) > 0 {
 		if err := c.create(segmentFile{&c.txnFile, TxnIndexSuffix}); err != nil {
@@ -72,7 +72,7 @@ func (c *Cleaned) Prepare(aborted []AbortedTxn) error {
 			return err
 		}
 	}
-	// Or a power failure could leave some files with the new suffix, and no trace of the others.
+	// Sync the directory first. Otherwise a power failure could keep the renamed files and lose the .cleaned ones.
 	err := c.dir.disk.SyncDir(c.dir.Path())
 	for _, f := range c.pinned[1:] {
 		if err == nil {
@@ -82,15 +82,15 @@ func (c *Cleaned) Prepare(aborted []AbortedTxn) error {
 	return err
 }
 
-// Commit returns the .log file SwapSuffix, too: a start that finds all of them so has the segment
-// replace those whose offsets it covers.
+// Commit renames the .log file to SwapSuffix. From then on, recovery replaces the segments whose offsets the cleaned
+// segment covers.
 func (c *Cleaned) Commit() error { return c.markSwap(LogSuffix) }
 
 func (c *Cleaned) markSwap(suffix string) error {
 	return c.dir.disk.Rename(c.path(suffix+CleanedSuffix), c.path(suffix+SwapSuffix))
 }
 
-// Release lets go of the files, once they have their final names or the segment is given up.
+// Release unpins the files. Call it when they have their final names or the segment is abandoned.
 func (c *Cleaned) Release() {
 	for _, f := range c.pinned {
 		c.dir.handles.unpin(f.handle)
@@ -98,11 +98,11 @@ func (c *Cleaned) Release() {
 	c.pinned = nil
 }
 
-// errReplaced has a reader look again which segments the log has.
+// errReplaced makes a reader retry with the log's current segment list.
 var errReplaced = errors.New("compaction has replaced the segment")
 
-// Retire is Discard for a segment whose names are another one's: it opens no file any more. Who
-// holds a Slice reads on.
+// Retire is like Discard, but also prevents the files from being opened again, because their names now belong to
+// another segment. Existing Slices remain readable.
 func (s *Segment) Retire() {
 	for _, f := range s.files() {
 		f.mu.Lock()

@@ -1,27 +1,25 @@
-// Package segment is one segment of a partition's log: the records in .log,
-// and what finds them again, .index, .timeindex and .txnindex, in Apache
-// Kafka's formats.
+// Package segment implements one segment of a partition's log in Apache Kafka's file formats. The records are stored in
+// a .log file, and the indexes in .index, .timeindex and .txnindex files.
 //
-//	.index      relative offset int32 | position int32     one entry every index.interval.bytes
+//	.index      relative offset int32 | position int32     one entry per index.interval.bytes
 //	.timeindex  timestamp int64 | relative offset int32    the largest timestamp up to that offset
 //
-// Both are sorted, big endian, and relative to the base offset in the file's
-// name; an entry of .index names the last offset of the batch at its position.
+// Both indexes are sorted and big-endian, and their offsets are relative to the base offset in the file name. An .index
+// entry holds the last offset of the batch at its position.
 //
-// A Segment has one writer at a time (its log's lock) and any number of readers
-// without lock: they see the pair of size and next offset that the writer last
-// published, and everything below is immutable until a truncation.
+// A Segment has one writer at a time, which holds the log's lock, and any number of lock-free readers. Readers see the
+// size and next offset that the writer last published. The data below that size is immutable until a truncation.
 //
-// Files are opened on demand through Handles, which bounds how many are open in
-// the whole process and closes those that idle. Nothing is mapped into memory.
-// Index entries gather in a small buffer and reach their file 4 KiB at a time,
-// at a roll and at a close, since what is missing after a crash is built again.
+// Files are opened on demand through Handles, which limits the number of open files and closes idle ones. No file is
+// memory-mapped. Index entries are buffered and written 4 KiB at a time, and also at a roll and a close. Entries that a
+// crash loses are rebuilt by recovery.
 //
-// Invariants: positions and next offset only grow but for a truncation; every
-// index entry names a batch below the published size; after Seal the files are
-// complete and as long as their content.
+// A Segment maintains these invariants:
 //
-// It does not know about leader epochs, producers, or the order of segments:
-// that is package storage. Kafka's classes: LogSegment, FileRecords,
-// OffsetIndex, TimeIndex, LazyIndex, LogFileUtils.
+//   - The size and the next offset only grow, except in a truncation.
+//   - Every index entry points to a batch below the published size.
+//   - After Seal, the files are complete and have no preallocated space.
+//
+// Leader epochs, producers and the order of segments are handled by package storage. The corresponding Kafka classes
+// are LogSegment, FileRecords, OffsetIndex, TimeIndex, LazyIndex and LogFileUtils.
 package segment

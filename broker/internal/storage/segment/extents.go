@@ -5,21 +5,22 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Extent is what the header of a batch tells those who hand out records without reading them.
+// Extent describes a batch by its header, for callers that serve records without decoding them.
 type Extent struct {
-	// First and End enclose its offsets. Before magic 2, where First is not stored, it is as low as it can be.
+	// First and End are the batch's offset range, with End exclusive. Formats before magic 2 do not store the first
+	// offset, so First is then the lowest possible value.
 	First, End kafka.Offset
-	// HasData says that it is neither a control batch nor empty.
+	// HasData indicates that the batch is neither a control batch nor empty.
 	HasData bool
-	// Transaction is the producer of a transactional batch, else kafka.NoProducerID.
+	// Transaction is the producer ID of a transactional batch, and kafka.NoProducerID otherwise.
 	Transaction kafka.ProducerID
 
 	position int64
 	size     int
 }
 
-// Extents walks the whole batches of a range that is not empty, until each gives false. The error is
-// that of the disk, or a *CorruptError.
+// Extents calls each for every complete batch of a non-empty Slice, until each returns false. It returns an I/O error
+// or a *CorruptError.
 func (s *Slice) Extents(each func(Extent) bool) error {
 	scan := s.seg.scan(s.seg.log.file, s.Position, s.seg.Size())
 	defer scan.release()
@@ -43,7 +44,7 @@ func (s *Slice) Extents(each func(Extent) bool) error {
 	return nil
 }
 
-// Narrow leaves of the range the batches from first to last, which Extents has given.
+// Narrow shrinks the Slice to the batches from first to last inclusive, which must come from Extents.
 func (s *Slice) Narrow(first, last Extent) {
 	s.Position, s.Size = first.position, int(last.position-first.position)+last.size
 	s.BaseOffset, s.UpperBound = first.First, last.End

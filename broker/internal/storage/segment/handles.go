@@ -10,26 +10,25 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// DefaultMaxOpen is the usual bound of Handles: far below the limit of file
-// descriptors that even a modest system grants, and far above what is hot.
+// DefaultMaxOpen is the default limit of Handles. It is well below common file descriptor limits, and well above the
+// typical number of files in active use.
 const DefaultMaxOpen = 4096
 
-// Handles bounds the open files of all segments of a node. Beyond the bound
-// the file that was not used for longest is closed (second-chance clock), but none
-// that is pinned.
+// Handles limits the number of open segment files on a node. Above the limit it closes the least recently used file
+// that is not pinned, using the clock (second-chance) algorithm.
 //
-// A system tells of a failed write-back only those who have the file open then. So a file
-// that is closed before its bytes were synced is made durable by a sync of the whole disk,
-// which hears of all of them; where there is none, it is synced before it is closed.
+// The operating system reports a failed write-back only to descriptors that are open at the time. A file that is closed
+// with unsynced data is therefore made durable by a whole-disk sync, which reports all such failures. If the disk does
+// not support that, the file is synced before it is closed.
 type Handles struct {
 	max int
 
-	mu    sync.Mutex // Guards the fields below; leaf lock but for the handle's own, which is only tried.
-	files []*handle  // Those that are open.
-	hand  int        // The file that the clock's hand looks at next.
+	mu    sync.Mutex // mu guards the fields below. It is a leaf lock, except that handle.mu may be acquired under it with TryLock.
+	files []*handle  // files holds the open files.
+	hand  int        // hand is the index of the file that the clock algorithm examines next.
 }
 
-// NewHandles bounds open files by max, or DefaultMaxOpen if max is not positive.
+// NewHandles returns a Handles with the given limit of open files, or DefaultMaxOpen if limit is not positive.
 func NewHandles(limit int) *Handles {
 	if limit <= 0 {
 		limit = DefaultMaxOpen
@@ -37,7 +36,7 @@ func NewHandles(limit int) *Handles {
 	return &Handles{max: limit}
 }
 
-// Open returns the number of files that are open now.
+// Open returns the number of files that are currently open.
 func (hs *Handles) Open() int {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -47,27 +46,26 @@ func (hs *Handles) Open() int {
 // handle is one file that is opened on demand. Pinning an open file takes no
 // lock.
 type handle struct {
-	// pins is 0 when the file is closed, else 1 plus the number of users.
+	// pins is 0 if the file is closed. Otherwise it is 1 plus the number of users.
 	pins atomic.Int32
-	// recent says that the file was used since the clock's hand passed.
+	// recent indicates that the file was used since the clock algorithm last examined it.
 	recent atomic.Bool
-	// doomed says that the last user closes the file: it has been deleted.
-	doomed atomic.Bool
-	// bytes says whether the content is durable. closedEarly is changed when the file is
-	// closed before it is.
+	// discarded indicates that the file is deleted and that its last user must close it.
+	discarded atomic.Bool
+	// bytes tracks whether the file's content is durable. closedEarly is marked as changed when the file is closed with
+	// unsynced data.
 	bytes, closedEarly vfs.Mark
-	// derived says that the content can be built again, so that it does not matter much
-	// whether an error of its write-back is noticed.
+	// derived indicates that the content can be rebuilt, so an unnoticed write-back error is tolerable.
 	derived bool
 
-	mu      sync.Mutex // Guards opening and closing.
-	retired bool       // It is not opened again.
-	file    vfs.File   // Set while pins > 0.
-	disk    *vfs.Disk  // As file.
-	slot    int        // Place in Handles.files while it is open; guarded by Handles.mu.
+	mu      sync.Mutex // mu guards opening and closing the file.
+	retired bool       // retired prevents the file from being opened again.
+	file    vfs.File   // file is set while pins > 0.
+	disk    *vfs.Disk  // disk is set together with file.
+	slot    int        // slot is the index in Handles.files while the file is open. It is guarded by Handles.mu.
 }
 
-// pin returns the open file if there is one. unpin must follow.
+// pin returns the file if it is open, and keeps it open until the caller calls unpin.
 func (h *handle) pin() (vfs.File, bool) {
 	for {
 		n := h.pins.Load()
@@ -84,12 +82,12 @@ func (h *handle) pin() (vfs.File, bool) {
 }
 
 func (hs *Handles) unpin(h *handle) {
-	if h.pins.Add(-1) == 1 && h.doomed.Load() {
-		_ = hs.close(h) // The file is deleted: nothing is left to lose.
+	if h.pins.Add(-1) == 1 && h.discarded.Load() {
+		_ = hs.close(h) // The file is deleted, so a close error loses no data.
 	}
 }
 
-// open pins the file, opening it if need be with os.O_RDWR and the extra flag.
+// open pins the file. If necessary, it opens the file with os.O_RDWR and the additional flag.
 func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int) (vfs.File, error) {
 	if f, ok := h.pin(); ok {
 		return f, nil
@@ -111,7 +109,7 @@ func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int)
 		return nil, err
 	}
 	h.file, h.disk = f, disk
-	h.doomed.Store(false)
+	h.discarded.Store(false)
 	h.recent.Store(true)
 	hs.mu.Lock()
 	h.slot = len(hs.files)
@@ -125,11 +123,10 @@ func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int)
 	return f, nil
 }
 
-// filePerm is the mode of the files we create, as Kafka's before the umask.
+// filePerm is the permission mode of new files before the umask is applied, as in Kafka.
 const filePerm fs.FileMode = 0o644
 
-// Relieve closes half of the files that are open, for when the system gives no more
-// descriptors.
+// CloseHalf closes half of the open files. It is used when the process runs out of file descriptors.
 func (hs *Handles) Relieve() { hs.shrink(hs.Open() / 2) }
 
 // shrink closes idle files until no more than limit are open, or all that
@@ -149,13 +146,13 @@ func (hs *Handles) shrink(limit int) {
 	hs.closePicked(idle)
 }
 
-// CloseAll closes every file that nobody uses.
+// CloseAll closes every file that is not in use.
 func (hs *Handles) CloseAll() {
 	hs.CloseIdle()
 	hs.CloseIdle()
 }
 
-// CloseIdle closes the files that nobody used since it was called before.
+// CloseIdle closes the files that have not been used since the previous call.
 func (hs *Handles) CloseIdle() {
 	var idle []*handle
 	hs.mu.Lock()
@@ -168,17 +165,17 @@ func (hs *Handles) CloseIdle() {
 	hs.closePicked(idle)
 }
 
-// pickIdle pins a file that nobody uses, or has used since the last look.
+// pickIdle pins the file and returns true if it is not in use and has not been used since the previous check.
 func (h *handle) pickIdle() bool { return !h.recent.Swap(false) && h.pins.CompareAndSwap(1, 2) }
 
 func (hs *Handles) closePicked(idle []*handle) {
 	for _, h := range idle {
 		h.pins.Add(-1)
-		_ = hs.close(h) // The disk remembers a sync that failed.
+		_ = hs.close(h) // The Disk keeps the error of a failed sync and reports it on later syncs.
 	}
 }
 
-// sync makes the file durable, which must be pinned. It is called by way of bytes.Sync.
+// sync makes the file durable. The file must be pinned, and the call must be made through h.bytes.Sync.
 func (h *handle) sync() error {
 	if h.closedEarly.Lost(h.disk) {
 		return h.disk.Sync()
@@ -186,7 +183,7 @@ func (h *handle) sync() error {
 	return h.file.Sync()
 }
 
-// close closes the file unless it is in use; then the clock does later, or CloseIdle.
+// close closes the file unless it is in use. In that case it is closed later, by eviction or by CloseIdle.
 func (hs *Handles) close(h *handle) error {
 	f, unsynced := hs.detach(h)
 	if unsynced {
@@ -203,19 +200,19 @@ func (hs *Handles) close(h *handle) error {
 	return f.Close()
 }
 
-// detach takes the file out of the handle if nobody uses it. unsynced says that it must
-// be synced before, for which it is pinned.
+// detach removes the file from the handle and returns it, unless it is in use. If the file must be synced before it is
+// closed, detach instead pins it and sets unsynced.
 func (hs *Handles) detach(h *handle) (f vfs.File, unsynced bool) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	if !h.mu.TryLock() {
-		return nil, false // It is being opened.
+		return nil, false // Another goroutine is opening the file.
 	}
 	defer h.mu.Unlock()
 	if !h.pins.CompareAndSwap(1, 0) {
 		return nil, false
 	}
-	if h.bytes.Lost(h.disk) && !h.derived && !h.doomed.Load() {
+	if h.bytes.Lost(h.disk) && !h.derived && !h.discarded.Load() {
 		if !h.disk.Whole() {
 			h.pins.Store(2)
 			return nil, true
@@ -231,8 +228,8 @@ func (hs *Handles) detach(h *handle) (f vfs.File, unsynced bool) {
 	return f, false
 }
 
-// readError names the file of an error of ReadAt. Errors of the system name the operation and
-// the file themselves, as those of all of vfs do; the end of a file does not.
+// readError adds the file name to an error from ReadAt. Errors from the operating system and from package vfs already
+// have it, but io.EOF does not.
 func readError(f vfs.File, err error) error {
 	if path := (*fs.PathError)(nil); err == nil || errors.As(err, &path) {
 		return err
@@ -240,8 +237,8 @@ func readError(f vfs.File, err error) error {
 	return &fs.PathError{Op: "read", Path: f.Name(), Err: err}
 }
 
-// discard closes the file now or when its last user is done.
+// discard closes a deleted file, either immediately or when its last user unpins it.
 func (hs *Handles) discard(h *handle) {
-	h.doomed.Store(true)
-	_ = hs.close(h) // The file is deleted: nothing is left to lose.
+	h.discarded.Store(true)
+	_ = hs.close(h) // The file is deleted, so a close error loses no data.
 }

@@ -14,8 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// unsyncedSegment is a segment in a directory of its own, with one batch that was not
-// synced.
+// unsyncedSegment returns a segment in a new directory with one unsynced batch.
 func unsyncedSegment(t *testing.T, fs vfs.FS, handles *Handles, dir string) *Segment {
 	t.Helper()
 	if err := fs.MkdirAll(dir, 0o755); err != nil {
@@ -33,9 +32,9 @@ func unsyncedSegment(t *testing.T, fs vfs.FS, handles *Handles, dir string) *Seg
 	return s
 }
 
-// A system tells of a failed write-back only those who had the file open at the time. Of
-// files that were closed before they were synced the disk as a whole is asked, once for all
-// of them; a disk that cannot be asked has each synced before it is closed.
+// The operating system reports a failed write-back only to descriptors that are open at the time. Files that were
+// closed with unsynced data are therefore covered by one whole-disk sync. If the disk does not support that, each file
+// is synced before it is closed.
 func TestFilesThatAreClosedEarlyAreSynced(t *testing.T) {
 	const limit, files = 10, 100
 	for _, whole := range []bool{true, false} {
@@ -55,15 +54,15 @@ func TestFilesThatAreClosedEarlyAreSynced(t *testing.T) {
 				t.Fatalf("%d files are open", n)
 			}
 		}
-		inTime := fs.Count(faultfs.Sync)
+		atClose := fs.Count(faultfs.Sync)
 		for _, s := range segments {
 			if err := s.Sync(); err != nil {
 				t.Fatal(err)
 			}
 		}
 		single, all := fs.Count(faultfs.Sync), fs.Count(faultfs.SyncVolume)
-		if whole && (inTime != 0 || all != 1 || single != 0) || !whole && (inTime != files-limit || all != 0 || single != files) {
-			t.Errorf("whole=%v: %d syncs before they were asked for, %d in the end and %d of the disk", whole, inTime, single, all)
+		if whole && (atClose != 0 || all != 1 || single != 0) || !whole && (atClose != files-limit || all != 0 || single != files) {
+			t.Errorf("whole=%v: got %d file syncs at close, %d file syncs in total and %d whole-disk syncs", whole, atClose, single, all)
 		}
 		fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync, faultfs.SyncVolume}, Times: 1, Err: syscall.EIO})
 		again := unsyncedSegment(t, disk, handles, "/again")
@@ -78,8 +77,8 @@ func TestFilesThatAreClosedEarlyAreSynced(t *testing.T) {
 	}
 }
 
-// Whoever uses, syncs, closes and deletes files at the same time: none is lost to the hand.
-func TestEveryFileCanBeClosed(t *testing.T) {
+// After concurrent appends, syncs and closes, Handles must still track every open file and be able to close it.
+func TestHandlesTrackAllFilesUnderConcurrentUse(t *testing.T) {
 	const writers, rounds = 8, 200
 	disk, err := vfs.OpenDisk(memfs.New(), "/")
 	if err != nil {
@@ -121,11 +120,11 @@ func TestEveryFileCanBeClosed(t *testing.T) {
 	}
 	for i, h := range handles.files {
 		if h.slot != i {
-			t.Errorf("the file in slot %d takes itself to be in %d", i, h.slot)
+			t.Errorf("the file in slot %d has slot index %d", i, h.slot)
 		}
 	}
 	handles.CloseAll()
 	if n := handles.Open(); n != 0 {
-		t.Errorf("%d files are open that nobody uses", n)
+		t.Errorf("got %d open files while none is in use, want 0", n)
 	}
 }

@@ -6,16 +6,16 @@ import (
 	"sync"
 )
 
-// Widths of the entries in bytes.
+// These are the sizes of the index entries in bytes.
 const (
 	offsetEntrySize = 8
 	timeEntrySize   = 12
 )
 
-// indexBufferSize is how many bytes of entries gather before they are written.
+// indexBufferSize is the number of bytes of index entries that are buffered before they are written.
 const indexBufferSize = 4096
 
-// offsetEntry says at which position the batch with that last offset starts.
+// offsetEntry maps the relative last offset of a batch to the batch's file position.
 type offsetEntry struct {
 	relative int32
 	position int32
@@ -30,7 +30,7 @@ func appendOffsetEntry(dst []byte, e offsetEntry) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(e.position))
 }
 
-// timeEntry says that no record up to that offset has a larger timestamp.
+// timeEntry holds the largest timestamp of all records up to a relative offset.
 type timeEntry struct {
 	timestamp int64
 	relative  int32
@@ -45,9 +45,8 @@ func appendTimeEntry(dst []byte, e timeEntry) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(e.relative))
 }
 
-// validOffsetEntries counts the entries from the start that rise strictly and
-// point below size: what follows was lost or torn by a crash, or is the unused
-// rest of a file that Kafka had preallocated.
+// validOffsetEntries counts the leading entries that increase strictly and point below size. Later entries were lost or
+// torn in a crash, or are the unused part of a file that Kafka preallocated.
 func validOffsetEntries(b []byte, size int64) int {
 	last := offsetEntry{relative: -1}
 	n := 0
@@ -62,8 +61,7 @@ func validOffsetEntries(b []byte, size int64) int {
 	return n
 }
 
-// validTimeEntries counts the entries from the start that rise strictly and
-// stay below the relative offset end.
+// validTimeEntries counts the leading entries that increase strictly and are below the relative offset end.
 func validTimeEntries(b []byte, end int64) int {
 	last := timeEntry{timestamp: -1, relative: -1}
 	n := 0
@@ -78,22 +76,20 @@ func validTimeEntries(b []byte, end int64) int {
 	return n
 }
 
-// unknownEntries says that the size of the index file was not looked at yet.
+// unknownEntries indicates that the size of the index file has not been read yet.
 const unknownEntries int32 = -1
 
-// index is the entries of one index of a segment: first those in the file,
-// then those that wait in the buffer. The segment's writer appends; readers
-// look up concurrently.
+// index is one index of a segment. Its entries are those in the file followed by those in the buffer. The segment's
+// writer appends entries while readers search concurrently.
 type index struct {
-	mu sync.Mutex // Guards the fields below; leaf lock, never held during I/O.
+	mu sync.Mutex // mu guards the fields below. It is a leaf lock and is never held during I/O.
 	// inFile is the number of entries in the file, or unknownEntries.
 	inFile int32
 	// buffer holds the encoded entries that are not in the file yet.
 	buffer []byte
 }
 
-// bufferSnapshot runs fn with the entries that wait, and returns the number of
-// those in the file.
+// bufferSnapshot calls fn with the buffered entries and returns the number of entries in the file.
 func (x *index) bufferSnapshot(fn func(buffer []byte)) (inFile int32) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -113,7 +109,7 @@ func (x *index) buffered() int {
 	return len(x.buffer)
 }
 
-// written moves the first n bytes of the buffer to the file's side.
+// written records that the first n bytes of the buffer have been written to the file.
 func (x *index) written(n, width int) {
 	x.mu.Lock()
 	x.inFile = max(x.inFile, 0) + int32(n/width)
@@ -121,7 +117,7 @@ func (x *index) written(n, width int) {
 	x.mu.Unlock()
 }
 
-// reset sets what the index consists of.
+// reset empties the buffer and sets the number of entries in the file.
 func (x *index) reset(inFile int32) {
 	x.mu.Lock()
 	x.inFile = inFile
@@ -145,8 +141,8 @@ func (x *index) addTime(e timeEntry) (buffered int) {
 	return buffered
 }
 
-// searchBuffer returns the last entry of the sorted encoded entries for which
-// keep holds; false when it holds for none.
+// searchBuffer returns the last of the sorted, encoded entries for which keep returns true. ok is false if there is
+// none.
 func searchBuffer(b []byte, width int, keep func(entry []byte) bool) (entry []byte, ok bool) {
 	n := sort.Search(len(b)/width, func(i int) bool { return !keep(b[i*width:]) })
 	if n == 0 {

@@ -11,36 +11,35 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Sizes of the entries of the index files, in bytes.
+// These are the sizes of the index file entries in bytes.
 const (
 	OffsetIndexEntrySize = offsetEntrySize
 	TimeIndexEntrySize   = timeEntrySize
 )
 
-// OffsetIndexEntry is one entry of an .index file, for those who inspect it.
+// OffsetIndexEntry is a decoded entry of an .index file, for inspection tools.
 type OffsetIndexEntry struct {
-	// Offset is the last one of the batch at Position.
+	// Offset is the last offset of the batch at Position.
 	Offset   kafka.Offset
 	Position int64
 }
 
-// ParseOffsetIndexEntry reads an entry of the segment with that base offset; b
-// holds OffsetIndexEntrySize bytes or more.
+// ParseOffsetIndexEntry decodes an .index entry of the segment with the given base offset. b must have at least
+// OffsetIndexEntrySize bytes.
 func ParseOffsetIndexEntry(base kafka.Offset, b []byte) OffsetIndexEntry {
 	e := parseOffsetEntry(b)
 	return OffsetIndexEntry{Offset: base + kafka.Offset(e.relative), Position: int64(e.position)}
 }
 
-// ParseTimeIndexEntry reads an entry of the segment with that base offset; b
-// holds TimeIndexEntrySize bytes or more.
+// ParseTimeIndexEntry decodes a .timeindex entry of the segment with the given base offset. b must have at least
+// TimeIndexEntrySize bytes.
 func ParseTimeIndexEntry(base kafka.Offset, b []byte) TimestampOffset {
 	e := parseTimeEntry(b)
 	return TimestampOffset{Timestamp: e.timestamp, Offset: base + kafka.Offset(e.relative)}
 }
 
-// FindEnd returns the offset after the last whole batch of a .log file that is not part of an
-// open log, and the newest leader epoch that it met on the way: epochs rise, so that it is
-// the newest of all. It begins at the last entry of the index, if there is one, and changes nothing.
+// FindEnd returns the offset after the last complete batch of a .log file, and the file's latest leader epoch. The file
+// must not belong to an open log. FindEnd scans from the last index entry, if there is one, and modifies nothing.
 func FindEnd(fsys vfs.FS, path string, base kafka.Offset) (next kafka.Offset, epoch kafka.LeaderEpoch, err error) {
 	next, epoch = base, kafka.NoLeaderEpoch
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
@@ -68,8 +67,7 @@ func FindEnd(fsys vfs.FS, path string, base kafka.Offset) (next kafka.Offset, ep
 	}
 }
 
-// lastIndexed returns the position of the last batch that a segment's index knows; 0 without
-// an index, or if it is wrong.
+// lastIndexed returns the position of the last indexed batch of a segment, or 0 if the index is missing or invalid.
 func lastIndexed(fsys vfs.FS, log vfs.File, base kafka.Offset, size int64) int64 {
 	final := strings.TrimSuffix(log.Name(), SwapSuffix)
 	name, ok := strings.CutSuffix(final, LogSuffix)

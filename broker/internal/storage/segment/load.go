@@ -12,11 +12,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// LoadTail makes the last segment of a log ready to be appended to after a clean
-// shutdown: it trusts the records and the indexes, and walks the batches after
-// the last index entry. It gives false when the file does not end with a whole
-// batch, or an index names a place where no batch is: then Recover has to look
-// at everything.
+// LoadTail prepares the last segment of a log for appends after a clean shutdown. It trusts the records and the
+// indexes, and scans only the batches after the last index entry. It returns false if the file ends with an incomplete
+// batch or an index does not match the records. The caller must then call Recover.
 func (s *Segment) LoadTail(limits Limits) (consistent bool, err error) {
 	size := s.Size()
 	if size == 0 {
@@ -45,12 +43,12 @@ func (s *Segment) LoadTail(limits Limits) (consistent bool, err error) {
 	defer s.dir.handles.unpin(&s.log)
 	scan := newScanner(f, int64(last.position), size)
 	defer scan.release()
-	return s.noteRest(&scan, last, limits)
+	return s.indexRemaining(&scan, last, limits)
 }
 
-// noteRest takes the batches that are left into the indexes, but for the one of
-// the last entry which has its entry, and publishes the segment's end.
-func (s *Segment) noteRest(scan *scanner, last offsetEntry, limits Limits) (consistent bool, err error) {
+// indexRemaining adds the batches after the last index entry to the indexes, and publishes the segment's size and next
+// offset.
+func (s *Segment) indexRemaining(scan *scanner, last offsetEntry, limits Limits) (consistent bool, err error) {
 	next := s.base
 	for first := true; ; first = false {
 		h, err := scan.next()
@@ -63,21 +61,21 @@ func (s *Segment) noteRest(scan *scanner, last offsetEntry, limits Limits) (cons
 		if first && last.position > 0 && h.lastOffset != s.base+kafka.Offset(last.relative) || h.lastOffset < next || !s.Fits(h.lastOffset) {
 			return false, nil
 		}
-		if err := s.note(h, limits.IndexInterval); err != nil {
+		if err := s.indexBatch(h, limits.IndexInterval); err != nil {
 			return false, err
 		}
 		next = h.lastOffset + 1
 	}
 	if s.Largest().Offset >= next {
-		return false, nil // The time index knows of records that are gone.
+		return false, nil // The time index refers to records that no longer exist.
 	}
-	// Files that are complete need nothing when they are closed again.
+	// If the index files are already complete, closing the segment need not write them.
 	s.sealed = s.offsets.buffered() == 0 && s.lastTime == s.Largest().Timestamp
 	s.tail.store(scan.limit, next)
 	return true, nil
 }
 
-// onlyIO hides errors about the bytes: recovery deals with them.
+// onlyIO returns err unless it is a *CorruptError, which the caller handles in another way.
 func onlyIO(err error) error {
 	if corrupt := (*CorruptError)(nil); errors.As(err, &corrupt) {
 		return nil
@@ -85,9 +83,8 @@ func onlyIO(err error) error {
 	return err
 }
 
-// setIndexes says of how many entries the index files consist; lastTime is the
-// last one of the time index. What else the files hold is cut off before they
-// are written to.
+// setIndexes sets the number of valid entries in each index file. lastTime is the last valid entry of the time index.
+// Any further content of the files is truncated before the next write.
 func (s *Segment) setIndexes(offsets, times int, lastTime []byte) {
 	s.offsets.reset(int32(offsets))
 	s.times.reset(int32(times))
@@ -132,7 +129,7 @@ func (s *Segment) lastEntry(h *handle, suffix string, width int) (n int, entry [
 	return n, entry, nil
 }
 
-// readIndex reads a whole index file; nothing if there is none.
+// readIndex returns the content of an index file, or nil if the file does not exist.
 func (s *Segment) readIndex(h *handle, suffix string) ([]byte, error) {
 	if s.noIndexFiles {
 		return nil, nil
@@ -156,12 +153,12 @@ func (s *Segment) readIndex(h *handle, suffix string) ([]byte, error) {
 	return b, nil
 }
 
-// Recover makes a segment ready after a crash: records below from are trusted, and
-// nothing else. It checks every batch from there on up to the first that is torn,
-// corrupt or out of order, and builds the rest of the indexes anew. each sees the
-// good batches of magic 2 on the way, which begins somewhat before from; their
-// memory is reused. The segment ends before the Rest that Recover gives, which stays
-// in the file: what to think of it is the caller's business.
+// Recover prepares a segment for use after a crash. It trusts only the records below from. It verifies each later batch
+// until it finds one that is torn, corrupt or out of order, and rebuilds the indexes for those batches.
+//
+// Recover calls each for every valid batch of magic 2, possibly starting before from. A batch is valid only during the
+// call. The segment then ends after the last valid batch. Any later bytes stay in the file and are described by the
+// result, so the caller can decide whether to truncate them.
 func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Batch) error) (Rest, error) {
 	f, err := s.openLog()
 	if err != nil {
@@ -179,20 +176,20 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 	next, position := s.base, int64(last.position)
 	walk := newBatchReader(f, position, size)
 	defer walk.release()
-	var wrong error // Why the walk ended.
+	var stopErr error // stopErr is the reason why the scan stopped.
 	for first := true; ; first = false {
 		h, b, err := walk.next()
 		if err != nil && !errors.Is(err, io.EOF) && onlyIO(err) != nil {
 			return Rest{}, err
 		}
 		if first && last.position > 0 && (err != nil || h.lastOffset != s.base+kafka.Offset(last.relative)) {
-			return s.Recover(limits, s.base, each) // The index is wrong.
+			return s.Recover(limits, s.base, each) // The offset index is invalid, so scan the whole segment.
 		}
 		if err == nil {
-			err = s.follows(h, b, next)
+			err = s.checkNext(h, b, next)
 		}
 		if err != nil {
-			wrong = err
+			stopErr = err
 			break
 		}
 		if h.magic == record.Magic {
@@ -200,20 +197,20 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 				return Rest{}, err
 			}
 		}
-		if err := s.note(h, limits.IndexInterval); err != nil {
+		if err := s.indexBatch(h, limits.IndexInterval); err != nil {
 			return Rest{}, err
 		}
 		next, position = h.lastOffset+1, h.end()
 	}
 	if s.Largest().Offset >= next {
-		return s.Recover(limits, s.base, each) // The time index knows of records that are gone.
+		return s.Recover(limits, s.base, each) // The time index refers to records that no longer exist, so scan the whole segment.
 	}
 	s.tail.store(position, next)
 	if position < size {
-		return restOf(f, position, size, next, wrong)
+		return classifyTrailing(f, position, size, next, stopErr)
 	}
 	if position >= preallocateFrom && !limits.OwnerPreallocates {
-		// A large segment may also carry space that was reserved before the crash.
+		// Release any space that was preallocated before the crash.
 		if err := f.Truncate(position); err != nil {
 			return Rest{}, err
 		}
@@ -221,10 +218,9 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 	return Rest{}, nil
 }
 
-// loadIndexesBelow finds out which entries of the indexes can be trusted after a
-// crash, and gives the last one of .index. They are in order, concern records
-// below from, and .index ends where .timeindex does: of the records after that,
-// a timestamp might not be accounted for.
+// loadIndexesBelow determines which index entries can be trusted after a crash, and returns the last trusted .index
+// entry. Trusted entries are in order and refer to records below from. The .index entries must also not extend beyond
+// the .timeindex, because the timestamps of later records may be missing from it.
 func (s *Segment) loadIndexesBelow(from kafka.Offset, size int64) (last offsetEntry, err error) {
 	if from <= s.base {
 		s.forgetIndexes()
@@ -256,18 +252,18 @@ func (s *Segment) loadIndexesBelow(from kafka.Offset, size int64) (last offsetEn
 	return last, nil
 }
 
-// follows returns an error unless a batch is whole and continues the segment at next.
-func (s *Segment) follows(h header, b []byte, next kafka.Offset) error {
+// checkNext returns an error unless the batch is valid and starts at or after offset next.
+func (s *Segment) checkNext(h header, b []byte, next kafka.Offset) error {
 	if err := checkBatch(h, b); err != nil {
 		return err
 	}
 	if h.lastOffset < next || h.baseOffset < next && h.magic == record.Magic || !s.Fits(h.lastOffset) {
-		return fmt.Errorf("a batch of offsets %d to %d where %d is due", h.baseOffset, h.lastOffset, next)
+		return fmt.Errorf("found a batch with offsets %d to %d, expected offset %d", h.baseOffset, h.lastOffset, next)
 	}
 	return nil
 }
 
-// checkBatch verifies checksum and header.
+// checkBatch verifies the checksum and the header of a batch.
 func checkBatch(h header, b []byte) error {
 	if h.magic == record.Magic {
 		return record.Batch(b).Check()
@@ -279,6 +275,6 @@ func checkBatch(h header, b []byte) error {
 	return nil
 }
 
-// SetNextOffset says where the next segment begins: compaction may have left a
-// gap before it.
+// SetNextOffset sets the segment's next offset to the base offset of the following segment, which may be higher if
+// compaction has left a gap.
 func (s *Segment) SetNextOffset(next kafka.Offset) { s.tail.store(s.Size(), next) }

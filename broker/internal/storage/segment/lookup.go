@@ -12,9 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// positionFor returns a position from which a scan forwards meets the first
-// batch whose last offset is at least target: the batch of the last index
-// entry that is not above target.
+// positionFor returns a file position from which a forward scan finds the first batch whose last offset is at least
+// target. It is the position of the last index entry that is not above target.
 func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
 	relative := int64(target - s.base)
 	keep := func(e []byte) bool { return int64(parseOffsetEntry(e).relative) <= relative }
@@ -27,15 +26,14 @@ func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
 	if position >= 0 || inFile == 0 {
 		return max(position, 0), nil
 	}
-	// The file has no checksum: an entry that leads astray is passed over, for the one
-	// before it.
+	// The index file has no checksum, so verify the entry. If it is invalid, fall back to the previous entry.
 	for tries := 0; tries < 3; tries++ {
 		var entry offsetEntry
 		n, err := s.searchFile(&s.offsetFile, &s.offsets, IndexSuffix, offsetEntrySize, inFile, keep, func(e []byte) { entry = parseOffsetEntry(e) })
 		if err != nil || n == 0 {
 			return 0, err
 		}
-		if right, err := s.leadsToBatch(entry); err != nil || right {
+		if valid, err := s.leadsToBatch(entry); err != nil || valid {
 			return int64(entry.position), err
 		}
 		relative = int64(entry.relative) - 1
@@ -43,8 +41,8 @@ func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
 	return 0, nil
 }
 
-// leadsToBatch reports whether a batch that is not above an entry's offset begins where it
-// says.
+// leadsToBatch reports whether an index entry points to the start of a batch whose last offset is not above the entry's
+// offset.
 func (s *Segment) leadsToBatch(e offsetEntry) (bool, error) {
 	if int64(e.position) >= s.Size() || e.position < 0 {
 		return false, nil
@@ -64,8 +62,7 @@ func (s *Segment) leadsToBatch(e offsetEntry) (bool, error) {
 	return err == nil && h.baseOffset >= s.base && h.lastOffset <= s.base+kafka.Offset(e.relative), nil
 }
 
-// timeEntryFor returns the last entry of the time index whose timestamp is not
-// above target; false when there is none.
+// timeEntryFor returns the last time index entry whose timestamp is not above target. ok is false if there is none.
 func (s *Segment) timeEntryFor(target int64) (entry timeEntry, ok bool, err error) {
 	keep := func(e []byte) bool { return parseTimeEntry(e).timestamp <= target }
 	inFile := s.times.bufferSnapshot(func(b []byte) {
@@ -81,12 +78,12 @@ func (s *Segment) timeEntryFor(target int64) (entry timeEntry, ok bool, err erro
 	return entry, n > 0, err
 }
 
-// searchFile counts the leading entries of an index file for which keep holds,
-// and hands the last of them to found.
+// searchFile counts the leading entries of an index file for which keep returns true, and passes the last of them to
+// found.
 func (s *Segment) searchFile(h *handle, x *index, suffix string, width int, inFile int32, keep func([]byte) bool, found func([]byte)) (int, error) {
 	f, err := s.open(h, suffix, 0)
 	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil // A segment without entries has no file yet.
+		return 0, nil // An index file is not created until it has entries.
 	}
 	if err != nil {
 		return 0, err
@@ -111,7 +108,7 @@ func searchEntries(f vfs.File, width, n int, keep func([]byte) bool, found func(
 	buf := scratchPool.Get().(*scratch)
 	defer scratchPool.Put(buf)
 	perBlock := len(buf) / width
-	lo, hi := 0, n // keep holds below lo, and does not from hi on.
+	lo, hi := 0, n // keep is true for all entries below lo and false for all entries from hi on.
 	for hi-lo > perBlock {
 		mid := int(uint(lo+hi) >> 1)
 		if _, err := f.ReadAt(buf[:width], int64(mid)*int64(width)); err != nil {
@@ -138,7 +135,7 @@ func searchEntries(f vfs.File, width, n int, keep func([]byte) bool, found func(
 	return lo + k, nil
 }
 
-// open pins one of the segment's files; the caller unpins.
+// open pins one of the segment's files. The caller must unpin it.
 func (s *Segment) open(h *handle, suffix string, flag int) (vfs.File, error) {
 	if f, ok := h.pin(); ok {
 		return f, nil
@@ -146,10 +143,10 @@ func (s *Segment) open(h *handle, suffix string, flag int) (vfs.File, error) {
 	return s.dir.handles.open(h, s.dir.disk, func() string { return s.path(suffix) }, flag)
 }
 
-// openLog pins the .log file, which always exists; the caller unpins.
+// openLog pins the .log file. The caller must unpin it.
 func (s *Segment) openLog() (vfs.File, error) { return s.open(&s.log, LogSuffix, 0) }
 
-// openIndex pins an index file and creates it if need be; the caller unpins.
+// openIndex pins an index file and creates it if necessary. The caller must unpin it.
 func (s *Segment) openIndex(h *handle, suffix string) (vfs.File, error) {
 	return s.open(h, suffix, os.O_CREATE)
 }

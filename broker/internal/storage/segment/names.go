@@ -11,18 +11,18 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Suffixes of the files of a segment, and of files in transit.
+// These are the file name suffixes of a segment's files and of their temporary forms.
 const (
 	LogSuffix       = ".log"
 	IndexSuffix     = ".index"
 	TimeIndexSuffix = ".timeindex"
 	TxnIndexSuffix  = ".txnindex"
 	SnapshotSuffix  = ".snapshot"
-	// DeletedSuffix marks files that are unlinked after file.delete.delay.ms.
+	// DeletedSuffix marks files that are removed after file.delete.delay.ms.
 	DeletedSuffix = ".deleted"
 	// CleanedSuffix marks the unfinished output of compaction.
 	CleanedSuffix = ".cleaned"
-	// SwapSuffix marks finished output that is about to replace segments.
+	// SwapSuffix marks the finished output of compaction that is about to replace the old segments.
 	SwapSuffix = ".swap"
 )
 
@@ -41,8 +41,8 @@ func FileName(base kafka.Offset, suffix string) string {
 	return string(digits[:]) + suffix
 }
 
-// ParseFileName splits the name of a segment's file; false for any other file.
-// The suffix is everything after the digits.
+// ParseFileName splits the name of a segment file into its base offset and the suffix after the digits. It returns
+// false for any other file name.
 func ParseFileName(name string) (base kafka.Offset, suffix string, ok bool) {
 	dot := strings.IndexByte(name, '.')
 	if dot <= 0 {
@@ -55,38 +55,38 @@ func ParseFileName(name string) (base kafka.Offset, suffix string, ok bool) {
 	return kafka.Offset(n), name[dot:], true
 }
 
-// Dir is the directory of one partition. It may be renamed while segments are in
-// use: open files stay valid, later opens take the new path.
+// Dir is the directory of one partition. It may be renamed while its segments are in use. Open files stay valid, and
+// files that are opened later use the new path.
 type Dir struct {
 	disk    *vfs.Disk
 	handles *Handles
 	path    atomic.Pointer[string]
 }
 
-// NewDir returns the directory at path of a vfs.Disk, or of a file system that becomes one. Its
-// files are opened under that bound.
+// NewDir returns the Dir at path. fsys is wrapped in a vfs.Disk unless it already is one. The directory's files are
+// opened through handles.
 func NewDir(fsys vfs.FS, path string, handles *Handles) *Dir {
 	d := &Dir{disk: vfs.NewDisk(fsys), handles: handles}
 	d.SetPath(path)
 	return d
 }
 
-// Path is the current path of the directory.
+// Path returns the current path of the directory.
 func (d *Dir) Path() string { return *d.path.Load() }
 
-// SetPath tells where the directory has been renamed to.
+// SetPath updates the path after the directory has been renamed.
 func (d *Dir) SetPath(path string) { d.path.Store(&path) }
 
 // Join returns the path of a file in the directory.
 func (d *Dir) Join(name string) string { return filepath.Join(d.Path(), name) }
 
-// CorruptError says that the bytes of a segment are not what was written.
+// CorruptError indicates that the content of a segment file is corrupt or incomplete.
 type CorruptError struct {
 	// File is the path of the file.
 	File string
-	// Position is where in the file, in bytes.
+	// Position is the byte position of the corruption in the file.
 	Position int64
-	// Err tells what is wrong.
+	// Err describes the corruption.
 	Err error
 }
 
@@ -94,5 +94,5 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("%s is corrupt at position %d: %v", e.File, e.Position, e.Err)
 }
 
-// Unwrap gives what is wrong.
+// Unwrap returns e.Err.
 func (e *CorruptError) Unwrap() error { return e.Err }

@@ -9,28 +9,25 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Slice is a range of a segment's file that starts with a whole batch. It pins
-// the open file: Release must be called once, after which it is useless. The
-// zero Slice is empty and needs no Release.
+// Slice is a byte range of a segment's .log file that starts at a batch boundary. It keeps the file open until Release
+// is called, and must not be used afterwards. The zero Slice is empty and does not need to be released.
 type Slice struct {
 	seg *Segment
-	// Position is where the range starts in the file, in bytes.
+	// Position is the byte position of the range in the file.
 	Position int64
-	// Size is the length of the range in bytes; 0 when there is nothing to
-	// read. The last batch may be cut.
+	// Size is the length of the range in bytes, or 0 if there is nothing to read. The last batch may be incomplete.
 	Size int
-	// BaseOffset is the base offset of the first batch, which may lie before
-	// the offset that was asked for.
+	// BaseOffset is the base offset of the first batch. It may be below the requested offset.
 	BaseOffset kafka.Offset
 	// SegmentBase is the base offset of the segment.
 	SegmentBase kafka.Offset
-	// UpperBound lies above every record of the range: the smaller of the bound
-	// that was asked for and the segment's end.
+	// UpperBound is an offset above every record in the range. It is the minimum of the requested upper bound and the
+	// segment's next offset.
 	UpperBound kafka.Offset
 }
 
-// File returns the open file for sendfile, valid until Release, and the range in
-// it. It is nil when the file is not the operating system's.
+// File returns the open file and the byte range, for use with sendfile. The file is valid until Release. It is nil if
+// the file system is not backed by operating system files.
 func (s *Slice) File() (f *os.File, position int64, size int) {
 	if s.seg == nil {
 		return nil, 0, 0
@@ -57,7 +54,7 @@ func (s *Slice) ReadAll(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// ReadAt reads a part of the range into p, which must lie within it.
+// ReadAt reads len(p) bytes, starting at offset within the range. The bytes must lie within the range.
 func (s *Slice) ReadAt(p []byte, offset int64) (int, error) {
 	f := s.seg.log.file
 	n, err := f.ReadAt(p, s.Position+offset)
@@ -70,9 +67,9 @@ func (s *Slice) ReadAt(p []byte, offset int64) (int, error) {
 	return n, readError(f, err)
 }
 
-// AvoidPlaceholders ends the range before the first batch that has neither records nor a producer.
-// One that begins with such batches stays as it is: next is the offset after them, and else
-// UnknownOffset. It reads all headers, unless the segment is known to have none.
+// AvoidPlaceholders shortens the Slice to end before its first placeholder batch, which has neither records nor a
+// producer ID. If the Slice begins with placeholders, it is left unchanged and next is the offset after them. Otherwise
+// next is kafka.UnknownOffset. It reads all batch headers unless the segment is known to have no placeholders.
 func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
 	next = kafka.UnknownOffset
 	if s.seg == nil || !s.seg.placeholders.Load() {
@@ -83,7 +80,7 @@ func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
 	for scan.position < min(s.Position+int64(s.Size), scan.limit) {
 		switch h, err := scan.next(); {
 		case err != nil:
-			return next, onlyIO(err) // What lies before damage can be read.
+			return next, onlyIO(err) // Ignore corruption here, because the batches before it can still be read.
 		case h.placeholder && (h.position == s.Position || next != kafka.UnknownOffset):
 			next = h.lastOffset + 1
 		case h.placeholder:
@@ -96,7 +93,7 @@ func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
 	return next, nil
 }
 
-// Release lets go of the file.
+// Release unpins the file.
 func (s *Slice) Release() {
 	if s.seg != nil {
 		s.seg.dir.handles.unpin(&s.seg.log)
@@ -104,10 +101,9 @@ func (s *Slice) Release() {
 	}
 }
 
-// Read returns the batches from the one that holds offset from (or the next one,
-// if compaction left a gap) to the last one below upTo, no more than maxBytes
-// of them; with minOne at least the first batch whatever its size. found is
-// false when the segment ends before from.
+// Read returns up to maxBytes of the batches below offset upTo. It starts with the batch that contains offset from, or
+// with the next batch if compaction has left a gap. If minOne is set, the first batch is returned even if it exceeds
+// maxBytes. found is false if the segment ends before from.
 func (s *Segment) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (slice Slice, found bool, err error) {
 	size, next, first := s.tail.loadLast()
 	if from >= next || size == 0 {
@@ -123,7 +119,7 @@ func (s *Segment) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOn
 			s.dir.handles.unpin(&s.log)
 		}
 	}()
-	if first.size == 0 || from < first.baseOffset { // Who waits for records wants the last batch.
+	if first.size == 0 || from < first.baseOffset { // A reader at the end of the log wants the last batch, which needs no index lookup.
 		start, err := s.positionFor(from)
 		if err != nil {
 			return Slice{}, false, err
@@ -154,8 +150,8 @@ func (s *Segment) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOn
 	}, true, nil
 }
 
-// checkGap returns an error if the indexes know of records from offset from on, although the
-// file ends before: then it was not compaction that took them.
+// checkGap returns an error if the file has no records at or above from although the indexes refer to some. Such a gap
+// is caused by damage, not by compaction.
 func (s *Segment) checkGap(from kafka.Offset, size int64) error {
 	relative := int64(from - s.base)
 	n, b, err := s.lastEntry(&s.offsetFile, IndexSuffix, offsetEntrySize)
@@ -170,8 +166,7 @@ func (s *Segment) checkGap(from kafka.Offset, size int64) error {
 	return err
 }
 
-// endFor returns the position of the first batch that reaches upTo, searched
-// from the batch first on.
+// endFor returns the position of the first batch with an offset at or above upTo. The search starts at the batch first.
 func (s *Segment) endFor(first header, size int64, upTo kafka.Offset) (int64, error) {
 	if first.lastOffset >= upTo {
 		return first.position, nil

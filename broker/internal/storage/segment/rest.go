@@ -11,20 +11,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Rest is what lies in the file of a recovered segment behind its last whole batch;
-// zero if there is nothing.
+// TrailingBytes describes the bytes that follow the last valid batch in the file of a recovered segment. The zero value
+// means that there are none.
 type Rest struct {
-	// Bytes is how many there are.
+	// Bytes is the number of trailing bytes.
 	Bytes int64
-	// Unwritten says that they look as if a disk had lost the last writes to it: where
-	// the next batch should be there are zeros, or the file ends.
+	// Unwritten indicates that the bytes look like lost writes, because the next batch has a sector of zeros or is cut
+	// off by the end of the file.
 	Unwritten bool
-	// Err tells why no batch begins there.
+	// Err is the reason why the bytes are not a valid batch.
 	Err error
 }
 
-// Cut removes the rest that Recover has found. It does so durably: a second crash
-// must not bring the bytes back, below a recovery point that has moved on.
+// DropTrailingBytes truncates the trailing bytes that Recover has found. It syncs the file, so that a second crash
+// cannot restore them below a later recovery point.
 func (s *Segment) Cut() error {
 	f, err := s.openLog()
 	if err != nil {
@@ -37,44 +37,44 @@ func (s *Segment) Cut() error {
 	return f.Sync()
 }
 
-// sectorSize is the least that a disk writes as a whole.
+// sectorSize is the smallest unit that a disk writes atomically.
 const sectorSize = 512
 
-// restOf looks at the bytes from position to size, where a batch with offset next
-// should begin.
-func restOf(f vfs.File, position, size int64, next kafka.Offset, wrong error) (Rest, error) {
-	rest := Rest{Bytes: size - position, Err: wrong}
-	if corrupt := (*CorruptError)(nil); errors.As(wrong, &corrupt) {
-		rest.Err = corrupt.Err
+// classifyTrailing examines the bytes from position to size, where a batch with base offset next was expected.
+func classifyTrailing(f vfs.File, position, size int64, next kafka.Offset, cause error) (Rest, error) {
+	trailing := Rest{Bytes: size - position, Err: cause}
+	if corrupt := (*CorruptError)(nil); errors.As(cause, &corrupt) {
+		trailing.Err = corrupt.Err
 	}
 	r := newBatchReader(f, position, size)
 	defer r.release()
 	b, err := r.atLeast(record.HeaderSize)
 	if err != nil {
-		return rest, err
+		return trailing, err
 	}
 	h, err := parseHeader(b, position)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		rest.Unwritten = true
-		return rest, nil
-	case err != nil: // Its size is not known.
+		trailing.Unwritten = true
+		return trailing, nil
+	case err != nil: // The header is invalid, so the batch size is unknown.
 		h.size = min(len(b), record.HeaderSize)
 	default:
-		if b, err = r.atLeast(int(min(int64(h.size), rest.Bytes))); err != nil {
-			return rest, err
+		if b, err = r.atLeast(int(min(int64(h.size), trailing.Bytes))); err != nil {
+			return trailing, err
 		}
 	}
 	b = b[:min(h.size, len(b))]
-	rest.Unwritten = lacksSector(b, position, next) || h.size > len(b) && !holdsUpTo(b, h.lastOffset+1)
-	return rest, nil
+	trailing.Unwritten = hasZeroSector(b, position, next) || h.size > len(b) && !hasCorruptLength(b, h.lastOffset+1)
+	return trailing, nil
 }
 
-// lacksSector reports whether all that a sector has of the batch at position is zero.
-func lacksSector(b []byte, position int64, next kafka.Offset) bool {
+// hasZeroSector reports whether the part of the batch in any one disk sector is all zeros. The batch starts at the
+// given file position.
+func hasZeroSector(b []byte, position int64, next kafka.Offset) bool {
 	at := 0
 	if len(b) >= 8 && binary.BigEndian.Uint64(b) == uint64(next) {
-		at = 8 // An offset begins with zeros that are right.
+		at = 8 // Skip a correct base offset, whose leading bytes are legitimately zero.
 	}
 	for at < len(b) {
 		end := min(at+sectorSize-int((position+int64(at))%sectorSize), len(b))
@@ -86,10 +86,10 @@ func lacksSector(b []byte, position int64, next kafka.Offset) bool {
 	return false
 }
 
-// holdsUpTo reports whether a batch whose size leads beyond the end of the file is
-// whole all the same: its checksum is right up to the end, or up to a place where a
-// batch with offset next may begin. Then not its end is missing, but its size is wrong.
-func holdsUpTo(b []byte, next kafka.Offset) bool {
+// hasCorruptLength reports whether a batch that appears to extend beyond the end of the file is in fact complete and
+// has a corrupt length field. That is the case if its checksum matches up to the end of the file, or up to a position
+// where a batch with base offset next may begin.
+func hasCorruptLength(b []byte, next kafka.Offset) bool {
 	following := binary.BigEndian.AppendUint64(nil, uint64(next))
 	for end := record.HeaderSize; end < len(b); end++ {
 		i := bytes.Index(b[end:], following)

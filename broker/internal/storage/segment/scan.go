@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// scratch is memory for short reads of headers and index entries.
+// scratch is a buffer for short reads of batch headers and index entries.
 type scratch [indexBufferSize]byte
 
 var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
@@ -22,24 +22,24 @@ var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
 // bufferPool holds the buffers of batch readers.
 var bufferPool = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-// header is what positions, offsets and timestamps need to know of a batch.
+// header holds the position, size, offsets and timestamp of a batch.
 type header struct {
 	position     int64
 	size         int
 	magic        int8
-	placeholder  bool         // It has neither records nor a producer: see compaction.Pass.Placeholder.
-	baseOffset   kafka.Offset // Equal to lastOffset before magic 2, where it is not stored.
+	placeholder  bool         // placeholder indicates a batch without records and producer ID. See compaction.Pass.Placeholder.
+	baseOffset   kafka.Offset // baseOffset equals lastOffset before magic 2, which does not store it.
 	lastOffset   kafka.Offset
-	maxTimestamp int64 // record.NoTimestamp for magic 0.
+	maxTimestamp int64 // maxTimestamp is record.NoTimestamp for magic 0.
 }
 
-// end is the position after the batch.
+// end returns the file position after the batch.
 func (h *header) end() int64 { return h.position + int64(h.size) }
 
-// Where an old message (magic 1) keeps its timestamp.
+// v1TimestampAt is the byte position of the timestamp in a message of magic 1.
 const v1TimestampAt = 18
 
-// parseHeader reads a header from b, which may end within the batch.
+// parseHeader parses the batch header at the start of b. b does not need to contain the whole batch.
 func parseHeader(b []byte, position int64) (header, error) {
 	p, err := record.Peek(b)
 	if err != nil {
@@ -63,25 +63,25 @@ func parseHeader(b []byte, position int64) (header, error) {
 	return h, nil
 }
 
-// scanner walks the headers of a file from a position up to limit.
+// scanner reads the batch headers of a file from a position up to limit.
 type scanner struct {
 	file     vfs.File
-	position int64 // Of the next header.
+	position int64 // position is the file position of the next header.
 	limit    int64
-	// The offsets of the next batch are at least low and below high.
+	// The last offset of the next batch must be in [low, high).
 	low, high kafka.Offset
 	buf       *scratch
 	bufStart  int64
 	bufLen    int
 }
 
-// newScanner returns a scanner; release must follow.
+// newScanner returns a scanner. The caller must release it.
 func newScanner(f vfs.File, position, limit int64) scanner {
 	return scanner{file: f, position: position, limit: limit, high: math.MaxInt64, buf: scratchPool.Get().(*scratch)}
 }
 
-// scan returns a scanner that knows which offsets the segment can have: they lie outside of
-// the batches' checksums. release must follow.
+// scan returns a scanner that checks offsets against the segment's range, because batch checksums do not cover the base
+// offset. The caller must release it.
 func (s *Segment) scan(f vfs.File, position, limit int64) scanner {
 	scan := newScanner(f, position, limit)
 	scan.low, scan.high = s.base, s.NextOffset()
@@ -93,10 +93,10 @@ func (s *scanner) release() {
 	s.buf = nil
 }
 
-// next returns the next header; io.EOF exactly at the limit, *CorruptError when
-// the bytes up to the limit do not start with a whole batch.
+// next returns the next batch header. It returns io.EOF at the limit, and a *CorruptError if the remaining bytes do not
+// start with a complete batch.
 func (s *scanner) next() (header, error) {
-	if s.position >= s.limit { // A truncation may have come between an index and the limit.
+	if s.position >= s.limit { // A concurrent truncation may have moved the limit below the position from the index.
 		return header{}, io.EOF
 	}
 	b := s.buffered()
@@ -112,7 +112,7 @@ func (s *scanner) next() (header, error) {
 	case h.end() > s.limit:
 		err = io.ErrUnexpectedEOF
 	case h.lastOffset < s.low, h.lastOffset >= s.high:
-		err = fmt.Errorf("offset %d where only %d to %d are possible", h.lastOffset, s.low, s.high-1)
+		err = fmt.Errorf("offset %d is outside the expected range %d to %d", h.lastOffset, s.low, s.high-1)
 	}
 	if err != nil {
 		return header{}, &CorruptError{File: s.file.Name(), Position: s.position, Err: err}
@@ -139,8 +139,8 @@ func (s *scanner) fill() error {
 	return nil
 }
 
-// find returns the first batch from position on whose last offset is at least
-// target; false if there is none before limit.
+// find returns the first batch at or after position whose last offset is at least target. It returns false if there is
+// none before limit.
 func (s *Segment) find(f vfs.File, position, limit int64, target kafka.Offset) (header, bool, error) {
 	scan := s.scan(f, position, limit)
 	defer scan.release()

@@ -14,9 +14,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Preallocation. A segment that has grown past preallocateFrom reserves space
-// ahead of its end, in chunks that grow with it: the append then only fills
-// blocks. Small and idle partitions reserve nothing.
+// A segment that has grown beyond preallocateFrom preallocates space after its end, so that appends only fill existing
+// blocks. The chunk size grows with the segment up to preallocateMax. Small partitions preallocate nothing.
 const (
 	preallocateFrom = 1 << 20
 	preallocateMax  = 16 << 20
@@ -26,7 +25,7 @@ const (
 type Limits struct {
 	// SegmentBytes is segment.bytes.
 	SegmentBytes int64
-	// SegmentMs is segment.ms less the segment's jitter.
+	// SegmentMs is segment.ms minus the segment's jitter.
 	SegmentMs int64
 	// IndexBytes is segment.index.bytes.
 	IndexBytes int
@@ -34,19 +33,19 @@ type Limits struct {
 	IndexInterval int
 	// Preallocate reserves SegmentBytes when the segment is created.
 	Preallocate bool
-	// OwnerPreallocates says that the owner of the log reserves space beyond the end of the segment. Appends
-	// then reserve none, and recovery releases none.
+	// OwnerPreallocates indicates that the owner of the log preallocates space after the end of the segment. Appends
+	// then preallocate none, and recovery releases none.
 	OwnerPreallocates bool
 }
 
-// tail is the published end of a segment and the batch before it, which readers load
-// without a lock and always see as the one writer stored them.
+// tail is the published end of a segment and its last batch. It is a sequence lock, so readers get a consistent
+// snapshot without blocking the single writer.
 type tail struct {
-	sequence atomic.Uint32 // Odd while the writer changes the rest.
+	sequence atomic.Uint32 // sequence is odd while the writer is updating the other fields.
 	size     atomic.Int64
 	next     atomic.Int64
-	lastBase atomic.Int64 // Base offset of the last batch.
-	lastSize atomic.Int64 // Its size, or 0 if it was not appended since the segment was opened or cut.
+	lastBase atomic.Int64 // lastBase is the base offset of the last batch.
+	lastSize atomic.Int64 // lastSize is the size of the last batch, or 0 if nothing was appended since the segment was opened or truncated.
 }
 
 func (t *tail) load() (size int64, next kafka.Offset) {
@@ -54,7 +53,7 @@ func (t *tail) load() (size int64, next kafka.Offset) {
 	return size, next
 }
 
-// loadLast also gives what a Read needs of the last batch, nothing if that is not known.
+// loadLast is like load, but also returns the header of the last batch. Its size is 0 if it is unknown.
 func (t *tail) loadLast() (size int64, next kafka.Offset, last header) {
 	for {
 		before := t.sequence.Load()
@@ -79,64 +78,62 @@ func (t *tail) storeLast(size int64, next kafka.Offset, last header) {
 	t.sequence.Add(1)
 }
 
-// Segment is one segment of a log. Methods that change it must be called under
-// the log's lock; the others may run concurrently with them.
+// Segment is one segment of a log. Methods that modify it must be called with the log's lock held. Other methods may
+// run concurrently with them.
 type Segment struct {
 	dir  *Dir
 	base kafka.Offset
 	tail tail
-	// marked says that some files may carry DeletedSuffix, deleted that all do.
+	// marked indicates that some files may have DeletedSuffix, and deleted indicates that all files have it.
 	marked  bool
 	deleted atomic.Bool
-	// placeholders says that some batches may be placeholders.
+	// placeholders indicates that the segment may contain placeholder batches.
 	placeholders atomic.Bool
 
 	log, offsetFile, timeFile, txnFile handle
-	// snapshot says whether the snapshot of the producers at the base offset is durable.
+	// snapshot tracks whether the producer snapshot at the base offset is durable.
 	snapshot vfs.Mark
 
 	offsets, times index
 
-	// largest is the largest timestamp so far; guarded by times.mu.
+	// largest is the largest timestamp so far. It is guarded by times.mu.
 	largest TimestampOffset
 
-	// The rest belongs to the writer.
+	// Only the writer accesses the following fields.
 
-	sinceIndexEntry int   // Bytes appended after the batch of the last index entry.
-	lastTime        int64 // Timestamp of the last entry of the time index.
-	firstTimestamp  int64 // Of the first batch, unknownTimestamp before it was read.
-	created         int64 // When the segment was created or opened, ms.
-	reserved        int64 // Space is preallocated up to this position.
+	sinceIndexEntry int   // sinceIndexEntry is the number of bytes appended since the last index entry.
+	lastTime        int64 // lastTime is the timestamp of the last time index entry.
+	firstTimestamp  int64 // firstTimestamp is the timestamp of the first batch, or unknownTimestamp if it has not been read.
+	created         int64 // created is the time at which the segment was created or opened, in Unix milliseconds.
+	reserved        int64 // reserved is the file position up to which space is preallocated.
 	sealed          bool
-	noFile          bool // The .log file is yet to be created.
-	noIndexFiles    bool // There are no index files.
-	// The index files may hold more than the entries that count: it is cut off
-	// before the next write.
+	noFile          bool // noFile indicates that the .log file has not been created yet.
+	noIndexFiles    bool // noIndexFiles indicates that the index files do not exist.
+	// These flags indicate that an index file may have invalid entries at its end, which must be truncated before the
+	// next write.
 	staleOffsets, staleTimes bool
 
 	txns txnIndex
 }
 
-// TimestampOffset is a timestamp in ms and the last offset of the batch with it.
+// TimestampOffset is a timestamp in Unix milliseconds and the last offset of the batch that has it.
 type TimestampOffset struct {
 	Timestamp int64
 	Offset    kafka.Offset
 }
 
-// unknownTimestamp says that the file was not looked at yet.
+// unknownTimestamp indicates that a timestamp has not been read from the file yet.
 const unknownTimestamp int64 = math.MinInt64
 
-// Create makes the .log file of a new segment. An empty file of that name is taken over.
+// Create creates a new segment and its .log file. An existing file with that name is truncated.
 //
-// Differs from Kafka: index files follow with their first entries, after index.interval.bytes
-// of records, and an only segment that stays smaller goes without. kafka-dump-log finds none
-// then, and Apache Kafka makes them when it opens the log, and logs an error for each. With
-// them 10,000 partitions took 2.6 s to create instead of 1.5, and to open 2.4 s instead of
-// 1.4, or after a crash 7.4 s instead of 1.2.
+// Differs from Kafka: index files are created with their first entries, after index.interval.bytes of records, so a log
+// whose only segment is smaller has none. kafka-dump-log then finds no indexes, and Apache Kafka logs an error and
+// creates them when it opens the log. With index files, 10,000 partitions took 2.6 s instead of 1.5 s to create, 2.4 s
+// instead of 1.4 s to open, and 7.4 s instead of 1.2 s to open after a crash.
 func Create(dir *Dir, base kafka.Offset, limits Limits, nowMs int64) (*Segment, error) {
 	s := New(dir, base, nowMs)
-	// Not through Handles: most new segments of a node with many partitions are
-	// not written to for long.
+	// Bypass Handles, because on a node with many partitions most new segments stay idle for a long time.
 	f, err := dir.disk.OpenFile(s.Path(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, filePerm)
 	if err != nil {
 		return nil, err
@@ -150,8 +147,8 @@ func Create(dir *Dir, base kafka.Offset, limits Limits, nowMs int64) (*Segment, 
 	return s, f.Close()
 }
 
-// New returns an empty segment that has no file before the first append, for a
-// directory in which none can be created just now.
+// New returns an empty segment whose file is created by the first append. It is used when a file cannot be created at
+// the moment.
 func New(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	s := newSegment(dir, base, nowMs)
 	s.forgetIndexes()
@@ -160,10 +157,9 @@ func New(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	return s
 }
 
-// Open returns an existing segment of that size without touching its files. next
-// is the offset after its last record, or the base offset of the segment that
-// follows. The last segment of a log must be loaded with LoadTail or Recover
-// before it is used.
+// Open returns an existing segment of the given size without accessing its files. next is the offset after its last
+// record, or the base offset of the following segment. The last segment of a log must be loaded with LoadTail or
+// Recover before it is used.
 func Open(dir *Dir, base kafka.Offset, size int64, next kafka.Offset, nowMs int64) *Segment {
 	s := newSegment(dir, base, nowMs)
 	s.offsets.inFile, s.times.inFile = unknownEntries, unknownEntries
@@ -178,17 +174,17 @@ func Open(dir *Dir, base kafka.Offset, size int64, next kafka.Offset, nowMs int6
 func newSegment(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	s := &Segment{dir: dir, base: base, created: nowMs, firstTimestamp: unknownTimestamp}
 	s.offsetFile.derived, s.timeFile.derived = true, true
-	s.snapshot.Changed(dir.disk) // It may have been written just now.
+	s.snapshot.Changed(dir.disk) // The producer snapshot may have just been written without a sync.
 	return s
 }
 
-// BaseOffset is the offset in the names of the files.
+// BaseOffset returns the segment's base offset, which is part of its file names.
 func (s *Segment) BaseOffset() kafka.Offset { return s.base }
 
-// Size is the size of the .log file's content in bytes.
+// Size returns the size of the segment's batches in bytes.
 func (s *Segment) Size() int64 { return s.tail.size.Load() }
 
-// NextOffset is the offset after the last record.
+// NextOffset returns the offset after the last record.
 func (s *Segment) NextOffset() kafka.Offset { return kafka.Offset(s.tail.next.Load()) }
 
 // path returns the current path of one of the files.
@@ -199,7 +195,7 @@ func (s *Segment) path(suffix string) string {
 	return s.dir.Join(FileName(s.base, suffix))
 }
 
-// Path is the path of the .log file.
+// Path returns the path of the .log file.
 func (s *Segment) Path() string { return s.path(LogSuffix) }
 
 // Fits reports whether an offset can be stored relative to the base offset.
@@ -207,8 +203,8 @@ func (s *Segment) Fits(offset kafka.Offset) bool {
 	return offset >= s.base && offset-s.base <= math.MaxInt32
 }
 
-// ShouldRoll reports whether batches of that many bytes, with that last offset
-// and largest timestamp, belong into a new segment.
+// ShouldRoll reports whether batches with the given total size, last offset and largest timestamp must go into a new
+// segment.
 func (s *Segment) ShouldRoll(bytes int, last kafka.Offset, maxTimestamp, nowMs int64, limits Limits) (bool, error) {
 	size := s.Size()
 	if size > limits.SegmentBytes-int64(bytes) || !s.Fits(last) {
@@ -232,8 +228,8 @@ func (s *Segment) ShouldRoll(bytes int, last kafka.Offset, maxTimestamp, nowMs i
 	return waited > limits.SegmentMs, nil
 }
 
-// FirstTimestamp is the largest timestamp of the first batch in ms;
-// record.NoTimestamp for an empty segment.
+// FirstTimestamp returns the largest timestamp of the first batch in Unix milliseconds, or record.NoTimestamp if the
+// segment is empty.
 func (s *Segment) FirstTimestamp() (int64, error) {
 	if s.firstTimestamp != unknownTimestamp {
 		return s.firstTimestamp, nil
@@ -254,9 +250,8 @@ func (s *Segment) FirstTimestamp() (int64, error) {
 	return h.maxTimestamp, nil
 }
 
-// Append writes whole batches at the end: the bytes given, in one write. The
-// offsets must continue the segment and fit it. After an error the segment is
-// as it was, whatever part of the bytes reached the file.
+// Append appends complete batches to the segment in a single write. Their offsets must follow the segment's last offset
+// and fit its range. If the write fails, the segment is unchanged even if some bytes reached the file.
 func (s *Segment) Append(batches []byte, limits Limits) error {
 	flag := 0
 	if s.noFile {
@@ -274,8 +269,8 @@ func (s *Segment) Append(batches []byte, limits Limits) error {
 	s.log.bytes.Changed(s.dir.disk)
 	if err != nil {
 		if f.Truncate(size) != nil {
-			// The bytes beyond the size are never read, but must go before others
-			// read the file: Seal cuts them off.
+			// The partial write is never read by this process. Treat it as preallocated space, so that Seal truncates
+			// it before the file is opened again.
 			s.reserved, s.sealed = max(s.reserved, size+int64(len(batches))), false
 		}
 		return err
@@ -285,7 +280,7 @@ func (s *Segment) Append(batches []byte, limits Limits) error {
 	for rest := batches; len(rest) > 0; rest = rest[last.size:] {
 		last, err = parseHeader(rest, last.end())
 		invariant.Assert(err == nil && last.size <= len(rest), "append of a batch that was not checked: %v", err)
-		if err := s.note(last, limits.IndexInterval); err != nil {
+		if err := s.indexBatch(last, limits.IndexInterval); err != nil {
 			return err
 		}
 	}
@@ -293,7 +288,7 @@ func (s *Segment) Append(batches []byte, limits Limits) error {
 	return nil
 }
 
-// reserve preallocates ahead of an append that ends at end.
+// reserve preallocates space ahead of an append that ends at position end.
 func (s *Segment) reserve(f vfs.File, end int64, limits Limits) {
 	if end <= s.reserved || end < preallocateFrom || limits.OwnerPreallocates {
 		return
@@ -302,16 +297,14 @@ func (s *Segment) reserve(f vfs.File, end int64, limits Limits) {
 	if to <= end {
 		return
 	}
-	// It is a hint: whether there is space is for the write to find out. The
-	// position is moved on either way, so that a full disk is not asked again
-	// for each batch.
+	// Preallocation is only an optimization, and the write itself reports a full disk. Advance the reserved position
+	// even after a failure, so that a full disk is not retried for every batch.
 	_ = f.Preallocate(end, to-end)
 	s.reserved = to
 }
 
-// note takes a batch that is in the file into the indexes and the largest
-// timestamp.
-func (s *Segment) note(h header, interval int) error {
+// indexBatch adds a written batch to the indexes and updates the largest timestamp.
+func (s *Segment) indexBatch(h header, interval int) error {
 	if h.placeholder {
 		s.placeholders.Store(true)
 	}
@@ -327,7 +320,7 @@ func (s *Segment) note(h header, interval int) error {
 	if s.sinceIndexEntry > interval {
 		s.sinceIndexEntry = 0
 		buffered := s.offsets.addOffset(offsetEntry{relative: int32(h.lastOffset - s.base), position: int32(h.position)})
-		full := s.noteTime(largest) || buffered >= indexBufferSize
+		full := s.indexTime(largest) || buffered >= indexBufferSize
 		if full {
 			if err := s.writeIndexes(); err != nil {
 				return err
@@ -338,9 +331,9 @@ func (s *Segment) note(h header, interval int) error {
 	return nil
 }
 
-// noteTime adds an entry to the time index if the largest timestamp has grown,
-// and reports whether the buffer is full.
-func (s *Segment) noteTime(largest TimestampOffset) (full bool) {
+// indexTime adds an entry to the time index if the largest timestamp has increased, and reports whether the buffer is
+// full.
+func (s *Segment) indexTime(largest TimestampOffset) (full bool) {
 	if largest.Timestamp <= s.lastTime {
 		return false
 	}
@@ -348,8 +341,8 @@ func (s *Segment) noteTime(largest TimestampOffset) (full bool) {
 	return s.times.addTime(timeEntry{timestamp: largest.Timestamp, relative: int32(largest.Offset - s.base)}) >= indexBufferSize
 }
 
-// writeIndexes moves the buffers of both indexes to their files. Without space on
-// the disk they stay in memory until there is some.
+// writeIndexes writes the buffered entries of both indexes. After a transient error, such as a full disk, they stay
+// buffered.
 func (s *Segment) writeIndexes() error {
 	if err := s.writeAllEntries(); err != nil && !vfs.Heals(err) {
 		return err
@@ -357,7 +350,7 @@ func (s *Segment) writeIndexes() error {
 	return nil
 }
 
-// writeAllEntries is writeIndexes that needs the space.
+// writeAllEntries is like writeIndexes, but also returns transient errors.
 func (s *Segment) writeAllEntries() error {
 	s.noIndexFiles = false
 	if err := s.writeEntries(&s.timeFile, &s.times, TimeIndexSuffix, timeEntrySize, &s.staleTimes); err != nil {
@@ -374,15 +367,15 @@ func (s *Segment) writeEntries(h *handle, x *index, suffix string, width int, st
 	defer s.dir.handles.unpin(h)
 	x.mu.Lock()
 	b, at := x.buffer, int64(max(x.inFile, 0))*int64(width)
-	x.mu.Unlock() // The writer alone changes the buffer: it may be read on.
+	x.mu.Unlock() // Only the writer modifies the buffer, so it can be read without the lock.
 	if *stale {
 		size, err := f.Size()
 		if err == nil && size > at {
 			err = f.Truncate(at)
 		}
 		if err == nil && size > at {
-			// Or a crash would bring back entries that name other records by then. This
-			// happens only to a segment that was just opened.
+			// Sync the truncation, so that a crash cannot restore entries that point to other records. This happens
+			// only once after a segment is opened.
 			err = f.Sync()
 		}
 		if err != nil {
@@ -402,10 +395,9 @@ func (s *Segment) writeEntries(h *handle, x *index, suffix string, width int, st
 	return nil
 }
 
-// Seal completes the files of a segment that is not appended to any more, or
-// whose log is closed: all index entries, the largest timestamp as the time
-// index's last entry, and no space reserved beyond the end. It syncs nothing. It fails
-// when the disk is full; the segment can be used on.
+// Seal finalizes the files of a segment at a roll or when its log is closed. It writes all index entries, ends the time
+// index with the largest timestamp, and releases preallocated space. It does not sync. If it fails on a full disk, the
+// segment remains usable.
 func (s *Segment) Seal() error {
 	if s.sealed {
 		return nil
@@ -425,7 +417,7 @@ func (s *Segment) Seal() error {
 		s.reserved = 0
 	}
 	if size > 0 {
-		s.noteTime(s.Largest())
+		s.indexTime(s.Largest())
 		if err := s.writeAllEntries(); err != nil {
 			return err
 		}
@@ -434,8 +426,8 @@ func (s *Segment) Seal() error {
 	return nil
 }
 
-// SealTail is Seal for the last segment of a log that is closed, which may go without index
-// files. changed says that something was written.
+// SealTail is like Seal for the last segment of a log that is being closed, which needs no index files if it is small.
+// It reports whether it wrote anything.
 func (s *Segment) SealTail(limits Limits) (changed bool, err error) {
 	if s.sealed || s.noIndexFiles && s.Size() <= int64(limits.IndexInterval) {
 		return false, nil
@@ -443,9 +435,8 @@ func (s *Segment) SealTail(limits Limits) (changed bool, err error) {
 	return true, s.Seal()
 }
 
-// TrimIndexes cuts off what the index files hold besides the entries, such as the
-// zeros of a file that Apache Kafka had preallocated when it was killed: its
-// tools take them for entries.
+// TrimIndexes truncates the index files to their valid entries. A killed Apache Kafka broker leaves them padded with
+// zeros, which its tools would read as entries.
 func (s *Segment) TrimIndexes() error {
 	if s.noIndexFiles {
 		return nil
@@ -453,17 +444,16 @@ func (s *Segment) TrimIndexes() error {
 	return s.writeIndexes()
 }
 
-// MakeIndexFiles creates the index files now and not with their first entries. A
-// segment that follows others needs them: without, Apache Kafka recovers it
-// before it recovers those after a crash, and then takes the leader epochs of its
-// records to begin there.
+// MakeIndexFiles creates the index files immediately instead of with their first entries. Every segment except the
+// first needs them. After a crash, Apache Kafka recovers a segment without indexes before the preceding segments, and
+// would then record wrong start offsets for the leader epochs.
 func (s *Segment) MakeIndexFiles() error { return s.writeIndexes() }
 
-// NoIndexFiles tells a segment that was opened that it has no index files.
+// NoIndexFiles records that an opened segment has no index files.
 func (s *Segment) NoIndexFiles() { s.noIndexFiles = true }
 
-// Sync makes the records durable, and with them the aborted transactions and the
-// producers' state before them. What is durable already costs nothing.
+// Sync makes the segment's records, its transaction index and the producer snapshot at its base offset durable. It
+// skips files that are already durable.
 func (s *Segment) Sync() error {
 	if err := s.sync(&s.log, LogSuffix); err != nil {
 		return err
@@ -474,7 +464,7 @@ func (s *Segment) Sync() error {
 	return s.snapshot.Sync(s.dir.disk, func() error { return vfs.SyncFile(s.dir.disk, s.path(SnapshotSuffix)) })
 }
 
-// SyncIndexes makes the index files durable, which others are built anew without.
+// SyncIndexes makes the offset and time index files durable. Recovery rebuilds indexes that were not synced.
 func (s *Segment) SyncIndexes() error {
 	if err := s.sync(&s.offsetFile, IndexSuffix); err != nil {
 		return err
@@ -482,7 +472,8 @@ func (s *Segment) SyncIndexes() error {
 	return s.sync(&s.timeFile, TimeIndexSuffix)
 }
 
-// sync makes one of the files durable, if there is one. What has replaced a segment is durable.
+// sync makes one of the segment's files durable, if it exists. A segment that compaction has replaced needs no sync,
+// because its replacement is durable.
 func (s *Segment) sync(h *handle, suffix string) error {
 	return h.bytes.Sync(s.dir.disk, func() error {
 		_, err := s.open(h, suffix, 0)
@@ -497,16 +488,15 @@ func (s *Segment) sync(h *handle, suffix string) error {
 	})
 }
 
-// Largest is the largest timestamp so far and the last offset of its batch,
-// as far as it is known without reading.
+// Largest returns the largest timestamp and the last offset of its batch, as far as they are known without reading the
+// files.
 func (s *Segment) Largest() TimestampOffset {
 	s.times.mu.Lock()
 	defer s.times.mu.Unlock()
 	return s.largest
 }
 
-// CloseFiles closes the files that nobody uses just now. The segment stays
-// usable: they are opened again on demand.
+// CloseFiles closes the segment's files that are not in use. They are reopened on demand.
 func (s *Segment) CloseFiles() error {
 	var all error
 	for _, f := range s.files() {

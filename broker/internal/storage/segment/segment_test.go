@@ -24,7 +24,7 @@ import (
 
 var testLimits = Limits{SegmentBytes: 1 << 30, SegmentMs: math.MaxInt64, IndexBytes: 1 << 20, IndexInterval: 200}
 
-// oneRecord builds a batch whose timestamp is its offset.
+// oneRecord returns a batch with one record whose timestamp equals its offset.
 func oneRecord(offset kafka.Offset, size int) record.Batch {
 	b := record.NewBuilder(record.NewOptions(offset))
 	b.Append(int64(offset), nil, make([]byte, size))
@@ -48,7 +48,7 @@ func newTestSegment(t testing.TB, fs vfs.FS, base kafka.Offset, batches int) *Se
 	return s
 }
 
-// checkLookups reads and searches every offset and timestamp.
+// checkLookups looks up each of the segment's first n records by offset and by timestamp.
 func checkLookups(t *testing.T, s *Segment, n int) {
 	t.Helper()
 	for i := range n {
@@ -65,7 +65,7 @@ func checkLookups(t *testing.T, s *Segment, n int) {
 }
 
 func TestLookupsFromBufferAndFile(t *testing.T) {
-	const n = 3000 // Enough entries to fill the buffers twice.
+	const n = 3000 // This many batches fill the index buffers twice.
 	fs := memfs.New()
 	s := newTestSegment(t, fs, 7, n)
 	checkLookups(t, s, n)
@@ -83,9 +83,7 @@ func TestLookupsFromBufferAndFile(t *testing.T) {
 	}
 }
 
-// Who waits for records and is given the last batch costs no read; what it gets is what
-// somebody gets who has opened the files just now.
-// Errors of the system name their file, and need nobody who does so again.
+// Errors from the operating system already contain the file name, so the segment must not add it again.
 func TestErrorsNameTheirFileOnce(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	s := newTestSegment(t, fs, 0, 1)
@@ -99,7 +97,9 @@ func TestErrorsNameTheirFileOnce(t *testing.T) {
 	}
 }
 
-func TestTheLastBatchIsKnown(t *testing.T) {
+// Reading the most recently appended batch needs no disk read, and returns the same result as reading it from a newly
+// opened segment.
+func TestReadOfLastBatchNeedsNoDiskRead(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	s := newTestSegment(t, fs, 7, 20)
 	b := record.NewBuilder(record.NewOptions(27))
@@ -137,7 +137,7 @@ func TestTheLastBatchIsKnown(t *testing.T) {
 	}
 }
 
-func TestIndexFilesAreKafkas(t *testing.T) {
+func TestIndexFilesUseKafkaFormat(t *testing.T) {
 	fs := memfs.New()
 	s := newTestSegment(t, fs, 100, 10)
 	if err := s.Seal(); err != nil {
@@ -178,14 +178,14 @@ func TestShouldRoll(t *testing.T) {
 		change func(*Limits)
 		want   bool
 	}{
-		"fits":                {10, 10, 10, func(*Limits) {}, false},
-		"full":                {10, 10, 10, func(l *Limits) { l.SegmentBytes = s.Size() + 9 }, true},
-		"just fits":           {10, 10, 10, func(l *Limits) { l.SegmentBytes = s.Size() + 10 }, false},
-		"offset too far":      {10, math.MaxInt32 + 1, 10, func(*Limits) {}, true},
-		"offset at the limit": {10, math.MaxInt32, 10, func(*Limits) {}, false},
-		"index full":          {10, 10, 10, func(l *Limits) { l.IndexBytes = 8 }, true},
-		"older than the age":  {10, 10, 101, func(l *Limits) { l.SegmentMs = 100 }, true},
-		"as old as the age":   {10, 10, 100, func(l *Limits) { l.SegmentMs = 100 }, false},
+		"fits":                         {10, 10, 10, func(*Limits) {}, false},
+		"full":                         {10, 10, 10, func(l *Limits) { l.SegmentBytes = s.Size() + 9 }, true},
+		"just fits":                    {10, 10, 10, func(l *Limits) { l.SegmentBytes = s.Size() + 10 }, false},
+		"offset too far":               {10, math.MaxInt32 + 1, 10, func(*Limits) {}, true},
+		"offset at the limit":          {10, math.MaxInt32, 10, func(*Limits) {}, false},
+		"index full":                   {10, 10, 10, func(l *Limits) { l.IndexBytes = 8 }, true},
+		"older than segment.ms":        {10, 10, 101, func(l *Limits) { l.SegmentMs = 100 }, true},
+		"exactly as old as segment.ms": {10, 10, 100, func(l *Limits) { l.SegmentMs = 100 }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := limits
@@ -226,8 +226,8 @@ func TestTruncateDropsWholeBatches(t *testing.T) {
 	}
 }
 
-// What lies behind the last whole batch is told from a lost write and left where it is.
-func TestRecoverEndsBeforeWhatIsNoBatch(t *testing.T) {
+// Recover classifies the bytes after the last valid batch as lost writes or as damage, and leaves them in the file.
+func TestRecoverStopsAtFirstInvalidBatch(t *testing.T) {
 	for _, damage := range []string{"cut", "flip", "size", "zeros", "none"} {
 		for _, from := range []kafka.Offset{0, 50, 90, 100} {
 			t.Run(fmt.Sprintf("%s from %d", damage, from), func(t *testing.T) {
@@ -267,21 +267,21 @@ func TestRecoverEndsBeforeWhatIsNoBatch(t *testing.T) {
 				}
 				again := Open(NewDir(fs, "/p-0", NewHandles(0)), 0, size, 0, 0)
 				seen := kafka.Offset(100)
-				rest, err := again.Recover(testLimits, from, func(b record.Batch) error {
+				trailing, err := again.Recover(testLimits, from, func(b record.Batch) error {
 					seen = min(seen, b.BaseOffset())
 					return nil
 				})
 				if err != nil {
 					t.Fatal(err)
 				}
-				if rest.Bytes != damaged-again.Size() || rest.Unwritten != unwritten || (rest.Err != nil) != (damage != "none") {
-					t.Errorf("rest %+v", rest)
+				if trailing.Bytes != damaged-again.Size() || trailing.Unwritten != unwritten || (trailing.Err != nil) != (damage != "none") {
+					t.Errorf("got trailing bytes %+v", trailing)
 				}
 				if now, err := f.Size(); err != nil || now != damaged {
 					t.Errorf("the file has %d bytes, had %d, %v", now, damaged, err)
 				}
 				if again.NextOffset() != want || seen > from {
-					t.Errorf("ends at %d, want %d; looked at %d on", again.NextOffset(), want, seen)
+					t.Errorf("got next offset %d, want %d; the scan started at offset %d", again.NextOffset(), want, seen)
 				}
 				checkLookups(t, again, int(want))
 			})
@@ -289,7 +289,7 @@ func TestRecoverEndsBeforeWhatIsNoBatch(t *testing.T) {
 	}
 }
 
-func TestAbortedTransactionsSurvive(t *testing.T) {
+func TestAbortedTransactionsSurviveReopenAndTruncation(t *testing.T) {
 	fs := memfs.New()
 	s := newTestSegment(t, fs, 0, 30)
 	txns := []AbortedTxn{{ProducerID: 1, FirstOffset: 2, LastOffset: 5, LastStableOffset: 3}, {ProducerID: 2, FirstOffset: 3, LastOffset: 9, LastStableOffset: 10}}
@@ -333,7 +333,7 @@ func TestAbortedTransactionsOfARange(t *testing.T) {
 	}{
 		{0, 100, txns, false},
 		{0, 5, txns[:1], true},
-		{0, 6, txns[:1], true}, // The first entry says that nothing else ends below 11.
+		{0, 6, txns[:1], true}, // The first entry's last stable offset of 11 ends the search.
 		{0, 12, txns[:2], true},
 		{0, 13, txns[:2], true},
 		{10, 25, txns, true},
@@ -365,9 +365,8 @@ func TestFileNames(t *testing.T) {
 	}
 }
 
-// FuzzIndexFiles opens a segment with any bytes as its indexes: recovery from
-// its start makes them right, and recovery of the end alone never fails, panics
-// or loses the end.
+// FuzzIndexFiles opens a segment with arbitrary index files. Recovering the whole segment must rebuild correct indexes,
+// and recovering only its end must not fail, panic or lose records.
 func FuzzIndexFiles(f *testing.F) {
 	fs := memfs.New()
 	s := newTestSegment(f, fs, 0, 60)
@@ -400,8 +399,8 @@ func FuzzIndexFiles(f *testing.F) {
 		nothing := func(record.Batch) error { return nil }
 		for _, from := range []kafka.Offset{kafka.Offset(from), 0} {
 			s := Open(NewDir(fs, "/p-0", NewHandles(0)), 0, int64(len(log)), 0, 0)
-			if rest, err := s.Recover(testLimits, from, nothing); err != nil || rest.Bytes != 0 || s.NextOffset() != 60 {
-				t.Fatalf("recovery from %d: %+v, ends at %d, %v", from, rest, s.NextOffset(), err)
+			if trailing, err := s.Recover(testLimits, from, nothing); err != nil || trailing.Bytes != 0 || s.NextOffset() != 60 {
+				t.Fatalf("recovery from %d: %+v, ends at %d, %v", from, trailing, s.NextOffset(), err)
 			}
 			if from == 0 {
 				checkLookups(t, s, 60)
@@ -424,7 +423,7 @@ func FuzzTxnIndex(f *testing.F) {
 	})
 }
 
-// A power failure may leave zeros in place of the last aborted transaction.
+// A power failure may leave zeros in place of the last transaction index entry.
 func TestTornTransactionIndex(t *testing.T) {
 	whole := AbortedTxn{ProducerID: 7, FirstOffset: 3, LastOffset: 4, LastStableOffset: 5}
 	for _, want := range [][]AbortedTxn{{whole}, nil} {
@@ -449,7 +448,7 @@ func TestTornTransactionIndex(t *testing.T) {
 	}
 }
 
-// A flusher may still have a segment on its list that compaction has replaced.
+// A flusher may still sync a segment that compaction has already replaced.
 func TestSyncOfAReplacedSegmentDoesNotFailTheDisk(t *testing.T) {
 	s := newTestSegment(t, memfs.New(), 0, 10)
 	s.Retire()
@@ -458,8 +457,9 @@ func TestSyncOfAReplacedSegmentDoesNotFailTheDisk(t *testing.T) {
 	}
 }
 
-// Each connection can have one under way, in a batch that is a thousandth of its records.
-func TestLookupsShareTheMemoryForLargeBatches(t *testing.T) {
+// Every connection can run a timestamp lookup on a batch that decompresses to a thousand times its size, so lookups
+// must share their buffers.
+func TestTimestampLookupsReuseDecompressionBuffers(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	const size = 8 << 20
 	s, o := newTestSegment(t, memfs.New(), 0, 0), record.NewOptions(0)
@@ -470,7 +470,7 @@ func TestLookupsShareTheMemoryForLargeBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	var before, after runtime.MemStats
-	for range 3 { // The first two make the memory.
+	for range 3 { // The first two lookups allocate the shared buffers.
 		runtime.ReadMemStats(&before)
 		if _, ok, err := s.FindTimestamp(7, 0); err != nil || !ok {
 			t.Fatal(ok, err)
@@ -478,6 +478,6 @@ func TestLookupsShareTheMemoryForLargeBatches(t *testing.T) {
 		runtime.ReadMemStats(&after)
 	}
 	if took := after.TotalAlloc - before.TotalAlloc; took >= size {
-		t.Errorf("a lookup takes %d bytes of its own", took)
+		t.Errorf("a lookup allocated %d bytes, want less than the decompressed size", took)
 	}
 }

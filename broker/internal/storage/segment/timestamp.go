@@ -9,15 +9,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Found is a record that a lookup by timestamp found.
+// Found is the result of a lookup by timestamp.
 type Found struct {
 	Offset      kafka.Offset
-	Timestamp   int64 // In ms.
+	Timestamp   int64 // Timestamp is in Unix milliseconds.
 	LeaderEpoch kafka.LeaderEpoch
 }
 
-// LargestTimestamp returns the largest timestamp, reading it from the time index
-// of a segment that was not written by this process.
+// LargestTimestamp returns the largest timestamp of the segment. For a segment that this process did not write, it
+// reads the value from the time index.
 func (s *Segment) LargestTimestamp() (TimestampOffset, error) {
 	if t := s.Largest(); t.Timestamp != unknownTimestamp {
 		return t, nil
@@ -28,7 +28,7 @@ func (s *Segment) LargestTimestamp() (TimestampOffset, error) {
 	}
 	t := TimestampOffset{Timestamp: e.timestamp, Offset: s.base + kafka.Offset(e.relative)}
 	if ok {
-		// Retention deletes by it, and the file has no checksum.
+		// Verify the entry, because retention depends on it and the index has no checksum.
 		if ok, err = s.hasTimestamp(t); err != nil {
 			return TimestampOffset{}, err
 		}
@@ -44,7 +44,7 @@ func (s *Segment) LargestTimestamp() (TimestampOffset, error) {
 	return t, nil
 }
 
-// hasTimestamp reports whether the batch that holds an offset has that largest timestamp.
+// hasTimestamp reports whether t.Timestamp is the largest timestamp of the batch that contains t.Offset.
 func (s *Segment) hasTimestamp(t TimestampOffset) (bool, error) {
 	position, err := s.positionFor(t.Offset)
 	if err != nil {
@@ -59,8 +59,9 @@ func (s *Segment) hasTimestamp(t TimestampOffset) (bool, error) {
 	return found && h.maxTimestamp == t.Timestamp, err
 }
 
-// scanLargest looks at every batch that counts, where the time index does not tell.
-func (s *Segment) scanLargest(counts func(header) bool) (TimestampOffset, error) {
+// scanLargest returns the largest timestamp of the batches that include accepts, by scanning all headers. It is used
+// when the time index cannot provide the result.
+func (s *Segment) scanLargest(include func(header) bool) (TimestampOffset, error) {
 	largest := TimestampOffset{Timestamp: record.NoTimestamp, Offset: s.base}
 	f, err := s.openLog()
 	if err != nil {
@@ -77,7 +78,7 @@ func (s *Segment) scanLargest(counts func(header) bool) (TimestampOffset, error)
 		if err != nil {
 			return largest, err
 		}
-		if h.maxTimestamp > largest.Timestamp && counts(h) {
+		if h.maxTimestamp > largest.Timestamp && include(h) {
 			largest = TimestampOffset{Timestamp: h.maxTimestamp, Offset: h.lastOffset}
 		}
 	}
@@ -105,8 +106,8 @@ func (s *Segment) FindTimestamp(target int64, from kafka.Offset) (Found, bool, e
 	})
 }
 
-// FindLargest returns the first record that has the largest timestamp of the segment's records. That
-// is less than LargestTimestamp if compaction has emptied its batch.
+// FindLargest returns the first record with the largest timestamp of any record in the segment. That timestamp is below
+// LargestTimestamp if compaction has emptied the batch with the largest one.
 func (s *Segment) FindLargest() (Found, bool, error) {
 	largest, err := s.LargestTimestamp()
 	if err != nil || largest.Timestamp < 0 {
@@ -130,9 +131,9 @@ func (s *Segment) firstOf(largest TimestampOffset) (Found, bool, error) {
 	})
 }
 
-// firstRecord returns the first record that fits, looking only into batches that
-// may hold one, from the batch of offset start on.
-func (s *Segment) firstRecord(start kafka.Offset, batchFits func(*header) bool, fits func(kafka.Offset, int64) bool) (Found, bool, error) {
+// firstRecord returns the first record that matches, starting at the batch that contains offset start. It decodes only
+// the batches that batchMatches accepts.
+func (s *Segment) firstRecord(start kafka.Offset, batchMatches func(*header) bool, matches func(kafka.Offset, int64) bool) (Found, bool, error) {
 	size, next := s.tail.load()
 	if size == 0 || s.base >= next {
 		return Found{}, false, nil
@@ -156,14 +157,14 @@ func (s *Segment) firstRecord(start kafka.Offset, batchFits func(*header) bool, 
 		if err != nil {
 			return Found{}, false, err
 		}
-		if !batchFits(&h) {
+		if !batchMatches(&h) {
 			continue
 		}
 		b := make([]byte, h.size)
 		if _, err := f.ReadAt(b, h.position); err != nil {
 			return Found{}, false, readError(f, err)
 		}
-		if found, ok, err := firstInBatch(h, b, fits); err != nil || ok {
+		if found, ok, err := firstInBatch(h, b, matches); err != nil || ok {
 			if err != nil {
 				err = &CorruptError{File: f.Name(), Position: h.position, Err: err}
 			}
@@ -172,9 +173,9 @@ func (s *Segment) firstRecord(start kafka.Offset, batchFits func(*header) bool, 
 	}
 }
 
-// firstInBatch looks at the records of one batch. Of an old message only the
-// outer one is looked at.
-func firstInBatch(h header, b []byte, fits func(kafka.Offset, int64) bool) (Found, bool, error) {
+// firstInBatch returns the first matching record of one batch. For a message older than magic 2, only the wrapper
+// message is considered.
+func firstInBatch(h header, b []byte, matches func(kafka.Offset, int64) bool) (Found, bool, error) {
 	if h.magic != record.Magic {
 		return Found{Offset: h.lastOffset, Timestamp: h.maxTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}, true, nil
 	}
@@ -186,14 +187,14 @@ func firstInBatch(h header, b []byte, fits func(kafka.Offset, int64) bool) (Foun
 		if err != nil {
 			return Found{}, false, err
 		}
-		if offset, timestamp := batch.Offset(&r), batch.Timestamp(&r); fits(offset, timestamp) {
+		if offset, timestamp := batch.Offset(&r), batch.Timestamp(&r); matches(offset, timestamp) {
 			return Found{Offset: offset, Timestamp: timestamp, LeaderEpoch: batch.LeaderEpoch()}, true, nil
 		}
 	}
 	return Found{}, false, nil
 }
 
-// Modified is when the .log file was last written.
+// Modified returns the modification time of the .log file.
 func (s *Segment) Modified() (time.Time, error) {
 	info, err := s.dir.disk.Stat(s.Path())
 	if err != nil {

@@ -10,10 +10,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Truncate ends the segment before the first batch that reaches offset, and gives the
-// offset that is next then: offset, or less if it lay within a batch, or behind a gap that
-// compaction has left: a start would miss the records of one at the end. The files follow with
-// CutFiles, before which nothing may be appended. After an error nothing has changed.
+// Truncate ends the segment, in memory only, before the first batch with an offset at or above offset. It returns the
+// new next offset. That is less than offset if offset is within a batch or follows a compaction gap, because recovery
+// would treat a gap at the end as missing records. The caller must call TruncateFiles before appending. If Truncate
+// fails, the segment is unchanged.
 func (s *Segment) Truncate(offset kafka.Offset) (next kafka.Offset, err error) {
 	size, next := s.tail.load()
 	if offset >= next {
@@ -29,7 +29,7 @@ func (s *Segment) Truncate(offset kafka.Offset) (next kafka.Offset, err error) {
 	return next, nil
 }
 
-// endBelow gives where the last batch ends that lies below offset as a whole.
+// endBelow returns the end position and next offset of the last batch that lies entirely below offset.
 func (s *Segment) endBelow(offset kafka.Offset, size int64) (position int64, next kafka.Offset, err error) {
 	f, err := s.openLog()
 	if err != nil {
@@ -53,9 +53,9 @@ func (s *Segment) endBelow(offset kafka.Offset, size int64) (position int64, nex
 	}
 }
 
-// CutFiles makes the files end where Truncate has put the end, and creates that of a segment
-// without. It syncs nothing. After an error that heals it may be called again. Readers that
-// are under way may see the end of the file before the end of their range.
+// TruncateFiles truncates the files to the end that Truncate has set, and creates the .log file if it does not exist.
+// It does not sync, and may be retried after a transient error. Concurrent readers may reach the end of the file before
+// the end of their range.
 func (s *Segment) CutFiles(limits Limits) error {
 	size, next := s.tail.load()
 	flag := 0
@@ -82,7 +82,7 @@ func (s *Segment) CutFiles(limits Limits) error {
 	}
 	consistent, err := s.LoadTail(limits)
 	if err == nil && !consistent {
-		err = &CorruptError{File: s.Path(), Position: size, Err: errors.New("no whole batch before the end of a truncation")}
+		err = &CorruptError{File: s.Path(), Position: size, Err: errors.New("the truncated segment does not end with a complete batch")}
 	}
 	if err != nil {
 		return err
@@ -91,8 +91,7 @@ func (s *Segment) CutFiles(limits Limits) error {
 	return nil
 }
 
-// cutIndexes drops the index entries at or above offset, and those that are not in the
-// files yet: a scan makes up for them.
+// cutIndexes removes the index entries at or above offset. It also drops the buffered entries, which LoadTail rebuilds.
 func (s *Segment) cutIndexes(offset kafka.Offset) error {
 	relative := int64(offset - s.base)
 	below := func(e []byte) bool { return int64(parseOffsetEntry(e).relative) < relative }
@@ -103,7 +102,7 @@ func (s *Segment) cutIndexes(offset kafka.Offset) error {
 	return s.cutIndex(&s.timeFile, &s.times, TimeIndexSuffix, timeEntrySize, belowTime)
 }
 
-// cutIndex leaves the entries of an index file for which keep holds.
+// cutIndex truncates an index file to the entries for which keep returns true.
 func (s *Segment) cutIndex(h *handle, x *index, suffix string, width int, keep func([]byte) bool) error {
 	inFile := x.bufferSnapshot(func([]byte) {})
 	n, err := s.searchFile(h, x, suffix, width, inFile, keep, func([]byte) {})
@@ -114,7 +113,7 @@ func (s *Segment) cutIndex(h *handle, x *index, suffix string, width int, keep f
 	return s.truncateIndex(h, suffix, int64(n)*int64(width))
 }
 
-// truncateIndex cuts an index file, if there is one, to n bytes.
+// truncateIndex truncates an index file to n bytes, if it exists.
 func (s *Segment) truncateIndex(h *handle, suffix string, n int64) error {
 	f, err := s.open(h, suffix, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -132,8 +131,8 @@ func (s *Segment) truncateIndex(h *handle, suffix string, n int64) error {
 	return err
 }
 
-// MarkDeleted renames the files to their names with DeletedSuffix. Reads that
-// are under way go on. After an error some have their old names; it can be called again.
+// MarkDeleted adds DeletedSuffix to the names of the segment's files. Reads in progress are not affected. After an
+// error some files may keep their old names, and the call can be repeated.
 func (s *Segment) MarkDeleted() error {
 	s.marked = true
 	var all error
@@ -149,23 +148,21 @@ func (s *Segment) MarkDeleted() error {
 	return all
 }
 
-// Discard closes the files of a segment that is deleted, those in use when they
-// are released.
+// Discard closes the files of a deleted segment. A file that is in use is closed when it is released.
 func (s *Segment) Discard() {
 	for _, f := range s.files() {
 		s.dir.handles.discard(f.handle)
 	}
 }
 
-// Remove unlinks the files, under whichever names they have. Files that are
-// gone already are no error.
+// Remove removes the segment's files, with or without DeletedSuffix. Missing files are ignored.
 func (s *Segment) Remove() error {
 	s.Discard()
 	return s.remove(LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix)
 }
 
-// RemoveInOrder is Remove so that a power failure leaves a whole segment, whose indexes are
-// built again, or none.
+// RemoveInOrder is like Remove, but syncs between the steps. A power failure leaves either no segment or a complete one
+// whose indexes can be rebuilt.
 func (s *Segment) RemoveInOrder() error {
 	s.Discard()
 	for _, suffixes := range [][]string{{IndexSuffix, TimeIndexSuffix}, {LogSuffix}, {TxnIndexSuffix}} {

@@ -17,10 +17,10 @@ type AbortedTxn = producerstate.AbortedTxn
 
 const txnEntrySize = producerstate.AbortedTxnSize
 
-// errTxnIndex says that an entry makes no sense.
-var errTxnIndex = errors.New("impossible entry of a transaction index")
+// errTxnIndex indicates that a transaction index entry has invalid offsets.
+var errTxnIndex = errors.New("invalid offsets in a transaction index entry")
 
-// parseTxnEntries reads whole entries; a torn last one is left out.
+// parseTxnEntries parses the entries of a transaction index. It ignores an incomplete last entry.
 func parseTxnEntries(b []byte, base kafka.Offset) (entries []AbortedTxn, err error) {
 	last := base - 1
 	for ; len(b) >= txnEntrySize; b = b[txnEntrySize:] {
@@ -28,7 +28,7 @@ func parseTxnEntries(b []byte, base kafka.Offset) (entries []AbortedTxn, err err
 		if err != nil {
 			return entries, err
 		}
-		if t.LastOffset <= last || t.LastOffset <= t.FirstOffset { // Also an entry of zeros.
+		if t.LastOffset <= last || t.LastOffset <= t.FirstOffset { // This also rejects an entry that is all zeros.
 			return entries, errTxnIndex
 		}
 		last = t.LastOffset
@@ -37,16 +37,16 @@ func parseTxnEntries(b []byte, base kafka.Offset) (entries []AbortedTxn, err err
 	return entries, nil
 }
 
-// txnIndex is the aborted transactions of one segment. Most segments have none,
-// and then no file.
+// txnIndex holds the aborted transactions of one segment. Most segments have none, and then there is no file.
 type txnIndex struct {
-	mu      sync.Mutex // Guards the fields below; held while the file is read the first time.
+	mu      sync.Mutex // mu guards the fields below. It is held while the file is read or written.
 	loaded  bool
-	entries []AbortedTxn // In the order of their markers.
-	inFile  int          // The file holds that many of them.
+	entries []AbortedTxn // entries is in the order of the abort markers.
+	inFile  int          // inFile is the number of entries that are in the file.
 }
 
-// loadTxnsLocked reads the file once. Entries that came before follow those of the file.
+// loadTxnsLocked reads the transaction index file on first use. Entries that were appended before then are placed after
+// the file's entries.
 func (s *Segment) loadTxnsLocked() error {
 	if s.txns.loaded {
 		return nil
@@ -84,15 +84,14 @@ func (s *Segment) readTxnFile() ([]byte, error) {
 	return b, nil
 }
 
-// NoTxnIndex tells the segment that it has no .txnindex file, which spares
-// looking for one.
+// NoTxnIndex records that the segment has no .txnindex file, which avoids an attempt to open it.
 func (s *Segment) NoTxnIndex() {
 	s.txns.mu.Lock()
 	s.txns.loaded, s.txns.entries = true, nil
 	s.txns.mu.Unlock()
 }
 
-// AppendAborted adds a transaction whose marker was just appended.
+// AppendAborted adds an aborted transaction whose marker was just appended to the transaction index.
 func (s *Segment) AppendAborted(t AbortedTxn) error {
 	s.txns.mu.Lock()
 	defer s.txns.mu.Unlock()
@@ -102,15 +101,15 @@ func (s *Segment) AppendAborted(t AbortedTxn) error {
 		err = s.writeTxnsLocked()
 	}
 	if vfs.Heals(err) {
-		// The marker is in the log by now. The entry in memory is enough until the log is
-		// synced, since a recovery would find the transaction. See WriteAborted.
+		// The marker is already in the log, so recovery would find the transaction. The entry can stay in memory until
+		// WriteAborted is called before the next sync.
 		return nil
 	}
 	return err
 }
 
-// WriteAborted writes what an error has kept AppendAborted from writing, and reports whether
-// there was anything. It may be called without the log's lock.
+// WriteAborted writes the entries that AppendAborted could not write because of a transient error, and reports whether
+// there were any. It may be called without the log's lock.
 func (s *Segment) WriteAborted() (wrote bool, err error) {
 	s.txns.mu.Lock()
 	defer s.txns.mu.Unlock()
@@ -123,7 +122,7 @@ func (s *Segment) WriteAborted() (wrote bool, err error) {
 	return true, s.writeTxnsLocked()
 }
 
-// writeTxnsLocked brings the file to what the entries are.
+// writeTxnsLocked extends or truncates the transaction index file to match the entries in memory.
 func (s *Segment) writeTxnsLocked() error {
 	var b []byte
 	from := min(s.txns.inFile, len(s.txns.entries))
@@ -148,8 +147,7 @@ func (s *Segment) writeTxnsLocked() error {
 	return nil
 }
 
-// ForgetAborted forgets the aborted transactions whose marker is at or above
-// from, before a recovery finds them again.
+// ForgetAborted removes the aborted transactions whose marker is at or above from, so that recovery can add them again.
 func (s *Segment) ForgetAborted(from kafka.Offset) error { return s.truncateTxns(from) }
 
 // truncateTxns drops the transactions whose marker is at or above offset.
@@ -160,8 +158,8 @@ func (s *Segment) truncateTxns(offset kafka.Offset) error {
 		if corrupt := (*CorruptError)(nil); !errors.As(err, &corrupt) {
 			return err
 		}
-		// A power failure tears the last entry. Those before may be of records that nobody
-		// reads again.
+		// A power failure may have torn the last entry. Keep the valid entries before it, because recovery may not read
+		// their records again.
 		b, err := s.readTxnFile()
 		if err != nil {
 			return err
@@ -180,8 +178,8 @@ func (s *Segment) truncateTxns(offset kafka.Offset) error {
 	return s.writeTxnsLocked()
 }
 
-// Aborted appends to dst the aborted transactions that overlap the offsets from
-// from to upTo, exclusive. done says that later segments hold no others.
+// Aborted appends the aborted transactions that overlap the offset range [from, upTo) to dst. done indicates that later
+// segments have no such transactions.
 func (s *Segment) Aborted(dst []AbortedTxn, from, upTo kafka.Offset) (all []AbortedTxn, done bool, err error) {
 	s.txns.mu.Lock()
 	defer s.txns.mu.Unlock()
@@ -200,12 +198,13 @@ func (s *Segment) Aborted(dst []AbortedTxn, from, upTo kafka.Offset) (all []Abor
 	return dst, false, nil
 }
 
-// fewAborted is how many aborted transactions cost less in a response than to look where its records end.
+// fewAborted is the number of aborted transactions up to which including them in a fetch response is cheaper than
+// finding the response's end offset.
 const fewAborted = 64
 
-// AbortedEnd returns the offset up to which the reader of a range, which is not empty, is told of aborted
-// transactions. UpperBound may be a gigabyte away, and no limit of a fetch counts them: where there may be
-// many, it reads the headers of the range.
+// AbortedEnd returns the offset up to which a consumer of a non-empty Slice needs the aborted transactions. UpperBound
+// may be a gigabyte further on, and fetch size limits do not count the list of aborted transactions. If that list may
+// be long, AbortedEnd reads the batch headers to find the exact end.
 func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	txns := &s.seg.txns
 	txns.mu.Lock()
@@ -220,7 +219,7 @@ func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	for scan.position < limit {
 		h, err := scan.next()
 		if err != nil {
-			return s.UpperBound, onlyIO(err) // What lies before damage can be read.
+			return s.UpperBound, onlyIO(err) // Ignore corruption here, because the batches before it can still be read.
 		}
 		end = h.lastOffset + 1
 	}
