@@ -72,7 +72,7 @@ const minBackoff = 10 * time.Millisecond
 // New returns a Cleaner. It does no work until Run is called.
 func New(o Options) *Cleaner {
 	return &Cleaner{
-		o: o, wake: make(chan struct{}, 1), rolled: map[*storage.Log]time.Time{}, stats: Stats{LastRun: time.Now()},
+		o: o, throttle: newThrottle(), wake: make(chan struct{}, 1), rolled: map[*storage.Log]time.Time{}, stats: Stats{LastRun: time.Now()},
 		cleaning: map[kafka.TopicPartition]bool{}, uncleanable: map[*storage.Log]failure{}, lagged: map[*storage.Log]time.Time{},
 	}
 }

@@ -2,41 +2,51 @@ package cleaner
 
 import (
 	"context"
-	"sync"
+	"math"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"moldau.dev/moldau/internal/base/pause"
 )
 
-// throttle paces all cleanings together. The zero value is ready to use.
+// throttle limits the combined I/O rate of all cleanings.
+//
+// It does not use rate.Limiter.WaitN, which would allow a burst after an idle period and would ignore a rate change
+// during the wait. Instead, a caller takes its bytes from a very large bucket and waits until the bucket is full again.
 type throttle struct {
-	mu sync.Mutex // Guards the fields below; leaf lock.
-	// owed is how many bytes were ahead of the rate at that time.
-	owed float64
-	at   time.Time
+	limiter *rate.Limiter
 }
 
-// throttleStep is the longest that a new rate goes unnoticed.
-const throttleStep = 300 * time.Millisecond
+const (
+	// throttleBucketSize is the capacity of the token bucket in bytes.
+	throttleBucketSize = math.MaxInt32
+	// throttleStep is the longest time until a waiting cleaning notices a new rate.
+	throttleStep = 300 * time.Millisecond
+)
 
-// wait blocks until size more bytes are within the rate, in bytes a second, or ctx ends.
-func (t *throttle) wait(ctx context.Context, size int, rate func() float64) {
-	d := t.owe(size, rate())
-	for d >= time.Millisecond && pause.For(ctx, d) == nil {
-		d = t.owe(0, rate())
+func newThrottle() throttle {
+	return throttle{limiter: rate.NewLimiter(rate.Inf, throttleBucketSize)}
+}
+
+// wait accounts for size bytes of I/O and blocks until the total is within the rate, or until ctx is done.
+func (t throttle) wait(ctx context.Context, size int, bytesPerSecond func() float64) {
+	delay := t.reserve(size, bytesPerSecond())
+	for delay >= time.Millisecond && pause.For(ctx, delay) == nil {
+		delay = t.reserve(0, bytesPerSecond())
 	}
 }
 
-func (t *throttle) owe(size int, rate float64) time.Duration {
-	if !(rate >= 1) {
-		rate = 1
+// reserve sets the rate, takes size bytes from the bucket, and returns the time until the bucket is full again, up to
+// throttleStep. A rate below 1 or NaN counts as 1 byte per second.
+func (t throttle) reserve(size int, bytesPerSecond float64) time.Duration {
+	limit := rate.Limit(1)
+	if bytesPerSecond > 1 {
+		limit = min(rate.Limit(bytesPerSecond), rate.Inf)
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	now := time.Now()
-	if passed := now.Sub(t.at); passed > 0 {
-		t.owed = max(t.owed-passed.Seconds()*rate, 0)
-	}
-	t.owed, t.at = t.owed+float64(size), now
-	return time.Duration(min(t.owed/rate, throttleStep.Seconds()) * float64(time.Second))
+	t.limiter.SetLimitAt(now, limit)
+	t.limiter.ReserveN(now, min(size, throttleBucketSize))
+	seconds := (throttleBucketSize - t.limiter.TokensAt(now)) / float64(limit)
+	return time.Duration(min(seconds, throttleStep.Seconds()) * float64(time.Second))
 }
