@@ -371,7 +371,7 @@ func TestSyncWithFewerRequestsIsDeferredOnce(t *testing.T) {
 	defer mustClose(t, m)
 	a, b := mustCreate(t, m, kafka.TopicPartition{Topic: "a"}), mustCreate(t, m, kafka.TopicPartition{Topic: "b"})
 	f := &a.dir.flusher
-	f.running = flushersPerDir // Pretend that all workers are busy, so that only the test takes logs from the queue.
+	f.scheduler.workers = maxFlushWorkers // Pretend that all workers are busy, so that only the test takes logs from the queue.
 	wait := func(l *Log, clients int) {
 		mustAppend(t, l, newBatch(1, 10, 1))
 		for range clients {
@@ -383,11 +383,11 @@ func TestSyncWithFewerRequestsIsDeferredOnce(t *testing.T) {
 		}
 	}
 	next := func() *Log {
-		l := f.pop()
-		for l.gather() && f.putOff(l) {
-			l = f.pop()
+		l := f.next()
+		for f.deferSync(l) {
+			l = f.next()
 		}
-		if l.syncQueued() {
+		if l.runScheduledSync() {
 			t.Fatal("the log was queued again although it has nothing left to sync")
 		}
 		return l
@@ -408,7 +408,7 @@ func TestSyncWithFewerRequestsIsDeferredOnce(t *testing.T) {
 	if next() != a {
 		t.Fatal("log a was not synced although no other log is queued")
 	}
-	f.running = 0
+	f.scheduler.workers = 0
 }
 
 // A log directory with slow syncs runs several syncs concurrently. A fast directory runs one at a time.
@@ -416,16 +416,16 @@ func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
 	for _, test := range []struct {
 		took time.Duration
 		want int
-	}{{slowSync / 2, 1}, {2 * slowSync, flushersPerDir}} {
+	}{{slowSync / 2, 1}, {2 * slowSync, maxFlushWorkers}} {
 		fs := faultfs.New(memfs.New())
 		m := mustOpen(t, testOptions(fs, topicConfig(50_000), "/data"))
 		f := &m.dirs[0].flusher
 		var logs []*Log
-		for i := range int32(flushersPerDir + 2) {
+		for i := range int32(maxFlushWorkers + 2) {
 			logs = append(logs, mustCreate(t, m, kafka.TopicPartition{Topic: "a", Partition: i}))
 		}
 		f.wait()
-		f.took = test.took
+		f.scheduler.averageSyncTime = test.took
 		held := make(chan struct{})
 		fs.SetHook(func(op faultfs.Op) {
 			if op.Kind == faultfs.Sync {
@@ -438,8 +438,8 @@ func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
 			l.onSynced(l.LogEndOffset(), func(err error) { synced <- err })
 		}
 		f.mu.Lock()
-		if f.running != test.want {
-			t.Errorf("with a sync time of %v, got %d workers, want %d", test.took, f.running, test.want)
+		if f.scheduler.workers != test.want {
+			t.Errorf("with a sync time of %v, got %d workers, want %d", test.took, f.scheduler.workers, test.want)
 		}
 		f.mu.Unlock()
 		close(held)
@@ -449,10 +449,10 @@ func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
 			}
 		}
 		// The duration of a sync affects the number of workers for later syncs.
-		f.took = 0
+		f.scheduler.averageSyncTime = 0
 		f.observe(16 * slowSync)
-		if f.took <= slowSync {
-			t.Errorf("got an average sync time of %v after a slow sync, want more than slowSync", f.took)
+		if f.scheduler.averageSyncTime <= slowSync {
+			t.Errorf("got an average sync time of %v after a slow sync, want more than slowSync", f.scheduler.averageSyncTime)
 		}
 		fs.SetHook(nil)
 		mustClose(t, m)

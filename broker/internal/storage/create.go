@@ -399,13 +399,7 @@ func (l *Log) close() {
 	if l.settings.Load().timedFlush() {
 		l.dir.env.timedFlushes.Add(-1)
 	}
-	l.commit.mu.Lock()
-	queue := len(l.commit.waiters) > 0 && !l.commit.queued
-	l.commit.queued = l.commit.queued || queue
-	l.commit.mu.Unlock()
-	if queue {
-		l.dir.flusher.push(l)
-	}
+	l.failWaitersOnClose()
 }
 
 // discardFiles closes the files of a deleted log. A file that is in use is closed when it is released.

@@ -106,10 +106,12 @@ type logDir struct {
 
 // newLogDir returns a logDir for path. It does not read from the disk.
 func newLogDir(e *env, path string) *logDir {
-	return &logDir{
+	d := &logDir{
 		env: e, path: path, brokerEpoch: checkpoint.NoBrokerEpoch,
 		outdated: make(map[kafka.TopicPartition]bool), gone: make(map[kafka.TopicPartition]kafka.Offset), wake: make(chan struct{}, 1),
 	}
+	d.flusher.dir = d
+	return d
 }
 
 // logs returns the logs that the directory's checkpoints cover.

@@ -1,128 +1,102 @@
 package storage
 
 import (
-	"cmp"
 	"context"
-	"math"
-	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/storage/checkpoint"
-	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
-	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// groupCommit gathers who waits for a sync of one log. A log has at most one
-// sync under way: what is appended meanwhile is for the next one, which then
-// serves all of it.
-type groupCommit struct {
-	mu      sync.Mutex // Guards the fields below; below Log.mu.
-	target  kafka.Offset
-	queued  bool // The log is in its directory's queue, or a flusher works on it.
-	waiters []syncWaiter
-	// asked is how many have asked for the next sync, served how many had for the last
-	// one, and gathering says that the next one was put off once, so that as many can
-	// come together again.
-	asked, served int
-	gathering     bool
-	onDurableEnd  func()
-	// truncated are those whose records are gone.
-	truncated []syncWaiter
-	next      *Log // In the queue; guarded by flusher.mu.
-}
-
-type syncWaiter struct {
-	offset kafka.Offset
-	done   func(error)
-}
-
-// flushersPerDir is how many syncs a slow directory has under way at most. File
-// systems commit the syncs of several files together, so that four take little longer
-// than one.
+// The flush pipeline makes appended records durable. An append writes only to the page cache, so with flush.messages
+// every acknowledgment waits for this pipeline. An fsync costs about the same for one record as for a thousand. The
+// pipeline therefore lets one sync serve as many appends as possible (group commit), and it does not block appends
+// while a sync is running.
 //
-// A fast directory has one at a time. What costs there is each sync, not the wait for
-// it, and the more are under way, the fewer clients each of them serves: with 64 clients
-// on 8 logs and 0.3 ms a sync, one flusher acknowledged 30,000 records a second for
-// 26 µs of CPU time each, four flushers 20,000 for 39 µs.
-const flushersPerDir = 4
+// The pipeline has three parts:
+//
+//   - flush_scheduler.go decides what to sync and when. It has two state machines without locks or I/O: a commitState
+//     for each log and a flushScheduler for each log directory.
+//   - flush_sync.go performs the syncs and advances the recovery point. It makes no scheduling decisions.
+//   - This file connects the two. It has the locks, the worker goroutines and the methods that callers use.
+//
+// # States
+//
+// Each log is in one of three states. commitState.scheduled is false in the first and true in the other two.
+//
+//	             request                 a worker takes the log
+//	  +------+ ----------> +--------+ --------------------------> +---------+
+//	  | idle |             | queued |                             | syncing |
+//	  +------+             +--------+ <-------------------------- +---------+
+//	      ^                            deferred, or work remains       |
+//	      +------------------------------------------------------------+
+//	                   no work remains, or the sync failed
+//
+// # Steps
+//
+//  1. A caller requests a sync up to an offset, and may register a waiter. If the log is idle, it is put into a queue
+//     of its log directory. Otherwise the request only raises the log's target offset.
+//  2. Queueing starts a worker goroutine if none is running. If syncs in the directory are slow, it starts up to
+//     maxFlushWorkers. A worker exits when it finds no work, so an idle directory has no goroutine.
+//  3. A worker takes the next log and records a syncPoint, which has the log end offset at that moment. The sync thus
+//     covers all earlier appends, including those for which no sync was requested.
+//  4. The worker syncs the segments, the leader epochs and the directory entries without holding Log.mu. Appends
+//     continue meanwhile, and their requests accumulate for the next sync.
+//  5. The worker advances the recovery point to the syncPoint, unless the log was truncated in the meantime.
+//  6. The worker completes the waiters at or below the recovery point and calls the OnDurableEnd callback. If the
+//     target is still above the recovery point, it queues the log again. Otherwise the log becomes idle.
+//
+// # Scheduling policies
+//
+// Each directory has two FIFO queues. The foreground queue is for flush.messages and Flush, and is always served
+// first. The background queue is for segment rolls, flush.ms and idle logs. The request that finds a log idle selects
+// the queue, so a foreground request does not promote a log that is already in the background queue.
+//
+// The clients that one sync acknowledges usually send their next records immediately. A sync that started as soon as
+// the first of them arrived would split the group. So if a log has fewer requests than its last sync served, the
+// worker defers it once to the end of the foreground queue. This needs no timer. If no other log is waiting there,
+// the sync starts immediately.
+//
+// If many logs are queued (see vfs.Disk.PreferWhole), one worker takes them all and replaces step 4 with a sync of the
+// whole file system. That can take long. In the meantime other workers serve new foreground requests, and background
+// requests accumulate for the next whole-disk sync.
+//
+// # Errors and truncation
+//
+// A transient error, such as running out of file descriptors, is not reported to the waiters. The worker closes idle
+// files, sleeps briefly and queues the log again. Any other I/O error fails the waiters and takes the log directory
+// offline. A failed fsync is never retried, because the kernel may have dropped the dirty pages.
+//
+// After a truncation, an offset may be reused for a different record. Two checks prevent a false acknowledgment. The
+// truncation immediately marks the waiters beyond the new end as truncated, and step 5 ignores a syncPoint from before
+// the truncation.
+//
+// # Invariants
+//
+//   - A waiter succeeds only if its offset is at or below the recovery point.
+//   - Each waiter is completed exactly once, and no lock is held during the callback. A truncation or a close only
+//     queues the log and leaves the callbacks to a worker, because the caller may hold locks that they need.
+//   - A log is in at most one queue, and at most one worker syncs it at a time.
+//   - A request is never lost. Step 6 decides to go idle under the same lock that step 1 takes, so either the worker
+//     sees the request or the request sees an idle log.
+//   - If a queue is not empty, a worker is running or is about to return from a whole-disk sync.
+//   - groupCommit.mu and flusher.mu are leaf locks. They are never held together or during I/O.
 
-// slowSync is how long the syncs of a slow directory take.
-const slowSync = time.Millisecond
-
-// transientRetryInterval is how long a flusher waits when the system is short of something.
+// transientRetryInterval is the delay before an operation is retried after a transient error.
 const transientRetryInterval = 10 * time.Millisecond
 
-// flusher syncs the logs of one directory that asked for it, on as many
-// goroutines as there is work for; without any it has none.
-type flusher struct {
-	mu sync.Mutex // Guards the fields below; leaf lock.
-	// urgent are the logs that somebody waits for, later those that the background sends.
-	urgent, later logQueue
-	running       int
-	// together says that many logs are being synced with one sync of the disk. That may
-	// take long: who is urgent goes on beside it, the others are for the next one.
-	together bool
-	// took is about how long a sync takes.
-	took time.Duration
-	wg   sync.WaitGroup
+// groupCommit is the part of a Log that belongs to the flush pipeline.
+type groupCommit struct {
+	mu           sync.Mutex // mu guards state and onDurableEnd. It may be acquired while Log.mu is held.
+	state        commitState
+	onDurableEnd func()
+
+	node syncNode[*Log] // node is guarded by flusher.mu.
 }
 
-// logQueue is a list of logs, each of which is in one at most.
-type logQueue struct {
-	first, last *Log
-	length      int
-}
-
-func (q *logQueue) push(l *Log) {
-	l.commit.next = nil
-	if q.last == nil {
-		q.first = l
-	} else {
-		q.last.commit.next = l
-	}
-	q.last = l
-	q.length++
-}
-
-// pop returns nil if there is none.
-func (q *logQueue) pop() *Log {
-	l := q.first
-	if l == nil {
-		return nil
-	}
-	if q.first = l.commit.next; q.first == nil {
-		q.last = nil
-	}
-	l.commit.next = nil
-	q.length--
-	return l
-}
-
-// onSynced calls done once: when everything below offset is on disk, or with the error of
-// Flush. It may be called before onSynced returns; otherwise it runs on a flusher's
-// goroutine and must not block.
-func (l *Log) onSynced(offset kafka.Offset, done func(error)) {
-	if offset <= l.RecoveryPoint() {
-		done(nil)
-		return
-	}
-	if err := l.usable(); err != nil {
-		done(err)
-		return
-	}
-	l.commit.mu.Lock()
-	l.commit.waiters = append(l.commit.waiters, syncWaiter{offset, done})
-	l.commit.mu.Unlock()
-	l.requestSync(offset)
-}
-
-// Flush waits until everything below offset is on disk. The error is KAFKA_STORAGE_ERROR
-// when it will not be, NOT_LEADER_OR_FOLLOWER when the log has lost such records to a
-// truncation, or that of ctx.
+// Flush blocks until all records below offset are on disk. It returns KAFKA_STORAGE_ERROR if they cannot be synced,
+// NOT_LEADER_OR_FOLLOWER if some of them were truncated, and ctx.Err() if ctx is done first.
 func (l *Log) Flush(ctx context.Context, offset kafka.Offset) error {
 	result := make(chan error, 1)
 	l.onSynced(offset, func(err error) { result <- err })
@@ -134,21 +108,37 @@ func (l *Log) Flush(ctx context.Context, offset kafka.Offset) error {
 	}
 }
 
-// OnFlushed calls done once: when everything that is in the log now is on disk, or with the
-// error of Flush. It may be called before OnFlushed returns; otherwise it runs on a flusher's
-// goroutine and must not block.
+// OnFlushed requests a sync of all records that are currently in the log, and calls done once with the result that
+// Flush would return. done may be called before OnFlushed returns. Otherwise it runs on a flush worker and must not
+// block.
 func (l *Log) OnFlushed(done func(error)) { l.onSynced(l.LogEndOffset(), done) }
 
-// OnDurableEnd has fn called whenever DurableEnd may have moved without an append:
-// after each sync, and when the log directory has failed. It runs on a flusher's
-// goroutine, without locks, and must not block. There is one fn.
+// onSynced is like OnFlushed for the records below offset.
+func (l *Log) onSynced(offset kafka.Offset, done func(error)) {
+	if offset <= l.RecoveryPoint() {
+		done(nil)
+		return
+	}
+	if err := l.usable(); err != nil {
+		done(err)
+		return
+	}
+	l.commit.mu.Lock()
+	l.commit.state.addWaiter(syncWaiter{offset, done})
+	l.commit.mu.Unlock()
+	l.requestSync(offset)
+}
+
+// OnDurableEnd registers fn to be called whenever DurableEnd may have changed other than by an append, such as after
+// each sync and when the log directory fails. fn is called without locks held, usually on a flush worker, and must not
+// block. It replaces any previously registered function.
 func (l *Log) OnDurableEnd(fn func()) {
 	l.commit.mu.Lock()
 	l.commit.onDurableEnd = fn
 	l.commit.mu.Unlock()
 }
 
-// notifyDurableEnd calls what OnDurableEnd was given.
+// notifyDurableEnd calls the function that was registered with OnDurableEnd.
 func (l *Log) notifyDurableEnd() {
 	l.commit.mu.Lock()
 	fn := l.commit.onDurableEnd
@@ -158,354 +148,171 @@ func (l *Log) notifyDurableEnd() {
 	}
 }
 
-// requestSync queues the log for a sync up to offset, if it is not on its way.
-func (l *Log) requestSync(offset kafka.Offset) { l.queueSync(offset, &l.dir.flusher.urgent) }
+// requestSync requests a foreground sync of the records below offset. It does not block.
+func (l *Log) requestSync(offset kafka.Offset) { l.scheduleSync(offset, foreground) }
 
-// requestBackgroundSync is requestSync for the background, which can wait for others.
-func (l *Log) requestBackgroundSync(offset kafka.Offset) { l.queueSync(offset, &l.dir.flusher.later) }
+// requestBackgroundSync is like requestSync, but the sync waits until no foreground sync is queued.
+func (l *Log) requestBackgroundSync(offset kafka.Offset) { l.scheduleSync(offset, background) }
 
-func (l *Log) queueSync(offset kafka.Offset, queue *logQueue) {
+func (l *Log) scheduleSync(offset kafka.Offset, priority syncPriority) {
 	l.commit.mu.Lock()
-	l.commit.asked++
-	l.commit.target = max(l.commit.target, offset)
-	queued := l.commit.queued
-	l.commit.queued = true
+	enqueue := l.commit.state.request(offset)
 	l.commit.mu.Unlock()
-	if !queued {
-		l.dir.flusher.pushTo(queue, l)
+	if enqueue {
+		l.dir.flusher.enqueue(l, priority)
 	}
 }
 
-func (f *flusher) push(l *Log) { f.pushTo(&f.urgent, l) }
-
-func (f *flusher) pushTo(queue *logQueue, l *Log) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	queue.push(l)
-	if f.together && queue == &f.later {
-		return // Whoever syncs the others goes on with this one.
-	}
-	if f.running == 0 || f.running < flushersPerDir && f.took > slowSync {
-		f.running++
-		f.wg.Go(f.run)
-	}
-}
-
-// observe notes how long a sync took, the last ones counting most.
-func (f *flusher) observe(took time.Duration) {
-	f.mu.Lock()
-	f.took += (took - f.took) / 8
-	f.mu.Unlock()
-}
-
-func (f *flusher) pop() *Log {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	l := f.urgent.pop()
-	if l == nil && !f.together {
-		l = f.later.pop()
-	}
-	if l == nil {
-		f.running--
-	}
-	return l
-}
-
-// popMany returns all logs of the queues if one sync of the disk is cheaper than one of each.
-// The caller does not count as running until it has synced them.
-func (f *flusher) popMany() (many []*Log) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	first := cmp.Or(f.urgent.first, f.later.first)
-	if f.together || first == nil || !first.dir.disk.PreferWhole(f.urgent.length+f.later.length) {
-		return nil
-	}
-	f.together = true
-	f.running--
-	for _, queue := range []*logQueue{&f.urgent, &f.later} {
-		for l := queue.pop(); l != nil; l = queue.pop() {
-			many = append(many, l)
-		}
-	}
-	return many
-}
-
-// run works until the queues are empty.
-func (f *flusher) run() {
-	for {
-		if many := f.popMany(); many != nil {
-			syncWholeDisk(many)
-			f.mu.Lock()
-			f.together = false
-			f.running++
-			f.mu.Unlock()
-		}
-		l := f.pop()
-		if l == nil {
-			return
-		}
-		if l.gather() && f.putOff(l) {
-			continue
-		}
-		if l.syncQueued() {
-			f.push(l)
-		}
-	}
-}
-
-// putOff moves the log to the end of the queue, unless there is no other.
-func (f *flusher) putOff(l *Log) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.urgent.first == nil {
-		return false
-	}
-	f.urgent.push(l)
-	return true
-}
-
-// gather reports whether the sync had better wait for the other logs' in the queue:
-// the clients that the last one served are sending their next records now, and
-// a sync costs as much for one as for all of them.
-func (l *Log) gather() bool {
+// failTruncatedWaiters arranges for a worker to fail the waiters for records at or above end, the log end offset after
+// a truncation.
+func (l *Log) failTruncatedWaiters(end kafka.Offset) {
 	l.commit.mu.Lock()
-	defer l.commit.mu.Unlock()
-	l.commit.gathering = !l.commit.gathering && l.commit.asked < l.commit.served
-	return l.commit.gathering
-}
-
-// wait waits until all work that was asked for is done.
-func (f *flusher) wait() { f.wg.Wait() }
-
-// syncQueued serves the log that came out of the queue. again says that it must
-// go back into it.
-func (l *Log) syncQueued() (again bool) {
-	l.commit.mu.Lock()
-	target := l.commit.target
-	l.commit.asked, l.commit.served = 0, l.commit.asked
+	enqueue := l.commit.state.truncate(end)
 	l.commit.mu.Unlock()
-	return l.answer(l.syncTo(target))
+	if enqueue {
+		l.dir.flusher.enqueue(l, foreground)
+	}
 }
 
-// answer tells those who wait what became of a sync. An error that heals is not for them:
-// they wait on while the flusher tries again. again is as in syncQueued.
-func (l *Log) answer(err error) (again bool) {
-	if err != nil && !isProtocolError(err) {
-		heals := vfs.Heals(err)
-		err = l.ioError("sync", err)
-		if heals {
-			l.dir.env.handles.Relieve()
-			time.Sleep(transientRetryInterval)
-			err = nil
-		}
-	}
+// failWaitersOnClose arranges for a worker to fail the waiters of a log that was just closed.
+func (l *Log) failWaitersOnClose() {
 	l.commit.mu.Lock()
-	synced, end := l.RecoveryPoint(), l.LogEndOffset()
-	l.commit.target = min(l.commit.target, end) // Whoever asks for more has missed a truncation.
-	var served, waiting []syncWaiter
-	for _, w := range l.commit.waiters {
-		switch {
-		case err != nil || w.offset <= synced:
-			served = append(served, w)
-		case w.offset > end:
-			l.commit.truncated = append(l.commit.truncated, w)
-		default:
-			waiting = append(waiting, w)
-		}
-	}
-	l.commit.waiters = waiting
-	truncated := l.commit.truncated
-	l.commit.truncated = nil
-	again = err == nil && (len(waiting) > 0 || l.commit.target > synced)
-	l.commit.queued = again
+	enqueue := l.commit.state.close()
 	l.commit.mu.Unlock()
-	for _, w := range served {
-		if w.offset <= synced {
+	if enqueue {
+		l.dir.flusher.enqueue(l, foreground)
+	}
+}
+
+// runScheduledSync syncs a log that a worker has taken from a queue (steps 3 to 6). It reports whether the worker must
+// queue the log again.
+func (l *Log) runScheduledSync() (requeue bool) {
+	l.commit.mu.Lock()
+	target := l.commit.state.begin()
+	l.commit.mu.Unlock()
+	return l.completeSync(l.syncTo(target))
+}
+
+// completeSync notifies the waiters after a sync that returned err (step 6). It reports whether the worker must queue
+// the log again.
+func (l *Log) completeSync(err error) (requeue bool) {
+	err = l.handleSyncError(err)
+
+	l.commit.mu.Lock()
+	recoveryPoint := l.RecoveryPoint()
+	outcome := l.commit.state.finish(recoveryPoint, l.LogEndOffset(), err != nil)
+	l.commit.mu.Unlock()
+
+	for _, w := range outcome.completed {
+		if w.offset <= recoveryPoint {
 			w.done(nil)
 		} else {
 			w.done(err)
 		}
 	}
-	for _, w := range truncated {
+	for _, w := range outcome.truncated {
 		w.done(errTruncated)
 	}
 	l.notifyDurableEnd()
-	return again
+	return outcome.requeue
 }
 
-// failTruncatedWaiters has those who wait for records at or above end told that these
-// were truncated. A flusher tells them: the caller may hold locks that they take.
-func (l *Log) failTruncatedWaiters(end kafka.Offset) {
-	l.commit.mu.Lock()
-	l.commit.target = min(l.commit.target, end)
-	var waiting []syncWaiter
-	for _, w := range l.commit.waiters {
-		if w.offset > end {
-			l.commit.truncated = append(l.commit.truncated, w)
-		} else {
-			waiting = append(waiting, w)
-		}
-	}
-	l.commit.waiters = waiting
-	queue := len(l.commit.truncated) > 0 && !l.commit.queued
-	l.commit.queued = l.commit.queued || queue
-	l.commit.mu.Unlock()
-	if queue {
-		l.dir.flusher.push(l)
-	}
-}
-
-// syncPoint is how far a sync that begins now makes a log durable.
-type syncPoint struct {
-	end         kafka.Offset
-	truncations uint32
-}
-
-// syncPoint returns the point for a sync that must reach target. If that lies in the active
-// segment, everything appended so far goes along.
-func (l *Log) syncPoint(target kafka.Offset) syncPoint {
-	p := syncPoint{truncations: l.truncations.Load(), end: l.LogEndOffset()}
-	if active := l.active().BaseOffset(); target <= active {
-		p.end = min(p.end, active)
-	}
-	return p
-}
-
-// advanceRecoveryPoint moves the recovery point up to a point from before a sync that succeeded. This is
-// the only place where it moves up over records: what it has passed may be acknowledged.
-func (l *Log) advanceRecoveryPoint(p syncPoint) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.truncations.Load() == p.truncations && !l.truncating() && p.end > l.RecoveryPoint() {
-		l.recovery.Store(int64(p.end))
-		l.dir.recoveryPointsChanged.Store(true)
-	}
-	l.lastFlush.Store(l.dir.env.nowMs())
-}
-
-// syncTo syncs what lies between the recovery point and target.
-func (l *Log) syncTo(target kafka.Offset) error {
-	if err := l.finishTruncation(); err != nil {
+// handleSyncError converts the error of a sync to the error for its waiters. After a transient error it frees file
+// descriptors, sleeps to avoid a busy loop, and returns nil, so that the waiters keep waiting and the sync is retried.
+func (l *Log) handleSyncError(err error) error {
+	if err == nil || isProtocolError(err) {
 		return err
 	}
-	p := l.syncPoint(target)
-	if p.end <= l.RecoveryPoint() {
-		return nil
+	clientErr := l.ioError("sync", err)
+	if !vfs.Heals(err) {
+		return clientErr
 	}
-	began := time.Now()
-	l.dir.renaming.RLock()
-	err := l.syncFiles(l.RecoveryPoint(), p.end)
-	l.dir.renaming.RUnlock()
-	if err != nil {
-		return err
-	}
-	took := time.Since(began)
-	l.dir.env.flushes.Observe(took)
-	l.dir.flusher.observe(took)
-	l.advanceRecoveryPoint(p)
+	l.dir.env.handles.Relieve()
+	time.Sleep(transientRetryInterval)
 	return nil
 }
 
-// syncWholeDisk syncs many logs of a directory with one sync of its disk.
-func syncWholeDisk(logs []*Log) {
-	d := logs[0].dir
-	points := make([]syncPoint, len(logs))
-	errs := make([]error, len(logs))
-	epochs := make(map[*leaderepoch.Cache]kafka.Offset, len(logs))
-	d.renaming.RLock()
-	for i, l := range logs {
-		points[i] = l.syncPoint(math.MaxInt64)
-		if errs[i] = l.usable(); errs[i] == nil {
-			_, err := l.writeAborted(l.RecoveryPoint())
-			errs[i] = d.ignoreTransient(err)
-			epochs[l.epochs] = points[i].end
-		}
+// flusher runs the workers that sync the logs of one log directory.
+type flusher struct {
+	dir *logDir
+	wg  sync.WaitGroup
+
+	mu        sync.Mutex // mu guards scheduler.
+	scheduler flushScheduler[*Log]
+}
+
+// enqueue queues a log and starts a worker if the scheduler requires one. The caller must have been told to queue the
+// log by its commitState.
+func (f *flusher) enqueue(l *Log, priority syncPriority) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.scheduler.enqueue(&l.commit.node, priority) {
+		f.wg.Go(f.work)
 	}
-	began := time.Now()
-	err := d.flushEpochs(epochs)
-	d.renaming.RUnlock()
-	if err == nil {
-		err = d.disk.Sync()
-	}
-	d.env.flushes.Observe(time.Since(began))
-	for i, l := range logs {
-		switch {
-		case errs[i] != nil:
-		case err != nil: // Perhaps only one is at fault, such as a log that was deleted meanwhile.
-			errs[i] = l.syncTo(points[i].end)
-		default:
-			l.advanceRecoveryPoint(points[i])
+}
+
+// work is the main loop of a worker. It returns when the scheduler has no more logs for it.
+func (f *flusher) work() {
+	for {
+		if logs := f.beginWholeDisk(); logs != nil {
+			syncWholeDisk(logs)
+			f.endWholeDisk()
 		}
-		if l.answer(errs[i]) {
-			d.flusher.push(l)
+		l := f.next()
+		if l == nil {
+			return
+		}
+		if f.deferSync(l) {
+			continue
+		}
+		if l.runScheduledSync() {
+			f.enqueue(l, foreground)
 		}
 	}
 }
 
-// syncFiles makes the files durable that hold what lies between from and end, and their
-// names. What a start finds again in the records need not be there when the disk is full:
-// see completeLocked.
-func (l *Log) syncFiles(from, end kafka.Offset) error {
-	if _, err := l.writeAborted(from); l.dir.ignoreTransient(err) != nil {
-		return err
-	}
-	list := l.list()
-	// A segment that ends at from may have been sealed since.
-	for i := floor(list, from-1); i < len(list) && list[i].BaseOffset() < end; i++ {
-		err := list[i].Sync()
-		if err == nil && (i+1 < len(list) || l.closed.Load()) {
-			err = list[i].SyncIndexes()
-		}
-		if err != nil && l.ignoreDeleted(list[i], err) != nil {
-			return err
-		}
-	}
-	err := l.dir.ignoreTransient(l.epochs.FlushUpTo(end))
-	if err == nil {
-		err = l.syncDirEntries()
-	}
-	if l.deleted.Load() {
-		return nil // The directory has another name by now.
-	}
-	return err
+func (f *flusher) beginWholeDisk() []*Log {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.scheduler.beginWholeDisk(f.dir.disk.PreferWhole)
 }
 
-// writeAborted writes the aborted transactions above an offset that an error has kept out
-// of their index, and reports whether there were any.
-func (l *Log) writeAborted(from kafka.Offset) (wrote bool, err error) {
-	list := l.list()
-	for _, s := range list[floor(list, from):] {
-		some, err := s.WriteAborted()
-		if some {
-			wrote = true
-			l.dirEntries.Changed(l.dir.disk)
-		}
-		if err != nil {
-			return wrote, l.ignoreDeleted(s, err)
-		}
-	}
-	return wrote, nil
+func (f *flusher) endWholeDisk() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.scheduler.endWholeDisk()
 }
 
-// ignoreDeleted hides the error of a segment that retention, compaction or a truncation took
-// out of the log meanwhile: its records need not be on disk any more.
-func (l *Log) ignoreDeleted(s *segment.Segment, err error) error {
-	if l.deleted.Load() || !slices.Contains(l.list(), s) {
-		return nil
+// next returns the next log to sync, or nil if the worker must exit.
+func (f *flusher) next() *Log {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if n := f.scheduler.next(); n != nil {
+		return n.log
 	}
-	return err
+	return nil
 }
 
-// syncDirEntries makes the names of new files durable, and the directory's own.
-func (l *Log) syncDirEntries() error {
-	disk := l.dir.disk
-	if err := l.dirEntries.Sync(disk, func() error { return disk.SyncDir(l.Dir()) }); err != nil {
-		return err
+// deferSync queues l again if more sync requests are expected for it and another log can be synced first. It reports
+// whether it did.
+func (f *flusher) deferSync(l *Log) bool {
+	l.commit.mu.Lock()
+	shouldDefer := l.commit.state.shouldDefer()
+	l.commit.mu.Unlock()
+	if !shouldDefer {
+		return false
 	}
-	return l.partitionDir.Sync(disk, func() error {
-		if err := vfs.SyncFile(disk, filepath.Join(l.Dir(), checkpoint.PartitionMetadataFile)); err != nil {
-			return err
-		}
-		return disk.SyncDir(l.dir.path)
-	})
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.scheduler.deferSync(&l.commit.node)
 }
+
+// observe reports the duration of a single-log sync to the scheduler.
+func (f *flusher) observe(took time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.scheduler.observe(took)
+}
+
+// wait blocks until all requested syncs have completed and all workers have exited.
+func (f *flusher) wait() { f.wg.Wait() }

@@ -53,6 +53,7 @@ func newLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic) *L
 		producers: producerstate.New(tp, d.env.producerConfig),
 	}
 	l.idleSnapshot = kafka.UnknownOffset
+	l.commit.node.log = l
 	l.lastFlush.Store(d.env.nowMs())
 	l.UpdateConfig(c)
 	return l

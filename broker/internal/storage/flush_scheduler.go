@@ -1,0 +1,267 @@
+package storage
+
+import (
+	"time"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// This file holds the scheduling decisions of the flush pipeline, which flush.go describes. The types here are plain
+// state machines. They take no locks, read no clock, start no goroutines and perform no I/O. Their methods return what
+// the caller must do next.
+
+// syncWaiter is a caller that waits until all records below offset are on disk.
+type syncWaiter struct {
+	offset kafka.Offset
+	done   func(error)
+}
+
+// commitState is the group commit state of one log.
+type commitState struct {
+	// scheduled is true from the moment the log must be queued until finish finds no more work for it. It ensures
+	// that the log is queued at most once and is synced by at most one worker.
+	scheduled bool
+	// target is the highest offset for which a sync was requested.
+	target kafka.Offset
+	// waiters wait for a sync. truncated holds former waiters whose records were truncated and that have not been
+	// notified yet.
+	waiters, truncated []syncWaiter
+	// requests counts the sync requests since the last sync began. lastRequests is the number that the last sync served.
+	requests, lastRequests int
+	// deferred indicates that the last call of shouldDefer returned true.
+	deferred bool
+}
+
+// schedule marks the log as scheduled. It reports whether the log was idle, in which case the caller must queue it.
+func (s *commitState) schedule() (enqueue bool) {
+	enqueue = !s.scheduled
+	s.scheduled = true
+	return enqueue
+}
+
+// addWaiter registers a waiter. The caller must then call request with the waiter's offset.
+func (s *commitState) addWaiter(w syncWaiter) {
+	s.waiters = append(s.waiters, w)
+}
+
+// request records a request to sync up to offset, and reports whether the caller must queue the log.
+func (s *commitState) request(offset kafka.Offset) (enqueue bool) {
+	s.requests++
+	s.target = max(s.target, offset)
+	return s.schedule()
+}
+
+// shouldDefer reports whether the sync should let other logs go first, because fewer requests have arrived than the
+// last sync served. It never returns true twice in a row.
+func (s *commitState) shouldDefer() bool {
+	s.deferred = !s.deferred && s.requests < s.lastRequests
+	return s.deferred
+}
+
+// begin starts a sync and returns the offset that the sync must reach. Later requests count towards the next sync.
+func (s *commitState) begin() (target kafka.Offset) {
+	s.lastRequests = s.requests
+	s.requests = 0
+	return s.target
+}
+
+// syncOutcome lists the work that remains for a worker after a sync.
+type syncOutcome struct {
+	// completed holds the waiters whose records are on disk or, after a failed sync, all waiters.
+	completed []syncWaiter
+	// truncated holds the waiters whose records were truncated.
+	truncated []syncWaiter
+	// requeue indicates that the log is still scheduled and that the worker must queue it again.
+	requeue bool
+}
+
+// finish ends a sync. recoveryPoint and logEnd are the log's offsets after the sync, and failed indicates that the
+// sync failed permanently.
+func (s *commitState) finish(recoveryPoint, logEnd kafka.Offset, failed bool) syncOutcome {
+	// A request beyond the log end offset was based on an offset from before a truncation. It can never be satisfied.
+	s.target = min(s.target, logEnd)
+
+	outcome := syncOutcome{truncated: s.truncated}
+	var waiting []syncWaiter
+	for _, w := range s.waiters {
+		switch {
+		case failed || w.offset <= recoveryPoint:
+			outcome.completed = append(outcome.completed, w)
+		case w.offset > logEnd:
+			outcome.truncated = append(outcome.truncated, w)
+		default:
+			waiting = append(waiting, w)
+		}
+	}
+	outcome.requeue = !failed && (len(waiting) > 0 || s.target > recoveryPoint)
+
+	s.waiters = waiting
+	s.truncated = nil
+	s.scheduled = outcome.requeue
+	return outcome
+}
+
+// truncate records that the log was truncated to logEnd. The next call of finish returns the waiters beyond logEnd as
+// truncated, even if new records have reached their offsets by then. It reports whether the caller must queue the log.
+func (s *commitState) truncate(logEnd kafka.Offset) (enqueue bool) {
+	s.target = min(s.target, logEnd)
+	var waiting []syncWaiter
+	for _, w := range s.waiters {
+		if w.offset > logEnd {
+			s.truncated = append(s.truncated, w)
+		} else {
+			waiting = append(waiting, w)
+		}
+	}
+	s.waiters = waiting
+	return len(s.truncated) > 0 && s.schedule()
+}
+
+// close reports whether the caller must queue a log that was just closed, so that a worker fails its waiters.
+func (s *commitState) close() (enqueue bool) {
+	return len(s.waiters) > 0 && s.schedule()
+}
+
+const (
+	// maxFlushWorkers is the number of concurrent syncs in a slow log directory. File systems commit the syncs of
+	// several files together, so four syncs take little longer than one.
+	//
+	// A fast directory runs one sync at a time. Its cost is the CPU time per sync rather than the wait, and more
+	// concurrent syncs serve fewer clients each. With 64 clients on 8 logs and 0.3 ms per sync, one worker acknowledged
+	// 30,000 records per second at 26 µs of CPU time each. Four workers acknowledged 20,000 at 39 µs each.
+	maxFlushWorkers = 4
+
+	// slowSync is the average sync time above which a log directory counts as slow.
+	slowSync = time.Millisecond
+)
+
+// syncPriority selects the queue in which a log waits for its sync.
+type syncPriority int
+
+const (
+	// foreground is the priority of a sync that a caller or an acknowledgment waits for.
+	foreground syncPriority = iota
+	// background is the priority of a sync for a segment roll, flush.ms or an idle log.
+	background
+)
+
+// flushScheduler decides in which order the logs of one log directory are synced, and by how many workers. T is *Log
+// except in tests. The zero value is an idle scheduler.
+type flushScheduler[T any] struct {
+	foreground, background syncQueue[T]
+	// workers is the number of running workers, not counting one that is performing a whole-disk sync.
+	workers int
+	// wholeDisk indicates that a whole-disk sync is in progress.
+	wholeDisk bool
+	// averageSyncTime is an exponentially weighted moving average of the duration of single-log syncs.
+	averageSyncTime time.Duration
+}
+
+// enqueue adds a log to a queue and reports whether the caller must start a new worker.
+func (s *flushScheduler[T]) enqueue(n *syncNode[T], priority syncPriority) (startWorker bool) {
+	if priority == foreground {
+		s.foreground.push(n)
+	} else {
+		s.background.push(n)
+		if s.wholeDisk {
+			return false // The worker that performs the whole-disk sync handles this log afterwards.
+		}
+	}
+	startWorker = s.workers == 0 || s.workers < maxFlushWorkers && s.averageSyncTime > slowSync
+	if startWorker {
+		s.workers++
+	}
+	return startWorker
+}
+
+// next returns the next log for a worker to sync. If it returns nil, the worker is no longer counted and must exit.
+func (s *flushScheduler[T]) next() *syncNode[T] {
+	n := s.foreground.pop()
+	if n == nil && !s.wholeDisk {
+		n = s.background.pop()
+	}
+	if n == nil {
+		s.workers--
+	}
+	return n
+}
+
+// deferSync puts a log that next returned at the end of the foreground queue, and reports whether it did. It does
+// nothing if that queue is empty, because a worker never idles to wait for more requests.
+func (s *flushScheduler[T]) deferSync(n *syncNode[T]) bool {
+	if s.foreground.length == 0 {
+		return false
+	}
+	s.foreground.push(n)
+	return true
+}
+
+// beginWholeDisk removes and returns all queued logs if preferWhole reports that one sync of the disk is cheaper than
+// that many single syncs. Otherwise, or if a whole-disk sync is already in progress, it returns nil. After a non-nil
+// result the worker must sync the logs and then call endWholeDisk.
+func (s *flushScheduler[T]) beginWholeDisk(preferWhole func(logs int) bool) []T {
+	queued := s.foreground.length + s.background.length
+	if s.wholeDisk || queued == 0 || !preferWhole(queued) {
+		return nil
+	}
+	s.wholeDisk = true
+	s.workers-- // The sync may take long, so the next foreground request must be able to start another worker.
+	logs := make([]T, 0, queued)
+	return s.background.drain(s.foreground.drain(logs))
+}
+
+// endWholeDisk records that the whole-disk sync has finished and that its worker is taking logs from the queues again.
+func (s *flushScheduler[T]) endWholeDisk() {
+	s.wholeDisk = false
+	s.workers++
+}
+
+// observe adds the duration of a single-log sync to the moving average, with a weight of 1/8.
+func (s *flushScheduler[T]) observe(took time.Duration) {
+	s.averageSyncTime += (took - s.averageSyncTime) / 8
+}
+
+// syncNode is a log's entry in a syncQueue. Each log embeds its node, so queueing does not allocate.
+type syncNode[T any] struct {
+	log  T
+	next *syncNode[T]
+}
+
+// syncQueue is an intrusive FIFO queue. A node can be in at most one queue at a time.
+type syncQueue[T any] struct {
+	first, last *syncNode[T]
+	length      int
+}
+
+func (q *syncQueue[T]) push(n *syncNode[T]) {
+	if q.last == nil {
+		q.first = n
+	} else {
+		q.last.next = n
+	}
+	q.last = n
+	q.length++
+}
+
+// pop removes and returns the first node, or returns nil if the queue is empty.
+func (q *syncQueue[T]) pop() *syncNode[T] {
+	n := q.first
+	if n == nil {
+		return nil
+	}
+	q.first = n.next
+	if q.first == nil {
+		q.last = nil
+	}
+	n.next = nil
+	q.length--
+	return n
+}
+
+// drain empties the queue and appends its logs to dst.
+func (q *syncQueue[T]) drain(dst []T) []T {
+	for n := q.pop(); n != nil; n = q.pop() {
+		dst = append(dst, n.log)
+	}
+	return dst
+}
