@@ -233,10 +233,12 @@ func (s *sharedServer) detectCluster(ctx context.Context) (err error) {
 // openListeners opens all Kafka ports. Doing so early detects a port that is in use, and makes clients that connect
 // during the startup wait instead of failing.
 func (s *sharedServer) openListeners(ctx context.Context) (err error) {
-	if s.pollers, err = network.OpenPollers(); err != nil {
-		s.logger.Warn("Cannot create the connection pollers, so requests use more CPU time", "error", err)
+	if s.static.Broker.NetworkEpollEnable {
+		if s.pollers, err = network.OpenPollers(); err != nil {
+			s.logger.Warn("Cannot create the connection pollers, so requests use more CPU time", "error", err)
+		}
+		s.tasks.Go("pollers", s.pollers.Run)
 	}
-	s.tasks.Go("pollers", s.pollers.Run)
 	b := s.static.Broker
 	if s.listeners, err = listeners.Open(ctx, b.Listeners, b.SocketListenBacklogSize, s.cfg.Listen); err != nil {
 		return err

@@ -48,6 +48,8 @@ type Broker struct {
 	MaxConnectionsPerIPOverrides map[string]int // max.connections.per.ip.overrides
 	RebalanceProtocols           []string       // group.coordinator.rebalance.protocols, in lower case
 
+	NetworkEpollEnable bool // moldau.network.epoll.enable
+
 	HTTPListener string // moldau.http.listener: host:port, empty is off.
 	HTTPPprof    bool   // moldau.http.pprof
 	HTTP         HTTP
@@ -115,6 +117,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		Rack:                     v.text("broker.rack"),
 		ControllerListenerNames:  v.list("controller.listener.names"),
 		BootstrapServers:         v.list("controller.quorum.bootstrap.servers"),
+		NetworkEpollEnable:       v.bool("moldau.network.epoll.enable"),
 		HTTPListener:             v.text("moldau.http.listener"),
 		HTTP:                     httpSettings(v, raw),
 		HTTPPprof:                v.bool("moldau.http.pprof"),

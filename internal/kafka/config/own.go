@@ -11,6 +11,10 @@ var ownKeys = []Key{
 		Doc: "Whether moldau.http.listener also serves Go's profiles under /debug/pprof/. They tell much about the node: only for a listener that nobody else reaches.",
 	},
 	{
+		Name: "moldau.network.epoll.enable", Type: Boolean, Default: true, Importance: Low, Own: true,
+		Doc: "Whether the node serves TCP connections with its own epoll loop on Linux. If false, each connection has its own goroutines, as on other systems, which costs more CPU time. Disable it to rule out the loop as the cause of a problem.",
+	},
+	{
 		Name: "moldau.sasl.jaas.file", Type: String, Importance: Low, Own: true,
 		Doc: "A JAAS file with a section KafkaServer, for the mechanisms without sasl.jaas.config. -Djava.security.auth.login.config in KAFKA_OPTS sets it too.",
 	},
